@@ -8,6 +8,7 @@ import type { Answer } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
 import { keyRatesUsedForMs } from '../controls/key-rate-use.ts';
 import type { Deadline } from '../deadlines.ts';
+import type { MemberState } from '../groups/state/groups.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import { change } from '../proposals/changes.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
@@ -60,6 +61,8 @@ export class SealWaits implements Deadline, Lifecycle {
   readonly #notes: LeaderNotePort;
   readonly #consumers: Consumers;
   #waits = new WeakMap<Seal, Map<string, Wait>>();
+  /** The members that handle a queue's messages side by side. */
+  readonly #unordered = new WeakSet<MemberState>();
   #isChecking = false;
   #notesLeft = 0;
   dueMs = 0;
@@ -97,6 +100,7 @@ export class SealWaits implements Deadline, Lifecycle {
     for (const seal of state.seals.all()) {
       for (const group of seal.waiting) {
         this.#check(seal, group);
+        this.#checkUnordered(seal, group);
         this.#checkStragglers(seal, group);
         if (seal.isLenient) this.#checkDeadline(seal, group);
         if (scheduler.shouldYield()) yield;
@@ -145,7 +149,9 @@ export class SealWaits implements Deadline, Lifecycle {
 
   /** The fencing token with which a consumer group goes on, given the highest one that the broker groups have named. */
   #tokenAbove(named: number, seal: Seal): number {
-    return seal.isOpen && !seal.isLenient ? named : this.#earlyToken([seal]);
+    if (!seal.isOpen) return KEEP_TOKENS;
+    // A peer whose clock is ahead may have given higher tokens than this one's clock would.
+    return seal.isLenient ? Math.max(named, this.#earlyToken([seal])) : named;
   }
 
   #isFinishedHere(topic: TopicState, seal: Seal, group: string): boolean {
@@ -257,15 +263,19 @@ export class SealWaits implements Deadline, Lifecycle {
     });
   }
 
-  /** One member that handles a queue's messages side by side shows that its group needs no order. */
   heartbeat({ group, member, isUnordered }: GroupHeartbeatRequest): void {
-    const { controls, groups, seals, topics } = this.#context.state;
-    if (isUnordered !== true || seals.isIdle || !this.#context.leadership.ready || controls.of(group)?.settings.order !== undefined) return;
-    for (const name of groups.named(group)?.members.get(member)?.topics ?? []) {
-      const topic = topics.named(name);
-      const seal = topic && seals.before(group, topic.id);
-      if (topic !== undefined && seal !== undefined) this.#pass(topic, seal, group, KEEP_TOKENS);
-    }
+    const found = isUnordered === true ? this.#context.state.groups.named(group)?.members.get(member) : undefined;
+    if (found !== undefined) this.#unordered.add(found);
+  }
+
+  /** One member that handles a queue's messages side by side shows that its group needs no order. */
+  #checkUnordered(seal: Seal, group: string): void {
+    const { controls, groups, topics } = this.#context.state;
+    const topic = topics.withId(seal.topicId);
+    if (topic === undefined || controls.of(group)?.settings.order !== undefined) return;
+
+    const isUnordered = (member: MemberState): boolean => this.#unordered.has(member) && member.topics.includes(topic.name);
+    if ([...(groups.named(group)?.members.values() ?? [])].some(isUnordered)) this.#pass(topic, seal, group, KEEP_TOKENS);
   }
 
   end({ group }: RequestBody<'groupEndWait'>): Answer<'groupEndWait'> {

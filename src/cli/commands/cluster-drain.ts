@@ -20,10 +20,9 @@ import { confirmKeyMoves, type KeyMove } from '../input/key-moves.ts';
 import { type ClientFlags, withClientFlags } from '../input/options.ts';
 import { CarryReport } from '../output/carry-report.ts';
 import { endWith } from '../output/failed-groups.ts';
+import { listText } from '../output/list-text.ts';
 import { note, write, writeJson } from '../output/output.ts';
-import { reportGroups } from '../output/topic-report.ts';
-
-const MAX_NAMED = 20;
+import { reportGroups, warnOfUnfenced } from '../output/topic-report.ts';
 
 interface DrainFlags extends ClientFlags, KeepOrderFlags, YesFlags {
   readonly undo?: boolean;
@@ -131,9 +130,6 @@ async function queuesWithResults(session: AdminSession, brokerName: string): Pro
 const jobQueueNames = async (session: AdminSession, brokerName: string): Promise<Set<string>> =>
   new Set((await jobQueuesAt(session.groups(), brokerName, ADMIN_TIMEOUT_MS)).map(({ topic }) => topic));
 
-const listText = (names: readonly string[]): string =>
-  names.slice(0, MAX_NAMED).join(', ') + (names.length > MAX_NAMED ? ` and ${names.length - MAX_NAMED} more` : '');
-
 /**
  * The topics that a drain closes in the broker group, or that its end opens there.
  * @param carries job queues that move as a whole take their keys along
@@ -193,6 +189,7 @@ function report(
   const delayedJobs = carried?.total('delayedJobs') ?? 0;
   const topics = outcomes.map((outcome) => ({ topic: outcome.record.topic, groups: reportGroups(context, outcome) }));
   for (const { warning } of outcomes) if (warning !== undefined) note(context, `warning: ${warning}`);
+  warnOfUnfenced(context, outcomes);
   const changes = [topics.length > 0 && `${topics.length} topics changed`, moved.length > 0 && `${moved.length} schedules moved`];
   if (flags.json)
     writeJson(context, {

@@ -22,7 +22,7 @@ import { type ClientFlags, integer, parsePerm, parseReplication, showPerm, showR
 import { placesText } from '../output/broker-places.ts';
 import { endWith, failedField } from '../output/failed-groups.ts';
 import { formatTable, note, write, writeJson } from '../output/output.ts';
-import { reportGroups } from '../output/topic-report.ts';
+import { reportGroups, warnOfUnfenced } from '../output/topic-report.ts';
 import { registerActivity } from './topic-activity.ts';
 import { registerMove } from './topic-move.ts';
 
@@ -194,6 +194,7 @@ async function keyMovesOf(session: AdminSession, topic: string, queues: number, 
 function changed(context: Context, flags: ClientFlags, what: string, outcome: TopicOutcome, leftOut: readonly string[] = []): void {
   const { topic, topicId, version, perm, messageType, placement, priorities } = outcome.record;
   const groups = reportGroups(context, outcome);
+  warnOfUnfenced(context, [outcome]);
   const queues = placement.reduce((sum, part) => sum + part.queues, 0);
   const down = leftOut.length === 0 ? {} : { leftOut };
   if (flags.json)

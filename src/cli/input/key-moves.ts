@@ -8,6 +8,7 @@ import { MAX_LISTED_JOBS } from '../../protocol/operations/job-lists.ts';
 import type { Place } from '../../protocol/operations/routes.ts';
 import { Op } from '../../protocol/operations.ts';
 import type { Context } from '../context.ts';
+import { listText } from '../output/list-text.ts';
 import { note } from '../output/output.ts';
 import { confirm, type YesFlags } from './confirm.ts';
 import type { KeepOrderFlags } from './keep-order.ts';
@@ -36,7 +37,6 @@ const UNFINISHED = ['inProgress', 'retrying', 'waiting', 'delayed'] as const;
 const MAX_PAGES = 5;
 const TIMEOUT_MS = 5_000;
 const CONCURRENT_QUEUES = 16;
-const MAX_NAMED = 20;
 
 /** Warns. At a terminal it also asks, but only for jobs: scripts that run there rely on that. @throws CommandError if the answer is no */
 export async function confirmKeyMoves(
@@ -143,6 +143,3 @@ const orElse =
     if (error instanceof LedgerError) return value;
     throw error;
   };
-
-const listText = (topics: readonly string[]): string =>
-  topics.slice(0, MAX_NAMED).join(', ') + (topics.length > MAX_NAMED ? ` and ${topics.length - MAX_NAMED} more` : '');

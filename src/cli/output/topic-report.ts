@@ -1,5 +1,6 @@
-import type { TopicOutcome } from '../../client/admin/topic-records.ts';
+import { type TopicOutcome, unfencedText } from '../../client/admin/topic-records.ts';
 import { type Context, exitOf } from '../context.ts';
+import { listText } from './list-text.ts';
 import { note } from './output.ts';
 
 export interface ReportedGroup {
@@ -29,4 +30,11 @@ export function reportGroups(context: Context, { record, groups, unversioned = [
     for (const { brokerName, error } of failed) note(context, `group ${brokerName}: ${error?.message}`);
   }
   return groups.map(({ brokerName, error }) => ({ brokerName, error: error?.code ?? null }));
+}
+
+/** One line for each cause, because a drain changes all topics. */
+export function warnOfUnfenced(context: Context, outcomes: readonly TopicOutcome[]): void {
+  for (const [cause, alike] of Map.groupBy(outcomes, ({ unfenced }) => unfenced)) {
+    if (cause !== undefined) note(context, `warning: ${unfencedText(listText(alike.map(({ record }) => record.topic)), cause)}`);
+  }
 }

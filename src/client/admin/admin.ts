@@ -87,7 +87,7 @@ import type { Schedule, ScheduleDefinition, ScheduleList, TypedScheduleDefinitio
 import { ScheduleAdmin } from './schedules.ts';
 import { assertApplied, type TopicAdmin, topicsOf } from './topic-admin.ts';
 import { DEFAULT_TOPIC_QUEUES } from './topic-plan.ts';
-import type { TopicOutcome } from './topic-records.ts';
+import { type TopicOutcome, unfencedText } from './topic-records.ts';
 import { endByHand, type PendingTransaction, pendingTransactions } from './transaction-admin.ts';
 import { type UserAdmin, usersOf } from './users.ts';
 
@@ -183,8 +183,9 @@ export class Admin {
       priorities,
       replication: replication === undefined ? undefined : ReplicationMode[replication],
     };
-    const { warning, ...outcome } = await this.#topics.update(name, wanted, brokerNames);
+    const { warning, unfenced, ...outcome } = await this.#topics.update(name, wanted, brokerNames);
     if (warning !== undefined) this.#core.warnings.warn(`settings of ${name}`, () => warning);
+    if (unfenced !== undefined) this.#core.warnings.warn(`keys of ${name}`, () => unfencedText(name, unfenced));
     return routesOf(outcome);
   }
 

@@ -170,9 +170,7 @@ export class GroupDrain {
   async #changeAll(plan: GroupPlan, keepsOrder: boolean): Promise<TopicOutcome[]> {
     const outcomes: TopicOutcome[] = [];
     for (const { record, described } of await this.#planAll(plan))
-      outcomes.push(
-        await (keepsOrder ? this.#topics.putSealed(record, described, { purpose: 'order' }) : this.#topics.put(record, described)),
-      );
+      outcomes.push(await this.#topics.moveKeys(record, described, keepsOrder));
     return outcomes;
   }
 

@@ -1,9 +1,9 @@
-import { openPlaces } from '../../protocol/open-places.ts';
+import { keyLayoutOf, openPlaces } from '../../protocol/open-places.ts';
 import { Op, type RequestBody } from '../../protocol/operations.ts';
 import { ADMIN_TIMEOUT_MS } from './every-group.ts';
 import { TopicAdmin } from './topic-admin.ts';
 import { homeOf } from './topic-home.ts';
-import { type DescribedTopic, planRemove } from './topic-plan.ts';
+import { type DescribedTopic, newestRecord, planRemove } from './topic-plan.ts';
 import type { TopicOutcome, TopicPort } from './topic-records.ts';
 import { redivideLimits } from './topic-spread.ts';
 
@@ -32,6 +32,7 @@ export async function removeLostGroup(port: TopicPort, lost: string, running: re
   const topics = new TopicAdmin(port);
   const { described, replacements } = await survey(port, lost, running);
   const outcomes: TopicOutcome[] = [];
+  const unfenced = `broker group ${lost} is lost`;
   // Two topics of one name change separately, because their merge waits for the lost group.
   for (const ofTopic of Map.groupBy(described, ({ topic, topicId }) => `${topicId} ${topic}`).values()) {
     const { topic } = ofTopic[0] as DescribedTopic;
@@ -39,14 +40,15 @@ export async function removeLostGroup(port: TopicPort, lost: string, running: re
     if (record === null) continue;
     // The record goes to every group that these placements name.
     const remaining = ofTopic.map((each) => ({ ...each, placement: record.placement }));
-    outcomes.push(await topics.put(record, remaining));
+    const movesKeys = keyLayoutOf(record.placement) !== keyLayoutOf(newestRecord(topic, ofTopic).placement);
+    outcomes.push({ ...(await topics.put(record, remaining)), ...(movesKeys && { unfenced }) });
   }
   const emptied: string[] = [];
   for (const record of replacements) {
     const outcome = await topics.put(record, []);
     // A broker group that was down has remembered a topic that was replaced and deleted since.
     if (outcome.groups.every(({ error }) => error?.code === 'TOPIC_NOT_FOUND')) continue;
-    outcomes.push(outcome);
+    outcomes.push({ ...outcome, unfenced });
     if (isApplied(outcome)) emptied.push(record.topic);
   }
   if (outcomes.every(isApplied)) {

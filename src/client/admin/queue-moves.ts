@@ -8,7 +8,7 @@ import { assertEverywhere } from './group-controls.ts';
 import { type CarryListener, QueueCarrier } from './queue-carrier.ts';
 import { closedIn, type DescribedTopic, isOnlyOpenIn, newestRecord, planUpdate } from './topic-plan.ts';
 import type { TopicOutcome, TopicRecords } from './topic-records.ts';
-import { assertSealable } from './topic-seal.ts';
+import { assertSealable, fencingObstacle, type SealOptions } from './topic-seal.ts';
 import { TopicSpread } from './topic-spread.ts';
 
 /** A topic, and one of its groups of workers. */
@@ -120,12 +120,19 @@ export class QueueMover {
    * @param isLenient as in the requests `moveExpect` and `topicSeal`
    */
   async switch(move: QueueMove, purpose: 'move' | 'drain', isLenient = false): Promise<TopicOutcome> {
-    const { from, to, record, described } = move;
+    const { to, record, described } = move;
     const prepared = await this.#topics.put(record, described);
     if (prepared.groups.some(({ error }) => error !== null) || isOnlyOpenIn(record, to)) return prepared;
     if (!isOpenIn(record, to)) await this.#copySettings(move);
-    if (!move.isSealed) return this.#topics.put(onlyOpenIn(to, record), described);
 
+    const unfenced = isLenient ? await fencingObstacle(this.#port, record) : undefined;
+    const outcome = move.isSealed
+      ? await this.#switchSealed(move, { purpose, isLenient })
+      : await this.#topics.put(onlyOpenIn(to, record), described);
+    return unfenced === undefined ? outcome : { ...outcome, unfenced };
+  }
+
+  async #switchSealed({ from, to, record, described }: QueueMove, { purpose, isLenient }: Required<SealOptions>): Promise<TopicOutcome> {
     const { topic } = record;
     const carrier = new QueueCarrier(this.#port, record, from);
     await carrier.finishParcels();

@@ -2,7 +2,6 @@ import type { Random } from '../../io/random.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { GroupMark } from '../../protocol/group-mark.ts';
 import { awayText } from '../../protocol/names.ts';
-import { keyLayoutOf } from '../../protocol/open-places.ts';
 import type { RequestBody } from '../../protocol/operations.ts';
 import type { ClientCore } from '../client-core.ts';
 import { ADMIN_TIMEOUT_MS, type GroupPort, groupsOf } from './every-group.ts';
@@ -22,7 +21,7 @@ import {
   type TopicChange,
 } from './topic-plan.ts';
 import { awayError, type GroupResult, orInternal, type TopicOutcome, type TopicPort, TopicRecords } from './topic-records.ts';
-import { assertSealable, type SealOptions } from './topic-seal.ts';
+import { assertSealable } from './topic-seal.ts';
 import { TopicSpread } from './topic-spread.ts';
 
 /** @param groups access to the broker groups, if it is not the usual one */
@@ -50,8 +49,6 @@ const isTaken = ({ error }: GroupResult): boolean => error?.code === 'TOPIC_CONF
 function newIncarnation(random: Random): number {
   return random.u32() || 1;
 }
-
-const IN_ORDER: SealOptions = { purpose: 'order' };
 
 /** The commands for topics. Each plans the next record from the present one. */
 export class TopicAdmin extends TopicRecords {
@@ -86,41 +83,27 @@ export class TopicAdmin extends TopicRecords {
     if (change.messageType !== undefined) assertTypeChanges(described, change.messageType, keepType);
     const record = planUpdate(topic, described, change, brokerNames);
     if (brokerNames !== undefined && record.priorities !== undefined) await this.assertKnowPriorities(topic, brokerNames);
-    const known = newestRecord(topic, described);
-    const opened = openedBy(record, known);
-    if (keepsOrder && keyLayoutOf(record.placement) !== keyLayoutOf(known.placement)) return this.#updateInOrder(record, described, opened);
-    return opened.length === 0 ? this.put(record, described) : this.#spread(record, described, opened);
-  }
-
-  /** Further broker groups get closed queues first. A seal holds back only the consumer groups that have offsets there. */
-  async #updateInOrder(
-    record: RequestBody<'topicPut'>,
-    described: readonly DescribedTopic[],
-    opened: readonly string[],
-  ): Promise<TopicOutcome> {
-    if (opened.length === 0) return this.putSealed(record, described, IN_ORDER);
-    await assertSealable(this.port, record);
-    const known = newestRecord(record.topic, described);
-    const kept = known.placement.filter(({ brokerName }) => !opened.includes(brokerName));
-    const sources = kept.map(({ brokerName }) => brokerName);
-    const [spread] = (await TopicSpread.read(this.port, [record], sources)) as [TopicSpread];
-
-    const placement = record.placement.map((place) => kept.find(({ brokerName }) => brokerName === place.brokerName) ?? place);
-    assertApplied(await this.put(closedIn({ ...known, version: record.version, placement }, opened), described));
-    await spread.copyTo(opened);
-    return this.putSealed({ ...record, version: record.version + 1 }, described, IN_ORDER);
+    const opened = openedBy(record, newestRecord(topic, described));
+    return opened.length === 0 ? this.moveKeys(record, described, keepsOrder) : this.#spread(record, described, opened, keepsOrder);
   }
 
   /**
    * The queues in `opened` take sends only once the topic's settings are in effect there, and all its broker groups know of them: a change
    * through a group that has missed them would delete them. If this is interrupted, they stay closed, and the same change continues it.
    */
-  async #spread(record: RequestBody<'topicPut'>, described: readonly DescribedTopic[], opened: readonly string[]): Promise<TopicOutcome> {
+  async #spread(
+    record: RequestBody<'topicPut'>,
+    described: readonly DescribedTopic[],
+    opened: readonly string[],
+    keepsOrder: boolean,
+  ): Promise<TopicOutcome> {
+    if (keepsOrder) await assertSealable(this.port, record);
     const where = opened.join(', ');
     let warning: string | undefined;
     const notCopied = (thrown: unknown): undefined => {
       const { code, detail } = orInternal(thrown);
-      if (code !== 'NO_PERMISSION')
+      // A seal holds back only the consumer groups that have offsets there.
+      if (code !== 'NO_PERMISSION' || keepsOrder)
         throw new LedgerError(code, `${record.topic} takes no sends in ${where} until its settings are there: ${detail}`);
       // The permission for a topic is enough to give it queues.
       warning = `${record.topic} has queues in ${where}, but its settings and its groups' offsets were not all copied there: ${detail}. An administrator finds missing settings with 'ledgermq cluster check'`;
@@ -128,12 +111,17 @@ export class TopicAdmin extends TopicRecords {
 
     const sources = described.map(({ describedBy }) => describedBy).filter((brokerName) => !opened.includes(brokerName));
     const [spread] = (await TopicSpread.read(this.port, [record], sources).catch(notCopied)) ?? [];
-    const closed = await this.put(closedIn(record, opened), described);
+
+    // The present queues stay as they are in this step, so that keys move only once.
+    const present = newestRecord(record.topic, described).placement.filter(({ brokerName }) => !opened.includes(brokerName));
+    const placement = record.placement.map((place) => present.find(({ brokerName }) => brokerName === place.brokerName) ?? place);
+    const closed = await this.put(closedIn({ ...record, placement }, opened), described);
+    if (keepsOrder) assertApplied(closed);
     if (closed.groups.some(({ error }) => error !== null))
       return { ...closed, warning: `${record.topic} takes no sends in ${where} yet: repeat the change when all its broker groups answer` };
     if (spread?.isEmpty === false) await spread.copyTo(opened).catch(notCopied);
 
-    const outcome = await this.put({ ...record, version: record.version + 1 }, await this.describe([record.topic]));
+    const outcome = await this.moveKeys({ ...record, version: record.version + 1 }, await this.describe([record.topic]), keepsOrder);
     return warning === undefined ? outcome : { ...outcome, warning };
   }
 

@@ -36,7 +36,7 @@ export async function mergeTopics(port: TopicPort, topic: string): Promise<Topic
   }
   for (const { describedBy, topicId } of hidden)
     await port.askLeader(describedBy, Op.topicPut, { ...record, replaces: topicId }, ADMIN_TIMEOUT_MS);
-  return topics.put(record, described);
+  return { ...(await topics.put(record, described)), unfenced: 'two topics have become one' };
 }
 
 async function assertMerges(port: TopicPort, brokerName: string, topic: string): Promise<void> {

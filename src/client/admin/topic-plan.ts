@@ -152,6 +152,13 @@ export function openedBy(record: RequestBody<'topicPut'>, known: RequestBody<'to
   return record.placement.filter((place) => isOpen(place) && !isOpen(placeIn(known, place.brokerName))).map(({ brokerName }) => brokerName);
 }
 
+/** Whether two records differ at most in their versions. */
+export function isSameDefinition(a: RequestBody<'topicPut'>, b: RequestBody<'topicPut'>): boolean {
+  const textOf = ({ topicId, perm, messageType, replication, placement }: RequestBody<'topicPut'>): string =>
+    JSON.stringify([topicId, perm, messageType, replication, placement.map((place) => [place.brokerName, place.queues, place.perm])]);
+  return textOf(a) === textOf(b);
+}
+
 /** The same record, with queues that take no sends in these broker groups. */
 export function closedIn(record: RequestBody<'topicPut'>, brokerNames: readonly string[]): RequestBody<'topicPut'> {
   return {

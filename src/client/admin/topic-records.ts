@@ -3,11 +3,12 @@ import type { Random } from '../../io/random.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { GroupMark } from '../../protocol/group-mark.ts';
 import { awayText } from '../../protocol/names.ts';
+import { keyLayoutOf } from '../../protocol/open-places.ts';
 import { Op, type RequestBody } from '../../protocol/operations.ts';
 import type { FailedGroup, GroupPort } from './every-group.ts';
 import { homeOf } from './topic-home.ts';
-import type { DescribedTopic } from './topic-plan.ts';
-import { commitSealed, type SealOptions } from './topic-seal.ts';
+import { type DescribedTopic, isSameDefinition, newestRecord } from './topic-plan.ts';
+import { commitSealed, fencingObstacle, type SealOptions } from './topic-seal.ts';
 
 /** Access to the broker groups for changes to topics. */
 export interface TopicPort extends GroupPort {
@@ -30,7 +31,13 @@ export interface TopicOutcome {
   readonly warning?: string;
   /** After a sealed change: connected producers whose keys may have lost their order. */
   readonly unversioned?: readonly string[];
+  /** Why the fencing tokens of the keys that have moved may have fallen. */
+  readonly unfenced?: string;
 }
+
+/** For the topics whose outcomes have this `unfenced`. */
+export const unfencedText = (topics: string, cause: string): string =>
+  `keys of ${topics} have moved without a wait for older messages, because ${cause}. Their fencing tokens may have fallen: if you store them, reset them when the older messages are finished`;
 
 /** What the broker groups say about topics. */
 interface Described {
@@ -167,6 +174,38 @@ export class TopicRecords {
   async putSealed(record: RequestBody<'topicPut'>, described: readonly DescribedTopic[], options: SealOptions): Promise<TopicOutcome> {
     const unversioned = await commitSealed(this.port, record, options);
     return { ...(await this.put(record, described)), unversioned };
+  }
+
+  /**
+   * For a record that may move keys. Their fencing tokens rise only at a seal, so it takes one.
+   * @param keepsOrder false: consumers wait only briefly at the seal, and a topic that cannot be sealed changes all the same
+   */
+  async moveKeys(record: RequestBody<'topicPut'>, described: readonly DescribedTopic[], keepsOrder: boolean): Promise<TopicOutcome> {
+    const known = newestRecord(record.topic, described);
+    if (keyLayoutOf(record.placement) === keyLayoutOf(known.placement)) return this.put(record, described);
+    if (keepsOrder) return this.putSealed(record, described, { purpose: 'order' });
+
+    const silent = record.placement.find(({ brokerName }) => described.every(({ describedBy }) => describedBy !== brokerName));
+    const unfenced = silent === undefined ? await fencingObstacle(this.port, record) : `broker group ${silent.brokerName} does not answer`;
+    if (unfenced !== undefined) return { ...(await this.put(record, described)), unfenced };
+
+    try {
+      return await this.putSealed(record, described, { purpose: 'order', isLenient: true });
+    } catch (error) {
+      return this.#putAfterSeal(record, known, orInternal(error));
+    }
+  }
+
+  /** Completes a change whose seal has failed. @throws that failure, if another change has come first */
+  async #putAfterSeal(record: RequestBody<'topicPut'>, known: RequestBody<'topicPut'>, failure: LedgerError): Promise<TopicOutcome> {
+    const described = await this.describe([record.topic]);
+    const newest = newestRecord(record.topic, described);
+    if (isSameDefinition(newest, record)) return this.put(newest, described);
+    if (!isSameDefinition(newest, known)) throw failure;
+
+    // The decider may give the record's own version to the old placement, and two records of one version would conflict for good.
+    const version = Math.max(record.version, newest.version) + 1;
+    return { ...(await this.put({ ...record, version }, described)), unfenced: `their seal has failed with ${failure.code}` };
   }
 
   async #has(brokerName: string, topic: string): Promise<boolean> {

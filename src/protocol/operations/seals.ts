@@ -13,7 +13,7 @@ export const topicSeal = operation(216, {
   needs: { topic: 'Update' },
   answeredBy: 'leader',
   isCreation: true,
-  /** `isLenient`: only consumer groups with the setting `order: 'key'` wait for their older messages, and only for a short time. */
+  /** `isLenient`: consumer groups wait only briefly for their older messages; at feature level 12, only those with the setting `order: 'key'`. */
   request: map({ topic: name, topicId: u53, version: u53, purpose: sealPurpose, isLenient: optional(bool) }),
   response: map({
     /** Producers that a seal does not stop: their batches name no route, or their transactions stay open. */

@@ -115,6 +115,8 @@ export const topicList = operation(33, {
     changesType: optional(bool),
     /** For named topics: this group knows topicSeal, and loans of limits. */
     seals: optional(bool),
+    /** For named topics: a lenient seal lifts the fencing tokens of all consumer groups here. */
+    fences: optional(bool),
     /** For a single named topic that this group lacks: the broker groups in its route. */
     elsewhere: optional(list(name)),
     /** The topics that have queues only in the group `confinedTo`, as the routes have them. */

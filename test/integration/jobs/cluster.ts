@@ -31,6 +31,7 @@ export interface Cluster {
   empty(brokerName: string): void;
   /** Between the machines, which are named after their broker groups. */
   readonly links: SimNet['links'];
+  setClockAhead(brokerName: string, aheadMs: number): void;
   /** Between the application and a broker. */
   setRoundTrip(brokerName: string, roundTripMs: number): void;
 }
@@ -83,6 +84,7 @@ export async function simulate<T>(
       empty: (brokerName) => processes.get(brokerName)?.replaceDisk(new SimDisk(brokerName, scheduler)),
       links: net.links,
       kill: (brokerName, how = 'kill') => processes.get(brokerName)?.kill(how),
+      setClockAhead: (brokerName, aheadMs) => processes.get(brokerName)?.clock?.jump(aheadMs),
       setRoundTrip: (brokerName, roundTripMs) => {
         net.links.set('application', brokerName, { distanceMs: roundTripMs / 2 });
         net.links.set(brokerName, 'application', { distanceMs: roundTripMs / 2 });

@@ -237,8 +237,9 @@ describe('a job queue that was created twice', () => {
       await cluster.sleep(5_000);
       expect(ran).toEqual(['new']);
 
-      const merged = await mergeTopics(portOf(cluster), 'mails');
+      const { unfenced, ...merged } = await mergeTopics(portOf(cluster), 'mails');
       assertApplied(merged);
+      expect(unfenced).toBeDefined();
       await cluster.sleep(5_000);
       expect(ran).toEqual(['new', 'old']);
       await restartOnly(cluster, ...GROUPS);

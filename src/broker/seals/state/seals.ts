@@ -3,7 +3,7 @@ import { keyLayoutOf, openPlaces } from '../../../protocol/open-places.ts';
 import type { SealPurpose } from '../../../protocol/operations/seals.ts';
 import type { AppliedEntry } from '../../../replica/types.ts';
 import type { GroupControls } from '../../controls/state/group-controls.ts';
-import type { GroupState, Groups } from '../../groups/state/groups.ts';
+import { type GroupState, type Groups, isSelfAssigned } from '../../groups/state/groups.ts';
 import { StateLimits } from '../../limits.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
 import type { CommandIn, CommandsIn } from '../../state/command.ts';
@@ -58,6 +58,7 @@ type Packed = readonly [readonly [number, Sealing][], readonly [number, Change][
 
 interface SealPorts {
   readonly brokerName: string;
+  readonly featureLevel: number;
   readonly topics: Topics;
   readonly groups: Groups;
   readonly controls: GroupControls;
@@ -67,6 +68,12 @@ interface SealPorts {
 /** Broadcasting members have no common offsets, which could tell when they have finished. */
 export const consumes = ({ offsets, plan }: GroupState, { id, queues }: TopicState): boolean =>
   plan.strategy !== 'broadcasting' && offsets.size > 0 && queues.some(({ queueId }) => offsets.has(queueKey(id, queueId)));
+
+/** Readers that neither own nor lock a queue have no order and no fencing tokens. */
+function hasSoleReader(group: GroupState | undefined, { topic, queueId }: QueueState): boolean {
+  if (group === undefined || group.members.size === 0) return false;
+  return !isSelfAssigned(group) || group.locks?.has(queueKey(topic.id, queueId)) === true;
+}
 
 /** Keeps the order of keys while a topic's queues change. docs/decisions/0044-seals.md has the steps. All maps are by topic id. */
 export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
@@ -119,15 +126,22 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     return this.#seals.size === 0 ? undefined : this.#seals.get(topicId)?.find(({ waiting }) => waiting.has(group));
   }
 
-  /** Where the queue ends for a consumer group that needs order. */
+  /** Where the queue ends for the pulls of a consumer group. */
   endFor(group: string, queue: QueueState): number {
-    return endAt(this.before(group, queue.topic.id), queue);
+    const first = this.before(group, queue.topic.id);
+    if (first?.isLenient !== true || hasSoleReader(this.#ports.groups.named(group), queue)) return endAt(first, queue);
+    const strict = this.of(queue.topic.id).find(({ isLenient, waiting }) => !isLenient && waiting.has(group));
+    return endAt(strict, queue);
   }
 
   handle(command: CommandsIn<typeof SEAL_COMMANDS>, { index, logTimeMs }: AppliedEntry): CommandResult {
     if (command.type === 'topicSeal') return resultOf(this.#seal(command, logTimeMs));
     this.#pass(command, index);
     return resultOf(null);
+  }
+
+  get #holdsAllGroups(): boolean {
+    return this.#ports.featureLevel >= LevelOf.lenientWaits;
   }
 
   #seal(
@@ -137,7 +151,8 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     const topic = this.#ports.topics.named(name);
     if (topic === undefined || topic.internal) return 'TOPIC_NOT_FOUND';
     if (topic.incarnation !== incarnation || topic.version !== version) return 'TOPIC_CONFLICT';
-    if (this.of(topic.id).length >= StateLimits.maxSealsPerTopic) return 'TOO_MANY';
+    const lasting = this.of(topic.id).filter((seal) => !(seal.isLenient && this.#holdsAllGroups));
+    if (lasting.length >= StateLimits.maxSealsPerTopic) return 'TOO_MANY';
     this.#sealing.set(topic.id, [version, keyLayoutOf(topic.placement), purpose, logTimeMs, isLenient]);
     return null;
   }
@@ -186,15 +201,28 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     this.#changes.set(topicId, [version, isOpen ? null : closedBy, isLenient ? stillStrict : closed]);
     const ends = queues.map(({ nextOffset }) => nextOffset);
     const peers = placement.flatMap((place) => (place.brokerName === brokerName ? [] : place.brokerName));
-    // With order by queue, one job holds up all others, even the delayed part that it waits for. An operator must ask for that.
     const waits = (group: GroupState): boolean =>
-      consumes(group, topic) && (!isLenient || controls.of(group.name)?.settings.order === 'key');
+      consumes(group, topic) && (!isLenient || this.#holdsAllGroups || controls.of(group.name)?.settings.order === 'key');
     const waiting = new Set(groups.consumersOf(topic).flatMap((group) => (waits(group) ? group.name : [])));
     this.#set(topicId, [
       ...this.of(topicId),
       { topicId, version, purpose, isLenient, isOpen, ends, peers, waiting, stragglers: new Map() },
     ]);
+    if (this.#holdsAllGroups) this.#dropSurplus(topicId);
     return true;
+  }
+
+  /** A stopped consumer group must not make changes fail. It loses little with the oldest lenient seal: the later ones lift its tokens. */
+  #dropSurplus(topicId: number): void {
+    const seals = this.of(topicId);
+    const surplus = seals.length > StateLimits.maxSealsPerTopic ? seals.find(({ isLenient }) => isLenient) : undefined;
+    if (surplus === undefined) return;
+
+    this.#set(
+      topicId,
+      seals.filter((seal) => seal !== surplus),
+    );
+    for (const group of surplus.waiting) this.#groupChanged(group);
   }
 
   topicDropped({ id }: TopicState): void {

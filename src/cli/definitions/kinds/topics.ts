@@ -1,6 +1,7 @@
 import { assertApplied } from '../../../client/admin/topic-admin.ts';
 import { homeOf } from '../../../client/admin/topic-home.ts';
 import { DEFAULT_TOPIC_QUEUES, fixedPrioritiesText, isOnlyOpenIn, newestRecord } from '../../../client/admin/topic-plan.ts';
+import { unfencedText } from '../../../client/admin/topic-records.ts';
 import { either, recordOf, text, whole, word } from '../../../client/options/field.ts';
 import { Shape } from '../../../client/options/shape.ts';
 import { checkNewTopicName } from '../../../protocol/names.ts';
@@ -230,6 +231,7 @@ export const TOPICS: Kind<Definition, Topic> = {
         const brokerNames = typeof queues === 'number' ? undefined : alike.map(({ brokerName }) => brokerName);
         const outcome = await topics.update(name, { queues: number }, brokerNames);
         assertApplied(outcome);
+        if (outcome.unfenced !== undefined) target.warn(unfencedText(name, outcome.unfenced));
         if (outcome.warning !== undefined) throw invalid(outcome.warning);
       }
     };

@@ -59,4 +59,5 @@ function labOf(cluster: Cluster) {
 
 export type Handle = (message: ReceivedMessage, context: { fencingToken: number; reconsumeTimes: number }) => Promise<void>;
 export type Lab = ReturnType<typeof labOf>;
-export const inLab = (seed: number, run: (lab: Lab) => Promise<void>) => simulate(seed, GROUPS, (cluster) => run(labOf(cluster)));
+export const inLab = (seed: number, run: (lab: Lab) => Promise<void>, settings: object = {}) =>
+  simulate(seed, GROUPS, (cluster) => run(labOf(cluster)), settings);

@@ -1,0 +1,204 @@
+/** Changes that move keys without `--keep-order`. */
+import { describe, expect, test } from 'vitest';
+import { StateLimits } from '../../../../src/broker/limits.ts';
+import { assertApplied } from '../../../../src/client/admin/topic-admin.ts';
+import { SEAL_MS } from '../../../../src/protocol/operations/seals.ts';
+import { Op } from '../../../../src/protocol/operations.ts';
+import { seedsOr } from '../../../tools/seeds/chosen.ts';
+import { GROUPS, type Handle, inLab, type Lab, range } from './lab.ts';
+
+const topic = 'orders';
+const group = topic;
+const KEYS = range(24).map((i) => `o-${i}`);
+
+function send({ app }: Lab, body: string) {
+  const producer = app.producer();
+  return Promise.all(KEYS.map((orderingKey) => producer.send({ topic, orderingKey, body })));
+}
+
+const queuesOf = async ({ topics }: Lab) => (await topics.describe([topic])).map(({ version, queues }) => [version, queues.length]);
+
+/** The table of the guide's fencing. */
+function fenced(lab: Lab) {
+  const tokens = new Map<string | undefined, number>();
+  const writes = { count: 0, refused: 0 };
+  const handler: Handle = async ({ orderingKey }, { fencingToken }) => {
+    writes.count++;
+    if ((tokens.get(orderingKey) ?? 0) <= fencingToken) tokens.set(orderingKey, fencingToken);
+    else writes.refused++;
+  };
+  async function round() {
+    const wanted = writes.count + KEYS.length;
+    await send(lab, 'x');
+    await lab.until(() => writes.count >= wanted);
+  }
+  return { writes, handler, round };
+}
+
+const READERS = {
+  'ordered streams': (lab: Lab, handler: Handle) => lab.client().consumer({ group, topic, ordered: true, handler }).start(),
+  'workers with order by key': (lab: Lab, handler: Handle) => lab.client().jobs(topic).work(handler, { ordered: 'key' }),
+};
+
+describe.each(Object.entries(READERS))('the fencing of %s refuses no write', (_, read) => {
+  test.each<[string, (lab: Lab) => Promise<unknown>]>([
+    ['queues are added', ({ topics }) => topics.update(topic, { queues: 7 })],
+    ['a broker group is added', ({ topics }) => topics.update(topic, { queues: 3 }, ['c'])],
+    ['a broker group is drained', ({ topics }) => topics.drain('a')],
+  ])('after %s', (_, change) =>
+    inLab(1, async (lab) => {
+      await lab.app.admin().createTopic(topic, { queues: 2 }, ['a', 'b']);
+      await lab.app.admin().createTopic('padding', { queues: 1 }, ['a']);
+      const { writes, handler, round } = fenced(lab);
+      for (const _ of range(2)) {
+        // The tokens of a broker group follow the length of its log.
+        for (const _ of range(200)) await lab.app.jobs('padding').add('x');
+        await read(lab, handler);
+        await lab.sleep(2_000);
+      }
+
+      await round();
+      await change(lab);
+      await round();
+      expect(writes.refused).toBe(0);
+    }),
+  );
+});
+
+test('a drained job queue keeps its tokens rising without the setting `order`, also if the clock of its old group is ahead', () =>
+  inLab(2, async (lab) => {
+    lab.setClockAhead('a', 5_000);
+    await lab.app.admin().createTopic(topic, { queues: 2 }, ['a']);
+    const { writes, handler, round } = fenced(lab);
+    await READERS['workers with order by key'](lab, handler);
+    for (const change of [() => lab.topics.update(topic, { queues: 3 }), () => lab.topics.drain('a'), () => lab.topics.open('a')]) {
+      await round();
+      await change();
+    }
+    await round();
+    expect(writes.refused).toBe(0);
+  }));
+
+describe('behind an older message that does not end', () => {
+  /** @returns how long the first newer message has waited */
+  async function waitOf(lab: Lab, start: (handler: Handle) => Promise<unknown>, growsIn = 'a') {
+    await lab.app.admin().createTopic(topic, { queues: 1 }, ['a']);
+    let begunMs = 0;
+    await start(async (message) => {
+      if (message.text() === 'old') await lab.sleep(600_000);
+      else if (message.brokerName === growsIn) begunMs ||= lab.nowMs();
+    });
+    await lab.app.producer().send({ topic, orderingKey: 'slow', body: 'old' });
+    await lab.sleep(5_100);
+
+    await lab.topics.update(topic, { queues: 4 }, [growsIn]);
+    const changedMs = lab.nowMs();
+    await send(lab, 'new');
+    await lab.until(() => begunMs > 0);
+    return begunMs - changedMs;
+  }
+
+  test('an ordered stream waits for ten seconds', () =>
+    inLab(3, async (lab) => {
+      const waitMs = await waitOf(lab, (handler) => READERS['ordered streams'](lab, handler));
+      expect(Math.floor(waitMs / 1_000)).toBe(10);
+    }));
+
+  test.each<[string, (lab: Lab, handler: Handle) => Promise<unknown>]>([
+    ['a stream', ({ app }, handler) => app.consumer({ group, topic, heartbeatIntervalMs: 5_000, handler }).start()],
+    ['a worker', ({ app }, handler) => app.jobs(topic).work(handler)],
+  ])('%s without order does not wait', (_, start) =>
+    inLab(3, async (lab) => expect(await waitOf(lab, (handler) => start(lab, handler))).toBeLessThan(500)),
+  );
+
+  test('nor does a stream in a broker group that it has just joined', () =>
+    inLab(3, async (lab) => {
+      const start = (handler: Handle) => lab.app.consumer({ group, topic, heartbeatIntervalMs: 5_000, handler }).start();
+      expect(await waitOf(lab, start, 'b')).toBeLessThan(1_000);
+    }));
+
+  test('a reader that is no member of its group does not wait', () =>
+    inLab(3, async (lab) => {
+      await lab.app.admin().createTopic(topic, { queues: 1 }, ['a']);
+      await lab.app.admin().resetOffset(group, { topic, brokerName: 'a', queueId: 0 }, 0);
+      await send(lab, 'old');
+      await lab.topics.update(topic, { queues: 2 });
+      await send(lab, 'new');
+
+      const pull = { topic, queueId: 1, offset: 0, maxBytes: 1_000_000, maxMessages: 100, waitMs: 0, tagHashes: [] };
+      expect((await lab.ask('a', Op.pull, { ...pull, group, member: '', epoch: 0 })).nextOffset).toBeGreaterThan(0);
+    }));
+});
+
+test('any number of changes behind a stopped consumer group leaves room for one with --keep-order', () =>
+  inLab(4, async (lab) => {
+    await lab.app.admin().createTopic(topic, { queues: 1 }, ['a']);
+    await lab.app.admin().resetOffset(group, { topic, brokerName: 'a', queueId: 0 }, 0);
+    await send(lab, 'old');
+    for (const at of range(2 * StateLimits.maxSealsPerTopic))
+      expect(await lab.topics.update(topic, { queues: at + 2 })).not.toHaveProperty('unfenced');
+    assertApplied(await lab.topics.update(topic, { queues: 50 }, undefined, true));
+  }));
+
+describe('a topic that cannot be sealed changes all the same, and the outcome says why', () => {
+  const create = ({ app }: Lab) => app.admin().createTopic(topic, { queues: 2 }, ['a', 'b']);
+
+  test('while one of its broker groups is down', () =>
+    inLab(5, async (lab) => {
+      await create(lab);
+      lab.kill('b');
+      expect(await lab.topics.update(topic, { queues: 5 })).toMatchObject({ unfenced: expect.stringContaining('b does not answer') });
+      expect(await queuesOf(lab)).toEqual([[2, 5]]);
+    }));
+
+  test('while one of them is at feature level 12', () =>
+    inLab(
+      5,
+      async (lab) => {
+        for (const name of GROUPS) await lab.ask(name, Op.featureLevelRaise, { level: name === 'b' ? 12 : 13 });
+        await create(lab);
+        await lab.app.admin().createTopic('mails', { queues: 1 }, ['b']);
+        await lab.app.jobs('mails').register();
+
+        const outcomes = [await lab.topics.update(topic, { queues: 5 }), ...(await lab.topics.drain('b'))];
+        for (const outcome of outcomes) assertApplied(outcome);
+        expect(outcomes.map(({ unfenced }) => unfenced)).toEqual(range(3).map(() => 'broker group b is below feature level 13'));
+      },
+      { featureLevelAutoRaise: 'off' },
+    ));
+
+  test.each([1, 2])('if the command stalls at step %i until the topic is reopened', (step) =>
+    inLab(6, async (lab) => {
+      await create(lab);
+      const outcome = await lab.interrupted((at) => at === step && lab.sleep(2 * SEAL_MS)).update(topic, { queues: 5 });
+      assertApplied(outcome);
+      expect(outcome.unfenced).toBeDefined();
+      expect(await queuesOf(lab)).toEqual(range(2).map(() => [3, 5]));
+    }),
+  );
+
+  test.each(seedsOr([1, 2]))('if a broker group dies between the seals, seed %i', (seed) =>
+    inLab(seed, async (lab) => {
+      await create(lab);
+      const victim = seed % 2 === 0 ? 'a' : 'b';
+      await lab.interrupted((at) => at === 1 && lab.kill(victim)).update(topic, { queues: 5 });
+      lab.start(victim);
+      await lab.sleep(20_000);
+      expect(await queuesOf(lab)).toEqual(range(2).map(() => [3, 5]));
+      await send(lab, 'x');
+    }),
+  );
+});
+
+test('a change that another one overtakes succeeds if they are the same, and otherwise undoes nothing', () =>
+  inLab(7, async (lab) => {
+    await lab.app.admin().createTopic(topic, { queues: 2 }, ['a', 'b']);
+    const after = (change: object) => lab.interrupted((at) => at === 0 && lab.topics.update(topic, change));
+
+    const same = await after({ queues: 3 }).update(topic, { queues: 3 });
+    assertApplied(same);
+    expect(same.unfenced).toBeUndefined();
+
+    await expect(after({ perm: 4 }).update(topic, { queues: 5 })).rejects.toMatchObject({ code: 'TOPIC_CONFLICT' });
+    expect(await lab.topics.describe([topic])).toMatchObject([{ perm: 4 }, { perm: 4 }]);
+  }));
