@@ -118,7 +118,7 @@ export class PopGate {
     const borrows = this.borrower.borrows(group, topic);
     const dueAtMs = borrows ? this.#dueAtMs(topic, pop.request) : 0;
     if (dueAtMs > logTimeMs) return dueAtMs;
-    const elsewhere = borrows ? this.borrower.claim(topic, pop.request) : this.lender.lent(topic.id, group);
+    const elsewhere = borrows ? this.borrower.claim(topic, pop.request) : this.lender.lentAgainst(topic, pop.request, share);
     if (elsewhere >= ALL_IN_USE) return this.#hold(share, share.hasRate ? 'rate' : 'concurrency', Number.POSITIVE_INFINITY);
 
     const reserved = this.#reserved.get(keyOf(topic.id, group)) ?? 0;

@@ -4,7 +4,7 @@ import type { Lifecycle } from '../lifecycle.ts';
 import type { ServedRequest } from '../pop/by-key/pop-order.ts';
 import { LevelOf } from '../settings/state/feature-level.ts';
 import type { TopicState } from '../topics/state/topics.ts';
-import { ALL_IN_USE, LOAN_BEAT_MS, type LoanParts } from './parts.ts';
+import { ALL_IN_USE, LOAN_BEAT_MS, type LoanParts, TURN_MS, takesTurns } from './parts.ts';
 import { borrows, compareTickets, lenderOf, loanKey, type Ticket } from './state.ts';
 
 /** A loan that this leader wants or has. */
@@ -18,6 +18,10 @@ interface Claim extends Ticket {
   elsewhere: number;
   /** No job was due at the last beat, or since. */
   isIdle: boolean;
+  /** A pop has come since the grant. Without workers, turns would only fill the lender's log. */
+  isUsed: boolean;
+  /** What is left of its turn. It passes with the lender's notes, so the turn does not end while the lender is down. */
+  turnMs: number;
 }
 
 /** The leader's side of the shares that its broker group borrows (state.ts). */
@@ -45,14 +49,20 @@ export class Borrower implements Deadline, Lifecycle {
     if (known !== undefined) {
       known.request = request;
       known.isIdle = false;
+      known.isUsed = known.elsewhere < ALL_IN_USE;
       return known.elsewhere;
     }
 
-    const claim = { ...this.#nextTicket(), topic, version: topic.version, request, elsewhere: ALL_IN_USE, isIdle: false };
-    this.#claims.set(loanKey(topic.id, request.group), claim);
-    this.#report(topic, request.group);
+    this.#ask(topic, request);
     if (this.slot < 0) this.#parts.context.deadlines.set(this, LOAN_BEAT_MS);
     return ALL_IN_USE;
+  }
+
+  /** The new ticket ends any loan before it. */
+  #ask(topic: TopicState, request: ServedRequest): void {
+    const unanswered = { elsewhere: ALL_IN_USE, isIdle: false, isUsed: false, turnMs: TURN_MS };
+    this.#claims.set(loanKey(topic.id, request.group), { ...this.#nextTicket(), topic, version: topic.version, request, ...unanswered });
+    this.#report(topic, request.group);
   }
 
   /** The topics in which the group has due jobs, but no loan yet. */
@@ -86,10 +96,25 @@ export class Borrower implements Deadline, Lifecycle {
 
     const claim = this.#claimOf(topic, note.group);
     if (claim === undefined || compareTickets(claim, note) !== 0) this.#report(topic, note.group);
-    else if (note.running < claim.elsewhere) {
-      claim.elsewhere = note.running;
-      this.#parts.wake(topic.id, note.group);
+    else this.#granted(claim, note.running);
+  }
+
+  /** @param running what the others use of the limit */
+  #granted(claim: Claim, running: number): void {
+    const { topic, request } = claim;
+    if (running < claim.elsewhere) {
+      claim.elsewhere = running;
+      this.#parts.wake(topic.id, request.group);
     }
+
+    if (claim.elsewhere >= ALL_IN_USE) this.#waited(claim);
+    else if (claim.isUsed && takesTurns(topic, request)) claim.turnMs -= LOAN_BEAT_MS;
+    if (claim.turnMs <= 0) this.#ask(topic, request);
+  }
+
+  /** With limits for keys, each side waits for the other's last job. A turn grows by that time, or long jobs would starve the backlog. */
+  #waited(claim: Claim): void {
+    claim.turnMs += LOAN_BEAT_MS;
   }
 
   due(): void {
@@ -100,6 +125,7 @@ export class Borrower implements Deadline, Lifecycle {
       claim.isIdle = !isValid || this.#parts.dueAtMs(topic, request) > replica.logTimeMs();
       const isOver = !isValid || (claim.isIdle && wasIdle);
       if (isOver) this.#claims.delete(key);
+      else if (claim.elsewhere >= ALL_IN_USE && this.#parts.running(request.group, topic) >= ALL_IN_USE) this.#waited(claim);
       this.#report(topic, request.group);
       if (isOver) this.#parts.wake(topic.id, request.group);
     }

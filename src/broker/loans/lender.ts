@@ -1,13 +1,23 @@
 import type { LeaderNote } from '../../routing/leader-notes.ts';
+import type { LimitShare } from '../controls/state/limit-share.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
+import type { ServedRequest } from '../pop/by-key/pop-order.ts';
 import { LevelOf } from '../settings/state/feature-level.ts';
 import type { TopicState } from '../topics/state/topics.ts';
-import { ALL_IN_USE, LOAN_BEAT_MS, type LoanParts } from './parts.ts';
+import { ALL_IN_USE, LOAN_BEAT_MS, type LoanParts, TURN_MS, takesTurns } from './parts.ts';
 import { compareTickets, type Loan, loanKey } from './state.ts';
 
 /** Ten seconds. Counted in beats, so that a pause of this process does not pass for the borrower's silence. */
 const MAX_SILENT_BEATS = 10_000 / LOAN_BEAT_MS;
+
+/** The lender's own use of a share between two loans. */
+interface Turn {
+  /** The last pop that a loan has held back. */
+  request: ServedRequest;
+  /** Monotonic. Infinity: the borrower's jobs leave no room yet; null: it is not the lender's turn. */
+  endMs: number | null;
+}
 
 /** The leader's side of the shares that its broker group lends (state.ts). */
 export class Lender implements Deadline, Lifecycle {
@@ -16,6 +26,7 @@ export class Lender implements Deadline, Lifecycle {
   readonly #running = new WeakMap<Loan, number>();
   /** By loanKey(). One change at a time, or two borrowers could each wait for the other's loan to end. */
   readonly #changing = new Set<string>();
+  readonly #turns = new WeakMap<LimitShare, Turn>();
   #silentBeats = new WeakMap<Loan, number>();
   dueMs = 0;
   slot = -1;
@@ -31,6 +42,13 @@ export class Lender implements Deadline, Lifecycle {
     for (const loan of this.#parts.context.state.loans.of(topicId, group))
       if (loan.borrower !== except) sum += this.#running.get(loan) ?? ALL_IN_USE;
     return sum;
+  }
+
+  /** Like lent(), for a pop of this broker group, which then asks for a turn. */
+  lentAgainst(topic: TopicState, request: ServedRequest, share: LimitShare): number {
+    const lent = this.lent(topic.id, request.group);
+    if (lent > 0 && takesTurns(topic, request)) this.#turns.set(share, { request, endMs: this.#turns.get(share)?.endMs ?? null });
+    return lent;
   }
 
   afterApply(): void {
@@ -77,12 +95,32 @@ export class Lender implements Deadline, Lifecycle {
     if (loan !== undefined) this.#silentBeats.delete(loan);
     if (loan !== undefined && compareTickets(note, loan) <= 0) return;
 
-    if (wantsLoan === 1 && this.lent(topic.id, group, peer) < ALL_IN_USE) this.#change(topic.id, note, false);
+    const isFree = wantsLoan === 1 && this.lent(topic.id, group, peer) < ALL_IN_USE;
+    // A loan of term 0 comes from the move itself.
+    const isRenewal = loan !== undefined && loan.term > 0;
+    if (isFree && !this.#hasTurn(topic, group, isRenewal)) this.#change(topic.id, note, false);
     else if (loan !== undefined) {
       this.#running.set(loan, running);
       this.#parts.wake(topic.id, group);
       if (running === 0) this.#change(topic.id, note, true);
     }
+  }
+
+  /** Whether this broker group keeps the limit although a borrower asks for it. @param isRenewal that one has just had its turn */
+  #hasTurn(topic: TopicState, group: string, isRenewal: boolean): boolean {
+    const { clock, replica, state } = this.#parts.context;
+    const share = state.controls.of(group)?.limits.get(topic.name);
+    const turn = share && this.#turns.get(share);
+    if (share === undefined || turn === undefined) return false;
+
+    const nowMs = clock.monotonicMs();
+    if (isRenewal) turn.endMs ??= Number.POSITIVE_INFINITY;
+    const hasRoom = this.lent(topic.id, group) < Math.min(share.concurrency, ALL_IN_USE);
+    if (turn.endMs !== null && hasRoom) turn.endMs = Math.min(turn.endMs, nowMs + TURN_MS);
+
+    const hasJobs = this.#parts.dueAtMs(topic, turn.request) <= replica.logTimeMs();
+    if (!hasJobs || nowMs >= (turn.endMs ?? 0)) turn.endMs = null;
+    return turn.endMs !== null;
   }
 
   #change(
@@ -93,9 +131,11 @@ export class Lender implements Deadline, Lifecycle {
     const key = loanKey(topicId, group);
     if (this.#changing.has(key)) return;
     this.#changing.add(key);
-    this.#parts.commands.propose({ type: 'loanSet', topicId, version, group, borrower, term, serial, isEnded }, () => {
+    this.#parts.commands.propose({ type: 'loanSet', topicId, version, group, borrower, term, serial, isEnded }, (error) => {
       this.#changing.delete(key);
       if (isEnded) this.#parts.wake(topicId, group);
+      // The borrower delivers nothing until it hears of the grant, so that does not wait for the next beat.
+      else if (error === null) for (const loan of this.#parts.context.state.loans.of(topicId, group)) this.#grant(loan);
     });
   }
 }

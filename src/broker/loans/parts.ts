@@ -9,6 +9,12 @@ export const ALL_IN_USE = 2 ** 32;
 /** How often both sides repeat their notes while a loan is wanted or lasts. */
 export const LOAN_BEAT_MS = 200;
 
+/** How long each side keeps the limit when they take turns. */
+export const TURN_MS = 2_000;
+
+/** With priorities or fairness, a newer job may be the more urgent one, so it must not wait for the borrower's whole backlog. */
+export const takesTurns = ({ priorities }: TopicState, { perKey }: ServedRequest): boolean => priorities > 0 || perKey !== undefined;
+
 export interface LoanParts {
   readonly context: BrokerContext;
   readonly commands: PendingCommands;
