@@ -48,10 +48,10 @@ export function registerDrain(cluster: Command, context: Context): void {
     cluster
       .command('remove')
       .description(
-        'Removes a drained broker group from all topics. Fails while a consumer group has unread messages there. Afterwards its processes can be stopped.',
+        'Removes a drained broker group from all topics. Its job queues take their delayed jobs and keys along. Fails while it has other messages that wait, or that an extended retention keeps. Afterwards its processes can be stopped.',
       )
       .argument('<brokerName>')
-      .option('--force', 'remove the group even if it has unread messages, which are lost, or if all its replicas are gone')
+      .option('--force', 'remove the group even if it has such messages, which are lost, or if all its replicas are gone')
       .option(...YES),
   ).action((brokerName: string, flags: RemoveFlags) => remove(context, brokerName, flags));
 }

@@ -4,8 +4,8 @@ import { openPlaces } from '../../protocol/open-places.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import { Op, type RequestBody } from '../../protocol/operations.ts';
 import { ADMIN_TIMEOUT_MS, type GroupPort } from './every-group.ts';
-import { leftOn } from './group-remains.ts';
-import { type CarryListener, QueueCarrier } from './queue-carrier.ts';
+import { leftOn, mayHaveDelayed } from './group-remains.ts';
+import { type Carried, type CarryListener, QueueCarrier } from './queue-carrier.ts';
 import { type QueueMove, QueueMover } from './queue-moves.ts';
 import { homeOf } from './topic-home.ts';
 import { type DescribedTopic, isOnlyOpenIn, newestRecord, planDrain, planOpen, planRemove } from './topic-plan.ts';
@@ -29,6 +29,13 @@ const planReopen: GroupPlan = (topic, described, brokerName) => {
   const movedAway = described.find(({ describedBy }) => describedBy === brokerName)?.movedAway;
   return movedAway === 'move' ? null : planOpen(topic, described, brokerName);
 };
+
+/** A removal needs no permission for messages. A user who lacks it is warned of the keys, and leftOn() finds the delayed jobs. */
+function stuckText({ topic, obstacle }: Carried): string[] {
+  return obstacle === null || obstacle.code === 'NO_PERMISSION'
+    ? []
+    : [`the delayed jobs and keys of ${topic} cannot leave (${obstacle.detail})`];
+}
 
 /** Takes one broker group out of the cluster, or back into it. Each call is safe to repeat. */
 export class GroupDrain {
@@ -104,30 +111,35 @@ export class GroupDrain {
   }
 
   /**
-   * Removes the drained group from all topics, with the messages that its queues still have.
-   * @param force also if some consumer group has not consumed all messages, or if no group has read them
+   * Removes the drained group from all topics, with the messages that its queues still have. The job queues that have left it first get
+   * their delayed jobs and keys.
+   * @param force also if it has messages that must be kept (group-remains.ts)
    * @param onLoss is told what `force` gives up
    * @throws LedgerError BAD_REQUEST if the group is not drained, or has such messages
    */
   async remove(force: boolean, onLoss?: (what: string) => void): Promise<TopicOutcome[]> {
-    let left: string[];
-    if (force) {
-      await this.drain(false);
-      await this.#carry('out', false, true);
-      left = await leftOn(this.#port, this.#brokerName).catch(({ message }: Error) => [`messages that could not be counted (${message})`]);
-    } else {
-      await this.#carry('out', false);
-      left = await leftOn(this.#port, this.#brokerName);
-      const remedy = 'Repeat the command when consumers have finished its messages, or give them up with --force';
-      const reasons = `${left.join('; ')}. ${remedy}. \`ledgermq topic move\` takes the delayed jobs of a job queue out`;
-      if (left.length > 0) throw new LedgerError('BAD_REQUEST', `broker group ${this.#brokerName} is not empty: ${reasons}`);
-    }
+    if (force) await this.drain(false);
+    // An obstacle is reported, so nothing is tried for a queue that has nothing to lose.
+    const hasDelayed = await mayHaveDelayed(this.#port, this.#brokerName);
+    const carried = await this.#carry('out', false, ({ dedup }) => hasDelayed || (dedup?.keys ?? 0) > 0);
+
+    const left = await leftOn(this.#port, this.#brokerName).catch((error: Error) => {
+      if (!force) throw error;
+      return [`messages that could not be counted (${error.message})`];
+    });
+    if (!force) this.#assertEmpty([...left, ...carried.flatMap(stuckText)]);
 
     await this.#mark('removed', force);
     for (const what of left) onLoss?.(what);
     const outcomes = await this.#changeAll(planRemove, false);
     if (outcomes.every(isApplied)) await redivideLimits(this.#port, await this.#topics.describe([]));
     return outcomes;
+  }
+
+  #assertEmpty(left: readonly string[]): void {
+    if (left.length === 0) return;
+    const remedy = 'Repeat the command when these messages are finished or have expired, or give them up with --force';
+    throw new LedgerError('BAD_REQUEST', `broker group ${this.#brokerName} is not empty: ${left.join('; ')}. ${remedy}`);
   }
 
   /** Ends at the first move that a broker group has missed. */
@@ -142,9 +154,15 @@ export class GroupDrain {
   }
 
   /** For all job queues that have moved out of the group, or into it. It goes by their state, and so completes an interrupted command. */
-  async #carry(direction: 'out' | 'in', keepsOrder: boolean, withJobs: boolean = keepsOrder): Promise<void> {
+  async #carry(
+    direction: 'out' | 'in',
+    keepsOrder: boolean,
+    withJobs: (former: DescribedTopic) => boolean = () => keepsOrder,
+  ): Promise<Carried[]> {
+    const carried: Carried[] = [];
     for (const [topic, described] of Map.groupBy(await this.#topics.describe([]), (each) => each.topic)) {
-      for (const { describedBy: from } of described.filter(({ movedAway }) => movedAway !== undefined)) {
+      for (const former of described.filter(({ movedAway }) => movedAway !== undefined)) {
+        const from = former.describedBy;
         const record = newestRecord(topic, described);
         const home = onlyHomeOf(record);
         if (home === undefined || home === from || (direction === 'out' ? from : home) !== this.#brokerName) continue;
@@ -152,9 +170,10 @@ export class GroupDrain {
         if (keepsOrder) await this.#port.askLeader(home, Op.moveExpect, { topic, isLenient: false, from }, ADMIN_TIMEOUT_MS);
         const carrier = new QueueCarrier(this.#port, record, home, this.#listener);
         await carrier.finishParcels(described.map(({ describedBy }) => describedBy));
-        await carrier.carry(from, withJobs);
+        carried.push(await carrier.carry(from, withJobs(former)));
       }
     }
+    return carried;
   }
 
   async #mark(mark: GroupMark, forced: boolean): Promise<void> {

@@ -1,10 +1,14 @@
 import { counted } from '../../base/counted.ts';
-import { isRetryTopic, RETRY_TOPIC_PREFIX } from '../../protocol/names.ts';
+import { asLedgerError } from '../../protocol/errors.ts';
+import { KEPT_KINDS, type KeptKind } from '../../protocol/kept-kinds.ts';
+import { dlqTopicOf, isDlqTopic, isRetryTopic, RETRY_TOPIC_PREFIX } from '../../protocol/names.ts';
 import type { DelayListResponse } from '../../protocol/operations/delays.ts';
 import type { GroupQueue } from '../../protocol/operations/groups.ts';
+import type { LongerRetention } from '../../protocol/operations/retentions.ts';
 import { messagesIn, type TopicDescription } from '../../protocol/operations/topics.ts';
 import { Op, type RequestOp, type Requests, type Responses } from '../../protocol/operations.ts';
 import { ADMIN_TIMEOUT_MS, type GroupPort } from './every-group.ts';
+import { deadLettersAt } from './partial-lists.ts';
 import { isDrained } from './topic-plan.ts';
 
 /** Maximum number of reasons in one error message. */
@@ -12,36 +16,120 @@ const MAX_NAMED = 8;
 /** The leader may have to read a million timers to find that all are cancelled. */
 const COUNT_TIMEOUT_MS = 120_000;
 
+type Ask = <O extends RequestOp>(op: O, body: Requests[O], timeoutMs?: number) => Promise<Responses[O]>;
+
+/** A drained broker group. */
+interface Group {
+  readonly port: GroupPort;
+  readonly brokerName: string;
+  readonly ask: Ask;
+  readonly topics: readonly TopicDescription[];
+  /** Those that operators have set, by name. */
+  readonly retentions: ReadonlyMap<string, LongerRetention>;
+  /** From before the backlogs were counted. */
+  readonly delays: DelayListResponse;
+}
+
+/** For each kind of kept messages, the reasons that it gives against a removal. */
+const SEARCHES: Record<KeptKind, (group: Group) => Promise<string[]>> = {
+  backlogs: backlogsIn,
+  deadLetters: retainedLettersIn,
+  extendedRetentions: retainedMessagesIn,
+  // Every group with results keeps them for months, and nothing can take them out. So the commands warn of them.
+  results: async () => [],
+  openTransactions: transactionsIn,
+  delayed: delayedIn,
+};
+
 /** Returns the reasons why a broker group cannot be removed, as text. */
 export async function leftOn(port: GroupPort, brokerName: string): Promise<string[]> {
-  const ask = async <O extends RequestOp>(op: O, body: Requests[O], timeoutMs = ADMIN_TIMEOUT_MS): Promise<Responses[O]> =>
-    (await port.askLeader(brokerName, op, body, timeoutMs)).body;
+  const ask: Ask = async (op, body, timeoutMs = ADMIN_TIMEOUT_MS) => (await port.askLeader(brokerName, op, body, timeoutMs)).body;
   const { topics } = await ask(Op.topicList, { topics: [] });
   const open = topics.filter((topic) => !isDrained(topic, brokerName));
   if (open.length > 0) return open.slice(0, MAX_NAMED).map(({ topic }) => `${topic} still takes messages there, drain it first`);
-  const countWaiting = async (): Promise<string | null> =>
-    waitingText(await ask(Op.delayList, { maxBuckets: 0, countsWaiting: true }, COUNT_TIMEOUT_MS));
-  // Before and after the lags: a message that becomes due or fails meanwhile would be in neither answer.
-  const waitedBefore = await countWaiting();
-  const { groups } = await ask(Op.groupList, {});
+
+  const delays = await listDelays(ask);
+  const retentions = new Map((await ask(Op.retentionList, {})).retentions.map((retention) => [retention.name, retention]));
+  const left: string[] = [];
+  for (const kind of KEPT_KINDS) left.push(...(await SEARCHES[kind]({ port, brokerName, ask, topics, retentions, delays })));
+  return left.length > MAX_NAMED ? [...left.slice(0, MAX_NAMED), `and ${left.length - MAX_NAMED} more`] : left;
+}
+
+/** Cancelled messages count, too. */
+export async function mayHaveDelayed(port: GroupPort, brokerName: string): Promise<boolean> {
+  const answer = await port.askLeader(brokerName, Op.delayList, { maxBuckets: 0 }, ADMIN_TIMEOUT_MS).catch(() => null);
+  return answer === null || waitingText(answer.body) !== null;
+}
+
+async function backlogsIn({ ask, topics }: Group): Promise<string[]> {
   const left: string[] = [];
   const read = new Set<string>();
-  for (const { group, lag } of groups) {
+  for (const { group, lag } of (await ask(Op.groupList, {})).groups) {
     const { queues } = await ask(Op.groupDescribe, { group });
     for (const { topic } of queues) read.add(topic);
     const messages = lag + countUnbegun(queues, topics);
     if (messages > 0) left.push(`group ${group} has ${counted(messages, 'message')} to consume`);
   }
+
   for (const { topic, queues } of topics) {
     const messages = messagesIn(queues);
     if (messages > 0 && !read.has(topic)) left.push(`no consumer group has read the ${counted(messages, 'message')} of ${topic}`);
   }
-  const waiting = (await countWaiting()) ?? waitedBefore;
-  if (waiting !== null) left.push(waiting);
-  const { total } = await ask(Op.transactionList, { producerGroup: '', after: -1, limit: 1 });
-  if (total > 0) left.push(`it has ${counted(total, 'message')} in open transactions`);
-  return left.length > MAX_NAMED ? [...left.slice(0, MAX_NAMED), `and ${left.length - MAX_NAMED} more`] : left;
+  return left;
 }
+
+/** The commands ask about other dead letters. */
+async function retainedLettersIn({ port, brokerName, retentions }: Group): Promise<string[]> {
+  if (![...retentions.keys()].some(isDlqTopic)) return [];
+  return [...(await deadLettersAt(port, brokerName, ADMIN_TIMEOUT_MS))].flatMap(([group, letters]) => {
+    const name = [dlqTopicOf(group), dlqTopicOf('*')].find((each) => retentions.has(each));
+    return name === undefined ? [] : retainedText(name, `${counted(letters, 'dead letter')} of group ${group}`);
+  });
+}
+
+/** The quiet log of a drained group deletes nothing, so only the messages within their retention's time count. */
+async function retainedMessagesIn({ ask, topics, retentions, delays }: Group): Promise<string[]> {
+  const left: string[] = [];
+  for (const { topic, queues } of topics) {
+    const retention = retentions.get(topic);
+    if (retention === undefined) continue;
+
+    const timeMs = Math.max(0, delays.logTimeMs - retention.retentionMs);
+    let messages = 0;
+    for (const queue of queues) messages += await countSince(ask, topic, queue, timeMs);
+    if (messages > 0) left.push(retainedText(topic, counted(messages, 'message')));
+  }
+  return left;
+}
+
+/** All messages count for a user who may not ask for their times. */
+async function countSince(ask: Ask, topic: string, queue: TopicDescription['queues'][number], timeMs: number): Promise<number> {
+  const stored = messagesIn([queue]);
+  if (stored === 0) return 0;
+  try {
+    const { maxOffset, timeOffset } = await ask(Op.queueRange, { topic, queueId: queue.queueId, timeMs });
+    return Math.min(stored, maxOffset - timeOffset);
+  } catch (error) {
+    if (asLedgerError(error).code === 'NO_PERMISSION') return stored;
+    throw error;
+  }
+}
+
+const retainedText = (name: string, what: string): string =>
+  `the retention of ${name} keeps ${what} there (\`ledgermq message export\` saves them)`;
+
+async function transactionsIn({ ask }: Group): Promise<string[]> {
+  const { total } = await ask(Op.transactionList, { producerGroup: '', after: -1, limit: 1 });
+  return total > 0 ? [`it has ${counted(total, 'message')} in open transactions`] : [];
+}
+
+/** Counts before and after the backlogs: a message that becomes due or fails meanwhile would be in neither answer. */
+async function delayedIn({ ask, delays }: Group): Promise<string[]> {
+  const waiting = waitingText(await listDelays(ask)) ?? waitingText(delays);
+  return waiting === null ? [] : [waiting];
+}
+
+const listDelays = (ask: Ask): Promise<DelayListResponse> => ask(Op.delayList, { maxBuckets: 0, countsWaiting: true }, COUNT_TIMEOUT_MS);
 
 /** Retries are stored as delayed messages. Brokers of earlier releases count a cancelled one until its delivery time, and name no topics. */
 function waitingText({ levels, timers, waiting, waitingIn = [] }: DelayListResponse): string | null {

@@ -22,8 +22,8 @@ test('an undo brings back the queues that the drain has moved, and no others', (
     expect(await queue.schedules()).toMatchObject([{ brokerName: 'a' }]);
   }));
 
-test('a delayed job leaves a drained group with a move, and a cancelled one does not block the removal', () =>
-  inLab(async ({ queue, create, topics, delayed, move }) => {
+test('a removal takes the delayed jobs of a job queue along, and waits for those of a spread one unless they are cancelled', () =>
+  inLab(async ({ queue, create, topics, delayed }) => {
     const spread = await create('spread');
     const staying = await spread.add('x', { delayMs: DAY_MS });
     await topics.update('spread', { queues: 8 }, ['b']);
@@ -31,8 +31,6 @@ test('a delayed job leaves a drained group with a move, and a cancelled one does
 
     await topics.drain('a');
     expect(await delayed()).toEqual([2, 0, 0]);
-    await expect(topics.remove('a', false)).rejects.toThrow(/2 messages for later.*topic move/);
-    await move('b');
     await expect(topics.remove('a', false)).rejects.toThrow('1 message for later (delayed in spread)');
     await spread.remove(staying);
     await topics.remove('a', false);

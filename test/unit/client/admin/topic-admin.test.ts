@@ -8,6 +8,7 @@ function leader(waiting: { readonly timers?: number; readonly pending?: number; 
   const answers: Partial<Record<RequestOp, unknown>> = {
     [Op.topicList]: { topics: [] },
     [Op.groupList]: { groups: [] },
+    [Op.retentionList]: { retentions: [] },
     [Op.delayList]: { timers: waiting.timers ?? 0, levels: [{ pending: 0 }, { pending: waiting.pending ?? 0 }] },
     [Op.transactionList]: { total: waiting.halves ?? 0, halves: [] },
   };
