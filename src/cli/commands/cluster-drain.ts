@@ -9,6 +9,7 @@ import { type MoveOutcome, ScheduleAdmin } from '../../client/admin/schedules.ts
 import { topicPortOf } from '../../client/admin/topic-admin.ts';
 import { isDrained } from '../../client/admin/topic-plan.ts';
 import type { TopicOutcome } from '../../client/admin/topic-records.ts';
+import { awayRemedy } from '../../protocol/names.ts';
 import { openPlaces } from '../../protocol/open-places.ts';
 import { Op } from '../../protocol/operations.ts';
 import { AdminSession } from '../connection/admin-session.ts';
@@ -59,6 +60,29 @@ export function registerDrain(cluster: Command, context: Context): void {
 async function drain(context: Context, brokerName: string, flags: DrainFlags): Promise<void> {
   using session = await AdminSession.open(context, flags);
   session.broker(brokerName);
+  try {
+    await drainOrUndo(context, session, brokerName, flags);
+  } catch (error) {
+    await noteDeadGroups(context, session);
+    throw error;
+  }
+  if (context.exit !== Exit.done) await noteDeadGroups(context, session);
+}
+
+/** A drain needs the broker groups of all topics that it changes. */
+async function noteDeadGroups(context: Context, session: AdminSession): Promise<void> {
+  const views = await session.replicas().catch(() => []);
+  const led = new Set(views.flatMap(({ brokerName, status }) => (status?.role === 'leader' ? brokerName : [])));
+  // If no group answers, the fault is more likely on the way there.
+  if (led.size === 0) return;
+  for (const { brokerName } of session.brokers.filter((broker) => !led.has(broker.brokerName)))
+    note(
+      context,
+      `no leader of broker group ${brokerName} answers: start its replicas and repeat the command, or, ${awayRemedy(brokerName)}`,
+    );
+}
+
+async function drainOrUndo(context: Context, session: AdminSession, brokerName: string, flags: DrainFlags): Promise<void> {
   const isUndo = flags.undo ?? false;
   if (!isUndo) await warnOfDeadLetters(context, session, brokerName);
   if (!isUndo) await warnOfResults(context, session, brokerName);

@@ -1,6 +1,7 @@
 import type { Command } from 'commander';
 import { FIRST_FEATURE_LEVEL } from '../../broker/settings/state/feature-level.ts';
 import { type ReplicaView, unverifiedLeader } from '../../client/admin/replicas.ts';
+import type { GroupMark } from '../../protocol/group-mark.ts';
 import { Op } from '../../protocol/operations.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import { type Context, Exit } from '../context.ts';
@@ -17,13 +18,17 @@ import { registerUpgrade } from './cluster-upgrade.ts';
 const COLUMNS = ['group', 'replica', 'endpoint', 'role', 'term', 'commit', 'applied', 'lag', 'level', 'rocketmq', 'namesrv', 'version'];
 /** The only version whose replicas do not report one. */
 const FIRST_VERSION = '0.1.0';
+/** A leader without a majority does not answer, and the status is needed most then. */
+const MARK_TIMEOUT_MS = 2_000;
 
 export function register(program: Command, context: Context): void {
   const cluster = program.command('cluster').description('Manages the broker groups of a cluster.');
   withClientFlags(
     cluster
       .command('status')
-      .description('Shows each broker group with its leader, term and commit index, and the lag and version of each replica.'),
+      .description(
+        'Shows each broker group with its leader, term and commit index, and the lag and version of each replica. Names the drained groups.',
+      ),
   ).action((flags: ClientFlags) => status(context, flags));
   registerCheck(cluster, context);
   registerDrain(cluster, context);
@@ -36,10 +41,14 @@ async function status(context: Context, flags: ClientFlags): Promise<void> {
   using session = await AdminSession.open(context, flags);
   const { clusterId } = (await session.core.askAny(Op.clusterStatus, {})).body;
   const views = await session.replicas();
-  const groups = session.brokers.map((broker) => {
-    const replicas = views.filter((view) => view.brokerName === broker.brokerName);
-    return { brokerName: broker.brokerName, ...leaderOf(replicas), replicas: replicas.map((view) => describe(view, replicas)) };
-  });
+  const groups = await Promise.all(
+    session.brokers.map(async ({ brokerName }) => {
+      const replicas = views.filter((view) => view.brokerName === brokerName);
+      const leadership = leaderOf(replicas);
+      const mark = leadership.leader === 0 ? null : await markOf(session, brokerName);
+      return { brokerName, ...leadership, mark, replicas: replicas.map((view) => describe(view, replicas)) };
+    }),
+  );
   if (flags.json) writeJson(context, { clusterId, groups });
   else {
     write(context, `cluster ${clusterId}\n`);
@@ -61,6 +70,7 @@ async function status(context: Context, flags: ClientFlags): Promise<void> {
     );
     write(context, formatTable(COLUMNS, rows));
   }
+  noteMarks(context, groups);
   noteUnprotected(context, views);
   noteUnverified(context, views);
   endWith(context, session.absent);
@@ -78,6 +88,20 @@ async function status(context: Context, flags: ClientFlags): Promise<void> {
   if (hidden.length > 0) note(context, `the leader cannot be verified: ${hidden.join(', ')}`);
   if (leaderless.length > 0) note(context, `without a leader: ${leaderless.join(', ')}`);
   if (unserved.length > 0) context.exit = Exit.failed;
+}
+
+/** null if the leader does not tell. */
+async function markOf(session: AdminSession, brokerName: string): Promise<GroupMark | null> {
+  const noTopics = { topics: [], from: Number.MAX_SAFE_INTEGER };
+  const answer = await session.leader(Op.topicList, noTopics, brokerName, MARK_TIMEOUT_MS).catch(() => null);
+  return answer === null ? null : (answer.body.mark ?? 'open');
+}
+
+function noteMarks(context: Context, groups: readonly { readonly brokerName: string; readonly mark: GroupMark | null }[]): void {
+  const marked = (wanted: GroupMark): string => groups.flatMap(({ brokerName, mark }) => (mark === wanted ? brokerName : [])).join(', ');
+  if (marked('drained') !== '')
+    note(context, `drained, and without new messages until \`ledgermq cluster drain NAME --undo\`: ${marked('drained')}`);
+  if (marked('removed') !== '') note(context, `removed, so their processes can be stopped: ${marked('removed')}`);
 }
 
 /** Standard output stays as it is for scripts. */

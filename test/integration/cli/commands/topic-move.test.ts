@@ -55,3 +55,18 @@ test('commands say what has moved, what waits, and what is given up', async () =
   expect.soft((await run('cluster remove a')).stderr).toMatch(/1 message .*delayed in events.*--force/);
   expect.soft((await run('cluster remove a --force')).stderr).toMatch(/given up.*1 message .*delayed in events/);
 });
+
+test('cluster status shows a drain, and a drain names the way out of a dead broker group', async () => {
+  const { cluster } = await withDelayedJobs(1);
+  const before = await cluster.cli('cluster', 'status');
+  await cluster.json('cluster', 'drain', 'b');
+  const after = await cluster.cli('cluster', 'status');
+  expect([before.stderr, after.stderr]).toEqual(['', expect.stringMatching(/^drained, .*--undo.*: b\n$/)]);
+  expect(after.stdout.split('\n')[1]).toBe(before.stdout.split('\n')[1]);
+  expect(await cluster.json('cluster', 'status')).toMatchObject({ groups: [{ mark: 'open' }, { mark: 'drained' }] });
+
+  await cluster.local.kill(1, 'b');
+  const failed = await cluster.cli('cluster', 'drain', 'b');
+  expect(failed.exit).not.toBe(0);
+  expect(failed.stderr).toContain('ledgermq cluster remove b --force');
+});
