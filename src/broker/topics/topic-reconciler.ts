@@ -5,6 +5,7 @@ import type { BrokerContext } from '../context.ts';
 import type { Deadline } from '../deadlines.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
+import { overlookedQueues } from './overlooked-queues.ts';
 import { placeOf, putFault, putOfRecord, sameRecord } from './state/topic-records.ts';
 
 /** The part of gossip that tells the reconciler what other groups have applied. */
@@ -121,7 +122,8 @@ export class TopicReconciler implements Deadline, Lifecycle {
     // other groups no longer send.
     if (own === null && announced === undefined && record.deleted && this.#cluster.forgetsDeleted()) return;
     const verdict = heardOf(own, announced, record, this.#brokerName);
-    if (verdict === 'conflict') this.#report(brokerName, record);
+    const reason = verdict === 'put' ? overlookedQueues(this.#context.state, record) : null;
+    if (verdict === 'conflict' || reason !== null) this.#report(brokerName, record, reason);
     else if (verdict === 'put') this.#put(brokerName, record);
     const gone = topics.gone(record.name);
     if (gone !== null) this.#endTombstone(gone);
@@ -165,11 +167,11 @@ export class TopicReconciler implements Deadline, Lifecycle {
     propose(() => this.#proposed.delete(topic));
   }
 
-  #report(from: string, { name, incarnation, version }: TopicRecord): void {
+  #report(from: string, { name, incarnation, version }: TopicRecord, reason: string | null): void {
     const key = `${name} ${from} ${incarnation} ${version}`;
     if (this.#reported.has(key)) return;
     if (this.#reported.size >= MAX_REPORTED) this.#reported.clear();
     this.#reported.add(key);
-    this.#context.metrics.event('topic conflict', { topic: name, incarnation, version, from });
+    this.#context.metrics.event('topic conflict', { topic: name, incarnation, version, from, ...(reason !== null && { reason }) });
   }
 }

@@ -200,6 +200,46 @@ test('a topic loses no message if one of its broker groups misses a spread, and 
     expect(queues.reduce((sum, { maxOffset }) => sum + maxOffset, 0)).toBe(30);
   }));
 
+describe('queues that a later record of their topic omits', () => {
+  /** `a` misses their creation in `b`, as with a command of an earlier release, and then changes the topic alone. */
+  async function overlook(cluster: Cluster, fields: object = {}) {
+    await put(cluster, 'events', ['a'], 3);
+    const record = planCreate('events', [], DEFAULT_TOPIC, ['a', 'b'], 3);
+    await restartOnly(cluster, 'b');
+    await coreOf(cluster).askLeader('b', Op.topicPut, { ...record, version: 2 });
+    const queue = { topic: 'events', brokerName: 'b', queueId: 0 };
+    await cluster
+      .client()
+      .producer()
+      .send({ topic: 'events', body: 'x', queue, ...fields });
+
+    await restartOnly(cluster, 'a');
+    for (const queues of [9, 10]) assertApplied(await topicsOf(coreOf(cluster)).update('events', { queues }));
+    await restartOnly(cluster, ...GROUPS);
+    await cluster.sleep(20_000);
+    return topicsOf(coreOf(cluster));
+  }
+
+  test.each([{}, { delayMs: 60_000 }])('keep a message with %j, until the command in the refusal adds them again', (fields) =>
+    simulate(1, GROUPS, async (cluster) => {
+      const topics = await overlook(cluster, fields);
+      const { groups } = await topics.update('events', { perm: 6 });
+      expect(groups[1]?.error?.message).toContain("'ledgermq topic update events --group b --queues 8'");
+
+      assertApplied(await topics.update('events', { queues: 8 }, ['b']));
+      await cluster.sleep(60_000);
+      expect(messagesIn((await topics.describe(['events'])).flatMap(({ queues }) => queues))).toBe(1);
+    }),
+  );
+
+  test('go with the forced removal of their broker group', () =>
+    simulate(1, GROUPS, async (cluster) => {
+      await (await overlook(cluster)).remove('b', true);
+      await cluster.sleep(20_000);
+      expect(await holders(cluster, 'events')).toEqual(['a']);
+    }));
+});
+
 describe('a job queue that was created twice', () => {
   /** The one in `b` and `c` is hidden. */
   async function createTwice(cluster: Cluster, wanted = DEFAULT_TOPIC) {

@@ -1,8 +1,9 @@
 import { groupsOf } from '../../../../client/admin/every-group.ts';
 import { listGroups, listTopics } from '../../../../client/admin/partial-lists.ts';
 import { assertApplied, topicsOf } from '../../../../client/admin/topic-admin.ts';
-import { newestRecord, planRemove } from '../../../../client/admin/topic-plan.ts';
+import { closedIn, newestRecord, planRemove } from '../../../../client/admin/topic-plan.ts';
 import { checkTopicName, isDlqTopic, isSystemTopic, retryTopicOf, topicNotFound } from '../../../../protocol/names.ts';
+import { openPlaces } from '../../../../protocol/open-places.ts';
 import type { TopicDescription } from '../../../../protocol/operations/topics.ts';
 import { Op } from '../../../../protocol/operations.ts';
 import { Perm } from '../../../../protocol/perm.ts';
@@ -85,10 +86,19 @@ async function remove(request: RemotingRequest): Promise<Answer> {
   const topics = topicsOf(cluster.core);
   const described = await topics.describe([topic]);
   if (described.length === 0) return {};
-  const isLast = newestRecord(topic, described).placement.every((place) => place.brokerName === brokerName);
-  const record = isLast ? null : planRemove(topic, described, brokerName);
-  if (record !== null) assertApplied(await topics.put(record, described));
-  if (isLast) for (const outcome of await topics.delete(topic)) assertApplied(outcome);
+
+  const known = newestRecord(topic, described);
+  if (known.placement.every((place) => place.brokerName === brokerName)) {
+    for (const outcome of await topics.delete(topic)) assertApplied(outcome);
+    return {};
+  }
+
+  // A leader gives up only closed queues.
+  const isOpen = openPlaces(known.placement).some((place) => place.brokerName === brokerName);
+  if (isOpen) await topics.moveKeys(closedIn({ ...known, version: known.version + 1 }, [brokerName]), described, false);
+  const closed = await topics.describe([topic]);
+  const record = planRemove(topic, closed, brokerName);
+  if (record !== null) assertApplied(await topics.put(record, closed));
   return {};
 }
 
