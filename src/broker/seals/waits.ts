@@ -127,7 +127,7 @@ export class SealWaits implements Deadline, Lifecycle {
     }
   }
 
-  /** The time runs from the first consumer on. */
+  /** The time runs from the first consumer on, and begins again after a pause. */
   #checkDeadline(seal: Seal, group: string): void {
     const { clock, state } = this.#context;
     const topic = state.topics.withId(seal.topicId);
@@ -135,6 +135,7 @@ export class SealWaits implements Deadline, Lifecycle {
     if (topic === undefined || !(hasMembers || this.#consumers.popsStopAt(seal, group))) return;
 
     const wait = this.#waitOf(seal, group);
+    if (state.controls.isPaused(group)) wait.givesUpAtMs = null;
     wait.givesUpAtMs ??= clock.monotonicMs() + LENIENT_WAIT_MS;
     if (clock.monotonicMs() >= wait.givesUpAtMs) this.#pass(topic, seal, group, this.#earlyToken([seal]));
   }

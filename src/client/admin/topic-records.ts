@@ -188,24 +188,27 @@ export class TopicRecords {
     const silent = record.placement.find(({ brokerName }) => described.every(({ describedBy }) => describedBy !== brokerName));
     const unfenced = silent === undefined ? await fencingObstacle(this.port, record) : `broker group ${silent.brokerName} does not answer`;
     if (unfenced !== undefined) return { ...(await this.put(record, described)), unfenced };
-
-    try {
-      return await this.putSealed(record, described, { purpose: 'order', isLenient: true });
-    } catch (error) {
-      return this.#putAfterSeal(record, known, orInternal(error));
-    }
+    return this.#putLenient(record, described, 1);
   }
 
-  /** Completes a change whose seal has failed. @throws that failure, if another change has come first */
-  async #putAfterSeal(record: RequestBody<'topicPut'>, known: RequestBody<'topicPut'>, failure: LedgerError): Promise<TopicOutcome> {
+  /** @param retries how often to seal again @throws LedgerError if another change has come first */
+  async #putLenient(record: RequestBody<'topicPut'>, before: readonly DescribedTopic[], retries: number): Promise<TopicOutcome> {
+    const sealed = await this.putSealed(record, before, { purpose: 'order', isLenient: true }).catch(orInternal);
+    if (!(sealed instanceof LedgerError)) return sealed;
+
     const described = await this.describe([record.topic]);
     const newest = newestRecord(record.topic, described);
     if (isSameDefinition(newest, record)) return this.put(newest, described);
-    if (!isSameDefinition(newest, known)) throw failure;
+    if (!isSameDefinition(newest, newestRecord(record.topic, before))) throw sealed;
 
     // The decider may give the record's own version to the old placement, and two records of one version would conflict for good.
     const version = Math.max(record.version, newest.version) + 1;
-    return { ...(await this.put({ ...record, version }, described)), unfenced: `their seal has failed with ${failure.code}` };
+    if (sealed.code !== 'TOPIC_CONFLICT' || retries === 0)
+      return { ...(await this.put({ ...record, version }, described)), unfenced: `their seal has failed with ${sealed.code}` };
+
+    // A broker group is behind, or the topic was reopened. All need the same record before they can be sealed.
+    await this.put({ ...newest, version }, described);
+    return this.#putLenient({ ...record, version: version + 1 }, described, retries - 1);
   }
 
   async #has(brokerName: string, topic: string): Promise<boolean> {

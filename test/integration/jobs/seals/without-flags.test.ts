@@ -167,15 +167,14 @@ describe('a topic that cannot be sealed changes all the same, and the outcome sa
       { featureLevelAutoRaise: 'off' },
     ));
 
-  test.each([1, 2])('if the command stalls at step %i until the topic is reopened', (step) =>
+  test('if the command stalls twice until the topic is reopened', () =>
     inLab(6, async (lab) => {
       await create(lab);
-      const outcome = await lab.interrupted((at) => at === step && lab.sleep(2 * SEAL_MS)).update(topic, { queues: 5 });
+      const outcome = await lab.interrupted((at) => [2, 7].includes(at) && lab.sleep(2 * SEAL_MS)).update(topic, { queues: 5 });
       assertApplied(outcome);
-      expect(outcome.unfenced).toBeDefined();
-      expect(await queuesOf(lab)).toEqual(range(2).map(() => [3, 5]));
-    }),
-  );
+      expect(outcome.unfenced).toContain('TOPIC_CONFLICT');
+      expect(await queuesOf(lab)).toEqual(range(2).map(() => [5, 5]));
+    }));
 
   test.each(seedsOr([1, 2]))('if a broker group dies between the seals, seed %i', (seed) =>
     inLab(seed, async (lab) => {
@@ -189,6 +188,33 @@ describe('a topic that cannot be sealed changes all the same, and the outcome sa
     }),
   );
 });
+
+test.each([1, 2])('a command that stalls at step %i until the topic is reopened seals it again', (step) =>
+  inLab(6, async (lab) => {
+    await lab.app.admin().createTopic(topic, { queues: 2 }, ['a', 'b']);
+    const outcome = await lab.interrupted((at) => at === step && lab.sleep(2 * SEAL_MS)).update(topic, { queues: 5 });
+    assertApplied(outcome);
+    expect(outcome.unfenced).toBeUndefined();
+    expect(await queuesOf(lab)).toEqual(range(2).map(() => [4, 5]));
+  }),
+);
+
+test('the ten seconds do not pass while a consumer group is paused', () =>
+  inLab(8, async (lab) => {
+    const admin = lab.app.admin();
+    await admin.createTopic(topic, { queues: 1 }, ['a']);
+    const handled: string[] = [];
+    await READERS['ordered streams'](lab, (message) => lab.sleep(50).then(() => void handled.push(message.text())));
+    await admin.pauseGroup(group);
+    await send(lab, 'old');
+    await lab.topics.update(topic, { queues: 4 });
+    await send(lab, 'new');
+    await lab.sleep(60_000);
+
+    await admin.resumeGroup(group);
+    await lab.until(() => handled.length === 2 * KEYS.length);
+    expect(handled.indexOf('new')).toBe(KEYS.length);
+  }));
 
 test('a change that another one overtakes succeeds if they are the same, and otherwise undoes nothing', () =>
   inLab(7, async (lab) => {
