@@ -7,6 +7,7 @@ export interface Run {
   readonly worker: string;
   readonly brokerName: string;
   readonly attempt: number;
+  readonly token?: number | undefined;
   readonly beganMs: number;
   /** Infinity while it runs. */
   endedMs: number;
@@ -39,6 +40,8 @@ export interface Job {
 /** All jobs that the application has added, and what the journal says about them. */
 export class Account {
   readonly errors: (Entry & { readonly event: 'error' })[] = [];
+  /** The attempts of commands that may have moved keys without `--keep-order`. */
+  readonly hurriedChanges: { readonly beganMs: number; endedMs: number }[] = [];
   readonly #journal: Pick<Journal, 'newEntries'>;
   /** By queue and id. */
   readonly #jobs = new Map<string, Map<string, Job>>();
@@ -76,13 +79,13 @@ export class Account {
     }
   }
 
-  #begin({ run: name, id, queue, tag, worker, brokerName, attempt, atMs }: Entry & { readonly event: 'began' }): void {
+  #begin({ run: name, id, queue, tag, worker, brokerName, attempt, token, atMs }: Entry & { readonly event: 'began' }): void {
     const known = this.#jobs.get(queue)?.get(id);
     // The brokers add the jobs of schedules.
     assert.ok(known !== undefined || tag === 'schedule', `${worker} got ${id}, which was never added to ${queue}`);
     const job = known ?? this.open({ id, queue, tag, key: undefined, addedMs: -Infinity });
     const span = { beganMs: atMs, endedMs: Infinity, beganAt: this.#position, endedAt: Infinity };
-    const run: Run = { job, worker, brokerName, attempt, ...span, outcome: null };
+    const run: Run = { job, worker, brokerName, attempt, token, ...span, outcome: null };
     job.runs.push(run);
     this.#running.set(name, run);
   }

@@ -1,16 +1,18 @@
 import { describe, expect, test } from 'vitest';
 import { Account, type Job } from './account.ts';
 import { eachJobMeetsItsFate, noJobIsRepeated, onlyFailuresUseAttempts } from './audits.ts';
+import { fencingLosesNoWrite, withinDeadline } from './fencing.ts';
 import type { Entry, Outcome } from './journal.ts';
 import { keysKeepTheirOrder, onlyUncommittedAreRepeated } from './streams/audits.ts';
 
-/** @param texts the runs of each job, like `1 failed 0 5; 2 finished 9 12`: attempt, outcome, begin and end in ms. All jobs have one key */
+/** @param texts the runs of each job, like `1 failed 0 5; 2 finished 9 12`: attempt, outcome, begin and end in ms, and perhaps a token. All jobs have one key */
 function jobsOf(...texts: string[]): Job[] {
   const entries = texts.flatMap((id) =>
     id.split('; ').flatMap((run): Entry[] => {
-      const [attempt, outcome, beganMs, endedMs] = run.split(' ');
+      const [attempt, outcome, beganMs, endedMs, token] = run.split(' ');
+      const delivery = { id, queue: 'q', tag: '', brokerName: 'a', attempt: Number(attempt), token: Number(token) };
       return [
-        { event: 'began', worker: 'w', run, id, queue: 'q', tag: '', brokerName: 'a', attempt: Number(attempt), atMs: Number(beganMs) },
+        { event: 'began', worker: 'w', run, ...delivery, atMs: Number(beganMs) },
         { event: 'ended', worker: 'w', run, outcome: outcome as Outcome, atMs: Number(endedMs) },
       ];
     }),
@@ -63,4 +65,11 @@ describe('the audits of streams', () => {
     expect(() => keysKeepTheirOrder(jobsOf('1 finished 0 2; 1 finished 5 6', '1 finished 3 4'))).toThrow('overtook');
     expect(() => keysKeepTheirOrder(jobsOf('1 failed 0 2; 2 finished 5 6', '1 finished 3 4'))).toThrow('overtook');
   });
+});
+
+test('fencing may refuse a stale run, and the keys of a backlog that has outlasted the deadline', () => {
+  const audit = (...texts: string[]) => fencingLosesNoWrite(withinDeadline(jobsOf(...texts), [{ beganMs: 10, endedMs: 20 }]));
+  expect(() => audit('1 finished 0 9 1; 1 finished 2 3 2', '1 finished 4 5 2')).not.toThrow();
+  expect(() => audit('1 finished 0 9000 2', '1 finished 9001 9002 1')).toThrow('refused');
+  expect(() => audit('1 finished 0 11000 2', '1 finished 11001 11002 1')).not.toThrow();
 });

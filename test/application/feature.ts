@@ -1,5 +1,5 @@
 import type { JobContext, PoppedMessage } from '../../src/index.ts';
-import type { Job } from './account.ts';
+import type { Account, Job } from './account.ts';
 import type { QueueKind } from './queues.ts';
 import type { Setup } from './setup.ts';
 import type { Stage } from './stage.ts';
@@ -44,5 +44,5 @@ export interface Feature<Data extends object = object> {
   /** Like beforeDays(), but its work also outlasts the incidents after the days, with their promotion. */
   throughout?(stage: Stage<Data>): Promise<AfterDays>;
   /** Judges a whole run. @param jobs all jobs of one queue, also those of other features */
-  audit?(jobs: readonly Job[]): void;
+  audit?(jobs: readonly Job[], account: Account): void;
 }

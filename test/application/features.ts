@@ -27,6 +27,7 @@ import { retries } from './features/retries.ts';
 import { schedules } from './features/schedules.ts';
 import { tenants } from './features/tenants.ts';
 import { uniqueKeys } from './features/unique-keys.ts';
+import { urgency } from './features/urgency.ts';
 
 export const FEATURES: readonly Feature[] = [
   backlogs,
@@ -57,4 +58,5 @@ export const FEATURES: readonly Feature[] = [
   schedules,
   tenants,
   uniqueKeys,
+  urgency,
 ];

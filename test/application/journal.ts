@@ -14,6 +14,8 @@ export interface Delivery {
   readonly tag: string;
   readonly brokerName: string;
   readonly attempt: number;
+  /** Of a handler that writes through the guide's fencing. */
+  readonly token?: number | undefined;
 }
 
 export type Entry = { readonly worker: string; readonly atMs: number } & (

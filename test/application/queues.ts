@@ -7,6 +7,7 @@ export const BROKER_GROUPS = ['a', 'b', 'c'];
 export const DESERTED = 'deserted';
 export const TENANT_CONCURRENCY = 3;
 export const KEY_RATE = { messages: 1, perMs: 2_000 };
+export const NEWSLETTER_RATE = { messages: 2, perMs: 1_000 };
 export const INVOICE_LIMIT = { messages: 30, perMs: 1_000, concurrency: 6 };
 
 interface QueueSettings {
@@ -29,6 +30,7 @@ const KINDS = {
   invoices: { limit: () => INVOICE_LIMIT },
   // With one job at a time in each broker group, handlers begin in the order in which that group delivers.
   notices: { priorities: 4, limit: (brokerGroups) => ({ concurrency: brokerGroups }) },
+  newsletters: { priorities: 2, limit: () => NEWSLETTER_RATE },
   reports: {},
   // A worker with one handler is often busy when another broker group delivers, and then returns the job.
   texts: { work: { concurrency: 1 }, limit: () => ({ perKey: KEY_RATE }) },

@@ -58,7 +58,10 @@ export class Worker {
 
   /** Runs the handlers of the jobs' features. All runs end with the last one, because the client reports a batch as a whole. */
   readonly #runAll = async (jobs: readonly PoppedMessage[], context: JobContext): Promise<PromiseSettledResult<unknown>[]> => {
-    const begun = (jobs as readonly ReceivedJob[]).map((job) => ({ job, end: this.journal.begin(deliveryOf(job)) }));
+    const begun = (jobs as readonly ReceivedJob[]).map((job) => ({
+      job,
+      end: this.journal.begin({ ...deliveryOf(job), token: context.fencingToken }),
+    }));
     for (const job of jobs) spoil(job, this.journal.errorsOf(job.topic));
     await this.takeAMoment();
 

@@ -44,7 +44,7 @@ export async function workloadsOf(application: Application, features: readonly F
         whileGroupIsAway: async (brokerName) => (brokerNames.has(brokerName) ? undefined : feature.whileOtherGroupIsAway?.(stage)),
         beforeDays: async () => feature.beforeDays?.(stage),
         throughout: async () => feature.throughout?.(stage),
-        audit: () => feature.audit?.(stage.jobs),
+        audit: () => feature.audit?.(stage.jobs, application.account),
       });
     }
   }

@@ -1,16 +1,17 @@
 import assert from 'node:assert/strict';
 import { type Job, mostAtOnce, runsOf } from '../account.ts';
 import type { Feature } from '../feature.ts';
+import { fencingLosesNoWrite, withinDeadline } from '../fencing.ts';
 
 export const order: Feature<{ readonly failsOnce: boolean }> = {
   name: 'order',
-  promise: 'with order by key, the jobs of a key run one at a time, in the order of the calls',
+  promise: 'with order by key, the jobs of a key run one at a time, in the order of the calls, and with rising tokens',
   queues: ['tracking'],
   async round(stage) {
     const add = (_: unknown, at: number) => stage.add({ failsOnce: stage.random.chance(0.1) }, { orderingKey: `parcel-${at % 3}` });
     const jobs: Job[] = await Promise.all(Array.from({ length: 15 }, add));
     await stage.untilRun('finished', ...jobs);
-    for (const ofKey of Map.groupBy(jobs, ({ key }) => key).values()) {
+    for (const ofKey of Map.groupBy(withinDeadline(jobs, stage.application.account.hurriedChanges), ({ key }) => key).values()) {
       const places = runsOf(ofKey).map(({ job }) => ofKey.indexOf(job));
       assert.deepEqual(
         places,
@@ -21,8 +22,10 @@ export const order: Feature<{ readonly failsOnce: boolean }> = {
   handle({ data, attempts }) {
     if (data.failsOnce && attempts === 0) throw new Error('the carrier is down');
   },
-  audit(jobs) {
-    for (const [key, ofKey] of Map.groupBy(jobs, ({ key }) => key))
+  audit(jobs, { hurriedChanges }) {
+    const timely = withinDeadline(jobs, hurriedChanges);
+    fencingLosesNoWrite(timely.filter(({ tag }) => tag === order.name));
+    for (const [key, ofKey] of Map.groupBy(timely, ({ key }) => key))
       if (key !== undefined) assert.ok(mostAtOnce(ofKey) <= 1, `jobs of ${key} ran at the same time`);
   },
 };

@@ -28,9 +28,11 @@ export type Command = (topics: TopicAdmin, groups: GroupPort) => Promise<void>;
 export class Interruptions {
   readonly #scene: Scene;
   readonly #steps = new Set<string>();
+  readonly #kills: 'eachStep' | 'none';
   #lastMs = -Infinity;
 
-  constructor(scene: Scene) {
+  constructor(scene: Scene, kills: 'eachStep' | 'none' = 'eachStep') {
+    this.#kills = kills;
     this.#scene = scene;
   }
 
@@ -53,7 +55,7 @@ export class Interruptions {
       ended.resolve(how);
     };
     const groups = watched(groupsOf(core), async (step, brokerName, ask) => {
-      if (this.#steps.has(step)) return ask();
+      if (this.#kills === 'none' || this.#steps.has(step)) return ask();
       // The command would pass its other steps while the last victim is down.
       const before = interruption;
       interruption = before.then(() =>

@@ -4,11 +4,14 @@ import { ADMIN_TIMEOUT_MS } from '../../../src/client/admin/every-group.ts';
 import { type MoveOutcome, ScheduleAdmin } from '../../../src/client/admin/schedules.ts';
 import { assertApplied } from '../../../src/client/admin/topic-admin.ts';
 import { homeOf } from '../../../src/client/admin/topic-home.ts';
+import { messagesIn } from '../../../src/protocol/operations/topics.ts';
+import { Op } from '../../../src/protocol/operations.ts';
 import type { Incident } from '../director.ts';
 import { uniqueKeys } from '../features/unique-keys.ts';
 import { FEATURES } from '../features.ts';
 import { BROKER_GROUPS, QUEUES } from '../queues.ts';
-import { ORDERS } from '../streams/readers.ts';
+import { ACCOUNTING, ORDERS } from '../streams/readers.ts';
+import { DAY_MS, DAYS } from '../times.ts';
 import type { Halves } from './incidents.ts';
 import { type Command, Interruptions } from './interruptions.ts';
 import { type RunOptions, wholeStory } from './run.ts';
@@ -16,11 +19,14 @@ import type { Scene } from './scene.ts';
 
 export const RESCALING: RunOptions = {
   // Each broker group of a spread queue knows only its own deduplication keys, and a drain does not carry them over.
-  features: FEATURES.map((feature) => ({ ...feature, avoidsSpread: feature === uniqueKeys })),
-  story: (scene) => wholeStory(scene, rescalings(scene)),
+  features: FEATURES.map((feature) => ({ ...feature, avoidsSpread: feature.avoidsSpread === true || feature === uniqueKeys })),
+  async story(scene) {
+    await administer(scene, retainOrders);
+    await wholeStory(scene, rescalings(scene));
+  },
 };
 
-/** Each job queue leaves a broker group before the days, and returns after them. */
+/** Each job queue leaves a broker group before the days, and returns after them. Half of the commands that have `--keep-order` go without it. */
 function rescalings(scene: Scene): Halves {
   const [drained, ...others] = scene.random.shuffle(BROKER_GROUPS) as [string, ...string[]];
   const homes = QUEUES.filter(({ isSpread }) => !isSpread).map(({ name }) => ({ name, home: homeOf(name, BROKER_GROUPS) }));
@@ -35,15 +41,61 @@ function rescalings(scene: Scene): Halves {
       for (const command of scene.random.shuffle(commands)) await interruptions.run(command);
     },
   });
+  const change = (title: string, keepsOrder: boolean, commandOf: (keepsOrder: boolean) => Command): Incident =>
+    keepsOrder ? incident(`${title} with --keep-order`, commandOf(true)) : incident(title, hurried(scene, commandOf(false)));
+  const growsInOrder = scene.random.chance(0.5);
+  const drainsInOrder = scene.random.chance(0.5);
+  const undoing = change('the drain is undone', !drainsInOrder, (keepsOrder) => undo(drained, keepsOrder));
   return [
-    [incident(`${ORDERS} grows`, grow(3)), incident('job queues move', ...away), incident(`${drained} is drained`, drain(drained))],
-    [incident(`${ORDERS} grows`, grow(5)), incident('job queues move back', ...back), incident('the drain is undone', undo(drained))],
+    [
+      change(`${ORDERS} grows`, growsInOrder, (keepsOrder) => grow(3, keepsOrder)),
+      incident('job queues move', ...away),
+      change(`${drained} is drained`, drainsInOrder, (keepsOrder) => drain(drained, keepsOrder)),
+    ],
+    [
+      change(`${ORDERS} grows`, !growsInOrder, (keepsOrder) => grow(5, keepsOrder)),
+      incident('job queues move back', ...back),
+      { ...undoing, happen: () => administer(scene, refusedRemoval(scene, drained)).then(undoing.happen) },
+    ],
   ];
 }
 
-function grow(queues: number): Command {
+/** Runs a command without a kill. */
+const administer = (scene: Scene, command: Command): Promise<void> => new Interruptions(scene, 'none').run(command);
+
+/** Enters each attempt into the account. A killed one lasts until the next. */
+function hurried({ application: { account, setup } }: Scene, command: Command): Command {
+  const noteEnd = (): void => {
+    for (const attempt of account.hurriedChanges) attempt.endedMs = Math.min(attempt.endedMs, setup.nowMs());
+  };
+  return async (...parts) => {
+    noteEnd();
+    account.hurriedChanges.push({ beganMs: setup.nowMs(), endedMs: Infinity });
+    await command(...parts);
+    noteEnd();
+  };
+}
+
+const retainOrders: Command = async (_, groups) => {
+  const retention = { name: ORDERS, retentionMs: 2 * DAYS * DAY_MS, maxBytes: 2 ** 30 };
+  for (const brokerName of BROKER_GROUPS) await groups.askLeader(brokerName, Op.retentionSet, retention, ADMIN_TIMEOUT_MS);
+};
+
+/** The days have deleted no order, and neither may a removal. */
+function refusedRemoval({ application }: Scene, brokerName: string): Command {
   return async (topics) => {
-    assertApplied(await topics.update(ORDERS, { queues }, undefined, true));
+    const consumed = application.account.jobsOf(ACCOUNTING.name).filter(({ runs }) => runs.length > 0);
+    const described = await topics.describe([ORDERS]);
+    assert.ok(messagesIn(described.flatMap(({ queues }) => queues)) >= consumed.length, 'retention has deleted orders');
+
+    const kept = messagesIn(described.find(({ describedBy }) => describedBy === brokerName)?.queues ?? []);
+    await assert.rejects(topics.remove(brokerName, false), new RegExp(`the retention of ${ORDERS} keeps ${kept} message`));
+  };
+}
+
+function grow(queues: number, keepsOrder: boolean): Command {
+  return async (topics) => {
+    assertApplied(await topics.update(ORDERS, { queues }, undefined, keepsOrder));
     assert.ok((await topics.describe([ORDERS])).some((topic) => topic.queues.length === queues));
   };
 }
@@ -52,16 +104,16 @@ function move(queue: string, to: string): Command {
   return async (topics) => assertApplied(await topics.move(queue, to, assertCarried));
 }
 
-function drain(brokerName: string): Command {
+function drain(brokerName: string, keepsOrder: boolean): Command {
   return async (topics, groups) => {
-    for (const outcome of await topics.drain(brokerName, true)) assertApplied(outcome);
+    for (const outcome of await topics.drain(brokerName, keepsOrder)) assertApplied(outcome);
     assertCarried({ schedules: await new ScheduleAdmin(groups, ADMIN_TIMEOUT_MS).moveFrom(brokerName) });
   };
 }
 
-function undo(brokerName: string): Command {
+function undo(brokerName: string, keepsOrder: boolean): Command {
   return async (topics) => {
-    for (const outcome of await topics.open(brokerName, true, assertCarried)) assertApplied(outcome);
+    for (const outcome of await topics.open(brokerName, keepsOrder, assertCarried)) assertApplied(outcome);
   };
 }
 

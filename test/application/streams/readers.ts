@@ -63,18 +63,18 @@ async function start(worker: Worker, reader: Reader): Promise<void> {
 }
 
 function programOf(worker: Worker, reader: Reader): Partial<ConsumerOptions> {
-  const handler = (message: ReceivedMessage): Promise<void> => handle(worker, reader, message);
+  const handler = (message: ReceivedMessage, token?: number): Promise<void> => handle(worker, reader, message, token);
   switch (reader.kind) {
     case 'loop':
       return {};
     case 'settledBatches':
-      return { batchHandler: (messages) => Promise.allSettled(sorted(messages).map(handler)) };
+      return { batchHandler: (messages) => Promise.allSettled(sorted(messages).map((message) => handler(message))) };
     case 'atomicBatches':
-      return { batchHandler: (messages) => insertAll(worker, reader, messages) };
+      return { batchHandler: (messages, { fencingToken }) => insertAll(worker, reader, messages, fencingToken) };
     case 'ordered':
       return withStateOfQueues(worker, reader, handler);
     default:
-      return { handler };
+      return { handler: (message) => handler(message) };
   }
 }
 
@@ -82,7 +82,7 @@ function programOf(worker: Worker, reader: Reader): Partial<ConsumerOptions> {
 function withStateOfQueues(
   worker: Worker,
   { name }: Reader,
-  handler: (message: ReceivedMessage) => Promise<void>,
+  handler: (message: ReceivedMessage, token: number) => Promise<void>,
 ): Partial<ConsumerOptions> {
   const loaded = new Set<string>();
   const keyOf = ({ brokerName, queueId }: MessageQueue): string => `${brokerName}/${queueId}`;
@@ -101,22 +101,22 @@ function withStateOfQueues(
       for (const queue of queues) loaded.delete(expectLoaded(queue, true));
       await worker.takeAMoment();
     },
-    handler(message, { queue }) {
+    handler(message, { queue, fencingToken }) {
       expectLoaded(queue, true);
-      return handler(message);
+      return handler(message, fencingToken);
     },
   };
 }
 
-function begin({ journal }: Worker, { name }: Reader, message: ReceivedMessage): (outcome: Outcome) => void {
+function begin({ journal }: Worker, { name }: Reader, message: ReceivedMessage, token?: number): (outcome: Outcome) => void {
   const { data, brokerName, reconsumeTimes } = message;
   spoil(message, journal.errorsOf(name));
-  return journal.begin({ id: (data as OrderEvent).id, queue: name, tag: '', brokerName, attempt: reconsumeTimes + 1 });
+  return journal.begin({ id: (data as OrderEvent).id, queue: name, tag: '', brokerName, attempt: reconsumeTimes + 1, token });
 }
 
-async function handle(worker: Worker, reader: Reader, message: ReceivedMessage): Promise<void> {
+async function handle(worker: Worker, reader: Reader, message: ReceivedMessage, token?: number): Promise<void> {
   const { id, failsOnce } = message.data as OrderEvent;
-  const end = begin(worker, reader, message);
+  const end = begin(worker, reader, message, token);
   await worker.takeAMoment();
 
   const { flags } = worker.setup;
@@ -129,9 +129,9 @@ async function handle(worker: Worker, reader: Reader, message: ReceivedMessage):
 }
 
 /** One statement stores all rows or none. So this reader gets on only if failed batches are split. */
-async function insertAll(worker: Worker, reader: Reader, messages: readonly ReceivedMessage[]): Promise<void> {
+async function insertAll(worker: Worker, reader: Reader, messages: readonly ReceivedMessage[], token: number): Promise<void> {
   await worker.takeAMoment();
   const isRefused = messages.length > 1 && messages.some(({ data }) => (data as OrderEvent).failsOnce);
-  for (const message of messages) begin(worker, reader, message)(isRefused ? 'failed' : 'finished');
+  for (const message of messages) begin(worker, reader, message, token)(isRefused ? 'failed' : 'finished');
   if (isRefused) throw new Error('the statement is too large');
 }
