@@ -163,6 +163,9 @@ describe('a topic that cannot be sealed changes all the same, and the outcome sa
         const outcomes = [await lab.topics.update(topic, { queues: 5 }), ...(await lab.topics.drain('b'))];
         for (const outcome of outcomes) assertApplied(outcome);
         expect(outcomes.map(({ unfenced }) => unfenced)).toEqual(range(3).map(() => 'broker group b is below feature level 13'));
+
+        await lab.app.admin().updateTopic(topic, { queues: 6 });
+        expect(lab.warnings).toEqual([expect.stringContaining('fencing tokens may have fallen')]);
       },
       { featureLevelAutoRaise: 'off' },
     ));
