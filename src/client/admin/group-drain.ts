@@ -119,6 +119,12 @@ export class GroupDrain {
    */
   async remove(force: boolean, onLoss?: (what: string) => void): Promise<TopicOutcome[]> {
     if (force) await this.drain(false);
+    else {
+      // Clients up to 0.5.0 lose track of a job that moves, so a removal that must wait anyway moves none.
+      await this.#carry('out', false);
+      this.#assertEmpty(await leftOn(this.#port, this.#brokerName, 'beforeMoves'));
+    }
+
     // An obstacle is reported, so nothing is tried for a queue that has nothing to lose.
     const hasDelayed = await mayHaveDelayed(this.#port, this.#brokerName);
     const carried = await this.#carry('out', false, ({ dedup }) => hasDelayed || (dedup?.keys ?? 0) > 0);

@@ -28,6 +28,8 @@ interface Group {
   readonly retentions: ReadonlyMap<string, LongerRetention>;
   /** From before the backlogs were counted. */
   readonly delays: DelayListResponse;
+  /** The job queues whose delayed jobs are about to leave. */
+  readonly moving: ReadonlySet<string>;
 }
 
 /** For each kind of kept messages, the reasons that it gives against a removal. */
@@ -42,7 +44,7 @@ const SEARCHES: Record<KeptKind, (group: Group) => Promise<string[]>> = {
 };
 
 /** Returns the reasons why a broker group cannot be removed, as text. */
-export async function leftOn(port: GroupPort, brokerName: string): Promise<string[]> {
+export async function leftOn(port: GroupPort, brokerName: string, when: 'beforeMoves' | 'afterMoves' = 'afterMoves'): Promise<string[]> {
   const ask: Ask = async (op, body, timeoutMs = ADMIN_TIMEOUT_MS) => (await port.askLeader(brokerName, op, body, timeoutMs)).body;
   const { topics } = await ask(Op.topicList, { topics: [] });
   const open = topics.filter((topic) => !isDrained(topic, brokerName));
@@ -50,8 +52,9 @@ export async function leftOn(port: GroupPort, brokerName: string): Promise<strin
 
   const delays = await listDelays(ask);
   const retentions = new Map((await ask(Op.retentionList, {})).retentions.map((retention) => [retention.name, retention]));
+  const moving = new Set(topics.flatMap(({ topic, movedAway }) => (when === 'beforeMoves' && movedAway !== undefined ? topic : [])));
   const left: string[] = [];
-  for (const kind of KEPT_KINDS) left.push(...(await SEARCHES[kind]({ port, brokerName, ask, topics, retentions, delays })));
+  for (const kind of KEPT_KINDS) left.push(...(await SEARCHES[kind]({ port, brokerName, ask, topics, retentions, delays, moving })));
   return left.length > MAX_NAMED ? [...left.slice(0, MAX_NAMED), `and ${left.length - MAX_NAMED} more`] : left;
 }
 
@@ -124,9 +127,13 @@ async function transactionsIn({ ask }: Group): Promise<string[]> {
 }
 
 /** Counts before and after the backlogs: a message that becomes due or fails meanwhile would be in neither answer. */
-async function delayedIn({ ask, delays }: Group): Promise<string[]> {
-  const waiting = waitingText(await listDelays(ask)) ?? waitingText(delays);
-  return waiting === null ? [] : [waiting];
+async function delayedIn({ ask, delays, moving }: Group): Promise<string[]> {
+  const stays = ({ waitingIn = [] }: DelayListResponse): boolean =>
+    waitingIn.length === 0 || waitingIn.some(({ topic }) => !moving.has(topic));
+  return [await listDelays(ask), delays]
+    .filter(stays)
+    .flatMap((list) => waitingText(list) ?? [])
+    .slice(0, 1);
 }
 
 const listDelays = (ask: Ask): Promise<DelayListResponse> => ask(Op.delayList, { maxBuckets: 0, countsWaiting: true }, COUNT_TIMEOUT_MS);

@@ -31,7 +31,8 @@ test('a removal takes the delayed jobs of a job queue along, and waits for those
 
     await topics.drain('a');
     expect(await delayed()).toEqual([2, 0, 0]);
-    await expect(topics.remove('a', false)).rejects.toThrow('1 message for later (delayed in spread)');
+    await expect(topics.remove('a', false)).rejects.toThrow('delayed in spread');
+    expect(await delayed()).toEqual([2, 0, 0]);
     await spread.remove(staying);
     await topics.remove('a', false);
     expect(await queue.state(job)).toMatchObject({ state: 'delayed' });
