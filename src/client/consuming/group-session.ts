@@ -150,8 +150,6 @@ export class GroupSession {
       this.#epoch = 0;
       this.#placed = body.placed === true;
       this.take(this.#newerThan(body) ?? body);
-      // Until a heartbeat says so, the leader holds the member back when keys move.
-      if (this.#options.isUnordered === true && !this.#closed) this.#heartbeat();
     } catch (error) {
       if (!(error instanceof LedgerError)) throw error;
       delayMs = REJOIN_DELAY_MS;

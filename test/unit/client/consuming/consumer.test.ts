@@ -329,7 +329,7 @@ describe('push consumer', () => {
     const joins = group.requests.filter(({ op }) => op === Op.groupJoin).map(({ body }) => body as GroupJoinRequest);
     expect(joins.map((join) => join.sessionTimeoutMs)).toEqual([sessionTimeoutMs]);
     const beats = group.requests.filter(({ op }) => op === Op.groupHeartbeat).map(({ atMs }) => atMs);
-    expect(beats).toHaveLength(6);
+    expect(beats).toHaveLength(5);
     for (let i = 1; i < beats.length; i++) expect(Math.abs((beats[i] as number) - (beats[i - 1] as number) - heartbeatMs)).toBeLessThan(50);
   });
 
