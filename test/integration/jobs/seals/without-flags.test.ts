@@ -67,7 +67,9 @@ describe.each(Object.entries(READERS))('the fencing of %s refuses no write', (_,
 
 test('a drained job queue keeps its tokens rising without the setting `order`, also if the clock of its old group is ahead', () =>
   inLab(2, async (lab) => {
-    lab.setClockAhead('a', 5_000);
+    lab.setClockAhead('a', 20_000);
+    // Log time follows a jump slowly.
+    await lab.sleep(120_000);
     await lab.app.admin().createTopic(topic, { queues: 2 }, ['a']);
     const { writes, handler, round } = fenced(lab);
     await READERS['workers with order by key'](lab, handler);
