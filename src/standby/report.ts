@@ -26,6 +26,8 @@ const copyReport = map({
   isInLongRead: optional(bool),
   /** The other site echoes its calls. Missing: that is unknown, or one of the sites has version 0.5.0. */
   isHeard: optional(bool),
+  /** It cannot take further entries. Missing up to version 0.6.0. */
+  isDiskFull: optional(bool),
   /** Why it cannot write its calls. */
   callError: optional(text),
 });

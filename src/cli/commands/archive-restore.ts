@@ -21,6 +21,7 @@ interface RestoreFlags extends Record<string, unknown> {
 
 const DRILL =
   'the replica has no archiveUrl, so this counts as a drill, and the cluster reports no missing broker group until it has an archive. If clients will move to this cluster, restore with the setting archiveUrl';
+const SHIFTED = 'its offsets will be shifted, so that no reader skips later messages; --keep-offsets prevents that';
 const DELETED_AGAIN =
   'if other broker groups kept running, a topic that they have deleted since the restored time is deleted here, too. `ledgermq archive replay TOPIC --from URL --create --groups --waiting` brings it back';
 
@@ -64,6 +65,7 @@ async function run(context: Context, { from, time, history, replace = false, kee
   note(context, `the restored group will have feature level ${RESTORED_LEVEL}, whatever it had then; older releases cannot run it`);
   const isDrill = !replace && archiveUrl === '';
   if (isDrill) note(context, DRILL);
+  if (!keepOffsets) note(context, SHIFTED);
   if (replace) note(context, DELETED_AGAIN);
   using _directory = await holdDirectory(dataDir);
   const progress = new Progress(context, 2_000);

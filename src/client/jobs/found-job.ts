@@ -1,4 +1,4 @@
-import { LedgerError } from '../../protocol/errors.ts';
+import { asLedgerError, LedgerError } from '../../protocol/errors.ts';
 import type { Admin } from '../admin/admin.ts';
 import type { ReceivedMessage } from '../message.ts';
 import type { JobState } from '../results/job-state.ts';
@@ -14,6 +14,17 @@ export interface FoundJob<Data = unknown> extends JobState {
 
 const isNotFound = (error: unknown): boolean => error instanceof LedgerError && error.code === 'MESSAGE_NOT_FOUND';
 
+/** A dead letter outlasts the job in its topic. And a job that moves to another broker group can escape one search. */
+async function searchAgain(admin: Admin, { group, letter }: JobState, msgId: string): Promise<ReceivedMessage> {
+  try {
+    if (letter !== undefined) return (await admin.deadLetters(group).get({ brokerName: letter.brokerName, offset: letter.offset })).message;
+  } catch (error) {
+    // The permission for the topic is enough to ask.
+    if (asLedgerError(error).code !== 'NO_PERMISSION') throw error;
+  }
+  return await admin.message(msgId);
+}
+
 /** @returns null if there is no such job, or no longer */
 export async function findJob(admin: Admin, group: string, topic: string | TypedTopic, job: JobId): Promise<FoundJob | null> {
   // A key is resolved once, so that state and body are those of one job.
@@ -21,8 +32,9 @@ export async function findJob(admin: Admin, group: string, topic: string | Typed
   const state = msgId === undefined ? null : await admin.jobState(group, nameOf(topic), msgId);
   if (msgId === undefined || state === null) return null;
   try {
-    // A job that moves to another broker group can escape one search.
-    const message = await admin.message(msgId).catch((error) => (isNotFound(error) ? admin.message(msgId) : Promise.reject(error)));
+    const message = await admin
+      .message(msgId)
+      .catch((error) => (isNotFound(error) ? searchAgain(admin, state, msgId) : Promise.reject(error)));
     if (isTypedTopic(topic)) Object.defineProperty(message, 'data', { get: () => topic.parse(message) });
     return { ...state, msgId: message.msgId, message };
   } catch (error) {

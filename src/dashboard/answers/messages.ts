@@ -102,6 +102,8 @@ export async function wantedMessage(sources: Sources, query: Query): Promise<See
   return seen;
 }
 
+const OLD_LETTER_HINT = 'If retention has left only its dead letter, `ledgermq message status ID --topic TOPIC` finds that';
+
 function lookUp({ cluster }: Sources, query: Query): Promise<SeenMessage> {
   const id = query.text('id');
   if (id === null) {
@@ -110,7 +112,7 @@ function lookUp({ cluster }: Sources, query: Query): Promise<SeenMessage> {
   }
   return findByAnyId(cluster, null, anyIdOf(id), ANSWER_MS).catch((error: unknown) => {
     const isMissing = error instanceof LedgerError && error.code === 'MESSAGE_NOT_FOUND';
-    throw isMissing ? new LedgerError(error.code, `${error.detail}. ${DUPLICATE_ID_HINT}`) : error;
+    throw isMissing ? new LedgerError(error.code, `${error.detail}. ${OLD_LETTER_HINT}. ${DUPLICATE_ID_HINT}`) : error;
   });
 }
 

@@ -138,7 +138,8 @@ export class FollowedLog {
     for (const step of runsOf(groups, STEP_SHARE * this.files.log.verifier.segmentBytes)) {
       await this.#untilFreed();
       await this.#writer.appendGroups(step);
-      await this.#applyAll();
+      // Only a written step shows in the free space, and only a written segment is compressed.
+      await (this.files.log.diskFull ? this.settled() : this.#applyAll());
     }
   }
 

@@ -54,16 +54,15 @@ export class LogCopy {
   /** Names the cause and the remedy. Rejects with a DiskError. */
   async describeFullDisk(): Promise<string> {
     const { io, config } = this.#ports;
-    const { totalBytes } = await io.disk.space(config.dataDir);
-    const log = this.#log?.files.log;
-    const volume = `its volume of ${formatSize(totalBytes)}`;
-    const use =
-      log === undefined
-        ? `${volume} has no room for the log`
-        : `the log takes ${formatSize(log.diskBytes(log.start.position, log.endPosition))} of ${volume}`;
     if (this.#log?.isFreeingSpace === true)
-      return `its disk is full until old segments are deleted or compressed: ${use}. If that lasts, remove other files from the volume, or enlarge it`;
-    return `its disk is full, and site ${config.standbyOf} still had all of this log: ${use}. Remove other files from the volume, or make it as large as those of that site`;
+      return 'its disk is full until it has deleted or compressed old segments; try again in a moment';
+
+    const { totalBytes, freeBytes } = await io.disk.space(config.dataDir);
+    const log = this.#log?.files.log;
+    const usedBytes = totalBytes - freeBytes;
+    const logBytes = Math.min(usedBytes, log?.diskBytes(log.start.position, log.endPosition) ?? 0);
+    const use = log === undefined ? '' : `: the log takes ${formatSize(logBytes)}, and other files ${formatSize(usedBytes - logBytes)}`;
+    return `its disk of ${formatSize(totalBytes)} is full${use}. Remove files that are not LedgerMQ's, or make it as large as the disks of site ${config.standbyOf}`;
   }
 
   /** Ends a long replay. */

@@ -59,6 +59,8 @@ export class StandbyReplica {
   #finalFor = 0;
   #unplanned: { readonly error: unknown; readonly untilMs: number } | null = null;
   #problem = '';
+  /** The problem is a full disk. */
+  #isDiskFull = false;
   #wake: () => void = () => undefined;
   #hasProbed = false;
   #isStopped = false;
@@ -128,6 +130,7 @@ export class StandbyReplica {
       isComplete: this.#finalFor > 0 && log?.files.state.archive.supersededBy === this.#finalFor,
       groups: status?.groups.length ?? 0,
       isInLongRead,
+      ...(this.#isDiskFull && { isDiskFull: true }),
       ...(isHeard !== undefined && { isHeard }),
       ...(error !== '' && { callError: error.slice(0, MAX_TEXT) }),
     } as const;
@@ -158,13 +161,14 @@ export class StandbyReplica {
     this.#reading = null;
     if (this.#isStopped && error instanceof StoreError) return false;
     if (error instanceof StoreError) this.#setProblem(error.message);
-    else if (isOutOfSpace(error)) this.#setProblem(await this.#copy.describeFullDisk());
+    else if (isOutOfSpace(error)) this.#setProblem(await this.#copy.describeFullDisk(), true);
     else if (isDamage(error)) await this.#discard(error.message);
     else throw error;
     return false;
   }
 
-  #setProblem(problem: string): void {
+  #setProblem(problem: string, isDiskFull = false): void {
+    this.#isDiskFull = isDiskFull;
     const text = problem.slice(0, MAX_TEXT);
     if (text !== '' && text !== this.#problem) this.#ports.onEvent('standby waits', { reason: text });
     this.#problem = text;

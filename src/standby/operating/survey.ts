@@ -118,6 +118,8 @@ export function doubtOf({ clusterId, standbyOf }: Site, { brokerName, reports, h
     return `${group} would not notice a promotion; upgrade it, and give all its replicas the setting standbyOf=${clusterId}`;
   if (first.featureLevel < LevelOf.standby)
     return `${group} cannot stop at feature level ${first.featureLevel}; run \`ledgermq cluster upgrade\` there`;
+  if (majorityOf(reports, (copy) => isFollowing(copy) && copy.isDiskFull !== true).length === 0)
+    return `the last entries of ${group} would find no room at this site`;
   const lagMs = Math.min(...copies.map((copy) => copy.lagMs));
   return lagMs > BEHIND_MS ? `the newest moment of ${group} that this site has is ${Math.round(lagMs / 1_000)} s old` : null;
 }

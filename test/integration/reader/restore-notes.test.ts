@@ -44,9 +44,11 @@ test('a restore without an archive says that missing broker groups go unreported
   const unreported = /counts as a drill.*reports no missing broker group until it has an archive/;
   const { stderr: plain } = await restore(100);
   expect(plain).toMatch(unreported);
+  expect(plain).toContain('offsets will be shifted');
 
   const { stderr: keeping } = await restore(101, '--keep-offsets');
   expect(keeping).toMatch(unreported);
+  expect(keeping).not.toContain('offsets will be shifted');
 
   const { stderr: real } = await restore(102, '--archive-url', broker.path('archive'), '--archive-key-file', 'none');
   expect(real).not.toContain('counts as a drill');

@@ -589,15 +589,15 @@ test('a store that is down delays the start of a site by ten seconds, and no lat
   expect(world.hosts('east').map((host) => problem(world, host))).toContainEqual(expect.stringContaining('would not notice a promotion'));
 });
 
-test('a standby whose disk is filled by other files says so, and goes on when they are removed', async () => {
+test('a standby whose disk is filled by other files says so, refuses a planned promotion, and goes on when they are removed', async () => {
   using world = await running(ALONE);
   const { disk } = world.machine('west-a1');
   const { capacityBytes } = disk;
   disk.capacityBytes = disk.usedBytes();
   await world.until('its disk is full', () => world.report('west-a1')?.problem !== '');
-  expect(world.report('west-a1')?.problem).toMatch(
-    /site east still had all of this log: the log takes [\d.]+ \w+ of its volume of [\d.]+ \w+. Remove other files/,
-  );
+  expect(world.report('west-a1')?.problem).toMatch(/is full: the log takes [\d.]+ \w+, and other files [\d.]+ \w+. Remove files/);
+  await expect(world.run('west', planned)).rejects.toThrow(/would find no room/);
+  expect(world.count('group superseded')).toBe(0);
 
   disk.capacityBytes = capacityBytes;
   await world.until('it goes on', () => world.report('west-a1')?.problem === '');

@@ -1,3 +1,4 @@
+import { LogWriter } from '../../../src/archive/restore/log-writer.ts';
 import { OffsetRuns } from '../../../src/broker/pop/state/offset-runs.ts';
 import { Slicer } from '../../../src/broker/pull/slices.ts';
 import { CopyCosts, type Survey } from '../../../src/broker/retention/backlog/copy-costs.ts';
@@ -32,6 +33,7 @@ const spareOnly = (change: (backlogs: Backlog[]) => unknown[]) => () =>
 export const rushStandby = (): (() => void) =>
   together(
     patchGetter(FollowedLog.prototype, 'isFreeingSpace', () => false),
+    patch(LogWriter.prototype, 'durable', () => () => Promise.resolve()),
     patch(Snapshots.prototype, 'leaderBeginsAt', () => () => {}),
   );
 

@@ -232,9 +232,9 @@ export class Kept {
     for (const { message } of letters.slice(1)) this.#owed.delete(message.msgId);
     for (const [id] of this.#owed) {
       const queue = client.jobs(this.state);
-      const found = await queue.state(id);
-      if (found?.state !== 'deadLetter' || !found.reason?.includes(REASON) || !(await queue.retry(id)))
-        throw new Violation('backlog deleted', `${this.name}: the oldest letter is ${JSON.stringify(found)}, or cannot be retried`);
+      const found = await queue.get(id);
+      if (found?.state !== 'deadLetter' || !found.reason?.includes(REASON) || !this.#compare(found.message) || !(await queue.retry(id)))
+        throw new Violation('backlog deleted', `${this.name}: the oldest letter is ${found?.state}, or cannot be retried`);
     }
   }
 

@@ -282,7 +282,7 @@ export async function upgradeFullStandby(seed: number, plantBug: () => () => voi
   const removeBug = plantBug();
   const failure = await group.resumeStandby().catch((error: Error) => error);
   removeBug();
-  if (!failure?.message.includes('disk is full')) throw new Violation('not live', `the standby was to fill its disk: ${failure}`);
+  if (!failure?.message.includes('is full')) throw new Violation('not live', `the standby was to fill its disk: ${failure}`);
 
   group.pauseStandby();
   await group.promoteStandby(true);

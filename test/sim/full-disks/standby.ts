@@ -26,8 +26,8 @@ export class Standby {
   /** Its disks are as large as those of the other site. @throws Violation */
   checkRoom(): void {
     for (const { report, config, freeSegments } of this.replicas) {
-      if (!report?.problem.includes('disk is full')) continue;
-      throw new Violation('full for good', `${config.host} has ${freeSegments.toFixed(2)} free segments: ${report.problem}`);
+      if (!/disk .*is full/.test(report?.problem ?? '')) continue;
+      throw new Violation('full for good', `${config.host} has ${freeSegments.toFixed(2)} free segments: ${report?.problem}`);
     }
   }
 
