@@ -209,7 +209,7 @@ test.each(RELEASES.filter(({ level }) => level >= 8))('an archive of $name is ve
   const { dir, args, replica } = await prepare(release, 'restored', ['--cluster-id', 'drill']);
   const from = ['--from', join(dir, 'archive'), '--archive-key-file', join(dir, 'archive-key')];
   expect(await cli(['archive', 'verify', ...from])).toMatchObject({ exit: 0 });
-  expect(await cli(['archive', 'restore', ...from, ...args])).toMatchObject({ exit: 0 });
+  expect(await cli(['archive', 'restore', '--keep-offsets', ...from, ...args])).toMatchObject({ exit: 0 });
   await start(replica);
   expect(await cli(['cluster', 'resume', '--endpoint', replica.endpoint])).toMatchObject({ exit: 0 });
   await using client = new LedgerClient({ endpoints: replica.endpoint });
