@@ -107,14 +107,8 @@ export class Borrower implements Deadline, Lifecycle {
       this.#parts.wake(topic.id, request.group);
     }
 
-    if (claim.elsewhere >= ALL_IN_USE) this.#waited(claim);
-    else if (claim.isUsed && takesTurns(topic, request)) claim.turnMs -= LOAN_BEAT_MS;
+    if (claim.isUsed && takesTurns(topic, request)) claim.turnMs -= LOAN_BEAT_MS;
     if (claim.turnMs <= 0) this.#ask(topic, request);
-  }
-
-  /** With limits for keys, each side waits for the other's last job. A turn grows by that time, or long jobs would starve the backlog. */
-  #waited(claim: Claim): void {
-    claim.turnMs += LOAN_BEAT_MS;
   }
 
   due(): void {
@@ -125,7 +119,6 @@ export class Borrower implements Deadline, Lifecycle {
       claim.isIdle = !isValid || this.#parts.dueAtMs(topic, request) > replica.logTimeMs();
       const isOver = !isValid || (claim.isIdle && wasIdle);
       if (isOver) this.#claims.delete(key);
-      else if (claim.elsewhere >= ALL_IN_USE && this.#parts.running(request.group, topic) >= ALL_IN_USE) this.#waited(claim);
       this.#report(topic, request.group);
       if (isOver) this.#parts.wake(topic.id, request.group);
     }

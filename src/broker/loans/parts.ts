@@ -1,6 +1,6 @@
 import type { LeaderNotePort } from '../../routing/leader-notes.ts';
 import type { BrokerContext } from '../context.ts';
-import type { ServedRequest } from '../pop/by-key/pop-order.ts';
+import { isLimitedByKey, type ServedRequest } from '../pop/by-key/pop-order.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import type { TopicState } from '../topics/state/topics.ts';
 
@@ -12,8 +12,12 @@ export const LOAN_BEAT_MS = 200;
 /** How long each side keeps the limit when they take turns. */
 export const TURN_MS = 2_000;
 
-/** With priorities or fairness, a newer job may be the more urgent one, so it must not wait for the borrower's whole backlog. */
-export const takesTurns = ({ priorities }: TopicState, { perKey }: ServedRequest): boolean => priorities > 0 || perKey !== undefined;
+/**
+ * With priorities or fairness, a newer job may be the more urgent one, so it must not wait for the borrower's whole backlog. But with an
+ * order it must. And with limits for keys, neither side could start a job until the other's last one had ended.
+ */
+export const takesTurns = ({ priorities }: TopicState, request: ServedRequest): boolean =>
+  !request.ordered && !isLimitedByKey(request) && (priorities > 0 || request.perKey !== undefined);
 
 export interface LoanParts {
   readonly context: BrokerContext;

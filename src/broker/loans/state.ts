@@ -8,7 +8,7 @@
  * Only the lender replicates a loan. The borrower names it by a *ticket*, and takes a later one whenever it stops delivering, as each new
  * leader does. So a later ticket proves that a loan is over, and a late grant has no effect.
  *
- * With priorities or fairness, the two take turns. The borrower ends its turn by asking again with its next ticket. A lender without due
+ * With priorities or fairness, the two can take turns (parts.ts). The borrower ends its turn by asking again with its next ticket. A lender without due
  * jobs grants that at once; any other first takes a turn of its own.
  *
  * After a drain without flags, the lender also ends the loan of a silent borrower. If that is only cut off, both deliver meanwhile.

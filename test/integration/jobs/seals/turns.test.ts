@@ -39,7 +39,6 @@ const CASES = [
   { name: 'priorities and a rate', kind: BY_PRIORITY, limit: RATE, most: 3 },
   { name: 'priorities and a concurrency', kind: BY_PRIORITY, limit: { concurrency: 2 }, most: 2 },
   { name: 'fairness and a rate', kind: BY_TENANT, limit: { ...RATE, fair: true }, most: 3 },
-  { name: 'a concurrency for each key', kind: BY_TENANT, limit: { perKey: { concurrency: 1 } }, most: 5 },
 ];
 
 test.each(seedsOr([1]).flatMap((seed) => CASES.map((each) => ({ ...each, seed }))))(
@@ -77,10 +76,34 @@ test('the backlog goes on while the new broker group is down', () =>
     expect(await bulkIn(60_000)).toBeGreaterThan(290);
   }));
 
-test('with a limit for each key, turns that wait for long jobs leave the backlog half of the time', () =>
-  inLab(5, async (lab) => {
-    const { bulkIn, addUrgent } = await drained(lab, BY_TENANT, { perKey: { concurrency: 2 } }, (at) => (at % 50 === 0 ? 10_000 : 300));
-    const alone = await bulkIn(30_000);
-    await addUrgent(1_000);
-    expect(await bulkIn(90_000)).toBeGreaterThan(0.4 * 3 * alone);
+test.each([{ concurrency: 2 }, { messages: 300, perMs: 60_000 }])(
+  'with the limit %j for each key, a new job does not stop the queue',
+  (perKey) =>
+    inLab(5, async (lab) => {
+      const { bulkIn, addUrgent } = await drained(lab, BY_TENANT, { perKey }, (at) => (at === 1 ? 200_000 : 1_000));
+      const alone = await bulkIn(20_000);
+      await addUrgent(1);
+      await lab.sleep(5_000);
+      expect(await bulkIn(20_000)).toBeGreaterThan(0.9 * alone);
+    }),
+);
+
+test('with an order, the backlog of a fair queue stays first, however long it takes', () =>
+  inLab(6, async (lab) => {
+    await lab.app.admin().createTopic('orders', { queues: 2 }, ['a']);
+    const jobs = lab.app.jobs('orders');
+    const add = (from: number, count: number) =>
+      jobs.addMany(range(count).map((at) => ({ body: `${from + at}`, orderingKey: `o-${at % 8}` })));
+    await jobs.register();
+    await jobs.limit({ ...RATE, fair: true });
+    await add(0, 160);
+
+    const seen: { readonly key: string | undefined; readonly number: number }[] = [];
+    await jobs.work((job) => void seen.push({ key: job.orderingKey, number: Number(job.text()) }), { ordered: 'key' });
+    await lab.topics.drain('a');
+    await add(160, 8);
+    await lab.until(() => seen.length === 168, 60_000);
+    expect(
+      seen.filter(({ key, number }, at) => seen.slice(0, at).some((earlier) => earlier.key === key && earlier.number > number)),
+    ).toEqual([]);
   }));
