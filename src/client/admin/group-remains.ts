@@ -48,7 +48,10 @@ export async function leftOn(port: GroupPort, brokerName: string, when: 'beforeM
   const ask: Ask = async (op, body, timeoutMs = ADMIN_TIMEOUT_MS) => (await port.askLeader(brokerName, op, body, timeoutMs)).body;
   const { topics } = await ask(Op.topicList, { topics: [] });
   const open = topics.filter((topic) => !isDrained(topic, brokerName));
-  if (open.length > 0) return open.slice(0, MAX_NAMED).map(({ topic }) => `${topic} still takes messages there, drain it first`);
+  if (open.length > 0) {
+    const names = open.slice(0, MAX_NAMED).map(({ topic }) => topic);
+    return [`it still takes messages of ${names.join(', ')}: drain it first, with \`ledgermq cluster drain ${brokerName}\``];
+  }
 
   const delays = await listDelays(ask);
   const retentions = new Map((await ask(Op.retentionList, {})).retentions.map((retention) => [retention.name, retention]));
@@ -82,12 +85,17 @@ async function backlogsIn({ ask, topics }: Group): Promise<string[]> {
 }
 
 /** The commands ask about other dead letters. */
-async function retainedLettersIn({ port, brokerName, retentions }: Group): Promise<string[]> {
+async function retainedLettersIn({ port, brokerName, ask, retentions, delays }: Group): Promise<string[]> {
   if (![...retentions.keys()].some(isDlqTopic)) return [];
-  return [...(await deadLettersAt(port, brokerName, ADMIN_TIMEOUT_MS))].flatMap(([group, letters]) => {
-    const name = [dlqTopicOf(group), dlqTopicOf('*')].find((each) => retentions.has(each));
-    return name === undefined ? [] : retainedText(name, `${counted(letters, 'dead letter')} of group ${group}`);
-  });
+  const left: string[] = [];
+  for (const [group, unsettled] of await deadLettersAt(port, brokerName, ADMIN_TIMEOUT_MS)) {
+    const retention = retentions.get(dlqTopicOf(group)) ?? retentions.get(dlqTopicOf('*'));
+    if (retention === undefined) continue;
+
+    const letters = await countSince(ask, dlqTopicOf(group), 0, unsettled, delays.logTimeMs - retention.retentionMs);
+    if (letters > 0) left.push(retainedText(retention.name, `${counted(letters, 'dead letter')} of group ${group}`));
+  }
+  return left;
 }
 
 /** The quiet log of a drained group deletes nothing, so only the messages within their retention's time count. */
@@ -97,20 +105,19 @@ async function retainedMessagesIn({ ask, topics, retentions, delays }: Group): P
     const retention = retentions.get(topic);
     if (retention === undefined) continue;
 
-    const timeMs = Math.max(0, delays.logTimeMs - retention.retentionMs);
+    const timeMs = delays.logTimeMs - retention.retentionMs;
     let messages = 0;
-    for (const queue of queues) messages += await countSince(ask, topic, queue, timeMs);
+    for (const queue of queues) messages += await countSince(ask, topic, queue.queueId, messagesIn([queue]), timeMs);
     if (messages > 0) left.push(retainedText(topic, counted(messages, 'message')));
   }
   return left;
 }
 
 /** All messages count for a user who may not ask for their times. */
-async function countSince(ask: Ask, topic: string, queue: TopicDescription['queues'][number], timeMs: number): Promise<number> {
-  const stored = messagesIn([queue]);
+async function countSince(ask: Ask, topic: string, queueId: number, stored: number, timeMs: number): Promise<number> {
   if (stored === 0) return 0;
   try {
-    const { maxOffset, timeOffset } = await ask(Op.queueRange, { topic, queueId: queue.queueId, timeMs });
+    const { maxOffset, timeOffset } = await ask(Op.queueRange, { topic, queueId, timeMs: Math.max(0, timeMs) });
     return Math.min(stored, maxOffset - timeOffset);
   } catch (error) {
     if (asLedgerError(error).code === 'NO_PERMISSION') return stored;
@@ -118,8 +125,7 @@ async function countSince(ask: Ask, topic: string, queue: TopicDescription['queu
   }
 }
 
-const retainedText = (name: string, what: string): string =>
-  `the retention of ${name} keeps ${what} there (\`ledgermq message export\` saves them)`;
+const retainedText = (name: string, what: string): string => `the retention of ${name} keeps ${what} there`;
 
 async function transactionsIn({ ask }: Group): Promise<string[]> {
   const { total } = await ask(Op.transactionList, { producerGroup: '', after: -1, limit: 1 });

@@ -76,6 +76,16 @@ test('a forced removal names the messages of an extended retention', () =>
     expect(losses).toEqual([expect.stringContaining('the retention of invoices keeps 5 messages')]);
   }));
 
+test('dead letters hold up no removal once their extended retention has ended', () =>
+  inLab(async ({ queue, port, topics, sleep }) => {
+    await queue.work(() => Promise.reject(new NonRetryableError('no')), { onError: () => {} });
+    await queue.add('x');
+    await port.askLeader('a', Op.retentionSet, { name: '%DLQ%*', retentionMs: 60_000, maxBytes: 2 ** 30 }, 5_000);
+    await topics.drain('a');
+    await sleep(90_000);
+    await topics.remove('a', false);
+  }));
+
 test.each(['%DLQ%q', '%DLQ%*'])('dead letters hold up a removal only with the extended retention %s', (name) =>
   inLab(async ({ queue, port, topics, sleep }) => {
     await queue.work(() => Promise.reject(new NonRetryableError('no')), { onError: () => {} });
