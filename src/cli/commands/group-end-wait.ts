@@ -9,7 +9,7 @@ import { endWith, failedGroups } from '../output/failed-groups.ts';
 import { note, write, writeJson } from '../output/output.ts';
 
 export function registerEndWait(group: Command, context: Context): void {
-  const text = 'Gives a group the messages that wait behind a move, or a change with --keep-order. They can then overtake older ones.';
+  const text = "Gives a group the messages that wait behind a change of their topic's queues. They can then overtake older ones.";
   withClientFlags(group.command('end-wait').description(text))
     .argument('<group>')
     .action((name: string, flags: ClientFlags) => endWait(context, name, flags));

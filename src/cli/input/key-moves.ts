@@ -46,6 +46,7 @@ export async function confirmKeyMoves(
   flags: KeepOrderFlags & YesFlags,
 ): Promise<void> {
   await warnOfDedupKeys(context, port, moves);
+  await warnOfDelayed(context, port, moves);
   if (flags.keepOrder === true) return;
 
   const brokerNames = [...new Set(moves.flatMap(({ placement }) => placement.map(({ brokerName }) => brokerName)))];
@@ -60,9 +61,14 @@ export async function confirmKeyMoves(
 
   warn(context, queues, 'unfinished jobs');
   const twice = [...queues.keys()].some(({ changesGroups }) => changesGroups) ? ', and one with the same dedupKey can be stored again' : '';
-  if (queues.size > 0) note(context, `A later job with the same ordering key can overtake such a job or run beside it${twice}.`);
+  if (queues.size > 0)
+    note(
+      context,
+      `A later job with the same ordering key waits for up to 10 s, and can then overtake such a job or run beside it${twice}.`,
+    );
   warn(context, streams, 'unconsumed messages');
-  if (streams.size > 0) note(context, 'A later message with the same ordering key can overtake such a message.');
+  if (streams.size > 0)
+    note(context, 'A later message with the same ordering key waits for up to 10 s, and can then overtake such a message.');
   note(context, 'To keep the order, use `topic update` or `cluster drain` with --keep-order, or stop sending until the backlog is empty.');
   if ([...queues.keys()].some(({ isResumed }) => isResumed !== true)) await confirm(context, flags);
 }
@@ -82,6 +88,32 @@ async function warnOfDedupKeys(context: Context, port: GroupPort, moves: readonl
   await Promise.all(Array.from(byGroup, (entry) => look(entry).catch(orElse(undefined))));
   if (found.size > 0)
     note(context, `warning: a dedupKey that is taken in ${listText([...found].sort())} can be stored again in another broker group`);
+}
+
+/** They stay in their broker group, whose fencing tokens cannot be compared with those of the key's new one. No seal covers them. */
+async function warnOfDelayed(context: Context, port: GroupPort, moves: readonly KeyMove[]): Promise<void> {
+  const leaving = moves.filter(({ changesGroups, carriesKeys }) => changesGroups && carriesKeys !== true);
+  const found = await withKeys(leaving, ({ topic, placement }) =>
+    openPlaces(placement).map(
+      ({ brokerName }) =>
+        () =>
+          searchDelayed(port, brokerName, topic).catch(orElse('no' as const)),
+    ),
+  );
+  if (found.size === 0) return;
+  const topics = listText(Array.from(found.keys(), ({ topic }) => topic).sort());
+  note(context, `warning: delayed messages of ${topics} stay in their broker group, while their ordering keys may leave it`);
+  note(
+    context,
+    'If you store fencing tokens, they can then keep writes out. `ledgermq topic move` takes the delayed jobs of a job queue along.',
+  );
+}
+
+async function searchDelayed(port: GroupPort, brokerName: string, topic: string): Promise<HasKeys> {
+  if ((await port.askLeader(brokerName, Op.delayCount, { topic }, TIMEOUT_MS)).body.messages === 0) return 'no';
+  // Only a group that reads the topic can list them. That of a job queue has the topic's name.
+  const lists = new JobLists({ ...port, brokerNames: async () => [brokerName] }, TIMEOUT_MS);
+  return searchKeys(lists, topic, { topic, changesGroups: false }, ['delayed']).catch(orElse('perhaps' as const));
 }
 
 function warn(context: Context, found: ReadonlyMap<KeyMove, HasKeys>, what: string): void {
@@ -121,9 +153,14 @@ function searchesOfStream(port: GroupPort, backlogs: readonly Backlog[], workers
     .map((backlog) => async () => ((await beginsWithKeys(port, backlog, TIMEOUT_MS)) ? 'yes' : 'no'));
 }
 
-async function searchKeys(lists: JobLists, group: string, { topic, changesGroups }: KeyMove): Promise<HasKeys> {
+async function searchKeys(
+  lists: JobLists,
+  group: string,
+  { topic, changesGroups }: Pick<KeyMove, 'topic' | 'changesGroups'>,
+  states: readonly (typeof UNFINISHED)[number][] = UNFINISHED,
+): Promise<HasKeys> {
   let isComplete = true;
-  for (const state of UNFINISHED) {
+  for (const state of states) {
     let cursor: string | null = null;
     for (let pages = 0; pages === 0 || (cursor !== null && pages < MAX_PAGES); pages++) {
       const { jobs, next, failed } = await lists.list(group, topic, { state, limit: MAX_LISTED_JOBS, cursor });

@@ -122,7 +122,10 @@ export class TopicAdmin extends TopicRecords {
     if (spread?.isEmpty === false) await spread.copyTo(opened).catch(notCopied);
 
     const outcome = await this.moveKeys({ ...record, version: record.version + 1 }, await this.describe([record.topic]), keepsOrder);
-    return warning === undefined ? outcome : { ...outcome, warning };
+    // A seal lifts the tokens only of the consumer groups that have offsets there.
+    return warning === undefined
+      ? outcome
+      : { unfenced: `the offsets of its consumer groups were not copied to ${where}`, ...outcome, warning };
   }
 
   async delete(topic: string): Promise<TopicOutcome[]> {

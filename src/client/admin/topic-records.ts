@@ -37,7 +37,7 @@ export interface TopicOutcome {
 
 /** For the topics whose outcomes have this `unfenced`. */
 export const unfencedText = (topics: string, cause: string): string =>
-  `keys of ${topics} have moved without a wait for older messages, because ${cause}. Their fencing tokens may have fallen: if you store them, reset them when the older messages are finished`;
+  `keys of ${topics} have moved, perhaps without a wait for older messages, because ${cause}. Their fencing tokens may have fallen: if you store them, reset them when the older messages are finished`;
 
 /** What the broker groups say about topics. */
 interface Described {

@@ -44,9 +44,25 @@ test('below feature level 13, commands move keys as before, and warn of the fenc
   for (const topic of ['orders', 'refunds']) await cluster.json('topic', 'create', topic, '--queues', '1');
   const warning = (topics: string) => ({
     exit: 0,
-    stderr: expect.stringMatching(`^warning: keys of ${topics} have moved .* below feature level 13.* fencing tokens .*\n$`),
+    stderr: expect.stringMatching(`^warning: keys of ${topics} have moved, .* below feature level 13.* fencing tokens .*\n$`),
   });
 
   expect(await cluster.cli('topic', 'update', 'orders', '--queues', '2')).toMatchObject(warning('orders'));
   expect(await cluster.cli('cluster', 'drain', 'b')).toMatchObject(warning('orders, refunds'));
+});
+
+test('commands warn of delayed messages whose keys leave their broker group, also with --keep-order', async () => {
+  const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
+  onTestFinished(() => cluster.stop());
+  const client = cluster.client({ logger: false });
+  for (const [topic, fields] of Object.entries({ keyed: { orderingKey: 'k' }, plain: {} })) {
+    await client.admin().createTopic(topic, { queues: 1 }, ['a']);
+    await client.jobs(topic).add('', { delayMs: 3_600_000, ...fields });
+  }
+  const update = async (topic: string, group: string) =>
+    (await cluster.cli('topic', 'update', topic, '--group', group, '--queues', '2', '--keep-order')).stderr;
+
+  expect(await update('keyed', 'a')).toBe('');
+  expect(await update('plain', 'b')).toBe('');
+  expect(await update('keyed', 'b')).toMatch(/^warning: delayed messages of keyed stay .*\n.*fencing tokens/);
 });
