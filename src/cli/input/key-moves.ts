@@ -101,7 +101,7 @@ async function warnOfDelayed(context: Context, port: GroupPort, moves: readonly 
     ),
   );
   if (found.size === 0) return;
-  const topics = listText(Array.from(found.keys(), ({ topic }) => topic).sort());
+  const topics = listText([...found.keys()].map(({ topic }) => topic).sort((a, b) => (a < b ? -1 : 1)));
   note(context, `warning: delayed messages of ${topics} stay in their broker group, while their ordering keys may leave it`);
   note(
     context,
