@@ -93,27 +93,48 @@ async function warnOfDedupKeys(context: Context, port: GroupPort, moves: readonl
 /** They stay in their broker group, whose fencing tokens cannot be compared with those of the key's new one. No seal covers them. */
 async function warnOfDelayed(context: Context, port: GroupPort, moves: readonly KeyMove[]): Promise<void> {
   const leaving = moves.filter(({ changesGroups, carriesKeys }) => changesGroups && carriesKeys !== true);
+  // One question for each broker group, so that one which is down costs its timeout only once.
+  const brokerNames = new Set(leaving.flatMap(({ placement }) => openPlaces(placement).map(({ brokerName }) => brokerName)));
+  const withTimers = new Set<string>();
+  await Promise.all(
+    Array.from(brokerNames, async (brokerName) => {
+      if (await mayHaveTimers(port, brokerName)) withTimers.add(brokerName);
+    }),
+  );
+
   const found = await withKeys(leaving, ({ topic, placement }) =>
-    openPlaces(placement).map(
-      ({ brokerName }) =>
-        () =>
-          searchDelayed(port, brokerName, topic).catch(orElse('no' as const)),
-    ),
+    openPlaces(placement)
+      .filter(({ brokerName }) => withTimers.has(brokerName))
+      .map(({ brokerName }) => searchOfDelayed(port, brokerName, topic)),
   );
   if (found.size === 0) return;
   const topics = listText([...found.keys()].map(({ topic }) => topic).sort((a, b) => (a < b ? -1 : 1)));
-  note(context, `warning: delayed messages of ${topics} stay in their broker group, while their ordering keys may leave it`);
+  note(context, `warning: any delayed messages of ${topics} stay in their broker group, while their ordering keys may leave it`);
   note(
     context,
     'If you store fencing tokens, they can then keep writes out. `ledgermq topic move` takes the delayed jobs of a job queue along.',
   );
 }
 
-async function searchDelayed(port: GroupPort, brokerName: string, topic: string): Promise<HasKeys> {
-  if ((await port.askLeader(brokerName, Op.delayCount, { topic }, TIMEOUT_MS)).body.messages === 0) return 'no';
-  // Only a group that reads the topic can list them. That of a job queue has the topic's name.
+async function mayHaveTimers(port: GroupPort, brokerName: string): Promise<boolean> {
+  try {
+    const { levels, timers } = (await port.askLeader(brokerName, Op.delayList, { maxBuckets: 0 }, TIMEOUT_MS)).body;
+    return timers > 0 || levels.some(({ pending }) => pending > 0);
+  } catch (error) {
+    if (!(error instanceof LedgerError)) throw error;
+    // A user who may not see the whole cluster can still ask about a topic.
+    return error.code === 'NO_PERMISSION';
+  }
+}
+
+function searchOfDelayed(port: GroupPort, brokerName: string, topic: string): Search {
   const lists = new JobLists({ ...port, brokerNames: async () => [brokerName] }, TIMEOUT_MS);
-  return searchKeys(lists, topic, { topic, changesGroups: false }, ['delayed']).catch(orElse('perhaps' as const));
+  return async () => {
+    const { messages, isComplete } = (await port.askLeader(brokerName, Op.delayCount, { topic }, TIMEOUT_MS)).body;
+    // A list of a rare topic among millions of timers takes seconds for each page.
+    if (messages === 0) return isComplete ? 'no' : 'perhaps';
+    return searchKeys(lists, '', { topic, changesGroups: false }, ['delayed']);
+  };
 }
 
 function warn(context: Context, found: ReadonlyMap<KeyMove, HasKeys>, what: string): void {

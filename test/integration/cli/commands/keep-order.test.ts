@@ -57,12 +57,12 @@ test('commands warn of delayed messages whose keys leave their broker group, als
   const client = cluster.client({ logger: false });
   for (const [topic, fields] of Object.entries({ keyed: { orderingKey: 'k' }, plain: {} })) {
     await client.admin().createTopic(topic, { queues: 1 }, ['a']);
-    await client.jobs(topic).add('', { delayMs: 3_600_000, ...fields });
+    await client.producer().send({ topic, body: '', delayMs: 3_600_000, ...fields });
   }
   const update = async (topic: string, group: string) =>
     (await cluster.cli('topic', 'update', topic, '--group', group, '--queues', '2', '--keep-order')).stderr;
 
   expect(await update('keyed', 'a')).toBe('');
   expect(await update('plain', 'b')).toBe('');
-  expect(await update('keyed', 'b')).toMatch(/^warning: delayed messages of keyed stay .*\n.*fencing tokens/);
+  expect(await update('keyed', 'b')).toMatch(/^warning: any delayed messages of keyed stay .*\n.*fencing tokens/);
 });
