@@ -220,7 +220,7 @@ describe('a cluster of two broker groups with its archive in S3', { timeout: TIM
     await original.kill();
     rmSync(original.dir, { recursive: true });
 
-    const endpoints = await restore('second', { a: 3, b: 1 }, fromS3());
+    const endpoints = await restore('second', { a: 3, b: 1 }, [...fromS3(), '--keep-offsets']);
     await ok(['cluster', 'resume'], endpoints);
     const { groups } = JSON.parse((await ok(['cluster', 'status', '--json'], endpoints)).stdout);
     expect(groups[0].replicas).toHaveLength(3);
