@@ -51,6 +51,8 @@ async function openFiles(host: Host): Promise<OpenFiles> {
     const recovered = await recoverReplica({
       ...logOptionsOf(host),
       flush: 'sync',
+      // Zeros would allocate the unused end of each segment, which the other site's disks may have left free.
+      holeWriteBytes: 0,
       forced: true,
       mayCompress: () => true,
       ring: { isAllowed: () => true, hasPeers: () => false },

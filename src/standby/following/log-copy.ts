@@ -62,7 +62,7 @@ export class LogCopy {
     const usedBytes = totalBytes - freeBytes;
     const logBytes = Math.min(usedBytes, log?.diskBytes(log.start.position, log.endPosition) ?? 0);
     const use = log === undefined ? '' : `: the log takes ${formatSize(logBytes)}, and other files ${formatSize(usedBytes - logBytes)}`;
-    return `its disk of ${formatSize(totalBytes)} is full${use}. Remove files that are not LedgerMQ's, or make it as large as the disks of site ${config.standbyOf}`;
+    return `its disk of ${formatSize(totalBytes)} is full${use}. Remove files that are not LedgerMQ's, or enlarge it: it needs at least the size of the disks of site ${config.standbyOf}`;
   }
 
   /** Ends a long replay. */
