@@ -41,10 +41,13 @@ export class ReturningSpace {
 
   /**
    * The reports have ended a refusal. The log has stood still meanwhile, so their positions do not show which trims they include. Counting
-   * those again would let sends use up the reserve.
+   * those again would let sends use up the reserve. A recent trim may be missing from them, so it goes on counting, but only as one step.
    */
-  sendsResume(nowMs: number): void {
-    this.#trims = this.#trims.map((trim) => (nowMs < trim.madeMs + DELETING_MS ? trim : { ...trim, freedBytes: 0 }));
+  sendsResume(nowMs: number, segmentBytes: number): void {
+    this.#trims = this.#trims.map((trim) => ({
+      ...trim,
+      freedBytes: nowMs < trim.madeMs + DELETING_MS ? Math.min(trim.freedBytes, segmentBytes) : 0,
+    }));
   }
 
   addTo(volumes: Volumes, { filesBegin, endPosition, segmentBytes }: LogExtent): Volumes {

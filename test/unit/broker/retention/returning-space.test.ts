@@ -19,12 +19,13 @@ test.each([
 });
 
 test.each([
-  [1_000, 330],
-  [2_000, 300],
-])('a trim after which sends were refused for %i ms is counted once', (ms, freeBytes) => {
+  [30, 1_000, 330],
+  [30, 2_000, 300],
+  [300, 1_000, 400],
+])('a trim of %i bytes after which sends were refused for %i ms counts at most as a step', (freedBytes, ms, freeBytes) => {
   const returning = new ReturningSpace();
-  returning.note({ startPosition: 100, endPosition: 1_001, freedBytes: 30, expandedBytes: 0, madeMs: 0 });
-  returning.sendsResume(ms);
+  returning.note({ startPosition: 100, endPosition: 1_001, freedBytes, expandedBytes: 0, madeMs: 0 });
+  returning.sendsResume(ms, LOG.segmentBytes);
   const volumes = { spaces: [{ freeBytes: 300, totalBytes: 1_000, grownBytes: 49 }], voters: 1, reserveBytes: 200, promisedBytes: 0 };
   expect(returning.addTo(volumes, LOG).spaces).toMatchObject([{ freeBytes }]);
 });
