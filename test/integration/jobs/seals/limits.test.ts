@@ -39,20 +39,19 @@ async function open(lab: Lab, limit: object, homes = ['a']) {
   };
 }
 
-test.each([
-  [{ concurrency: 1 }, /^a{30}b{30}$/],
-  [{ perKey: { concurrency: 1 } }, /^a+b+a+b+$/],
-])('a moved queue with %j runs one job at a time, in the broker groups %s', (limit, homes) =>
-  inLab(1, async (lab) => {
-    const { seen, add, finish } = await open(lab, limit);
-    await add(30);
-    await lab.move('calls', 'b');
-    await add(30);
-    await lab.sleep(1_000);
-    expect(await lab.explain('calls', ['a', 'b'])).toContain('in broker group b wait while a uses the limit');
-    await finish(60, 9_000);
-    expect([seen.most, [...seen.finished.values()].join('')]).toEqual([1, expect.stringMatching(homes)]);
-  }),
+test.each([{ concurrency: 1 }, { perKey: { concurrency: 1 } }])(
+  'a moved queue with %j runs one job at a time, the old ones first',
+  (limit) =>
+    inLab(1, async (lab) => {
+      const { seen, add, finish } = await open(lab, limit);
+      await add(30);
+      await lab.move('calls', 'b');
+      await add(30);
+      await lab.sleep(1_000);
+      expect(await lab.explain('calls', ['a', 'b'])).toContain('in broker group b wait while a uses the limit');
+      await finish(60, 9_000);
+      expect([seen.most, [...seen.finished.values()].join('')]).toEqual([1, 'a'.repeat(30) + 'b'.repeat(30)]);
+    }),
 );
 
 const grow = (lab: Lab) => lab.topics.update('calls', { queues: 5 }, undefined, true);
