@@ -10,12 +10,16 @@ export function deferralOf({ delayTimeLevel, delayMs, deliverAt }: Message): Def
   if (delayTimeLevel === undefined && delayMs === undefined && deliverAt === undefined) return null;
   if (Number(given(delayTimeLevel)) + Number(given(delayMs)) + Number(given(deliverAt)) > 1)
     throw new LedgerError('BAD_DELAY', 'set only one of delayTimeLevel, delayMs and deliverAt');
+  if (isPastDelay(delayMs)) return null;
   if (given(delayTimeLevel)) return deferral(BatchFlag.delayLevel, delayTimeLevel, 'delayTimeLevel', 'a level', 0xffff_ffff);
   if (given(delayMs)) return deferral(BatchFlag.delayMs, delayMs, 'delayMs', 'a number of ms', MAX_DELAY_MS);
   if (!given(deliverAt)) return null;
   const timeMs = deliverAt instanceof Date ? deliverAt.getTime() : deliverAt;
   return deferral(BatchFlag.deliverAt, timeMs, 'deliverAt', 'a Date or ms since 1970', Number.MAX_SAFE_INTEGER);
 }
+
+/** `dueAt - Date.now()` is negative once that time has passed. Like a `deliverAt` in the past, it means no delay. */
+export const isPastDelay = (delayMs: unknown): boolean => Number.isFinite(delayMs) && (delayMs as number) < 0;
 
 /** Whether a field is set. null counts as not set, like undefined. */
 const given = <T>(value: T | undefined): value is T => value !== undefined && value !== null;

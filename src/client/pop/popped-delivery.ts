@@ -3,6 +3,7 @@ import type { ControlsNotice } from '../../protocol/operations/group-controls.ts
 import type { NoteKind } from '../../protocol/operations/notes.ts';
 import type { PopChangeRequest, PopReceiptFields, PopRenewRequest } from '../../protocol/operations/pops.ts';
 import { reasonOf } from '../consuming/send-back.ts';
+import { isPastDelay } from '../delay.ts';
 import type { Progress } from '../results/progress.ts';
 import type { ReceiptNotes } from '../results/receipt-notes.ts';
 import type { BackOff } from './back-off.ts';
@@ -124,7 +125,7 @@ export class PoppedDelivery {
   }
 
   giveBack(invisibleMs = 0): Promise<void> {
-    return this.#change(invisibleMs, false);
+    return this.#change(isPastDelay(invisibleMs) ? 0 : invisibleMs, false);
   }
 
   backOff(forMs: number): BackOff {

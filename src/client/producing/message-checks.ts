@@ -3,7 +3,7 @@ import { MAX_DELAY_MS } from '../../base/delay-table.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { checkKey, checkTag, checkUserProperties, type PropertyList } from '../../protocol/properties.ts';
 import type { BatchLimits } from '../../protocol/record-batch.ts';
-import { sameDeferral } from '../delay.ts';
+import { isPastDelay, sameDeferral } from '../delay.ts';
 import { QUEUE } from '../options/consumer-fields.ts';
 import { asGiven, type Field, instant, list, milliseconds, recordOf, refused, text, whole } from '../options/field.ts';
 import { isPlain, Shape } from '../options/shape.ts';
@@ -17,6 +17,11 @@ import { EXPIRES_AT, TTL_MS } from './send-expiry.ts';
 
 /** Bytes of a batch that are reserved for its header. */
 const BATCH_HEADER_RESERVE_BYTES = 128;
+
+const orPast = (delay: Field<number>): Field<number> => ({
+  allowed: `${delay.allowed}; a negative number counts as 0`,
+  read: (value, name) => (isPastDelay(value) ? 0 : delay.read(value, name)),
+});
 
 /**
  * Fields of a message, and the names that users of RocketMQ and other brokers may try. The functions below check the values without this
@@ -38,7 +43,7 @@ export const MESSAGE = new Shape<Message>(
     dedupWindowMs: DEDUP_WINDOW,
     dedupUntilFinishedBy: text,
     delayTimeLevel: whole(0, 0xffff_ffff),
-    delayMs: milliseconds(0, MAX_DELAY_MS),
+    delayMs: orPast(milliseconds(0, MAX_DELAY_MS)),
     deliverAt: instant,
     ttlMs: TTL_MS,
     expiresAt: EXPIRES_AT,

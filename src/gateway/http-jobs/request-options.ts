@@ -56,6 +56,10 @@ const duration: Reader = (value, name) => {
   return Math.ceil(ms);
 };
 
+/** The time until a date is negative once that date has passed. */
+const delay: Reader = (value, name, nowMs) =>
+  value.startsWith('-') && parseDurationMs(value.slice(1), 1) >= 0 ? 0 : duration(value, name, nowMs);
+
 const time: Reader = (value, name, nowMs) => {
   // A plus that was not escaped has become a space: +15m, now+15m, 14:00:00+01:00.
   const given = value.replace(/^(now)? (?=\d)/i, '$1+').replace(SPACED_OFFSET, '$1+$2');
@@ -75,7 +79,7 @@ const between =
   };
 
 const reservation = between(duration, 1_000, MAX_RETRY_BACKOFF_MS, 'from 1s to 12h (a number without a unit is ms)');
-const retryDelay = between(duration, 0, MAX_RETRY_BACKOFF_MS, '12h at most');
+const retryDelay = between(delay, 0, MAX_RETRY_BACKOFF_MS, '12h at most');
 
 const workerName: Reader = (value, name, nowMs) => {
   if (value.length > MAX_WORKER_CHARACTERS || /\p{C}/u.test(value))
@@ -89,7 +93,7 @@ export const QUERIES = {
     tag: text,
     orderingKey: text,
     priority: whole,
-    delayMs: duration,
+    delayMs: delay,
     delayTimeLevel: whole,
     deliverAt: time,
     ttlMs: duration,
