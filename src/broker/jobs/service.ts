@@ -24,7 +24,8 @@ import { Readership } from './readership.ts';
 import { WorkerRegistration } from './registration.ts';
 import { tooManyRemoved } from './removal/removals.ts';
 import { restingWith } from './resting-keys.ts';
-import { type Sighting, Tracer, type TracerParts } from './trace.ts';
+import { stateByResult } from './result-state.ts';
+import { type Sighting, type Trace, Tracer, type TracerParts } from './trace.ts';
 
 /** Requests that read the log at a time. Clients repeat the others. */
 const MAX_RUNNING = 256;
@@ -93,7 +94,7 @@ export class JobService {
         trace,
         traced: listed.map((each) => this.#states.of(each, trace)),
       }));
-      const states = await Promise.all(traced.map((state) => this.#withKeptResult(topic, id, state)));
+      const states = await Promise.all(traced.map((state) => this.#withResult(trace, id, state)));
       if (trace.sightings.length === 0 && states.every(({ state }) => state !== 'finished') && trace.isComplete) return { hasMore: false };
       if (group !== '' && !states.every(({ state }) => STATES_WITHOUT_READING.has(state))) this.#readership.checkReads(group, topic);
       const explained: NotedState[] = [];
@@ -110,12 +111,11 @@ export class JobService {
     });
   }
 
-  /** A result outlasts its job, and still tells that the job has finished. */
-  async #withKeptResult(topic: TopicState, id: string, job: State & JobState): Promise<State & JobState> {
-    const { group, state } = job;
-    if (state !== 'notRetained' || !this.#parts.context.state.notes.isMarked(group, topic.id)) return job;
-    const { json } = await this.notes.read({ topic: topic.name, group, id, kind: 'result' });
-    return json === undefined ? job : { group, state: 'finished' };
+  async #withResult(trace: Trace, id: string, job: State & JobState): Promise<State & JobState> {
+    const { group } = job;
+    const hasResult = async (): Promise<boolean> =>
+      (await this.notes.read({ topic: trace.topic.name, group, id, kind: 'result' })).json !== undefined;
+    return { group, ...(await stateByResult(this.#parts.context, trace, group, job, hasResult)) };
   }
 
   /** @throws LedgerError TOPIC_NOT_FOUND, BUSY, REPAIRING */

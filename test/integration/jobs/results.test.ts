@@ -4,6 +4,7 @@ import type { ClientCore } from '../../../src/client/client-core.ts';
 import { withNoteProperties } from '../../../src/client/results/result-options.ts';
 import { defineTopic, type LedgerError, NonRetryableError, type PoppedMessage } from '../../../src/index.ts';
 import { Op } from '../../../src/protocol/operations.ts';
+import { SocketlessHttp } from '../../tools/support/http-jobs.ts';
 import { type Cluster, simulate as simulateWith } from './cluster.ts';
 
 const simulate = (brokerNames: string[], application: (cluster: Cluster) => Promise<void>) =>
@@ -61,6 +62,38 @@ describe('outcome()', () => {
       expect(outcomes[4]?.reason).toContain('no such user');
       await app.admin().deleteTopic('T');
       expect((await jobs.outcome(empty)).state).toBe('unknown');
+    }));
+
+  test('agrees with state(), which is not `finished` for a job that was passed without a run', () =>
+    simulate(['a'], async ({ client, sleep }) => {
+      const app = client();
+      const jobs = app.jobs('T', KEEP);
+      const skipped = await jobs.add('x');
+      await app.admin().skipAccumulatedMessages('T', 'T');
+      const expired = await jobs.add('x', { ttlMs: 5, keepResult: 'state' });
+      const filtered = await jobs.add('x', { tag: 'other' });
+      const plain = await jobs.add('x', { ttlMs: 5, keepResult: false });
+      const inTime = await jobs.add('x', { tag: 'mine', ttlMs: 5_000, keepResult: 'state' });
+      await sleep(100);
+      await jobs.work(() => {}, { filter: 'mine' });
+      await sleep(10_000);
+
+      const all = [skipped, expired, filtered, plain, inTime];
+      const states = await Promise.all(all.map(async (job) => (await jobs.state(job))?.state));
+      expect(states).toEqual(['removed', 'expired', 'removed', 'finished', 'finished']);
+      expect(await jobs.get(expired)).toMatchObject({ state: 'expired' });
+      expect((await new SocketlessHttp(app).call(`GET T/jobs/${expired.msgId}`)).json).toMatchObject({ state: 'expired' });
+    }));
+
+  test('is not needed for `finished` in groups that store no results', () =>
+    simulate(['a'], async ({ client, sleep }) => {
+      const app = client();
+      const added = await app.jobs('T', KEEP).add('x');
+      await app.jobs('T', { group: 'copies', consumeFromWhere: 'first' }).work(() => {});
+      await app.consumer({ group: 'T', topic: 'T', handler: () => {} }).start();
+      await sleep(10_000);
+
+      expect((await app.admin().jobStates('T', added))?.groups.map(({ state }) => state)).toEqual(['finished', 'finished']);
     }));
 
   test('refuses a job without keepResult, and ends at its timeout or signal without affecting the job', () =>

@@ -36,6 +36,21 @@ test('a job is finished for as long as its result stays', async () => {
   expect((await statesAfter(80)).groups).toBeUndefined();
 });
 
+test('a copied job without a result is not finished, for as long as its result would have stayed', async () => {
+  const jobs = new Results();
+  await jobs.ask(Op.jobQueueMark, JOBS);
+  jobs.run({ type: 'retentionSet', name: 'jobs', retentionMs: 365 * DAY, maxBytes: SEGMENT });
+  await jobs.finish(0, '');
+  jobs.add(1);
+  await jobs.pass(4);
+  jobs.place('g', 2);
+  const states = () => Promise.all([0, 1].map(async (low) => (await jobs.ask(Op.jobState, { ...JOBS, id: idOf(low) })).groups?.[0]?.state));
+
+  expect(await states()).toEqual(['finished', 'unknown']);
+  await jobs.pass(80);
+  expect(await states()).toEqual(['finished', 'finished']);
+});
+
 test('a job that has run again has its newest result, whatever the sizes', async () => {
   const jobs = new Results();
   const runs = [

@@ -26,8 +26,12 @@ export class Results extends SmallDisks {
     this.run({ type: 'retentionSet', name: RESULTS_TOPIC, retentionMs: days * DAY, maxBytes });
   }
 
-  async finish(idLow: number, json: string): Promise<void> {
+  add(idLow: number): void {
     this.broker.sent(this.session, 'jobs', 0, makeBatch({ idHigh, idLow, properties: [[[Property.keepResult, 'g']]] }));
+  }
+
+  async finish(idLow: number, json: string): Promise<void> {
+    this.add(idLow);
     const { queueId, checkpoint, baseOffset: offset } = await this.pop({ maxMessages: 1, knowsNotes: true });
     await this.ask(Op.popNotes, { ...JOBS, kind: 'result', notes: [{ queueId, checkpoint, offset, id: idOf(idLow), json }] });
   }
