@@ -11,6 +11,7 @@ import { MAX_PRIORITIES } from '../../protocol/priorities.ts';
 import { brokersOf } from '../connection/brokers.ts';
 import { type Context, usageError } from '../context.ts';
 import { type DedupFlags, dedupFields, withDedupFlags } from '../input/dedup-flags.ts';
+import { withLineNotes } from '../input/line-notes.ts';
 import { readLines } from '../input/lines.ts';
 import { type ClientFlags, integer, seconds, withClientFlags } from '../input/options.ts';
 import { timeOption } from '../input/times.ts';
@@ -113,7 +114,13 @@ async function send(context: Context, topic: string, flags: SendFlags): Promise<
   const { body, file, wait } = flags;
   const input = (): NodeJS.ReadableStream => (file === undefined ? context.stdin : createReadStream(file));
   if (wait !== undefined)
-    return await sendRequests(context, { ...flags, wait }, producer, fields, body === undefined ? readLines(input()) : [body]);
+    return await sendRequests(
+      context,
+      { ...flags, wait },
+      producer,
+      fields,
+      body === undefined ? withLineNotes(context, readLines(input())) : [body],
+    );
   if (body !== undefined) return print(context, flags, await producer.send({ ...fields, body }));
   await sendLines(context, flags, producer, fields, input());
 }
@@ -149,7 +156,7 @@ export async function sendLines(
   const reports: Promise<void>[] = [];
   let last = Promise.resolve();
   try {
-    for await (const line of readLines(input)) {
+    for await (const line of withLineNotes(context, readLines(input))) {
       if (refused) break;
       lines++;
       const result = producer.send({ ...fields, body: line });

@@ -14,6 +14,7 @@ interface Sent {
 class Typed {
   readonly input = new PassThrough();
   readonly sent: Sent[] = [];
+  readonly notes: string[] = [];
   readonly #printed: string[] = [];
   #changed: () => void = () => {};
   readonly done: Promise<void>;
@@ -27,7 +28,7 @@ class Typed {
           next();
         },
       });
-    const context: Context = { env: {}, stdout: sink(this.#printed), stderr: sink([]), stdin: this.input, exit: Exit.done };
+    const context: Context = { env: {}, stdout: sink(this.#printed), stderr: sink(this.notes), stdin: this.input, exit: Exit.done };
     const send = ({ body }: { readonly body: unknown }): Promise<SendResult> =>
       new Promise((resolve, refuse) => {
         const msgId = String(body);
@@ -96,4 +97,20 @@ test('a long input waits while 2,048 results are missing', async () => {
   }
   await typed.done;
   expect(await typed.prints(3_000)).toHaveLength(3_000);
+});
+
+test.each([
+  ['one\r\ntwo\n', ['one', 'two'], []],
+  ['one\n\r\n\ntwo', ['one', '', '', 'two'], [/line 2 is empty/]],
+  ['one\rtwo\rthree\r', ['one\rtwo\rthree'], [/line 1 has a CR/]],
+  ['a\rb\nc\rd\n\n', ['a\rb', 'c\rd', ''], [/line 1 has a CR/, /line 3 is empty/]],
+])('%j is sent as it is, with one note for each kind of doubtful line', async (text, bodies, notes) => {
+  const typed = new Typed();
+  typed.input.end(text);
+  await typed.sends(bodies.length);
+  for (const { acknowledge } of typed.sent) acknowledge();
+  await typed.done;
+
+  expect(typed.sent.map(({ body }) => body)).toEqual(bodies);
+  expect(typed.notes).toEqual(notes.map((note) => expect.stringMatching(note)));
 });
