@@ -13,7 +13,7 @@ import {
 } from '../../protocol/operations/schedules.ts';
 import { type Field, flag, instant, list, milliseconds, recordOf, refused, text, word } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
-import { bytesOf, withoutObject } from '../producing/message-checks.ts';
+import { bytesOf, OF_CONSUMERS, withoutObject } from '../producing/message-checks.ts';
 import { PRIORITY } from '../producing/priority.ts';
 import { TTL_MS } from '../producing/send-expiry.ts';
 import { isTypedTopic, TOPIC } from '../typed/typed-topic.ts';
@@ -65,6 +65,7 @@ export const SCHEDULED_MESSAGE = new Shape<ScheduledMessage>(
       expiresAt: 'ttlMs, which counts from each due time',
       queue: 'orderingKey: a schedule may move to another broker group',
       data: 'body',
+      ...OF_CONSUMERS,
       keepResult: "keepResultIn, with the name of a group, and stateOnly for 'state'",
     },
   },

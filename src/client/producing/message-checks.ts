@@ -18,6 +18,17 @@ import { EXPIRES_AT, TTL_MS } from './send-expiry.ts';
 /** Bytes of a batch that are reserved for its header. */
 const BATCH_HEADER_RESERVE_BYTES = 128;
 
+/** Other queues take these for each job. */
+export const OF_CONSUMERS: Readonly<Record<string, string>> = {
+  attempts: 'the option maxAttempts of the consumer',
+  maxAttempts: 'the option maxAttempts of the consumer',
+  backoff: 'the option retryBackoffBaseMs of the consumer',
+  retryBackoffBaseMs: 'the option retryBackoffBaseMs of the consumer',
+  retryBackoffCapMs: 'the option retryBackoffCapMs of the consumer',
+  retryJitter: 'the option retryJitter of the consumer',
+  consumeTimeoutMs: 'the option consumeTimeoutMs of the consumer',
+};
+
 const orPast = (delay: Field<number>): Field<number> => ({
   allowed: `${delay.allowed}; a negative number counts as 0`,
   read: (value, name) => (isPastDelay(value) ? 0 : delay.read(value, name)),
@@ -74,7 +85,7 @@ export const MESSAGE = new Shape<Message>(
       shardingKey: 'orderingKey',
       partitionKey: 'orderingKey',
       orderKey: 'orderingKey',
-      attempts: 'the option maxAttempts of the consumer',
+      ...OF_CONSUMERS,
       jobId: 'dedupKey',
       dedupUntil: 'client.jobs(topic).add(body, { dedupKey, dedupUntil })',
       keepResult: 'client.jobs(topic).add(body, { keepResult })',

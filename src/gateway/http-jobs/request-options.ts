@@ -163,6 +163,8 @@ export function readerOf(method: keyof typeof QUERIES, name: string, subject: st
   const readers: Readers = QUERIES[method];
   if (Object.hasOwn(readers, name)) return readers[name] as Reader;
   if (method === 'bulk' && Object.hasOwn(QUERIES.POST, name)) throw bad(`give ${name} to each job of a bulk, and not in the query`);
+  if (method === 'POST' && (name === 'attempts' || name === 'maxAttempts'))
+    throw bad(`${subject} has no option ${shown(name)}; use the option maxAttempts of the worker`);
 
   const names = Object.keys(readers);
   const known = Object.entries(KNOWN).filter(([tried, right]) => tried === 'wait' || names.includes(right));

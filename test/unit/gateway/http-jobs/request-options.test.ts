@@ -38,6 +38,8 @@ test.each([
   ['dedupKey=', /is empty/],
   ['tag=gr%FC%DF', /use UTF-8/],
   ['wait=5', /Prefer: wait=SECONDS/],
+  ['maxAttempts=3', /maxAttempts of the worker/],
+  ['attempts=3', /maxAttempts of the worker/],
   ['__proto__=1', /has no option/],
 ])('the query %s is refused', (query, error) => {
   expect(() => queryOf(query, 'POST', NOW_MS)).toThrow(error);
