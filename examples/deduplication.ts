@@ -5,8 +5,8 @@
 import { LedgerClient } from '../src/index.ts'; // in a project of yours: from 'ledgermq'
 
 await using client = new LedgerClient({ endpoints: process.env['LEDGERMQ_ENDPOINT'] ?? 'ws://127.0.0.1:7460' });
-await client.admin().createTopic('follow-ups');
 const followUps = client.jobs('follow-ups');
+await followUps.create();
 // Keys outlive this program, so each run has an order of its own.
 const order = `order-${Date.now()}`;
 

@@ -8,8 +8,8 @@ type Mail = { to: string };
 
 // BullMQ: const queue = new Queue('shop-mails', { connection });
 await using client = new LedgerClient({ endpoints: process.env['LEDGERMQ_ENDPOINT'] ?? 'ws://127.0.0.1:7460' });
-await client.admin().createTopic('shop-mails', { priorities: 3 });
 const mails = client.jobs<Mail>('shop-mails');
+await mails.create({ priorities: 3 });
 
 // BullMQ: { bulk: 10, normal: 5, urgent: 1 }. Here the higher number goes first.
 const PRIORITY = { bulk: 0, normal: 1, urgent: 2 };

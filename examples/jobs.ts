@@ -6,10 +6,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type JobHandler, LedgerClient, NonRetryableError, type PopConsumer } from '../src/index.ts'; // in a project of yours: from 'ledgermq'
 
 await using client = new LedgerClient({ endpoints: process.env['LEDGERMQ_ENDPOINT'] ?? 'ws://127.0.0.1:7460' });
-await client.admin().createTopic('thumbnails', { queues: 1 });
 
 type Thumbnail = { file: string };
 const thumbnails = client.jobs<Thumbnail>('thumbnails');
+await thumbnails.create({ queues: 1 });
 
 const FILES = ['film.mov', 'a.png', 'b.png', 'flaky.png', 'notes.txt', 'c.png'];
 const filmBegan = Promise.withResolvers<void>();

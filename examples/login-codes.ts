@@ -6,9 +6,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { LedgerClient } from '../src/index.ts'; // in a project of yours: from 'ledgermq'
 
 await using client = new LedgerClient({ endpoints: process.env['LEDGERMQ_ENDPOINT'] ?? 'ws://127.0.0.1:7460' });
-await client.admin().createTopic('login-codes', { queues: 1 });
 
 const codes = client.jobs<{ user: string; code: string }>('login-codes');
+await codes.create({ queues: 1 });
 await codes.add({ user: 'ada', code: '4711' }, { ttlMs: 100 });
 await sleep(2_000); // no worker runs
 await codes.add({ user: 'bob', code: '0815' }, { ttlMs: 300_000 });

@@ -7,8 +7,8 @@
 import { type JobHandler, LedgerClient } from '../src/index.ts'; // in a project of yours: from 'ledgermq'
 
 await using client = new LedgerClient({ endpoints: process.env['LEDGERMQ_ENDPOINT'] ?? 'ws://127.0.0.1:7460' });
-await client.admin().createTopic('reports', { queues: 1 });
 const reports = client.jobs('reports');
+await reports.create({ queues: 1 });
 
 const nightly = await reports.setSchedule('nightly', { cron: '0 5 * * *', timeZone: 'Europe/Berlin', job: { body: 'sales' } });
 console.log('next nightly report:', new Date(nightly.nextDueAtMs[0] as number).toISOString());

@@ -36,7 +36,7 @@ if (process.argv[2] === 'crash') {
   await exportParts((page) => page === 2 && process.kill(process.pid, 'SIGKILL'));
   await once(process, 'disconnect');
 } else {
-  for (const { name } of [parts, mails]) await client.admin().createTopic(name, { queues: 1 });
+  for (const queue of [parts, mails]) await queue.create({ queues: 1 });
 
   const north = await parts.add({ region: 'north' });
   const [, signal] = await once(fork(import.meta.filename, ['crash']), 'exit');

@@ -5,7 +5,8 @@ import { defineTopic, LedgerClient, LedgerError, NonRetryableError } from '../sr
 const prices = defineTopic('prices', z.object({ article: z.string(), count: z.number() }), { reply: z.object({ total: z.number() }) });
 
 await using client = new LedgerClient({ endpoints: process.env['LEDGERMQ_ENDPOINT'] ?? 'ws://127.0.0.1:7460' });
-for (const topic of ['prices', 'prices-replies']) await client.admin().createTopic(topic, { queues: 1 });
+await client.jobs(prices).create({ queues: 1 });
+await client.admin().createTopic('prices-replies', { queues: 1 });
 
 // In production, the service is a process of its own, or several.
 await client.jobs(prices).work(

@@ -12,8 +12,8 @@ const bookings = defineTopic(
 );
 
 await using client = new LedgerClient({ endpoints: process.env['LEDGERMQ_ENDPOINT'] ?? 'ws://127.0.0.1:7460' });
-await client.admin().createTopic(bookings, { queues: 1 });
 const queue = client.jobs(bookings);
+await queue.create({ queues: 1 });
 
 try {
   await queue.add({ room: -1, from: 'tomorrow' });

@@ -2,8 +2,8 @@
 import { LedgerClient } from '../src/index.ts'; // in a project of yours: from 'ledgermq'
 
 await using client = new LedgerClient({ endpoints: process.env['LEDGERMQ_ENDPOINT'] ?? 'ws://127.0.0.1:7460' });
-await client.admin().createTopic('urgent-mails', { priorities: 3 });
 const mails = client.jobs('urgent-mails');
+await mails.create({ priorities: 3 });
 
 const READERS = 100;
 await mails.addMany(Array.from({ length: READERS }, () => ({ body: 'newsletter' })));

@@ -27,8 +27,8 @@ async function served(customers: readonly string[]): Promise<void> {
 }
 
 await using client = new LedgerClient({ endpoints: process.env['LEDGERMQ_ENDPOINT'] ?? 'ws://127.0.0.1:7460' });
-await client.admin().createTopic('webhooks');
 const hooks = client.jobs('webhooks');
+await hooks.create();
 await hooks.fair({ concurrency: 5 });
 
 // The quiet customers come last, so without turns they would wait for all others.

@@ -115,6 +115,7 @@ export type {
 } from './client/jobs/job-options.ts';
 export { JobQueue } from './client/jobs/job-queue.ts';
 export type { JobId, JobRef } from './client/jobs/job-ref.ts';
+export type { CreateOptions } from './client/jobs/queue-creation.ts';
 export type { KindHandler, KindHandlers, NewTaggedJob, TaggedJob, TaggedJobQueue } from './client/jobs/tagged-queue.ts';
 export { type ConnectOptions, LedgerClient } from './client/ledger-client.ts';
 export type { ReceivedMessage } from './client/message.ts';

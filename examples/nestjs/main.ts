@@ -38,7 +38,8 @@ class Shop implements OnModuleInit {
 
   // Consumers start after this hook, so they find their topics.
   async onModuleInit(): Promise<void> {
-    for (const topic of [sales, 'reports']) await this.client.admin().createTopic(topic, { queues: 1 });
+    await this.queue.create({ queues: 1 });
+    await this.client.admin().createTopic('reports', { queues: 1 });
   }
 
   async sell(id: string, total: number): Promise<void> {

@@ -320,6 +320,27 @@ test('an injected queue adds jobs, and the methods for its tags share one worker
   await vi.waitFor(() => expect(seen).toEqual(['welcome ann false', 'receipt ann']), WAIT);
 });
 
+test('a queue that is created in onModuleInit has its options before its worker starts', async () => {
+  const seen: (number | undefined)[] = [];
+  class Notices {
+    readonly queue: JobQueue;
+    constructor(queue: JobQueue) {
+      this.queue = queue;
+    }
+    async onModuleInit(): Promise<void> {
+      await this.queue.create({ priorities: 3 });
+      for (const priority of [0, 2]) await this.queue.add('x', { priority });
+    }
+    send({ priority }: PoppedMessage): void {
+      seen.push(priority);
+    }
+  }
+  InjectJobs('notices')(Notices, undefined, 0);
+  decorate(Notices, 'send', OnJob('notices', { concurrency: 1 }));
+  await start({ imports: [ledger(), LedgerModule.forJobs('notices')], providers: [Notices] });
+  await vi.waitFor(() => expect(seen).toEqual([2, 0]), WAIT);
+});
+
 test('the value of a method, or the last one of its observable, is the result of its job', async () => {
   const Sums = defineJobs<{ part: { result: number }; total: { result: unknown[] } }>('sums');
   class Adder {

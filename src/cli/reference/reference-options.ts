@@ -1,5 +1,7 @@
 import { SCHEDULE, SCHEDULED_MESSAGE } from '../../client/admin/schedule-definition.ts';
+import { DEFAULT_TOPIC_QUEUES } from '../../client/admin/topic-plan.ts';
 import { JOB_QUEUE_OPTIONS, WORK_DEFAULTS } from '../../client/jobs/job-options.ts';
+import { CREATE_OPTIONS } from '../../client/jobs/queue-creation.ts';
 import { CLIENT_OPTIONS } from '../../client/options/client-fields.ts';
 import { CONSUMER_OPTIONS } from '../../client/options/consumer-fields.ts';
 import { asGiven, type Field } from '../../client/options/field.ts';
@@ -31,6 +33,7 @@ const SECTIONS: readonly Section[] = [
     defaults: {},
     notes: { group: "the topic's name", consumeFromWhere: '`first`; required for a second group of workers' },
   },
+  { title: 'jobs.create(options)', fields: CREATE_OPTIONS.fields, defaults: { queues: DEFAULT_TOPIC_QUEUES } },
   { title: 'client.producer(options)', fields: PRODUCER_OPTIONS.fields, defaults: PRODUCER_DEFAULTS },
   { title: 'producer.send(message)', fields: MESSAGE.fields, defaults: {} },
   { title: 'producer.request(message, options)', fields: REQUEST_OPTIONS.fields, defaults: REQUEST_DEFAULTS },

@@ -6,11 +6,18 @@ interface Ignored {
   readonly topic?: unknown;
 }
 
+const BODY_FIRST = "The first argument of add() is the body: for BullMQ's add(name, data), write add(data, { tag: name })";
+
 /** @param options of add() */
 export function warnOfIgnored(warnings: Warnings, queue: string, options: object | null): void {
-  if ((options as Ignored | null)?.body !== undefined)
-    warn(warnings, queue, 'body', "The first argument of add() is the body: for BullMQ's add(name, data), write add(data, { tag: name })");
+  if ((options as Ignored | null)?.body !== undefined) warn(warnings, queue, 'body', BODY_FIRST);
   warnOfTopic(warnings, queue, options);
+}
+
+export function warnOfThirdArgument(warnings: Warnings, queue: string, given: unknown): void {
+  if (given === undefined) return;
+  const remedy = `${BODY_FIRST}, and put the options beside the tag`;
+  warnings.warn(`third argument of ${queue}`, () => `job queue ${queue}: add() ignores its third argument. ${remedy}`);
 }
 
 export function warnOfTopic(warnings: Warnings, queue: string, options: object | null): void {

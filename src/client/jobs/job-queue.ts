@@ -2,6 +2,7 @@ import { asLedgerError } from '../../protocol/errors.ts';
 import { checkTopicName, checkUserGroupName } from '../../protocol/names.ts';
 import type { Admin } from '../admin/admin.ts';
 import type { BusyKeyList } from '../admin/busiest-keys.ts';
+import { groupsOf } from '../admin/every-group.ts';
 import type { Fairness, GroupLimit, PauseOptions } from '../admin/group-controls-types.ts';
 import type {
   JobCounts,
@@ -36,7 +37,7 @@ import type { AnyMessage, SendResult } from '../types.ts';
 import { DeadJobs, type RetriedJobs, type RetryAllOptions } from './dead-jobs.ts';
 import { type FoundJob, findJob } from './found-job.ts';
 import { untilIdle } from './idle.ts';
-import { warnOfIgnored, warnOfTopic } from './ignored-options.ts';
+import { warnOfIgnored, warnOfThirdArgument, warnOfTopic } from './ignored-options.ts';
 import { addWithKey, messageOf } from './job-keys.ts';
 import { jobsOfAllPages } from './job-listing.ts';
 import {
@@ -55,6 +56,8 @@ import {
   workerOptions,
 } from './job-options.ts';
 import { type JobRef, jobIdOf } from './job-ref.ts';
+import { needingQueue } from './missing-queue.ts';
+import { type CreateOptions, ensureTopic } from './queue-creation.ts';
 import { changePause } from './queue-pause.ts';
 import type { QueueNames } from './register-workers.ts';
 import type { Registration } from './registration.ts';
@@ -74,7 +77,8 @@ export interface JobQueuePorts {
 }
 
 /**
- * A queue of jobs: a topic, and the consumer group of its workers. It exists from the first add() or work() on, and needs no closing.
+ * A queue of jobs: a topic, and the consumer group of its workers. It needs no closing. create() makes it; a
+ * development cluster also does that at the first add() or work().
  * `Body` is what add() takes, `Data` what a handler gets as `job.data`, and `Result` what result() returns.
  */
 export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = unknown> {
@@ -127,6 +131,8 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
   add(body: Body, options: AddOptions<KeepResult> = NO_OPTIONS): Promise<AddedJob> {
     if (typeof options !== 'object') return Promise.reject(refused('options of add()', 'an object', options));
     if (options !== NO_OPTIONS) warnOfIgnored(this.#ports.core.warnings, this.name, options);
+    // biome-ignore lint/complexity/noArguments: the types must not offer this argument
+    if (arguments.length > 2) warnOfThirdArgument(this.#ports.core.warnings, this.name, arguments[2]);
     const message = { ...options, topic: this.#topic, body } as AnyMessage & AddOptions;
     return this.#ports.order.holdsBack(this.#target, message) ? this.#storeLater(message) : this.#store(message);
   }
@@ -170,8 +176,24 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
   }
 
   /**
-   * Makes sure that the queue exists, as the first add() or work() does. Call it if other producers send the jobs, and name its
-   * topic. Safe to repeat.
+   * Creates the queue in one broker group and registers it, like `ledgermq topic create NAME --workers`. Safe to
+   * repeat, also from many processes at once. An existing queue stays as it is, and must match only the given option.
+   * @param options `priorities`, or `queues: 1` for first in, first out
+   * @throws LedgerError TOPIC_EXISTS if the queue has another number of priorities or queues, and as register()
+   */
+  async create(options: CreateOptions = {}): Promise<void> {
+    const { core } = this.#ports;
+    await ensureTopic(core, this.name, options);
+
+    const missed = await this.#registration.attempt();
+    // A broker group that the queue has left gets no further jobs.
+    const failed = missed.find(({ brokerName }) => groupsOf(core).isFormerAndAway?.(this.name, brokerName) !== true);
+    if (failed !== undefined) throw failed.error;
+  }
+
+  /**
+   * Registers the group of workers, as the first add() or work() does. Call it if other producers send the jobs,
+   * and name its topic. Unlike create(), it makes a missing topic only in a development cluster. Safe to repeat.
    * @throws LedgerError SECOND_GROUP, TOPIC_NOT_FOUND, NO_PERMISSION, FEATURE_LEVEL, or the error of a broker group that does not answer
    */
   async register(): Promise<void> {
@@ -184,12 +206,13 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
    * @param job the result of add(), its `msgId`, or `{ dedupKey }` @returns null if there is no such job, or no longer
    */
   state(job: JobRef): Promise<JobState | null> {
-    return this.#ports.admin.jobState(this.group, this.name, job);
+    return this.#existing(this.#ports.admin.jobState(this.group, this.name, job));
   }
 
   /** Returns a job with its whole body, as `message`, and its state. @returns null if there is no such job, or no longer */
   async get(job: JobRef): Promise<FoundJob<Data> | null> {
-    return findJob(this.#ports.admin, this.group, this.#topic, jobIdOf(job, this.name)) as Promise<FoundJob<Data> | null>;
+    const found = findJob(this.#ports.admin, this.group, this.#topic, jobIdOf(job, this.name));
+    return this.#existing(found) as Promise<FoundJob<Data> | null>;
   }
 
   /**
@@ -222,7 +245,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
 
   /** Counts the jobs in each state. */
   counts(): Promise<JobCounts> {
-    return this.#ports.admin.countJobs(this.group, this.name);
+    return this.#existing(this.#ports.admin.countJobs(this.group, this.name));
   }
 
   /**
@@ -230,7 +253,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
    * @param query pass a page's `next` as its `cursor` to go on
    */
   list(query: JobQuery): Promise<JobPage> {
-    return this.#ports.admin.listJobs(this.group, this.name, query);
+    return this.#existing(this.#ports.admin.listJobs(this.group, this.name, query));
   }
 
   /**
@@ -247,7 +270,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
    * @returns false if the job is in another state, or there is none
    */
   runNow(job: JobRef): Promise<boolean> {
-    return this.#ports.admin.runJobNow(this.group, this.name, job);
+    return this.#existing(this.#ports.admin.runJobNow(this.group, this.name, job));
   }
 
   /**
@@ -255,7 +278,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
    * attempts, and pauses and limits still apply. Safe to repeat.
    */
   runRetries(filter?: JobFilter): Promise<StartedRetries> {
-    return this.#ports.admin.runRetries(this.group, this.name, filter);
+    return this.#existing(this.#ports.admin.runRetries(this.group, this.name, filter));
   }
 
   /**
@@ -264,7 +287,8 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
    * @returns false if the job has ended in another way, or there is none @throws LedgerError JOB_RUNNING
    */
   async remove(job: JobRef, options: RemoveOptions = {}): Promise<boolean> {
-    return (await this.#ports.admin.removeJob(this.group, this.name, job, options)) || this.#dead.remove(jobIdOf(job, this.name));
+    const isRemoved = await this.#existing(this.#ports.admin.removeJob(this.group, this.name, job, options));
+    return isRemoved || this.#dead.remove(jobIdOf(job, this.name));
   }
 
   /**
@@ -272,7 +296,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
    * @param options `state`, `tag`, `key`, `orderingKey` and `error`; `{ all: true }` empties the queue @returns `removed`, `running` and `failed`
    */
   removeAll(options: RemoveAllOptions = {}): Promise<RemovedJobs> {
-    return this.#ports.admin.removeJobs(this.group, this.name, options);
+    return this.#existing(this.#ports.admin.removeJobs(this.group, this.name, options));
   }
 
   /**
@@ -281,7 +305,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
    * @returns false if the job is no dead letter now @throws LedgerError KEY_TAKEN if a newer job has its key
    */
   async retry(job: JobRef): Promise<boolean> {
-    return this.#dead.retry(jobIdOf(job, this.name));
+    return this.#existing(this.#dead.retry(jobIdOf(job, this.name)));
   }
 
   /** Retries the jobs that are dead letters now, as retry() does. One that is refused does not stop the others. Safe to repeat. */
@@ -324,7 +348,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
    * `unread` counts the jobs that are still missing in the list.
    */
   busiestKeys(): Promise<BusyKeyList> {
-    return this.#ports.admin.busiestKeys(this.group, this.name);
+    return this.#existing(this.#ports.admin.busiestKeys(this.group, this.name));
   }
 
   /**
@@ -346,7 +370,7 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
 
   /** Once this resolves, the schedule adds nothing more. Its jobs stay. @returns whether it existed */
   removeSchedule(name: string): Promise<boolean> {
-    return this.#ports.admin.removeSchedule(this.name, name);
+    return this.#existing(this.#ports.admin.removeSchedule(this.name, name));
   }
 
   /** @internal For the routes over HTTP. */
@@ -400,6 +424,10 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
       this.#producer.check(job);
       checkForTopic(this.#ports.core.router, job, route);
     });
+  }
+
+  #existing<T>(call: Promise<T>): Promise<T> {
+    return needingQueue(this.#registration.names, call);
   }
 
   /** Brokers accept a send or a control for any group. The registration notices a mistyped one. */

@@ -8,6 +8,7 @@ import { PRODUCER_DEFAULTS } from '../options.ts';
 import { isUnreached, UNREACHED_PAUSE_MS } from '../pop/waiting-start.ts';
 import { type Marking, markQueue } from '../results/queue-mark.ts';
 import { HeldCalls } from './held-calls.ts';
+import { creationRemedy } from './missing-queue.ts';
 import { type QueueNames, registerWorkers } from './register-workers.ts';
 
 /**
@@ -160,12 +161,11 @@ export class Registration {
   }
 
   async #createAndRegister(): Promise<readonly FailedGroup[]> {
-    const { topic, group } = this.names;
     try {
-      return await this.#core.router.creatingIfMissing(topic, () => this.#register());
+      return await this.#core.router.creatingIfMissing(this.names.topic, () => this.#register());
     } catch (error) {
       if (!isMissing(error)) throw error;
-      const remedy = `Check the name, or create the queue with \`ledgermq topic create ${topic} --workers ${group}\``;
+      const remedy = creationRemedy(this.names);
       throw new LedgerError(error.code, `${error.detail}, and these brokers create none on first use. ${remedy}`);
     }
   }

@@ -1,6 +1,7 @@
 import { hostOf } from '../../base/host-port.ts';
 import type { JobQueue } from '../../client/jobs/job-queue.ts';
 import type { JobId } from '../../client/jobs/job-ref.ts';
+import { BY_CREATE } from '../../client/jobs/missing-queue.ts';
 import type { AddedJob, JobOutcome } from '../../client/results/types.ts';
 import type { Clock } from '../../io/clock.ts';
 import { LedgerError } from '../../protocol/errors.ts';
@@ -158,8 +159,9 @@ function methodOf({ method, id = '', query }: JobHead): keyof typeof QUERIES {
   throw new HttpRefusal(405, 'BAD_REQUEST', `this path has no ${method}: ${remedy}`, { allow: id === '' ? 'POST' : 'GET, HEAD, DELETE' });
 }
 
-/** The brokers' own remedy names an option of the Node client. */
+/** The usual remedies name an option or a method of the Node client. */
 function withHttpRemedy(error: LedgerError): LedgerError {
+  if (error.code === 'TOPIC_NOT_FOUND') return new LedgerError(error.code, error.detail.replace(BY_CREATE, ''));
   if (error.code !== 'SECOND_GROUP') return error;
   const remedy =
     'Name the existing group with ?group=, or register a second one: `ledgermq topic create QUEUE --workers GROUP --from last`';

@@ -1,9 +1,6 @@
 import assert from 'node:assert/strict';
-import { groupsOf } from '../../../src/client/admin/every-group.ts';
-import { homeOf } from '../../../src/client/admin/topic-home.ts';
 import { entryOf } from '../../../src/client/admin/users.ts';
 import type { ClientCore } from '../../../src/client/client-core.ts';
-import { registerWorkers } from '../../../src/client/jobs/register-workers.ts';
 import { openCore } from '../../../src/client/open-core.ts';
 import { answerPage } from '../../../src/dashboard/answers/dispatch.ts';
 import type { Pages } from '../../../src/dashboard/api/pages.ts';
@@ -39,10 +36,11 @@ export class Administrator implements AsyncDisposable {
   async define(): Promise<void> {
     const admin = this.#client.admin();
     for (const { name, queues, priorities } of DEFINITIONS.topics) {
-      const isJobQueue = DEFINITIONS.jobQueues.some(({ topic }) => topic === name);
-      const places = isJobQueue && queues === undefined ? [homeOf(name, BROKER_GROUPS)] : BROKER_GROUPS;
-      await admin.createTopic(name, { ...(priorities && { priorities }), ...(queues && { queues: queues['a'] as number }) }, places);
-      if (isJobQueue) await registerWorkers(groupsOf(this.#core), places, { topic: name, group: name }, this.#core.requestTimeoutMs);
+      const ranks = priorities === undefined ? {} : { priorities };
+      if (queues !== undefined) await admin.createTopic(name, { ...ranks, queues: queues['a'] as number }, BROKER_GROUPS);
+      // Twice at once, as by two processes that start together. A spread queue has its topic already.
+      if (DEFINITIONS.jobQueues.some(({ topic }) => topic === name))
+        await Promise.all([this.#client.jobs(name).create(ranks), this.#client.jobs(name).create(ranks)]);
     }
     for (const { group, topic, ...limit } of DEFINITIONS.groupLimits) await admin.limitGroup(group, topic, limit);
 

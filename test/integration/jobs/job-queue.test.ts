@@ -252,6 +252,16 @@ test('wrong arguments are refused with their remedy', () =>
     await expect(app.jobs('mials').add('x')).rejects.toMatchObject(missing);
   }));
 
+test("the third argument of BullMQ's add() is warned of", () =>
+  simulate(31, ['a'], async (cluster) => {
+    const queue = (await withTopic(cluster)).jobs('mails');
+    const add = queue.add.bind(queue) as (...given: unknown[]) => Promise<unknown>;
+    await add('cleanup', {}, undefined);
+    expect(cluster.warnings).toEqual([]);
+    await add('cleanup', {}, { delay: 5 });
+    expect(cluster.warnings).toEqual([expect.stringMatching(/ignores its third argument.*add\(data, { tag: name }\)/)]);
+  }));
+
 test('a body or another topic among the options of a job is warned of', () =>
   simulate(31, ['a'], async (cluster) => {
     const { warnings } = cluster;

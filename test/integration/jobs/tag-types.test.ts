@@ -5,7 +5,7 @@ import { beforeAll, expect, test } from 'vitest';
 import { type CompilerError, compile } from '../../external/package/compile.ts';
 
 const HEAD = `
-import { defineJobs, JobFailedError, type JobId, type JobPage, type JobQueue, type LedgerClient } from ${JSON.stringify(join(import.meta.dirname, '../../../src/index.js'))};
+import { defineJobs, JobFailedError, type BodyOf, type JobBody, type TypedTopic, type AddOptions, type JobId, type JobPage, type JobQueue, type LedgerClient } from ${JSON.stringify(join(import.meta.dirname, '../../../src/index.js'))};
 interface Order { order: number }
 interface Kinds { welcome: { data: { to: string } }; receipt: { data: Order; result: { url: string } }; cleanup: {} }
 declare const client: LedgerClient;
@@ -24,6 +24,11 @@ const RIGHT = [
   "await mails.setSchedule('nightly', { cron: '@daily', job: { tag: 'receipt', body: { order: 1 } } })",
   "client.jobs<Order>('orders') satisfies JobQueue<Order, Order>",
   "await client.jobs<Order>('orders').work({ any: { handler: ({ data }) => data.order, consumeTimeoutMs: 5000 } })",
+  '<Data extends JobBody>(name: string, data: Data, options?: AddOptions) => client.jobs<Data>(name).add(data, options)',
+  '<Data extends object>(name: string, data: Data[]) => client.jobs<Data>(name).addMany(data.map((body) => ({ body })))',
+  '<Data,>(queue: JobQueue<Data>, data: Data) => queue.add(data)',
+  '<Topic extends TypedTopic>(topic: Topic, data: BodyOf<Topic>) => client.jobs(topic).add(data)',
+  'await mails.create({ priorities: 4 })',
   "await client.jobs(JSON.parse('')).add('x')",
   "(await mails.result(await mails.add({ order: 7 }, { tag: 'receipt', keepResult: true }))).url satisfies string",
   "await mails.setSchedule('cleanup', { everyMs: 1000, job: { keepResult: 'state' } })",
@@ -53,6 +58,7 @@ const WRONG: readonly (readonly [line: string, message: string])[] = [
   ["(await client.jobs<Order, number>('orders').result('')).url", "Property 'url' does not exist on type 'number'"],
   ["await mails.add({}, { tag: 'cleanup', keepResult: 'value' })", 'KeepResult'],
   ["await mails.state(mails.add({}, { tag: 'cleanup' }))", 'JobRef'],
+  ["await client.jobs('counts').add(5)", 'JobBody'],
   ["defineJobs<{ sms: { data: string } }>('texts')", "Type 'string' is not assignable to type 'object'"],
 ];
 
