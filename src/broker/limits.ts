@@ -76,9 +76,14 @@ export const StateLimits = {
   maxJobKeyGroups: 32,
   /** Job queues that have delayed jobs on their way to another broker group, usually up to 512 KiB each; beyond: TOO_MANY. */
   maxParcels: 16,
+  /** Hours more than 400 days ahead in which messages are due, each with a queue of the wheel; beyond: BAD_DELAY (delay-limits.ts). */
+  maxFarHours: 10_000,
   /** Cancelled messages whose delayed batches are not due yet; beyond: TOO_MANY. */
   maxCancelledMessages: 100_000,
-  /** The same from feature level 10 on, 24 bytes each. A topic gets 80 % of what the other topics do not use. */
+  /**
+   * The same from feature level 10 on, 24 bytes each. A topic gets 80 % of what the other topics do not use. From level 13 on, a
+   * message also stops counting when retention passes it.
+   */
   maxCancelledMessagesSinceV10: 1_250_000,
   /** Removed jobs that the cursors of their groups have not passed. */
   maxRemovedJobs: 10_000,

@@ -1,4 +1,4 @@
-import { MAX_DELAY_MS } from '../base/delay-table.ts';
+import { MAX_SEND_DELAY_MS } from '../base/delay-table.ts';
 import { LedgerError } from '../protocol/errors.ts';
 import type { Deferral } from '../protocol/half-delay.ts';
 import { BatchFlag } from '../protocol/record-batch.ts';
@@ -12,7 +12,7 @@ export function deferralOf({ delayTimeLevel, delayMs, deliverAt }: Message): Def
     throw new LedgerError('BAD_DELAY', 'set only one of delayTimeLevel, delayMs and deliverAt');
   if (isPastDelay(delayMs)) return null;
   if (given(delayTimeLevel)) return deferral(BatchFlag.delayLevel, delayTimeLevel, 'delayTimeLevel', 'a level', 0xffff_ffff);
-  if (given(delayMs)) return deferral(BatchFlag.delayMs, delayMs, 'delayMs', 'a number of ms', MAX_DELAY_MS);
+  if (given(delayMs)) return deferral(BatchFlag.delayMs, delayMs, 'delayMs', 'a number of ms', MAX_SEND_DELAY_MS);
   if (!given(deliverAt)) return null;
   const timeMs = deliverAt instanceof Date ? deliverAt.getTime() : deliverAt;
   return deferral(BatchFlag.deliverAt, timeMs, 'deliverAt', 'a Date or ms since 1970', Number.MAX_SAFE_INTEGER);
@@ -30,7 +30,7 @@ const DIGITS = /^\d+$/;
 function deferral(flag: number, delay: unknown, name: string, what: string, max: number): Deferral | null {
   const whole = typeof delay === 'number' || (typeof delay === 'string' && DIGITS.test(delay)) ? Math.ceil(Number(delay)) : Number.NaN;
   if (!(whole >= 0 && whole <= max)) {
-    const most = max === MAX_DELAY_MS ? `${max} (40 days)` : max;
+    const most = max === MAX_SEND_DELAY_MS ? `${max} (ten years)` : max;
     throw new LedgerError('BAD_DELAY', `${name} must be ${what}, at most ${most}, not ${shown(delay)}`);
   }
   return whole === 0 ? null : { flag, delay: whole };

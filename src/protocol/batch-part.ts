@@ -16,7 +16,7 @@ import {
 /**
  * Makes a batch of consecutive messages of a stored batch, for a reader that wants only a few of many. The part is a valid batch with its
  * own checksum. Ids, sequences, born times, tags, keys and properties are those of the stored messages; bodies are not compressed.
- * Retention copies such parts, and batches without the bodies of their cancelled messages.
+ * Retention copies such parts, too.
  */
 
 /** The uncompressed bodies region of a batch: within the batch, or decompressed into other memory. */
@@ -70,40 +70,9 @@ export function writePart(target: Uint8Array, batch: Uint8Array, at: number, fro
   if (batchHasSequence(target, 0)) writeU53(target, Batch.firstSequence, readU53(target, Batch.firstSequence) + from);
   writeU53(target, Batch.idLow, readU53(target, Batch.idLow) + from);
   writeU32(target, Batch.propertiesBytes, propertiesBytes);
-  sealUncompressed(target, bodiesBytes);
-}
-
-/** Size of a checked batch, not compressed, if the messages at these indexes have empty bodies. */
-export function bytesWithoutBodies(batch: Uint8Array, indexes: readonly number[]): number {
-  const wholeBytes = bodiesWithin(batch, 0).at + batchBodiesBytes(batch, 0);
-  return indexes.reduce((bytes, i) => bytes - readU32(batch, unitAt(0, i) + Unit.bodyBytes), wholeBytes);
-}
-
-/** Makes the batch that bytesWithoutBodies() measures. */
-export function withoutBodies(batch: Uint8Array, indexes: readonly number[], bodies: BodiesRegion): Uint8Array {
-  const target = new Uint8Array(bytesWithoutBodies(batch, indexes));
-  const bodiesAt = bodiesWithin(batch, 0).at;
-  const emptied = new Set(indexes);
-  target.set(batch.subarray(0, bodiesAt));
-
-  let bodiesBytes = 0;
-  for (let i = 0; i < batchCount(batch, 0); i++) {
-    const unit = unitAt(0, i);
-    const storedAt = bodies.at + readU32(batch, unit + Unit.bodyAt);
-    const sizeBytes = emptied.has(i) ? 0 : readU32(batch, unit + Unit.bodyBytes);
-    target.set(bodies.bytes.subarray(storedAt, storedAt + sizeBytes), bodiesAt + bodiesBytes);
-    writeU32(target, unit + Unit.bodyAt, bodiesBytes);
-    writeU32(target, unit + Unit.bodyBytes, sizeBytes);
-    bodiesBytes += sizeBytes;
-  }
-  sealUncompressed(target, bodiesBytes);
-  return target;
-}
-
-function sealUncompressed(batch: Uint8Array, bodiesBytes: number): void {
-  writeU32(batch, Batch.sizeBytes, batch.length);
-  batch[Batch.codec] = Codec.none;
-  writeU32(batch, Batch.storedBodiesBytes, bodiesBytes);
-  writeU32(batch, Batch.bodiesBytes, bodiesBytes);
-  sealBatch(batch);
+  writeU32(target, Batch.sizeBytes, target.length);
+  target[Batch.codec] = Codec.none;
+  writeU32(target, Batch.storedBodiesBytes, bodiesBytes);
+  writeU32(target, Batch.bodiesBytes, bodiesBytes);
+  sealBatch(target);
 }

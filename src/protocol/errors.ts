@@ -26,7 +26,7 @@ export const ERRORS = {
   CORRUPT_BATCH: define(4, 'no', 'The batch does not match its checksum or the sizes in its header.'),
   MESSAGE_TOO_LARGE: define(5, 'no', 'A message, its properties or the batch exceeds the limit.'),
   BAD_NAME: define(6, 'no', 'A topic, group or property name is empty, too long, reserved or has forbidden characters.'),
-  BAD_DELAY: define(7, 'no', 'The delay is not valid, or the delivery time is more than 40 days ahead.'),
+  BAD_DELAY: define(7, 'no', 'The delay is not valid, or the delivery time is too far ahead: ten years at most.'),
   BAD_FILTER: define(8, 'no', 'The filter expression has a syntax error. The detail gives the character and the reason.'),
   TOPIC_NOT_FOUND: define(10, 'no', 'The topic does not exist.'),
   TOPIC_EXISTS: define(11, 'no', 'A topic with this name exists, but its definition differs.'),

@@ -1,4 +1,5 @@
-import { dueOf, RELOCATED_FIELDS } from '../broker/delay/state/timers.ts';
+import { movedUnitsOf } from '../broker/delay/state/moved-units.ts';
+import { dueOf } from '../broker/delay/state/timers.ts';
 import { DeliveryEntry } from '../broker/references/state/delivery.ts';
 import { decodeCommand } from '../broker/state/commands.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
@@ -119,12 +120,13 @@ export class Salvage {
     if (command.type === 'halvesCarry' || (command.type === 'keep' && entry.index <= this.#last.appliedIndex)) return;
     // These references name jobs that have left the broker group.
     if (command.type === 'parcelPack') return;
-    const timers = 'units' in command ? command.units : [];
+    const timers = 'units' in command ? (movedUnitsOf(command, delivery) ?? []) : [];
+    const duesMs = timers.flatMap(({ dueMs, parts }) => parts.map(() => dueMs));
     for (const [at, reference] of delivery.references.entries()) {
       const { topicId, queueId } = command.type === 'keep' ? command : reference;
       const place = { topic: nameOf(topicId), queueId, baseOffset: 0, timeMs: entry.logTimeMs };
       const batch = this.#isWanted({ name: place.topic }) ? await this.batches.ofReference(reference, place, before) : null;
-      const dueMs = timers[RELOCATED_FIELDS * (at + 1) - 1];
+      const dueMs = duesMs[at];
       if (batch !== null) yield { batch, isUncertain: true, ...(dueMs === undefined ? {} : { waiting: { dueMs, cancelled: [] } }) };
     }
   }

@@ -14,9 +14,9 @@ export async function countOverdue(context: BrokerContext): Promise<number> {
     const notDueFrom = (await levels.known(level)?.index.offsetAtTime(nowMs - levels.waitMs(level) + 1)) ?? 0;
     messages += Math.max(0, notDueFrom - levels.delivered(level));
   }
-  for (const bucket of wheel.buckets()) {
+  for (const bucket of wheel.buckets(0, bucketOf(nowMs))) {
     const queue = wheel.known(bucket);
-    if (queue !== undefined && bucket <= bucketOf(nowMs)) messages += await overdueIn(context, queue, nowMs);
+    if (queue !== undefined) messages += await overdueIn(context, queue, nowMs);
   }
   return messages;
 }

@@ -28,7 +28,7 @@ export async function* pendingTimers(
 ): AsyncGenerator<PendingTimer[]> {
   const { cancelled, levels, wheel } = state.timers;
   const listFrom = (first: number): number =>
-    first <= levels.count ? first : FIRST_BUCKET_LIST + (wheel.buckets().find((each) => FIRST_BUCKET_LIST + each >= first) ?? Number.NaN);
+    first <= levels.count ? first : FIRST_BUCKET_LIST + (wheel.firstFrom(first - FIRST_BUCKET_LIST) ?? Number.NaN);
   const read = new UnitBatch(UNITS_PER_READ);
 
   for (let list = listFrom(Math.max(1, from.list)); !Number.isNaN(list); list = listFrom(list + 1)) {

@@ -1,4 +1,5 @@
 import { equalBytes, readU16, readU32, readU53 } from '../../base/bytes.ts';
+import { MAX_DELAY_MS } from '../../base/delay-table.ts';
 import { UnitBatch } from '../../log/indexes/consume-queue-types.ts';
 import { ENTRY_HEADER_BYTES, Entry } from '../../log/layout.ts';
 import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
@@ -35,6 +36,7 @@ import { DELAY_FLAGS, dueOf } from './state/timers.ts';
 import type { TimerDelivery } from './timer-delivery.ts';
 
 const WHEN_DUE = 'each until its delivery time: try again when some are due, which `ledgermq delay list` shows';
+const WHEN_PASSED = 'each until it is due or retention passes it: try again later, or lower retentionHours';
 
 /** Where a delayed message waits. */
 export interface WaitingPlace {
@@ -107,20 +109,25 @@ export class DelayService {
   }
 
   /**
-   * Searches all buckets. A message for a level whose delay was being changed waits in the wheel, and only its index unit has the due time.
+   * Searches the buckets for a unit, which alone has the due time: that of a reference, or of a batch whose level was being changed.
+   * @param bucket from the reference. One without it waits for 40 days at most, and one that is overdue may be postponed by minutes
    */
-  async #timerAt(position: number): Promise<WaitingPlace | null> {
-    const { wheel } = this.#context.state.timers;
-    for (const bucket of wheel.buckets()) {
-      const dueMs = await timeOf(wheel.known(bucket) as QueueState, position);
+  async #timerAt(position: number, bucket?: number): Promise<WaitingPlace | null> {
+    const { logTimeMs, timers } = this.#context.state;
+    const { wheel } = timers;
+    const last = bucket === undefined ? bucketOf(logTimeMs + MAX_DELAY_MS) : Math.max(bucket, bucketOf(logTimeMs) + 1);
+
+    for (const each of wheel.buckets(bucket, last)) {
+      const queue = wheel.known(each);
+      const dueMs = queue === undefined ? null : await timeOf(queue, position);
       if (dueMs !== null && wheel.isPending(dueMs, position)) return { level: 0, dueMs, timerPosition: position };
     }
     return null;
   }
 
   /** The same, but null for a timer that has moved. */
-  async #waitingTimerAt(position: number): Promise<WaitingPlace | null> {
-    const place = await this.#timerAt(position);
+  async #waitingTimerAt(position: number, bucket?: number): Promise<WaitingPlace | null> {
+    const place = await this.#timerAt(position, bucket);
     return place !== null && this.#context.state.timers.isWaiting(place.dueMs, position) ? place : null;
   }
 
@@ -139,7 +146,7 @@ export class DelayService {
   async #referencePlaceOf(position: number): Promise<WaitingPlace | null> {
     for (const { referencePosition, reference } of await this.#entries.referencesOf(position)) {
       if (reference.attempts > 0 || this.#context.state.relocated.isMoved(referencePosition)) continue;
-      const place = await this.#waitingTimerAt(referencePosition);
+      const place = await this.#waitingTimerAt(referencePosition, reference.bucket);
       if (place !== null) return place;
     }
     return null;
@@ -202,7 +209,7 @@ export class DelayService {
       featureLevel < LevelOf.cancellationShares
         ? `the broker group keeps ${StateLimits.maxCancelledMessages} cancelled messages, the maximum`
         : `topic ${name} has used up its share of cancelled messages, which includes those that were run early. The broker group keeps ${timers.cancelled.messages} of at most ${StateLimits.maxCancelledMessagesSinceV10}`;
-    return new LedgerError('TOO_MANY', `${cause}, ${WHEN_DUE}`);
+    return new LedgerError('TOO_MANY', `${cause}, ${featureLevel < LevelOf.slicedTimers ? WHEN_DUE : WHEN_PASSED}`);
   }
 
   #cancelAt(waiting: Waiting, topic: TopicState, asked: Asked): Promise<ErrorCode | null> {
@@ -243,7 +250,7 @@ export class DelayService {
           'the transaction of this message is open: roll it back, or cancel the message after its commit',
         );
       const place = await this.placeOf(entry);
-      found = true;
+      found ||= place !== null || !(await this.#isReplaced(entry, messageIndex));
       // This may be an unused copy, to which nothing refers.
       if (place === null) continue;
       // A job that has moved away and back waits in a later entry.
@@ -258,6 +265,21 @@ export class DelayService {
     }
     checkNotInParcel(this.#context.state, topic, { high, low });
     return found ? 'ALREADY_DELIVERED' : 'MESSAGE_NOT_FOUND';
+  }
+
+  /**
+   * For a batch without a timer: whether a message is neither due nor was run early. Retention has then copied it, or has left it out
+   * because it was cancelled. Either way, this entry must not make it pass for delivered.
+   */
+  async #isReplaced(entry: Uint8Array, messageIndex: number): Promise<boolean> {
+    const { logTimeMs, timers } = this.#context.state;
+    const references = await this.#entries.referencesOf(readU53(entry, Entry.position));
+    if (references.some(({ reference }) => reference.messageIndex === messageIndex)) return false;
+    if (references.some(({ reference: { bucket = 0 } }) => bucket > bucketOf(logTimeMs))) return true;
+
+    const flag = batchFlags(entry, ENTRY_HEADER_BYTES) & DELAY_FLAGS;
+    if (flag === 0 || entry[Entry.type] === EntryType.relocated) return false;
+    return timers.dueMsOf({ flag, delay: batchDelay(entry, ENTRY_HEADER_BYTES) }, readU53(entry, Entry.logTimeMs)) > logTimeMs;
   }
 
   /** Whether it is neither delivered, cancelled nor moved within the log. It reads only the state. */

@@ -105,10 +105,15 @@ export class TimerHeap {
     return this.#remove(0);
   }
 
+  /** Slot of the last timer. The heap must not be empty. */
+  last(): number {
+    return this.#slotAt(this.#lastAt());
+  }
+
   /** Removes the last timer and frees its slot. Another timer must remain. @returns the key of the last one that remains */
   dropLast(): TimerKey {
     this.free(this.#remove(this.#lastAt()));
-    return this.key(this.#slotAt(this.#lastAt()));
+    return this.key(this.last());
   }
 
   #lastAt(): number {

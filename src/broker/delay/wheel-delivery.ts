@@ -19,6 +19,8 @@ const REFERENCES_PER_ENTRY = 2_048;
 const LOAD = 65_536;
 /** More timers are read when there are fewer than this in memory. */
 const LOW = 32_768;
+/** Maximum number of timers in memory while some of them lie beyond the next hour. */
+const FAR = 1_024;
 /** Timers whose references are read together. */
 const FILL = 1_024;
 /** Delay before the next try after a bucket could not be read. */
@@ -29,7 +31,8 @@ const REFERENCE_COUNT_AT = 24;
 
 /**
  * Delivers the timers of the wheel, at the leader. The first timers after the replicated cursor are in memory, and also their references if
- * the headers of their entries were read. The other timers stay in their buckets on disk until they are next.
+ * the headers of their entries were read. The other timers stay in their buckets on disk until they are next. A bucket beyond the next hour
+ * is read only if no earlier timer is left, so a leader's start and its memory do not depend on the number of buckets.
  */
 export class WheelDelivery implements ProposalSource {
   readonly name = 'timers';
@@ -87,7 +90,8 @@ export class WheelDelivery implements ProposalSource {
 
   onTimer(dueMs: number, position: number, sizeBytes: number, count: number, tagBloom: number): void {
     if (!this.#active || isAfter(dueMs, position, this.#loadedTo)) return;
-    if (this.#heap.size >= this.#maxNear) this.#forgetLast();
+    if (this.#heap.size >= this.#maxNear) this.#forgetAfter(this.#heap.dropLast());
+    else if (this.#heap.size >= FAR && this.#loadedTo.dueMs > this.#horizon().dueMs) this.#retreat();
     if (isAfter(dueMs, position, this.#loadedTo)) return;
     this.#add(dueMs, { position, sizeBytes, count, tagBloom });
     this.#grown = true;
@@ -147,10 +151,22 @@ export class WheelDelivery implements ProposalSource {
     return { position, sizeBytes: refersTo === position ? sizeBytes : REFERENCE_BYTES, count, tagBloom };
   }
 
-  /** Too many timers are in memory: drops the last one, which is read again when its time comes. */
-  #forgetLast(): void {
-    this.#loadedTo = this.#heap.dropLast();
-    // A running load is invalid: it begins after the timer that was just dropped.
+  /** The end of the next hour. */
+  #horizon(): TimerKey {
+    return bucketEnd(bucketOf(this.#context.replica.logTimeMs()) + 1);
+  }
+
+  /** Makes room for a timer, by a step back towards the horizon. */
+  #retreat(): void {
+    const horizon = this.#horizon();
+    const hasFarTimers = this.#heap.dueMs(this.#heap.last()) > horizon.dueMs;
+    this.#forgetAfter(hasFarTimers ? this.#heap.dropLast() : horizon);
+  }
+
+  /** Later timers are read again when their time comes. @param key no timer in memory lies after it */
+  #forgetAfter(key: TimerKey): void {
+    this.#loadedTo = key;
+    // A running load is invalid: it begins further on.
     this.#loads++;
     this.#loading = false;
   }
@@ -158,32 +174,46 @@ export class WheelDelivery implements ProposalSource {
   // ---- from the buckets ------------------------------------------------------------------------------------------------
 
   #loadMore(): void {
-    if (this.#taking) return;
-    while (!this.#loading && this.#heap.size < Math.min(LOW, this.#maxNear / 4) && this.#loadedTo.dueMs < Number.POSITIVE_INFINITY) {
-      const bucket = this.#nextBucket();
-      const queue = bucket === undefined ? undefined : this.#context.state.timers.wheel.known(bucket);
-      if (bucket === undefined) this.#loadedTo = END_OF_TIME;
-      else if (queue === undefined) this.#loadedTo = bucketEnd(bucket);
-      else this.#load(bucket, queue);
+    if (this.#taking || this.#loading) return;
+    const bucket = this.#nextBucket();
+    const horizon = this.#horizon();
+    const { size } = this.#heap;
+
+    if (bucket !== undefined && bucket * BUCKET_MS < horizon.dueMs) {
+      if (size < Math.min(LOW, this.#maxNear / 4) || this.#fitsWhole(bucket)) this.#load(bucket);
+      return;
     }
+
+    // Nothing more is due up to the horizon.
+    if (this.#loadedTo.dueMs < horizon.dueMs) this.#loadedTo = horizon;
+    if (bucket === undefined && size < FAR) this.#loadedTo = END_OF_TIME;
+    if (bucket !== undefined && size === 0) this.#load(bucket);
+  }
+
+  /** A bucket that is read while it is small need not be read again: its further timers go straight into memory. */
+  #fitsWhole(bucket: number): boolean {
+    return this.#context.state.timers.wheel.pendingIn(bucket) <= LOAD && this.#heap.size + 4 * LOAD <= this.#maxNear;
   }
 
   /** The first bucket that is not completely in memory. */
   #nextBucket(): number | undefined {
-    const buckets = this.#context.state.timers.wheel.buckets();
-    return buckets.find((each) => isAfter(bucketEnd(each).dueMs, bucketEnd(each).position, this.#loadedTo));
+    const { dueMs, position } = this.#loadedTo;
+    const isComplete = position === Number.POSITIVE_INFINITY;
+    return this.#context.state.timers.wheel.firstFrom(bucketOf(isComplete ? dueMs + 1 : dueMs));
   }
 
-  #load(bucket: number, queue: QueueState): void {
-    const { scheduler } = this.#context;
+  #load(bucket: number): void {
+    const { scheduler, state } = this.#context;
+    const queue = state.timers.wheel.known(bucket) as QueueState;
     const loads = this.#loads;
     const ended = (): boolean => loads !== this.#loads;
     this.#loading = true;
     const keep = Math.min(LOAD, this.#maxNear / 2);
     scanTimers({ queue, after: this.#loadedTo, last: bucketEnd(bucket), keep, scheduler, ended }, (columns, upTo) => {
       this.#loading = false;
-      // A timer that was added meanwhile may be in an earlier bucket, which then has to be loaded first.
-      if (this.#nextBucket() === bucket) {
+      // A timer that was added meanwhile may be in an earlier bucket, which then has to be loaded first. Or the bucket was freed and made
+      // again, with another queue.
+      if (this.#nextBucket() === bucket && state.timers.wheel.known(bucket) === queue) {
         // Set before the task begins: the scan has not seen the timers that are added from now on.
         this.#taking = true;
         this.#loadedTo = upTo;
@@ -254,7 +284,11 @@ export class WheelDelivery implements ProposalSource {
     const aheadMs = logTimeAheadMs(this.#context);
     const isFarAhead = aheadMs > MAX_SHARED_WAIT_MS;
     const slots = this.#takeDue(isFarAhead ? 0 : aheadMs);
-    if (slots.length === 0) return false;
+    if (slots.length === 0) {
+      // The timers in memory may all have moved.
+      this.#loadMore();
+      return false;
+    }
     let waitsMs: readonly number[] = [];
     try {
       await this.#makeReady(slots);

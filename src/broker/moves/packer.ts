@@ -1,3 +1,4 @@
+import { MAX_DELAY_MS } from '../../base/delay-table.ts';
 import { ENTRY_HEADER_BYTES } from '../../log/layout.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { MAX_PARCEL_JOBS, type TimerCursor } from '../../protocol/operations/moves.ts';
@@ -25,13 +26,16 @@ export class Packer {
   readonly #context: BrokerContext;
   readonly #waiting: WaitingReferences;
   readonly #topicId: number;
+  /** Jobs that are due later stay, because their addressee would refuse them. */
+  readonly #lastDueMs: number;
   readonly #ids = new Set<string>();
   #sizeBytes = 0;
 
-  constructor(context: BrokerContext, waiting: WaitingReferences, topicId: number) {
+  constructor(context: BrokerContext, waiting: WaitingReferences, topicId: number, takesLongDelays: boolean) {
     this.#context = context;
     this.#waiting = waiting;
     this.#topicId = topicId;
+    this.#lastDueMs = takesLongDelays ? Number.POSITIVE_INFINITY : context.replica.logTimeMs() + MAX_DELAY_MS;
   }
 
   /** @returns where the next parcel begins; undefined at the end of the timers */
@@ -57,7 +61,7 @@ export class Packer {
   /** @returns false if the parcel has no room for all jobs of the batch */
   #add({ level, dueMs, timerPosition, reference }: PendingTimer, stored: Uint8Array): boolean {
     const { cancelled } = this.#context.state.timers;
-    const mayLeave = reference.count <= MAX_CANCELLABLE_MESSAGES && cancelled.hasRoomFor(this.#topicId);
+    const mayLeave = dueMs <= this.#lastDueMs && reference.count <= MAX_CANCELLABLE_MESSAGES && cancelled.hasRoomFor(this.#topicId);
     const reader = mayLeave ? readerOf(stored) : null;
     const first = reference.messageIndex === WHOLE_BATCH ? 0 : reference.messageIndex;
 

@@ -2,7 +2,7 @@ import { configuredQueues, selectByOrderingKeyHash } from '../../client/producin
 import { LedgerError } from '../../protocol/errors.ts';
 import { parseMessageId } from '../../protocol/message-id.ts';
 import { topicNotFound } from '../../protocol/names.ts';
-import { MAX_MOVED_KEYS } from '../../protocol/operations/moves.ts';
+import { MAX_MOVED_KEYS, MAX_PARCEL_JOBS } from '../../protocol/operations/moves.ts';
 import type { RequestBody, ResponseBody } from '../../protocol/operations.ts';
 import { Property } from '../../protocol/properties.ts';
 import { checkBatch, DEFAULT_BATCH_LIMITS } from '../../protocol/record-batch.ts';
@@ -60,6 +60,7 @@ export class MoveService {
       unfinished: countUnfinished(state, topic),
       lastParcel: state.moves.lastArrival(topic.id),
       hasParcel: state.moves.parcels.has(topic.id),
+      takesLongDelays: state.timers.limits.takesAnyMoved(MAX_PARCEL_JOBS, state.logTimeMs),
     };
   }
 
@@ -88,10 +89,13 @@ export class MoveService {
     return withBytes<ResponseBody<'moveJobsOut'>>({ ...walked, parcel: { number: parcel.number, to: parcel.to, jobs } }, batches);
   }
 
-  async #pack(topic: TopicState, { to, above, cursor }: Required<RequestBody<'moveJobsOut'>>['pack']): Promise<Walked> {
+  async #pack(
+    topic: TopicState,
+    { to, above, cursor, takesLongDelays = false }: Required<RequestBody<'moveJobsOut'>>['pack'],
+  ): Promise<Walked> {
     const { commands, context } = this.#parts;
     this.#checkIs('closed', topic);
-    const packer = new Packer(context, this.#waiting, topic.id);
+    const packer = new Packer(context, this.#waiting, topic.id, takesLongDelays);
     const next = await packer.fill(cursor);
 
     const { jobs, references, left } = packer;

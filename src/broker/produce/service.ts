@@ -27,7 +27,7 @@ import type { BrokerContext } from '../context.ts';
 import { refusalCode } from '../context.ts';
 import { type GuardedOp, guardedRefusal, guardedSendCause, holdersOf } from '../dedup/service.ts';
 import { needsHold } from '../delay/clock-wait.ts';
-import { delayIsAllowed } from '../delay/state/timers.ts';
+import { dueOf } from '../delay/state/timers.ts';
 import type { Lifecycle } from '../lifecycle.ts';
 import { ANY_REQUEST, causeOf } from '../refusals/causes.ts';
 import { sendCause } from '../refusals/send-cause.ts';
@@ -265,8 +265,11 @@ export class ProduceService implements Lifecycle {
     if (flag === 0) return null;
     const { state, replica } = this.#context;
     if (state.featureLevel < LevelOf.references) return 'FEATURE_LEVEL';
-    if (flag === BatchFlag.half) return halfRefusal(batch, state.featureLevel, replica.logTimeMs());
-    return delayIsAllowed(flag, batchDelay(batch, 0), replica.logTimeMs()) ? null : 'BAD_DELAY';
+
+    const { limits } = state.timers;
+    const logTimeMs = replica.logTimeMs();
+    if (flag === BatchFlag.half) return halfRefusal(batch, state.featureLevel, limits, logTimeMs);
+    return limits.allows(dueOf(flag, batchDelay(batch, 0), logTimeMs), logTimeMs, 'send') ? null : 'BAD_DELAY';
   }
 
   /** Keeps the next entry, this batch, from being delivered before the clocks have reached its time. @returns why that is not possible */

@@ -7,7 +7,6 @@
  * CAUSES has a text for each code. Where a code has a meaning of its own for a request, the files beside this one give the text.
  */
 
-import { MAX_DELAY_MS } from '../../base/delay-table.ts';
 import { MAX_ENTRY_BODY_BYTES } from '../../log/layout.ts';
 import { backlogText } from '../../protocol/backlog-texts.ts';
 import { ERRORS, type ErrorCode, LedgerError } from '../../protocol/errors.ts';
@@ -25,6 +24,7 @@ import type { Session } from '../session.ts';
 import { LOST_OFFSET } from '../shift/state.ts';
 import { nameRefusal } from '../state/name-refusal.ts';
 import { queueKey, type TopicState } from '../topics/state/topics.ts';
+import { delayCause } from './delay-cause.ts';
 import { groupLimitCause } from './group-limits.ts';
 
 /** What a refused request is about. Most requests have these fields themselves. */
@@ -69,7 +69,6 @@ type ExplainedInPlace =
 
 type Cause = (context: BrokerContext, subject: Subject) => string;
 
-const DAY_MS = 24 * 3_600_000;
 /** Maximum number of names that a text lists. */
 const MAX_LISTED = 3;
 
@@ -163,8 +162,7 @@ const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause }
     group === undefined
       ? `${topic} is an internal topic, which only the broker changes; \`ledgermq group delete\` removes the topics of a consumer group`
       : (nameRefusal(() => checkUserGroupName(group))?.detail ?? `a member name has at most ${MAX_MEMBER_NAME_CHARACTERS} characters`),
-  BAD_DELAY: ({ replica }) =>
-    `the delivery time is more than ${MAX_DELAY_MS / DAY_MS} days after the broker's time, ${new Date(replica.logTimeMs()).toISOString()}: set an earlier deliverAt or a shorter delayMs`,
+  BAD_DELAY: delayCause,
   CORRUPT_BATCH: (_context, subject) =>
     `the batch for ${queueText(subject)} does not match its checksum or its header; do not change a body before its send has settled`,
   TOO_MANY: ({ state }, { group = '', topic = '', queueId = 0 }) => groupLimitCause(state, group, topic, queueId),

@@ -1,25 +1,14 @@
 import { within } from '../../io/waits.ts';
 import { retryTopicOf } from '../../protocol/names.ts';
 import type { BrokerContext } from '../context.ts';
+import { recount } from '../delay/recount.ts';
 import { type ByOrigin, NO_RETRIES } from '../delay/state/retry-tally.ts';
-import { isAfter } from '../delay/state/timer-wheel.ts';
-import { timersIn } from '../delay/timer-walk.ts';
 import { WaitingReferences } from '../delay/waiting-references.ts';
 import type { Reader } from '../pull/reader.ts';
 import { REFERENCE_BYTES } from '../references/state/delivery.ts';
-import type { BrokerStateMachine } from '../state/state-machine.ts';
-import type { QueueState } from '../topics/state/topics.ts';
 
-const UNITS_PER_READ = 1_024;
 /** A request waits this long for a recount. The recount goes on without it. */
 const MAX_WAIT_MS = 1_000;
-
-/** The timers that waited in a level or a bucket at one moment. */
-interface TimerRange {
-  readonly queue: QueueState;
-  readonly from: number;
-  readonly waited: (timeMs: number, position: number) => boolean;
-}
 
 /**
  * Tells how many retries of a stream wait for their time. Such a retry is only a timer, so it is no part of any lag.
@@ -84,36 +73,9 @@ export class RetryCounts {
     if (!leadership.ready) return;
 
     const tally = state.timers.restartTally();
-    for (const { queue, from, waited } of timerRanges(state)) {
-      for await (const units of timersIn({ scheduler, unitsPerRead: UNITS_PER_READ }, queue, from, waited)) {
-        if (!leadership.ready) return;
-        const ofReferences = units.filter(({ sizeBytes }) => sizeBytes === REFERENCE_BYTES);
-        for (const reference of await this.#references.of(ofReferences)) tally.add(reference);
-      }
-      // The walk may have missed units that were deleted.
-      if (queue.minOffset > from) return;
-    }
-    tally.isComplete = true;
+    tally.isComplete = await recount(this.#context, async (units) => {
+      const ofReferences = units.filter(({ sizeBytes }) => sizeBytes === REFERENCE_BYTES);
+      for (const reference of await this.#references.of(ofReferences)) tally.add(reference);
+    });
   }
-}
-
-/** The timers that wait now. Later deliveries and moves do not change the result. */
-function timerRanges({ endPosition, relocated, timers: { levels, wheel } }: BrokerStateMachine): TimerRange[] {
-  const ranges: TimerRange[] = [];
-  for (let level = 1; level <= levels.count; level++) {
-    if (levels.pending(level) === 0) continue;
-    const waited = (_timeMs: number, position: number): boolean => position < endPosition;
-    ranges.push({ queue: levels.known(level) as QueueState, from: levels.delivered(level), waited });
-  }
-
-  const { cursor } = wheel;
-  for (const bucket of wheel.buckets()) {
-    if (wheel.pendingIn(bucket) === 0) continue;
-    const queue = wheel.known(bucket) as QueueState;
-    const movedPosition = wheel.movedPositionOf(bucket);
-    const waited = (dueMs: number, position: number): boolean =>
-      position > movedPosition && position < endPosition && isAfter(dueMs, position, cursor) && !relocated.isMoved(position);
-    ranges.push({ queue, from: queue.minOffset, waited });
-  }
-  return ranges;
 }

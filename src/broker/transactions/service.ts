@@ -19,7 +19,7 @@ import { ProducerSessions } from './producer-sessions.ts';
 import { Outcome } from './state/commands.ts';
 import { Ended } from './state/ended-transactions.ts';
 import type { HalfMessage } from './state/half-messages.ts';
-import { referenceOfHalf, type TransactionsListener } from './state/transactions.ts';
+import { referenceOfCommit, type TransactionsListener } from './state/transactions.ts';
 import { TransactionChecks } from './transaction-checks.ts';
 
 /** Handles requests of clients and operators about transactions. Outcomes are decided at apply, in transactions.ts. */
@@ -60,7 +60,7 @@ export class TransactionService implements TransactionsListener, Lifecycle {
     }
     const commit = outcome === 'commit';
     const command: CommandOf<'transactionEnd'> = { type: 'transactionEnd', transaction, messageId, producerGroup, commit };
-    const references = commit && half !== undefined ? [referenceOfHalf(half, half.topicId, half.queueId)] : [];
+    const references = commit && half !== undefined ? [referenceOfCommit(half)] : [];
     this.#ends.propose(
       command,
       (error, results) => {
@@ -103,7 +103,7 @@ export class TransactionService implements TransactionsListener, Lifecycle {
       messageIds.push(messageId);
       if (commit && half !== undefined) {
         outcomes.push(Outcome.commitWithReference);
-        references.push(referenceOfHalf(half, half.topicId, half.queueId));
+        references.push(referenceOfCommit(half));
       } else outcomes.push(commit ? Outcome.commitWithoutReference : Outcome.rollback);
     });
     const done = (error: ErrorCode | null, applied: readonly number[]): void => {

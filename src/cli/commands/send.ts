@@ -1,7 +1,7 @@
 import { createReadStream } from 'node:fs';
 import { Readable } from 'node:stream';
 import { type Command, InvalidArgumentError } from 'commander';
-import { MAX_DELAY_MS } from '../../base/delay-table.ts';
+import { MAX_SEND_DELAY_MS } from '../../base/delay-table.ts';
 import { parseDurationMs } from '../../base/units.ts';
 import type { Producer } from '../../client/producing/producer.ts';
 import { MAX_TTL_MS } from '../../client/producing/send-expiry.ts';
@@ -80,8 +80,8 @@ function ttlMs(text: string): number {
 
 function delayMs(text: string): number {
   const ms = unquoted(text) === '0' ? 0 : parseDurationMs(unquoted(text), Number.NaN);
-  if (ms >= 0 && ms <= MAX_DELAY_MS) return Math.ceil(ms);
-  throw new InvalidArgumentError('Use a duration with a unit, up to 40d, like 90s or 2h');
+  if (ms >= 0 && ms <= MAX_SEND_DELAY_MS) return Math.ceil(ms);
+  throw new InvalidArgumentError('Use a duration with a unit, up to ten years (3660d), like 90s, 2h or 365d');
 }
 
 async function send(context: Context, topic: string, flags: SendFlags): Promise<void> {

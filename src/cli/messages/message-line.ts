@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer';
-import { MAX_DELAY_MS } from '../../base/delay-table.ts';
+import { MAX_SEND_DELAY_MS } from '../../base/delay-table.ts';
 import { nearestName } from '../../base/nearest.ts';
 import { type MessageFilter, wanted } from '../../client/consuming/message-filter.ts';
 import type { ReceivedMessage } from '../../client/message.ts';
@@ -247,7 +247,8 @@ function checkImported(message: ImportedMessage, nowMs: number): void {
   for (const key of message.keys ?? []) checkKey(key);
   if ((message.deliverAtMs ?? MIN_DELIVER_AT_MS) < MIN_DELIVER_AT_MS)
     throw refused('deliverAtMs', 'ms since 1970 (13 digits; neither seconds nor a duration)', message.deliverAtMs);
-  if ((message.deliverAtMs ?? 0) > nowMs + MAX_DELAY_MS) throw new LedgerError('BAD_DELAY', 'deliverAtMs is more than 40 days ahead');
+  if ((message.deliverAtMs ?? 0) > nowMs + MAX_SEND_DELAY_MS)
+    throw new LedgerError('BAD_DELAY', 'deliverAtMs is more than ten years ahead');
   const stored = { ...message, bornTimeMs: 0 };
   const fault = checkMessage(stored, DEFAULT_BATCH_LIMITS);
   if (fault !== null) throw new LedgerError(fault, tooLargeText(stored, DEFAULT_BATCH_LIMITS));

@@ -71,12 +71,16 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
     'a further move leaves its delayed jobs behind; repeat it',
   ],
   maxJobKeyGroups: ['groups of one topic that have unfinished jobs with `dedupUntil`', 'adding one for a further group fails'],
+  maxFarHours: [
+    'different hours, more than 400 days ahead, in which your delayed messages are due',
+    'a message for a further hour is refused, unless that is the first hour of a day in UTC',
+  ],
   maxCancelledMessages: [
     'delayed messages that you have cancelled, and that are not yet due, below feature level 10',
     'cancelling another fails',
   ],
   maxCancelledMessagesSinceV10: [
-    'the same from level 10 on, with those that you run early; one topic may have four fifths',
+    'the same from level 10 on, with those that you run early; one topic may have four fifths. From level 13 on, they count only until retention passes them',
     'doing so with another fails',
   ],
   maxGroupBeginnings: [

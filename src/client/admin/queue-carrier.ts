@@ -89,13 +89,13 @@ export class QueueCarrier {
 
   async #carryJobs(carried: Carried): Promise<void> {
     const { topic, from, to } = carried;
-    const { lastParcel: above } = await this.status(to);
 
     let cursor: TimerCursor | undefined = { list: 0, unit: 0 };
     while (cursor !== undefined) {
       // A group that cannot take jobs must show before they lose their timers.
       await this.#port.askLeader(to, Op.moveJobsIn, { topic, from, number: 0, jobs: [] }, ADMIN_TIMEOUT_MS);
-      const reply = await this.#takeOut(from, { stored: 0, pack: { to, above, cursor } });
+      const { lastParcel: above, takesLongDelays = false } = await this.status(to);
+      const reply = await this.#takeOut(from, { stored: 0, pack: { to, above, cursor, takesLongDelays } });
       await this.#deliver(from, reply);
       cursor = reply.body.next;
       carried.delayedJobs += reply.body.parcel?.jobs.length ?? 0;

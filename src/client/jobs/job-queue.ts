@@ -385,14 +385,14 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
 
   /** @internal Checks a job as far as that needs no broker. @throws LedgerError as add() */
   check(job: NewJob<Body, KeepResult>): void {
-    const message = withNoteProperties({ ...job, topic: this.#topic } as AnyMessage, this.name, this.group, this.#keepsResults);
+    const message = this.#noted({ ...job, topic: this.#topic } as AnyMessage);
     this.#producer.check(withoutObject(messageOf(message, this.group)));
   }
 
   /** @internal Gives a job to another producer, once the queue is registered. @throws LedgerError BAD_REQUEST, INVALID_BODY */
   sendWith<T>(job: object, timeoutMs: number, send: (message: AnyMessage) => Promise<T>): Promise<T> {
     const message = copyOf({ ...job, topic: this.#topic } as AnyMessage);
-    const noted = withNoteProperties(message, this.name, this.group, this.#keepsResults);
+    const noted = this.#noted(message);
     const action = (): Promise<T> => send(noted);
     return isNoted(noted) ? this.#registration.afterMark(timeoutMs, action) : this.#registration.after(timeoutMs, action);
   }
@@ -402,12 +402,16 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
     return this.#ports.order.behind(this.#target, copy, () => this.#store(copy));
   }
 
+  #noted(message: AnyMessage): AnyMessage {
+    return withNoteProperties(message, this.name, this.group, this.#keepsResults, this.#ports.core.io.clock.wallMs());
+  }
+
   #store(job: AnyMessage & AddOptions): Promise<AddedJob> {
     let message: AnyMessage & AddOptions;
     try {
       refuseUnknownOptions(job);
       message = copyOf(job);
-      if (this.#keepsResults || hasResultOptions(job)) message = withNoteProperties(message, this.name, this.group, this.#keepsResults);
+      if (this.#keepsResults || hasResultOptions(job)) message = this.#noted(message);
     } catch (error) {
       return Promise.reject(asLedgerError(error));
     }

@@ -1,5 +1,5 @@
 import { isUint8Array } from 'node:util/types';
-import { MAX_DELAY_MS } from '../../base/delay-table.ts';
+import { MAX_SEND_DELAY_MS } from '../../base/delay-table.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { checkKey, checkTag, checkUserProperties, type PropertyList } from '../../protocol/properties.ts';
 import type { BatchLimits } from '../../protocol/record-batch.ts';
@@ -54,7 +54,7 @@ export const MESSAGE = new Shape<Message>(
     dedupWindowMs: DEDUP_WINDOW,
     dedupUntilFinishedBy: text,
     delayTimeLevel: whole(0, 0xffff_ffff),
-    delayMs: orPast(milliseconds(0, MAX_DELAY_MS)),
+    delayMs: orPast(milliseconds(0, MAX_SEND_DELAY_MS)),
     deliverAt: instant,
     ttlMs: TTL_MS,
     expiresAt: EXPIRES_AT,

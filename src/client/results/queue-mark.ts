@@ -1,4 +1,4 @@
-import { MAX_DELAY_MS } from '../../base/delay-table.ts';
+import { MAX_SEND_DELAY_MS } from '../../base/delay-table.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { TopicRoute } from '../../protocol/operations/routes.ts';
 import { Op } from '../../protocol/operations.ts';
@@ -41,6 +41,6 @@ export function checkForTopic({ logTimes }: Router, job: Message, { priorities =
   checkPriority(job, priorities, job.orderingKey !== undefined);
 
   const nowMs = logTimes.nowMs(placement[0]?.brokerName ?? '');
-  if (nowMs !== null && Number(job.deliverAt) > nowMs + MAX_DELAY_MS)
-    throw new LedgerError('BAD_DELAY', `deliverAt must be at most 40 days after the brokers' time, ${new Date(nowMs).toISOString()}`);
+  if (nowMs !== null && Number(job.deliverAt) > nowMs + MAX_SEND_DELAY_MS)
+    throw new LedgerError('BAD_DELAY', `deliverAt must be at most ten years after the brokers' time, ${new Date(nowMs).toISOString()}`);
 }

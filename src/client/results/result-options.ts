@@ -1,3 +1,4 @@
+import { MAX_DELAY_MS } from '../../base/delay-table.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { Property, resultProperties } from '../../protocol/properties.ts';
 import { type Field, flag, list, refused, word } from '../options/field.ts';
@@ -40,12 +41,23 @@ const AFTER_FAILURES = word(['deadLetter', 'run']);
 
 export const hasResultOptions = (job: object): boolean => 'keepResult' in job || 'after' in job || 'afterFailures' in job;
 
-/** Exchanges the options for reserved properties. @param topic its name @throws LedgerError BAD_REQUEST, MESSAGE_TOO_LARGE */
+/** A job looks at the results of its parts when it is due. With a longer delay, they could be gone by then. */
+function checkDelayAfterParts({ delayMs, deliverAt }: AnyMessage, nowMs: number): void {
+  if (!(Number(delayMs) > MAX_DELAY_MS || Number(deliverAt) > nowMs + MAX_DELAY_MS)) return;
+  const cause = 'a job with after can be delayed for 40 days, because the results of its parts are not kept for ever';
+  throw new LedgerError('BAD_DELAY', `${cause}: add it without a delay, and let its handler add the delayed job`);
+}
+
+/**
+ * Exchanges the options for reserved properties.
+ * @param topic its name @param nowMs ms since 1970 @throws LedgerError BAD_REQUEST, BAD_DELAY, MESSAGE_TOO_LARGE
+ */
 export function withNoteProperties(
   job: AnyMessage & ResultOptions<KeepResult>,
   topic: string,
   group: string,
   keepsByDefault: KeepResult,
+  nowMs: number,
 ): AnyMessage {
   const { keepResult = keepsByDefault, after, afterFailures, ...message } = job;
   const properties = resultProperties(KEEP_RESULT.read(keepResult, 'keepResult'), group);
@@ -59,7 +71,10 @@ export function withNoteProperties(
     const cause = `the job would wait for the delayed job ${behind.msgId}, which has the same orderingKey and so may wait for it`;
     throw new LedgerError('BAD_REQUEST', `${cause}: give one of them another key`);
   }
-  if (earlier.length > 0) properties.push([Property.after, encodeAfter(group, earlier, runs, hasOwnKey)]);
+  if (earlier.length > 0) {
+    checkDelayAfterParts(message, nowMs);
+    properties.push([Property.after, encodeAfter(group, earlier, runs, hasOwnKey)]);
+  }
   if (properties.length === 0) return message;
   return Object.assign(message, { [JOB_PROPERTIES]: [...properties, ...((message as JobMessage)[JOB_PROPERTIES] ?? [])] });
 }

@@ -19,6 +19,8 @@ export const moveStatus = operation(240, {
     lastParcel: u53,
     /** A parcel from this broker group is not confirmed. */
     hasParcel: bool,
+    /** It would take a parcel whose jobs are due in more than 40 days. */
+    takesLongDelays: optional(bool),
   }),
 });
 
@@ -46,8 +48,8 @@ const parcelFields = { number: u53, jobs: list(map({ queueId: u16, sizeBytes: u3
 const jobsOutRequest = map({
   topic: name,
   stored: u53,
-  /** `above`: the `lastParcel` of `to`. */
-  pack: optional(map({ to: name, above: u53, cursor: timerCursor })),
+  /** `above` and `takesLongDelays`: the `lastParcel` of `to`, and that field of its status. */
+  pack: optional(map({ to: name, above: u53, cursor: timerCursor, takesLongDelays: optional(bool) })),
 });
 
 /** Forgets the parcel with the number `stored`. Answers with the unconfirmed parcel; if there is none, `pack` makes the next. */

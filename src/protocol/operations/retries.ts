@@ -6,7 +6,7 @@ import { send } from './send.ts';
 
 /** Maximum number of messages in one send-back, and of offsets in one mark. */
 export const MAX_SENT_BACK = 1_024;
-/** 40 days, as for delayed messages. */
+/** 40 days, as for a delay level. */
 export const MAX_RETRY_DELAY_MS = 40 * 24 * 3_600_000;
 /** UTF-16 units. */
 export const MAX_REASON = 512;

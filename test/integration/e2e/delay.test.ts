@@ -90,7 +90,7 @@ describe('delayed delivery', () => {
 
   test('what is no delay is refused before the network', async () => {
     const producer = client.producer();
-    for (const delay of [{ delayTimeLevel: -1 }, { delayMs: Number.NaN }, { delayMs: 41 * 86_400_000 }, { delayMs: 1, deliverAt: 1 }]) {
+    for (const delay of [{ delayTimeLevel: -1 }, { delayMs: Number.NaN }, { delayMs: 3_661 * 86_400_000 }, { delayMs: 1, deliverAt: 1 }]) {
       const failure = await producer.send({ topic: 'levels', body: '', ...delay }).catch((error: LedgerError) => error);
       expect(failure).toMatchObject({ code: 'BAD_DELAY' });
       expect(failure).toBeInstanceOf(LedgerError);

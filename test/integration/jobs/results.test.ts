@@ -207,7 +207,7 @@ test('a job in an open transaction has not ended, and one that was rolled back i
     const jobs = app.jobs('T', KEEP);
     await jobs.work(() => 'done');
     const producer = app.transactionProducer({ group: 'p', checkLocalTransaction: () => 'UNKNOW' });
-    const begin = () => producer.begin(withNoteProperties({ topic: 'T', body: 'x' }, 'T', 'T', true));
+    const begin = () => producer.begin(withNoteProperties({ topic: 'T', body: 'x' }, 'T', 'T', true, 0));
     const [kept, undone] = [await begin(), await begin()];
     const outcomes = Promise.all([kept, undone].map(({ msgId }) => jobs.outcome(msgId)));
     await sleep(5_000);

@@ -82,14 +82,6 @@ export const DELAY_CANARIES: readonly Canary[] = [
     caughtBy: ['not live', 'lost'],
     workloads: ['delay'],
     faults: ['transfer'],
-    plant: () =>
-      patch(
-        TimerWheel.prototype,
-        'buckets',
-        () =>
-          function (this: TimerWheel) {
-            return [];
-          },
-      ),
+    plant: () => patch(TimerWheel.prototype, 'firstFrom', () => () => undefined),
   },
 ];

@@ -155,7 +155,7 @@ describe('messages', () => {
   test.each([
     [{ deliverAt: '2027-01-01' }, 'deliverAt must be a Date or ms since 1970, at most 9007199254740991, not string "2027-01-01"'],
     [{ deliverAt: new Date('x') }, 'deliverAt must be '],
-    [{ delayMs: '1s' }, 'delayMs must be a number of ms, at most 3456000000 (40 days), not string "1s"'],
+    [{ delayMs: '1s' }, 'delayMs must be a number of ms, at most 316224000000 (ten years), not string "1s"'],
     [{ delayMs: '' }, 'delayMs must be '],
     [{ delayMs: true }, 'delayMs must be '],
     [{ delayTimeLevel: Number.NaN }, 'delayTimeLevel must be '],

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { bodiesWithin, partBytes, withoutBodies, writePart } from '../../../src/protocol/batch-part.ts';
+import { bodiesWithin, partBytes, writePart } from '../../../src/protocol/batch-part.ts';
 import { compressor, decompressBodies } from '../../../src/protocol/body-codecs.ts';
 import { batchBodiesBytes, checkBatch, DEFAULT_BATCH_LIMITS } from '../../../src/protocol/record-batch.ts';
 import { type BatchMessage, encodeBatch } from '../../../src/protocol/record-batch-encoder.ts';
@@ -61,25 +61,6 @@ test('a part of a batch is a valid batch, and its messages are those that were s
       const reader = new BatchReader(part, 1_000 + from);
       expect(reader.count).toBe(to - from);
       for (let i = from; i < to; i++) expect(read(reader, i - from)).toEqual(read(whole, i));
-    }),
-  );
-});
-
-test('a batch without some bodies is a valid batch, and has all else that was stored', () => {
-  const cases = fc.record({ drawn: fc.array(fc.tuple(message, fc.boolean()), { minLength: 1, maxLength: 20 }), packs: fc.boolean() });
-  fc.assert(
-    fc.property(cases, ({ drawn, packs }) => {
-      const messages = drawn.map(([each]) => each);
-      const emptied = drawn.flatMap(([, isEmptied], i) => (isEmptied ? i : []));
-      const header = { producerId: 77, producerEpoch: 3, firstSequence: 41, idHigh: new Uint8Array(8).fill(9), idLow: 500 };
-      const stored = encodeBatch(messages, header, 0, 0, messages.length, Buffer.allocUnsafeSlow, packs ? compressor(1) : null).bytes;
-      const copy = withoutBodies(stored, emptied, { bytes: Buffer.concat(messages.map(({ body }) => body as Uint8Array)), at: 0 });
-      expect(checkBatch(copy, DEFAULT_BATCH_LIMITS)).toBeNull();
-
-      const whole = new BatchReader(stored, 1_000);
-      const reduced = new BatchReader(copy, 1_000);
-      for (const i of messages.keys())
-        expect(read(reduced, i)).toEqual({ ...(read(whole, i) as object), ...(emptied.includes(i) && { body: '' }) });
     }),
   );
 });

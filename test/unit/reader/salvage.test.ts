@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { readU32 } from '../../../src/base/bytes.ts';
 import { encodeDelivery, WHOLE_BATCH } from '../../../src/broker/references/state/delivery.ts';
-import { encodeCommand } from '../../../src/broker/state/commands.ts';
+import { type Command, encodeCommand } from '../../../src/broker/state/commands.ts';
 import { readGroupHeader } from '../../../src/log/group-codec.ts';
 import { BLOCK_BYTES, ENTRY_HEADER_BYTES, GROUP_HEADER_BYTES } from '../../../src/log/layout.ts';
 import { Salvage } from '../../../src/reader/salvage.ts';
@@ -31,12 +31,20 @@ function afterDamage(...entries: readonly (readonly [type: EntryType, body: Uint
   };
 }
 
-test.each(['timersCarry', 'timersMove'] as const)('after damage, a message that %s has relocated keeps its due time', async (type) => {
-  const [batch, dueMs] = [makeBatch(), 5_000];
+const dueMs = 5_000;
+const units = [BLOCK_BYTES, BLOCK_BYTES, dueMs];
+
+test.each<Command>([
+  { type: 'timersCarry', units },
+  { type: 'timersMove', units },
+  // The first unit was cancelled.
+  { type: 'timersSlice', isNear: false, units: [1, 1, 1, ...units], slices: [1, 0] },
+])('after damage, a message that $type has relocated keeps its due time', async (command) => {
+  const batch = makeBatch();
   const copy = { position: 2 * BLOCK_BYTES + GROUP_HEADER_BYTES, sizeBytes: ENTRY_HEADER_BYTES + batch.length };
   const origin = { originTopicId: 1, originQueueId: 0, originOffset: 0 };
   const reference = { ...copy, ...origin, messageIndex: WHOLE_BATCH, count: 1, attempts: 0, topicId: 1, queueId: 0, tagBloom: 0 };
-  const move = encodeDelivery(encodeCommand({ type, units: [BLOCK_BYTES, BLOCK_BYTES, dueMs] }), [reference]);
+  const move = encodeDelivery(encodeCommand(command), [reference]);
   const salvage = await Salvage.open(afterDamage([EntryType.relocated, batch], [EntryType.delivery, move]));
   expect((await salvage.read().next()).value).toMatchObject({ isUncertain: true, waiting: { dueMs } });
 });

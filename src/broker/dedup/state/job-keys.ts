@@ -179,9 +179,12 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     }
   }
 
-  /** A delayed batch is known by another position from now on. */
-  moved(from: number, to: number): void {
-    for (const row of this.#rows.delayedAt(from)) this.#rows.move(row, to, this.#rows.read(row, this.#row).messageIndex);
+  /** The messages of a delayed batch from index `first` on are now the batch of this reference. */
+  moved(from: number, first: number, { position, count }: DeliveryReference): void {
+    for (const row of this.#rows.delayedAt(from)) {
+      const messageIndex = (this.#rows.read(row, this.#row).messageIndex as number) - first;
+      if (messageIndex >= 0 && messageIndex < count) this.#rows.move(row, position, messageIndex);
+    }
   }
 
   cancelled(position: number, messageIndex: number): void {

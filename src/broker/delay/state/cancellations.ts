@@ -1,8 +1,10 @@
 import { isWithinShare } from '../../../base/fair-share.ts';
+import { lastWhere } from '../../../base/sorted.ts';
 import { SortedRows } from '../../../base/sorted-rows.ts';
 import type { Budget, Task } from '../../../base/task.ts';
 import { StateLimits } from '../../limits.ts';
 import { CapturedTable } from '../../state/packed-writer.ts';
+import type { MovedPart } from './moved-units.ts';
 
 /**
  * Columns of a cancelled message. The key is the position of its batch plus its index there. An entry has more bytes than messages, so the
@@ -21,6 +23,8 @@ export class Cancellations {
   #rows = new SortedRows(COLUMNS);
   /** Number of rows by topic id. */
   readonly #counts = new Map<number, number>();
+  /** Called when a batch gains or loses a row, while the leader counts the delayed messages. Not part of the state. */
+  onChange: ((position: number, rows: number) => void) | null = null;
 
   get messages(): number {
     return this.#rows.size;
@@ -90,28 +94,34 @@ export class Cancellations {
   add(position: number, messageIndex: number, topicId: number, isEarly = false): void {
     this.#rows.set([position + messageIndex, position, topicId, Number(isEarly)]);
     this.#counts.set(topicId, (this.#counts.get(topicId) ?? 0) + 1);
+    this.onChange?.(position, 1);
   }
 
-  /** The batch has moved to another position. */
-  move(from: number, to: number): void {
+  /** The batch was replaced by copies of its parts. Messages that are in none of them are forgotten. */
+  move(from: number, parts: readonly MovedPart[]): void {
     for (const index of this.of(from) ?? []) {
       const isEarly = this.hasRunEarly(from, index);
-      this.add(to, index, this.#remove(from + index), isEarly);
+      const topicId = this.#remove(from, index);
+      const part = parts[lastWhere(-1, parts.length - 1, (at) => (parts[at] as MovedPart).first <= index)];
+      if (part === undefined || index >= part.first + part.reference.count) continue;
+      this.add(part.reference.position, index - part.first, topicId, isEarly);
     }
   }
 
   /** The batch waits no longer. */
   forget(position: number): void {
-    for (const index of this.of(position) ?? []) this.#remove(position + index);
+    for (const index of this.of(position) ?? []) this.#remove(position, index);
   }
 
   /** @returns the topic of the row */
-  #remove(key: number): number {
+  #remove(position: number, messageIndex: number): number {
+    const key = position + messageIndex;
     const topicId = this.#rows.get(key, TOPIC_ID) as number;
     const left = (this.#counts.get(topicId) as number) - 1;
     this.#rows.delete(key);
     if (left > 0) this.#counts.set(topicId, left);
     else this.#counts.delete(topicId);
+    this.onChange?.(position, -1);
     return topicId;
   }
 }

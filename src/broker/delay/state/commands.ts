@@ -1,5 +1,5 @@
 import { LevelOf } from '../../settings/state/feature-level.ts';
-import { command, field, number } from '../../state/command.ts';
+import { command, field, flag, number } from '../../state/command.ts';
 
 const timersDueFields = {
   fromDueMs: number,
@@ -16,6 +16,7 @@ const timersDueFields = {
 
 const cancelFields = { position: number, messageIndex: number, level: number, dueMs: number };
 const cancelInFields = { ...cancelFields, topicId: number, timerPosition: number };
+const sliceFields = { units: field<readonly number[]>(), slices: field<readonly number[]>() };
 
 export const DELAY_COMMANDS = {
   /** The delay of each level, level 1 first, ms. */
@@ -80,4 +81,8 @@ export const DELAY_COMMANDS = {
   }),
   /** The same for the first pending timers of buckets. One position for each bucket marks them as moved, so they take no rows. */
   timersMove: command(141, LevelOf.movedTimers, { units: field<readonly number[]>() }),
+  /** `delayLevelCarry` for batches that may have lost their cancelled messages. `moved-units.ts` describes `slices`. */
+  delayLevelSlice: command(26, LevelOf.slicedTimers, { level: number, from: number, to: number, ...sliceFields }),
+  /** The same for `timersCarry` if `isNear`, and else for `timersMove`. */
+  timersSlice: command(27, LevelOf.slicedTimers, { isNear: flag, ...sliceFields }),
 };

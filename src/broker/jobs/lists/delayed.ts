@@ -71,8 +71,9 @@ async function earliestTimers({ context }: Scope, [fromMs = 0, order = Order.byI
       if (read > PER_PASS) break;
     }
   }
-  for (const bucket of wheel.buckets().filter((each) => each >= bucketOf(fromMs) && wheel.pendingIn(each) > 0)) {
+  for (const bucket of wheel.buckets(bucketOf(fromMs))) {
     if (!earliest.mayKeep(bucket * BUCKET_MS)) break;
+    if (wheel.pendingIn(bucket) === 0) continue;
     const waits = (dueMs: number, position: number): boolean => isWanted(dueMs, position) && state.timers.isWaiting(dueMs, position);
     for await (const units of timersIn(walk, wheel.known(bucket), 0, waits))
       for (const unit of units) earliest.add({ place: [unit.timeMs, unit.position], unit, level: 0 });

@@ -41,6 +41,7 @@ const Reference = {
   originTopicId: 36,
   originOffset: 40,
   tagBloom: 48,
+  /** Without a reason: `bucket`, or 0. */
   reasonDistance: 52,
   reasonBytes: 56,
   checksum: 60,
@@ -65,6 +66,11 @@ export interface DeliveryReference {
   readonly originQueueId: number;
   readonly originOffset: number;
   readonly tagBloom: number;
+  /**
+   * From feature level 13 on: the bucket of the wheel in which this reference was to wait, so that a lookup need not search them all. It
+   * is only a hint, and stays when the reference is postponed or delivered.
+   */
+  readonly bucket?: number;
   /** For a dead letter that is being proposed, from feature level 11 on: its entry stores this. */
   readonly why?: Reason;
   /** In a decoded reference that was proposed with `why`. It is not encoded again. */
@@ -92,7 +98,7 @@ export function encodeReference(reference: DeliveryReference, into: Uint8Array, 
   writeU32(into, at + Reference.originTopicId, reference.originTopicId);
   writeU53(into, at + Reference.originOffset, reference.originOffset);
   writeU32(into, at + Reference.tagBloom, reference.tagBloom);
-  writeU32(into, at + Reference.reasonDistance, reason?.distance ?? 0);
+  writeU32(into, at + Reference.reasonDistance, reason?.distance ?? reference.bucket ?? 0);
   writeU32(into, at + Reference.reasonBytes, reason?.sizeBytes ?? 0);
   writeU32(into, at + Reference.checksum, shortCrc32(into, at, at + Reference.checksum));
 }
@@ -120,9 +126,9 @@ export function decodeReference(bytes: Uint8Array, at: number): DeliveryReferenc
     tagBloom: readU32(bytes, at + Reference.tagBloom),
   };
   const sizeBytes = readU32(bytes, at + Reference.reasonBytes);
-  return sizeBytes === 0
-    ? reference
-    : { ...reference, storedReason: { distance: readU32(bytes, at + Reference.reasonDistance), sizeBytes } };
+  const distanceOrBucket = readU32(bytes, at + Reference.reasonDistance);
+  if (sizeBytes > 0) return { ...reference, storedReason: { distance: distanceOrBucket, sizeBytes } };
+  return distanceOrBucket === 0 ? reference : { ...reference, bucket: distanceOrBucket };
 }
 
 /** @param command from encodeCommand() @returns a new body, its checksum in the first four bytes */

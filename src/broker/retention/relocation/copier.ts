@@ -88,7 +88,7 @@ export class Copier {
     return copies;
   }
 
-  /** Copies batches whole or reduced, whichever takes less space. @returns for each need the references that replace its own */
+  /** Copies batches whole or reduced, as reducedBytes() decides. @returns for each need the references that replace its own */
   async copyNeeded(needs: readonly Need[]): Promise<Map<Need, readonly Copied[]>> {
     const { scheduler } = this.#context;
     const copied = new Map<Need, readonly Copied[]>();
@@ -115,10 +115,8 @@ export class Copier {
     if (reducedBytes(needs, batch) === null) return null;
 
     const position = readU53(entry, Entry.position);
-    const reduced = needs.map(({ slices = [], cancelled }) =>
-      cancelled === undefined
-        ? slices.map(({ from, to }) => this.#slicer.only(batch, 0, batch.length, position, from, to))
-        : [this.#slicer.emptied(batch, position, cancelled)],
+    const reduced = needs.map(({ slices = [] }) =>
+      slices.map(({ from, to }) => this.#slicer.only(batch, 0, batch.length, position, from, to)),
     );
     return reduced.every((batches): batches is Uint8Array[] => !batches.includes(null)) ? reduced : null;
   }

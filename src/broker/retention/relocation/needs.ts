@@ -1,15 +1,12 @@
 /**
  * What a copy must keep of a batch. A dead letter, a sleeping job or a reminder can wait for weeks, and must not keep the finished or
- * cancelled messages that were sent with it. So a copy is *reduced* if that takes less space than the whole batch
- * (`src/protocol/batch-part.ts`):
- *
- *  - For a queue, it consists of *slices*. Each is a batch of consecutive messages, with their ids, keys and properties.
- *  - For a timer, it lacks the bodies of the cancelled messages. Their ids stay, so lookups know of the cancellation until the due time.
+ * cancelled messages that were sent with it. So a copy can be *reduced* to *slices* (`src/protocol/batch-part.ts`). Each is a batch of
+ * consecutive messages, with their ids, keys and properties. Slices are not compressed, so the whole batch may take less space.
  */
 
 import { ENTRY_HEADER_BYTES } from '../../../log/layout.ts';
-import { bytesWithoutBodies, partBytes } from '../../../protocol/batch-part.ts';
-import { unitAt } from '../../../protocol/record-batch.ts';
+import { partBytes } from '../../../protocol/batch-part.ts';
+import { DEFAULT_BATCH_LIMITS, unitAt } from '../../../protocol/record-batch.ts';
 import type { WaitingReferences } from '../../delay/waiting-references.ts';
 import { type DeliveryReference, REFERENCE_BYTES, WHOLE_BATCH } from '../../references/state/delivery.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
@@ -24,14 +21,16 @@ export interface MessageRange {
   readonly to: number;
 }
 
-/** It has at most one of the two lists. Without one, the whole batch is needed. */
 export interface Need {
   readonly reference: DeliveryReference;
-  /** Ascending, and not empty. */
+  /** Ascending. Missing: the whole batch is needed. Empty: nothing is, so do not copy it. */
   readonly slices?: readonly MessageRange[];
-  /** Indexes of messages, ascending. No other reference shares the copy. */
-  readonly cancelled?: readonly number[] | undefined;
+  /** The slices leave out cancelled messages. Those count towards a limit as long as their batch stays whole. */
+  readonly endsCancellations?: boolean;
 }
+
+/** Slices that end cancellations may take this multiple of their batch's space. Only a well compressed batch exceeds it. */
+const MAX_GROWTH = 4;
 
 /** The most references that the copies can take. One entry must have all those of a batch. */
 export const referenceCountOf = ({ slices }: Need): number => slices?.length ?? 1;
@@ -59,12 +58,25 @@ export function needInQueue(reference: DeliveryReference, offset: number, gaps: 
   return slices.length === 0 ? { reference } : { reference, slices };
 }
 
+/** The messages of a delayed batch that still wait. @param cancelled their indexes, ascending */
+export function needOfTimer(reference: DeliveryReference, cancelled: readonly number[]): Need {
+  const slices: MessageRange[] = [];
+  let from = 0;
+  for (const to of [...cancelled, reference.count]) {
+    if (to > from) slices.push({ from, to });
+    from = to + 1;
+  }
+  return { reference, slices, endsCancellations: true };
+}
+
+export const isNeeded = ({ slices }: Need): boolean => slices?.length !== 0;
+
 /** Divides a list so that the references to the copies of each group fit into one entry. */
 export function* inEntries<T extends Need>(needs: readonly T[]): Generator<T[]> {
   let group: T[] = [];
   let references = 0;
   for (const need of needs) {
-    if (references + referenceCountOf(need) > BATCHES_PER_RUN) {
+    if (references > 0 && references + referenceCountOf(need) > BATCHES_PER_RUN) {
       yield group;
       group = [];
       references = 0;
@@ -78,22 +90,25 @@ export function* inEntries<T extends Need>(needs: readonly T[]): Generator<T[]> 
 /** By the position at which each batch was stored first. */
 export const byBatch = <T extends Need>(needs: readonly T[]): Map<number, T[]> => Map.groupBy(needs, ({ reference }) => reference.position);
 
-const isWhole = ({ slices, cancelled }: Need): boolean => slices === undefined && cancelled === undefined;
+const isWhole = ({ slices }: Need): boolean => slices === undefined;
 
 /**
  * @param needs all of one batch
  * @param batch its bytes, at least up to the index unit behind the last message that is needed
- * @returns the space that the reduced copies take, with the references that they add; null if the whole batch takes no more
+ * @returns the space that the reduced copies take, with the references that they add; null if the whole batch is to be copied
  */
 export function reducedBytes(needs: readonly Need[], batch: Uint8Array): number | null {
   if (needs.some(isWhole)) return null;
   let bytes = 0;
   for (const need of needs) {
-    if (need.cancelled !== undefined) bytes += ENTRY_HEADER_BYTES + bytesWithoutBodies(batch, need.cancelled);
     for (const { from, to } of need.slices ?? []) bytes += ENTRY_HEADER_BYTES + partBytes(batch, 0, from, to);
     bytes += REFERENCE_BYTES * (referenceCountOf(need) - 1);
   }
-  return bytes > 0 && bytes < (needs[0] as Need).reference.sizeBytes ? bytes : null;
+
+  const { reference, endsCancellations } = needs[0] as Need;
+  // Clients refuse a batch above their limit.
+  const grownBytes = endsCancellations === true ? Math.min(MAX_GROWTH * reference.sizeBytes, DEFAULT_BATCH_LIMITS.maxBatchBytes) : 0;
+  return bytes < Math.max(reference.sizeBytes, grownBytes) ? bytes : null;
 }
 
 /**
@@ -114,8 +129,8 @@ export async function copyBytesOf(needs: readonly Need[], references: WaitingRef
   if (reducible.length === 0) return shares;
 
   const starts = reducible.map((sharing) => {
-    const { position, sizeBytes, count } = (sharing[0] as Need).reference;
-    const end = sharing.reduce((most, { slices }) => Math.max(most, slices?.at(-1)?.to ?? count), 0);
+    const { position, sizeBytes } = (sharing[0] as Need).reference;
+    const end = sharing.reduce((most, { slices }) => Math.max(most, slices?.at(-1)?.to ?? 0), 0);
     return { position, sizeBytes: Math.min(unitAt(0, end + 1), sizeBytes - ENTRY_HEADER_BYTES) };
   });
   await references.readStarts(starts, (i, start) => share(reducible[i] as Need[], reducedBytes(reducible[i] as Need[], start)));

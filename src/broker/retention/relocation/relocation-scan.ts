@@ -9,7 +9,7 @@ import type { QueueState } from '../../topics/state/topics.ts';
 import type { HalfMessage } from '../../transactions/state/half-messages.ts';
 import type { Cost } from '../plan.ts';
 import { NeededBatches } from './needed-batches.ts';
-import { copyBytesOf, type Need } from './needs.ts';
+import { copyBytesOf, isNeeded, type Need, needOfTimer } from './needs.ts';
 
 /** Decoding and noting the references of so many units takes about 3 ms. */
 const UNITS_PER_READ = 2_048;
@@ -61,6 +61,8 @@ export class RelocationScan {
   readonly #retainedFrom: number;
   /** From feature level 10 on, timers need no rows in the table of relocated batches, and those of deleted topics are dropped. */
   readonly #movesTimers: boolean;
+  /** From feature level 13 on, cancelled messages are not copied. */
+  readonly slicesTimers: boolean;
   readonly #units = new UnitBatch(UNITS_PER_READ);
 
   /** @param before where the log is to begin @param retainedFrom where the retained messages of queues begin; both are bases of segments */
@@ -70,6 +72,7 @@ export class RelocationScan {
     this.#before = before;
     this.#retainedFrom = retainedFrom;
     this.#movesTimers = context.state.featureLevel >= LevelOf.movedTimers;
+    this.slicesTimers = context.state.featureLevel >= LevelOf.slicedTimers;
   }
 
   /** The copies that are needed, without those of backlogs and extended retentions. */
@@ -91,7 +94,7 @@ export class RelocationScan {
     };
     await this.halfMessages((half) => count(half.topicId, half.sizeBytes));
     await this.#eachWaiting(true, async (units) => {
-      const moved = units.filter(({ position }) => position < this.#before);
+      const moved = units.filter(({ position }) => position < this.#before).filter(isNeeded);
       const copies = await copyBytesOf(
         moved.filter(({ takesBatch }) => takesBatch),
         this.#references,
@@ -193,7 +196,7 @@ export class RelocationScan {
       if (state.timers.waitIn(topic)) continue;
       for (const queue of topic.queues) {
         const references = { queue, from: await firstOffsetFrom(queue, this.#retainedFrom), isPending: isReference };
-        await this.#eachRead(references, end, async ({ units }) => {
+        await this.#eachRead([references], end, async ({ units }) => {
           for (const { position: name, sizeBytes } of await this.#references.of(units)) if (this.#liesBefore(name)) visit(name, sizeBytes);
         });
         // A queue without retained units is not read, and so gives the event loop no turn.
@@ -205,27 +208,34 @@ export class RelocationScan {
   /** Visits the waiting references in the whole log. @param withBatches also the delayed batches in the part before the trim */
   async #eachWaiting(withBatches: boolean, visit: (units: readonly RelocatedUnit[]) => void | Promise<void>): Promise<void> {
     if (!this.#context.state.timers.referenceCounts.referBefore(this.#before)) return;
-    for (const waiting of [...this.#levels(), ...this.#buckets()]) {
+    const queues = [...this.#levels(), ...this.#buckets()].map((waiting): WaitingQueue => {
       const isPending: UnitTest = (units, i) =>
         (isReference(units, i) || (withBatches && (units.position[i] as number) < this.#before)) && waiting.isPending(units, i);
-      await this.#eachRead({ ...waiting, isPending }, Number.POSITIVE_INFINITY, async (found) => visit(await this.#withReferences(found)));
-    }
+      return { ...waiting, isPending };
+    });
+    await this.#eachRead(queues, Number.POSITIVE_INFINITY, async (found) => visit(await this.#withReferences(found)));
   }
 
-  /** Visits the pending units before `end`, as many at a time as one read takes. The times are due times only in the wheel. */
-  async #eachRead({ queue, from, isPending }: WaitingQueue, end: number, visit: (found: Found) => Promise<void>): Promise<void> {
+  /**
+   * Visits the pending units before `end`, as many at a time as one read takes. Small queues share a visit, because their references
+   * are often neighbours in the log. The times are due times only in the wheel.
+   */
+  async #eachRead(queues: readonly WaitingQueue[], end: number, visit: (found: Found) => Promise<void>): Promise<void> {
     const found: Found = { units: [], dueMs: [] };
     const flush = async (): Promise<true> => {
       if (found.units.length > 0) await visit({ units: found.units.splice(0), dueMs: found.dueMs.splice(0) });
       return true;
     };
-    await this.#visit(queue, from, (units, i) => {
-      if ((units.position[i] as number) >= end) return false;
-      if (!isPending(units, i)) return true;
-      found.units.push(unitOf(units, i));
-      found.dueMs.push(units.logTimeMs[i] as number);
-      return found.units.length < UNITS_PER_READ || flush();
-    });
+
+    for (const { queue, from, isPending } of queues) {
+      await this.#visit(queue, from, (units, i) => {
+        if ((units.position[i] as number) >= end) return false;
+        if (!isPending(units, i)) return true;
+        found.units.push(unitOf(units, i));
+        found.dueMs.push(units.logTimeMs[i] as number);
+        return found.units.length < UNITS_PER_READ || flush();
+      });
+    }
     await flush();
   }
 
@@ -239,6 +249,17 @@ export class RelocationScan {
     const isOnlyReference = this.#movesTimers && reference.attempts === 0 && reference.messageIndex === WHOLE_BATCH;
     const isCopied = reference.position === position || (isOnlyReference && this.#liesBefore(reference.position));
     return isCopied && !this.#isOfDeletedTopic(reference);
+  }
+
+  /**
+   * The cancelled messages that a move of this timer leaves out. Such a timer takes its batch wherever that lies: otherwise the two could
+   * be moved by different trims for ever.
+   */
+  #cancelledIn(reference: DeliveryReference): readonly number[] | undefined {
+    const { relocated, timers } = this.#context.state;
+    const { attempts, messageIndex, position } = reference;
+    if (!this.slicesTimers || attempts > 0 || messageIndex !== WHOLE_BATCH) return undefined;
+    return relocated.isLost(position) || this.#isOfDeletedTopic(reference) ? undefined : timers.cancelled.of(position);
   }
 
   /** Whether the batch of a waiting unit has to be copied under its name. */
@@ -293,16 +314,16 @@ export class RelocationScan {
   }
 
   async #withReferences({ units, dueMs }: Found): Promise<RelocatedUnit[]> {
-    const { scheduler, state } = this.#context;
+    const { scheduler } = this.#context;
     const relocated: RelocatedUnit[] = [];
     for (let from = 0; from < units.length; from += UNITS_PER_READ) {
       if (from > 0) await scheduler.pause('background');
       for (const [i, reference] of (await this.#references.of(units.slice(from, from + UNITS_PER_READ))).entries()) {
         const { position } = units[from + i] as WaitingUnit;
-        const takesBatch = this.#takesBatch(position, reference);
-        // A cancellation lasts as long as its timer, and moves with it.
-        const cancelled = takesBatch ? state.timers.cancelled.of(reference.position) : undefined;
-        relocated.push({ position, dueMs: dueMs[from + i] as number, reference, takesBatch, cancelled });
+        const cancelled = this.#cancelledIn(reference);
+        const need = cancelled === undefined ? { reference } : needOfTimer(reference, cancelled);
+        const takesBatch = cancelled !== undefined || this.#takesBatch(position, reference);
+        relocated.push({ ...need, position, dueMs: dueMs[from + i] as number, takesBatch });
         if (cancelled !== undefined && scheduler.shouldYield(cancelled.length)) await scheduler.pause('background');
       }
     }

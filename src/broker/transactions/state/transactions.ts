@@ -1,10 +1,12 @@
+import { MAX_DELAY_MS } from '../../../base/delay-table.ts';
 import type { Budget, Task } from '../../../base/task.ts';
 import { ENTRY_HEADER_BYTES } from '../../../log/layout.ts';
 import { ERRORS, type ErrorCode } from '../../../protocol/errors.ts';
 import { DISCARDED_HALF_MESSAGES_TOPIC } from '../../../protocol/names.ts';
 import { tagBloom } from '../../../protocol/record-batch.ts';
 import type { AppliedEntry } from '../../../replica/types.ts';
-import { delayIsAllowed, type Timers } from '../../delay/state/timers.ts';
+import { bucketOf } from '../../delay/state/timer-wheel.ts';
+import { dueOf, type Timers } from '../../delay/state/timers.ts';
 import { StateLimits } from '../../limits.ts';
 import { type DeliveryReference, WHOLE_BATCH } from '../../references/state/delivery.ts';
 import type { SettingName } from '../../settings/state/settings.ts';
@@ -40,7 +42,7 @@ interface AfterDrop {
 /** The parts of the state machine that transactions use. */
 export interface TransactionsPorts {
   readonly topics: Topics;
-  readonly timers: Pick<Timers, 'dueMsOf' | 'deferCommitted'>;
+  readonly timers: Pick<Timers, 'dueMsOf' | 'deferCommitted' | 'limits'>;
   setting(name: SettingName): number;
   /** @returns the offset, or −1 if the queue was deleted */
   placeReference(reference: DeliveryReference, position: number, logTimeMs: number): number;
@@ -82,6 +84,13 @@ export function referenceOfHalf(
     originOffset: 0,
     tagBloom: bloom,
   };
+}
+
+/** The reference of a commit. If the message has a long delay, it names the hour of its timer. */
+export function referenceOfCommit(half: HalfMessage): DeliveryReference {
+  const { topicId, queueId, storedMs, dueMs = storedMs } = half;
+  const reference = referenceOfHalf(half, topicId, queueId);
+  return dueMs - storedMs > MAX_DELAY_MS ? { ...reference, bucket: bucketOf(dueMs) } : reference;
 }
 
 /**
@@ -172,7 +181,8 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     const header = readHalf(body);
     if (typeof header === 'string') return ERRORS[header].number;
     const { producerGroup, checkImmunityMs, delay } = header;
-    if (delay !== null && !delayIsAllowed(delay.flag, delay.delay, logTimeMs)) return ERRORS.BAD_DELAY.number;
+    if (delay !== null && !this.#ports.timers.limits.allows(dueOf(delay.flag, delay.delay, logTimeMs), logTimeMs, 'half'))
+      return ERRORS.BAD_DELAY.number;
     if (!this.halfMessages.hasCapacityFor(producerGroup)) return ERRORS.TOO_MANY.number;
     // Creates the topic early: the leader needs its id to propose discarded messages.
     this.#ports.topics.internal(DISCARDED_HALF_MESSAGES_TOPIC, 1);

@@ -96,7 +96,7 @@ test('a job is removed, and a running one only by force', async () => {
 
 test.each<[string, Record<string, string>, number, RegExp]>([
   ['POST refused/jobs?delayms=5', {}, 400, /did you mean delayMs/],
-  ['POST refused/jobs?delayMs=41d', {}, 400, /at most 3456000000 \(40 days\)/],
+  ['POST refused/jobs?delayMs=3661d', {}, 400, /at most 316224000000 \(ten years\)/],
   ['POST refused/jobs?group=other', {}, 409, /group/],
   ['POST no%20name/jobs', {}, 400, /name/],
   ['POST shop%orders/jobs', {}, 400, /%25/],

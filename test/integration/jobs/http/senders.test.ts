@@ -19,7 +19,7 @@ scenario('a bulk keeps bodies and options, and its key stores it once', async ({
 
 scenario('a bulk with one wrong job stores none', async ({ videos, http }) => {
   const wrongOptions = [
-    ...[{ delayMs: '41d' }, { deliverAt: '+41d' }, { delayMs: 1, delayTimeLevel: 1 }, { ttlMs: 0 }, { priority: 1 }, { tag: ['a'] }],
+    ...[{ delayMs: '3661d' }, { deliverAt: '+3661d' }, { delayMs: 1, delayTimeLevel: 1 }, { ttlMs: 0 }, { priority: 1 }, { tag: ['a'] }],
     ...[{ dedupUntil: 'finished' }, { dedupKey: 'k'.repeat(999) }, { properties: { a: 1 } }, { properties: { TAGS: 'a' } }],
     ...[{ group: 'g' }, { after: [] }, { base64: 'AA==' }, { body: null }, { body: null, base64: 'no base64!' }],
   ];

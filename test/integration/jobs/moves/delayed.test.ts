@@ -26,6 +26,33 @@ test('delayed jobs keep their ids, times and fields, on to a third group and bac
     expect(await delayed()).toEqual([2_500, 0, 0]);
   }));
 
+test('a job of ten years moves with its key, but not to a broker group that does not say that it takes it', () =>
+  inLab(async ({ queue, move, delayed, mortal }) => {
+    const lease = await queue.add('lease', { delayMs: 3_650 * DAY_MS, ...unique('lease') });
+    await queue.add('soon', { delayMs: DAY_MS });
+    const before = await queue.state(lease);
+
+    const asToLevel12 = mortal((op, body) => {
+      if (op === Op.moveJobsOut) Object.assign((body as { pack?: object }).pack ?? {}, { takesLongDelays: false });
+      return false;
+    });
+    const left: number[] = [];
+    await asToLevel12.move('q', 'b', ({ delayedLeft }) => left.push(delayedLeft));
+    expect([left.at(-1), await delayed()]).toEqual([1, [1, 1, 0]]);
+
+    await move('b');
+    expect([await delayed(), await queue.state(lease)]).toEqual([[0, 2, 0], before]);
+    expect([(await queue.add('x', unique('lease'))).duplicate, await queue.remove({ dedupKey: 'lease' })]).toEqual([true, true]);
+  }));
+
+test('a job that waits for others cannot be delayed until their results are gone', () =>
+  inLab(async ({ queue, options }) => {
+    const after = [await queue.add('part', { keepResult: true })];
+    for (const delay of [{ delayMs: 41 * DAY_MS }, { deliverAt: new Date(options.io.clock.wallMs() + 41 * DAY_MS) }])
+      await expect(queue.add('x', { after, ...delay })).rejects.toThrow(/40 days.*let its handler add the delayed job/);
+    await queue.add('x', { after, delayMs: 40 * DAY_MS });
+  }));
+
 test('a job keeps its priority', () =>
   inLab(async ({ create, move }) => {
     const queue = await create('ranked', ['a'], { priorities: 3 });

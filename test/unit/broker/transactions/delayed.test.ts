@@ -91,6 +91,14 @@ describe('a half message with a delay', () => {
     expect(group.broker.machine.transactions.halfMessages.size).toBe(0);
   });
 
+  test('of years is found and cancelled after its commit', async () => {
+    const group = new Group(FEATURE_LEVELS.v13);
+    const dueMs = group.now + 3_000 * DAY;
+    expect(group.begin(1, at(dueMs))).toBe(0);
+    await group.end(1);
+    expect([await group.get(1), await group.cancel(1)]).toMatchObject([{ pendingUntilMs: dueMs }, {}]);
+  });
+
   test('keeps its time through snapshots and relocations, before its commit and after it', async () => {
     const group = new Group();
     for (const low of [1, 2, 3, 4]) group.begin(low, low === 2 ? null : lasting(10 * DAY));

@@ -26,7 +26,7 @@ describe('a line of an import', () => {
     ['{"body":"x","properties":{"TAGS":"a"}}', 'the property name TAGS is reserved'],
     ['{"body":"x","systemProperties":{"TAGS":"a"}}', 'use the field tag'],
     ['{"body":"x","msgId":"7"}', 'is not a message id'],
-    ['{"body":"x","deliverAtMs":9999999999999}', 'more than 40 days ahead'],
+    ['{"body":"x","deliverAtMs":9999999999999}', 'more than ten years ahead'],
     ['{"body":"x","deliverAtMs":1798761600}', 'neither seconds nor a duration'],
   ])('%s is refused: %s', (line, reason) => {
     expect(() => parse(line)).toThrow(reason);

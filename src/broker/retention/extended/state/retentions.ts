@@ -17,7 +17,7 @@ import type { RETENTION_COMMANDS } from '../../state/commands.ts';
 
 /** Name of the extended retention of all dead letters that have none of their own. */
 export const ALL_DEAD_LETTERS = `${DLQ_TOPIC_PREFIX}*`;
-/** A job can be delayed for 40 days, and then be a dead letter for 30. Small disks get a lower quota. */
+/** A job that waits for others can be delayed for 40 days, and then be a dead letter for 30. Small disks get a lower quota. */
 export const DEFAULT_RESULTS: LongerRetention = { name: RESULTS_TOPIC, retentionMs: 75 * 24 * 3_600_000, maxBytes: 2 * 1024 ** 3 };
 const CHARACTERS = /^[%|a-zA-Z0-9_-]+$/;
 

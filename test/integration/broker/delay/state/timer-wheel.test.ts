@@ -30,7 +30,7 @@ describe('delivery at any time', () => {
     expect(timers.send({ deliverAt: 1 })).toEqual([0, 1]);
   });
 
-  test('40 days ahead, and not a millisecond more', async () => {
+  test('below feature level 13, 40 days ahead, and not a millisecond more', async () => {
     const timers = new TimerHarness();
     expect(timers.send({ deliverAt: timers.now + 40 * DAY })).toEqual([0, -1]);
     expect(timers.send({ deliverAt: timers.now + 40 * DAY + 1 })).toEqual([ERRORS.BAD_DELAY.number, -1]);

@@ -38,7 +38,7 @@ class Jobs extends SmallDisks {
   }
 
   /** Each job has its number as a key that lasts until it has finished. */
-  addDelayed(count: number, delay: number): void {
+  addDelayed(count: number, deferral: { flag: number; delay: number }): void {
     const properties = range(this.sent, this.sent + count).map(
       (job): PropertyList => [
         [Property.dedupKey, `${job}`],
@@ -46,7 +46,7 @@ class Jobs extends SmallDisks {
         [Property.dedupUntil, 'finished'],
       ],
     );
-    const batch = makeBatch({ idLow: this.sent, properties, bodyBytes: BODY_BYTES, deferral: { flag: BatchFlag.delayMs, delay } });
+    const batch = makeBatch({ idLow: this.sent, properties, bodyBytes: BODY_BYTES, deferral });
     const parts = [{ topic: 'jobs', queueId: 0, sizeBytes: batch.length }];
     this.broker.request(this.session, Op.sendJobs, { oneWay: false, replication: 0, parts }, batch);
     this.broker.replica.settle();
@@ -244,7 +244,7 @@ describe('dead letters', () => {
 
 describe('delayed jobs', () => {
   test.each(seedsOr(seedsFrom(1, 8)))(
-    'seed %i: cancelled ones lose their bodies, and the others run once, with their keys',
+    'seed %i: cancelled ones are not copied and stop counting, and the others run once, with their keys',
     async (seed) => {
       const prng = new Prng(seed);
       const jobs = new Jobs();
@@ -253,24 +253,33 @@ describe('delayed jobs', () => {
         for (const job of range(0, jobs.sent).filter((each) => !cancellations.has(each) && prng.chance(share)))
           cancellations.set(job, jobs.broker.request(jobs.session, Op.delayCancel, { id: idOf(job), topic: 'jobs' }));
       };
+      const deferral = prng.pick([
+        { flag: BatchFlag.delayMs, delay: 30 * DAY },
+        { flag: BatchFlag.delayLevel, delay: 1 },
+      ]);
+      jobs.run({ type: 'delayLevelsSet', delaysMs: [30 * DAY] });
       jobs.place('g', 0);
       for (let round = 0; round < 4; round++) {
-        for (let batches = prng.between(1, 3); batches > 0; batches--) jobs.addDelayed(prng.between(1, 12), 30 * DAY);
+        for (let batches = prng.between(1, 3); batches > 0; batches--) jobs.addDelayed(prng.between(1, 12), deferral);
         cancelSome(prng.pick([0.1, 0.5]));
         await jobs.settle();
         jobs.fill(3);
         jobs.beginCheck(4);
         let turnsLeft = prng.between(0, 6);
+        // A recount meets the trim and further cancellations.
+        if (prng.chance(0.5)) jobs.state.timers.restartSendTally();
+        jobs.broker.request(jobs.session, Op.delayCount, { topic: 'jobs' });
         await jobs.settle(() => void (turnsLeft-- === 0 && cancelSome(0.2)));
+        expect(await jobs.ask(Op.delayCount, { topic: 'jobs' })).toEqual({ messages: jobs.sent - cancellations.size, isComplete: true });
       }
       await jobs.trim();
       expect([...cancellations.values()].map((request) => jobs.session.answers.get(request))).toEqual([...cancellations].map(() => ({})));
-      for (const job of cancellations.keys()) expect(await jobs.ask(Op.delayCancel, { id: idOf(job), topic: 'jobs' })).toEqual({});
+      expect(jobs.state.timers.cancelled.messages).toBe(0);
       const copiedBefore = jobs.broker.broker.gauges.relocatedBytes;
       await jobs.trim();
       const copiedBytes = jobs.broker.broker.gauges.relocatedBytes - copiedBefore;
       expect(copiedBytes).toBeGreaterThan(0);
-      expect(copiedBytes).toBeLessThan(jobs.sent * COPY_BYTES - cancellations.size * BODY_BYTES);
+      expect(copiedBytes).toBeLessThan((jobs.sent - cancellations.size) * COPY_BYTES);
 
       await jobs.check(31);
       const waited = range(0, jobs.sent).filter((job) => !cancellations.has(job));
