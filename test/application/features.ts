@@ -21,6 +21,7 @@ import { order } from './features/order.ts';
 import { ownIds } from './features/own-ids.ts';
 import { postponing } from './features/postponing.ts';
 import { priorities } from './features/priorities.ts';
+import { reminders } from './features/reminders.ts';
 import { removal } from './features/removal.ts';
 import { replies } from './features/replies.ts';
 import { retries } from './features/retries.ts';
@@ -52,6 +53,7 @@ export const FEATURES: readonly Feature[] = [
   ownIds,
   postponing,
   priorities,
+  reminders,
   removal,
   replies,
   retries,

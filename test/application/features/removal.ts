@@ -29,7 +29,7 @@ export const removal: Feature = {
     const due = await stage.addMany(4, {}, (at) => ({ delayMs: at * stage.random.between(0, 30) }));
     await Promise.all(due.map((job) => remove(stage, job)));
   },
-  /** Retention copies their batch without the bodies of the removed reminders. */
+  /** Retention copies their batch without the removed reminders. */
   async beforeDays(stage) {
     const reminders = await stage.addMany(12, {}, { delayMs: (DAYS - 0.5) * DAY_MS });
     const left = reminders.filter((_, at) => at % 4 === 1);

@@ -12,6 +12,7 @@ export const NEEDED = new Map<string, readonly OtherName[]>([
   ['src/archive', ['backup']],
   ['src/base', ['foundations', 'log', 'client', 'messaging']],
   ['src/broker', ['client', 'gateway', 'server', 'messaging', 'planted-bugs', 'simulator-seeds']],
+  ['src/broker/delay', ['client', 'gateway', 'messaging', 'planted-bugs', 'simulator-seeds', 'reminders']],
   ['src/broker/jobs', ['client', 'gateway', 'cli', 'browser', 'job-seeds', 'application-seeds']],
   ['src/broker/jobs/health', ['server', 'prometheus', 'browser']],
   ['src/broker/loans', ['cli', 'job-seeds', 'application-seeds']],
