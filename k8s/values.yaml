@@ -162,3 +162,6 @@ monitoring:
   # Alerts and dashboards cover all clusters that a Prometheus sees, so turn them off in further releases.
   rules: true
   dashboards: true
+  # Where your team reads this project's files, such as https://git.example/ledgermq/blob/main. The alerts link to
+  # docs/operations/alerts.md below it.
+  runbookPrefix: ''

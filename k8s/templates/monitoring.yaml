@@ -33,7 +33,16 @@ metadata:
   namespace: {{ quote $.Release.Namespace }}
   labels: {{ $labels }}
 spec:
-  {{- .Files.Get "monitoring/rules.yaml" | nindent 2 }}
+  {{- $rules := .Files.Get "monitoring/rules.yaml" | fromYaml }}
+  {{- with .Values.monitoring.runbookPrefix }}
+  {{- $prefix := trimSuffix "/" . }}
+  {{- range $rules.groups }}
+  {{- range .rules }}
+  {{- with .annotations }}{{ $_ := set . "runbook_url" (print $prefix "/" .runbook_url) }}{{ end }}
+  {{- end }}
+  {{- end }}
+  {{- end }}
+  {{- toYaml $rules | nindent 2 }}
 {{- end }}
 {{- if .Values.monitoring.dashboards }}
 {{- range $path, $_ := .Files.Glob "monitoring/dashboards/*.json" }}

@@ -71,6 +71,17 @@ describe('the chart and the kustomizations make the same objects', () => {
     expect(comparable(await chartObjects(flags))).toEqual(comparable(expected.flat()));
   });
 
+  test.each(['https://git.example/mq', 'https://git.example/mq/'])('the prefix %s changes only the links to runbooks', async (prefix) => {
+    const rulesWith = async (flags: string): Promise<string> =>
+      JSON.stringify(ofKind(await chartObjects(`--set monitoring.enabled=true ${flags}`), 'PrometheusRule'));
+    const plain = await rulesWith('');
+
+    expect(plain).toContain('"runbook_url":"docs/');
+    expect(await rulesWith(`--set monitoring.runbookPrefix=${prefix}`)).toBe(
+      plain.replaceAll('"runbook_url":"', '"runbook_url":"https://git.example/mq/'),
+    );
+  });
+
   test('the certificate for cert-manager', async () => {
     const expected = parseObjects(readFileSync(join(ROOT, 'k8s', 'cert-manager.yaml'), 'utf8')).slice(-1);
     const objects = await chartObjects(`${SECURE} --set security.certificate.issuerRef.name=ledgermq-ca`);
