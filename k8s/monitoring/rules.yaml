@@ -11,6 +11,9 @@ groups:
       # A recreated pod is another target, but the same replica.
       - record: replica:process_start_time_seconds:max
         expr: max by (namespace, cluster, node_id, replica_id) (process_start_time_seconds{node_type="broker"})
+      # Stays with its target, because only there do restarts count.
+      - record: target:process_start_time_seconds:clean
+        expr: process_start_time_seconds{node_type="broker"} and ledgermq_started_clean == 1
       - record: group:voters:max
         expr: max by (namespace, cluster, node_id) (ledgermq_raft_members{role="voter"})
       - record: group:majority:max
@@ -29,17 +32,22 @@ groups:
         expr: histogram_quantile(0.99, sum by (namespace, cluster, node_id, replica_id, le) (rate(ledgermq_log_write_seconds_bucket[5m])))
       - record: group:send_latency_ms:p99
         expr: histogram_quantile(0.99, sum by (namespace, cluster, node_id, le) (rate(rocketmq_rpc_latency_milliseconds_bucket{request_code="send"}[5m])))
-      # Lag of the followers as their leader sees it, in entries.
+      # Lag of the followers as their leader sees it, in entries. For a moment, the old and the new pod of a replica may both have series.
       - record: peer:raft_lag_entries:leader
         expr: >-
-          ledgermq_raft_last_index
+          max by (namespace, cluster, node_id, replica_id) (ledgermq_raft_last_index)
           - on (namespace, cluster, node_id, replica_id) group_right ledgermq_raft_peer_match_index
 
   - name: ledgermq-groups
     rules:
       - alert: LedgerMQNoLeader
-        # The replicas of a standby elect none.
-        expr: max by (namespace, cluster, node_id) (ledgermq_raft_is_leader unless ignoring (state) ledgermq_server_state{state="following"} == 1) == 0
+        # Followers are asked too, because the scrapes can miss the leader. The replicas of a standby elect none.
+        # ledgermq_raft_is_leader serves a Prometheus that stores only a list of metrics, without the other one.
+        expr: >-
+          max by (namespace, cluster, node_id) (
+            (ledgermq_raft_has_leader or ledgermq_raft_is_leader)
+            unless ignoring (state) ledgermq_server_state{state="following"} == 1
+          ) == 0
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -47,12 +55,13 @@ groups:
           runbook_url: docs/operations/alerts.md#ledgermqnoleader
       - alert: LedgerMQMajorityDown
         # Uses the values of the last day, because missing brokers report nothing. Removed groups do not count, nor do those that have
-        # become a standby.
+        # become a standby. A leader steps down without a majority, so it proves one that the scrapes miss.
         expr: >-
           (count by (namespace, cluster, node_id) (ledgermq_server_state{state="running"} == 1) or last_over_time(group:majority:max[1d]) * 0)
           < on (namespace, cluster, node_id) last_over_time(group:majority:max[1d])
           unless on (namespace, cluster, node_id) last_over_time(group:mark:max[1d]) == 2
           unless on (namespace, cluster, node_id) last_over_time(group:standby:max[1d]) == 1
+          unless on (namespace, cluster, node_id) ledgermq_raft_has_leader == 1
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -130,8 +139,15 @@ groups:
   - name: ledgermq-replicas
     rules:
       - alert: LedgerMQReplicaRestarts
-        # Counted for each target: after a rollout, a drain or a deletion, the pod has another address.
-        expr: max by (namespace, cluster, node_id, replica_id) (changes(process_start_time_seconds{node_type="broker"}[1h])) > 2
+        # Counted for each target: after a rollout, a drain or a deletion, the pod has another address. A server keeps
+        # its address, so its restarts after a clean stop are deducted. No procedure needs more than six of them.
+        expr: >-
+          max by (namespace, cluster, node_id, replica_id) (
+            changes(process_start_time_seconds{node_type="broker",pod!=""}[1h]) > 2
+            or changes(process_start_time_seconds{node_type="broker"}[1h]) > 6
+            or changes(process_start_time_seconds{node_type="broker"}[1h])
+            - (changes(target:process_start_time_seconds:clean[1h]) or last_over_time(ledgermq_started_clean[1h]) * 0) > 2
+          )
         labels: { severity: critical }
         annotations:
           summary: 'Replica {{ $labels.replica_id }} of {{ $labels.node_id }} has been started again {{ $value }} times in an hour'
@@ -408,6 +424,18 @@ groups:
         annotations:
           summary: '{{ $value | humanizePercentage }} of the sends to {{ $labels.node_id }} fail with {{ $labels.response_code }}'
           runbook_url: docs/operations/alerts.md#ledgermqsenderrors
+      - alert: LedgerMQRequestsRefused
+        # A client that gets no route fails its sends by itself, so LedgerMQSendErrors does not see them.
+        # The range bridges a change of leader, and a restart of the client.
+        expr: >-
+          max by (namespace, cluster, code, topic, consumer_group) (
+            max_over_time(ledgermq_gateway_refusing{code=~"TOPIC_NOT_FOUND|NO_PERMISSION"}[2m])
+          ) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Requests for {{ or $labels.topic $labels.consumer_group }} keep failing with {{ $labels.code }}'
+          runbook_url: docs/operations/alerts.md#ledgermqrequestsrefused
       - alert: LedgerMQSendSlow
         expr: group:send_latency_ms:p99 > 1000
         for: 10m
@@ -498,11 +526,16 @@ groups:
           summary: '{{ $labels.node_id }} has {{ $value }} consumer groups; the limit is 50000'
           runbook_url: docs/operations/alerts.md#ledgermqgroupsnearlimit
       - alert: LedgerMQDeadLetters
-        # The first dead letter creates the series, so it shows no increase. The whole value of a new series counts.
+        # The first dead letter creates the series, so it shows no increase. The whole value of a new series counts,
+        # also if a restart has ended it since. A series is not new because a scrape has missed it.
         expr: >-
           sum by (namespace, cluster, consumer_group, topic) (
             increase(rocketmq_send_to_dlq_messages_total[10m]) > 0
-            or (rocketmq_send_to_dlq_messages_total > 0 unless rocketmq_send_to_dlq_messages_total offset 10m)
+            or (
+              max_over_time(rocketmq_send_to_dlq_messages_total[10m]) > 0
+              unless rocketmq_send_to_dlq_messages_total offset 10m
+              unless on (namespace, instance) up{job="ledgermq"} offset 10m == 0
+            )
           ) > 0
         labels: { severity: warning }
         annotations:

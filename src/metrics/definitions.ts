@@ -280,7 +280,7 @@ export const METRICS = {
   ),
   ledgermq_raft_term: gauge('term', [], 'Current Raft term.'),
   ledgermq_raft_is_leader: gauge('boolean', [], '1 while this replica is the leader of its broker group.'),
-  ledgermq_raft_has_leader: gauge('boolean', [], '1 while this replica knows a leader.'),
+  ledgermq_raft_has_leader: gauge('boolean', [], '1 while this replica leads, or has heard its leader within the election timeout.'),
   ledgermq_raft_leader_changes_total: counter('changes', [], 'Changes of the leader that this replica knows, including the first one.'),
   ledgermq_raft_elections_total: counter('elections', [], 'Elections started by this replica, without pre-votes.'),
   ledgermq_raft_last_index: gauge('index', [], 'Index of the last entry in the log.'),
@@ -355,6 +355,11 @@ export const METRICS = {
     'Bytes read from segment files: for consumers, for followers, to apply entries and to verify the log.',
   ),
   ledgermq_log_recovery_seconds: gauge('seconds', [], 'Duration of the recovery at the last start.'),
+  ledgermq_started_clean: gauge(
+    'boolean',
+    [],
+    '1 if the log was found as a clean stop had left it. 0 after a crash, at the first start, during the recovery, and at a standby.',
+  ),
   ledgermq_log_corruptions_total: counter('findings', [], 'Checksum errors found in stored data.'),
   ledgermq_log_damages_total: counter(
     'findings',
@@ -583,6 +588,11 @@ export const METRICS = {
   ledgermq_gateway_bytes_in_total: counter('bytes', [], 'Bytes of frames received.'),
   ledgermq_gateway_bytes_out_total: counter('bytes', [], 'Bytes of frames sent.'),
   ledgermq_gateway_errors_total: counter('responses', ['code'], 'Error responses, by code.'),
+  ledgermq_gateway_refusing: gauge(
+    'boolean',
+    ['code', 'topic', 'consumer_group'],
+    '1 while a producer or consumer is refused again and again, at least every 15 s. Includes requests for the route of a topic.',
+  ),
   ledgermq_gateway_waiters: gauge('pulls', [], 'Pulls that are waiting for messages.'),
   ledgermq_gateway_paused_connections: gauge(
     'connections',

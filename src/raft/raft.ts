@@ -153,6 +153,9 @@ export class Raft implements RaftCore {
   get hasLastingBacklog(): boolean {
     return this.#election.hasLastingBacklog;
   }
+  get hasLiveLeader(): boolean {
+    return this.#election.hasLiveLeader;
+  }
   get isSingleVoter(): boolean {
     const { voters } = this.#core.quorum;
     return voters.length === 1 && voters[0] === this.#core.config.id;

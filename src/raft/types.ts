@@ -222,6 +222,8 @@ export interface RaftCore {
   readonly storedIndex: number;
   /** Committed entries have waited to be applied for a heartbeat interval or longer; see setApplyBacklog(). */
   readonly hasLastingBacklog: boolean;
+  /** This replica leads, or has heard its leader within the election timeout. */
+  readonly hasLiveLeader: boolean;
   readonly isSingleVoter: boolean;
   /** Whether the newest membership in the log has this replica as a voter (see RaftConfig.isSelf). */
   readonly isVoter: boolean;

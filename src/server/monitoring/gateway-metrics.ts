@@ -1,6 +1,7 @@
 import { missingProtection } from '../../config/security-settings.ts';
 import type { BrokerConfig } from '../../config.ts';
 import type { MetricsRegistry } from '../../metrics/registry.ts';
+import type { Refused } from '../../protocol/operations/diagnosis.ts';
 import type { ServerView } from '../server-view.ts';
 import type { BindGauge, Sampled } from './sampled.ts';
 
@@ -33,6 +34,9 @@ export function bindGateway(
   registry.source('ledgermq_gateway_errors_total', (emit) => {
     for (const [code, count] of traffic()?.errors() ?? []) emit(count, code);
   });
+  registry.source('ledgermq_gateway_refusing', (emit) => {
+    for (const { code, topic, group } of ongoingRefusals(view)) emit(1, code, topic, group);
+  });
   registry.source('ledgermq_rocketmq_clients', (emit) => {
     for (const { kind, language, count } of sampled.rocketmq?.clients ?? []) emit(count, kind, language);
   });
@@ -57,4 +61,11 @@ export function bindGateway(
   registry.source('ledgermq_plaintext_connections_accepted_total', (emit) => {
     for (const [port, { accepted }] of view.tls?.plainCounts ?? []) emit(accepted, port);
   });
+}
+
+/** One row for each code, topic and consumer group. Refused connections name neither, and have a metric of their own. */
+function ongoingRefusals({ broker }: ServerView): Iterable<Refused> {
+  const rows = broker?.refusals.rows() ?? [];
+  const ongoing = rows.filter(({ isOngoing, isTraffic, topic, group }) => isOngoing && isTraffic && topic + group !== '');
+  return new Map(ongoing.map((row) => [JSON.stringify([row.code, row.topic, row.group]), row])).values();
 }

@@ -27,7 +27,7 @@ export function bindRaft(registry: MetricsRegistry, gauge: BindGauge, view: Serv
   });
   gauge('ledgermq_raft_term', () => role()?.term);
   gauge('ledgermq_raft_is_leader', () => Number(role()?.role === 'leader'));
-  gauge('ledgermq_raft_has_leader', () => Number((role()?.leader ?? 0) !== 0));
+  gauge('ledgermq_raft_has_leader', () => Number(view.replica?.hasLiveLeader === true));
   gauge('ledgermq_raft_leader_changes_total', () => counts()?.leaderChanges);
   gauge('ledgermq_raft_elections_total', () => counts()?.elections);
   gauge('ledgermq_raft_last_index', () => log()?.lastIndex);

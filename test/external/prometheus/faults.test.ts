@@ -79,7 +79,7 @@ describe('faults, alerts and what to do', () => {
     // The same target, another process.
     const ended = await holds('LedgerMQReplicaEnded', [',pod!=""', '']);
     expect(ended.map(({ metric }) => metric['replica_id'])).toEqual([String(down)]);
-    expect(await holds('LedgerMQReplicaRestarts', ['> 2', '> 0'])).toHaveLength(1);
+    expect(await holds('LedgerMQReplicaRestarts', ['* 0) > 2', '* 0) > 0'])).toHaveLength(1);
   });
 
   test('two of three are down: no majority, no leader; both go when the two are started', async () => {

@@ -6,6 +6,19 @@ tests:
   - name: 'LedgerMQNoLeader fires'
     interval: 15s
     input_series:
+      - { series: 'ledgermq_raft_has_leader{cluster="c",node_id="a",replica_id="1"}', values: '0+0x8' }
+      - { series: 'ledgermq_raft_has_leader{cluster="c",node_id="a",replica_id="2"}', values: '0+0x8' }
+    alert_rule_test:
+      - alertname: LedgerMQNoLeader
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { cluster: c, node_id: a, severity: critical }
+            exp_annotations:
+              summary: 'Broker group a has no leader'
+              runbook_url: docs/operations/alerts.md#ledgermqnoleader
+  - name: 'LedgerMQNoLeader fires (ledgermq_raft_has_leader is not stored)'
+    interval: 15s
+    input_series:
       - { series: 'ledgermq_raft_is_leader{cluster="c",node_id="a",replica_id="1"}', values: '0+0x8' }
       - { series: 'ledgermq_raft_is_leader{cluster="c",node_id="a",replica_id="2"}', values: '0+0x8' }
     alert_rule_test:
@@ -19,9 +32,9 @@ tests:
   - name: 'LedgerMQNoLeader fires for a promoted group whose third replica still follows'
     interval: 15s
     input_series:
-      - { series: 'ledgermq_raft_is_leader{cluster="c",node_id="a",replica_id="1"}', values: '0+0x8' }
+      - { series: 'ledgermq_raft_has_leader{cluster="c",node_id="a",replica_id="1"}', values: '0+0x8' }
       - { series: 'ledgermq_server_state{cluster="c",node_id="a",replica_id="1",state="following"}', values: '0+0x8' }
-      - { series: 'ledgermq_raft_is_leader{cluster="c",node_id="a",replica_id="3"}', values: '0+0x8' }
+      - { series: 'ledgermq_raft_has_leader{cluster="c",node_id="a",replica_id="3"}', values: '0+0x8' }
       - { series: 'ledgermq_server_state{cluster="c",node_id="a",replica_id="3",state="following"}', values: '1+0x8' }
     alert_rule_test:
       - alertname: LedgerMQNoLeader
@@ -34,7 +47,7 @@ tests:
   - name: 'LedgerMQNoLeader does not (a standby)'
     interval: 15s
     input_series:
-      - { series: 'ledgermq_raft_is_leader{cluster="c",node_id="a",replica_id="1"}', values: '0+0x8' }
+      - { series: 'ledgermq_raft_has_leader{cluster="c",node_id="a",replica_id="1"}', values: '0+0x8' }
       - { series: 'ledgermq_server_state{cluster="c",node_id="a",replica_id="1",state="following"}', values: '1+0x8' }
     alert_rule_test:
       - alertname: LedgerMQNoLeader
@@ -43,8 +56,8 @@ tests:
   - name: 'LedgerMQNoLeader does not (a failover)'
     interval: 15s
     input_series:
-      - { series: 'ledgermq_raft_is_leader{cluster="c",node_id="a",replica_id="1"}', values: '1 1 0 0 0 0 0 0 0' }
-      - { series: 'ledgermq_raft_is_leader{cluster="c",node_id="a",replica_id="2"}', values: '0 0 0 1 1 1 1 1 1' }
+      - { series: 'ledgermq_raft_has_leader{cluster="c",node_id="a",replica_id="1"}', values: '1 1 0 0 0 0 0 0 0' }
+      - { series: 'ledgermq_raft_has_leader{cluster="c",node_id="a",replica_id="2"}', values: '0 0 0 1 1 1 1 1 1' }
     alert_rule_test:
       - alertname: LedgerMQNoLeader
         eval_time: 2m
@@ -301,6 +314,16 @@ tests:
       - alertname: LedgerMQReplicaLagging
         eval_time: 15m
         exp_alerts: []
+  - name: 'LedgerMQReplicaLagging does not (two pods of the leader have series)'
+    interval: 15s
+    input_series:
+      - { series: 'ledgermq_raft_last_index{cluster="c",node_id="a",replica_id="1",instance="x1"}', values: '1000+0x8' }
+      - { series: 'ledgermq_raft_last_index{cluster="c",node_id="a",replica_id="1",instance="x2"}', values: '1000+0x8' }
+      - { series: 'ledgermq_raft_peer_match_index{cluster="c",node_id="a",replica_id="1",instance="x2",peer="2"}', values: '1000+0x8' }
+    alert_rule_test:
+      - alertname: LedgerMQReplicaLagging
+        eval_time: 2m
+        exp_alerts: []
   - name: 'LedgerMQVoteFloor fires'
     interval: 15s
     input_series:
@@ -371,6 +394,41 @@ tests:
     alert_rule_test:
       - alertname: LedgerMQReplicaRestarts
         eval_time: 15m
+        exp_alerts: []
+  - name: 'LedgerMQReplicaRestarts fires (a server that is stopped cleanly seven times)'
+    interval: 15s
+    input_series:
+      - { series: 'process_start_time_seconds{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x"}', values: '1000+0x7 2000+0x7 3000+0x7 4000+0x7 5000+0x7 6000+0x7 7000+0x7 8000+0x7' }
+      - { series: 'ledgermq_started_clean{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x"}', values: '1+0x63' }
+    alert_rule_test:
+      - alertname: LedgerMQReplicaRestarts
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { cluster: c, node_id: a, replica_id: '1', severity: critical }
+            exp_annotations:
+              summary: 'Replica 1 of a has been started again 7 times in an hour'
+              runbook_url: docs/operations/alerts.md#ledgermqreplicarestarts
+  - name: 'LedgerMQReplicaRestarts fires (a server that has never been stopped cleanly)'
+    interval: 15s
+    input_series:
+      - { series: 'process_start_time_seconds{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x"}', values: '1000+0x7 2000+0x7 3000+0x7 4000+0x7' }
+      - { series: 'ledgermq_started_clean{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x"}', values: '0+0x31' }
+    alert_rule_test:
+      - alertname: LedgerMQReplicaRestarts
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { cluster: c, node_id: a, replica_id: '1', severity: critical }
+            exp_annotations:
+              summary: 'Replica 1 of a has been started again 3 times in an hour'
+              runbook_url: docs/operations/alerts.md#ledgermqreplicarestarts
+  - name: 'LedgerMQReplicaRestarts does not (six clean stops of a server, and its recoveries)'
+    interval: 15s
+    input_series:
+      - { series: 'process_start_time_seconds{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x"}', values: '1000+0x7 2000+0x7 3000+0x7 4000+0x7 5000+0x7 6000+0x7 7000+0x7' }
+      - { series: 'ledgermq_started_clean{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x"}', values: '0+0x7 0 0 0 1+0x4 0 0 0 1+0x4 0 0 0 1+0x4 0 0 0 1+0x4 0 0 0 1+0x4 0 0 0 1+0x4' }
+    alert_rule_test:
+      - alertname: LedgerMQReplicaRestarts
+        eval_time: 13m
         exp_alerts: []
   - name: 'LedgerMQReplicaEnded fires (a container that was started again in its pod)'
     interval: 15s
@@ -1006,6 +1064,39 @@ tests:
     alert_rule_test:
       - alertname: LedgerMQSendErrors
         eval_time: 12m
+        exp_alerts: []
+  - name: 'LedgerMQRequestsRefused fires (with a pause for a new leader)'
+    interval: 15s
+    input_series:
+      - { series: 'ledgermq_gateway_refusing{cluster="c",node_id="a",replica_id="1",code="TOPIC_NOT_FOUND",topic="orders"}', values: '1+0x10 stale _x3 1+0x30' }
+    alert_rule_test:
+      - alertname: LedgerMQRequestsRefused
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { cluster: c, code: TOPIC_NOT_FOUND, topic: orders, severity: warning }
+            exp_annotations:
+              summary: 'Requests for orders keep failing with TOPIC_NOT_FOUND'
+              runbook_url: docs/operations/alerts.md#ledgermqrequestsrefused
+  - name: 'LedgerMQRequestsRefused fires (a consumer group)'
+    interval: 15s
+    input_series:
+      - { series: 'ledgermq_gateway_refusing{cluster="c",node_id="a",replica_id="1",code="NO_PERMISSION",consumer_group="billing"}', values: '1+0x40' }
+    alert_rule_test:
+      - alertname: LedgerMQRequestsRefused
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { cluster: c, code: NO_PERMISSION, consumer_group: billing, severity: warning }
+            exp_annotations:
+              summary: 'Requests for billing keep failing with NO_PERMISSION'
+              runbook_url: docs/operations/alerts.md#ledgermqrequestsrefused
+  - name: 'LedgerMQRequestsRefused does not (the topic comes two minutes after its service; a quota)'
+    interval: 15s
+    input_series:
+      - { series: 'ledgermq_gateway_refusing{cluster="c",node_id="a",replica_id="1",code="TOPIC_NOT_FOUND",topic="orders"}', values: '1+0x8 stale' }
+      - { series: 'ledgermq_gateway_refusing{cluster="c",node_id="a",replica_id="1",code="QUOTA_EXCEEDED",topic="orders"}', values: '1+0x40' }
+    alert_rule_test:
+      - alertname: LedgerMQRequestsRefused
+        eval_time: 5m
         exp_alerts: []
   - name: 'LedgerMQSendSlow fires'
     interval: 15s

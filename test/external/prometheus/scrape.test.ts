@@ -54,6 +54,11 @@ describe('a real Prometheus', () => {
   });
 
   test('all rules are loaded and evaluate; records have values; a healthy cluster wakes nobody', async () => {
+    // One record has only the replicas that were stopped cleanly.
+    const follower = ((await cluster.local.waitLeader()) % 3) + 1;
+    await cluster.local.stopReplica(follower);
+    await cluster.local.restart(follower);
+
     await until('every rule was evaluated', async () => (await prometheus.rules()).every(({ health }) => health !== 'unknown'));
     const loaded = await prometheus.rules();
     expect(new Set(loaded.map(({ name }) => name))).toEqual(new Set(allRules().map(({ alert, record }) => alert ?? record)));

@@ -1,4 +1,4 @@
-/** The alerts that are not about the fate of messages, by their subject. Written series test these, and real incidents all others. */
+/** The alerts that are not about the fate of messages, by their subject. Written series test each of these. */
 const NOT_ABOUT_MESSAGES = {
   replication: [
     'NoLeader',
@@ -38,10 +38,14 @@ const NOT_ABOUT_MESSAGES = {
     'LogNotVerified',
   ],
   gossip: ['BrokerDead', 'GossipConflict', 'GossipRefused', 'GossipSilent', 'TopicConflict'],
-  requests: ['SendErrors', 'SendSlow', 'QuotaThrottling', 'ConnectionsRefused', 'Unprotected', 'CertificateExpires'],
+  requests: ['SendErrors', 'RequestsRefused', 'SendSlow', 'QuotaThrottling', 'ConnectionsRefused', 'Unprotected', 'CertificateExpires'],
   limits: ['GroupsNearLimit'],
 };
 
-export const OTHER_ALERTS: readonly string[] = Object.values(NOT_ABOUT_MESSAGES).flatMap((names) => names.map((name) => `LedgerMQ${name}`));
+const prefixed = (names: readonly string[]): string[] => names.map((name) => `LedgerMQ${name}`);
+
+export const OTHER_ALERTS: readonly string[] = Object.values(NOT_ABOUT_MESSAGES).flatMap(prefixed);
+
+export const alertsAbout = (subject: keyof typeof NOT_ABOUT_MESSAGES): string[] => prefixed(NOT_ABOUT_MESSAGES[subject]);
 
 export const isAboutMessages = (alert: string): boolean => !OTHER_ALERTS.includes(alert);

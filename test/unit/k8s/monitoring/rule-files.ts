@@ -6,6 +6,7 @@ export const ROOT = resolve(import.meta.dirname, '../../../..');
 export const MONITORING = join(ROOT, 'k8s', 'monitoring');
 export const RULES_FILE = join(MONITORING, 'rules.yaml');
 export const PROMETHEUS_RULE_FILE = join(MONITORING, 'prometheus-rule.yaml');
+export const RUNBOOKS = 'docs/operations/alerts.md';
 export const RULES_TEST_FILE = join(ROOT, 'test/external/prometheus/rules.test.yaml');
 
 export interface Rule {
@@ -38,6 +39,12 @@ export const readRuleTests = (): RuleTests => parse(readFileSync(RULES_TEST_FILE
 export const allRules = (): Rule[] => readRules().groups.flatMap(({ rules }) => rules);
 export const alerts = (): (Rule & { readonly alert: string })[] =>
   allRules().filter((rule): rule is Rule & { readonly alert: string } => rule.alert !== undefined);
+
+/** The alert's section of the runbooks; empty if it has none. */
+export function runbookOf(alert: string): string {
+  const sections = readFileSync(join(ROOT, RUNBOOKS), 'utf8').split(/^## /m);
+  return sections.find((section) => section.startsWith(`${alert}\n`)) ?? '';
+}
 
 const HEAD = `# Made of rules.yaml by \`node test/external/prometheus/write-prometheus-rule.ts\`; do not edit.
 apiVersion: monitoring.coreos.com/v1

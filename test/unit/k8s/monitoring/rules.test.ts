@@ -4,16 +4,20 @@ import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { isAboutMessages, OTHER_ALERTS } from './alert-subjects.ts';
 import { knownSeries, nameProblems, selectorsOf } from './promql.ts';
-import { alerts, allRules, PROMETHEUS_RULE_FILE, prometheusRuleText, ROOT, readRules, readRuleTests } from './rule-files.ts';
+import {
+  alerts,
+  allRules,
+  PROMETHEUS_RULE_FILE,
+  prometheusRuleText,
+  ROOT,
+  RUNBOOKS,
+  readRules,
+  readRuleTests,
+  runbookOf,
+} from './rule-files.ts';
 
-const RUNBOOKS = 'docs/operations/alerts.md';
 /** What every section says, so that nobody has to look for it at three in the morning. */
 const PARTS = ['**Means**', '**Look**', '**Do**'];
-
-/** Text of the section with this heading. */
-function sectionOf(page: string, heading: string): string {
-  return page.split(/^## /m).find((section) => section.startsWith(`${heading}\n`)) ?? '';
-}
 
 describe('alert rules', () => {
   test('alerts: a severity that says who looks when, a summary, a section of the runbook with all its parts', () => {
@@ -24,7 +28,7 @@ describe('alert rules', () => {
       expect(['critical', 'warning', 'info'], alert).toContain(labels?.['severity']);
       expect(annotations?.['summary']?.length, alert).toBeGreaterThan(20);
       expect(annotations?.['runbook_url'], alert).toBe(`${RUNBOOKS}#${alert.toLowerCase()}`);
-      const section = sectionOf(page, alert);
+      const section = runbookOf(alert);
       for (const part of PARTS) expect(section, alert).toContain(part);
     }
     for (const [, path] of page.matchAll(/`((?:test|docs|k8s)\/[\w./-]+)`/g))
