@@ -5,7 +5,8 @@ import { type ObjectStore, StoreError } from '../../src/io/object-store.ts';
 import { MemoryStore } from '../tools/support/memory-store.ts';
 import type { Prng } from './prng.ts';
 
-export const KEYS = parseKeys(Buffer.from('the-key-of-all-simulated-archives'), 'keys');
+export const ARCHIVE_KEY = 'the-key-of-all-simulated-archives';
+export const KEYS = parseKeys(Buffer.from(ARCHIVE_KEY), 'keys');
 const NO_RANDOM = { u32: () => 0, unit: () => 0, fill: () => undefined };
 export const FROZEN_URL = 's3://frozen';
 /** A call that hangs fails after this time. */

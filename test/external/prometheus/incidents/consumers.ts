@@ -187,7 +187,7 @@ export const WELL: Scene = {
 
 export const CHANGING_LEADERS: Scene = {
   minutes: 13,
-  replicas: 3,
+  groups: { a: 3 },
   incidents: { allFail, oneTagFails, scheduledJobHangs, allSucceed },
   begin: ({ client, every }) => every(230_000, () => client.admin().transferLeadership('a')),
 };

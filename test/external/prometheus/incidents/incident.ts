@@ -1,6 +1,7 @@
 import type { ReceivedMessage } from '../../../../src/client/message.ts';
 import type { Message } from '../../../../src/client/types.ts';
-import type { Setting, Stage } from './stage.ts';
+import type { Run } from './scraper.ts';
+import type { Stage } from './stage.ts';
 
 export type Kind = 'jobs' | 'stream';
 export const HOUR = 3_600_000;
@@ -27,7 +28,7 @@ export interface Incident {
 }
 
 /** Incidents that share a cluster. */
-export interface Scene extends Setting {
+export interface Scene extends Run {
   readonly incidents: Readonly<Record<string, Incident>>;
   /** Happens to the whole cluster. */
   begin?(stage: Stage): void;

@@ -7,11 +7,13 @@ import { parse } from 'yaml';
 import { healthText } from '../../../../src/dashboard/texts/health-texts.ts';
 import { truePace } from '../../../../src/dashboard/texts/pace-texts.ts';
 import { isAboutMessages } from '../../../unit/k8s/monitoring/alert-subjects.ts';
+import { allQueries } from '../../../unit/k8s/monitoring/dashboard-files.ts';
 import { alerts, ROOT } from '../../../unit/k8s/monitoring/rule-files.ts';
-import { type Incident, type Kind, type Scene, Subject } from './incident.ts';
-import type { Recording } from './recording.ts';
+import { fail, type Incident, type Kind, type Scene, Subject } from './incident.ts';
+import { type Recording, SCRAPE_MS } from './recording.ts';
 import { SCENES } from './scenes.ts';
-import { MINUTE, record, type Stage } from './stage.ts';
+import { record, unscraped } from './scraper.ts';
+import { MINUTE, type Stage } from './stage.ts';
 
 // These read the real process, and wait for its event loop.
 vi.mock('../../../../src/metrics/process-metrics.ts', () => ({
@@ -24,6 +26,7 @@ vi.setConfig({ testTimeout: 600_000 });
 const KINDS: readonly Kind[] = ['jobs', 'stream'];
 const ONLY_FOR: Readonly<Record<string, Kind>> = { StreamFails: 'stream', ResultsLost: 'jobs' };
 const RULES = new Map(alerts().flatMap((rule) => (isAboutMessages(rule.alert) ? [[rule.alert.replace('LedgerMQ', ''), rule]] : [])));
+const DEAD_LETTERS = 'ALERTS{alertstate="firing", alertname="LedgerMQDeadLetters"}';
 const KEDA_QUERY: string = parse(readFileSync(join(ROOT, 'k8s/examples/keda-workers.yaml'), 'utf8')).spec.triggers[0].metadata.query;
 
 interface Case extends Incident {
@@ -94,15 +97,58 @@ test.each(Object.entries(SCENES))('%s: the alerts and the pages name each incide
   await checkAlerts(cases, await record(scene, begin, (stage) => checkPages(cases, stage, scene.minutes)));
 });
 
+/** The query of a tile on Grafana's dashboard of consumer groups. */
+function tileOf(title: string, group: string): string {
+  const { expr } = allQueries().find(({ panel }) => panel === `ledgermq-consumers: ${title}`) ?? expect.unreachable();
+  return expr.replaceAll(/\$(cluster|namespace)/g, 'ledgermq').replaceAll('$consumer_group', group);
+}
+
+async function addDeadLetter(stage: Stage): Promise<void> {
+  const orders = new Subject('orders', 'jobs', stage);
+  await stage.client.admin().createTopic('orders', { queues: 1 });
+  await orders.consume(fail, { maxAttempts: 1 });
+  await orders.send();
+}
+
+test('a restart of the leader ends neither the alert for a dead letter nor its count in Grafana', async () => {
+  const begin = async (stage: Stage): Promise<void> => {
+    const { leader } = stage;
+    await addDeadLetter(stage);
+    stage
+      .sleep(MINUTE)
+      .then(() => leader.stop())
+      .then(() => leader.start(), stage.fail);
+  };
+  const recording = await record({ minutes: 4 }, begin, async () => {});
+
+  expect.soft(await recording.query(tileOf('Dead letters that wait', 'orders'))).toEqual([{ labels: {}, value: 1 }]);
+  for (const platform of ['servers', 'kubernetes'] as const)
+    expect.soft(await recording.query(DEAD_LETTERS, platform), platform).toMatchObject([{ labels: { consumer_group: 'orders' } }]);
+});
+
+test('a missed scrape does not make an old dead letter look new', async () => {
+  const begin = async (stage: Stage): Promise<void> => {
+    await addDeadLetter(stage);
+    stage
+      .sleep(2 * MINUTE - SCRAPE_MS / 2)
+      .then(() => unscraped(stage.replicas, stage.sleep(SCRAPE_MS)))
+      .catch(stage.fail);
+  };
+  const recording = await record({ minutes: 13 }, begin, async () => {});
+
+  expect(await recording.query('min_over_time(up[11m30s])')).toMatchObject([{ value: 0 }]);
+  expect(await recording.query(`max_over_time(${DEAD_LETTERS}[2m])`)).toEqual([]);
+});
+
 test('a follower with a slow disk has an alert and a problem, and is not offered as leader', async () => {
   let slow = 0;
   const begin = async (stage: Stage): Promise<void> => {
     await stage.client.admin().createTopic('orders', { queues: 1 });
     slow = (await stage.page('brokers')).rows.find(({ canLead }) => canLead)?.replicaId ?? 0;
-    (stage.disks[slow - 1] ?? expect.unreachable()).faults.latencyMs = 2_000;
+    (stage.replicas[slow - 1] ?? expect.unreachable()).disk.faults.latencyMs = 2_000;
     new Subject('orders', 'stream', stage).flow();
   };
-  const recording = await record({ minutes: 11, replicas: 3 }, begin, async ({ page }) => {
+  const recording = await record({ minutes: 11, groups: { a: 3 } }, begin, async ({ page }) => {
     const sick = (await page('brokers')).rows.filter(({ healthy }) => !healthy);
     expect(sick).toMatchObject([{ replicaId: slow, canLead: false, fault: expect.stringContaining('slow disk') }]);
     const { problems } = await page('overview');

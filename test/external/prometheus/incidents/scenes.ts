@@ -6,10 +6,10 @@ import { fail, HOUR, type Incident, type Scene } from './incident.ts';
 import { MINUTE } from './stage.ts';
 
 const KIB = 1024;
-const SMALL_LOG = { segmentBytes: 512 * KIB, snapshotIntervalBytes: 512 * KIB, retentionHours: 1 / 60 };
+export const SMALL_LOG = { segmentBytes: 512 * KIB, snapshotIntervalBytes: 512 * KIB, retentionHours: 1 / 60 };
 
 /** Segments of zeros would be compressed. */
-const NOISE = Buffer.concat(Array.from({ length: 1_000 }, (_, at) => hash('sha512', String(at), 'buffer')));
+export const NOISE = Buffer.concat(Array.from({ length: 1_000 }, (_, at) => hash('sha512', String(at), 'buffer')));
 
 function transaction(checkLocalTransaction: () => 'commit'): Incident['begin'] {
   return async (it, { client }) => {
@@ -60,8 +60,8 @@ const FULL_DISK: Scene = {
       },
     },
   },
-  begin({ disks }) {
-    for (const disk of disks) disk.capacityBytes = Math.round(disk.usedBytes() / 0.88);
+  begin({ replicas }) {
+    for (const { disk } of replicas) disk.capacityBytes = Math.round(disk.usedBytes() / 0.88);
   },
 };
 
@@ -89,12 +89,13 @@ const FROZEN_DISK: Scene = {
       alerts: ['DelayedLate'],
       async begin(it) {
         await it.consume(() => {});
-        await it.send({ delayMs: MINUTE });
+        // The delivery of the first one hangs, and the second one waits for it.
+        for (const delayMs of [MINUTE, 1.5 * MINUTE]) await it.send({ delayMs });
       },
     },
   },
-  begin({ disks }) {
-    for (const { faults } of disks) faults.frozenUntilUs = 6.4 * MINUTE * 1_000;
+  begin({ replicas }) {
+    for (const { disk } of replicas) disk.faults.frozenUntilUs = 6.4 * MINUTE * 1_000;
   },
 };
 
