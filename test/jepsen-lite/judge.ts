@@ -1,6 +1,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type CheckContext, type CheckResult, checkHistory } from './checkers/check.ts';
+import { VERSION } from '../../src/base/version.ts';
+import { type CheckContext, type CheckResult, checkHistory, type RunSetup } from './checkers/check.ts';
+import { SETTINGS } from './cluster/chaos-cluster.ts';
 import { mergeHistories, readHistory, writeHistory } from './history.ts';
 import type { ChaosOptions } from './options.ts';
 import { type Outcome, withOutcome } from './outcome.ts';
@@ -22,7 +24,7 @@ interface Kept {
 
 /** Merges the histories, checks them and writes the result files of the run. */
 export function judge(options: ChaosOptions, historyFiles: readonly string[], outcome: Outcome, say: (text: string) => void): ChaosVerdict {
-  const { out, schedule, replay } = options;
+  const { out, schedule, replay, workloads, open } = options;
   const { nemesis, crashes, benchMsgsPerS, verify, problems, doubts } = outcome;
   const { seed, minutes } = schedule;
   const lines = writeHistory(join(out, 'history.jsonl'), mergeHistories(historyFiles));
@@ -31,7 +33,9 @@ export function judge(options: ChaosOptions, historyFiles: readonly string[], ou
   say(
     `${crashes.all} crashes of replicas, ${crashes.withReusedSegment} of them with a reused segment, ${crashes.withCompressedSegment} with a compressed one`,
   );
-  const context: CheckContext = { seed, minutes, faults: nemesis.faults, benchMsgsPerS, verify, replay };
+
+  const setup: RunSetup = { version: VERSION, workloads, open, settings: SETTINGS };
+  const context: CheckContext = { seed, minutes, faults: nemesis.faults, benchMsgsPerS, verify, replay, setup };
   const kept: Kept = { context, outcome: { problems, doubts }, recoveryMs: nemesis.recoveryMs, crashes };
   return check(out, kept, say);
 }

@@ -1,6 +1,6 @@
 import type { DroppedMessages } from '../../../src/protocol/operations/backlogs.ts';
 import type { Deliveries } from './deliveries.ts';
-import { type Anomaly, type Checker, Findings, type Operation } from './operation.ts';
+import { type Anomaly, Findings, type GuaranteeChecker, type Operation } from './operation.ts';
 import type { SeenLog } from './seen-log.ts';
 
 /** Value of `account`. */
@@ -19,8 +19,9 @@ export interface Account {
  * never consumes, the number is exact. For the others it is at least that of the messages that they never got: a delivered message is
  * dropped, too, if its commit comes after the trim.
  */
-export class AccountChecker implements Checker {
+export class AccountChecker implements GuaranteeChecker {
   readonly name = 'account';
+  readonly guarantee = 'Retention drops an unfinished message only at the set limit, and reports it.';
   readonly #findings = new Findings(this.name);
   readonly #log: SeenLog;
   readonly #deliveries: Deliveries;
@@ -50,6 +51,10 @@ export class AccountChecker implements Checker {
         this.#findings.add(`${group} never got ${missed} messages that are deleted, and ${dropped} drops are reported`, index);
     }
     return this.#findings.all;
+  }
+
+  seen(): number {
+    return this.#final.size + this.#audits;
   }
 
   looked(): string {

@@ -11,7 +11,7 @@ import { LockHoldersChecker } from './lock-holders.ts';
 import { LostChecker } from './lost.ts';
 import { OffsetBackChecker } from './offset-back.ts';
 import { OffsetReusedChecker } from './offset-reused.ts';
-import { type Anomaly, type Checker, feed, type OperationCounts } from './operation.ts';
+import { type Anomaly, feed, type GuaranteeChecker, type OperationCounts } from './operation.ts';
 import { PriorityChecker } from './priority.ts';
 import { ReceivedChecker } from './received.ts';
 import { ReorderedChecker } from './reordered.ts';
@@ -33,6 +33,16 @@ export interface FaultTally {
   readonly evidence: readonly string[];
 }
 
+/** What was tested, and how it was set up. */
+export interface RunSetup {
+  readonly version: string;
+  readonly workloads: readonly string[];
+  /** The brokers admitted every client, without TLS. */
+  readonly open: boolean;
+  /** The brokers' settings that differ from the defaults, by flag. */
+  readonly settings: Readonly<Record<string, string | number>>;
+}
+
 /** Facts about the run that the history does not contain. */
 export interface CheckContext {
   readonly seed: number;
@@ -44,11 +54,16 @@ export interface CheckContext {
   readonly verify: readonly { readonly brokerName: string; readonly identical: boolean }[] | null;
   /** Shell command that repeats this run. */
   readonly replay?: string;
+  /** Missing in the kept results of releases before 0.7.0. */
+  readonly setup?: RunSetup;
 }
 
 export interface CheckerResult {
   readonly name: string;
+  readonly guarantee: string;
   readonly anomalies: readonly Anomaly[];
+  /** The number of cases that it has checked. */
+  readonly seen: number;
   /** Readable summary of how much data the checker had. */
   readonly looked: string;
 }
@@ -77,7 +92,7 @@ export function checkHistory(lines: Iterable<HistoryLine>, context: CheckContext
   const windows = new Windows();
   const metadata = new TopicMetadataChecker();
   const lost = new LostChecker(log);
-  const checkers: readonly Checker[] = [
+  const checkers: readonly GuaranteeChecker[] = [
     lost,
     new FabricatedChecker(log),
     new DuplicatedChecker(log),
@@ -100,7 +115,7 @@ export function checkHistory(lines: Iterable<HistoryLine>, context: CheckContext
     metadata,
   ];
   const operations = feed(lines, [log, deliveries, windows, ...checkers], (line) => windows.nemesis(line));
-  const found = checkers.map((checker) => ({ name: checker.name, anomalies: checker.end(), looked: checker.looked?.() ?? '' }));
+  const found = checkers.map(resultOf);
   const wrong = [
     ...found.filter(({ anomalies }) => anomalies.length > 0).map(({ name, anomalies }) => `${name}: ${anomalies[0]?.text}`),
     ...(context.verify ?? []).filter(({ identical }) => !identical).map(({ brokerName }) => `the replicas of ${brokerName} differ`),
@@ -118,6 +133,11 @@ export function checkHistory(lines: Iterable<HistoryLine>, context: CheckContext
     faultFreeMsgsPerS: windows.faultFreeMsgsPerS(),
     windows,
   };
+}
+
+function resultOf(checker: GuaranteeChecker): CheckerResult {
+  const anomalies = checker.end();
+  return { name: checker.name, guarantee: checker.guarantee, anomalies, seen: checker.seen(), looked: checker.looked() };
 }
 
 /** @returns reasons why a history without anomalies still proves nothing */

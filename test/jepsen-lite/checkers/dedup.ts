@@ -1,5 +1,5 @@
 import type { HistoryLine } from '../history.ts';
-import { type Anomaly, type Checker, Findings, type Operation } from './operation.ts';
+import { type Anomaly, Findings, type GuaranteeChecker, type Operation } from './operation.ts';
 
 interface Attempt {
   readonly id: string;
@@ -18,8 +18,9 @@ interface Attempt {
  * Stored messages with one deduplication key lie at least a window apart, in the log time of one broker group. A duplicate is never read,
  * and has an original whose window had not ended when it was sent. An original that nobody read may have been deleted, so it counts.
  */
-export class DedupChecker implements Checker {
+export class DedupChecker implements GuaranteeChecker {
   readonly name = 'deduplication';
+  readonly guarantee = 'A deduplication key admits one message in its window, and drops only duplicates.';
   readonly #attempts = new Map<string, Attempt>();
   #logMs = 0;
 
@@ -60,6 +61,10 @@ export class DedupChecker implements Checker {
       }
     }
     return findings.all;
+  }
+
+  seen(): number {
+    return this.#attempts.size;
   }
 
   looked(): string {

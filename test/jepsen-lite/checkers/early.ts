@@ -1,5 +1,5 @@
 import type { HistoryLine, ReadRun, SentRun } from '../history.ts';
-import { type Checker, Findings, type Operation, shownBy } from './operation.ts';
+import { Findings, type GuaranteeChecker, type Operation, shownBy } from './operation.ts';
 import { message } from './seen-log.ts';
 
 /** RocketMQ's delay levels, the brokers' default. The first entry is level 1. */
@@ -26,8 +26,9 @@ interface Due {
  * No delayed message is delivered before its due time, measured in the group's log time. Log time never decreases along the log. So a
  * message sent after some entry was read is stored at or after that entry's log time, and is due no earlier than its delay after that.
  */
-export class EarlyChecker implements Checker {
+export class EarlyChecker implements GuaranteeChecker {
   readonly name = 'early delivery';
+  readonly guarantee = 'No delayed message is delivered before it is due.';
   readonly #findings = new Findings(this.name);
   readonly #due = new Map<string, Due>();
   #logMs: ReadonlyMap<string, number> = new Map();
@@ -52,6 +53,10 @@ export class EarlyChecker implements Checker {
 
   end() {
     return this.#findings.all;
+  }
+
+  seen(): number {
+    return this.#due.size;
   }
 
   looked(): string {

@@ -1,9 +1,10 @@
-import { type Checker, Findings } from './operation.ts';
+import { Findings, type GuaranteeChecker } from './operation.ts';
 import { message, type SeenLog, type SeenQueue } from './seen-log.ts';
 
 /** Every message read was sent before with the same bytes, and its send did not fail: a reported failure must be true. */
-export class FabricatedChecker implements Checker {
+export class FabricatedChecker implements GuaranteeChecker {
   readonly name = 'fabricated';
+  readonly guarantee = 'Every message that is read was sent with the same bytes, and its send did not fail.';
   readonly #log: SeenLog;
 
   constructor(log: SeenLog) {
@@ -23,6 +24,10 @@ export class FabricatedChecker implements Checker {
       }
     }
     return findings.all;
+  }
+
+  seen(): number {
+    return this.#log.readMessages;
   }
 
   looked(): string {

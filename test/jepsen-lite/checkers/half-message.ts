@@ -1,13 +1,14 @@
 import type { HistoryLine, ReadRun, SentRun } from '../history.ts';
-import { type Checker, Findings, type Operation, shownBy } from './operation.ts';
+import { Findings, type GuaranteeChecker, type Operation, shownBy } from './operation.ts';
 import { message } from './seen-log.ts';
 
 /**
  * No consumer sees a half message before its transaction is committed, either by its producer (`end`) or by an answer to a check
  * (`check`). A message whose transaction is only ever rolled back is never visible.
  */
-export class HalfMessageChecker implements Checker {
+export class HalfMessageChecker implements GuaranteeChecker {
   readonly name = 'half message seen';
+  readonly guarantee = 'No consumer sees a message of a transaction before its commit.';
   #transactions = 0;
   readonly #findings = new Findings(this.name);
   /** Messages of transactions without a commit, with the history index of their begin. */
@@ -33,6 +34,10 @@ export class HalfMessageChecker implements Checker {
 
   end() {
     return this.#findings.all;
+  }
+
+  seen(): number {
+    return this.#transactions;
   }
 
   looked(): string {

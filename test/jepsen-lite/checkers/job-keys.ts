@@ -1,7 +1,7 @@
 import type { DedupUntil } from '../../../src/protocol/dedup.ts';
 import { JobKeyReferee } from '../../sim/checkers/job-keys.ts';
 import type { HistoryLine } from '../history.ts';
-import { type Anomaly, type Checker, Findings, type Operation } from './operation.ts';
+import { type Anomaly, Findings, type GuaranteeChecker, type Operation } from './operation.ts';
 
 interface Value {
   readonly id: string;
@@ -13,9 +13,11 @@ interface Value {
 }
 
 /** No two jobs of a key overlap, no change is lost, and no dead letter is retried twice. The simulator's referee judges that. */
-export class JobKeysChecker implements Checker {
+export class JobKeysChecker implements GuaranteeChecker {
   readonly name = 'job keys';
+  readonly guarantee = 'Jobs with one key never overlap, and no change is lost.';
   readonly #referee = new JobKeyReferee();
+  #added = 0;
 
   invoked({ f, value }: HistoryLine): void {
     if (!f.startsWith('job-')) return;
@@ -29,12 +31,17 @@ export class JobKeysChecker implements Checker {
     if (f !== 'job-add' || type !== 'ok' || completed === null) return;
     const { id, duplicate } = completed.value as Value;
     this.#referee.added(id, duplicate);
+    this.#added++;
   }
 
   end(): readonly Anomaly[] {
     const findings = new Findings(this.name);
     for (const text of [...this.#referee.violations(), ...this.#referee.owed()]) findings.add(text);
     return findings.all;
+  }
+
+  seen(): number {
+    return this.#added;
   }
 
   looked(): string {

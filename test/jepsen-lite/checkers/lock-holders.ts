@@ -1,5 +1,5 @@
 import type { HistoryLine } from '../history.ts';
-import { type Checker, Findings, type Operation } from './operation.ts';
+import { Findings, type GuaranteeChecker, type Operation } from './operation.ts';
 
 /** A handler's write to a store that rejects lower fencing tokens; `at` is its position in that store. */
 interface Effect {
@@ -24,8 +24,9 @@ interface Store {
  * has seen must get the effects of all messages without a gap. A replaced owner can neither write there nor commit, so its successor
  * never starts beyond the stored effects.
  */
-export class LockHoldersChecker implements Checker {
+export class LockHoldersChecker implements GuaranteeChecker {
   readonly name = 'two lock holders';
+  readonly guarantee = 'A queue has one owner at a time, and fencing tokens keep a replaced one out.';
   readonly #findings = new Findings(this.name);
   readonly #holders = new Map<string, { readonly member: string; readonly index: number }>();
   readonly #effects = new Map<string, { readonly effect: Effect; readonly index: number }[]>();
@@ -55,6 +56,10 @@ export class LockHoldersChecker implements Checker {
       for (const { effect, index } of effects.toSorted((a, b) => a.effect.at - b.effect.at)) this.#store(name, store, effect, index);
     }
     return this.#findings.all;
+  }
+
+  seen(): number {
+    return this.#holders.size;
   }
 
   looked(): string {

@@ -1,5 +1,5 @@
 import type { HistoryLine, SentRun } from '../history.ts';
-import { type Checker, Findings, type Operation } from './operation.ts';
+import { Findings, type GuaranteeChecker, type Operation } from './operation.ts';
 import { type AcknowledgedRun, message, type SeenLog, type SeenQueue } from './seen-log.ts';
 
 /**
@@ -7,8 +7,9 @@ import { type AcknowledgedRun, message, type SeenLog, type SeenQueue } from './s
  * readers saw, and the final reading of the whole topic. Messages acknowledged after that reading began are not checked. Messages that
  * retention deleted before any reader saw them cannot be checked, and are counted.
  */
-export class LostChecker implements Checker {
+export class LostChecker implements GuaranteeChecker {
   readonly name = 'lost';
+  readonly guarantee = 'Every acknowledged message is in the log, at its offset.';
   readonly #log: SeenLog;
   /** Stored half messages whose transactions are planned to commit. */
   readonly #halves: HistoryLine[] = [];
@@ -34,6 +35,10 @@ export class LostChecker implements Checker {
     for (const run of this.#log.placeless) this.#checkPlaceless(findings, run);
     for (const half of this.#halves) this.#checkHalf(findings, half);
     return findings.all;
+  }
+
+  seen(): number {
+    return this.#log.acknowledgedMessages + this.#halves.length;
   }
 
   looked(): string {

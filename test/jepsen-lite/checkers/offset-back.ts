@@ -1,5 +1,5 @@
 import type { HistoryLine } from '../history.ts';
-import { type Checker, Findings, type Operation } from './operation.ts';
+import { Findings, type GuaranteeChecker, type Operation } from './operation.ts';
 
 interface GroupOffset {
   readonly group: string;
@@ -28,8 +28,9 @@ const NEVER = -1;
  * Only a reset moves a group's committed offset back, and a read returns only offsets that a client committed or reset to. A read that
  * begins after an acknowledged commit, or after another read completed, returns at least that offset.
  */
-export class OffsetBackChecker implements Checker {
+export class OffsetBackChecker implements GuaranteeChecker {
   readonly name = 'offset gone back';
+  readonly guarantee = "Only a reset moves a group's committed offset back.";
   #fetches = 0;
   readonly #findings = new Findings(this.name);
   readonly #known = new Map<string, Known>();
@@ -59,6 +60,10 @@ export class OffsetBackChecker implements Checker {
 
   end() {
     return this.#findings.all;
+  }
+
+  seen(): number {
+    return this.#fetches;
   }
 
   looked(): string {

@@ -1,9 +1,10 @@
-import { type Checker, Findings } from './operation.ts';
+import { Findings, type GuaranteeChecker } from './operation.ts';
 import { type AcknowledgedRun, message, type SeenLog, type SeenQueue } from './seen-log.ts';
 
 /** An offset never changes its message: no reader sees another one there, and no two sends are acknowledged with the same offset. */
-export class OffsetReusedChecker implements Checker {
+export class OffsetReusedChecker implements GuaranteeChecker {
   readonly name = 'offset reused';
+  readonly guarantee = 'An offset never gets another message.';
   readonly #log: SeenLog;
 
   constructor(log: SeenLog) {
@@ -15,6 +16,10 @@ export class OffsetReusedChecker implements Checker {
     for (const { text, indexes } of this.#log.reused) findings.add(text, ...indexes);
     for (const queue of this.#log.queueList) this.#checkAcknowledged(findings, queue);
     return findings.all;
+  }
+
+  seen(): number {
+    return this.#log.readMessages;
   }
 
   looked(): string {

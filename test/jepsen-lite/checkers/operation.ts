@@ -39,8 +39,16 @@ export interface Checker {
   /** Called when an operation completes. Operations without a completion follow at the end, as info. */
   operation?(operation: Operation): void;
   end(): readonly Anomaly[];
-  /** Readable summary of the data checked, called after end(): without data, finding no anomaly proves nothing. */
-  looked?(): string;
+}
+
+/** A checker that has a row in the report. The others only collect facts for these. */
+export interface GuaranteeChecker extends Checker {
+  /** One sentence for users. */
+  readonly guarantee: string;
+  /** The number of cases that it has checked, after end(). Without any, finding no anomaly proves nothing. */
+  seen(): number;
+  /** Readable summary of these cases. */
+  looked(): string;
 }
 
 /** Maximum number of stored anomalies of one kind; the rest are only counted. */

@@ -1,6 +1,6 @@
 import { PriorityOrder, type Ranked } from '../../sim/checkers/priorities.ts';
 import type { HistoryLine, StoredRun } from '../history.ts';
-import { type Anomaly, type Checker, Findings, type Operation, type Shown } from './operation.ts';
+import { type Anomaly, Findings, type GuaranteeChecker, type Operation, type Shown } from './operation.ts';
 import type { Windows } from './windows.ts';
 
 /** A pop that has waited for a leader may have been executed more than once, and the first answer returned. */
@@ -15,8 +15,9 @@ function placeOf(queue: string, offset: number): Ranked {
 }
 
 /** A message is stored in the queue of its priority, and is never passed over for a lower one. */
-export class PriorityChecker implements Checker {
+export class PriorityChecker implements GuaranteeChecker {
   readonly name = 'priority order';
+  readonly guarantee = 'No message is passed over for one of a lower priority.';
   readonly #findings = new Findings(this.name);
   readonly #order = new PriorityOrder<HistoryLine>();
   readonly #windows: Windows;
@@ -38,6 +39,10 @@ export class PriorityChecker implements Checker {
 
   end(): readonly Anomaly[] {
     return this.#findings.all;
+  }
+
+  seen(): number {
+    return Math.min(this.#stored, this.#pops);
   }
 
   looked(): string {

@@ -1,6 +1,6 @@
 import { type HistoryLine, type SentRun, type StoredRun, UNREADABLE } from '../history.ts';
 import { GrowingInts } from './growing.ts';
-import { type Checker, Findings, type Operation } from './operation.ts';
+import { Findings, type GuaranteeChecker, type Operation } from './operation.ts';
 import { message } from './seen-log.ts';
 
 /** Value of `receive`. */
@@ -33,8 +33,9 @@ interface Group {
  * messages of one key in order, and none that was not sent. A message may come again, and may be stored twice if its client sent it again.
  * One whose send had no answer may be stored at any later time. Each reported drop excuses one missing message.
  */
-export class ReceivedChecker implements Checker {
+export class ReceivedChecker implements GuaranteeChecker {
   readonly name = 'received';
+  readonly guarantee = "RocketMQ's clients get every acknowledged message, and those of a key in order.";
   readonly #findings = new Findings(this.name);
   /** By stream: one past the highest message number whose send has begun. */
   readonly #begun = new Map<string, number>();
@@ -72,6 +73,10 @@ export class ReceivedChecker implements Checker {
     for (const [name, group] of this.#groups)
       for (const { topic, run, line } of this.#acknowledged) if (topic === group.topic) this.#checkRun(name, group, run, line);
     return this.#findings.all;
+  }
+
+  seen(): number {
+    return this.#received;
   }
 
   looked(): string {

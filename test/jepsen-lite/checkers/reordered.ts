@@ -1,12 +1,13 @@
-import { type Checker, Findings } from './operation.ts';
+import { Findings, type GuaranteeChecker } from './operation.ts';
 import { message, type SeenLog, type SeenQueue, type Stream } from './seen-log.ts';
 
 /**
  * Messages of one producer and key are in one queue, in the order of the send calls. Also, for any producers: if a message was
  * acknowledged before another was sent to the same queue, it has the lower offset.
  */
-export class ReorderedChecker implements Checker {
+export class ReorderedChecker implements GuaranteeChecker {
   readonly name = 'reordered';
+  readonly guarantee = 'Messages of one producer and key are stored in the order of their sends.';
   readonly #log: SeenLog;
 
   constructor(log: SeenLog) {
@@ -21,6 +22,10 @@ export class ReorderedChecker implements Checker {
       this.#checkRealTime(findings, queue);
     }
     return findings.all;
+  }
+
+  seen(): number {
+    return this.#log.readMessages;
   }
 
   looked(): string {

@@ -1,13 +1,14 @@
 import { LiveWorkers, type Run } from '../../sim/checkers/live-workers.ts';
-import { type Anomaly, type Checker, Findings, type Operation } from './operation.ts';
+import { type Anomaly, Findings, type GuaranteeChecker, type Operation } from './operation.ts';
 
 /** Its jobs survive this time without contact, which is longer than most faults. */
 export const INVISIBLE_MS = 15_000;
 const NS_PER_MS = 1e6;
 
 /** A live worker's job is not given to another, unless that worker was cut off for a whole reservation. */
-export class ReservationsChecker implements Checker {
+export class ReservationsChecker implements GuaranteeChecker {
   readonly name = 'live workers';
+  readonly guarantee = 'A live worker keeps its job.';
   readonly #findings = new Findings(this.name);
   readonly #workers = new LiveWorkers(INVISIBLE_MS);
 
@@ -23,6 +24,10 @@ export class ReservationsChecker implements Checker {
 
   end(): readonly Anomaly[] {
     return this.#findings.all;
+  }
+
+  seen(): number {
+    return this.#workers.jobs;
   }
 
   looked(): string {

@@ -1,9 +1,10 @@
 import { type OccurrencePage, Occurrences, STEADY_MS } from '../../sim/checkers/occurrences.ts';
-import { type Anomaly, type Checker, Findings, type Operation } from './operation.ts';
+import { type Anomaly, Findings, type GuaranteeChecker, type Operation } from './operation.ts';
 
 /** Each occurrence of a schedule is stored once and not early, and the schedules catch up after the last fault. */
-export class SchedulesChecker implements Checker {
+export class SchedulesChecker implements GuaranteeChecker {
   readonly name = 'schedules';
+  readonly guarantee = 'Each occurrence of a schedule is stored once, and not early.';
   readonly #findings = new Findings(this.name);
   readonly #occurrences = new Occurrences();
 
@@ -20,6 +21,10 @@ export class SchedulesChecker implements Checker {
 
   end(): readonly Anomaly[] {
     return this.#findings.all;
+  }
+
+  seen(): number {
+    return this.#occurrences.count;
   }
 
   looked(): string {

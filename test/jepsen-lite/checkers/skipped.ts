@@ -1,13 +1,14 @@
 import type { Deliveries } from './deliveries.ts';
-import { type Checker, Findings } from './operation.ts';
+import { Findings, type GuaranteeChecker } from './operation.ts';
 import type { SeenLog } from './seen-log.ts';
 
 /**
  * A group that starts at the first message receives every message in the log up to its highest delivered or committed offset. A message
  * that is not in the log is lost, not skipped.
  */
-export class SkippedChecker implements Checker {
+export class SkippedChecker implements GuaranteeChecker {
   readonly name = 'skipped on poll';
+  readonly guarantee = 'A consumer group gets every message of the log.';
   readonly #log: SeenLog;
   readonly #deliveries: Deliveries;
 
@@ -31,6 +32,10 @@ export class SkippedChecker implements Checker {
       }
     }
     return findings.all;
+  }
+
+  seen(): number {
+    return this.#deliveries.byQueue.size;
   }
 
   looked(): string {

@@ -1,5 +1,5 @@
 import { type HistoryLine, workerOf } from '../history.ts';
-import { type Checker, Findings, type Operation } from './operation.ts';
+import { Findings, type GuaranteeChecker, type Operation } from './operation.ts';
 
 const NS_PER_S = 1e9;
 /** Operations that store messages. Each worker makes those of one kind through one client. */
@@ -16,8 +16,9 @@ interface Wait {
 }
 
 /** Reports a client without a successful write for MAX_STALL_S. Only seconds in which another write succeeded count. */
-export class StalledChecker implements Checker {
+export class StalledChecker implements GuaranteeChecker {
   readonly name = 'stalled client';
+  readonly guarantee = 'No client stalls while others are served.';
   readonly #findings = new Findings(this.name);
   readonly #waits = new Map<string, Wait>();
   #servedS = 0;
@@ -44,6 +45,10 @@ export class StalledChecker implements Checker {
 
   end() {
     return this.#findings.all;
+  }
+
+  seen(): number {
+    return this.#servedS;
   }
 
   looked(): string {

@@ -1,5 +1,5 @@
 import type { HistoryLine } from '../history.ts';
-import { type Anomaly, type Checker, Findings, type Operation } from './operation.ts';
+import { type Anomaly, Findings, type GuaranteeChecker, type Operation } from './operation.ts';
 
 /** The key of the tenant that floods, and the number of its jobs that wait. */
 export const FLOOD = 'flood';
@@ -18,8 +18,9 @@ interface Job {
 }
 
 /** A quiet tenant's job does not wait for the flood, and no key has more jobs in progress than its limit. */
-export class TenantsChecker implements Checker {
+export class TenantsChecker implements GuaranteeChecker {
   readonly name = 'fairness';
+  readonly guarantee = 'A quiet key does not wait for a flood, and no key exceeds its limit.';
   readonly #findings = new Findings(this.name);
   /** Confirmed quiet jobs that were not popped, with the number of the flood's deliveries before them. */
   readonly #waiting = new Map<string, { readonly index: number; readonly flooded: number }>();
@@ -44,6 +45,10 @@ export class TenantsChecker implements Checker {
   end(): readonly Anomaly[] {
     for (const [id, { index }] of this.#waiting) this.#findings.add(`job ${id} was never delivered`, index);
     return this.#findings.all;
+  }
+
+  seen(): number {
+    return this.#served.size;
   }
 
   looked(): string {

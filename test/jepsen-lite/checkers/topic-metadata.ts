@@ -1,5 +1,5 @@
 import { linearizable, type Model, type TimedOperation } from './linearizable.ts';
-import { type Checker, Findings, type Operation } from './operation.ts';
+import { Findings, type GuaranteeChecker, type Operation } from './operation.ts';
 
 /** A topic on one broker group. */
 export interface TopicState {
@@ -47,8 +47,9 @@ interface Timed extends TimedOperation<TopicOperation> {
  * The metadata of each topic on each broker group is linearizable. Topics are independent, so each is checked separately (Herlihy, Wing:
  * locality).
  */
-export class TopicMetadataChecker implements Checker {
+export class TopicMetadataChecker implements GuaranteeChecker {
   readonly name = 'linearizable topic metadata';
+  readonly guarantee = 'Changes and reads of a topic are linearizable.';
   readonly #topics = new Map<string, Timed[]>();
   /** Topics whose search reached its limit of steps. */
   readonly unknown: string[] = [];
@@ -95,6 +96,10 @@ export class TopicMetadataChecker implements Checker {
       findings.add(text, ...indexes);
     }
     return findings.all;
+  }
+
+  seen(): number {
+    return this.operations;
   }
 
   looked(): string {

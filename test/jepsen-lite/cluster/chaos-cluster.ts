@@ -14,7 +14,7 @@ import { BROKER_NAME, ChaosReplica, type ReplicaExit } from './replica.ts';
 const MIB = 1024 * 1024;
 const VOLUME_BYTES = 1536 * MIB;
 /** Small sizes, so that the run rolls segments, takes snapshots and truncates logs within minutes, and fits into memory. */
-const SETTINGS = {
+export const SETTINGS: Readonly<Record<string, string | number>> = {
   'cluster-id': 'chaos',
   'segment-bytes': 16 * MIB,
   'snapshot-interval-bytes': 32 * MIB,
@@ -23,15 +23,11 @@ const SETTINGS = {
   'hot-tail-bytes': 16 * MIB,
   // A run plants the damage of years, so the scrub cannot take a day.
   'scrub-hours': 0,
+  'archive-interval-ms': 1_000,
+  'archive-retention-hours': 1,
 };
 /** All replicas share one directory as their archive. */
-export const archiveSettings = (directory: string) =>
-  ({
-    'archive-url': join(directory, 'archive'),
-    'archive-key-file': 'none',
-    'archive-interval-ms': 1_000,
-    'archive-retention-hours': 1,
-  }) as const;
+export const archiveSettings = (directory: string) => ({ 'archive-url': join(directory, 'archive'), 'archive-key-file': 'none' }) as const;
 /** Replicas 1…3 form the group; replica 4 is the spare for membership changes. */
 export const MEMBERS: readonly number[] = [1, 2, 3];
 export const SPARE = 4;

@@ -1,11 +1,14 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { counted } from '../../../src/base/counted.ts';
 import type { CheckContext, CheckResult } from '../checkers/check.ts';
 import type { Anomaly } from '../checkers/operation.ts';
+import type { FaultSpan } from '../checkers/windows.ts';
 import type { HistoryLine } from '../history.ts';
 import { escaped, exactClock, grouped, shortMs, table } from './html.ts';
 import { around, GAP_MS, type Series, seriesOf } from './series.ts';
 import { STYLE } from './style.ts';
+import { summary } from './summary.ts';
 import { timeline } from './timeline.ts';
 
 export const REPORT_FILE = 'report.html';
@@ -27,14 +30,13 @@ export function reportPage(lines: Iterable<HistoryLine>, result: CheckResult, co
   const series = seriesOf(lines, anomalies);
   const times = anomalies.flatMap(({ indexes }) => series.shown.get(indexes.at(-1) ?? -1)?.time ?? []);
   const sections = [
-    verdict(result, context),
-    figures(result, series, context),
+    summary(result, context),
+    `<h2>Figures</h2>${figures(result, series, context)}`,
     `<h2>Timeline</h2>${timeline(series, result.windows.spans, times)}`,
     anomalySection(anomalies, series),
     faultSection(context, result, series),
-    gapSection(series, result),
-    checkerSection(result),
     operationSection(result),
+    gapSection(series, result),
     noteSection(result),
   ];
   return `<!doctype html>
@@ -44,18 +46,6 @@ export function reportPage(lines: Iterable<HistoryLine>, result: CheckResult, co
 ${sections.join('\n')}
 </body></html>
 `;
-}
-
-function verdict({ verdict: said, reasons }: CheckResult, { seed, minutes, replay }: CheckContext): string {
-  const why = reasons.length === 0 ? '' : `<ul>${reasons.map((reason) => `<li>${escaped(reason)}</li>`).join('')}</ul>`;
-  const command = replay === undefined ? '' : `<p class="soft replay">The same faults again: <code>${escaped(replay)}</code></p>`;
-  const meaning = {
-    valid: 'nothing wrong was found',
-    invalid: 'something wrong was found',
-    unknown: 'nothing wrong was found, and this run proves little',
-  }[said];
-  return `<h1>LedgerMQ under chaos</h1><p class="soft">seed ${seed} · ${minutes} min</p>
-<div class="verdict ${said}"><strong>${said}</strong><span>${meaning}</span>${why}</div>${command}`;
 }
 
 function figures(result: CheckResult, { gaps, lines }: Series, { benchMsgsPerS, verify }: CheckContext): string {
@@ -110,7 +100,7 @@ function faultSection({ faults }: CheckContext, { windows }: CheckResult, { dura
   const rows = names.map(([name, { planned, fired, evidence }]) => {
     const spans = windows.spans.filter((span) => span.name === name);
     const seconds = spans.reduce((sum, { beginNs, endNs }) => sum + ((endNs ?? durationNs) - beginNs) / 1e9, 0);
-    const tone = fired < planned ? 'doubt' : 'good';
+    const tone = fired < planned || fired === 0 ? 'doubt' : 'good';
     return [
       escaped(name),
       String(planned),
@@ -125,22 +115,20 @@ function faultSection({ faults }: CheckContext, { windows }: CheckResult, { dura
 /** Lists each gap with the faults that were active during it, or from which the cluster was still recovering. */
 function gapSection({ gaps }: Series, { windows }: CheckResult): string {
   if (gaps.length === 0) return `<h2>Gaps</h2><p class="soft">No ${GAP_MS} ms passed without an acknowledgement.</p>`;
+  const faultsAt = ({ fromNs, toNs }: Series['gaps'][number]): FaultSpan[] =>
+    windows.spans.filter((span) => span.beginNs < toNs && windows.settledNs(span) > fromNs);
+
   const rows = gaps.map(({ fromNs, toNs }) => {
-    const blamed = windows.spans.filter((span) => span.beginNs < toNs && windows.settledNs(span) > fromNs);
+    const blamed = faultsAt({ fromNs, toNs });
     const tone = blamed.length === 0 ? 'doubt' : '';
     const names = blamed.map(({ name, id }) => `${name} ${id}`).join(', ') || 'no fault';
     return [exactClock(fromNs), shortMs((toNs - fromNs) / 1e6), `<span class="${tone}">${escaped(names)}</span>`];
   });
-  return `<h2>Gaps: no send was acknowledged for ${GAP_MS} ms or more</h2>${table(['from', 'for', 'faults at work'], rows, [0, 1])}`;
-}
-
-function checkerSection({ checkers }: CheckResult): string {
-  const rows = checkers.map(({ name, anomalies, looked }) => [
-    escaped(name),
-    anomalies.length === 0 ? '<span class="good">none</span>' : `<span class="bad">${anomalies.length}</span>`,
-    escaped(looked),
-  ]);
-  return `<h2>Checkers</h2>${table(['looked for', 'found', 'in'], rows)}`;
+  const unexplained = gaps.filter((gap) => faultsAt(gap).length === 0).length;
+  const label = `${counted(gaps.length, 'gap')}, ${unexplained} without a fault`;
+  const list = table(['from', 'for', 'faults at work'], rows, [0, 1]);
+  return `<h2>Gaps: no send was acknowledged for ${GAP_MS} ms or more</h2>
+<details><summary>${label}</summary>${list}</details>`;
 }
 
 function operationSection({ operations }: CheckResult): string {

@@ -13,7 +13,8 @@ h1 { font-size: 1.35rem; margin: 0 0 .2rem; }
 h2 { font-size: 1.05rem; margin: 2.2rem 0 .6rem; }
 p, ul { margin: .3rem 0; }
 .soft { color: var(--soft); }
-.replay { margin: 0 0 1rem; overflow-wrap: anywhere; }
+dl { display: grid; grid-template-columns: max-content minmax(0, 1fr); gap: .25rem 1rem; margin: 0; }
+dt { color: var(--soft); } dd { margin: 0; overflow-wrap: anywhere; } dd code { display: inline-block; }
 .verdict { display: flex; flex-wrap: wrap; gap: .4rem 1.4rem; align-items: baseline; padding: 1rem 1.2rem; margin: 1rem 0;
   background: var(--card); border: 1px solid var(--line); border-left: 6px solid var(--tone); border-radius: 6px; }
 .verdict strong { color: var(--tone); font-size: 1.7rem; line-height: 1.2; }
@@ -26,7 +27,7 @@ p, ul { margin: .3rem 0; }
 .wide { overflow-x: auto; background: var(--card); border: 1px solid var(--line); border-radius: 6px; }
 table { border-collapse: collapse; width: 100%; font-size: .9rem; }
 th, td { text-align: left; padding: .4rem .8rem; border-bottom: 1px solid var(--line); vertical-align: top; }
-tbody tr:last-child td { border-bottom: 0; } td:first-child { white-space: nowrap; }
+tbody tr:last-child td { border-bottom: 0; } td:first-child, td > .good, td > .bad, .idle { white-space: nowrap; }
 th { color: var(--soft); font-weight: 600; white-space: nowrap; }
 .number { text-align: right; font-variant-numeric: tabular-nums; white-space: nowrap; }
 .good { color: var(--good); } .bad { color: var(--bad); font-weight: 600; } .doubt { color: var(--unknown); font-weight: 600; }

@@ -3,6 +3,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { VERSION } from '../../../src/base/version.ts';
 import type { HistoryLine } from '../history.ts';
 
 const MAIN = join(import.meta.dirname, '../main.ts');
@@ -94,7 +95,10 @@ describe('npm run chaos', () => {
     expect(nemesis.filter(({ phase }) => phase === 'end').length).toBeGreaterThan(0);
     expect(nemesis.filter(({ phase, fired }) => phase === 'end' && fired !== true)).toEqual([]);
     expect(readdirSync(join(out, 'logs'))).toEqual(expect.arrayContaining(['n1.log', 'n2.log', 'n3.log']));
-    expect(existsSync(join(out, 'report.html'))).toBe(true);
+    const report = readFileSync(join(out, 'report.html'), 'utf8');
+    expect(report).toContain(`LedgerMQ ${VERSION}`);
+    expect(report).toContain('--segment-bytes 16777216');
+    expect(report.match(/^<tr><td>[^<]+(?=.*>saw nothing<)/gm)).toEqual(['<tr><td>received']);
     expect(traces(child.pid as number)).toEqual([]);
   });
 
