@@ -46,7 +46,13 @@ describe('promtool', () => {
     ];
     const query = { expr: example.spec.triggers[0].metadata.query, eval_time: '0m', exp_samples: [{ labels: '{}', value: 347 }] };
     const file = join(scratch, 'keda.test.yaml');
-    writeFileSync(file, stringify({ tests: [{ interval: '1m', input_series, promql_expr_test: [query] }] }));
+    // A target's label `cluster` replaces that of the brokers, which Prometheus then renames.
+    const relabelled = input_series.map(({ series, values }) => ({
+      series: series.replace('cluster=', 'cluster="eks-prod",exported_cluster='),
+      values,
+    }));
+    const tests = [input_series, relabelled].map((input) => ({ interval: '1m', input_series: input, promql_expr_test: [query] }));
+    writeFileSync(file, stringify({ tests }));
     expect((await promtool(['test', 'rules', file])).output).toContain('SUCCESS');
   });
 });
