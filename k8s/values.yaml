@@ -74,10 +74,11 @@ archive:
   # An S3-compatible server, such as https://s3.example.com. Empty: AWS.
   endpoint: ''
   region: ''
-  # secret, web-identity, container or instance. Only the first needs `credentials` in the secret. On EKS, web-identity takes its role
-  # from serviceAccountAnnotations. The last two need a rule in extra.egress for their service.
+  # secret, web-identity, container or instance. Only the first needs `credentials` in the secret. The others ask a
+  # service: see docs/operations/kubernetes.md#use-a-role. For instance, the chart sets AWS_EC2_METADATA_SERVICE_ENDPOINT.
   credentials: secret
   # Networks of the store, to which the network policy lets the brokers connect. Empty: all, but only at the store's port.
+  # With web-identity, add those of the token service (STS).
   networks: []
 
 # One of two sites that share the archive (docs/operations/kubernetes.md#a-standby). Their volumes say which one serves, not their values.

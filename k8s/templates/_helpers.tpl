@@ -86,6 +86,15 @@ priorityClassName: {{ quote . }}
 {{/* Not empty if the pods need the archive's settings and secret. */}}
 {{- define "ledgermq.usesStore" }}{{ if or .Values.archive.url .Values.restore.enabled }}yes{{ end }}{{ end }}
 
+{{/* The port of the store. */}}
+{{- define "ledgermq.storePort" -}}
+{{- $endpoint := .Values.archive.endpoint -}}
+{{ regexFind ":[0-9]+/?$" $endpoint | trimAll ":/" | default (hasPrefix "http:" $endpoint | ternary 80 443) }}
+{{- end }}
+
+{{/* EC2's metadata service, for archive.credentials=instance. Brokers have no built-in address for it. */}}
+{{- define "ledgermq.metadataAddress" }}169.254.169.254{{ end }}
+
 {{/* The other site, if there is one. After `helm upgrade --reuse-values`, the values of an older chart lack `standby`. */}}
 {{- define "ledgermq.otherSite" }}{{ (.Values.standby).of | default "" }}{{ end }}
 
@@ -224,6 +233,9 @@ envFrom: {{ prepend $extra (dict "configMapRef" (dict "name" (include "ledgermq.
 {{- range $key, $value := $all }}
 {{- /* toJson writes a large number without an exponent. */}}
 LEDGERMQ_{{ snakecase $key | upper }}: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
+{{- end }}
+{{- if and (include "ledgermq.usesStore" $) (eq $.Values.archive.credentials "instance") }}
+AWS_EC2_METADATA_SERVICE_ENDPOINT: "http://{{ include "ledgermq.metadataAddress" $ }}"
 {{- end }}
 {{- end }}
 

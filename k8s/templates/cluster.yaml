@@ -143,9 +143,14 @@ spec:
         - { protocol: UDP, port: 5353 }
         - { protocol: TCP, port: 5353 }
     {{- with and .Values.archive.url .Values.archive }}
-    {{- $port := regexFind ":[0-9]+/?$" .endpoint | trimAll ":/" | default (hasPrefix "http:" .endpoint | ternary 80 443) }}
+    {{- if eq .credentials "instance" }}
+    - to:
+        - ipBlock: { cidr: {{ include "ledgermq.metadataAddress" $ }}/32 }
+      ports:
+        - { protocol: TCP, port: 80 }
+    {{- end }}
     - ports:
-        - { protocol: TCP, port: {{ $port }} }
+        - { protocol: TCP, port: {{ include "ledgermq.storePort" $ }} }
       {{- with .networks }}
       to:
         {{- range . }}

@@ -220,6 +220,19 @@ describe('sources of credentials', () => {
     expect(await from('instance', { AWS_EC2_METADATA_SERVICE_ENDPOINT: instance })).toMatchObject(TEMPORARY);
   });
 
+  test.for(['web-identity', 'container', 'instance'])('%s names a service that does not answer', async (source) => {
+    const url = await listen(createServer().on('connection', (socket) => socket.destroy()));
+    const env = {
+      AWS_ENDPOINT_URL_STS: url,
+      AWS_ROLE_ARN: 'role',
+      AWS_WEB_IDENTITY_TOKEN_FILE: file('jwt'),
+      AWS_CONTAINER_CREDENTIALS_FULL_URI: url,
+      AWS_EC2_METADATA_SERVICE_ENDPOINT: url,
+    };
+
+    await expect(from(source, env)).rejects.toThrow(new RegExp(`cannot ask ${url}: .+ network policies`));
+  });
+
   test('a missing variable is named', async () => {
     await expect(from('env', {})).rejects.toThrow('no credentials from env: set the environment variable AWS_ACCESS_KEY_ID');
   });

@@ -149,7 +149,11 @@ function fromJson(json: string): Fetched {
 }
 
 async function ask(call: Omit<HttpCall, 'maxBytes' | 'timeoutMs'>): Promise<string> {
-  const { status, body } = await httpCall({ ...call, maxBytes: 64 * 1024, timeoutMs: 10_000 });
+  const { status, body } = await httpCall({ ...call, maxBytes: 64 * 1024, timeoutMs: 10_000 }).catch((error: NodeJS.ErrnoException) => {
+    // The caller's message names only the store, which may well be reachable.
+    const remedy = 'check that firewalls and network policies admit this address';
+    throw new Error(`cannot ask ${call.url.origin}: ${error.message || error.code}; ${remedy}`, { cause: error });
+  });
   const text = body.toString();
   if (status !== 200) throw new Error(`${call.url.origin} answers ${[status, ...xmlTexts(text, 'Message')].join(': ')}`);
   return text;
