@@ -1,6 +1,7 @@
 import { Command, CommanderError } from 'commander';
 import { VERSION } from '../base/version.ts';
-import { type Context, Exit, exitOf } from './context.ts';
+import { type Context, Exit, exitOf, programName } from './context.ts';
+import { DESCRIPTION, type Listed, programHelp, subcommandsNamed, withHelpAsOption } from './help.ts';
 import { explain, suggestOption } from './output/advice.ts';
 import { note } from './output/output.ts';
 
@@ -9,8 +10,7 @@ export interface CommandModule {
   register(program: Command, context: Context): void;
 }
 
-interface CommandEntry {
-  readonly summary: string;
+interface CommandEntry extends Listed {
   readonly load: () => Promise<CommandModule>;
   /** The command needs all others to be loaded, because it lists them. */
   readonly needsAll?: boolean;
@@ -18,50 +18,133 @@ interface CommandEntry {
 
 /** Only the module of the requested command is loaded, so that the program starts quickly. */
 export const COMMANDS: Readonly<Record<string, CommandEntry>> = {
-  dev: { summary: 'run a local cluster; each replica is a process of its own', load: () => import('./commands/dev.ts') },
-  dashboard: { summary: 'show a cluster in the browser, and mend it', load: () => import('./commands/dashboard.ts') },
+  dev: {
+    heading: 'local',
+    summary: 'run a local cluster, with one process for each replica',
+    load: () => import('./commands/dev.ts'),
+  },
+  dashboard: {
+    heading: 'messages',
+    summary: 'see and manage queues, jobs and brokers in the browser',
+    load: () => import('./commands/dashboard.ts'),
+  },
   demo: {
-    summary: 'send and receive a real data set, kill the leader meanwhile, and check that nothing is lost',
+    heading: 'local',
+    summary: 'kill a leader under load, and check that nothing is lost',
     load: () => import('./commands/demo.ts'),
   },
-  broker: { summary: 'run one replica', load: () => import('./commands/broker.ts') },
-  cluster: { summary: 'show broker groups; drain, remove, upgrade, balance or resume them', load: () => import('./commands/cluster.ts') },
+  broker: {
+    heading: 'brokers',
+    summary: 'run one replica',
+    load: () => import('./commands/broker.ts'),
+  },
+  cluster: {
+    heading: 'brokers',
+    summary: 'check the cluster, and manage its broker groups',
+    load: () => import('./commands/cluster.ts'),
+  },
   raft: {
-    summary: 'manage the replicas of a broker group: status, transfer, add, remove, recover',
+    heading: 'brokers',
+    summary: 'manage the replicas of a broker group',
     load: () => import('./commands/raft.ts'),
   },
-  topic: { summary: 'create, update, list, describe, delete topics; move job queues', load: () => import('./commands/topic.ts') },
-  group: { summary: 'manage consumer groups: list, describe, lag, reset-offset, skip, delete', load: () => import('./commands/group.ts') },
-  delay: { summary: 'show delayed messages that are not delivered yet', load: () => import('./commands/delay.ts') },
+  topic: {
+    heading: 'setup',
+    summary: 'manage topics, and create or move job queues',
+    load: () => import('./commands/topic.ts'),
+  },
+  group: {
+    heading: 'messages',
+    summary: 'inspect and control job queues and consumer groups',
+    load: () => import('./commands/group.ts'),
+  },
+  delay: {
+    heading: 'messages',
+    summary: 'show delayed messages and jobs',
+    load: () => import('./commands/delay.ts'),
+  },
   schedule: {
-    summary: 'store messages by a cron pattern or an interval: set, list, show, pause, resume, run, remove',
+    heading: 'messages',
+    summary: 'add jobs or messages by a cron pattern or an interval',
     load: () => import('./commands/schedule.ts'),
   },
-  retention: { summary: 'keep topics or dead letters for longer than the log', load: () => import('./commands/retention.ts') },
+  retention: {
+    heading: 'setup',
+    summary: 'choose how long messages stay, and see which were dropped',
+    load: () => import('./commands/retention.ts'),
+  },
   archive: {
-    summary: 'back up and restore: status, sync, verify, copy, prune, restore, replay',
+    heading: 'brokers',
+    summary: 'back up and restore',
     load: () => import('./commands/archive.ts'),
   },
-  standby: { summary: 'work with a standby site: status, promote, rejoin', load: () => import('./commands/standby.ts') },
-  quota: { summary: 'limit what clients and namespaces use', load: () => import('./commands/quota.ts') },
+  standby: {
+    heading: 'brokers',
+    summary: 'watch a standby site, and switch to it',
+    load: () => import('./commands/standby.ts'),
+  },
+  quota: {
+    heading: 'setup',
+    summary: 'limit what clients and namespaces use',
+    load: () => import('./commands/quota.ts'),
+  },
   definitions: {
-    summary: 'keep topics, users and other definitions in a file: export, diff, apply',
+    heading: 'setup',
+    summary: 'keep topics, queues, users and their settings in a file',
     load: () => import('./commands/definitions.ts'),
   },
-  context: { summary: 'save addresses and logins of clusters under names, and choose one', load: () => import('./commands/context.ts') },
-  user: { summary: 'manage users and their permissions', load: () => import('./commands/user.ts') },
+  context: {
+    heading: 'setup',
+    summary: 'save the addresses and logins of clusters under names',
+    load: () => import('./commands/context.ts'),
+  },
+  user: {
+    heading: 'setup',
+    summary: 'manage users and their permissions',
+    load: () => import('./commands/user.ts'),
+  },
   transaction: {
-    summary: 'list and show open transactions; commit them or roll them back',
+    heading: 'messages',
+    summary: 'inspect and end open transactions',
     load: () => import('./commands/transaction.ts'),
   },
-  send: { summary: 'send messages', load: () => import('./commands/send.ts') },
-  consume: { summary: 'receive messages as a member of a consumer group', load: () => import('./commands/consume.ts') },
-  message: { summary: 'find, export and import messages; cancel delayed ones', load: () => import('./commands/message.ts') },
-  dlq: { summary: 'list, show and replay the dead letters of a consumer group', load: () => import('./commands/dlq.ts') },
-  bench: { summary: 'measure throughput and latency: report, produce, consume, e2e', load: () => import('./commands/bench.ts') },
-  log: { summary: 'look into the log of a stopped replica or an archive: inspect, salvage', load: () => import('./commands/log.ts') },
-  verify: { summary: 'check that the logs and states of all replicas are identical', load: () => import('./commands/verify.ts') },
+  send: {
+    heading: 'messages',
+    summary: 'send messages, or add jobs',
+    load: () => import('./commands/send.ts'),
+  },
+  consume: {
+    heading: 'messages',
+    summary: 'receive messages as a member of a consumer group',
+    load: () => import('./commands/consume.ts'),
+  },
+  message: {
+    heading: 'messages',
+    summary: 'find, change, export and import messages and jobs',
+    load: () => import('./commands/message.ts'),
+  },
+  dlq: {
+    heading: 'messages',
+    summary: 'handle dead letters: messages and jobs that failed for good',
+    load: () => import('./commands/dlq.ts'),
+  },
+  bench: {
+    heading: 'local',
+    summary: 'measure throughput and latency',
+    load: () => import('./commands/bench.ts'),
+  },
+  log: {
+    heading: 'brokers',
+    summary: 'look into the log of a stopped replica or an archive',
+    load: () => import('./commands/log.ts'),
+  },
+  verify: {
+    heading: 'brokers',
+    summary: 'check that all replicas have the same log and state',
+    load: () => import('./commands/verify.ts'),
+  },
   completion: {
+    heading: 'setup',
     summary: 'print a completion script for bash, zsh or fish',
     load: () => import('./commands/completion.ts'),
     needsAll: true,
@@ -72,18 +155,16 @@ export const COMMANDS: Readonly<Record<string, CommandEntry>> = {
 export async function createProgram(context: Context, names: readonly string[]): Promise<Command> {
   const program = new Command('ledgermq');
   program
-    .description('A message broker cluster with the semantics of Apache RocketMQ, replicated by Raft, durable by default.')
+    .description(DESCRIPTION)
     .version(VERSION)
     .helpCommand(false)
     .configureOutput({
       writeOut: (text) => void context.stdout.write(text),
       writeErr: (text) => void context.stderr.write(text),
     })
-    .exitOverride()
-    .addHelpText(
-      'after',
-      '\nExit codes: 0 done, 1 failed, 2 wrong usage, 3 no broker reachable, 4 timed out. Data goes to stdout, everything else to stderr.',
-    );
+    .exitOverride();
+  program.helpInformation = (): string => programHelp(COMMANDS);
+
   for (const [name, entry] of Object.entries(COMMANDS)) {
     if (names.includes(name)) (await entry.load()).register(program, context);
     else program.command(name).description(entry.summary);
@@ -125,10 +206,29 @@ function hasUnexpandedVariable({ env }: Context): boolean {
   return Object.entries(env).some(([name, value = '']) => name.startsWith('LEDGERMQ_') && /^["'~]/.test(value));
 }
 
+/** @returns the error for a command line that begins with the name of a subcommand; null for any other */
+async function misplacedSubcommand(context: Context, args: readonly string[]): Promise<string | null> {
+  const [word = '-'] = args;
+  const asksForHelp = args.includes('--help') || args.includes('-h');
+  if (asksForHelp || word.startsWith('-') || Object.hasOwn(COMMANDS, word)) return null;
+
+  const [meant, ...others] = subcommandsNamed(await createProgram(context, Object.keys(COMMANDS)), word);
+  if (meant === undefined) return null;
+  const also = others.length === 0 ? '' : ` See also: ${others.join(', ')}.`;
+  return `error: unknown command '${word}'\nDid you mean \`${programName(context)} ${meant}\`?${also}`;
+}
+
 /** Runs one command line. Never throws. @returns the exit code */
-export async function run(args: readonly string[], context: Context): Promise<number> {
+export async function run(typed: readonly string[], context: Context): Promise<number> {
+  const args = withHelpAsOption(typed);
   let chosen: Command | null = null;
   try {
+    const mistake = await misplacedSubcommand(context, args);
+    if (mistake !== null) {
+      note(context, mistake);
+      return Exit.usage;
+    }
+
     const names = args.filter((argument) => Object.hasOwn(COMMANDS, argument)).slice(0, 1);
     const program = await createProgram(context, COMMANDS[names[0] ?? '']?.needsAll === true ? Object.keys(COMMANDS) : names);
     if (hasUnexpandedVariable(context)) (await import('./input/typed-variables.ts')).cleanVariables(context);
