@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import { ADMIN_TIMEOUT_MS } from '../../client/admin/every-group.ts';
+import { ADMIN_TIMEOUT_MS, type GroupPort } from '../../client/admin/every-group.ts';
 import { type ControlOutcome, GroupControlAdmin } from '../../client/admin/group-controls.ts';
 import type { Fairness, GroupControls, GroupLimit } from '../../client/admin/group-controls-types.ts';
 import { unquoted } from '../../config/parse-value.ts';
@@ -18,6 +18,7 @@ import {
   MAX_PAUSE_MS,
 } from '../../protocol/operations/group-controls.ts';
 import { AdminSession } from '../connection/admin-session.ts';
+import { onlyTopicOf } from '../connection/group-topic.ts';
 import { type Context, rethrowAsUsage, usageError } from '../context.ts';
 import { type ClientFlags, integer, withClientFlags } from '../input/options.ts';
 import { endWith, failedGroups } from '../output/failed-groups.ts';
@@ -37,7 +38,7 @@ interface PauseFlags extends ClientFlags {
   readonly for?: number;
 }
 interface LimitFlags extends ClientFlags {
-  readonly topic: string;
+  readonly topic?: string;
   readonly rate?: GroupLimit;
   readonly concurrency?: number;
   readonly fair?: boolean;
@@ -76,7 +77,7 @@ export function registerControls(group: Command, context: Context): void {
     "Limits all pop consumers and RocketMQ's gRPC clients of a group together. It replaces the group's earlier limit on the topic.",
   )
     .argument('<group>')
-    .requiredOption('--topic <topic>', 'topic')
+    .option('--topic <topic>', "topic (default: the group's only one)")
     .option('--rate <rate>', 'maximum deliveries, like 100/s, 600/m or 5/10s', rate)
     .option('--concurrency <n>', 'maximum messages that are with consumers at once', integer(1, MAX_LIMIT_CONCURRENCY))
     .option('--fair', 'ordering keys take turns, also with the jobs that already wait')
@@ -148,7 +149,7 @@ async function set(context: Context, group: string, flags: SetFlags): Promise<vo
 }
 
 async function limit(context: Context, group: string, flags: LimitFlags): Promise<void> {
-  const { topic, concurrency, fair, keyConcurrency, remove = false } = flags;
+  const { concurrency, fair, keyConcurrency, remove = false } = flags;
   const perKey = { ...flags.keyRate, ...(keyConcurrency !== undefined && { concurrency: keyConcurrency }) };
   const wanted: GroupLimit = {
     ...flags.rate,
@@ -158,8 +159,10 @@ async function limit(context: Context, group: string, flags: LimitFlags): Promis
   };
   if (remove === Object.keys(wanted).length > 0)
     throw usageError('give one or more of --rate, --concurrency, --fair, --key-rate and --key-concurrency; or else --remove');
-  await change(context, group, flags, async (admin) => {
+  await change(context, group, flags, async (admin, port) => {
+    const topic = flags.topic ?? (await onlyTopicOf(port, group));
     if (remove) return admin.removeLimit(group, topic);
+
     const before = (await admin.list(group)).groups[0]?.limits.find((each) => each.topic === topic);
     const outcome = await admin.limit(group, topic, wanted);
     // An operator who adds --fair during a flood may not know of a rate that protects another service.
@@ -191,11 +194,11 @@ async function change(
   context: Context,
   group: string,
   flags: ClientFlags,
-  apply: (admin: GroupControlAdmin) => Promise<ControlOutcome>,
+  apply: (admin: GroupControlAdmin, port: GroupPort) => Promise<ControlOutcome>,
 ): Promise<void> {
   using session = await AdminSession.open(context, flags);
   const port = session.groups();
-  const { done, failed, isKnown, warning } = await apply(new GroupControlAdmin(port, ADMIN_TIMEOUT_MS)).catch(rethrowAsUsage);
+  const { done, failed, isKnown, warning } = await apply(new GroupControlAdmin(port, ADMIN_TIMEOUT_MS), port).catch(rethrowAsUsage);
   const { groups } = await new GroupControlAdmin({ ...port, brokerNames: async () => done }, ADMIN_TIMEOUT_MS).list(group);
   if (flags.json) writeJson(context, { group, controls: groups[0] ?? null, done, failed: failedGroups(failed) });
   else if (done.length > 0) show(context, group, groups);

@@ -25,6 +25,7 @@ import { formatTable, note, write, writeJson } from '../output/output.ts';
 import { reportGroups, warnOfUnfenced } from '../output/topic-report.ts';
 import { registerActivity } from './topic-activity.ts';
 import { registerMove } from './topic-move.ts';
+import { countUnfinished, deletedText } from './topic-unfinished.ts';
 
 interface CreateFlags extends ClientFlags {
   readonly group?: readonly string[];
@@ -113,7 +114,7 @@ export function register(program: Command, context: Context): void {
   sub('merge', 'Makes one topic of two that were created with the same name. It keeps the queues and messages of both.')
     .argument('<topic>')
     .action((name: string, flags: ClientFlags) => merge(context, name, flags));
-  sub('delete', 'Deletes a topic and all its messages.')
+  sub('delete', 'Deletes a topic and all its messages, and says how many of them were unfinished.')
     .argument('<topic>')
     .action((name: string, flags: ClientFlags) => remove(context, name, flags));
 }
@@ -277,7 +278,10 @@ async function merge(context: Context, topic: string, flags: ClientFlags): Promi
 
 async function remove(context: Context, topic: string, flags: ClientFlags): Promise<void> {
   using session = await AdminSession.open(context, flags);
+  const unfinished = await countUnfinished(session.groups(), topic);
   const outcomes = await session.topics().delete(topic);
+  note(context, deletedText(unfinished));
+
   const groups = outcomes.flatMap((outcome) => reportGroups(context, outcome));
   if (flags.json) writeJson(context, { topic, deleted: true, groups });
   else write(context, `deleted ${topic}\n`);

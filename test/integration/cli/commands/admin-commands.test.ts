@@ -208,6 +208,7 @@ describe('administration', () => {
     const ran = await ask(script, ['topic', command, 'orders']);
     expect({ exit: ran.exit, puts }, ran.stderr).toEqual({ exit, puts: attempts });
     expect(ran.stderr.includes('TOO_MANY')).toBe(exit !== 0);
+    expect(ran.stderr.includes('could not be counted')).toBe(command === 'delete');
   });
 
   test('group describe counts one member in the singular', async () => {

@@ -33,6 +33,31 @@ test('explain names a limit, and a pause before it', async () => {
   expect((await group('limit mailer --topic mails --remove')).stdout).toContain('has no settings');
 });
 
+test('limit needs no topic if the group has only one', async () => {
+  await using client = new LedgerClient({ endpoints: broker.endpoint });
+  const limitedTopics = async (line: string): Promise<string[]> =>
+    JSON.parse((await group(`${line} --json`)).stdout).controls?.limits.map(({ topic }: { topic: string }) => topic) ?? [];
+  const consume = async (topic: string): Promise<void> => {
+    await client.admin().createTopic(topic, { queues: 1 });
+    await client.producer().send({ topic, body: 'a' });
+    expect(await client.popConsumer({ group: 'printer', topic }).pop()).toHaveLength(1);
+  };
+  expect(await group('limit printer --rate 5/s')).toMatchObject({ exit: 2, stderr: expect.stringContaining('no topic yet') });
+
+  await cli(['topic', 'create', 'idle', '--workers', '--endpoint', broker.endpoint]);
+  expect(await limitedTopics('limit idle --rate 5/s')).toEqual(['idle']);
+
+  await consume('pages');
+  expect(await limitedTopics('limit printer --rate 5/s')).toEqual(['pages']);
+  expect(await limitedTopics('limit printer --remove')).toEqual([]);
+
+  await consume('labels');
+  expect(await group('limit printer --rate 5/s')).toMatchObject({
+    exit: 2,
+    stderr: expect.stringContaining('the topics labels, pages: choose one with --topic'),
+  });
+});
+
 test('describe shows the controls of a group, if it has any', async () => {
   await using client = new LedgerClient({ endpoints: broker.endpoint });
   await client.producer().send({ topic: 'texts', body: 'a' });

@@ -1,0 +1,84 @@
+/* What the deletion of a topic takes from its consumers. */
+
+import { counted } from '../../base/counted.ts';
+import { backlog } from '../../client/admin/backlog.ts';
+import { askAll, type GroupPort } from '../../client/admin/every-group.ts';
+import { listGroups, listTopics } from '../../client/admin/partial-lists.ts';
+import { LedgerError } from '../../protocol/errors.ts';
+import { messagesIn } from '../../protocol/operations/topics.ts';
+import { Op } from '../../protocol/operations.ts';
+import { listText } from '../output/list-text.ts';
+
+/** The count must not hold up the deletion, however many groups there are. */
+const COUNT_MS = 5_000;
+const GROUPS_AT_ONCE = 16;
+
+export interface Unfinished {
+  /** For each consumer group that reads the topic: its lag and its waiting retries. */
+  readonly byGroup: ReadonlyMap<string, number>;
+  readonly stored: number;
+  readonly delayed: number;
+  /** false: there may be more. */
+  readonly isComplete: boolean;
+}
+
+const NOT_COUNTED: Unfinished = { byGroup: new Map(), stored: 0, delayed: 0, isComplete: false };
+
+/** Brokers that refuse or do not answer only make the count incomplete. */
+export async function countUnfinished(port: GroupPort, topic: string): Promise<Unfinished> {
+  try {
+    const [readers, listed, delays] = await Promise.all([
+      countByGroup(port, topic),
+      listTopics(port, [topic], COUNT_MS),
+      askAll(await port.brokerNames(topic), (name) => port.askLeader(name, Op.delayCount, { topic }, COUNT_MS)),
+    ]);
+
+    const delayed = delays.answers.map(({ body }) => body.body);
+    const hasFailed = [...listed.failed, ...delays.failed].some(({ error }) => error.code !== 'TOPIC_NOT_FOUND');
+    return {
+      byGroup: readers.byGroup,
+      stored: messagesIn(listed.topics.flatMap(({ queues }) => queues)),
+      delayed: delayed.reduce((sum, { messages }) => sum + messages, 0),
+      isComplete: readers.isComplete && !hasFailed && delayed.every(({ isComplete }) => isComplete),
+    };
+  } catch (error) {
+    if (error instanceof LedgerError) return NOT_COUNTED;
+    throw error;
+  }
+}
+
+async function countByGroup(port: GroupPort, topic: string): Promise<Pick<Unfinished, 'byGroup' | 'isComplete'>> {
+  const endMs = performance.now() + COUNT_MS;
+  const { groups, failed } = await listGroups(port, COUNT_MS);
+  // The last one is asked first.
+  const left = groups.toSorted((a, b) => a.lag - b.lag).map(({ group }) => group);
+  const byGroup = new Map<string, number>();
+  let isComplete = failed.length === 0;
+
+  const count = async (group: string): Promise<void> => {
+    const { lag, retrying, queues, failed: silent } = await backlog(port, group, topic, COUNT_MS);
+    if (queues.length > 0) byGroup.set(group, lag + (retrying ?? 0));
+    if (silent.length > 0 || retrying === null) isComplete = false;
+  };
+  while (left.length > 0 && performance.now() < endMs) {
+    // A group that has been deleted meanwhile loses nothing.
+    await Promise.all(left.splice(-GROUPS_AT_ONCE).map((group) => count(group).catch(unlessDeleted)));
+  }
+
+  return { byGroup, isComplete: isComplete && left.length === 0 };
+}
+
+function unlessDeleted(error: unknown): void {
+  if (!(error instanceof LedgerError && error.code === 'GROUP_NOT_FOUND')) throw error;
+}
+
+/** Groups are named one by one, because they share messages: a sum would count those twice. */
+export function deletedText({ byGroup, stored, delayed, isComplete }: Unfinished): string {
+  const behind = [...byGroup].filter(([, count]) => count > 0).sort(([a, ofA], [b, ofB]) => ofB - ofA || (a < b ? -1 : 1));
+  const parts = behind.map(([group, count]) => `${counted(count, 'unfinished message')} of group ${group}`);
+  if (isComplete && byGroup.size === 0 && stored > 0) parts.push(`${counted(stored, 'message')} for which no consumer group was found`);
+  if (delayed > 0) parts.unshift(counted(delayed, 'delayed message'));
+
+  if (parts.length === 0) return isComplete ? 'the topic had no unfinished messages' : 'its unfinished messages could not be counted';
+  return `deleted with the topic: ${listText(parts)}${isComplete ? '' : '; the count is incomplete'}`;
+}
