@@ -52,6 +52,7 @@ const MAX_UNAUTHENTICATED_FRAME_BYTES = 64 * 1024;
 const LOGIN_REFUSED_MS = 1_000;
 const LOGIN_TOO_EARLY = 'this broker has just started and may not know the user yet; try again';
 const LOGIN_FAILED = 'the user does not exist or is disabled, or the password or the certificate is wrong';
+const LOGIN_OF_USER_FAILED = 'its password or certificate is wrong, or the user is disabled';
 
 const SOCKET_REFUSALS: Readonly<Record<SocketRefusal, readonly [ErrorCode, string]>> = {
   full: ['TOO_MANY', 'too many sockets (setting maxConnections)'],
@@ -363,7 +364,7 @@ export class NativeGateway {
       throw new LedgerError('AUTHENTICATION_FAILED', 'the client did not log in');
     }
     const login = hello.auth === undefined || logins === undefined ? undefined : logins.begin(hello.auth, origin);
-    if (login === null) this.#refuseLogin(connection, requestId, logins?.knowsUsers === true);
+    if (login === null) this.#refuseLogin(connection, requestId, hello, logins?.knowsUsers === true);
     else if (login !== undefined && 'first' in login) {
       connection.login = { hello, open: login };
       this.#greet(connection, requestId, hello, { data: login.first });
@@ -383,7 +384,7 @@ export class NativeGateway {
     const { requestId, body } = request;
     const done = open.finish(body.data);
     if (done === null) {
-      this.#refuseLogin(connection, requestId, open.knowsUsers);
+      this.#refuseLogin(connection, requestId, hello, open.knowsUsers);
       return;
     }
     const { identity, message, scope } = done;
@@ -437,13 +438,13 @@ export class NativeGateway {
   }
 
   /** Gives the same answer after the same time whatever the reason is, so that unauthenticated clients cannot find out names. */
-  #refuseLogin(connection: Connection, requestId: number, isCertain: boolean): void {
+  #refuseLogin(connection: Connection, requestId: number, { auth }: RequestBody<'hello'>, isCertain: boolean): void {
     const [code, detail] = isCertain ? (['AUTHENTICATION_FAILED', LOGIN_FAILED] as const) : (['NOT_READY', LOGIN_TOO_EARLY] as const);
     connection.leaving = true;
     this.#clearHelloTimer(connection);
     connection.helloTimer = this.#options.clock.setTimer(LOGIN_REFUSED_MS, () => {
       this.#reply(connection, encodeRefusal(requestId, code, detail));
-      this.#dismiss(connection, code, detail);
+      this.#dismiss(connection, code, detail, isCertain && auth !== undefined ? this.#options.logins?.userOf(auth) : '');
     });
   }
 
@@ -492,10 +493,13 @@ export class NativeGateway {
     this.#dismiss(connection, code, detail);
   }
 
-  #dismiss(connection: Connection, code: ErrorCode, detail: string): void {
+  /** @param user whose login has failed; only operators see it */
+  #dismiss(connection: Connection, code: ErrorCode, detail: string, user = ''): void {
     this.traffic.refuse(code);
-    const asker = connection.session ?? { clientId: '', agent: '', identity: null, address: originOf(connection).address };
-    this.#options.handler.refusals?.refused(asker, { op: Op.hello, body: {} }, code, detail);
+    const identity = user === '' ? null : { user };
+    const asker = connection.session ?? { clientId: '', agent: '', identity, address: originOf(connection).address };
+    this.#options.handler.refusals?.refused(asker, { op: Op.hello, body: {} }, code, identity === null ? detail : LOGIN_OF_USER_FAILED);
+
     const reason = detail.slice(0, 1024);
     if (connection.session !== null) connection.session.end(code, reason);
     else {

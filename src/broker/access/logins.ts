@@ -103,6 +103,15 @@ export class Logins {
     );
   }
 
+  /**
+   * The user of a login that begin() has taken, for diagnoses. Empty if there is no such user: strangers can send any number of names,
+   * and a mistyped one may be a password.
+   */
+  userOf({ mechanism, data }: Auth): string {
+    const name = mechanism === SCRAM ? readClientFirst(data).user : data;
+    return this.#accounts.credentials(name) === undefined ? '' : name;
+  }
+
   /** For a gateway that checks the signatures of RocketMQ's clients. It then logs in as their user, with the same password. */
   signingPasswords(name: string): SigningPasswords & { readonly isCertain: boolean } {
     return { ...this.#accounts.signingPasswords(name), isCertain: this.knowsUsers };

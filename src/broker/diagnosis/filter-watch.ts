@@ -19,6 +19,8 @@ interface Watched {
   tags: readonly string[];
   usedMs: number;
   skipped: number;
+  /** When it skipped its first message. */
+  skippedMs?: number;
   hasMatched: boolean;
 }
 
@@ -66,7 +68,10 @@ export class FilterWatch {
     const watched = this.#watched.get(subscription.group)?.get(subscription.topic);
     if (watched === undefined || watched.hasMatched || !isFor(watched, subscription)) return;
     if (hasMatched) watched.hasMatched = true;
-    else watched.skipped += examined;
+    else if (examined > 0) {
+      watched.skipped += examined;
+      watched.skippedMs ??= this.#clock.monotonicMs();
+    }
   }
 
   /** The filter that the group has last used for a topic; undefined: none, or it is not watched. */
@@ -76,12 +81,14 @@ export class FilterWatch {
 
   /** Also forgets the filters that are no longer in use. */
   inUse(): FilterUse[] {
-    const oldestMs = this.#clock.monotonicMs() - UNUSED_MS;
+    const nowMs = this.#clock.monotonicMs();
+    const oldestMs = nowMs - UNUSED_MS;
     const uses: FilterUse[] = [];
     for (const [group, topics] of this.#watched) {
-      for (const [topic, { tagHashes, tags, sql = '', usedMs, skipped, hasMatched }] of topics) {
+      for (const [topic, { tagHashes, tags, sql = '', usedMs, skipped, skippedMs, hasMatched }] of topics) {
+        const age = skippedMs !== undefined && { forMs: Math.floor(nowMs - skippedMs) };
         if (usedMs < oldestMs) this.#forget(group, topic);
-        else uses.push({ group, topic, tagCount: tagHashes.length, tags, sql: truncated(sql), skipped, hasMatched });
+        else uses.push({ group, topic, tagCount: tagHashes.length, tags, sql: truncated(sql), skipped, hasMatched, ...age });
       }
     }
     return uses;

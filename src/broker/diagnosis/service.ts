@@ -182,19 +182,27 @@ export class DiagnosisService {
 
   #unacknowledged(session: Session): Diagnosis['unacknowledged'] {
     const { popConsumers } = this.#sources;
+    const nowMs = this.#context.clock.monotonicMs();
     const rows = popConsumers.groups().flatMap((group) =>
       popConsumers
         .of(group)
         .filter(({ expired, acknowledged }) => expired > acknowledged && this.#context.access.seesGroup(session, group))
-        .map(({ name, kind, expired, acknowledged }) => ({ group, consumer: name, isManual: acksManually(kind), expired, acknowledged })),
+        .map(({ name, kind, expired, expiredMs, acknowledged }) => ({
+          group,
+          consumer: name,
+          isManual: acksManually(kind),
+          expired,
+          acknowledged,
+          forMs: Math.floor(nowMs - expiredMs),
+        })),
     );
     return rows.slice(0, MAX_DIAGNOSED);
   }
 
   #unfair(session: Session): Unfair[] {
-    const { access, observations, state } = this.#context;
+    const { access, clock, observations, state } = this.#context;
     const isFair = ({ group, topic }: Unfair): boolean => state.controls.of(group)?.limits.get(topic)?.limit.perKey !== undefined;
-    const rows = observations.unfair.current().map(({ last }) => last);
+    const rows = observations.unfair.current().map(({ last, firstMs }) => ({ ...last, forMs: Math.floor(clock.monotonicMs() - firstMs) }));
     return rows.filter((row) => isFair(row) && access.seesGroup(session, row.group) && access.seesTopic(session, row.topic));
   }
 

@@ -46,7 +46,7 @@ type Field<Name extends string, Body = Requests[RequestOp]> = Body extends unkno
 /** The fields by which requests name their subjects. */
 type Subjects = { readonly [Name in 'group' | 'topic' | 'topics' | 'parts']?: Field<Name> };
 
-type Last = Omit<Refused, 'count' | 'agoMs' | 'isOngoing'>;
+type Last = Omit<Refused, 'count' | 'forMs' | 'agoMs' | 'isOngoing'>;
 
 /**
  * Counts the refusals of the last minutes by code, topic, consumer group and user. The gateway reports them as it sends the answers, so no
@@ -88,7 +88,13 @@ export class RefusalTable {
     const ongoing = new Set(streaks.map(({ last }) => last));
     return this.#rows
       .current()
-      .map(({ last, count, lastMs }) => ({ ...last, count, agoMs: Math.floor(nowMs - lastMs), isOngoing: ongoing.has(keyOf(last)) }))
+      .map(({ last, count, firstMs, lastMs }) => ({
+        ...last,
+        count,
+        forMs: Math.floor(nowMs - firstMs),
+        agoMs: Math.floor(nowMs - lastMs),
+        isOngoing: ongoing.has(keyOf(last)),
+      }))
       .filter((row) => !isNewEpoch(row));
   }
 

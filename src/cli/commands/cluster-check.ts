@@ -1,10 +1,10 @@
 import type { Command } from 'commander';
-import { printable } from '../../base/printable.ts';
 import type { Disagreement } from '../../client/admin/stored-settings.ts';
 import { causeWithCommand } from '../../dashboard/texts/health-texts.ts';
 import { type Context, Exit } from '../context.ts';
 import { type ClientFlags, withClientFlags } from '../input/options.ts';
 import { formatTable, write, writeJson } from '../output/output.ts';
+import { problemsText } from '../output/problems-text.ts';
 
 export function registerCheck(cluster: Command, context: Context): void {
   const description = [
@@ -42,18 +42,8 @@ async function check(context: Context, flags: ClientFlags): Promise<void> {
     });
   }
   if (problems.length === 0) write(context, `no problems: ${checked.join('; ')}\n`);
-  for (const { title, object, remedy } of problems) write(context, `${title}: ${printable(object)}. ${printable(remedy)}\n`);
-  for (const text of advice) write(context, `Note: ${text}\n`);
-  if (toWatch.length > 0) {
-    const rows = toWatch.map(({ group, lag, oldestMs, cause }) => [
-      group,
-      lag,
-      oldestMs === null ? null : Math.round(oldestMs / 1_000),
-      cause,
-    ]);
-    write(context, `\n${formatTable(['consumer group', 'lag', 'age s', 'likely cause'], rows)}`);
-    if (watched > toWatch.length) write(context, `and ${watched - toWatch.length} more\n`);
-  }
+  write(context, problemsText(problems, overview));
+
   const rows = brokerGroups.map(({ brokerName, leader, votersUp, voters, diskUsed, sends }) => [
     brokerName,
     leader,

@@ -2,7 +2,7 @@ import type { GroupAnswer } from '../../client/admin/every-group.ts';
 import type { HistoryResponse } from '../../protocol/operations/history.ts';
 import type { ReplicaRow } from '../api/brokers.ts';
 import type { Trend } from '../api/common.ts';
-import type { BrokerGroupSummary, OverviewPage, Sends } from '../api/overview.ts';
+import type { BrokerGroupSummary, GroupToWatch, OverviewPage, Sends } from '../api/overview.ts';
 import {
   backlogFindings,
   policyAdvice,
@@ -11,13 +11,15 @@ import {
   unreadAdvice,
   unreadFindings,
 } from '../diagnosis/backlog-findings.ts';
+import { crashAdvice } from '../diagnosis/crash-cause.ts';
 import type { ClusterDiagnosis } from '../diagnosis/diagnosis.ts';
 import { evidenceAbout, refusalProblems } from '../diagnosis/evidence.ts';
+import type { Finding } from '../diagnosis/finding.ts';
 import {
   ackFindings,
-  type Finding,
   fairnessFindings,
   filterFindings,
+  loginAdvice,
   retentionFindings,
   subscriptionFindings,
   topicFindings,
@@ -27,6 +29,7 @@ import { LIMITS } from '../diagnosis/limits.ts';
 import {
   conflictProblems,
   deadLetterProblems,
+  HARMLESS,
   isLeaderUnknown,
   MAX_LISTED,
   placementProblems,
@@ -38,6 +41,7 @@ import { recentFailures } from '../diagnosis/recent-failures.ts';
 import { replicaStates, storesNothing } from '../diagnosis/replica-states.ts';
 import { resultAdvice, resultFindings } from '../diagnosis/result-findings.ts';
 import { archiveProblems, withArchiveLag, withoutSuperseded } from '../readings/archive.ts';
+import type { JobQueues } from '../readings/job-queues.ts';
 import { SERIES } from '../readings/lists.ts';
 import { replicaKey } from '../readings/rates.ts';
 import { askHistory, plotOf } from '../readings/recent-plot.ts';
@@ -47,8 +51,6 @@ import { groupRows } from './groups.ts';
 import { scheduleProblems } from './schedules.ts';
 
 const TRAFFIC = 'stored per second';
-/** Clients wait or ask elsewhere after these, and the send succeeds. The alert LedgerMQSendErrors leaves them out, too. */
-const HARMLESS: ReadonlySet<string> = new Set(['NOT_LEADER', 'NOT_READY', 'QUOTA_EXCEEDED', 'ROUTE_CHANGED']);
 
 export async function overviewPage(sources: Sources): Promise<OverviewPage> {
   const { cluster, lists, backlogs, problemAges } = sources;
@@ -62,7 +64,6 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
   ]);
   const all = [...groups.value.groups.values()];
   const [{ retries, deaths }, history] = await Promise.all([recentFailures(cluster, all), askHistory(cluster, {}), backlogs.refresh(all)]);
-  const { problems: late, ...behind } = await groupsBehind(sources, groupRows(sources, groups, judged), retries, diagnosis);
   const sends = sendsOf(history.answers);
   const replicas = replicaStates(views.value);
   const unchecked = [...diagnosis.failed, ...overdue.value.failed, ...history.failed, ...judged.failed].filter(
@@ -75,28 +76,26 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
     // Retried and removed letters stay in their topic.
     newDeadLetters: Math.min(deaths.get(group.group) ?? 0, group.deadLetters),
   }));
-  const answer = answerOf(sources, [topics, groups, views], unchecked, topics.value.failed, groups.value.failed);
   const trendOf = (row: ReplicaRow): Trend | null => lists.history.trend(SERIES.behind + replicaKey(row), row.behind ?? 0, views.atMs);
-  const found = [
+  const listed = [
     ...replicaProblems(replicas, withoutSuperseded(silent, views.value.views), trendOf),
     ...[conflictProblems, archiveProblems, placementProblems].flatMap((find) => find(views.value.views)),
     ...topicConflictProblems(topics.value.topics.values()).slice(0, MAX_LISTED),
     ...refusalProblems(diagnosis).slice(0, MAX_LISTED),
-    ...sendProblems(sends),
-    ...backlogFindings(diagnosis).slice(0, MAX_LISTED),
-    ...trimFindings(diagnosis),
-    ...resultFindings(diagnosis),
-    ...policyFindings(diagnosis),
-    ...unreadFindings(diagnosis.unread).slice(0, MAX_LISTED),
+    ...sendProblems(sends, diagnosis),
+    ...storageFindings(diagnosis),
     ...topicFindings(diagnosis).slice(0, MAX_LISTED),
     ...scheduleProblems(overdue.value.schedules).slice(0, MAX_LISTED),
     ...all
       .flatMap(({ group, lag }) => (lag === 0 ? [] : retentionFindings(diagnosis, group, backlogs.of(group)?.queues ?? [])))
       .slice(0, MAX_LISTED),
     ...consumerFindings(diagnosis, sources.viewer),
-    ...late,
-    ...deadLetterProblems(known, diagnosis),
   ];
+
+  const rows = groupRows(sources, groups, judged);
+  const { problems: late, ...behind } = await groupsBehind(sources, rows, retries, diagnosis, listed);
+  const found = [...listed, ...late, ...deadLetterProblems(known, diagnosis)];
+  const answer = answerOf(sources, [topics, groups, views], unchecked, topics.value.failed, groups.value.failed);
   const problems = problemAges.dated(found, answer.nowMs).sort((a, b) => Number(a.severity !== 'bad') - Number(b.severity !== 'bad'));
   const read = known.filter(({ oldestMs }) => oldestMs !== null).length;
   const brokerGroups = withArchiveLag(summaries(replicas, silent, sends), views.value.views);
@@ -111,7 +110,7 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
       `${read === all.length ? '' : `${read} of `}${count(all.length, 'consumer group')} not behind for more than ${LIMITS.oldestMs / 60_000} min`,
       `no new dead letters in ${LIMITS.recentMs / 60_000} min`,
     ],
-    advice: [...policyAdvice(diagnosis), ...resultAdvice(diagnosis), ...unreadAdvice(diagnosis.unread)],
+    advice: adviceOf(diagnosis, judged, behind.toWatch, listed),
     ...behind,
     brokerGroups,
     topics: [...topics.value.topics.values()].filter(({ system }) => !system).length,
@@ -122,6 +121,32 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
     messagesPerS: topics.value.messagesPerS ?? traffic?.series[0]?.values.at(-1) ?? null,
     traffic,
   };
+}
+
+function adviceOf(
+  diagnosis: ClusterDiagnosis,
+  { queues }: JobQueues,
+  toWatch: readonly GroupToWatch[],
+  listed: readonly Finding[],
+): string[] {
+  const causes = toWatch.map(({ cause }) => cause);
+  return [
+    ...crashAdvice(queues.values()).slice(0, MAX_LISTED),
+    ...loginAdvice(diagnosis, causes, listed),
+    ...policyAdvice(diagnosis),
+    ...resultAdvice(diagnosis),
+    ...unreadAdvice(diagnosis.unread),
+  ];
+}
+
+function storageFindings(diagnosis: ClusterDiagnosis): Finding[] {
+  return [
+    ...backlogFindings(diagnosis).slice(0, MAX_LISTED),
+    ...trimFindings(diagnosis),
+    ...resultFindings(diagnosis),
+    ...policyFindings(diagnosis),
+    ...unreadFindings(diagnosis.unread).slice(0, MAX_LISTED),
+  ];
 }
 
 function consumerFindings(diagnosis: ClusterDiagnosis, viewer: Viewer): Finding[] {

@@ -1,6 +1,6 @@
 import type { Schedule } from '../../client/admin/schedule-types.ts';
 import type { ScheduleRow, SchedulesPage } from '../api/topics.ts';
-import type { Finding } from '../diagnosis/findings.ts';
+import type { Finding } from '../diagnosis/finding.ts';
 import { type Query, rowsOf } from '../rows.ts';
 import { answerOf, type Sources } from '../sources.ts';
 import { problemOf, stateOf, timesText } from '../texts/schedule-texts.ts';

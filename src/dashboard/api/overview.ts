@@ -14,7 +14,7 @@ export interface Problem {
   readonly link: { readonly page: 'queue' | 'group' | 'topic' | 'deadLetters' | 'brokers' | 'schedules'; readonly name: string } | null;
   /** How long it has lasted, as far as the server knows. */
   readonly forMs: number | null;
-  /** The brokers do not know when it began, so `forMs` counts from the dashboard's first sight of it. */
+  /** The brokers do not know when it began, so `forMs` counts from the first known sight of it. */
   readonly mayBeOlder?: boolean;
   /** What to do, in one or two sentences. */
   readonly remedy: string;

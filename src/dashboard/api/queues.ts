@@ -1,4 +1,4 @@
-import type { Trouble } from '../../protocol/operations/job-health.ts';
+import type { Crashes, Trouble } from '../../protocol/operations/job-health.ts';
 import type { BrokerPlace, PageBase, Rows } from './common.ts';
 
 /** What is wrong with a job queue or a stream, as its leaders judge it. */
@@ -9,6 +9,12 @@ export interface QueueTrouble {
   readonly forMs: number;
   /** The worker that fails every job. */
   readonly worker?: string | undefined;
+}
+
+/** The job with which most workers have died in a row. */
+export interface QueueCrashes extends Crashes {
+  readonly topic: string;
+  readonly brokerName: string;
 }
 
 /** A group of workers or a stream, over all its topics and broker groups. */
@@ -31,6 +37,7 @@ export interface QueueRow {
   readonly hasNewDeadLetters?: true;
   /** Running jobs have just reported their progress. */
   readonly isProgressing?: true;
+  readonly crashes?: QueueCrashes;
   readonly workers: number;
   readonly finishedPerMin: number | null;
   readonly failedPerMin: number | null;

@@ -1,10 +1,9 @@
 import { backlogText, dropText } from '../../protocol/backlog-texts.ts';
 import { ALL_TOPICS, type BacklogPolicy, type BacklogStatus, EXTENDED_RETENTION } from '../../protocol/operations/backlogs.ts';
 import type { UnreadTopic } from '../../protocol/operations/diagnosis.ts';
-import type { Problem } from '../api/overview.ts';
 import type { ClusterDiagnosis } from './diagnosis.ts';
+import type { Finding } from './finding.ts';
 
-type Finding = Omit<Problem, 'forMs'>;
 type Diagnosed = Pick<ClusterDiagnosis, 'retention'>;
 
 const HOUR_MS = 3_600_000;
@@ -31,7 +30,8 @@ export function backlogFindings(diagnosis: Diagnosed): Finding[] {
     const remedy = `The brokers' ${dropText({ ...last, messages })}.${others} \`ledgermq retention drops --clear ${group}\` ends this report.`;
     const subject =
       group === EXTENDED_RETENTION ? { object: last.topic, link: { page: 'topic', name: last.topic } as const } : about(group);
-    return { ...subject, severity: 'bad', kind: 'messagesDropped', title: 'Messages lost', remedy };
+    const seenAtMs = Math.min(...own.map(({ logTimeMs }) => logTimeMs));
+    return { ...subject, severity: 'bad', kind: 'messagesDropped', title: 'Messages lost', remedy, seenAtMs };
   });
   const backlogs = statuses.flatMap(({ old, brokerName }) => old.map((backlog) => ({ ...backlog, brokerName })));
   const old = [...Map.groupBy(backlogs, ({ group }) => group)].map(([group, own]): Finding => {
@@ -42,7 +42,7 @@ export function backlogFindings(diagnosis: Diagnosed): Finding[] {
       return { ...about(group), severity: 'bad', kind: 'backlogPinsDisk', title: 'Backlog fills the disks', remedy };
     }
     const remedy = `Broker group ${brokerName} has kept a backlog for ${Math.floor(ageMs / HOUR_MS)} h, longer than its retention: ${backlogText(worst)}.`;
-    return { ...about(group), severity: 'warning', kind: 'backlogOld', title: 'Old backlog', remedy };
+    return { ...about(group), severity: 'warning', kind: 'backlogOld', title: 'Old backlog', remedy, forMs: ageMs };
   });
   return [...old.filter(({ severity }) => severity === 'bad'), ...dropped, ...old.filter(({ severity }) => severity !== 'bad')];
 }
@@ -106,6 +106,7 @@ export function unreadFindings(unread: readonly UnreadTopic[]): Finding[] {
       title: 'No consumer group',
       object: topic,
       link: { page: 'topic', name: topic },
+      forMs: ageMs,
       remedy: `Retention will delete its ${messages} messages, of which the oldest has waited for ${Math.floor(ageMs / HOUR_MS)} h. ${unreadRemedy(topic)}`,
     }));
 }

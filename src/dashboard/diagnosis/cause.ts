@@ -64,6 +64,8 @@ export interface Symptoms {
   readonly keys: KeySample | null;
   /** null: the group does not read with pop. */
   readonly pop: PopOverview | null;
+  /** The leaders' judgement of a job queue. */
+  readonly isStalled?: boolean;
   readonly keyHold?: KeyHold | null;
   /** With `byClients`, the owner of a queue is known only if it has locked the queue. */
   readonly strategy?: string | null;
@@ -97,6 +99,7 @@ function causeOfLag(symptoms: Symptoms): Cause | null {
   return (
     known(left ?? forgottenAck(pop) ?? pausedConsumers(pop)) ??
     failedJobs(symptoms, pop) ??
+    stalledJobs(symptoms, pop) ??
     longJob(symptoms, pop) ??
     busyWorkers(symptoms, pop)
   );
@@ -220,11 +223,25 @@ function forgottenAck({ consumers, messages }: PopOverview): string | null {
   return null;
 }
 
+/** Rates say nothing here: with long jobs, the lag may fall although the queue counts as stalled. */
+function stalledJobs({ group, isStalled }: Symptoms, { messages: [oldest], consumers }: PopOverview): Cause | null {
+  if (!isStalled || oldest === undefined) return null;
+  const held = `the oldest has been with ${oldest.consumer || 'its worker'} for ${duration(oldest.ageMs ?? 0)}`;
+  const canReport = consumers.some(({ kind, isHttp }) => kind === 'handler' || isHttp);
+  const ifLong = canReport ? 'let the handler call `setProgress()` every minute' : 'add workers';
+  const ifHung = `look at that worker's log, and run ${removal(group, oldest.topic)}`;
+  return {
+    text: `Jobs wait, and no running job ends or reports progress: ${held}. If they take this long, ${ifLong}; if one hangs, ${ifHung}.`,
+    kind: 'measured',
+  };
+}
+
+const removal = (group: string, topic: string): string => `\`ledgermq message remove ID --topic ${topic} --group ${group} --force\``;
+
 function longJob({ group, pace }: Symptoms, { messages: [oldest] }: PopOverview): Cause | null {
   if (oldest === undefined || (oldest.ageMs ?? 0) < Math.max(BLOCKED.oldestMs, UNUSUALLY_LONG * (pace?.handlingMs ?? 0))) return null;
   const held = `has been with ${oldest.consumer || 'its worker'} for ${duration(oldest.ageMs ?? 0)}, in attempt ${oldest.attempt}`;
-  const remove = `\`ledgermq message remove ID --topic ${oldest.topic} --group ${group} --force\``;
-  const end = `To give the job up, press End in the dashboard's tab Running, or run ${remove}.`;
+  const end = `To give the job up, press End in the dashboard's tab Running, or run ${removal(group, oldest.topic)}.`;
   return {
     text: `A job of ${oldest.topic} ${held}: the work on it hangs, or takes very long. Look at the log of that worker. ${end}`,
     kind: 'guess',

@@ -14,6 +14,7 @@ import type {
 import { Op } from '../../protocol/operations.ts';
 import type { Evidence } from '../api/common.ts';
 import { ANSWER_MS, type Cluster } from '../cluster.ts';
+import { longestOf } from './finding.ts';
 
 /** The diagnoses of all broker groups together. */
 export interface ClusterDiagnosis extends Evidence, Pick<Diagnosis, 'filters' | 'transactions' | 'throttled' | 'unacknowledged'> {
@@ -26,6 +27,8 @@ export interface ClusterDiagnosis extends Evidence, Pick<Diagnosis, 'filters' | 
   readonly stranded: NonNullable<Diagnosis['stranded']>;
   /** The longest first. */
   readonly deaths: NonNullable<Diagnosis['deaths']>;
+  /** The refusals of each broker group, before they are merged. */
+  readonly refusalsAt: ReadonlyMap<string, readonly Pick<Refused, 'code' | 'operation' | 'forMs'>[]>;
   /** By broker group. */
   readonly retention: ReadonlyMap<string, Pick<Diagnosis, 'expiring' | 'extended' | 'backlog' | 'retentionWait' | 'results'>>;
 }
@@ -65,7 +68,7 @@ export async function readDiagnosis(cluster: Cluster): Promise<ClusterDiagnosis>
     unacknowledged: merged(
       parts.flatMap(({ unacknowledged }) => unacknowledged),
       ({ group, consumer }) => `${group} ${consumer}`,
-      (a, b) => ({ ...a, expired: a.expired + b.expired, acknowledged: a.acknowledged + b.acknowledged }),
+      (a, b) => ({ ...a, expired: a.expired + b.expired, acknowledged: a.acknowledged + b.acknowledged, ...longestOf([a, b]) }),
     ),
     partlyRead: merged(
       parts.flatMap(({ partlyRead = [] }) => partlyRead),
@@ -85,7 +88,7 @@ export async function readDiagnosis(cluster: Cluster): Promise<ClusterDiagnosis>
     unfair: merged(
       parts.flatMap(({ unfair = [] }) => unfair),
       ({ group }) => group,
-      (first) => first,
+      (a, b) => ({ ...a, ...longestOf([a, b]) }),
     ),
     unread: merged(
       parts.flatMap(({ unread = [] }) => unread),
@@ -98,6 +101,7 @@ export async function readDiagnosis(cluster: Cluster): Promise<ClusterDiagnosis>
       (a, b) => ({ ...a, jobs: a.jobs + b.jobs }),
     ),
     deaths: parts.flatMap(({ deaths = [] }) => deaths).sort((a, b) => b.forMs - a.forMs),
+    refusalsAt: new Map(answers.map(({ brokerName, body }) => [brokerName, body.refusals ?? []])),
     retention: new Map(answers.map(({ brokerName, body }) => [brokerName, body])),
   };
 }
@@ -110,6 +114,7 @@ const newer = <T extends { readonly agoMs: number }>(a: T, b: T): T => (a.agoMs 
 
 const bothRefusals = (a: Refused, b: Refused): Refused => ({
   ...newer(a, b),
+  ...longestOf([a, b]),
   count: a.count + b.count,
   isOngoing: a.isOngoing || b.isOngoing,
 });
@@ -123,6 +128,7 @@ const bothUnread = (a: UnreadTopic, b: UnreadTopic): UnreadTopic => ({
 
 const bothFilters = (a: FilterUse, b: FilterUse): FilterUse => ({
   ...(a.tags.length >= b.tags.length ? a : b),
+  ...longestOf([a, b]),
   skipped: a.skipped + b.skipped,
   hasMatched: a.hasMatched || b.hasMatched,
 });

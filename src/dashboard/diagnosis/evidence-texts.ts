@@ -4,9 +4,14 @@ const sentence = (text: string): string => (/[.!?]$/.test(text) ? text : `${text
 const ago = (ms: number): string =>
   ms < 1_000 ? 'just now' : ms < 120_000 ? `${Math.floor(ms / 1_000)} s ago` : `${Math.floor(ms / 60_000)} min ago`;
 
-export function refusedText({ code, count, operation, client, agoMs, detail }: Refused): string {
+function askerText(user: string, client: string): string {
+  if (user === '') return client === '' ? '' : ` of ${client}`;
+  return ` of user ${user}${client === '' ? '' : ` from ${client}`}`;
+}
+
+export function refusedText({ code, count, operation, user, client, agoMs, detail }: Refused): string {
   const what = operation === 'hello' ? 'connection' : `${operation} request`;
-  const last = `${/^[aeiou]/.test(what) ? 'An' : 'A'} ${what}${client === '' ? '' : ` of ${client}`} was refused ${ago(agoMs)}`;
+  const last = `${/^[aeiou]/.test(what) ? 'An' : 'A'} ${what}${askerText(user, client)} was refused ${ago(agoMs)}`;
   return sentence(`${last} (${code}${count === 1 ? '' : `, ${count.toLocaleString('en-US')} times`}): ${detail}`);
 }
 

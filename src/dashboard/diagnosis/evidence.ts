@@ -3,8 +3,8 @@
 import { ERRORS, type ErrorCode } from '../../protocol/errors.ts';
 import type { HandlerError, Refused } from '../../protocol/operations/diagnosis.ts';
 import type { Evidence } from '../api/common.ts';
-import type { Problem } from '../api/overview.ts';
 import { handlerErrorText, refusedText } from './evidence-texts.ts';
+import { type Finding, longestOf } from './finding.ts';
 
 const MAX_SHOWN = 10;
 /** Older evidence is listed, but is no cause: its fault may be mended. */
@@ -72,7 +72,7 @@ function isProblem({ isOngoing, isTraffic, code, topic }: Refused): boolean {
 }
 
 /** One problem for each consumer group or topic whose clients are refused again and again. */
-export function refusalProblems({ refusals }: Evidence): Omit<Problem, 'forMs'>[] {
+export function refusalProblems({ refusals }: Evidence): Finding[] {
   return [...Map.groupBy(refusals.filter(isProblem), ({ group, topic }) => group || topic || 'connections')].map(([object, rows]) => {
     const row = rows[0] as Refused;
     const page = row.group !== '' ? 'group' : row.topic !== '' && row.code !== 'TOPIC_NOT_FOUND' ? 'topic' : null;
@@ -82,7 +82,15 @@ export function refusalProblems({ refusals }: Evidence): Omit<Problem, 'forMs'>[
       title: 'Requests refused',
       object,
       link: page && { page, name: object },
-      remedy: refusedText(row),
+      remedy: `${refusedText(row)}${otherUsersText(row, rows)}`,
+      ...longestOf(rows),
     };
   });
+}
+
+function otherUsersText(shown: Refused, rows: readonly Refused[]): string {
+  const users = [...new Set(rows.map(({ user }) => user))].filter((user) => user !== '' && user !== shown.user);
+  if (users.length === 0) return '';
+  const more = users.length > MAX_SHOWN ? ` and ${users.length - MAX_SHOWN} more` : '';
+  return ` Other users are refused, too: ${users.slice(0, MAX_SHOWN).join(', ')}${more}.`;
 }

@@ -3,11 +3,11 @@ import type { QueueLag } from '../../client/admin/backlog.ts';
 import { DISCARDED_HALF_MESSAGES_TOPIC } from '../../protocol/names.ts';
 import type { FilterUse, OpenTransactions } from '../../protocol/operations/diagnosis.ts';
 import type { PopCounts } from '../../protocol/operations/pops.ts';
-import type { Problem } from '../api/overview.ts';
 import type { Remedy } from '../api/queues.ts';
 import { backlogFindings, policyOf } from './backlog-findings.ts';
 import type { ClusterDiagnosis } from './diagnosis.ts';
 import { handlerCause, refusalCause } from './evidence.ts';
+import { type Finding, longestOf } from './finding.ts';
 
 /* Faults in which no request fails. A finding is a problem on the overview, and a cause on the page of its topic or consumer group. */
 
@@ -17,8 +17,6 @@ const MIN_SKIPPED = 20;
 interface Viewer {
   readonly isReadOnly: boolean;
 }
-
-export type Finding = Omit<Problem, 'forMs'> & { readonly forMs?: number };
 
 const about = (page: 'topic' | 'group', name: string): Pick<Finding, 'object' | 'link' | 'severity'> => ({
   object: name,
@@ -73,7 +71,7 @@ export function filterFindings(filters: readonly FilterUse[], viewer: Viewer, mi
     const use = uses.reduce((a, b) => (b.skipped > a.skipped ? b : a));
     const cause = `The filter for ${use.topic} (${filterText(use, viewer)}) has skipped ${counted(use.skipped, 'message')} and matched none.`;
     const remedy = `${cause} Unless matches are rare, compare it with the tags and properties of the messages, letter case included. Then reset the offsets to get the skipped ones.`;
-    return { ...about('group', group), kind: 'filterMatchesNothing', title: 'Filter matches nothing', remedy };
+    return { ...about('group', group), kind: 'filterMatchesNothing', title: 'Filter matches nothing', remedy, ...longestOf(uses) };
   });
 }
 
@@ -87,7 +85,7 @@ export function ackFindings(unacknowledged: ClusterDiagnosis['unacknowledged']):
     const others = consumers.length === 1 ? '' : ` The group has ${consumers.length} such workers.`;
     const why = isManual ? ACK_REMEDY : 'its handler hangs or blocks the process, so look at its log and restart it';
     const remedy = `The worker ${consumer} has let ${counted(expired, 'message')} expire, and acknowledged ${acked}: ${why}.${others} Expired messages are delivered again, and end as dead letters.`;
-    return { ...about('group', group), kind: 'notAcknowledged', title: 'Messages not acknowledged', remedy };
+    return { ...about('group', group), kind: 'notAcknowledged', title: 'Messages not acknowledged', remedy, ...longestOf(consumers) };
   });
 }
 
@@ -108,9 +106,10 @@ export function subscriptionFindings({ partlyRead, unlikeFilters }: Pick<Cluster
 
 /** Fair groups with more waiting jobs or keys than their leaders have room for. */
 export function fairnessFindings({ outOfRoom, unfair }: Pick<ClusterDiagnosis, 'outOfRoom' | 'unfair'>): Finding[] {
-  const ignored = unfair.map(({ group, topic }): Finding => {
+  const ignored = unfair.map((row): Finding => {
+    const { group, topic } = row;
     const remedy = `Its workers read ${topic} in order by queue, so keys take no turns and their limits do not apply. \`ledgermq group set ${group} --order key\` keeps the order of each key, and allows both.`;
-    return { ...about('group', group), kind: 'fairnessIgnored', title: 'Fairness has no effect', remedy };
+    return { ...about('group', group), kind: 'fairnessIgnored', title: 'Fairness has no effect', remedy, ...longestOf([row]) };
   });
   const full = outOfRoom.map(({ group, topic, queues }): Finding => {
     const cause = `The broker has no room for more waiting jobs or ordering keys in ${counted(queues, 'queue')} of ${topic}, so later jobs there get no turn until earlier ones are done.`;
@@ -165,25 +164,29 @@ export interface Cause {
 /**
  * The evidence and the findings about a consumer group, with the cause of its lag. If none says anything, the reader wants to know why no
  * messages come: then a few skipped messages count, and so do the findings about its topics.
+ * @param listed the problems on the same page, which the cause names instead of repeating them; null: the page is about this group alone
  */
 export function withFindings(
   cause: Cause | null,
   diagnosis: ClusterDiagnosis,
   { group, queues, pop }: { readonly group: string; readonly queues: readonly QueueLag[]; readonly pop: PopCounts | null },
   viewer: Viewer,
+  listed: readonly Finding[] | null = null,
 ): string | null {
   const isOwn = (row: { readonly group: string }): boolean => row.group === group;
   const textsOf = (findings: readonly Finding[]): string[] => findings.map(({ remedy }) => remedy);
   const expiries = textsOf(ackFindings(diagnosis.unacknowledged.filter(isOwn)));
   const reads = (name: string): boolean => queues.some(({ topic }) => topic === name);
   const text = cause?.text ?? null;
-  const isDeserted = [NO_CONSUMER, NO_WORKER].some((start) => text?.startsWith(start));
+  const isDeserted = saysDeserted(text);
+  const once = (sentence: string): string => referenceTo(sentence, group, listed ?? []) ?? sentence;
   const refused = refusalCause(diagnosis, isOwn);
   // A consumer that is refused at its login or its route has not named its group yet.
+  // Any group's consumer may have failed to log in, so a list of groups leaves that to loginAdvice().
   const early = isDeserted
-    ? refusalCause(diagnosis, ({ operation, topic }) => operation === 'hello' || (operation === 'route' && reads(topic)))
+    ? refusalCause(diagnosis, ({ operation, topic }) => (operation === 'hello' ? listed === null : operation === 'route' && reads(topic)))
     : null;
-  const hint = early === null ? text : `${text} If one is running, this may be why. ${early}`;
+  const hint = early === null ? text : `${text} If one is running, this may be why. ${once(early)}`;
   const isMeasured = cause?.kind === 'measured';
   const mayRetry = pop === null ? cause !== null || queues.some(({ lag }) => lag > 0) : pop.retrying > 0;
   const handlerErrors = diagnosis.handlerErrors.filter(({ client }) => client === (cause?.worker ?? client));
@@ -204,10 +207,26 @@ export function withFindings(
     ...textsOf(backlogFindings(diagnosis).filter(({ object }) => object === group)),
     ...textsOf(retentionFindings(diagnosis, group, queues)),
   ];
-  if (texts.length > 0) return texts.join(' ');
-  return (
+  if (texts.length > 0) return texts.map(once).join(' ');
+
+  const ofTopics =
     refusalCause(diagnosis, (row) => row.group === '' && reads(row.topic)) ??
-    topicFindings(diagnosis).find(({ object }) => reads(object))?.remedy ??
-    null
-  );
+    topicFindings(diagnosis).find(({ object }) => reads(object))?.remedy;
+  return ofTopics === undefined ? null : once(ofTopics);
+}
+
+const saysDeserted = (cause: string | null): boolean => [NO_CONSUMER, NO_WORKER].some((start) => cause?.startsWith(start));
+
+/** @returns null unless one of the problems says the same */
+function referenceTo(text: string, group: string, listed: readonly Finding[]): string | null {
+  const problem = listed.find(({ remedy }) => remedy.startsWith(text));
+  if (problem === undefined) return null;
+  return `See the problem “${problem.title}”${problem.object === group ? '' : ` of ${problem.object}`}.`;
+}
+
+/** A refused connection that may explain groups without consumers, and is too rare to be a problem. */
+export function loginAdvice(diagnosis: ClusterDiagnosis, causes: readonly (string | null)[], listed: readonly Finding[]): string[] {
+  const refused = refusalCause(diagnosis, ({ operation }) => operation === 'hello');
+  if (refused === null || !causes.some(saysDeserted) || referenceTo(refused, '', listed) !== null) return [];
+  return [`This may be why a group has no consumer. ${refused}`];
 }

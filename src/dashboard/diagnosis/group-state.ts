@@ -22,6 +22,7 @@ import { troubleCause } from '../texts/health-texts.ts';
 import { blockedKeysCause, withKeys } from './blocked-keys.ts';
 import { busyKeyCause, keysOfFairTopics } from './busiest-keys.ts';
 import { blockingQueue, hotQueue, type KeyHold, known, likelyCause } from './cause.ts';
+import { withCrashes } from './crash-cause.ts';
 import type { Cause } from './findings.ts';
 import { waitsAtSeal, withHandover } from './handover-cause.ts';
 import { sampleKeys } from './hot-key.ts';
@@ -110,22 +111,22 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
   const keys = hot === null ? null : await sampleKeys(cluster, hot);
   const symptoms = { ...workload, group, queues, members, trend, pace, retries, recentRetries, strategy, ...retryingOf([backlog]) };
   const isUnused = controls !== null && details.parts.length + details.failed.length === 0;
+  const held = { isStalled: queue?.trouble?.kind === 'stalled', keyHold: keyHoldOf(controls, pop, busiestKeys), blocked, keys };
+  const cause =
+    (isFlowBlocking ? null : ofQueue) ??
+    streamCause(stream) ??
+    (heldBack && heldCause(heldBack, queue)) ??
+    known(isUnused ? UNUSED : unanswered(failed, symptoms)) ??
+    deathsCause(queue ?? stream, backlog.ageMs) ??
+    likelyCause({ ...symptoms, ...held, idleMs: backlogs.idleMs(group) }) ??
+    known(queue?.trouble ? troubleCause(queue.trouble) : null);
   return {
     ...symptoms,
     deadLetters: state?.deadLetters ?? null,
     ...(expired > 0 && { expired }),
     ...(filtered > 0 && { filtered }),
     controls,
-    cause: withHandover(
-      (isFlowBlocking ? null : ofQueue) ??
-        streamCause(stream) ??
-        (heldBack && heldCause(heldBack, queue)) ??
-        known(isUnused ? UNUSED : unanswered(failed, symptoms)) ??
-        deathsCause(queue ?? stream, backlog.ageMs) ??
-        likelyCause({ ...symptoms, idleMs: backlogs.idleMs(group), keyHold: keyHoldOf(controls, pop, busiestKeys), blocked, keys }) ??
-        known(queue?.trouble ? troubleCause(queue.trouble) : null),
-      details.parts,
-    ),
+    cause: withHandover(await withCrashes(cluster, queue, cause), details.parts),
     ...(queue !== undefined && { queue }),
     ...(stream !== undefined && { stream }),
     ...(failed.length > 0 && { isPartial: true }),

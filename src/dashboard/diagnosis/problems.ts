@@ -1,11 +1,13 @@
 import type { ReplicaView } from '../../client/admin/replicas.ts';
+import { isSend, Op } from '../../protocol/operations.ts';
 import type { ReplicaRow } from '../api/brokers.ts';
 import type { Trend } from '../api/common.ts';
 import type { Problem, Sends } from '../api/overview.ts';
 import type { TopicState } from '../readings/lists.ts';
 import { formatDuration } from '../texts/format.ts';
 import type { ClusterDiagnosis } from './diagnosis.ts';
-import type { Finding } from './findings.ts';
+import type { Finding } from './finding.ts';
+import { longestOf } from './finding.ts';
 import { LIMITS } from './limits.ts';
 import { storesNothing } from './replica-states.ts';
 
@@ -26,8 +28,8 @@ export class ProblemAges {
     this.#lookedMs = nowMs;
     const since = new Map(problems.map(({ kind, object }) => [`${kind}/${object}`, this.#since.get(`${kind}/${object}`) ?? nowMs]));
     this.#since = since;
-    return problems.map((problem) => {
-      const seenMs = nowMs - (since.get(`${problem.kind}/${problem.object}`) ?? nowMs);
+    return problems.map(({ seenAtMs = nowMs, ...problem }) => {
+      const seenMs = nowMs - Math.min(seenAtMs, since.get(`${problem.kind}/${problem.object}`) ?? nowMs);
       return { ...problem, forMs: Math.max(problem.forMs ?? 0, seenMs), ...(problem.forMs === undefined && { mayBeOlder: true }) };
     });
   }
@@ -180,15 +182,21 @@ export function placementProblems(views: readonly ReplicaView[]): Finding[] {
   });
 }
 
+/** Clients wait or ask elsewhere after these, and the send succeeds. The alert LedgerMQSendErrors leaves them out, too. */
+export const HARMLESS: ReadonlySet<string> = new Set(['NOT_LEADER', 'NOT_READY', 'QUOTA_EXCEEDED', 'ROUTE_CHANGED']);
+
+const SENDS: ReadonlySet<string> = new Set(Object.entries(Op).flatMap(([name, op]) => (isSend(op) ? name : [])));
+
 /** Problems of producers. @param sends by broker group */
-export function sendProblems(sends: ReadonlyMap<string, Sends>): Finding[] {
+export function sendProblems(sends: ReadonlyMap<string, Sends>, { refusalsAt }: Pick<ClusterDiagnosis, 'refusalsAt'>): Finding[] {
   return [...sends].flatMap(([brokerName, { count, p99Ms, failed, refused }]) => {
     const about = { object: brokerName, link: { page: 'brokers', name: brokerName }, severity: 'warning' } as const;
     const found: Finding[] = [];
     if (failed > count * LIMITS.failedSends) {
       const codes = refused.map(({ code }) => code).join(', ');
       const remedy = `${failed} of ${count} sends failed in the last 5 minutes: ${codes}. The errors of the producers say more.`;
-      found.push({ ...about, kind: 'sendErrors', title: 'Sends refused', remedy });
+      const failures = (refusalsAt.get(brokerName) ?? []).filter(({ operation, code }) => SENDS.has(operation) && !HARMLESS.has(code));
+      found.push({ ...about, kind: 'sendErrors', title: 'Sends refused', remedy, ...longestOf(failures) });
     }
     if (p99Ms === null || p99Ms > LIMITS.sendP99Ms) {
       const remedy = 'More than 1% of the sends took over a second. Look at the disks and the network of the replicas.';

@@ -2,7 +2,7 @@ import { counted } from '../../base/counted.ts';
 import { lostResultsText } from '../../protocol/backlog-texts.ts';
 import type { LostResults } from '../../protocol/operations/retentions.ts';
 import type { ClusterDiagnosis } from './diagnosis.ts';
-import type { Finding } from './findings.ts';
+import type { Finding } from './finding.ts';
 
 type Diagnosed = Pick<ClusterDiagnosis, 'retention'>;
 
@@ -17,7 +17,15 @@ export function resultFindings({ retention }: Diagnosed): Finding[] {
     if (results?.lost === undefined || results.isDefault) return [];
     const remedy = lossText(object, results.lost);
     return [
-      { kind: 'resultsLost', severity: 'warning', title: 'Results deleted early', object, link: { page: 'brokers', name: object }, remedy },
+      {
+        kind: 'resultsLost',
+        severity: 'warning',
+        title: 'Results deleted early',
+        object,
+        link: { page: 'brokers', name: object },
+        remedy,
+        seenAtMs: results.lost.logTimeMs,
+      },
     ];
   });
 }

@@ -2,7 +2,7 @@ import { LevelOf } from '../../broker/settings/state/feature-level.ts';
 import type { ReplicaView } from '../../client/admin/replicas.ts';
 import type { RaftStatus } from '../../protocol/operations/replicas.ts';
 import type { BrokerGroupSummary } from '../api/overview.ts';
-import type { Finding } from '../diagnosis/findings.ts';
+import type { Finding } from '../diagnosis/finding.ts';
 
 /** As in the alert LedgerMQArchiveBehind. */
 export const BEHIND_MS = 5 * 60_000;
@@ -47,10 +47,11 @@ export function archiveProblems(views: readonly ReplicaView[]): Finding[] {
     }
     if (archive !== undefined && archive.error !== '') {
       const remedy = `${archive.error.charAt(0).toUpperCase()}${archive.error.slice(1)}.`;
-      found.push({ ...about, kind: 'archiveFails', title: 'Archive fails', remedy });
+      const age = archive.lagMs > 0 && { forMs: archive.lagMs };
+      found.push({ ...about, kind: 'archiveFails', title: 'Archive fails', remedy, ...age });
     } else if (archive !== undefined && archive.lagMs > BEHIND_MS) {
       const remedy = 'A restore would lose the newest messages. `ledgermq archive status` shows whether the upload catches up.';
-      found.push({ ...about, kind: 'archiveBehind', title: 'Archive behind', remedy });
+      found.push({ ...about, kind: 'archiveBehind', title: 'Archive behind', remedy, forMs: archive.lagMs });
     } else if (isChecking(leader)) {
       const remedy = 'The new leader is still looking for lost objects in the archive. `ledgermq archive sync` waits for the result.';
       found.push({ ...about, kind: 'archiveUnchecked', title: 'Archive not checked yet', remedy });

@@ -2,7 +2,7 @@ import { askAll, type FailedGroup, type GroupPort } from '../../client/admin/eve
 import { isFromOlderBroker } from '../../client/older-brokers.ts';
 import { HEALTH_STEP_MS, type QueueHealth, TROUBLES, type Trouble } from '../../protocol/operations/job-health.ts';
 import { Op, type RequestBody, type ResponseBody } from '../../protocol/operations.ts';
-import type { QueueRow, QueueTrouble } from '../api/queues.ts';
+import type { QueueCrashes, QueueRow, QueueTrouble } from '../api/queues.ts';
 import { ANSWER_MS } from '../cluster.ts';
 
 const STEPS_PER_MINUTE = 60_000 / HEALTH_STEP_MS;
@@ -44,6 +44,12 @@ function troubleOf({ trouble, topic, isStream }: Part): QueueTrouble[] {
   return [{ ...basic, kind: TROUBLES.find((kind) => kind === exactKind) ?? basic.kind, topic, ...(isStream && { isStream }) }];
 }
 
+function crashesOf(parts: readonly Part[]): QueueCrashes | undefined {
+  const all = parts.flatMap(({ crashes, topic, brokerName }) => (crashes ? { ...crashes, topic, brokerName } : []));
+  const [worst] = all.toSorted((a, b) => b.deaths - a.deaths);
+  return worst && { ...worst, jobs: sumOf(all.map(({ jobs }) => jobs)) };
+}
+
 export const rankOf = (kind: Trouble): number => TROUBLES.indexOf(kind);
 
 const sumOf = (values: readonly number[]): number => values.reduce((sum, value) => sum + value, 0);
@@ -55,14 +61,17 @@ function rowOf(group: string, parts: readonly Part[], hasOlder: boolean): QueueR
   const [worst] = troubles.sort((a, b) => rankOf(a.kind) - rankOf(b.kind));
   const heldBy = parts.find((part) => part.heldBy !== undefined)?.heldBy ?? null;
   const hasNewDeadLetters = parts.some((part) => part.hasNewDeadLetters);
-  const [finished, failed] = [addSteps(parts.map((part) => part.finished)), addSteps(parts.map((part) => part.failed))];
+  const crashes = crashesOf(parts);
+  const isCalm = heldBy !== 'pause' && !hasNewDeadLetters && crashes === undefined;
+  const finished = addSteps(parts.map((part) => part.finished));
+  const failed = addSteps(parts.map((part) => part.failed));
   return {
     group,
     topics: [...new Set(parts.map(({ topic }) => topic))],
     trouble: worst === undefined ? null : { ...worst, forMs: Math.max(...troubles.map(({ forMs }) => forMs)) },
     isJudged: worst !== undefined || (!hasOlder && parts.every(({ isJudged }) => isJudged)),
     heldBy,
-    rank: worst === undefined ? TROUBLES.length + Number(heldBy !== 'pause' && !hasNewDeadLetters) : rankOf(worst.kind),
+    rank: worst === undefined ? TROUBLES.length + Number(isCalm) : rankOf(worst.kind),
     waiting: total('waiting'),
     dependent: total('dependent'),
     inProgress: total('inProgress'),
@@ -71,6 +80,7 @@ function rowOf(group: string, parts: readonly Part[], hasOlder: boolean): QueueR
     deadLetters: sumOf([...new Map(parts.map(({ brokerName, deadLetters }) => [brokerName, deadLetters])).values()]),
     ...(hasNewDeadLetters && { hasNewDeadLetters }),
     ...(parts.some((part) => part.isProgressing) && { isProgressing: true }),
+    ...(crashes !== undefined && { crashes }),
     // A worker is connected to each broker group of its queue.
     workers: Math.max(...parts.map(({ workers }) => workers)),
     finishedPerMin: perMinute(finished),

@@ -8,10 +8,15 @@ interface Words {
   readonly cause: string;
 }
 
+const SKIPS = 'A schedule skips every occurrence, because its last job hangs or keeps failing. `ledgermq schedule list` names it.';
+
 const OF_JOBS: Readonly<Record<Trouble, Words>> = {
   noWorker: { title: 'No worker', cause: 'No worker is connected. Start one.' },
   failing: { title: 'Jobs fail', cause: 'Most jobs fail.' },
-  stalled: { title: 'Stalled', cause: 'Jobs could run, but no worker takes them.' },
+  stalled: {
+    title: 'Stalled',
+    cause: 'Jobs could run, but no worker takes them. If the running jobs are long, let their handlers call `setProgress()`.',
+  },
   postponed: {
     title: 'All jobs postponed',
     cause: 'The workers postpone every job with giveBack() or backOff(), and finish none. Look at what they wait for.',
@@ -20,8 +25,7 @@ const OF_JOBS: Readonly<Record<Trouble, Words>> = {
   expiring: { title: 'Jobs expire', cause: 'Most jobs expire before a worker starts them. Add workers, or give the jobs a longer ttlMs.' },
   skipping: {
     title: 'Schedule skips',
-    cause:
-      'A schedule skips every occurrence, because its last job hangs or keeps failing. `ledgermq schedule list` names it. Mend or remove that job.',
+    cause: `${SKIPS} Mend or remove that job, or let it call \`setProgress()\` if it is only long.`,
   },
   unknownTag: {
     title: 'Unknown tag',
@@ -46,6 +50,7 @@ const OF_STREAMS: Readonly<Record<Trouble, Words>> = {
   noWorker: { title: 'No consumer', cause: 'No consumer is connected. Start one.' },
   failing: { title: 'Messages fail', cause: 'Most messages fail. Their retries and dead letters are no part of the lag.' },
   stalled: { title: 'Stalled', cause: 'Messages wait, but no member commits any.' },
+  skipping: { title: 'Schedule skips', cause: `${SKIPS} Mend or remove that job.` },
   paused: { title: 'Paused for long', cause: 'Messages have waited in a pause for over half an hour.' },
   expiring: {
     title: 'Messages expire',
@@ -68,9 +73,11 @@ export const troubleCause = (trouble: QueueTrouble): string =>
 const HOLDS = { pause: 'Paused', limit: 'At its limit', keyLimit: 'A key is at its limit' } as const;
 
 /** A few words. @param isPartial a broker group did not answer */
-export function healthText({ trouble, isJudged, heldBy, dependent, hasNewDeadLetters }: QueueRow, isPartial: boolean): string {
+export function healthText(queue: QueueRow, isPartial: boolean): string {
+  const { trouble, isJudged, heldBy, dependent, hasNewDeadLetters, crashes } = queue;
   if (trouble !== null) return troubleTitle(trouble);
   if (isPartial || !isJudged) return 'Not known yet';
+  if (crashes !== undefined && heldBy !== 'pause') return 'Workers die';
   if (hasNewDeadLetters && heldBy !== 'pause') return 'New dead letters';
   return heldBy !== null ? HOLDS[heldBy] : dependent > 0 ? 'Waits for other jobs' : 'Healthy';
 }

@@ -27,6 +27,8 @@ const filterUse = map({
   /** Messages that this leader has passed over before the first match. */
   skipped: u53,
   hasMatched: bool,
+  /** Time since the first of them. */
+  forMs: optional(u53),
 });
 export type FilterUse = Value<typeof filterUse>;
 
@@ -52,6 +54,8 @@ const refused = map({
   group: name,
   user: name,
   count: u53,
+  /** Time since the first one. */
+  forMs: optional(u53),
   /** Whether one client has been refused again and again, until now. */
   isOngoing: bool,
   /** Whether an application could not connect, send or consume. Otherwise the request was administrative. */
@@ -80,7 +84,7 @@ const outOfRoom = map({ group: name, topic: name, queues: u32 });
 export type OutOfRoom = Value<typeof outOfRoom>;
 
 /** A fair group whose consumers ask for order by queue. Their pops ignore fairness and the limits of keys. */
-const unfair = map({ group: name, topic: name });
+const unfair = map({ group: name, topic: name, forMs: optional(u53) });
 export type Unfair = Value<typeof unfair>;
 
 /** A topic with messages that no consumer group reads. `isExpiring`: retention deletes the oldest soon. */
@@ -97,8 +101,11 @@ const diagnosis = map({
   transactions: list(openTransactions, MAX_DIAGNOSED),
   /** Topics whose sends keep waiting for a quota. `cause` is the text of the last refusal. */
   throttled: list(map({ topic: name, refused: u53, forMs: u53, cause: text }), MAX_DIAGNOSED),
-  /** Pop consumers that have let more messages expire than they have acknowledged. */
-  unacknowledged: list(map({ group: name, consumer: name, isManual: bool, expired: u53, acknowledged: u53 }), MAX_DIAGNOSED),
+  /** Pop consumers that have let more messages expire than they have acknowledged. `forMs`: since the first one. */
+  unacknowledged: list(
+    map({ group: name, consumer: name, isManual: bool, expired: u53, acknowledged: u53, forMs: optional(u53) }),
+    MAX_DIAGNOSED,
+  ),
   /** At most one of each for a group. Brokers of earlier releases have no such lists. */
   partlyRead: optional(list(partlyRead, MAX_DIAGNOSED)),
   unlikeFilters: optional(list(unlikeFilters, MAX_DIAGNOSED)),

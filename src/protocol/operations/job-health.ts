@@ -1,4 +1,5 @@
-import { bool, list, map, oneOf, optional, text, u32, u53, type Value } from '../schema.ts';
+import { messageOffset } from '../offset-fields.ts';
+import { bool, list, map, oneOf, optional, text, u16, u32, u53, type Value } from '../schema.ts';
 import { name, operation } from './operation.ts';
 
 /** What can be wrong with a job queue or a stream, the most urgent first. src/broker/jobs/health/rule.ts defines them. */
@@ -39,6 +40,10 @@ export const HEALTH_STEPS = 30;
 /** Of job queues, and again of streams. A leader needs about 4 KB for each. Further ones are judged by their oldest message. */
 export const MAX_WATCHED = 10_000;
 
+/** The job with which most workers have died in a row. `jobs` counts all with which three or more have. */
+const crashes = map({ queueId: u16, offset: messageOffset, deaths: u32, jobs: u32 });
+export type Crashes = Value<typeof crashes>;
+
 const queueHealth = map({
   group: name,
   topic: name,
@@ -56,6 +61,7 @@ const queueHealth = map({
   hasNewDeadLetters: optional(bool),
   /** Running jobs have just reported their progress. */
   isProgressing: optional(bool),
+  crashes: optional(crashes),
   workers: u32,
   /** The control that holds jobs back. */
   heldBy: optional(oneOf('pause', 'limit', 'keyLimit')),

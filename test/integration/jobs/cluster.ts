@@ -24,6 +24,8 @@ export interface Cluster {
   readonly warnings: readonly string[];
   nowMs(): number;
   sleep(ms: number): Promise<void>;
+  /** Runs a program in a process of its own, which `kill` ends at once. */
+  spawn(name: string, program: (client: LedgerClient, kill: () => void) => Promise<void>): void;
   start(brokerName: string): void;
   /** @param how `power`: its connections fall silent instead of closing */
   kill(brokerName: string, how?: 'kill' | 'power'): void;
@@ -80,6 +82,15 @@ export async function simulate<T>(
       warnings,
       nowMs: () => scheduler.nowUs / 1_000,
       sleep: (ms) => sleep(io, ms),
+      spawn(name, program) {
+        const disk = new SimDisk(name, scheduler);
+        const spawned = new SimProcess(processes.size + 1, name, scheduler, net, disk, (_, error) => fail(error));
+        processes.set(name, spawned);
+        spawned.start((io) => {
+          const own = { ...options, io };
+          program(new LedgerClient(own), () => spawned.kill('kill')).catch(fail);
+        });
+      },
       start,
       empty: (brokerName) => processes.get(brokerName)?.replaceDisk(new SimDisk(brokerName, scheduler)),
       links: net.links,

@@ -63,8 +63,9 @@ export class SecureBroker {
     return cli(args, this.env);
   }
 
-  session(): Promise<AdminSession> {
-    return AdminSession.connect(brokersOf({ env: this.env } as Context, { json: true }));
+  /** @param context one that login() has saved */
+  session(context?: string): Promise<AdminSession> {
+    return AdminSession.connect(brokersOf({ env: this.env } as Context, { json: true, ...(context && { context }) }));
   }
 
   async exported(topic: string, ...args: string[]): Promise<MessageLine[]> {

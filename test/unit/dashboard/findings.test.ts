@@ -29,6 +29,8 @@ async function page<P extends PageName>(name: P, fields: Record<string, string> 
 }
 const problems = async (): Promise<string[]> =>
   (await page('overview')).problems.map(({ kind, object, remedy }) => `${kind} ${object}: ${remedy}`);
+const ages = async (): Promise<unknown[]> =>
+  (await page('overview')).problems.map(({ kind, forMs, mayBeOlder }) => (mayBeOlder ? [kind, 'not known'] : [kind, forMs]));
 const cause = async (): Promise<string | null> => (await page('group', { group: 'g' })).cause;
 const only = (pattern: RegExp): unknown[] => [expect.stringMatching(pattern)];
 
@@ -113,6 +115,8 @@ describe('a filter', () => {
     broker.ask(session, Op.groupHeartbeat, { ...member, epoch, tags: ['other', 'payed'] });
     expect(await problems()).toEqual(only(/^filterMatchesNothing g: The filter for jobs \(tags payed\) has skipped 30 messages/));
     expect(await page('group', { group: 'g' })).toMatchObject({ filters: [{ topic: 'jobs', text: 'tags payed' }] });
+    pass(4_000);
+    expect(await ages()).toEqual([['filterMatchesNothing', 4_000]]);
     pull('paid');
     expect(await problems()).toEqual([]);
   });
@@ -169,6 +173,8 @@ describe('a pop consumer', () => {
       const again = await pop({ consumer });
       expect(await problems()).toEqual(only(/^notAcknowledged g: .*worker-1 has let 1 message expire, and acknowledged none/));
       expect(await cause()).toContain('has let 1 message expire');
+      pass(3_000);
+      expect(await ages()).toEqual([['notAcknowledged', 3_000]]);
       ack(again);
       expect([await cause(), await problems()]).toEqual([null, []]);
     },
@@ -281,6 +287,52 @@ describe('refusals', () => {
     expect((await page('overview')).refusals).toEqual([]);
   });
 
+  test('that are a problem have their age, and the cause of their group does not repeat them', async () => {
+    send(1);
+    await cluster.commit('g', 'jobs', 'a', 0, 0);
+    for (let step = 0; step < 20; step++) {
+      refuse();
+      pass(10_000);
+    }
+
+    expect(await ages()).toEqual([['refused', 200_000]]);
+    expect((await page('overview')).toWatch).toMatchObject([{ cause: 'See the problem “Requests refused”.' }]);
+  });
+
+  describe('of a login', () => {
+    const failLogin = (user: string): void => {
+      const asker = { clientId: '', agent: '', address: '10.0.0.5', identity: { user } };
+      broker.broker.refusals.refused(asker, { op: Op.hello, body: {} }, 'AUTHENTICATION_FAILED', 'wrong password');
+    };
+    const sentences = async (): Promise<string[]> => {
+      const { problems, toWatch, advice = [] } = await page('overview');
+      expect(toWatch).toHaveLength(3);
+      const all = [...problems.map(({ remedy }) => remedy), ...toWatch.map(({ cause }) => cause ?? ''), ...advice];
+      return all.filter((text) => text.includes('wrong password'));
+    };
+    beforeEach(async () => {
+      send(1);
+      for (const group of ['g', 'h', 'i']) await cluster.commit(group, 'jobs', 'a', 0, 0);
+      pass(400_000);
+    });
+
+    test('are said once on the overview, with the users', async () => {
+      for (let step = 0; step < 3; step++) {
+        pass(2_000);
+        for (const user of ['shop', 'billing']) failLogin(user);
+      }
+
+      expect(await sentences()).toEqual(only(/^A connection of user shop from 10.0.0.5 .* too: billing\.$/));
+      expect(await cause()).toMatch(/^No consumer .* this may be why. A connection of user shop/);
+    });
+
+    test('that are too rare for a problem are one note', async () => {
+      failLogin('shop');
+
+      expect(await sentences()).toEqual(only(/^This may be why a group has no consumer. A connection of user shop/));
+    });
+  });
+
   test('and errors of handlers quote nothing to read-only viewers', async () => {
     refuse();
     broker.ask(session, Op.groupHandlerError, { group: 'g', topic: 'jobs', reason: 'secret' });
@@ -338,6 +390,8 @@ test('a fair group is a problem while its consumers ask for order by queue', asy
   await pop();
   expect(await problems()).toEqual(only(/^fairnessIgnored g: .*jobs.*group set g --order key/));
   expect(broker.lastEvents.get('fairness ignored')).toMatchObject({ group: 'g', topic: 'jobs' });
+  pass(4_000);
+  expect(await ages()).toEqual([['fairnessIgnored', 4_000]]);
   broker.ask(session, Op.groupLimit, { group: 'g', limit });
   expect(await problems()).toEqual([]);
 });

@@ -135,11 +135,15 @@ test('refused and slow sends are problems, but not those that are only sent else
     group('d', -1, 'BUSY', 1),
     older,
   ];
-  expect(sendProblems(sendsOf(answers)).map(({ kind, object }) => `${kind} ${object}`)).toEqual([
-    'sendErrors b',
-    'sendSlow c',
-    'sendSlow d',
-  ]);
+  const refusals = [
+    { code: 'BUSY', operation: 'sendJobs', forMs: 90_000 },
+    { code: 'BUSY', operation: 'pop', forMs: 400_000 },
+    { code: 'QUOTA_EXCEEDED', operation: 'send', forMs: 500_000 },
+  ];
+
+  const problems = sendProblems(sendsOf(answers), { refusalsAt: new Map([['b', refusals]]) });
+  expect(problems.map(({ kind, object }) => `${kind} ${object}`)).toEqual(['sendErrors b', 'sendSlow c', 'sendSlow d']);
+  expect(problems[0]?.forMs).toBe(90_000);
 });
 
 test('a replica that went down keeps its address', async () => {

@@ -1,6 +1,6 @@
 import type { Task } from '../../../base/task.ts';
 import { retryTopicOf } from '../../../protocol/names.ts';
-import type { QueueHealth } from '../../../protocol/operations/job-health.ts';
+import type { Crashes, QueueHealth } from '../../../protocol/operations/job-health.ts';
 import { MAX_LISTED_TOPICS } from '../../../protocol/operations/pops.ts';
 import type { BrokerContext } from '../../context.ts';
 import type { Pause } from '../../controls/state/group-controls.ts';
@@ -15,6 +15,7 @@ import type { StuckSchedules } from '../../schedules/stuck.ts';
 import type { TopicState } from '../../topics/state/topics.ts';
 import { stateOfCheckpoint } from '../job-state.ts';
 import type { Attempts } from './attempts.ts';
+import { CrashSummary } from './crashes.ts';
 import { countSealed } from './sealed.ts';
 
 /** The figures that are compared over time. Those from `arrived` on are counters. */
@@ -55,6 +56,7 @@ export interface Reading {
   readonly blocked: number;
   /** Jobs that wait for older ones in the topic's former queues. */
   readonly sealed: number;
+  readonly crashes: Crashes | undefined;
   readonly heldBy: QueueHealth['heldBy'];
   /** The group or its keys have a rate or a concurrency. */
   readonly hasLimit: boolean;
@@ -85,7 +87,8 @@ export function* judgedTopicsOf({ scheduler, state }: BrokerContext, group: Grou
 export function* readQueue(sources: HealthSources, group: GroupState, topic: TopicState): Task<Reading> {
   const { context, pops, retryCounts, stuckSchedules } = sources;
   const { clock, observations, state } = context;
-  const { arrived, retrying, heldByKeys, behindFlows, ...jobs } = yield* countJobs(context, group, topic);
+  const crashes = new CrashSummary(pops.registry);
+  const { arrived, retrying, heldByKeys, behindFlows, ...jobs } = yield* countJobs(context, group, topic, crashes);
   const attempts = observations.attempts.of(group, topic);
   const ofStream = isStream(context, group);
   const readsTopic = ({ topics }: KnownConsumer): boolean => topics.has(topic.name) || topics.size === MAX_LISTED_TOPICS;
@@ -114,6 +117,7 @@ export function* readQueue(sources: HealthSources, group: GroupState, topic: Top
     workers,
     consumers,
     sealed,
+    crashes: crashes.description(),
     heldBy: pause !== null ? 'pause' : isLimited ? 'limit' : heldByKeys > 0 ? 'keyLimit' : undefined,
     hasLimit: [share?.limit, share?.limit.perKey].some((limit) => limit !== undefined && limit.messages + limit.concurrency > 0),
     hasLanes: share?.limit.perKey !== undefined || topic.priorities > 0,
@@ -142,7 +146,12 @@ function* finishedIn(context: BrokerContext, group: GroupState, topic: TopicStat
 type Count = 'arrived' | 'unfinished' | 'inProgress' | 'retrying' | 'dueRetries' | 'postponed' | 'dependent' | 'heldByKeys' | 'blocked';
 
 /** `behindFlows` are the jobs behind a sleeping job of their key. They wait by intent, so they are not `blocked`. */
-function* countJobs(context: BrokerContext, group: GroupState, topic: TopicState): Task<Record<Count | 'behindFlows', number>> {
+function* countJobs(
+  context: BrokerContext,
+  group: GroupState,
+  topic: TopicState,
+  crashes?: CrashSummary,
+): Task<Record<Count | 'behindFlows', number>> {
   const { observations, replica, scheduler, state } = context;
   const sum = { arrived: 0, unfinished: 0, inProgress: 0, retrying: 0, dueRetries: 0, postponed: 0, dependent: 0, heldByKeys: 0 };
   const blocked = new BlockedKeySummary((checkpoint) => checkpoint.isSleeping && !observations.attempts.deadlocked.has(checkpoint));
@@ -156,6 +165,7 @@ function* countJobs(context: BrokerContext, group: GroupState, topic: TopicState
       blocked.add(popped, queue, logTimeMs, state.pop.room);
       for (const checkpoint of popped.checkpoints.values()) {
         const [jobState, left] = [stateOfCheckpoint(checkpoint, logTimeMs), checkpoint.leftFrom(queue.minOffset)];
+        crashes?.add(checkpoint, queue, logTimeMs);
         const isDue = checkpoint.invisibleUntilMs <= logTimeMs;
         if (jobState !== 'waiting') sum[isDue ? 'dueRetries' : jobState] += left;
         else if (!isDue) sum[checkpoint.isSleeping || observations.attempts.dependent.has(checkpoint) ? 'dependent' : 'postponed'] += left;

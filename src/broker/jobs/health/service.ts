@@ -65,7 +65,7 @@ export class HealthService {
   *#healthOf(group: GroupState, topic: TopicState, namesWorker: boolean): Task<QueueHealth> {
     const { replica, state } = this.#sources.context;
     const now = yield* readQueue(this.#sources, group, topic);
-    const { sample, unfinished, inProgress, dependent, heldBy } = now;
+    const { sample, unfinished, inProgress, dependent, heldBy, crashes } = now;
     const retrying = sample.retrying + now.dueRetries;
     const deadLetters = state.retries.countDead(group.name) ?? 0;
     const watched = this.watch.of(now);
@@ -81,6 +81,7 @@ export class HealthService {
       deadLetters,
       ...(deadLetters > 0 && sample.died > (watched?.samples[0]?.died ?? 0) && { hasNewDeadLetters: true }),
       ...(isProgressing(now) && { isProgressing: true }),
+      ...(crashes !== undefined && { crashes }),
       workers: now.consumers,
       ...(heldBy !== undefined && { heldBy }),
       ...reportOf(watched, lastKnownTrouble(row, possibleHoldOf(now), Math.floor(replica.logTimeMs())), namesWorker),

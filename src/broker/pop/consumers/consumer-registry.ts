@@ -41,6 +41,8 @@ export class KnownConsumer {
   delivered = 0;
   acknowledged = 0;
   expired = 0;
+  /** When the first of them was counted. */
+  expiredMs = 0;
   /** First attempts that have failed since its last acknowledgement. */
   readonly failures: Streak = new Streak();
   /** The last suspect that it got (../serving/redelivery.ts). */
@@ -152,6 +154,12 @@ export class ConsumerRegistry {
     if (consumer === undefined) return;
     this.#hold(consumer, queue, checkpoint);
     this.#expect(consumer, invisibleMs);
+  }
+
+  /** Notes that the invisible time of some messages has ended while the consumer held them. */
+  expired(consumer: KnownConsumer, count: number): void {
+    if (consumer.expired === 0) consumer.expiredMs = this.#clock.monotonicMs();
+    consumer.expired += count;
   }
 
   /** The consumer of this connection has closed. */

@@ -193,7 +193,7 @@ export class PopAttempts {
     const index = byKey === undefined ? null : KeyIndex.of(this.#popped(source));
     const left = choice?.offsets.length ?? index?.firstsIn(checkpoint, queue.minOffset) ?? checkpoint.left;
     const count = next.isSpent ? checkpoint.left : Math.min(left, givesSuspect ? 1 : maxMessages);
-    if (holder !== undefined) holder.expired += count;
+    if (holder !== undefined) registry.expired(holder, count);
     reservation.holdCheckpoint(checkpoint, count < left);
     if (next.isSpent || count === 0) {
       const report = next.isSpent && next.reason !== undefined ? { reason: next.reason, member: holder?.name ?? '' } : {};

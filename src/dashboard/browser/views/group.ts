@@ -104,7 +104,7 @@ function CauseStrip(props: ViewProps<'group'>): JSX.Element | null {
   // A blocked queue of a stream has its cause before the leader's judgement follows.
   const queue = props.answer.queue ?? (stream?.trouble || stream?.hasNewDeadLetters ? stream : undefined);
   if (cause === null) return null;
-  const isCalm = queue?.isJudged === true && queue.trouble === null && !queue.hasNewDeadLetters;
+  const isCalm = queue?.isJudged === true && queue.trouble === null && !queue.hasNewDeadLetters && !queue.crashes;
   return h(
     'div',
     { class: `strip cause ${isCalm ? 'calm' : queue?.trouble && severityOf(queue.trouble) === 'bad' ? 'bad' : ''}` },

@@ -69,6 +69,14 @@ function refusedText(sends: Sends | null): string {
   return sends === null ? UNKNOWN : sends.refused.map(({ code, count }) => `${formatCount(count)} ${code}`).join(', ') || 'none';
 }
 
+/** A shorter lower bound only says when the page was opened, and would make an old problem look new. */
+const MIN_BOUND_MS = 60_000;
+
+function ageText({ forMs, mayBeOlder }: Problem): string {
+  if (forMs === null || forMs < (mayBeOlder ? MIN_BOUND_MS : 1_000)) return '';
+  return `for ${mayBeOlder ? 'at least ' : ''}${formatDuration(forMs)}`;
+}
+
 /** One list. It also has the groups that have not been behind for long enough to raise an alert. */
 function problemsOf({ problems, toWatch }: OverviewPage): Problem[] {
   const ofGroups = toWatch.map((row) => ({ ...groupProblem(row, row.cause), ...(row.trouble && { severity: severityOf(row.trouble) }) }));
@@ -125,13 +133,7 @@ function Problems({ problems, watched }: { readonly problems: readonly Problem[]
           h(Status, { severity: problem.severity }, problem.title),
           h('span', { class: 'object' }, h(ProblemObject, { problem })),
           h('span', { class: 'secondary remedy' }, h(Sentence, { text: problem.remedy })),
-          h(
-            'span',
-            { class: 'secondary since' },
-            problem.forMs === null || problem.forMs < 1_000
-              ? ''
-              : `for ${problem.mayBeOlder ? 'at least ' : ''}${formatDuration(problem.forMs)}`,
-          ),
+          h('span', { class: 'secondary since' }, ageText(problem)),
         ),
       ),
     ),

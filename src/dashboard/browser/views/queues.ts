@@ -27,7 +27,7 @@ export function Health({ queue, isPartial }: { readonly queue: QueueRow; readonl
       h('bdi', { class: 'secondary' }, formatDuration(trouble.forMs)),
     );
   if (isPartial || !isJudged || heldBy === 'pause') return h('span', { class: 'secondary' }, text);
-  return h(Status, { severity: queue.hasNewDeadLetters ? 'warning' : 'good' }, text);
+  return h(Status, { severity: queue.hasNewDeadLetters || queue.crashes ? 'warning' : 'good' }, text);
 }
 
 function columnsOf(isPartial: boolean): readonly Column<PlacedQueue>[] {

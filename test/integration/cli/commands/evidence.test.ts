@@ -2,6 +2,7 @@ import { writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { answerAction } from '../../../../src/dashboard/answers/dispatch.ts';
 import { clusterOf } from '../../../../src/dashboard/cluster.ts';
+import { refusedText } from '../../../../src/dashboard/diagnosis/evidence-texts.ts';
 import { sourcesOf } from '../../../../src/dashboard/sources.ts';
 import { LedgerClient } from '../../../../src/index.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -48,6 +49,44 @@ describe('evidence, with users and TLS', SLOW, () => {
     });
     await create('hidden');
     expect(await json('topic activity hidden')).toMatchObject({ refusals: [{ operation: 'route', user: 'shop' }] });
+  });
+
+  test('a failed login names its user if that exists, and only to those who may see the user', async () => {
+    const file = broker.path('login-password');
+    writeFileSync(file, PASSWORD, { mode: 0o600 });
+    for (const user of ['stale', 'curious']) await broker.cli('user', 'create', user, '--password-file', file);
+    await broker.login('curious', 'curious', file);
+    const failLogin = async (user: string): Promise<string> => {
+      await using client = new LedgerClient({
+        endpoints: `wss://127.0.0.1:${broker.broker.port}`,
+        tls: { ca: broker.path('ca.pem') },
+        credentials: { user, password: 'an old password' },
+        logger: false,
+      });
+      return await client
+        .admin()
+        .listTopics()
+        .then(String, (error: Error) => error.message.replaceAll(user, 'USER'));
+    };
+
+    const [ofUser, ofStranger] = await Promise.all([failLogin('stale'), failLogin('mistyped')]);
+    expect(ofUser).toBe(ofStranger);
+
+    using session = await broker.session();
+    const { refusals = [] } = (await session.leader(Op.diagnose, {})).body;
+    expect(
+      refusals
+        .filter(({ code }) => code === 'AUTHENTICATION_FAILED')
+        .map(refusedText)
+        .toSorted((a, b) => (a < b ? -1 : 1)),
+    ).toEqual([
+      expect.stringMatching(/^A connection of [^ ]+ was refused .*the user does not exist/),
+      expect.stringMatching(/^A connection of user stale from .*its password or certificate is wrong/),
+    ]);
+    expect(JSON.stringify(refusals)).not.toContain('mistyped');
+
+    using curious = await broker.session('curious');
+    expect((await curious.leader(Op.diagnose, {})).body).toMatchObject({ refusals: [] });
   });
 
   test.each(['consumer', 'popConsumer'] as const)('%s: the error that a test message causes is the likely cause', async (kind) => {
