@@ -232,6 +232,7 @@ const PARTS = `
 .problems .status { font-weight: 600; }
 .problems .remedy { grid-column: 2; }
 .problems .since { grid-column: 3; grid-row: 1; }
+.notes li { padding: 8px 16px; border-top: 1px solid var(--line); overflow-wrap: anywhere; }
 .healthy ul { display: flex; flex-wrap: wrap; gap: 4px 24px; padding: 0 16px 12px; }
 .reason { display: -webkit-box; -webkit-box-orient: vertical; -webkit-line-clamp: 2; overflow: hidden; min-width: 200px; }
 td:has(> .body-start) { width: 22%; min-width: 120px; max-width: 0; }
@@ -311,7 +312,7 @@ dl.facts dd { overflow-wrap: anywhere; }
   .stack > .head:first-child { position: static; }
   .acts { margin-left: 0; }
   .head :is(button, .button):not(dialog *) { padding: 4px 8px; font-size: 13px; }
-  .panel > .title, .pad, .more, .empty, .problems li { padding-left: 12px; padding-right: 12px; }
+  .panel > .title, .pad, .more, .empty, .problems li, .notes li { padding-left: 12px; padding-right: 12px; }
   .filters label { flex: 1 1 100%; }
   .filters input { width: 100%; }
   td:has(.long), tbody th:has(.long) { min-width: 0; }

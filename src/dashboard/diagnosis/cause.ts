@@ -228,7 +228,7 @@ function stalledJobs({ group, isStalled }: Symptoms, { messages: [oldest], consu
   if (!isStalled || oldest === undefined) return null;
   const held = `the oldest has been with ${oldest.consumer || 'its worker'} for ${duration(oldest.ageMs ?? 0)}`;
   const canReport = consumers.some(({ kind, isHttp }) => kind === 'handler' || isHttp);
-  const ifLong = canReport ? 'let the handler call `setProgress()` every minute' : 'add workers';
+  const ifLong = canReport ? 'let the handler call setProgress() every minute' : 'add workers';
   const ifHung = `look at that worker's log, and run ${removal(group, oldest.topic)}`;
   return {
     text: `Jobs wait, and no running job ends or reports progress: ${held}. If they take this long, ${ifLong}; if one hangs, ${ifHung}.`,

@@ -4,6 +4,7 @@ import type { Trouble } from '../../protocol/operations/job-health.ts';
 import type { QueueCrashes, QueueRow } from '../api/queues.ts';
 import type { Cluster } from '../cluster.ts';
 import { soon } from '../readings/cached.ts';
+import type { Sources } from '../sources.ts';
 import type { Cause } from './findings.ts';
 
 const TIMEOUT_MS = 500;
@@ -11,10 +12,11 @@ const TIMEOUT_MS = 500;
 const EXPLAINED: ReadonlySet<Trouble> = new Set(['noWorker', 'stalled', 'blocked', 'skipping']);
 
 /** @param cause by the other symptoms */
-export async function withCrashes(cluster: Cluster, queue: QueueRow | undefined, cause: Cause | null): Promise<Cause | null> {
+export async function withCrashes({ cluster, viewer }: Sources, queue: QueueRow | undefined, cause: Cause | null): Promise<Cause | null> {
   if (queue?.crashes === undefined) return cause;
   const { trouble, heldBy, crashes } = queue;
-  const msgId = await soon(cluster.clock, idOf(cluster, crashes), TIMEOUT_MS, null);
+  // Messages are not read for a viewer without a login.
+  const msgId = viewer.isReadOnly ? null : await soon(cluster.clock, idOf(cluster, crashes), TIMEOUT_MS, null);
   const text = crashText(queue, crashes, msgId);
 
   const isWholeCause = heldBy !== 'pause' && (trouble === null || EXPLAINED.has(trouble.kind));
@@ -28,7 +30,7 @@ async function idOf(cluster: Cluster, { topic, brokerName, queueId, offset }: Qu
   return messages.find((message) => message.offset === offset)?.msgId ?? null;
 }
 
-/** @param msgId null: the message could not be read */
+/** @param msgId null: the message was not read */
 function crashText({ group, workers }: QueueRow, crashes: QueueCrashes, msgId: string | null): string {
   const { topic, brokerName, queueId, offset, deaths, jobs } = crashes;
   const job = msgId === null ? `the job at offset ${offset} of ${topic} ${brokerName}/${queueId}` : `the job ${msgId}`;

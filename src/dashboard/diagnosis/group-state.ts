@@ -126,7 +126,7 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
     ...(expired > 0 && { expired }),
     ...(filtered > 0 && { filtered }),
     controls,
-    cause: withHandover(await withCrashes(cluster, queue, cause), details.parts),
+    cause: withHandover(await withCrashes(sources, queue, cause), details.parts),
     ...(queue !== undefined && { queue }),
     ...(stream !== undefined && { stream }),
     ...(failed.length > 0 && { isPartial: true }),

@@ -15,7 +15,7 @@ const OF_JOBS: Readonly<Record<Trouble, Words>> = {
   failing: { title: 'Jobs fail', cause: 'Most jobs fail.' },
   stalled: {
     title: 'Stalled',
-    cause: 'Jobs could run, but no worker takes them. If the running jobs are long, let their handlers call `setProgress()`.',
+    cause: 'Jobs could run, but no worker takes them. If the running jobs are long, let their handlers call setProgress().',
   },
   postponed: {
     title: 'All jobs postponed',
@@ -25,7 +25,7 @@ const OF_JOBS: Readonly<Record<Trouble, Words>> = {
   expiring: { title: 'Jobs expire', cause: 'Most jobs expire before a worker starts them. Add workers, or give the jobs a longer ttlMs.' },
   skipping: {
     title: 'Schedule skips',
-    cause: `${SKIPS} Mend or remove that job, or let it call \`setProgress()\` if it is only long.`,
+    cause: `${SKIPS} Mend or remove that job, or let it call setProgress() if it is only long.`,
   },
   unknownTag: {
     title: 'Unknown tag',

@@ -86,6 +86,16 @@ test.each([
   await page.close();
 });
 
+test('the overview shows its notes, and no age that only says when it was opened', async () => {
+  const page = await browser.newPage();
+  await page.goto(host.url);
+  await page.locator('.notes').getByText('4 workers in a row').waitFor();
+
+  expect(await page.locator('.problems li', { hasText: 'No leader' }).textContent()).toContain('for 2 min');
+  expect(await page.locator('.problems li', { hasText: 'Disk nearly full' }).textContent()).toMatch(/Add space\.$/);
+  await page.close();
+});
+
 test.each([null, 'an-operator-with-a-long-name@example.org'])(
   'user %s: the header is one row, and its search field is not clipped',
   async (user) => {

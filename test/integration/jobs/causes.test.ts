@@ -67,6 +67,9 @@ test('a job that kills its workers is named, with and without a worker, and its 
       advice: [expect.stringContaining('`ledgermq group explain mails` names it')],
     });
 
+    const readOnly = { ...operator.sources(), viewer: { user: null, isReadOnly: true } };
+    expect((await groupPage(readOnly, query({ group: 'mails' }))).cause).toContain('the job at offset 1 of mails a/0.');
+
     await jobs.pause();
     expect(await operator.explain()).toMatch(/^Paused: 4 workers .* The queue is paused/);
     await jobs.resume();

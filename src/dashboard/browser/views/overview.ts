@@ -93,6 +93,7 @@ export function OverviewView({ answer }: ViewProps<'overview'>): JSX.Element {
     { class: 'stack' },
     h(Head, { title: 'Overview' }),
     problems.length > 0 ? h(Problems, { problems, watched }) : h(Healthy, { checked, isFilling: answer.isFilling }),
+    h(Notes, { advice: answer.advice ?? [] }),
     h(Tiles, {
       tiles: [
         ['Incoming', formatRate(messagesPerS), 'messages/s'],
@@ -156,6 +157,12 @@ function ProblemObject({ problem: { link, object } }: { readonly problem: Proble
   return link.page === 'brokers' || link.page === 'schedules'
     ? h(Link, { path: [link.page], query: { filter: link.name } }, name)
     : h(Link, { path: [PATHS[link.page], link.name] }, name);
+}
+
+function Notes({ advice }: { readonly advice: readonly string[] }): JSX.Element | null {
+  if (advice.length === 0) return null;
+  const notes = advice.map((text) => h('li', { key: text }, h(Sentence, { text })));
+  return h(Panel, { title: 'Notes' }, h('ul', { class: 'notes secondary' }, notes));
 }
 
 function Healthy({ checked, isFilling }: { readonly checked: readonly string[]; readonly isFilling: boolean }): JSX.Element {
