@@ -25,7 +25,7 @@ import { MAX_CANCELLABLE_MESSAGES, StateLimits } from '../limits.ts';
 import { checkNotInParcel } from '../moves/remains.ts';
 import type { MessageIdIndex } from '../ports.ts';
 import type { Asked, PendingCommands } from '../proposals/pending-commands.ts';
-import type { DeliveryReference } from '../references/state/delivery.ts';
+import { type DeliveryReference, WHOLE_BATCH } from '../references/state/delivery.ts';
 import { refusalError } from '../refusals/causes.ts';
 import { baseOffsetOf, type StoredEntries, unitAt } from '../search/stored-entries.ts';
 import { LevelOf } from '../settings/state/feature-level.ts';
@@ -268,18 +268,16 @@ export class DelayService {
   }
 
   /**
-   * For a batch without a timer: whether a message is neither due nor was run early. Retention has then copied it, or has left it out
-   * because it was cancelled. Either way, this entry must not make it pass for delivered.
+   * For a batch without a timer: whether retention has copied a delayed message, or has left it out because it was cancelled. Either way,
+   * this entry must not make it pass for delivered.
    */
   async #isReplaced(entry: Uint8Array, messageIndex: number): Promise<boolean> {
-    const { logTimeMs, timers } = this.#context.state;
-    const references = await this.#entries.referencesOf(readU53(entry, Entry.position));
-    if (references.some(({ reference }) => reference.messageIndex === messageIndex)) return false;
-    if (references.some(({ reference: { bucket = 0 } }) => bucket > bucketOf(logTimeMs))) return true;
+    const batch = entry.subarray(ENTRY_HEADER_BYTES);
+    const isDelayed = (batchFlags(batch, 0) & DELAY_FLAGS) !== 0 || halfDelayOf(batch) !== null;
+    if (!isDelayed || this.#context.state.featureLevel < LevelOf.slicedTimers) return false;
 
-    const flag = batchFlags(entry, ENTRY_HEADER_BYTES) & DELAY_FLAGS;
-    if (flag === 0 || entry[Entry.type] === EntryType.relocated) return false;
-    return timers.dueMsOf({ flag, delay: batchDelay(entry, ENTRY_HEADER_BYTES) }, readU53(entry, Entry.logTimeMs)) > logTimeMs;
+    const places = await this.#entries.placesOf(entry);
+    return !places.some(({ reference }) => reference === null || [WHOLE_BATCH, messageIndex].includes(reference.messageIndex));
   }
 
   /** Whether it is neither delivered, cancelled nor moved within the log. It reads only the state. */

@@ -19,7 +19,7 @@ const REFERENCES_PER_ENTRY = 2_048;
 const LOAD = 65_536;
 /** More timers are read when there are fewer than this in memory. */
 const LOW = 32_768;
-/** Maximum number of timers in memory while some of them lie beyond the next hour. */
+/** With so many timers in memory, the heap grows no further by those that lie beyond the next hour. */
 const FAR = 1_024;
 /** Timers whose references are read together. */
 const FILL = 1_024;
@@ -32,7 +32,7 @@ const REFERENCE_COUNT_AT = 24;
 /**
  * Delivers the timers of the wheel, at the leader. The first timers after the replicated cursor are in memory, and also their references if
  * the headers of their entries were read. The other timers stay in their buckets on disk until they are next. A bucket beyond the next hour
- * is read only if no earlier timer is left, so a leader's start and its memory do not depend on the number of buckets.
+ * is read only if no earlier timer is left, so a new leader reads few of them, however many there are.
  */
 export class WheelDelivery implements ProposalSource {
   readonly name = 'timers';
@@ -156,11 +156,15 @@ export class WheelDelivery implements ProposalSource {
     return bucketEnd(bucketOf(this.#context.replica.logTimeMs()) + 1);
   }
 
-  /** Makes room for a timer, by a step back towards the horizon. */
+  /**
+   * Makes room for a timer, by a step back towards the horizon. It never goes further: due timers are out of the heap while they are
+   * proposed, and would be loaded a second time.
+   */
   #retreat(): void {
     const horizon = this.#horizon();
     const hasFarTimers = this.#heap.dueMs(this.#heap.last()) > horizon.dueMs;
-    this.#forgetAfter(hasFarTimers ? this.#heap.dropLast() : horizon);
+    const last = hasFarTimers ? this.#heap.dropLast() : horizon;
+    this.#forgetAfter(last.dueMs > horizon.dueMs ? last : horizon);
   }
 
   /** Later timers are read again when their time comes. @param key no timer in memory lies after it */

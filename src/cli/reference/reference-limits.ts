@@ -13,7 +13,7 @@ const SETTING_REFUSED = 'setting another fails';
 /** Each limit in the words of a user, in the order of the table; null if users cannot notice it. The compiler demands a row for a new limit. */
 const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, beyond: string] | null>> = {
   maxTopics: ['topics', 'creating another fails; the topics for retries and dead letters count, too'],
-  maxQueues: ['queues of all topics', QUEUES_REFUSED],
+  maxQueues: ['queues of all topics, and one for each hour in which delayed messages are due', QUEUES_REFUSED],
   maxQueuesPerTopic: ['queues of a topic', QUEUES_REFUSED],
   maxPlacedQueues: ['queues of a topic in the whole cluster', QUEUES_REFUSED],
   maxPlaces: ['broker groups over which you spread a topic', 'adding another fails'],

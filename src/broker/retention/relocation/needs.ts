@@ -6,7 +6,7 @@
 
 import { ENTRY_HEADER_BYTES } from '../../../log/layout.ts';
 import { partBytes } from '../../../protocol/batch-part.ts';
-import { DEFAULT_BATCH_LIMITS, unitAt } from '../../../protocol/record-batch.ts';
+import { batchCodec, Codec, DEFAULT_BATCH_LIMITS, unitAt } from '../../../protocol/record-batch.ts';
 import type { WaitingReferences } from '../../delay/waiting-references.ts';
 import { type DeliveryReference, REFERENCE_BYTES, WHOLE_BATCH } from '../../references/state/delivery.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
@@ -29,7 +29,7 @@ export interface Need {
   readonly endsCancellations?: boolean;
 }
 
-/** Slices that end cancellations may take this multiple of their batch's space. Only a well compressed batch exceeds it. */
+/** Slices that end cancellations may take up to this multiple of their batch's space. */
 const MAX_GROWTH = 4;
 
 /** The most references that the copies can take. One entry must have all those of a batch. */
@@ -105,10 +105,20 @@ export function reducedBytes(needs: readonly Need[], batch: Uint8Array): number 
     bytes += REFERENCE_BYTES * (referenceCountOf(need) - 1);
   }
 
-  const { reference, endsCancellations } = needs[0] as Need;
+  return bytes < limitOfSlices(needs[0] as Need, batch) ? bytes : null;
+}
+
+/**
+ * Slices that end cancellations may take more space than their batch. A compressed batch grows by much, so it stays whole until half of it
+ * is cancelled. Its cancellations are then fewer than the messages that wait.
+ */
+function limitOfSlices({ reference: { sizeBytes, count }, slices = [], endsCancellations }: Need, batch: Uint8Array): number {
+  if (endsCancellations !== true) return sizeBytes;
+  const waiting = slices.reduce((sum, { from, to }) => sum + to - from, 0);
+  if (batchCodec(batch, 0) !== Codec.none && waiting > count / 2) return sizeBytes;
+
   // Clients refuse a batch above their limit.
-  const grownBytes = endsCancellations === true ? Math.min(MAX_GROWTH * reference.sizeBytes, DEFAULT_BATCH_LIMITS.maxBatchBytes) : 0;
-  return bytes < Math.max(reference.sizeBytes, grownBytes) ? bytes : null;
+  return Math.max(sizeBytes, Math.min(MAX_GROWTH * sizeBytes, DEFAULT_BATCH_LIMITS.maxBatchBytes));
 }
 
 /**

@@ -1,11 +1,17 @@
-import { describe, expect, test } from 'vitest';
+import { createHash } from 'node:crypto';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { MAX_SEND_DELAY_MS } from '../../../../src/base/delay-table.ts';
+import { WaitingReferences } from '../../../../src/broker/delay/waiting-references.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { delayCause } from '../../../../src/broker/refusals/delay-cause.ts';
 import { FEATURE_LEVELS } from '../../../../src/broker/settings/state/feature-level.ts';
+import { compressor } from '../../../../src/protocol/body-codecs.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
+import { BatchFlag } from '../../../../src/protocol/record-batch.ts';
+import { encodeBatch } from '../../../../src/protocol/record-batch-encoder.ts';
 import { EntryType } from '../../../../src/replica/types.ts';
+import { pulledIds } from '../../../tools/support/pulled-ids.ts';
 import { DAY, FilledLog, HOUR, idOf } from '../filled-log.ts';
 import { TimerHarness } from './timer-harness.ts';
 
@@ -54,6 +60,14 @@ describe('the longest delay', () => {
   });
 });
 
+test('a delivered message stays delivered when its level gets longer', async () => {
+  const log = new FilledLog(FEATURE_LEVELS.v13);
+  log.send({ level: 1 }, { idLow: 1 });
+  await log.pass(2_000, 500);
+  log.command({ type: 'delayLevelsSet', delaysMs: [HOUR] });
+  expect(await log.ask(Op.delayCancel, { id: idOf(1), topic: 'T' })).toBe('ALREADY_DELIVERED');
+});
+
 describe('with all far hours occupied', () => {
   test('only a message for a further far hour is refused, and the remedy works', async () => {
     const timers = atLevel(FEATURE_LEVELS.v13);
@@ -95,6 +109,56 @@ describe('with all far hours occupied', () => {
   });
 });
 
+test('a far timer that makes room for another does not load due ones again that are being read', async () => {
+  const timers = atLevel(FEATURE_LEVELS.v13);
+  const { broker, session } = timers;
+  const { replica, clock } = broker;
+  const turns = async () => {
+    for (let turn = 0; turn < 20; turn++) {
+      await new Promise(setImmediate);
+      clock.runDeferred();
+    }
+  };
+  const deliverAt = timers.now + 1_000;
+  for (let i = 0; i < 4_096; i++) timers.send({ deliverAt });
+  timers.send({ delayMs: 30 * DAY });
+
+  // The headers for the second entry of deliveries are read slowly.
+  const slowFrom = replica.positions.at(-2_049) as number;
+  const slowRead = Promise.withResolvers<void>();
+  const { of } = WaitingReferences.prototype;
+  const reads = vi.spyOn(WaitingReferences.prototype, 'of').mockImplementation(function (this: WaitingReferences, units) {
+    return units.some(({ position }) => position >= slowFrom) ? slowRead.promise.then(() => of.call(this, units)) : of.call(this, units);
+  });
+  onTestFinished(() => reads.mockRestore());
+  replica.follow(replica.role().term + 1);
+  replica.leadReady();
+  await timers.settle();
+  await timers.pass(999);
+
+  // A cancellation is in flight, so the first entry is refused, and its timers return to the heap.
+  replica.passTime(1);
+  broker.request(session, Op.topicCreate, { topic: 'other', queues: 1, perm: 6, messageType: 'normal', replication: 0 });
+  broker.request(session, Op.delayCancel, { id: idOf(0), topic: 'T' });
+  await turns();
+  clock.advance(1);
+  for (let entries = 0; entries < 2; entries++) {
+    await turns();
+    replica.commit(replica.appliedIndex() + 1);
+  }
+  await turns();
+  replica.settle();
+  await turns();
+  timers.send({ delayMs: 60_000 });
+  await turns();
+  slowRead.resolve();
+  await timers.pass(120_000, 5_000);
+
+  const ids: number[] = [];
+  while (ids.length < timers.delivered()) ids.push(...pulledIds(session, broker.pull(session, { topic: 'T', offset: ids.length })));
+  expect([ids.length, new Set(ids).size]).toEqual([4_096, 4_096]);
+});
+
 describe('a reminder that retention has passed', () => {
   const cancel = (log: FilledLog, low: number) => log.ask(Op.delayCancel, { id: idOf(low), topic: 'T' });
 
@@ -126,6 +190,36 @@ describe('a reminder that retention has passed', () => {
     log.expectTheSameElsewhere();
     await skip(log, 96 * DAY);
     expect([await log.bodies(), timers.referenceCounts.pack()]).toEqual([[3, 2], []]);
+  });
+
+  test.each([
+    [1, 1],
+    [10, 0],
+  ])('stays in its compressed batch until half of that is cancelled: %i of 20 leave %i', async (cancelled, left) => {
+    const log = new FilledLog(FEATURE_LEVELS.v13);
+    const noise = (i: number) => createHash('sha512').update(`${i}`).digest();
+    const messages = Array.from({ length: 20 }, (_, i) => ({ body: Buffer.concat([noise(i), Buffer.alloc(300)]), bornTimeMs: log.now }));
+    const deferral = { flag: BatchFlag.delayMs, delay: 30 * DAY };
+    const header = { producerId: 0, producerEpoch: 0, firstSequence: 0, idHigh: Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8), idLow: 0, deferral };
+    log.broker.sent(log.session, 'T', 0, encodeBatch(messages, header, 0, 0, 20, undefined, compressor(1)).bytes.slice());
+    for (let low = 0; low < cancelled; low++) await cancel(log, low);
+    await log.fill(6);
+    expect([log.start > 0, log.broker.machine.timers.cancelled.messages]).toEqual([true, left]);
+    await skip(log, 30 * DAY);
+    expect(log.delivered()).toBe(20 - cancelled);
+  });
+
+  test('does not pass for delivered because of a copy that was never used', async () => {
+    const log = new FilledLog(FEATURE_LEVELS.v13);
+    const { replica } = log.broker;
+    log.send({ delayMs: 100 * DAY }, { idLow: 1 });
+    const { propose } = replica;
+    replica.propose = (...entry) => (entry[0] === EntryType.delivery ? 'tooManyUncommitted' : propose.apply(replica, entry));
+    await log.fill(5);
+    await cancel(log, 1);
+    replica.propose = propose;
+    await log.fill(1);
+    expect(await cancel(log, 1)).toBe('MESSAGE_NOT_FOUND');
   });
 
   test('does not pass for delivered between its last copy and the trim', async () => {
