@@ -80,7 +80,7 @@ export class LedgerClient {
     this.clientId = clientId;
     this.#router = router;
     this.#madeMs = io.clock.monotonicMs();
-    this.#producers = new ProducerPool(io, router, tracing);
+    this.#producers = new ProducerPool(io, router, tracing, this.#core.warnings);
     this.#requests = new Requests(this.#core);
     // Whatever the topic's minimum is: after a request is acknowledged, nothing would repeat a reply that a failover has lost.
     const replier = this.producer({ replication: 'quorum' });

@@ -18,7 +18,9 @@ export function register(program: Command, context: Context): void {
   withClientFlags(
     delay
       .command('list')
-      .description('Counts the delayed messages that are not delivered yet, for each broker group, by delay level and by time.'),
+      .description(
+        'Counts the delayed messages that are not delivered yet, for each broker group, by delay level and by time. "group jobs GROUP --state delayed" lists the jobs of one queue.',
+      ),
   )
     .option('--buckets <n>', 'maximum number of time buckets to show for each group', integer(0, 1_000), 10)
     .action((flags: ListFlags) => list(context, flags));
@@ -52,5 +54,8 @@ async function list(context: Context, flags: ListFlags): Promise<void> {
           buckets.map(({ fromMs, toMs, timers: units }) => [time(fromMs), time(toMs), units]),
         ),
       );
+    const unshown = bucketCount - buckets.length;
+    if (unshown > 0 && flags.buckets > 0)
+      note(context, `group ${brokerName}: --buckets shows more of its ${counted(unshown, 'later time bucket')}`);
   }
 }

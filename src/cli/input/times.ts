@@ -5,7 +5,7 @@ import { note } from '../output/output.ts';
 
 /** Formats that are always accepted. Every error message lists them. */
 const FORMS =
-  'write 2026-12-03T14:00:00Z, "2026-12-03 14:00" (local time), seconds or milliseconds since 1970, now, -15m, now-2h or "yesterday 14:00"';
+  'write 2026-12-03T14:00:00Z, "2026-12-03 14:00" (local time), seconds or milliseconds since 1970, now, +30d, -15m, now-2h or "yesterday 14:00"';
 /** Short list of formats for `--help`. */
 export const TIME_FORMS = 'a date like "2026-12-03 14:00", seconds or ms since 1970, or -15m';
 

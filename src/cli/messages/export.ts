@@ -1,4 +1,7 @@
+import { counted } from '../../base/counted.ts';
+import { ADMIN_TIMEOUT_MS, askAll } from '../../client/admin/every-group.ts';
 import { checkTopicName } from '../../protocol/names.ts';
+import { Op } from '../../protocol/operations.ts';
 import { GapError } from '../../reader/log-replay.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import { type Context, Exit, programName, usageError } from '../context.ts';
@@ -51,11 +54,26 @@ async function fromCluster(context: Context, topic: string, work: string, flags:
     cluster.read(parts, after, (done) => shown.tick(() => `read ${grouped(done)} of ${grouped(total)} messages`)),
   );
   reportUndecodable(context, maker);
+  const delayed = await countDelayed(session, topic, only);
+  if (delayed > 0) noteDelayed(context, topic, `${topic} also has ${counted(delayed, 'delayed message')}`);
   if (cluster.expiredMessages > 0) {
     note(context, `${cluster.expiredMessages} messages are left out: retention deleted them during the export`);
     context.exit = Exit.failed;
   }
   return output.messages;
+}
+
+/** It serves only a note, so a broker group that does not answer counts as 0. @param only null: all broker groups */
+async function countDelayed(session: AdminSession, topic: string, only: string | null): Promise<number> {
+  const port = session.groups();
+  const brokerNames = only === null ? await port.brokerNames(topic).catch(() => []) : [only];
+  const { answers } = await askAll(brokerNames, (name) => port.askLeader(name, Op.delayCount, { topic }, ADMIN_TIMEOUT_MS));
+  return answers.reduce((sum, { body: reply }) => sum + reply.body.messages, 0);
+}
+
+function noteDelayed(context: Context, topic: string, found: string): void {
+  const remedy = `\`${programName(context)} log salvage --topic ${topic}\` reads them from a stopped replica or an archive`;
+  note(context, `${found}. An export has none that is not due yet: ${remedy}`);
 }
 
 async function fromSource(context: Context, topic: string, work: string, from: string, flags: ExportFlags): Promise<number> {
@@ -66,6 +84,10 @@ async function fromSource(context: Context, topic: string, work: string, from: s
     const selected = new SelectedMessages(context, sources.all, selection, new LineMaker(filterOf(flags)));
     await output.write(selection, (after) => selected.read(after, () => output.messages));
     selected.reportOmissions();
+    for (const { source, messages } of selected.logs) {
+      const { levels, wheel } = (await messages.finalState()).timers;
+      if (wheel.pending > 0 || !levels.isEmpty) noteDelayed(context, topic, `${source.name} may have delayed messages of ${topic}`);
+    }
     const coverage = new Coverage(context, sources, selected);
     for (const end of await coverage.earlyEnds()) noteFailure(context, `${end}; later messages are left out`);
     await coverage.reportMissing();

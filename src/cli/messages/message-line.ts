@@ -79,7 +79,9 @@ export class LineMaker {
 function lineOf(message: ReceivedMessage, { batch, shift = 0, isUncertain = false, waiting }: FoundBatch): MessageLine {
   const all = [...batch.properties(batch.indexAt(message.offset))];
   const system = all.filter(([name]) => isReservedProperty(name) && !Object.hasOwn(FIELD_OF, name));
-  const deliverAtMs = waiting?.dueMs ?? message.deliverAtMs;
+  // A message that was run early is in its queue before its time. An import must not delay it again.
+  const wasRunEarly = (message.deliverAtMs ?? 0) > Date.now();
+  const deliverAtMs = waiting?.dueMs ?? (wasRunEarly ? undefined : message.deliverAtMs);
   const { reconsumeTimes, origin } = message;
   return {
     ...shownMessage(message),
@@ -126,6 +128,8 @@ const OTHER_NAMES: Readonly<Record<string, string>> = {
   value: 'body',
   payload: 'body',
   id: 'msgId',
+  delay: 'deliverAtMs',
+  delayMs: 'deliverAtMs',
 };
 
 const LINE = new Shape<GivenLine>('messages', {

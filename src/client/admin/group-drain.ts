@@ -144,8 +144,8 @@ export class GroupDrain {
 
   #assertEmpty(left: readonly string[]): void {
     if (left.length === 0) return;
-    const remedy =
-      'Repeat the command when these messages are finished or have expired. Or save them with `ledgermq message export`, and give them up with --force';
+    const saving = '`ledgermq message export`, or delayed ones with `ledgermq log salvage`';
+    const remedy = `Repeat the command when these messages are finished or have expired. Or save them with ${saving}, and give them up with --force`;
     throw new LedgerError('BAD_REQUEST', `broker group ${this.#brokerName} is not empty: ${left.join('; ')}. ${remedy}`);
   }
 

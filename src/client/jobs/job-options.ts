@@ -63,6 +63,8 @@ export interface NewJob<Body = JobBody, Keep extends KeepResult = boolean> exten
 const NEW_JOB: Field<NewJob> = {
   allowed: 'an object with a body, like { body, delayMs }',
   read(value, name) {
+    if (isObject(value) && 'data' in value && !('body' in value))
+      throw new LedgerError('BAD_REQUEST', `${name} has data, but no body: write { name, data, opts } as { tag: name, body: data, …opts }`);
     if (!isObject(value) || !('body' in value)) throw refused(name, NEW_JOB.allowed, value);
     return value as NewJob;
   },

@@ -9,13 +9,14 @@ import { type BatchLimits, DEFAULT_BATCH_LIMITS } from '../../protocol/record-ba
 import { batchedSizeBound, checkMessage, tooLargeText } from '../../protocol/record-batch-encoder.ts';
 import { BufferPool } from '../buffer-pool.ts';
 import { DeadlineTimer } from '../deadline-timer.ts';
-import { DELAYED_HALF, deferralOf, HALF, isHalf, sameDeferral } from '../delay.ts';
+import { DELAYED_HALF, deferralOf, HALF, isHalf, sameDeferral, warnOfSeconds } from '../delay.ts';
 import type { ClientIo } from '../link.ts';
 import type { MessageQueue } from '../message-queue.ts';
 import { refused as refusedValue } from '../options/field.ts';
 import type { Router } from '../router.ts';
 import type { Tracing } from '../tracing.ts';
 import type { AnyMessage, Message, SendCallback, SendResult } from '../types.ts';
+import type { Warnings } from '../warnings.ts';
 import { JOB_PROPERTIES, type JobMessage, refuseDedupKey, sendOpOf, withDedupProperties } from './dedup.ts';
 import { GroupSender, type GroupSenderContext } from './group-sender.ts';
 import { LatencyTracker } from './latency-tracker.ts';
@@ -92,6 +93,8 @@ export class ProducerCore {
   };
   /** Replaces checkTag(), for messages that a gateway passes on. */
   tagCheck: ((tag: string) => void) | undefined;
+  /** Set where a user's program sends. */
+  warnings: Warnings | undefined;
 
   /** @param buffers memory of batches; several cores can share it */
   constructor(io: ClientIo, router: Router, settings: ProducerSettings, tracing: Tracing | null = null, buffers = new BufferPool()) {
@@ -284,6 +287,7 @@ export class ProducerCore {
     const ofJob = (message as JobMessage)[JOB_PROPERTIES];
     const reserved = withDedupProperties(message, ofJob === undefined ? given : [...given, ...ofJob]);
     const deferral = deferralOf(message);
+    if (deferral !== null) warnOfSeconds(this.warnings, deferral);
     const mayExpire = message.ttlMs !== undefined || message.expiresAt !== undefined;
     const expiry = mayExpire ? SendExpiry.of(message, deferral, this.#io.clock.monotonicMs()) : null;
     const system = withPriority(expiry === null ? reserved : [...reserved, expiry.property], message);

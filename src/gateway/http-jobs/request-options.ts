@@ -52,7 +52,7 @@ const flagOrState: Reader = (value, name) => {
 
 const duration: Reader = (value, name) => {
   const ms = parseDurationMs(value, 1);
-  if (Number.isNaN(ms)) throw bad(`${name} must be a number of ms, or a duration like 90s, 5m or 2h, not ${shown(value)}`);
+  if (Number.isNaN(ms)) throw bad(`${name} must be a number of ms, or a duration like 90s, 5m, 2h or 365d, not ${shown(value)}`);
   return Math.ceil(ms);
 };
 

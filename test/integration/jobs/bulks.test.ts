@@ -105,6 +105,17 @@ test('an invalid job does not stop the later parts, and close() waits for them',
     expect(await cluster.client().jobs('mails').counts()).toMatchObject({ waiting: 4_999 });
   }));
 
+test("a time in seconds is warned of, a date before 1970 is due, and BullMQ's bulk gets a hint", () =>
+  simulate(1, ['a'], async (cluster) => {
+    const { mails } = await open(cluster);
+    await mails.add('x', { deliverAt: new Date('1960-01-01') });
+    expect(cluster.warnings).toEqual([]);
+    await mails.add('x', { deliverAt: 1_830_618_878 });
+    expect([cluster.warnings, (await mails.counts()).waiting]).toEqual([[expect.stringContaining('multiply the seconds by 1000')], 2]);
+
+    await expect(mails.addMany([{ name: 'n', data: {} }] as never)).rejects.toThrow('{ tag: name, body: data');
+  }));
+
 test('options in a second argument are warned of, and the index from map() is not', () =>
   simulate(1, ['a'], async (cluster) => {
     const { app, mails } = await open(cluster);

@@ -21,6 +21,21 @@ function saved(name: string, content: string | Uint8Array): string {
   return broker.path(name);
 }
 
+test('an export names the delayed messages that it lacks, and one that was run early is not delayed again', SLOW, async () => {
+  await create('leases');
+  const leases = broker.client.jobs('leases');
+  const deliverAt = Date.now() + 365 * 86_400_000;
+  const early = await leases.add('early', { deliverAt });
+  await leases.add('later', { deliverAt });
+  await leases.runNow(early);
+
+  const { stdout, stderr } = await broker.cli('message', 'export', 'leases');
+  expect(stderr).toMatch(/leases also has 1 delayed message.*log salvage --topic leases/);
+  expect(linesIn(stdout).map(({ body, deliverAtMs }) => [body, deliverAtMs])).toEqual([['early', undefined]]);
+  const offline = await broker.cli('message', 'export', 'leases', '--from', broker.path('data'));
+  expect(offline.stderr).toContain('may have delayed messages of leases');
+});
+
 test('export and import keep every field and byte, and a directory gives the same lines as its cluster', SLOW, async () => {
   await Promise.all([create('first', 3), create('second', 3)]);
   const [topic, producer] = ['first', broker.client.producer({ compressType: 'zstd' })];
