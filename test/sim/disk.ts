@@ -179,6 +179,11 @@ export class SimDisk {
     return used;
   }
 
+  /** A disk without a limit does not add up its files, of which it can have tens of thousands. */
+  #lacks(bytes: number): boolean {
+    return this.faults.full || (Number.isFinite(this.capacityBytes) && this.usedBytes() + bytes > this.capacityBytes);
+  }
+
   /** @returns ms until an operation on `sizeBytes` completes */
   #delayMs(sizeBytes: number, durable: boolean): number {
     const base = durable ? this.faults.latencyMs : 0.02;
@@ -216,9 +221,9 @@ export class SimDisk {
         throw error;
       }
       const grows = position + bytes.length - inode.visible.sizeBytes;
-      if (grows > 0 && (this.faults.full || this.usedBytes() + grows > this.capacityBytes)) throw new DiskError('ENOSPC', 'write', path);
+      if (grows > 0 && this.#lacks(grows)) throw new DiskError('ENOSPC', 'write', path);
       const inHoles = inode.holes.within(position, position + bytes.length);
-      if (inHoles > 0 && (this.faults.full || this.usedBytes() + inHoles > this.capacityBytes)) {
+      if (inHoles > 0 && this.#lacks(inHoles)) {
         // The last free blocks took a part of it.
         inode.tear(bytes, position, this.#prng);
         throw new DiskError('ENOSPC', 'write', path);
@@ -316,8 +321,12 @@ class MountedDisk implements Disk {
       this.#dead<string[]>() ??
       this.#disk.operate(this.#owner, 0, false, () => {
         const names = new Set<string>();
-        for (const known of [...this.#disk.names.visible.keys(), ...this.#disk.directories]) {
-          if (known.startsWith(prefix) && known.length > prefix.length) names.add(known.slice(prefix.length).split('/')[0] as string);
+        for (const paths of [this.#disk.names.visible.keys(), this.#disk.directories]) {
+          for (const known of paths) {
+            // Thousands of queues have paths that differ only near the end of the prefix.
+            if (known[prefix.length - 2] !== prefix.at(-2) || known.length <= prefix.length || !known.startsWith(prefix)) continue;
+            names.add(known.slice(prefix.length).split('/')[0] as string);
+          }
         }
         return [...names].sort();
       })

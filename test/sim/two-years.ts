@@ -51,6 +51,7 @@ class Years {
     this.#world = toyWorld(seed);
     this.#prng = new Prng(seed);
     this.#broker = this.#world.process(HOST);
+    this.#broker.disk.capacityBytes = Number.POSITIVE_INFINITY;
     this.#application = this.#world.process('application');
     this.#users = users;
     this.#segmentBytes = users < 10_000 ? 320 * 1024 : 16 * 1024 * 1024;
