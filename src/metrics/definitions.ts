@@ -358,7 +358,7 @@ export const METRICS = {
   ledgermq_started_clean: gauge(
     'boolean',
     [],
-    '1 if the log was found as a clean stop had left it. 0 after a crash, at the first start, during the recovery, and at a standby.',
+    '1 if the last process had stopped cleanly. 0 after a crash, at the first start, and during the recovery.',
   ),
   ledgermq_log_corruptions_total: counter('findings', [], 'Checksum errors found in stored data.'),
   ledgermq_log_damages_total: counter(
@@ -591,7 +591,7 @@ export const METRICS = {
   ledgermq_gateway_refusing: gauge(
     'boolean',
     ['code', 'topic', 'consumer_group'],
-    '1 while a producer or consumer is refused again and again, at least every 15 s. Includes requests for the route of a topic.',
+    '1 while a producer or consumer is refused again and again, at least every 15 s. Includes requests for the route of a topic. Only the 20 oldest refusals have a series.',
   ),
   ledgermq_gateway_waiters: gauge('pulls', [], 'Pulls that are waiting for messages.'),
   ledgermq_gateway_paused_connections: gauge(

@@ -392,9 +392,12 @@ export class Replica implements ReplicaApi {
     return lostVoters(this.membership(), this.id, (id) => this.#ports.links.identityOf(id));
   }
 
-  /** role() is not enough: a replica that may not campaign goes on naming a leader that has fallen silent. */
+  /**
+   * role() is not enough: a replica that may not campaign goes on naming a leader that has fallen silent. Raft's time stands still
+   * after a stop, which a stuck disk can make last.
+   */
   get hasLiveLeader(): boolean {
-    return this.#ports.raft.hasLiveLeader;
+    return !this.#stopped && !this.#failed && this.#ports.raft.hasLiveLeader;
   }
 
   /** This replica votes, and has stored and applied a leader's log since this process started: a rollout may go on to the next replica. */

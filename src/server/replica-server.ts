@@ -125,6 +125,9 @@ export class Server implements ServerView {
   get recovered(): Recovered | null {
     return this.#parts.recovered ?? null;
   }
+  get startedClean(): boolean {
+    return this.#host.options.stopMark?.wasFound === true;
+  }
   /** Members and topics of the cluster; null until the log is recovered. */
   get gossip(): ClusterGossip | null {
     return this.#parts.gossip?.routing ?? null;
@@ -164,6 +167,7 @@ export class Server implements ServerView {
     if (config.standbyOf !== '' && options.archiveStore) this.watches.push(noteAddress(options.archiveStore, io.clock, config));
     if (!mustFollow(this.#host)) await this.#startMember();
     else if (this.#state === 'recovering') this.#following = this.#follow().catch(this.#host.failed);
+    await options.stopMark?.take();
   }
 
   async #startMember(): Promise<void> {
@@ -373,6 +377,7 @@ export class Server implements ServerView {
     if (!hasFailed) await this.#flushDerived();
     await derived?.close();
     await recovered?.hardState.close();
+    if (!hasFailed) await options.stopMark?.leave();
     // The files are closed first, so a supervisor that kills the process during this wait causes no recovery.
     if (this.rocketmq?.lingers === true) await this.rocketmq.close();
     await this.admin?.close();

@@ -8,11 +8,14 @@ import type { IndexFileSizes } from '../log/indexes/index-file.ts';
 import type { HotTailOptions } from '../log/types.ts';
 import type { ReportEvent } from '../metrics/events.ts';
 import type { HttpJobs } from './endpoints/http-jobs/http-jobs.ts';
+import type { StopMark } from './storage/stop-mark.ts';
 
 /** Receives the events of a replica. */
 export type ServerEvents = ReportEvent;
 
 export interface ServerOptions {
+  /** For the metric that tells restarts from crashes. */
+  readonly stopMark?: StopMark;
   readonly onEvent?: ServerEvents;
   readonly metrics?: BrokerMetrics;
   readonly limits?: Partial<BrokerLimits>;

@@ -24,6 +24,8 @@ export interface ServerView {
   /** Replicas that the formation still waits for. */
   readonly missing: readonly number[];
   readonly recovered: Recovered | null;
+  /** The last process in this directory had stopped cleanly. */
+  readonly startedClean?: boolean;
   readonly repair?: RepairService | null;
   readonly stateMachine: BrokerStateMachine | null;
   readonly replica: Replica | null;

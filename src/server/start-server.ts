@@ -23,6 +23,7 @@ import { ReadFailed } from './security/setting-file.ts';
 import type { ServerEvents, ServerOptions } from './server-options.ts';
 import { openArchiveStore } from './storage/archive-store.ts';
 import { checkVolume, ReserveWatch } from './storage/reserve-watch.ts';
+import { StopMark } from './storage/stop-mark.ts';
 
 /** Options of a replica that runs as its own process: log, settings and admin server. */
 export interface ProcessOptions extends ServerOptions, Partial<Omit<Configuration, 'config'>> {
@@ -65,6 +66,7 @@ export async function startServer(config: BrokerConfig, io: Io, options: Process
         metrics: metrics.broker,
         access: { ...access.options, originKeys: originKeys.accepted },
         history,
+        stopMark: new StopMark(io.disk, config.dataDir),
         archiveStore: archive?.store,
         archiveKeys: archive?.keys,
         clientAddress: clientAddressOf(config),

@@ -82,8 +82,6 @@ export interface Recovered {
   readonly memberships: readonly { readonly index: number; readonly membership: GroupMembership }[];
   /** See RecoverOptions.forced. */
   readonly isForced: boolean;
-  /** The log ends where the last clean stop left it, so no process has written to it and then crashed. */
-  readonly wasStoppedCleanly: boolean;
 }
 
 /**
@@ -164,8 +162,7 @@ async function recoverBehind(options: RecoverOptions, hardState: HardStateFile, 
   const run = { ...stored, durableEndPosition, recordsWrites: recorder !== null && (isWhole || isRecorded) };
   await markRun(hardState, run, options.flush === 'async' ? bootId : null, floor);
   const applied = restored === null ? { index: 0, position: BLOCK_BYTES } : { index: restored.index, position: restored.position };
-  const wasStoppedCleanly = stored.durableEndPosition === log.endPosition && !lastRunWasBuffered;
-  return { log, hardState, snapshots, groupIndex, applied, memberships, isForced, wasStoppedCleanly };
+  return { log, hardState, snapshots, groupIndex, applied, memberships, isForced };
 }
 
 /** What recovery knows before it opens the log. */

@@ -63,9 +63,14 @@ export function bindGateway(
   });
 }
 
+/** Clients choose the names of missing topics, and each series raises an alert. */
+const MAX_REFUSAL_SERIES = 20;
+
 /** One row for each code, topic and consumer group. Refused connections name neither, and have a metric of their own. */
 function ongoingRefusals({ broker }: ServerView): Iterable<Refused> {
   const rows = broker?.refusals.rows() ?? [];
   const ongoing = rows.filter(({ isOngoing, isTraffic, topic, group }) => isOngoing && isTraffic && topic + group !== '');
-  return new Map(ongoing.map((row) => [JSON.stringify([row.code, row.topic, row.group]), row])).values();
+  const oldestFirst = ongoing.toSorted((a, b) => (b.forMs ?? 0) - (a.forMs ?? 0));
+  const distinct = new Map(oldestFirst.map((row) => [JSON.stringify([row.code, row.topic, row.group]), row]));
+  return [...distinct.values()].slice(0, MAX_REFUSAL_SERIES);
 }

@@ -43,7 +43,7 @@ export function bindLog(registry: MetricsRegistry, gauge: BindGauge, view: Serve
   gauge('ledgermq_log_compared_slices_total', () => repairs()?.slicesCompared);
   gauge('ledgermq_log_differences_total', () => repairs()?.differences);
   gauge('ledgermq_log_recovery_seconds', () => sampled.recoverySeconds);
-  gauge('ledgermq_started_clean', () => Number(view.recovered?.wasStoppedCleanly === true));
+  gauge('ledgermq_started_clean', () => Number(view.startedClean === true));
   gauge('ledgermq_log_snapshots_total', () => view.recovered?.snapshots.savedCount);
   registry.histogram('ledgermq_log_write_seconds', (emit) => {
     const known = counts();

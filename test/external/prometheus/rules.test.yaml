@@ -421,6 +421,40 @@ tests:
             exp_annotations:
               summary: 'Replica 1 of a has been started again 3 times in an hour'
               runbook_url: docs/operations/alerts.md#ledgermqreplicarestarts
+  - name: 'LedgerMQReplicaRestarts fires (a server of 0.6.0, which does not say how it had stopped)'
+    interval: 15s
+    input_series:
+      - { series: 'process_start_time_seconds{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x"}', values: '1000+0x7 2000+0x7 3000+0x7 4000+0x7' }
+      - { series: 'ledgermq_log_recovery_seconds{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x"}', values: '1+0x31' }
+    alert_rule_test:
+      - alertname: LedgerMQReplicaRestarts
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { cluster: c, node_id: a, replica_id: '1', severity: critical }
+            exp_annotations:
+              summary: 'Replica 1 of a has been started again 3 times in an hour'
+              runbook_url: docs/operations/alerts.md#ledgermqreplicarestarts
+  - name: 'LedgerMQNoLeader and LedgerMQMajorityDown fire (the last replica, of 0.6.0, still names its leader)'
+    interval: 15s
+    input_series:
+      - { series: 'ledgermq_log_recovery_seconds{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x"}', values: '1+0x40' }
+      - { series: 'ledgermq_raft_has_leader{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x"}', values: '1+0x40' }
+      - { series: 'ledgermq_raft_is_leader{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x"}', values: '0+0x40' }
+      - { series: 'ledgermq_raft_members{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x",role="voter"}', values: '3+0x40' }
+      - { series: 'ledgermq_server_state{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x",state="running"}', values: '1+0x40' }
+    promql_expr_test:
+      - expr: count(ALERTS{alertstate="firing",alertname=~"LedgerMQNoLeader|LedgerMQMajorityDown"})
+        eval_time: 9m
+        exp_samples: [{ labels: '{}', value: 2 }]
+  - name: 'LedgerMQDeadLetters fires (the first letters after a downtime)'
+    interval: 15s
+    input_series:
+      - { series: 'up{job="ledgermq",instance="x"}', values: '1+0x3 0+0x59 1+0x100' }
+      - { series: 'rocketmq_send_to_dlq_messages_total{job="ledgermq",instance="x",cluster="c",consumer_group="g",topic="t"}', values: '_x68 5+0x90' }
+    promql_expr_test:
+      - expr: count(ALERTS{alertstate="firing",alertname="LedgerMQDeadLetters"})
+        eval_time: 18m
+        exp_samples: [{ labels: '{}', value: 1 }]
   - name: 'LedgerMQReplicaRestarts does not (six clean stops of a server, and its recoveries)'
     interval: 15s
     input_series:

@@ -8,6 +8,7 @@ import { isReady } from '../../../../src/server/monitoring/health.ts';
 import { RecentHistory } from '../../../../src/server/monitoring/recent-history.ts';
 import { ServerMetrics } from '../../../../src/server/monitoring/server-metrics.ts';
 import { BrokerTls } from '../../../../src/server/security/broker-tls.ts';
+import { StopMark } from '../../../../src/server/storage/stop-mark.ts';
 import { Server } from '../../../../src/server.ts';
 import type { SimDisk } from '../../../sim/disk.ts';
 import { accessWithLogins, SUPER_USER } from '../../../sim/logins.ts';
@@ -122,6 +123,7 @@ export class Replica {
     const history = new RecentHistory(io, metrics.broker);
     const server = new Server(config, io, {
       metrics: metrics.broker,
+      stopMark: new StopMark(io.disk, config.dataDir),
       history,
       onEvent,
       hotTail: { chunkBytes: LARGEST_GROUP_BYTES, maxChunks: 4 },

@@ -116,6 +116,22 @@ export const OF_REPLICAS: Readonly<Record<string, Fault>> = {
       await threeCrashes(async (replica) => replica.kill())(stage);
     },
   },
+  'a follower is restarted, and then killed three times while nothing is written': {
+    ...THREE,
+    minutes: 3.5,
+    alerts: ['ReplicaRestarts'],
+    shows: {},
+    async happen(stage) {
+      const [follower] = stage.followers;
+      await follower.stop();
+      for (let crashes = 0; crashes < 3; crashes++) {
+        follower.start();
+        await stage.sleep(40_000);
+        follower.kill();
+      }
+      follower.start();
+    },
+  },
   'a machine is cloned': {
     ...THREE,
     minutes: 1.5,
