@@ -209,8 +209,7 @@ function hasUnexpandedVariable({ env }: Context): boolean {
 /** @returns the error for a command line that begins with the name of a subcommand; null for any other */
 async function misplacedSubcommand(context: Context, args: readonly string[]): Promise<string | null> {
   const [word = '-'] = args;
-  const asksForHelp = args.includes('--help') || args.includes('-h');
-  if (asksForHelp || word.startsWith('-') || Object.hasOwn(COMMANDS, word)) return null;
+  if (word.startsWith('-') || Object.hasOwn(COMMANDS, word)) return null;
 
   const [meant, ...others] = subcommandsNamed(await createProgram(context, Object.keys(COMMANDS)), word);
   if (meant === undefined) return null;
@@ -226,7 +225,7 @@ export async function run(typed: readonly string[], context: Context): Promise<n
     const mistake = await misplacedSubcommand(context, args);
     if (mistake !== null) {
       note(context, mistake);
-      return Exit.usage;
+      if (!args.includes('--help') && !args.includes('-h')) return Exit.usage;
     }
 
     const names = args.filter((argument) => Object.hasOwn(COMMANDS, argument)).slice(0, 1);

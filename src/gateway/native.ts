@@ -493,7 +493,7 @@ export class NativeGateway {
     this.#dismiss(connection, code, detail);
   }
 
-  /** @param user whose login has failed; only operators see it */
+  /** @param user whose login has failed. Access.seesUser() decides who learns its name */
   #dismiss(connection: Connection, code: ErrorCode, detail: string, user = ''): void {
     this.traffic.refuse(code);
     const identity = user === '' ? null : { user };

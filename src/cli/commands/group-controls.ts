@@ -2,6 +2,7 @@ import { type Command, InvalidArgumentError, Option } from 'commander';
 import { ADMIN_TIMEOUT_MS, type GroupPort } from '../../client/admin/every-group.ts';
 import { type ControlOutcome, GroupControlAdmin } from '../../client/admin/group-controls.ts';
 import type { Fairness, GroupControls, GroupLimit } from '../../client/admin/group-controls-types.ts';
+import { type JobQueueRow, jobQueuesAt } from '../../client/admin/queue-moves.ts';
 import { unquoted } from '../../config/parse-value.ts';
 import { DELAYS_FORMS, DURATION_FORMS, delaysMsOf, durationMsOf, RATE_FORMS, rateOf } from '../../dashboard/texts/control-input.ts';
 import { controlRows, durationText, rateText, UNEVEN_TEXT } from '../../dashboard/texts/control-texts.ts';
@@ -19,7 +20,7 @@ import {
 } from '../../protocol/operations/group-controls.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import { onlyTopicOf } from '../connection/group-topic.ts';
-import { type Context, rethrowAsUsage, usageError } from '../context.ts';
+import { type Context, programName, rethrowAsUsage, usageError } from '../context.ts';
 import { type ClientFlags, integer, withClientFlags } from '../input/options.ts';
 import { endWith, failedGroups } from '../output/failed-groups.ts';
 import { formatTable, note, write, writeJson } from '../output/output.ts';
@@ -165,6 +166,8 @@ async function limit(context: Context, group: string, flags: LimitFlags): Promis
 
     const before = (await admin.list(group)).groups[0]?.limits.find((each) => each.topic === topic);
     const outcome = await admin.limit(group, topic, wanted);
+    if (outcome.isKnown && outcome.done.length > 0) await warnOfStream(context, port, outcome.done[0] as string, { group, topic });
+
     // An operator who adds --fair during a flood may not know of a rate that protects another service.
     const kept = flagsOf(before?.keepsFairness && !wanted.fair ? { ...wanted, fair: true, perKey: before.perKey ?? {} } : wanted);
     const ended = [...flagsOf(before ?? {})].filter(([flag]) => !kept.has(flag)).map((words) => words.join(' ').trim());
@@ -190,6 +193,19 @@ function flagsOf({ fair, perKey = {}, ...own }: GroupLimit): Map<string, string>
 }
 
 /** Applies a change, and prints the controls that the group has afterwards. */
+/** A stream that is stopped takes a limit, and its consumers are then refused. */
+async function warnOfStream(
+  context: Context,
+  port: GroupPort,
+  brokerName: string,
+  { group, topic }: Pick<JobQueueRow, 'group' | 'topic'>,
+): Promise<void> {
+  const queues = await jobQueuesAt(port, brokerName, ADMIN_TIMEOUT_MS).catch(() => null);
+  if (queues === null || queues.some((each) => each.group === group && each.topic === topic)) return;
+  const undo = `\`${programName(context)} group limit ${group} --topic ${topic} --remove\``;
+  note(context, `warning: group ${group} has no workers on ${topic}. If it reads a stream, its consumers are refused until ${undo}`);
+}
+
 async function change(
   context: Context,
   group: string,

@@ -72,8 +72,13 @@ function unlessDeleted(error: unknown): void {
   if (!(error instanceof LedgerError && error.code === 'GROUP_NOT_FOUND')) throw error;
 }
 
+/** @param hasLogin the brokers may have hidden some consumer groups */
+export function deletedText(unfinished: Unfinished, hasLogin: boolean): string {
+  return `${countsText(unfinished)}${hasLogin ? ' (of the consumer groups that you may see)' : ''}`;
+}
+
 /** Groups are named one by one, because they share messages: a sum would count those twice. */
-export function deletedText({ byGroup, stored, delayed, isComplete }: Unfinished): string {
+function countsText({ byGroup, stored, delayed, isComplete }: Unfinished): string {
   const behind = [...byGroup].filter(([, count]) => count > 0).sort(([a, ofA], [b, ofB]) => ofB - ofA || (a < b ? -1 : 1));
   const parts = behind.map(([group, count]) => `${counted(count, 'unfinished message')} of group ${group}`);
   if (isComplete && byGroup.size === 0 && stored > 0) parts.push(`${counted(stored, 'message')} for which no consumer group was found`);

@@ -280,9 +280,13 @@ async function remove(context: Context, topic: string, flags: ClientFlags): Prom
   using session = await AdminSession.open(context, flags);
   const unfinished = await countUnfinished(session.groups(), topic);
   const outcomes = await session.topics().delete(topic);
-  note(context, deletedText(unfinished));
-
   const groups = outcomes.flatMap((outcome) => reportGroups(context, outcome));
+
+  const isWhole = groups.every(({ error }) => error === null);
+  note(
+    context,
+    `${deletedText(unfinished, session.hasLogin)}${isWhole ? '' : '. That includes the broker groups that have not deleted it yet'}`,
+  );
   if (flags.json) writeJson(context, { topic, deleted: true, groups });
   else write(context, `deleted ${topic}\n`);
 }

@@ -23,11 +23,13 @@ const LEADER_TIMEOUT_MS = 15_000;
 export class AdminSession {
   /** For requests to a replica of choice. */
   readonly core: ClientCore;
+  readonly hasLogin: boolean;
   readonly #endpoints: readonly string[];
   readonly #groups: GroupPort;
 
-  private constructor(core: ClientCore, endpoints: readonly string[]) {
+  private constructor(core: ClientCore, { endpoints, credentials }: Brokers) {
     this.core = core;
+    this.hasLogin = credentials !== undefined;
     this.#endpoints = endpoints;
     this.#groups = groupsOf(core);
   }
@@ -41,7 +43,7 @@ export class AdminSession {
   static async connect(brokers: Brokers, context?: Context): Promise<AdminSession> {
     const create = (options: Brokers): ClientCore => openCore({ ...options, openTelemetry: false }, AGENT);
     const core = await connected(brokers, create, ({ router }, timeoutMs) => router.findBrokers(timeoutMs), context);
-    return new AdminSession(core, brokers.endpoints);
+    return new AdminSession(core, brokers);
   }
 
   close(): void {

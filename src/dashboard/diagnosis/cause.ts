@@ -229,9 +229,9 @@ function stalledJobs({ group, isStalled }: Symptoms, { messages: [oldest], consu
   const held = `the oldest has been with ${oldest.consumer || 'its worker'} for ${duration(oldest.ageMs ?? 0)}`;
   const canReport = consumers.some(({ kind, isHttp }) => kind === 'handler' || isHttp);
   const ifLong = canReport ? 'let the handler call setProgress() every minute' : 'add workers';
-  const ifHung = `look at that worker's log, and run ${removal(group, oldest.topic)}`;
+  const ifHung = `look at that worker's log and restart it, or give the job up with ${removal(group, oldest.topic)}`;
   return {
-    text: `Jobs wait, and no running job ends or reports progress: ${held}. If they take this long, ${ifLong}; if one hangs, ${ifHung}.`,
+    text: `Jobs wait, and no running job ends or reports progress: ${held}. If they take this long, ${ifLong}; if one hangs, ${ifHung} (\`ledgermq group jobs ${group} --state inProgress\` shows the ID).`,
     kind: 'measured',
   };
 }

@@ -215,7 +215,7 @@ export function withFindings(
   return ofTopics === undefined ? null : once(ofTopics);
 }
 
-const saysDeserted = (cause: string | null): boolean => [NO_CONSUMER, NO_WORKER].some((start) => cause?.startsWith(start));
+const saysDeserted = (cause: string | null): boolean => [NO_CONSUMER, NO_WORKER].some((text) => cause?.includes(text));
 
 /** @returns null unless one of the problems says the same */
 function referenceTo(text: string, group: string, listed: readonly Finding[]): string | null {

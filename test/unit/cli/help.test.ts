@@ -28,6 +28,11 @@ test.each([
   expect(await cli(typed.split(' '))).toEqual({ exit: 0, stdout, stderr: '' });
 });
 
+test('the help for a misplaced subcommand names the right command', async () => {
+  const { stdout } = await cli(['--help']);
+  expect(await cli(['help', 'jobs'])).toEqual({ exit: 0, stdout, stderr: expect.stringContaining('`ledgermq group jobs`') });
+});
+
 test.each([
   ['status', /Did you mean `ledgermq cluster status`\? See also: message status, raft status/],
   ['jobs mails', /Did you mean `ledgermq group jobs`\?\n$/],

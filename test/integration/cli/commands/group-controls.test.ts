@@ -33,6 +33,16 @@ test('explain names a limit, and a pause before it', async () => {
   expect((await group('limit mailer --topic mails --remove')).stdout).toContain('has no settings');
 });
 
+test('limit warns if the group may be a stream, whose consumers it would keep out', async () => {
+  await using client = new LedgerClient({ endpoints: broker.endpoint });
+  await client.admin().createTopic('ledger', { queues: 1 });
+  await client.jobs('ledger', { group: 'workers' }).register();
+  await group('reset-offset reader --topic ledger --to first');
+
+  expect((await group('limit reader --rate 5/s')).stderr).toContain('`ledgermq group limit reader --topic ledger --remove`');
+  expect((await group('limit workers --rate 5/s')).stderr).toBe('');
+});
+
 test('limit needs no topic if the group has only one', async () => {
   await using client = new LedgerClient({ endpoints: broker.endpoint });
   const limitedTopics = async (line: string): Promise<string[]> =>

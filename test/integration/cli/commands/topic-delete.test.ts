@@ -1,7 +1,9 @@
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { writeFileSync } from 'node:fs';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { LedgerClient } from '../../../../src/index.ts';
 import { startTestBroker, type TestBroker } from '../../../../src/testing.ts';
 import { cli, type Ran } from '../../../unit/cli/run.ts';
+import { SecureBroker } from '../../reader/secure-broker.ts';
 
 let broker: TestBroker;
 let client: LedgerClient;
@@ -39,4 +41,23 @@ test('it tells messages that no group reads from finished ones', async () => {
 
   expect((await run('topic delete unread')).stderr).toContain('2 messages for which no consumer group was found');
   expect((await run('topic delete done --json')).stderr).toBe('the topic had no unfinished messages\n');
+});
+
+test('it reports no deletion that was refused, and no count of groups that are hidden', { timeout: 90_000 }, async () => {
+  const secure = await SecureBroker.start();
+  onTestFinished(() => secure.stop());
+  const file = secure.path('other-password');
+  writeFileSync(file, 'a long password', { mode: 0o600 });
+  await secure.client.admin().createTopic('orders', { queues: 1 });
+  await secure.client.producer().send({ topic: 'orders', body: 'x' });
+  await secure.cli(...'group reset-offset billing --topic orders --to first'.split(' '));
+  await secure.cli(...'group reset-offset mine --topic orders --to last'.split(' '));
+  const deleteAs = async (user: string, ...allowed: string[]): Promise<string> => {
+    await secure.cli('user', 'create', user, '--password-file', file, ...allowed.flatMap((each) => ['--allow', each]));
+    await secure.login(user, user, file);
+    return (await secure.cli('topic', 'delete', 'orders', '--context', user)).stderr;
+  };
+
+  expect(await deleteAs('reader', 'Sub,Get Topic:orders', 'Sub,Get Group:billing')).toMatch(/^(?!.*deleted with).*NO_PERMISSION/s);
+  expect(await deleteAs('owner', 'All Topic:orders', 'All Group:mine')).toContain('of the consumer groups that you may see');
 });
