@@ -40,6 +40,7 @@ export class WheelDelivery implements ProposalSource {
   readonly #context: BrokerContext;
   readonly #references: WaitingReferences;
   readonly #maxNear: number;
+  readonly #maxFar: number;
   readonly #heap = new TimerHeap();
   /** All timers between the cursor and this key are in memory or in a pending entry. */
   #loadedTo: TimerKey = END_OF_TIME;
@@ -62,6 +63,7 @@ export class WheelDelivery implements ProposalSource {
     this.#context = context;
     this.#references = references;
     this.#maxNear = context.limits.maxNearTimers;
+    this.#maxFar = Math.min(FAR, this.#maxNear / 4);
     this.loop = new ProposalLoop(context, commands, this);
   }
 
@@ -91,7 +93,7 @@ export class WheelDelivery implements ProposalSource {
   onTimer(dueMs: number, position: number, sizeBytes: number, count: number, tagBloom: number): void {
     if (!this.#active || isAfter(dueMs, position, this.#loadedTo)) return;
     if (this.#heap.size >= this.#maxNear) this.#forgetAfter(this.#heap.dropLast());
-    else if (this.#heap.size >= FAR && this.#loadedTo.dueMs > this.#horizon().dueMs) this.#retreat();
+    else if (this.#heap.size >= this.#maxFar && this.#loadedTo.dueMs > this.#horizon().dueMs) this.#retreat();
     if (isAfter(dueMs, position, this.#loadedTo)) return;
     this.#add(dueMs, { position, sizeBytes, count, tagBloom });
     this.#grown = true;
@@ -190,7 +192,7 @@ export class WheelDelivery implements ProposalSource {
 
     // Nothing more is due up to the horizon.
     if (this.#loadedTo.dueMs < horizon.dueMs) this.#loadedTo = horizon;
-    if (bucket === undefined && size < FAR) this.#loadedTo = END_OF_TIME;
+    if (bucket === undefined && size < this.#maxFar) this.#loadedTo = END_OF_TIME;
     if (bucket !== undefined && size === 0) this.#load(bucket);
   }
 

@@ -10,6 +10,8 @@ const anyDelay: fc.Arbitrary<Delay> = fc.oneof(
   fc.record({ level: fc.integer({ min: 1, max: 3 }) }),
   fc.record({ delayMs: fc.integer({ min: 1, max: 12_000 }) }),
   fc.record({ delayMs: fc.integer({ min: 3_000_000, max: 8_000_000 }) }),
+  // The leader reads these buckets only when it has no earlier timer.
+  fc.record({ delayMs: fc.integer({ min: 8_000_000, max: 17_000_000 }) }),
 );
 const anyStep = fc.oneof(
   { weight: 6, arbitrary: fc.record({ what: fc.constant('send' as const), delay: anyDelay, count: fc.integer({ min: 1, max: 3 }) }) },
@@ -101,7 +103,7 @@ class Run {
 describe('timers', () => {
   test('random delays, leaders that change with entries on their way, restarts from any state: each is delivered once, none early, none left', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(anyStep, { maxLength: 40 }), async (steps) => {
+      fc.asyncProperty(fc.array(anyStep, { maxLength: 40, size: 'max' }), async (steps) => {
         const run = new Run();
         run.timers.command({ type: 'delayLevelsSet', delaysMs: LEVEL_MS });
         for (const step of steps) {
@@ -110,7 +112,7 @@ describe('timers', () => {
         }
         await run.timers.pass(20_000, 500);
         run.check(true);
-        await run.timers.pass(9_000_000, 1_000_000);
+        await run.timers.pass(18_000_000, 2_000_000);
         run.check(true);
         expect(run.timers.broker.machine.timers.referenceCounts.pack()).toEqual([]);
       }),
