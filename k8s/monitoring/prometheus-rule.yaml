@@ -150,7 +150,8 @@ spec:
               changes(process_start_time_seconds{node_type="broker",pod!=""}[1h]) > 2
               or changes(process_start_time_seconds{node_type="broker"}[1h]) > 6
               or changes(process_start_time_seconds{node_type="broker"}[1h]) > 2
-              and (last_over_time(ledgermq_log_recovery_seconds[1h]) unless last_over_time(ledgermq_started_clean[1h]))
+              and on (namespace, cluster, node_id, replica_id) last_over_time(ledgermq_server_state[1h])
+              unless last_over_time(ledgermq_started_clean[1h])
               or changes(process_start_time_seconds{node_type="broker"}[1h])
               - (changes(target:process_start_time_seconds:clean[1h]) or last_over_time(ledgermq_started_clean[1h]) * 0) > 2
             )
@@ -533,13 +534,17 @@ spec:
             runbook_url: docs/operations/alerts.md#ledgermqgroupsnearlimit
         - alert: LedgerMQDeadLetters
           # The first dead letter creates the series, so it shows no increase. The whole value of a new series counts,
-          # also if a restart has ended it since. A series is not new because a scrape has missed it.
+          # also if a restart has ended it since. A series is not new because the scrapes of up to an hour have missed it.
           expr: >-
             sum by (namespace, cluster, consumer_group, topic) (
               increase(rocketmq_send_to_dlq_messages_total[10m]) > 0
               or (
                 max_over_time(rocketmq_send_to_dlq_messages_total[10m]) > 0
                 unless last_over_time(rocketmq_send_to_dlq_messages_total[5m] offset 10m)
+                unless (
+                  last_over_time(rocketmq_send_to_dlq_messages_total[1h] offset 10m)
+                  unless on (namespace, instance) changes(process_start_time_seconds{node_type="broker"}[70m]) > 0
+                )
               )
             ) > 0
           labels: { severity: warning }

@@ -36,7 +36,7 @@ import { DELAY_FLAGS, dueOf } from './state/timers.ts';
 import type { TimerDelivery } from './timer-delivery.ts';
 
 const WHEN_DUE = 'each until its delivery time: try again when some are due, which `ledgermq delay list` shows';
-const WHEN_PASSED = 'each until it is due or retention passes it: try again later, or lower retentionHours';
+const WHEN_PASSED = 'each until it is due, or until retention has deleted it: try again later';
 
 /** Where a delayed message waits. */
 export interface WaitingPlace {

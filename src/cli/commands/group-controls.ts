@@ -192,7 +192,6 @@ function flagsOf({ fair, perKey = {}, ...own }: GroupLimit): Map<string, string>
   return fair ? flags.set('--fair', '') : flags;
 }
 
-/** Applies a change, and prints the controls that the group has afterwards. */
 /** A stream that is stopped takes a limit, and its consumers are then refused. */
 async function warnOfStream(
   context: Context,
@@ -206,6 +205,7 @@ async function warnOfStream(
   note(context, `warning: group ${group} has no workers on ${topic}. If it reads a stream, its consumers are refused until ${undo}`);
 }
 
+/** Applies a change, and prints the controls that the group has afterwards. */
 async function change(
   context: Context,
   group: string,

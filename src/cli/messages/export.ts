@@ -1,5 +1,5 @@
 import { counted } from '../../base/counted.ts';
-import { ADMIN_TIMEOUT_MS, askAll } from '../../client/admin/every-group.ts';
+import { askAll, type FailedGroup } from '../../client/admin/every-group.ts';
 import { checkTopicName } from '../../protocol/names.ts';
 import { Op } from '../../protocol/operations.ts';
 import { GapError } from '../../reader/log-replay.ts';
@@ -23,6 +23,9 @@ import {
   selectTopic,
   timeRangeOf,
 } from './topic-selection.ts';
+
+/** The count of delayed messages serves only a note. */
+const COUNT_MS = 5_000;
 
 export interface ExportFlags extends ClientFlags, SourceFlags, SelectionFlags {
   readonly from?: string;
@@ -54,8 +57,8 @@ async function fromCluster(context: Context, topic: string, work: string, flags:
     cluster.read(parts, after, (done) => shown.tick(() => `read ${grouped(done)} of ${grouped(total)} messages`)),
   );
   reportUndecodable(context, maker);
-  const delayed = await countDelayed(session, topic, only);
-  if (delayed > 0) noteDelayed(context, topic, `${topic} also has ${counted(delayed, 'delayed message')}`);
+  const delayed = await findDelayed(session, topic, only);
+  if (delayed !== null) noteDelayed(context, topic, delayed);
   if (cluster.expiredMessages > 0) {
     note(context, `${cluster.expiredMessages} messages are left out: retention deleted them during the export`);
     context.exit = Exit.failed;
@@ -63,13 +66,20 @@ async function fromCluster(context: Context, topic: string, work: string, flags:
   return output.messages;
 }
 
-/** It serves only a note, so a broker group that does not answer counts as 0. @param only null: all broker groups */
-async function countDelayed(session: AdminSession, topic: string, only: string | null): Promise<number> {
+/** @param only null: all broker groups @returns null if the topic has no delayed messages */
+async function findDelayed(session: AdminSession, topic: string, only: string | null): Promise<string | null> {
   const port = session.groups();
   const brokerNames = only === null ? await port.brokerNames(topic).catch(() => []) : [only];
-  const { answers } = await askAll(brokerNames, (name) => port.askLeader(name, Op.delayCount, { topic }, ADMIN_TIMEOUT_MS));
-  return answers.reduce((sum, { body: reply }) => sum + reply.body.messages, 0);
+  const { answers, failed } = await askAll(brokerNames, (name) => port.askLeader(name, Op.delayCount, { topic }, COUNT_MS));
+
+  const counts = answers.map(({ body: reply }) => reply.body);
+  const isComplete = counts.length > 0 && counts.every((count) => count.isComplete) && failed.every(isWithoutTopic);
+  if (!isComplete) return `${topic} may have delayed messages`;
+  const messages = counts.reduce((sum, count) => sum + count.messages, 0);
+  return messages === 0 ? null : `${topic} also has ${counted(messages, 'delayed message')}`;
 }
+
+const isWithoutTopic = ({ error }: FailedGroup): boolean => error.code === 'TOPIC_NOT_FOUND';
 
 function noteDelayed(context: Context, topic: string, found: string): void {
   const remedy = `\`${programName(context)} log salvage --topic ${topic}\` reads them from a stopped replica or an archive`;

@@ -80,7 +80,7 @@ function lineOf(message: ReceivedMessage, { batch, shift = 0, isUncertain = fals
   const all = [...batch.properties(batch.indexAt(message.offset))];
   const system = all.filter(([name]) => isReservedProperty(name) && !Object.hasOwn(FIELD_OF, name));
   // A message that was run early is in its queue before its time. An import must not delay it again.
-  const wasRunEarly = (message.deliverAtMs ?? 0) > Date.now();
+  const wasRunEarly = !isUncertain && (message.deliverAtMs ?? 0) > Date.now();
   const deliverAtMs = waiting?.dueMs ?? (wasRunEarly ? undefined : message.deliverAtMs);
   const { reconsumeTimes, origin } = message;
   return {

@@ -421,11 +421,11 @@ tests:
             exp_annotations:
               summary: 'Replica 1 of a has been started again 3 times in an hour'
               runbook_url: docs/operations/alerts.md#ledgermqreplicarestarts
-  - name: 'LedgerMQReplicaRestarts fires (a server of 0.6.0, which does not say how it had stopped)'
+  - name: 'LedgerMQReplicaRestarts fires (a standby of 0.6.0, which does not say how it had stopped)'
     interval: 15s
     input_series:
       - { series: 'process_start_time_seconds{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x"}', values: '1000+0x7 2000+0x7 3000+0x7 4000+0x7' }
-      - { series: 'ledgermq_log_recovery_seconds{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x"}', values: '1+0x31' }
+      - { series: 'ledgermq_server_state{cluster="c",node_id="a",replica_id="1",node_type="broker",instance="x",state="following"}', values: '1+0x31' }
     alert_rule_test:
       - alertname: LedgerMQReplicaRestarts
         eval_time: 7m
@@ -446,6 +446,14 @@ tests:
       - expr: count(ALERTS{alertstate="firing",alertname=~"LedgerMQNoLeader|LedgerMQMajorityDown"})
         eval_time: 9m
         exp_samples: [{ labels: '{}', value: 2 }]
+  - name: 'LedgerMQDeadLetters does not (old letters, and six minutes without a scrape)'
+    interval: 15s
+    input_series:
+      - { series: 'rocketmq_send_to_dlq_messages_total{instance="x",cluster="c",consumer_group="g",topic="t"}', values: '5+0x79 stale _x24 5+0x80' }
+    promql_expr_test:
+      - expr: count(ALERTS{alertstate="firing",alertname="LedgerMQDeadLetters"})
+        eval_time: 35m30s
+        exp_samples: []
   - name: 'LedgerMQDeadLetters fires (the first letters after a downtime)'
     interval: 15s
     input_series:

@@ -2,8 +2,10 @@ import { expect, test } from 'vitest';
 import { readU32 } from '../../../src/base/bytes.ts';
 import { encodeDelivery, WHOLE_BATCH } from '../../../src/broker/references/state/delivery.ts';
 import { type Command, encodeCommand } from '../../../src/broker/state/commands.ts';
+import { LineMaker } from '../../../src/cli/messages/message-line.ts';
 import { readGroupHeader } from '../../../src/log/group-codec.ts';
 import { BLOCK_BYTES, ENTRY_HEADER_BYTES, GROUP_HEADER_BYTES } from '../../../src/log/layout.ts';
+import { BatchFlag } from '../../../src/protocol/record-batch.ts';
 import { Salvage } from '../../../src/reader/salvage.ts';
 import { Faults, type LogSource, type SourceGroup } from '../../../src/reader/source.ts';
 import { EntryType } from '../../../src/replica/types.ts';
@@ -47,4 +49,17 @@ test.each<Command>([
   const move = encodeDelivery(encodeCommand(command), [reference]);
   const salvage = await Salvage.open(afterDamage([EntryType.relocated, batch], [EntryType.delivery, move]));
   expect((await salvage.read().next()).value).toMatchObject({ isUncertain: true, waiting: { dueMs } });
+});
+
+test('after damage, the line of a committed message keeps a time that is still ahead', async () => {
+  const deliverAtMs = 9_000_000_000_000;
+  const batch = makeBatch({ half: 'shop', producerId: 1, deferral: { flag: BatchFlag.deliverAt, delay: deliverAtMs } });
+  const half = { position: 2 * BLOCK_BYTES + GROUP_HEADER_BYTES, sizeBytes: ENTRY_HEADER_BYTES + batch.length };
+  const origin = { originTopicId: 0, originQueueId: 0, originOffset: 0 };
+  const reference = { ...half, ...origin, messageIndex: WHOLE_BATCH, count: 1, attempts: 0, topicId: 1, queueId: 0, tagBloom: 0 };
+  const end = encodeCommand({ type: 'transactionEnd', transaction: half.position, messageId: 'a', producerGroup: 'shop', commit: true });
+  const salvage = await Salvage.open(afterDamage([EntryType.relocated, batch], [EntryType.delivery, encodeDelivery(end, [reference])]));
+
+  const { value: found } = await salvage.read().next();
+  expect([...new LineMaker().linesOf(found)]).toMatchObject([{ value: { deliverAtMs, uncertain: true } }]);
 });
