@@ -235,7 +235,7 @@ test('wrong arguments are refused with their remedy', () =>
       ['result', [{ dedupKey: 'k' }, { timeout: 5 }], 'options of result()'],
       ['result', [[{ dedupKey: 'k' }]], 'one job, not a list'],
       ['add', [{}, 'welcome'], 'options of add() must be an object'],
-      ['addMany', [[{ name: 'welcome', data: {} }]], 'jobs[0] must be an object with a body'],
+      ['addMany', [[{ name: 'welcome', data: {} }]], 'jobs[0] has data, but no body'],
       ['work', ['welcome', handler], 'the handler must be a function'],
       ['work', [{ handler }], 'use the first argument of work()'],
       ['work', [{}], 'handlers has no tag'],

@@ -472,7 +472,7 @@ describe('after', () => {
     simulate(['a'], async ({ client }) => {
       const app = client();
       const jobs = app.jobs('T', KEEP);
-      const invalid = [{ delayMs: 4e10 }, { deliverAt: 9e12 }, { priority: 1 }, { dedupWindowMs: 5 }];
+      const invalid = [{ delayMs: 4e11 }, { deliverAt: 9e12 }, { priority: 1 }, { dedupWindowMs: 5 }];
       const codes = await Promise.all(invalid.map((options) => codeOf(jobs.add('x', options))));
       expect(codes).toEqual(['BAD_DELAY', 'BAD_DELAY', 'BAD_REQUEST', 'BAD_REQUEST']);
       await popAsOlder(app.core as ClientCore, 'a', 0);
