@@ -46,14 +46,21 @@ export class StoredEntries {
 
   /**
    * Repeats a search whose result is not `final` if entries were moved or removed meanwhile: the wanted entry may have moved past the
-   * part of the index that was already read. Rejects with LedgerError NOT_READY after too many attempts.
+   * part of the index that was already read. A search whose read a trim has overtaken is repeated, too.
+   * Rejects with LedgerError NOT_READY after too many attempts.
    */
   async steadily<T>(look: () => Promise<T>, final: (result: T) => boolean): Promise<T> {
+    const { state } = this.#context;
     for (let looks = 0; looks < MAX_LOOKS; looks++) {
-      const { relocated } = this.#context.state;
-      const [start, changes] = [this.#context.state.startPosition(), relocated.changes];
-      const result = await look();
-      if (final(result) || (this.#context.state.startPosition() === start && relocated.changes === changes)) return result;
+      const start = state.startPosition();
+      const { changes } = state.relocated;
+      try {
+        const result = await look();
+        if (final(result) || (state.startPosition() === start && state.relocated.changes === changes)) return result;
+      } catch (error) {
+        const wasOvertaken = error instanceof LedgerError && error.code === 'OFFSET_OUT_OF_RANGE' && state.startPosition() !== start;
+        if (!wasOvertaken) throw error;
+      }
     }
     throw new LedgerError('NOT_READY', 'the message is being moved within the log; try again');
   }

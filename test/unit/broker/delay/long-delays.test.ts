@@ -176,6 +176,28 @@ describe('a reminder that retention has passed', () => {
     expect([await cancel(log, 20), searched.size]).toEqual([{}, 1]);
   });
 
+  test.each([1, 2, 3, 4])('is found although a trim overtakes read %i of the search', async (slowRead) => {
+    const log = new FilledLog(FEATURE_LEVELS.v13);
+    const { replica, machine } = log.broker;
+    log.send({ delayMs: 100 * DAY }, { idLow: 1 });
+    await log.fill(6);
+
+    const trimmed = Promise.withResolvers<void>();
+    const { readCold } = replica;
+    let reads = 0;
+    replica.hotFrom = Number.POSITIVE_INFINITY;
+    replica.readCold = async (into, position) => {
+      if (++reads === slowRead) await trimmed.promise;
+      return readCold.call(replica, into, position);
+    };
+    const request = log.broker.request(log.session, Op.delayCancel, { id: idOf(1), topic: 'T' });
+    await log.settle();
+    await log.fill(6);
+    trimmed.resolve();
+    await log.settle();
+    expect([log.session.answers.get(request), machine.timers.sends.byTopicId.size]).toEqual([{}, 0]);
+  });
+
   test('frees its hour if it was cancelled, and stays cancelled when that hour is used again', async () => {
     const log = new FilledLog(FEATURE_LEVELS.v13);
     const { timers } = log.broker.machine;
