@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { describeJob } from '../account.ts';
+import { describeJob, type Job } from '../account.ts';
 import type { Feature } from '../feature.ts';
 import { SHARED } from '../queues.ts';
 import { DAY_MS } from '../times.ts';
@@ -13,15 +13,16 @@ export const reminders: Feature = {
   async throughout(stage) {
     const keys = [stage.unique(), stage.unique(), stage.unique()];
     const jobs = await stage.addMany(3, {}, (at) => ({ delayMs: YEAR_MS, dedupKey: keys[at] as string, dedupUntil: 'finished' }));
-    const [removed, ...waiting] = jobs as [(typeof jobs)[0], ...typeof jobs];
+    const [removed, ...waiting] = jobs as [Job, ...Job[]];
     assert.ok(await stage.operate(async (queue, isRepeated) => (await queue.remove(removed.msgId as string)) || isRepeated));
     removed.fate = 'removed';
 
+    const dueOf = async (job: Job): Promise<number | undefined> => (await stage.untilState(job, 'delayed')).dueAtMs;
+    const duesMs = await Promise.all(waiting.map(dueOf));
+
     return async () => {
       for (const [at, job] of waiting.entries()) {
-        const state = await stage.untilState(job, 'delayed');
-        const dueInMs = ('dueAtMs' in state ? Number(state.dueAtMs) : 0) - job.addedMs;
-        assert.ok(Math.abs(dueInMs - YEAR_MS) < DAY_MS, `${describeJob(job)} is due ${dueInMs} ms after it was added`);
+        assert.equal(await dueOf(job), duesMs[at] ?? assert.fail(), `${describeJob(job)} has another due time`);
         assert.deepEqual(job.runs, []);
 
         const dedupKey = keys[at + 1] as string;

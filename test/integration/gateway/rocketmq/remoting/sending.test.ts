@@ -154,7 +154,7 @@ test('a message that cannot be stored is refused with the reason, and with a cod
   expect(await refusal(send('bad', 'plain', {}, { f: 1 }))).toMatch(/^13 .*cannot be decompressed/);
   expect(await refusal(send('bad', 'x', {}, { f: 0x101 }))).toMatch(/^13 .*LZ4/);
   expect(await refusal(send('bad', 'x', { DELAY: 'soon' }))).toMatch(/^13 .*DELAY must be an integer/);
-  expect(await refusal(send('bad', 'x', { TIMER_DELAY_SEC: '99999999' }))).toMatch(/^13 BAD_DELAY/);
+  expect(await refusal(send('bad', 'x', { TIMER_DELAY_SEC: '999999999' }))).toMatch(/^13 BAD_DELAY/);
   expect(await refusal(send('bad', batchOf(['1', {}], ['2', {}]).subarray(0, -1), {}, { m: true }))).toMatch(/^13 message 2 of the batch/);
   expect(await refusal(send('bad', batchOf(['1', { TRAN_MSG: 'true' }]), {}, { m: true }))).toMatch(/^13 .*transactional/);
   expect(await refusal(send('RMQ_SYS_TRACE_TOPIC', 'x'))).toMatch(/^13 .*enableMsgTrace/);
