@@ -10,8 +10,11 @@ import type { PendingCommands } from '../../proposals/pending-commands.ts';
 /** Jobs whose commands are in flight together, and the offsets that one checkpoint of woken jobs may span. */
 const MAX_WAKING = 256;
 const RETRY_MS = 500;
-/** A job that comes back although the leader sees nothing to wait for pauses for longer each time, up to a share of its age. */
-const FRUITLESS = { firstMs: 100, shareOfAge: 1 / 20, maxMs: 30_000, remembered: 100_000 } as const;
+/**
+ * A job that comes back although the leader sees nothing to wait for pauses for longer each time, up to a share of its age. Its part may
+ * have moved to another broker group. It is then no later than a job whose hint was lost (`remote-watches.ts`).
+ */
+const FRUITLESS = { firstMs: 100, shareOfAge: 1 / 20, maxMs: 15_000, remembered: 100_000 } as const;
 
 export interface SleepingJob {
   /** From keyOfPlace(). */
