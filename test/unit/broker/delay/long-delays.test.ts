@@ -165,7 +165,10 @@ describe('a reminder that retention has passed', () => {
   test('is found without a search of the other hours', async () => {
     const log = new FilledLog(FEATURE_LEVELS.v13);
     for (let low = 1; low <= 20; low++) log.send({ delayMs: 100 * DAY + low * HOUR }, { idLow: low });
-    await log.fill(6);
+    const { endPosition } = log.broker.machine;
+    await log.fill(9);
+    expect(log.start).toBeGreaterThan(endPosition);
+
     const { wheel } = log.broker.machine.timers;
     const { known } = wheel;
     const searched = new Set<number>();
