@@ -1,7 +1,7 @@
 import { BLOCK_BYTES } from '../log/layout.ts';
 
 /**
- * The objects of an archive; docs/formats.md has the details.
+ * The objects of an archive; docs/internals/formats.md has the details.
  *
  *     CLUSTER/GROUP/HISTORY/history.json       its description
  *     CLUSTER/GROUP/HISTORY/status/HOUR/TIME   how far the upload was at that time

@@ -1,5 +1,5 @@
 /**
- * Sizes and field offsets of groups and entries in the CommitLog; docs/formats.md has the tables.
+ * Sizes and field offsets of groups and entries in the CommitLog; docs/internals/formats.md has the tables.
  * A change here needs a new format version and a new golden file.
  */
 export const BLOCK_BYTES = 4096;

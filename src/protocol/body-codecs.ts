@@ -20,7 +20,7 @@ export type Compress = (bodies: Uint8Array) => Uint8Array | null;
 const hasZstd = (): boolean => zlib.zstdCompressSync !== undefined;
 
 /**
- * Blocks the event loop: 0.3–1 ms for 256 KiB, see docs/decisions/0014-compression.md.
+ * Blocks the event loop: 0.3–1 ms for 256 KiB, see docs/internals/decisions/0014-compression.md.
  * @returns null if this Node cannot compress
  */
 export function compressor(level: number): Compress | null {

@@ -85,7 +85,7 @@ import {
 import { userList, userPut } from './operations/users.ts';
 
 /**
- * The native protocol's operations; docs/protocol.md describes the bytes.
+ * The native protocol's operations; docs/internals/protocol.md describes the bytes.
  *
  * A frame is [header size u32 LE][msgpack header][raw region]. Requests: [op, requestId, deadlineMs, body]; responses: [RESPONSE,
  * requestId, errorNumber, body | detail]; pushes: [PUSH, 0, kind, body]. `deadlineMs` is relative (ms that the client will still wait).
@@ -235,7 +235,7 @@ type Numbers = { readonly [K in OperationName]: Operations[K]['number'] };
 export const Op = {
   response: 0,
   push: 1,
-  /** The responses to many sends in one frame (docs/protocol.md, "Send acks"). */
+  /** The responses to many sends in one frame (docs/internals/protocol.md, "Send acks"). */
   sendAcks: 5,
   ...(Object.fromEntries(Object.entries(OPERATIONS).map(([name, { number }]) => [name, number])) as Numbers),
 } as const;

@@ -4,7 +4,7 @@ import type { ErrorCode } from './errors.ts';
 import { tagBloomBits } from './tag-hash.ts';
 
 /**
- * Record batch v1: its layout, and the broker's checks (docs/formats.md).
+ * Record batch v1: its layout, and the broker's checks (docs/internals/formats.md).
  *
  * The client encodes a batch once; the same bytes are on the wire, in the log and in the response to a pull. The broker never decodes a
  * batch: it reads header fields in place and runs checkBatch(). All accessors take the index of the batch's first byte, so that

@@ -6,7 +6,7 @@
  * its data directory, so no setting changes it.
  *
  * One register in the store says which site serves (`register.ts`). This file has its value, the changes to it, and what a serving replica
- * must do about it. All are pure functions. docs/decisions/0039-the-standby.md has the table of states and crashes.
+ * must do about it. All are pure functions. docs/internals/decisions/0039-the-standby.md has the table of states and crashes.
  *
  * ## A handover
  *

@@ -5,7 +5,7 @@ import { SECTOR_BYTES } from './disk-image.ts';
 import type { Prng } from './prng.ts';
 
 /**
- * Directories of files that are rebuilt from the log. All their contents have checksums (docs/formats.md), except the slots of an index
+ * Directories of files that are rebuilt from the log. All their contents have checksums (docs/internals/formats.md), except the slots of an index
  * file. These come after a million items, which no run writes.
  */
 const DIRECTORIES = ['outline', 'consumequeue', 'index', 'keyindex'] as const;

@@ -133,7 +133,7 @@ function newestSnapshot(disk: SimDisk): number {
 }
 
 /**
- * Follows the durable writes of every disk, in the formats of docs/formats.md. When data is acknowledged, the probe knows which disks
+ * Follows the durable writes of every disk, in the formats of docs/internals/formats.md. When data is acknowledged, the probe knows which disks
  * have it, without asking the broker.
  */
 export class DurableProbe implements Omit<DurableView, 'deciders'>, MembershipDisks, DiskWatcher {

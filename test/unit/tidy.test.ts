@@ -3,7 +3,7 @@ import { dirname, join, relative, resolve } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { LevelOf } from '../../src/broker/settings/state/feature-level.ts';
 
-/** The rules of the house that a compiler does not know (docs/architecture.md, "Layers"). */
+/** The rules of the house that a compiler does not know (docs/internals/architecture.md, "Layers"). */
 const ROOT = resolve(import.meta.dirname, '../..');
 const SRC = join(ROOT, 'src');
 

@@ -41,7 +41,7 @@ type Walked = Omit<ResponseBody<'moveJobsOut'>, 'parcel'>;
  * # The move of a job queue
  *
  * A command carries delayed jobs and keys from a broker group whose queues are closed to the open one. This service answers it at both
- * ends; docs/decisions/0045 has the steps. What stays behind (`remains.ts`) is asked for by the new group's leader (`former-homes.ts`).
+ * ends; docs/internals/decisions/0045 has the steps. What stays behind (`remains.ts`) is asked for by the new group's leader (`former-homes.ts`).
  */
 export class MoveService {
   readonly #parts: Parts;

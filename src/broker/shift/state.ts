@@ -5,7 +5,7 @@
  * them. So the state notes the end of each queue, the *fork*, and clients see all offsets plus a *shift* from then on. An offset below the
  * shift is recognisably old. Before the fork it means the same message, and a reader that was beyond the fork continues there.
  *
- * All other state, the log and the indexes have plain offsets. docs/decisions/0042-shifted-offsets.md explains the numbers.
+ * All other state, the log and the indexes have plain offsets. docs/internals/decisions/0042-shifted-offsets.md explains the numbers.
  */
 
 import { SHIFT_STEP } from '../../protocol/offset-fields.ts';

@@ -9,7 +9,7 @@ import type { AdminSession } from './admin-session.ts';
 
 const finishesParcel = (op: RequestOp, body: object): boolean => op === Op.moveJobsIn || (op === Op.moveJobsOut && !('pack' in body));
 
-/** Runs a change that moves job queues. After Ctrl-C it only finishes the parcel in hand, whose jobs have no timers (docs/decisions/0045). */
+/** Runs a change that moves job queues. After Ctrl-C it only finishes the parcel in hand, whose jobs have no timers (docs/internals/decisions/0045). */
 export function changeInterruptibly<T>(context: Context, session: AdminSession, change: (topics: TopicAdmin) => Promise<T>): Promise<T> {
   return interruptible(Exit.failed, async (signal) => {
     signal.addEventListener('abort', () => note(context, 'stopping when no delayed jobs are on their way; the command must be repeated'));

@@ -29,7 +29,7 @@ export type CarryListener = (carried: Readonly<Carried>) => void;
 /** A drain relieves full disks, and needs no permission for messages. So these must not make it fail. */
 const OBSTACLES: ReadonlySet<ErrorCode> = new Set(['DISK_FULL', 'NO_PERMISSION', 'TOO_MANY']);
 
-/** Brings a job queue's schedules, delayed jobs and keys to the broker group that takes its jobs (docs/decisions/0045). Safe to repeat. */
+/** Brings a job queue's schedules, delayed jobs and keys to the broker group that takes its jobs (docs/internals/decisions/0045). Safe to repeat. */
 export class QueueCarrier {
   readonly #port: GroupPort;
   readonly #topic: string;

@@ -39,7 +39,7 @@ export async function fencingObstacle(port: GroupPort, record: TopicRecord): Pro
 }
 
 /**
- * Seals the record before this one in all broker groups, and then commits this one in the first (docs/decisions/0044-seals.md).
+ * Seals the record before this one in all broker groups, and then commits this one in the first (docs/internals/decisions/0044-seals.md).
  * @returns the connected producers that a seal does not stop
  */
 export async function commitSealed(port: GroupPort, record: TopicRecord, options: SealOptions): Promise<string[]> {

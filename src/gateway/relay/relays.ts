@@ -1,5 +1,5 @@
 /**
- * Relays let a client use the whole cluster through one address. docs/protocol.md has the frames.
+ * Relays let a client use the whole cluster through one address. docs/internals/protocol.md has the frames.
  *
  *   client ── hello {relay: address}, login ──▶ this broker ── relay: nonce, proof of the client's origin ──▶ replica
  *   client ── hello, login, requests ─────────────────────── forwarded unchanged ─────────────────────────▶ replica

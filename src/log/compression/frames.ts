@@ -1,5 +1,5 @@
 /**
- * The file of a compressed segment: a table, and one zstd frame for each FRAME_BYTES of the segment. docs/formats.md has the layout.
+ * The file of a compressed segment: a table, and one zstd frame for each FRAME_BYTES of the segment. docs/internals/formats.md has the layout.
  *
  * A row of the table has the checksum of its frame, which also covers the frame's position in the log. So rows are read singly, and damage
  * to a row or to a frame costs only that frame. The table lies in a frame that zstd skips: `zstd -d` turns the file into the raw segment.

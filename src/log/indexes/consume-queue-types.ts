@@ -1,4 +1,4 @@
-/** One unit per record batch, 40 bytes (docs/formats.md). Offsets of its fields. */
+/** One unit per record batch, 40 bytes (docs/internals/formats.md). Offsets of its fields. */
 export const CONSUME_QUEUE_UNIT_BYTES = 40;
 export const QueueUnit = { baseOffset: 0, position: 8, logTimeMs: 16, sizeBytes: 24, count: 28, tagBloom: 32, checksum: 36 } as const;
 

@@ -1,6 +1,6 @@
 /**
  * DIR/raft/ring has the records of the newest writes, from feature level 10 on. A small write is durable when its record is, because the
- * record has a copy of it. docs/decisions/0038-the-ring.md has the cases of recovery, docs/formats.md the bytes.
+ * record has a copy of it. docs/internals/decisions/0038-the-ring.md has the cases of recovery, docs/internals/formats.md the bytes.
  *
  * A record takes whole blocks and follows the one before it. Every sector of the file has a checksum, and the sequence number of the record
  * that wrote it. Disks write a sector completely or not at all. So a torn record is a mix of valid sectors, and a bad sector is damage.

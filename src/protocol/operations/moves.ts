@@ -1,4 +1,4 @@
-/** The steps by which a job queue moves to another broker group (docs/decisions/0045). All need feature level 12, and are safe to repeat. */
+/** The steps by which a job queue moves to another broker group (docs/internals/decisions/0045). All need feature level 12, and are safe to repeat. */
 import { onTopic } from '../access/actions.ts';
 import { bool, list, map, optional, textUpTo, u16, u32, u53, type Value } from '../schema.ts';
 import { empty } from './connection.ts';

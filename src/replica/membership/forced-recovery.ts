@@ -56,7 +56,7 @@ export async function removeRecoverNote(disk: Disk, dataDirectory: string): Prom
 }
 
 /**
- * Lets the group's setting decide instead of an operator (docs/decisions/0017-on-majority-loss.md): writes the same note and
+ * Lets the group's setting decide instead of an operator (docs/internals/decisions/0017-on-majority-loss.md): writes the same note and
  * ends the process.
  */
 export function majorityLossOf(

@@ -8,11 +8,11 @@ import { BrokerHarness } from '../../tools/support/fake-broker.ts';
 import { REQUESTS } from './samples.ts';
 
 const OPERATIONS = join(import.meta.dirname, '../../../src/protocol/operations');
-const page = readFileSync(join(import.meta.dirname, '../../../docs/protocol.md'), 'utf8');
+const page = readFileSync(join(import.meta.dirname, '../../../docs/internals/protocol.md'), 'utf8');
 
 function example(name: string): Uint8Array {
   const hex = new RegExp(`<!-- ${name} -->\\n\`\`\`\\n([0-9a-f \\n]+)\`\`\``).exec(page)?.[1];
-  if (hex === undefined) throw new Error(`docs/protocol.md has no example ${name}`);
+  if (hex === undefined) throw new Error(`docs/internals/protocol.md has no example ${name}`);
   return Uint8Array.from(hex.trim().split(/\s+/), (byte) => Number.parseInt(byte, 16));
 }
 
@@ -24,7 +24,7 @@ function ack(): Uint8Array {
   return writer.take();
 }
 
-describe('docs/protocol.md', () => {
+describe('docs/internals/protocol.md', () => {
   const hello = { minVersion: 1, maxVersion: 1, clientId: 'c1', namespace: '', zone: '', agent: 'doc' };
   const send = { oneWay: false, replication: 0, parts: [{ topic: 'flights', queueId: 3, sizeBytes: 4 }] };
   const pulled = {

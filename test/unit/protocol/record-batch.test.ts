@@ -100,7 +100,7 @@ describe('record batch v1: bytes', () => {
     expect(checkBatch(bytes, DEFAULT_BATCH_LIMITS)).toBeNull();
   });
 
-  test('the fields lie where docs/formats.md says', () => {
+  test('the fields lie where docs/internals/formats.md says', () => {
     const { bytes } = encodeBatch([message('abc', { tag: 'TagA', keys: ['k'] })], header);
     expect(bytes.readUInt32LE(0)).toBe(crc32(bytes.subarray(4)));
     expect(bytes.readUInt32LE(4)).toBe(bytes.length);

@@ -47,7 +47,7 @@ type Packed = readonly [
   lenient: number[],
 ];
 
-/** Both ends of the moves of job queues (docs/decisions/0045), and the guard of the jobs that arrive. Its tables go by topic id. */
+/** Both ends of the moves of job queues (docs/internals/decisions/0045), and the guard of the jobs that arrive. Its tables go by topic id. */
 export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMANDS>, BatchGuard {
   readonly name = 'queueMoves';
   readonly level = LevelOf.queueMoves;

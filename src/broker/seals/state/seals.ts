@@ -75,7 +75,7 @@ function hasSoleReader(group: GroupState | undefined, { topic, queueId }: QueueS
   return !isSelfAssigned(group) || group.locks?.has(queueKey(topic.id, queueId)) === true;
 }
 
-/** Keeps the order of keys while a topic's queues change. docs/decisions/0044-seals.md has the steps. All maps are by topic id. */
+/** Keeps the order of keys while a topic's queues change. docs/internals/decisions/0044-seals.md has the steps. All maps are by topic id. */
 export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
   readonly name = 'seals';
   readonly level = LevelOf.seals;
