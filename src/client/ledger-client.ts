@@ -230,6 +230,9 @@ export class LedgerClient {
   /**
    * Closes the consumers (handlers finish, offsets are committed), then the producers (sends settle, requests reject), then the connections. If a handler or
    * checkLocalTransaction calls it, it resolves immediately and continues after that function has returned.
+   *
+   * Without brokers, each step runs into its timeout: releaseTimeoutMs for the handlers, then twice requestTimeoutMs
+   * for a worker's last acknowledgements or releaseTimeoutMs for a stream's last commit, then deliveryTimeoutMs.
    */
   close(): Promise<void> {
     // A repeated call may come from a loop for which the first one waits. Its consumer must learn of that.

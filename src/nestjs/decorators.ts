@@ -100,6 +100,7 @@ export function OnJob<T extends TypedTopic = never>(topic: string | T, options: 
 /**
  * Makes a method of a provider or controller the handler of a pop consumer. The message is acknowledged when the method returns, or when
  * its promise or observable has completed. If it fails, the message is retried.
+ * The result of a job is the value of the method, or the last value of its observable.
  *
  *     @OnMessage({ topic: orders, group: 'billing', concurrency: 10 })
  *     async bill({ data }: PoppedMessage<Order>) {}

@@ -25,6 +25,7 @@ export const tokenAt = (logTimeMs: number): number => Math.min(logTimeMs * TOKEN
  * An entry's token is its index plus a base. The index alone would go back when a log continues from an earlier point, while databases,
  * consumers and other brokers remember the lost entries. Their number is unknown. But the log grows more slowly than the clock,
  * so tokens that continue at log time × TOKENS_PER_MS are above all lost ones, also above those of an earlier recovery that was lost.
+ * This holds only if the clock of the recovered replica is right.
  *
  * The gap in the terms triggers this, so it happens at the new leader's first entry, before any request is served. Whatever continues a
  * log from an earlier point, such as a restore from a backup, only has to skip TERM_GAP terms.

@@ -17,7 +17,11 @@ import type { DeadLetter } from './dead-letter.ts';
 
 const NAMED_QUEUE_REFUSALS: ReadonlySet<string> = new Set(['QUEUES_CLOSED', 'QUEUE_NOT_FOUND']);
 
-/** Changes to a replayed message. Fields that are not given stay as they were. */
+/**
+ * Changes to a replayed message. Fields that are not given stay as they were. The copy keeps its id, born time and
+ * ordering key, and does not expire. The properties ORIGIN_MESSAGE_ID, DLQ_ORIGIN_TOPIC and DLQ_ORIGIN_MESSAGE_ID name
+ * its origin.
+ */
 export interface DeadLetterChanges {
   /** As in send(): an object is sent as JSON. */
   readonly body?: Uint8Array | string | object;
@@ -27,7 +31,10 @@ export interface DeadLetterChanges {
   readonly keys?: readonly string[];
   /** Sends to this topic instead of the original one. */
   readonly topic?: string;
-  /** Only the group of the dead letter gets the message; the other groups of the topic skip it. Default: false. */
+  /**
+   * Only the group of the dead letter gets the message; the other groups of the topic skip it. Readers without a group
+   * still get it. Default: false.
+   */
   readonly ownGroupOnly?: boolean;
 }
 

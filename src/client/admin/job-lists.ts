@@ -66,7 +66,13 @@ interface Asked<T> {
   readonly unread: readonly string[];
 }
 
-/** Lists and counts the jobs of a consumer group in a topic, and starts its retries. Each broker group has its own. */
+/**
+ * Lists and counts the jobs of a consumer group in a topic, and starts its retries. Each broker group has its own.
+ *
+ * A job whose state and due time stay the same appears on exactly one page. The exception is more than 1,024 batches
+ * that are due in one millisecond: retention can move them between two pages, which repeats their jobs.
+ * A list leaves out expired and filtered jobs. A count reads no messages, so it has them until the group passes them.
+ */
 export class JobLists {
   readonly #port: GroupPort;
   readonly #timeoutMs: number;

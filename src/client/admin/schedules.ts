@@ -35,7 +35,8 @@ const CONCURRENT_MOVES = 32;
 
 /**
  * Changes and reads schedules. Each lives in one broker group of its topic. Which one depends on the placement when it was created, so
- * every call first asks all groups of the topic.
+ * every call first asks all groups of the topic. If two clients create a schedule while these groups change, it can
+ * exist twice, which the list reports. Quotas do not apply to the messages of schedules.
  */
 export class ScheduleAdmin {
   readonly #port: GroupPort;

@@ -1,6 +1,8 @@
 /**
  * A batchHandler names its messages only by position: in the list that it returns, and with `ackIndex`. BatchJudge finds the message of
  * each position. Where it cannot be sure, a failure of one message fails all, because a repetition does less harm than a loss.
+ *
+ * A list of another length than the batch names no message: all succeed, unless it has a rejected promise.
  */
 import { LedgerError } from '../../protocol/errors.ts';
 import type { ReceivedMessage } from '../message.ts';

@@ -11,6 +11,9 @@ const FAIR_AHEAD = 0.75;
 /**
  * Decides how many messages to pop before handlers are free for them. Quick handlers would otherwise wait for each pop. Slow ones get
  * nothing ahead: idle consumers could handle these messages now.
+ *
+ * A fair worker gets little ahead, so the round trip limits its quick jobs: with 20 handlers and 30 ms, to about 1,000
+ * a second, or 650 with limits for each key. A higher `concurrency` raises that.
  */
 export class FetchAhead {
   readonly #windowMs: number;
