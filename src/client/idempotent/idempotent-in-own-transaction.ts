@@ -30,6 +30,8 @@ const OPTIONS = new Shape<IdempotentInOwnTransactionOptions>(
 /**
  * Handles each key once, in a transaction that the handler opens with any library. `mark()` returns an SQL statement, which the handler
  * runs first in that transaction. The statement fails if another attempt has committed it. A handler with nothing to do need not call mark().
+ * If it calls mark() and returns without committing the statement, its message becomes a dead letter. While an attempt
+ * hangs in its transaction, retries fail with IN_PROGRESS; PostgreSQL's idle_in_transaction_session_timeout ends it.
  *
  *     const handler = idempotentInOwnTransaction({ store: new PostgresMarks(pool) }, (message, mark) =>
  *       db.transaction(async (tx) => { await tx.execute(mark()); … }));

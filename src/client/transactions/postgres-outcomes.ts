@@ -17,6 +17,13 @@ import { CREATION_ID, creationRow, OUTCOMES_TABLE, type OutcomeStore } from './o
 /**
  * The store of a database producer whose work changes a PostgreSQL database.
  *
+ * The message's id is inserted just before the work's first query, with the role and search path of the pool. That
+ * insert takes the snapshot of REPEATABLE READ and SERIALIZABLE. To lock a table before the snapshot, run
+ * SET TRANSACTION, then LOCK TABLE, and then the queries.
+ *
+ * To move the table, stop all its users, run ALTER TABLE … SET SCHEMA, and change the option `table`. A table that was
+ * created anew cannot answer the checks of older messages, so those stay open until an operator decides them.
+ *
  *     const store = new PostgresOutcomes(pool, { table: 'ledgermq.outcomes' });
  *     await store.createTable();
  */

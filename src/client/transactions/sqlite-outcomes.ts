@@ -3,7 +3,10 @@ import { NOW_S, runSynchronously, type SqliteDatabase, type SqliteOptions, Sqlit
 import { quotedTableName } from '../databases/table-name.ts';
 import { CREATION_ID, creationRow, OUTCOMES_TABLE, type OutcomeStore } from './outcome-store.ts';
 
-/** The store of a database producer whose work changes an SQLite file. As with SqliteMarks, the work must be synchronous. */
+/**
+ * The store of a database producer whose work changes an SQLite file. As with SqliteMarks, the work must be
+ * synchronous. If a library keeps transactions open across an `await`, give the store a connection of its own.
+ */
 export class SqliteOutcomes<D extends SqliteDatabase> implements OutcomeStore<D> {
   readonly isSynchronous = true;
   readonly #transactions: SqliteTransactions<D>;

@@ -10,6 +10,8 @@ import { REQUEST_TIMEOUT_MS, type RemotingRequest } from './request.ts';
  *
  * Clients do not wait for an unlock, and may lock the queue again on another connection before it takes effect. So an unlock covers only
  * the locks up to the last answer that its own connection got. It leaves a later lock to expire: that costs time, but never order.
+ * Requests do not name a lock. So a renewal and an unlock that both arrive late on a closed connection can end the
+ * client's newer lock. The client notices that at its next renewal.
  */
 export class Locking {
   readonly #commits: OffsetCommits;
