@@ -48,7 +48,7 @@ const SLOW_SEGMENT_MS = 10_000;
 const PATIENCES_MS = { beyondRule: PATIENCE_MS, fast: PAUSE_MS, slow: 0 } as const;
 type Pace = keyof typeof PATIENCES_MS;
 const INVOICE_BYTES = 7_600;
-/** The rule of docs/operations/scaling.md: [segments of the volume at least, the share that may have to be kept]. */
+/** The rule of docs/operations/disks.md: [segments of the volume at least, the share that may have to be kept]. */
 const KEPT_SHARES = [
   [5, 1 / 10],
   [10, 1 / 3],
