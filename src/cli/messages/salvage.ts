@@ -16,9 +16,9 @@ export interface SalvageFlags extends SourceFlags {
 }
 
 /**
- * Damage costs the write group that it hits, or in an archive the object. From there to the next snapshot, and at an end that may not be
- * committed, messages are uncertain and have no offset. A half message appears only with its commit.
- * A continued run reads the log from its start again, so its report is complete.
+ * Damage costs the write group that it hits, or in an archive the object. From there to the next snapshot, and at an
+ * end that may not be committed, messages are uncertain and have no offset. A half message appears only with its
+ * commit. A continued run reads the log from its start again, so its report is complete.
  */
 export async function salvageSource(context: Context, given: string, flags: SalvageFlags): Promise<void> {
   const output = await LineOutput.open<null>(context, flags.output, `salvage of ${flags.topic ?? 'all topics'} from ${given}`);

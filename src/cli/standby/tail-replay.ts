@@ -3,8 +3,8 @@
  * have dealt with. The brokers are asked for each other id, which finds the last sends of a killed run, those that a producer has
  * repeated, and the occurrences of a schedule that both sites have stored.
  *
- * A job follows the jobs that it waits for. A job that had released its deduplication key is sent without it. The end of an older delay
- * or transaction is left out, because the site that serves does the same by itself.
+ * A job follows the jobs that it waits for. A job that had released its deduplication key is sent without it. The end
+ * of an older delay or transaction is left out, because the site that serves does the same by itself.
  */
 import { COPY_TIMEOUT_MS, type Copy, CopySender } from '../../client/admin/copy-sender.ts';
 import type { ClientCore } from '../../client/client-core.ts';

@@ -53,8 +53,8 @@ export function copyAhead(disk: Disk, directory: string, meta: Meta, aheadOf: nu
 
 /**
  * Takes no space, except on file systems that copy on write. A torn write destroys the copy, and the next start has only meta.json.
- * If this fails on a full disk, only the log has the new voters. If that part is then damaged, the replica knows only the former ones,
- * and as the last of those it refuses to start. It needs an empty directory, not `raft recover`.
+ * If this fails on a full disk, only the log has the new voters. If that part is then damaged, the replica knows only
+ * the former ones, and as the last of those it refuses to start. It needs an empty directory, not `raft recover`.
  * @returns false if there is no copy or no space
  */
 async function overwriteCopy(disk: Disk, directory: string, contents: CopyText): Promise<boolean> {

@@ -57,8 +57,8 @@ export interface RunningLog {
  * Repairs the log of one replica, while it recovers and while it runs: finds damaged bytes, fetches good copies, answers peers,
  * and compares logs.
  *
- * A replica that waits to rejoin does not serve its old log, although others may need it. Repair waits for an operator if the only
- * healthy peer has deleted the damaged part, and the third replica has lost its directory.
+ * A replica that waits to rejoin does not serve its old log, although others may need it. Repair waits for an operator
+ * if the only healthy peer has deleted the damaged part, and the third replica has lost its directory.
  */
 export class RepairService {
   readonly #ports: RepairServicePorts;
