@@ -72,6 +72,9 @@ export interface ClientOptions {
    * Whether the brokers in `endpoints` relay the connections to the other replicas. `auto`: to those whose advertised address the client
    * cannot reach. `always`: the client dials only `endpoints`. `never`: it dials each replica. Default: the environment variable
    * LEDGERMQ_RELAY, or `auto`.
+   *
+   * Use `always` if lookups of the advertised names hang. With `never`, the client waits until name servers have a
+   * moved replica's new address, usually 30 s on Kubernetes, so raise `deliveryTimeoutMs` to a minute.
    */
   readonly relay?: 'auto' | 'always' | 'never';
   /** Name of this client in logs, quotas and consumer groups. Default: `client-`, the name of the host, and a random part. */

@@ -48,7 +48,8 @@ export class Accounts {
   /**
    * @param admin returns the super user from this broker's own configuration. It replaces a stored record of the same name, so that neither
    *   a forgotten password nor a wrong record locks the administrator out
-   * @param decoyKey the same secret at all brokers, for the salts of users that do not exist
+   * @param decoyKey the same secret at all brokers, for the salts of users that do not exist. Without a peer secret,
+   *   strangers can find out which names exist.
    * @param signingKey for the passwords of RocketMQ's clients; null: these clients cannot log in
    * @param originKeys see AccessOptions
    */

@@ -5,7 +5,8 @@ import type { Plot } from '../api/common.ts';
 import { ANSWER_MS, type Cluster } from '../cluster.ts';
 
 /**
- * The last hour as the brokers noted it.
+ * The last hour as the brokers noted it. With 2,000 topics and as many consumer groups, an open page costs the leader
+ * about a fifth of a core (bench/dashboard.ts).
  * @param now the present value, which the brokers note only every 15 s
  * @returns null if a broker group does not answer, or is of a release without a history: the sum would be too small
  */

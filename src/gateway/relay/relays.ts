@@ -6,6 +6,8 @@
  *
  * The session exists only at the replica. So a relaying broker that dies is a lost connection like any other, and the client's sequence
  * numbers keep order and prevent duplicates. The first login keeps strangers from making a broker dial and buffer for them.
+ *
+ * The second hop has TLS exactly if the first has. The client checks only the certificate at its endpoint.
  */
 import type { PeerSecrets } from '../../config/peer-secrets.ts';
 import type { Clock } from '../../io/clock.ts';

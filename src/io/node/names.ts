@@ -2,6 +2,8 @@
  * Name lookups of a broker. A lookup blocks a thread of the pool that also writes the log, for ten seconds or more while the name server is
  * silent. libuv gives lookups at most half of the pool, two threads, and queues the rest. So each name has only one lookup at a time, for
  * dials and datagrams together: otherwise one slow name would block the lookups of all others.
+ *
+ * Keep UV_THREADPOOL_SIZE at 4 or more, so that two hanging lookups leave threads for the log.
  */
 
 import { lookup } from 'node:dns';

@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 /** Method that makes a write durable, best first. */
 export type DurableMode = 'direct' | 'dsync' | 'fdatasync';
 
-/** Differences between operating systems. docs/operations/servers.md describes what they mean for users. */
+/** Differences between operating systems. Only Linux is for production; tests simulate the others. */
 export interface Platform {
   /** Methods that reach stable storage, best first. A file system may not support the first ones, so they are probed. */
   readonly durableModes: readonly DurableMode[];
@@ -74,7 +74,8 @@ export function platformOf(system: string = process.platform, sources: PlatformS
     case 'win32':
       return {
         durableModes: ['fdatasync'],
-        // NTFS has a journal for names, and refuses to sync a directory.
+        // NTFS has a journal for names, and refuses to sync a directory. A power loss can still remove files that were
+        // just created, and the replica must then copy the log from the others.
         syncsDirectories: false,
         refusesForMoments: true,
         asksBySignal: false,
