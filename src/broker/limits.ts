@@ -10,12 +10,16 @@ export const StateLimits = {
   /** Over all topics of a broker group: 48 bytes of unit cache and three numbers each. */
   maxQueues: 100_000,
   maxQueuesPerTopic: 65_535,
-  /** Broker groups in one placement. */
+  /** Broker groups in one placement; beyond, adding another fails. */
   maxPlaces: 1_024,
   /** Queues of one topic on all broker groups together: each member's share is computed over all of them, at apply. */
   maxPlacedQueues: 262_144,
   /** Deleted or moved topics that other groups have not applied yet; beyond: a deletion fails with TOO_MANY. */
   maxTombstones: 10_000,
+  /**
+   * Moves of a topic, and changes with `--keep-order`, while a message from before the first of them is unfinished;
+   * beyond, the next one fails.
+   */
   maxSealsPerTopic: 16,
   /** Deleted or moved topics that are remembered, so that old records do not create them again; beyond, the oldest is dropped. */
   maxPastTopics: 10_000,
@@ -39,7 +43,7 @@ export const StateLimits = {
   maxUsers: 10_000,
   maxMembersPerGroup: 1_000,
   maxTopicsPerMember: 1_000,
-  /** Strategy byConfig. */
+  /** Queues that a member lists for the strategy byConfig; beyond, it cannot join. */
   maxConfiguredQueuesPerMember: 1_000,
   /** Offsets kept over all groups. */
   maxOffsets: 1_000_000,
@@ -56,6 +60,7 @@ export const StateLimits = {
   maxReplayMarks: 1_000_000,
   /** Reasons of dead letters below feature level 11, over all groups; beyond, the oldest is dropped. ≈ 400 bytes each, 1 KB at most. */
   maxDeadLetterReasons: 20_000,
+  /** A producer that sends nothing to a queue for this time is forgotten there, and starts afresh with its next send. */
   producerExpiryMs: 24 * 3_600_000,
   /** Half messages of all producer groups; a group may hold as many as are still free, beyond: TOO_MANY. ≈ 250 bytes each. */
   maxHalfMessages: 100_000,
@@ -74,7 +79,10 @@ export const StateLimits = {
   /** Keys that follow their job, ≈ 76 bytes each, shared like those; and the consumer groups for which one topic has them. */
   maxJobKeys: 1_250_000,
   maxJobKeyGroups: 32,
-  /** Job queues that have delayed jobs on their way to another broker group, usually up to 512 KiB each; beyond: TOO_MANY. */
+  /**
+   * Job queues that have delayed jobs on their way to another broker group, usually up to 512 KiB each; beyond:
+   * TOO_MANY, and the move leaves its delayed jobs behind until it is repeated.
+   */
   maxParcels: 16,
   /** Hours more than 400 days ahead in which messages are due, each with a queue of the wheel; beyond: BAD_DELAY (delay-limits.ts). */
   maxFarHours: 10_000,

@@ -15,7 +15,7 @@ const TOPIC = `${NAMESPACE}%bulk`;
 const CLIENTS = ['hog-1', 'hog-2'] as const;
 const SUBJECTS: readonly QuotaSubject[] = [{ client: 'hog-1' }, { client: 'hog-*' }, { namespace: NAMESPACE }];
 const MAX_BATCH_MESSAGES = 8;
-/** A full bucket allows the quota of a quarter of a second at once (docs/limits.md). */
+/** A full bucket allows the quota of a quarter of a second at once. */
 const BURST_SECONDS = 0.25;
 /** Factor by which a broker's clock may be too fast. */
 const FASTEST_CLOCK = 1.2;
