@@ -7,6 +7,7 @@ export type Crc32 = (bytes: Uint8Array, seed?: number) => number;
 /**
  * Returns the fastest CRC-32 that is available. The native package is first; it does not exist for every system and processor, and an
  * installation may omit it. Next is Node's own, from 22.2 on, at a third of the speed. The last one is in JavaScript.
+ * A bundle of the client finds the native package only if @node-rs/crc32 is installed beside it.
  * @param load loads the native package; throws where it is missing
  */
 export function fastestCrc32(load: () => { readonly crc32: Crc32 }, ofNode: Crc32 | undefined): Crc32 {

@@ -32,7 +32,10 @@ export const JOB_QUEUE_OPTIONS = new Shape<JobQueueOptions<KeepResult>>(
   { known: { defaultJobOptions: 'the options of add()', concurrency: 'the options of work()' } },
 );
 
-/** The body of a job without a schema. An object or a list is sent as JSON. */
+/**
+ * The body of a job without a schema. An object or a list is sent as JSON. `client.jobs<Data, Result>(name)` returns a
+ * `JobQueue<Data & JobBody, Data, unknown, Result>`: its parameters are the body, the data, the reply and the result.
+ */
 export type JobBody = string | Uint8Array | object;
 
 /** Options of add(): the fields of a message, those for results, and `dedupUntil`. */

@@ -1,6 +1,10 @@
 /**
  * What this gateway reports to the leaders about push consumers. Behind a load balancer, the gateway that renews a consumer's messages may
  * get none of its further calls, so it relies on what the other gateways report.
+ *
+ * Behind a proxy, a gateway cannot tell whether an answer has arrived. So messages that a consumer got within 5 s
+ * before its connection broke come again after a minute, unless it has settled one of them. If the proxy spreads a
+ * consumer's calls over brokers, its unhandled messages can wait for two minutes after it closes.
  */
 import { hash } from 'node:crypto';
 import { Op } from '../../../protocol/operations.ts';
