@@ -38,6 +38,8 @@ const ROWS: Readonly<Record<string, (column: Column) => string>> = {
   'at 200 a second: processor time for a job in ms': ({ near }) => cell(near.map(({ at200 }) => at200.cpuMs)),
   'at 2,000 a second: p50; p99 in ms': ({ near }) => latency(near.map(({ at2000 }) => at2000)),
   'at 2,000 a second: processor time for a job in ms': ({ near }) => cell(near.map(({ at2000 }) => at2000.cpuMs)),
+  '32 clients that each await their add, jobs a second': ({ near }) => cell(near.map(({ smallClients }) => smallClients.rate)),
+  '32 such clients: processor time for a job in ms': ({ near }) => cell(near.map(({ smallClients }) => smallClients.cpuMs)),
   'an old backlog, jobs a second': ({ near }) => cell(near.map(({ backlogRate }) => backlogRate)),
   'at 200 a second, with 1 ms between replicas and for each sync: p50; p99 in ms': ({ distant }) => latency(distant),
 };
@@ -55,7 +57,7 @@ export function withJobsSection(page: string, text: string): string {
 
 /** Without a row, the script only installs. @returns its output; null if it has failed */
 function run(script: string, ...row: string[]): string | null {
-  const env = { SECONDS_EACH: '5', ...process.env, SYNCED: 'yes' };
+  const env = { ...process.env, SYNCED: 'yes' };
   const program = join(import.meta.dirname, 'rivals', `${script}.sh`);
   const { status, stdout } = spawnSync(program, row, { env, encoding: 'utf8', stdio: ['ignore', 'pipe', 'inherit'] });
   if (status === 0) return stdout;

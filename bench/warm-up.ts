@@ -1,6 +1,9 @@
-/** V8 has compiled the path of a job after about this many. Before that, a benchmark measures the compiler. */
+/** Where each job or call waits for its answer, V8 has compiled its path after about this many. */
 export const WARMUP_JOBS = 30_000;
-/** Jobs a second of a paced warm-up. Every broker holds this rate, and the default of 15 s makes WARMUP_JOBS. */
-export const WARMUP_RATE = 2_000;
+/**
+ * Jobs a second of a paced warm-up. V8 compiles the path of a round after a number of rounds, not of jobs, and at a higher rate many jobs
+ * would share each round. The clients and topics of the warm-up must stay, because others would make V8 discard that code.
+ */
+export const WARMUP_RATE = 500;
 /** Seconds at each rate of a curve that are not measured. */
 export const SETTLE_S = 1;

@@ -5,7 +5,8 @@ rivals=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 project=$(cd "$rivals/../.." && pwd)
 PATH=$project/node_modules/.bin:$PATH
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/ledgermq
-export SECONDS_EACH=${SECONDS_EACH:-10} WARMUP=${WARMUP:-15} JAVA_WARMUP=${JAVA_WARMUP:-30}
+export SECONDS_EACH=${SECONDS_EACH:-15} WARMUP=${WARMUP:-15} PACED_WARMUP=${PACED_WARMUP:-45} JAVA_WARMUP=${JAVA_WARMUP:-30}
+export BODY_BYTES=${BODY_BYTES:-1024}
 export BACKLOG=${BACKLOG:-500000} JOBS=${JOBS:-100000} OLD_JOBS=${OLD_JOBS:-20000} RETENTION_MIB=${RETENTION_MIB:-2048}
 export RATES=${RATES:-50 200 1000 5000 15000} AGED_RESULTS=${AGED_RESULTS:-8640000}
 # The flags that `ledgermq bench` gives itself.

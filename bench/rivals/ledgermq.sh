@@ -25,7 +25,8 @@ as_peer() {
   sed -E -e 's/"way":/"peer":"ledgermq","msg_bytes":1024,"mode":/' -e "s/(\"peer\": ?\")ledgermq\"/\\1$1\"/" "$data/lines.jsonl"
 }
 
-jobs_row() {
+# rivals_row ROW CLIENT PEER: measures the row with the program that the rivals get.
+rivals_row() {
   local base at ports
   base=$(cd "$project" && node -e "import('./src/cli/local/local-ports.ts').then((ports) => ports.freeBasePort('127.0.0.1', 3)).then(String).then(console.log)")
   ports=("$base" $((base + 10)) $((base + 20)))
@@ -33,12 +34,12 @@ jobs_row() {
   place_servers fsync,fdatasync,pwrite64,pwritev "${ports[*]}" "$((base + 1)) $((base + 11)) $((base + 21))"
   for at in 0 1 2; do
     serve "replica-$at" node --initial-old-space-size=128 --max-semi-space-size=1 "$checkout/src/cli/main.ts" broker \
-      --cluster-id bench --broker-name a --replica-id $((at + 1)) --host "$host" --port "${ports[at]}" --data-dir "$data/$1/$at" \
+      --cluster-id bench --broker-name a --replica-id $((at + 1)) --host "$host" --port "${ports[at]}" --data-dir "$data/$1-$3/$at" \
       --auto-create-topics on --leader-priority $((at == 0)) \
       --replicas "$(printf '1@127.0.0.1:%s,2@127.0.0.1:%s,3@127.0.0.1:%s' "${ports[@]}")"
   done
   until_logged replica-0 '"role":"leader"'
-  node_row "$1" ledgermq "ws://127.0.0.1:$base" "$peer"
+  node_row "$1" "$2" "ws://127.0.0.1:$base" "$3"
   stop_servers
 }
 
@@ -46,18 +47,18 @@ select_rows '(sync|async|batch|e2e|calls)-[0-9]+|curve|batch-[0-9]+-retention|co
 for row in ${rows[@]+"${rows[@]}"}; do
   IFS=- read -r mode count _ <<<"$row"
   case $row in
-    jobs* | calls-*) jobs_row "$row" ;;
+    jobs* | calls-*) rivals_row "$row" ledgermq "$peer" ;;
     curve)
-      as_peer "$peer" node "${heavy_client[@]}" "$rivals/ledgermq/curve.ts" "$data"
-      as_peer "$peer-worker" node "${heavy_client[@]}" "$rivals/ledgermq/curve.ts" "$data" 1 ;;
+      rivals_row "$row" ledgermq-stream "$peer"
+      rivals_row "$row" ledgermq "$peer-worker" ;;
     *-retention)
       as_peer "$peer" node "${heavy_client[@]}" "$checkout/bench/rivals/ledgermq/retention.ts" --dir "$data" \
         --batches "$count" --retention-mib "$RETENTION_MIB" --warmup "$WARMUP" --seconds "$SECONDS_EACH" ;;
     e2e-*)
-      as_peer "$peer" "${bench[@]}" e2e --json --dir "$data" --rate "$count" --warmup "$WARMUP" --seconds "$SECONDS_EACH"
-      as_peer "$peer-worker" "${bench[@]}" e2e --workers 1 --json --dir "$data" --rate "$count" --warmup "$WARMUP" --seconds "$SECONDS_EACH" ;;
-    *-*) as_peer "$peer" "${bench[@]}" produce --json --dir "$data" --mode "$mode" --concurrency "$count" --warmup "$WARMUP" --seconds "$SECONDS_EACH" ;;
-    consume) as_peer "$peer" "${bench[@]}" consume --json --dir "$data" --backlog "$BACKLOG" ;;
+      as_peer "$peer" "${bench[@]}" e2e --json --dir "$data" --size "$BODY_BYTES" --rate "$count" --warmup "$WARMUP" --seconds "$SECONDS_EACH"
+      as_peer "$peer-worker" "${bench[@]}" e2e --workers 1 --json --dir "$data" --size "$BODY_BYTES" --rate "$count" --warmup "$WARMUP" --seconds "$SECONDS_EACH" ;;
+    *-*) as_peer "$peer" "${bench[@]}" produce --json --dir "$data" --size "$BODY_BYTES" --mode "$mode" --concurrency "$count" --warmup "$WARMUP" --seconds "$SECONDS_EACH" ;;
+    consume) as_peer "$peer" "${bench[@]}" consume --json --dir "$data" --size "$BODY_BYTES" --backlog "$BACKLOG" ;;
     *) TMPDIR=$data as_peer "$peer" node "$checkout/bench/jobs.ts" --ways "$row" --messages "$JOBS" ;;
   esac
 done

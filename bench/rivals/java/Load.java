@@ -10,7 +10,7 @@ import java.util.function.IntPredicate;
 
 /** The rows for brokers with a client for Java. Prints the JSON lines of `ledgermq bench`; settings come from the environment. */
 abstract class Load {
-  static final byte[] BODY = new byte[1024];
+  static final byte[] BODY = new byte[(int) setting("BODY_BYTES")];
   static final int QUEUES = 8;
   static final int PATIENCE_S = 120;
   private static final int BATCH_MESSAGES = 32;
@@ -52,10 +52,7 @@ abstract class Load {
   /** Keeps `calls` calls in flight. One thread does that also for senders that wait: a thread for each would take time from the brokers. */
   private void send(String topic, int calls, int messages, boolean mayLinger, Measurement measurement) throws Exception {
     try (Sender sender = open(topic, mayLinger)) {
-      // The first call also finds the route and connects.
-      CompletableFuture<Throwable> first = new CompletableFuture<>();
-      sender.send(1, first::complete);
-      if (first.get(PATIENCE_S, TimeUnit.SECONDS) != null) throw new IllegalStateException("the first send failed", first.get());
+      sendFirst(sender);
       Semaphore places = new Semaphore(calls);
       measurement.begin();
       while (measurement.isRunning()) {
@@ -67,6 +64,18 @@ abstract class Load {
         });
       }
       acquire(places, calls);
+    }
+  }
+
+  /** The first call also finds the route and connects. It is repeated, because RocketMQ may announce a broker some time after its start. */
+  private static void sendFirst(Sender sender) throws Exception {
+    for (int waitedS = 0; ; waitedS++) {
+      CompletableFuture<Throwable> first = new CompletableFuture<>();
+      sender.send(1, first::complete);
+      Throwable error = first.get(PATIENCE_S, TimeUnit.SECONDS);
+      if (error == null) return;
+      if (waitedS == PATIENCE_S) throw new IllegalStateException("the first send failed", error);
+      Thread.sleep(1000);
     }
   }
 

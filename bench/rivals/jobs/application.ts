@@ -1,4 +1,4 @@
-/** The application that measure.ts directs, with the Node client of a broker: `node application.ts BROKER ADDRESS` */
+/** A process of the application that measure.ts directs, with the Node client of a broker: `node application.ts BROKER ADDRESS` */
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { clientOf, drain, HANDLERS, type Queue } from '../node/queue.ts';
@@ -11,46 +11,84 @@ interface Job {
 
 /** Makes a job about 200 bytes of JSON. */
 const TEXT = 'a'.repeat(165);
-const newJob = (): Job => ({ addedMs: performance.now(), text: TEXT });
+/** With it, the process that adds and the one that works have the same clock. */
+const ORIGIN_MS = Number(process.hrtime.bigint()) / 1e6 - performance.now();
+const nowMs = (): number => ORIGIN_MS + performance.now();
+const newJob = (): Job => ({ addedMs: nowMs(), text: TEXT });
 
 const [broker = '', address = ''] = process.argv.slice(2);
 const openQueue = await clientOf(broker);
-const open = (name: string): Promise<Queue<Job>> => openQueue(address, name);
-const live = await open('live');
+const clients = new Map<string, Queue<Job>[]>();
 const latenciesMs: number[] = [];
-await (await open('live')).work(({ addedMs }) => void latenciesMs.push(performance.now() - addedMs), HANDLERS);
 
-async function pace(rate: number, seconds: number): Promise<Outcome> {
+/** Later steps get the same clients. */
+async function clientsOf(queue: string, count: number): Promise<Queue<Job>[]> {
+  const opened = clients.get(queue) ?? [];
+  clients.set(queue, opened);
+  while (opened.length < count) opened.push(await openQueue(address, queue));
+  return opened.slice(0, count);
+}
+
+/** @returns the number of jobs */
+async function pace(live: Queue<Job>, rate: number, seconds: number): Promise<number> {
   const startMs = performance.now();
   const elapsedS = (): number => (performance.now() - startMs) / 1000;
   let jobs = 0;
+  let confirmed = 0;
+  const confirm = (): void => void confirmed++;
+
   for (let dueS = 0; dueS < seconds && elapsedS() < seconds; ) {
     await sleep(Math.max(1, (dueS - elapsedS()) * 1000));
-    for (const nowS = elapsedS(); dueS <= nowS && jobs - latenciesMs.length < rate / 2; jobs++) {
+    for (const nowS = elapsedS(); dueS <= nowS && jobs - confirmed < rate / 2; jobs++) {
       // A rejection ends the process.
-      void live.add(newJob());
+      void live.add(newJob()).then(confirm);
       dueS -= Math.log(1 - Math.random()) / rate;
     }
   }
-  while (latenciesMs.length < jobs) await sleep(1);
-  return { jobs, seconds: elapsedS(), latenciesMs: latenciesMs.splice(0) };
+  while (confirmed < jobs) await sleep(1);
+  return jobs;
 }
 
-async function fill(name: string, jobs: number, senders: number): Promise<Outcome> {
-  const startMs = performance.now();
-  let left = jobs;
-  const send = async (): Promise<void> => {
-    const queue = await open(name);
-    while (left-- > 0) await queue.add(newJob());
+/** @returns the number of jobs */
+async function send(senders: readonly Queue<Job>[], maxJobs: number, seconds: number): Promise<number> {
+  const endMs = performance.now() + 1000 * seconds;
+  let jobs = 0;
+  const loop = async (sender: Queue<Job>): Promise<void> => {
+    while (jobs < maxJobs && performance.now() < endMs) {
+      jobs++;
+      await sender.add(newJob());
+    }
   };
-  await Promise.all(Array.from({ length: senders }, send));
-  return { jobs, seconds: (performance.now() - startMs) / 1000 };
+  await Promise.all(senders.map(loop));
+  return jobs;
+}
+
+/** @returns the number of jobs */
+async function carryOut(step: Step, senders: readonly Queue<Job>[]): Promise<number> {
+  const first = senders[0] as Queue<Job>;
+  switch (step.kind) {
+    case 'pace':
+      return pace(first, step.rate, step.seconds);
+    case 'send':
+      return send(senders, step.jobs, step.seconds);
+    case 'work':
+      await first.work(({ addedMs }) => void latenciesMs.push(nowMs() - addedMs), HANDLERS);
+      return 0;
+    case 'collect':
+      while (latenciesMs.length < step.jobs) await sleep(1);
+      return step.jobs;
+    case 'drain':
+      await drain(first, step.jobs, HANDLERS);
+      return step.jobs;
+  }
 }
 
 async function run(step: Step): Promise<Outcome> {
-  if (step.kind === 'pace') return pace(step.rate, step.seconds);
-  if (step.kind === 'fill') return fill(step.queue, step.jobs, step.senders);
-  return { jobs: step.jobs, seconds: await drain(await open(step.queue), step.jobs, HANDLERS) };
+  const opened = await clientsOf(step.queue, step.kind === 'send' ? step.senders : 1);
+  const startMs = performance.now();
+  const jobs = await carryOut(step, opened);
+  const seconds = (performance.now() - startMs) / 1000;
+  return { jobs, seconds, latenciesMs: step.kind === 'collect' ? latenciesMs.splice(0) : [] };
 }
 
 for await (const line of createInterface({ input: process.stdin })) console.log(JSON.stringify(await run(JSON.parse(line) as Step)));

@@ -31,33 +31,36 @@ type job struct {
 	Text    string  `json:"text"`
 }
 
-var (
-	started = time.Now()
-	jobText = strings.Repeat("a", 165)
-)
+var jobText = strings.Repeat("a", 165)
 
-func nowMs() float64 { return time.Since(started).Seconds() * 1000 }
+// nowMs is the same in the process that adds and in the one that works.
+func nowMs() float64 { return float64(time.Now().UnixMicro()) / 1000 }
 func newJob() []byte { return must(json.Marshal(job{nowMs(), jobText})) }
 
 // runApplication does what ../jobs/application.ts does.
 func runApplication(url string) {
-	live := connect(url)
-	latenciesMs := make(chan float64, 1<<20)
-	work(connect(url), "live", func(handled job) { latenciesMs <- nowMs() - handled.AddedMs })
+	var clients []jetstream.JetStream
+	handled := make(chan float64, 1<<22)
 	steps, outcomes := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
-	for next := (step{}); steps.Decode(&next) == nil; {
+	for next := (step{}); steps.Decode(&next) == nil; next = (step{}) {
+		for len(clients) < max(1, next.Senders) {
+			clients = append(clients, connect(url))
+		}
 		began := time.Now()
 		result := outcome{Jobs: next.Jobs}
 		switch next.Kind {
 		case "pace":
-			result.LatenciesMs = pace(live, next, latenciesMs)
-			result.Jobs = len(result.LatenciesMs)
-		case "fill":
-			fill(url, next)
+			result.Jobs = pace(clients[0], next)
+		case "send":
+			result.Jobs = sendEach(clients[:next.Senders], next)
+		case "work":
+			work(clients[0], next.Queue, func(received job) { handled <- nowMs() - received.AddedMs })
+		case "collect":
+			result.LatenciesMs = collect(handled, next.Jobs)
 		case "drain":
 			var left sync.WaitGroup
 			left.Add(next.Jobs)
-			stop := work(connect(url), next.Queue, func(job) { left.Done() })
+			stop := work(clients[0], next.Queue, func(job) { left.Done() })
 			left.Wait()
 			stop()
 		}
@@ -82,37 +85,50 @@ func work(client jetstream.JetStream, queue string, handler func(job)) (stop fun
 	}
 }
 
-func pace(client jetstream.JetStream, paced step, handled <-chan float64) (latenciesMs []float64) {
-	added := 0
-	awaitAllBut := func(jobs int) {
-		for added-len(latenciesMs) > jobs {
+func pace(client jetstream.JetStream, paced step) (jobs int) {
+	var unconfirmed []jetstream.PubAckFuture
+	awaitAllBut := func(count int) {
+		for ; len(unconfirmed) > count; unconfirmed = unconfirmed[1:] {
 			select {
-			case latencyMs := <-handled:
-				latenciesMs = append(latenciesMs, latencyMs)
-			case <-time.After(patience):
-				panic("a job has not reached the worker")
+			case <-unconfirmed[0].Ok():
+			case err := <-unconfirmed[0].Err():
+				check(err)
 			}
 		}
 	}
 	for began, due := time.Now(), 0.0; time.Since(began).Seconds() < paced.Seconds; due += rand.ExpFloat64() / paced.Rate {
 		time.Sleep(time.Duration(due*float64(time.Second)) - time.Since(began))
 		awaitAllBut(int(paced.Rate / 2))
-		must(client.PublishAsync("live", newJob()))
-		added++
+		unconfirmed = append(unconfirmed, must(client.PublishAsync(paced.Queue, newJob())))
+		jobs++
 	}
 	awaitAllBut(0)
-	return latenciesMs
+	return jobs
 }
 
-func fill(url string, backlog step) {
-	var added atomic.Int64
+func sendEach(clients []jetstream.JetStream, limits step) (jobs int) {
+	var begun atomic.Int64
 	var senders sync.WaitGroup
-	for range backlog.Senders {
+	began := time.Now()
+	for _, client := range clients {
 		senders.Go(func() {
-			for client := connect(url); added.Add(1) <= int64(backlog.Jobs); {
-				must(client.Publish(context.Background(), backlog.Queue, newJob()))
+			for time.Since(began).Seconds() < limits.Seconds && begun.Add(1) <= int64(limits.Jobs) {
+				must(client.Publish(context.Background(), limits.Queue, newJob()))
 			}
 		})
 	}
 	senders.Wait()
+	return min(int(begun.Load()), limits.Jobs)
+}
+
+func collect(handled <-chan float64, jobs int) (latenciesMs []float64) {
+	for late := time.After(patience); len(latenciesMs) < jobs; {
+		select {
+		case latencyMs := <-handled:
+			latenciesMs = append(latenciesMs, latencyMs)
+		case <-late:
+			panic("a job has not reached the worker")
+		}
+	}
+	return latenciesMs
 }

@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"log"
+	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -16,11 +17,12 @@ import (
 )
 
 const (
-	bodyBytes = 1024
-	subject   = "bench"
+	subject = "bench"
 	// How long the cluster may take to elect its leaders, and to answer a request.
 	patience = 60 * time.Second
 )
+
+var bodyBytes = must(strconv.Atoi(os.Getenv("BODY_BYTES")))
 
 var (
 	peer        = flag.String("peer", "nats", "name in the output")

@@ -52,5 +52,5 @@ func (m *measurement) line(peer, mode string) string {
 	rate := float64(count) / seconds
 	return fmt.Sprintf(
 		`{"peer":%q,"mode":%q,"msg_bytes":%d,"msgs_per_s":%.0f,"mb_per_s":%.2f,"p50_ms":%.3f,"p99_ms":%.3f,"max_ms":%.3f,"errors":%d,"seconds":%.3f}`,
-		peer, mode, bodyBytes, rate, rate*bodyBytes/1e6, ms(50), ms(99), ms(100), m.errors, seconds)
+		peer, mode, bodyBytes, rate, rate*float64(bodyBytes)/1e6, ms(50), ms(99), ms(100), m.errors, seconds)
 }

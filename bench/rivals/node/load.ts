@@ -5,7 +5,7 @@ import { BATCH_MESSAGES, Measurement } from '../../../src/cli/bench/load.ts';
 import { SETTLE_S, WARMUP_RATE } from '../../warm-up.ts';
 import { clientOf, drain, HANDLERS } from './queue.ts';
 
-const BODY_BYTES = 1024;
+const BODY_BYTES = Number(process.env['BODY_BYTES']);
 /** Calls in flight in the row `dedup`, as in bench/jobs.ts. */
 const KEYED_SENDS = 1024;
 /** Unconfirmed sends in the rows `e2e-N`, as in `ledgermq bench e2e`. Without a limit, a rate that is too high exhausts the heap. */
@@ -17,13 +17,20 @@ const PRIORITIES = 8;
 /** Jobs of one call while a backlog is written. */
 const FILL_JOBS = 1000;
 const JOB = { data: 'a'.repeat(BODY_BYTES) };
+/** With the other field, a paced job has about BODY_BYTES of JSON. */
+const PACED_TEXT = JOB.data.slice(40);
+
+interface PacedJob {
+  readonly addedMs: number;
+  readonly text: string;
+}
 
 const text = { type: 'string', default: '' } as const;
 const { values } = parseArgs({
   options: { broker: text, address: text, peer: text, row: text, warmup: text, seconds: text, jobs: text, backlog: text },
 });
 const openQueue = await clientOf(values.broker);
-const queue = await openQueue<string>(values.address, values.row);
+const queue = await openQueue<string | PacedJob>(values.address, values.row);
 const addAll: NonNullable<typeof queue.addBulk> = queue.addBulk ?? ((jobs) => Promise.all(jobs.map(({ data }) => queue.add(data))));
 let measurement = new Measurement();
 /** Paced jobs that have neither failed nor reached the handler. */
@@ -60,10 +67,10 @@ async function send(calls: number, jobs: number): Promise<number> {
 
 /** Latency is from the call of add() to the handler. */
 async function startWorker(): Promise<void> {
-  const worker = await openQueue<string>(values.address, values.row);
-  await worker.work((data) => {
+  const worker = await openQueue<PacedJob>(values.address, values.row);
+  await worker.work(({ addedMs }) => {
     underWay--;
-    measurement.done(Number.parseFloat(data), 1);
+    measurement.done(addedMs, 1);
   }, HANDLERS);
 }
 
@@ -80,7 +87,7 @@ async function pace(perSecond: number, during: () => Promise<number>): Promise<n
   const ticker = setInterval(() => {
     // A late tick catches up, so that a stall shows as latency and not as a lower rate.
     const owed = Math.min(((performance.now() - startMs) / 1000) * perSecond, settled + PACED_SENDS);
-    for (; sent < owed; sent++, underWay++) void queue.add(String(performance.now()).padEnd(BODY_BYTES, 'a')).catch(failed).then(settle);
+    for (; sent < owed; sent++, underWay++) void queue.add({ addedMs: performance.now(), text: PACED_TEXT }).catch(failed).then(settle);
   }, 1);
   const seconds = await during();
   clearInterval(ticker);
@@ -89,7 +96,7 @@ async function pace(perSecond: number, during: () => Promise<number>): Promise<n
 
 async function measureCurve(rates: readonly string[]): Promise<void> {
   await startWorker();
-  await pace(WARMUP_RATE, () => measure(0, Number(values.warmup)));
+  await pace(WARMUP_RATE, () => measure(0, Number(process.env['PACED_WARMUP'])));
 
   for (const rate of rates) {
     while (underWay > 0) await sleep(10);

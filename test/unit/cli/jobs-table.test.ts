@@ -15,10 +15,12 @@ test('the search survives one stall, and ends if no rate holds', async () => {
 });
 
 test('the table has the median and the range of each figure, and marks rates that did not hold and rows that failed', () => {
+  const worked = { rate: 9876, p50Ms: 2, p99Ms: 7, cpuMs: 0.15, mainThreadMs: 0.04 };
   const round = (factor: number) => ({
     highestRate: 1834 * factor,
-    at200: { p50Ms: 4.94 * factor, p99Ms: 12.3, cpuMs: 5.31, holds: true },
-    at2000: { p50Ms: 512, p99Ms: 1240, cpuMs: 0.864, holds: factor < 1 },
+    at200: { ...worked, p50Ms: 4.94 * factor, p99Ms: 12.3, cpuMs: 5.31, holds: true },
+    at2000: { ...worked, p50Ms: 512, p99Ms: 1240, cpuMs: 0.864, holds: factor < 1 },
+    smallClients: worked,
     backlogRate: 22_222,
     backlogReadBytes: 4_096,
   });
@@ -31,6 +33,8 @@ test('the table has the median and the range of each figure, and marks rates tha
     '5.3',
     '510; 1,200; not held in 2 of 3',
     '0.86',
+    '9,900',
+    '0.15',
     '22,000',
     '–; –',
   ]);
