@@ -6,6 +6,11 @@ import { PRIORITIES, type Priority, type Scheduler, type TaskOptions } from './s
 export const TURN_MS = 8;
 /** What waiting work gets in a turn whose budget others have used up. Acknowledgements wait for `apply`. */
 const SLICE_MS: Readonly<Record<Priority, number>> = { apply: 3, request: 1, background: 1 };
+/**
+ * Background work gets as much of a turn as the other work has taken, and at least this. A job needs several turns, and on a broker with
+ * time to spare it would wait for the whole budget in each. On a busy one, snapshots and retention still get their share.
+ */
+const SHORTEST_BACKGROUND_MS = 0.3;
 
 /** Measures work: by the clock in Node, by counting in the simulator and in tests. */
 export interface Stopwatch {
@@ -40,7 +45,9 @@ export class TurnScheduler implements Scheduler {
   readonly #paused: Readonly<Record<Priority, Set<() => void>>> = { apply: new Set(), request: new Set(), background: new Set() };
   #atEnd: (() => void)[] = [];
   #isOpen = false;
-  /** null until someone asks for budget in this turn. */
+  /** When someone first asked for budget in this turn. */
+  #beganAtMs = 0;
+  /** End of the budget for the work that runs now; null until someone asks for it. */
   #endsAtMs: number | null = null;
 
   constructor(clock: Pick<Clock, 'defer'>, stopwatch: Stopwatch) {
@@ -60,7 +67,7 @@ export class TurnScheduler implements Scheduler {
     if (queue === undefined) {
       const own = { first: waiting, last: waiting };
       queues.set(key, own);
-      if (!this.shouldYield()) this.#step(queues, key, own);
+      if (!this.shouldYield()) this.#begin(priority, key, own);
     } else {
       queue.last.next = waiting;
       queue.last = waiting;
@@ -95,7 +102,8 @@ export class TurnScheduler implements Scheduler {
 
   #beginBudget(): number {
     this.#open();
-    this.#endsAtMs = this.#stopwatch.nowMs() + TURN_MS;
+    this.#beganAtMs = this.#stopwatch.nowMs();
+    this.#endsAtMs = this.#beganAtMs + TURN_MS;
     return this.#endsAtMs;
   }
 
@@ -103,7 +111,10 @@ export class TurnScheduler implements Scheduler {
     this.#callAtEnd();
     if (!this.#hasWaitingWork() || this.holdsTasksBack()) return;
     for (const priority of PRIORITIES) this.#runTasks(priority);
-    for (const priority of PRIORITIES) this.#resumeOne(priority);
+
+    // The resumed loops continue together after this call, so they share the slice of the most urgent one.
+    const [resumed] = PRIORITIES.filter((priority) => this.#resumeOne(priority));
+    if (resumed !== undefined) this.#endsAtMs = this.#sliceEndMs(resumed);
   };
 
   readonly #close = (): void => {
@@ -125,14 +136,30 @@ export class TurnScheduler implements Scheduler {
     return false;
   }
 
-  #grantSlice(priority: Priority): void {
-    this.#endsAtMs = Math.max(this.#endsAtMs ?? this.#beginBudget(), this.#stopwatch.nowMs() + SLICE_MS[priority]);
+  #sliceEndMs(priority: Priority): number {
+    if (this.#endsAtMs === null) this.#beginBudget();
+    const nowMs = this.#stopwatch.nowMs();
+    const usedMs = nowMs - this.#beganAtMs;
+    const sliceMs = Math.max(TURN_MS - usedMs, SLICE_MS[priority]);
+    if (priority !== 'background') return nowMs + sliceMs;
+    return nowMs + Math.min(sliceMs, Math.max(usedMs, SHORTEST_BACKGROUND_MS));
+  }
+
+  /** Runs a task's first step inside its caller, which then continues with its own budget. */
+  #begin(priority: Priority, key: object | number, queue: TaskQueue): void {
+    const endsAtMs = this.#endsAtMs as number;
+    if (priority === 'background') this.#endsAtMs = Math.min(endsAtMs, this.#sliceEndMs(priority));
+    try {
+      this.#step(this.#queues[priority], key, queue);
+    } finally {
+      this.#endsAtMs = endsAtMs;
+    }
   }
 
   #runTasks(priority: Priority): void {
     const queues = this.#queues[priority];
     if (queues.size === 0) return;
-    this.#grantSlice(priority);
+    this.#endsAtMs = this.#sliceEndMs(priority);
     // The loop also visits the queues that it has put back.
     for (const [key, queue] of queues) {
       this.#step(queues, key, queue);
@@ -141,14 +168,14 @@ export class TurnScheduler implements Scheduler {
   }
 
   /** Only one, because a promise continues later, and its cost is not known here. */
-  #resumeOne(priority: Priority): void {
+  #resumeOne(priority: Priority): boolean {
     const paused = this.#paused[priority];
     for (const resume of paused) {
       paused.delete(resume);
-      this.#grantSlice(priority);
       resume();
-      return;
+      return true;
     }
+    return false;
   }
 
   /** The queue stays in the map during the step, so that a task that is spawned for its key queues behind it. */

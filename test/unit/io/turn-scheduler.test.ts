@@ -85,6 +85,41 @@ test('every priority advances in a turn whose budget requests have used up, appl
   }
 });
 
+test.each([
+  [0, 3],
+  [16, 16],
+  [48, 16],
+])('after %i rows of requests, background work gets %i in the same turn', async (used, rows) => {
+  const { scheduler, turn, task } = world();
+  scheduler.spawn(task('b', 1000), { priority: 'background' });
+  await turn();
+  scheduler.shouldYield(used);
+  expect(await turn()).toHaveLength(rows);
+});
+
+test('a background task begins with a short step, and leaves the rest of the budget to its caller', () => {
+  const { scheduler, done, task } = world();
+  scheduler.spawn(task('b', 1000), { priority: 'background' });
+  scheduler.spawn(task('r', 1000), request);
+  // Each spawn() counts as a row.
+  expect([countOf('b', done.join('')), countOf('r', done.join(''))]).toEqual([3, ROWS_PER_TURN - 5]);
+});
+
+test.each([
+  [['background'], 3],
+  [['background', 'request'], ROWS_PER_TURN + 1],
+] as const)('async loops of the priorities %j together get %i rows of an idle turn', async (priorities, rows) => {
+  const { scheduler, done, turn } = world();
+  for (const priority of priorities)
+    void (async () => {
+      for (await scheduler.pause(priority); ; ) {
+        done.push('p');
+        if (scheduler.shouldYield(1)) await scheduler.pause(priority);
+      }
+    })();
+  expect(await turn()).toHaveLength(rows);
+});
+
 test('calls for the end of a turn come before waiting tasks, and those of a task come in the same turn', async () => {
   const { scheduler, done, turn } = world();
   scheduler.shouldYield(ROWS_PER_TURN);

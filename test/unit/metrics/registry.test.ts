@@ -182,7 +182,7 @@ describe('metrics', () => {
   test('a source that yields is read over several turns', async () => {
     const clock = new NodeClock();
     const defer = vi.spyOn(clock, 'defer');
-    const metrics = new MetricsRegistry(identity, { scheduler: countingScheduler(clock, 4_000) });
+    const metrics = new MetricsRegistry(identity, { scheduler: countingScheduler(clock, 40_000) });
     const turns = new Set<number>();
     metrics.source('rocketmq_messages_in_total', function* (emit) {
       for (let at = 0; at < 10_000; at++) {
