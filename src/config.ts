@@ -323,7 +323,7 @@ export const SETTINGS = {
     'hours',
     0,
     24,
-    'Time over which each verification of the whole log is spread; 0 = as fast as `scrubBytesPerSecond` allows. A full segment is also verified at once.',
+    'Time over which each verification of the whole log is spread; 0 = as fast as `scrubBytesPerSecond` allows. Each segment is also verified soon after it is full.',
   ),
 
   maxMessageBytes: num(4 * MIB, 'bytes', KIB, 4 * MIB, 'Maximum size of a message body.'),

@@ -153,6 +153,8 @@ export interface LogFiles extends ByteSource {
 export interface LogCompression {
   /** The log grows faster than it is compressed. A writer that copies a log must wait, or it needs a larger disk than its source has. */
   readonly isBehind: boolean;
+  /** Whether the segment at this position is sealed, and has not been examined or compressed yet. */
+  isWaiting(position: number): boolean;
   /** Repairs the log between two positions. Resolves to whether it changed anything, and never rejects. null: damaged segments stay raw. */
   onDamage: ((fromPosition: number, toPosition: number) => Promise<boolean>) | null;
 }

@@ -1,9 +1,9 @@
 import { crc32 } from '../../base/crc.ts';
-import type { Log, LogCursor } from '../../log/types.ts';
+import type { GroupFault, Log, LogCursor, VerifiedRun } from '../../log/types.ts';
 import type { SliceComparer } from './slice-comparer.ts';
 
-/** Bytes that are verified in one turn of the event loop, unless a single group is larger. */
-const STEP_BYTES = 1024 * 1024;
+/** A read that has no whole group is repeated with this many times the size. */
+const GROWTH = 4;
 /** Bytes that replicas compare with one hash. */
 const SLICE_BYTES = 16 * 1024 * 1024;
 
@@ -44,13 +44,11 @@ export class ScrubWalk {
     return this.#cursor;
   }
 
-  /** @returns the number of bytes that were verified */
-  async step(buffer: Uint8Array): Promise<number> {
+  /** Verifies up to `stepBytes`, unless the next group is larger. @returns the number of bytes that were verified */
+  async step(buffer: Uint8Array, stepBytes: number): Promise<number> {
     const { log } = this.#ports;
     const [cursor, lastIndex] = [this.cursor, this.#ports.lastIndex()];
-    let run = await log.verifier.readRun(cursor, lastIndex, buffer.subarray(0, STEP_BYTES));
-    // The next group is damaged, or larger than a step.
-    if (typeof run === 'string') run = await log.verifier.readRun(cursor, lastIndex, buffer);
+    const run = await this.#read(cursor, lastIndex, buffer, stepBytes);
     if (this.#isStopped()) return 0;
     if (typeof run === 'string') {
       // Retention, or a snapshot from the leader, may have removed these groups during the read.
@@ -71,6 +69,13 @@ export class ScrubWalk {
     if (sizeBytes === 0) return;
     this.#moveTo(this.#cursor);
     await this.#ports.comparer.compare(from, this.#cursor.index, crc, sizeBytes);
+  }
+
+  async #read(cursor: LogCursor, lastIndex: number, buffer: Uint8Array, sizeBytes: number): Promise<VerifiedRun | GroupFault> {
+    const run = await this.#ports.log.verifier.readRun(cursor, lastIndex, buffer.subarray(0, sizeBytes));
+    // After a fault, the next group is damaged or larger than the read.
+    if (typeof run !== 'string' || sizeBytes >= buffer.length) return run;
+    return this.#read(cursor, lastIndex, buffer, GROWTH * sizeBytes);
   }
 
   #moveTo(cursor: LogCursor): void {

@@ -8,6 +8,14 @@ const IDLE_PAUSE_MS = 5_000;
 /** With more unwritten bytes than this, the disk is busy with work that cannot wait. */
 const BUSY_BYTES = 1024 * 1024;
 const BUSY_PAUSE_MS = 50;
+/** Bytes that are verified in one turn of the event loop. A request waits about 0.5 ms for that much of a compressed segment. */
+const STEP_BYTES = 256 * 1024;
+/** Timers would be the limit above this rate, so the steps are larger there. */
+const FAST = { bytesPerSecond: 32 * 1024 * 1024, stepBytes: 1024 * 1024 } as const;
+/** The share of the rate at which sealed segments are verified while there is time. All replicas do that at once. */
+const UNHURRIED_SHARE = 1 / 4;
+/** There is time while their walk is at most this many segments behind the end of the log. It begins one segment behind. */
+const UNHURRIED_SEGMENTS = 1.5;
 
 export interface ScrubPace {
   /** Maximum number of bytes read and verified per second. 0 = no scrub. */
@@ -39,7 +47,8 @@ interface Pass {
  * Verifies the committed log in the background, so that bit rot is found while there are good copies. Two walks share the rate:
  *
  * - Passes over the whole log follow each other, each spread over `passMs`. They go first.
- * - Each segment is verified when it is sealed, which finds a write that the disk has lost.
+ * - Each segment is verified after it is sealed, which finds a write that the disk has lost. While there is time, this walk is slow, and
+ *   waits for the compressor: it is the first to read the compressed file.
  *
  * No progress is saved. The first pass begins at the share of the log that the wall clock has of `passMs`, so a replica that is restarted
  * often still reaches all of its log.
@@ -96,13 +105,15 @@ export class Scrub {
     const { log, clock, bytesPerSecond } = this.#ports;
     if (log.endPosition - log.durablePosition > BUSY_BYTES) return BUSY_PAUSE_MS;
     const startedMs = clock.monotonicMs();
-    const bytes = startedMs >= this.#passDueMs ? await this.#stepPass(startedMs) : await this.#stepSealed();
+    const isPassDue = startedMs >= this.#passDueMs;
+    const bytes = isPassDue ? await this.#stepPass(startedMs) : await this.#stepSealed();
     if (bytes === null) {
       await this.#ports.idle();
       return Math.max(1, Math.min(IDLE_PAUSE_MS, this.#passDueMs - clock.monotonicMs()));
     }
     this.bytes += bytes;
-    return Math.max(0, (bytes * 1000) / bytesPerSecond - (clock.monotonicMs() - startedMs));
+    const rate = isPassDue || !this.#hasTime() ? bytesPerSecond : UNHURRIED_SHARE * bytesPerSecond;
+    return Math.max(0, (bytes * 1000) / rate - (clock.monotonicMs() - startedMs));
   }
 
   /** @returns the number of verified bytes */
@@ -142,7 +153,15 @@ export class Scrub {
     this.#sealed ??= await this.#walkFrom(openBase);
     const walk = this.#sealed;
     if (walk === null || walk.cursor.endPosition >= openBase || walk.cursor.index >= this.#ports.lastIndex()) return null;
+    if (this.#hasTime() && log.compressor.isWaiting(walk.cursor.endPosition)) return null;
     return this.#verify(walk);
+  }
+
+  /** Whether the walk of the sealed segments need not hurry. */
+  #hasTime(): boolean {
+    const { log, passMs } = this.#ports;
+    if (passMs === 0 || this.#sealed === null) return false;
+    return log.durablePosition - this.#sealed.cursor.endPosition <= UNHURRIED_SEGMENTS * log.verifier.segmentBytes;
   }
 
   /** @returns null if the log is not committed up to there: those groups may still be replaced */
@@ -158,6 +177,6 @@ export class Scrub {
 
   #verify(walk: ScrubWalk): Promise<number> {
     this.#buffer ??= this.#ports.log.verifier.allocateRun();
-    return walk.step(this.#buffer);
+    return walk.step(this.#buffer, this.#ports.bytesPerSecond > FAST.bytesPerSecond ? FAST.stepBytes : STEP_BYTES);
   }
 }

@@ -1,4 +1,4 @@
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { sleep } from '../../../../src/io/waits.ts';
 import { answerGroups, LogRepair, type RepairView } from '../../../../src/replica/repair/repair.ts';
 import { RepairKind, RepairStatus } from '../../../../src/replica/repair/repair-frames.ts';
@@ -108,7 +108,7 @@ describe('the pace of the scrub', () => {
     expect(scrub.passes).toBe(1);
   });
 
-  test('a segment is verified as soon as it is sealed', async () => {
+  test('a segment is verified soon after it is sealed', async () => {
     const { own, peer, repair } = await startedAt(0);
     await sleep(own.clock, 10_000);
     const more = Math.ceil(SMALL_SEGMENT_BYTES / BODY_BYTES) + 1;
@@ -119,6 +119,36 @@ describe('the pace of the scrub', () => {
     await sleep(own.clock, 60_000);
     expect(repair.found).toMatchObject([{ index: GROUPS + 1 }]);
     expect(repair.counts.repairs).toBe(1);
+  });
+
+  /** Appends small groups until the log ends so many segments behind the start of the one in which it ends now. */
+  async function grow(replicas: TestReplica[], segments: number): Promise<void> {
+    for (const { opened, log } of replicas) {
+      const end = (Math.floor(log.endPosition / SMALL_SEGMENT_BYTES) + segments) * SMALL_SEGMENT_BYTES;
+      while (log.endPosition < end) await appendDurable(opened, log.lastIndex, 1000);
+    }
+  }
+
+  test('a sealed segment is verified slowly after its compression, and at the full rate once the next one is half full', async () => {
+    const { own, peer, scrub } = await startedAt(0);
+    await grow([peer, own], 1.1);
+    await sleep(own.clock, 60_000);
+    const bytesIn = async (ms: number): Promise<number> => {
+      const before = scrub.bytes;
+      await sleep(own.clock, ms);
+      return scrub.bytes - before;
+    };
+    const compressor = vi.spyOn(own.log.compressor, 'isWaiting').mockReturnValue(true);
+    await grow([peer, own], 1.1);
+    expect(await bytesIn(20_000)).toBeLessThan(SMALL_SEGMENT_BYTES / 8);
+
+    compressor.mockReturnValue(false);
+    while ((await bytesIn(10)) === 0);
+    expect(await bytesIn(4_000)).toBeLessThan(1.5 * 2 ** 20);
+
+    compressor.mockReturnValue(true);
+    await grow([peer, own], 1.5);
+    expect(await bytesIn(3_000)).toBeGreaterThan(1.5 * 2 ** 20);
   });
 });
 

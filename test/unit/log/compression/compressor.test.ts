@@ -91,6 +91,24 @@ test('consumers read each frame from the disk once, also with groups of several 
   expect(reads).toBe(4);
 });
 
+test('compression pauses while the log grows slowly, and ends without pauses once it has grown by a third of a segment', async () => {
+  const timeFor = async (laterGroups: number): Promise<number> => {
+    const world = newDisk();
+    const opened = await openLog(world, { segmentBytes: 64 * FRAME_BYTES });
+    const { log } = opened;
+    for (let n = 0; log.endPosition < 64 * FRAME_BYTES + laterGroups * BLOCK_BYTES; n++) await appendDurable(opened, n);
+    const startMs = world.clock.monotonicMs();
+    log.compressBefore(log.lastIndex);
+    expect([0, log.endPosition].map((position) => log.compressor.isWaiting(position))).toEqual([true, false]);
+    while (log.compressor.isWaiting(0)) await pass(world, 1);
+    expect(log.compressedCount).toBe(1);
+    return world.clock.monotonicMs() - startMs;
+  };
+  const [quietMs, busyMs, hurriedMs] = [await timeFor(2), await timeFor(170), await timeFor(350)];
+  expect((busyMs - hurriedMs) / (quietMs - hurriedMs)).toBeCloseTo(0.5, 1);
+  expect(quietMs - hurriedMs).toBeGreaterThan(60 * 10);
+});
+
 test('a segment with little padding stays raw', async () => {
   const world = newDisk();
   const { log } = await filled(world, GROUPS + 1, 2100);
