@@ -1,6 +1,6 @@
 /** As large as a slab of Node's buffer pool, from which `ws` takes the header of every frame: a queued view keeps its slab alive. */
 const SLAB_BYTES = 8 * 1024;
-const LARGEST_SHARED_BYTES = 512;
+const LARGEST_SHARED_BYTES = 2048;
 
 let slab = new ArrayBuffer(0);
 let usedBytes = 0;

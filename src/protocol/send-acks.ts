@@ -1,4 +1,5 @@
 import { readU32, readU53, writeU32, writeU53 } from '../base/bytes.ts';
+import { shortLivedBytes } from '../base/slab.ts';
 import { LedgerError } from './errors.ts';
 import { encodeFrame } from './frame.ts';
 import type { SendResult } from './operations/send.ts';
@@ -18,7 +19,8 @@ import { MAX_TEXT } from './schema.ts';
 const ACK_BYTES = 8;
 const PART_BYTES = 24;
 const HEADER_BYTES = 16;
-const FIRST_CAPACITY_BYTES = 1_024;
+/** Enough for three sends. Most frames answer one, and should not cost an allocation of their own. */
+const FIRST_CAPACITY_BYTES = 128;
 /** Maximum number of different texts in a frame. Parts with further ones have only their error number. */
 const MAX_CAUSES = 1_024;
 
@@ -94,13 +96,12 @@ export class SendAckWriter {
     this.#end += PART_BYTES;
   }
 
-  /** The memory need not be zeroed, because every byte is written before it is sent. */
   #ensureCapacity(sizeBytes: number): Uint8Array {
     if (this.#bytes === null) {
-      this.#bytes = Buffer.allocUnsafeSlow(Math.max(FIRST_CAPACITY_BYTES, HEADER_BYTES + sizeBytes));
+      this.#bytes = shortLivedBytes(Math.max(FIRST_CAPACITY_BYTES, HEADER_BYTES + sizeBytes));
       this.#end = HEADER_BYTES;
     } else if (this.#end + sizeBytes > this.#bytes.length) {
-      const larger = Buffer.allocUnsafeSlow(Math.max(this.#bytes.length * 2, this.#end + sizeBytes));
+      const larger = shortLivedBytes(Math.max(this.#bytes.length * 4, this.#end + sizeBytes));
       larger.set(this.#bytes.subarray(0, this.#end));
       this.#bytes = larger;
     }

@@ -19,6 +19,8 @@ const SETTLED_MS = 5_000;
  * until the clocks have caught up.
  */
 const CATCH_UP_RATE = 0.5;
+/** Log time is compared with the clocks at most this often. The leader asks for it with each entry. */
+const REBASE_MS = 1;
 
 interface PeerClock {
   /** Wall clock minus the own monotonic clock: the best value since `sinceMs`, and the best one of the interval before. */
@@ -88,7 +90,7 @@ export class LogClock {
    */
   #median(offset = offsetOf): { readonly lower: number; readonly upper: number } {
     const now = this.#clock.monotonicMs();
-    // The leader needs the median for each entry, and sort() costs several times as much as these insertions.
+    // A busy leader needs the median a thousand times a second, and sort() costs several times as much as these insertions.
     const walls = this.#walls;
     let count = 1;
     walls[0] = this.#clock.wallMs();
@@ -136,17 +138,21 @@ export class LogClock {
   /** The leader's log time now, ms since 1970, integer, never smaller than the last answer. */
   nowMs(): number {
     const monotonic = this.#clock.monotonicMs();
+    if (monotonic - this.#baseMonotonicMs >= REBASE_MS) this.#rebase(monotonic);
+    this.#lastMs = Math.max(this.#lastMs, Math.floor(this.#baseLogMs + (monotonic - this.#baseMonotonicMs)));
+    return this.#lastMs;
+  }
+
+  #rebase(monotonic: number): void {
     const elapsed = monotonic - this.#baseMonotonicMs;
     this.#baseLogMs += elapsed;
     this.#baseLogMs += this.#correction(-this.#aheadMs(), elapsed, monotonic);
     this.#baseMonotonicMs = monotonic;
-    this.#lastMs = Math.max(this.#lastMs, Math.floor(this.#baseLogMs));
-    return this.#lastMs;
   }
 
   /** How far log time is ahead of the clocks, ms; negative: behind. 0 anywhere between two middle clocks that disagree. */
   aheadMs(): number {
-    this.nowMs();
+    this.#rebase(this.#clock.monotonicMs());
     return this.#aheadMs();
   }
 

@@ -13,5 +13,5 @@ test('short-lived memory is zeroed, aligned and never handed out twice', () => {
 
 test('small sizes share their memory, and a large one keeps no other memory alive', () => {
   expect(new Set(Array.from({ length: 50 }, () => shortLivedBytes(100).buffer)).size).toBeLessThanOrEqual(2);
-  expect(shortLivedBytes(2000).buffer.byteLength).toBe(2000);
+  expect(shortLivedBytes(3000).buffer.byteLength).toBe(3000);
 });

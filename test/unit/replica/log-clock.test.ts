@@ -73,6 +73,19 @@ describe('log time', () => {
     expect(log.nowMs()).toBeGreaterThanOrEqual(first);
   });
 
+  test('it never goes back between readings that are fractions of a millisecond apart', () => {
+    const clock = handClock(10_000_000);
+    const log = new LogClock(clock);
+    log.lead(20_000_000);
+    const times = Array.from({ length: 1_000 }, () => {
+      clock.advance(0.3);
+      return log.nowMs();
+    });
+    expect(times).toEqual(times.toSorted((a, b) => a - b));
+    // Half speed, because the clocks are behind.
+    expect(Math.abs((times.at(-1) as number) - 20_000_150)).toBeLessThanOrEqual(1);
+  });
+
   test('a jump of the own clock is slewed, at most 5 % of the elapsed time', () => {
     const clock = handClock(10_000_000);
     const log = new LogClock(clock);

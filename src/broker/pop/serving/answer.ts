@@ -1,3 +1,4 @@
+import { shortLivedBytes } from '../../../base/slab.ts';
 import { popHeadroomBytes } from '../../../protocol/frame.ts';
 import type { PopDelivery } from '../../../protocol/operations/pops.ts';
 import { Op } from '../../../protocol/operations.ts';
@@ -57,7 +58,7 @@ function joined(reads: readonly ReadResult[]): Pick<ReadResult, 'raw' | 'headroo
   if (reads.length === 1) return reads[0] as ReadResult;
   const sum = (of: (read: ReadResult) => number): number => reads.reduce((all, read) => all + of(read), 0);
   const headroomBytes = sum(({ batches }) => popHeadroomBytes(batches.length));
-  const raw = new Uint8Array(headroomBytes + sum(bytesOf));
+  const raw = shortLivedBytes(headroomBytes + sum(bytesOf));
   let at = headroomBytes;
   for (const read of reads) {
     if (read.raw !== null) raw.set(read.raw.subarray(read.headroomBytes), at);
