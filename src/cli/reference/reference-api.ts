@@ -76,6 +76,7 @@ function table(file: string, type: string): string {
   const rows = ['| name | meaning |', '| --- | --- |'];
   for (const [, comment = '', modifiers = '', name, rest = ''] of body.matchAll(MEMBER)) {
     if (comment.includes('@internal') || /set|static|private|protected/.test(modifiers)) continue;
+    if (name === 'constructor') continue;
     // Overloads share the comment of the first one.
     if (comment === '' && rows.at(-1)?.startsWith(`| \`${name}(`) === true) continue;
     rows.push(`| \`${name}${modifiers.includes('get') ? '' : parameters(rest)}\` | ${prose(comment)} |`);
