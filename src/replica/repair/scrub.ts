@@ -62,6 +62,8 @@ export class Scrub {
   /** Monotonic time of the pass's next step. */
   #passDueMs = 0;
   #sealed: ScrubWalk | null = null;
+  /** Monotonic time of that walk's next step. Its pauses must not delay the pass. */
+  #sealedDueMs = 0;
   /** Monotonic time at which the last whole pass ended, or the scrub started. */
   #passedMs = 0;
   #stopped = false;
@@ -105,15 +107,16 @@ export class Scrub {
     const { log, clock, bytesPerSecond } = this.#ports;
     if (log.endPosition - log.durablePosition > BUSY_BYTES) return BUSY_PAUSE_MS;
     const startedMs = clock.monotonicMs();
-    const isPassDue = startedMs >= this.#passDueMs;
-    const bytes = isPassDue ? await this.#stepPass(startedMs) : await this.#stepSealed();
+    const dueMs = Math.min(this.#passDueMs, this.#sealedDueMs);
+    if (startedMs < dueMs) return Math.max(1, dueMs - startedMs);
+
+    const bytes = startedMs >= this.#passDueMs ? await this.#stepPass(startedMs) : await this.#stepSealed(startedMs);
     if (bytes === null) {
       await this.#ports.idle();
       return Math.max(1, Math.min(IDLE_PAUSE_MS, this.#passDueMs - clock.monotonicMs()));
     }
     this.bytes += bytes;
-    const rate = isPassDue || !this.#hasTime() ? bytesPerSecond : UNHURRIED_SHARE * bytesPerSecond;
-    return Math.max(0, (bytes * 1000) / rate - (clock.monotonicMs() - startedMs));
+    return Math.max(0, (bytes * 1000) / bytesPerSecond - (clock.monotonicMs() - startedMs));
   }
 
   /** @returns the number of verified bytes */
@@ -147,14 +150,17 @@ export class Scrub {
   }
 
   /** @returns the number of verified bytes; null if no sealed segment waits */
-  async #stepSealed(): Promise<number | null> {
-    const { log } = this.#ports;
+  async #stepSealed(nowMs: number): Promise<number | null> {
+    const { log, bytesPerSecond } = this.#ports;
     const openBase = baseOf(log.durablePosition, log.verifier.segmentBytes);
     this.#sealed ??= await this.#walkFrom(openBase);
     const walk = this.#sealed;
     if (walk === null || walk.cursor.endPosition >= openBase || walk.cursor.index >= this.#ports.lastIndex()) return null;
     if (this.#hasTime() && log.compressor.isWaiting(walk.cursor.endPosition)) return null;
-    return this.#verify(walk);
+
+    const bytes = await this.#verify(walk);
+    if (this.#hasTime()) this.#sealedDueMs = nowMs + (bytes * 1000) / (UNHURRIED_SHARE * bytesPerSecond);
+    return bytes;
   }
 
   /** Whether the walk of the sealed segments need not hurry. */

@@ -73,12 +73,12 @@ describe('the pace of the scrub', () => {
   const PASS_MS = 3_600_000;
 
   /** Starts the scrub when this share of a pass has gone by on the wall clock. */
-  async function startedAt(share: number) {
+  async function startedAt(share: number, passMs = PASS_MS) {
     const own = await replica();
     // One clock, or the scrub's time would pass while the peer reads its disk.
     const peer = await replica(0, BODY_BYTES, { ...own, disk: new MemoryDisk(own) });
-    await sleep(own.clock, (1 + share) * PASS_MS - (own.clock.wallMs() % PASS_MS));
-    const parts = scrubOf(own, peer, PASS_MS);
+    await sleep(own.clock, (1 + share) * passMs - (own.clock.wallMs() % passMs));
+    const parts = scrubOf(own, peer, passMs);
     parts.scrub.start();
     onTestFinished(() => parts.scrub.stop());
     return { ...parts, own, peer };
@@ -149,6 +149,20 @@ describe('the pace of the scrub', () => {
     compressor.mockReturnValue(true);
     await grow([peer, own], 1.5);
     expect(await bytesIn(3_000)).toBeGreaterThan(1.5 * 2 ** 20);
+  });
+
+  test('the pauses of that slow walk do not delay a pass', async () => {
+    const passMs = 40_000;
+    const { own, peer, scrub } = await startedAt(0, passMs);
+    await sleep(own.clock, 2 * passMs);
+    await grow([peer, own], 1.1);
+    const { passes } = scrub;
+    while (scrub.passes === passes) await sleep(own.clock, 10);
+    await grow([peer, own], 1.1);
+    const startMs = own.clock.monotonicMs();
+    while (scrub.passes === passes + 1) await sleep(own.clock, 10);
+    // Passes are 5 s apart.
+    expect(own.clock.monotonicMs() - startMs).toBeLessThan(passMs + 5_000);
   });
 });
 
