@@ -47,6 +47,8 @@ export class TurnScheduler implements Scheduler {
   #isOpen = false;
   /** When someone first asked for budget in this turn. */
   #beganAtMs = 0;
+  /** End of the last turn if work has waited since, or else null. The loop has not slept, so the time since went to other work. */
+  #waitingSinceMs: number | null = null;
   /** End of the budget for the work that runs now; null until someone asks for it. */
   #endsAtMs: number | null = null;
 
@@ -121,7 +123,9 @@ export class TurnScheduler implements Scheduler {
     this.#callAtEnd();
     this.#isOpen = false;
     this.#endsAtMs = null;
-    if (this.#atEnd.length > 0 || this.#hasWaitingWork()) this.#open();
+    const hasWaitingWork = this.#hasWaitingWork();
+    this.#waitingSinceMs = hasWaitingWork ? this.#stopwatch.nowMs() : null;
+    if (this.#atEnd.length > 0 || hasWaitingWork) this.#open();
   };
 
   #callAtEnd(): void {
@@ -139,9 +143,11 @@ export class TurnScheduler implements Scheduler {
   #sliceEndMs(priority: Priority): number {
     if (this.#endsAtMs === null) this.#beginBudget();
     const nowMs = this.#stopwatch.nowMs();
-    const usedMs = nowMs - this.#beganAtMs;
-    const sliceMs = Math.max(TURN_MS - usedMs, SLICE_MS[priority]);
+    const sliceMs = Math.max(this.#beganAtMs + TURN_MS - nowMs, SLICE_MS[priority]);
     if (priority !== 'background') return nowMs + sliceMs;
+
+    // Much work never asks for budget, such as a follower's verification of what it receives.
+    const usedMs = nowMs - (this.#waitingSinceMs ?? this.#beganAtMs);
     return nowMs + Math.min(sliceMs, Math.max(usedMs, SHORTEST_BACKGROUND_MS));
   }
 

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import type { Task } from '../../../src/base/task.ts';
+import { TURN_MS, TurnScheduler } from '../../../src/io/turn-scheduler.ts';
 import { countingScheduler } from '../../tools/support/counting-scheduler.ts';
 
 const ROWS_PER_TURN = 64;
@@ -95,6 +96,27 @@ test.each([
   await turn();
   scheduler.shouldYield(used);
   expect(await turn()).toHaveLength(rows);
+});
+
+test('background work also keeps its share beside work that never asks for budget', () => {
+  let nowMs = 0;
+  const deferred: (() => void)[] = [];
+  const scheduler = new TurnScheduler({ defer: (callback) => deferred.push(callback) }, { nowMs: () => nowMs, afterRows: () => nowMs });
+  const turnAfter = (otherMs: number): number => {
+    nowMs += otherMs;
+    const startMs = nowMs;
+    for (const callback of deferred.splice(0)) callback();
+    return nowMs - startMs;
+  };
+  function* endless(): Task {
+    for (;;) {
+      nowMs += 0.125;
+      if (scheduler.shouldYield()) yield;
+    }
+  }
+  scheduler.spawn(endless(), { priority: 'background' });
+  turnAfter(0);
+  expect([0, 5, 20].map(turnAfter)).toEqual([0.375, 5, TURN_MS]);
 });
 
 test('a background task begins with a short step, and leaves the rest of the budget to its caller', () => {

@@ -103,11 +103,17 @@ test('segments that are too old are deleted although a new group interrupts the 
   }
   machine.groups.setOffset('g', 1, 0, 12);
   machine.groups.setOffset('g', 3, 0, 1);
+  const { propose } = replica;
+  replica.propose = (...entry) => {
+    const index = propose.apply(replica, entry);
+    if (entry[0] === EntryType.relocated)
+      queueMicrotask(() => run({ type: 'offsetCommit', commits: [[`new${index}`, '', [[2, 0, 0, 0]]]] }));
+    return index;
+  };
   const firstOffsets = [];
-  for (const [check, waitMs] of [1_000, 10_000].entries()) {
+  for (const waitMs of [1_000, 10_000]) {
     clock.advance(waitMs);
     await nextTurn();
-    run({ type: 'offsetCommit', commits: [[`new${check}`, '', [[2, 0, 0, 0]]]] });
     for (let turn = 0; turn < 50; turn++) {
       clock.runDeferred();
       replica.settle();
