@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { DiskError } from '../../../../src/io/disk.ts';
 import type { CommitLog } from '../../../../src/log/commit-log.ts';
 import { CompressedReader } from '../../../../src/log/compression/compressed-reader.ts';
@@ -91,22 +91,50 @@ test('consumers read each frame from the disk once, also with groups of several 
   expect(reads).toBe(4);
 });
 
-test('compression pauses while the log grows slowly, and ends without pauses once it has grown by a third of a segment', async () => {
-  const timeFor = async (laterGroups: number): Promise<number> => {
+describe('the pace of a compression', () => {
+  const FRAMES = 64;
+  const segmentBytes = FRAMES * FRAME_BYTES;
+
+  async function grow(opened: TestLog, toShare: number): Promise<TestLog> {
+    while (opened.log.endPosition < toShare * segmentBytes) await appendDurable(opened, opened.log.lastIndex);
+    return opened;
+  }
+
+  /** Counts the pauses of the first segment, when the log ends at this share of the second one. */
+  async function pausesAt(share: number, meanwhile?: (opened: TestLog) => unknown, isRestarted = false) {
     const world = newDisk();
-    const opened = await openLog(world, { segmentBytes: 64 * FRAME_BYTES });
+    let opened = await grow(await openLog(world, { segmentBytes }), 1.002 + share);
+    if (isRestarted) opened = await opened.log.close().then(() => openLog(world, { segmentBytes }));
     const { log } = opened;
-    for (let n = 0; log.endPosition < 64 * FRAME_BYTES + laterGroups * BLOCK_BYTES; n++) await appendDurable(opened, n);
-    const startMs = world.clock.monotonicMs();
+    const setTimer = vi.spyOn(world.clock, 'setTimer');
     log.compressBefore(log.lastIndex);
     expect([0, log.endPosition].map((position) => log.compressor.isWaiting(position))).toEqual([true, false]);
-    while (log.compressor.isWaiting(0)) await pass(world, 1);
-    expect(log.compressedCount).toBe(1);
-    return world.clock.monotonicMs() - startMs;
-  };
-  const [quietMs, busyMs, hurriedMs] = [await timeFor(2), await timeFor(170), await timeFor(350)];
-  expect((busyMs - hurriedMs) / (quietMs - hurriedMs)).toBeCloseTo(0.5, 1);
-  expect(quietMs - hurriedMs).toBeGreaterThan(60 * 10);
+    await meanwhile?.(opened);
+    await pass(world, 10_000);
+    expect([log.compressedCount, log.compressor.isWaiting(0)]).toEqual([1, false]);
+    const count = (delayMs: number): number => setTimer.mock.calls.filter(([ms]) => ms === delayMs).length;
+    return { frames: count(15), freeing: count(150) };
+  }
+
+  test.each([
+    [0, FRAMES, 3],
+    [1 / 6, FRAMES / 2, 3],
+    [0.4, 0, 2],
+    [0.5, 0, 0],
+  ])('with the next segment filled to %f, it pauses after %i frames and %i steps of freeing', async (share, frames, freeing) => {
+    expect(await pausesAt(share)).toEqual({ frames, freeing });
+  });
+
+  test('it makes no pauses on a crowded disk, or while a repair waits', async () => {
+    const none = { frames: 0, freeing: 0 };
+    expect(await pausesAt(0, ({ log }) => log.compressor.noteSpace(true))).toEqual(none);
+    expect(await pausesAt(0, ({ log }) => log.compressor.settled())).toEqual(none);
+  });
+
+  test('a segment from before a restart also keeps up with the log', async () => {
+    const { frames } = await pausesAt(0, (opened) => grow(opened, 1.4), true);
+    expect(frames).toBeLessThan(0.9 * FRAMES);
+  });
 });
 
 test('a segment with little padding stays raw', async () => {
