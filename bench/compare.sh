@@ -18,6 +18,8 @@ for rival in ${rivals[@]+"${rivals[@]}"}; do [[ " $known " == *" $rival "* ]] ||
 for row in "${rows[@]}"; do
   [[ $row =~ ^((sync|async|batch|e2e|calls)-[1-9][0-9]*|batch-[1-9][0-9]*-retention|curve|consume|pop|pop256|singles|priorities|retried|declined|transactions|dedup)$ ]] ||
     refuse "ROWS has $row; use some of: sync-N async-N batch-N batch-N-retention e2e-N curve calls-N consume pop pop256 singles priorities retried declined transactions dedup"
+  [[ ${BODY_BYTES:-1024} = 1024 || $row =~ ^((sync|async|batch|e2e)-[0-9]+|curve|consume)$ ]] ||
+    refuse "the row $row has bodies of a fixed size; with BODY_BYTES, set ROWS to some of: sync-N async-N batch-N e2e-N curve consume"
 done
 
 lines=$(mktemp)

@@ -39,7 +39,7 @@ export interface Worked {
   readonly p99Ms: number;
   /** For one job, in the servers and the application. */
   readonly cpuMs: number;
-  /** For one job, in the main thread of the first server. For LedgerMQ that is the leader's event loop, which limits a broker group. */
+  /** For one job, in the main thread of the first server. For LedgerMQ's row `jobs`, that is the leader's event loop. */
   readonly mainThreadMs: number;
 }
 
