@@ -9,6 +9,8 @@ type Question = { [O in RequestOp]: readonly [O, Requests[O]] }[RequestOp];
 
 /** These change with the time alone. */
 const TIMES = new Set(['logTimeMs', 'nextCheckMs']);
+/** The room that other topics leave, which changes when their keys come and expire. */
+const SHARED_ROOM = 'maxKeys';
 
 /** What belongs to the topics: their messages, schedules, delayed jobs, transactions and retentions. */
 export function topicState(admin: ClientCore): Promise<object> {
@@ -55,7 +57,7 @@ async function answersTo(admin: ClientCore, questions: readonly Question[]): Pro
   for (const brokerName of BROKER_NAMES) {
     for (const [op, request] of questions) {
       answers[`${brokerName} ${op} ${JSON.stringify(request)}`] = await admin.askLeader(brokerName, op, request).then(
-        ({ body }) => JSON.stringify(body, (name, value) => (TIMES.has(name) ? undefined : value)),
+        ({ body }) => JSON.stringify(body, (name, value) => (TIMES.has(name) || name === SHARED_ROOM ? undefined : value)),
         (error) => (error.code.endsWith('_NOT_FOUND') ? error.code : Promise.reject(error)),
       );
     }
