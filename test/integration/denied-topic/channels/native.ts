@@ -260,6 +260,13 @@ export const native: Channel = {
       }
     };
     const close = async (): Promise<string> => {
+      // Checks of a transaction go to the members in rotation. When one that has joined later is asked, this one has had its turn.
+      const { promise: isAsked, resolve } = Promise.withResolvers();
+      const later = company.core('admin', { onPush: (_link, _kind, body) => resolve(body) });
+      await later.askLeader('a', Op.producerHeartbeat, { group: PRODUCER_GROUP, waitForOutcome: true });
+      await isAsked;
+      later.close();
+
       core.close();
       return JSON.stringify(pushes);
     };
