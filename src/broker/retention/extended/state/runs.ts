@@ -5,6 +5,7 @@
  */
 
 import { assert } from '../../../../base/assert.ts';
+import { BoundedMap } from '../../../../base/bounded-map.ts';
 import { ENTRY_HEADER_BYTES } from '../../../../log/layout.ts';
 import { isDlqTopic } from '../../../../protocol/names.ts';
 import { DeliveryEntry } from '../../../references/state/delivery.ts';
@@ -92,7 +93,7 @@ export const batchesOf = (run: RetainedUnit, all: readonly RetainedUnit[]): Reta
 /** Reads the batches of runs from the log, and keeps those of the last entries. Not part of the state. */
 export class RunReader {
   /** By the position of their entry; the one that was used last is at the end. */
-  readonly #cached = new Map<number, readonly RetainedUnit[]>();
+  readonly #cached = new BoundedMap<number, readonly RetainedUnit[]>(MAX_CACHED_ENTRIES);
   /** Returns a verified entry. The broker sets it: a state that is only replayed has no readers. */
   readEntry: ((position: number, sizeBytes: number) => Promise<Uint8Array>) | null = null;
 
@@ -103,7 +104,7 @@ export class RunReader {
   /** A unit for each batch of the entry; undefined if they must be read. */
   known({ position }: RunEntry): readonly RetainedUnit[] | undefined {
     const units = this.#cached.get(position);
-    if (units !== undefined && this.#cached.delete(position)) this.#cached.set(position, units);
+    if (units !== undefined) this.#cached.set(position, units);
     return units;
   }
 
@@ -114,7 +115,6 @@ export class RunReader {
     assert(this.readEntry !== null, 'only a broker reads runs');
     const units = batchesIn(await this.readEntry(run.position, run.sizeBytes), run);
     this.#cached.set(run.position, units);
-    if (this.#cached.size > MAX_CACHED_ENTRIES) this.#cached.delete(this.#cached.keys().next().value as number);
     return units;
   }
 }
