@@ -5,7 +5,7 @@ import type { Command } from 'commander';
 export const DESCRIPTION = `A message broker cluster for job queues and streams, with the semantics of
 Apache RocketMQ, replicated by Raft, durable by default.`;
 
-export const HEADINGS = {
+const HEADINGS = {
   messages: 'Messages and jobs',
   setup: 'Set up',
   brokers: 'Run and repair brokers',

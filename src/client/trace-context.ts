@@ -5,8 +5,8 @@
 import type { OpenTelemetryApi, OtelContext, OtelSpanContext } from './open-telemetry.ts';
 
 /** Properties with the W3C Trace Context of a message. A `traceparent` that the user has set takes precedence. */
-export const TRACEPARENT = 'traceparent';
-export const TRACESTATE = 'tracestate';
+const TRACEPARENT = 'traceparent';
+const TRACESTATE = 'tracestate';
 
 /** version - trace id - span id - flags. Fields that later versions append are ignored. */
 const PATTERN = /^(?!ff)([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$/;

@@ -9,7 +9,7 @@ import type { SegmentStore } from './segments/segment-store.ts';
 import type { FlushMode } from './types.ts';
 
 /** Maximum size of one disk write, unless a single group is larger. A crash can tear this much. */
-export const MAX_WRITE_BYTES = 4 * 1024 * 1024;
+const MAX_WRITE_BYTES = 4 * 1024 * 1024;
 /** Upper bound for the size of the last write. Bytes further than this after the last durable byte are not part of it. */
 export const LAST_WRITE_BYTES = Math.max(MAX_WRITE_BYTES, LARGEST_GROUP_BYTES);
 

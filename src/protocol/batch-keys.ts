@@ -9,7 +9,7 @@ export const MAX_INDEXED_KEYS = 8;
  * Number of keys per batch that are indexed in addition to the first key of each message. With this limit all index entries of a batch
  * fit into one index file, and a search that was interrupted can get past them (MAX_STEPS of src/log/indexes/index-files.ts).
  */
-export const MAX_FURTHER_KEYS = 16_384;
+const MAX_FURTHER_KEYS = 16_384;
 const SPACE = 0x20;
 
 /**

@@ -5,7 +5,7 @@ import { pack, unpack } from './msgpack.ts';
 import { PeerFrameError, PeerFrameParser, PeerFrameType, PeerFrameWriter } from './peer-frame.ts';
 import { bool, int, map, nullable, optional, type Schema, textUpTo, u16, u53 } from './schema.ts';
 
-export const PEER_PROTOCOL_VERSION = 1;
+const PEER_PROTOCOL_VERSION = 1;
 const NONCE_BYTES = 16;
 const PROOF_BYTES = 32;
 

@@ -37,7 +37,7 @@ const At = { magic: 0, type: 1, headBytes: 2, payloadBytes: 4, sequence: 8, chec
 /** Largest head: hello and control frames; Raft messages need 64. */
 export const MAX_PEER_HEAD_BYTES = 8 * 1024;
 /** Largest payload. One write group with a single entry of maximum size (4 MiB + headers) fits, or several smaller groups. */
-export const MAX_PEER_PAYLOAD_BYTES = 16 * 1024 * 1024;
+const MAX_PEER_PAYLOAD_BYTES = 16 * 1024 * 1024;
 
 /** The numbers are on the wire and never reused. 16…31 are Raft's messages. */
 export const PeerFrameType = {

@@ -6,8 +6,8 @@ import { LedgerError } from './errors.ts';
  * typed fields are written first, and the index unit is derived from them.
  */
 export const PROPERTY_HEADER_BYTES = 3;
-export const MAX_PROPERTY_NAME_BYTES = 255;
-export const MAX_PROPERTY_VALUE_BYTES = 65_535;
+const MAX_PROPERTY_NAME_BYTES = 255;
+const MAX_PROPERTY_VALUE_BYTES = 65_535;
 
 export type PropertyList = readonly (readonly [name: string, value: string])[];
 

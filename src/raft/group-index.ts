@@ -7,9 +7,9 @@ import type { GroupMeta } from './types.ts';
 /** Number of newest groups that are known exactly: 13 s of log at 5,000 groups a second, in 1.3 MiB. */
 export const EXACT_GROUPS = 65_536;
 /** Approximate distance between two marks. A mark is a known group start in the older part of the log. */
-export const MARK_STRIDE_BYTES = 1024 * 1024;
+const MARK_STRIDE_BYTES = 1024 * 1024;
 /** Enough for 64 GiB of log at the first stride. At the limit every other mark is dropped and the stride doubles. */
-export const MAX_MARKS = 65_536;
+const MAX_MARKS = 65_536;
 
 export interface GroupIndexStart {
   /** Last index before the first retained entry; 0 for a fresh log. */

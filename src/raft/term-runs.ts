@@ -5,7 +5,7 @@ import { firstWhere, lastWhere } from '../base/sorted.ts';
  * Maximum number of terms in a retained log: one election a second for twelve days without a trim. At the limit the
  * replica stops, because with an unknown term two different logs could be taken for equal.
  */
-export const MAX_TERM_RUNS = 1_048_576;
+const MAX_TERM_RUNS = 1_048_576;
 const INITIAL_CAPACITY = 64;
 
 /** Where each term of a log begins. Terms only grow along a log, so both columns are sorted. */

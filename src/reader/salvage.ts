@@ -17,7 +17,7 @@ import { retainedMessages } from './topic-messages.ts';
 import { isTimer, WaitingMessages } from './waiting-messages.ts';
 
 /** Stands for the name of a topic that was created where the log is damaged, and that no snapshot has. */
-export const unknownTopic = (topicId: number): string => `unknown-${topicId}`;
+const unknownTopic = (topicId: number): string => `unknown-${topicId}`;
 
 const MAX_GAPS = 100;
 

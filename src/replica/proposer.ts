@@ -11,7 +11,7 @@ import { EntryType, type ProposeRefusal } from './types.ts';
  */
 export const MAX_GROUPS_IN_FLIGHT = 3;
 /** An open group of this size is closed without waiting. */
-export const EAGER_CLOSE_BYTES = 256 * 1024;
+const EAGER_CLOSE_BYTES = 256 * 1024;
 /** A group that has only entries which may wait stays open this long for an urgent one. */
 export const MAX_WAIT_MS = 20;
 

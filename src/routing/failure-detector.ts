@@ -5,7 +5,7 @@ import type { Evidence } from './gossip-port.ts';
 import type { MemberRow, MemberTable } from './member-table.ts';
 
 /** One member is probed in each period. */
-export const PROBE_INTERVAL_MS = 500;
+const PROBE_INTERVAL_MS = 500;
 /**
  * A probe sends several pings before it asks other members to ping: with a fifth of all datagrams lost, five pings in a row fail once in
  * 160 times.

@@ -3,7 +3,7 @@ import { decodeTopic, encodeGroup, encodeTopic, readTopicHead } from './record-c
 import type { AppliedTopic, GroupRecord, HostPort, TopicRecord } from './records.ts';
 
 /** Far above the size of real clusters (30 groups; 10,000 topics on three of them). Further records are dropped and counted. */
-export const MAX_GROUPS = 1_024;
+const MAX_GROUPS = 1_024;
 export const MAX_APPLIED_TOPICS = 100_000;
 /** Deleted topics that are examined for one that all its groups have deleted, when a new row needs capacity. */
 const MAX_LOOKS = 64;

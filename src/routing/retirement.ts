@@ -9,7 +9,7 @@ export const DEAD_RETENTION_MS = 15 * 60_000;
 /** Groups without members are kept for this long, so that their queues remain in the routes during a long outage. Removed ones are not. */
 const GROUP_RETENTION_MS = 24 * 3_600_000;
 /** Maximum number of groups without members. Above it, the one that has been without members longest is removed first. */
-export const MAX_ORPHANED_GROUPS = 64;
+const MAX_ORPHANED_GROUPS = 64;
 const SWEEP_INTERVAL_MS = 1_000;
 /** Topics of expired groups that one sweep removes, in about 2 ms. */
 export const TOPICS_PER_SWEEP = 500;

@@ -1,5 +1,5 @@
 /** Maximum number of waiting rumors. Above it, the one that was sent longest ago is dropped; anti-entropy repairs the loss. */
-export const MAX_RUMORS = 4_096;
+const MAX_RUMORS = 4_096;
 /** A rumor is sent this number times log2 of the members: 15 times among 30, of which 12 arrive when a fifth is lost. */
 const RETRANSMIT_FACTOR = 3;
 /** A datagram counts as full after this many rumors that did not fit into the remaining space. */

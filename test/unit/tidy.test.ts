@@ -62,9 +62,11 @@ interface SourceFile {
 }
 
 function walk(directory: string): string[] {
-  return readdirSync(directory, { withFileTypes: true }).flatMap((entry) =>
-    entry.isDirectory() ? walk(join(directory, entry.name)) : entry.name.endsWith('.ts') ? [join(directory, entry.name)] : [],
-  );
+  return readdirSync(directory, { withFileTypes: true }).flatMap((entry) => {
+    const path = join(directory, entry.name);
+    if (entry.isDirectory()) return entry.name === 'node_modules' ? [] : walk(path);
+    return entry.name.endsWith('.ts') ? [path] : [];
+  });
 }
 
 function load(file: string): SourceFile {
@@ -78,6 +80,21 @@ function load(file: string): SourceFile {
 function roomOf(path: string): string {
   const [, first] = path.split('/');
   return (first as string).replace(/\.ts$/, '');
+}
+
+/** What a file takes from others, each as `PATH NAME`. If it imports a whole module, any of its words may name an export. */
+function importedBy({ path, text }: SourceFile): string[] {
+  const taken = (specifier: string, words: string): string[] => {
+    const target = join(dirname(path), specifier);
+    return (words.match(/\w+/g) ?? []).map((word) => `${target} ${word}`);
+  };
+
+  const byName = [...text.matchAll(/^(?:import|export) (?:type )?\{([^}]*)\} from '(\.[^']+)'/gm)];
+  const whole = [...text.matchAll(/(?:\* as \w+ from |import\(\s*)'(\.[^']+)'/g)];
+  return [
+    ...byName.flatMap(([, names, specifier]) => taken(specifier as string, names as string)),
+    ...whole.flatMap(([, specifier]) => taken(specifier as string, text)),
+  ];
 }
 
 const files = walk(SRC).map(load);
@@ -149,6 +166,26 @@ describe('tidy', () => {
 
   test('no module exports a `let`, because the bundles of the package export values', () => {
     expect(files.filter(({ text }) => /^export let /m.test(text)).map(({ path }) => path)).toEqual([]);
+  });
+
+  test('every export is imported, or is a type that its own file uses', () => {
+    const others = ['test', 'bench', 'examples'].flatMap((folder) => walk(join(ROOT, folder)));
+    const importers = [...files, ...[...others, join(ROOT, 'build.ts')].map(load)];
+    const imported = new Set(importers.flatMap(importedBy));
+
+    // operationsIn() collects the operations. The declarations of a user's code may have to name the type of a parameter or a result.
+    const values = /^export (?:abstract |async )?(?:const|function\*?|class) (\w+)\b(?! = operation\b)/gm;
+    const types = /^export (?:interface|type) (\w+)/gm;
+    const unusedIn = ({ path, text }: SourceFile): string[] => {
+      const namesOf = (declaration: RegExp): string[] => [...text.matchAll(declaration)].map(([, name]) => name as string);
+      const code = text.replace(/\/\*.*?\*\/|\/\/ [^\n]*/gs, '');
+      const loneTypes = namesOf(types).filter((name) => code.match(new RegExp(`\\b${name}\\b`, 'g'))?.length === 1);
+      return [...namesOf(values), ...loneTypes].map((name) => `${path} ${name}`).filter((name) => !imported.has(name));
+    };
+
+    const entryPoints = ['src/index.ts', 'src/server.ts', 'src/testing.ts', 'src/nestjs.ts'];
+    const modules = files.filter(({ path }) => !entryPoints.includes(path) && !path.endsWith('_pb.ts'));
+    expect(modules.flatMap(unusedIn)).toEqual([]);
   });
 
   test('a path shows whether a file is replicated', () => {

@@ -7,9 +7,9 @@ import { CRON_OPTIONS, readCronPattern } from './cron-pattern.ts';
 /** Stands for a time that does not exist: no occurrence follows, or none was stored yet. */
 export const NEVER = 0;
 /** With `missed: 'all'`, older occurrences than these are dropped. */
-export const MAX_MADE_UP = 1_000;
+const MAX_MADE_UP = 1_000;
 /** With `missed: 'skip'`, an occurrence that is later than this is dropped. */
-export const MAX_LATE_MS = 60_000;
+const MAX_LATE_MS = 60_000;
 /**
  * The stored due time may come from a leader with other time zone data. Runs at one fixed time of day lie about a day apart, so the
  * search for the next one begins half a day later: other data can shift a run, but not repeat it.

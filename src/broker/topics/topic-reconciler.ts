@@ -44,7 +44,7 @@ export function heardOf(own: TopicRecord | null, announced: TopicRecord | undefi
  * Whether the other group has applied the record that ended a topic here. A group that has another incarnation of the name must have
  * forgotten this one first.
  */
-export function hasFollowed(gone: TopicRecord, applied: TopicRecord | undefined): boolean {
+function hasFollowed(gone: TopicRecord, applied: TopicRecord | undefined): boolean {
   if (applied === undefined) return false;
   if (applied.incarnation !== gone.incarnation || applied.deleted) return true;
   return !gone.deleted && applied.version >= gone.version;

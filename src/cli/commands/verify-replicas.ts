@@ -154,7 +154,7 @@ function lateError(brokerName: string, behind: readonly ReplicaView[], wanted: n
 }
 
 /** Finds the first slice in which any replica differs from the first replica. */
-export function logDifference(answers: readonly ReplicaChain[]): Difference | null {
+function logDifference(answers: readonly ReplicaChain[]): Difference | null {
   const [first, ...others] = answers as [ReplicaChain, ...ReplicaChain[]];
   let found: Difference | null = null;
   for (const other of others) {
@@ -185,7 +185,7 @@ export function logDifference(answers: readonly ReplicaChain[]): Difference | nu
   return found;
 }
 
-export function stateDifference(answers: readonly ReplicaChain[]): Difference | null {
+function stateDifference(answers: readonly ReplicaChain[]): Difference | null {
   const [first, ...others] = answers as [ReplicaChain, ...ReplicaChain[]];
   const other = others.find((answer) => answer.chain.stateDigest !== first.chain.stateDigest);
   if (other === undefined) return null;

@@ -45,7 +45,7 @@ async function verify(context: Context, flags: VerifyFlags): Promise<void> {
   else if (uncompared.length > 0) context.exit = Exit.timedOut;
 }
 
-export function verdictOf(group: VerifyResult): string {
+function verdictOf(group: VerifyResult): string {
   const replicas = `replicas ${group.replicaIds.join(', ')} of group ${group.brokerName}`;
   const { difference } = group;
   const [damage] = group.damages;

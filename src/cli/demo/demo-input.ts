@@ -11,7 +11,7 @@ export interface DemoMessage {
   readonly body: string | Uint8Array;
 }
 
-export const FLIGHTS = 200_000;
+const FLIGHTS = 200_000;
 /** Lines of a file have no key, so they are distributed over this many generated keys. */
 export const FILE_KEYS = 100;
 const MAX_FILE_LINES = 5_000_000;

@@ -42,9 +42,9 @@ export type ClusterEvent =
     } & ReplicaExit);
 
 export const LOCAL_HOST = '127.0.0.1';
-export const MAX_LOCAL_GROUPS = 9;
+const MAX_LOCAL_GROUPS = 9;
 /** a, b, c … */
-export const localBrokerName = (group: number): string => String.fromCharCode('a'.charCodeAt(0) + group);
+const localBrokerName = (group: number): string => String.fromCharCode('a'.charCodeAt(0) + group);
 const FIRST_GROUP = localBrokerName(0);
 const READY_TIMEOUT_MS = 30_000;
 const READY_POLL_MS = 25;

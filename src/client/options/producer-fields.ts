@@ -33,7 +33,7 @@ export const PRODUCER_FIELDS = {
 } as const;
 
 /** Names of producer options in RocketMQ and other clients, for suggestions in errors. */
-export const PRODUCER_KNOWN = {
+const PRODUCER_KNOWN = {
   sendMsgTimeout: 'deliveryTimeoutMs',
   timeoutMs: 'deliveryTimeoutMs',
   retryTimesWhenSendAsyncFailed: 'retryTimesWhenSendFailed',

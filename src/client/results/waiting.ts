@@ -5,8 +5,8 @@ import { milliseconds, orEndless, withMethods } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import type { WaitOptions } from './types.ts';
 
-export const WAIT_DEFAULTS = { timeoutMs: 30_000 } as const;
-export const WAIT_OPTIONS = new Shape<WaitOptions>(
+const WAIT_DEFAULTS = { timeoutMs: 30_000 } as const;
+const WAIT_OPTIONS = new Shape<WaitOptions>(
   'options of result(), outcome() and idle()',
   { timeoutMs: orEndless(milliseconds(1)), signal: withMethods<AbortSignal>('an AbortSignal', 'addEventListener') },
   { known: { timeout: 'timeoutMs', ttl: 'timeoutMs' } },

@@ -25,13 +25,13 @@ export function rateText({ messages, perMs = 1_000 }: GroupLimit): string {
   return messages === undefined ? '' : `${messages}/${durationText(perMs).replace(/^1(?=[a-z])/, '')}`;
 }
 
-export function pauseText({ leftMs, isBackOff }: GroupPause): string {
+function pauseText({ leftMs, isBackOff }: GroupPause): string {
   if (leftMs === null) return 'until it is resumed';
   const [name, unitMs] = UNITS.find(([, each]) => leftMs >= 2 * each) ?? ['s', 1_000];
   return `for another ${Math.ceil(leftMs / unitMs)}${name}${isBackOff ? ', because a handler called backOff()' : ''}`;
 }
 
-export function limitText(limit: GroupLimitUse): string {
+function limitText(limit: GroupLimitUse): string {
   const { fair, perKey, inProgress, reached } = limit;
   const parts = [amountsText(limit), fair ? 'fair' : '', perKey === undefined ? '' : `each key ${amountsText(perKey)}`];
   return `${parts.filter((part) => part !== '').join(', ')}; ${inProgress} in progress${reached === null ? '' : `, ${reached} reached`}`;

@@ -9,7 +9,7 @@ import { isLocalTime, timeMsOf, timeProblem } from '../../config/parse-time.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { JobHead } from './request.ts';
 
-export const MAX_WAIT_S = 60;
+const MAX_WAIT_S = 60;
 const MAX_TIME_CHARACTERS = 100;
 const MAX_SHOWN = 80;
 const MAX_TAKEN_JOBS = 100;

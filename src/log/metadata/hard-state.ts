@@ -10,7 +10,7 @@ const SECTOR_BYTES = 512;
 const MAGIC = 0x48514d4c;
 const VERSION = 1;
 /** Maximum size of the opaque part (formation, incarnation). */
-export const MAX_HARD_STATE_OPAQUE_BYTES = 2048;
+const MAX_HARD_STATE_OPAQUE_BYTES = 2048;
 
 /**
  * Term and vote are in the slot's first sector, which has its own checksum. Disks write a sector completely or not at all. So a bad first

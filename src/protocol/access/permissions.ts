@@ -19,7 +19,7 @@ const MAX_SOURCES = 64;
 /** Names of topics and groups (names.ts), followed by * for a prefix. */
 const PATTERN = /^[%|a-zA-Z0-9_-]*\*?$/;
 
-export const permission = map({
+const permission = map({
   /** `Topic:orders`, `Topic:orders*`, `Topic:*`, `Group:billing`, `Cluster:*`, or `*` for everything. */
   resource: textUpTo(300),
   actions: list(oneOf(...ACTION_WORDS), ACTION_WORDS.length),

@@ -96,7 +96,7 @@ export const jobCount = operation(176, {
 });
 
 /** How far a removal has come. Only the broker group that made it knows what its numbers mean. */
-export const removalPlace = list(int(-Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER), 10);
+const removalPlace = list(int(-Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER), 10);
 
 /**
  * Removes the jobs that match, for about a second. Safe to repeat. It needs feature level 11. A filter tells about the contents of

@@ -4,7 +4,7 @@ import { jobNotes } from './notes.ts';
 import { name, operation } from './operation.ts';
 
 /** The states in which a job may still run, most advanced first. */
-export const UNFINISHED_STATES = ['inProgress', 'retrying', 'waiting', 'delayed'] as const;
+const UNFINISHED_STATES = ['inProgress', 'retrying', 'waiting', 'delayed'] as const;
 /** If a message is stored several times, as after a replay, the first state of this list counts. */
 export const JOB_STATES = [...UNFINISHED_STATES, 'unknown', 'deadLetter', 'expired', 'removed', 'finished', 'notRetained'] as const;
 export const MAX_JOB_GROUPS = 1_000;

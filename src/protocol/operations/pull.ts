@@ -39,8 +39,8 @@ export interface PullResponse {
   readonly suggest?: number;
 }
 
-export const MAX_PULL_BATCHES = 65_536;
-export const MAX_TAG_HASHES = 256;
+const MAX_PULL_BATCHES = 65_536;
+const MAX_TAG_HASHES = 256;
 const REQUEST_FIELDS = 9;
 const RESPONSE_FIELDS = 3;
 

@@ -24,7 +24,7 @@ const time = int(0, MAX_SCHEDULE_TIME_MS);
 const messageText = textUpTo(2 * MAX_SCHEDULED_MESSAGE_BYTES);
 
 /** Has either `cron` and `timeZone`, or `everyMs`. */
-export const scheduleTiming = map({
+const scheduleTiming = map({
   cron: optional(textUpTo(MAX_CRON_CHARACTERS)),
   timeZone: optional(textUpTo(64)),
   everyMs: optional(int(MIN_SCHEDULE_INTERVAL_MS, MAX_SCHEDULE_INTERVAL_MS)),
@@ -36,7 +36,7 @@ export const scheduleTiming = map({
 });
 export type ScheduleTiming = Value<typeof scheduleTiming>;
 
-export const messageTemplate = map({
+const messageTemplate = map({
   bodyBase64: messageText,
   tag: optional(messageText),
   keys: list(messageText),

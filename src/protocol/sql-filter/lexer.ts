@@ -4,7 +4,7 @@ import { badFilter } from './errors.ts';
  * Tokens of a filter expression in RocketMQ's SQL92 (docs/reference/rules.md). Keywords are case-insensitive. Identifiers,
  * `[A-Za-z_$][A-Za-z0-9_$]*`, are property names and case-sensitive.
  */
-export const KEYWORDS = ['AND', 'OR', 'NOT', 'IS', 'NULL', 'TRUE', 'FALSE', 'BETWEEN', 'IN', 'CONTAINS', 'STARTSWITH', 'ENDSWITH'] as const;
+const KEYWORDS = ['AND', 'OR', 'NOT', 'IS', 'NULL', 'TRUE', 'FALSE', 'BETWEEN', 'IN', 'CONTAINS', 'STARTSWITH', 'ENDSWITH'] as const;
 export type Keyword = (typeof KEYWORDS)[number];
 export type Sign = '=' | '<>' | '<' | '<=' | '>' | '>=' | '(' | ')' | ',' | '+' | '-';
 

@@ -6,7 +6,7 @@ import { MAX_SERIES_PER_METRIC } from '../../metrics/registry.ts';
 import type { NoteKind } from '../../protocol/operations/notes.ts';
 import { TransactionCounters } from './transaction-counters.ts';
 
-export class TopicIn {
+class TopicIn {
   messages = 0;
   bytes = 0;
   readonly messageBytes = new BucketCounts(METRICS.rocketmq_message_size.buckets);

@@ -163,7 +163,7 @@ function Members({ page }: { readonly page: GroupPage }): JSX.Element {
 }
 
 /** Leads to the newest messages of a queue: they show whether one ordering key fills it. */
-export function QueueLink({ topic, brokerName, queueId }: Pick<GroupQueueRow, 'topic' | 'brokerName' | 'queueId'>): JSX.Element {
+function QueueLink({ topic, brokerName, queueId }: Pick<GroupQueueRow, 'topic' | 'brokerName' | 'queueId'>): JSX.Element {
   const queue = `${brokerName}/${queueId}`;
   return h(Link, { path: ['messages'], query: { topic, queue } }, h(Name, { text: queue }));
 }

@@ -42,7 +42,7 @@ export const SHORT_NAMES: SendNames = {
 export type Content = Pick<Send, 'body' | 'flag' | 'properties'>;
 
 /** A batch is converted in one step. */
-export const MAX_BATCH_MESSAGES = 16_384;
+const MAX_BATCH_MESSAGES = 16_384;
 /** Size, magic number, checksum, flag and length of the body. */
 const BATCH_HEAD_BYTES = 20;
 /** By bits 8 to 10 of `sysFlag`. */
