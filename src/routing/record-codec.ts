@@ -1,4 +1,4 @@
-import type { Place } from '../protocol/operations/routes.ts';
+import type { TopicShare } from '../protocol/operations/routes.ts';
 import { prioritiesField } from '../protocol/priorities.ts';
 import { ByteReader, ByteWriter, MalformedBytes } from './byte-cursor.ts';
 import type { AppliedTopic, BrokerKey, BrokerRecord, BrokerRole, GroupRecord, GroupReplica, MemberState, TopicRecord } from './records.ts';
@@ -248,7 +248,7 @@ export function decodeTopic(bytes: Uint8Array): AppliedTopic {
   return { brokerName, logIndex, record };
 }
 
-function readPlace(from: ByteReader): Place {
+function readPlace(from: ByteReader): TopicShare {
   const place = { brokerName: from.text(MAX_NAME_BYTES), queues: from.u16() };
   const perm = from.u8();
   return perm === TOPIC_PERM ? place : { ...place, perm };

@@ -4,7 +4,7 @@ import type { BrokerConfig } from '../config.ts';
 import { type ObjectStore, unlessUnreadable } from '../io/object-store.ts';
 import type { GroupRecord, Handovers } from './handover.ts';
 
-type Place = Pick<BrokerConfig, 'clusterId' | 'standbyOf' | 'brokerName'>;
+type GroupIdentity = Pick<BrokerConfig, 'clusterId' | 'standbyOf' | 'brokerName'>;
 
 /** @param term the history began in this term or a later one */
 export async function newestHistory(store: ObjectStore, clusterId: string, brokerName: string, term = 0): Promise<History | null> {
@@ -15,7 +15,7 @@ export async function newestHistory(store: ObjectStore, clusterId: string, broke
  * The history of the other site that a standby follows. That site may still have one from an earlier generation, or from a drill.
  * @returns null if there is none yet, or if this site has served more recently
  */
-export async function historyToFollow(store: ObjectStore, place: Place, record: GroupRecord | undefined): Promise<History | null> {
+export async function historyToFollow(store: ObjectStore, place: GroupIdentity, record: GroupRecord | undefined): Promise<History | null> {
   const other = await newestHistory(store, place.standbyOf, place.brokerName, record?.takeover?.term);
   if (record !== undefined || other === null) return other;
   const own = await newestHistory(store, place.clusterId, place.brokerName);
@@ -23,7 +23,11 @@ export async function historyToFollow(store: ObjectStore, place: Place, record: 
 }
 
 /** Whether a broker group is being added to the site that serves all others. Only then may its empty replicas form it. */
-export async function isAddedGroup(store: ObjectStore, { clusterId, standbyOf, brokerName }: Place, now: Handovers): Promise<boolean> {
+export async function isAddedGroup(
+  store: ObjectStore,
+  { clusterId, standbyOf, brokerName }: GroupIdentity,
+  now: Handovers,
+): Promise<boolean> {
   const [own, other] = [await store.list(clusterId), await store.list(standbyOf)];
   if ([...own, ...other, ...now.groups.map((record) => record.brokerName)].includes(brokerName)) return false;
   return now.groups.length > 0 ? now.groups.every(({ site }) => site === clusterId) : own.length > 0 && other.length === 0;

@@ -4,11 +4,11 @@ import { type QueueNames, registerWorkers } from '../../client/jobs/register-wor
 import type { BrokerPlace } from '../../dashboard/api/common.ts';
 import { brokerPlacesOf } from '../../dashboard/readings/broker-places.ts';
 import { readJobQueues } from '../../dashboard/readings/job-queues.ts';
-import type { Place } from '../../protocol/operations/routes.ts';
+import type { TopicShare } from '../../protocol/operations/routes.ts';
 import type { AdminSession } from './admin-session.ts';
 
 /** Registers a group of workers in every broker group of its topic. @throws LedgerError SECOND_GROUP */
-export function registerQueue(session: AdminSession, names: QueueNames, placement: readonly Place[]): Promise<GroupOutcome> {
+export function registerQueue(session: AdminSession, names: QueueNames, placement: readonly TopicShare[]): Promise<GroupOutcome> {
   return registerWorkers(
     session.groups(),
     placement.map(({ brokerName }) => brokerName),

@@ -5,7 +5,7 @@ import { type JobQueueRow, jobQueuesAt } from '../../client/admin/queue-moves.ts
 import { LedgerError } from '../../protocol/errors.ts';
 import { openPlaces } from '../../protocol/open-places.ts';
 import { MAX_LISTED_JOBS } from '../../protocol/operations/job-lists.ts';
-import type { Place } from '../../protocol/operations/routes.ts';
+import type { TopicShare } from '../../protocol/operations/routes.ts';
 import { Op } from '../../protocol/operations.ts';
 import type { Context } from '../context.ts';
 import { listText } from '../output/list-text.ts';
@@ -18,7 +18,7 @@ import { type Backlog, backlogsAt, beginsWithKeys } from './keyed-backlogs.ts';
 export interface KeyMove {
   readonly topic: string;
   /** Before the change. */
-  readonly placement: readonly Place[];
+  readonly placement: readonly TopicShare[];
   /** Broker groups begin or cease to take its messages. Otherwise only ordering keys move. */
   readonly changesGroups: boolean;
   /** The command takes its deduplication keys along. */

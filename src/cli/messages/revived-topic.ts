@@ -3,7 +3,7 @@ import { assertApplied } from '../../client/admin/topic-admin.ts';
 import { planCreate } from '../../client/admin/topic-plan.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { checkNewTopicName } from '../../protocol/names.ts';
-import type { Place } from '../../protocol/operations/routes.ts';
+import type { TopicShare } from '../../protocol/operations/routes.ts';
 import { shiftOf } from '../../protocol/operations/topics.ts';
 import { Op } from '../../protocol/operations.ts';
 import { Perm } from '../../protocol/perm.ts';
@@ -52,7 +52,7 @@ export class RevivedTopic {
       replication,
       ...prioritiesField(priorities),
     };
-    const same = old.map(({ brokerName, queues }): Place => ({ brokerName, queues }));
+    const same = old.map(({ brokerName, queues }): TopicShare => ({ brokerName, queues }));
     if (described.length > 0) {
       for (const { brokerName, queues } of missing === undefined ? same : [])
         assertApplied(await topics.update(this.#name, { queues }, [brokerName]));

@@ -1,6 +1,6 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import { topicNotFound } from '../../protocol/names.ts';
-import type { Place } from '../../protocol/operations/routes.ts';
+import type { TopicShare } from '../../protocol/operations/routes.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import type { RequestBody } from '../../protocol/operations.ts';
 import { Perm } from '../../protocol/perm.ts';
@@ -148,7 +148,7 @@ export function planUpdate(
 
 /** The broker groups whose queues `record` opens for sends: further ones, and drained ones. */
 export function openedBy(record: RequestBody<'topicPut'>, known: RequestBody<'topicPut'>): string[] {
-  const isOpen = (place: Place | undefined): boolean => place !== undefined && place.perm !== READ_ONLY;
+  const isOpen = (place: TopicShare | undefined): boolean => place !== undefined && place.perm !== READ_ONLY;
   return record.placement.filter((place) => isOpen(place) && !isOpen(placeIn(known, place.brokerName))).map(({ brokerName }) => brokerName);
 }
 
@@ -208,7 +208,7 @@ export function planDrain(topic: string, described: readonly TopicDescription[],
 export function planOpen(topic: string, described: readonly TopicDescription[], brokerName: string): RequestBody<'topicPut'> | null {
   const known = newestRecord(topic, described);
   if (placeIn(known, brokerName)?.perm !== READ_ONLY) return null;
-  const open = ({ brokerName: name, queues }: Place): Place => ({ brokerName: name, queues });
+  const open = ({ brokerName: name, queues }: TopicShare): TopicShare => ({ brokerName: name, queues });
   return changedTo(known, { placement: known.placement.map((place) => (place.brokerName === brokerName ? open(place) : place)) });
 }
 
@@ -241,10 +241,10 @@ function changedTo(known: RequestBody<'topicPut'>, change: Partial<RequestBody<'
   return { ...known, ...change, version: known.version + 1 };
 }
 
-function placeIn({ placement }: RequestBody<'topicPut'>, brokerName: string): Place | undefined {
+function placeIn({ placement }: RequestBody<'topicPut'>, brokerName: string): TopicShare | undefined {
   return placement.find((place) => place.brokerName === brokerName);
 }
 
-function sorted(placement: readonly Place[]): Place[] {
+function sorted(placement: readonly TopicShare[]): TopicShare[] {
   return [...placement].sort((a, b) => (a.brokerName < b.brokerName ? -1 : 1));
 }

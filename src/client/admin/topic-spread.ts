@@ -2,7 +2,7 @@ import { LedgerError } from '../../protocol/errors.ts';
 import { openPlaces } from '../../protocol/open-places.ts';
 import type { LimitUse } from '../../protocol/operations/group-controls.ts';
 import { MAX_OFFSETS_PER_COMMIT } from '../../protocol/operations/offsets.ts';
-import type { Place } from '../../protocol/operations/routes.ts';
+import type { TopicShare } from '../../protocol/operations/routes.ts';
 import { shiftOf } from '../../protocol/operations/topics.ts';
 import { Op, type RequestBody, type RequestOp, type Requests, type Responses } from '../../protocol/operations.ts';
 import { throwAsFeatureLevel } from '../older-brokers.ts';
@@ -141,7 +141,7 @@ async function redivide(
   port: GroupPort,
   group: string,
   use: LimitUse,
-  placement: readonly Place[],
+  placement: readonly TopicShare[],
   owners: readonly string[],
 ): Promise<void> {
   const { inProgress: _, reached: __, keepsFairness, ...limit } = use;
@@ -155,7 +155,7 @@ async function redivide(
 async function divide(
   port: GroupPort,
   { group, limit }: RequestBody<'groupLimit'>,
-  placement: readonly Place[],
+  placement: readonly TopicShare[],
   owners: readonly string[],
 ): Promise<void> {
   // A group gives its share up before the others get more.

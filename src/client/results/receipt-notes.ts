@@ -11,7 +11,7 @@ interface Receipts extends Pick<NotePorts, 'expiredError'> {
   ask<O extends RequestOp>(op: O, request: Requests[O]): Promise<Reply<O>>;
 }
 
-interface Place {
+interface PopTarget {
   readonly group: string;
   readonly topic: string;
   readonly brokerName: string;
@@ -22,12 +22,12 @@ export class ReceiptNotes {
   readonly group: string;
   readonly senders: Readonly<Record<NoteKind, NoteSender>>;
   readonly #core: ClientCore;
-  readonly #place: Place;
+  readonly #place: PopTarget;
   readonly #receipts: Receipts;
   readonly #onError: (error: LedgerError) => void;
 
   /** @param onError gets the errors of progress that was not stored */
-  constructor(core: ClientCore, place: Place, receipts: Receipts, onError: (error: LedgerError) => void) {
+  constructor(core: ClientCore, place: PopTarget, receipts: Receipts, onError: (error: LedgerError) => void) {
     const { group, topic } = place;
     this.group = group;
     this.#core = core;

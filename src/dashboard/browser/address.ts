@@ -1,5 +1,5 @@
 /** A page and its settings, as the part of the address behind `#` holds them: `#/groups/billing?sort=lag`. */
-export interface Place {
+export interface PageAddress {
   /** The page, then names: `groups`, `billing`. */
   readonly path: readonly string[];
   /** Filters and sorting. */
@@ -8,7 +8,7 @@ export interface Place {
 
 export type Query = Readonly<Record<string, string | number | null | undefined>>;
 
-export function parsePlace(hash: string): Place {
+export function parsePlace(hash: string): PageAddress {
   const [path = '', query = ''] = split(hash.replace(/^#?\/?/, ''));
   return {
     path: path

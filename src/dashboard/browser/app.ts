@@ -3,7 +3,7 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import type { FailedGroup } from '../api/actions.ts';
 import type { PageName } from '../api/pages.ts';
 import { formatDuration } from '../texts/format.ts';
-import type { Place } from './address.ts';
+import type { PageAddress } from './address.ts';
 import { logOut, type RequestError } from './connection.ts';
 import { Empty, Link, Name } from './elements.ts';
 import { type Feed, useFeed } from './feed.ts';
@@ -32,7 +32,7 @@ export function App(): JSX.Element {
 }
 
 interface PageProps {
-  readonly place: Place;
+  readonly place: PageAddress;
   readonly route: Route;
   readonly settings: Settings;
   readonly changeSettings: (change: Partial<Settings>) => void;

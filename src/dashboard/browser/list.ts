@@ -2,7 +2,7 @@ import { type ComponentChildren, h, type JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { Rows } from '../api/common.ts';
 import { formatCount, formatNumberOf } from '../texts/format.ts';
-import type { Place, Query } from './address.ts';
+import type { PageAddress, Query } from './address.ts';
 import { changeQuery } from './navigation.ts';
 
 /** Long enough that a typed word is one request. */
@@ -200,7 +200,7 @@ export function Pager({ list: { page, pages, matching }, onPage }: PagerProps): 
 }
 
 interface FilterProps {
-  readonly place: Place;
+  readonly place: PageAddress;
   /** What the filter is compared with. */
   readonly label: string;
   /** The setting of the address; default `filter`. */
@@ -238,7 +238,7 @@ export function Filter({ place, label, name = 'filter' }: FilterProps): JSX.Elem
 }
 
 /** The fields of a list's query in the address. */
-export function listQuery({ query }: Place): Query {
+export function listQuery({ query }: PageAddress): Query {
   const { filter, sort, order, page } = query as Readonly<Record<'filter' | 'sort' | 'order' | 'page', string | undefined>>;
   return { filter, sort, order, page };
 }

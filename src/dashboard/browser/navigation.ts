@@ -1,9 +1,9 @@
 import { useEffect, useState } from 'preact/hooks';
-import { addressOf, type Place, parsePlace, type Query } from './address.ts';
+import { addressOf, type PageAddress, parsePlace, type Query } from './address.ts';
 import { takeToken } from './connection.ts';
 
 /** The place in the address: a new object after each link, use of the browser's buttons, `goTo` and `changeQuery`. */
-export function usePlace(): Place {
+export function usePlace(): PageAddress {
   const [place, setPlace] = useState(() => parsePlace(location.hash));
   useEffect(() => {
     const onChange = (): void => {

@@ -1,6 +1,6 @@
 import type { FunctionComponent } from 'preact';
 import type { PageName } from '../api/pages.ts';
-import { addressOf, type Place, type Query } from './address.ts';
+import { addressOf, type PageAddress, type Query } from './address.ts';
 import type { Source } from './feed.ts';
 import { listQuery } from './list.ts';
 import type { ViewProps } from './view.ts';
@@ -44,19 +44,19 @@ export const NAVIGATION = [
 ] as const;
 
 /** The first part of the path of the link in the header under which a page belongs. */
-export function sectionOf({ path: [first] }: Place): string | undefined {
+export function sectionOf({ path: [first] }: PageAddress): string | undefined {
   return first === 'message' ? 'messages' : first === 'job' ? 'jobs' : first;
 }
 
 /** The route of an address; null if there is no such page. */
-export function routeOf(place: Place): Route | null {
+export function routeOf(place: PageAddress): Route | null {
   const found = pageOf(place);
   // The settings of a list only choose rows. On other pages they name the object.
   const isSearch = found !== null && SEARCHES.has(found.page);
   return found === null ? null : { ...found, subject: addressOf(place.path, isSearch ? place.query : {}) };
 }
 
-function pageOf(place: Place): Omit<Route, 'subject'> | null {
+function pageOf(place: PageAddress): Omit<Route, 'subject'> | null {
   const [first, name, brokerName, offset] = place.path;
   const { query } = place;
   switch (first) {

@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks';
 import type { ActionName } from '../api/actions.ts';
 import type { PageBase } from '../api/common.ts';
 import type { PageName, Pages } from '../api/pages.ts';
-import type { Place } from './address.ts';
+import type { PageAddress } from './address.ts';
 import { CommandDialog } from './dialog.ts';
 
 /** The outcome of an action, shown above the page until it is closed. */
@@ -24,7 +24,7 @@ export interface NextStep {
 
 export interface ViewProps<N extends PageName> {
   readonly answer: Pages[N];
-  readonly place: Place;
+  readonly place: PageAddress;
   /** Asks for new data, such as after an action. */
   readonly refresh: () => void;
   readonly notify: (notice: Notice) => void;

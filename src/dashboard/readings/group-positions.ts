@@ -6,7 +6,7 @@ import type { ConsumedBy } from '../api/messages.ts';
 import { ANSWER_MS, type Cluster } from '../cluster.ts';
 import type { Reader } from './backlogs.ts';
 
-type Place = Pick<ReceivedMessage, 'brokerName' | 'queueId' | 'offset'>;
+type QueuePosition = Pick<ReceivedMessage, 'brokerName' | 'queueId' | 'offset'>;
 
 /** Tells how far consumer groups are from the messages of one page. */
 export class GroupPositions {
@@ -18,7 +18,7 @@ export class GroupPositions {
     this.#cluster = cluster;
   }
 
-  async of({ group, queues }: Reader, { brokerName, queueId, offset }: Place, job?: JobState): Promise<ConsumedBy> {
+  async of({ group, queues }: Reader, { brokerName, queueId, offset }: QueuePosition, job?: JobState): Promise<ConsumedBy> {
     // The offset of a group of workers stays at its oldest unfinished job, also when later ones have ended.
     if (job !== undefined && job.state !== 'unknown' && !isUnfinished(job)) return { group, state: 'committed', before: 0 };
     const queue = queues.find((each) => each.brokerName === brokerName && each.queueId === queueId);

@@ -19,7 +19,7 @@ const place = map({
   /** Permissions of these queues, at most those of the topic: read 4 while the group is drained. Missing: the topic's. */
   perm: optional(int(0, 7)),
 });
-export type Place = Value<typeof place>;
+export type TopicShare = Value<typeof place>;
 
 export const topicRouteFields = {
   topic: name,

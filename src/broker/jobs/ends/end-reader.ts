@@ -9,10 +9,10 @@ import type { JobStates, State } from '../job-state.ts';
 import { earlyLossReason } from '../kept-results/status.ts';
 import type { NoteReader } from '../notes/note-reader.ts';
 import type { Trace, Tracer } from '../trace.ts';
-import type { Place, Places } from './places.ts';
+import type { JobLocation, Places } from './places.ts';
 import type { RecentJobs } from './recent-jobs.ts';
 
-export type Finding = EndOfJob | { readonly state: 'unfinished'; readonly place: Place | null };
+export type Finding = EndOfJob | { readonly state: 'unfinished'; readonly place: JobLocation | null };
 
 export interface EndReaderParts {
   readonly context: BrokerContext;

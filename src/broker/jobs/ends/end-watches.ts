@@ -5,7 +5,7 @@ import type { BrokerContext } from '../../context.ts';
 import type { Checkpoint } from '../../pop/state/checkpoints.ts';
 import type { TopicState } from '../../topics/state/topics.ts';
 import type { EndReader, Finding } from './end-reader.ts';
-import type { Place, Places } from './places.ts';
+import type { JobLocation, Places } from './places.ts';
 import { Rounds } from './rounds.ts';
 
 const MAX_READING = 8;
@@ -45,7 +45,7 @@ interface Watch {
   readonly group: string;
   readonly msgId: string;
   readonly listeners: Set<Listener>;
-  place: Place | null;
+  place: JobLocation | null;
   /** As of its last visit. */
   holdup: Checkpoint | null;
   isUnfinished: boolean;

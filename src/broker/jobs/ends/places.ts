@@ -9,7 +9,7 @@ import type { Readership } from '../readership.ts';
 import type { Sighting, Trace } from '../trace.ts';
 
 /** Where an unfinished job is: in a queue, at a timer, or in an open transaction. */
-export type Place = Pick<Sighting, 'queue' | 'offset' | 'timer' | 'expiresAtMs'> | { readonly halfPosition: number };
+export type JobLocation = Pick<Sighting, 'queue' | 'offset' | 'timer' | 'expiresAtMs'> | { readonly halfPosition: number };
 
 /** The checkpoint that keeps a job from ending. */
 export interface Holdup {
@@ -34,14 +34,14 @@ export class Places {
   }
 
   /** @returns null if the job has moved on since the trace, or waits where holds() cannot see it, as the retry of a stream does */
-  in(trace: Trace, group: string): Place | null {
+  in(trace: Trace, group: string): JobLocation | null {
     const { halfPosition, topic } = trace;
     if (halfPosition !== undefined) return { halfPosition };
     return sightingsFor(group, trace).find((sighting) => this.holds(sighting, topic, group)) ?? null;
   }
 
   /** true: the job is unfinished. false: it has ended or moved. */
-  holds(place: Place, topic: TopicState, group: string): boolean {
+  holds(place: JobLocation, topic: TopicState, group: string): boolean {
     const { context, delays, states } = this.#parts;
     const { topics, transactions } = context.state;
     if (topics.withId(topic.id) !== topic) return false;
@@ -54,7 +54,7 @@ export class Places {
   }
 
   /** @returns null if the job only waits for its time or for a worker */
-  holdupOf(place: Place, group: string): Holdup | null {
+  holdupOf(place: JobLocation, group: string): Holdup | null {
     if ('halfPosition' in place || place.offset === null) return null;
     const popped = this.#parts.context.state.pop.queue(group, place.queue.topic.id, place.queue.queueId);
     const ahead = KeyIndex.of(popped)?.aheadOf(place.offset) ?? null;

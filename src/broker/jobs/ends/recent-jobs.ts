@@ -4,7 +4,7 @@ import { batchCount, batchIdHigh, batchIdLow } from '../../../protocol/record-ba
 import type { BrokerStateMachine } from '../../state/state-machine.ts';
 import type { QueueState, TopicState } from '../../topics/state/topics.ts';
 import { propertiesOf, propertyOf } from '../trace.ts';
-import type { Place } from './places.ts';
+import type { JobLocation } from './places.ts';
 
 /** Of each generation of places, and of results: 32,768 places. */
 const MAX_BYTES = 8 * 1024 * 1024;
@@ -53,7 +53,7 @@ class Generations<T> {
  */
 export class RecentJobs {
   readonly #state: BrokerStateMachine;
-  readonly #places = new Generations<Place>();
+  readonly #places = new Generations<JobLocation>();
   /** Apart, so that large results cannot displace the places of jobs that callers wait for. */
   readonly #results = new Generations<string>();
   #startPosition = 0;
@@ -64,7 +64,7 @@ export class RecentJobs {
   }
 
   /** @returns the JSON of its result, or else its last known place */
-  find(topic: TopicState, group: string, id: string): string | Place | undefined {
+  find(topic: TopicState, group: string, id: string): string | JobLocation | undefined {
     this.#forgetOutdated();
     return this.#results.get(topic, group, id) ?? this.#places.get(topic, group, id);
   }
@@ -82,7 +82,7 @@ export class RecentJobs {
     }
   }
 
-  placed(topic: TopicState, group: string, id: string, place: Place): void {
+  placed(topic: TopicState, group: string, id: string, place: JobLocation): void {
     this.#forgetOutdated();
     this.#places.set(id, { topic, group, value: place, bytes: JOB_BYTES });
   }

@@ -9,7 +9,7 @@ import { KeyIndex } from '../../pop/by-key/key-index.ts';
 import { idOf, messagesOf, type ReadMessage, textOf } from '../../pop/serving/read-messages.ts';
 import { expiryOf } from '../../pop/serving/runnable.ts';
 import type { Checkpoint } from '../../pop/state/checkpoints.ts';
-import type { Place } from '../../pop/state/pop-queue.ts';
+import type { PopQueueAddress } from '../../pop/state/pop-queue.ts';
 import type { Reader } from '../../pull/reader.ts';
 import type { TopicState } from '../../topics/state/topics.ts';
 import type { EndWatches } from '../ends/end-watches.ts';
@@ -34,7 +34,7 @@ const MAX_CHAIN = 16;
 
 class Sleeper implements SleepingJob {
   readonly key: string;
-  readonly queue: Place;
+  readonly queue: PopQueueAddress;
   readonly checkpoint: Checkpoint;
   /** From its message, once that is read. */
   msgId = '';
@@ -49,7 +49,7 @@ class Sleeper implements SleepingJob {
   noted = 0;
   unnotedSinceMs: number | null = null;
 
-  constructor(queue: Place, checkpoint: Checkpoint) {
+  constructor(queue: PopQueueAddress, checkpoint: Checkpoint) {
     this.key = keyOfPlace(queue, checkpoint.baseOffset);
     this.queue = queue;
     this.checkpoint = checkpoint;
@@ -92,7 +92,7 @@ export class Sleepers {
       }
   }
 
-  add(queue: Place, checkpoint: Checkpoint): void {
+  add(queue: PopQueueAddress, checkpoint: Checkpoint): void {
     const sleeper = new Sleeper(queue, checkpoint);
     const earlier = this.#sleepers.get(sleeper.key);
     if (earlier !== undefined) this.#forget(earlier);
@@ -104,7 +104,7 @@ export class Sleepers {
   }
 
   /** As PartWatch.note(). */
-  noteOf(queue: Place, offset: number): string | undefined {
+  noteOf(queue: PopQueueAddress, offset: number): string | undefined {
     const sleeper = this.#sleepers.get(keyOfPlace(queue, offset));
     return sleeper?.watchesOnlyLast === false ? sleeper.watch?.note() : undefined;
   }

@@ -2,21 +2,21 @@ import { hasFairCapacity } from '../../../base/fair-share.ts';
 import type { Budget, Task } from '../../../base/task.ts';
 import { StateLimits } from '../../limits.ts';
 import type { ReadonlyRuns } from '../../pop/state/offset-runs.ts';
-import type { Place } from '../../pop/state/pop-queue.ts';
+import type { PopQueueAddress } from '../../pop/state/pop-queue.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
 import { CapturedTable } from '../../state/packed-writer.ts';
 import type { LargeStateTable } from '../../state/state-table.ts';
 import type { TopicState } from '../../topics/state/topics.ts';
 import { CountedRuns } from './counted-runs.ts';
 
-interface Row extends Place {
+interface Row extends PopQueueAddress {
   readonly offsets: CountedRuns;
 }
 /** From feature level 11 on, the offsets are the bytes of OffsetRuns.copy(). */
 type PackedRow = readonly [group: string, topicId: number, queueId: number, offsets: number[] | Uint8Array];
 
 const ALL = Number.MAX_SAFE_INTEGER;
-const keyOf = ({ group, topicId, queueId }: Place): string => `${topicId} ${queueId} ${group}`;
+const keyOf = ({ group, topicId, queueId }: PopQueueAddress): string => `${topicId} ${queueId} ${group}`;
 
 /**
  * The messages that were removed for a pop group. The group's cursor passes them as if they were acknowledged. After that, an offset only
@@ -26,12 +26,12 @@ export class RemovedJobs implements LargeStateTable {
   readonly name = 'removedJobs';
   readonly level = LevelOf.jobRemoval;
   readonly #rows = new Map<string, Row>();
-  readonly #cursorOf: (place: Place) => number;
+  readonly #cursorOf: (place: PopQueueAddress) => number;
   readonly #featureLevel: () => number;
   /** The sums over all rows. */
   #total = { size: 0, runCount: 0 };
 
-  constructor(cursorOf: (place: Place) => number, featureLevel: () => number) {
+  constructor(cursorOf: (place: PopQueueAddress) => number, featureLevel: () => number) {
     this.#cursorOf = cursorOf;
     this.#featureLevel = featureLevel;
   }
@@ -41,12 +41,12 @@ export class RemovedJobs implements LargeStateTable {
     return this.#featureLevel() >= LevelOf.bulkRemoval;
   }
 
-  of(place: Place): ReadonlyRuns | undefined {
+  of(place: PopQueueAddress): ReadonlyRuns | undefined {
     return this.#rows.size === 0 ? undefined : this.#rows.get(keyOf(place))?.offsets;
   }
 
   /** Those of [from, to), ascending. A long range can have millions. */
-  between(place: Place, from: number, to: number): readonly number[] {
+  between(place: PopQueueAddress, from: number, to: number): readonly number[] {
     const offsets: number[] = [];
     for (const [start, end] of this.of(place)?.runs(from) ?? []) {
       if (start >= to) break;
@@ -56,18 +56,18 @@ export class RemovedJobs implements LargeStateTable {
   }
 
   /** Number of consecutive ones that begin at `from`, up to `max`. */
-  countInRow(place: Place, from: number, max: number): number {
+  countInRow(place: PopQueueAddress, from: number, max: number): number {
     return Math.min(max, (this.of(place)?.firstMissing(from) ?? from) - from);
   }
 
   /** @param offset not in the table yet @returns false if there is no room */
-  add(place: Place, offset: number): boolean {
+  add(place: PopQueueAddress, offset: number): boolean {
     if (!this.#makeRoom(place.topicId)) return false;
     this.#add(place, offset, offset + 1);
     return true;
   }
 
-  #add({ group, topicId, queueId }: Place, from: number, to: number): void {
+  #add({ group, topicId, queueId }: PopQueueAddress, from: number, to: number): void {
     const key = keyOf({ group, topicId, queueId });
     const row = this.#rows.get(key) ?? { group, topicId, queueId, offsets: new CountedRuns() };
     this.#rows.set(key, row);
@@ -91,7 +91,7 @@ export class RemovedJobs implements LargeStateTable {
     return hasFairCapacity(this.#total[unit], own, max);
   }
 
-  #forgetBelow(offsetOf: (place: Place) => number): void {
+  #forgetBelow(offsetOf: (place: PopQueueAddress) => number): void {
     for (const [key, row] of this.#rows) {
       this.#count(row, -1);
       row.offsets.deleteBelow(offsetOf(row));

@@ -4,7 +4,7 @@ import type { BrokerContext } from '../../context.ts';
 import type { PresentWorkers } from '../../jobs/present-workers.ts';
 import type { PendingCommands } from '../../proposals/pending-commands.ts';
 import type { Reservations } from '../serving/reservations.ts';
-import type { Place, PopQueue } from '../state/pop-queue.ts';
+import type { PopQueue, PopQueueAddress } from '../state/pop-queue.ts';
 
 /** Queues whose entries are proposed together. Before each round, no delivery of the group may be invisible. */
 const QUEUES_PER_ROUND = 512;
@@ -106,6 +106,10 @@ export class AbandonedPops {
  * Forgets what the group popped from a queue; the group continues there at its committed offset. `done` gets FENCED if a consumer may still
  * be handling messages.
  */
-export function forgetPops(commands: PendingCommands, { group, topicId, queueId }: Place, done: (error: ErrorCode | null) => void): void {
+export function forgetPops(
+  commands: PendingCommands,
+  { group, topicId, queueId }: PopQueueAddress,
+  done: (error: ErrorCode | null) => void,
+): void {
   commands.propose({ type: 'popForget', group, topicId, queueId }, done);
 }

@@ -23,8 +23,8 @@ export interface QueueWatcher {
 }
 
 /** How commands name a PopQueue. */
-export type Place = Pick<PopQueue, 'group' | 'topicId' | 'queueId'>;
-export const placeOf = (group: string, { topic, queueId }: QueueState): Place => ({ group, topicId: topic.id, queueId });
+export type PopQueueAddress = Pick<PopQueue, 'group' | 'topicId' | 'queueId'>;
+export const placeOf = (group: string, { topic, queueId }: QueueState): PopQueueAddress => ({ group, topicId: topic.id, queueId });
 
 const COPIED_AT_ONCE = 256;
 

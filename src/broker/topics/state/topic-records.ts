@@ -1,6 +1,6 @@
 import type { ErrorCode } from '../../../protocol/errors.ts';
 import { checkTopicName } from '../../../protocol/names.ts';
-import type { Place, TopicRoute } from '../../../protocol/operations/routes.ts';
+import type { TopicRoute, TopicShare } from '../../../protocol/operations/routes.ts';
 import { ReplicationMode } from '../../../protocol/operations/send.ts';
 import type { RequestBody } from '../../../protocol/operations.ts';
 import { isPerm } from '../../../protocol/perm.ts';
@@ -14,11 +14,11 @@ import type { PackedRecord } from './commands.ts';
 /** Stands in commands for "same as the topic's perm". */
 const TOPIC_PERM = -1;
 
-export const placeOf = (placement: readonly Place[], brokerName: string): Place | undefined =>
+export const placeOf = (placement: readonly TopicShare[], brokerName: string): TopicShare | undefined =>
   placement.find((place) => place.brokerName === brokerName);
 
 /** Permissions of a group's queues of a topic: read 4 | write 2. */
-export const permOf = (topicPerm: number, place: Place | undefined): number => topicPerm & (place?.perm ?? topicPerm);
+export const permOf = (topicPerm: number, place: TopicShare | undefined): number => topicPerm & (place?.perm ?? topicPerm);
 
 /** A command that has a whole record. */
 export type RecordCommand = CommandOf<'topicPut' | 'topicChange' | 'priorityTopicPut' | 'topicMerge'>;
@@ -70,11 +70,11 @@ export const isChange = (command: RecordCommand): boolean =>
   command.type === 'topicChange' || (command.type === 'priorityTopicPut' && command.isKnown);
 
 /** Converts a placement to the form used in commands and snapshots. */
-export function placesOf(placement: readonly Place[]): CommandOf<'topicPut'>['places'] {
+export function placesOf(placement: readonly TopicShare[]): CommandOf<'topicPut'>['places'] {
   return placement.map(({ brokerName, queues, perm }) => [brokerName, queues, perm ?? TOPIC_PERM] as const);
 }
 
-export function placesFrom(places: CommandOf<'topicPut'>['places']): Place[] {
+export function placesFrom(places: CommandOf<'topicPut'>['places']): TopicShare[] {
   return places.map(([brokerName, queues, perm]) => (perm === TOPIC_PERM ? { brokerName, queues } : { brokerName, queues, perm }));
 }
 
@@ -110,10 +110,10 @@ export function sameRecord(a: TopicRecord, b: TopicRecord): boolean {
   );
 }
 
-function samePlacement(a: readonly Place[], b: readonly Place[]): boolean {
+function samePlacement(a: readonly TopicShare[], b: readonly TopicShare[]): boolean {
   if (a.length !== b.length) return false;
   return a.every((place, i) => {
-    const other = b[i] as Place;
+    const other = b[i] as TopicShare;
     return place.brokerName === other.brokerName && place.queues === other.queues && place.perm === other.perm;
   });
 }
@@ -150,8 +150,8 @@ export function recordFault(record: TopicRecord): ErrorCode | null {
 }
 
 /** Requires places sorted by name without duplicates, so that equal placements are equal lists. */
-function isPlaceAt({ brokerName, queues, perm }: Place, at: number, places: readonly Place[]): boolean {
+function isPlaceAt({ brokerName, queues, perm }: TopicShare, at: number, places: readonly TopicShare[]): boolean {
   if (brokerName === '' || !Number.isInteger(queues) || queues < 1 || queues > StateLimits.maxQueuesPerTopic) return false;
   if (perm !== undefined && !isPerm(perm)) return false;
-  return at === 0 || (places[at - 1] as Place).brokerName < brokerName;
+  return at === 0 || (places[at - 1] as TopicShare).brokerName < brokerName;
 }

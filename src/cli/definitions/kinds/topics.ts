@@ -6,7 +6,7 @@ import { either, recordOf, text, whole, word } from '../../../client/options/fie
 import { Shape } from '../../../client/options/shape.ts';
 import { checkNewTopicName } from '../../../protocol/names.ts';
 import { openPlaces } from '../../../protocol/open-places.ts';
-import type { Place } from '../../../protocol/operations/routes.ts';
+import type { TopicShare } from '../../../protocol/operations/routes.ts';
 import { messagesIn, shiftOf, type TopicDescription } from '../../../protocol/operations/topics.ts';
 import { Op } from '../../../protocol/operations.ts';
 import { Perm } from '../../../protocol/perm.ts';
@@ -31,7 +31,7 @@ interface Definition {
 }
 
 interface Topic extends Existing<Definition> {
-  readonly placement: readonly Place[];
+  readonly placement: readonly TopicShare[];
   /** The broker groups in which it has had messages, or from which it has moved away. */
   readonly usedIn: readonly string[];
   readonly messages: number;
@@ -51,12 +51,12 @@ const SHAPE = new Shape<Partial<Definition> & { name: string }>(
   { required: ['name'], known: { topic: 'name', partitions: 'queues', type: 'messageType' } },
 );
 
-const byGroup = (placement: readonly Place[]): Record<string, number> =>
+const byGroup = (placement: readonly TopicShare[]): Record<string, number> =>
   Object.fromEntries(
     placement.toSorted((a, b) => (a.brokerName < b.brokerName ? -1 : 1)).map(({ brokerName, queues }) => [brokerName, queues]),
   );
 
-function placementOf({ queues }: Definition, existing: readonly Place[]): readonly Place[] {
+function placementOf({ queues }: Definition, existing: readonly TopicShare[]): readonly TopicShare[] {
   if (queues === undefined) return existing;
   if (typeof queues === 'number') return existing.map(({ brokerName }) => ({ brokerName, queues }));
   return Object.entries(queues).map(([brokerName, number]) => ({ brokerName, queues: number }));
@@ -66,12 +66,17 @@ function placementOf({ queues }: Definition, existing: readonly Place[]): readon
  * The queues that an existing topic is to have. A file may be older than the drain or the removal of a broker group that it names. The topic
  * gets no queues there again, and keeps those that it got in their place. The same holds after a move.
  */
-async function nextPlacementOf(wanted: Definition, existing: readonly Place[], { session, outlook }: Target): Promise<readonly Place[]> {
+async function nextPlacementOf(
+  wanted: Definition,
+  existing: readonly TopicShare[],
+  { session, outlook }: Target,
+): Promise<readonly TopicShare[]> {
   const placement = placementOf(wanted, existing);
   const closed = await outlook.closedGroups();
-  const isOpen = ({ brokerName }: Place): boolean =>
+  const isOpen = ({ brokerName }: TopicShare): boolean =>
     !closed.has(brokerName) && session.brokers.some((each) => each.brokerName === brokerName);
-  const isIn = (places: readonly Place[], { brokerName }: Place): boolean => places.some((each) => each.brokerName === brokerName);
+  const isIn = (places: readonly TopicShare[], { brokerName }: TopicShare): boolean =>
+    places.some((each) => each.brokerName === brokerName);
   const left = existing.filter((place) => !isIn(openPlaces(existing), place));
   const isAtHome = placement.some((place) => isOpen(place) && !isIn(left, place));
   const replacements = (isAtHome ? left : existing).filter((place) => !isIn(placement, place));
@@ -79,9 +84,9 @@ async function nextPlacementOf(wanted: Definition, existing: readonly Place[], {
 }
 
 /** With `keepsQueues`, raises `queues` to what the topic has. @returns `wanted` itself if the topic has no more than that */
-function withPresentQueues(wanted: Definition, existing: readonly Place[], { keepsQueues }: Target): Definition {
+function withPresentQueues(wanted: Definition, existing: readonly TopicShare[], { keepsQueues }: Target): Definition {
   const queues = byGroup(placementOf(wanted, existing));
-  const isLarger = (place: Place): boolean => place.queues > (queues[place.brokerName] ?? 0);
+  const isLarger = (place: TopicShare): boolean => place.queues > (queues[place.brokerName] ?? 0);
   if (!keepsQueues || !existing.some(isLarger)) return wanted;
 
   // Growing a drained place by its name would open it again.
@@ -89,7 +94,7 @@ function withPresentQueues(wanted: Definition, existing: readonly Place[], { kee
   return { ...wanted, queues: { ...queues, ...byGroup(kept) } };
 }
 
-async function newPlacementOf(wanted: Definition, { session, outlook, isJobQueue }: Target): Promise<readonly Place[]> {
+async function newPlacementOf(wanted: Definition, { session, outlook, isJobQueue }: Target): Promise<readonly TopicShare[]> {
   const { name, priorities, queues = priorities ?? DEFAULT_TOPIC_QUEUES } = wanted;
   if (typeof queues !== 'number') return placementOf(wanted, []);
   const closed = await outlook.closedGroups();
@@ -99,7 +104,7 @@ async function newPlacementOf(wanted: Definition, { session, outlook, isJobQueue
 }
 
 /** The broker groups that get more queues. */
-function growth(placement: readonly Place[], existing: readonly Place[], { session }: Target): Place[] {
+function growth(placement: readonly TopicShare[], existing: readonly TopicShare[], { session }: Target): TopicShare[] {
   const [now, then] = [byGroup(existing), byGroup(placement)];
   const known = session.brokers.map(({ brokerName }) => brokerName);
   const unknown = placement.find(({ brokerName }) => !known.includes(brokerName));
@@ -116,14 +121,14 @@ const isUsed = (topic: TopicDescription): boolean =>
   topic.movedAway !== undefined || topic.queues.some(({ maxOffset }) => maxOffset > shiftOf(topic));
 
 /** The places that the file names, and that an interrupted change has left closed. */
-async function unopenedOf({ queues }: Definition, topic: Topic | undefined, { outlook }: Target): Promise<Place[]> {
+async function unopenedOf({ queues }: Definition, topic: Topic | undefined, { outlook }: Target): Promise<TopicShare[]> {
   if (topic === undefined || typeof queues !== 'object') return [];
   const drained = await outlook.closedGroups();
   const named = topic.placement.filter((place) => queues[place.brokerName] === place.queues);
   return named.filter(({ brokerName, perm }) => perm === Perm.read && !drained.has(brokerName) && !topic.usedIn.includes(brokerName));
 }
 
-async function needOpen(places: readonly Place[], { outlook }: Target): Promise<void> {
+async function needOpen(places: readonly TopicShare[], { outlook }: Target): Promise<void> {
   const closed = await outlook.closedGroups();
   const name = places.find(({ brokerName }) => closed.has(brokerName))?.brokerName;
   if (name !== undefined)

@@ -1,7 +1,7 @@
 import { h, type JSX } from 'preact';
 import type { Frequent, JobsPage } from '../../api/jobs.ts';
 import { formatCount } from '../../texts/format.ts';
-import type { Place } from '../address.ts';
+import type { PageAddress } from '../address.ts';
 import { Failed } from '../dialog.ts';
 import { Name } from '../elements.ts';
 import { useFeed } from '../feed.ts';
@@ -14,7 +14,7 @@ interface FailuresProps {
   readonly group: string;
   readonly jobs: JobsPage;
   readonly total: number;
-  readonly place: Place;
+  readonly place: PageAddress;
 }
 
 /** The most frequent errors and workers of a list that is too long to read. A click narrows the list to one. */
@@ -47,7 +47,7 @@ interface RankingProps {
   readonly name: 'error' | 'worker' | 'filter';
   readonly rows: readonly Frequent[];
   readonly searched: number;
-  readonly place: Place;
+  readonly place: PageAddress;
 }
 
 function Ranking({ title, name, rows, searched, place }: RankingProps): JSX.Element | null {

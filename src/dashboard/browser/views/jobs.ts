@@ -6,7 +6,7 @@ import type { JobRow, JobsPage } from '../../api/jobs.ts';
 import { formatAtLeast, formatCount, shellWord } from '../../texts/format.ts';
 import { JobButtons, type JobList, RunAllButton } from '../actions/jobs.ts';
 import { RemoveAllButton } from '../actions/remove-jobs.ts';
-import { addressOf, given, type Place } from '../address.ts';
+import { addressOf, given, type PageAddress } from '../address.ts';
 import type { RequestError } from '../connection.ts';
 import { Failed } from '../dialog.ts';
 import { Empty, emptyTitle, Link, Name, Panel, Tiles } from '../elements.ts';
@@ -125,7 +125,7 @@ export function TopicChoice({ answer, place }: Pick<ViewProps<'group'>, 'answer'
 }
 
 /** The delayed messages of a topic, which are in none of its queues yet. */
-export function DelayedMessages({ topic, place }: { readonly topic: string; readonly place: Place }): JSX.Element | null {
+export function DelayedMessages({ topic, place }: { readonly topic: string; readonly place: PageAddress }): JSX.Element | null {
   const query = { topic, cursor: place.query['delayedCursor'] };
   const { answer, error } = useFeed({ page: 'jobs', subject: topic, query, everyMs: 6 * REFRESH_MS }, place);
   // Brokers of an earlier release have no such list.
@@ -141,13 +141,13 @@ export function DelayedMessages({ topic, place }: { readonly topic: string; read
 }
 
 /** The topic whose jobs the page lists. */
-export const shownTopic = (page: GroupPage, { query }: Place): string => query['topic'] ?? busiestTopic(page);
+export const shownTopic = (page: GroupPage, { query }: PageAddress): string => query['topic'] ?? busiestTopic(page);
 
 function busiestTopic({ topics, queues }: GroupPage): string {
   return queues.rows.find(({ topic }) => topics.includes(topic))?.topic ?? topics[0] ?? '';
 }
 
-function narrowingOf({ query: { key, tag, orderingKey, error, worker } }: Place): JobNarrowing {
+function narrowingOf({ query: { key, tag, orderingKey, error, worker } }: PageAddress): JobNarrowing {
   return Object.fromEntries(given({ key, tag, orderingKey, error, worker }));
 }
 
@@ -155,7 +155,7 @@ const keyOf = ({ msgId, brokerName, offset }: JobRow): string => `${msgId} ${bro
 
 interface TabsProps {
   readonly answer: JobsPage;
-  readonly place: Place;
+  readonly place: PageAddress;
   readonly states: readonly State[];
   readonly finishedPerMin?: number | null | undefined;
 }
@@ -181,7 +181,7 @@ function Tabs({ answer: { state: shown, counts, areCountsComplete, failed }, pla
 
 interface ListProps {
   readonly list: JobList;
-  readonly place: Place;
+  readonly place: PageAddress;
 }
 
 interface ToolsProps extends ListProps {

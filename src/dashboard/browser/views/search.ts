@@ -1,5 +1,5 @@
 import { h, type JSX } from 'preact';
-import type { Place } from '../address.ts';
+import type { PageAddress } from '../address.ts';
 import { Failed } from '../dialog.ts';
 import { Head, Link, Name, NameLink, Panel } from '../elements.ts';
 import { useFeed } from '../feed.ts';
@@ -35,7 +35,7 @@ export function SearchView({ answer: { hits, messageId, allowed }, place }: View
   );
 }
 
-function Messages({ text: key, place }: { readonly text: string; readonly place: Place }): JSX.Element {
+function Messages({ text: key, place }: { readonly text: string; readonly place: PageAddress }): JSX.Element {
   const { answer, error } = useFeed({ page: 'messages', subject: key, query: { key }, everyMs: REFRESH_MS }, place);
   const more = h(Link, { path: ['messages'], query: { key } }, answer?.next ? 'Show more' : 'Narrow the search');
   const missed = answer?.failed.map(({ brokerName }) => brokerName).join(', ');
