@@ -17,18 +17,13 @@ import { readJobQueues } from '../readings/job-queues.ts';
 import { SERIES } from '../readings/lists.ts';
 import { askHistory, type Histories, plotOf } from '../readings/recent-plot.ts';
 import type { Sources } from '../sources.ts';
-import { controlsCause } from '../texts/control-texts.ts';
-import { troubleCause } from '../texts/health-texts.ts';
-import { blockedKeysCause, withKeys } from './blocked-keys.ts';
-import { busyKeyCause, keysOfFairTopics } from './busiest-keys.ts';
-import { blockingQueue, hotQueue, type KeyHold, known, likelyCause } from './cause.ts';
-import { withCrashes } from './crash-cause.ts';
+import { withKeys } from './blocked-keys.ts';
+import { keysOfFairTopics } from './busiest-keys.ts';
 import type { Cause } from './findings.ts';
-import { waitsAtSeal, withHandover } from './handover-cause.ts';
-import { sampleKeys } from './hot-key.ts';
+import { explainGroup, lagOfTopic } from './group-cause.ts';
+import { waitsAtSeal } from './handover-cause.ts';
 import { BLOCKED } from './limits.ts';
 import { directionOf, paceOf, popRetriesOf } from './pace.ts';
-import { deathsCause, heldCause, queueCause, streamCause } from './queue-cause.ts';
 import { recentFailures } from './recent-failures.ts';
 import { streamHealth } from './stream-health.ts';
 
@@ -65,68 +60,57 @@ export interface GroupNow {
   readonly failed: readonly FailedGroup[];
 }
 
-const UNUSED = 'The group has controls, but no consumer has used it yet, or it has expired. If consumers are running, check its name.';
-
 /** @throws LedgerError GROUP_NOT_FOUND */
 export async function groupNow(sources: Sources, group: string): Promise<GroupNow> {
-  const { cluster, lists, backlogs } = sources;
+  const { cluster, lists } = sources;
   const [{ details, backlog, controls }, groups, judged] = await Promise.all([
     readGroup(sources, group),
     lists.groups.get(),
     readJobQueues(cluster, { group, countsDelayed: false, withStreams: true }),
   ]);
-  const [queue, failed] = [judged.queues.get(group), [...details.failed, ...backlog.failed]];
+  const queue = judged.queues.get(group);
   const stream = streamHealth(judged.streams.get(group), backlog.ageMs);
+  const failed = [...details.failed, ...backlog.failed];
   const state = groups.value.groups.get(group);
   const [histories, failures] = await Promise.all([askHistory(cluster, { group }), recentFailures(cluster, state ? [state] : [])]);
-  const recentRetries = (failures.retries.get(group) ?? 0) + popRetriesOf(histories);
-  const queues = queuesOf(details, backlog.queues);
-  const members = membersOf(details, backlog.queues);
+
   const pop = mergePops(details.parts);
-  const strategy = (details.parts[0] && strategyOf(details.parts[0])) ?? null;
-  const expired = expiredOf(details.parts);
-  const filtered = filteredOf(details.parts);
+  const workload = { lag: backlog.lag, oldestMs: backlog.ageMs, pop };
   const nowMs = cluster.clock.wallMs();
   const label = pop === null ? 'lag' : 'unfinished';
   const noted = plotOf(histories, label, backlog.lag, nowMs);
-  const workload = { lag: backlog.lag, oldestMs: backlog.ageMs, pop };
   const pace = paceOf(histories, workload);
-  const trend = trendWith(trendOf(sources, group, backlog.lag, backlog.failed.length === 0, nowMs), noted, pace, backlog.lag, nowMs);
-  const retries = backlog.queues.filter(({ topic }) => topic === retryTopicOf(group)).reduce((sum, { lag }) => sum + lag, 0);
-  const isBlocked = (queue: QueueLag): boolean =>
-    queue.owner !== '' && (queue.ageMs ?? 0) >= BLOCKED.oldestMs && backlogs.unmovedMs(group, queue) >= BLOCKED.unmovedMs;
-  const blocked = queuesOf(details, backlog.queues.filter(isBlocked)).filter((row) => !waitsAtSeal(row, details.parts));
-  const lagOf = (topic: string): number => queues.reduce((sum, queue) => sum + (queue.topic === topic ? queue.lag : 0), 0);
+  const seenTrend = trendOf(sources, group, backlog.lag, backlog.failed.length === 0, nowMs);
+
+  const queues = queuesOf(details, backlog.queues);
+  const symptoms = {
+    ...workload,
+    group,
+    queues,
+    members: membersOf(details, backlog.queues),
+    trend: trendWith(seenTrend, noted, pace, backlog.lag, nowMs),
+    pace,
+    retries: lagOfTopic(queues, retryTopicOf(group)),
+    recentRetries: (failures.retries.get(group) ?? 0) + popRetriesOf(histories),
+    strategy: (details.parts[0] && strategyOf(details.parts[0])) ?? null,
+    ...retryingOf([backlog]),
+  };
+
+  const blocked = blockedQueues(sources, group, details, backlog);
   const blockedKeys = await withKeys(sources, pop?.blocked ?? null);
-  const busiestKeys = await keysOfFairTopics(sources, controls, lagOf);
-  const keyCause = blockedKeysCause(blockedKeys, backlog.lag) ?? busyKeyCause(busiestKeys, workload);
-  const ofControls = controls && controlsCause(controls, lagOf, pop !== null);
-  const heldBack: Cause | null = (ofControls && { ...ofControls, kind: 'known' }) ?? known(pop?.consumers.length ? keyCause : null);
-  const ofQueue = queue === undefined || ofControls?.remedy.act === 'resume' ? null : await queueCause(sources, queue, controls);
-  // That jobs wait for other jobs is no longer harmless when they block a key.
-  const isFlowBlocking = ofQueue?.kind === 'unrelated' && heldBack !== null && blockedKeys?.longest[0]?.isDependent === true;
-  const blocking = heldBack === null ? blockingQueue({ queues, blocked }) : null;
-  // Keys may contain personal data.
-  const hot = sources.viewer.isReadOnly || members.length === 0 || blocking !== null ? null : hotQueue(backlog.lag, queues);
-  const keys = hot === null ? null : await sampleKeys(cluster, hot);
-  const symptoms = { ...workload, group, queues, members, trend, pace, retries, recentRetries, strategy, ...retryingOf([backlog]) };
-  const isUnused = controls !== null && details.parts.length + details.failed.length === 0;
-  const held = { isStalled: queue?.trouble?.kind === 'stalled', keyHold: keyHoldOf(controls, pop, busiestKeys), blocked, keys };
-  const cause =
-    (isFlowBlocking ? null : ofQueue) ??
-    streamCause(stream) ??
-    (heldBack && heldCause(heldBack, queue)) ??
-    known(isUnused ? UNUSED : unanswered(failed, symptoms)) ??
-    deathsCause(queue ?? stream, backlog.ageMs) ??
-    likelyCause({ ...symptoms, ...held, idleMs: backlogs.idleMs(group) }) ??
-    known(queue?.trouble ? troubleCause(queue.trouble) : null);
+  const busiestKeys = await keysOfFairTopics(sources, controls, (topic) => lagOfTopic(queues, topic));
+  const facts = { symptoms, details, controls, queue, stream, blocked, blockedKeys, busiestKeys, failed };
+  const { cause, blocking } = await explainGroup(sources, facts);
+
+  const expired = expiredOf(details.parts);
+  const filtered = filteredOf(details.parts);
   return {
     ...symptoms,
     deadLetters: state?.deadLetters ?? null,
     ...(expired > 0 && { expired }),
     ...(filtered > 0 && { filtered }),
     controls,
-    cause: withHandover(await withCrashes(sources, queue, cause), details.parts),
+    cause,
     ...(queue !== undefined && { queue }),
     ...(stream !== undefined && { stream }),
     ...(failed.length > 0 && { isPartial: true }),
@@ -147,16 +131,11 @@ function trendWith(seen: Trend | null, noted: Plot | null, pace: GroupPace | nul
   return ofLag === 'steady' && pace !== null && pace.backlog > 0 ? directionOf(pace) : ofLag;
 }
 
-/** The lag and the consumers may all be at a broker group that is silent. */
-function unanswered([silent]: readonly FailedGroup[], { lag, members, pop }: Pick<GroupNow, 'lag' | 'members' | 'pop'>): string | null {
-  if (silent === undefined || (lag > 0 && members.length + (pop?.consumers.length ?? 0) > 0)) return null;
-  return `Not known: broker group ${silent.brokerName} did not answer in time.`;
-}
-
-function keyHoldOf(controls: GroupControls | null, pop: PopOverview | null, busiestKeys: readonly TopicKeys[]): KeyHold | null {
-  const holds = new Set(busiestKeys.flatMap(({ keys }) => keys.map(({ heldBy }) => heldBy)));
-  if (holds.has('rate') || holds.has('concurrency') || holds.has('backOff')) return 'limits';
-  return controls?.settings.order !== undefined || pop?.consumers.some(({ isOrdered }) => isOrdered) === true ? 'order' : null;
+/** Queues with old messages whose owner does not advance, unless it waits at a seal. */
+function blockedQueues({ backlogs }: Sources, group: string, details: GroupDetails, backlog: Backlog): GroupQueueRow[] {
+  const isBlocked = (queue: QueueLag): boolean =>
+    queue.owner !== '' && (queue.ageMs ?? 0) >= BLOCKED.oldestMs && backlogs.unmovedMs(group, queue) >= BLOCKED.unmovedMs;
+  return queuesOf(details, backlog.queues.filter(isBlocked)).filter((row) => !waitsAtSeal(row, details.parts));
 }
 
 /** Controls can be set before the first consumer starts, and that one may be refused. Such a group is shown as an empty one. */
