@@ -1,12 +1,13 @@
 /**
  * Makes `dist/`, which users install: `npm run build`.
  *
- * Node spends more time on finding and opening small files than on their code, so modules are joined into bundles. Each module is in one
- * bundle only, and `import` reaches the same bundles through a `.mjs` file for each entry point. So a process has each class only once.
- * The bundles are CommonJS, which Jest and every bundler load without settings. Libraries stay outside, except in the dashboard's page.
+ * Node spends more time on finding and opening small files than on their code, so modules are joined into bundles. Each
+ * module is in one bundle only, and `import` reaches the same bundles through a `.mjs` file for each entry point. So a
+ * process has each class only once. The bundles are CommonJS, which Jest and every bundler load without settings.
+ * Libraries stay outside, except in the dashboard's page.
  *
- * Stack traces need no source maps: code is not minified, names stay, and a comment names the source of each module. Other
- * comments are only in the types, where editors show them.
+ * Stack traces need no source maps: code is not minified, names stay, and a comment names the source of each module.
+ * Other comments are only in the types, where editors show them.
  */
 import { execFileSync } from 'node:child_process';
 import { globSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -29,8 +30,9 @@ function loadedWith(file: string, graph: ChunkingContext): Set<string> {
 }
 
 /**
- * Rolldown joins modules that are always loaded together. Each command uses other pieces of the client, which would leave that in many
- * files. So the client's modules get one bundle for each folder of `src`. These folders are layers, so their bundles form no cycle.
+ * Rolldown joins modules that are always loaded together. Each command uses other pieces of the client, which would
+ * leave that in many files. So the client's modules get one bundle for each folder of `src`. These folders are layers,
+ * so their bundles form no cycle.
  */
 function clientModules(graph: ChunkingContext): Set<string> {
   const ids = loadedWith('src/index.ts', graph);
@@ -38,7 +40,8 @@ function clientModules(graph: ChunkingContext): Set<string> {
   // The command line checks Node's version before it loads a library.
   for (const id of loadedWith('src/cli/program.ts', graph)) ids.delete(id);
   // A broker would load the whole client for a few functions.
-  for (const id of loadedWith('src/server/start-server.ts', graph)) if (nameOf(id).startsWith('client/')) ids.delete(id);
+  for (const id of loadedWith('src/server/start-server.ts', graph))
+    if (nameOf(id).startsWith('client/')) ids.delete(id);
   return ids;
 }
 
@@ -52,7 +55,9 @@ function bundleNames(): (id: string, graph: ChunkingContext) => string | null {
   };
 }
 
-/** Bundles export through getters, which V8 often cannot inline. Values do the same, because no module exports a `let`. */
+/**
+ * Bundles export through getters, which V8 often cannot inline. Values do the same, because no module exports a `let`.
+ */
 const withoutGetters = (code: string): string =>
   code.replace(
     /^Object\.defineProperty\(exports, ['"]([\w$]+)['"], \{\s*enumerable: true,\s*get: function ?\(\) \{\s*return ([\w$]+);\s*\}\s*\}\);/gm,
@@ -72,7 +77,9 @@ async function writeModules(): Promise<void> {
     input: Object.fromEntries([...ENTRY_POINTS, ...Object.values(PROGRAMS)].map((name) => [name, `src/${name}.ts`])),
     preserveEntrySignatures: 'allow-extension',
     platform: 'node',
-    external: Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies }).map((name) => new RegExp(`^${name}(/|$)`)),
+    external: Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies }).map(
+      (name) => new RegExp(`^${name}(/|$)`),
+    ),
     plugins: [
       { name: 'page-script', load: (id) => (basename(id) === 'page-script.ts' ? pageScript : null) },
       { name: 'plain-exports', renderChunk: withoutGetters },
@@ -90,7 +97,10 @@ async function writeModules(): Promise<void> {
       minify: false,
       keepNames: true,
       chunkFileNames: fileOf,
-      codeSplitting: { includeDependenciesRecursively: false, groups: [{ name: bundleNames(), debugName: 'bundleNames' }] },
+      codeSplitting: {
+        includeDependenciesRecursively: false,
+        groups: [{ name: bundleNames(), debugName: 'bundleNames' }],
+      },
     },
   });
   writeFileSync('dist/LICENSES.md', `# Libraries in the dashboard's page\n\n${page.licences}`);
@@ -103,7 +113,9 @@ async function writeModules(): Promise<void> {
 }
 
 function writeTypes(): void {
-  execFileSync(process.execPath, ['node_modules/typescript/bin/tsc', '-p', 'tsconfig.build.json'], { stdio: 'inherit' });
+  execFileSync(process.execPath, ['node_modules/typescript/bin/tsc', '-p', 'tsconfig.build.json'], {
+    stdio: 'inherit',
+  });
   // tsc declares every module that the code imports. Users need only those that the types of the entry points import.
   const entries = ENTRY_POINTS.map((name) => join('dist', `${name}.d.ts`));
   const needed = new Set(entries);
@@ -115,7 +127,8 @@ function writeTypes(): void {
       .replace(/\b(\w+Array)<ArrayBuffer(Like)?>/g, '$1');
     // From TypeScript 6 on, a project sees the types of Node only if something asks for them.
     writeFileSync(file, entries.includes(file) ? `/// <reference types="node" />\n${text}` : text);
-    for (const [, path] of text.matchAll(/(?:from |import[ (])['"](\.[^'"]*)\.js['"]/g)) needed.add(join(dirname(file), `${path}.d.ts`));
+    for (const [, path] of text.matchAll(/(?:from |import[ (])['"](\.[^'"]*)\.js['"]/g))
+      needed.add(join(dirname(file), `${path}.d.ts`));
   }
   for (const file of globSync('dist/**/*.d.ts')) if (!needed.has(file)) rmSync(file);
 }

@@ -1,5 +1,6 @@
 /**
- * The logic behind the npm scripts that set up a checkout. It runs before anything is installed, so it is JavaScript for any Node.
+ * The logic behind the npm scripts that set up a checkout. It runs before anything is installed, so it is JavaScript
+ * for any Node.
  *
  *   node setup.mjs is-installed   announces `npm ci` and exits with 1 if that must run
  *   node setup.mjs prepare        builds `dist/` when npm or Yarn 1 installs the package from a git URL
@@ -16,7 +17,9 @@ function isInstalled() {
   return isLinked || installed?.mtimeMs >= statSync('package-lock.json').mtimeMs;
 }
 
-/** npm is silent while it installs without a terminal. The notice avoids stdout, which may carry the JSON of a command. */
+/**
+ * npm is silent while it installs without a terminal. The notice avoids stdout, which may carry the JSON of a command.
+ */
 function checkInstalled() {
   if (isInstalled()) return;
 
@@ -24,7 +27,10 @@ function checkInstalled() {
   process.exitCode = 1;
 }
 
-/** npm and Yarn 1 do not run `prepack` for a git URL. They install in a clone, and pack what is there. `npm ci` builds nothing. */
+/**
+ * npm and Yarn 1 do not run `prepack` for a git URL. They install in a clone, and pack what is there. `npm ci` builds
+ * nothing.
+ */
 function prepare() {
   const { npm_command: command, npm_config_user_agent: agent = '' } = process.env;
   const needsBuild = (command === 'install' || agent.startsWith('yarn/')) && !existsSync('dist');

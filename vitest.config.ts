@@ -46,7 +46,10 @@ const filesByProject = Map.groupBy(namesPath ? TEST_FILES : EVERYDAY, projectOf)
 
 export default defineConfig({
   test: {
-    projects: [...filesByProject].map(([name, include]) => ({ extends: true, test: { name, include, ...PROJECTS[name] } })),
+    projects: [...filesByProject].map(([name, include]) => ({
+      extends: true,
+      test: { name, include, ...PROJECTS[name] },
+    })),
     // Node runs the source itself. Vite's runner would put a getter before each call into another module.
     experimental: { viteModuleRunner: false },
     setupFiles: ['test/tools/support/property-seed.ts'],

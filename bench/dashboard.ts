@@ -1,6 +1,7 @@
 /**
- * The dashboard of a large cluster: three replicas with many topics of 8 queues, and a consumer group for each, all of them behind. Says how
- * soon Chromium shows the first rows, how long the longest turn of a replica's event loop is, and the load while no page is open.
+ * The dashboard of a large cluster: three replicas with many topics of 8 queues, and a consumer group for each, all of
+ * them behind. Says how soon Chromium shows the first rows, how long the longest turn of a replica's event loop is, and
+ * the load while no page is open.
  *
  *   npm run build && node bench/dashboard.ts [--topics 2000] [--program dist/cli/main.js]
  */
@@ -57,7 +58,9 @@ async function fill(): Promise<void> {
   await inLanes(async (topic, number) => {
     const group = `group-${number}`;
     await Promise.all(
-      Array.from({ length: QUEUES }, (_, queueId) => session.leader(Op.groupResetOffset, { group, topic, queueId, offset: 0 })),
+      Array.from({ length: QUEUES }, (_, queueId) =>
+        session.leader(Op.groupResetOffset, { group, topic, queueId, offset: 0 }),
+      ),
     );
     await producer.send({ topic, body: 'waits' });
   });

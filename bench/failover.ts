@@ -1,7 +1,8 @@
 /**
- * Measures a failover with a large consumer group. Each member has its own client and one queue. The leader is killed with kill -9, and a
- * message is sent to each queue. Prints a JSON line for each kill: the time until the first send is acknowledged and until every member has
- * its message, the log entries that were not messages, and the new leader's longest turn.
+ * Measures a failover with a large consumer group. Each member has its own client and one queue. The leader is killed
+ * with kill -9, and a message is sent to each queue. Prints a JSON line for each kill: the time until the first send is
+ * acknowledged and until every member has its message, the log entries that were not messages, and the new leader's
+ * longest turn.
  *
  *   node bench/failover.ts [--members 1000] [--kills 3]
  */
@@ -20,11 +21,14 @@ const TOPIC = 'work';
 const JOINS_AT_ONCE = 250;
 const PATIENCE_MS = 120_000;
 
-const { values } = parseArgs({ options: { members: { type: 'string', default: '1000' }, kills: { type: 'string', default: '3' } } });
+const { values } = parseArgs({
+  options: { members: { type: 'string', default: '1000' }, kills: { type: 'string', default: '3' } },
+});
 
 function countOf(name: 'members' | 'kills'): number {
   const count = Number(values[name]);
-  if (!Number.isInteger(count) || count < 1) throw new Error(`--${name}: ${values[name]} is not a whole number above 0`);
+  if (!Number.isInteger(count) || count < 1)
+    throw new Error(`--${name}: ${values[name]} is not a whole number above 0`);
   return count;
 }
 
@@ -41,13 +45,21 @@ const newClient = (): LedgerClient => new LedgerClient({ endpoints: cluster.endp
 async function startMembers(): Promise<void> {
   const start = (): Promise<void> =>
     newClient()
-      .consumer({ group: 'workers', topics: [TOPIC], onError: () => {}, handler: (message) => onMessage(message.text(), message.queueId) })
+      .consumer({
+        group: 'workers',
+        topics: [TOPIC],
+        onError: () => {},
+        handler: (message) => onMessage(message.text(), message.queueId),
+      })
       .start();
   for (let at = 0; at < members; at += JOINS_AT_ONCE)
     await Promise.all(Array.from({ length: Math.min(JOINS_AT_ONCE, members - at) }, start));
 }
 
-/** Sends `body` to each queue. @returns when the first send was acknowledged and the last message handled, by performance.now() */
+/**
+ * Sends `body` to each queue.
+ * @returns when the first send was acknowledged and the last message handled, by performance.now()
+ */
 async function round(producer: Producer, body: string): Promise<{ acknowledgedAt: number; handledAt: number }> {
   const { promise: handled, resolve } = Promise.withResolvers<number>();
   const seen = new Set<number>();
@@ -68,7 +80,8 @@ async function probe(replicaId: number): Promise<() => Promise<Period>> {
   return () => json(socket.end()) as Promise<Period>;
 }
 
-const appliedIndexOf = async (replicaId: number): Promise<number> => Number((await cluster.replica(replicaId).status())?.['appliedIndex']);
+const appliedIndexOf = async (replicaId: number): Promise<number> =>
+  Number((await cluster.replica(replicaId).status())?.['appliedIndex']);
 
 async function failover(producer: Producer, kill: number): Promise<void> {
   await round(producer, `before ${kill}`);
@@ -96,7 +109,10 @@ try {
   await client.admin().createTopic(TOPIC, { queues: members });
   await startMembers();
   // The argument of send() is the id of the queue.
-  const producer = client.producer({ deliveryTimeoutMs: PATIENCE_MS, messageQueueSelector: (queues, _, at) => queues[at as number] });
+  const producer = client.producer({
+    deliveryTimeoutMs: PATIENCE_MS,
+    messageQueueSelector: (queues, _, at) => queues[at as number],
+  });
   for (let kill = 0; kill < kills; kill++) await failover(producer, kill);
 } finally {
   await cluster.kill();

@@ -1,7 +1,7 @@
 /**
- * Measures one consumer with a slow topic, a quick topic and a thousand retries per second: how long messages of the quick topic wait,
- * and how much memory the consumer uses. `node --expose-gc bench/fairness.ts [--seconds 60] [--endpoint ws://…]` prints one JSON line.
- * Without endpoints it starts its own three replicas.
+ * Measures one consumer with a slow topic, a quick topic and a thousand retries per second: how long messages of the
+ * quick topic wait, and how much memory the consumer uses. `node --expose-gc bench/fairness.ts [--seconds 60]
+ * [--endpoint ws://…]` prints one JSON line. Without endpoints it starts its own three replicas.
  */
 import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -78,7 +78,8 @@ export async function measureFairness(endpoints: readonly string[], seconds: num
   const producer = sender.producer({ compressType: 'none' });
   const image = randomBytes(SLOW_BODY_BYTES);
   const text = randomBytes(RETRIED_BODY_BYTES / 2).toString('hex');
-  const send = (topic: string, body: string | Uint8Array): void => void producer.send({ topic, body }).catch(() => undefined);
+  const send = (topic: string, body: string | Uint8Array): void =>
+    void producer.send({ topic, body }).catch(() => undefined);
   const perTick = Math.round((RETRIES_PER_S / FAILURES) * (TICK_MS / 1_000));
   const warmUpMs = Math.min(10_000, seconds * 250);
   let heldBytes = 0;
@@ -116,7 +117,9 @@ export async function measureFairness(endpoints: readonly string[], seconds: num
 }
 
 if (import.meta.main) {
-  const { values } = parseArgs({ options: { seconds: { type: 'string', default: '60' }, endpoint: { type: 'string' } } });
+  const { values } = parseArgs({
+    options: { seconds: { type: 'string', default: '60' }, endpoint: { type: 'string' } },
+  });
   const seconds = Number(values.seconds);
   if (!(seconds > 0)) throw new Error(`--seconds ${values.seconds}: a number above 0`);
   const dir = mkdtempSync(join(tmpdir(), 'ledgermq-fairness-'));

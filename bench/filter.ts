@@ -4,7 +4,10 @@ import { encodeBatch } from '../src/protocol/record-batch-encoder.ts';
 import { SqlFilter } from '../src/protocol/sql-filter/sql-filter.ts';
 import { tagHash } from '../src/protocol/tag-hash.ts';
 
-/** Measures the broker's cost of filters: `node bench/filter.ts`. None of a batch's 256 messages matches, so the filter tests them all. */
+/**
+ * Measures the broker's cost of filters: `node bench/filter.ts`. None of a batch's 256 messages matches, so the filter
+ * tests them all.
+ */
 const MESSAGES = 256;
 const BODY_BYTES = 1_024;
 const RUN_MS = 300;
@@ -38,7 +41,10 @@ const CASES: readonly (readonly [string, () => unknown])[] = [
     "amount BETWEEN 500 AND 900 AND region IN ('eu', 'us') OR TAGS = 'none'",
     () => wantedOf(sqlOf("amount BETWEEN 500 AND 900 AND region IN ('eu', 'us') OR TAGS = 'none'")),
   ],
-  ['parsing and compiling that', () => new SqlFilter("amount BETWEEN 500 AND 900 AND region IN ('eu', 'us') OR TAGS = 'none'")],
+  [
+    'parsing and compiling that',
+    () => new SqlFilter("amount BETWEEN 500 AND 900 AND region IN ('eu', 'us') OR TAGS = 'none'"),
+  ],
 ];
 
 const compiled = new Map<string, ReturnType<typeof sql>>();
@@ -64,5 +70,7 @@ console.log(`a batch of ${MESSAGES} messages, ${batch.length} bytes`);
 for (const [name, run] of CASES) {
   meanUs(run);
   const best = Math.min(...Array.from({ length: ROUNDS }, () => meanUs(run)));
-  console.log(`${best.toFixed(1).padStart(8)} µs  ${((best * 1_000) / MESSAGES).toFixed(0).padStart(5)} ns a message  ${name}`);
+  console.log(
+    `${best.toFixed(1).padStart(8)} µs  ${((best * 1_000) / MESSAGES).toFixed(0).padStart(5)} ns a message  ${name}`,
+  );
 }

@@ -1,6 +1,7 @@
 /**
- * Measures three idle replicas with one topic and no client. Prints a JSON line with their CPU time together, as a percentage of one core,
- * and with the wake-ups of each in a second: the times that one of its threads went to sleep. Needs Linux's /proc.
+ * Measures three idle replicas with one topic and no client. Prints a JSON line with their CPU time together, as a
+ * percentage of one core, and with the wake-ups of each in a second: the times that one of its threads went to sleep.
+ * Needs Linux's /proc.
  *
  *   node bench/idle.ts [--settle 30] [--seconds 30]
  */
@@ -17,15 +18,20 @@ interface Usage {
   readonly wakeUps: number;
 }
 
-const { values } = parseArgs({ options: { settle: { type: 'string', default: '30' }, seconds: { type: 'string', default: '30' } } });
+const { values } = parseArgs({
+  options: { settle: { type: 'string', default: '30' }, seconds: { type: 'string', default: '30' } },
+});
 
 function secondsOf(name: 'settle' | 'seconds'): number {
   const seconds = Number(values[name]);
-  if (!Number.isInteger(seconds) || seconds < 1) throw new Error(`--${name}: ${values[name]} is not a whole number above 0`);
+  if (!Number.isInteger(seconds) || seconds < 1)
+    throw new Error(`--${name}: ${values[name]} is not a whole number above 0`);
   return seconds;
 }
 
-/** Sums the threads of a process. Unlike `stat`, which counts in hundredths of a second, `schedstat` has nanoseconds. */
+/**
+ * Sums the threads of a process. Unlike `stat`, which counts in hundredths of a second, `schedstat` has nanoseconds.
+ */
 function usageOf(pid: number | null): Usage {
   let cpuNs = 0;
   let wakeUps = 0;
@@ -54,10 +60,13 @@ try {
   const before = cluster.pids.map(usageOf);
   await sleep(seconds * 1000);
   const after = cluster.pids.map(usageOf);
-  const perSecond = (key: keyof Usage): number[] => after.map((usage, at) => (usage[key] - (before[at] as Usage)[key]) / seconds);
+  const perSecond = (key: keyof Usage): number[] =>
+    after.map((usage, at) => (usage[key] - (before[at] as Usage)[key]) / seconds);
   const cores = perSecond('cpuNs').reduce((sum, cpuNs) => sum + cpuNs) / 1e9;
   const wakeUps = perSecond('wakeUps').map(Math.round);
-  console.log(JSON.stringify({ mode: 'idle', leader, core_percent: Number((100 * cores).toFixed(2)), wake_ups_per_s: wakeUps }));
+  console.log(
+    JSON.stringify({ mode: 'idle', leader, core_percent: Number((100 * cores).toFixed(2)), wake_ups_per_s: wakeUps }),
+  );
 } finally {
   await cluster.kill();
   rmSync(dir, { recursive: true, force: true });

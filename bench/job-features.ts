@@ -1,5 +1,6 @@
 /**
- * Measures what fairness, results and HTTP cost, and prints a table of medians and ranges. Each round has a new cluster of three replicas.
+ * Measures what fairness, results and HTTP cost, and prints a table of medians and ranges. Each round has a new cluster
+ * of three replicas.
  *
  *   node bench/job-features.ts [--rounds 3] [--flood 1000000] [--only results,fairness,http,flood]
  */
@@ -22,12 +23,18 @@ const HANDLER_MS = 10;
 const PARTS = ['results', 'fairness', 'http', 'flood'];
 
 const { values } = parseArgs({
-  options: { rounds: { type: 'string', default: '3' }, flood: { type: 'string', default: '1000000' }, only: { type: 'string' } },
+  options: {
+    rounds: { type: 'string', default: '3' },
+    flood: { type: 'string', default: '1000000' },
+    only: { type: 'string' },
+  },
 });
 const [rounds, floodJobs] = [Number(values.rounds), Number(values.flood)];
-if (![rounds, floodJobs].every((count) => Number.isInteger(count) && count > 0)) throw new Error('use whole numbers above 0');
+if (![rounds, floodJobs].every((count) => Number.isInteger(count) && count > 0))
+  throw new Error('use whole numbers above 0');
 const parts = values.only?.split(',') ?? PARTS;
-if (!parts.every((part) => PARTS.includes(part))) throw new Error(`--only ${values.only}: use some of ${PARTS.join(',')}`);
+if (!parts.every((part) => PARTS.includes(part)))
+  throw new Error(`--only ${values.only}: use some of ${PARTS.join(',')}`);
 if (parts.includes('http')) needWrk();
 
 const figures = new Map<string, number[]>();
@@ -40,9 +47,17 @@ async function msOf(action: () => Promise<unknown>): Promise<number> {
   return performance.now() - startMs;
 }
 
-/** Runs a load without and with its feature, after a warm-up of both. @param jobsOf the jobs of one run that had this rate */
-async function compare(name: string, jobsOf: (rate: number) => number, rateOf: (hasFeature: boolean) => Promise<number>): Promise<void> {
-  for (const hasFeature of [false, true]) for (let jobs = 0; jobs < WARMUP_JOBS; ) jobs += jobsOf(await rateOf(hasFeature));
+/**
+ * Runs a load without and with its feature, after a warm-up of both.
+ * @param jobsOf the jobs of one run that had this rate
+ */
+async function compare(
+  name: string,
+  jobsOf: (rate: number) => number,
+  rateOf: (hasFeature: boolean) => Promise<number>,
+): Promise<void> {
+  for (const hasFeature of [false, true])
+    for (let jobs = 0; jobs < WARMUP_JOBS; ) jobs += jobsOf(await rateOf(hasFeature));
 
   const [plain, featured] = [await rateOf(false), await rateOf(true)];
   record(`${name}: jobs a second without it`, plain);
@@ -51,7 +66,12 @@ async function compare(name: string, jobsOf: (rate: number) => number, rateOf: (
 }
 
 /** @returns jobs a second, from the worker's start until all are acknowledged */
-async function drain(queue: JobQueue, jobs: number, concurrency: number, handle: () => Promise<unknown>): Promise<number> {
+async function drain(
+  queue: JobQueue,
+  jobs: number,
+  concurrency: number,
+  handle: () => Promise<unknown>,
+): Promise<number> {
   const { promise: handled, resolve } = Promise.withResolvers<void>();
   let left = jobs;
   const handler = (): Promise<unknown> => {
@@ -100,7 +120,8 @@ function measureFairness(newQueue: () => JobQueue, handlers: number): Promise<vo
 
 async function measureHttp(cluster: LocalCluster, queue: JobQueue): Promise<void> {
   const url = `${cluster.replica(await cluster.waitLeader()).endpoint.replace('ws', 'http')}/v1/queues/${queue.name}/jobs`;
-  const rateOf = (isHttp: boolean): Promise<number> => (isHttp ? postRate(url, BODY, SENDERS, SEND_S) : sendRate(() => queue.add(BODY)));
+  const rateOf = (isHttp: boolean): Promise<number> =>
+    isHttp ? postRate(url, BODY, SENDERS, SEND_S) : sendRate(() => queue.add(BODY));
   await compare('HTTP', (rate) => rate * SEND_S, rateOf);
 }
 
@@ -111,7 +132,10 @@ async function measureFlood(cluster: LocalCluster, queue: JobQueue): Promise<voi
     Promise.all(
       times(QUIET_TENANTS, (at) => {
         const body = String(starts.size);
-        return Promise.all([new Promise<void>((resolve) => starts.set(body, resolve)), queue.add(body, { orderingKey: `tenant-${at}` })]);
+        return Promise.all([
+          new Promise<void>((resolve) => starts.set(body, resolve)),
+          queue.add(body, { orderingKey: `tenant-${at}` }),
+        ]);
       }),
     );
   await queue.addMany(times(floodJobs, () => ({ body: BODY, orderingKey: 'flood' })));

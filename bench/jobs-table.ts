@@ -1,4 +1,7 @@
-/** Measures jobs as applications make them, on LedgerMQ and its rivals, and prints the table. README.md describes the flags. */
+/**
+ * Measures jobs as applications make them, on LedgerMQ and its rivals, and prints the table. README.md describes the
+ * flags.
+ */
 import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism, cpus } from 'node:os';
@@ -38,8 +41,10 @@ const ROWS: Readonly<Record<string, (column: Column) => string>> = {
   'at 200 a second: processor time for a job in ms': ({ near }) => cell(near.map(({ at200 }) => at200.cpuMs)),
   'at 2,000 a second: p50; p99 in ms': ({ near }) => latency(near.map(({ at2000 }) => at2000)),
   'at 2,000 a second: processor time for a job in ms': ({ near }) => cell(near.map(({ at2000 }) => at2000.cpuMs)),
-  '32 clients that each await their add, jobs a second': ({ near }) => cell(near.map(({ smallClients }) => smallClients.rate)),
-  '32 such clients: processor time for a job in ms': ({ near }) => cell(near.map(({ smallClients }) => smallClients.cpuMs)),
+  '32 clients that each await their add, jobs a second': ({ near }) =>
+    cell(near.map(({ smallClients }) => smallClients.rate)),
+  '32 such clients: processor time for a job in ms': ({ near }) =>
+    cell(near.map(({ smallClients }) => smallClients.cpuMs)),
   'an old backlog, jobs a second': ({ near }) => cell(near.map(({ backlogRate }) => backlogRate)),
   'at 200 a second, with 1 ms between replicas and for each sync: p50; p99 in ms': ({ distant }) => latency(distant),
 };
@@ -74,7 +79,9 @@ function measure<Result>(script: string, row: string): Result[] {
 
 /** The contenders take turns, so that a slow phase of the machine meets all of them. */
 function measureAll(scripts: readonly string[], rounds: number): Column[] {
-  const columns = new Map(scripts.map((script): [string, Column] => [script, { title: TITLES[script] as string, near: [], distant: [] }]));
+  const columns = new Map(
+    scripts.map((script): [string, Column] => [script, { title: TITLES[script] as string, near: [], distant: [] }]),
+  );
   for (let round = 1; round <= rounds; round++) {
     for (const [script, { near, distant }] of columns) {
       console.error(`round ${round} of ${rounds}: ${script}`);
@@ -105,6 +112,7 @@ if (import.meta.main) {
   const text = `${rounds} of [\`npx node bench/jobs-table.ts\`](README.md#the-table-of-jobs) on ${machine}.\n\n${table}`;
   console.log(text);
   const page = join(import.meta.dirname, 'results.md');
-  if (values.write && process.exitCode === 1) console.error('jobs-table.ts: results.md is unchanged, because measurements are missing');
+  if (values.write && process.exitCode === 1)
+    console.error('jobs-table.ts: results.md is unchanged, because measurements are missing');
   else if (values.write) writeFileSync(page, withJobsSection(readFileSync(page, 'utf8'), text));
 }

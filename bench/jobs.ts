@@ -1,10 +1,12 @@
 /**
- * Measures the ways of consuming jobs, all with default options and an empty handler: `push` and `pop` drain a backlog, `pop256` runs 256
- * handlers at the same time, `retried` throws once for each message, `declined` returns 'RECONSUME_LATER' instead, and `transactions`
- * sends messages in 256 transactions at a time. `bykey` pops with `ordered: 'key'` over 1,000 random keys, of which one fails for ever.
- * `priorities` pops a backlog whose messages have 8 priorities in turn, and `singles` one that was sent a job at a time.
- * `node bench/jobs.ts [--messages 100000] [--ways push,pop,…] [--endpoint ws://…]` prints one JSON line for each. Without endpoints it
- * starts its own three replicas, and also counts their CPU time and log entries for each message.
+ * Measures the ways of consuming jobs, all with default options and an empty handler: `push` and `pop` drain a backlog,
+ * `pop256` runs 256 handlers at the same time, `retried` throws once for each message, `declined` returns
+ * 'RECONSUME_LATER' instead, and `transactions` sends messages in 256 transactions at a time. `bykey` pops with
+ * `ordered: 'key'` over 1,000 random keys, of which one fails for ever. `priorities` pops a backlog whose messages have
+ * 8 priorities in turn, and `singles` one that was sent a job at a time.
+ * `node bench/jobs.ts [--messages 100000] [--ways push,pop,…] [--endpoint
+ * ws://…]` prints one JSON line for each. Without endpoints it starts its own three replicas, and also counts their CPU
+ * time and log entries for each message.
  */
 import { randomInt } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -34,9 +36,12 @@ type Way = (client: LedgerClient, topic: string, messages: number) => Promise<nu
 const WAYS: Readonly<Record<string, Way>> = {
   push: (client, topic, messages) =>
     drained(messages, (handled) => client.consumer({ group: `of-${topic}`, topics: [topic], handler: handled })),
-  pop: (client, topic, messages) => drained(messages, (handled) => client.popConsumer({ group: `of-${topic}`, topic, handler: handled })),
+  pop: (client, topic, messages) =>
+    drained(messages, (handled) => client.popConsumer({ group: `of-${topic}`, topic, handler: handled })),
   pop256: (client, topic, messages) =>
-    drained(messages, (handled) => client.popConsumer({ group: `of-${topic}`, topic, concurrency: MANY_HANDLERS, handler: handled })),
+    drained(messages, (handled) =>
+      client.popConsumer({ group: `of-${topic}`, topic, concurrency: MANY_HANDLERS, handler: handled }),
+    ),
   singles: (client, topic, messages) =>
     drained(messages, (handled) => client.popConsumer({ group: `of-${topic}`, topic, handler: handled })),
   priorities: (client, topic, messages) =>
@@ -131,8 +136,10 @@ async function fill(client: LedgerClient, topic: string, messages: number, way: 
   const producer = client.producer({ compressType: 'none', ...(way === 'singles' && { maxBatchMessages: 1 }) });
   const hasPriorities = way === 'priorities';
   const body = new Uint8Array(BODY_BYTES);
-  const send = (_: unknown, i: number): Promise<unknown> => producer.send({ topic, body, ...(hasPriorities && { priority: i % QUEUES }) });
-  for (let sent = 0; sent < messages; sent += SENDS) await Promise.all(Array.from({ length: Math.min(SENDS, messages - sent) }, send));
+  const send = (_: unknown, i: number): Promise<unknown> =>
+    producer.send({ topic, body, ...(hasPriorities && { priority: i % QUEUES }) });
+  for (let sent = 0; sent < messages; sent += SENDS)
+    await Promise.all(Array.from({ length: Math.min(SENDS, messages - sent) }, send));
 }
 
 /** The messages of the failing key come in addition, and begin with the first. */
@@ -170,7 +177,8 @@ const { values } = parseArgs({
   },
 });
 const messages = Number(values.messages);
-if (!(Number.isInteger(messages) && messages > 0)) throw new Error(`--messages ${values.messages}: a whole number above 0`);
+if (!(Number.isInteger(messages) && messages > 0))
+  throw new Error(`--messages ${values.messages}: a whole number above 0`);
 const ways = values.ways.split(',').map((name) => {
   const way = WAYS[name];
   if (way === undefined) throw new Error(`--ways ${name}: one of ${Object.keys(WAYS).join(', ')}`);
@@ -184,7 +192,8 @@ try {
     await using client = new LedgerClient({ endpoints });
     const topic = `${name}-${Date.now().toString(36)}`;
     await client.admin().createTopic(topic, name === 'priorities' ? { priorities: QUEUES } : { queues: QUEUES });
-    if (name !== 'transactions' && name !== 'dedup') await (name === 'bykey' ? fillByKey : fill)(client, topic, messages, name);
+    if (name !== 'transactions' && name !== 'dedup')
+      await (name === 'bykey' ? fillByKey : fill)(client, topic, messages, name);
     const before = cluster === null ? null : await useOf(cluster);
     const cpu = process.cpuUsage();
     const tookMs = await way(client, topic, messages);

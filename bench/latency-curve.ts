@@ -31,12 +31,16 @@ const WIDTH = PANELS.length * (PLOT.left + PLOT.width) + 20;
 
 const titleOf = (peer: string): string => TITLES[peer] ?? peer;
 const timeText = (ms: number): string => (ms < 1_000 ? `${figure(ms)} ms` : `${figure(ms / 1_000)} s`);
-const ratesOf = (points: readonly Latency[]): number[] => [...new Set(points.map(({ rate }) => rate))].sort((a, b) => a - b);
+const ratesOf = (points: readonly Latency[]): number[] =>
+  [...new Set(points.map(({ rate }) => rate))].sort((a, b) => a - b);
 
 /** Ours come first. */
 function peersOf(points: readonly Latency[]): string[] {
   const peers = [...new Set(points.map(({ peer }) => peer))].sort();
-  return [...peers.filter((peer) => peer.startsWith('ledgermq')), ...peers.filter((peer) => !peer.startsWith('ledgermq'))];
+  return [
+    ...peers.filter((peer) => peer.startsWith('ledgermq')),
+    ...peers.filter((peer) => !peer.startsWith('ledgermq')),
+  ];
 }
 
 /** Empty with fewer than two rates. */
@@ -79,26 +83,38 @@ function panel(points: readonly Latency[], number: number): string[] {
     return [
       `<g ${strokeOf(at)} fill="#fff">`,
       `<polyline fill="none" points="${own.map((point) => `${x(point.rate)},${y(point[field].median)}`).join(' ')}"/>`,
-      ...own.map(({ rate, [field]: { min, max } }) => `<path stroke-width="1" d="M${x(rate) - 4} ${y(min)}h8m-4 0V${y(max)}m-4 0h8"/>`),
+      ...own.map(
+        ({ rate, [field]: { min, max } }) =>
+          `<path stroke-width="1" d="M${x(rate) - 4} ${y(min)}h8m-4 0V${y(max)}m-4 0h8"/>`,
+      ),
       ...own.map((point) => `<circle cx="${x(point.rate)}" cy="${y(point[field].median)}" r="3"/>`),
       '</g>',
     ];
   });
   return [
     text(middle, PLOT.top - 16, 'middle', `From send() to the handler: ${title}`),
-    ...decades.map((ms) => `<path stroke="#ddd" d="M${left} ${y(ms)}H${right}"/>${text(left - 6, y(ms) + 4, 'end', timeText(ms))}`),
+    ...decades.map(
+      (ms) => `<path stroke="#ddd" d="M${left} ${y(ms)}H${right}"/>${text(left - 6, y(ms) + 4, 'end', timeText(ms))}`,
+    ),
     ...rates.map((rate) => text(x(rate), bottom + 18, 'middle', rate.toLocaleString('en'))),
     text(middle, bottom + 38, 'middle', 'messages a second'),
     ...curves,
   ];
 }
 
-/** An SVG with logarithmic axes. A point is the median of the rounds, and its bar their range. @throws with fewer than two rates */
+/**
+ * An SVG with logarithmic axes. A point is the median of the rounds, and its bar their range.
+ * @throws with fewer than two rates
+ */
 export function latencyPicture(points: readonly Latency[]): string {
-  if (ratesOf(points).length < 2) throw new Error("a curve needs at least two rates: measure rows like ROWS='e2e-200 e2e-1000'");
+  if (ratesOf(points).length < 2)
+    throw new Error("a curve needs at least two rates: measure rows like ROWS='e2e-200 e2e-1000'");
   const peers = peersOf(points);
   const legend = peers.map((peer, at) => {
-    const [x, y] = [PLOT.left + (at % LEGEND.columns) * LEGEND.width, LEGEND.top + Math.floor(at / LEGEND.columns) * LEGEND.height];
+    const [x, y] = [
+      PLOT.left + (at % LEGEND.columns) * LEGEND.width,
+      LEGEND.top + Math.floor(at / LEGEND.columns) * LEGEND.height,
+    ];
     return `<path ${strokeOf(at)} d="M${x} ${y - 4}h22"/>${text(x + 28, y, 'start', titleOf(peer))}`;
   });
   const height = LEGEND.top + Math.ceil(peers.length / LEGEND.columns) * LEGEND.height;

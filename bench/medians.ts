@@ -1,8 +1,9 @@
 /**
- * Prints medians and ranges of JSON lines by peer, mode and size as a Markdown table: `node medians.ts FILE [--svg PICTURE]`
+ * Prints medians and ranges of JSON lines by peer, mode and size as a Markdown table:
+ * `node medians.ts FILE [--svg PICTURE]`
  *
- * It has the ratio of our rate to the other's in the same mode. Where the load fixes the rate, the ratio is that of the median latencies.
- * Several such rates also make a curve.
+ * It has the ratio of our rate to the other's in the same mode. Where the load fixes the rate, the ratio is that of the
+ * median latencies. Several such rates also make a curve.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
@@ -30,8 +31,11 @@ const counterpartOf = (peer: string): string => (peer === 'before-worker' ? 'led
 
 function ratioOf(ours: readonly ResultLine[], theirs: readonly ResultLine[]): string {
   const isPaced = ours[0]?.mode.startsWith(PACED) === true;
-  const figure = (lines: readonly ResultLine[]): number => median(lines.map((line) => (isPaced ? (line.p50_ms ?? 0) : line.msgs_per_s)));
-  return figure(theirs) === 0 ? '' : `${(figure(ours) / figure(theirs)).toFixed(2)}${isPaced ? ' (p50, lower is better)' : ''}`;
+  const figure = (lines: readonly ResultLine[]): number =>
+    median(lines.map((line) => (isPaced ? (line.p50_ms ?? 0) : line.msgs_per_s)));
+  return figure(theirs) === 0
+    ? ''
+    : `${(figure(ours) / figure(theirs)).toFixed(2)}${isPaced ? ' (p50, lower is better)' : ''}`;
 }
 
 /** @returns null if no line has that latency. A run in which no message arrived has 0 */
@@ -42,10 +46,13 @@ function latencyIn(lines: readonly ResultLine[], field: 'p50_ms' | 'p99_ms'): Ra
 
 /** By mode, peer and size. */
 function groupsIn(text: string): Map<string, ResultLine[]> {
-  const lines = text.split('\n').flatMap((raw) => (raw.startsWith('{') ? (JSON.parse(raw) as Partial<ResultLine>) : []));
+  const lines = text
+    .split('\n')
+    .flatMap((raw) => (raw.startsWith('{') ? (JSON.parse(raw) as Partial<ResultLine>) : []));
   // Skips lines without a rate, such as those on memory and set-up.
   const rated = lines.filter(
-    (line): line is ResultLine => line.peer !== undefined && line.mode !== undefined && typeof line.msgs_per_s === 'number',
+    (line): line is ResultLine =>
+      line.peer !== undefined && line.mode !== undefined && typeof line.msgs_per_s === 'number',
   );
   return Map.groupBy(rated, ({ mode, peer, msg_bytes }) => `${mode}\t${peer}\t${msg_bytes}`);
 }
@@ -67,13 +74,26 @@ export function mediansTable(text: string): string {
     const [mode, peer, bytes] = key.split('\t') as [string, string, string];
     const ours = groups.get(`${mode}\t${counterpartOf(peer)}\t${bytes}`);
     const ratio = ours === lines || ours === undefined ? '' : ratioOf(ours, lines);
-    const latencies = [latencyIn(lines, 'p50_ms'), latencyIn(lines, 'p99_ms')].map((range) => (range === null ? '–' : rangeText(range)));
+    const latencies = [latencyIn(lines, 'p50_ms'), latencyIn(lines, 'p99_ms')].map((range) =>
+      range === null ? '–' : rangeText(range),
+    );
     const rate = rangeOf(lines.map((line) => line.msgs_per_s));
     const range = `${grouped(rate.min)}–${grouped(rate.max)}`;
     const errors = lines.reduce((sum, line) => sum + (line.errors ?? 0), 0);
     return [mode, peer, bytes, grouped(rate.median), ...latencies, String(lines.length), ratio, range, String(errors)];
   });
-  const head = ['mode', 'peer', 'bytes', 'msgs/s', 'p50 ms', 'p99 ms', 'runs', 'LedgerMQ ÷ peer', 'msgs/s, range', 'errors'];
+  const head = [
+    'mode',
+    'peer',
+    'bytes',
+    'msgs/s',
+    'p50 ms',
+    'p99 ms',
+    'runs',
+    'LedgerMQ ÷ peer',
+    'msgs/s, range',
+    'errors',
+  ];
   return `${markdownTable(head, rows)}\n\n${latencyTable(latenciesIn(text))}`.trimEnd();
 }
 

@@ -39,7 +39,10 @@ const CASES: readonly (readonly [string, () => unknown])[] = [
   ['send to one queue', () => access.refusalsToSend(session, parts.slice(0, 1))],
   ['send to 20 queues', () => access.refusalsToSend(session, parts)],
   ['pull', () => access.refusalOf(session, 'pull', needsOf(OPERATIONS.pull.needs as never, pull))],
-  ['a topic that was not checked before', () => (access.maySend(session, `orders-${TOPICS + unseen++}`) ? 'allowed' : null)],
+  [
+    'a topic that was not checked before',
+    () => (access.maySend(session, `orders-${TOPICS + unseen++}`) ? 'allowed' : null),
+  ],
   ['the first send of a session', firstSend],
 ];
 

@@ -1,6 +1,7 @@
 /**
- * Measures how a client that sends far more than its quota affects a neighbour. Rounds alternate between without and with the busy
- * client, on one cluster: `node bench/quota.ts [ENDPOINTS] [ROUNDS]`. Without endpoints it starts its own three replicas.
+ * Measures how a client that sends far more than its quota affects a neighbour. Rounds alternate between without and
+ * with the busy client, on one cluster: `node bench/quota.ts [ENDPOINTS] [ROUNDS]`. Without endpoints it starts its own
+ * three replicas.
  * Prints the neighbour's p99 of each round, the ratio of the medians, and the rate that the busy client got.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -65,7 +66,8 @@ export async function measureNeighbour(options: QuotaBenchOptions): Promise<Quot
   }
   const { quotas } = await admin.quotas();
   await admin.removeQuota({ client: 'busy-*' });
-  const p99Of = (wanted: boolean): number => median(measured.filter((round) => round.busy === wanted).map(({ p99Ms }) => p99Ms));
+  const p99Of = (wanted: boolean): number =>
+    median(measured.filter((round) => round.busy === wanted).map(({ p99Ms }) => p99Ms));
   return {
     quotaBytesPerS,
     rounds: measured,
@@ -140,7 +142,13 @@ if (import.meta.main) {
   const cluster = given === undefined ? await LocalCluster.start({ dir, basePort: 0 }) : null;
   try {
     const endpoints = given?.split(',') ?? (cluster as LocalCluster).endpoints;
-    const report = await measureNeighbour({ endpoints, quotaBytesPerS: 2_000_000, rounds: Number(rounds), roundMs: 5_000, everyMs: 5 });
+    const report = await measureNeighbour({
+      endpoints,
+      quotaBytesPerS: 2_000_000,
+      rounds: Number(rounds),
+      roundMs: 5_000,
+      everyMs: 5,
+    });
     for (const { busy, p50Ms, p99Ms, busyBytesPerS } of report.rounds) {
       const who = busy ? `busy client at ${(busyBytesPerS / 1e6).toFixed(2)} MB/s` : 'alone';
       process.stdout.write(`p50 ${p50Ms.toFixed(2)} ms  p99 ${p99Ms.toFixed(2)} ms  ${who}\n`);

@@ -1,6 +1,6 @@
 /**
- * Measures repair from peers. Zeroes a range in the first segment of each replica in turn, and finds it with the request that `verify`
- * uses. Prints the speed of the repair and the latency of a producer during it.
+ * Measures repair from peers. Zeroes a range in the first segment of each replica in turn, and finds it with the
+ * request that `verify` uses. Prints the speed of the repair and the latency of a producer during it.
  *
  *   node bench/repair.ts [--mib 110]
  */
@@ -24,7 +24,12 @@ const damagedBytes = Number(values.mib) * MIB;
 if (!(damagedBytes >= MIB && damagedBytes <= SEGMENT_BYTES - 8 * MIB)) throw new Error('--mib: 1…120');
 
 const dir = mkdtempSync(join(tmpdir(), 'ledgermq-repair-'));
-const settings = { segmentBytes: SEGMENT_BYTES, hotTailBytes: 8 * MIB, scrubBytesPerSecond: 0, catchUpBytesPerSecond: 4096 * MIB };
+const settings = {
+  segmentBytes: SEGMENT_BYTES,
+  hotTailBytes: 8 * MIB,
+  scrubBytesPerSecond: 0,
+  catchUpBytesPerSecond: 4096 * MIB,
+};
 const cluster = await LocalCluster.start({ dir, basePort: 0, settings });
 const client = new LedgerClient({ endpoints: cluster.endpoints });
 

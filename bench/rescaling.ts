@@ -1,6 +1,7 @@
 /**
- * Measures how long sends with a key wait while commands move their keys, in two broker groups of three replicas. A stream and a job queue
- * each get a message at a steady rate, and have an ordered consumer. Prints a JSON line for each command, after one for a calm period.
+ * Measures how long sends with a key wait while commands move their keys, in two broker groups of three replicas. A
+ * stream and a job queue each get a message at a steady rate, and have an ordered consumer. Prints a JSON line for each
+ * command, after one for a calm period.
  *
  *   node bench/rescaling.ts [--rounds 3]
  */
@@ -22,7 +23,8 @@ const AFTER_MS = 1_000;
 
 const { values } = parseArgs({ options: { rounds: { type: 'string', default: '3' } } });
 const rounds = Number(values.rounds);
-if (!Number.isInteger(rounds) || rounds < 1) throw new Error(`--rounds: ${values.rounds} is not a whole number above 0`);
+if (!Number.isInteger(rounds) || rounds < 1)
+  throw new Error(`--rounds: ${values.rounds} is not a whole number above 0`);
 
 const dir = mkdtempSync(join(tmpdir(), 'ledgermq-rescaling-'));
 const cluster = await LocalCluster.start({ dir, groups: 2, basePort: 0 });
@@ -45,7 +47,9 @@ async function sendTimesDuring(work: () => Promise<unknown>): Promise<number[]> 
     const orderingKey = `key-${count++ % KEYS}`;
     const sentAt = performance.now();
     for (const send of [producer.send({ topic: 'orders', orderingKey, body: 'x' }), mails.add('x', { orderingKey })])
-      sends.push(send.then(() => timesMs.push(performance.now() - sentAt)).catch((error: unknown) => failures.push(error)));
+      sends.push(
+        send.then(() => timesMs.push(performance.now() - sentAt)).catch((error: unknown) => failures.push(error)),
+      );
   }, SEND_EVERY_MS);
 
   await work().finally(() => clearInterval(timer));
@@ -55,7 +59,9 @@ async function sendTimesDuring(work: () => Promise<unknown>): Promise<number[]> 
 }
 
 async function measure(command: string | null): Promise<void> {
-  const timesMs = await sendTimesDuring(() => (command === null ? sleep(CALM_MS) : run(command).then(() => sleep(AFTER_MS))));
+  const timesMs = await sendTimesDuring(() =>
+    command === null ? sleep(CALM_MS) : run(command).then(() => sleep(AFTER_MS)),
+  );
   const at = (share: number): number => Math.round(timesMs[Math.floor(share * (timesMs.length - 1))] as number);
   console.log(JSON.stringify({ command, sends: timesMs.length, p50_ms: at(0.5), longest_ms: at(1) }));
 }

@@ -1,9 +1,10 @@
 /**
- * Measures a restart with many queues. Three replicas get 2,000 topics with 8 queues and a few messages in each queue. Then all are killed
- * with kill -9 and started again. Prints a JSON line with the time until a new client's send is acknowledged.
+ * Measures a restart with many queues. Three replicas get 2,000 topics with 8 queues and a few messages in each queue.
+ * Then all are killed with kill -9 and started again. Prints a JSON line with the time until a new client's send is
+ * acknowledged.
  *
- * Without `--snapshot` the log is too short for a snapshot, and the replicas rebuild the queues' files from it. With it, a snapshot lies
- * before the last message of each queue, so the replicas read and truncate every file.
+ * Without `--snapshot` the log is too short for a snapshot, and the replicas rebuild the queues' files from it. With
+ * it, a snapshot lies before the last message of each queue, so the replicas read and truncate every file.
  *
  *   node bench/restart.ts [--topics 2000] [--queues 8] [--messages 3] [--snapshot] [--restarts 1]
  */
@@ -36,7 +37,8 @@ const { values } = parseArgs({
 
 function countOf(name: 'topics' | 'queues' | 'messages' | 'restarts'): number {
   const count = Number(values[name]);
-  if (!Number.isInteger(count) || count < 1) throw new Error(`--${name}: ${values[name]} is not a whole number above 0`);
+  if (!Number.isInteger(count) || count < 1)
+    throw new Error(`--${name}: ${values[name]} is not a whole number above 0`);
   return count;
 }
 
@@ -49,7 +51,8 @@ const snapshotIntervalBytes = values.snapshot ? SNAPSHOT_INTERVAL_BYTES : UNREAC
 const cluster = await LocalCluster.start({ dir, basePort: 0, settings: { snapshotIntervalBytes } });
 
 async function forTopics(work: (topic: string) => Promise<unknown>): Promise<void> {
-  for (let at = 0; at < topics.length; at += TOPICS_AT_ONCE) await Promise.all(topics.slice(at, at + TOPICS_AT_ONCE).map(work));
+  for (let at = 0; at < topics.length; at += TOPICS_AT_ONCE)
+    await Promise.all(topics.slice(at, at + TOPICS_AT_ONCE).map(work));
 }
 
 async function until(what: string, isDone: () => boolean): Promise<void> {
@@ -60,7 +63,9 @@ async function until(what: string, isDone: () => boolean): Promise<void> {
   }
 }
 
-/** Replicas write the queues' files behind the log. A kill before that would leave the next start with nothing to read. */
+/**
+ * Replicas write the queues' files behind the log. A kill before that would leave the next start with nothing to read.
+ */
 async function untilFilesWritten(sinceMs: number): Promise<void> {
   for (const { dataDir } of cluster.replicas) {
     for (const topic of topics) {
@@ -68,7 +73,9 @@ async function untilFilesWritten(sinceMs: number): Promise<void> {
         const path = join(dataDir, 'consumequeue', topic, String(queueId), '0'.repeat(20));
         await until(path, () => {
           const file = statSync(path, { throwIfNoEntry: false });
-          return file !== undefined && file.mtimeMs >= sinceMs && file.size >= (1 + messages) * CONSUME_QUEUE_UNIT_BYTES;
+          return (
+            file !== undefined && file.mtimeMs >= sinceMs && file.size >= (1 + messages) * CONSUME_QUEUE_UNIT_BYTES
+          );
         });
       }
     }
@@ -87,7 +94,11 @@ async function fillUpToSnapshot(producer: Producer): Promise<void> {
 
 /** The argument of send() is the id of the queue. */
 const producerOf = (client: LedgerClient): Producer =>
-  client.producer({ compressType: 'none', deliveryTimeoutMs: PATIENCE_MS, messageQueueSelector: (queues, _, at) => queues[at as number] });
+  client.producer({
+    compressType: 'none',
+    deliveryTimeoutMs: PATIENCE_MS,
+    messageQueueSelector: (queues, _, at) => queues[at as number],
+  });
 
 async function fill(): Promise<void> {
   await using client = new LedgerClient({ endpoints: cluster.endpoints });
@@ -101,7 +112,9 @@ async function fill(): Promise<void> {
   }
 }
 
-/** Processor time of the replicas since their start; null without Linux's /proc, which counts in hundredths of a second. */
+/**
+ * Processor time of the replicas since their start; null without Linux's /proc, which counts in hundredths of a second.
+ */
 function replicasCpuSeconds(): number | null {
   let ticks = 0;
   for (const pid of cluster.pids) {

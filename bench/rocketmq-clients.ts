@@ -1,8 +1,10 @@
 /**
- * Measures RocketMQ's official client for Node.js beside the native one, on the same three replicas: one send at a time, 64 at a time
- * through one client, and 64 clients that each wait for their answer. Clients and brokers share the processors of the machine.
- * `node bench/rocketmq-clients.ts [--seconds 10] [--rounds 3] [--warm-up 20]` alternates between the ways and prints a JSON line for each
- * run. Started by `bench/rivals/rocketmq-server.sh`, it also measures the official client with RocketMQ's own server.
+ * Measures RocketMQ's official client for Node.js beside the native one, on the same three replicas: one send at a
+ * time, 64 at a time through one client, and 64 clients that each wait for their answer. Clients and brokers share the
+ * processors of the machine.
+ * `node bench/rocketmq-clients.ts [--seconds 10] [--rounds 3] [--warm-up 20]` alternates between the ways and prints a
+ * JSON line for each run. Started by `bench/rivals/rocketmq-server.sh`, it also measures the official client with
+ * RocketMQ's own server.
  */
 import { randomBytes } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -50,7 +52,13 @@ interface Way {
 }
 
 async function official(endpoints: string): Promise<Sender> {
-  const producer = new Producer({ endpoints, namespace: '', topics: [TOPIC], logger: SILENT, requestTimeout: REQUEST_MS });
+  const producer = new Producer({
+    endpoints,
+    namespace: '',
+    topics: [TOPIC],
+    logger: SILENT,
+    requestTimeout: REQUEST_MS,
+  });
   await producer.startup();
   return { send: (body) => producer.send({ topic: TOPIC, body }), close: () => producer.shutdown() };
 }
@@ -63,14 +71,18 @@ async function native(cluster: LocalCluster): Promise<Sender> {
 
 function waysOf(cluster: LocalCluster): Way[] {
   const pids = cluster.pids.filter((pid) => typeof pid === 'number');
-  const portOf = (at: number): number => cluster.basePort + PORT_STRIDE * (at % cluster.replicas.length) + ROCKETMQ_PORT;
+  const portOf = (at: number): number =>
+    cluster.basePort + PORT_STRIDE * (at % cluster.replicas.length) + ROCKETMQ_PORT;
   const ways: Way[] = [
     { name: 'native', pids, start: () => native(cluster) },
     { name: 'official', pids, start: (at) => official(`127.0.0.1:${portOf(at)}`) },
   ];
   const { ROCKETMQ_ENDPOINT: endpoint, ROCKETMQ_PIDS: theirs = '' } = process.env;
   if (endpoint === undefined) return ways;
-  return [...ways, { name: 'rocketmq', pids: theirs.split(' ').filter(Boolean).map(Number), start: () => official(endpoint) }];
+  return [
+    ...ways,
+    { name: 'rocketmq', pids: theirs.split(' ').filter(Boolean).map(Number), start: () => official(endpoint) },
+  ];
 }
 
 function cpuUsOf(pids: readonly number[]): number {
@@ -127,7 +139,8 @@ try {
   await admin.admin().createTopic(TOPIC, { queues: 8 });
   const ways = waysOf(cluster);
   // One client for each broker, so that all gateways are compiled. A JVM needs the longest time for that.
-  for (const way of ways) await measure(way, { ...MANY_SENDS, clients: 3 }, way.name === 'native' ? 1 : Number(values['warm-up']));
+  for (const way of ways)
+    await measure(way, { ...MANY_SENDS, clients: 3 }, way.name === 'native' ? 1 : Number(values['warm-up']));
   for (let round = 0; round < Number(values.rounds); round++)
     for (const load of LOADS)
       for (const way of ways)

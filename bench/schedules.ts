@@ -1,6 +1,7 @@
 /**
  * Measures how long three replicas take to store the messages of schedules that are all due at the same moment.
- * `node bench/schedules.ts [--schedules 10000] [--lead-s 30]` prints one JSON line. The schedules must be set within the lead time.
+ * `node bench/schedules.ts [--schedules 10000] [--lead-s 30]` prints one JSON line. The schedules must be set within
+ * the lead time.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -13,7 +14,9 @@ const TOPIC = 'scheduled';
 const CONCURRENT_SETS = 64;
 const ZONES = ['UTC', 'Europe/Berlin', 'America/New_York', 'Asia/Tokyo', 'Australia/Sydney'];
 
-const { values } = parseArgs({ options: { schedules: { type: 'string', default: '10000' }, 'lead-s': { type: 'string', default: '30' } } });
+const { values } = parseArgs({
+  options: { schedules: { type: 'string', default: '10000' }, 'lead-s': { type: 'string', default: '30' } },
+});
 const [count, leadS] = [Number(values.schedules), Number(values['lead-s'])];
 if (!(Number.isInteger(count) && count > 0 && leadS > 0)) throw new Error('--schedules and --lead-s: numbers above 0');
 
@@ -46,7 +49,9 @@ try {
   await client.consumer({ group: 'bench', topic: TOPIC, consumeFromWhere: 'first', handler }).start();
   await done;
   // The store time is that of the leader's append. A message that has reached a handler is also committed.
-  console.log(JSON.stringify({ schedules: count, setMs, lastAppendedMs: storedMs, lastHandledMs: Date.now() - due.getTime() }));
+  console.log(
+    JSON.stringify({ schedules: count, setMs, lastAppendedMs: storedMs, lastHandledMs: Date.now() - due.getTime() }),
+  );
 } finally {
   await cluster.stop();
   rmSync(dir, { recursive: true, force: true });

@@ -27,7 +27,8 @@ const { values, positionals } = parseArgs({
 
 function countOf(name: keyof typeof values): number {
   const count = Number(values[name]);
-  if (!Number.isInteger(count) || count < 1) throw new Error(`--${name}: ${values[name]} is not a whole number above 0`);
+  if (!Number.isInteger(count) || count < 1)
+    throw new Error(`--${name}: ${values[name]} is not a whole number above 0`);
   return count;
 }
 

@@ -1,11 +1,11 @@
 /**
- * Measures a standby: how long a promotion keeps a sender waiting, what a forced one loses, the processor time of its replicas, and the
- * requests to the store.
+ * Measures a standby: how long a promotion keeps a sender waiting, what a forced one loses, the processor time of its
+ * replicas, and the requests to the store.
  *
  * usage: node bench/standby.ts [--gib 1] [--replicas 3] [--rounds 3] [--dir DIR]
  *
- * Both sites run on this machine. The archive is a directory, unless LEDGERMQ_ARCHIVE_URL is set. Requests are counted only with
- * LEDGERMQ_ARCHIVE_ENDPOINT, which must be an http:// address.
+ * Both sites run on this machine. The archive is a directory, unless LEDGERMQ_ARCHIVE_URL is set. Requests are counted
+ * only with LEDGERMQ_ARCHIVE_ENDPOINT, which must be an http:// address.
  */
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
@@ -54,7 +54,9 @@ async function countingProxy(name: Name, target: string): Promise<string> {
     const { method, headers, url = '' } = incoming;
     const key = `${name} ${url.includes('list-type=') ? 'LIST' : method}`;
     requests.set(key, (requests.get(key) ?? 0) + 1);
-    const passed = request(`${target}${url}`, { method, headers }, (got) => got.pipe(answer.writeHead(got.statusCode ?? 502, got.headers)));
+    const passed = request(`${target}${url}`, { method, headers }, (got) =>
+      got.pipe(answer.writeHead(got.statusCode ?? 502, got.headers)),
+    );
     incoming.pipe(passed.on('error', () => answer.destroy()));
   });
   await once(proxy.listen(0, '127.0.0.1').unref(), 'listening');
@@ -68,13 +70,26 @@ async function start(name: Name, isPaired = true): Promise<LocalCluster> {
     ...(endpoint && { archiveEndpoint: await countingProxy(name, endpoint) }),
   };
   const place = { dir: join(dir, name), clusterId: name, basePort: sites.get(name)?.basePort ?? 0 };
-  const cluster = await LocalCluster.start({ ...place, replicas: Number(values.replicas), settings, readyTimeoutMs: PATIENCE_MS });
+  const cluster = await LocalCluster.start({
+    ...place,
+    replicas: Number(values.replicas),
+    settings,
+    readyTimeoutMs: PATIENCE_MS,
+  });
   sites.set(name, cluster);
   return cluster;
 }
 
 function standby(name: Name, ...args: string[]): Promise<unknown> {
-  return promisify(execFile)(process.execPath, [PROGRAM, 'standby', ...args, '--cluster-id', name, '--standby-of', otherOf(name)]);
+  return promisify(execFile)(process.execPath, [
+    PROGRAM,
+    'standby',
+    ...args,
+    '--cluster-id',
+    name,
+    '--standby-of',
+    otherOf(name),
+  ]);
 }
 
 async function untilFollowing(name: Name): Promise<void> {
@@ -87,7 +102,8 @@ async function fill(client: LedgerClient, sizeBytes: number): Promise<void> {
   const body = new Uint8Array(16 * 1024);
   let leftBytes = sizeBytes;
   const send = async (): Promise<void> => {
-    for (leftBytes -= body.length; leftBytes > 0; leftBytes -= body.length) await producer.send({ topic: 'filler', body });
+    for (leftBytes -= body.length; leftBytes > 0; leftBytes -= body.length)
+      await producer.send({ topic: 'filler', body });
   };
   await Promise.all(Array.from({ length: 256 }, send));
 }
@@ -122,7 +138,10 @@ async function measureWindow(load: string): Promise<void> {
   const before = names.map(cpuMs);
   requests.clear();
   await sleep(WINDOW_MS);
-  const percents = names.map((name, site) => [name, cpuMs(name).map((ms, at) => (100 * (ms - (before[site]?.[at] ?? 0))) / WINDOW_MS)]);
+  const percents = names.map((name, site) => [
+    name,
+    cpuMs(name).map((ms, at) => (100 * (ms - (before[site]?.[at] ?? 0))) / WINDOW_MS),
+  ]);
   const perDay = [...requests].map(([key, count]) => [key, Math.round((count * 86_400_000) / WINDOW_MS)]);
   report({ load, cpuPercent: Object.fromEntries(percents), requestsPerDay: Object.fromEntries(perDay) });
 }
@@ -141,9 +160,17 @@ async function measurePromotion(to: Name, isForced: boolean, sender: Sender): Pr
   const pauses = since.slice(1).map((next, at) => ({ next, pauseMs: next.atMs - (since[at]?.atMs ?? 0) }));
   const { next, pauseMs } = pauses.reduce((a, b) => (b.pauseMs > a.pauseMs ? b : a));
   // A forced promotion shifts the offsets.
-  const lost = sender.confirmed.filter(({ offset, atMs }) => atMs < next.atMs && offset % SHIFT_STEP >= next.offset % SHIFT_STEP);
+  const lost = sender.confirmed.filter(
+    ({ offset, atMs }) => atMs < next.atMs && offset % SHIFT_STEP >= next.offset % SHIFT_STEP,
+  );
   const lostMs = Math.round((lost.at(-1)?.atMs ?? 0) - (lost[0]?.atMs ?? 0));
-  report({ isForced, firstSendMs: Math.round(next.atMs - commandMs), pauseMs: Math.round(pauseMs), lostSends: lost.length, lostMs });
+  report({
+    isForced,
+    firstSendMs: Math.round(next.atMs - commandMs),
+    pauseMs: Math.round(pauseMs),
+    lostSends: lost.length,
+    lostMs,
+  });
   sender.confirmed.length = 0;
   if (isForced) await start(from);
   await standby(from, 'rejoin', '--timeout', String(PATIENCE_MS / 1_000));

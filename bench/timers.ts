@@ -1,6 +1,7 @@
 /**
- * Delayed messages across a leader change: so many timers, each message its own, wait in a cluster of three replicas; they fall due
- * over a while; in the middle of it the leader is killed (-9). Says how many came early, twice or never, and how late the others.
+ * Delayed messages across a leader change: so many timers, each message its own, wait in a cluster of three replicas;
+ * they fall due over a while; in the middle of it the leader is killed (-9). Says how many came early, twice or never,
+ * and how late the others.
  *
  *   node bench/timers.ts [--timers 1000000] [--lead-s 240] [--spread-s 120]
  */
@@ -115,7 +116,9 @@ try {
   say(`leader killed, ${seen} delivered`);
   await reading;
   // Excludes messages that were due around the failover, because they had to wait for the new leader.
-  const later = lateMs.filter((late, n) => !Number.isNaN(late) && (dueOf(n) < killedMs - 1_000 || dueOf(n) > killedMs + 10_000));
+  const later = lateMs.filter(
+    (late, n) => !Number.isNaN(late) && (dueOf(n) < killedMs - 1_000 || dueOf(n) > killedMs + 10_000),
+  );
   const gapMs = lateMs.reduce((max, late) => (late > max ? late : max), 0);
   console.log(
     JSON.stringify({

@@ -1,6 +1,6 @@
 /**
- * CPU time of sending 1 GiB over one connection, with and without TLS, both ends together: `node bench/tls.ts [rounds]`. Prints the
- * medians of rounds that alternate between the two.
+ * CPU time of sending 1 GiB over one connection, with and without TLS, both ends together:
+ * `node bench/tls.ts [rounds]`. Prints the medians of rounds that alternate between the two.
  */
 import { resolveConfig } from '../src/config.ts';
 import type { PortTls } from '../src/io/net.ts';
@@ -71,7 +71,8 @@ async function cpuSeconds(run: () => Promise<void>): Promise<number> {
   return (user + system) / 1e6;
 }
 
-const median = (values: readonly number[]): number => [...values].sort((a, b) => a - b)[Math.floor(values.length / 2)] as number;
+const median = (values: readonly number[]): number =>
+  [...values].sort((a, b) => a - b)[Math.floor(values.length / 2)] as number;
 
 const rounds = Number(process.argv[2] ?? 5);
 const config = resolveConfig({ flags: { peerTls: 'optional' } });

@@ -1,6 +1,6 @@
 /**
- * Measures a process from within: load it with `--import`, and name a directory in PROBE_DIR. A connection to the socket PROBE_DIR/PID is one
- * period. Its first bytes say what to measure, and the answer to its end is a `Period`.
+ * Measures a process from within: load it with `--import`, and name a directory in PROBE_DIR. A connection to the
+ * socket PROBE_DIR/PID is one period. Its first bytes say what to measure, and the answer to its end is a `Period`.
  */
 import { createServer } from 'node:net';
 import { join } from 'node:path';
@@ -32,7 +32,11 @@ function begin(measure: Measure): () => Period {
   const timer = measure === 'turns' ? setInterval(tick, 1) : undefined;
   return () => {
     clearInterval(timer);
-    return { cpuPercent: (100 * (msOf(process.cpuUsage()) - beganCpuMs)) / (performance.now() - beganMs), longestMs, longestCpuMs };
+    return {
+      cpuPercent: (100 * (msOf(process.cpuUsage()) - beganCpuMs)) / (performance.now() - beganMs),
+      longestMs,
+      longestCpuMs,
+    };
   };
 }
 

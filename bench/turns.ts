@@ -1,9 +1,10 @@
 /**
- * Measures long turns of the event loop. Each case stands for the worst work of its kind, and runs at both sizes of turns/sizes.ts, in one
- * process and without a disk. The figures are processor time, including garbage collections, and the median of several runs. The kernel
- * may count a thread's time in steps of up to 4 ms.
+ * Measures long turns of the event loop. Each case stands for the worst work of its kind, and runs at both sizes of
+ * turns/sizes.ts, in one process and without a disk. The figures are processor time, including garbage collections, and
+ * the median of several runs. The kernel may count a thread's time in steps of up to 4 ms.
  *
- * The two sizes among the flags are those of a replica. Without them, collections of the young generation take much longer.
+ * The two sizes among the flags are those of a replica. Without them, collections of the young generation take much
+ * longer.
  *
  *   node --expose-gc --initial-old-space-size=128 --max-semi-space-size=1 bench/turns.ts [--only REGEXP] [--size NAME] [--runs 3] [--list]
  */
@@ -39,8 +40,8 @@ async function measure(build: Case, size: Size): Promise<Stopwatch> {
   if (globalThis.gc === undefined) throw new Error('start Node with --expose-gc');
   Object.assign(globalThis, { measuredWork: null });
   const work = await build(size);
-  // V8 marks what only the stack refers to in the final pause of a collection, and everything else before it. A replica's state is reachable
-  // from its timers and sockets, so this state must be reachable without the stack, too.
+  // V8 marks what only the stack refers to in the final pause of a collection, and everything else before it. A
+  // replica's state is reachable from its timers and sockets, so this state must be reachable without the stack, too.
   Object.assign(globalThis, { measuredWork: work });
   // Otherwise the work would pay for the garbage of building its state in one turn. A replica builds it over many.
   globalThis.gc();

@@ -1,4 +1,7 @@
-/** `node bench/waiting.ts ENDPOINTS N`: runs N clients with one connection each, whose long polls find no messages, until it is killed. */
+/**
+ * `node bench/waiting.ts ENDPOINTS N`: runs N clients with one connection each, whose long polls find no messages,
+ * until it is killed.
+ */
 import { LedgerClient } from '../src/index.ts';
 
 const TOPIC = 'idle';

@@ -10,13 +10,20 @@ interface Summary {
 }
 
 export function needWrk(): void {
-  if (spawnSync('wrk', ['--version']).error !== undefined) throw new Error('HTTP is measured with wrk; on Debian: apt-get install wrk');
+  if (spawnSync('wrk', ['--version']).error !== undefined)
+    throw new Error('HTTP is measured with wrk; on Debian: apt-get install wrk');
 }
 
 /** Each connection stays open, and waits for each answer. @returns requests a second @throws if one has failed */
 export async function postRate(url: string, body: string, connections: number, seconds: number): Promise<number> {
   const load = ['--threads=1', `--connections=${connections}`, `--duration=${seconds}s`, '--timeout=30s'];
-  const { stdout } = await promisify(execFile)('wrk', [...load, `--script=${join(import.meta.dirname, 'wrk.lua')}`, url, '--', body]);
+  const { stdout } = await promisify(execFile)('wrk', [
+    ...load,
+    `--script=${join(import.meta.dirname, 'wrk.lua')}`,
+    url,
+    '--',
+    body,
+  ]);
 
   const summary = JSON.parse(stdout.slice(stdout.lastIndexOf('{'))) as Summary;
   if (summary.errors > 0) throw new Error(`${summary.errors} requests to ${url} have failed:\n${stdout}`);

@@ -1,6 +1,7 @@
 /**
- * Answering sooner. Placing an order takes 50 ms in the database, the SMS 50 ms, and adding the points 200 ms. With a queue, the customer
- * gets the answer as soon as the order and a message are stored, and need not wait for the SMS and the points.
+ * Answering sooner. Placing an order takes 50 ms in the database, the SMS 50 ms, and adding the points 200 ms. With a
+ * queue, the customer gets the answer as soon as the order and a message are stored, and need not wait for the SMS and
+ * the points.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LedgerClient } from '../src/index.ts'; // in a project of yours: from 'ledgermq'

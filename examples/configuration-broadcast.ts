@@ -1,6 +1,6 @@
 /**
- * Broadcast of a configuration change. Every instance of a service must receive it, not only one. With messageModel 'broadcasting' each
- * member of the group gets every message.
+ * Broadcast of a configuration change. Every instance of a service must receive it, not only one. With messageModel
+ * 'broadcasting' each member of the group gets every message.
  */
 import { LedgerClient } from '../src/index.ts'; // in a project of yours: from 'ledgermq'
 
@@ -31,5 +31,7 @@ async function instance(name: string): Promise<{ readonly changed: Promise<void>
 }
 
 const instances = await Promise.all(['shop-1', 'shop-2', 'shop-3'].map(instance));
-await client.producer().send({ topic: 'configuration', body: JSON.stringify({ key: 'free-shipping', value: 'from 50 €', at: started }) });
+await client
+  .producer()
+  .send({ topic: 'configuration', body: JSON.stringify({ key: 'free-shipping', value: 'from 50 €', at: started }) });
 await Promise.all(instances.map(({ changed }) => changed));

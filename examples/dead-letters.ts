@@ -1,7 +1,7 @@
 /**
- * Dead letters, corrected and replayed. One of three invoices has an invalid amount. After the last attempt it becomes a dead letter, and
- * the others are handled. An operator corrects its body and replays it with the same message id, so that consumers can detect duplicates.
- * The dead letter itself does not change.
+ * Dead letters, corrected and replayed. One of three invoices has an invalid amount. After the last attempt it becomes
+ * a dead letter, and the others are handled. An operator corrects its body and replays it with the same message id, so
+ * that consumers can detect duplicates. The dead letter itself does not change.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LedgerClient } from '../src/index.ts'; // in a project of yours: from 'ledgermq'

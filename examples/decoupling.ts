@@ -1,7 +1,7 @@
 /**
- * Decoupling. The payment service sends one message per paid order and does not know its consumers. The order service and the SMS service
- * have separate groups, so each gets every message. The points service is added later. It starts at the first retained message, and the
- * producer does not change.
+ * Decoupling. The payment service sends one message per paid order and does not know its consumers. The order service
+ * and the SMS service have separate groups, so each gets every message. The points service is added later. It starts at
+ * the first retained message, and the producer does not change.
  */
 import { LedgerClient } from '../src/index.ts'; // in a project of yours: from 'ledgermq'
 
@@ -35,6 +35,9 @@ const producer = client.producer();
 for (const order of ORDERS) await producer.send({ topic: 'paid', body: order, keys: [order] });
 console.log(`payment: ${ORDERS.length} orders paid, and told once each`);
 
-await Promise.all([service('order', (order) => `${order} is to be shipped`), service('sms', (order) => `text sent for ${order}`)]);
+await Promise.all([
+  service('order', (order) => `${order} is to be shipped`),
+  service('sms', (order) => `text sent for ${order}`),
+]);
 console.log('a new service is added');
 await service('points', (order) => `10 points for ${order}`);

@@ -1,6 +1,7 @@
 /**
- * Deduplication. A payment provider repeats its notice, and the customer still gets one mail. A document is edited five times in a row, and
- * is indexed once: the job waits for as long as its key is taken, so it runs after all edits that were dropped.
+ * Deduplication. A payment provider repeats its notice, and the customer still gets one mail. A document is edited five
+ * times in a row, and is indexed once: the job waits for as long as its key is taken, so it runs after all edits that
+ * were dropped.
  */
 import { LedgerClient } from '../src/index.ts'; // in a project of yours: from 'ledgermq'
 

@@ -1,6 +1,6 @@
 /**
- * A shop's mailer, ported from BullMQ: priorities, job ids, retries, a rate limit and a cron job. Comments that begin with "BullMQ" show
- * the original code. docs/guide/coming-from-bullmq.md explains the differences.
+ * A shop's mailer, ported from BullMQ: priorities, job ids, retries, a rate limit and a cron job. Comments that begin
+ * with "BullMQ" show the original code. docs/guide/coming-from-bullmq.md explains the differences.
  */
 import { type JobHandler, LedgerClient } from '../src/index.ts'; // in a project of yours: from 'ledgermq'
 
@@ -20,13 +20,19 @@ await mails.add({ to: 'bob@down.example' }, { tag: 'invoice', priority: PRIORITY
 await mails.add({ to: 'cy@example.com' }, { tag: 'password-reset', priority: PRIORITY.urgent });
 
 // BullMQ: await queue.add('receipt', { to }, { priority: PRIORITY.normal, jobId: `receipt-${orderId}` });
-const receipt = { tag: 'receipt', priority: PRIORITY.normal, dedupKey: `receipt-${Date.now()}`, dedupUntil: 'finished' } as const;
+const receipt = {
+  tag: 'receipt',
+  priority: PRIORITY.normal,
+  dedupKey: `receipt-${Date.now()}`,
+  dedupUntil: 'finished',
+} as const;
 for (const notice of [1, 2]) {
   const { duplicate } = await mails.add({ to: 'di@busy.example' }, receipt);
   console.log(`payment notice ${notice}: ${duplicate ? 'a duplicate' : 'receipt queued'}`);
 }
 
-// BullMQ: await queue.upsertJobScheduler('digest', { pattern, tz }, { name: 'digest', data: { to }, opts: { priority: PRIORITY.bulk } });
+// BullMQ: await queue.upsertJobScheduler('digest', { pattern, tz }, { name: 'digest', data: { to }, opts: { priority:
+// PRIORITY.bulk } });
 await mails.setSchedule('digest', {
   cron: '* * * * * *', // every second, so that the example ends soon; daily at 7:00 is '0 7 * * *'
   timeZone: 'Europe/Berlin',
@@ -43,7 +49,10 @@ function sendMail(to: string, attempt: number): void {
 }
 
 const outcomes = new Map(
-  ['password-reset', 'invoice', 'receipt', 'newsletter', 'digest'].map((name) => [name, Promise.withResolvers<string>()]),
+  ['password-reset', 'invoice', 'receipt', 'newsletter', 'digest'].map((name) => [
+    name,
+    Promise.withResolvers<string>(),
+  ]),
 );
 const attempts: { name: string; atMs: number }[] = [];
 
@@ -65,13 +74,16 @@ await mails.work(handler, {
   // BullMQ: worker.on('failed', …) and worker.on('error', …)
   onError: (error, failed) => {
     if (failed === undefined) console.error(error);
-    else if (failed.isLastAttempt) outcomes.get(failed.message.tag ?? '')?.resolve(`given up after ${failed.attempt} attempts, ${error}`);
+    else if (failed.isLastAttempt)
+      outcomes.get(failed.message.tag ?? '')?.resolve(`given up after ${failed.attempt} attempts, ${error}`);
   },
 });
 
 for (const [name, { promise }] of outcomes) console.log(`${name}: ${await promise}`);
 console.log(`began in this order: ${[...new Set(attempts.map(({ name }) => name))].join(', ')}`);
-console.log(`${attempts.length} attempts at these took ${Math.round(Math.max(...attempts.map(({ atMs }) => atMs)) - startMs)} ms`);
+console.log(
+  `${attempts.length} attempts at these took ${Math.round(Math.max(...attempts.map(({ atMs }) => atMs)) - startMs)} ms`,
+);
 
 // BullMQ: await queue.removeJobScheduler('digest');
 await mails.removeSchedule('digest');

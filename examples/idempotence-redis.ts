@@ -1,6 +1,7 @@
 /**
- * Idempotence with Redis. The mail for an order is sent once, although the shop sends the order's message twice and the broker delivers
- * both messages again. Needs a Redis server (REDIS_URL; default: on this machine). For the guarantees see docs/guide/transactions.md.
+ * Idempotence with Redis. The mail for an order is sent once, although the shop sends the order's message twice and the
+ * broker delivers both messages again. Needs a Redis server (REDIS_URL; default: on this machine). For the guarantees
+ * see docs/guide/transactions.md.
  */
 import { Redis } from 'ioredis';
 import { idempotent, LedgerClient, RedisMarks } from '../src/index.ts'; // in a project of yours: from 'ledgermq'

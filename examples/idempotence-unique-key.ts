@@ -1,6 +1,7 @@
 /**
- * Idempotence by a unique key, written in the same transaction as the work. Each message adds its points to the account once, even if the
- * process dies at any line. This example uses SQLite; PostgresMarks does the same with PostgreSQL (docs/guide/transactions.md).
+ * Idempotence by a unique key, written in the same transaction as the work. Each message adds its points to the account
+ * once, even if the process dies at any line. This example uses SQLite; PostgresMarks does the same with PostgreSQL
+ * (docs/guide/transactions.md).
  */
 import { DatabaseSync } from 'node:sqlite';
 import { idempotentInTransaction, LedgerClient, SqliteMarks } from '../src/index.ts'; // in a project of yours: from 'ledgermq'
@@ -14,12 +15,15 @@ const points = (): unknown => database.prepare('SELECT points FROM accounts').ge
 
 let attempts = 0;
 let duplicates = 0;
-const handler = idempotentInTransaction({ store: new SqliteMarks(database), onDuplicate: () => (duplicates += 1) }, (message, tx) => {
-  attempts += 1;
-  tx.prepare('UPDATE accounts SET points = points + ? WHERE name = ?').run(Number(message.text()), 'ann');
-  // The first attempt fails after its work, so the work and the key are rolled back together.
-  if (attempts === 1) throw new Error('the process stumbles');
-});
+const handler = idempotentInTransaction(
+  { store: new SqliteMarks(database), onDuplicate: () => (duplicates += 1) },
+  (message, tx) => {
+    attempts += 1;
+    tx.prepare('UPDATE accounts SET points = points + ? WHERE name = ?').run(Number(message.text()), 'ann');
+    // The first attempt fails after its work, so the work and the key are rolled back together.
+    if (attempts === 1) throw new Error('the process stumbles');
+  },
+);
 
 /** Consumes until `count` messages are handled. */
 async function consume(count: number): Promise<void> {

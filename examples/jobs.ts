@@ -1,6 +1,7 @@
 /**
- * Background jobs. Two workers share six jobs. One job fails once and is retried. One cannot succeed and becomes a dead letter at once. A
- * long one is interrupted when its worker shuts down, and the other worker does it without a lost attempt.
+ * Background jobs. Two workers share six jobs. One job fails once and is retried. One cannot succeed and becomes a dead
+ * letter at once. A long one is interrupted when its worker shuts down, and the other worker does it without a lost
+ * attempt.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type JobHandler, LedgerClient, NonRetryableError, type PopConsumer } from '../src/index.ts'; // in a project of yours: from 'ledgermq'

@@ -1,6 +1,6 @@
 /**
- * Log collection. Log lines may get lost, but must not delay the service. One-way sends fit: they get no answer and are not retried. The
- * broker filters by tag, so the collector of errors receives nothing else.
+ * Log collection. Log lines may get lost, but must not delay the service. One-way sends fit: they get no answer and are
+ * not retried. The broker filters by tag, so the collector of errors receives nothing else.
  */
 import { LedgerClient } from '../src/index.ts'; // in a project of yours: from 'ledgermq'
 

@@ -1,6 +1,6 @@
 /**
- * Login codes. A code is valid for a short time (minutes in a shop, a moment here). If the workers were down for longer, they skip the old
- * codes instead of sending texts that only confuse, and reach the valid ones sooner.
+ * Login codes. A code is valid for a short time (minutes in a shop, a moment here). If the workers were down for
+ * longer, they skip the old codes instead of sending texts that only confuse, and reach the valid ones sooner.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LedgerClient } from '../src/index.ts'; // in a project of yours: from 'ledgermq'

@@ -1,6 +1,7 @@
 /**
- * The steps of an order, in sequence. All messages of one order have the same ordering key, so they are in one queue, and an ordered
- * consumer gets them one by one. When a step fails, later steps wait for its retry. Different orders are handled concurrently.
+ * The steps of an order, in sequence. All messages of one order have the same ordering key, so they are in one queue,
+ * and an ordered consumer gets them one by one. When a step fails, later steps wait for its retry. Different orders are
+ * handled concurrently.
  */
 import { LedgerClient } from '../src/index.ts'; // in a project of yours: from 'ledgermq'
 
@@ -38,7 +39,9 @@ await consumer.start();
 
 // The sends are pipelined: they do not wait for acknowledgements, and each queue keeps the order of the calls.
 const producer = client.producer();
-await Promise.all(STEPS.flatMap((step) => orders.map((order) => producer.send({ topic: 'lifecycle', body: step, orderingKey: order }))));
+await Promise.all(
+  STEPS.flatMap((step) => orders.map((order) => producer.send({ topic: 'lifecycle', body: step, orderingKey: order }))),
+);
 await done;
 for (const [i, order] of orders.entries()) console.log(`order ${i + 1}: ${states.get(order)?.join(' → ')}`);
 console.log(`${failures} step failed and was done again before anything behind it`);

@@ -1,7 +1,8 @@
 /**
- * Order timeout. For each order the shop sends a message that is delivered when the time to pay is over (15 minutes in a shop, one second
- * here). Its consumer cancels the order unless it is paid, so no table scan is needed. (`client.admin().cancelDelayed` could cancel the
- * message of a paid order. The check would still be necessary, because the payment may arrive at the same time as the message.)
+ * Order timeout. For each order the shop sends a message that is delivered when the time to pay is over (15 minutes in
+ * a shop, one second here). Its consumer cancels the order unless it is paid, so no table scan is needed.
+ * (`client.admin().cancelDelayed` could cancel the message of a paid order. The check would still be necessary, because
+ * the payment may arrive at the same time as the message.)
  */
 import { LedgerClient } from '../src/index.ts'; // in a project of yours: from 'ledgermq'
 
@@ -33,4 +34,8 @@ const placedAtMs = performance.now();
 for (const order of orders.keys()) await producer.send({ topic: 'payment-due', body: order, delayMs: PAY_WITHIN_MS });
 orders.set('o-2', 'paid');
 await done;
-console.log(performance.now() - placedAtMs >= PAY_WITHIN_MS ? 'nobody was asked before the time was over' : 'somebody was asked too early');
+console.log(
+  performance.now() - placedAtMs >= PAY_WITHIN_MS
+    ? 'nobody was asked before the time was over'
+    : 'somebody was asked too early',
+);

@@ -1,6 +1,6 @@
 /**
- * Peak shaving. A sale brings 1,500 orders at once, but the database can only handle 500 per second. The queue stores all of them
- * immediately, and the consumer receives 500 per second, however many are waiting.
+ * Peak shaving. A sale brings 1,500 orders at once, but the database can only handle 500 per second. The queue stores
+ * all of them immediately, and the consumer receives 500 per second, however many are waiting.
  */
 import { LedgerClient } from '../src/index.ts'; // in a project of yours: from 'ledgermq'
 
@@ -31,4 +31,6 @@ await consumer.start();
 await drained;
 
 const seconds = ((handledAtMs.at(-1) as number) - (handledAtMs[0] as number)) / 1_000;
-console.log(`handed to the database at ${Math.round(handledAtMs.length / seconds)} orders/s, none lost: ${stored.size} of ${ORDERS}`);
+console.log(
+  `handed to the database at ${Math.round(handledAtMs.length / seconds)} orders/s, none lost: ${stored.size} of ${ORDERS}`,
+);

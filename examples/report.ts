@@ -1,6 +1,6 @@
 /**
- * Results, progress, and a job that waits for jobs. A report is exported in three parts, page by page. The first worker is killed in the
- * middle of a part, and the second goes on at that page. The mail is sent when all parts are done.
+ * Results, progress, and a job that waits for jobs. A report is exported in three parts, page by page. The first worker
+ * is killed in the middle of a part, and the second goes on at that page. The mail is sent when all parts are done.
  */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';

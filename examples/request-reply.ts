@@ -1,8 +1,13 @@
-/** A shop asks a pricing service and waits for the answer. One request is answered, and one fails with the error of the service. */
+/**
+ * A shop asks a pricing service and waits for the answer. One request is answered, and one fails with the error of the
+ * service.
+ */
 import { z } from 'zod';
 import { defineTopic, LedgerClient, LedgerError, NonRetryableError } from '../src/index.ts'; // in a project of yours: from 'ledgermq'
 
-const prices = defineTopic('prices', z.object({ article: z.string(), count: z.number() }), { reply: z.object({ total: z.number() }) });
+const prices = defineTopic('prices', z.object({ article: z.string(), count: z.number() }), {
+  reply: z.object({ total: z.number() }),
+});
 
 await using client = new LedgerClient({ endpoints: process.env['LEDGERMQ_ENDPOINT'] ?? 'ws://127.0.0.1:7460' });
 await client.jobs(prices).create({ queues: 1 });

@@ -1,6 +1,6 @@
 /**
- * Scaling out to drain a backlog. One member handles all queues. Three more join while messages wait, take over their share of the queues,
- * and the backlog shrinks faster. No configuration changes.
+ * Scaling out to drain a backlog. One member handles all queues. Three more join while messages wait, take over their
+ * share of the queues, and the backlog shrinks faster. No configuration changes.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Consumer, LedgerClient } from '../src/index.ts'; // in a project of yours: from 'ledgermq'
@@ -8,7 +8,8 @@ import { type Consumer, LedgerClient } from '../src/index.ts'; // in a project o
 await using client = new LedgerClient({ endpoints: process.env['LEDGERMQ_ENDPOINT'] ?? 'ws://127.0.0.1:7460' });
 await client.admin().createTopic('pictures', { queues: 8 });
 const producer = client.producer();
-// Keys distribute the messages over the queues. Without keys, messages sent together form one batch in one queue, for a single member.
+// Keys distribute the messages over the queues. Without keys, messages sent together form one batch in one queue, for a
+// single member.
 const send = (i: number) => producer.send({ topic: 'pictures', body: `picture ${i}`, orderingKey: `album ${i % 100}` });
 await Promise.all(Array.from({ length: 2_000 }, (_, i) => send(i)));
 
@@ -44,6 +45,8 @@ members.push(...(await Promise.all([join(), join(), join()])));
 const shares = (): number[] => members.map((member) => member.assignment.length);
 while (new Set(shares()).size > 1) await sleep(10);
 const together = await ratePerS();
-console.log(`4 members, ${shares()[0]} queues each: ${Math.round(together)}/s, ${(together / alone).toFixed(1)} times as many`);
+console.log(
+  `4 members, ${shares()[0]} queues each: ${Math.round(together)}/s, ${(together / alone).toFixed(1)} times as many`,
+);
 while ((await backlog()) > 0) await sleep(50);
 console.log('the backlog is gone');

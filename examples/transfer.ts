@@ -1,7 +1,8 @@
 /**
- * A transfer with a database transaction. Bank A debits the account and records the transfer in one database transaction. Bank B receives
- * the message if, and only if, that transaction was committed, and books each message once. There are four transfers: two succeed, one
- * lacks funds, and one repeats a transfer's number. If bank A died after its commit, the broker would ask its next process.
+ * A transfer with a database transaction. Bank A debits the account and records the transfer in one database
+ * transaction. Bank B receives the message if, and only if, that transaction was committed, and books each message
+ * once. There are four transfers: two succeed, one lacks funds, and one repeats a transfer's number. If bank A died
+ * after its commit, the broker would ask its next process.
  */
 import { DatabaseSync } from 'node:sqlite';
 import { idempotentInTransaction, LedgerClient, SqliteMarks, SqliteOutcomes } from '../src/index.ts'; // in a project of yours: from 'ledgermq'
@@ -19,10 +20,13 @@ const unbooked = new Set<string>();
 
 async function transfer(id: string, amount: number): Promise<void> {
   try {
-    const { msgId } = await producer.sendInTransaction({ topic: 'transfers', body: String(amount), keys: [id] }, (tx) => {
-      tx.prepare('UPDATE account SET balance = balance - ?').run(amount);
-      tx.prepare('INSERT INTO transfers VALUES (?, ?)').run(id, amount);
-    });
+    const { msgId } = await producer.sendInTransaction(
+      { topic: 'transfers', body: String(amount), keys: [id] },
+      (tx) => {
+        tx.prepare('UPDATE account SET balance = balance - ?').run(amount);
+        tx.prepare('INSERT INTO transfers VALUES (?, ?)').run(id, amount);
+      },
+    );
     unbooked.add(msgId);
     console.log(`${amount}: committed`);
   } catch (error) {

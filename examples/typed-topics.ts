@@ -1,6 +1,6 @@
 /**
- * A topic with a schema. The compiler knows the type of its bodies. A wrong body is refused at the send, and one from a program without the
- * schema becomes a dead letter instead of reaching the handler.
+ * A topic with a schema. The compiler knows the type of its bodies. A wrong body is refused at the send, and one from a
+ * program without the schema becomes a dead letter instead of reaching the handler.
  */
 import { z } from 'zod';
 import { defineTopic, InvalidBodyError, LedgerClient } from '../src/index.ts'; // in a project of yours: from 'ledgermq'

@@ -1,4 +1,7 @@
-/** Webhooks for many customers. One floods the queue, one is down, and one asks for a break. The others get theirs at once. */
+/**
+ * Webhooks for many customers. One floods the queue, one is down, and one asks for a break. The others get theirs at
+ * once.
+ */
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -22,7 +25,8 @@ await once(server, 'listening');
 const { port } = server.address() as AddressInfo;
 
 async function served(customers: readonly string[]): Promise<void> {
-  const isServed = (customer: string): boolean => (received.get(customer) ?? 0) >= EVENTS[customer as keyof typeof EVENTS];
+  const isServed = (customer: string): boolean =>
+    (received.get(customer) ?? 0) >= EVENTS[customer as keyof typeof EVENTS];
   while (!customers.every(isServed)) await once(server, 'answered');
 }
 
@@ -33,12 +37,19 @@ await hooks.fair({ concurrency: 5 });
 
 // The quiet customers come last, so without turns they would wait for all others.
 for (const [customer, count] of Object.entries(EVENTS))
-  await hooks.addMany(Array.from({ length: count }, (_, n) => ({ body: { event: 'order.paid', n }, orderingKey: customer })));
+  await hooks.addMany(
+    Array.from({ length: count }, (_, n) => ({ body: { event: 'order.paid', n }, orderingKey: customer })),
+  );
 
 await using _worker = await hooks.work(
   async (job, { signal }) => {
-    const response = await fetch(`http://127.0.0.1:${port}/${job.orderingKey}`, { method: 'POST', body: job.text(), signal });
-    if (response.status === 429) await job.backOff(1_000 * Number(response.headers.get('retry-after')), { only: 'key' });
+    const response = await fetch(`http://127.0.0.1:${port}/${job.orderingKey}`, {
+      method: 'POST',
+      body: job.text(),
+      signal,
+    });
+    if (response.status === 429)
+      await job.backOff(1_000 * Number(response.headers.get('retry-after')), { only: 'key' });
     else if (!response.ok) throw new Error(`${job.orderingKey} answers ${response.status}`);
   },
   { maxAttempts: 100, retryBackoffBaseMs: 200, retryBackoffCapMs: 1_000, onError: () => {} },
@@ -51,7 +62,8 @@ console.log(
 
 await served(['flooding']);
 const { keys } = await hooks.busiestKeys();
-for (const { key, unfinished } of keys.filter(({ key }) => refusals.has(key ?? ''))) console.log(`${key}: ${unfinished} webhooks are kept`);
+for (const { key, unfinished } of keys.filter(({ key }) => refusals.has(key ?? '')))
+  console.log(`${key}: ${unfinished} webhooks are kept`);
 
 refusals.clear();
 await served(['down', 'busy']);

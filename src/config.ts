@@ -37,9 +37,9 @@ const num = (defaultValue: number, unit: string, min: number, max: number, text:
   ({ kind: 'number', unit, min, max, default: defaultValue, text }) as const;
 
 /**
- * All settings of a broker. Types, flags (`--kebab-case`), environment variables (`LEDGERMQ_UPPER_SNAKE`), keys of the JSON file, help and
- * docs/reference/config.md are derived from this table. Flags take precedence over the environment, the environment over the file, and the
- * file over the default.
+ * All settings of a broker. Types, flags (`--kebab-case`), environment variables (`LEDGERMQ_UPPER_SNAKE`), keys of the
+ * JSON file, help and docs/reference/config.md are derived from this table. Flags take precedence over the environment,
+ * the environment over the file, and the file over the default.
  */
 export const SETTINGS = {
   clusterId: {
@@ -134,7 +134,8 @@ export const SETTINGS = {
   },
   advertisedIp: {
     kind: 'text',
-    pattern: /^$|^((25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)(\.(?!$)|$)){4}$|^(?=.{3,45}$)[0-9A-Fa-f]*:[0-9A-Fa-f]*:[0-9A-Fa-f:.]*$/,
+    pattern:
+      /^$|^((25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)(\.(?!$)|$)){4}$|^(?=.{3,45}$)[0-9A-Fa-f]*:[0-9A-Fa-f]*:[0-9A-Fa-f:.]*$/,
     range: 'an IPv4 or IPv6 address without brackets and port, or empty',
     default: '',
     text: 'IP address of advertisedHost, for replicas whose address changes with each start. For two minutes after the start, other brokers dial it if the name leads nowhere.',
@@ -207,7 +208,13 @@ export const SETTINGS = {
     64 * GIB,
     'Log bytes between two snapshots of the state. A smaller value makes recovery at start faster. Entries that take long to apply cause earlier snapshots.',
   ),
-  retentionHours: num(72, 'hours', 0, 1_000_000, 'Age at which messages are deleted, except for a kept backlog; 0 = no limit.'),
+  retentionHours: num(
+    72,
+    'hours',
+    0,
+    1_000_000,
+    'Age at which messages are deleted, except for a kept backlog; 0 = no limit.',
+  ),
   retentionBytes: num(
     0,
     'bytes',
@@ -228,7 +235,13 @@ export const SETTINGS = {
     default: 'auto',
     text: 'keep: age and full disks delete no message that a consumer group has not finished; without room, sends are refused. drop: they delete it, and the drop is reported. auto: the broker group stays as it is; a new one keeps, and one formed below feature level 9 drops. `ledgermq retention backlog` overrides this setting.',
   },
-  deadLetterHours: num(720, 'hours', 1, 1_000_000, 'Time for which dead letters are kept where backlogs are, also on a full disk.'),
+  deadLetterHours: num(
+    720,
+    'hours',
+    1,
+    1_000_000,
+    'Time for which dead letters are kept where backlogs are, also on a full disk.',
+  ),
   groupIdleHours: num(
     -1,
     'hours',
@@ -273,7 +286,13 @@ export const SETTINGS = {
     60_000,
     'Time without a message from the leader after which a replica starts an election. Each time, a random value between one and two times this setting is used.',
   ),
-  heartbeatIntervalMs: num(100, 'ms', 5, 10_000, 'Time between two heartbeats of the leader, at most a third of electionTimeoutMs.'),
+  heartbeatIntervalMs: num(
+    100,
+    'ms',
+    5,
+    10_000,
+    'Time between two heartbeats of the leader, at most a third of electionTimeoutMs.',
+  ),
   leaderPriority: num(
     0,
     '',
@@ -301,8 +320,20 @@ export const SETTINGS = {
     4 * GIB,
     'Maximum bytes that are appended but not yet committed. Above it, messages are rejected with BUSY.',
   ),
-  peerWindowBytes: num(32 * MIB, 'bytes', 8 * MIB, GIB, 'Maximum bytes sent to one follower and not yet acknowledged by it.'),
-  peerWindowGroups: num(256, 'write groups', 1, 65_536, 'Maximum write groups sent to one follower and not yet acknowledged by it.'),
+  peerWindowBytes: num(
+    32 * MIB,
+    'bytes',
+    8 * MIB,
+    GIB,
+    'Maximum bytes sent to one follower and not yet acknowledged by it.',
+  ),
+  peerWindowGroups: num(
+    256,
+    'write groups',
+    1,
+    65_536,
+    'Maximum write groups sent to one follower and not yet acknowledged by it.',
+  ),
   catchUpBytesPerSecond: num(
     128 * MIB,
     'bytes/s',
@@ -330,8 +361,8 @@ export const SETTINGS = {
   maxBatchBytes: num(
     ENTRY_BODY_BYTES,
     'bytes',
-    // Producers collect batches of 256 KiB before they know the broker's limit. With a lower limit, small messages would be refused because
-    // of their batch.
+    // Producers collect batches of 256 KiB before they know the broker's limit. With a lower limit, small messages
+    // would be refused because of their batch.
     320 * KIB,
     ENTRY_BODY_BYTES,
     'Maximum size of a record batch; at least 64 KiB more than maxMessageBytes.',
@@ -410,7 +441,13 @@ export const SETTINGS = {
     600_000,
     'How long a worker keeps its jobs after its connection has closed, unless it connects again; 0 = until their reservations end. Meant for development: a live worker that is cut off for longer has its jobs repeated.',
   ),
-  offsetCommitIntervalMs: num(100, 'ms', 1, 10_000, 'Offset commits that arrive within this time are written as one log entry.'),
+  offsetCommitIntervalMs: num(
+    100,
+    'ms',
+    1,
+    10_000,
+    'Offset commits that arrive within this time are written as one log entry.',
+  ),
 
   onMajorityLoss: {
     kind: 'choice',
@@ -437,7 +474,13 @@ export const SETTINGS = {
     default: 'off',
     text: 'on: a topic is created by the first send, pop consumer or schedule that uses it, with 8 queues in each broker group. Use it for development only, because a mistyped name also creates a topic. `ledgermq dev` turns it on.',
   },
-  drainTimeoutMs: num(10_000, 'ms', 0, 600_000, 'On SIGTERM: longest time to transfer leadership and finish pending requests.'),
+  drainTimeoutMs: num(
+    10_000,
+    'ms',
+    0,
+    600_000,
+    'On SIGTERM: longest time to transfer leadership and finish pending requests.',
+  ),
   remotingLingerMs: num(
     35_000,
     'ms',
@@ -463,7 +506,10 @@ type ValueOf<S> = S extends { kind: 'number' }
       ? readonly ReplicaAddress[]
       : string;
 
-/** A validated configuration. `replicas` and `advertisedHost` are never empty here. `segmentBytes` is usually 0: the log has the size. */
+/**
+ * A validated configuration. `replicas` and `advertisedHost` are never empty here. `segmentBytes` is usually 0: the log
+ * has the size.
+ */
 export type BrokerConfig = { readonly [K in ConfigKey]: ValueOf<(typeof SETTINGS)[K]> };
 
 export const CONFIG_KEYS = Object.keys(SETTINGS) as readonly ConfigKey[];
@@ -497,7 +543,10 @@ export interface ConfigSources {
   readonly flags?: Readonly<Record<string, unknown>>;
   /** Like `flags`, from a program: messages name a value by its key. */
   readonly options?: Readonly<Record<string, unknown>>;
-  /** Environment variables. An unknown LEDGERMQ_ variable causes a warning; those that Kubernetes sets for services are ignored. */
+  /**
+   * Environment variables. An unknown LEDGERMQ_ variable causes a warning; those that Kubernetes sets for services are
+   * ignored.
+   */
   readonly env?: Readonly<Record<string, string | undefined>>;
   /** Values of the JSON file, by key. An unknown key is refused. */
   readonly file?: unknown;
@@ -548,7 +597,10 @@ export function readConfig(sources: ConfigSources): Configuration {
     CONFIG_KEYS.map((key) => [key, { value: shownValue(key, config[key]), from: raw.get(key)?.from ?? 'default' }]),
   ) as Record<ConfigKey, SettingInForce>;
   const isAlone = config.replicas.length === 1 && config.seeds === '';
-  const valueWarnings = [...addressWarnings(values as BrokerConfig), ...secretWarnings(config, isAlone, (key) => settings[key].from)];
+  const valueWarnings = [
+    ...addressWarnings(values as BrokerConfig),
+    ...secretWarnings(config, isAlone, (key) => settings[key].from),
+  ];
   const warnings = [
     ...unknownVariables(sources.env ?? {}, CONFIG_KEYS.map(environmentOf)),
     ...valueWarnings,
@@ -564,7 +616,10 @@ interface RawValue {
 }
 
 /** Finds the value with the highest precedence for each key. */
-function gather({ file, place, env = {}, flags, options }: ConfigSources, problems: string[]): Map<ConfigKey, RawValue> {
+function gather(
+  { file, place, env = {}, flags, options }: ConfigSources,
+  problems: string[],
+): Map<ConfigKey, RawValue> {
   const raw = new Map<ConfigKey, RawValue>();
   const take = (values: unknown, from: (key: string) => string): void => {
     if (values === undefined) return;
@@ -629,7 +684,10 @@ export function configReference(): string {
 function crossCheck(given: BrokerConfig): BrokerConfig {
   const problems: string[] = [];
   const advertisedHost = advertisedHostOf(given);
-  const replicas = given.replicas.length > 0 ? given.replicas : [{ replicaId: given.replicaId, host: advertisedHost, port: given.port }];
+  const replicas =
+    given.replicas.length > 0
+      ? given.replicas
+      : [{ replicaId: given.replicaId, host: advertisedHost, port: given.port }];
   const check = (holds: boolean, problem: string): void => {
     if (!holds) problems.push(problem);
   };
@@ -637,7 +695,10 @@ function crossCheck(given: BrokerConfig): BrokerConfig {
     replicas.length <= MAX_GROUP_REPLICAS,
     `replicas: ${replicas.length} replicas are given; a broker group has at most ${MAX_GROUP_REPLICAS}`,
   );
-  check(new Set(replicas.map((replica) => replica.replicaId)).size === replicas.length, 'replicas: two replicas have the same id');
+  check(
+    new Set(replicas.map((replica) => replica.replicaId)).size === replicas.length,
+    'replicas: two replicas have the same id',
+  );
   check(
     new Set(replicas.map((replica) => `${replica.host}:${replica.port}`)).size === replicas.length,
     'replicas: two replicas have the same address',
@@ -659,7 +720,10 @@ function crossCheck(given: BrokerConfig): BrokerConfig {
     given.minSessionTimeoutMs <= given.maxSessionTimeoutMs,
     `minSessionTimeoutMs: ${given.minSessionTimeoutMs} is above maxSessionTimeoutMs (${given.maxSessionTimeoutMs})`,
   );
-  check(parseDelayLevels(given.messageDelayLevel) !== null, 'messageDelayLevel: each delay must be above 0 and at most 40 days');
+  check(
+    parseDelayLevels(given.messageDelayLevel) !== null,
+    'messageDelayLevel: each delay must be above 0 and at most 40 days',
+  );
   problems.push(...archiveProblems(given), ...securityProblems(given));
   if (problems.length > 0) throw new ConfigError(problems);
   return { ...given, advertisedHost, replicas };

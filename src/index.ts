@@ -77,7 +77,14 @@ export type {
 } from './client/admin/schedule-types.ts';
 export type { PendingTransaction } from './client/admin/transaction-admin.ts';
 export type { Explanation, Question, User } from './client/admin/user-records.ts';
-export type { NewUser, PasswordOptions, PermissionEntry, UserAdmin, UserChange, UserOutcome } from './client/admin/users.ts';
+export type {
+  NewUser,
+  PasswordOptions,
+  PermissionEntry,
+  UserAdmin,
+  UserChange,
+  UserOutcome,
+} from './client/admin/users.ts';
 export { HANDLER_DURATION_BUCKETS_MS } from './client/attempts/handler-timings.ts';
 export { Consumer } from './client/consuming/consumer.ts';
 export { FileOffsetStore } from './client/consuming/file-offset-store.ts';
@@ -86,8 +93,14 @@ export { PullConsumer } from './client/consuming/pull-consumer.ts';
 export type { PostgresClient, PostgresOptions, PostgresPool } from './client/databases/postgres.ts';
 export type { SqliteDatabase } from './client/databases/sqlite.ts';
 export { IDEMPOTENT_DEFAULTS, type IdempotentOptions, idempotent } from './client/idempotent/idempotent.ts';
-export { type IdempotentInOwnTransactionOptions, idempotentInOwnTransaction } from './client/idempotent/idempotent-in-own-transaction.ts';
-export { type IdempotentInTransactionOptions, idempotentInTransaction } from './client/idempotent/idempotent-in-transaction.ts';
+export {
+  type IdempotentInOwnTransactionOptions,
+  idempotentInOwnTransaction,
+} from './client/idempotent/idempotent-in-own-transaction.ts';
+export {
+  type IdempotentInTransactionOptions,
+  idempotentInTransaction,
+} from './client/idempotent/idempotent-in-transaction.ts';
 export {
   type Claim,
   type IdempotenceKey,

@@ -3,7 +3,8 @@
  *
  *     import { InjectJobs, LedgerModule, OnJob } from 'ledgermq/nestjs';
  *
- * It is no microservice transport, because Nest's transports hide the failure of an event handler, which must cause a retry here.
+ * It is no microservice transport, because Nest's transports hide the failure of an event handler, which must cause a
+ * retry here.
  */
 import './base/node-version.ts';
 

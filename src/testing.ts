@@ -1,5 +1,6 @@
 /**
- * Runs a real broker in the process of a test: one replica with a temporary directory and free ports. It syncs to disk like in production.
+ * Runs a real broker in the process of a test: one replica with a temporary directory and free ports. It syncs to disk
+ * like in production.
  *
  *     import { startTestBroker } from 'ledgermq/testing';
  *
@@ -24,7 +25,10 @@ export { testJob } from './testing/test-job.ts';
 export type { TestedAttempt, TestJob } from './testing/test-job-types.ts';
 
 const HOST = '127.0.0.1';
-/** Another process may take the port, or the next one for peers, after the check that it is free. Then another port is tried. */
+/**
+ * Another process may take the port, or the next one for peers, after the check that it is free. Then another port is
+ * tried.
+ */
 const MAX_PORT_TRIES = 20;
 const READY_POLL_MS = 5;
 const READY_TIMEOUT_MS = 30_000;
@@ -33,7 +37,10 @@ const SEGMENT_BYTES = 16 * 1024 * 1024;
 
 /** Options of startTestBroker(). */
 export interface TestBrokerOptions {
-  /** Topics to create before the broker is ready, with their numbers of queues. Other topics are created by their first send, pop consumer or schedule. */
+  /**
+   * Topics to create before the broker is ready, with their numbers of queues. Other topics are created by their first
+   * send, pop consumer or schedule.
+   */
   readonly topics?: Readonly<Record<string, number>>;
   /** Level of the broker's log on standard output. Default: silent. */
   readonly logLevel?: 'trace' | 'debug' | 'info' | 'warn' | 'error' | 'fatal' | 'silent';
@@ -52,7 +59,10 @@ export interface TestBroker extends AsyncDisposable {
   stop(): Promise<void>;
 }
 
-/** Starts a broker. Resolves when it is ready and has the topics. If it cannot start, the promise rejects and the directory is deleted. */
+/**
+ * Starts a broker. Resolves when it is ready and has the topics. If it cannot start, the promise rejects and the
+ * directory is deleted.
+ */
 export async function startTestBroker(given: TestBrokerOptions = {}): Promise<TestBroker> {
   const options = OPTIONS.read(given);
   const system = nodeIo();
@@ -90,7 +100,12 @@ async function startOnFreePorts(io: Io, dataDir: string, logLevel: string): Prom
     const config = resolveConfig({
       flags: { port, dataDir, logLevel, segmentBytes: SEGMENT_BYTES, autoCreateTopics: 'on', rocketmqClients: 'off' },
     });
-    const logger = createLogger({ level: logLevel, fields: { broker: config.brokerName }, clock: io.clock, destination: io.output });
+    const logger = createLogger({
+      level: logLevel,
+      fields: { broker: config.brokerName },
+      clock: io.clock,
+      destination: io.output,
+    });
     try {
       return { server: await startServer(config, io, { logger, adminHttp: false }), port };
     } catch (error) {
@@ -111,7 +126,8 @@ async function ready({ clock }: Io, server: Server): Promise<void> {
   const deadlineMs = clock.monotonicMs() + READY_TIMEOUT_MS;
   while (server.broker?.ready !== true) {
     if (server.state === 'failed') throw await server.ended;
-    if (clock.monotonicMs() > deadlineMs) throw new Error(`the broker is still ${server.state} after ${READY_TIMEOUT_MS} ms`);
+    if (clock.monotonicMs() > deadlineMs)
+      throw new Error(`the broker is still ${server.state} after ${READY_TIMEOUT_MS} ms`);
     await sleep(clock, READY_POLL_MS);
   }
 }

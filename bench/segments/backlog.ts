@@ -22,11 +22,17 @@ export async function beginBacklog(endpoints: string[]): Promise<void> {
 }
 
 /**
- * Extends the log of a stopped replica to `segments` sealed segments, in seconds where ten jobs a second would take days. As at that rate,
- * each job of 200 bytes takes three write groups: its own, and two no-ops in place of another consumer group's pop and acknowledgement.
+ * Extends the log of a stopped replica to `segments` sealed segments, in seconds where ten jobs a second would take
+ * days. As at that rate, each job of 200 bytes takes three write groups: its own, and two no-ops in place of another
+ * consumer group's pop and acknowledgement.
  * @returns the number of jobs
  */
-export async function appendBacklog(dataDir: string, segmentBytes: number, segments: number, compresses: boolean): Promise<number> {
+export async function appendBacklog(
+  dataDir: string,
+  segmentBytes: number,
+  segments: number,
+  compresses: boolean,
+): Promise<number> {
   const log = await CommitLog.open({
     disk: new NodeDisk(),
     clock: new NodeClock(),
@@ -40,7 +46,10 @@ export async function appendBacklog(dataDir: string, segmentBytes: number, segme
   await log.visitCold(1, log.lastIndex, (entry) => {
     if (entry.type === EntryType.batch) topicId = entry.topicId;
   });
-  if (topicId === 0) throw new Error(`the segments of ${dataDir} have no message: stop the replica cleanly, so that it empties its ring`);
+  if (topicId === 0)
+    throw new Error(
+      `the segments of ${dataDir} have no message: stop the replica cleanly, so that it empties its ring`,
+    );
   const appendGroup = (type: EntryType, topic: number, queueId: number, body: Uint8Array): void => {
     log.append(type, topic, queueId, readU32(body, 0), body, log.lastTerm, log.lastLogTimeMs);
     log.closeGroup();
@@ -53,7 +62,10 @@ export async function appendBacklog(dataDir: string, segmentBytes: number, segme
       if (log.poisoned !== null || log.diskFull) throw log.poisoned ?? new Error(`the disk of ${dataDir} is full`);
       await sleep(1);
     }
-    const { bytes } = encodeBatch([{ body: Buffer.from(jobBody(200)), bornTimeMs: Date.now() }], { ...header, idLow: jobs });
+    const { bytes } = encodeBatch([{ body: Buffer.from(jobBody(200)), bornTimeMs: Date.now() }], {
+      ...header,
+      idLow: jobs,
+    });
     appendGroup(EntryType.batch, topicId, jobs % QUEUES, bytes);
     appendGroup(EntryType.noop, 0, 0, NOOP);
     appendGroup(EntryType.noop, 0, 0, NOOP);

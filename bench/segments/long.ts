@@ -72,7 +72,9 @@ export async function measureLong(dir: string, { segmentBytes, segments, volumeB
   const copy = replicaOf('copy', 2);
   copy.spawn(() => {});
   await until('the new replica', async () => (await copy.status()) !== null);
-  await measure('copy', copy, () => ledgermq('raft', 'add', 'a', addressOf(2), '--endpoint', leader.endpoint, '--timeout', '3600'));
+  await measure('copy', copy, () =>
+    ledgermq('raft', 'add', 'a', addressOf(2), '--endpoint', leader.endpoint, '--timeout', '3600'),
+  );
   await ledgermq('archive', 'sync', '--endpoint', leader.endpoint, '--timeout', '3600');
   await Promise.all([leader, copy].map(stop));
   const restoring = ['archive', 'restore', '--from', archive, ...noKey, ...flagsOf('restored', 1, 'drill')];
@@ -90,8 +92,14 @@ async function start(replica: LocalReplica): Promise<void> {
 
 const stop = async (replica: LocalReplica): Promise<void> => void (await replica.end('SIGTERM', 60_000));
 
-/** Prints the time of `work`, the peak use of the volume meanwhile, and the replica's processor time and peak memory. */
-async function measure(mode: string, replica: Pick<LocalReplica, 'dataDir' | 'pid'>, work: () => Promise<unknown>): Promise<void> {
+/**
+ * Prints the time of `work`, the peak use of the volume meanwhile, and the replica's processor time and peak memory.
+ */
+async function measure(
+  mode: string,
+  replica: Pick<LocalReplica, 'dataDir' | 'pid'>,
+  work: () => Promise<unknown>,
+): Promise<void> {
   let peakBytes = volumeUse(replica.dataDir);
   using _ = setInterval(() => {
     peakBytes = Math.max(peakBytes, volumeUse(replica.dataDir));

@@ -19,7 +19,11 @@ export async function measureSize(dir: string, load: { readonly rate: number; re
   }
   const logBytes = (await endPosition()) / jobs;
   const metrics = async (): Promise<string> => (await fetch(`${replica.adminUrl}/metrics`)).text();
-  await until('its compression', async () => /^ledgermq_log_compression_waiting_segments\S* 0$/m.test(await metrics()), 500);
+  await until(
+    'its compression',
+    async () => /^ledgermq_log_compression_waiting_segments\S* 0$/m.test(await metrics()),
+    500,
+  );
   await cluster.stop();
   const used = (...names: string[]): number => usedBytes(...names.map((name) => join(replica.dataDir, name)));
   const first = `commitlog/${segmentName(0)}`;

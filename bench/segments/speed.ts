@@ -12,7 +12,10 @@ import { compressedCount, print, steadyJobs, until } from './support.ts';
 const WARMUP_MS = 20_000;
 const AFTERWARDS_MS = 60_000;
 
-/** Measures 200 jobs a second while three replicas compress a segment and free its file, and afterwards. Then drains the backlog in it. */
+/**
+ * Measures 200 jobs a second while three replicas compress a segment and free its file, and afterwards. Then drains the
+ * backlog in it.
+ */
 export async function measureSpeed(dir: string, segmentBytes: number): Promise<void> {
   await using cluster = await LocalCluster.start({ dir, settings: { segmentBytes } });
   await beginBacklog(cluster.endpoints);
@@ -34,14 +37,24 @@ export async function measureSpeed(dir: string, segmentBytes: number): Promise<v
   for (const way of ['push', 'pop']) {
     const { promise: all, resolve } = Promise.withResolvers<void>();
     let left = backlog;
-    const options = { group: way, consumeFromWhere: 'first', handler: () => (--left === 0 ? resolve() : undefined) } as const;
+    const options = {
+      group: way,
+      consumeFromWhere: 'first',
+      handler: () => (--left === 0 ? resolve() : undefined),
+    } as const;
     const consumer =
-      way === 'pop' ? client.popConsumer({ ...options, topic: BACKLOG }) : client.consumer({ ...options, topics: [BACKLOG] });
+      way === 'pop'
+        ? client.popConsumer({ ...options, topic: BACKLOG })
+        : client.consumer({ ...options, topics: [BACKLOG] });
     const startMs = performance.now();
     await consumer.start();
     await all;
     await consumer.close();
-    print({ mode: `drain-${way}`, messages: backlog, msgs_per_s: Math.round((1000 * backlog) / (performance.now() - startMs)) });
+    print({
+      mode: `drain-${way}`,
+      messages: backlog,
+      msgs_per_s: Math.round((1000 * backlog) / (performance.now() - startMs)),
+    });
   }
 }
 

@@ -16,7 +16,16 @@ import { TimerHarness } from '../../test/unit/broker/delay/timer-harness.ts';
 import { leaderOf } from './client-cases.ts';
 import type { Case } from './sizes.ts';
 import { emptyQueues } from './state-cases.ts';
-import { fillOffsets, fillRetained, fillSegments, NOW_MS, queuesOf, SEGMENT_BYTES, stateWith, times } from './states.ts';
+import {
+  fillOffsets,
+  fillRetained,
+  fillSegments,
+  NOW_MS,
+  queuesOf,
+  SEGMENT_BYTES,
+  stateWith,
+  times,
+} from './states.ts';
 
 const { maxExtendedRetentions } = StateLimits;
 /** Due batches in each delay level. They have no limit; this many fit into the fake replica's log. */
@@ -28,7 +37,15 @@ const scrape: Case = (size) => {
   const { machine, broker } = leaderOf(size.topics, size.queues / size.topics);
   fillOffsets(machine, size, 10);
   const metrics = new ServerMetrics(resolveConfig({ flags: {} }), nodeIo(), () => undefined);
-  metrics.watch({ state: 'running', missing: [], recovered: null, stateMachine: machine, replica: null, broker, gateway: null });
+  metrics.watch({
+    state: 'running',
+    missing: [],
+    recovered: null,
+    stateMachine: machine,
+    replica: null,
+    broker,
+    gateway: null,
+  });
   for (const { name } of machine.topics.public()) {
     metrics.broker.messagesIn(name, 1, 100);
     for (const group of ['group-0', 'group-1']) metrics.broker.messagesOut(name, group, 1, 100);
@@ -38,16 +55,24 @@ const scrape: Case = (size) => {
 
 const indexFlush: Case = async ({ topics, queues }) => {
   const indexes = await emptyQueues();
-  for (const queue of queuesOf(stateWith(topics, queues / topics, indexes))) queue.openIndex().append(0, 4_096, NOW_MS, 100, 1, 0);
+  for (const queue of queuesOf(stateWith(topics, queues / topics, indexes)))
+    queue.openIndex().append(0, 4_096, NOW_MS, 100, 1, 0);
   return (watch) => watch.turnsOf(() => indexes.flush(Number.POSITIVE_INFINITY).then(() => indexes.sync()));
 };
 
-/** All copies are before the trim, and have to be copied again. The queues have no units in the log, so no read ends a turn. */
+/**
+ * All copies are before the trim, and have to be copied again. The queues have no units in the log, so no read ends a
+ * turn.
+ */
 const trimPlanning: Case = (size) => {
   const state = stateWith(maxExtendedRetentions, size.queues / maxExtendedRetentions);
   fillRetained(state, size, 2 ** 40);
   fillSegments(state, 1);
-  const context = { state, scheduler: new NodeScheduler(), replica: { logTimeMs: () => NOW_MS } } as unknown as BrokerContext;
+  const context = {
+    state,
+    scheduler: new NodeScheduler(),
+    replica: { logTimeMs: () => NOW_MS },
+  } as unknown as BrokerContext;
   const planner = new RetentionPlanner(context, { of: () => [] } as unknown as WaitingReferences);
   return (watch) => watch.turnsOf(() => planner.plan(2 ** 41, SEGMENT_BYTES));
 };
@@ -68,7 +93,8 @@ const dueMessages: Case = async (size) => {
   return (watch) =>
     watch.turnsOf(async () => {
       replica.passTime(1_000);
-      // This entry wakes the levels, and advances the log time of the state, so that none waits for the entries of another.
+      // This entry wakes the levels, and advances the log time of the state, so that none waits for the entries of
+      // another.
       replica.propose(EntryType.command, 0, 0, 0, encodeCommand(setLevels));
       while (timers.delivered() < MAX_DELAY_LEVELS * each) {
         await nextTurn();

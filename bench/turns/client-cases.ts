@@ -22,13 +22,34 @@ const { maxWaiters } = DEFAULT_BROKER_LIMITS;
 /** A real replica ends a run of entries by the clock. The fake one has no clock. */
 const ENTRIES_PER_RUN = 64;
 const SESSION_TIMEOUT_MS = 10_000;
-const HELLO = encodeRequest(Op.hello, 1, 0, { minVersion: 1, maxVersion: 1, clientId: 'c', namespace: '', zone: '', agent: '' });
+const HELLO = encodeRequest(Op.hello, 1, 0, {
+  minVersion: 1,
+  maxVersion: 1,
+  clientId: 'c',
+  namespace: '',
+  zone: '',
+  agent: '',
+});
 const WANTED = { topic: 't0', maxBytes: 1_024, maxMessages: 1, waitMs: 15_000, tagHashes: [] };
-const POP = { ...WANTED, group: 'g', queueId: -1, invisibleMs: 30_000, from: 'first', ordered: false, maxAttempts: 16 } as const;
+const POP = {
+  ...WANTED,
+  group: 'g',
+  queueId: -1,
+  invisibleMs: 30_000,
+  from: 'first',
+  ordered: false,
+  maxAttempts: 16,
+} as const;
 
 export function leaderOf(topics: number, queues: number): BrokerHarness {
   const leader = BrokerHarness.ready(Object.fromEntries(times(topics, (i) => [`t${i}`, queues])));
-  leader.replica.propose(EntryType.command, 0, 0, 0, encodeCommand({ type: 'featureLevelRaise', level: NEWEST_FEATURE_LEVEL }));
+  leader.replica.propose(
+    EntryType.command,
+    0,
+    0,
+    0,
+    encodeCommand({ type: 'featureLevelRaise', level: NEWEST_FEATURE_LEVEL }),
+  );
   leader.replica.settle();
   return leader;
 }
@@ -51,7 +72,10 @@ function following({ clock, replica }: BrokerHarness, event: () => unknown, forM
   };
 }
 
-/** A client sends requests through the gateway in one turn, and the leader answers them. Other cases measure their entries. */
+/**
+ * A client sends requests through the gateway in one turn, and the leader answers them. Other cases measure their
+ * entries.
+ */
 async function answering<O extends RequestOp>(leader: BrokerHarness, op: O, bodies: Requests[O][]): Promise<Work> {
   const { clock, machine, replica } = leader;
   const net = new FakeNet();
@@ -94,7 +118,12 @@ async function answering<O extends RequestOp>(leader: BrokerHarness, op: O, bodi
 /** The member has start offsets to commit in all queues. */
 const assignment: Case = ({ queues }) => {
   const leader = leaderOf(maxTopicsPerMember, queues / maxTopicsPerMember);
-  const member = { group: 'g', member: 'first', topics: [...leader.machine.topics.names()], sessionTimeoutMs: SESSION_TIMEOUT_MS };
+  const member = {
+    group: 'g',
+    member: 'first',
+    topics: [...leader.machine.topics.names()],
+    sessionTimeoutMs: SESSION_TIMEOUT_MS,
+  };
   return answering(leader, Op.groupJoin, [{ ...member, strategy: 'averagely', begin: { from: 'last', timeMs: 0 } }]);
 };
 
@@ -112,14 +141,19 @@ const descriptions: Case = ({ queues }) => {
   );
 };
 
-/** As a new leader finds them: each queue has three invisible deliveries, and no pop has searched it since an acknowledgement. */
+/**
+ * As a new leader finds them: each queue has three invisible deliveries, and no pop has searched it since an
+ * acknowledgement.
+ */
 const popSearches: Case = ({ queuesPerTopic }) => {
   const leader = leaderOf(1, queuesPerTopic);
   const { machine, replica } = leader;
   for (const queue of queuesOf(machine)) queue.nextOffset = 4;
   const queueIds = scattered(queuesPerTopic);
   const untilMs = replica.logTimeMs() + 60_000;
-  machine.pop.unpack(queueIds.map((id) => ['g', 1, id, 4, times(4, (i) => [2 ** 30 + 4 * id + i, i, 1, untilMs - i, 0, [0]])]));
+  machine.pop.unpack(
+    queueIds.map((id) => ['g', 1, id, 4, times(4, (i) => [2 ** 30 + 4 * id + i, i, 1, untilMs - i, 0, [0]])]),
+  );
   const receipts = queueIds.map((id) => ['g', 1, id, 2 ** 30 + 4 * id, 0] as const);
   machine.pop.handle({ type: 'popAck', receipts }, replica.entry(1), { references: [], referencePosition: () => 0 });
   const session = leader.session();
@@ -129,7 +163,8 @@ const popSearches: Case = ({ queuesPerTopic }) => {
 const wakeUp: Case = ({ groups }) => {
   const leader = leaderOf(1, 1);
   const sessions = times(groups / 1_000, () => leader.session());
-  for (const [at, session] of sessions.entries()) times(1_000, (i) => leader.request(session, Op.pop, { ...POP, group: `g-${at}-${i}` }));
+  for (const [at, session] of sessions.entries())
+    times(1_000, (i) => leader.request(session, Op.pop, { ...POP, group: `g-${at}-${i}` }));
   return following(leader, () => leader.send(leader.session(), 't0', 0, makeBatch()));
 };
 
@@ -139,7 +174,8 @@ const election: Case = (size) => {
   const { machine, replica } = leader;
   replica.follow(2);
   const member = { member: 'only', address: '', topics: ['t0'], sessionTimeoutMs: SESSION_TIMEOUT_MS };
-  for (let i = 0; i < size.groups; i++) machine.groups.join({ type: 'groupJoin', group: `group-${i}`, strategy: 'sticky', ...member }, 1);
+  for (let i = 0; i < size.groups; i++)
+    machine.groups.join({ type: 'groupJoin', group: `group-${i}`, strategy: 'sticky', ...member }, 1);
   fillTransactions(machine, replica.logTimeMs() + 3_600_000, size.of(maxHalfMessages));
   return following(leader, () => replica.leadReady(), SESSION_TIMEOUT_MS + 1);
 };
@@ -177,7 +213,8 @@ const revocation: Case = async (size) => {
     const connection = net.connect();
     connection.send = (_, onFlushed) => onFlushed?.();
     connection.receive(HELLO);
-    for (let queueId = 0; queueId < pullsEach; queueId++) connection.receive(encodeRequest(Op.pull, 2 + queueId, 0, { ...pull, queueId }));
+    for (let queueId = 0; queueId < pullsEach; queueId++)
+      connection.receive(encodeRequest(Op.pull, 2 + queueId, 0, { ...pull, queueId }));
     clock.runDeferred();
   }
   if (broker.gauges.waiters !== sessions * pullsEach) throw new Error(`only ${broker.gauges.waiters} pulls are parked`);

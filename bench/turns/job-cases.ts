@@ -30,13 +30,31 @@ function withRetries(): BrokerHarness {
   const log = new Uint8Array(LOG_BYTES);
   log.set(replica.log);
   Object.assign(replica, { log });
-  for (let idLow = 0; idLow < RETRIES; idLow += PER_BATCH) leader.sent(leader.session(), 't0', 0, makeBatch({ count: PER_BATCH, idLow }));
-  const failure = { type: 'popFail', receipt: ['g', 1, 0, 0, 0], invisibleMs: 0, member: 'worker', reason: 'Error: status 503' } as const;
+  for (let idLow = 0; idLow < RETRIES; idLow += PER_BATCH)
+    leader.sent(leader.session(), 't0', 0, makeBatch({ count: PER_BATCH, idLow }));
+  const failure = {
+    type: 'popFail',
+    receipt: ['g', 1, 0, 0, 0],
+    invisibleMs: 0,
+    member: 'worker',
+    reason: 'Error: status 503',
+  } as const;
   const body = encodeCommand(failure);
   replica.propose(EntryType.command, 0, 0, readU32(body, 0), body);
   replica.settle();
   const [dueMs, position] = [replica.logTimeMs() + 60_000, replica.positions.at(-1)];
-  const retries = times(RETRIES, (i) => [-1 - i, i, 1, dueMs + ((i * 7_919) % RETRIES), 0, [0], Phase.failed, 1, 0, position]);
+  const retries = times(RETRIES, (i) => [
+    -1 - i,
+    i,
+    1,
+    dueMs + ((i * 7_919) % RETRIES),
+    0,
+    [0],
+    Phase.failed,
+    1,
+    0,
+    position,
+  ]);
   machine.groups.setOffset('g', 1, 0, 0);
   machine.pop.unpack([['g', 1, 0, RETRIES, retries]]);
   return leader;
@@ -51,7 +69,10 @@ function withTimers(): BrokerHarness {
   leader.sent(leader.session(), 't0', 0, batch);
   machine.groups.setOffset('g', 1, 0, 0);
   const queue = machine.timers.wheel.known(bucketOf(deliverAt)) as QueueState;
-  const [position, sizeBytes] = [replica.positions.at(-1) as number, machine.endPosition - (replica.positions.at(-1) as number)];
+  const [position, sizeBytes] = [
+    replica.positions.at(-1) as number,
+    machine.endPosition - (replica.positions.at(-1) as number),
+  ];
   queue.nextOffset = TIMERS;
   queue.openIndex().readUnits = (from: number, max: number, into: UnitBatch): number => {
     into.length = Math.min(max, TIMERS - from);
@@ -99,10 +120,25 @@ const hasRows =
     jobs?.length === count;
 
 export const JOB_CASES: Record<string, Case> = {
-  'jobs: a page of 150,000 retries': asking(withRetries, Op.jobList, { ...FIRST_PAGE, state: 'retrying' }, hasRows(200)),
-  'jobs: search of 150,000 errors': asking(withRetries, Op.jobList, { ...FIRST_PAGE, state: 'retrying', error: '404' }, hasRows(0)),
+  'jobs: a page of 150,000 retries': asking(
+    withRetries,
+    Op.jobList,
+    { ...FIRST_PAGE, state: 'retrying' },
+    hasRows(200),
+  ),
+  'jobs: search of 150,000 errors': asking(
+    withRetries,
+    Op.jobList,
+    { ...FIRST_PAGE, state: 'retrying', error: '404' },
+    hasRows(0),
+  ),
   'jobs: count of 150,000 retries': asking(withRetries, Op.jobCount, JOBS, ({ retrying }) => retrying === RETRIES),
-  'jobs: start of 150,000 retries': asking(withRetries, Op.jobRetriesRun, { ...JOBS, upTo: 0 }, ({ started }) => started === RETRIES),
+  'jobs: start of 150,000 retries': asking(
+    withRetries,
+    Op.jobRetriesRun,
+    { ...JOBS, upTo: 0 },
+    ({ started }) => started === RETRIES,
+  ),
   'jobs: a page of 1,000,000 timers': asking(withTimers, Op.jobList, { ...FIRST_PAGE, state: 'delayed' }, hasRows(200)),
   'jobs: count of 1,000,000 timers': asking(withTimers, Op.jobCount, JOBS, ({ delayed }) => delayed === TIMERS),
 };

@@ -15,7 +15,14 @@ export interface Size {
 }
 
 export const SIZES: readonly Size[] = [
-  { name: 'ordinary', topics: 2_000, queues: 10_000, queuesPerTopic: 10_000, groups: 1_000, of: (limit) => Math.floor(limit / 10) },
+  {
+    name: 'ordinary',
+    topics: 2_000,
+    queues: 10_000,
+    queuesPerTopic: 10_000,
+    groups: 1_000,
+    of: (limit) => Math.floor(limit / 10),
+  },
   {
     name: 'limits',
     topics: StateLimits.maxTopics,

@@ -48,15 +48,36 @@ const FULL_GC_BYTES = 16 * 2 ** 20;
 export function emptyQueues(): Promise<ConsumeQueues> {
   const now = (): Promise<void> => Promise.resolve();
   const file = { write: () => nextTurn(), sync: () => nextTurn(), close: now } as Partial<DiskFile> as DiskFile;
-  const disk: Partial<Disk> = { open: async () => file, list: async () => [], mkdir: now, syncDirectory: now, remove: () => nextTurn() };
-  return ConsumeQueues.open({ disk: disk as Disk, directory: '/queues', scheduler: new NodeScheduler(), onDamage: () => undefined });
+  const disk: Partial<Disk> = {
+    open: async () => file,
+    list: async () => [],
+    mkdir: now,
+    syncDirectory: now,
+    remove: () => nextTurn(),
+  };
+  return ConsumeQueues.open({
+    disk: disk as Disk,
+    directory: '/queues',
+    scheduler: new NodeScheduler(),
+    onDamage: () => undefined,
+  });
 }
 
-/** A follower's broker, which listens to the state. Its routes encode and merge records as those of a replica do, but have no socket. */
+/**
+ * A follower's broker, which listens to the state. Its routes encode and merge records as those of a replica do, but
+ * have no socket.
+ */
 function followerOf(state: BrokerStateMachine): Broker {
   const clock = new FakeClock();
   const place = { endpoint: 'ws://a:1', admin: 'http://a:3', address: { host: 'a', port: 2 }, machine: 'a' };
-  const status = { perm: 6, role: 'none', term: 0, featureLevel: NEWEST_FEATURE_LEVEL, belowReserve: false, lagging: false } as const;
+  const status = {
+    perm: 6,
+    role: 'none',
+    term: 0,
+    featureLevel: NEWEST_FEATURE_LEVEL,
+    belowReserve: false,
+    lagging: false,
+  } as const;
   const own = { brokerName: 'a', replicaId: 1, incarnation: '1', priority: 0, ...place, ...status };
   const cluster = { clusterId: 'bench', secret: '', generation: 1, contacts: () => [], replicas: [] };
   const routes = new GossipRouting({ clock, random: new NodeRandom(), own, ...cluster });
@@ -136,7 +157,8 @@ const topicDeletion: Case = async (size) => {
 const topicChange: Case = ({ groups }) => {
   const state = stateWith(1, 8);
   const member = { member: 'only', address: '', topics: ['t0'], sessionTimeoutMs: 10_000 };
-  for (let i = 0; i < groups; i++) state.groups.join({ type: 'groupJoin', group: `group-${i}`, strategy: 'sticky', ...member }, 1);
+  for (let i = 0; i < groups; i++)
+    state.groups.join({ type: 'groupJoin', group: `group-${i}`, strategy: 'sticky', ...member }, 1);
   return (watch) => apply(state, { type: 'topicUpdate', name: 't0', queues: 9, perm: -1, replication: -1 }, watch);
 };
 

@@ -56,7 +56,12 @@ export function prepare(state: BrokerStateMachine, entry: AppliedEntry, watch?: 
 
 /** A state with the topics t0, t1 …, whose ids begin at 1. */
 export function stateWith(topics: number, queues: number, store: QueueStore = new MemoryQueues()): BrokerStateMachine {
-  const state = new BrokerStateMachine({ brokerName: 'a', queues: store, ids: new MemoryIds(), budget: pacing.stateBudget() });
+  const state = new BrokerStateMachine({
+    brokerName: 'a',
+    queues: store,
+    ids: new MemoryIds(),
+    budget: pacing.stateBudget(),
+  });
   apply(state, { type: 'featureLevelRaise', level: NEWEST_FEATURE_LEVEL });
   for (let i = 0; i < topics; i++) apply(state, create(`t${i}`, queues));
   return state;
@@ -93,7 +98,13 @@ export function fillPops(state: BrokerStateMachine, size: Size): void {
   const queues = queuesOf(state);
   const rows = scattered(size.of(StateLimits.maxPopQueues)).map((i) => {
     const { topic, queueId } = queues[i % queues.length] as QueueState;
-    return [`popping-${Math.floor(i / queues.length)}`, topic.id, queueId, 2, times(2, (at) => [2 * i + at, at, 1, NOW_MS, 1, [0]])];
+    return [
+      `popping-${Math.floor(i / queues.length)}`,
+      topic.id,
+      queueId,
+      2,
+      times(2, (at) => [2 * i + at, at, 1, NOW_MS, 1, [0]]),
+    ];
   });
   state.pop.unpack(rows);
 }
@@ -104,15 +115,26 @@ export function fillSentBack(state: BrokerStateMachine): void {
   state.retries.unpack([times(10, (i) => [`group-${i}`, ...rows]), []]);
 }
 
-/** Adds as many open as ended transactions. The open ones are in the first topic. @param dueMs log time of their next check */
-export function fillTransactions({ transactions }: BrokerStateMachine, dueMs = NOW_MS, count: number = StateLimits.maxHalfMessages): void {
+/**
+ * Adds as many open as ended transactions. The open ones are in the first topic.
+ * @param dueMs log time of their next check
+ */
+export function fillTransactions(
+  { transactions }: BrokerStateMachine,
+  dueMs = NOW_MS,
+  count: number = StateLimits.maxHalfMessages,
+): void {
   const halves = times(count, (i) => [4_096 * i, 4_096 * i, 100, 1, 0, 0, 0, dueMs, 0, dueMs]);
   const ended = times(count, (i) => [i, 1, dueMs, i, 0]);
   transactions.unpack([[bytesOf(halves), ['group'], 'a'.repeat(32 * count)], bytesOf(ended)]);
 }
 
 export function fillRelocated({ relocated }: BrokerStateMachine, size: Size): void {
-  const batches = scattered(size.of(StateLimits.maxRelocatedBatches)).map((at, i) => [4_096 * (1 + at), COPIES + 4_096 * i, NOW_MS]);
+  const batches = scattered(size.of(StateLimits.maxRelocatedBatches)).map((at, i) => [
+    4_096 * (1 + at),
+    COPIES + 4_096 * i,
+    NOW_MS,
+  ]);
   relocated.unpack([bytesOf(batches), [], [], bytesOf([])]);
 }
 
@@ -130,15 +152,25 @@ function fillDedupKeys({ dedupKeys }: BrokerStateMachine, size: Size): void {
 /** The keys of delayed jobs in the first topic, each in a batch of its own. */
 function fillJobKeys({ jobKeys }: BrokerStateMachine, size: Size): void {
   const rows = new JobKeyRows();
-  const job = { ...emptyRow(), topicId: 1, untilMs: Number.POSITIVE_INFINITY, expiresAtMs: Number.POSITIVE_INFINITY, messageIndex: 0 };
+  const job = {
+    ...emptyRow(),
+    topicId: 1,
+    untilMs: Number.POSITIVE_INFINITY,
+    expiresAtMs: Number.POSITIVE_INFINITY,
+    messageIndex: 0,
+  };
   const [digest, id] = [new Uint32Array(4), new Uint8Array(16)];
   for (let i = 0; i < size.of(StateLimits.maxJobKeys); i++) rows.add(digest.fill(i), id, { ...job, place: 4_096 * i });
   jobKeys.unpack([[[1, 0, ['jobs', rows.size]]], atOnce(rows.copy(NO_LIMIT))]);
 }
 
-/** Each topic gets an extended retention, and each queue some retained batches of 100 bytes. @param maxBytes quota of a topic */
+/**
+ * Each topic gets an extended retention, and each queue some retained batches of 100 bytes.
+ * @param maxBytes quota of a topic
+ */
 export function fillRetained(state: BrokerStateMachine, size: Size, maxBytes: number): void {
-  for (const { name } of state.topics.public()) state.retentions.unpack([[name, StateLimits.maxExtendedRetentionMs, maxBytes]]);
+  for (const { name } of state.topics.public())
+    state.retentions.unpack([[name, StateLimits.maxExtendedRetentionMs, maxBytes]]);
   const queues = queuesOf(state);
   const each = Math.floor(size.of(StateLimits.maxRetainedUnits) / queues.length);
   const bytes = bytesOf(times(each, (i) => [i, 1, COPIES + i, COPIES + i, 100, 0, NOW_MS]));
@@ -155,10 +187,21 @@ export function fillSegments(state: BrokerStateMachine, count: number): void {
   }
 }
 
-/** Adds the group `large` with all members but one, who subscribe to all topics. @returns the command for the join of a member */
+/**
+ * Adds the group `large` with all members but one, who subscribe to all topics.
+ * @returns the command for the join of a member
+ */
 export function fillMembers(state: BrokerStateMachine): (member: string) => Command {
   const topics = [...state.topics.names()].sort();
-  const wishes = { address: '10.0.0.1:5000', topics, sessionTimeoutMs: 10_000, zone: '', queues: [], retries: true, filterHash: 0 };
+  const wishes = {
+    address: '10.0.0.1:5000',
+    topics,
+    sessionTimeoutMs: 10_000,
+    zone: '',
+    queues: [],
+    retries: true,
+    filterHash: 0,
+  };
   const group = Object.assign(new GroupState('large'), { epoch: 1 });
   const names = times(StateLimits.maxMembersPerGroup - 1, (i) => `member-${i}`);
   for (const name of names) group.members.set(name, { name, joinIndex: 1, ...wishes });

@@ -1,6 +1,7 @@
 /**
- * A NestJS application: a shop takes orders, and a billing service works them off. Run it in your project (docs/guide/integrations.md),
- * as often as you like: the instances share the orders. On SIGTERM, each finishes its current order before its database closes.
+ * A NestJS application: a shop takes orders, and a billing service works them off. Run it in your project
+ * (docs/guide/integrations.md), as often as you like: the instances share the orders. On SIGTERM, each finishes its
+ * current order before its database closes.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Injectable, Module, type OnModuleDestroy, type OnModuleInit } from '@nestjs/common';
@@ -65,7 +66,10 @@ class Billing {
 }
 
 @Module({
-  imports: [LedgerModule.forRoot({ endpoints: process.env['LEDGERMQ_ENDPOINT'] ?? 'ws://127.0.0.1:7460' }), LedgerModule.forJobs(sales)],
+  imports: [
+    LedgerModule.forRoot({ endpoints: process.env['LEDGERMQ_ENDPOINT'] ?? 'ws://127.0.0.1:7460' }),
+    LedgerModule.forJobs(sales),
+  ],
   providers: [Database, Shop, Billing],
 })
 class AppModule {}

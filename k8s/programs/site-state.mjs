@@ -1,13 +1,18 @@
-// Prints the state of each broker group of a site that has `standby.of`, for the definitions Job and `helm test`. The values cannot say
-// which site serves. `ledgermq standby status` could, but it needs the archive's key, and an upgrade must not depend on the store.
+// Prints the state of each broker group of a site that has `standby.of`, for the definitions Job and `helm test`. The
+// values cannot say which site serves. `ledgermq standby status` could, but it needs the archive's key, and an upgrade
+// must not depend on the store.
 //
-// ADMIN_PORTS has the URLs of each group's replicas, as JSON. Why a replica does not answer or follow goes to standard error.
+// ADMIN_PORTS has the URLs of each group's replicas, as JSON. Why a replica does not answer or follow goes to standard
+// error.
 import { readFileSync } from 'node:fs';
 
 const { ADMIN_PORTS, ADMIN_TOKEN_FILE } = process.env;
 const headers = ADMIN_TOKEN_FILE ? { authorization: `Bearer ${readFileSync(ADMIN_TOKEN_FILE, 'utf8').trim()}` } : {};
 
-/** @returns the report of src/standby/report.ts. It is empty if the replica does not answer, or still runs without `standbyOf` */
+/**
+ * @returns the report of src/standby/report.ts. It is empty if the replica does not answer, or still runs without
+ * `standbyOf`
+ */
 async function reportOf(url) {
   try {
     const answer = await fetch(`${url}/api/status`, { headers, signal: AbortSignal.timeout(10_000) });

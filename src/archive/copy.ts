@@ -8,8 +8,8 @@ import { isWithin, type RestorePlan } from './restore/plan.ts';
 import { surveyOf } from './restore-points.ts';
 
 /**
- * Copies and verifies what a restore by this plan reads. Skips objects that the target has, so that an interrupted copy can be continued.
- * Rejects with a StoreError.
+ * Copies and verifies what a restore by this plan reads. Skips objects that the target has, so that an interrupted copy
+ * can be continued. Rejects with a StoreError.
  * @returns the copy
  */
 export async function copyHistory(
@@ -24,11 +24,19 @@ export async function copyHistory(
   const [status, known] = [await source.status(), await copy.status()];
   const { lastIndex, endPosition, untilMs: completeUntilMs } = plan;
   const { term = source.info.term, groups = [] } = status ?? {};
-  const own = { lastIndex, endPosition, completeUntilMs, freshUntilMs: 0, term: Math.max(term, known?.term ?? 0), groups };
+  const own = {
+    lastIndex,
+    endPosition,
+    completeUntilMs,
+    freshUntilMs: 0,
+    term: Math.max(term, known?.term ?? 0),
+    groups,
+  };
   if (known === null) await copy.putStatus(own);
   else if (completeUntilMs > known.completeUntilMs && lastIndex >= known.lastIndex) {
     // The log between two copied times is left out on purpose.
-    if (known.endPosition < plan.start) await copy.putGap({ fromPosition: known.endPosition, toPosition: plan.start + BLOCK_BYTES });
+    if (known.endPosition < plan.start)
+      await copy.putGap({ fromPosition: known.endPosition, toPosition: plan.start + BLOCK_BYTES });
     await copy.addStatus(own, completeUntilMs);
   }
   const copyChunk = async (chunk: Chunk): Promise<void> => {

@@ -2,7 +2,12 @@ import { crc32 } from '../base/crc.ts';
 import type { Io } from '../io/io.ts';
 import { type ObjectStore, StoreError, UnreadableObject, unlessUnreadable } from '../io/object-store.ts';
 import { BLOCK_BYTES } from '../log/layout.ts';
-import { decodeSnapshotHeader, encodeSnapshotHeader, SNAPSHOT_HEADER_BYTES, type SnapshotMeta } from '../log/metadata/snapshot-format.ts';
+import {
+  decodeSnapshotHeader,
+  encodeSnapshotHeader,
+  SNAPSHOT_HEADER_BYTES,
+  type SnapshotMeta,
+} from '../log/metadata/snapshot-format.ts';
 import { baseOf } from '../log/segments/segment.ts';
 import { int, list, map, optional, type Schema, text, u32, u53, type Value } from '../protocol/schema.ts';
 import {
@@ -82,8 +87,8 @@ export interface HeadSnapshot {
 }
 
 /**
- * The objects of one history: one line of a broker group's log. A formation, a restore and `raft recover` each begin another one, which
- * depends on no other. All methods reject with a StoreError.
+ * The objects of one history: one line of a broker group's log. A formation, a restore and `raft recover` each begin
+ * another one, which depends on no other. All methods reject with a StoreError.
  */
 export class History {
   readonly place: HistoryPlace;
@@ -130,7 +135,9 @@ export class History {
             const history = await History.open(store, place);
             if (history !== null) found.push(history);
             else if (await hasSegments(store, folderOf(place)))
-              throw new UnreadableObject(`${store.url}/${folderOf(place)}/${HISTORY_FILE} is missing; put it back, or delete its folder`);
+              throw new UnreadableObject(
+                `${store.url}/${folderOf(place)}/${HISTORY_FILE} is missing; put it back, or delete its folder`,
+              );
           } catch (error) {
             if (onGuess === undefined || !(error instanceof UnreadableObject)) throw error;
             onGuess(error.message);
@@ -151,7 +158,9 @@ export class History {
     return (await this.#store.list(this.#folder)).map(segmentOf).filter((base) => base !== null);
   }
 
-  /** @param fromPosition chunks that begin before it are left out. A quiet group has hundreds of thousands in a segment */
+  /**
+   * @param fromPosition chunks that begin before it are left out. A quiet group has hundreds of thousands in a segment
+   */
   async segment(base: number, fromPosition = 0): Promise<ArchivedSegment> {
     const after = fromPosition > base ? beforeChunksAt(fromPosition) : undefined;
     const names = await this.#store.list(`${this.#folder}/${segmentFolder(base)}`, after);
@@ -165,12 +174,14 @@ export class History {
   }
 
   /**
-   * The segments from the one that holds `position` on, which may lack chunks that end before that position. Skips the empty folders that
-   * some stores keep after a deletion.
+   * The segments from the one that holds `position` on, which may lack chunks that end before that position. Skips the
+   * empty folders that some stores keep after a deletion.
    */
   async *segments(position = 0): AsyncGenerator<ArchivedSegment, void, void> {
     const bases = (await this.bases()).filter((base) => base + this.info.segmentBytes > position);
-    for await (const [, segment] of readAhead(bases, shareOfCall, (base) => this.segment(base, position - MAX_CHUNK_BYTES)))
+    for await (const [, segment] of readAhead(bases, shareOfCall, (base) =>
+      this.segment(base, position - MAX_CHUNK_BYTES),
+    ))
       if (segment.hasSnapshot || segment.chunks.length > 0) yield segment;
   }
 
@@ -217,7 +228,10 @@ export class History {
     return this.#store.put(`${this.#folder}/${STATUS_FILE}`, jsonOf(status));
   }
 
-  /** Writes a status as a new object, since a bucket may forbid overwriting or keep every version. It supersedes that of putStatus(). */
+  /**
+   * Writes a status as a new object, since a bucket may forbid overwriting or keep every version. It supersedes that of
+   * putStatus().
+   */
   addStatus(status: HistoryStatus, logTimeMs: number): Promise<void> {
     return this.#putOnce(`${this.#folder}/${STATUS_FOLDER}/${statusName(status.term, logTimeMs)}`, jsonOf(status));
   }
@@ -227,7 +241,10 @@ export class History {
   }
 
   putSnapshot({ meta, state }: HeadSnapshot): Promise<void> {
-    return this.#putOnce(this.#snapshotName(meta.position - BLOCK_BYTES), Buffer.concat([encodeSnapshotHeader(meta), state]));
+    return this.#putOnce(
+      this.#snapshotName(meta.position - BLOCK_BYTES),
+      Buffer.concat([encodeSnapshotHeader(meta), state]),
+    );
   }
 
   putChunk(chunk: Chunk, bytes: Uint8Array): Promise<void> {
@@ -276,7 +293,10 @@ export class History {
     return bytes;
   }
 
-  /** Equal names have equal content. So a write that a locked bucket refuses is done if an earlier attempt or leader has made it. */
+  /**
+   * Equal names have equal content. So a write that a locked bucket refuses is done if an earlier attempt or leader has
+   * made it.
+   */
   async #putOnce(name: string, bytes: Uint8Array): Promise<void> {
     try {
       await this.#store.put(name, bytes);
@@ -291,7 +311,9 @@ export class History {
 
   async #statusesIn(hour: string): Promise<string[]> {
     const folder = `${this.#folder}/${STATUS_FOLDER}/${hour}`;
-    return (await this.#store.list(folder)).filter((name) => name.endsWith(STATUS_FILE)).map((name) => `${folder}/${name}`);
+    return (await this.#store.list(folder))
+      .filter((name) => name.endsWith(STATUS_FILE))
+      .map((name) => `${folder}/${name}`);
   }
 
   async #newestStatus(): Promise<string | null> {
@@ -313,11 +335,14 @@ export class History {
 
 const shareOfCall = (): number => 1 / PARALLEL_CALLS;
 
-const jsonOf = (fields: object): Uint8Array => Buffer.from(`${JSON.stringify({ format: FORMAT, ...fields }, null, 2)}\n`);
+const jsonOf = (fields: object): Uint8Array =>
+  Buffer.from(`${JSON.stringify({ format: FORMAT, ...fields }, null, 2)}\n`);
 
 /** The broker groups that a history's cluster had, but that have no history among `all`. */
 export async function groupsWithoutArchive(history: History, all: readonly History[]): Promise<string[]> {
-  const archived = all.filter(({ place }) => place.clusterId === history.place.clusterId).map(({ place }) => place.brokerName);
+  const archived = all
+    .filter(({ place }) => place.clusterId === history.place.clusterId)
+    .map(({ place }) => place.brokerName);
   const status = await history.status().catch(unlessUnreadable);
   return status?.groups.filter((name) => !archived.includes(name)) ?? [];
 }
@@ -350,5 +375,7 @@ async function readJson<T>(store: ObjectStore, name: string, schema: Schema<T>):
     const remedy = name.endsWith(STATUS_FILE) ? 'delete it: a restore does not need it' : 'put back an intact copy';
     throw new UnreadableObject(`${store.url}/${name} is damaged; ${remedy}`, { cause: error });
   }
-  throw new StoreError(`${store.url}/${name} has format ${format}, which this release does not know; use the release that wrote it`);
+  throw new StoreError(
+    `${store.url}/${name} has format ${format}, which this release does not know; use the release that wrote it`,
+  );
 }

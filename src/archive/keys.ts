@@ -2,7 +2,10 @@ import { hkdfSync } from 'node:crypto';
 import { secretIn } from '../base/secret-text.ts';
 import { StoreError } from '../io/object-store.ts';
 
-/** In place of a key file, or as a line of one: a key that everybody knows. Objects then have a checksum, but no secrecy. */
+/**
+ * In place of a key file, or as a line of one: a key that everybody knows. Objects then have a checksum, but no
+ * secrecy.
+ */
 export const NO_KEY = 'none';
 export const MAX_KEY_FILE_BYTES = 16 * 1024;
 export const KEY_ID_BYTES = 8;
@@ -19,7 +22,10 @@ export interface ArchiveKey {
 export type ArchiveKeys = readonly [ArchiveKey, ...ArchiveKey[]];
 
 function keyOf(secret: string): ArchiveKey {
-  return { id: Buffer.from(hkdfSync('sha256', secret, '', 'ledgermq archive key id', KEY_ID_BYTES)).toString('hex'), secret };
+  return {
+    id: Buffer.from(hkdfSync('sha256', secret, '', 'ledgermq archive key id', KEY_ID_BYTES)).toString('hex'),
+    secret,
+  };
 }
 
 export const NO_KEYS: ArchiveKeys = [keyOf(NO_KEY)];
@@ -31,14 +37,18 @@ export const NO_KEYS: ArchiveKeys = [keyOf(NO_KEY)];
  */
 export function parseKeys(bytes: Uint8Array, origin: string): ArchiveKeys {
   if (bytes.length > MAX_KEY_FILE_BYTES)
-    throw new StoreError(`${origin} has more than ${MAX_KEY_FILE_BYTES} bytes, so it is not a key file; correct the path`);
+    throw new StoreError(
+      `${origin} has more than ${MAX_KEY_FILE_BYTES} bytes, so it is not a key file; correct the path`,
+    );
   const [first, ...others] = secretIn(bytes)
     .split('\n')
     .map((line) => line.trim())
     .flatMap((line, at) => {
       if (line === '' || line.startsWith('#')) return [];
       if (line === NO_KEY || (line.length >= MIN_KEY_LENGTH && /^[!-~]+$/.test(line))) return [keyOf(line)];
-      throw new StoreError(`${origin}, line ${at + 1}: a key has ${MIN_KEY_LENGTH} or more ASCII characters and no spaces; ${MAKE_A_KEY}`);
+      throw new StoreError(
+        `${origin}, line ${at + 1}: a key has ${MIN_KEY_LENGTH} or more ASCII characters and no spaces; ${MAKE_A_KEY}`,
+      );
     });
   if (first === undefined) throw new StoreError(`${origin} has no key; ${MAKE_A_KEY}`);
   return [first, ...others];

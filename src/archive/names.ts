@@ -84,7 +84,8 @@ export interface LogRange {
   readonly toPosition: number;
 }
 
-export const gapName = ({ fromPosition, toPosition }: LogRange): string => `gap-${padded(fromPosition)}-${padded(toPosition)}.json`;
+export const gapName = ({ fromPosition, toPosition }: LogRange): string =>
+  `gap-${padded(fromPosition)}-${padded(toPosition)}.json`;
 
 /** @returns null if the name is not that of a gap's record */
 export function gapOf(name: string): LogRange | null {
@@ -96,14 +97,21 @@ export function gapOf(name: string): LogRange | null {
 export const isKnownGap = (known: readonly LogRange[], { fromPosition, toPosition }: LogRange): boolean =>
   known.some((gap) => gap.fromPosition <= fromPosition && toPosition <= gap.toPosition);
 
-/** The id of a history that begins now: the second, and 20 random bits. It is a number, because the replicated state stores it. */
+/**
+ * The id of a history that begins now: the second, and 20 random bits. It is a number, because the replicated state
+ * stores it.
+ */
 export function newHistoryId(logTimeMs: number, random: number): number {
   return (Math.floor(logTimeMs / 1_000) % 2 ** 32) * RANDOM_IDS + (random % (RANDOM_IDS - 1)) + 1;
 }
 
 /** Such as 20270131-235959-3fa07, in UTC. So the names sort by age. */
 export function historyName(id: number): string {
-  const second = new Date(Math.floor(id / RANDOM_IDS) * 1_000).toISOString().slice(0, 19).replace(/[-:]/g, '').replace('T', '-');
+  const second = new Date(Math.floor(id / RANDOM_IDS) * 1_000)
+    .toISOString()
+    .slice(0, 19)
+    .replace(/[-:]/g, '')
+    .replace('T', '-');
   return `${second}-${(id % RANDOM_IDS).toString(16).padStart(5, '0')}`;
 }
 

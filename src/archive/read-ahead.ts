@@ -1,15 +1,20 @@
 import type { Chunk } from './names.ts';
 
-/** A quiet group has a small chunk for each interval. Then a reader's speed depends on the number of its requests in flight. */
+/**
+ * A quiet group has a small chunk for each interval. Then a reader's speed depends on the number of its requests in
+ * flight.
+ */
 const MAX_CHUNKS = 64;
 /** Bounds the memory of a reader. */
 const MAX_BYTES = 48 * 1024 * 1024;
 
 /** The share of a reader's window that a chunk takes. */
-export const shareOfChunk = ({ position, endPosition }: Chunk): number => Math.max(1 / MAX_CHUNKS, (endPosition - position) / MAX_BYTES);
+export const shareOfChunk = ({ position, endPosition }: Chunk): number =>
+  Math.max(1 / MAX_CHUNKS, (endPosition - position) / MAX_BYTES);
 
 /**
- * Yields each item with its result, in order, while the next ones are loaded. Rejects only when it comes to the item that failed.
+ * Yields each item with its result, in order, while the next ones are loaded. Rejects only when it comes to the item
+ * that failed.
  * @param shareOf items are loaded at the same time until their shares add up to 1
  */
 export async function* readAhead<T, R>(

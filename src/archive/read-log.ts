@@ -30,8 +30,8 @@ export class ArchiveMismatch extends StoreError {
 export type LogEnd = Omit<LogBoundary, 'term'>;
 
 /**
- * Reads the write groups that follow `after`, each once, and verifies that they continue its chain. Yields those of one chunk at a time.
- * Rejects with ArchiveGap or another StoreError only after it has yielded all groups before the fault.
+ * Reads the write groups that follow `after`, each once, and verifies that they continue its chain. Yields those of one
+ * chunk at a time. Rejects with ArchiveGap or another StoreError only after it has yielded all groups before the fault.
  * @param after LOG_BEGIN, the `meta` of a head snapshot, or the end of a group
  * @param lastIndex no chunk after the one with this entry is read. Default: up to the end of the history
  * @param segments for a caller that has listed them already
@@ -43,14 +43,18 @@ export async function* readLog(
   segments: Iterable<ArchivedSegment> | AsyncIterable<ArchivedSegment> = history.segments(after.position),
 ): AsyncGenerator<readonly ArchivedGroup[], void, void> {
   let { index, previousChecksum } = after;
-  for await (const [chunk, bytes] of readAhead(chunksAfter(segments, index, lastIndex), shareOfChunk, (next) => history.chunk(next))) {
+  for await (const [chunk, bytes] of readAhead(chunksAfter(segments, index, lastIndex), shareOfChunk, (next) =>
+    history.chunk(next),
+  )) {
     if (chunk.firstIndex > index + 1)
       throw new ArchiveGap(
         `${history.url} lacks the entries ${index + 1} to ${chunk.firstIndex - 1}, before ${history.urlOf(chunk)}; \`ledgermq archive status\` shows the times that do not need them`,
       );
     const groups = groupsIn(history, chunk, bytes).filter(({ header }) => header.lastIndex > index);
     if (groups[0]?.header.firstIndex !== index + 1 || groups[0].header.previousChecksum !== previousChecksum)
-      throw new ArchiveMismatch(`${history.urlOf(chunk)} does not continue entry ${index}, so it belongs to another log; delete it`);
+      throw new ArchiveMismatch(
+        `${history.urlOf(chunk)} does not continue entry ${index}, so it belongs to another log; delete it`,
+      );
     index = chunk.lastIndex;
     previousChecksum = chunk.lastChecksum;
     yield groups;
@@ -85,7 +89,11 @@ export function groupsIn(history: History, chunk: Chunk, bytes: Uint8Array): Arc
   const groups: ArchivedGroup[] = [];
   for (let at = 0; at < bytes.length; ) {
     const last = groups.at(-1);
-    const expected = last && { position: chunk.position + at, index: last.header.lastIndex + 1, previousChecksum: last.lastChecksum };
+    const expected = last && {
+      position: chunk.position + at,
+      index: last.header.lastIndex + 1,
+      previousChecksum: last.lastChecksum,
+    };
     const group = verifyGroup(bytes.subarray(at), expected);
     if (!group.ok) throw damaged(`${group.reason} at position ${chunk.position + at + group.at}`);
     const { header, lastChecksum } = group;

@@ -7,15 +7,15 @@ export interface RestorePoint {
   /** Entries are missing directly before the chunk, or it is the first one. */
   readonly followsGap: boolean;
   /**
-   * Base of the newest segment from whose head the archive has all that a restore needs, to this point and to the entries between it and
-   * the next gap. null: there is none.
+   * Base of the newest segment from whose head the archive has all that a restore needs, to this point and to the
+   * entries between it and the next gap. null: there is none.
    */
   readonly start: number | null;
 }
 
 /**
- * Goes through the names of a history, oldest first. A state refers to messages in the log, so a point can be restored only if the archive
- * has the whole log that the group retained then, and a snapshot at or before its start.
+ * Goes through the names of a history, oldest first. A state refers to messages in the log, so a point can be restored
+ * only if the archive has the whole log that the group retained then, and a snapshot at or before its start.
  */
 export async function* restorePoints(history: History): AsyncGenerator<RestorePoint, void, void> {
   let lastIndex = -1;
@@ -45,12 +45,21 @@ export interface TimeRange {
 export interface Hole {
   readonly after: Chunk;
   readonly before: Chunk;
-  /** `gap`: it was never uploaded. `pending`: no status names it yet, and chunks arrive in any order. `lost`: objects have vanished. */
+  /**
+   * `gap`: it was never uploaded. `pending`: no status names it yet, and chunks arrive in any order. `lost`: objects
+   * have vanished.
+   */
   readonly kind: 'gap' | 'pending' | 'lost';
 }
 
-export function holeBetween(after: Chunk, before: Chunk, status: HistoryStatus | null, gaps: readonly LogRange[]): Hole {
-  if (isKnownGap(gaps, { fromPosition: after.endPosition, toPosition: before.position })) return { after, before, kind: 'gap' };
+export function holeBetween(
+  after: Chunk,
+  before: Chunk,
+  status: HistoryStatus | null,
+  gaps: readonly LogRange[],
+): Hole {
+  if (isKnownGap(gaps, { fromPosition: after.endPosition, toPosition: before.position }))
+    return { after, before, kind: 'gap' };
   return { after, before, kind: status !== null && after.lastIndex >= status.lastIndex ? 'pending' : 'lost' };
 }
 
@@ -98,5 +107,12 @@ export async function surveyOf(history: History, visit?: (point: RestorePoint) =
     range.untilMs = Math.max(chunk.logTimeMs, status?.lastIndex === chunk.lastIndex ? status.completeUntilMs : 0);
     newest = point;
   }
-  return { ranges, newest, status, holes, lacksEnd: ((status ?? last)?.lastIndex ?? 0) > (newest?.chunk.lastIndex ?? 0), logBytes };
+  return {
+    ranges,
+    newest,
+    status,
+    holes,
+    lacksEnd: ((status ?? last)?.lastIndex ?? 0) > (newest?.chunk.lastIndex ?? 0),
+    logBytes,
+  };
 }

@@ -15,14 +15,15 @@ const TAG_BYTES = 16;
 const NONCE = new Uint8Array(12);
 const COMPRESSION = { [zlib.constants.ZSTD_c_compressionLevel]: 1 };
 
-export const REPLACE_OR_GO_BACK = 'put back an intact copy or an earlier version of it, or restore to a time that does not need it';
+export const REPLACE_OR_GO_BACK =
+  'put back an intact copy or an earlier version of it, or restore to a time that does not need it';
 
 /** The descriptions of a history are plain, so that they can be read without a key. */
 const isPlain = (name: string): boolean => name.endsWith('.json');
 
 /**
- * Compresses and encrypts the objects of another store (zstd, AES-256-GCM). An object's name is authenticated with it, so one that was
- * renamed or comes from another history is refused. A call blocks its thread for some ms for each MiB.
+ * Compresses and encrypts the objects of another store (zstd, AES-256-GCM). An object's name is authenticated with it,
+ * so one that was renamed or comes from another history is refused. A call blocks its thread for some ms for each MiB.
  */
 export class SealedStore implements ObjectStore {
   readonly url: string;
@@ -70,7 +71,9 @@ export class SealedStore implements ObjectStore {
     writeU32(header, At.sizeBytes, bytes.length);
     header.write(key.id, At.keyId, 'hex');
     this.#random.fill(header.subarray(At.salt));
-    const cipher = createCipheriv('aes-256-gcm', objectKey(key, header), NONCE).setAAD(Buffer.concat([header, Buffer.from(name)]));
+    const cipher = createCipheriv('aes-256-gcm', objectKey(key, header), NONCE).setAAD(
+      Buffer.concat([header, Buffer.from(name)]),
+    );
     const packed = zlib.zstdCompressSync(bytes, {
       params: COMPRESSION,
       pledgedSrcSize: bytes.length,
@@ -85,20 +88,28 @@ export class SealedStore implements ObjectStore {
     if (bytes.length < HEADER_BYTES + TAG_BYTES || readU32(bytes, At.magic) !== MAGIC)
       throw damaged('is incomplete, or was not written by LedgerMQ');
     const version = readU32(bytes, At.version);
-    if (version !== VERSION) throw refused(`has format ${version}, which this release does not know; use the release that wrote it`);
+    if (version !== VERSION)
+      throw refused(`has format ${version}, which this release does not know; use the release that wrote it`);
     const header = Buffer.from(bytes.subarray(0, HEADER_BYTES));
     const keyId = header.toString('hex', At.keyId, At.salt);
     const key = this.#keys.find(({ id }) => id === keyId);
     if (key === undefined && keyId === NO_KEYS[0].id)
       throw refused(`is not encrypted; to accept that, add the line ${NO_KEY} to the key file`);
     if (key === undefined)
-      throw refused(`is encrypted with another key (id ${keyId}); give a key file that has this key in one of its lines`);
-    const decipher = createDecipheriv('aes-256-gcm', objectKey(key, header), NONCE).setAAD(Buffer.concat([header, Buffer.from(name)]));
+      throw refused(
+        `is encrypted with another key (id ${keyId}); give a key file that has this key in one of its lines`,
+      );
+    const decipher = createDecipheriv('aes-256-gcm', objectKey(key, header), NONCE).setAAD(
+      Buffer.concat([header, Buffer.from(name)]),
+    );
     const packed = decipher.setAuthTag(bytes.subarray(-TAG_BYTES)).update(bytes.subarray(HEADER_BYTES, -TAG_BYTES));
     const sizeBytes = readU32(header, At.sizeBytes);
     try {
       decipher.final();
-      return zlib.zstdDecompressSync(packed, { maxOutputLength: Math.max(1, sizeBytes), chunkSize: outputBytes(sizeBytes) });
+      return zlib.zstdDecompressSync(packed, {
+        maxOutputLength: Math.max(1, sizeBytes),
+        chunkSize: outputBytes(sizeBytes),
+      });
     } catch {
       throw damaged('is damaged or incomplete, or was written under another name');
     }

@@ -56,18 +56,27 @@ class Verification {
     if (this.#problems.length > 0) return this.#result();
     const { newest, lacksEnd, ranges } = await surveyOf(history);
     if (newest === null)
-      return this.#result(`${history.url} cannot be restored: its first upload is not complete, or objects at its beginning are missing`);
-    if (lacksEnd) return this.#result(`the end of ${history.url} cannot be restored: objects after its last gap are missing`);
+      return this.#result(
+        `${history.url} cannot be restored: its first upload is not complete, or objects at its beginning are missing`,
+      );
+    if (lacksEnd)
+      return this.#result(`the end of ${history.url} cannot be restored: objects after its last gap are missing`);
     return { ...this.#result(), ranges };
   }
 
-  async #check({ base, hasSnapshot, chunks }: ArchivedSegment, status: HistoryStatus | null, gaps: readonly LogRange[]): Promise<void> {
+  async #check(
+    { base, hasSnapshot, chunks }: ArchivedSegment,
+    status: HistoryStatus | null,
+    gaps: readonly LogRange[],
+  ): Promise<void> {
     const history = this.#history;
     const report = (text: string, position = base): void => void this.#problems.push({ position, text });
     const read = async (chunk: Chunk): Promise<ArchivedGroup[]> => groupsIn(history, chunk, await history.chunk(chunk));
     const head = hasSnapshot ? await history.snapshot(base).catch(this.#damageAt(base)) : null;
     this.#found.objects += Number(hasSnapshot);
-    for await (const [chunk, groups] of readAhead(chunks, shareOfChunk, (next) => read(next).catch(this.#damageAt(base)))) {
+    for await (const [chunk, groups] of readAhead(chunks, shareOfChunk, (next) =>
+      read(next).catch(this.#damageAt(base)),
+    )) {
       if (this.#problems.length >= MAX_PROBLEMS) return;
       const last = this.#last;
       const follows = (index: number, checksum: number): boolean =>
@@ -82,7 +91,9 @@ class Verification {
         if (hole.kind === 'gap') this.#found.knownGaps.push(describeHole(history, hole));
         else report(describeHole(history, hole), last.position);
       } else if (last !== null && !follows(last.lastIndex, last.lastChecksum))
-        report(`${history.urlOf(chunk)} does not continue entry ${last.lastIndex}, so it belongs to another log; delete it`);
+        report(
+          `${history.urlOf(chunk)} does not continue entry ${last.lastIndex}, so it belongs to another log; delete it`,
+        );
       this.#last = chunk;
       this.#found.logBytes += chunk.endPosition - chunk.position;
       this.#onProgress(this.#found.logBytes);

@@ -10,7 +10,8 @@ export function assert(condition: unknown, message: string): asserts condition {
 
 /** Asserts a non-negative integer below 2^53: an index, term, position, offset or size. */
 export function assertU53(value: number, name: string): void {
-  if (!(Number.isSafeInteger(value) && value >= 0)) throw new AssertionError(`${name} is not an integer in [0, 2^53): ${value}`);
+  if (!(Number.isSafeInteger(value) && value >= 0))
+    throw new AssertionError(`${name} is not an integer in [0, 2^53): ${value}`);
 }
 
 /** For the default branch of a switch over a closed union: the compiler proves that it is never reached. */

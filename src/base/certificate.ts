@@ -64,4 +64,5 @@ const commonName = (name: string): Buffer =>
   sequence(der(Tag.set, sequence(der(Tag.objectId, COMMON_NAME), der(Tag.utf8String, Buffer.from(name)))));
 
 /** `YYMMDDhhmmssZ` */
-const time = (date: Date): Buffer => der(Tag.utcTime, Buffer.from(`${date.toISOString().replace(/\D/g, '').slice(2, 14)}Z`));
+const time = (date: Date): Buffer =>
+  der(Tag.utcTime, Buffer.from(`${date.toISOString().replace(/\D/g, '').slice(2, 14)}Z`));

@@ -3,7 +3,10 @@ export function hostPort(host: string, port: number): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-/** Returns the host of `host:port`, an IPv6 address without brackets. Events use it because the port of a client is arbitrary. */
+/**
+ * Returns the host of `host:port`, an IPv6 address without brackets. Events use it because the port of a client is
+ * arbitrary.
+ */
 export function hostOf(address: string): string {
   const colon = address.lastIndexOf(':');
   return colon < 0 ? address : address.slice(0, colon).replace(/^\[(.*)\]$/, '$1');

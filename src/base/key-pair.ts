@@ -7,10 +7,13 @@ export interface NamedPem {
   readonly text: string;
 }
 
-const CERTIFICATE = /-----BEGIN (?:TRUSTED |X509 )?CERTIFICATE-----[\s\S]+?-----END (?:TRUSTED |X509 )?CERTIFICATE-----/g;
+const CERTIFICATE =
+  /-----BEGIN (?:TRUSTED |X509 )?CERTIFICATE-----[\s\S]+?-----END (?:TRUSTED |X509 )?CERTIFICATE-----/g;
 const PRIVATE_KEY = /-----BEGIN [A-Z ]*PRIVATE KEY-----/;
 
-/** Decodes a PEM file. Other files, such as DER, give a text without PEM, so that the readers below can say what to do. */
+/**
+ * Decodes a PEM file. Other files, such as DER, give a text without PEM, so that the readers below can say what to do.
+ */
 export function decodePem(bytes: Uint8Array): string {
   try {
     return decodeText(bytes);
@@ -19,7 +22,10 @@ export function decodePem(bytes: Uint8Array): string {
   }
 }
 
-/** Returns the certificates in a PEM text, in their order. @throws Error that says what the text has instead, and what to do */
+/**
+ * Returns the certificates in a PEM text, in their order.
+ * @throws Error that says what the text has instead, and what to do
+ */
 export function readCertificates({ name, text }: NamedPem): readonly [X509Certificate, ...X509Certificate[]] {
   const [first, ...others] = (text.match(CERTIFICATE) ?? []).map((pem) => {
     try {
@@ -29,7 +35,8 @@ export function readCertificates({ name, text }: NamedPem): readonly [X509Certif
     }
   });
   if (first !== undefined) return [first, ...others];
-  if (PRIVATE_KEY.test(text)) throw new Error(`${name} has a private key, but no certificate: name the file with the certificate`);
+  if (PRIVATE_KEY.test(text))
+    throw new Error(`${name} has a private key, but no certificate: name the file with the certificate`);
   throw new Error(
     `${name} has no certificate in PEM form (-----BEGIN CERTIFICATE-----): convert other forms with \`openssl x509 -inform der\` or \`openssl pkcs12\``,
   );
@@ -39,12 +46,18 @@ export function readCertificates({ name, text }: NamedPem): readonly [X509Certif
  * Checks that a private key belongs to the first certificate. @returns the certificates
  * @throws Error that says which text is wrong, and what to do
  */
-export function readKeyPair(cert: NamedPem, key: NamedPem, passphrase?: string): readonly [X509Certificate, ...X509Certificate[]] {
+export function readKeyPair(
+  cert: NamedPem,
+  key: NamedPem,
+  passphrase?: string,
+): readonly [X509Certificate, ...X509Certificate[]] {
   const certificates = readCertificates(cert);
   const privateKey = readKey(key, passphrase);
   if (certificates[0].checkPrivateKey(privateKey)) return certificates;
   if (certificates.some((each) => each.checkPrivateKey(privateKey)))
-    throw new Error(`${cert.name} has its certificates in the wrong order: the one that belongs to the private key must be the first`);
+    throw new Error(
+      `${cert.name} has its certificates in the wrong order: the one that belongs to the private key must be the first`,
+    );
   throw new Error(
     `${key.name} and ${cert.name} do not match: the certificate was issued for another private key. Use the two files that were created together`,
   );
@@ -52,7 +65,9 @@ export function readKeyPair(cert: NamedPem, key: NamedPem, passphrase?: string):
 
 function readKey({ name, text }: NamedPem, passphrase: string | undefined): KeyObject {
   if (!PRIVATE_KEY.test(text)) {
-    const found = text.includes('-----BEGIN CERTIFICATE') ? 'has a certificate, but no private key' : 'has no private key in PEM form';
+    const found = text.includes('-----BEGIN CERTIFICATE')
+      ? 'has a certificate, but no private key'
+      : 'has no private key in PEM form';
     throw new Error(`${name} ${found} (-----BEGIN PRIVATE KEY-----): name the file with the private key`);
   }
   try {
@@ -61,7 +76,9 @@ function readKey({ name, text }: NamedPem, passphrase: string | undefined): KeyO
     const { code, message } = error as NodeJS.ErrnoException;
     if (code === 'ERR_MISSING_PASSPHRASE' || /ENCRYPTED/.test(text)) {
       const remedy = 'write it without one: `openssl pkey -in FILE -out NEW_FILE`';
-      throw new Error(`${name} is protected by a passphrase${passphrase === undefined ? '' : ' other than the given one'}: ${remedy}`);
+      throw new Error(
+        `${name} is protected by a passphrase${passphrase === undefined ? '' : ' other than the given one'}: ${remedy}`,
+      );
     }
     throw new Error(`${name} has a damaged private key (${message}): copy the file again`);
   }

@@ -9,7 +9,8 @@ export function refusalOf(version: string, oldest: number): string | null {
   return `ledgermq needs Node ${oldest} or newer; this is Node ${version}`;
 }
 
-// Each entry point of the package imports this file first. So an older Node reports its version and not the first missing feature.
+// Each entry point of the package imports this file first. So an older Node reports its version and not the first
+// missing feature.
 const refusal = refusalOf(process.versions.node, OLDEST_NODE);
 if (refusal !== null) {
   const error = new Error(refusal);

@@ -16,7 +16,10 @@ export function printable(text: string, kept = ''): string {
   });
 }
 
-/** JSON.stringify() escapes only the characters below the space. The others can occur only in strings, so the value stays the same. */
+/**
+ * JSON.stringify() escapes only the characters below the space. The others can occur only in strings, so the value
+ * stays the same.
+ */
 export function printableJson(json: string): string {
   return json.replace(UNPRINTABLE, (character) => (character < ' ' ? character : unicodeEscape(character)));
 }

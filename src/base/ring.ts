@@ -1,6 +1,9 @@
 type Ring = Float64Array<ArrayBuffer> | Uint32Array<ArrayBuffer> | Uint8Array<ArrayBuffer> | (object | null)[];
 
-/** Initial slots of a growing ring. Most rings never need more, and the maximum size would slow down the start and garbage collection. */
+/**
+ * Initial slots of a growing ring. Most rings never need more, and the maximum size would slow down the start and
+ * garbage collection.
+ */
 export const FIRST_RING_SLOTS = 1024;
 
 /**

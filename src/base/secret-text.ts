@@ -1,8 +1,8 @@
 import { decodeText } from './text-encoding.ts';
 
 /**
- * Returns the secret in a file's bytes. Line breaks at the end are not part of it, since `echo` and editors add them. Bytes that are no text
- * give characters that no secret may have, so that the caller's check reports them.
+ * Returns the secret in a file's bytes. Line breaks at the end are not part of it, since `echo` and editors add them.
+ * Bytes that are no text give characters that no secret may have, so that the caller's check reports them.
  */
 export function secretIn(bytes: Uint8Array): string {
   let text: string;

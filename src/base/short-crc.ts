@@ -16,8 +16,8 @@ function makeTable(): Int32Array {
 }
 
 /**
- * CRC-32 of bytes[from…to), equal to crc32() of base/crc.ts. For a few dozen bytes (a key, a ConsumeQueue unit) it is faster than
- * the native one, which needs a native call and a view. For more bytes it is far slower.
+ * CRC-32 of bytes[from…to), equal to crc32() of base/crc.ts. For a few dozen bytes (a key, a ConsumeQueue unit) it is
+ * faster than the native one, which needs a native call and a view. For more bytes it is far slower.
  * @param seed the CRC of the preceding bytes
  */
 export function shortCrc32(bytes: Uint8Array, from: number, to: number, seed = 0): number {

@@ -1,4 +1,7 @@
-/** As large as a slab of Node's buffer pool, from which `ws` takes the header of every frame: a queued view keeps its slab alive. */
+/**
+ * As large as a slab of Node's buffer pool, from which `ws` takes the header of every frame: a queued view keeps its
+ * slab alive.
+ */
 const SLAB_BYTES = 8 * 1024;
 const LARGEST_SHARED_BYTES = 2048;
 
@@ -6,8 +9,9 @@ let slab = new ArrayBuffer(0);
 let usedBytes = 0;
 
 /**
- * Zeroed memory for a frame that is written and dropped. Small sizes are views of a shared slab, because memory of its own takes an
- * allocation outside of V8's heap, which costs more than encoding the frame. No part of a slab is handed out twice.
+ * Zeroed memory for a frame that is written and dropped. Small sizes are views of a shared slab, because memory of its
+ * own takes an allocation outside of V8's heap, which costs more than encoding the frame. No part of a slab is handed
+ * out twice.
  */
 export function shortLivedBytes(sizeBytes: number): Uint8Array {
   if (sizeBytes > LARGEST_SHARED_BYTES) return new Uint8Array(sizeBytes);

@@ -4,7 +4,10 @@ import { firstWhere, lastWhere } from './sorted.ts';
 /** A change moves at most this many items. */
 const MAX_BLOCK = 256;
 
-/** An ordered set of objects, in blocks. No two items may compare as equal, and an item's order must not change while it is in the list. */
+/**
+ * An ordered set of objects, in blocks. No two items may compare as equal, and an item's order must not change while it
+ * is in the list.
+ */
 export class SortedList<T> {
   readonly #compare: (a: T, b: T) => number;
   /** In order; none is empty. */
@@ -29,7 +32,8 @@ export class SortedList<T> {
   }
 
   /**
-   * Searches backwards from the last item for which `isBefore` holds. That must be true for a start of the list, and false for the rest.
+   * Searches backwards from the last item for which `isBefore` holds. That must be true for a start of the list, and
+   * false for the rest.
    * @returns the first one that passes the test
    */
   findBackwards(isBefore: (item: T) => boolean, test: (item: T) => boolean): T | undefined {
@@ -42,12 +46,16 @@ export class SortedList<T> {
     return undefined;
   }
 
-  /** The items after those for which `isBefore` holds, which must be a start of the list. The list must not change meanwhile. */
+  /**
+   * The items after those for which `isBefore` holds, which must be a start of the list. The list must not change
+   * meanwhile.
+   */
   *after(isBefore: (item: T) => boolean): Generator<T, void, void> {
     const blocks = this.#blocks;
     for (let at = firstWhere(0, blocks.length, (i) => !isBefore(blocks[i]?.at(-1) as T)); at < blocks.length; at++) {
       const block = blocks[at] as T[];
-      for (let place = firstWhere(0, block.length, (i) => !isBefore(block[i] as T)); place < block.length; place++) yield block[place] as T;
+      for (let place = firstWhere(0, block.length, (i) => !isBefore(block[i] as T)); place < block.length; place++)
+        yield block[place] as T;
     }
   }
 

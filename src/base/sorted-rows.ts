@@ -13,9 +13,9 @@ interface Page {
 }
 
 /**
- * A table of rows of numbers, sorted by their first column, the key. It is made for up to a few million rows. As entries of a Map, these
- * would be millions of objects, which every full garbage collection has to mark. Here they are in typed arrays of at most PAGE_ROWS rows,
- * outside the heap, and no change copies more than one of them.
+ * A table of rows of numbers, sorted by their first column, the key. It is made for up to a few million rows. As
+ * entries of a Map, these would be millions of objects, which every full garbage collection has to mark. Here they are
+ * in typed arrays of at most PAGE_ROWS rows, outside the heap, and no change copies more than one of them.
  */
 export class SortedRows {
   readonly #columns: number;
@@ -71,7 +71,8 @@ export class SortedRows {
     if (hasKeyAt(page, at, key)) page.numbers.set(row, at);
     else if (page.length < PAGE_ROWS * this.#columns) this.#insert(page, at, row);
     // Keys mostly arrive in ascending order. Splitting the last page would leave every page half empty.
-    else if (at === page.length && index === this.#pages.length - 1) this.#insert(this.#addPage(index + 1, PAGE_ROWS), 0, row);
+    else if (at === page.length && index === this.#pages.length - 1)
+      this.#insert(this.#addPage(index + 1, PAGE_ROWS), 0, row);
     else {
       this.#split(index);
       this.set(row);
@@ -104,7 +105,10 @@ export class SortedRows {
     return before - this.#size;
   }
 
-  /** The rows with keys from `from` to before `to`, ascending. Each is valid until the next one. The table must not change meanwhile. */
+  /**
+   * The rows with keys from `from` to before `to`, ascending. Each is valid until the next one. The table must not
+   * change meanwhile.
+   */
   *between(from: number, to: number): Generator<Float64Array, void, void> {
     const row = new Float64Array(this.#columns);
     for (let index = this.#pageOf(from); index < this.#pages.length; index++) {
@@ -191,11 +195,15 @@ export class SortedRows {
     else if (!this.#merge(index) && index > 0) this.#merge(index - 1);
   }
 
-  /** Joins a page and the next one if they are small. Otherwise a few scattered rows could keep the memory of all that were deleted. */
+  /**
+   * Joins a page and the next one if they are small. Otherwise a few scattered rows could keep the memory of all that
+   * were deleted.
+   */
   #merge(index: number): boolean {
     const lower = this.#pages[index];
     const upper = this.#pages[index + 1];
-    if (lower === undefined || upper === undefined || 2 * (lower.length + upper.length) > lower.numbers.length) return false;
+    if (lower === undefined || upper === undefined || 2 * (lower.length + upper.length) > lower.numbers.length)
+      return false;
     lower.numbers.set(upper.numbers.subarray(0, upper.length), lower.length);
     lower.length += upper.length;
     this.#pages.splice(index + 1, 1);

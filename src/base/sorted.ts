@@ -59,7 +59,9 @@ const RUN_LENGTH = 8_192;
 
 /** Sorts runs, and then merges them in pairs. */
 export function* sortedInSteps(numbers: Iterable<number>, budget: Budget): Task<Float64Array> {
-  let from = new Float64Array(numbers instanceof Float64Array ? numbers : yield* mapInSteps(budget, numbers, (number) => number));
+  let from = new Float64Array(
+    numbers instanceof Float64Array ? numbers : yield* mapInSteps(budget, numbers, (number) => number),
+  );
   for (let at = 0; at < from.length; at += RUN_LENGTH) {
     from.subarray(at, at + RUN_LENGTH).sort();
     if (budget.shouldYield()) yield;

@@ -1,6 +1,6 @@
 /**
- * Work that can pause at each yield, so that the event loop gets a turn. The work between two yields is a step. A task never yields in
- * order to wait for something: while there is budget, it is resumed at once.
+ * Work that can pause at each yield, so that the event loop gets a turn. The work between two yields is a step. A task
+ * never yields in order to wait for something: while there is budget, it is resumed at once.
  */
 export type Task<T = void> = Generator<void, T, void>;
 
@@ -8,7 +8,8 @@ export type Task<T = void> = Generator<void, T, void>;
 export interface Budget {
   /**
    * Whether the budget is used up. Ask after doing some work, so that every step makes progress.
-   * @param rows for loops of cheap work: the rows handled since the last call. The clock is then read only once in 64 rows
+   * @param rows for loops of cheap work: the rows handled since the last call. The clock is then read only once in 64
+   * rows
    */
   shouldYield(rows?: number): boolean;
 }

@@ -1,6 +1,6 @@
 /**
- * A token bucket that may go into debt. While it has at least one token, a whole batch may pass, even one that is larger than the burst.
- * The debt delays the next batch, so that the rate still holds over a longer time.
+ * A token bucket that may go into debt. While it has at least one token, a whole batch may pass, even one that is
+ * larger than the burst. The debt delays the next batch, so that the rate still holds over a longer time.
  */
 export class TokenBucket {
   readonly #perSecond: number;

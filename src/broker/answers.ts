@@ -1,9 +1,9 @@
 /**
- * How requests are answered. A handler returns the response or a promise of it, and throws a LedgerError to refuse. For an answer that is
- * more than a body it returns a Reply: inSteps(), withBytes(), or change() of proposals/changes.ts.
+ * How requests are answered. A handler returns the response or a promise of it, and throws a LedgerError to refuse. For
+ * an answer that is more than a body it returns a Reply: inSteps(), withBytes(), or change() of proposals/changes.ts.
  *
- * Sends, pulls, pops and the other requests that come with the traffic wait in their services, and are answered from there through the
- * session.
+ * Sends, pulls, pops and the other requests that come with the traffic wait in their services, and are answered from
+ * there through the session.
  */
 import type { EventFields, EventName } from '../metrics/events.ts';
 import { type ErrorCode, LedgerError } from '../protocol/errors.ts';
@@ -52,7 +52,9 @@ export function answer<T>(request: OpenRequest<T>, handle: () => Outcome<T> | Pr
 
 /** Resolves when the outcome is delivered, or the request refused. */
 export function answerLater<T>(request: OpenRequest<T>, outcome: Promise<Outcome<T>>): Promise<void> {
-  return outcome.then((value) => deliver(request, value)).catch((error: unknown) => refuseWith(request.session, request.requestId, error));
+  return outcome
+    .then((value) => deliver(request, value))
+    .catch((error: unknown) => refuseWith(request.session, request.requestId, error));
 }
 
 function deliver<T>(request: OpenRequest<T>, outcome: Outcome<T>): void {
@@ -70,7 +72,8 @@ export function withBytes<T>(body: NoInfer<T>, raw: Uint8Array): Reply<T> {
 }
 
 /**
- * Call it before refusing a request because of the state, which may be outdated if this replica does not lead or is not ready.
+ * Call it before refusing a request because of the state, which may be outdated if this replica does not lead or is not
+ * ready.
  * @throws LedgerError NOT_LEADER, NOT_READY
  */
 export function checkReady(context: BrokerContext): void {
@@ -79,8 +82,9 @@ export function checkReady(context: BrokerContext): void {
 }
 
 /**
- * Runs `serve` once the state here includes everything that was acknowledged before the call; otherwise rejects the request. A replica
- * that lags, or that lost its leadership without knowing it, must not report that something does not exist.
+ * Runs `serve` once the state here includes everything that was acknowledged before the call; otherwise rejects the
+ * request. A replica that lags, or that lost its leadership without knowing it, must not report that something does not
+ * exist.
  */
 export function readCurrent(context: BrokerContext, session: Session, requestId: number, serve: () => void): void {
   context.replica.readBarrier((ok) => {
@@ -97,7 +101,13 @@ export function refuseUnlessReady(context: BrokerContext, session: Session, requ
 }
 
 /** Refuses a request with the text that the code has for its subject. */
-export function refuse(context: BrokerContext, session: Session, requestId: number, code: ErrorCode, subject: Subject): void {
+export function refuse(
+  context: BrokerContext,
+  session: Session,
+  requestId: number,
+  code: ErrorCode,
+  subject: Subject,
+): void {
   session.refuse(requestId, code, causeFor(context, session, code, subject));
 }
 

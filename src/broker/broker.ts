@@ -78,7 +78,10 @@ export interface BrokerGauges {
   readonly oldBacklogs: readonly OldBacklog[];
   /** Quota of kept results. Its default depends on the disks, which only the leader measures. */
   readonly resultQuotaBytes: number;
-  /** Bytes of entries that were appended to the log again since the process started, so that a trim could remove the originals. */
+  /**
+   * Bytes of entries that were appended to the log again since the process started, so that a trim could remove the
+   * originals.
+   */
   readonly relocatedBytes: number;
   /** Pulls answered since the process started, from the hot tail (hot) and from segment files (cold). */
   readonly hotAnswers: number;
@@ -90,45 +93,51 @@ export interface BrokerGauges {
  *
  * One `Broker` belongs to one replica. It has two parts, which meet only in the log and in `ApplyListener`:
  *
- *  - The state (`BrokerStateMachine`, and each `state.ts` and `state/`) is the same on all replicas. Only applied entries change it.
- *  - The services (each feature's `service.ts` and its helpers) read the state, propose entries and answer clients. Their own data,
- *    such as sessions, parked pulls and pending sends, is in memory only. A new leader rebuilds what it needs from the state.
+ *  - The state (`BrokerStateMachine`, and each `state.ts` and `state/`) is the same on all replicas. Only applied
+ *    entries change it.
+ *  - The services (each feature's `service.ts` and its helpers) read the state, propose entries and answer clients.
+ *    Their own data, such as sessions, parked pulls and pending sends, is in memory only. A new leader rebuilds what it
+ *    needs from the state.
  *
- * This class connects them: it passes requests to `handlers.ts`, the results of apply to the services that wait for them, and
- * life-cycle events to all services in one order (`lifecycle.ts`, `services.ts`).
+ * This class connects them: it passes requests to `handlers.ts`, the results of apply to the services that wait for
+ * them, and life-cycle events to all services in one order (`lifecycle.ts`, `services.ts`).
  *
  * ## The host's duties
  *
- *  1. Construct it after recovery has restored the state machine, and before the replica starts. From then on the state machine
- *     reports every applied entry and every change of role.
- *  2. For each connection call `opened` after the login, `request` in the order of its frames, `drained` when it is no longer
- *     congested, and `closed` once.
- *  3. Call `featureLevelAnnounced` when a replica announces its level, and `adminChanged` when the configured super user changes.
+ *  1. Construct it after recovery has restored the state machine, and before the replica starts. From then on the state
+ *     machine reports every applied entry and every change of role.
+ *  2. For each connection call `opened` after the login, `request` in the order of its frames, `drained` when it is no
+ *     longer congested, and `closed` once.
+ *  3. Call `featureLevelAnnounced` when a replica announces its level, and `adminChanged` when the configured super
+ *     user changes.
  *  4. To stop, call `drain`, which answers parked pops, and later `close`. The gateway closes the sessions.
  *
  * ## Invariants
  *
  *  - Apply is deterministic. Time, random numbers and configured settings reach the state only through entries.
  *  - A check before a proposal is not final, since earlier entries may still change the state. Apply decides.
- *  - A leader accepts writes only once it is ready: it has applied the no-op of its term, and so all that earlier leaders acknowledged.
- *    Reads that must be current also wait for a read barrier (`readCurrent`).
- *  - Each request gets one answer, unless it is one-way or its connection closes. When a leadership ends, proposals that are not
- *    applied yet fail with OUTCOME_UNKNOWN: the next leader may still commit them. Producer sequences and request keys make a retry safe.
+ *  - A leader accepts writes only once it is ready: it has applied the no-op of its term, and so all that earlier
+ *    leaders acknowledged. Reads that must be current also wait for a read barrier (`readCurrent`).
+ *  - Each request gets one answer, unless it is one-way or its connection closes. When a leadership ends, proposals
+ *    that are not applied yet fail with OUTCOME_UNKNOWN: the next leader may still commit them. Producer sequences and
+ *    request keys make a retry safe.
  *  - A format is written only when the group's feature level says that all replicas can read it.
- *  - An entry is applied in one turn of the event loop, so no request sees half of it. Work that pauses must expect the state and the
- *    leadership to have changed when it continues.
+ *  - An entry is applied in one turn of the event loop, so no request sees half of it. Work that pauses must expect the
+ *    state and the leadership to have changed when it continues.
  *
  * ## The way of one entry
  *
- *  1. A send arrives in `request`. `Dispatcher` passes it to `ProduceService`, which checks leadership, permissions, quota and batch.
+ *  1. A send arrives in `request`. `Dispatcher` passes it to `ProduceService`, which checks leadership, permissions,
+ *     quota and batch.
  *  2. The service proposes the client's bytes unchanged, and records the send under the entry's index.
- *  3. The replica writes and replicates the entry. Once it is committed, the state machine of each replica applies it: the batch gets
- *     the next offsets of its queue, unless its sequence shows that it is a duplicate or out of order.
- *  4. `onBatch` reports the result. At the leader, the service acknowledges the send. (Replication mode `leader` need not wait for this
- *     step, and mode `all` also waits for the followers that are in sync.)
+ *  3. The replica writes and replicates the entry. Once it is committed, the state machine of each replica applies it:
+ *     the batch gets the next offsets of its queue, unless its sequence shows that it is a duplicate or out of order.
+ *  4. `onBatch` reports the result. At the leader, the service acknowledges the send. (Replication mode `leader` need
+ *     not wait for this step, and mode `all` also waits for the followers that are in sync.)
  *  5. `onApplied` ends the run of entries, and the parked pulls and pops of the queues that grew are woken.
  *
- * Every other change is a command (each feature's `commands.ts`). It takes the same way, through `PendingCommands` and `onCommand`.
+ * Every other change is a command (each feature's `commands.ts`). It takes the same way, through `PendingCommands` and
+ * `onCommand`.
  *
  * ## The folders
  *
@@ -184,7 +193,13 @@ export class Broker implements RequestHandler, ApplyListener {
     this.#options = options;
     this.#supersededCause = supersededCause(options.brokerName);
     const report: ReportEvent = (name, fields) => metrics.event(name, fields);
-    const { mode = 'open', admin = () => null, decoyKey = NO_KEY, signingKey = null, random = null } = options.access ?? {};
+    const {
+      mode = 'open',
+      admin = () => null,
+      decoyKey = NO_KEY,
+      signingKey = null,
+      random = null,
+    } = options.access ?? {};
     const accounts = new Accounts(state.users, admin, decoyKey, signingKey, options.access?.originKeys);
     this.access = new Access(mode, accounts, clock, report);
     const quotas = new QuotaMeters(clock, state.quotas, state.topics);
@@ -194,7 +209,20 @@ export class Broker implements RequestHandler, ApplyListener {
     const knowledge = new UserKnowledge(clock, catchUp, () => options.clusterUsers?.mayLackUsers() === true);
     this.logins = random === null ? null : new Logins(accounts, mode, random, report, knowledge);
     const [leadership, observations] = [new Leadership(), new Observations(clock)];
-    this.#context = { clock, scheduler, signal, replica, state, limits, metrics, deadlines, leadership, quotas, access, observations };
+    this.#context = {
+      clock,
+      scheduler,
+      signal,
+      replica,
+      state,
+      limits,
+      metrics,
+      deadlines,
+      leadership,
+      quotas,
+      access,
+      observations,
+    };
     this.#services = createServices(this.#context, options, accounts, catchUp);
     this.#dispatcher = new Dispatcher(this.#context, this.#services);
     this.#lifecycle = lifecycleOrder(this.#services, this.#context);
@@ -244,7 +272,10 @@ export class Broker implements RequestHandler, ApplyListener {
     return this.ready ? this.#services.schedules.summary() : null;
   }
 
-  /** The controls of consumer groups and the use of their limits; none unless this replica is the ready leader. Turns may pass between them. */
+  /**
+   * The controls of consumer groups and the use of their limits; none unless this replica is the ready leader. Turns
+   * may pass between them.
+   */
   *groupControls(): Generator<ListedControls> {
     for (const group of this.ready ? this.#context.state.controls.groups() : []) {
       const listed = this.#services.controls.describe(group);
@@ -278,8 +309,8 @@ export class Broker implements RequestHandler, ApplyListener {
   }
 
   /**
-   * Keeps this replica from serving, as the command `superseded` does. For the services, a bar is the end of the leadership: from this call
-   * on, they propose nothing.
+   * Keeps this replica from serving, as the command `superseded` does. For the services, a bar is the end of the
+   * leadership: from this call on, they propose nothing.
    * @param cause for clients; null lifts the bar
    */
   bar(cause: string | null): void {
@@ -311,7 +342,7 @@ export class Broker implements RequestHandler, ApplyListener {
     this.#context.deadlines.clear();
   }
 
-  // ---- requests --------------------------------------------------------------------------------------------------------
+  // ---- requests -----------------------------------------------------------------------------------------------------
 
   get offsetShift(): number {
     return this.#context.state.shift.current;
@@ -328,14 +359,24 @@ export class Broker implements RequestHandler, ApplyListener {
     const knows = { series: true, routeVersions: true };
     const { site } = this.#services.archive;
     const ofSite = site && { mayBeReplaced: site.mayBeReplaced };
-    return { ...own, ...knows, ...ofSite, ...brokerTime(this.#context), ...(autoCreateTopics === true && { autoCreateTopics }) };
+    return {
+      ...own,
+      ...knows,
+      ...ofSite,
+      ...brokerTime(this.#context),
+      ...(autoCreateTopics === true && { autoCreateTopics }),
+    };
   }
 
   opened(session: Session, hello: RequestBody<'hello'>): LedgerError | null {
     // Namespaces are not applied here: a client that asks for one would work on the topics outside of it.
     if (hello.namespace !== '')
-      return new LedgerError('BAD_REQUEST', 'hello must have no namespace: write it in front of topic names, like shop%orders');
-    if (!this.#context.quotas.opened(session)) return new LedgerError('QUOTA_EXCEEDED', this.#context.quotas.connectionsCause(session));
+      return new LedgerError(
+        'BAD_REQUEST',
+        'hello must have no namespace: write it in front of topic names, like shop%orders',
+      );
+    if (!this.#context.quotas.opened(session))
+      return new LedgerError('QUOTA_EXCEEDED', this.#context.quotas.connectionsCause(session));
     this.#services.revocation.opened(session);
     this.#services.pops.opened(session);
     return null;
@@ -361,7 +402,7 @@ export class Broker implements RequestHandler, ApplyListener {
     for (const service of this.#lifecycle) service.closed?.(session);
   }
 
-  // ---- applied entries -------------------------------------------------------------------------------------------------
+  // ---- applied entries ----------------------------------------------------------------------------------------------
 
   onBatch(entry: AppliedEntry, error: number, baseOffset: number, logTimeMs: number): void {
     if (error === 0 && baseOffset > DROPPED) this.onPlaced(entry.topicId, entry.queueId);

@@ -21,7 +21,10 @@ export interface ClusterAdminOptions {
 const isReplicaId = (id: number): boolean => Number.isInteger(id) && id >= 1 && id <= MAX_REPLICAS;
 const isPort = (port: number): boolean => Number.isInteger(port) && port >= 1 && port <= 0xffff;
 
-/** Handles operators' requests about this broker group and its replicas. Most of them go to the replica, through AdminHooks. */
+/**
+ * Handles operators' requests about this broker group and its replicas. Most of them go to the replica, through
+ * AdminHooks.
+ */
 export class ClusterAdminService {
   readonly #context: BrokerContext;
   readonly #options: ClusterAdminOptions;
@@ -44,7 +47,9 @@ export class ClusterAdminService {
   history(request: RequestBody<'history'>, session: Session): Answer<'history'> {
     const { access } = this.#context;
     const { group, topic } = request;
-    const isSeen = (group === undefined || access.seesGroup(session, group)) && (topic === undefined || access.seesTopic(session, topic));
+    const isSeen =
+      (group === undefined || access.seesGroup(session, group)) &&
+      (topic === undefined || access.seesTopic(session, topic));
     const found = isSeen ? this.#options.hooks.history?.read(request) : undefined;
     return found ?? { step: 0, values: [] };
   }
@@ -53,7 +58,13 @@ export class ClusterAdminService {
   mark({ mark, forced }: RequestBody<'groupMark'>): Answer<'groupMark'> {
     checkReady(this.#context);
     const event: EventName =
-      mark === 'removed' ? (forced ? 'group remove forced' : 'group remove') : mark === 'drained' ? 'group drain' : 'group open';
+      mark === 'removed'
+        ? forced
+          ? 'group remove forced'
+          : 'group remove'
+        : mark === 'drained'
+          ? 'group drain'
+          : 'group open';
     return change({
       command: { type: 'setSetting', name: 'groupMark', value: GROUP_MARKS.indexOf(mark) },
       logged: [event, { brokerName: this.#options.brokerName }],
@@ -85,7 +96,9 @@ export class ClusterAdminService {
 
   removeReplica({ replicaId }: RequestBody<'raftRemove'>, asking: Asking): Answer<'raftRemove'> {
     if (!isReplicaId(replicaId)) throw new LedgerError('BAD_REQUEST', `give a replica id from 1 to ${MAX_REPLICAS}`);
-    return this.#changeMembers(asking, 'replica remove', { replicaId }, () => this.#options.hooks.removeReplica(replicaId));
+    return this.#changeMembers(asking, 'replica remove', { replicaId }, () =>
+      this.#options.hooks.removeReplica(replicaId),
+    );
   }
 
   /** Logs the request as well as the result, because the change may take minutes and finish under another leader. */

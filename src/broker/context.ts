@@ -28,8 +28,9 @@ export interface BrokerContext {
 }
 
 /**
- * Reports whether this replica leads, and whether it is ready. It is ready once it has applied an entry of its own term: then its state
- * includes everything that earlier leaders acknowledged (Raft paper, section 8). Before that, committed topics or owners may be missing.
+ * Reports whether this replica leads, and whether it is ready. It is ready once it has applied an entry of its own
+ * term: then its state includes everything that earlier leaders acknowledged (Raft paper, section 8). Before that,
+ * committed topics or owners may be missing.
  *
  * A leader is not ready either while it is barred, because another site may serve its group (src/standby).
  */

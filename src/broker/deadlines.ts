@@ -1,6 +1,8 @@
 import type { Clock, Timer } from '../io/clock.ts';
 
-/** A deadline that answers a request or proposes an entry takes 5 to 10 µs, and 100,000 can be due at the same moment. */
+/**
+ * A deadline that answers a request or proposes an entry takes 5 to 10 µs, and 100,000 can be due at the same moment.
+ */
 const MAX_DUE_PER_TURN = 400;
 
 /** Something that is due at a certain time. It can be in only one Deadlines at a time. */
@@ -16,8 +18,8 @@ export interface Deadline {
 }
 
 /**
- * Many deadlines that share one timer. Each deadline knows its index in the binary heap, so that it can be removed without a search.
- * 10,000 parked pulls cost one armed timer, and no work while nothing happens.
+ * Many deadlines that share one timer. Each deadline knows its index in the binary heap, so that it can be removed
+ * without a search. 10,000 parked pulls cost one armed timer, and no work while nothing happens.
  */
 export class Deadlines {
   readonly #clock: Clock;

@@ -4,9 +4,9 @@ import type { Lifecycle } from './lifecycle.ts';
 import type { Session } from './session.ts';
 
 /**
- * Lists that wait to be answered. A leader confirms many reads together, and must not begin all their answers in one turn. A session that
- * is congested or has no capacity waits, so it has at most one large answer under way. The waiting lists are bounded by the requests that
- * a connection may have open.
+ * Lists that wait to be answered. A leader confirms many reads together, and must not begin all their answers in one
+ * turn. A session that is congested or has no capacity waits, so it has at most one large answer under way. The waiting
+ * lists are bounded by the requests that a connection may have open.
  */
 export class ListQueue implements Lifecycle {
   readonly #scheduler: Scheduler;
@@ -29,8 +29,9 @@ export class ListQueue implements Lifecycle {
   }
 
   /**
-   * Call it during an answer that is large and reads the disk. These are built one at a time, but take no capacity meanwhile: a slow disk
-   * would delay the assignments of all groups. The session's further lists wait, so sessions rotate.
+   * Call it during an answer that is large and reads the disk. These are built one at a time, but take no capacity
+   * meanwhile: a slow disk would delay the assignments of all groups. The session's further lists wait, so sessions
+   * rotate.
    * @param answer must not reject
    */
   readSingly(session: Session, answer: () => Promise<void>): void {

@@ -10,13 +10,13 @@ import type { Routing } from '../routing/routing.ts';
 import type { StoredResult } from './state/stored-result.ts';
 
 /**
- * The ConsumeQueues of this replica, as the state machine uses them (implemented in src/log/indexes/consume-queues.ts). Derived data: no decision
- * depends on it.
+ * The ConsumeQueues of this replica, as the state machine uses them (implemented in src/log/indexes/consume-queues.ts).
+ * Derived data: no decision depends on it.
  */
 export interface QueueStore {
   /**
-   * Opens the queue's index, creating it if missing; returns the same object while it is open. Discards an index under this name that
-   * belongs to another topic id.
+   * Opens the queue's index, creating it if missing; returns the same object while it is open. Discards an index under
+   * this name that belongs to another topic id.
    */
   queue(topic: string, topicId: number, queueId: number): ConsumeQueue;
   /** Deletes the files of a topic that no longer exists. */
@@ -33,7 +33,9 @@ export interface OwnRoutes extends Routing {
    * @param floor first token since the group was recovered: even an equal record with a lower one is replaced
    */
   publishTopic(record: TopicRecord, logIndex: number, floor?: number): void;
-  /** The leader has applied an operator's mark of the group. Its processes may be stopped next, so gossip must not wait. */
+  /**
+   * The leader has applied an operator's mark of the group. Its processes may be stopped next, so gossip must not wait.
+   */
   markChanged?(): void;
   /** An operator has given up another broker group, which leaves the routes while all its members are dead. */
   dropGroup?(brokerName: string): void;
@@ -50,27 +52,35 @@ export interface KeyHits {
 /** Maps message ids and keys to entry positions, and entries to the references that deliver them. Derived data. */
 export interface MessageIdIndex {
   /**
-   * Called at apply: the batch whose entry is at `position` holds `count` messages. Their ids have this high half (8 raw bytes; a view,
-   * so copy it) and the low halves idLow…idLow + count − 1.
+   * Called at apply: the batch whose entry is at `position` holds `count` messages. Their ids have this high half (8
+   * raw bytes; a view, so copy it) and the low halves idLow…idLow + count − 1.
    */
   putIds(idHigh: Uint8Array, idLow: number, count: number, position: number, logTimeMs: number): void;
   /** Positions of entries that may hold the id, newest first. The caller reads and verifies them. */
   findId(idHigh: Uint8Array, idLow: number): readonly number[] | Promise<readonly number[]>;
   /**
-   * Called at apply: messages of the batch whose entry is at `position` have keys with these hashes. The caller reuses the list after the
-   * call.
+   * Called at apply: messages of the batch whose entry is at `position` have keys with these hashes. The caller reuses
+   * the list after the call.
    */
   putKeys(topicId: number, keyHashes: readonly number[], position: number, logTimeMs: number): void;
   /**
-   * Searches entries before `beforePosition` within a range of log time, both ends included. Returns at most `max` positions, and fewer
-   * when the search would take too long. Rejects with LedgerError INTERNAL.
+   * Searches entries before `beforePosition` within a range of log time, both ends included. Returns at most `max`
+   * positions, and fewer when the search would take too long. Rejects with LedgerError INTERNAL.
    */
   findKey(
     topicId: number,
     keyHash: number,
-    range: { readonly fromTimeMs: number; readonly toTimeMs: number; readonly beforePosition: number; readonly max: number },
+    range: {
+      readonly fromTimeMs: number;
+      readonly toTimeMs: number;
+      readonly beforePosition: number;
+      readonly max: number;
+    },
   ): KeyHits | Promise<KeyHits>;
-  /** Called at apply: the reference at `referencePosition` placed messages of the batch whose entry is at `position` in a queue. */
+  /**
+   * Called at apply: the reference at `referencePosition` placed messages of the batch whose entry is at `position` in
+   * a queue.
+   */
   putReference(position: number, referencePosition: number, logTimeMs: number): void;
   /** Positions of references that may point at that entry, oldest first. */
   findReferences(position: number, max: number): readonly number[] | Promise<readonly number[]>;
@@ -87,11 +97,14 @@ export interface AdminHooks {
   /** Missing: this replica has no history. */
   readonly history?: HistorySource | undefined;
   raftStatus(): RaftStatus;
-  /** Transfers leadership to `target` (0 = the best follower). Resolves when this replica no longer leads; rejects with LedgerError. */
+  /**
+   * Transfers leadership to `target` (0 = the best follower). Resolves when this replica no longer leads; rejects with
+   * LedgerError.
+   */
   transfer(target: number): Promise<void>;
   /**
-   * Resolves when the replica has caught up and votes; at once if a voter has that address already. Rejects with LedgerError NOT_LEADER,
-   * or BAD_REQUEST with a text.
+   * Resolves when the replica has caught up and votes; at once if a voter has that address already. Rejects with
+   * LedgerError NOT_LEADER, or BAD_REQUEST with a text.
    * @param member the new replica; `port` is its client port
    */
   addReplica(member: { replicaId: number; host: string; port: number }): Promise<void>;
@@ -101,8 +114,8 @@ export interface AdminHooks {
 }
 
 /**
- * Counters and histograms that the broker updates. The composition root binds them to the process's metrics, so that no labels are built
- * per message.
+ * Counters and histograms that the broker updates. The composition root binds them to the process's metrics, so that no
+ * labels are built per message.
  */
 export interface BrokerMetrics {
   messagesIn(topic: string, messages: number, bytes: number): void;
@@ -125,7 +138,10 @@ export interface BrokerMetrics {
   coldReadBytes(bytes: number): void;
   /** Stored bytes failed their checksum on a read, and were not served. */
   damagedRead(position: number): void;
-  /** Time from the arrival of a send's frame to its response, ms; once per request. `error`: that of the first failed part, 0 = none. */
+  /**
+   * Time from the arrival of a send's frame to its response, ms; once per request. `error`: that of the first failed
+   * part, 0 = none.
+   */
   sendLatencyMs(ms: number, error: number): void;
   /** Time from the arrival of a pull to its response, ms. `parked`: the request was a long poll. */
   pullLatencyMs(ms: number, parked: boolean): void;
@@ -143,7 +159,8 @@ export interface BrokerMetrics {
   delayedDelivered(messages: number, lateMs: number): void;
   /**
    * Messages began to wait for their due time (on the leader).
-   * @param askedDelayMs the delay that the producer asked for; null for messages that wait for another reason, such as retries
+   * @param askedDelayMs the delay that the producer asked for; null for messages that wait for another reason, such as
+   * retries
    */
   timersEnqueued(topic: string, messages: number, askedDelayMs: number | null): void;
   /** Waiting messages were placed in their queue (on the leader). */
@@ -184,8 +201,8 @@ export const NO_METRICS: BrokerMetrics = {
 };
 
 /**
- * Events of apply() for the services of this replica, in log order. Scalars only, so that a batch without a waiting request allocates
- * nothing. `error` is a number from protocol/errors.ts, 0 = success.
+ * Events of apply() for the services of this replica, in log order. Scalars only, so that a batch without a waiting
+ * request allocates nothing. `error` is a number from protocol/errors.ts, 0 = success.
  */
 export interface ApplyListener {
   /** `baseOffset` is −1 for a batch that is not placed yet, and DROPPED or lower if its guard has dropped messages. */
@@ -193,8 +210,8 @@ export interface ApplyListener {
   /** A message that was stored earlier was placed in a queue. */
   onPlaced(topicId: number, queueId: number): void;
   /**
-   * `result`: the command's own results, in its order (errors of offset commits and releases, the offset before a reset), else empty.
-   * `before`: the answer of an earlier attempt of the same request; this attempt changed nothing.
+   * `result`: the command's own results, in its order (errors of offset commits and releases, the offset before a
+   * reset), else empty. `before`: the answer of an earlier attempt of the same request; this attempt changed nothing.
    */
   onCommand(index: number, error: number, result: readonly number[], before: StoredResult | null): void;
   /** An old batch was copied to the end of the log. @param position of the copy's entry header */
@@ -202,7 +219,8 @@ export interface ApplyListener {
   /** Members, owners or targets of a group changed. */
   onGroupChanged(group: string): void;
   /**
-   * A topic was created or changed, or this group no longer has it: it was deleted, or has no queues here. Its waiters are answered then.
+   * A topic was created or changed, or this group no longer has it: it was deleted, or has no queues here. Its waiters
+   * are answered then.
    */
   onTopicChanged(record: TopicRecord, topicId: number, index: number): void;
   onNoop(term: number): void;

@@ -156,7 +156,12 @@ export interface Services {
   readonly users: UserService;
 }
 
-export function createServices(context: BrokerContext, options: ServiceOptions, accounts: Accounts, catchUp: FirstCatchUp): Services {
+export function createServices(
+  context: BrokerContext,
+  options: ServiceOptions,
+  accounts: Accounts,
+  catchUp: FirstCatchUp,
+): Services {
   const { scheduler, state, access, leadership } = context;
   const { brokerName, ids, clusterTopics, clusterMemory, clusterUsers, hints, leaderNotes = NO_LEADER_NOTES } = options;
   const disks = new DiskGuard(context, options.diskWatermark ?? null);
@@ -179,7 +184,17 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
     () => disks.sendRefusal,
     (queue, index, batch, isGuarded) => pops.batchProposed(queue, index, batch, isGuarded),
   );
-  const jobParts = { context, commands, reader, entries, ids, delays, pops, hints, refusesSends: () => disks.refusesSends };
+  const jobParts = {
+    context,
+    commands,
+    reader,
+    entries,
+    ids,
+    delays,
+    pops,
+    hints,
+    refusesSends: () => disks.refusesSends,
+  };
   const ofJobs = createJobs(jobParts, produce, retryCounts, leaderNotes, outlook);
   return {
     commands,
@@ -200,9 +215,14 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
     locks: new LockService(context, commands),
     scheduleRunner: new ScheduleRunner(context, commands, outlook, (...job) => ofJobs.formerHomes.hasEnded(...job)),
     settings: new ConfiguredSettings(context, commands, options.settings ?? {}, options.delayLevelsMs ?? null),
-    featureLevel: new FeatureLevelRaiser(context, commands, options.featureLevel ?? { announcedLevel: () => 0, autoRaise: false }),
+    featureLevel: new FeatureLevelRaiser(
+      context,
+      commands,
+      options.featureLevel ?? { announcedLevel: () => 0, autoRaise: false },
+    ),
     foreignTopics: clusterMemory === undefined ? null : new ForeignTopicRecorder(context, commands, clusterMemory),
-    topicReconciler: clusterTopics === undefined ? null : new TopicReconciler(context, commands, clusterTopics, brokerName),
+    topicReconciler:
+      clusterTopics === undefined ? null : new TopicReconciler(context, commands, clusterTopics, brokerName),
     userReconciler: clusterUsers === undefined ? null : new UserReconciler(context, commands, clusterUsers, catchUp),
     topics: new TopicService(context, commands, options),
     cluster: new ClusterAdminService(context, options),
@@ -229,7 +249,14 @@ export function createServices(context: BrokerContext, options: ServiceOptions, 
 
 function createGroupAdmin(
   context: BrokerContext,
-  { commands, groups, lists, pops, pulls, retryCounts }: Pick<Services, 'commands' | 'groups' | 'lists' | 'pops' | 'pulls' | 'retryCounts'>,
+  {
+    commands,
+    groups,
+    lists,
+    pops,
+    pulls,
+    retryCounts,
+  }: Pick<Services, 'commands' | 'groups' | 'lists' | 'pops' | 'pulls' | 'retryCounts'>,
   leaderNotes: LeaderNotePort,
 ): Pick<Services, 'controlChanges' | 'controls' | 'groupAdmin' | 'groupRemoval' | 'sealWaits'> {
   const wakePulls = (group: string): void => pulls.waiters.wakeIf(({ request }) => request.group === group);
@@ -260,11 +287,20 @@ function createJobs(
   retryCounts: RetryCounts,
   leaderNotes: LeaderNotePort,
   outlook: Outlook,
-): Pick<Services, 'formerHomes' | 'schedules' | 'moves' | 'jobs' | 'sends' | 'delayedCounts' | 'jobLists' | 'jobHealth'> {
+): Pick<
+  Services,
+  'formerHomes' | 'schedules' | 'moves' | 'jobs' | 'sends' | 'delayedCounts' | 'jobLists' | 'jobHealth'
+> {
   const { context, commands, reader, pops } = parts;
   const jobs = new JobService(parts);
   const delayedCounts = new DelayedCounts(context, reader);
-  const jobLists = new JobListService({ ...parts, delayedCounts, retryCounts, notes: jobs.notes, sleepers: jobs.flows.sleepers });
+  const jobLists = new JobListService({
+    ...parts,
+    delayedCounts,
+    retryCounts,
+    notes: jobs.notes,
+    sleepers: jobs.flows.sleepers,
+  });
   const formerHomes = new FormerHomes({ context, commands, leaderNotes, hasEnded: (...job) => jobs.hasEnded(...job) });
   const sends = new UniqueSends(context, commands, produce, formerHomes);
   const stuckSchedules = new StuckSchedules(context, outlook, (...job) => formerHomes.hasEnded(...job));
@@ -284,8 +320,21 @@ function createRetention(
   const expiry = new BacklogExpiry(context, commands, reader);
   const costs = { backlogCosts: new CopyCosts(context, references), trimCosts: new TrimCosts(context, references) };
   const results = new ResultPacker({ context, commands, disks, entries, ids });
-  const retention = new RetentionService(context, { commands, disks, expiry, ...costs, relocation, results, archive: archive ?? null });
-  return { relocation, resultPacker: results, retention, backlogWatch: new BacklogWatch(context, disks, costs.backlogCosts) };
+  const retention = new RetentionService(context, {
+    commands,
+    disks,
+    expiry,
+    ...costs,
+    relocation,
+    results,
+    archive: archive ?? null,
+  });
+  return {
+    relocation,
+    resultPacker: results,
+    retention,
+    backlogWatch: new BacklogWatch(context, disks, costs.backlogCosts),
+  };
 }
 
 /** The services that have life-cycle methods, in the order in which they get each event. */
@@ -303,8 +352,8 @@ export function lifecycleOrder(services: Services, context: BrokerContext): read
     services.settings,
     services.produce,
     services.commits,
-    // Before the groups, or a joining member would get its assignment twice. When a leadership ends, the callbacks of the failed
-    // commands run here, so the services below also clear what their callbacks have scheduled.
+    // Before the groups, or a joining member would get its assignment twice. When a leadership ends, the callbacks of
+    // the failed commands run here, so the services below also clear what their callbacks have scheduled.
     services.commands,
     services.groups,
     services.locks,

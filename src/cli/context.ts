@@ -15,9 +15,15 @@ export interface Context {
   readonly stdin: NodeJS.ReadableStream;
   /** Exit code of a command that ends without an exception; a command changes it if it was not successful. */
   exit: Exit;
-  /** Set by a command whose main purpose is not its output: it continues when the reader of stdout closes the pipe (`… | head`). */
+  /**
+   * Set by a command whose main purpose is not its output: it continues when the reader of stdout closes the pipe
+   * (`… | head`).
+   */
   outlivesReader?: boolean;
-  /** Set by a long-running server command: a paused terminal (Ctrl-S) or a slow reader must not block it, so it drops lines instead. */
+  /**
+   * Set by a long-running server command: a paused terminal (Ctrl-S) or a slow reader must not block it, so it drops
+   * lines instead.
+   */
   neverWaits?: boolean;
   /** A broker has answered the command. */
   hasConnected?: boolean;
@@ -43,7 +49,10 @@ export class NoBrokerError extends CommandError {
   /** What answers there instead of a broker, or why a broker was not accepted, by address. */
   readonly mistakes: readonly string[];
   constructor(endpoints: readonly string[], mistakes: readonly string[] = []) {
-    super(Exit.unreachable, `no broker answers at ${endpoints.join(', ')}${mistakes.length === 0 ? '' : ` (${mistakes.join('; ')})`}`);
+    super(
+      Exit.unreachable,
+      `no broker answers at ${endpoints.join(', ')}${mistakes.length === 0 ? '' : ` (${mistakes.join('; ')})`}`,
+    );
     this.endpoints = endpoints;
     this.mistakes = mistakes;
   }
@@ -74,17 +83,20 @@ export function exitOf(error: unknown): Exit {
     case 'OUTCOME_UNKNOWN':
       return Exit.timedOut;
     case 'RETRIES_EXHAUSTED':
-      if (error.causes.length > 0 && error.causes.every((cause) => exitOf(cause) === Exit.unreachable)) return Exit.unreachable;
+      if (error.causes.length > 0 && error.causes.every((cause) => exitOf(cause) === Exit.unreachable))
+        return Exit.unreachable;
       // No broker rejected the request: there was no leader until the delivery deadline.
-      return error.causes.every(({ retry }) => retry === 'redirect' || retry === 'unknown') ? Exit.timedOut : Exit.failed;
+      return error.causes.every(({ retry }) => retry === 'redirect' || retry === 'unknown')
+        ? Exit.timedOut
+        : Exit.failed;
     default:
       return Exit.failed;
   }
 }
 
 /**
- * How to call the program here, for advice that can be copied into a shell: by the npm script in a checkout, by npx if it is a dependency
- * of the current project, otherwise by its name.
+ * How to call the program here, for advice that can be copied into a shell: by the npm script in a checkout, by npx if
+ * it is a dependency of the current project, otherwise by its name.
  */
 export function programName({ env }: Context, file = import.meta.filename, directory = process.cwd()): string {
   const isStartedByNpm = env['npm_lifecycle_event'] !== undefined;

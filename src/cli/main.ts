@@ -5,11 +5,14 @@ import { type Context, Exit } from './context.ts';
 const OLDEST_NODE = 24;
 // Older releases fail at the first import or at `await using`, with an unclear message.
 if (Number.parseInt(process.versions.node, 10) < OLDEST_NODE) {
-  process.stderr.write(`ledgermq: needs Node ${OLDEST_NODE} or newer, this is ${process.versions.node} (${process.execPath})\n`);
+  process.stderr.write(
+    `ledgermq: needs Node ${OLDEST_NODE} or newer, this is ${process.versions.node} (${process.execPath})\n`,
+  );
   process.exit(Exit.failed);
 }
 
-// Caches compiled code in the temporary directory, which halves the start time of a checkout. Import everything else after this line.
+// Caches compiled code in the temporary directory, which halves the start time of a checkout. Import everything else
+// after this line.
 nodeModule.enableCompileCache();
 
 const context: Context = {
@@ -37,7 +40,10 @@ process.on('unhandledRejection', (reason) => {
   process.exit(Exit.failed);
 });
 
-/** Ends the process if open resources keep it alive after the command has finished, but not before all output is written. */
+/**
+ * Ends the process if open resources keep it alive after the command has finished, but not before all output is
+ * written.
+ */
 function endSoon(): void {
   setTimeout(() => {
     if (process.stdout.writableLength > 0) {

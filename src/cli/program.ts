@@ -188,8 +188,8 @@ function whenChosen(command: Command, chosen: (command: Command) => void): void 
 }
 
 /**
- * Warns of unknown variables: a misspelt LEDGERMQ_ENDPOINT sends a command to another cluster, a misspelt setting has no effect. Also warns
- * of a password that other users can read.
+ * Warns of unknown variables: a misspelt LEDGERMQ_ENDPOINT sends a command to another cluster, a misspelt setting has
+ * no effect. Also warns of a password that other users can read.
  */
 async function warnOfVariables(context: Context): Promise<void> {
   if (!Object.keys(context.env).some((name) => /^LEDGERMQ_(?!(ENDPOINT|CONTEXT|CA_FILE)$)/i.test(name))) return;
@@ -229,7 +229,10 @@ export async function run(typed: readonly string[], context: Context): Promise<n
     }
 
     const names = args.filter((argument) => Object.hasOwn(COMMANDS, argument)).slice(0, 1);
-    const program = await createProgram(context, COMMANDS[names[0] ?? '']?.needsAll === true ? Object.keys(COMMANDS) : names);
+    const program = await createProgram(
+      context,
+      COMMANDS[names[0] ?? '']?.needsAll === true ? Object.keys(COMMANDS) : names,
+    );
     if (hasUnexpandedVariable(context)) (await import('./input/typed-variables.ts')).cleanVariables(context);
     // A broker writes these warnings to its log.
     if (!names.includes('broker')) await warnOfVariables(context);

@@ -1,8 +1,8 @@
 /** Messages that use less than this fraction of the memory that they keep alive are copied out of it. */
 const SPARSE = 0.5;
 /**
- * The fraction to use when a memory bound is reached. It copies a little more than necessary, so that the next finished message does not
- * reach the bound again.
+ * The fraction to use when a memory bound is reached. It copies a little more than necessary, so that the next finished
+ * message does not reach the bound again.
  */
 const TIDY_SPARSE = 0.75;
 
@@ -31,15 +31,21 @@ export class Arrival {
 }
 
 /**
- * Copies a small answer into memory of its own. It is a view of everything that its socket had read, up to 64 KiB, and would keep all of
- * that alive.
+ * Copies a small answer into memory of its own. It is a view of everything that its socket had read, up to 64 KiB, and
+ * would keep all of that alive.
  */
 export function compact(raw: Uint8Array): Uint8Array {
   return raw.length < raw.buffer.byteLength * SPARSE ? new Uint8Array(raw) : raw;
 }
 
-/** For messages that may be kept for long: copies each into memory of its own if together they are a small part of the received bytes. */
-export function detachFew(messages: readonly { readonly sizeBytes: number; detach(): void }[], arrivedBytes: number): void {
+/**
+ * For messages that may be kept for long: copies each into memory of its own if together they are a small part of the
+ * received bytes.
+ */
+export function detachFew(
+  messages: readonly { readonly sizeBytes: number; detach(): void }[],
+  arrivedBytes: number,
+): void {
   let messageBytes = 0;
   for (const { sizeBytes } of messages) messageBytes += sizeBytes;
   if (messageBytes < arrivedBytes * SPARSE) for (const message of messages) message.detach();

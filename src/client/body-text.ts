@@ -29,7 +29,8 @@ export function bodyText(body: Uint8Array, declared: string | undefined): string
 
 /**
  * For readers that can fall back to the bytes, and so need not replace any.
- * @param isCut the bytes may end within a character @returns null if there is no charset, or the bytes are no text in it
+ * @param isCut the bytes may end within a character
+ * @returns null if there is no charset, or the bytes are no text in it
  */
 export function declaredText(bytes: Uint8Array, charset: string | undefined, isCut = false): string | null {
   if (charset === undefined) return null;

@@ -1,12 +1,16 @@
-/** Sizes of pooled buffers. Smaller requests get a buffer of the smallest size. Larger frames are rare and are not pooled. */
+/**
+ * Sizes of pooled buffers. Smaller requests get a buffer of the smallest size. Larger frames are rare and are not
+ * pooled.
+ */
 const SMALLEST_BYTES = 8 * 1024;
 const LARGEST_BYTES = 1024 * 1024;
 /** Maximum size of all idle buffers; further ones are left to the garbage collector. */
 const MAX_IDLE_BYTES = 16 * 1024 * 1024;
 
 /**
- * Reuses the memory of batches and frames after their answers have arrived. Each buffer is allocated outside of the heap, and V8 reacts to
- * such allocations with collections of the whole heap: at 200 MB/s four per second, which took a tenth of the producer's time.
+ * Reuses the memory of batches and frames after their answers have arrived. Each buffer is allocated outside of the
+ * heap, and V8 reacts to such allocations with collections of the whole heap: at 200 MB/s four per second, which took a
+ * tenth of the producer's time.
  */
 export class BufferPool {
   /** Idle buffers by size class i; each has SMALLEST_BYTES · 2^i bytes. */

@@ -39,14 +39,16 @@ export function waitedFor<A extends unknown[], R>(
   };
 }
 
-/** Runs `work` as if it was not called inside a callback, so that each close() in it waits until everything is closed. */
+/**
+ * Runs `work` as if it was not called inside a callback, so that each close() in it waits until everything is closed.
+ */
 export function outsideCallbacks<R>(work: () => R): R {
   return current.run(null, work);
 }
 
 /**
- * Returns the promise that close() gives to its caller. A callback that waited for the complete close would wait for itself. It gets a
- * resolved promise instead; its message is finished and committed after it has returned.
+ * Returns the promise that close() gives to its caller. A callback that waited for the complete close would wait for
+ * itself. It gets a resolved promise instead; its message is finished and committed after it has returned.
  * @param closed the client, consumer or producer that is closing
  */
 export function closingFor(closed: object, closing: Promise<void>): Promise<void> {

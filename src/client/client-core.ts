@@ -30,17 +30,23 @@ export interface LeaderRequestOptions {
   /** An error that is not retried, although another attempt might help: the caller knows that it would not. */
   readonly final?: ErrorCode;
   /**
-   * Asked each time that `timeoutMs` has passed. true: the request gets that time again. An unanswered attempt stays open then: repeating it
-   * would add to the load of a slow leader, whose answers would all come too late.
+   * Asked each time that `timeoutMs` has passed. true: the request gets that time again. An unanswered attempt stays
+   * open then: repeating it would add to the load of a slow leader, whose answers would all come too late.
    */
   readonly goesOn?: () => boolean;
-  /** Runs in the background after a failure, and must not reject. Until it ends, brokers remember their answer for this key. */
+  /**
+   * Runs in the background after a failure, and must not reject. Until it ends, brokers remember their answer for this
+   * key.
+   */
   readonly followUp?: (error: LedgerError, key: RequestKey) => Promise<void>;
   /** For a followUp that repeats the request. */
   readonly key?: RequestKey;
 }
 
-/** Sends requests as promises and retries them at the current leader. Shared by consumers, transaction producers and the admin API. */
+/**
+ * Sends requests as promises and retries them at the current leader. Shared by consumers, transaction producers and the
+ * admin API.
+ */
 export class ClientCore {
   readonly io: ClientIo;
   readonly router: Router;
@@ -49,12 +55,15 @@ export class ClientCore {
   readonly requestTimeoutMs: number;
   readonly tracing: Tracing | null;
   readonly warnings: Warnings;
-  /** Called with each consumer and transaction producer that has closed, so that the client drops its reference to it. */
+  /**
+   * Called with each consumer and transaction producer that has closed, so that the client drops its reference to it.
+   */
   onClosed: (closed: object) => void = () => undefined;
   /** Called with the name of each topic and consumer group that this client has deleted. */
   onDeleted: (name: string) => void = () => undefined;
   /** Sends the reply to a request, with its reserved properties. Set by LedgerClient, which has the producers. */
-  sendReply: (reply: Message, properties: PropertyList) => Promise<unknown> = () => Promise.reject(new LedgerError('CLOSED'));
+  sendReply: (reply: Message, properties: PropertyList) => Promise<unknown> = () =>
+    Promise.reject(new LedgerError('CLOSED'));
   readonly #sleeps: Sleeps;
   readonly #keys: RequestKeys;
 
@@ -83,7 +92,10 @@ export class ClientCore {
     return this.#sleeps.sleep(delayMs);
   }
 
-  /** Closes all connections, and ends all waits between retries, so that no timer of a closed client keeps the process alive. */
+  /**
+   * Closes all connections, and ends all waits between retries, so that no timer of a closed client keeps the process
+   * alive.
+   */
   close(): void {
     this.#sleeps.close();
     this.router.close();
@@ -98,7 +110,12 @@ export class ClientCore {
     });
   }
 
-  /** One attempt at one broker. @param sent record batches, for a send @param key the same for each attempt @throws LedgerError */
+  /**
+   * One attempt at one broker.
+   * @param sent record batches, for a send
+   * @param key the same for each attempt
+   * @throws LedgerError
+   */
   ask<O extends RequestOp>(
     link: Link,
     op: O,
@@ -117,8 +134,9 @@ export class ClientCore {
   }
 
   /**
-   * Sends a request to the leader of a broker group and retries until `timeoutMs` while no leader has answered. All attempts carry the same
-   * key, so that the broker executes the request only once. Operations without a key are safe to repeat.
+   * Sends a request to the leader of a broker group and retries until `timeoutMs` while no leader has answered. All
+   * attempts carry the same key, so that the broker executes the request only once. Operations without a key are safe
+   * to repeat.
    * @throws LedgerError the error of the leader, or the last failure after `timeoutMs`
    */
   async askLeader<O extends RequestOp>(
@@ -181,14 +199,15 @@ export class ClientCore {
         }
       }
       this.router.suspect();
-      if (stale) await this.router.otherTerm(brokerName, term, Math.min(deadlineAt - clock.monotonicMs(), ROUTE_WAIT_MS));
+      if (stale)
+        await this.router.otherTerm(brokerName, term, Math.min(deadlineAt - clock.monotonicMs(), ROUTE_WAIT_MS));
       else await this.sleep(Math.min(leftMs, Math.max(1, backoffMs(REDIRECT_BACKOFF, attempt, random))));
     }
   }
 
   /**
-   * Waits for the answer of a leader until another one is connected. A frozen leader never answers, and its connection stays open for
-   * seconds after the election.
+   * Waits for the answer of a leader until another one is connected. A frozen leader never answers, and its connection
+   * stays open for seconds after the election.
    * @throws LedgerError NOT_LEADER once another replica leads
    */
   #whileLeading<T>(brokerName: string, link: Link, answer: Promise<T>): Promise<T> {
@@ -197,7 +216,9 @@ export class ClientCore {
         const leader = this.router.leader(brokerName);
         if (leader === null || leader === link || !leader.ready) return;
         forget();
-        reject(new LedgerError('NOT_LEADER', `${link.endpoint} did not answer before another replica became the leader`));
+        reject(
+          new LedgerError('NOT_LEADER', `${link.endpoint} did not answer before another replica became the leader`),
+        );
       });
       answer.finally(forget).then(resolve, reject);
     });
@@ -208,7 +229,12 @@ export class ClientCore {
    * @param endpoint an address from the routes
    * @throws LedgerError NO_ROUTE if it cannot be reached
    */
-  async askReplica<O extends RequestOp>(endpoint: string, op: O, body: Requests[O], timeoutMs = this.requestTimeoutMs): Promise<Reply<O>> {
+  async askReplica<O extends RequestOp>(
+    endpoint: string,
+    op: O,
+    body: Requests[O],
+    timeoutMs = this.requestTimeoutMs,
+  ): Promise<Reply<O>> {
     checkRequest(op, body);
     const link = await this.connections.settled(endpoint, Math.min(timeoutMs, this.requestTimeoutMs));
     if (!link.ready) throw this.router.unreachable('the replica does not answer', [link]);
@@ -229,15 +255,18 @@ export class ClientCore {
   }
 }
 
-/** The last attempt may get too little time for an answer. Its error must not hide why the broker refused the one before. */
+/**
+ * The last attempt may get too little time for an answer. Its error must not hide why the broker refused the one
+ * before.
+ */
 function withEarlier(error: LedgerError, earlier: LedgerError | null): LedgerError {
   if (error.code !== 'DEADLINE_EXCEEDED' || earlier === null || earlier.retry === 'unknown') return error;
   return new LedgerError(error.code, `${error.detail}; before that: ${earlier.message}`, [earlier]);
 }
 
 /**
- * Shortens the long poll of a retried request to the time that its caller still waits. A pop that was answered later would hide messages
- * from all consumers without delivering them.
+ * Shortens the long poll of a retried request to the time that its caller still waits. A pop that was answered later
+ * would hide messages from all consumers without delivering them.
  */
 function withWaitLimit<B extends object>(body: B, leftMs: number): B {
   if (!('waitMs' in body)) return body;
@@ -245,7 +274,8 @@ function withWaitLimit<B extends object>(body: B, leftMs: number): B {
 }
 
 /**
- * Errors that are retried. OUTCOME_UNKNOWN: the leader changed while a command was pending; the next leader knows whether it was applied.
+ * Errors that are retried. OUTCOME_UNKNOWN: the leader changed while a command was pending; the next leader knows
+ * whether it was applied.
  */
 const AGAIN: ReadonlySet<string> = new Set(['CONNECTION_LOST', 'DEADLINE_EXCEEDED', 'OUTCOME_UNKNOWN', 'TOO_MANY']);
 

@@ -18,8 +18,8 @@ export interface ConnectionsOptions {
 const DIRECT: ConnectionsOptions = { usesTls: false, seeds: [], relay: 'never', warn: () => undefined };
 
 /**
- * The links of the client, one in use for each broker address. Their number is bounded by the size of the cluster, since addresses come only
- * from the seeds and from routes.
+ * The links of the client, one in use for each broker address. Their number is bounded by the size of the cluster,
+ * since addresses come only from the seeds and from routes.
  */
 export class Connections {
   readonly #options: ConnectionsOptions;
@@ -146,5 +146,9 @@ export class Connections {
 /** Most clusters have the default name. Brokers of earlier releases can be told apart only by it. */
 function areOfOneCluster(a: Greeting, b: Greeting): boolean {
   if (a.clusterId !== b.clusterId) return false;
-  return a.knownBrokers === undefined || b.knownBrokers === undefined || a.knownBrokers.some((one) => b.knownBrokers?.includes(one));
+  return (
+    a.knownBrokers === undefined ||
+    b.knownBrokers === undefined ||
+    a.knownBrokers.some((one) => b.knownBrokers?.includes(one))
+  );
 }

@@ -6,16 +6,19 @@ const LATE_MS = 100;
 const CATCH_UP_MS = 200;
 
 /**
- * A timer for a deadline whose answer may already be waiting. An event loop runs timers before it reads sockets, so after a pause of the
- * process, as between two calls of a serverless function, a plain timer would report a silence that never was. This one calls back after
- * the sockets were read.
+ * A timer for a deadline whose answer may already be waiting. An event loop runs timers before it reads sockets, so
+ * after a pause of the process, as between two calls of a serverless function, a plain timer would report a silence
+ * that never was. This one calls back after the sockets were read.
  */
 export class DeadlineTimer {
   readonly #clock: Clock;
   #timer: Timer;
   #isCleared = false;
 
-  /** @param onDue gets a monotonic time. Answers that had arrived by then have been read; later deadlines must not be judged yet */
+  /**
+   * @param onDue gets a monotonic time. Answers that had arrived by then have been read; later deadlines must not be
+   * judged yet
+   */
   constructor(clock: Clock, delayMs: number, onDue: (readUpToMs: number) => void) {
     this.#clock = clock;
     const waitMs = Math.max(0, delayMs);

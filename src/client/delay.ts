@@ -12,7 +12,8 @@ export function deferralOf({ delayTimeLevel, delayMs, deliverAt }: Message): Def
   if (Number(given(delayTimeLevel)) + Number(given(delayMs)) + Number(given(deliverAt)) > 1)
     throw new LedgerError('BAD_DELAY', 'set only one of delayTimeLevel, delayMs and deliverAt');
   if (isPastDelay(delayMs)) return null;
-  if (given(delayTimeLevel)) return deferral(BatchFlag.delayLevel, delayTimeLevel, 'delayTimeLevel', 'a level', 0xffff_ffff);
+  if (given(delayTimeLevel))
+    return deferral(BatchFlag.delayLevel, delayTimeLevel, 'delayTimeLevel', 'a level', 0xffff_ffff);
   if (given(delayMs)) return deferral(BatchFlag.delayMs, delayMs, 'delayMs', 'a number of ms', MAX_SEND_DELAY_MS);
   if (!given(deliverAt)) return null;
   const timeMs = deliverAt instanceof Date ? deliverAt.getTime() : deliverAt;
@@ -30,7 +31,10 @@ const SECONDS = { from: 1e9, to: 1e10 };
 export function warnOfSeconds(warnings: Warnings | undefined, { flag, delay }: Deferral): void {
   if (flag !== BatchFlag.deliverAt || delay < SECONDS.from || delay >= SECONDS.to) return;
   const remedy = 'give a Date, or multiply the seconds by 1000';
-  warnings?.warn('deliverAt in seconds', () => `deliverAt ${delay} is a time in 1970, so the message is delivered at once: ${remedy}`);
+  warnings?.warn(
+    'deliverAt in seconds',
+    () => `deliverAt ${delay} is a time in 1970, so the message is delivered at once: ${remedy}`,
+  );
 }
 
 /** Whether a field is set. null counts as not set, like undefined. */
@@ -40,7 +44,10 @@ const given = <T>(value: T | undefined): value is T => value !== undefined && va
 const DIGITS = /^\d+$/;
 
 function deferral(flag: number, delay: unknown, name: string, what: string, max: number): Deferral | null {
-  const whole = typeof delay === 'number' || (typeof delay === 'string' && DIGITS.test(delay)) ? Math.ceil(Number(delay)) : Number.NaN;
+  const whole =
+    typeof delay === 'number' || (typeof delay === 'string' && DIGITS.test(delay))
+      ? Math.ceil(Number(delay))
+      : Number.NaN;
   if (!(whole >= 0 && whole <= max)) {
     const most = max === MAX_SEND_DELAY_MS ? `${max} (ten years)` : max;
     throw new LedgerError('BAD_DELAY', `${name} must be ${what}, at most ${most}, not ${shown(delay)}`);

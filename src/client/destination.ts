@@ -7,7 +7,10 @@ export type Greeting = ResponseBody<'hello'>;
 
 /** A direct dial that has not succeeded after this time counts as failed, but goes on. */
 const DIRECT_DIAL_MS = 1_000;
-/** A leader whose direct link was lost this long ago may be relayed. In an ordinary failover, another replica leads by then. */
+/**
+ * A leader whose direct link was lost this long ago may be relayed. In an ordinary failover, another replica leads by
+ * then.
+ */
 const LOST_LEADER_MS = 2_000;
 /** Longest wait between two direct dials while a relay works. */
 const RELAYED_REDIAL_MS = 30_000;
@@ -30,10 +33,13 @@ export interface DestinationOwner {
 /**
  * One broker address, and the choice between a direct link and a relayed one.
  *
- * A failed dial does not say whether the replica is down or the network does not lead there. So the rules favour the direct link:
- * - An address that was reached directly once is not relayed, so a failover is the same as without relays. The exception is a leader whose
- *   link has been down for LOST_LEADER_MS: it may run at a new address, while name servers still have the former one.
- * - Otherwise a relayed link is dialled beside the direct one. It is used only if it works while the direct one still fails.
+ * A failed dial does not say whether the replica is down or the network does not lead there. So the rules favour the
+ * direct link:
+ * - An address that was reached directly once is not relayed, so a failover is the same as without relays. The
+ *   exception is a leader whose link has been down for LOST_LEADER_MS: it may run at a new address, while name servers
+ *   still have the former one.
+ * - Otherwise a relayed link is dialled beside the direct one. It is used only if it works while the direct one still
+ *   fails.
  * - The direct link keeps dialling, and replaces the relayed one when it succeeds.
  */
 export class Destination {
@@ -130,7 +136,9 @@ export class Destination {
   }
 
   get #isSettled(): boolean {
-    return this.#isClosed || this.link.ready || (this.#direct?.isRefused !== false && this.#relayed?.isRefused !== false);
+    return (
+      this.#isClosed || this.link.ready || (this.#direct?.isRefused !== false && this.#relayed?.isRefused !== false)
+    );
   }
 
   #directLink(): Link {
@@ -151,7 +159,13 @@ export class Destination {
       this.#refused(link);
     };
     const objection = (greeting: Greeting): string | null => this.#owner.objection(this, greeting);
-    return new Link(this.endpoint, io, options, { ...events, onReady, onLost, onRefused }, { objection, remark: () => this.#remark() });
+    return new Link(
+      this.endpoint,
+      io,
+      options,
+      { ...events, onReady, onLost, onRefused },
+      { objection, remark: () => this.#remark() },
+    );
   }
 
   #relayedLink(): Link {
@@ -181,7 +195,10 @@ export class Destination {
     );
   }
 
-  /** The replica may have started after the last failed dial. @param otherwise called if the current dial has had its time already */
+  /**
+   * The replica may have started after the last failed dial.
+   * @param otherwise called if the current dial has had its time already
+   */
   #dialDirectly(otherwise: () => void): void {
     const leftMs = DIRECT_DIAL_MS - (this.#direct?.dialNow() ?? DIRECT_DIAL_MS);
     if (leftMs > 0) this.#limitDial(leftMs);

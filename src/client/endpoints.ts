@@ -9,10 +9,13 @@ export const USER_VARIABLE = 'LEDGERMQ_USER';
 const PASSWORD_VARIABLE = 'LEDGERMQ_PASSWORD_FILE';
 
 /**
- * Takes options that are not given from environment variables. An empty variable counts as not set. LedgerClient and the command line both
- * use this function, so a new variable works in both.
+ * Takes options that are not given from environment variables. An empty variable counts as not set. LedgerClient and
+ * the command line both use this function, so a new variable works in both.
  */
-export function withEnvironment(options: ClientOptions, env: Readonly<Record<string, string | undefined>>): ClientOptions {
+export function withEnvironment(
+  options: ClientOptions,
+  env: Readonly<Record<string, string | undefined>>,
+): ClientOptions {
   const endpoints = options.endpoints ?? (env[ENDPOINT_VARIABLE] || undefined);
   const credentials = options.credentials ?? credentialsIn(env);
   const relay = options.relay ?? (env[RELAY_VARIABLE] ? RELAY.read(env[RELAY_VARIABLE], RELAY_VARIABLE) : undefined);
@@ -30,7 +33,10 @@ function credentialsIn(env: Readonly<Record<string, string | undefined>>): Clien
   const path = env[PASSWORD_VARIABLE] || undefined;
   if (user === undefined) {
     if (path === undefined) return undefined;
-    throw new LedgerError('BAD_REQUEST', `${PASSWORD_VARIABLE} is set, but ${USER_VARIABLE} is not: set it to the name of the user`);
+    throw new LedgerError(
+      'BAD_REQUEST',
+      `${PASSWORD_VARIABLE} is set, but ${USER_VARIABLE} is not: set it to the name of the user`,
+    );
   }
   if (path === undefined) return { user };
   const read = () => ({ user, password: passwordIn(path) });
@@ -43,7 +49,10 @@ function passwordIn(path: string): string {
   try {
     return readSecretFile(path);
   } catch (error) {
-    throw new LedgerError('BAD_REQUEST', `${PASSWORD_VARIABLE} names a file that cannot be read: ${(error as Error).message}`);
+    throw new LedgerError(
+      'BAD_REQUEST',
+      `${PASSWORD_VARIABLE} names a file that cannot be read: ${(error as Error).message}`,
+    );
   }
 }
 

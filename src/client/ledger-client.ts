@@ -47,8 +47,9 @@ export interface ConnectOptions {
 const CONNECT_OPTIONS = new Shape<ConnectOptions>('options of connect()', { timeoutMs: milliseconds(1) });
 
 /**
- * Connects to a cluster and creates producers, consumers and the admin API. One client for each process is enough: it can have any number
- * of producers and consumers. The constructor does not wait for a connection; the first operation does.
+ * Connects to a cluster and creates producers, consumers and the admin API. One client for each process is enough: it
+ * can have any number of producers and consumers. The constructor does not wait for a connection; the first operation
+ * does.
  */
 export class LedgerClient {
   /** Name of this client: the option `clientId`, or the name of the host with a random part. */
@@ -74,7 +75,10 @@ export class LedgerClient {
   /** @internal For a broker that serves HTTP requests. See openCore(). */
   constructor(options: ClientOptions, agent: string, origin: Origin | undefined);
   constructor(options: ClientOptions = {}, agent: string = AGENT, origin?: Origin) {
-    const events: CoreEvents = { onRefused: () => this.#unreached(), onPush: (link, kind, body) => this.#pushed(link, kind, body) };
+    const events: CoreEvents = {
+      onRefused: () => this.#unreached(),
+      onPush: (link, kind, body) => this.#pushed(link, kind, body),
+    };
     this.#core = openCore(options, agent, events, origin);
     const { io, router, clientId, tracing } = this.#core;
     this.clientId = clientId;
@@ -82,14 +86,16 @@ export class LedgerClient {
     this.#madeMs = io.clock.monotonicMs();
     this.#producers = new ProducerPool(io, router, tracing, this.#core.warnings);
     this.#requests = new Requests(this.#core);
-    // Whatever the topic's minimum is: after a request is acknowledged, nothing would repeat a reply that a failover has lost.
+    // Whatever the topic's minimum is: after a request is acknowledged, nothing would repeat a reply that a failover
+    // has lost.
     const replier = this.producer({ replication: 'quorum' });
     this.#core.sendReply = (reply, properties) => replier.sendWith(reply, properties);
     this.#core.onClosed = (closed) => {
       for (const all of [this.#transactionProducers, this.#consumers] as Set<object>[]) all.delete(closed);
     };
     this.#core.onDeleted = (name) => {
-      for (const each of this.#registrations.values()) if (each.names.topic === name || each.names.group === name) each.deleted();
+      for (const each of this.#registrations.values())
+        if (each.names.topic === name || each.names.group === name) each.deleted();
     };
     router.makeTopic = (topic) => this.#makeTopic(topic);
     const jobProducer = this.producer();
@@ -118,7 +124,10 @@ export class LedgerClient {
     return this.#core.connections.all.some(({ ready }) => ready);
   }
 
-  /** @internal For a gateway, which never gets a new password: sends fail once the brokers refuse the login, not at their timeout. */
+  /**
+   * @internal For a gateway, which never gets a new password: sends fail once the brokers refuse the login, not at
+   * their timeout.
+   */
   givingUpIfDenied(): this {
     this.#router.givesUpIfDenied = true;
     return this;
@@ -175,7 +184,10 @@ export class LedgerClient {
     return new Producer(this.#producers, this.#requests, this.#core.warnings, options);
   }
 
-  /** Creates a producer whose messages become visible only if a local transaction is committed. @throws LedgerError BAD_NAME */
+  /**
+   * Creates a producer whose messages become visible only if a local transaction is committed.
+   * @throws LedgerError BAD_NAME
+   */
   transactionProducer(options: TransactionProducerOptions): TransactionProducer {
     this.#assertOpen();
     const producer = new TransactionProducer(this.#core, options);
@@ -184,8 +196,9 @@ export class LedgerClient {
   }
 
   /**
-   * Creates a transaction producer for PostgreSQL or SQLite, which also runs the database transactions and answers the checks. Create it
-   * once, at the start of the program. @throws LedgerError BAD_NAME, BAD_REQUEST
+   * Creates a transaction producer for PostgreSQL or SQLite, which also runs the database transactions and answers the
+   * checks. Create it once, at the start of the program.
+   * @throws LedgerError BAD_NAME, BAD_REQUEST
    */
   databaseProducer<Tx, IsSynchronous extends boolean>(
     options: DatabaseProducerOptions<Tx, IsSynchronous>,
@@ -194,18 +207,24 @@ export class LedgerClient {
   }
 
   /**
-   * Creates a consumer for streams of events: it owns whole queues. Call start(), or iterate over it. For jobs, use jobs().
+   * Creates a consumer for streams of events: it owns whole queues. Call start(), or iterate over it. For jobs, use
+   * jobs().
    * @throws LedgerError BAD_NAME, BAD_REQUEST
    */
   consumer<T extends TypedTopic = never>(options: ConsumerOptions<T>): Consumer<DataOf<T>, ReplyBodyOf<T>> {
     if (this.#state !== 'open') throw new LedgerError('CLOSED');
-    const consumer = new Consumer<DataOf<T>, ReplyBodyOf<T>>(this.#core, options as unknown as ConsumerOptions, this.#nextConsumer++);
+    const consumer = new Consumer<DataOf<T>, ReplyBodyOf<T>>(
+      this.#core,
+      options as unknown as ConsumerOptions,
+      this.#nextConsumer++,
+    );
     this.#consumers.add(consumer);
     return consumer;
   }
 
   /**
-   * Creates a consumer for jobs: it shares its topics with others message by message, without owning queues. Call start(), or pop().
+   * Creates a consumer for jobs: it shares its topics with others message by message, without owning queues. Call
+   * start(), or pop().
    * @throws LedgerError BAD_NAME, BAD_REQUEST
    */
   popConsumer<T extends TypedTopic = never>(options: PopConsumerOptions<T>): PopConsumer<DataOf<T>, ReplyBodyOf<T>> {
@@ -228,8 +247,9 @@ export class LedgerClient {
   }
 
   /**
-   * Closes the consumers (handlers finish, offsets are committed), then the producers (sends settle, requests reject), then the connections. If a handler or
-   * checkLocalTransaction calls it, it resolves immediately and continues after that function has returned.
+   * Closes the consumers (handlers finish, offsets are committed), then the producers (sends settle, requests reject),
+   * then the connections. If a handler or checkLocalTransaction calls it, it resolves immediately and continues after
+   * that function has returned.
    *
    * Without brokers, each step runs into its timeout: releaseTimeoutMs for the handlers, then twice requestTimeoutMs
    * for a worker's last acknowledgements or releaseTimeoutMs for a stream's last commit, then deliveryTimeoutMs.
@@ -270,7 +290,9 @@ export class LedgerClient {
     if (kind === PushKind.transactionCheck) this.#checked(brokerName, body as TransactionCheckPush);
     else if (kind === PushKind.groupControls)
       for (const consumer of this.#consumers) consumer.controlsPushed(brokerName, body as ControlsPush);
-    else for (const consumer of this.#consumers) if (consumer instanceof Consumer) consumer.pushed(brokerName, body as Assignment);
+    else
+      for (const consumer of this.#consumers)
+        if (consumer instanceof Consumer) consumer.pushed(brokerName, body as Assignment);
   }
 
   /** Passes a transaction check to one producer of the group, which answers for all of them. */
@@ -285,8 +307,17 @@ export class LedgerClient {
   /** Warns that no broker can be reached. The client keeps trying, since brokers may be about to start. */
   #unreached(): void {
     const { clock } = this.#core.io;
-    if (this.#state !== 'open' || this.#connecting > 0 || clock.monotonicMs() - this.#madeMs < UNREACHED_MS || !this.#router.isLost) return;
-    this.#core.warnings.warn('unreached', () => `${this.#router.unreachable('no broker answers').detail}. The client keeps trying`);
+    if (
+      this.#state !== 'open' ||
+      this.#connecting > 0 ||
+      clock.monotonicMs() - this.#madeMs < UNREACHED_MS ||
+      !this.#router.isLost
+    )
+      return;
+    this.#core.warnings.warn(
+      'unreached',
+      () => `${this.#router.unreachable('no broker answers').detail}. The client keeps trying`,
+    );
   }
 
   #assertOpen(): void {

@@ -17,8 +17,9 @@ interface GroupTime {
 }
 
 /**
- * The log time of each broker group, continued by the monotonic clock. It never reads the wall clock, which may be wrong by hours and
- * would then discard work. The result tends to be behind by the transit time of an answer, so that messages expire late rather than early.
+ * The log time of each broker group, continued by the monotonic clock. It never reads the wall clock, which may be
+ * wrong by hours and would then discard work. The result tends to be behind by the transit time of an answer, so that
+ * messages expire late rather than early.
  */
 export class LogTimes {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
@@ -32,7 +33,8 @@ export class LogTimes {
     const known = this.#groups.get(brokerName);
     // A follower that is cut off from its peers has only its own clock.
     if (isEstimated && known?.isEstimated === false) return;
-    // The broker read its clock between request and answer. A slow answer must not replace a better value that fits into this range.
+    // The broker read its clock between request and answer. A slow answer must not replace a better value that fits
+    // into this range.
     const [least, most] = [logTimeMs - answeredMs, logTimeMs + 1 - askedMs];
     const fits = known !== undefined && known.offsetMs >= least && known.offsetMs <= most;
     this.#groups.set(brokerName, { offsetMs: fits ? known.offsetMs : least, isEstimated });

@@ -3,7 +3,14 @@ import type { Random } from '../io/random.ts';
 import { checkPassword, SCRAM, ScramClient, type ScramKeys, scramKeys } from '../protocol/access/scram.ts';
 import { checkUserName } from '../protocol/access/user.ts';
 import { LedgerError } from '../protocol/errors.ts';
-import { Op, type RequestBody, type RequestOp, type Requests, type ResponseBody, type Responses } from '../protocol/operations.ts';
+import {
+  Op,
+  type RequestBody,
+  type RequestOp,
+  type Requests,
+  type ResponseBody,
+  type Responses,
+} from '../protocol/operations.ts';
 import { CREDENTIALS } from './options/client-fields.ts';
 import type { ClientCredentials, ClientOptions } from './options.ts';
 
@@ -29,7 +36,12 @@ export class Login {
   #derived: { readonly from: string; readonly keys: Promise<ScramKeys> } | null = null;
 
   /** @param deriveKey default: in a thread @param origin only for gateways */
-  constructor(credentials: NonNullable<ClientOptions['credentials']>, random: Random, deriveKey?: DeriveKey, origin?: Origin) {
+  constructor(
+    credentials: NonNullable<ClientOptions['credentials']>,
+    random: Random,
+    deriveKey?: DeriveKey,
+    origin?: Origin,
+  ) {
     this.#origin = origin;
     this.#credentials = credentials;
     this.#random = random;
@@ -41,7 +53,10 @@ export class Login {
    * @returns the broker's answer to the hello @throws LedgerError
    */
   async greet(hello: Hello, ask: Ask): Promise<Greeting> {
-    const given = typeof this.#credentials === 'function' ? CREDENTIALS.read(await this.#credentials(), 'credentials') : this.#credentials;
+    const given =
+      typeof this.#credentials === 'function'
+        ? CREDENTIALS.read(await this.#credentials(), 'credentials')
+        : this.#credentials;
     const { user, password = given.secret, ifOffered = false } = given;
     checkUserName(user);
     try {
@@ -50,14 +65,19 @@ export class Login {
         : this.#byPassword(hello, user, password, ifOffered, ask));
     } catch (error) {
       if (!(error instanceof LedgerError && error.code === 'AUTHENTICATION_FAILED')) throw error;
-      throw new LedgerError('AUTHENTICATION_FAILED', `the login of user ${JSON.stringify(user)} failed: ${error.detail}`);
+      throw new LedgerError(
+        'AUTHENTICATION_FAILED',
+        `the login of user ${JSON.stringify(user)} failed: ${error.detail}`,
+      );
     }
   }
 
   async #byPassword(hello: Hello, user: string, password: string, ifOffered: boolean, ask: Ask): Promise<Greeting> {
     const nonce = Buffer.alloc(NONCE_BYTES);
     this.#random.fill(nonce);
-    const scram = new ScramClient(user, nonce.toString('base64'), (salt, iterations) => this.#keys(password, salt, iterations));
+    const scram = new ScramClient(user, nonce.toString('base64'), (salt, iterations) =>
+      this.#keys(password, salt, iterations),
+    );
     const data = scram.first;
     const origin = this.#origin === undefined ? {} : { origin: this.#origin(data) };
     const greeting = await ask(Op.hello, { ...hello, auth: { mechanism: SCRAM, data, ...origin } });
@@ -75,7 +95,8 @@ export class Login {
 
   #keys(password: string, salt: string, iterations: number): Promise<ScramKeys> {
     const from = `${iterations} ${salt} ${password}`;
-    if (this.#derived?.from !== from) this.#derived = { from, keys: scramKeys(password, salt, iterations, this.#deriveKey) };
+    if (this.#derived?.from !== from)
+      this.#derived = { from, keys: scramKeys(password, salt, iterations, this.#deriveKey) };
     return this.#derived.keys;
   }
 }
@@ -154,5 +175,8 @@ function checkCredentials({ user, secret, password = secret }: ClientCredentials
   checkUserName(user);
   if (password !== undefined) checkPassword(password);
   else if (!hasCertificate)
-    throw new LedgerError('BAD_REQUEST', 'credentials.password is missing; only a client with the option tls.cert can log in without it');
+    throw new LedgerError(
+      'BAD_REQUEST',
+      'credentials.password is missing; only a client with the option tls.cert can log in without it',
+    );
 }

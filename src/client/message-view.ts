@@ -29,7 +29,8 @@ interface Shown {
 
 /** A message in the form that `console.log()` and JSON can show. Its own fields are getters, which both would omit. */
 export function messageView(message: Shown): Readonly<Record<string, unknown>> {
-  const { topic, msgId, brokerName, queueId, offset, reconsumeTimes, storeTimeMs, hasSoundProperties, hasBody } = message;
+  const { topic, msgId, brokerName, queueId, offset, reconsumeTimes, storeTimeMs, hasSoundProperties, hasBody } =
+    message;
   const place = { topic, msgId, brokerName, queueId, offset, reconsumeTimes, storeTimeMs };
   if (!hasSoundProperties) return { ...place, properties: '(cannot be decoded)' };
   const { tag, keys, orderingKey, properties, expiresAtMs, priority, schedule } = message;
@@ -54,7 +55,8 @@ function bodyView({ body, charset }: Shown): string {
   const start = body.subarray(0, MAX_SHOWN_BYTES);
   try {
     // In stream mode, the decoder omits a character that was cut at the end instead of throwing.
-    const text = declaredText(start, charset, isCut) ?? new TextDecoder('utf-8', { fatal: true }).decode(start, { stream: isCut });
+    const text =
+      declaredText(start, charset, isCut) ?? new TextDecoder('utf-8', { fatal: true }).decode(start, { stream: isCut });
     return isCut ? `${text}…` : text;
   } catch {
     const hex = Buffer.from(body.subarray(0, MAX_SHOWN_BINARY_BYTES)).toString('hex');

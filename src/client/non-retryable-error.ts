@@ -1,5 +1,6 @@
 /**
- * Throw it in a handler if another attempt would fail, too: the message becomes a dead letter at once, with this error as its reason.
+ * Throw it in a handler if another attempt would fail, too: the message becomes a dead letter at once, with this error
+ * as its reason.
  *
  *     throw new NonRetryableError(`there is no customer ${id}`, { cause });
  */

@@ -1,10 +1,11 @@
 /**
- * A broker of an earlier release refuses the requests that it does not know with UNKNOWN_OPERATION. A caller either has a fallback for
- * that, or reports FEATURE_LEVEL, because the remedy is the same as for a feature level that is too low.
+ * A broker of an earlier release refuses the requests that it does not know with UNKNOWN_OPERATION. A caller either has
+ * a fallback for that, or reports FEATURE_LEVEL, because the remedy is the same as for a feature level that is too low.
  */
 import { LedgerError } from '../protocol/errors.ts';
 
-export const isFromOlderBroker = (error: unknown): boolean => error instanceof LedgerError && error.code === 'UNKNOWN_OPERATION';
+export const isFromOlderBroker = (error: unknown): boolean =>
+  error instanceof LedgerError && error.code === 'UNKNOWN_OPERATION';
 
 /** Whether the release or the feature level of a broker group is too old for a request. */
 export const needsUpgrade = (error: unknown): boolean =>

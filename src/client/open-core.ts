@@ -27,8 +27,8 @@ export interface CoreEvents extends Pick<LinkEvents, 'onRefused'> {
 }
 
 /**
- * Connects to a cluster, as the options say. LedgerClient builds on the result, and so does the command line, whose administration needs no
- * producers and consumers.
+ * Connects to a cluster, as the options say. LedgerClient builds on the result, and so does the command line, whose
+ * administration needs no producers and consumers.
  * @param agent name and version of the program, shown by the brokers
  * @param origin only for gateways, which log in for their clients
  * @throws LedgerError BAD_REQUEST if an endpoint is not a ws:// address or an option is not allowed
@@ -103,12 +103,15 @@ export function openCore(given: ClientOptions, agent: string, events: CoreEvents
 function tlsOf(given: ClientTlsOptions | undefined, usesTls: boolean): DialTls | undefined {
   if (!usesTls) {
     // A program with these options expects encryption, and must not send plaintext because of a mistyped address.
-    if (given !== undefined) throw new LedgerError('BAD_REQUEST', 'the option tls needs an endpoint that begins with wss://');
+    if (given !== undefined)
+      throw new LedgerError('BAD_REQUEST', 'the option tls needs an endpoint that begins with wss://');
     return undefined;
   }
   const caFile = process.env[CA_VARIABLE] ?? '';
   try {
-    return given?.ca !== undefined || caFile === '' ? new DialTls(given) : new DialTls({ ...given, ca: caFile }, CA_VARIABLE);
+    return given?.ca !== undefined || caFile === ''
+      ? new DialTls(given)
+      : new DialTls({ ...given, ca: caFile }, CA_VARIABLE);
   } catch (error) {
     throw new LedgerError('BAD_REQUEST', (error as Error).message);
   }

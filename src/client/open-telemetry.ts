@@ -1,8 +1,8 @@
 import { createRequire } from 'node:module';
 
 /**
- * The part of `@opentelemetry/api` that the client uses. It is declared here so that only users who trace need the package. The module
- * itself can be passed: `import * as api from '@opentelemetry/api'`.
+ * The part of `@opentelemetry/api` that the client uses. It is declared here so that only users who trace need the
+ * package. The module itself can be passed: `import * as api from '@opentelemetry/api'`.
  */
 export interface OpenTelemetryApi {
   readonly trace: {
@@ -75,13 +75,16 @@ interface Proxy {
 
 /** @returns the API of this process; null if the package is not installed or no tracer provider is registered yet */
 export function registeredOpenTelemetry(): OpenTelemetryApi | null {
-  // The package is always installed, because the broker's metrics library needs it. Load it only in a process that uses it.
+  // The package is always installed, because the broker's metrics library needs it. Load it only in a process that uses
+  // it.
   if (!(REGISTRY in globalThis)) return null;
   try {
     const api = createRequire(import.meta.url)('@opentelemetry/api') as OpenTelemetryApi;
     const provider = api.trace.getTracerProvider() as Proxy;
     // Without a provider, all spans would be created in vain.
-    return provider.getDelegateTracer !== undefined && provider.getDelegateTracer('ledgermq') === undefined ? null : api;
+    return provider.getDelegateTracer !== undefined && provider.getDelegateTracer('ledgermq') === undefined
+      ? null
+      : api;
   } catch {
     return null;
   }

@@ -31,7 +31,9 @@ export class Recipient implements MessageRecipient {
     const topic = this.#topics.get(message.topic);
     if (topic !== undefined) return topic.parse(message);
     // The group's retries may come from a topic that it consumed earlier. The handler's type promises checked data.
-    throw new InvalidBodyError(`the body from ${message.topic}`, [{ message: 'this consumer has no schema for the topic' }]);
+    throw new InvalidBodyError(`the body from ${message.topic}`, [
+      { message: 'this consumer has no schema for the topic' },
+    ]);
   }
 
   replySchemaOf(topic: string): TypedTopic['replySchema'] {
@@ -40,13 +42,15 @@ export class Recipient implements MessageRecipient {
 
   async reply(request: ReceivedMessage, body: unknown): Promise<boolean> {
     const schema = this.replySchemaOf(request.topic);
-    const encoded = schema === undefined ? plainBodyOf(body) : checkedJsonOf(schema, body, `the reply to ${request.topic}`);
+    const encoded =
+      schema === undefined ? plainBodyOf(body) : checkedJsonOf(schema, body, `the reply to ${request.topic}`);
     return this.#send(request, encoded, []);
   }
 
   giveUp(request: ReceivedMessage, reason: unknown): void {
     if (!request.isRequest) return;
-    const text = reason === undefined || reason === null ? 'no reason was given' : thrownText(reason).slice(0, MAX_REASON);
+    const text =
+      reason === undefined || reason === null ? 'no reason was given' : thrownText(reason).slice(0, MAX_REASON);
     this.#send(request, text, [[Property.replyFailed, 'true']]).catch(this.#onError);
   }
 
@@ -56,7 +60,8 @@ export class Recipient implements MessageRecipient {
       const [error, failed] = report;
       if (failed?.isLastAttempt) {
         // In a batch, messages with fewer attempts than the first one may come again.
-        for (const message of failed.messages) if (message.reconsumeTimes >= failed.message.reconsumeTimes) this.giveUp(message, error);
+        for (const message of failed.messages)
+          if (message.reconsumeTimes >= failed.message.reconsumeTimes) this.giveUp(message, error);
       }
       onError(...report);
     };
@@ -76,8 +81,8 @@ export class Recipient implements MessageRecipient {
 }
 
 /**
- * Like guarded(), for a consumer's onError. A listener that reads `failed.message.data` throws if the failure was an invalid body. That is
- * only logged, or one such message would end the process.
+ * Like guarded(), for a consumer's onError. A listener that reads `failed.message.data` throws if the failure was an
+ * invalid body. That is only logged, or one such message would end the process.
  */
 export function guardedOnError({ io, warnings }: ClientCore, onError: ErrorListener): ErrorListener {
   return guarded(io.clock, (...report) => {

@@ -2,7 +2,10 @@ import type { Random } from '../io/random.ts';
 import { operationOf, type RequestOp } from '../protocol/operations.ts';
 import type { RequestKey } from '../protocol/request-key.ts';
 
-/** Assigns keys to requests, by which brokers detect a repeated request. Each key also tells them which earlier requests are finished. */
+/**
+ * Assigns keys to requests, by which brokers detect a repeated request. Each key also tells them which earlier requests
+ * are finished.
+ */
 export class RequestKeys {
   readonly #random: Random;
   /** Random id of this client; 0 until the first request. */

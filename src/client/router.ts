@@ -18,8 +18,9 @@ import { Sleeps } from './sleeps.ts';
 import { UnreachableError } from './unreachable-error.ts';
 
 /**
- * After NOT_LEADER, a client waits this long for a newer route before it asks the same replica again. Long enough for a route request to
- * complete, so that a stale route costs one redirect; short enough that a lost answer does not prolong a failover.
+ * After NOT_LEADER, a client waits this long for a newer route before it asks the same replica again. Long enough for a
+ * route request to complete, so that a stale route costs one redirect; short enough that a lost answer does not prolong
+ * a failover.
  */
 export const ROUTE_WAIT_MS = 200;
 
@@ -38,9 +39,10 @@ export interface RouterOptions {
 }
 
 /**
- * Knows the leader of each broker group and the route of each topic in use. Any broker can answer a route request. Answers are merged: a
- * higher term or version wins, so that a broker with old data cannot replace newer routes. Routes are refreshed every refreshMs. When a
- * route proves wrong, all connected brokers are asked at once, since any of them may be the first to know the new leader.
+ * Knows the leader of each broker group and the route of each topic in use. Any broker can answer a route request.
+ * Answers are merged: a higher term or version wins, so that a broker with old data cannot replace newer routes. Routes
+ * are refreshed every refreshMs. When a route proves wrong, all connected brokers are asked at once, since any of them
+ * may be the first to know the new leader.
  */
 export class Router {
   readonly logTimes: LogTimes;
@@ -116,7 +118,9 @@ export class Router {
 
   /** The link to one replica, ready or not; null when no route names it. */
   replica(brokerName: string, replicaId: number): Link | null {
-    const endpoint = this.#brokers.get(brokerName)?.replicas.find((replica) => replica.replicaId === replicaId)?.endpoint;
+    const endpoint = this.#brokers
+      .get(brokerName)
+      ?.replicas.find((replica) => replica.replicaId === replicaId)?.endpoint;
     return endpoint === undefined ? null : this.#connections.to(endpoint);
   }
 
@@ -126,8 +130,8 @@ export class Router {
   }
 
   /**
-   * @returns a NO_ROUTE error that lists the addresses tried and the state of each connection; AUTHENTICATION_FAILED if brokers reject this
-   * client
+   * @returns a NO_ROUTE error that lists the addresses tried and the state of each connection; AUTHENTICATION_FAILED if
+   * brokers reject this client
    */
   unreachable(what: string, links: readonly Link[] = this.#connections.all): LedgerError {
     const denial = links.find(({ denials }) => denials.error !== null)?.denials.error;
@@ -210,11 +214,14 @@ export class Router {
   }
 
   /**
-   * Each relayed dial costs a seed a handshake and a login, even if the replica is gone. After a promotion, all replicas of the former site
-   * would be dialled that way until the next refresh.
+   * Each relayed dial costs a seed a handshake and a login, even if the replica is gone. After a promotion, all
+   * replicas of the former site would be dialled that way until the next refresh.
    */
   #dropObsoleteRelay(link: Link): void {
-    this.#connections.retain(this.#endpoints(), ({ endpoint, seeksRelay }) => endpoint !== link.endpoint || !seeksRelay);
+    this.#connections.retain(
+      this.#endpoints(),
+      ({ endpoint, seeksRelay }) => endpoint !== link.endpoint || !seeksRelay,
+    );
   }
 
   /** Number of broker groups that the brokers have reported. */
@@ -223,16 +230,19 @@ export class Router {
   }
 
   /**
-   * Requests routes from all connected brokers, because a route seems to be wrong. At most one round is scheduled at a time, with backoff.
+   * Requests routes from all connected brokers, because a route seems to be wrong. At most one round is scheduled at a
+   * time, with backoff.
    */
   suspect(): void {
     if (this.#urgentTimer !== null || this.#closed) return;
-    // Restart the backoff after a quiet period: an earlier problem, like a restarted follower, must not delay this request.
+    // Restart the backoff after a quiet period: an earlier problem, like a restarted follower, must not delay this
+    // request.
     const now = this.#io.clock.monotonicMs();
     if (now - this.#urgentAt > 2 * this.#options.backoff.capMs) this.#urgentAttempts = 0;
     this.#urgentAt = now;
     // The first round starts at once. Later ones wait, since an election takes time.
-    const delayMs = this.#urgentAttempts === 0 ? 0 : backoffMs(this.#options.backoff, this.#urgentAttempts - 1, this.#io.random);
+    const delayMs =
+      this.#urgentAttempts === 0 ? 0 : backoffMs(this.#options.backoff, this.#urgentAttempts - 1, this.#io.random);
     this.#urgentAttempts += 1;
     this.#urgentTimer = this.#io.clock.setTimer(delayMs, () => {
       this.#urgentTimer = null;
@@ -245,7 +255,8 @@ export class Router {
 
   /**
    * Returns the route of a topic and requests it if it is unknown.
-   * @throws LedgerError TOPIC_NOT_FOUND if no leader knows the topic, NO_PERMISSION if the user may not use it, NO_ROUTE if no broker answered in time
+   * @throws LedgerError TOPIC_NOT_FOUND if no leader knows the topic, NO_PERMISSION if the user may not use it,
+   * NO_ROUTE if no broker answered in time
    */
   async find(name: string, timeoutMs: number): Promise<KnownTopic> {
     const known = this.#topics.get(name);
@@ -255,19 +266,28 @@ export class Router {
     const clock = this.#io.clock;
     const deadlineAt = clock.monotonicMs() + timeoutMs;
     for (let attempt = 0; !this.#closed; attempt++) {
-      const missing = await this.#askForTopic(name, Math.min(this.#options.requestTimeoutMs, deadlineAt - clock.monotonicMs()));
+      const missing = await this.#askForTopic(
+        name,
+        Math.min(this.#options.requestTimeoutMs, deadlineAt - clock.monotonicMs()),
+      );
       const found = this.#topics.get(name);
       if (found !== undefined) return found;
       if (missing !== null) throw missing;
       if (clock.monotonicMs() >= deadlineAt || this.#isDenied)
         throw this.unreachable(`no broker has answered where topic ${JSON.stringify(name)} is`);
-      const delayMs = Math.min(backoffMs(this.#options.backoff, attempt, this.#io.random), deadlineAt - clock.monotonicMs());
+      const delayMs = Math.min(
+        backoffMs(this.#options.backoff, attempt, this.#io.random),
+        deadlineAt - clock.monotonicMs(),
+      );
       await this.#sleeps.sleep(Math.max(1, delayMs));
     }
     throw new LedgerError('CLOSED');
   }
 
-  /** Like find(), but creates a missing topic if the brokers allow it (autoCreateTopics). @throws LedgerError as find() */
+  /**
+   * Like find(), but creates a missing topic if the brokers allow it (autoCreateTopics).
+   * @throws LedgerError as find()
+   */
   findToSend(name: string, timeoutMs: number): Promise<KnownTopic> {
     return this.creatingIfMissing(name, () => this.find(name, timeoutMs));
   }
@@ -278,19 +298,22 @@ export class Router {
       return await use();
     } catch (error) {
       const isWanted = this.#connections.all.some(({ hello }) => hello?.autoCreateTopics === true);
-      if (!(isWanted && error instanceof LedgerError && error.code === 'TOPIC_NOT_FOUND') || isReservedTopic(name)) throw error;
+      if (!(isWanted && error instanceof LedgerError && error.code === 'TOPIC_NOT_FOUND') || isReservedTopic(name))
+        throw error;
     }
     await this.makeTopic(name);
     return use();
   }
 
   /**
-   * Whether a known topic was deleted: every leader was asked and none has it. The answer of one group is not enough, since a group that
-   * was just added to the topic may learn of it later than the clients. Concurrent calls for a topic share one check.
+   * Whether a known topic was deleted: every leader was asked and none has it. The answer of one group is not enough,
+   * since a group that was just added to the topic may learn of it later than the clients. Concurrent calls for a topic
+   * share one check.
    */
   isGone(name: string): Promise<boolean> {
     const asked =
-      this.#goneQuestions.get(name) ?? this.#isMissingIn([...this.#brokers.keys()], name).finally(() => this.#goneQuestions.delete(name));
+      this.#goneQuestions.get(name) ??
+      this.#isMissingIn([...this.#brokers.keys()], name).finally(() => this.#goneQuestions.delete(name));
     this.#goneQuestions.set(name, asked);
     return asked;
   }
@@ -305,7 +328,9 @@ export class Router {
   async #isMissingIn(brokerNames: readonly string[], name: string): Promise<boolean> {
     const leaders = brokerNames.map((brokerName) => this.leader(brokerName));
     const answers = await Promise.all(
-      leaders.map((link) => (link?.ready ? this.#askOne(link, [name], this.#options.requestTimeoutMs) : Promise.resolve(null))),
+      leaders.map((link) =>
+        link?.ready ? this.#askOne(link, [name], this.#options.requestTimeoutMs) : Promise.resolve(null),
+      ),
     );
     return answers.every((answer) => answer?.topics.length === 0);
   }
@@ -324,19 +349,22 @@ export class Router {
   }
 
   /**
-   * Names of all broker groups, sorted. They include groups that no broker reports but that hold queues of a topic, for example a
-   * group that is down while the other brokers have just restarted: callers must get an error for it instead of skipping its data.
+   * Names of all broker groups, sorted. They include groups that no broker reports but that hold queues of a topic, for
+   * example a group that is down while the other brokers have just restarted: callers must get an error for it instead
+   * of skipping its data.
    * @throws LedgerError NO_ROUTE
    */
   async findBrokerNames(timeoutMs: number): Promise<string[]> {
     const seen = (await this.findBrokers(timeoutMs)).map(({ brokerName }) => brokerName);
-    const placed = [...this.#topics.values()].flatMap(({ route }) => route.placement.map(({ brokerName }) => brokerName));
+    const placed = [...this.#topics.values()].flatMap(({ route }) =>
+      route.placement.map(({ brokerName }) => brokerName),
+    );
     return [...new Set([...seen, ...placed, ...this.#absent])].sort((a, b) => (a < b ? -1 : 1));
   }
 
   /**
-   * Waits until the route of the group has a term other than `staleTerm`, for `timeoutMs` at most. Each term has only one leader, so a
-   * route of the same term leads to the replica that has just rejected the request.
+   * Waits until the route of the group has a term other than `staleTerm`, for `timeoutMs` at most. Each term has only
+   * one leader, so a route of the same term leads to the replica that has just rejected the request.
    */
   async otherTerm(brokerName: string, staleTerm: number, timeoutMs: number): Promise<void> {
     const clock = this.#io.clock;
@@ -397,7 +425,9 @@ export class Router {
     });
   }
 
-  /** @returns null if the broker did not answer, or does not lead: after a restart, it may not have read its topics yet */
+  /**
+   * @returns null if the broker did not answer, or does not lead: after a restart, it may not have read its topics yet
+   */
   #askOne(link: Link, topics: readonly string[], timeoutMs: number): Promise<RouteResponse | null> {
     return new Promise((resolve) => {
       link.request(Op.route, { topics }, Math.max(1, timeoutMs), (_error, body) => {
@@ -420,8 +450,8 @@ export class Router {
   }
 
   /**
-   * Forgets removed broker groups: those that are missing from a complete answer, hold no queues of a known topic and have no connected
-   * replica.
+   * Forgets removed broker groups: those that are missing from a complete answer, hold no queues of a known topic and
+   * have no connected replica.
    */
   #forgetRemoved(answer: RouteResponse): void {
     if (answer.brokers.length === 0) return;
@@ -445,20 +475,26 @@ export class Router {
       this.#brokers.set(broker.brokerName, merged);
       const former = known === undefined ? undefined : leaderEndpointOf(known);
       if (former !== undefined && former !== leaderEndpointOf(merged)) this.#connections.deposed(former);
-      for (const { replicaId, endpoint } of merged.replicas) this.#connections.advertised(endpoint, replicaId === merged.leader);
-      // Brokers may disagree about which replicas are alive. Listeners are notified only of a new leader: a caller that misses the leader
-      // requests routes from all brokers after each change, and their differing answers would cause an endless burst of requests.
+      for (const { replicaId, endpoint } of merged.replicas)
+        this.#connections.advertised(endpoint, replicaId === merged.leader);
+      // Brokers may disagree about which replicas are alive. Listeners are notified only of a new leader: a caller that
+      // misses the leader requests routes from all brokers after each change, and their differing answers would cause
+      // an endless burst of requests.
       if (known === undefined || !leadsAlike(known, merged)) changed = true;
     }
     for (const route of answer.topics) {
       const known = this.#topics.get(route.topic);
-      // A different topicId means that the topic was deleted and created again. Ids are not ordered in time, so the latest answer wins.
+      // A different topicId means that the topic was deleted and created again. Ids are not ordered in time, so the
+      // latest answer wins.
       const old = known?.route.topicId === route.topicId ? known.route : undefined;
       // Brokers of earlier releases leave out the priorities.
       const priorities = route.priorities ?? old?.priorities;
       const newest = old !== undefined && old.version >= route.version ? old : route;
       if (newest === old && priorities === old.priorities) continue;
-      this.#topics.set(route.topic, { route: { ...newest, ...prioritiesField(priorities) }, queues: configuredQueues(newest) });
+      this.#topics.set(route.topic, {
+        route: { ...newest, ...prioritiesField(priorities) },
+        queues: configuredQueues(newest),
+      });
       changed = true;
     }
     if (!changed) return;
@@ -497,11 +533,13 @@ function mergedRoute(known: BrokerRoute, said: BrokerRoute): BrokerRoute {
   if (said.term < known.term) return known;
   // Two replicas cannot lead in one term.
   if (named && said.leader !== known.leader) return known;
-  // An answer without a leader does not replace a known leader. The broker's gossip may have lost a leader that still serves. Or a replica
-  // that is cut off from the others campaigns in ever higher terms, which it may never win.
+  // An answer without a leader does not replace a known leader. The broker's gossip may have lost a leader that still
+  // serves. Or a replica that is cut off from the others campaigns in ever higher terms, which it may never win.
   const { leader } = known;
   const term = leader === 0 ? said.term : known.term;
-  const kept = replicas.some(({ replicaId }) => replicaId === leader) ? [] : known.replicas.filter(({ replicaId }) => replicaId === leader);
+  const kept = replicas.some(({ replicaId }) => replicaId === leader)
+    ? []
+    : known.replicas.filter(({ replicaId }) => replicaId === leader);
   const merged = { ...said, term, leader, replicas: [...replicas, ...kept].sort((x, y) => x.replicaId - y.replicaId) };
   return known.term === term && sameReplicas(known, merged) ? known : merged;
 }

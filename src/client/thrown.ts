@@ -11,16 +11,16 @@ interface Thrown {
 }
 
 /**
- * Name and message of a value that a user's function threw, and of its causes. It need not be an instance of Error: test runners load code
- * into another realm, and some libraries throw plain objects. Never throws itself.
+ * Name and message of a value that a user's function threw, and of its causes. It need not be an instance of Error:
+ * test runners load code into another realm, and some libraries throw plain objects. Never throws itself.
  */
 export function thrownText(thrown: unknown): string {
   return [ownText(thrown), ...causesOf(thrown)].join('; caused by ');
 }
 
 /**
- * Name and message of each cause, outermost first: `fetch failed` alone does not say what failed. A cause whose message an outer error
- * repeats is left out. Never throws.
+ * Name and message of each cause, outermost first: `fetch failed` alone does not say what failed. A cause whose message
+ * an outer error repeats is left out. Never throws.
  */
 export function causesOf(thrown: unknown): string[] {
   const texts: string[] = [];
@@ -43,7 +43,10 @@ const repeats = (shown: string, message: string): boolean => `${shown}\n`.includ
 /** If Node cannot connect to any address of a name, it throws an AggregateError without message or cause. */
 function causeOf(thrown: unknown): unknown {
   const errors = fieldOf(thrown, 'errors');
-  return fieldOf(thrown, 'cause') ?? (fieldOf(thrown, 'name') === 'AggregateError' && Array.isArray(errors) ? errors[0] : undefined);
+  return (
+    fieldOf(thrown, 'cause') ??
+    (fieldOf(thrown, 'name') === 'AggregateError' && Array.isArray(errors) ? errors[0] : undefined)
+  );
 }
 
 function ownText(thrown: unknown): string {

@@ -1,6 +1,6 @@
 /**
- * The application's propagators write and read the context of a message, with its baggage. Unless one of them handles W3C Trace Context,
- * this file does, so that a trace also continues in a process without propagators.
+ * The application's propagators write and read the context of a message, with its baggage. Unless one of them handles
+ * W3C Trace Context, this file does, so that a trace also continues in a process without propagators.
  */
 import type { OpenTelemetryApi, OtelContext, OtelSpanContext } from './open-telemetry.ts';
 
@@ -13,7 +13,12 @@ const PATTERN = /^(?!ff)([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2}
 /** The standard requires that at least this length is propagated. */
 const MAX_TRACESTATE_CHARACTERS = 512;
 
-export function traceProperties({ traceId, spanId, traceFlags, traceState }: OtelSpanContext): (readonly [string, string])[] {
+export function traceProperties({
+  traceId,
+  spanId,
+  traceFlags,
+  traceState,
+}: OtelSpanContext): (readonly [string, string])[] {
   const flags = (traceFlags & 0xff).toString(16).padStart(2, '0');
   const list: (readonly [string, string])[] = [[TRACEPARENT, `00-${traceId}-${spanId}-${flags}`]];
   const state = traceState?.serialize() ?? '';
@@ -22,7 +27,11 @@ export function traceProperties({ traceId, spanId, traceFlags, traceState }: Ote
 }
 
 /** @returns null if the text is not a valid traceparent */
-export function parseTraceparent(api: OpenTelemetryApi, traceparent: string, tracestate: string | undefined): OtelSpanContext | null {
+export function parseTraceparent(
+  api: OpenTelemetryApi,
+  traceparent: string,
+  tracestate: string | undefined,
+): OtelSpanContext | null {
   const [, version, traceId = '', spanId = '', flags = '', rest] = PATTERN.exec(traceparent) ?? [];
   if (version === undefined || (version === '00' && rest !== undefined)) return null;
   const traceState = tracestate === undefined ? {} : { traceState: api.createTraceState(tracestate) };
@@ -32,12 +41,16 @@ export function parseTraceparent(api: OpenTelemetryApi, traceparent: string, tra
 
 type Properties = Readonly<Record<string, string>>;
 
-const propagatesW3c = ({ propagation }: OpenTelemetryApi): boolean => propagation?.fields().includes(TRACEPARENT) === true;
+const propagatesW3c = ({ propagation }: OpenTelemetryApi): boolean =>
+  propagation?.fields().includes(TRACEPARENT) === true;
 
 /** Takes the error of a propagator. */
 type Warn = (error: unknown) => void;
 
-/** @param span the active span of `context` @returns the properties to add to a message, whose own ones take precedence */
+/**
+ * @param span the active span of `context`
+ * @returns the properties to add to a message, whose own ones take precedence
+ */
 export function injected(
   api: OpenTelemetryApi,
   context: OtelContext,
@@ -59,7 +72,8 @@ export function injected(
 /** @returns `base` with the context that the properties of a message carry */
 export function extracted(api: OpenTelemetryApi, properties: Properties, base: OtelContext, warn: Warn): OtelContext {
   const traceparent = properties[TRACEPARENT];
-  const remote = traceparent === undefined || propagatesW3c(api) ? null : parseTraceparent(api, traceparent, properties[TRACESTATE]);
+  const remote =
+    traceparent === undefined || propagatesW3c(api) ? null : parseTraceparent(api, traceparent, properties[TRACESTATE]);
   const context = remote === null ? base : api.trace.setSpanContext(base, remote);
   try {
     return api.propagation?.extract(context, properties) ?? context;

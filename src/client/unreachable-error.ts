@@ -4,7 +4,8 @@ import type { Link } from './link.ts';
 /** Maximum number of addresses in one error message. */
 const MAX_NAMED = 8;
 
-const named = (links: readonly Link[]): string[] => links.slice(0, MAX_NAMED).map(({ endpoint, trouble }) => `${endpoint}: ${trouble}`);
+const named = (links: readonly Link[]): string[] =>
+  links.slice(0, MAX_NAMED).map(({ endpoint, trouble }) => `${endpoint}: ${trouble}`);
 
 /** NO_ROUTE, with the addresses tried and the state of each connection. */
 export class UnreachableError extends LedgerError {

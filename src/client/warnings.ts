@@ -14,8 +14,9 @@ const MAX_KINDS = 100;
 const MAX_TEXT = 4_000;
 
 /**
- * Logs failures that do not stop the client and that no listener receives: a handler that throws, a topic that does not exist, a rejected
- * member, brokers that do not answer. Each kind is logged at a bounded rate, even if every message fails.
+ * Logs failures that do not stop the client and that no listener receives: a handler that throws, a topic that does not
+ * exist, a rejected member, brokers that do not answer. Each kind is logged at a bounded rate, even if every message
+ * fails.
  */
 export class Warnings {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
@@ -43,7 +44,8 @@ export class Warnings {
     this.#kinds.delete(kind);
     if (this.#kinds.size === MAX_KINDS) for (const oldest of this.#kinds.keys()) if (this.#kinds.delete(oldest)) break;
     this.#kinds.set(kind, { sinceMs: nowMs, unsaid: 0 });
-    const more = known === undefined || known.unsaid === 0 ? '' : ` (and ${known.unsaid} more like it since the last one)`;
+    const more =
+      known === undefined || known.unsaid === 0 ? '' : ` (and ${known.unsaid} more like it since the last one)`;
     this.#logger.warn(`ledgermq: ${text().slice(0, MAX_TEXT)}${more}`);
   }
 }
@@ -53,7 +55,9 @@ function kindOf(error: unknown): string {
   return error instanceof Error ? error.name : typeof error;
 }
 
-/** Errors of the user are logged with their stack, errors of the client only with their message. Their causes follow. */
+/**
+ * Errors of the user are logged with their stack, errors of the client only with their message. Their causes follow.
+ */
 function textOf(error: unknown): string {
   if (!(error instanceof Error) || error.stack === undefined) return thrownText(error);
   return [error instanceof LedgerError ? error.message : error.stack, ...causesOf(error)].join('\n  caused by ');

@@ -1,7 +1,8 @@
 import { addressProblem, CREDENTIAL_SOURCES, type StoreAddress } from '../io/object-store.ts';
 import { GIB, MIB, type Setting } from './setting.ts';
 
-const text = (range: string, meaning: string) => ({ kind: 'text', pattern: /^[^\0]{0,4096}$/, range, default: '', text: meaning }) as const;
+const text = (range: string, meaning: string) =>
+  ({ kind: 'text', pattern: /^[^\0]{0,4096}$/, range, default: '', text: meaning }) as const;
 
 /** Settings for the continuous backup, and for a standby that follows it; `SETTINGS` of src/config.ts includes them. */
 export const ARCHIVE_SETTINGS = {
@@ -53,7 +54,10 @@ export const ARCHIVE_SETTINGS = {
 } as const satisfies Record<string, Setting>;
 
 type Texts = {
-  readonly [K in 'clusterId' | 'standbyOf' | `archive${'Url' | 'Endpoint' | 'Region' | 'Credentials' | 'KeyFile'}`]: string;
+  readonly [K in
+    | 'clusterId'
+    | 'standbyOf'
+    | `archive${'Url' | 'Endpoint' | 'Region' | 'Credentials' | 'KeyFile'}`]: string;
 };
 
 function archiveAddressOf({ archiveUrl, archiveEndpoint, archiveRegion, archiveCredentials }: Texts): StoreAddress {
@@ -63,15 +67,25 @@ function archiveAddressOf({ archiveUrl, archiveEndpoint, archiveRegion, archiveC
 /** What is wrong with the archive's settings together. */
 export function archiveProblems(settings: Texts): string[] {
   const { archiveUrl, archiveKeyFile, clusterId, standbyOf } = settings;
-  if (archiveUrl === '') return standbyOf === '' ? [] : ['standbyOf needs archiveUrl: the two sites meet only in the archive'];
-  const names = { url: 'archiveUrl', endpoint: 'archiveEndpoint', region: 'archiveRegion', credentials: 'archiveCredentials' };
+  if (archiveUrl === '')
+    return standbyOf === '' ? [] : ['standbyOf needs archiveUrl: the two sites meet only in the archive'];
+  const names = {
+    url: 'archiveUrl',
+    endpoint: 'archiveEndpoint',
+    region: 'archiveRegion',
+    credentials: 'archiveCredentials',
+  };
   // A bucket's name without s3:// would otherwise count as a directory.
   const isRelative = !/^([a-z][a-z0-9+]*:)?[/\\]/i.test(archiveUrl);
   return [
-    isRelative ? 'archiveUrl must be s3://BUCKET/PREFIX or an absolute path' : addressProblem(archiveAddressOf(settings), names),
+    isRelative
+      ? 'archiveUrl must be s3://BUCKET/PREFIX or an absolute path'
+      : addressProblem(archiveAddressOf(settings), names),
     archiveKeyFile === ''
       ? 'archiveKeyFile is needed with archiveUrl: write a key with `openssl rand -base64 32 > FILE`, or set it to none for an archive that is not encrypted'
       : null,
-    standbyOf === clusterId ? `standbyOf must name the other site, but both are ${clusterId}; give each site a clusterId of its own` : null,
+    standbyOf === clusterId
+      ? `standbyOf must name the other site, but both are ${clusterId}; give each site a clusterId of its own`
+      : null,
   ].filter((problem) => problem !== null);
 }

@@ -17,7 +17,11 @@ const TOKEN = /\s+|"(?:[^"\\\n]|\\.)*"|-?\d[\d.eE+-]*|true|false|null|[{}[\],:]/
  * @param example shown if the file is no JSON object
  * @throws Error that names file, line and cause
  */
-export function parseConfigFile(path: string, bytes: Uint8Array, example = '{"brokerName": "a", "port": 7460}'): ConfigFile {
+export function parseConfigFile(
+  path: string,
+  bytes: Uint8Array,
+  example = '{"brokerName": "a", "port": 7460}',
+): ConfigFile {
   let text: string;
   try {
     text = decodeText(bytes);
@@ -44,8 +48,8 @@ function syntaxProblem(path: string, text: string, message: string, example: str
 }
 
 /**
- * Position of the first text that is not a JSON token: a comment, a word or a number without quotes, a typographic quote. For these,
- * JSON.parse gives no position.
+ * Position of the first text that is not a JSON token: a comment, a word or a number without quotes, a typographic
+ * quote. For these, JSON.parse gives no position.
  */
 function firstForeignCharacter(text: string): number {
   TOKEN.lastIndex = 0;
@@ -59,7 +63,10 @@ function lineAt(text: string, position: number): number {
 }
 
 /** Line numbers of the keys of the outermost object. */
-function linesOfKeys(path: string, text: string): { readonly lines: ReadonlyMap<string, number>; readonly warnings: readonly string[] } {
+function linesOfKeys(
+  path: string,
+  text: string,
+): { readonly lines: ReadonlyMap<string, number>; readonly warnings: readonly string[] } {
   const lines = new Map<string, number>();
   const warnings: string[] = [];
   let depth = 0;
@@ -71,7 +78,8 @@ function linesOfKeys(path: string, text: string): { readonly lines: ReadonlyMap<
     else if (depth === 1 && token.endsWith(':')) {
       const key = JSON.parse(token.replace(/\s*:$/, '')) as string;
       const before = lines.get(key);
-      if (before !== undefined) warnings.push(`${path} line ${line}: ${key} replaces the value of line ${before}; keep one of them`);
+      if (before !== undefined)
+        warnings.push(`${path} line ${line}: ${key} replaces the value of line ${before}; keep one of them`);
       lines.set(key, line);
     }
     if (token.length > 1) line += token.split('\n').length - 1;

@@ -22,5 +22,7 @@ export function addressWarnings(given: AddressSettings): string[] {
   if (!isWildcard(given.advertisedHost || inReplicas || given.host)) return [];
   const setting = given.advertisedHost === '' && inReplicas !== undefined ? 'its host in replicas' : 'advertisedHost';
   const advertised = `it listens on ${given.host}, but advertises ${advertisedHostOf(given)}`;
-  return [`other machines cannot reach this replica: ${advertised}; set ${setting} to the name or address of this machine`];
+  return [
+    `other machines cannot reach this replica: ${advertised}; set ${setting} to the name or address of this machine`,
+  ];
 }

@@ -16,8 +16,12 @@ const NAMED_DAYS: Readonly<Record<string, number>> = { yesterday: -1, today: 0, 
 /** Ten digits are seconds, thirteen are milliseconds: this covers the years 2001 to 2286. */
 const SECONDS = /^\d{10}(\.\d+)?$/;
 const MILLISECONDS = /^\d{13}$/;
-/** Words in the output of `date`, in mail headers and in JavaScript's toString(). Others are rejected; Date.parse would ignore them. */
-const SPOKEN_WORD = /^((jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec|mon|tue|wed|thu|fri|sat|sun)[a-z]*|utc|gmt|z|am|pm)$/i;
+/**
+ * Words in the output of `date`, in mail headers and in JavaScript's toString(). Others are rejected; Date.parse would
+ * ignore them.
+ */
+const SPOKEN_WORD =
+  /^((jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec|mon|tue|wed|thu|fri|sat|sun)[a-z]*|utc|gmt|z|am|pm)$/i;
 const MONTH = /\b(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)/i;
 const MONTHS = ['jan', 'feb', 'mar', 'apr', 'may', 'jun', 'jul', 'aug', 'sep', 'oct', 'nov', 'dec'];
 
@@ -47,15 +51,16 @@ export function isLocalTime(text: string): boolean {
 }
 
 /**
- * Parentheses after a zone only name it, as in `14:00+01:00 (Europe/Berlin)`. Otherwise they are the zone, as in AWS's console: `14:29:59 (UTC-05:00)`. A name
- * alone stays, and is rejected: CST is the name of several zones.
+ * Parentheses after a zone only name it, as in `14:00+01:00 (Europe/Berlin)`. Otherwise they are the zone, as in AWS's
+ * console: `14:29:59 (UTC-05:00)`. A name alone stays, and is rejected: CST is the name of several zones.
  */
 function withPlainZone(text: string): string {
   const [, before = '', within = ''] = /^([^(]*)\((.*)\)$/.exec(text) ?? [];
   const unlessComment = /^(UTC|GMT|Z$|[+-]\d)/i.test(within) ? `${before.trim()} ${within}` : text;
   return (HAS_ZONE.test(before) ? before.trim() : unlessComment).replace(
     NAMED_OFFSET,
-    (_, sign: string, hours: string, minutes = '00') => `UTC${sign === '+' ? '+' : '-'}${hours.padStart(2, '0')}:${minutes}`,
+    (_, sign: string, hours: string, minutes = '00') =>
+      `UTC${sign === '+' ? '+' : '-'}${hours.padStart(2, '0')}:${minutes}`,
   );
 }
 
@@ -97,7 +102,10 @@ function fromYearLast(text: string): number | null {
 function fromWords(text: string): number | null {
   // Date.parse ignores what is in parentheses.
   if (text.includes('(')) return null;
-  const isClear = MONTH.test(text) && /\b\d{4}\b/.test(text) && (text.match(/[a-z]+/gi) ?? []).every((word) => SPOKEN_WORD.test(word));
+  const isClear =
+    MONTH.test(text) &&
+    /\b\d{4}\b/.test(text) &&
+    (text.match(/[a-z]+/gi) ?? []).every((word) => SPOKEN_WORD.test(word));
   if (!isClear) return null;
   // Date.parse takes Feb 30 for March 2. The day is the number of one or two digits that is no part of a time or zone.
   const day = Number(/(?<![\d:+-])\d{1,2}(?![\d:])/.exec(text)?.[0] ?? 1);
@@ -110,7 +118,8 @@ function fromWords(text: string): number | null {
 function timeOf([year, month, date]: readonly [number, number, number], clock = '00:00', zone?: string): number | null {
   const [hours = 0, minutes = 0, seconds = 0] = clock.replace(',', '.').split(':').map(Number);
   const daysOfMonth = new Date(Date.UTC(year, month, 0)).getUTCDate();
-  if (month < 1 || month > 12 || date < 1 || date > daysOfMonth || hours > 23 || minutes > 59 || seconds >= 60) return null;
+  if (month < 1 || month > 12 || date < 1 || date > daysOfMonth || hours > 23 || minutes > 59 || seconds >= 60)
+    return null;
   const [wholeSeconds, ms] = [Math.floor(seconds), Math.floor((seconds % 1) * 1000 + 1e-6)];
   if (zone === undefined) return new Date(year, month - 1, date, hours, minutes, wholeSeconds, ms).getTime();
   const [, sign, zoneHours = '0', zoneMinutes = '0'] = /([+-])(\d{2}):?(\d{2})?$/.exec(zone) ?? [];
@@ -127,6 +136,7 @@ function problemOf(text: string): string {
   }
   if (text.includes('(')) return 'its zone must be an offset, such as -05:00 or (UTC-05:00)';
   if (/^\d+$/.test(text)) return 'it is neither seconds (10 digits) nor milliseconds (13 digits) since 1970';
-  if (!Number.isNaN(parseDurationMs(text, Number.NaN))) return `it has no sign; write -${text} for the past or +${text} for the future`;
+  if (!Number.isNaN(parseDurationMs(text, Number.NaN)))
+    return `it has no sign; write -${text} for the past or +${text} for the future`;
   return 'it is not a time, or it is ambiguous';
 }

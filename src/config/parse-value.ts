@@ -32,8 +32,8 @@ export function unquoted(text: string): string {
 }
 
 /**
- * Parses the value of a setting from a file, a variable or a flag. @throws Error that says what is allowed and, where that is clear, what
- * to write
+ * Parses the value of a setting from a file, a variable or a flag.
+ * @throws Error that says what is allowed and, where that is clear, what to write
  */
 export function parseValue(setting: Setting, value: unknown): unknown {
   switch (setting.kind) {
@@ -42,7 +42,8 @@ export function parseValue(setting: Setting, value: unknown): unknown {
     case 'text':
       return parseText(setting, value);
     case 'choice': {
-      const text = typeof value === 'boolean' ? String(value) : typeof value === 'string' ? unquoted(value).toLowerCase() : '';
+      const text =
+        typeof value === 'boolean' ? String(value) : typeof value === 'string' ? unquoted(value).toLowerCase() : '';
       const meant = setting.choices.includes(text) ? text : SWITCH[text];
       if (meant === undefined || !setting.choices.includes(meant)) throw new Error(`one of ${rangeOf(setting)}`);
       return meant;
@@ -86,14 +87,15 @@ function parseText(setting: TextSetting, value: unknown): string {
 function problemOf({ form, range }: TextSetting, text: string): string | null {
   if (form === 'host') return hostProblem(text);
   if (form === 'addresses') return addressesProblem(text);
-  const wrong = form === 'networks' && text !== '' ? text.split(',').find((each) => networkOf(each) === null) : undefined;
+  const wrong =
+    form === 'networks' && text !== '' ? text.split(',').find((each) => networkOf(each) === null) : undefined;
   return wrong === undefined ? null : `${range}, without names and ports: ${wrong} is neither`;
 }
 
 function plainText(setting: TextSetting, given: string): string {
   const { secret, form } = setting;
-  // A line end comes from the file that contained the value. All other characters of a secret count, and a path may contain quotation marks
-  // and spaces.
+  // A line end comes from the file that contained the value. All other characters of a secret count, and a path may
+  // contain quotation marks and spaces.
   if (secret || form === 'path') return given.replace(/^\uFEFF|[\r\n]+$/g, '');
   const text = unquoted(given).replace(/\s+/g, ' ');
   if (form === 'host') return text.replace(/^\[(.*)\]$/, '$1');
@@ -115,7 +117,8 @@ function hostProblem(text: string): string | null {
 
 function addressesProblem(text: string): string | null {
   for (const address of text === '' ? [] : text.split(',')) {
-    if (/^[a-z]+:\/\//i.test(address)) return `HOST:PORT, comma-separated: write ${address.replace(/^[a-z]+:\/\//i, '')}`;
+    if (/^[a-z]+:\/\//i.test(address))
+      return `HOST:PORT, comma-separated: write ${address.replace(/^[a-z]+:\/\//i, '')}`;
     const [, port] = /:(\d+)$/.exec(address) ?? [];
     if (port === undefined) return `HOST:PORT, comma-separated: ${address} has no port`;
     if (Number(port) < 1 || Number(port) > MAX_CLIENT_PORT)
@@ -144,7 +147,9 @@ function parseReplicas(setting: Setting, value: unknown): readonly ReplicaAddres
       HOST.test(replica.host) &&
       hostProblem(replica.host) === null;
     if (!valid)
-      throw new Error(`${rangeOf(setting)}${typeof item === 'string' ? `; ${JSON.stringify(item)} does not have this form` : ''}`);
+      throw new Error(
+        `${rangeOf(setting)}${typeof item === 'string' ? `; ${JSON.stringify(item)} does not have this form` : ''}`,
+      );
     return { replicaId: replica.replicaId, host: replica.host, port: replica.port };
   });
 }

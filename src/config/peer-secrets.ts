@@ -20,17 +20,24 @@ export function peerSecretsOf({ peerSecret, peerSecretAlso }: PeerSecretSettings
 }
 
 /**
- * Warnings about the peer secrets. A secret is used unchanged, since other replicas may have the same one from the same source, so probable
- * mistakes are only reported.
- * @param isAlone whether this replica is configured to run without others @param from where the value of a setting came from
+ * Warnings about the peer secrets. A secret is used unchanged, since other replicas may have the same one from the same
+ * source, so probable mistakes are only reported.
+ * @param isAlone whether this replica is configured to run without others
+ * @param from where the value of a setting came from
  */
-export function secretWarnings(config: PeerSecretSettings, isAlone: boolean, from: (key: keyof PeerSecretSettings) => string): string[] {
+export function secretWarnings(
+  config: PeerSecretSettings,
+  isAlone: boolean,
+  from: (key: keyof PeerSecretSettings) => string,
+): string[] {
   const { peerSecret, peerSecretAlso } = config;
   const warnings: string[] = [];
   const open = 'any process that reaches the peer port can act as a replica';
   if (peerSecret === '' && !isAlone) warnings.push(`peerSecret is not set: ${open}`);
   if (peerSecret === ALLOW_EMPTY)
-    warnings.push(`${from('peerSecret')}: ${ALLOW_EMPTY} is used as the secret itself; it has a meaning only in peerSecretAlso`);
+    warnings.push(
+      `${from('peerSecret')}: ${ALLOW_EMPTY} is used as the secret itself; it has a meaning only in peerSecretAlso`,
+    );
   if (peerSecretAlso === ALLOW_EMPTY)
     warnings.push(`${from('peerSecretAlso')}: ${open}; remove this setting when all replicas have the secret`);
   if (peerSecretAlso !== '' && peerSecretAlso === peerSecret)

@@ -30,7 +30,9 @@ export const SECURITY_SETTINGS = {
   tlsCertFile: file(
     'Certificate of this broker, followed by those of intermediate CAs (PEM). It is read again every 30 s, so that it can be renewed without a restart.',
   ),
-  tlsKeyFile: file('Private key of the certificate (PEM, without a passphrase). Empty: the key is in tlsCertFile, too.'),
+  tlsKeyFile: file(
+    'Private key of the certificate (PEM, without a passphrase). Empty: the key is in tlsCertFile, too.',
+  ),
   caFile: {
     ...file(
       "CAs that issue the certificates of brokers (PEM). With `clientTls`, a broker checks the other brokers with them when it connects for a relay, for the dashboard or for RocketMQ's own clients. Empty: it trusts its own certificate and the CAs of Node.js. Clients and commands read the same variable.",
@@ -85,17 +87,22 @@ type Files = { readonly [K in 'tlsCertFile' | 'tlsKeyFile' | 'tlsClientCaFile']:
 
 /** What is wrong with the security settings together. */
 export function securityProblems(settings: Modes & Files & PeerSecretSettings): string[] {
-  const { tlsCertFile, tlsKeyFile, tlsClientCaFile, clientTls, peerTls, adminTls, peerSecret, peerSecretAlso } = settings;
+  const { tlsCertFile, tlsKeyFile, tlsClientCaFile, clientTls, peerTls, adminTls, peerSecret, peerSecretAlso } =
+    settings;
   const problems: string[] = [];
   for (const [name, mode] of Object.entries({ clientTls, adminTls }))
     if (mode !== 'off' && tlsCertFile === '')
       problems.push(`${name}: ${mode} needs a certificate; give its file in the setting tlsCertFile`);
   if (tlsKeyFile !== '' && tlsCertFile === '')
-    problems.push('tlsKeyFile: the certificate of this private key is missing; give its file in the setting tlsCertFile');
+    problems.push(
+      'tlsKeyFile: the certificate of this private key is missing; give its file in the setting tlsCertFile',
+    );
   if (tlsClientCaFile !== '' && clientTls === 'off')
     problems.push('tlsClientCaFile: clients show a certificate only with TLS; set clientTls to optional or required');
   if (peerTls === 'required' && peerSecret === '')
-    problems.push('peerTls: required needs a peerSecret, because replicas recognise each other by it; give all replicas the same one');
+    problems.push(
+      'peerTls: required needs a peerSecret, because replicas recognise each other by it; give all replicas the same one',
+    );
   if (peerTls === 'required' && peerSecretAlso === ALLOW_EMPTY)
     problems.push(
       `peerTls: required does not allow replicas without a secret; use optional until you remove peerSecretAlso=${ALLOW_EMPTY}`,
@@ -104,7 +111,9 @@ export function securityProblems(settings: Modes & Files & PeerSecretSettings): 
 }
 
 /** Whether a broker connects to its cluster as a client with TLS, and so reads `caFile`. */
-export function dialsOwnCluster(settings: Pick<Modes, 'clientTls'> & Readonly<Record<'dashboard' | 'rocketmqClients', string>>): boolean {
+export function dialsOwnCluster(
+  settings: Pick<Modes, 'clientTls'> & Readonly<Record<'dashboard' | 'rocketmqClients', string>>,
+): boolean {
   return settings.clientTls !== 'off' && (settings.dashboard !== 'off' || settings.rocketmqClients !== 'off');
 }
 
@@ -116,7 +125,10 @@ interface ClientPort extends Pick<Modes, 'clientTls'> {
 /** What the client port lacks if other machines reach it. */
 export function missingProtection({ host, clientAccess, clientTls }: ClientPort): ('logins' | 'encryption')[] {
   if (isLoopback(host)) return [];
-  return [...(clientAccess === 'enforce' ? [] : ['logins' as const]), ...(clientTls === 'off' ? ['encryption' as const] : [])];
+  return [
+    ...(clientAccess === 'enforce' ? [] : ['logins' as const]),
+    ...(clientTls === 'off' ? ['encryption' as const] : []),
+  ];
 }
 
 const UNPROTECTED = {
@@ -127,7 +139,9 @@ const UNPROTECTED = {
 /** Probable mistakes in the security settings, one sentence each. */
 export function securityWarnings(settings: Modes & Files & ClientPort): string[] {
   const { host, tlsCertFile, clientTls, adminTls } = settings;
-  const warnings = missingProtection(settings).map((what) => `other machines reach the client port at ${host}, ${UNPROTECTED[what]}`);
+  const warnings = missingProtection(settings).map(
+    (what) => `other machines reach the client port at ${host}, ${UNPROTECTED[what]}`,
+  );
   if (tlsCertFile !== '' && clientTls === 'off' && adminTls === 'off')
     warnings.push('tlsCertFile is set, but no port uses it: set clientTls or adminTls to optional or required');
   return warnings;

@@ -1,7 +1,10 @@
 import { nearestName } from '../base/nearest.ts';
 
 const PREFIX = 'LEDGERMQ_';
-/** Variables that the program reads, but that are not settings of a broker. LEDGERMQ_CI has no effect, and is only accepted. */
+/**
+ * Variables that the program reads, but that are not settings of a broker. LEDGERMQ_CI has no effect, and is only
+ * accepted.
+ */
 const OTHER_VARIABLES = [
   'LEDGERMQ_ENDPOINT',
   'LEDGERMQ_CONTEXT',
@@ -13,20 +16,30 @@ const OTHER_VARIABLES = [
 ];
 const TEST_PREFIX = 'LEDGERMQ_TEST_';
 
-/** Kubernetes sets such variables in each container for each service. These belong to services whose names begin with ledgermq. */
-const SERVICE_VARIABLE = /^LEDGERMQ(_[A-Z0-9_]+)?_(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?|PORT_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)$/;
+/**
+ * Kubernetes sets such variables in each container for each service. These belong to services whose names begin with
+ * ledgermq.
+ */
+const SERVICE_VARIABLE =
+  /^LEDGERMQ(_[A-Z0-9_]+)?_(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?|PORT_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)$/;
 const SERVICE_ADDRESS = /^(tcp|udp|sctp):\/\//;
 
 /**
- * Whether Kubernetes set the variable for a service: `LEDGERMQ_PORT=tcp://10.0.0.1:7460` belongs to a service called ledgermq, and is not a
- * port.
+ * Whether Kubernetes set the variable for a service: `LEDGERMQ_PORT=tcp://10.0.0.1:7460` belongs to a service called
+ * ledgermq, and is not a port.
  */
 export function isServiceVariable(name: string, value: string): boolean {
   return SERVICE_VARIABLE.test(name) || (/_PORT$/.test(name) && SERVICE_ADDRESS.test(value));
 }
 
-/** Returns a warning for each variable with this program's prefix that has no effect. @param known variables of all settings */
-export function unknownVariables(env: Readonly<Record<string, string | undefined>>, known: readonly string[]): string[] {
+/**
+ * Returns a warning for each variable with this program's prefix that has no effect.
+ * @param known variables of all settings
+ */
+export function unknownVariables(
+  env: Readonly<Record<string, string | undefined>>,
+  known: readonly string[],
+): string[] {
   const all = [...known, ...OTHER_VARIABLES];
   return Object.entries(env).flatMap(([name, value]) => {
     const ours = name.toUpperCase().startsWith(PREFIX) && !name.startsWith(TEST_PREFIX);

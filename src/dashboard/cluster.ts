@@ -10,7 +10,8 @@ import type { Clock } from '../io/clock.ts';
 import { LedgerError } from '../protocol/errors.ts';
 
 /**
- * How long a page waits for a broker group without a leader. An election takes less, and the user sees the other groups after this time.
+ * How long a page waits for a broker group without a leader. An election takes less, and the user sees the other groups
+ * after this time.
  */
 export const ANSWER_MS = 2_500;
 /** For a group that did not answer a moment ago, so that each page and each row does not wait again. */
@@ -53,7 +54,9 @@ async function sendOne({ io, router }: ClientCore, message: Message): Promise<Se
   }
 }
 
-/** Uses a shorter timeout while a broker group does not answer. Actions, which wait longer than pages, keep their time. */
+/**
+ * Uses a shorter timeout while a broker group does not answer. Actions, which wait longer than pages, keep their time.
+ */
 export function impatient({ brokerNames, askLeader }: GroupPort, clock: Clock): GroupPort {
   const silentAt = new Map<string, number>();
   return {
@@ -62,12 +65,18 @@ export function impatient({ brokerNames, askLeader }: GroupPort, clock: Clock): 
       const beganAt = clock.monotonicMs();
       const isSilent = beganAt - (silentAt.get(brokerName) ?? Number.NEGATIVE_INFINITY) < SILENT_FOR_MS;
       try {
-        const reply = await askLeader(brokerName, op, body, isSilent && timeoutMs <= ANSWER_MS ? SILENT_ANSWER_MS : timeoutMs);
+        const reply = await askLeader(
+          brokerName,
+          op,
+          body,
+          isSilent && timeoutMs <= ANSWER_MS ? SILENT_ANSWER_MS : timeoutMs,
+        );
         silentAt.delete(brokerName);
         return reply;
       } catch (error) {
         // It was asked with the full timeout, so this is no short delay.
-        if (!isSilent && error instanceof LedgerError && isRetried(error)) silentAt.set(brokerName, clock.monotonicMs());
+        if (!isSilent && error instanceof LedgerError && isRetried(error))
+          silentAt.set(brokerName, clock.monotonicMs());
         throw error;
       }
     },

@@ -15,7 +15,10 @@ export interface Connected {
   readonly sources: Sources;
   /** Waits for the first broker. @throws LedgerError NO_ROUTE, AUTHENTICATION_FAILED */
   reach(timeoutMs: number): Promise<void>;
-  /** Checks that a broker still accepts the login. @throws LedgerError AUTHENTICATION_FAILED; NO_ROUTE if none is connected */
+  /**
+   * Checks that a broker still accepts the login.
+   * @throws LedgerError AUTHENTICATION_FAILED; NO_ROUTE if none is connected
+   */
   confirm(): Promise<void>;
   close(): void;
 }

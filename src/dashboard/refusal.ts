@@ -31,7 +31,10 @@ const NOT_FOUND = /_NOT_FOUND$/;
 const WRONG = new Set(['BAD_REQUEST', 'BAD_NAME', 'BAD_DELAY', 'MESSAGE_TOO_LARGE', 'CORRUPT_BATCH']);
 
 /** @param tried addresses of the brokers, for the case that none answers */
-export function failureOf(error: unknown, tried: readonly string[]): { readonly status: number; readonly failure: Failure } {
+export function failureOf(
+  error: unknown,
+  tried: readonly string[],
+): { readonly status: number; readonly failure: Failure } {
   if (error instanceof Refusal) return { status: error.status, failure: { code: error.code, message: error.message } };
   if (!(error instanceof LedgerError)) return { status: 500, failure: { code: 'INTERNAL', message: String(error) } };
   const { code, detail } = error;
@@ -41,7 +44,11 @@ export function failureOf(error: unknown, tried: readonly string[]): { readonly 
 }
 
 /** Merges lists of broker groups that did not answer; each is named once. */
-export function failedGroups(...lists: (readonly { readonly brokerName: string; readonly error: LedgerError }[])[]): FailedGroup[] {
+export function failedGroups(
+  ...lists: (readonly { readonly brokerName: string; readonly error: LedgerError }[])[]
+): FailedGroup[] {
   const found = new Map(lists.flat().map(({ brokerName, error }) => [brokerName, error]));
-  return [...found].sort(([a], [b]) => (a < b ? -1 : 1)).map(([brokerName, { code, detail }]) => ({ brokerName, code, message: detail }));
+  return [...found]
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .map(([brokerName, { code, detail }]) => ({ brokerName, code, message: detail }));
 }

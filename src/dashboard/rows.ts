@@ -40,7 +40,10 @@ export class Query {
 
 type Value = string | number | boolean | null;
 
-/** The fields by which a list can be sorted, the default first, each with its useful direction: names from a, numbers from the largest. */
+/**
+ * The fields by which a list can be sorted, the default first, each with its useful direction: names from a, numbers
+ * from the largest.
+ */
 type Sorts<T> = { readonly [K in keyof T & string]?: 'asc' | 'desc' };
 
 /**
@@ -61,7 +64,8 @@ export function rowsOf<T extends object>(
   const asked = query.text('order');
   if (asked !== null && asked !== 'asc' && asked !== 'desc') throw badRequest(`order=${asked}: use asc or desc`);
   const filter = (query.text('filter') ?? '').trim().toLowerCase();
-  const matching = filter === '' ? [...all] : all.filter((row) => texts(row).some((text) => text?.toLowerCase().includes(filter)));
+  const matching =
+    filter === '' ? [...all] : all.filter((row) => texts(row).some((text) => text?.toLowerCase().includes(filter)));
   const order = asked ?? sorts[field] ?? 'asc';
   // Rows that are equal in this field keep the order of the list, so that they don't jump at each refresh.
   matching.sort((a, b) => compare(a[field] as Value, b[field] as Value, order === 'asc' ? 1 : -1));

@@ -10,7 +10,9 @@ import type { Dated } from './readings/cached.ts';
 import { Lists } from './readings/lists.ts';
 import { failedGroups } from './refusal.ts';
 
-/** What the person in front of the page may see and do. The brokers refuse what the user's own permissions don't allow. */
+/**
+ * What the person in front of the page may see and do. The brokers refuse what the user's own permissions don't allow.
+ */
 export interface Viewer {
   /** null without users */
   readonly user: string | null;
@@ -30,7 +32,13 @@ export interface Sources {
 }
 
 export function sourcesOf(cluster: Cluster, viewer = FULL): Sources {
-  return { cluster, lists: new Lists(cluster), backlogs: new Backlogs(cluster), problemAges: new ProblemAges(), viewer };
+  return {
+    cluster,
+    lists: new Lists(cluster),
+    backlogs: new Backlogs(cluster),
+    problemAges: new ProblemAges(),
+    viewer,
+  };
 }
 
 /** The fields of every page. @param dated the lists in the page; none: it was read just now */
@@ -47,6 +55,8 @@ export function answerOf(
 /** The diagnosis, with the evidence that the viewer may see. */
 export async function diagnosisOf({ lists, viewer }: Sources): Promise<ClusterDiagnosis> {
   const { value } = await lists.diagnosis.get();
-  const topics = value.refusals.some(({ code }) => code === 'TOPIC_NOT_FOUND') ? (await lists.topics.get()).value.topics : new Map();
+  const topics = value.refusals.some(({ code }) => code === 'TOPIC_NOT_FOUND')
+    ? (await lists.topics.get()).value.topics
+    : new Map();
   return { ...value, ...visibleEvidence(value, viewer.isReadOnly, topics) };
 }

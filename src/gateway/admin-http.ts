@@ -64,11 +64,11 @@ const REQUEST_TIMEOUT_MS = 10_000;
 const KEEP_ALIVE_MS = 5000;
 
 /**
- * Serves /metrics, /livez, /readyz, /startupz and /api/status on port P+2. They need no consensus, so they are answered without a leader.
- * The dashboard has the other paths.
+ * Serves /metrics, /livez, /readyz, /startupz and /api/status on port P+2. They need no consensus, so they are answered
+ * without a leader. The dashboard has the other paths.
  *
- * A health path answers 200 `ok` or 503 with the failed checks. `?verbose` lists all checks, `?exclude=NAME` leaves one out, and
- * `/readyz/NAME` runs a single one (the conventions of etcd and Kubernetes).
+ * A health path answers 200 `ok` or 503 with the failed checks. `?verbose` lists all checks, `?exclude=NAME` leaves one
+ * out, and `/readyz/NAME` runs a single one (the conventions of etcd and Kubernetes).
  * @param port 0 selects a free port
  */
 export function startAdminHttp(
@@ -130,7 +130,12 @@ async function answer(
   if (isPrivate && sources.token?.isIn(request.headers.authorization) === false) {
     sources.onTokenRefused?.(request);
     response.setHeader('www-authenticate', 'Bearer');
-    send(response, 401, 'text/plain', 'this page needs the token of the setting adminTokenFile: Authorization: Bearer TOKEN\n');
+    send(
+      response,
+      401,
+      'text/plain',
+      'this page needs the token of the setting adminTokenFile: Authorization: Bearer TOKEN\n',
+    );
   } else if (path === 'metrics') {
     scrapes.admit(response);
     const page = await sources.metrics();
@@ -184,8 +189,16 @@ function send(response: ServerResponse, status: number, type: string, body: stri
   response.end(response.req.method === 'HEAD' ? undefined : body);
 }
 
-/** Waits until each share is written: a TLS socket would encrypt all parts that are queued for a slow reader in one step. */
-async function sendInSteps(response: ServerResponse, type: string, parts: readonly Uint8Array[], scheduler: Scheduler): Promise<void> {
+/**
+ * Waits until each share is written: a TLS socket would encrypt all parts that are queued for a slow reader in one
+ * step.
+ */
+async function sendInSteps(
+  response: ServerResponse,
+  type: string,
+  parts: readonly Uint8Array[],
+  scheduler: Scheduler,
+): Promise<void> {
   const length = parts.reduce((sum, part) => sum + part.length, 0);
   writeHead(response, 200, type, length);
   let bytes = 0;

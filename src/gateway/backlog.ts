@@ -14,7 +14,8 @@ export interface BacklogPorts {
 
 /**
  * The work of one session that found no budget: received frames, in their order, and the catching up after a
- * congestion. The connection is not read while frames wait, so they are at most one frame and the rest of one read from the socket.
+ * congestion. The connection is not read while frames wait, so they are at most one frame and the rest of one read from
+ * the socket.
  */
 export class Backlog {
   readonly #scheduler: Scheduler;
@@ -69,7 +70,10 @@ export class Backlog {
     this.#ports.framesWait(false);
   }
 
-  /** Arrivals do not overtake waiting connections: the sockets that are read first would otherwise take the budget of every turn. */
+  /**
+   * Arrivals do not overtake waiting connections: the sockets that are read first would otherwise take the budget of
+   * every turn.
+   */
   #mayWorkNow(): boolean {
     return this.#waiting.size === 0 && !this.#scheduler.shouldYield();
   }

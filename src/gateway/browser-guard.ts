@@ -5,9 +5,9 @@ type Headers = Readonly<Record<string, string | readonly string[] | undefined>>;
 const PRIVATE_NAME = /^[^.]+$|\.(localhost|local|internal|lan|home\.arpa|svc|test)$/;
 
 /**
- * Prevents pages of other sites from reading the admin port through the browser of a user who can reach it. It rejects requests made by
- * foreign pages, and requests to a foreign name that was pointed at this machine (DNS rebinding). Programs other than browsers, such as
- * Prometheus, may use any name.
+ * Prevents pages of other sites from reading the admin port through the browser of a user who can reach it. It rejects
+ * requests made by foreign pages, and requests to a foreign name that was pointed at this machine (DNS rebinding).
+ * Programs other than browsers, such as Prometheus, may use any name.
  */
 export class BrowserGuard {
   readonly #names: ReadonlySet<string>;
@@ -32,7 +32,9 @@ export class BrowserGuard {
     // A link on another site may open a page here, because the other site cannot read it.
     const isOpened = headers['sec-fetch-mode'] === 'navigate' && headers['sec-fetch-dest'] === 'document';
     const isForeign =
-      site === 'cross-site' || site === 'same-site' || (origin !== undefined && originHost(textOf(origin)) !== headers['host']);
+      site === 'cross-site' ||
+      site === 'same-site' ||
+      (origin !== undefined && originHost(textOf(origin)) !== headers['host']);
     if (isForeign && !isOpened) return 'the request comes from a page of another site; open this page directly';
     if (!isBrowser(headers) || this.#anyName || this.#isKnown(host)) return null;
     return `the host name ${JSON.stringify(host)} is not allowed here: ${this.#remedy}`;
@@ -56,9 +58,9 @@ const isAddress = (host: string): boolean => host.includes(':') || /^[\d.]+$/.te
 const originHost = (origin: string): string | undefined => URL.parse(origin)?.host;
 
 /**
- * Every browser's user agent begins with Mozilla, but a page can replace it in some browsers. No page can remove the language, which
- * Prometheus does not send. Node's fetch() does, along with sec-fetch-mode alone: browsers send sec-fetch-site, too, and no page can set
- * either.
+ * Every browser's user agent begins with Mozilla, but a page can replace it in some browsers. No page can remove the
+ * language, which Prometheus does not send. Node's fetch() does, along with sec-fetch-mode alone: browsers send
+ * sec-fetch-site, too, and no page can set either.
  */
 function isBrowser(headers: Headers): boolean {
   const isNode = headers['sec-fetch-mode'] !== undefined && headers['sec-fetch-site'] === undefined;

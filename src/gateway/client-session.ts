@@ -29,7 +29,8 @@ import type { GatewayLimits } from './limits.ts';
 import type { Traffic } from './traffic.ts';
 
 /**
- * Stands for the raw bytes of a pull, which has none. A pull may wait for a long time, so a stopping broker refuses it instead of waiting.
+ * Stands for the raw bytes of a pull, which has none. A pull may wait for a long time, so a stopping broker refuses it
+ * instead of waiting.
  */
 export const PARKED = -1;
 const NO_FRAME = new Uint8Array(0);
@@ -60,8 +61,8 @@ export interface FrameReceiver {
 }
 
 /**
- * A client connection after its hello. It encodes answers as frames, and counts unanswered requests and their raw bytes, which use up the
- * send window.
+ * A client connection after its hello. It encodes answers as frames, and counts unanswered requests and their raw
+ * bytes, which use up the send window.
  */
 export class ClientSession implements Session {
   readonly id: number;
@@ -80,7 +81,10 @@ export class ClientSession implements Session {
   #isWindowFull = false;
   #paused = false;
   readonly #backlog: Backlog;
-  /** The broker is sending what it held back. Once that has used up the budget, the session counts as congested, which stops it. */
+  /**
+   * The broker is sending what it held back. Once that has used up the budget, the session counts as congested, which
+   * stops it.
+   */
   #catchingUp: 'no' | 'running' | 'stopped' = 'no';
   readonly #acks = new SendAckWriter();
   readonly #frames: UnfinishedFrames;
@@ -116,7 +120,12 @@ export class ClientSession implements Session {
     this.identity = identity;
     this.#connection = connection;
     this.#owner = owner;
-    this.#frames = new UnfinishedFrames(owner.scheduler, owner.largeResponses, (frame) => this.#write(frame), this.#onEncoded);
+    this.#frames = new UnfinishedFrames(
+      owner.scheduler,
+      owner.largeResponses,
+      (frame) => this.#write(frame),
+      this.#onEncoded,
+    );
     this.#backlog = new Backlog(owner.scheduler, owner.waitingBacklogs, {
       handle: receiver.handle,
       catchUp: () => this.#catchUp(),
@@ -179,8 +188,8 @@ export class ClientSession implements Session {
   }
 
   /**
-   * Registers a request. Pulls are counted separately, so that they cannot displace heartbeats and commits. Only half of them may wait:
-   * otherwise idle queues would leave no capacity for the pulls of further queues.
+   * Registers a request. Pulls are counted separately, so that they cannot displace heartbeats and commits. Only half
+   * of them may wait: otherwise idle queues would leave no capacity for the pulls of further queues.
    * @param rawBytes PARKED for a pull
    * @returns why it is refused, or null
    */
@@ -217,7 +226,11 @@ export class ClientSession implements Session {
     this.#owner.answered(this);
   }
 
-  respondInSteps<O extends Exclude<RequestOp, SendOp | typeof Op.pull>>(op: O, requestId: number, body: LargeBody<Responses[O]>): void {
+  respondInSteps<O extends Exclude<RequestOp, SendOp | typeof Op.pull>>(
+    op: O,
+    requestId: number,
+    body: LargeBody<Responses[O]>,
+  ): void {
     const request = this.#pending.get(requestId);
     if (request === undefined) return;
     if (typeof body !== 'function') this.#owner.refusals?.answered(this, request, body);
@@ -288,8 +301,8 @@ export class ClientSession implements Session {
   }
 
   /**
-   * Refuses waiting pulls, because the broker is stopping. The clients repeat them elsewhere. Nothing is lost, since a pull changes no
-   * state. Yields after each pull.
+   * Refuses waiting pulls, because the broker is stopping. The clients repeat them elsewhere. Nothing is lost, since a
+   * pull changes no state. Yields after each pull.
    */
   *refusePulls(): Task {
     for (const [requestId, { rawBytes }] of this.#pending) {
@@ -413,7 +426,10 @@ export class ClientSession implements Session {
     }
   }
 
-  /** A broken invariant ends the process. Any other error ends only this connection: its request can no longer be refused. */
+  /**
+   * A broken invariant ends the process. Any other error ends only this connection: its request can no longer be
+   * refused.
+   */
   #fail(error: unknown): void {
     if (error instanceof AssertionError) throw error;
     this.#owner.failed(this, error);
@@ -444,7 +460,8 @@ export class ClientSession implements Session {
       connection.send(frame);
       return;
     }
-    // While the session is congested, every frame reports when it was flushed. So the last one certainly finds the queue short.
+    // While the session is congested, every frame reports when it was flushed. So the last one certainly finds the
+    // queue short.
     this.#congested = true;
     connection.send(frame, this.#onFlushed);
   }
@@ -464,6 +481,10 @@ export class ClientSession implements Session {
   };
 }
 
-function* frameOf<T extends object>(body: LargeBody<T>, headerOf: (built: T) => unknown[], budget: Budget): Task<Uint8Array> {
+function* frameOf<T extends object>(
+  body: LargeBody<T>,
+  headerOf: (built: T) => unknown[],
+  budget: Budget,
+): Task<Uint8Array> {
   return yield* encodeLargeFrame(headerOf(typeof body === 'function' ? yield* body(budget) : body), budget);
 }

@@ -2,8 +2,8 @@ import { hasFairCapacity } from '../base/fair-share.ts';
 import { hostOf } from '../base/host-port.ts';
 
 /**
- * Shares the gateway's connections among client machines: a machine with more than half of them cannot use the last tenth. So a single
- * machine can use almost all.
+ * Shares the gateway's connections among client machines: a machine with more than half of them cannot use the last
+ * tenth. So a single machine can use almost all.
  */
 export class ConnectionShares {
   readonly #maxConnections: number;
@@ -12,7 +12,10 @@ export class ConnectionShares {
   #total = 0;
 
   /** @param what the connections in errors */
-  constructor(maxConnections: number, what = 'client connections (setting maxConnections, or the limit on open files)') {
+  constructor(
+    maxConnections: number,
+    what = 'client connections (setting maxConnections, or the limit on open files)',
+  ) {
     this.#maxConnections = maxConnections;
     this.#what = what;
   }

@@ -2,15 +2,17 @@ import { atOnce, type Task } from '../base/task.ts';
 import type { Scheduler } from '../io/scheduler.ts';
 
 /**
- * Large responses wait for capacity, so only frames that the broker took for small ones, and a flood of route requests, can reach these
- * numbers: of one session, and of all. Beyond them, a session that adds a frame finishes its oldest one at once.
+ * Large responses wait for capacity, so only frames that the broker took for small ones, and a flood of route requests,
+ * can reach these numbers: of one session, and of all. Beyond them, a session that adds a frame finishes its oldest one
+ * at once.
  */
 export const MAX_UNFINISHED_FRAMES = 8;
 export const MAX_ALL_UNFINISHED_FRAMES = 128;
 
 /**
- * Lets one large response be built at a time, because each may hold megabytes. The others wait before they are built, and the sessions
- * rotate. A waiting response delays no other frame of its session. The one under way needs nothing from its client, so it always ends.
+ * Lets one large response be built at a time, because each may hold megabytes. The others wait before they are built,
+ * and the sessions rotate. A waiting response delays no other frame of its session. The one under way needs nothing
+ * from its client, so it always ends.
  */
 export class LargeResponses {
   /** Number of unfinished frames of all sessions. */
@@ -41,7 +43,9 @@ export class LargeResponses {
     this.#waiting.delete(session);
   }
 
-  /** A response that began out of order does not become the current one: a stream of them would starve the waiting ones. */
+  /**
+   * A response that began out of order does not become the current one: a stream of them would starve the waiting ones.
+   */
   began(response: object): void {
     if (this.#isBeginning || this.hasCapacity) this.#current ??= response;
   }
@@ -75,7 +79,10 @@ interface Unfinished {
   readonly behind: Uint8Array[];
 }
 
-/** The frames of one session that are encoded in steps, and the frames that wait behind them. All are sent in the order of their calls. */
+/**
+ * The frames of one session that are encoded in steps, and the frames that wait behind them. All are sent in the order
+ * of their calls.
+ */
 export class UnfinishedFrames {
   readonly #scheduler: Scheduler;
   readonly #all: LargeResponses;

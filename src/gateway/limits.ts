@@ -7,17 +7,20 @@ export interface GatewayLimits {
   /** A larger frame closes its connection. */
   readonly maxFrameBytes: number;
   /**
-   * Unanswered requests of one connection, without pulls; further ones are refused with TOO_MANY. As many pulls may wait for messages.
-   * Further pulls do not wait, and are refused beyond twice this value.
+   * Unanswered requests of one connection, without pulls; further ones are refused with TOO_MANY. As many pulls may
+   * wait for messages. Further pulls do not wait, and are refused beyond twice this value.
    */
   readonly maxConnectionRequests: number;
   /** Raw bytes of unanswered sends of one connection. Above it, the connection is not read until some are answered. */
   readonly sendWindowBytes: number;
-  /** Bytes queued for one connection. Above it, the session is congested; above twice this value, the connection is destroyed. */
+  /**
+   * Bytes queued for one connection. Above it, the session is congested; above twice this value, the connection is
+   * destroyed.
+   */
   readonly maxConnectionBufferBytes: number;
   /**
-   * Bytes queued for all connections, and of their requests that wait for a turn. Above it, connections of clients that do not read are
-   * destroyed; above twice this value, others too.
+   * Bytes queued for all connections, and of their requests that wait for a turn. Above it, connections of clients that
+   * do not read are destroyed; above twice this value, others too.
    */
   readonly maxBufferBytes: number;
   /** A connection that has not sent hello within this time is closed. */

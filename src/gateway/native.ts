@@ -9,7 +9,15 @@ import type { Scheduler } from '../io/scheduler.ts';
 import { untilBeat, within } from '../io/waits.ts';
 import { ERRORS, type ErrorCode, LedgerError } from '../protocol/errors.ts';
 import { decodeRequest, encodePush, encodeRefusal, encodeResponse, type Request } from '../protocol/frame.ts';
-import { isSend, Op, operationOf, PROTOCOL_VERSION, PushKind, type RequestBody, type ResponseBody } from '../protocol/operations.ts';
+import {
+  isSend,
+  Op,
+  operationOf,
+  PROTOCOL_VERSION,
+  PushKind,
+  type RequestBody,
+  type ResponseBody,
+} from '../protocol/operations.ts';
 import { ClientSession, PARKED, type SessionOwner } from './client-session.ts';
 import { ConnectionShares } from './connection-shares.ts';
 import { LargeResponses } from './large-frames.ts';
@@ -65,7 +73,10 @@ export interface GatewayCounts {
   readonly pendingRequests: number;
 }
 
-/** Accepts client connections and passes their requests to the broker. It handles transport only, not the meaning of requests. */
+/**
+ * Accepts client connections and passes their requests to the broker. It handles transport only, not the meaning of
+ * requests.
+ */
 export class NativeGateway {
   readonly #options: NativeGatewayOptions;
   readonly #limits: GatewayLimits;
@@ -89,7 +100,10 @@ export class NativeGateway {
     this.#options = options;
     this.#limits = { ...DEFAULT_GATEWAY_LIMITS, ...options.limits };
     this.#shares = new ConnectionShares(this.#limits.maxConnections);
-    this.#unauthenticated = new ConnectionShares(Math.ceil(this.#limits.maxConnections / 2), 'connections that are not logged in');
+    this.#unauthenticated = new ConnectionShares(
+      Math.ceil(this.#limits.maxConnections / 2),
+      'connections that are not logged in',
+    );
     this.#owner = {
       limits: this.#limits,
       traffic: this.traffic,
@@ -98,7 +112,8 @@ export class NativeGateway {
       scheduler: options.scheduler,
       largeResponses: new LargeResponses(options.scheduler),
       waitingBacklogs: new Set(),
-      failed: (session, error) => options.onRefused?.('INTERNAL', session.address, `cannot build a frame: ${String(error)}`),
+      failed: (session, error) =>
+        options.onRefused?.('INTERNAL', session.address, `cannot build a frame: ${String(error)}`),
       acksWaiting: (session) => {
         this.#ackers.push(session);
         if (this.#ackers.length === 1) options.scheduler.endOfTurn(this.#flushAcks);
@@ -114,13 +129,19 @@ export class NativeGateway {
     const { maxFrameBytes, maxConnections, helloTimeoutMs } = gateway.#limits;
     // More sockets than connections, so that a rejected client can be given the reason.
     const maxSockets = maxConnections + Math.min(REFUSAL_SOCKETS, Math.ceil(maxConnections / 8));
-    gateway.#listener = await options.net.listenFrames(options.host, options.port, maxFrameBytes, (socket) => gateway.#accept(socket), {
-      maxSockets,
-      handshakeMs: helloTimeoutMs,
-      onRefused: gateway.#onSocketRefused,
-      isReady: options.isReady,
-      httpRoutes: options.httpRoutes,
-    });
+    gateway.#listener = await options.net.listenFrames(
+      options.host,
+      options.port,
+      maxFrameBytes,
+      (socket) => gateway.#accept(socket),
+      {
+        maxSockets,
+        handshakeMs: helloTimeoutMs,
+        onRefused: gateway.#onSocketRefused,
+        isReady: options.isReady,
+        httpRoutes: options.httpRoutes,
+      },
+    );
     gateway.#armIdleTimer();
     gateway.#armBufferTimer();
     return gateway;
@@ -170,9 +191,10 @@ export class NativeGateway {
   }
 
   /**
-   * Shuts down in order. Clients are asked to go elsewhere; new connections, waiting pulls and requests that have not begun are refused
-   * with NOT_READY; other pending requests are answered. After that, or after `timeoutMs`, the connections are closed once everything
-   * queued was sent. Call close() afterwards. Many connections are notified and closed over several turns of the event loop.
+   * Shuts down in order. Clients are asked to go elsewhere; new connections, waiting pulls and requests that have not
+   * begun are refused with NOT_READY; other pending requests are answered. After that, or after `timeoutMs`, the
+   * connections are closed once everything queued was sent. Call close() afterwards. Many connections are notified and
+   * closed over several turns of the event loop.
    */
   async drain(timeoutMs: number): Promise<void> {
     const { scheduler } = this.#options;
@@ -206,7 +228,10 @@ export class NativeGateway {
     }
   }
 
-  /** @returns a test whether no request is pending. It runs after each answer, so it must not pass over all sessions each time */
+  /**
+   * @returns a test whether no request is pending. It runs after each answer, so it must not pass over all sessions
+   * each time
+   */
   #allAnswered(): () => boolean {
     let busy: ClientSession[] = [];
     return () => {
@@ -285,7 +310,8 @@ export class NativeGateway {
   #onOpen(connection: Connection): void {
     const { address } = connection;
     connection.isUnauthenticated = this.#options.logins?.areRequired === true;
-    const refusal = this.#shares.refusal(address) ?? (connection.isUnauthenticated ? this.#unauthenticated.refusal(address) : null);
+    const refusal =
+      this.#shares.refusal(address) ?? (connection.isUnauthenticated ? this.#unauthenticated.refusal(address) : null);
     this.#shares.opened(address);
     if (connection.isUnauthenticated) this.#unauthenticated.opened(address);
     this.#connections.add(connection);
@@ -318,9 +344,11 @@ export class NativeGateway {
     try {
       const request = decodeRequest(frame);
       if (connection.login !== null) this.#onAuthenticate(connection, connection.login, request);
-      else if (connection.session === null && 'op' in request && request.op === Op.relay) this.#onRelayed(connection, request);
+      else if (connection.session === null && 'op' in request && request.op === Op.relay)
+        this.#onRelayed(connection, request);
       else if (connection.session === null) this.#onHello(connection, request);
-      else if ('error' in request) connection.session.refuseUnadmitted(request.requestId, request.error.code, request.error.detail);
+      else if ('error' in request)
+        connection.session.refuseUnadmitted(request.requestId, request.error.code, request.error.detail);
       else if (!connection.session.isGone || !operationOf(request.op)?.needsItsClient)
         this.#onRequest(connection.session, request, cameBeforeDrain);
     } catch (error) {
@@ -331,7 +359,10 @@ export class NativeGateway {
   }
 
   /** Another broker says for which client it has opened this connection. */
-  #onRelayed(connection: Connection, { requestId, body: { client } }: Request & { readonly op: typeof Op.relay }): void {
+  #onRelayed(
+    connection: Connection,
+    { requestId, body: { client } }: Request & { readonly op: typeof Op.relay },
+  ): void {
     const { relays, logins } = this.#options;
     const { relayNonce, address, socket } = connection;
     if (relays === undefined || connection.relayedFrom !== null || (client === undefined) !== (relayNonce === null))
@@ -339,7 +370,12 @@ export class NativeGateway {
     const nonce = relayNonce ?? relays.nonce();
     connection.relayNonce = nonce;
     if (client !== undefined)
-      connection.relayedFrom = relays.originOf(client, nonce, { address, tls: socket.tls }, logins?.areRequired === true);
+      connection.relayedFrom = relays.originOf(
+        client,
+        nonce,
+        { address, tls: socket.tls },
+        logins?.areRequired === true,
+      );
     this.#reply(connection, encodeResponse(Op.relay, requestId, { nonce }));
   }
 
@@ -348,7 +384,10 @@ export class NativeGateway {
       throw new LedgerError('BAD_REQUEST', 'the first frame of a connection must be hello');
     const { requestId, body: hello } = request;
     if (hello.minVersion > PROTOCOL_VERSION || hello.maxVersion < PROTOCOL_VERSION) {
-      this.#reply(connection, encodeRefusal(requestId, 'UNSUPPORTED_VERSION', `this broker supports protocol version ${PROTOCOL_VERSION}`));
+      this.#reply(
+        connection,
+        encodeRefusal(requestId, 'UNSUPPORTED_VERSION', `this broker supports protocol version ${PROTOCOL_VERSION}`),
+      );
       throw new LedgerError(
         'UNSUPPORTED_VERSION',
         `the client supports protocol versions ${hello.minVersion}…${hello.maxVersion}, the broker ${PROTOCOL_VERSION}`,
@@ -380,7 +419,10 @@ export class NativeGateway {
     request: ReturnType<typeof decodeRequest>,
   ): void {
     if ('error' in request || request.op !== Op.authenticate)
-      throw new LedgerError('BAD_REQUEST', 'the client began a login and must complete it before it sends other requests');
+      throw new LedgerError(
+        'BAD_REQUEST',
+        'the client began a login and must complete it before it sends other requests',
+      );
     const { requestId, body } = request;
     const done = open.finish(body.data);
     if (done === null) {
@@ -389,17 +431,34 @@ export class NativeGateway {
     }
     const { identity, message, scope } = done;
     this.#admit(connection, requestId, hello, identity);
-    this.#reply(connection, encodeResponse(Op.authenticate, requestId, { data: message, ...(scope !== undefined && { scope }) }));
+    this.#reply(
+      connection,
+      encodeResponse(Op.authenticate, requestId, { data: message, ...(scope !== undefined && { scope }) }),
+    );
   }
 
-  #greet(connection: Connection, requestId: number, hello: RequestBody<'hello'>, auth: ResponseBody<'hello'>['auth']): void {
+  #greet(
+    connection: Connection,
+    requestId: number,
+    hello: RequestBody<'hello'>,
+    auth: ResponseBody<'hello'>['auth'],
+  ): void {
     const { maxFrameBytes, sendWindowBytes } = this.#limits;
     const { handler, relays } = this.#options;
-    const greeting = { version: PROTOCOL_VERSION, ...handler.greeting, maxFrameBytes, sendWindowBytes, ...relays?.greeting(hello) };
+    const greeting = {
+      version: PROTOCOL_VERSION,
+      ...handler.greeting,
+      maxFrameBytes,
+      sendWindowBytes,
+      ...relays?.greeting(hello),
+    };
     this.#reply(connection, encodeResponse(Op.hello, requestId, auth === undefined ? greeting : { ...greeting, auth }));
   }
 
-  /** Opens the session or the relay of a client that may use the broker. @throws LedgerError if the broker rejects it */
+  /**
+   * Opens the session or the relay of a client that may use the broker.
+   * @throws LedgerError if the broker rejects it
+   */
   #admit(connection: Connection, requestId: number, hello: RequestBody<'hello'>, identity: Identity | null): void {
     const { relays } = this.#options;
     if (relays?.isWanted(hello) === true) {
@@ -416,7 +475,12 @@ export class NativeGateway {
     connection.login = null;
   }
 
-  #openSession(connection: Connection, requestId: number, hello: RequestBody<'hello'>, identity: Identity | null): void {
+  #openSession(
+    connection: Connection,
+    requestId: number,
+    hello: RequestBody<'hello'>,
+    identity: Identity | null,
+  ): void {
     const { address } = originOf(connection);
     const session = new ClientSession(this.#nextSessionId++, hello, identity, address, connection.socket, this.#owner, {
       handle: (frame) => this.#handle(connection, frame),
@@ -437,14 +501,24 @@ export class NativeGateway {
     connection.isUnauthenticated = false;
   }
 
-  /** Gives the same answer after the same time whatever the reason is, so that unauthenticated clients cannot find out names. */
+  /**
+   * Gives the same answer after the same time whatever the reason is, so that unauthenticated clients cannot find out
+   * names.
+   */
   #refuseLogin(connection: Connection, requestId: number, { auth }: RequestBody<'hello'>, isCertain: boolean): void {
-    const [code, detail] = isCertain ? (['AUTHENTICATION_FAILED', LOGIN_FAILED] as const) : (['NOT_READY', LOGIN_TOO_EARLY] as const);
+    const [code, detail] = isCertain
+      ? (['AUTHENTICATION_FAILED', LOGIN_FAILED] as const)
+      : (['NOT_READY', LOGIN_TOO_EARLY] as const);
     connection.leaving = true;
     this.#clearHelloTimer(connection);
     connection.helloTimer = this.#options.clock.setTimer(LOGIN_REFUSED_MS, () => {
       this.#reply(connection, encodeRefusal(requestId, code, detail));
-      this.#dismiss(connection, code, detail, isCertain && auth !== undefined ? this.#options.logins?.userOf(auth) : '');
+      this.#dismiss(
+        connection,
+        code,
+        detail,
+        isCertain && auth !== undefined ? this.#options.logins?.userOf(auth) : '',
+      );
     });
   }
 
@@ -465,7 +539,8 @@ export class NativeGateway {
       return;
     }
     const refusal = session.admit(request, request.op === Op.pull ? PARKED : request.raw.length);
-    if (refusal === 'BAD_REQUEST') throw new LedgerError('BAD_REQUEST', 'the request id belongs to a request that is not answered yet');
+    if (refusal === 'BAD_REQUEST')
+      throw new LedgerError('BAD_REQUEST', 'the request id belongs to a request that is not answered yet');
     if (refusal !== null) {
       const most = this.#limits.maxConnectionRequests;
       const unanswered = request.op === Op.pull ? `${2 * most} unanswered pulls` : `${most} unanswered requests`;
@@ -498,7 +573,12 @@ export class NativeGateway {
     this.traffic.refuse(code);
     const identity = user === '' ? null : { user };
     const asker = connection.session ?? { clientId: '', agent: '', identity, address: originOf(connection).address };
-    this.#options.handler.refusals?.refused(asker, { op: Op.hello, body: {} }, code, identity === null ? detail : LOGIN_OF_USER_FAILED);
+    this.#options.handler.refusals?.refused(
+      asker,
+      { op: Op.hello, body: {} },
+      code,
+      identity === null ? detail : LOGIN_OF_USER_FAILED,
+    );
 
     const reason = detail.slice(0, 1024);
     if (connection.session !== null) connection.session.end(code, reason);
@@ -550,19 +630,25 @@ export class NativeGateway {
   }
 
   /**
-   * Bounds the memory queued for all clients. Behind a network failure, a thousand clients can each stay below their own limit and still
-   * use up all memory together. Clients that do not read are disconnected first; they request the data again later. Clients that do read
-   * are disconnected only above twice the limit, because they would all return for the same data at once.
+   * Bounds the memory queued for all clients. Behind a network failure, a thousand clients can each stay below their
+   * own limit and still use up all memory together. Clients that do not read are disconnected first; they request the
+   * data again later. Clients that do read are disconnected only above twice the limit, because they would all return
+   * for the same data at once.
    */
   #relieve(): void {
-    const sessions = [...this.#sessions].filter((session) => session.heldBytes > 0).sort((a, b) => b.heldBytes - a.heldBytes);
+    const sessions = [...this.#sessions]
+      .filter((session) => session.heldBytes > 0)
+      .sort((a, b) => b.heldBytes - a.heldBytes);
     const stuck = sessions.filter((session) => session.isStuck());
     const { maxBufferBytes } = this.#limits;
     const leftBytes = this.#cutOff(stuck, sum(sessions), maxBufferBytes);
     if (leftBytes > 2 * maxBufferBytes) this.#cutOff(sessions, leftBytes, 2 * maxBufferBytes);
   }
 
-  /** Disconnects sessions until at most `boundBytes` are queued. @returns the bytes that are still queued for all clients */
+  /**
+   * Disconnects sessions until at most `boundBytes` are queued.
+   * @returns the bytes that are still queued for all clients
+   */
   #cutOff(sessions: readonly ClientSession[], queuedBytes: number, boundBytes: number): number {
     let leftBytes = queuedBytes;
     for (const session of sessions) {
@@ -589,7 +675,8 @@ export class NativeGateway {
     this.#idleTimer = clock.setTimer(this.#limits.idleTimeoutMs / 4, () => {
       const nowMs = clock.monotonicMs();
       for (const connection of this.#connections) {
-        // A paused connection is not read, so it cannot show that its client is alive. Its idle time starts when it is resumed.
+        // A paused connection is not read, so it cannot show that its client is alive. Its idle time starts when it is
+        // resumed.
         if (connection.session?.paused === true) connection.lastFrameMs = nowMs;
         else if (connection.lastFrameMs < nowMs - this.#limits.idleTimeoutMs) connection.socket.destroy();
       }
@@ -598,9 +685,11 @@ export class NativeGateway {
   }
 }
 
-const sum = (sessions: readonly ClientSession[]): number => sessions.reduce((bytes, { heldBytes }) => bytes + heldBytes, 0);
+const sum = (sessions: readonly ClientSession[]): number =>
+  sessions.reduce((bytes, { heldBytes }) => bytes + heldBytes, 0);
 
-const originOf = ({ relayedFrom, clientAddress, socket }: Connection): Origin => relayedFrom ?? { address: clientAddress, tls: socket.tls };
+const originOf = ({ relayedFrom, clientAddress, socket }: Connection): Origin =>
+  relayedFrom ?? { address: clientAddress, tls: socket.tls };
 
 /** A client connection, before and after its hello. */
 interface Connection {

@@ -12,8 +12,8 @@ interface Scrape {
 }
 
 /**
- * Bounds the requests for the metrics page that are answered at a time. Beyond a bound, the oldest is ended: a client that stopped reading
- * would otherwise hold its connection and its page for ever.
+ * Bounds the requests for the metrics page that are answered at a time. Beyond a bound, the oldest is ended: a client
+ * that stopped reading would otherwise hold its connection and its page for ever.
  */
 export class Scrapes {
   /** Oldest first. Null: the page is not built yet. */
@@ -30,7 +30,8 @@ export class Scrapes {
   sends(response: Scrape, page: Page): void {
     if (!this.#pages.has(response)) return;
     this.#pages.set(response, page);
-    for (const [other, its] of this.#pages) if (its !== null && its !== page && this.#bytes() > MAX_PAGES_BYTES) this.#end(other);
+    for (const [other, its] of this.#pages)
+      if (its !== null && its !== page && this.#bytes() > MAX_PAGES_BYTES) this.#end(other);
   }
 
   #bytes(): number {

@@ -1,4 +1,6 @@
-/** Bytes of open calls that each unauthenticated connection may have. Enough for a first call, whatever the others do. */
+/**
+ * Bytes of open calls that each unauthenticated connection may have. Enough for a first call, whatever the others do.
+ */
 const OWN_BYTES = 64 * 1024;
 /** Further bytes of all unauthenticated connections together: the first call of a connection may be a large one. */
 const SHARED_BYTES = 64 * 1024 * 1024;
@@ -12,7 +14,10 @@ export interface UnauthenticatedConnection {
   leave(): void;
 }
 
-/** Limits the connections on which no call has been admitted yet, so that clients without a login cannot use up sockets and memory. */
+/**
+ * Limits the connections on which no call has been admitted yet, so that clients without a login cannot use up sockets
+ * and memory.
+ */
 export class Admission {
   readonly #maxUnauthenticated: number;
   /** The function that closes each unauthenticated connection, oldest first. */
@@ -23,7 +28,10 @@ export class Admission {
     this.#maxUnauthenticated = maxUnauthenticated;
   }
 
-  /** At the limit, the oldest connection is closed. A client with a login is admitted with its first call, so it leaves soon. */
+  /**
+   * At the limit, the oldest connection is closed. A client with a login is admitted with its first call, so it leaves
+   * soon.
+   */
   enter(close: () => void): UnauthenticatedConnection {
     const [oldest] = this.#connections;
     if (oldest !== undefined && this.#connections.size >= this.#maxUnauthenticated) {

@@ -15,8 +15,9 @@ export interface Clock {
   /** Disarms the timer. Does nothing if it has fired or was cleared. */
   clearTimer(timer: Timer): void;
   /**
-   * Calls back at the end of this turn of the event loop, after the sockets that were ready in it. Used to send one write group and one
-   * frame with acknowledgements per turn. In a busy process the call can come some turns later; calls keep their order.
+   * Calls back at the end of this turn of the event loop, after the sockets that were ready in it. Used to send one
+   * write group and one frame with acknowledgements per turn. In a busy process the call can come some turns later;
+   * calls keep their order.
    */
   defer(callback: () => void): void;
 }

@@ -13,12 +13,13 @@ export class DiskError extends Error {
 }
 
 /**
- * Whether an operation failed because of a full disk or a lack of descriptors, so that it may succeed later. Never true for a sync: after a
- * failed one the content on disk is unknown, whatever the error code is.
+ * Whether an operation failed because of a full disk or a lack of descriptors, so that it may succeed later. Never true
+ * for a sync: after a failed one the content on disk is unknown, whatever the error code is.
  */
 export function isOutOfSpace(error: unknown): boolean {
   if (!(error instanceof DiskError)) return false;
-  // Clients' connections may use up all descriptors. If the leader ended because of that, they would move to the next leader.
+  // Clients' connections may use up all descriptors. If the leader ended because of that, they would move to the next
+  // leader.
   if (error.code === 'EMFILE' || error.code === 'ENFILE') return error.operation === 'open';
   if (error.code !== 'ENOSPC' && error.code !== 'EDQUOT') return false;
   // A rename may need a block for its directory. It is atomic, so one that is refused has changed nothing.
@@ -40,7 +41,9 @@ export interface DiskFile {
   readonly path: string;
   /** Required alignment of durable writes; 1 = none. */
   readonly alignmentBytes: number;
-  /** Writes all of `bytes` (short writes are continued) or rejects with a DiskError. `bytes` must not change until then. */
+  /**
+   * Writes all of `bytes` (short writes are continued) or rejects with a DiskError. `bytes` must not change until then.
+   */
   write(bytes: Uint8Array, position: number): Promise<void>;
   /** @returns bytes read: fewer than requested only at the end of the file. Reads need no alignment. */
   read(into: Uint8Array, position: number): Promise<number>;
@@ -53,7 +56,10 @@ export interface DiskFile {
   close(): Promise<void>;
 }
 
-/** Space of a file system, as `df` shows it. `totalBytes` is the sum of the used space and of the free space for this process. */
+/**
+ * Space of a file system, as `df` shows it. `totalBytes` is the sum of the used space and of the free space for this
+ * process.
+ */
 export interface DiskSpace {
   readonly freeBytes: number;
   readonly totalBytes: number;
@@ -71,7 +77,8 @@ export interface Disk {
   list(path: string): Promise<string[]>;
   /**
    * A shortcut for a start that reads thousands of directories. It may block the event loop for one access to the disk.
-   * @returns null if the files have more than `maxBytes` together, if a read fails, or if list() and open() would be quicker
+   * @returns null if the files have more than `maxBytes` together, if a read fails, or if list() and open() would be
+   * quicker
    */
   readSmallFiles?(directory: string, maxBytes: number): Promise<SmallFiles | null>;
   exists(path: string): Promise<boolean>;
@@ -82,8 +89,8 @@ export interface Disk {
   syncDirectory(path: string): Promise<void>;
   space(path: string): Promise<DiskSpace>;
   /**
-   * Changes when the machine restarts, and data that was only in the page cache is lost. Normally it does not change when only the process
-   * restarts. On systems that have no id for a boot, each process gets another value.
+   * Changes when the machine restarts, and data that was only in the page cache is lost. Normally it does not change
+   * when only the process restarts. On systems that have no id for a boot, each process gets another value.
    */
   bootId(): Promise<string>;
   /** Zeroed memory on a 4 KiB boundary, as direct writes need it. It is never freed, so callers must reuse it. */

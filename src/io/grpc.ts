@@ -32,7 +32,10 @@ export interface GrpcCall {
   readonly timeoutMs: number;
   /** Aborted when the call has ended, also because the client gave up or its connection was lost. */
   readonly signal: AbortSignal;
-  /** Resolves after the call: with false if the answer has not reached the client, or the proxy in front of it, as far as is known. */
+  /**
+   * Resolves after the call: with false if the answer has not reached the client, or the proxy in front of it, as far
+   * as is known.
+   */
   received(): Promise<boolean>;
   /** A field of the call's metadata. `name` is in lower case. */
   metadata(name: string): string | undefined;
@@ -43,7 +46,10 @@ export interface GrpcCall {
 /** A method gets and returns encoded messages. It throws GrpcError to end the call with a status. */
 export type GrpcMethod =
   | { readonly kind: 'unary'; readonly answer: (request: Uint8Array, call: GrpcCall) => Promise<Uint8Array> }
-  | { readonly kind: 'stream'; readonly answer: (requests: AsyncIterable<Uint8Array>, call: GrpcCall) => AsyncIterable<Uint8Array> };
+  | {
+      readonly kind: 'stream';
+      readonly answer: (requests: AsyncIterable<Uint8Array>, call: GrpcCall) => AsyncIterable<Uint8Array>;
+    };
 
 export interface GrpcBounds {
   /** Connections on which no call was admitted yet. They also share a limit on memory. */
@@ -51,6 +57,8 @@ export interface GrpcBounds {
   /** Maximum number of calls of one connection at the same time. Further ones wait at the client. */
   readonly maxCalls: number;
   readonly maxRequestBytes: number;
-  /** A connection is closed after this time without traffic, unless it is admitted, has open calls and answers a probe. */
+  /**
+   * A connection is closed after this time without traffic, unless it is admitted, has open calls and answers a probe.
+   */
   readonly idleMs: number;
 }

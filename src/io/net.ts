@@ -4,13 +4,16 @@ import type { HttpRoutes } from './node/http-routes.ts';
 export interface StreamConnection {
   readonly remoteAddress: string;
   /**
-   * Only the two ends of an encrypted connection know these bytes, and each connection has others. If both ends have the same ones, no
-   * process relays the connection. Missing: the connection is not encrypted.
+   * Only the two ends of an encrypted connection know these bytes, and each connection has others. If both ends have
+   * the same ones, no process relays the connection. Missing: the connection is not encrypted.
    */
   readonly binding?: Uint8Array | undefined;
   /** Bytes that write() accepted and that were not passed to the operating system yet. */
   readonly bufferedBytes: number;
-  /** Queues `bytes`, which must not change until `onFlushed` is called. If the connection ends first, only onClose is called. */
+  /**
+   * Queues `bytes`, which must not change until `onFlushed` is called. If the connection ends first, only onClose is
+   * called.
+   */
   write(bytes: Uint8Array, onFlushed?: () => void): void;
   /** Ends the connection at once and drops unsent bytes. onClose follows. */
   destroy(): void;
@@ -20,15 +23,18 @@ export interface StreamHandlers {
   onOpen?(connection: StreamConnection): void;
   /** `bytes` is valid only during the call. */
   onData(connection: StreamConnection, bytes: Uint8Array): void;
-  /** @param reset the other process is known to have ended or refused the connection, and is not only silent. Allows an early election */
+  /**
+   * @param reset the other process is known to have ended or refused the connection, and is not only silent. Allows an
+   * early election
+   */
   onClose(connection: StreamConnection, reset: boolean): void;
 }
 
 /** The other end of an encrypted connection. */
 export interface TlsPeer {
   /**
-   * Whether the peer has shown a certificate that is valid for one of these DNS names and was issued by a CA of `TlsKeys.clientCa`.
-   * Wildcards in the certificate do not count.
+   * Whether the peer has shown a certificate that is valid for one of these DNS names and was issued by a CA of
+   * `TlsKeys.clientCa`. Wildcards in the certificate do not count.
    * @param dnsNames in lower case
    */
   holds(dnsNames: readonly string[]): boolean;
@@ -36,7 +42,10 @@ export interface TlsPeer {
   dnsNames?(): readonly string[];
 }
 
-/** A connection with whole frames between a client and a broker (a WebSocket in Node). No callback is called after onClose. */
+/**
+ * A connection with whole frames between a client and a broker (a WebSocket in Node). No callback is called after
+ * onClose.
+ */
 export interface FrameConnection {
   readonly remoteAddress: string;
   /** The header X-Forwarded-For of an accepted connection. Any client can write it. */
@@ -60,11 +69,14 @@ export interface FrameConnection {
 
 export interface FrameHandlers {
   /**
-   * An accepted connection is closed when a frame is longer, until FrameConnection.admit() is called. This limits the memory that
-   * unidentified clients can use.
+   * An accepted connection is closed when a frame is longer, until FrameConnection.admit() is called. This limits the
+   * memory that unidentified clients can use.
    */
   readonly maxUnauthenticatedFrameBytes?: number;
-  /** The dialled address may lead to another broker each time, so the network may dial it again while there is no answer. */
+  /**
+   * The dialled address may lead to another broker each time, so the network may dial it again while there is no
+   * answer.
+   */
   readonly mayBeBalanced?: boolean;
   onOpen?(connection: FrameConnection): void;
   /** The callee owns the frame and may keep views of it. */
@@ -118,9 +130,14 @@ export interface PortTls {
 export interface NetTls {
   /** For listenFrames(). */
   readonly clients?: PortTls | undefined;
-  /** For listenStream() and dialStream(). If it is optional, a peer that does not answer to TLS is dialled without it. */
+  /**
+   * For listenStream() and dialStream(). If it is optional, a peer that does not answer to TLS is dialled without it.
+   */
   readonly peers?: PortTls | undefined;
-  /** For dialFrames(): certificates of brokers or of their CAs, as PEM texts or paths. Missing: the network's own choice stays. */
+  /**
+   * For dialFrames(): certificates of brokers or of their CAs, as PEM texts or paths. Missing: the network's own choice
+   * stays.
+   */
   readonly trusted?: readonly string[] | undefined;
 }
 
@@ -138,8 +155,8 @@ export interface DatagramSocket {
   /** The bound port. It is chosen by the system when port 0 was requested. */
   readonly port: number;
   /**
-   * Sends `bytes` (at most MAX_DATAGRAM_BYTES), which the caller may reuse after the call. `host` may be a name, which the implementation
-   * resolves again regularly. A datagram that cannot be sent is dropped without an error.
+   * Sends `bytes` (at most MAX_DATAGRAM_BYTES), which the caller may reuse after the call. `host` may be a name, which
+   * the implementation resolves again regularly. A datagram that cannot be sent is dropped without an error.
    */
   send(bytes: Uint8Array, host: string, port: number): void;
   close(): Promise<void>;
@@ -148,7 +165,9 @@ export interface DatagramSocket {
 /** @param bytes valid only during the call @param host the sender's address, in the form that send() takes */
 export type DatagramHandler = (bytes: Uint8Array, host: string, port: number) => void;
 
-/** A datagram of this size fits into one Ethernet frame with IPv6, UDP and tunnel headers, so that it is not fragmented. */
+/**
+ * A datagram of this size fits into one Ethernet frame with IPv6, UDP and tunnel headers, so that it is not fragmented.
+ */
 export const MAX_DATAGRAM_BYTES = 1_400;
 
 /** Knows addresses of names that the name server may not have yet. */

@@ -16,13 +16,16 @@ export function unlessUnreadable(error: unknown): null {
 export const MAX_OBJECT_BYTES = 2 ** 31 + 2 ** 24;
 
 /**
- * Named objects that are written and read as a whole. Names are paths with `/`, relative to `url`. Each call rejects with a StoreError, and
- * has a deadline. A write that failed may still take effect, also much later.
+ * Named objects that are written and read as a whole. Names are paths with `/`, relative to `url`. Each call rejects
+ * with a StoreError, and has a deadline. A write that failed may still take effect, also much later.
  */
 export interface ObjectStore {
   /** For messages. Has no slash at its end. */
   readonly url: string;
-  /** Stores the object durably, in place of any other with this name. Readers never see a part of it. The caller gives `bytes` away. */
+  /**
+   * Stores the object durably, in place of any other with this name. Readers never see a part of it. The caller gives
+   * `bytes` away.
+   */
   put(name: string, bytes: Uint8Array): Promise<void>;
   /**
    * Like put(), unless an object has this name. Of several concurrent calls, at most one succeeds.
@@ -73,9 +76,13 @@ export function bucketOf(url: string): { readonly bucket: string; readonly prefi
  * @param names what the user calls the fields: settings or flags
  * @returns what is wrong with the address; null if nothing is
  */
-export function addressProblem(address: StoreAddress, names: Readonly<Record<keyof StoreAddress, string>>): string | null {
+export function addressProblem(
+  address: StoreAddress,
+  names: Readonly<Record<keyof StoreAddress, string>>,
+): string | null {
   const { url, endpoint, region, credentials } = address;
-  if (!/^[a-z][a-z0-9+]+:\//i.test(url)) return url === '' ? `${names.url} is empty: give s3://BUCKET/PREFIX or a directory` : null;
+  if (!/^[a-z][a-z0-9+]+:\//i.test(url))
+    return url === '' ? `${names.url} is empty: give s3://BUCKET/PREFIX or a directory` : null;
   if (bucketOf(url) === null)
     return `${names.url} must be s3://BUCKET/PREFIX or the path of a directory. The address of an S3-compatible server goes into ${names.endpoint}`;
   const problem = endpoint === '' ? null : endpointProblem(endpoint, names.endpoint);

@@ -7,8 +7,9 @@ export const TURN_MS = 8;
 /** What waiting work gets in a turn whose budget others have used up. Acknowledgements wait for `apply`. */
 const SLICE_MS: Readonly<Record<Priority, number>> = { apply: 3, request: 1, background: 1 };
 /**
- * Background work gets as much of a turn as the other work has taken, and at least this. A job needs several turns, and on a broker with
- * time to spare it would wait for the whole budget in each. On a busy one, snapshots and retention still get their share.
+ * Background work gets as much of a turn as the other work has taken, and at least this. A job needs several turns, and
+ * on a broker with time to spare it would wait for the whole budget in each. On a busy one, snapshots and retention
+ * still get their share.
  */
 const SHORTEST_BACKGROUND_MS = 0.3;
 
@@ -35,19 +36,31 @@ interface TaskQueue {
 type TaskQueues = Map<object | number, TaskQueue>;
 
 /**
- * A turn begins when someone first asks for budget, and ends with two deferred calls: one runs the waiting tasks, the other closes the
- * turn. Between the two run the promises that the tasks have settled, so these count against the same budget.
+ * A turn begins when someone first asks for budget, and ends with two deferred calls: one runs the waiting tasks, the
+ * other closes the turn. Between the two run the promises that the tasks have settled, so these count against the same
+ * budget.
  */
 export class TurnScheduler implements Scheduler {
   readonly #clock: Pick<Clock, 'defer'>;
   readonly #stopwatch: Stopwatch;
-  readonly #queues: Readonly<Record<Priority, TaskQueues>> = { apply: new Map(), request: new Map(), background: new Map() };
-  readonly #paused: Readonly<Record<Priority, Set<() => void>>> = { apply: new Set(), request: new Set(), background: new Set() };
+  readonly #queues: Readonly<Record<Priority, TaskQueues>> = {
+    apply: new Map(),
+    request: new Map(),
+    background: new Map(),
+  };
+  readonly #paused: Readonly<Record<Priority, Set<() => void>>> = {
+    apply: new Set(),
+    request: new Set(),
+    background: new Set(),
+  };
   #atEnd: (() => void)[] = [];
   #isOpen = false;
   /** When someone first asked for budget in this turn. */
   #beganAtMs = 0;
-  /** End of the last turn if work has waited since, or else null. The loop has not slept, so the time since went to other work. */
+  /**
+   * End of the last turn if work has waited since, or else null. The loop has not slept, so the time since went to
+   * other work.
+   */
   #waitingSinceMs: number | null = null;
   /** End of the budget for the work that runs now; null until someone asks for it. */
   #endsAtMs: number | null = null;
@@ -136,7 +149,8 @@ export class TurnScheduler implements Scheduler {
   }
 
   #hasWaitingWork(): boolean {
-    for (const priority of PRIORITIES) if (this.#queues[priority].size > 0 || this.#paused[priority].size > 0) return true;
+    for (const priority of PRIORITIES)
+      if (this.#queues[priority].size > 0 || this.#paused[priority].size > 0) return true;
     return false;
   }
 
@@ -203,7 +217,12 @@ export class TurnScheduler implements Scheduler {
 }
 
 /** Checks the signal itself: a generator that is returned before its first step would not run its finally blocks. */
-function* settling<T>(task: Task<T>, signal: AbortSignal | undefined, resolve: (value: T) => void, reject: (error: unknown) => void): Task {
+function* settling<T>(
+  task: Task<T>,
+  signal: AbortSignal | undefined,
+  resolve: (value: T) => void,
+  reject: (error: unknown) => void,
+): Task {
   try {
     while (signal?.aborted !== true) {
       const step = task.next();

@@ -12,7 +12,10 @@ export class LogForeign extends LogRefused {
 export const ofOtherRelease = (what: string): LogForeign =>
   new LogForeign(`${what} is not known to this release; start the release that wrote it, or a newer one`);
 
-/** Damage that is not a torn last write of an unclean stop. The range is never truncated or served; it is repaired from peers. */
+/**
+ * Damage that is not a torn last write of an unclean stop. The range is never truncated or served; it is repaired from
+ * peers.
+ */
 export class LogCorrupt extends LogRefused {
   override name = 'LogCorrupt';
   /** Where the first bad byte range begins. */
@@ -23,7 +26,10 @@ export class LogCorrupt extends LogRefused {
   }
 }
 
-/** This replica may have lost a vote or acknowledged entries. It must not take part in the group under this incarnation any more. */
+/**
+ * This replica may have lost a vote or acknowledged entries. It must not take part in the group under this incarnation
+ * any more.
+ */
 export class IdentityLost extends LogRefused {
   override name = 'IdentityLost';
 }
@@ -31,7 +37,10 @@ export class IdentityLost extends LogRefused {
 /** The log ends before a position that was once durable, so the replica may have lost acknowledged entries. */
 export class LogShortened extends IdentityLost {
   override name = 'LogShortened';
-  /** The log up to this position can be used under a vote floor, with a snapshot that is not newer. null: the log cannot be used. */
+  /**
+   * The log up to this position can be used under a vote floor, with a snapshot that is not newer. null: the log cannot
+   * be used.
+   */
   readonly endPosition: number | null;
   constructor(message: string, endPosition: number | null = null) {
     super(message);
@@ -39,12 +48,18 @@ export class LogShortened extends IdentityLost {
   }
 }
 
-/** The machine went down while the log was flushed asynchronously, so acknowledged entries may never have reached the disk. */
+/**
+ * The machine went down while the log was flushed asynchronously, so acknowledged entries may never have reached the
+ * disk.
+ */
 export class FlushLost extends IdentityLost {
   override name = 'FlushLost';
 }
 
-/** Both slots of the hard state are bad, or its file is missing beside a log. Term and vote are unknown, so the replica must not vote. */
+/**
+ * Both slots of the hard state are bad, or its file is missing beside a log. Term and vote are unknown, so the replica
+ * must not vote.
+ */
 export class HardStateCorrupt extends IdentityLost {
   override name = 'HardStateCorrupt';
 }

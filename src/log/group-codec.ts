@@ -32,10 +32,14 @@ export function paddedBytes(dataBytes: number): number {
 }
 
 /**
- * Writes an entry's header and body at `at`. sealEntries() adds the log time, the chain and the header's checksum later, because all
- * entries of a group have the log time of the newest one.
+ * Writes an entry's header and body at `at`. sealEntries() adds the log time, the chain and the header's checksum
+ * later, because all entries of a group have the log time of the newest one.
  */
-export function writeEntry(into: Uint8Array, at: number, fields: Omit<EntryView, 'headerChecksum' | 'logTimeMs'>): void {
+export function writeEntry(
+  into: Uint8Array,
+  at: number,
+  fields: Omit<EntryView, 'headerChecksum' | 'logTimeMs'>,
+): void {
   const { body } = fields;
   writeU32(into, at + Entry.magic, ENTRY_MAGIC);
   writeU32(into, at + Entry.sizeBytes, ENTRY_HEADER_BYTES + body.length);
@@ -51,8 +55,17 @@ export function writeEntry(into: Uint8Array, at: number, fields: Omit<EntryView,
   into.set(body, at + ENTRY_HEADER_BYTES);
 }
 
-/** Completes the headers of all entries in [at, end). @returns the last header's checksum, with which the next group continues the chain */
-export function sealEntries(into: Uint8Array, at: number, end: number, logTimeMs: number, previousChecksum: number): number {
+/**
+ * Completes the headers of all entries in [at, end).
+ * @returns the last header's checksum, with which the next group continues the chain
+ */
+export function sealEntries(
+  into: Uint8Array,
+  at: number,
+  end: number,
+  logTimeMs: number,
+  previousChecksum: number,
+): number {
   let checksum = previousChecksum;
   for (let entry = at; entry < end; entry += readU32(into, entry + Entry.sizeBytes)) {
     writeU53(into, entry + Entry.logTimeMs, logTimeMs);
@@ -63,7 +76,10 @@ export function sealEntries(into: Uint8Array, at: number, end: number, logTimeMs
   return checksum;
 }
 
-/** Writes the header of a group whose entries are complete, and zeroes its padding, where a recycled chunk has old bytes. */
+/**
+ * Writes the header of a group whose entries are complete, and zeroes its padding, where a recycled chunk has old
+ * bytes.
+ */
 export function writeGroupHeader(into: Uint8Array, at: number, header: GroupHeader): void {
   writeU32(into, at + Group.magic, GROUP_MAGIC);
   writeU32(into, at + Group.sizeBytes, header.sizeBytes);
@@ -90,7 +106,12 @@ export function readGroupHeader(bytes: Uint8Array, at = 0): GroupHeader | GroupF
   const dataBytes = readU32(bytes, at + Group.dataBytes);
   const entryCount = readU32(bytes, at + Group.entryCount);
   const smallestBytes = GROUP_HEADER_BYTES + entryCount * (ENTRY_HEADER_BYTES + MIN_ENTRY_BODY_BYTES);
-  if (entryCount === 0 || dataBytes < smallestBytes || sizeBytes !== paddedBytes(dataBytes) || sizeBytes > LARGEST_GROUP_BYTES) {
+  if (
+    entryCount === 0 ||
+    dataBytes < smallestBytes ||
+    sizeBytes !== paddedBytes(dataBytes) ||
+    sizeBytes > LARGEST_GROUP_BYTES
+  ) {
     return 'size';
   }
   const position = readU53(bytes, at + Group.position);
@@ -135,7 +156,8 @@ export type VerifiedGroup =
 /** Checks every byte of the group that starts at bytes[0]. `bytes` may be longer than the group. */
 export function verifyGroup(bytes: Uint8Array, expected?: ExpectedGroup): VerifiedGroup {
   const header = readGroupHeader(bytes);
-  if (typeof header === 'string') return { ok: false, reason: header, at: 0, badBytes: GROUP_HEADER_BYTES, header: null };
+  if (typeof header === 'string')
+    return { ok: false, reason: header, at: 0, badBytes: GROUP_HEADER_BYTES, header: null };
   const fault = bytes.length < header.sizeBytes ? 'short' : expected === undefined ? null : misplaced(header, expected);
   if (fault !== null) return { ok: false, reason: fault, at: 0, badBytes: GROUP_HEADER_BYTES, header };
 
@@ -153,7 +175,8 @@ export function verifyGroup(bytes: Uint8Array, expected?: ExpectedGroup): Verifi
     previous = readU32(bytes, at + Entry.checksum);
     at = end;
   }
-  if (at !== header.dataBytes) return { ok: false, reason: 'size', at, badBytes: Math.max(1, header.dataBytes - at), header };
+  if (at !== header.dataBytes)
+    return { ok: false, reason: 'size', at, badBytes: Math.max(1, header.dataBytes - at), header };
   if (!isZero(bytes, at, header.sizeBytes)) {
     while (bytes[at] === 0) at++;
     return { ok: false, reason: 'padding', at, badBytes: 1, header };
@@ -179,7 +202,13 @@ export function continues<Checked extends { readonly header: GroupHeader }>(
   return reason === null ? { ok: true, ...group } : { ok: false, reason };
 }
 
-function entryHeaderFault(bytes: Uint8Array, at: number, group: GroupHeader, index: number, previousChecksum: number): GroupFault | null {
+function entryHeaderFault(
+  bytes: Uint8Array,
+  at: number,
+  group: GroupHeader,
+  index: number,
+  previousChecksum: number,
+): GroupFault | null {
   if (at + ENTRY_HEADER_BYTES > group.dataBytes || readU32(bytes, at + Entry.magic) !== ENTRY_MAGIC) return 'entry';
   if (readU32(bytes, at + Entry.checksum) !== shortCrc32(bytes, at, at + Entry.checksum)) return 'entryChecksum';
   if (bytes[at + Entry.version] !== FORMAT_VERSION) return 'version';
@@ -187,7 +216,8 @@ function entryHeaderFault(bytes: Uint8Array, at: number, group: GroupHeader, ind
   if (sizeBytes < ENTRY_HEADER_BYTES + MIN_ENTRY_BODY_BYTES || at + sizeBytes > group.dataBytes) return 'size';
   if (readU53(bytes, at + Entry.index) !== index) return 'index';
   if (readU53(bytes, at + Entry.position) !== group.position + at) return 'position';
-  if (readU32(bytes, at + Entry.term) !== group.term || readU53(bytes, at + Entry.logTimeMs) !== group.logTimeMs) return 'entry';
+  if (readU32(bytes, at + Entry.term) !== group.term || readU53(bytes, at + Entry.logTimeMs) !== group.logTimeMs)
+    return 'entry';
   return readU32(bytes, at + Entry.previousChecksum) === previousChecksum ? null : 'chain';
 }
 

@@ -10,7 +10,9 @@ import type { FlushMode } from './types.ts';
 
 /** Maximum size of one disk write, unless a single group is larger. A crash can tear this much. */
 const MAX_WRITE_BYTES = 4 * 1024 * 1024;
-/** Upper bound for the size of the last write. Bytes further than this after the last durable byte are not part of it. */
+/**
+ * Upper bound for the size of the last write. Bytes further than this after the last durable byte are not part of it.
+ */
 export const LAST_WRITE_BYTES = Math.max(MAX_WRITE_BYTES, LARGEST_GROUP_BYTES);
 
 interface PendingWrite {
@@ -35,8 +37,9 @@ export interface GroupCommitOptions {
 }
 
 /**
- * Writes closed groups in order, with at most one disk write in flight. Groups that are closed during a write form the next one, so that
- * the size of writes adapts to the load. The queue is bounded by the hot tail, which holds the groups.
+ * Writes closed groups in order, with at most one disk write in flight. Groups that are closed during a write form the
+ * next one, so that the size of writes adapts to the load. The queue is bounded by the hot tail, which holds the
+ * groups.
  *
  * A write is reported when it is durable and recorded. It takes one of three ways:
  *
@@ -90,7 +93,9 @@ export class GroupCommit {
       const next = this.#pending[count] as PendingWrite;
       const total = sizeBytes + next.meta.sizeBytes;
       const adjacent =
-        next.chunk === first.chunk && next.offset === first.offset + sizeBytes && next.meta.position === position + sizeBytes;
+        next.chunk === first.chunk &&
+        next.offset === first.offset + sizeBytes &&
+        next.meta.position === position + sizeBytes;
       if (!adjacent || total > MAX_WRITE_BYTES || !store.isFilled(position, total)) break;
       sizeBytes = total;
     }
@@ -114,7 +119,11 @@ export class GroupCommit {
     );
   }
 
-  /** Makes a write durable. @param copied the write of its copy; null: it has none. @returns false if the disk had no space for it */
+  /**
+   * Makes a write durable.
+   * @param copied the write of its copy; null: it has none.
+   * @returns false if the disk had no space for it
+   */
   async #store(bytes: Uint8Array, position: number, copied: Promise<void> | null): Promise<boolean> {
     const { store, recorder } = this.#options;
     if (copied !== null && recorder?.mayDefer === true && store.mayDefer(position, bytes.length)) {
@@ -122,20 +131,30 @@ export class GroupCommit {
       store.defer(bytes, position);
       return true;
     }
-    // After a crash, either the segment or the copy is enough to complete the log, but the write is reported only when both are durable.
-    // Deferred groups must be written, too: the next record may give up their copies.
+    // After a crash, either the segment or the copy is enough to complete the log, but the write is reported only when
+    // both are durable. Deferred groups must be written, too: the next record may give up their copies.
     const [, hasCapacity] = await Promise.all([store.deferred.flush(), store.append(bytes, position), copied]);
     return hasCapacity;
   }
 
-  /** Records the write in flight. @param copy its groups; empty when the log has them already. @returns null when nothing is recorded */
+  /**
+   * Records the write in flight.
+   * @param copy its groups; empty when the log has them already.
+   * @returns null when nothing is recorded
+   */
   #record(copy: Uint8Array): Promise<void> | null {
     const { recorder } = this.#options;
     const [first, last] = [this.#flying[0], this.#flying.at(-1)];
     if (recorder === null || first === undefined || last === undefined) return null;
     const { lastIndex: index, term, position, sizeBytes } = last.meta;
     const endPosition = position + sizeBytes;
-    return recorder.keep({ position: copy.length > 0 ? first.meta.position : endPosition, endPosition, index, term, copy });
+    return recorder.keep({
+      position: copy.length > 0 ? first.meta.position : endPosition,
+      endPosition,
+      index,
+      term,
+      copy,
+    });
   }
 
   /** Stops new writes. Each hold() needs one resume(). */
@@ -148,7 +167,10 @@ export class GroupCommit {
     this.pump();
   }
 
-  /** Drops the groups from `index` on, which start at `position`. A write in flight completes, but dropped groups are not reported. */
+  /**
+   * Drops the groups from `index` on, which start at `position`. A write in flight completes, but dropped groups are
+   * not reported.
+   */
   dropFrom(index: number, position: number): void {
     this.#finishedEnd = Math.min(this.#finishedEnd, position);
     this.#pending = this.#pending.filter((write) => write.meta.firstIndex < index);
@@ -203,7 +225,10 @@ export class GroupCommit {
     this.#wakeIdle();
   }
 
-  /** Reports the write's groups once they are recorded, without those truncated meanwhile. @param position of the write's last group */
+  /**
+   * Reports the write's groups once they are recorded, without those truncated meanwhile.
+   * @param position of the write's last group
+   */
   #reportWhen(recorded: Promise<void>, position: number): void {
     this.#recording = recorded.then(
       () => {
@@ -243,7 +268,10 @@ export class GroupCommit {
     this.#wakeIdle();
   }
 
-  /** Asynchronous flush: schedules a sync in asyncFlushMs, unless one is scheduled. It starts after the previous sync has ended. */
+  /**
+   * Asynchronous flush: schedules a sync in asyncFlushMs, unless one is scheduled. It starts after the previous sync
+   * has ended.
+   */
   #syncSoon(): void {
     if (this.#syncTimer !== null) return;
     const due = (): void => {

@@ -12,7 +12,10 @@ interface Run {
   sizeBytes: number;
 }
 
-/** One buffer of aligned memory. Groups are built in it, and written to disk, sent to peers and read from it without a copy. */
+/**
+ * One buffer of aligned memory. Groups are built in it, and written to disk, sent to peers and read from it without a
+ * copy.
+ */
 export class HotChunk implements HotHold {
   readonly bytes: Uint8Array;
   readonly runs: Run[] = [];
@@ -44,8 +47,8 @@ export class HotChunk implements HotHold {
 }
 
 /**
- * The newest part of the log in memory, in a bounded number of chunks. A chunk is reused only when all its groups are durable and no sender
- * holds it, so that bytes never change during a write to disk or to a socket.
+ * The newest part of the log in memory, in a bounded number of chunks. A chunk is reused only when all its groups are
+ * durable and no sender holds it, so that bytes never change during a write to disk or to a socket.
  */
 export class HotTail {
   readonly #options: HotTailOptions;
@@ -55,7 +58,10 @@ export class HotTail {
   readonly #chunks: HotChunk[] = [];
 
   constructor(options: HotTailOptions, allocate: (sizeBytes: number) => Uint8Array, onPinned: () => void) {
-    assert(options.chunkBytes % BLOCK_BYTES === 0 && options.chunkBytes >= LARGEST_GROUP_BYTES, 'chunk smaller than the largest group');
+    assert(
+      options.chunkBytes % BLOCK_BYTES === 0 && options.chunkBytes >= LARGEST_GROUP_BYTES,
+      'chunk smaller than the largest group',
+    );
     assert(options.maxChunks >= 2, 'a hot tail has at least two chunks');
     this.#options = options;
     this.#allocate = allocate;
@@ -88,7 +94,11 @@ export class HotTail {
   /** Registers the group at `position`, whose bytes are at the chunk's tail, and advances the tail. */
   add(chunk: HotChunk, position: number, sizeBytes: number): void {
     const last = chunk.runs.at(-1);
-    if (last !== undefined && last.position + last.sizeBytes === position && last.offset + last.sizeBytes === chunk.tailOffset) {
+    if (
+      last !== undefined &&
+      last.position + last.sizeBytes === position &&
+      last.offset + last.sizeBytes === chunk.tailOffset
+    ) {
       last.sizeBytes += sizeBytes;
     } else {
       chunk.runs.push({ position, offset: chunk.tailOffset, sizeBytes });
@@ -125,14 +135,21 @@ export class HotTail {
 
   #recycleAfterPinned(durablePosition: number): HotChunk | null {
     // onPinned() can only release holds. It would not help for chunks that wait for the disk.
-    if (!this.#chunks.some((chunk, i) => i < this.#chunks.length - 1 && chunk.isHeld && chunk.endPosition <= durablePosition)) return null;
+    if (
+      !this.#chunks.some(
+        (chunk, i) => i < this.#chunks.length - 1 && chunk.isHeld && chunk.endPosition <= durablePosition,
+      )
+    )
+      return null;
     this.#onPinned();
     return this.#recycle(durablePosition);
   }
 
   #recycle(durablePosition: number): HotChunk | null {
     // The last chunk is never recycled: it holds the newest groups.
-    const at = this.#chunks.findIndex((chunk, i) => i < this.#chunks.length - 1 && !chunk.isHeld && chunk.endPosition <= durablePosition);
+    const at = this.#chunks.findIndex(
+      (chunk, i) => i < this.#chunks.length - 1 && !chunk.isHeld && chunk.endPosition <= durablePosition,
+    );
     if (at < 0) return null;
     const [chunk] = this.#chunks.splice(at, 1) as [HotChunk];
     chunk.runs.length = 0;

@@ -4,7 +4,14 @@ import type { Clock } from '../io/clock.ts';
 import { sleep } from '../io/waits.ts';
 import type { GroupIndex } from '../raft/group-index.ts';
 import { LogCorrupt } from './errors.ts';
-import { forEachEntry, type GroupHeader, LARGEST_GROUP_BYTES, newEntryView, readGroupHeader, verifyGroup } from './group-codec.ts';
+import {
+  forEachEntry,
+  type GroupHeader,
+  LARGEST_GROUP_BYTES,
+  newEntryView,
+  readGroupHeader,
+  verifyGroup,
+} from './group-codec.ts';
 import type { HotTail } from './hot-tail.ts';
 import { BLOCK_BYTES, GROUP_HEADER_BYTES } from './layout.ts';
 import type { LogCounts } from './log-counts.ts';
@@ -39,7 +46,10 @@ export class CommitLogReader {
   readonly #free: Uint8Array[] = [];
   #buffers = 0;
   #removals = 0;
-  /** The last groups of recent cold reads. The next read begins there: in a long log, the index knows only one of thousands of groups. */
+  /**
+   * The last groups of recent cold reads. The next read begins there: in a long log, the index knows only one of
+   * thousands of groups.
+   */
   #recent: GroupHeader[] = [];
   /** See Log.onDamage. */
   onDamage: ((damage: LogCorrupt) => Promise<void>) | null = null;
@@ -49,7 +59,10 @@ export class CommitLogReader {
     this.#options = options;
   }
 
-  /** Entries were trimmed, truncated or replaced. Reads that are under way may find their bytes gone, which is no damage. */
+  /**
+   * Entries were trimmed, truncated or replaced. Reads that are under way may find their bytes gone, which is no
+   * damage.
+   */
   entriesRemoved(): void {
     this.#removals++;
     this.#recent = [];
@@ -93,8 +106,10 @@ export class CommitLogReader {
     const header = readGroupHeader(bytes.subarray(0, got));
     if (typeof header === 'string') throw new LogCorrupt(position, `group header: ${header}`);
     if (header.position !== position) throw new LogCorrupt(position, 'a group of another position');
-    // A group that was lost to zeros looks like the segment's end, and the walk goes on in the next segment. The index shows the gap.
-    if (firstIndex !== 0 && header.firstIndex !== firstIndex) throw new LogCorrupt(position, `no group begins with index ${firstIndex}`);
+    // A group that was lost to zeros looks like the segment's end, and the walk goes on in the next segment. The index
+    // shows the gap.
+    if (firstIndex !== 0 && header.firstIndex !== firstIndex)
+      throw new LogCorrupt(position, `no group begins with index ${firstIndex}`);
     return header;
   }
 
@@ -103,7 +118,10 @@ export class CommitLogReader {
     return this.#withRepair(() => this.#find(index));
   }
 
-  /** Starts again after each repair: a file that lost its end looks like the end of its segment, so the next position was wrong. */
+  /**
+   * Starts again after each repair: a file that lost its end looks like the end of its segment, so the next position
+   * was wrong.
+   */
   async #find(index: number): Promise<GroupHeader | null> {
     const { index: groups } = this.#options;
     if (index < groups.firstIndex || index > groups.lastIndex) return null;
@@ -147,14 +165,24 @@ export class CommitLogReader {
       let last = meta.lastIndex;
       while (last < lastIndex) {
         const following = groups.groupContaining(last + 1);
-        if (following === null || sizeBytes + following.sizeBytes > left || following.position !== meta.position + sizeBytes) break;
+        if (
+          following === null ||
+          sizeBytes + following.sizeBytes > left ||
+          following.position !== meta.position + sizeBytes
+        )
+          break;
         const place = hot.find(following.position, following.sizeBytes);
         if (place === null || place.chunk !== chunk || place.offset !== offset + sizeBytes) break;
         sizeBytes += following.sizeBytes;
         last = following.lastIndex;
       }
       chunk.retain();
-      runs.push({ firstIndex: meta.firstIndex, lastIndex: last, bytes: chunk.bytes.subarray(offset, offset + sizeBytes), hold: chunk });
+      runs.push({
+        firstIndex: meta.firstIndex,
+        lastIndex: last,
+        bytes: chunk.bytes.subarray(offset, offset + sizeBytes),
+        hold: chunk,
+      });
       left -= sizeBytes;
       next = last + 1;
     }
@@ -164,7 +192,10 @@ export class CommitLogReader {
   }
 
   coldGroups(firstIndex: number, lastIndex: number, maxBytes: number): Promise<GroupRun> {
-    assert(firstIndex <= Math.min(lastIndex, this.#options.durableIndex()), `no entries ${firstIndex}…${lastIndex} in the files`);
+    assert(
+      firstIndex <= Math.min(lastIndex, this.#options.durableIndex()),
+      `no entries ${firstIndex}…${lastIndex} in the files`,
+    );
     return this.#withRepair(() => this.#coldGroups(firstIndex, lastIndex, maxBytes));
   }
 
@@ -277,7 +308,10 @@ export class CommitLogReader {
   }
 }
 
-/** Verifies the whole groups at the head of `bytes`, at least one, up to the one that holds `lastIndex`. @returns the last one */
+/**
+ * Verifies the whole groups at the head of `bytes`, at least one, up to the one that holds `lastIndex`.
+ * @returns the last one
+ */
 function verifyRun(bytes: Uint8Array, first: GroupHeader, lastIndex: number): GroupHeader {
   let last = first;
   let expected = { position: first.position, index: first.firstIndex, previousChecksum: first.previousChecksum };
@@ -286,7 +320,9 @@ function verifyRun(bytes: Uint8Array, first: GroupHeader, lastIndex: number): Gr
     const header = readGroupHeader(bytes, at);
     // The run ends at the end of the buffer or of the segment. If the first group is bad, it is damage.
     const isIncomplete =
-      typeof header === 'string' ? bytes.length - at < BLOCK_BYTES || header === 'magic' : at + header.sizeBytes > bytes.length;
+      typeof header === 'string'
+        ? bytes.length - at < BLOCK_BYTES || header === 'magic'
+        : at + header.sizeBytes > bytes.length;
     if (isIncomplete && at > 0) break;
     const result = verifyGroup(bytes.subarray(at), expected);
     if (!result.ok) throw new LogCorrupt(expected.position, result.reason);
@@ -301,7 +337,13 @@ function verifyRun(bytes: Uint8Array, first: GroupHeader, lastIndex: number): Gr
   return last;
 }
 
-function visitRange(group: Uint8Array, view: EntryView, from: number, to: number, visit: (entry: EntryView) => void): void {
+function visitRange(
+  group: Uint8Array,
+  view: EntryView,
+  from: number,
+  to: number,
+  visit: (entry: EntryView) => void,
+): void {
   forEachEntry(group, view, (entry) => {
     if (entry.index >= from && entry.index <= to) visit(entry);
   });

@@ -1,4 +1,7 @@
-/** These are the figures of the alert LedgerMQFsyncSlow: one write in a hundred, among those of five minutes, for ten minutes. */
+/**
+ * These are the figures of the alert LedgerMQFsyncSlow: one write in a hundred, among those of five minutes, for ten
+ * minutes.
+ */
 const SLOW_MS = 100;
 const ONE_IN = 100;
 const WINDOW_MS = 300_000;

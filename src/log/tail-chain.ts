@@ -3,9 +3,9 @@ import { FIRST_RING_SLOTS, widened } from '../base/ring.ts';
 import { EXACT_GROUPS } from '../raft/group-index.ts';
 
 /**
- * Checksum and log time of the log before each of its newest groups, which a truncation restores. The newest groups are enough: only
- * uncommitted groups are truncated, and their number is bounded well below EXACT_GROUPS. The values are in memory because new appends
- * follow a truncation at once.
+ * Checksum and log time of the log before each of its newest groups, which a truncation restores. The newest groups are
+ * enough: only uncommitted groups are truncated, and their number is bounded well below EXACT_GROUPS. The values are in
+ * memory because new appends follow a truncation at once.
  */
 export class TailChain {
   /** Rings that grow up to EXACT_GROUPS slots. A group's slot is its sequence number & (length − 1). */
@@ -31,7 +31,8 @@ export class TailChain {
     while (this.#count > 0) {
       this.#count--;
       const at = (this.#head + this.#count) & (this.#first.length - 1);
-      if (this.#first[at] === index) return { checksum: this.#checksum[at] as number, logTimeMs: this.#logTimeMs[at] as number };
+      if (this.#first[at] === index)
+        return { checksum: this.#checksum[at] as number, logTimeMs: this.#logTimeMs[at] as number };
     }
     assert(false, `truncation at ${index} goes back more than ${EXACT_GROUPS} groups`);
   }

@@ -12,7 +12,9 @@ export interface LogBoundary {
   readonly index: number;
   /** Term of the entry at `index`. */
   readonly term: number;
-  /** Where the group with the first index `index + 1` starts, or would start if it fits into the rest of its segment. */
+  /**
+   * Where the group with the first index `index + 1` starts, or would start if it fits into the rest of its segment.
+   */
   readonly position: number;
   /** headerChecksum of the entry at `index`: the chain value that the next group must carry. */
   readonly previousChecksum: number;
@@ -28,15 +30,23 @@ export interface HotTailOptions {
 export type FlushMode = 'sync' | 'async';
 
 export interface CommitLogHandlers {
-  /** The log is durable up to `lastIndex` (async flush: handed to the operating system). Never called after onPoisoned. */
+  /**
+   * The log is durable up to `lastIndex` (async flush: handed to the operating system). Never called after onPoisoned.
+   */
   onDurable(lastIndex: number, term: number): void;
-  /** Called once, at the first failed write, sync or truncation. The replica must not acknowledge entries or vote afterwards. */
+  /**
+   * Called once, at the first failed write, sync or truncation. The replica must not acknowledge entries or vote
+   * afterwards.
+   */
   onPoisoned(error: Error): void;
-  /** No chunk of the hot tail is free because senders hold them. Must close the slowest connections, and release their holds, at once. */
+  /**
+   * No chunk of the hot tail is free because senders hold them. Must close the slowest connections, and release their
+   * holds, at once.
+   */
   onPinned?(): void;
   /**
-   * A truncation is about to shorten the log to `endPosition`. HardState.durableEndPosition must be lowered before this resolves, or the
-   * next start takes the truncation for a loss of data.
+   * A truncation is about to shorten the log to `endPosition`. HardState.durableEndPosition must be lowered before this
+   * resolves, or the next start takes the truncation for a loss of data.
    */
   onTruncating?(endPosition: number): Promise<void>;
 }
@@ -59,49 +69,84 @@ export interface CommitLogOptions {
   readonly asyncFlushMs?: number;
   /** `diskFull` is set while fewer bytes are free. Default: two segments. */
   readonly reserveBytes?: number;
-  /** Average size of a write from which the space ahead of the log is left as a hole and not zeroed. Default: it follows the disk. */
+  /**
+   * Average size of a write from which the space ahead of the log is left as a hole and not zeroed. Default: it follows
+   * the disk.
+   */
   readonly holeWriteBytes?: number;
-  /** Shrinks the steps in which space is prepared, for simulations whose segments are smaller than real ones. 1/32…1; default 1. */
+  /**
+   * Shrinks the steps in which space is prepared, for simulations whose segments are smaller than real ones. 1/32…1;
+   * default 1.
+   */
   readonly fillScale?: number | undefined;
-  /** Directory for files of deleted segments, and for measuring the disk. It is created when needed. Default: neither is done. */
+  /**
+   * Directory for files of deleted segments, and for measuring the disk. It is created when needed. Default: neither is
+   * done.
+   */
   readonly spareDirectory?: string;
   /** Existing directory for the marks of reused segments. Default: none are reused. */
   readonly markDirectory?: string;
-  /** Files of deleted segments are written again, if the log is synced and its end is recorded. Default: they are not. */
+  /**
+   * Files of deleted segments are written again, if the log is synced and its end is recorded. Default: they are not.
+   */
   readonly reuse?: SegmentReuse;
   /** Start of the log; null: index 1. After a trim or a snapshot from a peer, the boundary in the oldest snapshot. */
   readonly start?: LogBoundary | null;
-  /** Recovery verifies all bytes after this boundary (that of the newest snapshot), but only group headers before it. Default: `start`. */
+  /**
+   * Recovery verifies all bytes after this boundary (that of the newest snapshot), but only group headers before it.
+   * Default: `start`.
+   */
   readonly verifyFrom?: LogBoundary | null;
-  /** The log was durable up to this position. A shorter log is refused with LogShortened, unless it can be used under a vote floor. */
+  /**
+   * The log was durable up to this position. A shorter log is refused with LogShortened, unless it can be used under a
+   * vote floor.
+   */
   readonly durableEndPosition?: number;
   /**
-   * The log was flushed asynchronously and the machine went down since (Disk.bootId changed), so more than the last write may be lost. The
-   * log then ends at the first bad group, and the caller must assume that the replica lost acknowledged entries.
+   * The log was flushed asynchronously and the machine went down since (Disk.bootId changed), so more than the last
+   * write may be lost. The log then ends at the first bad group, and the caller must assume that the replica lost
+   * acknowledged entries.
    */
   readonly unsyncedTailLost?: boolean;
-  /** An operator accepted the end of the log as it is. A log that ends before its checkpoint then rejects with LogShortened. */
+  /**
+   * An operator accepted the end of the log as it is. A log that ends before its checkpoint then rejects with
+   * LogShortened.
+   */
   readonly endAccepted?: boolean;
   /** Called for every group found, oldest first, before open() resolves. Fills the Raft core's index. */
   readonly onGroup?: (group: GroupMeta, lone: Uint8Array | null) => void;
-  /** Called instead of onGroup() for a whole segment with a stored summary. Its groups end at or before `endPosition`. */
+  /**
+   * Called instead of onGroup() for a whole segment with a stored summary. Its groups end at or before `endPosition`.
+   */
   readonly onSummary?: (summary: GroupSummary, endPosition: number) => void;
-  /** Directory for summaries of sealed segments. With them a start need not read all group headers before the checkpoint. Default: none. */
+  /**
+   * Directory for summaries of sealed segments. With them a start need not read all group headers before the
+   * checkpoint. Default: none.
+   */
   readonly summaryDirectory?: string;
-  /** Repairs damage from peers before recovery continues; rejects when no peer can help. Default: open() rejects with LogCorrupt. */
+  /**
+   * Repairs damage from peers before recovery continues; rejects when no peer can help. Default: open() rejects with
+   * LogCorrupt.
+   */
   readonly repair?: (damage: RecoveryDamage) => Promise<void>;
   /**
-   * Like repair(), for damage that may be a torn last write although a whole group, up to `laterIndex`, follows it. Gets the groups up to
-   * that one from a peer, if one has them within a short time. @returns whether the log is repaired
+   * Like repair(), for damage that may be a torn last write although a whole group, up to `laterIndex`, follows it.
+   * Gets the groups up to that one from a peer, if one has them within a short time.
+   * @returns whether the log is repaired
    */
   readonly bridge?: (damage: RecoveryDamage, laterIndex: number) => Promise<boolean>;
   /** Recovery may compress the segments that it has repaired. */
   readonly mayCompress?: boolean;
-  /** The last run flushed asynchronously and did not end cleanly: bytes that can be read may be in the page cache only. */
+  /**
+   * The last run flushed asynchronously and did not end cleanly: bytes that can be read may be in the page cache only.
+   */
   readonly lastRunWasBuffered?: boolean;
 }
 
-/** A place between two write groups, with the values that the next group must continue. Everything before it is known to be intact. */
+/**
+ * A place between two write groups, with the values that the next group must continue. Everything before it is known to
+ * be intact.
+ */
 export interface LogCursor {
   /** Last index before this place. */
   readonly index: number;
@@ -127,8 +172,8 @@ export interface VerifiedRun {
 }
 
 /**
- * The log as stored in its files, independent of the hot tail in memory. Verifies every byte group by group, and rewrites damaged
- * ranges with their original bytes. See LogVerifier.
+ * The log as stored in its files, independent of the hot tail in memory. Verifies every byte group by group, and
+ * rewrites damaged ranges with their original bytes. See LogVerifier.
  */
 export interface LogFiles extends ByteSource {
   readonly segmentBytes: number;
@@ -137,13 +182,18 @@ export interface LogFiles extends ByteSource {
   /** A place at or before the group that covers `position`, moved back by `stepsBack` known group starts. */
   cursorBefore(position: number, stepsBack?: number): Promise<LogCursor>;
   /**
-   * Up to where a repair at `position` should verify the log. In a compressed segment that is its end: the repair makes it raw, and it stays
-   * so while any damage is left.
+   * Up to where a repair at `position` should verify the log. In a compressed segment that is its end: the repair makes
+   * it raw, and it stays so while any damage is left.
    */
   repairEnd(position: number): number;
-  /** Allocates a buffer for readRun(), as large as a peer's answer. The memory is never freed, so callers must reuse it. */
+  /**
+   * Allocates a buffer for readRun(), as large as a peer's answer. The memory is never freed, so callers must reuse it.
+   */
   allocateRun(): Uint8Array;
-  /** Reads and verifies the groups after `cursor`, up to `lastIndex`, as many as fit into `buffer`. The largest group must fit. */
+  /**
+   * Reads and verifies the groups after `cursor`, up to `lastIndex`, as many as fit into `buffer`. The largest group
+   * must fit.
+   */
   readRun(cursor: LogCursor, lastIndex: number, buffer: Uint8Array): Promise<VerifiedRun | GroupFault>;
   /** Overwrites a damaged range with its original bytes. They are on stable storage when it resolves. */
   rewrite(bytes: Uint8Array, position: number): Promise<void>;
@@ -151,11 +201,17 @@ export interface LogFiles extends ByteSource {
 
 /** The background work that compresses sealed segments. See Compressor. */
 export interface LogCompression {
-  /** The log grows faster than it is compressed. A writer that copies a log must wait, or it needs a larger disk than its source has. */
+  /**
+   * The log grows faster than it is compressed. A writer that copies a log must wait, or it needs a larger disk than
+   * its source has.
+   */
   readonly isBehind: boolean;
   /** Whether the segment at this position is sealed, and has not been examined or compressed yet. */
   isWaiting(position: number): boolean;
-  /** Repairs the log between two positions. Resolves to whether it changed anything, and never rejects. null: damaged segments stay raw. */
+  /**
+   * Repairs the log between two positions. Resolves to whether it changed anything, and never rejects. null: damaged
+   * segments stay raw.
+   */
   onDamage: ((fromPosition: number, toPosition: number) => Promise<boolean>) | null;
 }
 
@@ -175,18 +231,24 @@ export interface RecoveryReport {
   /** Bytes of a torn last write that were removed (zeroed). */
   readonly tornBytes: number;
   /**
-   * Last index that may have been acknowledged and was lost to damage at the log's end; 0 = none. The replica stores it in its hard state
-   * and grants no vote to a log that ends before it, until a leader has replicated the entries again or every voter has answered that it
-   * does not have them. The damaged bytes stay until the first append.
+   * Last index that may have been acknowledged and was lost to damage at the log's end; 0 = none. The replica stores it
+   * in its hard state and grants no vote to a log that ends before it, until a leader has replicated the entries again
+   * or every voter has answered that it does not have them. The damaged bytes stay until the first append.
    */
   readonly voteFloor: number;
   /** Term of the entry at voteFloor; 0 = unknown. */
   readonly voteFloorTerm: number;
-  /** With a vote floor: last index of an intact group after the log's end. A peer may have the groups in between. 0 = none. */
+  /**
+   * With a vote floor: last index of an intact group after the log's end. A peer may have the groups in between. 0 =
+   * none.
+   */
   readonly laterIndex: number;
   /** Bytes that were written and synced again before open() resolved. */
   readonly rewrittenBytes: number;
-  /** The log ends before its recorded end. The vote floor is then the recorded last entry, because the missing ones may be acknowledged. */
+  /**
+   * The log ends before its recorded end. The vote floor is then the recorded last entry, because the missing ones may
+   * be acknowledged.
+   */
   readonly isShortened: boolean;
 }
 
@@ -196,7 +258,9 @@ export interface HotHold {
   release(): void;
 }
 
-/** A closed group, whose bytes never change. They are valid until the chunk is recycled; hold.retain() prevents that. */
+/**
+ * A closed group, whose bytes never change. They are valid until the chunk is recycled; hold.retain() prevents that.
+ */
 export interface ClosedGroup {
   readonly meta: GroupMeta;
   readonly bytes: Uint8Array;
@@ -208,7 +272,10 @@ export interface GroupRun {
   readonly firstIndex: number;
   readonly lastIndex: number;
   readonly bytes: Uint8Array;
-  /** The caller must call release() once. It ends the hold on a hot chunk, or returns the buffer of a cold read to the pool. */
+  /**
+   * The caller must call release() once. It ends the hold on a hot chunk, or returns the buffer of a cold read to the
+   * pool.
+   */
   readonly hold: Pick<HotHold, 'release'>;
 }
 
@@ -282,15 +349,20 @@ export interface Log {
   readonly durableIndex: number;
   readonly durablePosition: number;
   /**
-   * The segments are proven to be on stable storage up to this position: durablePosition without the groups that only the ring has, or
-   * with asynchronous flush the end at the last finished sync. For HardState.durableEndPosition, snapshots and derived files.
+   * The segments are proven to be on stable storage up to this position: durablePosition without the groups that only
+   * the ring has, or with asynchronous flush the end at the last finished sync. For HardState.durableEndPosition,
+   * snapshots and derived files.
    */
   readonly syncedPosition: number;
   readonly poisoned: Error | null;
-  /** Free space is below the reserve, or a segment could not be allocated. Clients' writes must be refused; reads still work. */
+  /**
+   * Free space is below the reserve, or a segment could not be allocated. Clients' writes must be refused; reads still
+   * work.
+   */
   readonly diskFull: boolean;
   /**
-   * The log measures its disk only when it grows. This tells it of another measurement, because other files can fill the disk, too.
+   * The log measures its disk only when it grows. This tells it of another measurement, because other files can fill
+   * the disk, too.
    * @param isLeader a follower compresses for space earlier
    */
   noteFreeSpace(space: DiskSpace, isLeader: boolean): void;
@@ -304,12 +376,16 @@ export interface Log {
   /** Access to the files, for verification and repair. */
   readonly verifier: LogFiles;
   readonly compressor: LogCompression;
-  /** Called when a cold read finds damage. The read is repeated when it resolves. null: the read rejects with LogCorrupt. */
+  /**
+   * Called when a cold read finds damage. The read is repeated when it resolves. null: the read rejects with
+   * LogCorrupt.
+   */
   set onDamage(repair: ((damage: LogCorrupt) => Promise<void>) | null);
 
   /**
-   * Leader: appends one entry to the open write group. `body` is copied. A group has one term and one log time, that of its newest entry.
-   * A group may wait for the disk, and delays that count from an entry's time must not begin before the entry was proposed.
+   * Leader: appends one entry to the open write group. `body` is copied. A group has one term and one log time, that of
+   * its newest entry. A group may wait for the disk, and delays that count from an entry's time must not begin before
+   * the entry was proposed.
    * @returns the entry's index
    */
   append(
@@ -321,30 +397,51 @@ export interface Log {
     term: number,
     logTimeMs: number,
   ): number | AppendRefusal;
-  /** Closes the open group and queues it for writing; null when no group is open. The next takeClosed() returns the group, too. */
+  /**
+   * Closes the open group and queues it for writing; null when no group is open. The next takeClosed() returns the
+   * group, too.
+   */
   closeGroup(): ClosedGroup | null;
-  /** Leader: the groups closed since the last call, oldest first. Call it after each closeGroup(): append() closes full groups itself. */
+  /**
+   * Leader: the groups closed since the last call, oldest first. Call it after each closeGroup(): append() closes full
+   * groups itself.
+   */
   takeClosed(): ClosedGroup[];
   /** Whether takeClosed() would return a group. */
   readonly hasClosed: boolean;
   /** Drops the open group. This is safe because its entries were never visible. */
   discardOpen(): void;
   /**
-   * Follower: appends adjacent whole groups that continue the log, at most one hot-tail chunk. Takes all or none. Copies the bytes.
-   * @param checked the groups in `bytes`, if they passed verifyGroup() already. Then only their order and place in the log are checked
+   * Follower: appends adjacent whole groups that continue the log, at most one hot-tail chunk. Takes all or none.
+   * Copies the bytes.
+   * @param checked the groups in `bytes`, if they passed verifyGroup() already. Then only their order and place in the
+   * log are checked
    */
   appendGroups(bytes: Uint8Array, checked?: readonly CheckedGroup[]): AppendGroupsResult;
-  /** Follower: false while appendGroups() of `sizeBytes` would return 'full'. Ask before passing groups to Raft, which cannot undo them. */
+  /**
+   * Follower: false while appendGroups() of `sizeBytes` would return 'full'. Ask before passing groups to Raft, which
+   * cannot undo them.
+   */
   hasCapacity(sizeBytes: number): boolean;
-  /** Removes the group that starts at `index` and all later ones, durably when it resolves. Appends may follow at once. */
+  /**
+   * Removes the group that starts at `index` and all later ones, durably when it resolves. Appends may follow at once.
+   */
   truncateFrom(index: number): Promise<void>;
-  /** Stores summaries of the segments before `position`, which must all be committed. The next start then need not read their headers. */
+  /**
+   * Stores summaries of the segments before `position`, which must all be committed. The next start then need not read
+   * their headers.
+   */
   summarizeSegments(position: number): Promise<void>;
-  /** Lets the segments before the one with the entry at `index` be compressed in the background. That entry must be committed. */
+  /**
+   * Lets the segments before the one with the entry at `index` be compressed in the background. That entry must be
+   * committed.
+   */
   compressBefore(index: number): void;
   /**
-   * Deletes whole segments before `position`. `start` moves first; writes go on while the files are deleted, and then this resolves.
-   * @param known the new start as recorded in a snapshot. It saves a read, for which all writes would wait and which damage could make fail
+   * Deletes whole segments before `position`. `start` moves first; writes go on while the files are deleted, and then
+   * this resolves.
+   * @param known the new start as recorded in a snapshot. It saves a read, for which all writes would wait and which
+   * damage could make fail
    * @returns the new start
    */
   trimTo(position: number, known?: LogBoundary | null): Promise<LogBoundary>;
@@ -353,7 +450,10 @@ export interface Log {
   /** Drops all groups and continues at `start`. Used after a snapshot from a peer was installed. */
   reset(start: LogBoundary): Promise<void>;
 
-  /** Size of the files of the segments that overlap [fromPosition, toPosition). Default: all. It differs between replicas. */
+  /**
+   * Size of the files of the segments that overlap [fromPosition, toPosition). Default: all. It differs between
+   * replicas.
+   */
   diskBytes(fromPosition?: number, toPosition?: number): number;
   /** The group that holds the entry; null when it is not retained or no longer known exactly (GroupIndex). */
   groupAt(index: number): GroupMeta | null;
@@ -367,21 +467,31 @@ export interface Log {
   /** Reads from the files. @returns bytes read: fewer only at a segment's end */
   readCold(into: Uint8Array, position: number): Promise<number>;
   /**
-   * Returns hot groups from the one that holds `firstIndex` up to `lastIndex` or `maxBytes`, but at least one group; null when the first
-   * one is not hot.
+   * Returns hot groups from the one that holds `firstIndex` up to `lastIndex` or `maxBytes`, but at least one group;
+   * null when the first one is not hot.
    */
   hotGroups(firstIndex: number, lastIndex: number, maxBytes: number): GroupRun[] | null;
   /**
-   * Like hotGroups(), but reads from the files and verifies. `firstIndex` must be durable; the result ends at durableIndex. Waits for a
-   * free buffer of the pool. Rejects with LogCorrupt when the bytes are damaged, and with RangeError when `firstIndex` was removed.
+   * Like hotGroups(), but reads from the files and verifies. `firstIndex` must be durable; the result ends at
+   * durableIndex. Waits for a free buffer of the pool. Rejects with LogCorrupt when the bytes are damaged, and with
+   * RangeError when `firstIndex` was removed.
    */
   coldGroups(firstIndex: number, lastIndex: number, maxBytes: number): Promise<GroupRun>;
-  /** Visits the entries fromIndex…toIndex as far as they are hot. @returns the last index visited, fromIndex - 1 when none was hot */
+  /**
+   * Visits the entries fromIndex…toIndex as far as they are hot.
+   * @returns the last index visited, fromIndex - 1 when none was hot
+   */
   visitHot(fromIndex: number, toIndex: number, visit: (entry: EntryView) => void): number;
-  /** Like visitHot(), but from the files, at most one buffer per call. `fromIndex` must be durable. @returns the last index visited */
+  /**
+   * Like visitHot(), but from the files, at most one buffer per call. `fromIndex` must be durable.
+   * @returns the last index visited
+   */
   visitCold(fromIndex: number, toIndex: number, visit: (entry: EntryView) => void): Promise<number>;
   /** CRC-32 over the bytes of all whole groups within fromIndex…toIndex. Works in slices with pauses. */
-  hashRange(fromIndex: number, toIndex: number): Promise<{ readonly crc: number; readonly groups: number; readonly sizeBytes: number }>;
+  hashRange(
+    fromIndex: number,
+    toIndex: number,
+  ): Promise<{ readonly crc: number; readonly groups: number; readonly sizeBytes: number }>;
 
   /** Waits for pending writes and background work, syncs, and closes the files. */
   close(): Promise<void>;

@@ -1,9 +1,11 @@
 /**
- * All metrics of a broker. `rocketmq_` metrics have the name, labels, unit and meaning that Prometheus gets from a RocketMQ 5 broker, so
- * that its dashboards work with this one. RocketMQ's exporter appends the unit to the name, hence `_milliseconds` and `_bytes`. Metrics
- * without a counterpart there start with `ledgermq_`. docs/reference/metrics.md is generated from this table.
+ * All metrics of a broker. `rocketmq_` metrics have the name, labels, unit and meaning that Prometheus gets from a
+ * RocketMQ 5 broker, so that its dashboards work with this one. RocketMQ's exporter appends the unit to the name, hence
+ * `_milliseconds` and `_bytes`. Metrics without a counterpart there start with `ledgermq_`. docs/reference/metrics.md
+ * is generated from this table.
  *
- * The number of label values is bounded: topics, groups and peers by the limits of the broker, the others by fixed lists.
+ * The number of label values is bounded: topics, groups and peers by the limits of the broker, the others by fixed
+ * lists.
  */
 export interface MetricDefinition {
   readonly type: 'counter' | 'gauge' | 'histogram';
@@ -19,11 +21,16 @@ export interface MetricDefinition {
 /** Labels of every series. As with RocketMQ, node_id is the broker name; replica_id distinguishes its replicas. */
 export const BASE_LABELS = ['node_type', 'cluster', 'node_id', 'replica_id'] as const;
 
-const counter = (unit: string, labels: readonly string[], help: string) => ({ type: 'counter', unit, labels, help }) as const;
-const gauge = (unit: string, labels: readonly string[], help: string) => ({ type: 'gauge', unit, labels, help }) as const;
+const counter = (unit: string, labels: readonly string[], help: string) =>
+  ({ type: 'counter', unit, labels, help }) as const;
+const gauge = (unit: string, labels: readonly string[], help: string) =>
+  ({ type: 'gauge', unit, labels, help }) as const;
 const histogram = (unit: string, labels: readonly string[], buckets: readonly number[], help: string) =>
   ({ type: 'histogram', unit, labels, buckets, help }) as const;
-const renamed = <D extends MetricDefinition>(deprecatedName: string, definition: D) => ({ ...definition, deprecatedName });
+const renamed = <D extends MetricDefinition>(deprecatedName: string, definition: D) => ({
+  ...definition,
+  deprecatedName,
+});
 
 const TOPIC_IN = ['topic', 'message_type', 'is_system'];
 const TOPIC_OUT = ['topic', 'consumer_group', 'is_system', 'is_retry'];
@@ -43,7 +50,11 @@ const FINISH_MS_BUCKETS = [10, 100, 1000, 6000, 10_000, 60_000, 600_000, 3_600_0
 const WRITE_SECONDS_BUCKETS = [0.0001, 0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 2];
 
 export const METRICS = {
-  rocketmq_messages_in_total: counter('messages', TOPIC_IN, 'Messages appended to the log (leader). A repeated batch counts again.'),
+  rocketmq_messages_in_total: counter(
+    'messages',
+    TOPIC_IN,
+    'Messages appended to the log (leader). A repeated batch counts again.',
+  ),
   rocketmq_throughput_in_total: counter(
     'bytes',
     TOPIC_IN,
@@ -95,18 +106,30 @@ export const METRICS = {
     [],
     'Delayed messages that are not due yet: messages with a delay level, and timers of other delayed batches and messages.',
   ),
-  ledgermq_timers_near: gauge('timers', [], 'Timers of delayed messages that are in memory (leader). The others are on disk.'),
+  ledgermq_timers_near: gauge(
+    'timers',
+    [],
+    'Timers of delayed messages that are in memory (leader). The others are on disk.',
+  ),
   ledgermq_timers_near_bytes: gauge('bytes', [], 'Memory used by the timers in ledgermq_timers_near.'),
   ledgermq_delayed_dropped_total: counter(
     'messages',
     [],
     'Delayed messages that were dropped because their topic was deleted before they were due. Replay at start counts too.',
   ),
-  rocketmq_timer_enqueue_total: counter('messages', ['topic'], 'Delayed messages accepted, including retries (leader).'),
+  rocketmq_timer_enqueue_total: counter(
+    'messages',
+    ['topic'],
+    'Delayed messages accepted, including retries (leader).',
+  ),
   rocketmq_timer_dequeue_total: counter('messages', ['topic'], 'Delayed messages delivered to their queue (leader).'),
   rocketmq_timer_dequeue_latency_milliseconds: renamed(
     'rocketmq_timer_dequeue_latency',
-    gauge('ms', [], 'Age of the oldest due delayed message that is not yet being delivered, in log time; 0 if there is none (leader).'),
+    gauge(
+      'ms',
+      [],
+      'Age of the oldest due delayed message that is not yet being delivered, in log time; 0 if there is none (leader).',
+    ),
   ),
   rocketmq_delay_message_latency_seconds: histogram(
     'seconds',
@@ -164,17 +187,33 @@ export const METRICS = {
     'Transactions rolled back after the last check because no producer reported an outcome (leader).',
   ),
   rocketmq_processor_watermark: gauge('requests', ['processor'], 'Requests that are not answered yet, by kind.'),
-  rocketmq_broker_permission: gauge('bits', [], 'Requests that this replica accepts now: 4 = reads, 2 = writes, 6 = both.'),
+  rocketmq_broker_permission: gauge(
+    'bits',
+    [],
+    'Requests that this replica accepts now: 4 = reads, 2 = writes, 6 = both.',
+  ),
   rocketmq_topic_number: gauge('topics', [], 'Topics of the broker group.'),
   rocketmq_consumer_group_number: gauge('groups', [], 'Consumer groups of the broker group.'),
-  rocketmq_producer_connections: gauge('connections', ['language', 'version', 'protocol_type'], 'Connections on which a message was sent.'),
+  rocketmq_producer_connections: gauge(
+    'connections',
+    ['language', 'version', 'protocol_type'],
+    'Connections on which a message was sent.',
+  ),
   rocketmq_consumer_connections: gauge(
     'connections',
     CONNECTIONS,
     'Members of consumer groups that are connected to this replica, and pop consumers (leader).',
   ),
-  rocketmq_consumer_lag_messages: gauge('messages', LAG, 'Stored messages that the group has not consumed yet (leader).'),
-  rocketmq_consumer_ready_messages: gauge('messages', LAG, 'Messages that wait for a pop consumer, and are due (leader).'),
+  rocketmq_consumer_lag_messages: gauge(
+    'messages',
+    LAG,
+    'Stored messages that the group has not consumed yet (leader).',
+  ),
+  rocketmq_consumer_ready_messages: gauge(
+    'messages',
+    LAG,
+    'Messages that wait for a pop consumer, and are due (leader).',
+  ),
   rocketmq_consumer_inflight_messages: gauge('messages', LAG, 'Messages that are with pop consumers (leader).'),
   ledgermq_consumer_retrying_messages: gauge(
     'messages',
@@ -186,7 +225,11 @@ export const METRICS = {
     LAG,
     'Messages that were returned with a delay and are not due yet, or that a limit of their key holds back (leader).',
   ),
-  ledgermq_consumer_arrived_messages_total: counter('messages', LAG, "Messages that have entered the group's backlog (leader)."),
+  ledgermq_consumer_arrived_messages_total: counter(
+    'messages',
+    LAG,
+    "Messages that have entered the group's backlog (leader).",
+  ),
   ledgermq_consumer_finished_messages_total: counter(
     'messages',
     LAG,
@@ -204,7 +247,11 @@ export const METRICS = {
     JOB_SECONDS_BUCKETS,
     'Time from a pop until the consumer acknowledges the message, or reports its failure (leader).',
   ),
-  ledgermq_consumer_retries_total: counter('messages', ['consumer_group'], 'Messages that were popped for a further attempt (leader).'),
+  ledgermq_consumer_retries_total: counter(
+    'messages',
+    ['consumer_group'],
+    'Messages that were popped for a further attempt (leader).',
+  ),
   ledgermq_job_queue_trouble_seconds: gauge(
     'seconds',
     ['consumer_group', 'topic'],
@@ -235,7 +282,11 @@ export const METRICS = {
     LAG,
     'Ordering keys whose messages wait behind one that has failed, or has run or awaited other jobs for 30 s; with order by key (leader).',
   ),
-  ledgermq_consumer_blocked_messages: gauge('messages', LAG, 'Messages that wait behind the first message of a blocked key (leader).'),
+  ledgermq_consumer_blocked_messages: gauge(
+    'messages',
+    LAG,
+    'Messages that wait behind the first message of a blocked key (leader).',
+  ),
   ledgermq_consumer_dead_letters: gauge(
     'messages',
     ['consumer_group'],
@@ -255,13 +306,29 @@ export const METRICS = {
     PRIORITY_LAG,
     'Age of the oldest of these messages; 0 if there is none (leader).',
   ),
-  rocketmq_storage_size_bytes: gauge('bytes', STORAGE, 'Used space on the file system of the data directory, including other files.'),
+  rocketmq_storage_size_bytes: gauge(
+    'bytes',
+    STORAGE,
+    'Used space on the file system of the data directory, including other files.',
+  ),
   ledgermq_log_size_bytes: renamed(
     'rocketmq_storage_size',
-    gauge('bytes', STORAGE, 'Length of the CommitLog, including padding. For its size on disk see ledgermq_log_disk_bytes.'),
+    gauge(
+      'bytes',
+      STORAGE,
+      'Length of the CommitLog, including padding. For its size on disk see ledgermq_log_disk_bytes.',
+    ),
   ),
-  rocketmq_storage_flush_behind_bytes: gauge('bytes', STORAGE, 'Log bytes appended on this replica but not yet synced to disk.'),
-  rocketmq_storage_dispatch_behind_bytes: gauge('bytes', STORAGE, 'Committed log bytes that this replica has not applied yet.'),
+  rocketmq_storage_flush_behind_bytes: gauge(
+    'bytes',
+    STORAGE,
+    'Log bytes appended on this replica but not yet synced to disk.',
+  ),
+  rocketmq_storage_dispatch_behind_bytes: gauge(
+    'bytes',
+    STORAGE,
+    'Committed log bytes that this replica has not applied yet.',
+  ),
 
   ledgermq_server_state: gauge(
     'boolean',
@@ -280,8 +347,16 @@ export const METRICS = {
   ),
   ledgermq_raft_term: gauge('term', [], 'Current Raft term.'),
   ledgermq_raft_is_leader: gauge('boolean', [], '1 while this replica is the leader of its broker group.'),
-  ledgermq_raft_has_leader: gauge('boolean', [], '1 while this replica leads, or has heard its leader within the election timeout.'),
-  ledgermq_raft_leader_changes_total: counter('changes', [], 'Changes of the leader that this replica knows, including the first one.'),
+  ledgermq_raft_has_leader: gauge(
+    'boolean',
+    [],
+    '1 while this replica leads, or has heard its leader within the election timeout.',
+  ),
+  ledgermq_raft_leader_changes_total: counter(
+    'changes',
+    [],
+    'Changes of the leader that this replica knows, including the first one.',
+  ),
   ledgermq_raft_elections_total: counter('elections', [], 'Elections started by this replica, without pre-votes.'),
   ledgermq_raft_last_index: gauge('index', [], 'Index of the last entry in the log.'),
   ledgermq_raft_durable_index: gauge('index', [], 'Index up to which the log of this replica is synced to disk.'),
@@ -294,7 +369,11 @@ export const METRICS = {
     [],
     'ReadIndex rounds, with which the leader confirms its leadership before a read.',
   ),
-  ledgermq_raft_peer_match_index: gauge('index', ['peer'], 'Highest index that is known to be on the disk of the peer (leader).'),
+  ledgermq_raft_peer_match_index: gauge(
+    'index',
+    ['peer'],
+    'Highest index that is known to be on the disk of the peer (leader).',
+  ),
   ledgermq_raft_peer_silent_seconds: gauge('seconds', ['peer'], 'Time since the last message from the peer (leader).'),
   ledgermq_raft_members: gauge(
     'replicas',
@@ -320,11 +399,23 @@ export const METRICS = {
 
   ledgermq_log_start_position_bytes: gauge('bytes', [], 'Position of the first byte that is still stored.'),
   ledgermq_log_end_position_bytes: gauge('bytes', [], 'Position after the last byte of the log.'),
-  ledgermq_log_durable_position_bytes: gauge('bytes', [], 'Position up to which the log of this replica is synced to disk.'),
+  ledgermq_log_durable_position_bytes: gauge(
+    'bytes',
+    [],
+    'Position up to which the log of this replica is synced to disk.',
+  ),
   ledgermq_log_segments: gauge('segments', [], 'Segment files.'),
   ledgermq_log_compressed_segments: gauge('segments', [], 'Segment files that are compressed.'),
-  ledgermq_log_compression_waiting_segments: gauge('segments', [], 'Sealed segments that wait to be examined for compression.'),
-  ledgermq_log_disk_bytes: gauge('bytes', [], 'Size of the segment files. With compressed segments it is far below the length of the log.'),
+  ledgermq_log_compression_waiting_segments: gauge(
+    'segments',
+    [],
+    'Sealed segments that wait to be examined for compression.',
+  ),
+  ledgermq_log_disk_bytes: gauge(
+    'bytes',
+    [],
+    'Size of the segment files. With compressed segments it is far below the length of the log.',
+  ),
   ledgermq_log_hot_tail_bytes: gauge('bytes', [], 'Size of the newest part of the log, which is in memory.'),
   ledgermq_log_written_bytes_total: counter('bytes', [], 'Bytes written to the log, including padding.'),
   ledgermq_log_padding_bytes_total: counter('bytes', [], 'Padding bytes written to the log.'),
@@ -343,12 +434,24 @@ export const METRICS = {
     [],
     'Zeros written ahead of the log, which makes small writes faster. Large writes go into holes of the file instead, so this stays as it is.',
   ),
-  ledgermq_log_recorded_bytes_total: counter('bytes', [], 'Bytes written to record the end of the log, with copies of its small writes.'),
+  ledgermq_log_recorded_bytes_total: counter(
+    'bytes',
+    [],
+    'Bytes written to record the end of the log, with copies of its small writes.',
+  ),
   ledgermq_log_write_groups_total: counter('groups', [], 'Write groups written to the log.'),
   ledgermq_log_write_seconds: histogram('seconds', [], WRITE_SECONDS_BUCKETS, 'Time of one durable write.'),
   ledgermq_log_write_bytes: histogram('bytes', [], SIZE_BUCKETS, 'Size of one durable write.'),
-  ledgermq_log_hot_reads_total: counter('reads', [], 'Reads of the log served from memory, for pulls and for followers.'),
-  ledgermq_log_cold_reads_total: counter('reads', [], 'Reads of the log served from segment files, for pulls and for followers.'),
+  ledgermq_log_hot_reads_total: counter(
+    'reads',
+    [],
+    'Reads of the log served from memory, for pulls and for followers.',
+  ),
+  ledgermq_log_cold_reads_total: counter(
+    'reads',
+    [],
+    'Reads of the log served from segment files, for pulls and for followers.',
+  ),
   ledgermq_log_cold_read_bytes_total: counter(
     'bytes',
     [],
@@ -381,17 +484,49 @@ export const METRICS = {
   ledgermq_log_differences_total: counter('slices', [], 'Slices that are undamaged on both replicas but differ.'),
   ledgermq_log_snapshots_total: counter('snapshots', [], 'State snapshots written.'),
 
-  ledgermq_archive_lag_seconds: gauge('seconds', [], 'Age of the newest moment up to which the log is archived (leader with an archive).'),
+  ledgermq_archive_lag_seconds: gauge(
+    'seconds',
+    [],
+    'Age of the newest moment up to which the log is archived (leader with an archive).',
+  ),
   ledgermq_archive_lag_bytes: gauge('bytes', [], 'Retained log that is not archived yet (leader with an archive).'),
-  ledgermq_archive_failing: gauge('', [], '1 while uploads or pruning fail, or objects are lost (leader with an archive).'),
-  ledgermq_archive_uploaded_bytes_total: counter('bytes', [], 'Log that this replica has archived, before compression.'),
-  ledgermq_archive_gaps_total: counter('gaps', [], 'Times that retention removed log before this replica had archived it.'),
+  ledgermq_archive_failing: gauge(
+    '',
+    [],
+    '1 while uploads or pruning fail, or objects are lost (leader with an archive).',
+  ),
+  ledgermq_archive_uploaded_bytes_total: counter(
+    'bytes',
+    [],
+    'Log that this replica has archived, before compression.',
+  ),
+  ledgermq_archive_gaps_total: counter(
+    'gaps',
+    [],
+    'Times that retention removed log before this replica had archived it.',
+  ),
   ledgermq_group_held: gauge('', [], '1 while the broker group is restored and waits for `ledgermq cluster resume`.'),
   ledgermq_group_superseded: gauge('', [], '1 while the broker group has stopped for the other site.'),
-  ledgermq_standby_state: gauge('', ['state'], '1 for the state of this replica of a standby: waiting, loading or following.'),
-  ledgermq_standby_lag_seconds: gauge('seconds', [], 'Age of the newest moment of the other site that this replica of a standby has.'),
-  ledgermq_standby_followed_groups: gauge('groups', [], 'Broker groups that the other site has, by its archive (replica of a standby).'),
-  ledgermq_standby_unheard: gauge('', [], '1 while the other site does not confirm that it reads what this replica of a standby writes.'),
+  ledgermq_standby_state: gauge(
+    '',
+    ['state'],
+    '1 for the state of this replica of a standby: waiting, loading or following.',
+  ),
+  ledgermq_standby_lag_seconds: gauge(
+    'seconds',
+    [],
+    'Age of the newest moment of the other site that this replica of a standby has.',
+  ),
+  ledgermq_standby_followed_groups: gauge(
+    'groups',
+    [],
+    'Broker groups that the other site has, by its archive (replica of a standby).',
+  ),
+  ledgermq_standby_unheard: gauge(
+    '',
+    [],
+    '1 while the other site does not confirm that it reads what this replica of a standby writes.',
+  ),
   ledgermq_disk_free_bytes: gauge('bytes', [], 'Free space on the file system of the data directory.'),
   ledgermq_disk_total_bytes: gauge('bytes', [], 'Size of the file system of the data directory.'),
   ledgermq_disk_below_reserve: gauge(
@@ -430,7 +565,11 @@ export const METRICS = {
     [],
     'Longest time for which an occurrence of a schedule has been due without being stored, or an interrupted move has held delayed jobs; 0 if there is none (leader).',
   ),
-  ledgermq_consumer_group_paused: gauge('boolean', ['consumer_group'], '1 while the group is paused; only groups with controls (leader).'),
+  ledgermq_consumer_group_paused: gauge(
+    'boolean',
+    ['consumer_group'],
+    '1 while the group is paused; only groups with controls (leader).',
+  ),
   ledgermq_consumer_group_limit_reached: gauge(
     'boolean',
     ['consumer_group', 'topic', 'limit'],
@@ -441,8 +580,16 @@ export const METRICS = {
     ['kind', 'name'],
     'Sends, connections and topics rejected by a quota on this replica.',
   ),
-  ledgermq_broker_feature_level: gauge('level', [], 'Feature level of the broker group, which all its replicas support.'),
-  ledgermq_broker_newest_feature_level: gauge('level', [], 'Highest feature level that the release of this replica supports.'),
+  ledgermq_broker_feature_level: gauge(
+    'level',
+    [],
+    'Feature level of the broker group, which all its replicas support.',
+  ),
+  ledgermq_broker_newest_feature_level: gauge(
+    'level',
+    [],
+    'Highest feature level that the release of this replica supports.',
+  ),
   ledgermq_broker_state_digest: gauge('hash', [], 'Digest of the replicated state at the applied index.'),
   ledgermq_broker_digest_checkpoint_index: gauge(
     'index',
@@ -505,8 +652,16 @@ export const METRICS = {
     [],
     'Quota for these results. Those above 1 KiB have one half, and the others the rest (leader).',
   ),
-  ledgermq_results_lost_total: counter('results', [], 'Results of jobs that were deleted before the end of their retention (leader).'),
-  ledgermq_log_carried_batches: gauge('batches', [], 'Batches whose original place in the log was deleted and that are read from a copy.'),
+  ledgermq_results_lost_total: counter(
+    'results',
+    [],
+    'Results of jobs that were deleted before the end of their retention (leader).',
+  ),
+  ledgermq_log_carried_batches: gauge(
+    'batches',
+    [],
+    'Batches whose original place in the log was deleted and that are read from a copy.',
+  ),
 
   ledgermq_gossip_members: gauge(
     'brokers',
@@ -514,7 +669,11 @@ export const METRICS = {
     'Brokers of the cluster that this broker knows, by state. It counts itself as alive.',
   ),
   ledgermq_gossip_groups: gauge('groups', [], 'Broker groups that this broker knows.'),
-  ledgermq_gossip_topic_records: gauge('records', [], 'Topic records known through gossip: one for each topic and broker group.'),
+  ledgermq_gossip_topic_records: gauge(
+    'records',
+    [],
+    'Topic records known through gossip: one for each topic and broker group.',
+  ),
   ledgermq_gossip_rumors: gauge('records', [], 'Updates that are still being sent to other brokers.'),
   ledgermq_gossip_datagrams_in_total: counter('datagrams', [], 'Gossip datagrams received.'),
   ledgermq_gossip_datagrams_out_total: counter('datagrams', [], 'Gossip datagrams sent.'),
@@ -525,7 +684,11 @@ export const METRICS = {
     ['reason'],
     'Rejected gossip datagrams: from another cluster or version (foreign), with a wrong peerSecret (mac), not encrypted although it must be (unencrypted), or malformed.',
   ),
-  ledgermq_gossip_records_taken_total: counter('records', [], 'Gossip records that contained an update for this broker.'),
+  ledgermq_gossip_records_taken_total: counter(
+    'records',
+    [],
+    'Gossip records that contained an update for this broker.',
+  ),
   ledgermq_gossip_records_dropped_total: counter('records', [], 'Gossip records dropped because a limit was reached.'),
   ledgermq_gossip_conflicts_total: counter(
     'records',
@@ -537,7 +700,11 @@ export const METRICS = {
     [],
     'Topics that were created twice with the same name while the broker groups were disconnected. Delete one of the two.',
   ),
-  ledgermq_group_mark: gauge('mark', [], 'State of the broker group set by an operator: 0 = open, 1 = drained, 2 = removed.'),
+  ledgermq_group_mark: gauge(
+    'mark',
+    [],
+    'State of the broker group set by an operator: 0 = open, 1 = drained, 2 = removed.',
+  ),
   ledgermq_forced_removals_total: counter(
     'removals',
     [],
@@ -548,7 +715,11 @@ export const METRICS = {
     [],
     'Peers that have not answered gossip for 30 s: the seeds if none of them answers, and each replica that is connected by TCP but does not answer by UDP.',
   ),
-  ledgermq_gossip_suspicions_total: counter('suspicions', [], 'Times that this broker suspected another one to be dead.'),
+  ledgermq_gossip_suspicions_total: counter(
+    'suspicions',
+    [],
+    'Times that this broker suspected another one to be dead.',
+  ),
   ledgermq_gossip_refutations_total: counter(
     'suspicions',
     [],
@@ -627,7 +798,11 @@ export const METRICS = {
     [],
     'Time at which the TLS certificate in use expires, or one of the intermediate certificates with it.',
   ),
-  ledgermq_plaintext_connections: gauge('connections', ['port'], 'Open connections without TLS on ports that also accept TLS.'),
+  ledgermq_plaintext_connections: gauge(
+    'connections',
+    ['port'],
+    'Open connections without TLS on ports that also accept TLS.',
+  ),
   ledgermq_plaintext_connections_accepted_total: counter(
     'connections',
     ['port'],
@@ -641,7 +816,11 @@ export const METRICS = {
   ),
 
   // Must be the last one, because it counts the series that the others left out in the same scrape.
-  ledgermq_metrics_left_out_series: gauge('series', [], 'Series that are missing on this page because a metric has too many.'),
+  ledgermq_metrics_left_out_series: gauge(
+    'series',
+    [],
+    'Series that are missing on this page because a metric has too many.',
+  ),
 } as const satisfies Record<string, MetricDefinition>;
 
 export type MetricName = keyof typeof METRICS;

@@ -1,6 +1,6 @@
 /**
- * Every event in the log of a replica, with its level. `info` is for normal operation and for changes by operators, `warn` for events that
- * an operator should look at. An event that is not declared here does not compile.
+ * Every event in the log of a replica, with its level. `info` is for normal operation and for changes by operators,
+ * `warn` for events that an operator should look at. An event that is not declared here does not compile.
  */
 export const EVENTS = {
   // Start and stop.
@@ -224,43 +224,57 @@ export const EVENTS = {
 export type EventName = keyof typeof EVENTS;
 
 /**
- * A sentence for each event whose name does not say enough; its log line has it in the field `explanation`. Operators match on the names,
- * so these never change. The sentences may.
+ * A sentence for each event whose name does not say enough; its log line has it in the field `explanation`. Operators
+ * match on the names, so these never change. The sentences may.
  */
 export const EXPLANATIONS: Readonly<Partial<Record<EventName, string>>> = {
-  'standby loads again': 'The replica deletes its copy of the log, and loads it from the archive. It cannot be promoted meanwhile.',
+  'standby loads again':
+    'The replica deletes its copy of the log, and loads it from the archive. It cannot be promoted meanwhile.',
   'standby rejoins': 'The replica starts again, and follows the other site.',
   'group superseded': 'The broker group stops, because the other site is being promoted or has been.',
-  'group reinstated': 'The broker group serves again, because a promotion was cancelled or an operator has overruled it.',
-  'group claimed': "The archive now gives this site the broker group, by an operator's decision. The other site stops when it reads that.",
+  'group reinstated':
+    'The broker group serves again, because a promotion was cancelled or an operator has overruled it.',
+  'group claimed':
+    "The archive now gives this site the broker group, by an operator's decision. The other site stops when it reads that.",
   'handover cancelled': 'The command that began a promotion has not finished it within a minute.',
   'handovers unknown': 'The replica cannot read whether the other site was promoted. It goes on as before.',
   'promotion proved': 'A client has brought the proof that the other site serves this broker group, so it stops here.',
-  'archive diverged': "The archive has entries that the group's log lacks, so the whole log is uploaded again as another history.",
-  'archive mended': 'The archive had lost the objects between these positions. They are uploaded again; find out what deleted them.',
-  'archive incomplete': 'The replica stops without its last upload. The archive may lack the newest messages until the group has a leader.',
-  'archive gap': 'Retention removed the log between these positions before it was archived. Times that need it cannot be restored.',
+  'archive diverged':
+    "The archive has entries that the group's log lacks, so the whole log is uploaded again as another history.",
+  'archive mended':
+    'The archive had lost the objects between these positions. They are uploaded again; find out what deleted them.',
+  'archive incomplete':
+    'The replica stops without its last upload. The archive may lack the newest messages until the group has a leader.',
+  'archive gap':
+    'Retention removed the log between these positions before it was archived. Times that need it cannot be restored.',
   'other voters not noted': 'The list of the other voters could not be saved in meta.json.',
   'derived files written again': 'The disk has space again, and the index files are being saved.',
-  'divergence not noted': "This log differs from the group's, and that could not be saved in meta.json for the next start.",
+  'divergence not noted':
+    "This log differs from the group's, and that could not be saved in meta.json for the next start.",
   'vote floor waits':
     'This replica may have lost acknowledged entries. It restricts its vote until it has them or all other voters answer.',
-  'waits for a majority of the others': 'This replica can rejoin as a new one only when the others have a leader without it.',
+  'waits for a majority of the others':
+    'This replica can rejoin as a new one only when the others have a leader without it.',
   'meta.json mended': 'meta.json was missing or damaged, and was restored from its copy.',
-  'directory not relied upon': 'The data directory cannot be trusted. It will be quarantined when the other replicas have a leader.',
+  'directory not relied upon':
+    'The data directory cannot be trusted. It will be quarantined when the other replicas have a leader.',
   'directory set aside': 'The data was quarantined in set-aside/, and this replica rejoins its group as a new one.',
   'former contents removed': 'Quarantined data in set-aside/ was deleted because the disk is short of space.',
   'gossip stood still': 'This process was stalled, so other brokers get more time to answer its probes.',
-  'gossip slept': 'This process was suspended for long, so it does not pass on the brokers that it knows until they are confirmed.',
+  'gossip slept':
+    'This process was suspended for long, so it does not pass on the brokers that it knows until they are confirmed.',
   'gossip generation not kept': "The counter that orders this broker's starts could not be saved. Gossip continues.",
   'log cut proposed': 'Retention proposed to delete the log before this position.',
   'log cut': 'Retention relocated the messages that are still needed, and trimmed the log before this position.',
   'retention waits': 'Retention cannot delete the oldest segments now. Logged when the reason changes.',
   'start of the log given up':
     'This replica had deleted its oldest segments on a full disk before `raft recover`. Their delayed messages and open transactions are lost, and `ledgermq retention drops` lists the lost backlogs.',
-  'results deleted early': 'Results of jobs were deleted before the end of their retention. Jobs that wait for them become dead letters.',
-  'results not packed': 'Results of jobs could not be copied out of a closed segment. Retention waits for them for ten minutes.',
-  'log not carried on': 'Messages that are still needed could not be relocated, so the log was not trimmed at this position.',
+  'results deleted early':
+    'Results of jobs were deleted before the end of their retention. Jobs that wait for them become dead letters.',
+  'results not packed':
+    'Results of jobs could not be copied out of a closed segment. Retention waits for them for ten minutes.',
+  'log not carried on':
+    'Messages that are still needed could not be relocated, so the log was not trimmed at this position.',
   'messages taken again': 'The disks have enough space again, and sends are accepted.',
   'delivery waits': 'Messages that are due could not be delivered to their queues. The leader will retry.',
   'pop: messages given up': 'Popped messages that were not acknowledged were moved to the dead letters of their group.',

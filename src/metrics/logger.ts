@@ -22,13 +22,16 @@ export interface LoggerOptions {
   /** Fields of every line: broker, replica. */
   readonly fields: Readonly<Record<string, string | number>>;
   readonly clock: Pick<Clock, 'wallMs'>;
-  /** Default: pino's own writer, which blocks if the reader of standard output does. A broker passes its own (`Io.output`). */
+  /**
+   * Default: pino's own writer, which blocks if the reader of standard output does. A broker passes its own
+   * (`Io.output`).
+   */
   readonly destination?: { write(line: string): void } | LineOutput | undefined;
 }
 
 /**
- * Writes one JSON line per event: `{"level":"info","time":…,"event":"…", …}`, followed by the event's fields. A line never contains bytes
- * of a message: binary fields are replaced by their length at any depth.
+ * Writes one JSON line per event: `{"level":"info","time":…,"event":"…", …}`, followed by the event's fields. A line
+ * never contains bytes of a message: binary fields are replaced by their length at any depth.
  */
 export function createLogger(options: LoggerOptions): Logger {
   const settings = {
@@ -45,7 +48,8 @@ export function createLogger(options: LoggerOptions): Logger {
   const { destination } = options;
   if (destination === undefined) return pino(settings);
   const logger = pino(settings, destination);
-  if ('onRecovered' in destination) destination.onRecovered = (lostLines) => logEvent(logger, 'log lines lost', { lines: lostLines });
+  if ('onRecovered' in destination)
+    destination.onRecovered = (lostLines) => logEvent(logger, 'log lines lost', { lines: lostLines });
   return logger;
 }
 
@@ -55,7 +59,9 @@ export function logEvent(logger: Logger, name: EventName, fields: object): void 
   logger[EVENTS[name]](explanation === undefined ? fields : { ...fields, explanation }, name);
 }
 
-/** Maximum depth and width of the fields in a log line. The rest is left out, so that no event writes an endless line. */
+/**
+ * Maximum depth and width of the fields in a log line. The rest is left out, so that no event writes an endless line.
+ */
 const MAX_DEPTH = 4;
 const MAX_ITEMS = 100;
 

@@ -2,7 +2,9 @@ import type { Histogram } from 'node:perf_hooks';
 import { collectDefaultMetrics, Gauge, Registry } from 'prom-client';
 import { LoopDelay } from '../io/node/loop-delay.ts';
 
-/** Gauges that prom-client names like counters. They are removed, because its series by type contain the same numbers. */
+/**
+ * Gauges that prom-client names like counters. They are removed, because its series by type contain the same numbers.
+ */
 const MISNAMED = ['nodejs_active_handles_total', 'nodejs_active_requests_total', 'nodejs_active_resources_total'];
 /** prom-client's own sampler of the event loop cannot be switched off, only slowed down. LoopDelay takes its place. */
 const UNUSED_SAMPLER_INTERVAL_MS = 3_600_000;
@@ -18,7 +20,10 @@ const LAG_STATISTICS: Readonly<Record<string, (delays: Histogram) => number>> = 
   p99: (delays) => delays.percentile(99),
 };
 
-/** `process_*` and `nodejs_*`. Only these go through prom-client, which writes all series in one turn of the event loop, 10 µs for each. */
+/**
+ * `process_*` and `nodejs_*`. Only these go through prom-client, which writes all series in one turn of the event loop,
+ * 10 µs for each.
+ */
 export class ProcessMetrics {
   readonly #registry: Registry = new Registry();
   readonly #loopDelay: LoopDelay = new LoopDelay();

@@ -11,7 +11,10 @@ import { labelText, metricText } from './text-format.ts';
 /** Reports one series: its value and its label values in the order of the definition. */
 export type EmitValue = (value: number, ...labels: readonly string[]) => void;
 export type EmitHistogram = (counts: Omit<BucketCounts, 'observe'>, ...labels: readonly string[]) => void;
-/** Reports the series of a metric. A source with thousands of them is a generator that yields after each, so that a scrape can pause. */
+/**
+ * Reports the series of a metric. A source with thousands of them is a generator that yields after each, so that a
+ * scrape can pause.
+ */
 export type Source<Emit> = ((emit: Emit) => void) | ((emit: Emit) => Task);
 
 export interface MetricsIdentity {
@@ -35,8 +38,9 @@ interface Reading {
 /**
  * Metrics that are read at each scrape.
  *
- * The registry counts nothing itself. Components keep plain numbers, and register with source() how to read them. So a hot path only pays
- * for an addition, and the series of a deleted topic disappear as soon as its source stops reporting them.
+ * The registry counts nothing itself. Components keep plain numbers, and register with source() how to read them. So a
+ * hot path only pays for an addition, and the series of a deleted topic disappear as soon as its source stops reporting
+ * them.
  */
 export class MetricsRegistry {
   readonly #ofProcess: ProcessMetrics | null;
@@ -49,7 +53,9 @@ export class MetricsRegistry {
   /** Resolves when all pages so far are built or have failed. */
   #idle: Promise<void> = Promise.resolve();
 
-  /** @param process I/O of a real process, which adds process_* and nodejs_* (memory, event loop); null: without them */
+  /**
+   * @param process I/O of a real process, which adds process_* and nodejs_* (memory, event loop); null: without them
+   */
   constructor(identity: MetricsIdentity, process: Pick<Io, 'scheduler'> | null = null) {
     const { cluster, brokerName, replicaId } = identity;
     const common = { node_type: 'broker', cluster, node_id: brokerName, replica_id: String(replicaId) };
@@ -83,16 +89,19 @@ export class MetricsRegistry {
 
   /** Defined metrics that have no source. */
   withoutSource(): MetricName[] {
-    return METRIC_NAMES.filter((name) => name !== LEFT_OUT && !this.#sources.has(name) && !this.#histogramSources.has(name));
+    return METRIC_NAMES.filter(
+      (name) => name !== LEFT_OUT && !this.#sources.has(name) && !this.#histogramSources.has(name),
+    );
   }
 
   readonly contentType = Registry.PROMETHEUS_CONTENT_TYPE;
 
   /**
-   * Returns all metrics in Prometheus' text format, as parts of UTF-8. Many series take several turns of the event loop.
+   * Returns all metrics in Prometheus' text format, as parts of UTF-8. Many series take several turns of the event
+   * loop.
    *
-   * One page is built at a time. All calls before its start share it, and later ones share the next: no caller gets a value that was read
-   * before its call.
+   * One page is built at a time. All calls before its start share it, and later ones share the next: no caller gets a
+   * value that was read before its call.
    */
   scrape(): Promise<readonly Uint8Array[]> {
     if (this.#nextPage === null) {
@@ -108,7 +117,9 @@ export class MetricsRegistry {
     const ofProcess = this.#ofProcess?.text() ?? '';
     const scheduler = this.#process?.scheduler;
     const text =
-      scheduler === undefined ? atOnce(this.#text(NO_LIMIT)) : await scheduler.run(this.#text(scheduler), { priority: 'background' });
+      scheduler === undefined
+        ? atOnce(this.#text(NO_LIMIT))
+        : await scheduler.run(this.#text(scheduler), { priority: 'background' });
     return [...text, Buffer.from(await ofProcess)];
   }
 

@@ -7,8 +7,8 @@ export type Counts = Pick<BucketCounts, 'bounds' | 'sum' | 'count'> & { readonly
 const FIRST_BUCKET = 2;
 
 /**
- * A copy of the series of one metric, as its sources reported them. A source reports all its series in one step. With objects for each,
- * the collector would copy megabytes during that step, so they are stored in a few long arrays.
+ * A copy of the series of one metric, as its sources reported them. A source reports all its series in one step. With
+ * objects for each, the collector would copy megabytes during that step, so they are stored in a few long arrays.
  */
 export class SeriesList {
   readonly #labelCount: number;
@@ -61,7 +61,8 @@ export class SeriesList {
     const numbers = this.#numbers;
     numbers[at] = sum;
     numbers[at + 1] = count;
-    for (let bucket = 0; bucket < bounds.length; bucket++) numbers[at + FIRST_BUCKET + bucket] = counts[bucket] as number;
+    for (let bucket = 0; bucket < bounds.length; bucket++)
+      numbers[at + FIRST_BUCKET + bucket] = counts[bucket] as number;
     this.#bounds.push(bounds);
     return at;
   }

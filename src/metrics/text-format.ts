@@ -5,17 +5,19 @@ import type { Counts, SeriesList } from './series-list.ts';
 /** Lines are encoded in groups, so that they die young and no step encodes a whole page. */
 const LINES_AT_ONCE = 256;
 
-const escaped = (text: string): string => (/[\\\n]/.test(text) ? text.replaceAll('\\', '\\\\').replaceAll('\n', '\\n') : text);
+const escaped = (text: string): string =>
+  /[\\\n]/.test(text) ? text.replaceAll('\\', '\\\\').replaceAll('\n', '\\n') : text;
 
 const labelValue = (text: string): string => (/[\\\n"]/.test(text) ? escaped(text).replaceAll('"', '\\"') : text);
 
 export const labelText = (name: string, value: string): string => `${name}="${labelValue(value)}"`;
 
-const numberText = (value: number): string => (Math.abs(value) === Number.POSITIVE_INFINITY ? (value > 0 ? '+Inf' : '-Inf') : `${value}`);
+const numberText = (value: number): string =>
+  Math.abs(value) === Number.POSITIVE_INFINITY ? (value > 0 ? '+Inf' : '-Inf') : `${value}`;
 
 /**
- * Writes one metric in Prometheus' text format, and an empty line. A series may appear only once: counters with the same labels are added,
- * and of other metrics the last one counts.
+ * Writes one metric in Prometheus' text format, and an empty line. A series may appear only once: counters with the
+ * same labels are added, and of other metrics the last one counts.
  * @param common the labels that all series have, as text
  * @returns the text in parts, as UTF-8
  */

@@ -1,11 +1,29 @@
 import { SCHEDULE, wireDefinition } from '../client/admin/schedule-definition.ts';
-import type { CronTimes, IntervalTimes, ScheduleDefinition, ScheduledMessage, ScheduleOptions } from '../client/admin/schedule-types.ts';
-import { JOB_QUEUE_OPTIONS, type JobQueueOptions, type WorkOptions, workerOptions } from '../client/jobs/job-options.ts';
+import type {
+  CronTimes,
+  IntervalTimes,
+  ScheduleDefinition,
+  ScheduledMessage,
+  ScheduleOptions,
+} from '../client/admin/schedule-types.ts';
+import {
+  JOB_QUEUE_OPTIONS,
+  type JobQueueOptions,
+  type WorkOptions,
+  workerOptions,
+} from '../client/jobs/job-options.ts';
 import { asGiven, text } from '../client/options/field.ts';
 import { Shape } from '../client/options/shape.ts';
 import { POP_CONSUMER_OPTIONS, type PopConsumerOptions } from '../client/pop/pop-settings.ts';
 import type { PoppedMessage } from '../client/pop/popped-message.ts';
-import { type BodyOf, type DataOf, nameOf, type ReplyBodyOf, TOPIC, type TypedTopic } from '../client/typed/typed-topic.ts';
+import {
+  type BodyOf,
+  type DataOf,
+  nameOf,
+  type ReplyBodyOf,
+  TOPIC,
+  type TypedTopic,
+} from '../client/typed/typed-topic.ts';
 import type { JobContext } from '../client/types.ts';
 import { LedgerError } from '../protocol/errors.ts';
 import { checkScheduleName } from '../protocol/occurrence.ts';
@@ -16,8 +34,13 @@ export type OnMessageOptions<T extends TypedTopic = never> = Omit<PopConsumerOpt
 const HANDLERS = ['handler', 'handlers', 'batchHandler'] as const;
 
 /** Options of `@OnJob()`: the group as in client.jobs(), and the options of work(). */
-export interface OnJobOptions<Data = unknown> extends Omit<JobQueueOptions, 'producer' | 'keepResult'>, WorkOptions<Data> {
-  /** The method gets only the jobs with this tag. The methods of a queue share one worker, and so its options. Default: all jobs. */
+export interface OnJobOptions<Data = unknown>
+  extends Omit<JobQueueOptions, 'producer' | 'keepResult'>,
+    WorkOptions<Data> {
+  /**
+   * The method gets only the jobs with this tag. The methods of a queue share one worker, and so its options. Default:
+   * all jobs.
+   */
   readonly tag?: string;
 }
 
@@ -38,8 +61,8 @@ export type OnScheduleOptions<T extends TypedTopic = never> = (CronTimes | Inter
     /** The topic in which the schedule stores its messages. */
     readonly topic: string | T;
     /**
-     * A group for this method alone, or one whose worker it shares with other methods that have `@OnJob()` or `@OnSchedule()`.
-     * Default: the group of the topic's job queue.
+     * A group for this method alone, or one whose worker it shares with other methods that have `@OnJob()` or
+     * `@OnSchedule()`. Default: the group of the topic's job queue.
      */
     readonly group?: string;
     /** Fields of these messages. The default body is `{}`, and the tag is the name of the schedule. */
@@ -69,7 +92,11 @@ export interface Declaration {
   /** Set for a method of a job queue. Of `consumer`, only topic and group apply then. */
   readonly job?: JobDeclaration;
   /** `asJob` applies if other methods have the same topic and group. */
-  readonly schedule?: { readonly name: string; readonly definition: ScheduleDefinition; readonly asJob: JobDeclaration };
+  readonly schedule?: {
+    readonly name: string;
+    readonly definition: ScheduleDefinition;
+    readonly asJob: JobDeclaration;
+  };
 }
 
 /** By prototype and name, not by function: other decorators may replace the function. */
@@ -83,7 +110,10 @@ const DECLARATIONS = new WeakMap<object, Map<string | symbol, Declaration[]>>();
  *
  * @throws LedgerError BAD_REQUEST if an option is not allowed
  */
-export function OnJob<T extends TypedTopic = never>(topic: string | T, options: OnJobOptions<DataOf<T>> = {}): HandlerDecorator<T> {
+export function OnJob<T extends TypedTopic = never>(
+  topic: string | T,
+  options: OnJobOptions<DataOf<T>> = {},
+): HandlerDecorator<T> {
   return declaring('@OnJob()', () => {
     const { tag, ...shared } = options as OnJobOptions;
     const { group = nameOf(TOPIC.read(topic, 'topic')), consumeFromWhere, ...ofWork } = shared;
@@ -98,8 +128,8 @@ export function OnJob<T extends TypedTopic = never>(topic: string | T, options: 
 }
 
 /**
- * Makes a method of a provider or controller the handler of a pop consumer. The message is acknowledged when the method returns, or when
- * its promise or observable has completed. If it fails, the message is retried.
+ * Makes a method of a provider or controller the handler of a pop consumer. The message is acknowledged when the method
+ * returns, or when its promise or observable has completed. If it fails, the message is retried.
  * The result of a job is the value of the method, or the last value of its observable.
  *
  *     @OnMessage({ topic: orders, group: 'billing', concurrency: 10 })
@@ -112,19 +142,26 @@ export function OnMessage<T extends TypedTopic = never>(options: OnMessageOption
 }
 
 /**
- * Sets a schedule at the start of the application, and makes a method the handler of its messages. However many instances run, each
- * occurrence is one message. Removing the method does not remove the schedule: use `ledgermq schedule remove`.
+ * Sets a schedule at the start of the application, and makes a method the handler of its messages. However many
+ * instances run, each occurrence is one message. Removing the method does not remove the schedule: use
+ * `ledgermq schedule remove`.
  *
  *     @OnSchedule('nightly', { cron: '0 5 * * *', topic: 'cleanup' })
  *     async clean() {}
  *
  * @throws LedgerError BAD_REQUEST, BAD_NAME, INVALID_BODY
  */
-export function OnSchedule<T extends TypedTopic = never>(name: string, options: OnScheduleOptions<T>): HandlerDecorator<T> {
+export function OnSchedule<T extends TypedTopic = never>(
+  name: string,
+  options: OnScheduleOptions<T>,
+): HandlerDecorator<T> {
   return declaring('@OnSchedule()', () => scheduled(name, options));
 }
 
-/** The tag keeps other messages of the topic from the method. Unlike `message.schedule`, a replayed dead letter still has it. */
+/**
+ * The tag keeps other messages of the topic from the method. Unlike `message.schedule`, a replayed dead letter still
+ * has it.
+ */
 function scheduled(name: string, given: unknown): Declaration {
   checkScheduleName(text.read(name, 'name'));
   const options = SCHEDULE_OPTIONS.read(given);
@@ -139,7 +176,10 @@ function scheduled(name: string, given: unknown): Declaration {
     );
   const among = (shape: { readonly fields: object }): object =>
     Object.fromEntries(Object.entries(options).filter(([field]) => field in shape.fields));
-  const definition = { ...among(SCHEDULE), message: { body: {}, ...fields, topic: options['topic'], tag: name } } as ScheduleDefinition;
+  const definition = {
+    ...among(SCHEDULE),
+    message: { body: {}, ...fields, topic: options['topic'], tag: name },
+  } as ScheduleDefinition;
   wireDefinition(definition);
   const { topic, ...ofWorker } = among(POP_CONSUMER_OPTIONS) as OnJobOptions & { readonly topic: string | TypedTopic };
   const consumer = consumerOptions({ ...ofWorker, topic, group: ofWorker.group ?? nameOf(topic), filter: name });
@@ -150,7 +190,8 @@ function scheduled(name: string, given: unknown): Declaration {
 function consumerOptions(given: unknown): PopConsumerOptions {
   const options = POP_CONSUMER_OPTIONS.read(given);
   const handler = HANDLERS.find((name) => options[name] !== undefined);
-  if (handler !== undefined) throw new LedgerError('BAD_REQUEST', `${handler} cannot be used here: the method is the handler`);
+  if (handler !== undefined)
+    throw new LedgerError('BAD_REQUEST', `${handler} cannot be used here: the method is the handler`);
   return options;
 }
 
@@ -174,16 +215,21 @@ function declaring(
   };
 }
 
-/** The decorated methods of an object, with inherited ones. The decorators of a subclass replace those of the method that it overrides. */
+/**
+ * The decorated methods of an object, with inherited ones. The decorators of a subclass replace those of the method
+ * that it overrides.
+ */
 export function declarationsOf(instance: object): ReadonlyMap<string | symbol, readonly Declaration[]> {
   const found = new Map<string | symbol, readonly Declaration[]>();
   for (let each: object | null = instance; each !== null; each = Object.getPrototypeOf(each)) {
-    for (const [name, declarations] of DECLARATIONS.get(each) ?? []) if (!found.has(name)) found.set(name, declarations);
+    for (const [name, declarations] of DECLARATIONS.get(each) ?? [])
+      if (!found.has(name)) found.set(name, declarations);
   }
   return found;
 }
 
-export const methodName = (instance: object, name: string | symbol): string => `${instance.constructor.name}.${String(name)}()`;
+export const methodName = (instance: object, name: string | symbol): string =>
+  `${instance.constructor.name}.${String(name)}()`;
 
 /** Adds the method to the text of an error, since an application has many. */
 export function naming(method: string, error: unknown): unknown {

@@ -10,9 +10,15 @@ export interface DecoratedMethod extends Declaration {
   readonly call: (...given: unknown[]) => unknown;
 }
 
-/** Finds the decorated methods of all providers and controllers. @throws LedgerError BAD_REQUEST if they cannot all be consumers */
+/**
+ * Finds the decorated methods of all providers and controllers.
+ * @throws LedgerError BAD_REQUEST if they cannot all be consumers
+ */
 export function decoratedMethods(modules: ModulesContainer): DecoratedMethod[] {
-  const wrappers = [...modules.values()].flatMap(({ providers, controllers }) => [...providers.values(), ...controllers.values()]);
+  const wrappers = [...modules.values()].flatMap(({ providers, controllers }) => [
+    ...providers.values(),
+    ...controllers.values(),
+  ]);
   const methods: DecoratedMethod[] = [];
   // With useExisting or useValue, several tokens have one instance.
   const seen = new Set<object>();
@@ -36,7 +42,10 @@ export function decoratedMethods(modules: ModulesContainer): DecoratedMethod[] {
   return joined;
 }
 
-/** A schedule that is alone in its group keeps a consumer that skips other tags. A queue's worker would wait for their handlers. */
+/**
+ * A schedule that is alone in its group keeps a consumer that skips other tags. A queue's worker would wait for their
+ * handlers.
+ */
 function withSharedWorker(method: DecoratedMethod, all: readonly DecoratedMethod[]): DecoratedMethod {
   const shares = (other: DecoratedMethod): boolean =>
     other !== method && (other.job ?? other.schedule) !== undefined && queueOf(other) === queueOf(method);
@@ -44,22 +53,30 @@ function withSharedWorker(method: DecoratedMethod, all: readonly DecoratedMethod
 }
 
 /** Equal for the methods that share a worker. */
-export const queueOf = ({ consumer }: DecoratedMethod): string => `${consumer.topic && nameOf(consumer.topic)} ${consumer.group}`;
+export const queueOf = ({ consumer }: DecoratedMethod): string =>
+  `${consumer.topic && nameOf(consumer.topic)} ${consumer.group}`;
 
 /** @throws LedgerError BAD_REQUEST if two methods want the same */
 function refuseRivals(methods: readonly DecoratedMethod[]): void {
   const tagged = new Set<string>();
-  const withOnJob = new Set(methods.filter(({ job, schedule }) => job !== undefined && schedule === undefined).map(queueOf));
+  const withOnJob = new Set(
+    methods.filter(({ job, schedule }) => job !== undefined && schedule === undefined).map(queueOf),
+  );
   const owners = new Map<string, DecoratedMethod>();
   const claim = (method: DecoratedMethod, what: string, remedy: string): void => {
     const owner = owners.get(what) ?? method;
     if (owner !== method)
-      throw new LedgerError('BAD_REQUEST', `${owner.name} and ${method.name} both ${what}: ${remedy}, and list a class in only one module`);
+      throw new LedgerError(
+        'BAD_REQUEST',
+        `${owner.name} and ${method.name} both ${what}: ${remedy}, and list a class in only one module`,
+      );
     owners.set(what, method);
   };
   for (const method of methods) {
     const { group, topic, topics = [], subscriptions = [] } = method.consumer;
-    const all = [...(topic === undefined ? [] : [topic]), ...topics, ...subscriptions.map((each) => each.topic)].map(nameOf);
+    const all = [...(topic === undefined ? [] : [topic]), ...topics, ...subscriptions.map((each) => each.topic)].map(
+      nameOf,
+    );
     const tag = method.job?.tag;
     // The methods for the tags of a queue are one consumer. A schedule also joins a method that takes all other jobs.
     const joins = method.schedule !== undefined && withOnJob.has(queueOf(method));
@@ -74,6 +91,7 @@ function refuseRivals(methods: readonly DecoratedMethod[]): void {
         `consume topic ${name} in group ${group}, so each would miss messages`,
         `give each its own ${method.job === undefined ? 'group' : 'tag'}`,
       );
-    if (method.schedule !== undefined) claim(method, `set schedule ${method.schedule.name} of topic ${all[0]}`, 'give each its own name');
+    if (method.schedule !== undefined)
+      claim(method, `set schedule ${method.schedule.name} of topic ${all[0]}`, 'give each its own name');
   }
 }

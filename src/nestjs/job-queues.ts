@@ -27,5 +27,9 @@ export function InjectJobs(topic: QueueName): PropertyDecorator & ParameterDecor
 /** @throws LedgerError BAD_REQUEST */
 export function jobsProvider(topic: QueueName, options: JobQueueOptions<KeepResult>): Provider {
   JOB_QUEUE_OPTIONS.read(options);
-  return { provide: jobsToken(topic), useFactory: (client: LedgerClient) => client.jobs(topicOf(topic), options), inject: [LedgerClient] };
+  return {
+    provide: jobsToken(topic),
+    useFactory: (client: LedgerClient) => client.jobs(topicOf(topic), options),
+    inject: [LedgerClient],
+  };
 }

@@ -1,11 +1,20 @@
 /**
- * Consumers must start after the bootstrap hooks of all providers, and finish before the first provider is destroyed. The client must stay
- * open until the last shutdown hook. Nest has no hooks for these moments, but it calls the modules in the order of their distance from the
- * root. So a module is placed at each end of that order. Nest 10 shuts down in the order of the start, later versions in
- * reverse: each step of the shutdown is therefore done by whichever of the two is called first, or last.
+ * Consumers must start after the bootstrap hooks of all providers, and finish before the first provider is destroyed.
+ * The client must stay open until the last shutdown hook. Nest has no hooks for these moments, but it calls the modules
+ * in the order of their distance from the root. So a module is placed at each end of that order. Nest 10 shuts down in
+ * the order of the start, later versions in reverse: each step of the shutdown is therefore done by whichever of the
+ * two is called first, or last.
  */
 
-import { type DynamicModule, type FactoryProvider, Inject, Logger, type ModuleMetadata, type Provider, type Type } from '@nestjs/common';
+import {
+  type DynamicModule,
+  type FactoryProvider,
+  Inject,
+  Logger,
+  type ModuleMetadata,
+  type Provider,
+  type Type,
+} from '@nestjs/common';
 import { ModulesContainer } from '@nestjs/core';
 import type { JobQueueOptions } from '../client/jobs/job-options.ts';
 import { LedgerClient } from '../client/ledger-client.ts';
@@ -39,7 +48,11 @@ const ASYNC_OPTIONS = new Shape<LedgerModuleAsyncOptions>(
   { imports: asGiven('a list of modules'), inject: asGiven('a list of providers'), useFactory: callable() },
   {
     required: ['useFactory'],
-    known: { useClass: 'useFactory', useExisting: 'useFactory with inject', isGlobal: 'none: the module is always global' },
+    known: {
+      useClass: 'useFactory',
+      useExisting: 'useFactory with inject',
+      isGlobal: 'none: the module is always global',
+    },
   },
 );
 const CLIENT_OPTIONS = Symbol('options of LedgerClient');
@@ -66,7 +79,8 @@ class Lifecycle {
 
   async start(): Promise<void> {
     try {
-      if (flag.read(this.#options.workers ?? true, 'workers')) await this.#workers.start(decoratedMethods(this.#modules));
+      if (flag.read(this.#options.workers ?? true, 'workers'))
+        await this.#workers.start(decoratedMethods(this.#modules));
     } catch (error) {
       // The program may have no application to close, and the connections would keep its process alive.
       await this.#client.close();
@@ -113,12 +127,15 @@ class LedgerLastModule extends EdgeModule {
 for (const module of [LedgerFirstModule, LedgerLastModule]) Inject(Lifecycle)(module, undefined, 0);
 
 /**
- * Import it once, in the root module. It makes LedgerClient injectable everywhere, and runs the methods that have `@OnJob()`,
- * `@OnMessage()` or `@OnSchedule()`. Call `app.enableShutdownHooks()`, so that handlers can finish after SIGTERM.
+ * Import it once, in the root module. It makes LedgerClient injectable everywhere, and runs the methods that have
+ * `@OnJob()`, `@OnMessage()` or `@OnSchedule()`. Call `app.enableShutdownHooks()`, so that handlers can finish after
+ * SIGTERM.
  */
 // biome-ignore lint/complexity/noStaticOnlyClass: Nest's modules are classes
 export class LedgerModule {
-  /** @param options those of `new LedgerClient()`, and `workers`. The client's warnings go to Nest's logger by default */
+  /**
+   * @param options those of `new LedgerClient()`, and `workers`. The client's warnings go to Nest's logger by default
+   */
   static forRoot(options: LedgerModuleOptions = {}): DynamicModule {
     return LedgerModule.forRootAsync({ useFactory: () => options });
   }
@@ -131,17 +148,29 @@ export class LedgerModule {
       { provide: LedgerClient, useFactory: newClient, inject: [CLIENT_OPTIONS, ModulesContainer] },
       {
         provide: Lifecycle,
-        useFactory: (client: LedgerClient, modules: ModulesContainer, given: LedgerModuleOptions) => new Lifecycle(client, modules, given),
+        useFactory: (client: LedgerClient, modules: ModulesContainer, given: LedgerModuleOptions) =>
+          new Lifecycle(client, modules, given),
         inject: [LedgerClient, ModulesContainer, CLIENT_OPTIONS],
       },
     ];
     const edges = [LedgerFirstModule, LedgerLastModule].map((module: Type): DynamicModule => ({ module }));
-    return { module: LedgerModule, global: true, imports: [...imports, ...edges], providers, exports: [LedgerClient, Lifecycle] };
+    return {
+      module: LedgerModule,
+      global: true,
+      imports: [...imports, ...edges],
+      providers,
+      exports: [LedgerClient, Lifecycle],
+    };
   }
 
-  /** Import it where `@InjectJobs(topic)` is used. @param options those of client.jobs() @throws LedgerError BAD_REQUEST */
+  /**
+   * Import it where `@InjectJobs(topic)` is used.
+   * @param options those of client.jobs()
+   * @throws LedgerError BAD_REQUEST
+   */
   static forJobs(topic: QueueName, options: JobQueueOptions<KeepResult> = {}): DynamicModule {
-    // A class for each call: Nest 10 merges dynamic modules of one class that differ only in what their factories enclose.
+    // A class for each call: Nest 10 merges dynamic modules of one class that differ only in what their factories
+    // enclose.
     class LedgerJobsModule {}
     return { module: LedgerJobsModule, providers: [jobsProvider(topic, options)], exports: [jobsToken(topic)] };
   }
@@ -149,8 +178,12 @@ export class LedgerModule {
 
 function newClient(options: LedgerModuleOptions, modules: ModulesContainer): LedgerClient {
   if ([...modules.values()].filter(({ metatype }) => metatype === LedgerModule).length > 1)
-    throw new LedgerError('BAD_REQUEST', 'LedgerModule is imported twice: it is global, so import it only in the root module');
-  if (typeof options !== 'object' || options === null) throw refused('the result of useFactory', 'the options of a LedgerClient', options);
+    throw new LedgerError(
+      'BAD_REQUEST',
+      'LedgerModule is imported twice: it is global, so import it only in the root module',
+    );
+  if (typeof options !== 'object' || options === null)
+    throw refused('the result of useFactory', 'the options of a LedgerClient', options);
   const { workers: _workers, ...ofClient } = options;
   return new LedgerClient({ ...ofClient, logger: options.logger ?? new Logger('LedgerMQ') });
 }

@@ -1,8 +1,10 @@
 /**
- * The list of jobs that a job waits for, as the value of its property `after`: the group that obeys it, a space, and deflated JSON in base64.
+ * The list of jobs that a job waits for, as the value of its property `after`: the group that obeys it, a space, and
+ * deflated JSON in base64.
  *
- * Ten thousand ids must fit into the 32 KiB of a message's properties. The ids that one client gives to the jobs of one queue mostly follow
- * each other. So each job is stored as the number of such a *run*, and the distance from the last id in that run, which deflate well.
+ * Ten thousand ids must fit into the 32 KiB of a message's properties. The ids that one client gives to the jobs of one
+ * queue mostly follow each other. So each job is stored as the number of such a *run*, and the distance from the last
+ * id in that run, which deflate well.
  */
 import { deflateRawSync, inflateRawSync } from 'node:zlib';
 import { joinMessageId } from './message-id.ts';
@@ -31,30 +33,48 @@ export interface AfterList {
 }
 
 export type Run = readonly [topic: string, group: string, brokerName: string, idHigh: string, ownKeyIn?: number];
-type Packed = readonly [runsAfterFailures: boolean, runs: readonly Run[], runOfJob: readonly number[], distances: readonly number[]];
+type Packed = readonly [
+  runsAfterFailures: boolean,
+  runs: readonly Run[],
+  runOfJob: readonly number[],
+  distances: readonly number[],
+];
 
-export const packAfter = (group: string, packed: Packed): string => `${group} ${deflateRawSync(JSON.stringify(packed)).toString('base64')}`;
+export const packAfter = (group: string, packed: Packed): string =>
+  `${group} ${deflateRawSync(JSON.stringify(packed)).toString('base64')}`;
 
 /** Whether the workers of a group obey this value of the property. */
-export const isAfterFor = (value: string | undefined, group: string): value is string => value?.startsWith(`${group} `) === true;
+export const isAfterFor = (value: string | undefined, group: string): value is string =>
+  value?.startsWith(`${group} `) === true;
 
 /** Any sender can write the property, so not even the types are certain. */
 function isRun([topic, group, brokerName, idHigh, ownKeyIn = 0]: Run): boolean {
-  const hasTexts = [topic, group, brokerName, idHigh].every((text) => typeof text === 'string' && text.length <= MAX_NAME_CHARACTERS);
+  const hasTexts = [topic, group, brokerName, idHigh].every(
+    (text) => typeof text === 'string' && text.length <= MAX_NAME_CHARACTERS,
+  );
   return hasTexts && Number.isInteger(ownKeyIn);
 }
 
 /** @throws Error of any kind if the value is damaged */
 export function decodeAfter(value: string): AfterList {
-  const json = inflateRawSync(Buffer.from(value.slice(value.indexOf(' ') + 1), 'base64'), { maxOutputLength: MAX_JSON_BYTES });
+  const json = inflateRawSync(Buffer.from(value.slice(value.indexOf(' ') + 1), 'base64'), {
+    maxOutputLength: MAX_JSON_BYTES,
+  });
   const [runsAfterFailures, runs, runOfJob, distances] = JSON.parse(json.toString()) as Packed;
-  if (runs.length > MAX_AFTER_JOBS || !runs.every(isRun) || !distances.every(Number.isSafeInteger)) throw new Error('no list of jobs');
+  if (runs.length > MAX_AFTER_JOBS || !runs.every(isRun) || !distances.every(Number.isSafeInteger))
+    throw new Error('no list of jobs');
 
   const lows = runs.map(() => 0);
   const jobs = runOfJob.slice(0, MAX_AFTER_JOBS).map((number, at): EarlierJob => {
     const [topic, group, brokerName, high, ownKeyIn] = runs[number] as Run;
     lows[number] = (lows[number] as number) + (distances[at] as number);
-    return { topic, group, brokerName, msgId: joinMessageId(high, lows[number]), ...(ownKeyIn !== undefined && { ownKeyIn }) };
+    return {
+      topic,
+      group,
+      brokerName,
+      msgId: joinMessageId(high, lows[number]),
+      ...(ownKeyIn !== undefined && { ownKeyIn }),
+    };
   });
   return { jobs, runsAfterFailures };
 }

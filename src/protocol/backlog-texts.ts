@@ -18,7 +18,9 @@ export function backlogText({ group, topic, messages, pinsDisk, oldJob, stopsWor
     return `consumer group ${group} has not finished ${job}${later}. Let a consumer acknowledge it, make it a dead letter, or run \`ledgermq message remove MSGID --topic ${topic} --group ${group}\``;
   }
   const end =
-    isRetryTopic(topic) || isDlqTopic(topic) ? `ledgermq group delete ${group}` : `ledgermq group forget ${group} --topic ${topic}`;
+    isRetryTopic(topic) || isDlqTopic(topic)
+      ? `ledgermq group delete ${group}`
+      : `ledgermq group forget ${group} --topic ${topic}`;
   return `consumer group ${group} has not finished ${counted(messages, 'message')} of ${topic}. Consume them, ${skip}, or run \`${end}\` if it no longer needs the topic`;
 }
 

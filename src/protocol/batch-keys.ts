@@ -6,15 +6,17 @@ import { batchCount, INDEX_UNIT_BYTES, Unit, UnitFlag, unitAt } from './record-b
 /** Number of keys per message that are indexed. Further keys are stored and shown, but cannot be searched. */
 export const MAX_INDEXED_KEYS = 8;
 /**
- * Number of keys per batch that are indexed in addition to the first key of each message. With this limit all index entries of a batch
- * fit into one index file, and a search that was interrupted can get past them (MAX_STEPS of src/log/indexes/index-files.ts).
+ * Number of keys per batch that are indexed in addition to the first key of each message. With this limit all index
+ * entries of a batch fit into one index file, and a search that was interrupted can get past them (MAX_STEPS of
+ * src/log/indexes/index-files.ts).
  */
 const MAX_FURTHER_KEYS = 16_384;
 const SPACE = 0x20;
 
 /**
- * Collects the hashes of the keys of a checked batch's messages, for the index. The hash of the first key is in the index unit, so
- * properties are read only for messages with several keys, and for those with an id from another system. Malformed properties have none.
+ * Collects the hashes of the keys of a checked batch's messages, for the index. The hash of the first key is in the
+ * index unit, so properties are read only for messages with several keys, and for those with an id from another system.
+ * Malformed properties have none.
  * @param into is emptied first; a hash equal to that of the previous message is added once
  */
 export function batchKeyHashes(bytes: Uint8Array, at: number, into: number[]): void {
@@ -31,7 +33,10 @@ export function batchKeyHashes(bytes: Uint8Array, at: number, into: number[]): v
   }
 }
 
-/** Finds the messages of a checked batch that have this key or unique key, highest index first. @param below only messages with an index below this */
+/**
+ * Finds the messages of a checked batch that have this key or unique key, highest index first.
+ * @param below only messages with an index below this
+ */
 export function messagesWithKey(bytes: Uint8Array, key: string, below: number): number[] {
   const wanted = Buffer.from(key);
   const hash = shortCrc32(wanted, 0, wanted.length);
@@ -88,8 +93,8 @@ function furtherKeys(bytes: Uint8Array, unit: number, end: number, max: number, 
 }
 
 /**
- * The value of a property of message `i` of a checked batch, as a view; null if it is missing, or if the properties before it are
- * malformed.
+ * The value of a property of message `i` of a checked batch, as a view; null if it is missing, or if the properties
+ * before it are malformed.
  */
 export function findMessageProperty(batch: Uint8Array, i: number, name: string): Uint8Array | null {
   const range = rangeOf(batch, unitAt(0, i), unitAt(0, batchCount(batch, 0)), name);

@@ -14,9 +14,9 @@ import {
 } from './record-batch.ts';
 
 /**
- * Makes a batch of consecutive messages of a stored batch, for a reader that wants only a few of many. The part is a valid batch with its
- * own checksum. Ids, sequences, born times, tags, keys and properties are those of the stored messages; bodies are not compressed.
- * Retention copies such parts, too.
+ * Makes a batch of consecutive messages of a stored batch, for a reader that wants only a few of many. The part is a
+ * valid batch with its own checksum. Ids, sequences, born times, tags, keys and properties are those of the stored
+ * messages; bodies are not compressed. Retention copies such parts, too.
  */
 
 /** The uncompressed bodies region of a batch: within the batch, or decompressed into other memory. */
@@ -34,7 +34,13 @@ export function bodiesWithin(batch: Uint8Array, at: number): BodiesRegion {
 export function partBytes(batch: Uint8Array, at: number, from: number, to: number): number {
   let propertiesBytes = 0;
   for (let i = from; i < to; i++) propertiesBytes += readU32(batch, unitAt(at, i) + Unit.propertiesBytes);
-  return BATCH_HEADER_BYTES + (to - from) * INDEX_UNIT_BYTES + propertiesBytes + bodyAt(batch, at, to) - bodyAt(batch, at, from);
+  return (
+    BATCH_HEADER_BYTES +
+    (to - from) * INDEX_UNIT_BYTES +
+    propertiesBytes +
+    bodyAt(batch, at, to) -
+    bodyAt(batch, at, from)
+  );
 }
 
 /** Bodies are contiguous, so each one ends where the next begins. */
@@ -46,7 +52,14 @@ function bodyAt(batch: Uint8Array, at: number, i: number): number {
  * Writes the part [from, to) of a checked batch into `target`, whose size must be exactly partBytes().
  * @param at where the batch starts in `batch`
  */
-export function writePart(target: Uint8Array, batch: Uint8Array, at: number, from: number, to: number, bodies: BodiesRegion): void {
+export function writePart(
+  target: Uint8Array,
+  batch: Uint8Array,
+  at: number,
+  from: number,
+  to: number,
+  bodies: BodiesRegion,
+): void {
   const count = to - from;
   const bodiesFrom = bodyAt(batch, at, from);
   const bodiesBytes = bodyAt(batch, at, to) - bodiesFrom;

@@ -8,9 +8,15 @@ export const NEWEST_CODEC: number = Codec.zstd;
 /** The zstd levels that producers may use; higher ones need more memory than a batch has. */
 export const MIN_COMPRESS_LEVEL = 1;
 export const MAX_COMPRESS_LEVEL = 19;
-/** 8 MiB, more than the largest batch. Without this limit a frame could make the decoder allocate a window of up to 2 GiB. */
+/**
+ * 8 MiB, more than the largest batch. Without this limit a frame could make the decoder allocate a window of up to 2
+ * GiB.
+ */
 const MAX_WINDOW_LOG = 23;
-/** Compressed bodies are used only if they save at least an eighth. A smaller saving is not worth the decompression at every reader. */
+/**
+ * Compressed bodies are used only if they save at least an eighth. A smaller saving is not worth the decompression at
+ * every reader.
+ */
 const MIN_SAVED_SHIFT = 3;
 
 /** Compresses a bodies region; returns null when that is not worth it. */
@@ -36,10 +42,10 @@ export function compressor(level: number): Compress | null {
 const DECOMPRESS_PARAMS = { [zlib.constants.ZSTD_d_windowLogMax]: MAX_WINDOW_LOG };
 
 /**
- * Decompresses the bodies region of a batch. Returns at most `sizeBytes`, which checkBatch() has bounded, so that a few bytes cannot
- * expand to gigabytes.
- * @throws LedgerError UNSUPPORTED_VERSION for a codec that this release or this Node does not know, CORRUPT_BATCH when the bytes can never be
- *   decompressed
+ * Decompresses the bodies region of a batch. Returns at most `sizeBytes`, which checkBatch() has bounded, so that a few
+ * bytes cannot expand to gigabytes.
+ * @throws LedgerError UNSUPPORTED_VERSION for a codec that this release or this Node does not know, CORRUPT_BATCH when
+ *   the bytes can never be decompressed
  */
 export function decompressBodies(codec: number, stored: Uint8Array, sizeBytes: number): Uint8Array {
   if (codec !== Codec.zstd)
@@ -62,11 +68,17 @@ export function decompressBodies(codec: number, stored: Uint8Array, sizeBytes: n
     throw new LedgerError('CORRUPT_BATCH', `cannot decompress the messages: ${(error as Error).message}`);
   }
   if (bodies.length !== sizeBytes)
-    throw new LedgerError('CORRUPT_BATCH', `the decompressed messages have ${bodies.length} bytes instead of ${sizeBytes}`);
+    throw new LedgerError(
+      'CORRUPT_BATCH',
+      `the decompressed messages have ${bodies.length} bytes instead of ${sizeBytes}`,
+    );
   return bodies;
 }
 
-/** Whether the error is caused by the bytes themselves. After an out-of-memory error the same batch may decompress at the next attempt. */
+/**
+ * Whether the error is caused by the bytes themselves. After an out-of-memory error the same batch may decompress at
+ * the next attempt.
+ */
 function isOfTheBytes({ code = '' }: NodeJS.ErrnoException): boolean {
   if (code === 'Z_BUF_ERROR' || code === 'ERR_BUFFER_TOO_LARGE') return true;
   return code.startsWith('ZSTD_error_') && code !== 'ZSTD_error_memory_allocation';

@@ -22,11 +22,17 @@ export function checkDedupKey(key: string, name: string): void {
   const sizeBytes = Buffer.byteLength(key);
   if (sizeBytes === 0 || sizeBytes > MAX_DEDUP_KEY_BYTES) {
     const remedy = sizeBytes === 0 ? '' : ': use a hash of a longer key';
-    throw new LedgerError('BAD_REQUEST', `${name} must have 1 to ${MAX_DEDUP_KEY_BYTES} bytes, not ${sizeBytes}${remedy}`);
+    throw new LedgerError(
+      'BAD_REQUEST',
+      `${name} must have 1 to ${MAX_DEDUP_KEY_BYTES} bytes, not ${sizeBytes}${remedy}`,
+    );
   }
   // UTF-8 has the same bytes for all lone surrogates, so different keys would become equal.
   if (!key.isWellFormed() || hasSeparator(key))
-    throw new LedgerError('BAD_REQUEST', `${name} ${JSON.stringify(key)} must not have a lone surrogate, U+0001 or U+0002`);
+    throw new LedgerError(
+      'BAD_REQUEST',
+      `${name} ${JSON.stringify(key)} must not have a lone surrogate, U+0001 or U+0002`,
+    );
 }
 
 /** The reserved properties of a message with a deduplication key. */
@@ -50,7 +56,11 @@ export function dedupGroupOf(batch: Uint8Array, i: number): string | null {
 /** @returns null if message `i` of a checked batch has no valid `dedupUntil` */
 export function dedupUntilOf(batch: Uint8Array, i: number): DedupUntil | null {
   const bytes = findMessageProperty(batch, i, Property.dedupUntil);
-  return DEDUP_UNTIL.find((name) => bytes?.length === name.length && bytes.every((byte, at) => byte === name.charCodeAt(at))) ?? null;
+  return (
+    DEDUP_UNTIL.find(
+      (name) => bytes?.length === name.length && bytes.every((byte, at) => byte === name.charCodeAt(at)),
+    ) ?? null
+  );
 }
 
 /** The window of message `i` of a checked batch. @returns 0 if it is not valid */

@@ -21,7 +21,10 @@ import { int, list, MAX_TEXT, text, u16, u32 } from './schema.ts';
 
 /** Size of the field at the start of a frame that holds the header's size. */
 export const FRAME_PREFIX_BYTES = 4;
-/** Limit for the header of a request. Headers from a broker grow with its state, so only the client's maxFrameBytes limits them. */
+/**
+ * Limit for the header of a request. Headers from a broker grow with its state, so only the client's maxFrameBytes
+ * limits them.
+ */
 const MAX_REQUEST_HEADER_BYTES = 4 * 1024 * 1024;
 
 /** A decoded request. `switch (request.op)` narrows `body`. */
@@ -30,12 +33,18 @@ export type Request = {
     readonly op: O;
     /** 32 bits, chosen by the client, unique among its unanswered requests. */
     readonly requestId: number;
-    /** Time that the client still waits, ms from arrival; 0 = not given. The broker does not use it: the client ends its wait itself. */
+    /**
+     * Time that the client still waits, ms from arrival; 0 = not given. The broker does not use it: the client ends its
+     * wait itself.
+     */
     readonly deadlineMs: number;
     readonly body: Requests[O];
     /** Owned by the receiver, which may retain views of it. Empty except for sends. */
     readonly raw: Uint8Array;
-    /** Present for operations whose answers are remembered (request-key.ts). Missing: the client is of an earlier release. */
+    /**
+     * Present for operations whose answers are remembered (request-key.ts). Missing: the client is of an earlier
+     * release.
+     */
     readonly key?: RequestKey;
   };
 }[RequestOp];
@@ -43,7 +52,12 @@ export type Request = {
 /** A decoded frame from the broker, as a client receives it. */
 export type BrokerFrame =
   /** `body` is that of the operation that `opOf` returned for this request. */
-  | { readonly kind: 'response'; readonly requestId: number; readonly body: Responses[RequestOp]; readonly raw: Uint8Array }
+  | {
+      readonly kind: 'response';
+      readonly requestId: number;
+      readonly body: Responses[RequestOp];
+      readonly raw: Uint8Array;
+    }
   | { readonly kind: 'error'; readonly requestId: number; readonly error: number; readonly detail: string }
   | { readonly kind: 'push'; readonly push: PushBody }
   /** Answers to sends; read with forEachSendAck(). */
@@ -51,7 +65,9 @@ export type BrokerFrame =
   /** A late response to an abandoned request, or a push that this version does not know. */
   | { readonly kind: 'ignored' };
 
-export type PushBody = { readonly [K in PushKindNumber]: { readonly kind: K; readonly body: Pushes[K] } }[PushKindNumber];
+export type PushBody = {
+  readonly [K in PushKindNumber]: { readonly kind: K; readonly body: Pushes[K] };
+}[PushKindNumber];
 
 const NO_BYTES = new Uint8Array(0);
 
@@ -65,14 +81,17 @@ export function sendHeadroomBytes(parts: number, topicBytes: number): number {
 export function pullHeadroomBytes(batches: number): number {
   return 64 + batches * 32;
 }
-/** The same for the batches of one queue in a pop's response, unless they have references. Its header names each field. */
+/**
+ * The same for the batches of one queue in a pop's response, unless they have references. Its header names each field.
+ */
 export function popHeadroomBytes(batches: number): number {
   return 192 + batches * 80;
 }
 
 /**
- * @param raw `headroomBytes` free bytes, then the raw region. If the header fits into the free bytes, the frame is a view of `raw`:
- *   nothing is copied, and `raw` must not be used again. Otherwise header and region are copied once into a new frame
+ * @param raw `headroomBytes` free bytes, then the raw region. If the header fits into the free bytes, the frame is a
+ *   view of `raw`: nothing is copied, and `raw` must not be used again. Otherwise header and region are copied once
+ *   into a new frame
  */
 export function encodeFrame(header: readonly unknown[], raw: Uint8Array = NO_BYTES, headroomBytes = 0): Uint8Array {
   const packed = pack(header);
@@ -92,7 +111,10 @@ export function encodeFrame(header: readonly unknown[], raw: Uint8Array = NO_BYT
 const requestCodec = <O extends RequestOp>(op: O): BodyCodec<Requests[O]> =>
   (operationOf(op) as Operation<O, Requests[O], unknown>).request;
 
-/** For `raw` and `headroomBytes`, see encodeFrame(). @param deadlineMs time that the caller still waits; 0 = not given */
+/**
+ * For `raw` and `headroomBytes`, see encodeFrame().
+ * @param deadlineMs time that the caller still waits; 0 = not given
+ */
 export function encodeRequest<O extends RequestOp>(
   op: O,
   requestId: number,
@@ -102,7 +124,8 @@ export function encodeRequest<O extends RequestOp>(
   headroomBytes?: number,
   key: RequestKey | null = null,
 ): Uint8Array {
-  // The wire format has no fractions. A deadline that has nearly passed must not round down to 0, which means "not given".
+  // The wire format has no fractions. A deadline that has nearly passed must not round down to 0, which means "not
+  // given".
   const deadline = deadlineMs === 0 ? 0 : Math.max(1, Math.ceil(deadlineMs));
   const header = [op, requestId, deadline, requestCodec(op).encode(body)];
   if (op === Op.pull) pushPullOptions(header, body as Requests[typeof Op.pull]);
@@ -111,7 +134,8 @@ export function encodeRequest<O extends RequestOp>(
 }
 
 /**
- * Checks a request by decoding it as the broker will. The broker would reject a missing or malformed field only after the round trip.
+ * Checks a request by decoding it as the broker will. The broker would reject a missing or malformed field only after
+ * the round trip.
  * @throws LedgerError BAD_REQUEST naming the field
  */
 export function checkRequest<O extends RequestOp>(op: O, body: Requests[O]): void {
@@ -123,8 +147,8 @@ export function checkRequest<O extends RequestOp>(op: O, body: Requests[O]): voi
 const PullFlag = { suggested: 1, series: 2 } as const;
 
 /**
- * A flat body has no space for optional fields, so they are the header's fifth and sixth element. Releases that do not know these ignore
- * them.
+ * A flat body has no space for optional fields, so they are the header's fifth and sixth element. Releases that do not
+ * know these ignore them.
  */
 function pushPullOptions(header: unknown[], { suggested, series, filter }: Requests[typeof Op.pull]): void {
   const flags = (suggested === true ? PullFlag.suggested : 0) | (series === true ? PullFlag.series : 0);
@@ -134,7 +158,12 @@ function pushPullOptions(header: unknown[], { suggested, series, filter }: Reque
 
 /** Header of a response, without the optional elements of a pull's. */
 export function responseHeader<O extends Answered>(op: O, requestId: number, body: Responses[O]): unknown[] {
-  return [Op.response, requestId, 0, (operationOf(op) as Operation<O, Requests[O], Responses[O]>).response.encode(body)];
+  return [
+    Op.response,
+    requestId,
+    0,
+    (operationOf(op) as Operation<O, Requests[O], Responses[O]>).response.encode(body),
+  ];
 }
 
 export function encodeResponse<O extends Answered>(
@@ -182,7 +211,8 @@ function split(frame: Uint8Array, maxHeaderBytes = frame.length): Parts {
     throw new LedgerError('BAD_REQUEST', 'the frame header is larger than the frame or the limit');
   const header = unpack(frame.subarray(FRAME_PREFIX_BYTES, rawAt));
   // Further elements come from a newer version and are ignored.
-  if (!Array.isArray(header) || header.length < 4) throw new LedgerError('BAD_REQUEST', 'the frame header is not an array of 4 values');
+  if (!Array.isArray(header) || header.length < 4)
+    throw new LedgerError('BAD_REQUEST', 'the frame header is not an array of 4 values');
   return { header, raw: rawAt === frame.length ? NO_BYTES : frame.subarray(rawAt) };
 }
 
@@ -213,9 +243,17 @@ export function decodeRequest(frame: Uint8Array): Request | BadRequest {
     if (isSend(op)) checkSendSizes(body as Requests[typeof Op.send], raw.length);
     // Only sends and parcels carry batches; a parked pull must not keep a large frame alive.
     const key = header[4] !== undefined && operation.isRemembered ? { key: decodeKey(header[4]) } : {};
-    return { op, requestId, deadlineMs, body, raw: isSend(op) || op === Op.moveJobsIn ? raw : NO_BYTES, ...key } as Request;
+    return {
+      op,
+      requestId,
+      deadlineMs,
+      body,
+      raw: isSend(op) || op === Op.moveJobsIn ? raw : NO_BYTES,
+      ...key,
+    } as Request;
   } catch (error) {
-    // Only this request is wrong, and the next frame's start is known: the other requests on the connection must not fail.
+    // Only this request is wrong, and the next frame's start is known: the other requests on the connection must not
+    // fail.
     if (!(error instanceof LedgerError)) throw error;
     return { requestId, error };
   }
@@ -233,7 +271,8 @@ function withPullOptions(body: Requests[typeof Op.pull], header: readonly unknow
 function checkSendSizes(body: Requests[typeof Op.send], rawBytes: number): void {
   let sum = 0;
   for (const part of body.parts) sum += part.sizeBytes;
-  if (sum !== rawBytes) throw new LedgerError('BAD_REQUEST', 'the sizes of the parts do not add up to the data of the frame');
+  if (sum !== rawBytes)
+    throw new LedgerError('BAD_REQUEST', 'the sizes of the parts do not add up to the data of the frame');
 }
 
 /**
@@ -248,7 +287,9 @@ export function decodeBrokerFrame(frame: Uint8Array, opOf: (requestId: number) =
   const third = u16(header[2], 'error');
   switch (kind) {
     case Op.sendAcks:
-      return header[4] === undefined ? { kind: 'sendAcks', raw } : { kind: 'sendAcks', raw, causes: causeList(header[4], 'causes') };
+      return header[4] === undefined
+        ? { kind: 'sendAcks', raw }
+        : { kind: 'sendAcks', raw, causes: causeList(header[4], 'causes') };
     case Op.push: {
       const codec = (PUSHES as Readonly<Record<number, BodyCodec<unknown>>>)[third];
       if (codec === undefined) return { kind: 'ignored' };
@@ -268,7 +309,11 @@ export function decodeBrokerFrame(frame: Uint8Array, opOf: (requestId: number) =
 }
 
 /** Adds the optional elements of a pull's response, for which its flat body has no space. */
-function withPullElements(body: Responses[typeof Op.pull], header: readonly unknown[], rawBytes: number): Responses[typeof Op.pull] {
+function withPullElements(
+  body: Responses[typeof Op.pull],
+  header: readonly unknown[],
+  rawBytes: number,
+): Responses[typeof Op.pull] {
   checkPullSizes(body, rawBytes);
   if (header[4] === undefined) return body;
   const suggest = u16(header[4], 'suggest');
@@ -279,5 +324,6 @@ function withPullElements(body: Responses[typeof Op.pull], header: readonly unkn
 function checkPullSizes(body: Responses[typeof Op.pull], rawBytes: number): void {
   let sum = 0;
   for (const batch of body.batches) sum += batch.sizeBytes;
-  if (sum !== rawBytes) throw new LedgerError('BAD_REQUEST', 'the sizes of the batches do not add up to the data of the frame');
+  if (sum !== rawBytes)
+    throw new LedgerError('BAD_REQUEST', 'the sizes of the batches do not add up to the data of the frame');
 }

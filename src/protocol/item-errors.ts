@@ -17,7 +17,12 @@ export function causesOf(
 ): { causes?: NonNullable<ItemErrors['causes']> } {
   if (errors.every((error) => error === 0)) return {};
   const refused = [...new Set(errors)].filter((error) => error !== 0);
-  return { causes: refused.map((error) => ({ error, text: explain(errorCodeOf(error), errors.indexOf(error)).slice(0, MAX_TEXT) })) };
+  return {
+    causes: refused.map((error) => ({
+      error,
+      text: explain(errorCodeOf(error), errors.indexOf(error)).slice(0, MAX_TEXT),
+    })),
+  };
 }
 
 /** @param what what failed; it precedes the cause */

@@ -8,8 +8,8 @@ const MAX_WEIGHT = 2_048;
 const CHARACTERS_PER_WEIGHT = 32;
 
 /**
- * Encodes a frame without a raw region. It decodes to the same header as that of encodeFrame(): a heavy list or map is its head, followed by
- * its separately packed contents.
+ * Encodes a frame without a raw region. It decodes to the same header as that of encodeFrame(): a heavy list or map is
+ * its head, followed by its separately packed contents.
  * @param header must not change until the last step
  */
 export function* encodeLargeFrame(header: readonly unknown[], budget: Budget): Task<Uint8Array> {
@@ -75,4 +75,5 @@ function* packValues(values: readonly unknown[], parts: Uint8Array[], budget: Bu
 const LIST_32 = 0xdd;
 const MAP_32 = 0xdf;
 
-const headOf = (type: number, length: number): Uint8Array => Uint8Array.of(type, length >>> 24, length >>> 16, length >>> 8, length);
+const headOf = (type: number, length: number): Uint8Array =>
+  Uint8Array.of(type, length >>> 24, length >>> 16, length >>> 8, length);

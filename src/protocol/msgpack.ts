@@ -4,8 +4,8 @@ import { LedgerError } from './errors.ts';
 /** Maximum nesting of a header; this protocol's deepest one has 5 levels. */
 const MAX_DEPTH = 16;
 
-// No records and no extensions: the header is plain MessagePack, which any language can read. 64-bit integers from other libraries become
-// numbers.
+// No records and no extensions: the header is plain MessagePack, which any language can read. 64-bit integers from
+// other libraries become numbers.
 const packr = new Packr({ useRecords: false, moreTypes: false, int64AsType: 'number', largeBigIntToFloat: true });
 
 /** The result is a view of the packer's buffer: copy it before the current turn of the event loop ends. */
@@ -32,8 +32,8 @@ function malformed(detail: string): LedgerError {
 }
 
 /**
- * Checks one value before it is decoded. Five bytes can announce 2^32 elements, for which a decoder reserves memory, and deep nesting can
- * exhaust its stack. Extensions and binary values are not part of the protocol.
+ * Checks one value before it is decoded. Five bytes can announce 2^32 elements, for which a decoder reserves memory,
+ * and deep nesting can exhaust its stack. Extensions and binary values are not part of the protocol.
  * @returns the end of the value
  */
 function skip(bytes: Uint8Array, at: number, depth: number): number {

@@ -6,13 +6,19 @@ const SCHEDULE_NAME = /^[\w.:/@-]{1,127}$/;
 export function checkScheduleName(name: string): void {
   if (SCHEDULE_NAME.test(name)) return;
   const shown = JSON.stringify(name.slice(0, 140));
-  throw new LedgerError('BAD_NAME', `the schedule name ${shown} is not valid: use 1 to 127 letters, digits and _ - . : / @`);
+  throw new LedgerError(
+    'BAD_NAME',
+    `the schedule name ${shown} is not valid: use 1 to 127 letters, digits and _ - . : / @`,
+  );
 }
 
 export const scheduleNotFoundText = (topic: string, name: string): string =>
   `topic ${topic} has no schedule ${name}; \`ledgermq schedule list\` shows the schedules`;
 
-/** The property that a broker adds to each message of a schedule. Apply checks it against the schedule, and consumers read it. */
+/**
+ * The property that a broker adds to each message of a schedule. Apply checks it against the schedule, and consumers
+ * read it.
+ */
 export const OCCURRENCE_PROPERTY = '__RMQ.TRANSIENT.SCHEDULE';
 
 /** One message of a schedule. A time of 0 stands for none. */
@@ -62,5 +68,10 @@ export interface ScheduleOccurrence {
 export function scheduleOccurrenceOf(property: string | undefined): ScheduleOccurrence | undefined {
   const found = decodeOccurrence(property);
   if (found === null) return undefined;
-  return { name: found.name, dueAtMs: found.dueMs, previousDueAtMs: found.previousDueMs || null, isExtra: found.extraRun > 0 };
+  return {
+    name: found.name,
+    dueAtMs: found.dueMs,
+    previousDueAtMs: found.previousDueMs || null,
+    isExtra: found.extraRun > 0,
+  };
 }

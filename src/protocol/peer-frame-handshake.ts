@@ -18,7 +18,9 @@ export interface PeerHello {
   readonly incarnation: string;
   /** Replica id → incarnation when the group was formed; null while this replica does not know of a formation. */
   readonly formedWith: Readonly<Record<string, string>> | null;
-  /** Newest feature level that its release can read; missing: the first (src/broker/settings/state/feature-level.ts). */
+  /**
+   * Newest feature level that its release can read; missing: the first (src/broker/settings/state/feature-level.ts).
+   */
   readonly maxFeatureLevel?: number;
   /** Feature level of its group, as far as it has applied the log. */
   readonly featureLevel?: number;
@@ -29,11 +31,17 @@ export interface PeerHello {
   readonly port?: number;
   /** Wall time at which its process started. It distinguishes two processes that run on copies of one directory. */
   readonly startedMs?: number;
-  /** Whether it votes in a group that has a leader. Missing: its own log does not name it as a member, or its release is older. */
+  /**
+   * Whether it votes in a group that has a leader. Missing: its own log does not name it as a member, or its release is
+   * older.
+   */
   readonly hasLeader?: boolean;
   /** Size of its segments, if its group or its setting has decided that. */
   readonly segmentBytes?: number;
-  /** Otherwise the size that suits its volume. Both are missing if its release is older, or if it must be able to go back to one. */
+  /**
+   * Otherwise the size that suits its volume. Both are missing if its release is older, or if it must be able to go
+   * back to one.
+   */
   readonly proposedSegmentBytes?: number;
 }
 
@@ -90,24 +98,30 @@ export interface PeerChannelOptions {
   readonly own: PeerHello;
   /** Shared by all replicas of the cluster. An empty secret protects only against configuration mistakes. */
   readonly secret: string;
-  /** A second secret that the peer may have while the cluster's secret is being changed. This side never proves itself with it first. */
+  /**
+   * A second secret that the peer may have while the cluster's secret is being changed. This side never proves itself
+   * with it first.
+   */
   readonly secretAlso?: string;
   /**
-   * Bytes that both ends derive from the connection, such as TLS exporter bytes. The proofs cover them, so a relay between two connections
-   * fails. Called when the stream is open. Default: none
+   * Bytes that both ends derive from the connection, such as TLS exporter bytes. The proofs cover them, so a relay
+   * between two connections fails. Called when the stream is open. Default: none
    */
   binding?(): Uint8Array;
   readonly random: Random;
   /** For a dialer: id of the replica that it wants to reach. Another replica may have the address by then. */
   readonly expected?: number;
   /**
-   * Called before this side proves itself, so that a refused peer never acts on this side's hello. A dialer has verified the peer's hello
-   * by then; an acceptor has not. @returns the reason to refuse the peer; null: none
+   * Called before this side proves itself, so that a refused peer never acts on this side's hello. A dialer has
+   * verified the peer's hello by then; an acceptor has not.
+   * @returns the reason to refuse the peer; null: none
    */
   screen?(peer: PeerHello): string | null;
   /** Sends bytes to the stream, in order. They are not modified afterwards. */
   send(bytes: Uint8Array): void;
-  /** Called before any frame(), when the peer has proved that it has the secret and belongs to this cluster and group. */
+  /**
+   * Called before any frame(), when the peer has proved that it has the secret and belongs to this cluster and group.
+   */
   ready(peer: PeerHello): void;
   /** Like PeerFrameSink; called only after ready(). */
   allocate(type: PeerFrameType, head: Uint8Array, sizeBytes: number): Uint8Array;
@@ -117,12 +131,14 @@ export interface PeerChannelOptions {
 /**
  * One link between two replicas: a handshake, then frames. It does no I/O itself.
  *
- * dialer → hello(nonce); acceptor → hello(nonce), proof; dialer → proof. A proof is an HMAC-SHA-256, keyed by the secret, over the role's
- * name and both hellos. So each side answers a fresh nonce (no replay), a side's own proof cannot be sent back to it (roles), and the
- * contents of the hellos (cluster, ids, incarnation) are authenticated too. The keys of the two directions are derived in the same way.
+ * dialer → hello(nonce); acceptor → hello(nonce), proof; dialer → proof. A proof is an HMAC-SHA-256, keyed by the
+ * secret, over the role's name and both hellos. So each side answers a fresh nonce (no replay), a side's own proof
+ * cannot be sent back to it (roles), and the contents of the hellos (cluster, ids, incarnation) are authenticated too.
+ * The keys of the two directions are derived in the same way.
  *
- * The acceptor proves itself with its `secret`. The dialer tries its `secret` and then `secretAlso`, and answers with the one that fits. So
- * two replicas connect in both directions if each one's `secret` is among the secrets of the other.
+ * The acceptor proves itself with its `secret`. The dialer tries its `secret` and then `secretAlso`, and answers with
+ * the one that fits. So two replicas connect in both directions if each one's `secret` is among the secrets of the
+ * other.
  */
 export class PeerChannel {
   readonly #options: PeerChannelOptions;
@@ -174,8 +190,18 @@ export class PeerChannel {
   #sendHello(): void {
     const nonce = new Uint8Array(NONCE_BYTES);
     this.#options.random.fill(nonce);
-    const { clusterId, brokerName, replicaId, incarnation, formedWith, maxFeatureLevel, featureLevel, epoch, host, port } =
-      this.#options.own;
+    const {
+      clusterId,
+      brokerName,
+      replicaId,
+      incarnation,
+      formedWith,
+      maxFeatureLevel,
+      featureLevel,
+      epoch,
+      host,
+      port,
+    } = this.#options.own;
     const { startedMs, hasLeader, segmentBytes, proposedSegmentBytes } = this.#options.own;
     const hello: WireHello = {
       minVersion: PEER_PROTOCOL_VERSION,
@@ -184,8 +210,8 @@ export class PeerChannel {
       brokerName,
       replicaId,
       incarnation,
-      // Packing an object with integer keys makes V8 deoptimize msgpackr's writer of maps again and again, for as long as the process
-      // runs. Behind a proxy the object gives the same bytes without that effect.
+      // Packing an object with integer keys makes V8 deoptimize msgpackr's writer of maps again and again, for as long
+      // as the process runs. Behind a proxy the object gives the same bytes without that effect.
       formedWith: formedWith === null ? null : new Proxy(formedWith, {}),
       nonce: Buffer.from(nonce).toString('hex'),
       ...(maxFeatureLevel === undefined ? {} : { maxFeatureLevel }),
@@ -231,8 +257,8 @@ export class PeerChannel {
         'refused',
         `the peer has the same id as this replica, ${own.replicaId}: this replica runs twice, or a replicaId is wrong`,
       );
-    // Checked before this side sends its proof. After that proof the peer would treat this link as new, and close the working link that
-    // it has.
+    // Checked before this side sends its proof. After that proof the peer would treat this link as new, and close the
+    // working link that it has.
     if (expected !== undefined && peer.replicaId !== expected)
       throw new PeerFrameError(
         'refused',
@@ -275,10 +301,13 @@ export class PeerChannel {
     }
     if (!proven) {
       const relayed = this.#binding.length === 0 ? '' : ', or another process decrypts the traffic between them';
-      throw new PeerFrameError('refused', `the peer has a different secret than this replica (setting peerSecret)${relayed}`);
+      throw new PeerFrameError(
+        'refused',
+        `the peer has a different secret than this replica (setting peerSecret)${relayed}`,
+      );
     }
-    // The dialer sends its proof only to a peer that has proved itself, so that an unknown acceptor gets nothing from which to guess the
-    // secret.
+    // The dialer sends its proof only to a peer that has proved itself, so that an unknown acceptor gets nothing from
+    // which to guess the secret.
     if (role === 'dialer') this.#sendProof();
     this.writer.setKey(this.#derive(role === 'dialer' ? 'key to acceptor' : 'key to dialer'));
     this.#parser.setKey(this.#derive(role === 'dialer' ? 'key to dialer' : 'key to acceptor'));
@@ -295,7 +324,8 @@ export class PeerChannel {
 
   #derive(label: string): Uint8Array {
     const [dialer, acceptor] = this.#transcript as readonly [Uint8Array, Uint8Array];
-    // MessagePack values are self-delimiting, so no two pairs of hellos give the same bytes, and the binding is all that follows them.
+    // MessagePack values are self-delimiting, so no two pairs of hellos give the same bytes, and the binding is all
+    // that follows them.
     const mac = createHmac('sha256', this.#secret).update(`ledgermq ${label}\0`);
     return mac.update(dialer).update(acceptor).update(this.#binding).digest();
   }

@@ -5,8 +5,8 @@ import { shortLivedBytes } from '../base/slab.ts';
 import { ShortHmac } from './short-hmac.ts';
 
 /**
- * Frames between the replicas of a group, over TCP: header (28 B), head (the message's fixed fields), payload (bytes of the log or of a
- * snapshot).
+ * Frames between the replicas of a group, over TCP: header (28 B), head (the message's fixed fields), payload (bytes of
+ * the log or of a snapshot).
  *
  * | at | size | field |
  * | 0 | 1 | magic 0x4c |
@@ -17,15 +17,19 @@ import { ShortHmac } from './short-hmac.ts';
  * | 16 | 4 | CRC-32 of bytes 0…15, checked before the sizes are used |
  * | 20 | 8 | MAC: first 8 bytes of HMAC-SHA-256, keyed by session and direction, over bytes 0…19 and the head |
  *
- * The MAC covers type, sizes, order (a dropped, repeated or swapped frame fails) and the whole head, which has every Raft field. It does
- * not cover the payload, whose own checksums detect damage but not forgery. Protection against an active attacker on the network, and
- * secrecy, need TLS. Until the handshake has agreed on keys, the MAC uses an empty key and is only a checksum.
+ * The MAC covers type, sizes, order (a dropped, repeated or swapped frame fails) and the whole head, which has every
+ * Raft field. It does not cover the payload, whose own checksums detect damage but not forgery. Protection against an
+ * active attacker on the network, and secrecy, need TLS. Until the handshake has agreed on keys, the MAC uses an empty
+ * key and is only a checksum.
  */
 export const PEER_HEADER_BYTES = 28;
 const MAGIC = 0x4c;
 /** First byte of a TLS connection. */
 const TLS_RECORD = 0x16;
-/** By the first byte. A frame of RocketMQ's remoting protocol begins with its length, and the VIP channel uses the port two below P+3. */
+/**
+ * By the first byte. A frame of RocketMQ's remoting protocol begins with its length, and the VIP channel uses the port
+ * two below P+3.
+ */
 const OTHER_PROTOCOLS: ReadonlyMap<number, string> = new Map([
   [TLS_RECORD, 'the peer tries TLS, which this replica does not use (setting peerTls)'],
   [0, 'not a peer frame; if it is from a RocketMQ client, switch its VIP channel off with setVipChannelEnabled(false)'],
@@ -36,7 +40,10 @@ const At = { magic: 0, type: 1, headBytes: 2, payloadBytes: 4, sequence: 8, chec
 
 /** Largest head: hello and control frames; Raft messages need 64. */
 export const MAX_PEER_HEAD_BYTES = 8 * 1024;
-/** Largest payload. One write group with a single entry of maximum size (4 MiB + headers) fits, or several smaller groups. */
+/**
+ * Largest payload. One write group with a single entry of maximum size (4 MiB + headers) fits, or several smaller
+ * groups.
+ */
 const MAX_PEER_PAYLOAD_BYTES = 16 * 1024 * 1024;
 
 /** The numbers are on the wire and never reused. 16…31 are Raft's messages. */
@@ -58,8 +65,8 @@ export const PeerFrameType = {
   snapshotRequest: 25,
   snapshotResponse: 26,
   /**
-   * Payload: a chunk of the snapshot that snapshotRequest announced. Without a payload it is the receiver's confirmation up to the head's
-   * offset.
+   * Payload: a chunk of the snapshot that snapshotRequest announced. Without a payload it is the receiver's
+   * confirmation up to the head's offset.
    */
   snapshotSlice: 32,
   /** Used to compare and repair logs (src/replica/repair/repair-frames.ts). */
@@ -125,8 +132,8 @@ export class PeerFrameWriter {
   }
 
   /**
-   * Writes the header at into[at…at + PEER_HEADER_BYTES); the head must already be in place after it. Frames must be sent in the order of
-   * these calls, each followed by its `payloadBytes` bytes of payload.
+   * Writes the header at into[at…at + PEER_HEADER_BYTES); the head must already be in place after it. Frames must be
+   * sent in the order of these calls, each followed by its `payloadBytes` bytes of payload.
    */
   encodeFrameHeader(into: Uint8Array, at: number, type: PeerFrameType, headBytes: number, payloadBytes: number): void {
     assert(
@@ -156,15 +163,20 @@ export class PeerFrameWriter {
 
 export interface PeerFrameSink {
   /**
-   * Returns memory for a payload, exactly `sizeBytes` (> 0) long. Called after header and head were verified, so only an authenticated
-   * peer can cause an allocation. `head` is valid during the call only.
+   * Returns memory for a payload, exactly `sizeBytes` (> 0) long. Called after header and head were verified, so only
+   * an authenticated peer can cause an allocation. `head` is valid during the call only.
    */
   allocate(type: PeerFrameType, head: Uint8Array, sizeBytes: number): Uint8Array;
-  /** Receives a complete frame. `head` is valid during the call only; `payload` is the memory from allocate(), or empty. */
+  /**
+   * Receives a complete frame. `head` is valid during the call only; `payload` is the memory from allocate(), or empty.
+   */
   frame(type: PeerFrameType, head: Uint8Array, payload: Uint8Array): void;
 }
 
-/** Splits a byte stream into frames, whatever the size of its chunks. Payload bytes are copied once, into the sink's memory. */
+/**
+ * Splits a byte stream into frames, whatever the size of its chunks. Payload bytes are copied once, into the sink's
+ * memory.
+ */
 export class PeerFrameParser {
   readonly #sink: PeerFrameSink;
   #mac = new FrameMac(NO_KEY);
@@ -241,14 +253,16 @@ export class PeerFrameParser {
     const header = this.#header;
     if (header[At.magic] !== MAGIC)
       throw new PeerFrameError('badMagic', OTHER_PROTOCOLS.get(header[At.magic] as number) ?? 'not a peer frame');
-    if (shortCrc32(header, 0, At.checksum) !== readU32(header, At.checksum)) throw new PeerFrameError('badChecksum', 'frame header');
+    if (shortCrc32(header, 0, At.checksum) !== readU32(header, At.checksum))
+      throw new PeerFrameError('badChecksum', 'frame header');
     if (!KNOWN_TYPES.has(header[At.type] as number)) throw new PeerFrameError('badType', `type ${header[At.type]}`);
     const headBytes = readU16(header, At.headBytes);
     const payloadBytes = readU32(header, At.payloadBytes);
     if (headBytes > MAX_PEER_HEAD_BYTES || payloadBytes > MAX_PEER_PAYLOAD_BYTES) {
       throw new PeerFrameError('badSize', `head ${headBytes}, payload ${payloadBytes}`);
     }
-    if (readU53(header, At.sequence) !== this.#sequence + 1) throw new PeerFrameError('badSequence', `expected ${this.#sequence + 1}`);
+    if (readU53(header, At.sequence) !== this.#sequence + 1)
+      throw new PeerFrameError('badSequence', `expected ${this.#sequence + 1}`);
     this.#sequence += 1;
     this.#head = this.#headMemory.subarray(0, headBytes);
   }

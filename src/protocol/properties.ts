@@ -2,8 +2,8 @@ import { readU16, writeU16 } from '../base/bytes.ts';
 import { LedgerError } from './errors.ts';
 
 /**
- * A message's properties: repeated [name size u8][value size u16][name][value], UTF-8. If a name occurs twice, the first one counts: the
- * typed fields are written first, and the index unit is derived from them.
+ * A message's properties: repeated [name size u8][value size u16][name][value], UTF-8. If a name occurs twice, the
+ * first one counts: the typed fields are written first, and the index unit is derived from them.
  */
 export const PROPERTY_HEADER_BYTES = 3;
 const MAX_PROPERTY_NAME_BYTES = 255;
@@ -53,7 +53,9 @@ export const Property = {
   retriedLetter: '__RMQ.TRANSIENT.RETRIED_LETTER',
   /** The group whose workers store the result of the job. */
   keepResult: '__RMQ.TRANSIENT.KEEP_RESULT',
-  /** Beside `keepResult`: they store an empty result, whatever the handler returns. Workers of version 0.5.0 ignore it. */
+  /**
+   * Beside `keepResult`: they store an empty result, whatever the handler returns. Workers of version 0.5.0 ignore it.
+   */
   stateOnly: '__RMQ.TRANSIENT.STATE_ONLY',
   /** The jobs that must end before that group runs this one (after-list.ts). */
   after: '__RMQ.TRANSIENT.AFTER',
@@ -86,7 +88,10 @@ export function isReservedProperty(name: string): boolean {
   return RESERVED.has(name) || name.startsWith(TRANSIENT_PREFIX);
 }
 
-/** RocketMQ separates properties by U+0001 and U+0002 and cannot escape them: a property that contains one would be split in two there. */
+/**
+ * RocketMQ separates properties by U+0001 and U+0002 and cannot escape them: a property that contains one would be
+ * split in two there.
+ */
 export function hasSeparator(text: string): boolean {
   return text.includes('\u0001') || text.includes('\u0002');
 }
@@ -104,7 +109,10 @@ export function checkUserProperties(properties: PropertyList): void {
       );
     if (isReservedProperty(name)) throw new LedgerError('BAD_NAME', `the property name ${name} is reserved`);
     if (hasSeparator(value))
-      throw new LedgerError('BAD_REQUEST', `property ${name}: the value must not have the control characters U+0001 and U+0002`);
+      throw new LedgerError(
+        'BAD_REQUEST',
+        `property ${name}: the value must not have the control characters U+0001 and U+0002`,
+      );
     if (Buffer.byteLength(name) > MAX_PROPERTY_NAME_BYTES) {
       throw new LedgerError(
         'MESSAGE_TOO_LARGE',
@@ -124,20 +132,29 @@ export function checkUserProperties(properties: PropertyList): void {
 /** A tag is one word of a filter expression `a || b`. @throws LedgerError BAD_NAME */
 export function checkTag(tag: string): void {
   if (tag === '' || tag !== tag.trim() || tag.includes('|') || hasSeparator(tag)) {
-    throw new LedgerError('BAD_NAME', `tag ${JSON.stringify(tag)}: it must not be empty, have white space around it or contain |`);
+    throw new LedgerError(
+      'BAD_NAME',
+      `tag ${JSON.stringify(tag)}: it must not be empty, have white space around it or contain |`,
+    );
   }
 }
 
 /** For messages from RocketMQ's classic clients, which allow any text. @throws LedgerError BAD_NAME */
 export function checkForeignTag(tag: string): void {
   if (tag === '' || hasSeparator(tag))
-    throw new LedgerError('BAD_NAME', `tag ${JSON.stringify(tag)}: it must not be empty or have the control characters U+0001 and U+0002`);
+    throw new LedgerError(
+      'BAD_NAME',
+      `tag ${JSON.stringify(tag)}: it must not be empty or have the control characters U+0001 and U+0002`,
+    );
 }
 
 /** Keys are stored separated by spaces. @throws LedgerError BAD_NAME */
 export function checkKey(key: string): void {
   if (key === '' || key.includes(' ') || hasSeparator(key))
-    throw new LedgerError('BAD_NAME', `key ${JSON.stringify(key)}: it must not be empty or have a space, U+0001 or U+0002`);
+    throw new LedgerError(
+      'BAD_NAME',
+      `key ${JSON.stringify(key)}: it must not be empty or have a space, U+0001 or U+0002`,
+    );
 }
 
 /** Longer texts go to the native encoder; for shorter ones a loop is faster than the call. */
@@ -155,7 +172,11 @@ export function writeText(target: Buffer, at: number, text: string): number {
   return length;
 }
 
-/** Writes one property. @returns bytes written @throws LedgerError MESSAGE_TOO_LARGE when a length does not fit its field */
+/**
+ * Writes one property.
+ * @returns bytes written
+ * @throws LedgerError MESSAGE_TOO_LARGE when a length does not fit its field
+ */
 export function writeProperty(target: Buffer, at: number, name: string, value: string): number {
   const nameBytes = writeText(target, at + PROPERTY_HEADER_BYTES, name);
   const valueBytes = writeText(target, at + PROPERTY_HEADER_BYTES + nameBytes, value);
@@ -182,7 +203,10 @@ export function propertyBound(name: string, value: string): number {
 
 /** @returns the end of the property at `at` @throws LedgerError CORRUPT_BATCH when it reaches beyond `end` */
 function propertyEnd(bytes: Uint8Array, at: number, end: number): number {
-  const next = at + PROPERTY_HEADER_BYTES <= end ? at + PROPERTY_HEADER_BYTES + (bytes[at] as number) + readU16(bytes, at + 1) : end + 1;
+  const next =
+    at + PROPERTY_HEADER_BYTES <= end
+      ? at + PROPERTY_HEADER_BYTES + (bytes[at] as number) + readU16(bytes, at + 1)
+      : end + 1;
   if (next > end) throw new LedgerError('CORRUPT_BATCH', 'a property is larger than the space for properties');
   return next;
 }
@@ -220,8 +244,8 @@ export function findProperty(bytes: Buffer, from: number, to: number, name: stri
 }
 
 /**
- * The range of a property's value; null when it is missing, or when bytes before it are malformed. For callers that must not fail because
- * of a client's bytes.
+ * The range of a property's value; null when it is missing, or when bytes before it are malformed. For callers that
+ * must not fail because of a client's bytes.
  */
 export function findPropertyRange(
   bytes: Uint8Array,

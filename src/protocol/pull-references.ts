@@ -2,9 +2,9 @@ import type { PulledBatch, PulledReference } from './pulled-batch.ts';
 import { badField, int, text, u16, u32, u53OrNone } from './schema.ts';
 
 /**
- * Marks the batches of a pull's response that stand for a single message, as a flat list next to the body. Releases that do not know the
- * list ignore it; they never get such batches, because only internal topics and pop have them. [(index in the response, message index,
- * attempts, origin topic, origin queueId, origin offset)…]
+ * Marks the batches of a pull's response that stand for a single message, as a flat list next to the body. Releases
+ * that do not know the list ignore it; they never get such batches, because only internal topics and pop have them.
+ * [(index in the response, message index, attempts, origin topic, origin queueId, origin offset)…]
  */
 const FIELDS = 6;
 /** Encoded size of the numbers of a reference, of its count, and of the length of its topic, whose name is ASCII. */
@@ -24,10 +24,14 @@ export function encodeReferences(batches: readonly PulledBatch[]): readonly (num
   return wire;
 }
 
-/** Space for the references and their counts in a frame's header. Without it, the whole response would be copied once more. */
+/**
+ * Space for the references and their counts in a frame's header. Without it, the whole response would be copied once
+ * more.
+ */
 export function referencesBytes(batches: readonly PulledBatch[]): number {
   let bytes = 0;
-  for (const { reference } of batches) if (reference !== undefined) bytes += MAX_NUMBERS_BYTES + reference.originTopic.length;
+  for (const { reference } of batches)
+    if (reference !== undefined) bytes += MAX_NUMBERS_BYTES + reference.originTopic.length;
   return bytes;
 }
 
@@ -40,7 +44,8 @@ export function encodeCounts(batches: readonly PulledBatch[]): readonly number[]
 /** @param counts from encodeCounts(); undefined if there are none @throws LedgerError BAD_REQUEST */
 export function withReferences(batches: readonly PulledBatch[], wire: unknown, counts: unknown): PulledBatch[] {
   if (!Array.isArray(wire) || wire.length % FIELDS !== 0) throw badField('references');
-  if (counts !== undefined && !(Array.isArray(counts) && counts.length * FIELDS === wire.length)) throw badField('counts');
+  if (counts !== undefined && !(Array.isArray(counts) && counts.length * FIELDS === wire.length))
+    throw badField('counts');
   const result = [...batches];
   for (let at = 0; at < wire.length; at += FIELDS) {
     const place = u32(wire[at], 'references');

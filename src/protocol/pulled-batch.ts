@@ -4,7 +4,10 @@ export interface PulledBatch {
   /** Position of the batch in the CommitLog (its first byte). */
   readonly position: number;
   readonly sizeBytes: number;
-  /** Present when the place in the queue belongs to a single message of the batch, or to a series of them, stored earlier. */
+  /**
+   * Present when the place in the queue belongs to a single message of the batch, or to a series of them, stored
+   * earlier.
+   */
   readonly reference?: PulledReference;
 }
 
@@ -13,13 +16,15 @@ export interface PulledReference {
   readonly messageIndex: number;
   /** Failed attempts before this delivery. */
   readonly attempts: number;
-  /** Queue and offset where the message was first, on the same broker group; '' and −1 when that topic no longer exists. */
+  /**
+   * Queue and offset where the message was first, on the same broker group; '' and −1 when that topic no longer exists.
+   */
   readonly originTopic: string;
   readonly originQueueId: number;
   readonly originOffset: number;
   /**
-   * The reference stands for a series of so many messages, whose indexes, offsets and origin offsets each rise by one. Missing: one message.
-   * Only a pull with `series` gets it.
+   * The reference stands for a series of so many messages, whose indexes, offsets and origin offsets each rise by one.
+   * Missing: one message. Only a pull with `series` gets it.
    */
   readonly count?: number;
 }

@@ -38,8 +38,8 @@ export interface BatchMessage {
   /** The ordering key. */
   readonly shardingKey?: string | undefined;
   /**
-   * Further properties: a list (Object.entries() of a record), or their encoded bytes. Reserved names are not checked here. A unique key
-   * can be searched if it is the first one of a list.
+   * Further properties: a list (Object.entries() of a record), or their encoded bytes. Reserved names are not checked
+   * here. A unique key can be searched if it is the first one of a list.
    */
   readonly properties?: PropertyList | Uint8Array | undefined;
 }
@@ -129,7 +129,8 @@ export function checkMessage(message: BatchMessage, limits: BatchLimits): ErrorC
  * Encodes messages[from…to) as one sealed batch, 1…65535 of them, with one allocation and one copy of each body.
  * @param allocate returns at least this many bytes, with any content
  * @param compress compresses the bodies as a whole; null: they are not compressed
- * @throws LedgerError MESSAGE_TOO_LARGE when a property does not fit its size field (checkMessage() detects that earlier)
+ * @throws LedgerError MESSAGE_TOO_LARGE when a property does not fit its size field (checkMessage() detects that
+ * earlier)
  */
 export function encodeBatch(
   messages: readonly BatchMessage[],
@@ -152,9 +153,11 @@ export function encodeBatch(
   }
   const start = headroomBytes;
   const propertiesAt = start + BATCH_HEADER_BYTES + count * INDEX_UNIT_BYTES;
-  // Texts are encoded directly into place, so their size is known only afterwards. The allocation allows for the longest UTF-8.
+  // Texts are encoded directly into place, so their size is known only afterwards. The allocation allows for the
+  // longest UTF-8.
   const memory = allocate(propertiesAt + propertiesCapacity + bodiesBytes);
-  const propertiesEnd = propertiesCapacity === 0 ? propertiesAt : writeAllProperties(memory, start, propertiesAt, messages, from, to);
+  const propertiesEnd =
+    propertiesCapacity === 0 ? propertiesAt : writeAllProperties(memory, start, propertiesAt, messages, from, to);
   const bodiesEnd = writeBodies(memory, start, propertiesEnd, messages, from, to, propertiesCapacity === 0);
   const packed = compress === null ? null : compress(memory.subarray(propertiesEnd, bodiesEnd));
   if (packed !== null) memory.set(packed, propertiesEnd);
@@ -162,7 +165,14 @@ export function encodeBatch(
   const buffer = memory.subarray(0, end);
   const bytes = headroomBytes === 0 ? buffer : memory.subarray(start, end);
   bytes[Batch.codec] = packed === null ? Codec.none : Codec.zstd;
-  writeHeader(bytes, header, count, (messages[from] as BatchMessage).bornTimeMs, propertiesEnd - propertiesAt, bodiesBytes);
+  writeHeader(
+    bytes,
+    header,
+    count,
+    (messages[from] as BatchMessage).bornTimeMs,
+    propertiesEnd - propertiesAt,
+    bodiesBytes,
+  );
   return { memory, buffer, headroomBytes, bytes };
 }
 
@@ -188,13 +198,20 @@ function writeHeader(
   writeU53(bytes, Batch.idLow, header.idLow);
   writeU53(bytes, Batch.bornTimeMs, bornTimeMs);
   writeU32(bytes, Batch.propertiesBytes, propertiesBytes);
-  writeU32(bytes, Batch.storedBodiesBytes, bytes.length - BATCH_HEADER_BYTES - count * INDEX_UNIT_BYTES - propertiesBytes);
+  writeU32(
+    bytes,
+    Batch.storedBodiesBytes,
+    bytes.length - BATCH_HEADER_BYTES - count * INDEX_UNIT_BYTES - propertiesBytes,
+  );
   writeU32(bytes, Batch.bodiesBytes, bodiesBytes);
   writeU32(bytes, Batch.delayHigh, Math.floor(delay / 2 ** 32));
   sealBatch(bytes);
 }
 
-/** Writes the bodies and the fields of index units for body and born time. If no message has properties, it completes the units too. */
+/**
+ * Writes the bodies and the fields of index units for body and born time. If no message has properties, it completes
+ * the units too.
+ */
 function writeBodies(
   target: Buffer,
   start: number,
@@ -213,7 +230,8 @@ function writeBodies(
     target.set(body, at);
     writeU32(target, unit + Unit.bodyBytes, body.length);
     writeU32(target, unit + Unit.bodyAt, at - bodiesAt);
-    // The wall clock may go back between two messages: a born time before the first message's is stored as the first one's.
+    // The wall clock may go back between two messages: a born time before the first message's is stored as the first
+    // one's.
     writeU32(target, unit + Unit.bornDeltaMs, Math.min(Math.max(message.bornTimeMs - bornTimeMs, 0), 0xffff_ffff));
     if (bare) writeUnitProperties(target, unit, 0, 0, 0, 0, 0);
     at += body.length;
@@ -222,7 +240,15 @@ function writeBodies(
   return at;
 }
 
-function writeUnitProperties(target: Buffer, unit: number, at: number, sizeBytes: number, tag: number, key: number, flags: number): void {
+function writeUnitProperties(
+  target: Buffer,
+  unit: number,
+  at: number,
+  sizeBytes: number,
+  tag: number,
+  key: number,
+  flags: number,
+): void {
   writeU32(target, unit + Unit.propertiesBytes, sizeBytes);
   writeU32(target, unit + Unit.tagHash, tag);
   writeU32(target, unit + Unit.keyHash, key);
@@ -252,7 +278,9 @@ function writeAllProperties(
     }
     const keys = message.keys;
     const hasKeys = keys !== undefined && keys.length > 0;
-    const flags = (hasKeys ? UnitFlag.hasKeys : 0) | ((hasKeys && keys.length > 1) || hasUniqueKey(message) ? UnitFlag.manyKeys : 0);
+    const flags =
+      (hasKeys ? UnitFlag.hasKeys : 0) |
+      ((hasKeys && keys.length > 1) || hasUniqueKey(message) ? UnitFlag.manyKeys : 0);
     writeUnitProperties(
       target,
       unit,

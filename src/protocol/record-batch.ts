@@ -6,9 +6,9 @@ import { tagBloomBits } from './tag-hash.ts';
 /**
  * Record batch v1: its layout, and the broker's checks (docs/internals/formats.md).
  *
- * The client encodes a batch once; the same bytes are on the wire, in the log and in the response to a pull. The broker never decodes a
- * batch: it reads header fields in place and runs checkBatch(). All accessors take the index of the batch's first byte, so that
- * consecutive batches need no views.
+ * The client encodes a batch once; the same bytes are on the wire, in the log and in the response to a pull. The broker
+ * never decodes a batch: it reads header fields in place and runs checkBatch(). All accessors take the index of the
+ * batch's first byte, so that consecutive batches need no views.
  */
 export const BATCH_FORMAT = 1;
 export const BATCH_HEADER_BYTES = 80;
@@ -47,8 +47,8 @@ export const Unit = {
 } as const;
 
 /**
- * Compression of the bodies region, which is compressed as a whole. The numbers are on disk. 2 and 3 are reserved for the other codecs of
- * RocketMQ's clients, and no batch has them.
+ * Compression of the bodies region, which is compressed as a whole. The numbers are on disk. 2 and 3 are reserved for
+ * the other codecs of RocketMQ's clients, and no batch has them.
  */
 export const Codec = { none: 0, zstd: 1, lz4: 2, zlib: 3 } as const;
 export const BatchFlag = {
@@ -57,7 +57,10 @@ export const BatchFlag = {
   delayLevel: 2,
   /** The delay field is a time, ms since 1970: the batch is delivered when log time has reached it. */
   deliverAt: 4,
-  /** Half messages: invisible until their transaction's outcome is known. A delay of theirs is a property (half-delay.ts). */
+  /**
+   * Half messages: invisible until their transaction's outcome is known. A delay of theirs is a property
+   * (half-delay.ts).
+   */
   half: 8,
   /** The delay field is a duration in ms, counted from the entry's log time, so that no other clock matters. */
   delayMs: 16,
@@ -67,7 +70,10 @@ export const DEFERRED_FLAGS = BatchFlag.delayLevel | BatchFlag.deliverAt | Batch
 const KNOWN_FLAGS = BatchFlag.noSequence | DEFERRED_FLAGS;
 export const UnitFlag = {
   hasKeys: 1,
-  /** The properties have more to index than the first key: further keys, or the id that a client of another system gave to the message. */
+  /**
+   * The properties have more to index than the first key: further keys, or the id that a client of another system gave
+   * to the message.
+   */
   manyKeys: 2,
 } as const;
 
@@ -103,7 +109,8 @@ export const batchFlags = (bytes: Uint8Array, at: number): number => readU16(byt
 export const batchDelay = (bytes: Uint8Array, at: number): number =>
   readU32(bytes, at + Batch.delayLow) + readU32(bytes, at + Batch.delayHigh) * 2 ** 32;
 /** False for a one-way batch: no duplicate check, no order across retries. */
-export const batchHasSequence = (bytes: Uint8Array, at: number): boolean => (readU16(bytes, at + Batch.flags) & BatchFlag.noSequence) === 0;
+export const batchHasSequence = (bytes: Uint8Array, at: number): boolean =>
+  (readU16(bytes, at + Batch.flags) & BatchFlag.noSequence) === 0;
 export const batchCount = (bytes: Uint8Array, at: number): number => readU32(bytes, at + Batch.count);
 /** 0 = none. */
 export const batchProducerId = (bytes: Uint8Array, at: number): number => readU53(bytes, at + Batch.producerId);
@@ -111,11 +118,13 @@ export const batchProducerEpoch = (bytes: Uint8Array, at: number): number => rea
 /** Sequence of the first message; message i has +i. */
 export const batchFirstSequence = (bytes: Uint8Array, at: number): number => readU53(bytes, at + Batch.firstSequence);
 /** A view of the 8 raw bytes. */
-export const batchIdHigh = (bytes: Uint8Array, at: number): Uint8Array => bytes.subarray(at + Batch.idHigh, at + Batch.idHigh + 8);
+export const batchIdHigh = (bytes: Uint8Array, at: number): Uint8Array =>
+  bytes.subarray(at + Batch.idHigh, at + Batch.idHigh + 8);
 /** Low half of the first message's id; message i has +i. */
 export const batchIdLow = (bytes: Uint8Array, at: number): number => readU53(bytes, at + Batch.idLow);
 export const batchBornTimeMs = (bytes: Uint8Array, at: number): number => readU53(bytes, at + Batch.bornTimeMs);
-export const batchPropertiesBytes = (bytes: Uint8Array, at: number): number => readU32(bytes, at + Batch.propertiesBytes);
+export const batchPropertiesBytes = (bytes: Uint8Array, at: number): number =>
+  readU32(bytes, at + Batch.propertiesBytes);
 export const batchBodiesBytes = (bytes: Uint8Array, at: number): number => readU32(bytes, at + Batch.bodiesBytes);
 /** Where index unit `i` starts. */
 export const unitAt = (at: number, i: number): number => at + BATCH_HEADER_BYTES + i * INDEX_UNIT_BYTES;
@@ -126,9 +135,9 @@ export function sealBatch(batch: Uint8Array): void {
 }
 
 /**
- * All checks that a broker makes on a batch: sizes, one checksum over everything, bounds of each index unit, limits. Bodies must be
- * contiguous and in order, so that no batch can make a reader return more bytes than it has. Properties are not parsed: malformed ones
- * cause CORRUPT_BATCH at the reader, for that message only.
+ * All checks that a broker makes on a batch: sizes, one checksum over everything, bounds of each index unit, limits.
+ * Bodies must be contiguous and in order, so that no batch can make a reader return more bytes than it has. Properties
+ * are not parsed: malformed ones cause CORRUPT_BATCH at the reader, for that message only.
  *
  * Sequences are not checked here but at apply, per (producer id, epoch, queue).
  * @param bytes exactly one batch
@@ -155,17 +164,20 @@ function checkHeader(bytes: Uint8Array, limits: BatchLimits): ErrorCode | null {
   if (count > limits.maxCount) return 'MESSAGE_TOO_LARGE';
   const producerId = readU53(bytes, Batch.producerId);
   const sequence = readU53(bytes, Batch.firstSequence);
-  // 2^53 − 1 is the largest value anywhere: message i's sequence and id must stay below it too. NaN fails the comparison.
+  // 2^53 − 1 is the largest value anywhere: message i's sequence and id must stay below it too. NaN fails the
+  // comparison.
   if (!(producerId >= 0 && sequence + count <= Number.MAX_SAFE_INTEGER)) return 'CORRUPT_BATCH';
   if (!(readU53(bytes, Batch.idLow) + count <= Number.MAX_SAFE_INTEGER)) return 'CORRUPT_BATCH';
   if (!(readU53(bytes, Batch.bornTimeMs) + 0xffff_ffff <= Number.MAX_SAFE_INTEGER)) return 'CORRUPT_BATCH';
-  if ((flags & BatchFlag.noSequence) !== 0 ? producerId !== 0 || sequence !== 0 : producerId === 0) return 'CORRUPT_BATCH';
+  if ((flags & BatchFlag.noSequence) !== 0 ? producerId !== 0 || sequence !== 0 : producerId === 0)
+    return 'CORRUPT_BATCH';
   const propertiesBytes = readU32(bytes, Batch.propertiesBytes);
   const storedBodiesBytes = readU32(bytes, Batch.storedBodiesBytes);
-  if (BATCH_HEADER_BYTES + count * INDEX_UNIT_BYTES + propertiesBytes + storedBodiesBytes !== bytes.length) return 'CORRUPT_BATCH';
+  if (BATCH_HEADER_BYTES + count * INDEX_UNIT_BYTES + propertiesBytes + storedBodiesBytes !== bytes.length)
+    return 'CORRUPT_BATCH';
   const bodiesBytes = readU32(bytes, Batch.bodiesBytes);
-  // A compressed region must not decompress to more than an uncompressed batch may hold, or a small batch could exhaust a reader's
-  // memory.
+  // A compressed region must not decompress to more than an uncompressed batch may hold, or a small batch could exhaust
+  // a reader's memory.
   if (codec !== Codec.none) return bodiesBytes <= limits.maxBatchBytes ? null : 'MESSAGE_TOO_LARGE';
   return bodiesBytes === storedBodiesBytes ? null : 'CORRUPT_BATCH';
 }
@@ -193,8 +205,8 @@ function checkUnits(bytes: Uint8Array, limits: BatchLimits): ErrorCode | null {
     if (readU32(bytes, unit + Unit.flags) > (UnitFlag.hasKeys | UnitFlag.manyKeys)) return 'UNSUPPORTED_VERSION';
     if (bodyBytes > limits.maxMessageBytes || propertiesBytes > limits.maxPropertiesBytes) tooLarge = true;
   }
-  // Messages must not share bytes of the properties region: up to 65,535 messages would each read the same 32 KB, at apply on every
-  // replica.
+  // Messages must not share bytes of the properties region: up to 65,535 messages would each read the same 32 KB, at
+  // apply on every replica.
   if (bodyAt !== readU32(bytes, Batch.bodiesBytes) || allProperties > propertiesRegion) return 'CORRUPT_BATCH';
   return tooLarge ? 'MESSAGE_TOO_LARGE' : null;
 }

@@ -1,8 +1,8 @@
 import { badField, u53 } from './schema.ts';
 
 /**
- * Identifies a request across all its attempts, whichever leader they reach. The broker group remembers the answer of the first attempt
- * that was applied. Fifth element of the header of operations with `isRemembered`.
+ * Identifies a request across all its attempts, whichever leader they reach. The broker group remembers the answer of
+ * the first attempt that was applied. Fifth element of the header of operations with `isRemembered`.
  */
 export interface RequestKey {
   /** 53 random bits of this client instance. The client id would not do, because users choose it. */

@@ -1,8 +1,8 @@
 import { LedgerError } from './errors.ts';
 
 /**
- * Checks a decoded value and returns it as a T, or throws LedgerError BAD_REQUEST naming the field. Unknown fields of a map are dropped,
- * so that a newer peer may send more.
+ * Checks a decoded value and returns it as a T, or throws LedgerError BAD_REQUEST naming the field. Unknown fields of a
+ * map are dropped, so that a newer peer may send more.
  */
 export interface Schema<T> extends HasOffsets<T> {
   (value: unknown, name: string): T;
@@ -23,7 +23,10 @@ export interface HasOffsets<T> {
   mapOffsets?(value: T, change: OffsetChange, scope: OffsetScope): T;
 }
 
-export function withOffsets<T>(check: (value: unknown, name: string) => T, mapOffsets: HasOffsets<T>['mapOffsets']): Schema<T> {
+export function withOffsets<T>(
+  check: (value: unknown, name: string) => T,
+  mapOffsets: HasOffsets<T>['mapOffsets'],
+): Schema<T> {
   return mapOffsets === undefined ? check : Object.assign(check, { mapOffsets });
 }
 
@@ -54,8 +57,8 @@ export const bool: Schema<boolean> = (value, name) => {
 };
 
 /**
- * Rejects texts that begin with a byte order mark. msgpackr drops or preserves it depending on whether its optional native part is
- * installed, so replicas would read different names.
+ * Rejects texts that begin with a byte order mark. msgpackr drops or preserves it depending on whether its optional
+ * native part is installed, so replicas would read different names.
  */
 export function textUpTo(max: number): Schema<string> {
   return (value, name) => {
@@ -78,7 +81,10 @@ export function list<T>(item: Schema<T>, max = MAX_LIST): Schema<readonly T[]> {
     return value.map((each) => item(each, name));
   };
   const { mapOffsets } = item;
-  return withOffsets(check, mapOffsets && ((items, change, scope) => items.map((each) => mapOffsets(each, change, scope))));
+  return withOffsets(
+    check,
+    mapOffsets && ((items, change, scope) => items.map((each) => mapOffsets(each, change, scope))),
+  );
 }
 
 /** A list in a frame from a broker that may have an element for each of its queues, which can be more than MAX_LIST. */
@@ -89,7 +95,10 @@ export function longList<T>(item: Schema<T>): Schema<readonly T[]> {
 export function nullable<T>(inner: Schema<T>): Schema<T | null> {
   const check: Schema<T | null> = (value, name) => (value === null ? null : inner(value, name));
   const { mapOffsets } = inner;
-  return withOffsets(check, mapOffsets && ((value, change, scope) => (value === null ? null : mapOffsets(value, change, scope))));
+  return withOffsets(
+    check,
+    mapOffsets && ((value, change, scope) => (value === null ? null : mapOffsets(value, change, scope))),
+  );
 }
 
 /** A field of a map that may be missing. */
@@ -114,7 +123,9 @@ export type Value<S> = S extends Schema<infer T> ? T : never;
 /** A map with these fields. An optional one that is null counts as missing. */
 export function map<const F extends Readonly<Record<string, Field>>>(fields: F): Schema<MapOf<F>> {
   const entries = Object.entries(fields).map(([key, field]) =>
-    typeof field === 'function' ? { key, schema: field, isOptional: false } : { key, schema: field.optional, isOptional: true },
+    typeof field === 'function'
+      ? { key, schema: field, isOptional: false }
+      : { key, schema: field.optional, isOptional: true },
   );
   const check: Schema<MapOf<F>> = (value, name) => {
     if (typeof value !== 'object' || value === null || Array.isArray(value)) throw badField(name);
@@ -130,8 +141,12 @@ export function map<const F extends Readonly<Record<string, Field>>>(fields: F):
   return withOffsets(check, offsetsOfFields(entries));
 }
 
-function offsetsOfFields<T>(all: readonly { readonly key: string; readonly schema: Schema<unknown> }[]): HasOffsets<T>['mapOffsets'] {
-  const fields = all.flatMap(({ key, schema: { mapOffsets } }) => (mapOffsets === undefined ? [] : [{ key, mapOffsets }]));
+function offsetsOfFields<T>(
+  all: readonly { readonly key: string; readonly schema: Schema<unknown> }[],
+): HasOffsets<T>['mapOffsets'] {
+  const fields = all.flatMap(({ key, schema: { mapOffsets } }) =>
+    mapOffsets === undefined ? [] : [{ key, mapOffsets }],
+  );
   if (fields.length === 0) return undefined;
 
   return (value, change, outer) => {

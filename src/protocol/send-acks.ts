@@ -8,13 +8,15 @@ import { Op } from './operations.ts';
 import { MAX_TEXT } from './schema.ts';
 
 /**
- * The responses to all sends of one connection in one turn of the event loop, in one frame: header [SEND_ACKS, 0, 0, count], raw region
- * in a fixed binary format: requestId u32, parts u32, then for each part error u32, cause u32, baseOffset u64 (all ones: unknown),
- * logTimeMs u64. Encoding these as MessagePack would cost more than the rest of an acknowledgement.
+ * The responses to all sends of one connection in one turn of the event loop, in one frame: header [SEND_ACKS, 0, 0,
+ * count], raw region in a fixed binary format: requestId u32, parts u32, then for each part error u32, cause u32,
+ * baseOffset u64 (all ones: unknown), logTimeMs u64. Encoding these as MessagePack would cost more than the rest of an
+ * acknowledgement.
  *
- * The texts of errors are a list in a fifth element of the header. `cause` is a position in it, from 1; 0: none. A part without an error has
- * no text, so there `cause` is the bitmap of its dropped messages. A part with dropped messages has no offset, so there `baseOffset` may be
- * the position of a text: the ids of the messages that have their keys, with a space between them.
+ * The texts of errors are a list in a fifth element of the header. `cause` is a position in it, from 1; 0: none. A part
+ * without an error has no text, so there `cause` is the bitmap of its dropped messages. A part with dropped messages
+ * has no offset, so there `baseOffset` may be the position of a text: the ids of the messages that have their keys,
+ * with a space between them.
  */
 const ACK_BYTES = 8;
 const PART_BYTES = 24;

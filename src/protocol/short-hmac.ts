@@ -5,9 +5,9 @@ const BLOCK_BYTES = 64;
 const DIGEST_BYTES = 32;
 
 /**
- * HMAC-SHA-256 (RFC 2104) of short messages, by two one-shot hashes over reused memory. createHmac() creates objects that cost several
- * times as much as hashing a hundred bytes. The hashes are returned as strings, because a buffer has memory outside of V8's heap: it
- * takes three times as long to create and triggers full garbage collections.
+ * HMAC-SHA-256 (RFC 2104) of short messages, by two one-shot hashes over reused memory. createHmac() creates objects
+ * that cost several times as much as hashing a hundred bytes. The hashes are returned as strings, because a buffer has
+ * memory outside of V8's heap: it takes three times as long to create and triggers full garbage collections.
  */
 export class ShortHmac {
   /** Memory into which the caller writes the message. */

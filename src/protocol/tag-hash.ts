@@ -9,8 +9,8 @@ export function tagHash(tag: string): number {
 }
 
 /**
- * The two bits that a tag hash sets in a 32-bit bloom filter. The multiplication spreads hashes of tags that differ only in the last
- * letter.
+ * The two bits that a tag hash sets in a 32-bit bloom filter. The multiplication spreads hashes of tags that differ
+ * only in the last letter.
  */
 export function tagBloomBits(hash: number): number {
   const mixed = Math.imul(hash, 0x9e3779b1);
@@ -18,8 +18,9 @@ export function tagBloomBits(hash: number): number {
 }
 
 /**
- * Whether a batch with this bloom filter may contain a message with one of the wanted tags. False is certain, true is not. An empty list
- * matches everything. A wanted hash of 0 cannot be distinguished from "no tag" and matches everything too.
+ * Whether a batch with this bloom filter may contain a message with one of the wanted tags. False is certain, true is
+ * not. An empty list matches everything. A wanted hash of 0 cannot be distinguished from "no tag" and matches
+ * everything too.
  */
 export function tagBloomMatches(bloom: number, wanted: readonly number[]): boolean {
   if (wanted.length === 0) return true;

@@ -2,8 +2,8 @@ import { LedgerError } from './errors.ts';
 import type { TransactionRef } from './operations/transactions.ts';
 
 /**
- * The parts of a transaction id, as users and programs pass it on: the half message's id, the transaction's number, and the broker group
- * that stores it.
+ * The parts of a transaction id, as users and programs pass it on: the half message's id, the transaction's number, and
+ * the broker group that stores it.
  */
 export interface TransactionName extends TransactionRef {
   readonly brokerName: string;

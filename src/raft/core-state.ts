@@ -4,7 +4,10 @@ import type { Outbox } from './outbox.ts';
 import { Quorum } from './quorum.ts';
 import type { RaftConfig, ReplicaId, Role } from './types.ts';
 
-/** State that all roles share (paper, figure 2). `Raft` owns it. The role classes read it and update commitIndex and storedIndex. */
+/**
+ * State that all roles share (paper, figure 2). `Raft` owns it. The role classes read it and update commitIndex and
+ * storedIndex.
+ */
 export interface CoreState {
   readonly config: RaftConfig;
   readonly memberships: Memberships;

@@ -3,20 +3,25 @@ import { MAX_REPLICAS } from './quorum.ts';
 import type { ReplicaId } from './types.ts';
 
 /**
- * After the leader's connection was reset, the followers campaign one after the other in the order of their ids. Each starts this
- * fraction of an election timeout after the previous one. All see the reset at the same moment, and a random delay that is short enough
- * to help often splits the vote (measured: after 4 of 10 kills, each then waiting for a whole election timeout).
+ * After the leader's connection was reset, the followers campaign one after the other in the order of their ids. Each
+ * starts this fraction of an election timeout after the previous one. All see the reset at the same moment, and a
+ * random delay that is short enough to help often splits the vote (measured: after 4 of 10 kills, each then waiting for
+ * a whole election timeout).
  */
 const RESET_STAGGER_PART = 0.15;
 /** Upper bound of a random addition to that delay, as a fraction of an election timeout. */
 const RESET_JITTER_PART = 0.03;
 /**
- * After a reset, a failed pre-vote is repeated after this fraction of an election timeout. The first one often arrives before the others
- * have noticed that the leader is gone, and the replica with the best log may be the one that asked too early. A pre-vote uses no term.
+ * After a reset, a failed pre-vote is repeated after this fraction of an election timeout. The first one often arrives
+ * before the others have noticed that the leader is gone, and the replica with the best log may be the one that asked
+ * too early. A pre-vote uses no term.
  */
 const PRE_VOTE_RETRY_PART = 0.15;
 
-/** Election timer, and the rules for votes (paper sections 5.2 and 5.4.1; thesis 9.6 pre-vote, 4.2.3 disruptive servers). */
+/**
+ * Election timer, and the rules for votes (paper sections 5.2 and 5.4.1; thesis 9.6 pre-vote, 4.2.3 disruptive
+ * servers).
+ */
 export class Election {
   readonly #core: CoreState;
   /** By replica id: 1 granted, -1 refused, 0 not heard. */
@@ -29,7 +34,10 @@ export class Election {
   #backlogSinceMs = Number.POSITIVE_INFINITY;
   /** A campaign was postponed for this backlog, and no leader was heard since. */
   #hasPostponed = false;
-  /** Index up to which entries may have been acknowledged. A log that ends before it may lack some of them, and gets no vote. */
+  /**
+   * Index up to which entries may have been acknowledged. A log that ends before it may lack some of them, and gets no
+   * vote.
+   */
   voteFloor: number | null = null;
   /** Term of the entry at voteFloor: a longer log of an older term may lack that entry, too. 0 = unknown. */
   voteFloorTerm = 0;
@@ -73,19 +81,23 @@ export class Election {
   }
 
   /**
-   * A leader serves no client before it has applied its whole log. So a replica with a lasting backlog waits until the timers of all others
-   * have run out. It waits only once, because its log may be the only one that can win.
+   * A leader serves no client before it has applied its whole log. So a replica with a lasting backlog waits until the
+   * timers of all others have run out. It waits only once, because its log may be the only one that can win.
    * @returns whether the due campaign was postponed
    */
   postponeForBacklog(): boolean {
     const { config, nowMs, quorum } = this.#core;
     if (this.#hasPostponed || !this.hasLastingBacklog) return false;
     this.#hasPostponed = true;
-    this.#deadlineMs = nowMs + config.electionTimeoutMs * (this.#suspected ? RESET_STAGGER_PART * quorum.voters.length : 1);
+    this.#deadlineMs =
+      nowMs + config.electionTimeoutMs * (this.#suspected ? RESET_STAGGER_PART * quorum.voters.length : 1);
     return true;
   }
 
-  /** The leader's connection was reset: shortens the election timer. The caller clears `leader`, so that other candidates get votes. */
+  /**
+   * The leader's connection was reset: shortens the election timer. The caller clears `leader`, so that other
+   * candidates get votes.
+   */
   leaderSuspected(leader: ReplicaId): void {
     const { config, nowMs, quorum } = this.#core;
     this.#suspected = true;
@@ -94,7 +106,10 @@ export class Election {
     this.#deadlineMs = Math.min(this.#deadlineMs, nowMs + config.electionTimeoutMs * part);
   }
 
-  /** While this is true, candidates are refused, so that a replica which cannot hear the live leader does not depose it (thesis 4.2.3). */
+  /**
+   * While this is true, candidates are refused, so that a replica which cannot hear the live leader does not depose it
+   * (thesis 4.2.3).
+   */
   get hasLiveLeader(): boolean {
     const { role, leader, nowMs, config } = this.#core;
     if (role === 'leader') return true; // a leader without a quorum steps down by check-quorum
@@ -108,8 +123,9 @@ export class Election {
   }
 
   /**
-   * Grants a vote only to a log that is at least as up-to-date as this one (paper section 5.4.1). This replica votes even if its log does
-   * not have it as a voter: the candidate's log may hold the change that added it, and the candidate may need this vote to win.
+   * Grants a vote only to a log that is at least as up-to-date as this one (paper section 5.4.1). This replica votes
+   * even if its log does not have it as a voter: the candidate's log may hold the change that added it, and the
+   * candidate may need this vote to win.
    */
   mayGrant(lastIndex: number, lastTerm: number): boolean {
     const { log } = this.#core;
@@ -127,7 +143,8 @@ export class Election {
     const { config, nowMs } = this.#core;
     this.#votes.fill(0);
     this.#votes[config.id] = 1;
-    if (preVote && this.#suspected) this.#deadlineMs = nowMs + config.electionTimeoutMs * PRE_VOTE_RETRY_PART * (1 + config.random());
+    if (preVote && this.#suspected)
+      this.#deadlineMs = nowMs + config.electionTimeoutMs * PRE_VOTE_RETRY_PART * (1 + config.random());
     else this.restartTimer();
   }
 

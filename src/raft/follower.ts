@@ -4,23 +4,31 @@ import type { MembershipAt } from './memberships.ts';
 import type { AppendRequest, GroupMeta, HeartbeatRequest, SnapshotRequest } from './types.ts';
 
 /**
- * A committed entry of this replica differs from the leader's. Raft excludes this while every replica keeps the entries that it
- * acknowledged, so a disk lost data or a directory was replaced by an old copy. The leader's log is right, because a majority elected it,
- * and this replica must not continue with its own log.
+ * A committed entry of this replica differs from the leader's. Raft excludes this while every replica keeps the entries
+ * that it acknowledged, so a disk lost data or a directory was replaced by an old copy. The leader's log is right,
+ * because a majority elected it, and this replica must not continue with its own log.
  */
 export class LogDiverged extends Error {
   override name = 'LogDiverged';
 }
 
-/** The receiver's side of AppendEntries (paper, figure 2), heartbeats and snapshots. The caller has already compared terms. */
+/**
+ * The receiver's side of AppendEntries (paper, figure 2), heartbeats and snapshots. The caller has already compared
+ * terms.
+ */
 export class Follower {
   readonly #core: CoreState;
-  /** Up to this index the log equals that of this term's leader. Entries after it must not be acknowledged or committed. */
+  /**
+   * Up to this index the log equals that of this term's leader. Entries after it must not be acknowledged or committed.
+   */
   #matchedIndex = 0;
   /** Last index acknowledged to this leader over this connection. */
   #acknowledgedIndex = -1;
   #ackDue: boolean = false;
-  /** Highest commit index in an append of this term's leader, even if this log does not reach it yet. -1: no append came yet. */
+  /**
+   * Highest commit index in an append of this term's leader, even if this log does not reach it yet. -1: no append came
+   * yet.
+   */
   #leaderCommitIndex = -1;
   #installing: { readonly index: number; readonly lastTerm: number } | null = null;
 
@@ -66,8 +74,9 @@ export class Follower {
     const before = this.#core.commitIndex;
     this.#commitTo(message.commitIndex);
     if (fresh < message.groups.length) return; // answered when stored
-    // An empty append that only advances the commit index gets no answer: it would tell the leader nothing and double the traffic.
-    // That also holds while the entries before it are being written, as on the slower of two followers: stored() answers for them.
+    // An empty append that only advances the commit index gets no answer: it would tell the leader nothing and double
+    // the traffic. That also holds while the entries before it are being written, as on the slower of two followers:
+    // stored() answers for them.
     const isAcknowledged = this.#acknowledgedIndex >= Math.min(message.prevIndex, this.#core.storedIndex);
     if (message.groups.length > 0 || this.#core.commitIndex === before || !isAcknowledged) this.#ackDue = true;
   }
@@ -100,7 +109,10 @@ export class Follower {
 
   installed(index: number, term: number, position: number, membership: MembershipAt | undefined): void {
     const core = this.#core;
-    assert(this.#installing?.index === index && this.#installing.lastTerm === term, `no snapshot at ${index} was asked for`);
+    assert(
+      this.#installing?.index === index && this.#installing.lastTerm === term,
+      `no snapshot at ${index} was asked for`,
+    );
     assert(index > core.commitIndex, `snapshot at ${index} would undo commits up to ${core.commitIndex}`);
     this.#installing = null;
     core.log.reset(index, term, position);
@@ -119,11 +131,12 @@ export class Follower {
   }
 
   /**
-   * More entries are on stable storage: acknowledges those that are also known to equal the leader's. If there are none, it sends nothing,
-   * because a new leader would take the message for the answer to its first probe.
+   * More entries are on stable storage: acknowledges those that are also known to equal the leader's. If there are
+   * none, it sends nothing, because a new leader would take the message for the answer to its first probe.
    */
   stored(): void {
-    if (Math.min(this.#core.storedIndex, this.#matchedIndex) > Math.max(this.#acknowledgedIndex, 0)) this.#ackDue = true;
+    if (Math.min(this.#core.storedIndex, this.#matchedIndex) > Math.max(this.#acknowledgedIndex, 0))
+      this.#ackDue = true;
   }
 
   /** Sends one cumulative acknowledgement for the whole turn. */
@@ -147,8 +160,10 @@ export class Follower {
   #holds(index: number, term: number): boolean {
     const own = this.#core.log.termAt(index);
     if (index > this.#core.commitIndex) return own === term;
-    // The entry is committed, so the leader has the same one (leader completeness). This holds even if retention removed it here.
-    if (own !== null && own !== term) throw new LogDiverged(`committed entry ${index} has term ${own} here and ${term} at the leader`);
+    // The entry is committed, so the leader has the same one (leader completeness). This holds even if retention
+    // removed it here.
+    if (own !== null && own !== term)
+      throw new LogDiverged(`committed entry ${index} has term ${own} here and ${term} at the leader`);
     return true;
   }
 
@@ -168,7 +183,8 @@ export class Follower {
     const first = (groups[from] as GroupMeta).firstIndex;
     let truncateFrom: number | null = null;
     if (first <= log.lastIndex) {
-      if (first <= this.#core.commitIndex) throw new LogDiverged(`the leader has another entry than the committed one at ${first}`);
+      if (first <= this.#core.commitIndex)
+        throw new LogDiverged(`the leader has another entry than the committed one at ${first}`);
       log.truncateFrom(first);
       if (this.#core.memberships.truncateFrom(first)) membershipChanged(this.#core);
       this.#core.storedIndex = Math.min(this.#core.storedIndex, first - 1);
@@ -185,7 +201,10 @@ export class Follower {
     membershipChanged(this.#core);
   }
 
-  /** Commits only entries that are known to equal the leader's: a heartbeat may arrive before the entries that it commits. */
+  /**
+   * Commits only entries that are known to equal the leader's: a heartbeat may arrive before the entries that it
+   * commits.
+   */
   #commitTo(index: number): void {
     const known = Math.min(index, this.#matchedIndex);
     if (known <= this.#core.commitIndex) return;
@@ -218,7 +237,10 @@ export class Follower {
   }
 }
 
-/** Whether the message holds exactly the announced range, in whole and consecutive groups. Other messages come from a faulty peer. */
+/**
+ * Whether the message holds exactly the announced range, in whole and consecutive groups. Other messages come from a
+ * faulty peer.
+ */
 function isWellFormed(message: AppendRequest): boolean {
   const { groups, firstIndex, lastIndex, prevIndex } = message;
   if (groups.length === 0) return lastIndex < firstIndex;

@@ -39,8 +39,9 @@ export interface GroupIndexLimits {
 }
 
 /**
- * Index of the write groups of one log, in bounded memory: group boundaries, their positions, and the term at every index. The newest
- * groups are known exactly. Of older groups only sparse marks are kept, each the first index of a group.
+ * Index of the write groups of one log, in bounded memory: group boundaries, their positions, and the term at every
+ * index. The newest groups are known exactly. Of older groups only sparse marks are kept, each the first index of a
+ * group.
  *
  * "Boundary" below means the first index of a group that is still known, or lastIndex + 1.
  */
@@ -62,8 +63,9 @@ export class GroupIndex {
   #markPosition: Float64Array<ArrayBuffer>;
   #markCount = 0;
   /**
-   * First index → position of each group that does not begin where the previous one ended: the first group of each segment. Marks rarely
-   * fall on these groups, but a segment's summary needs its first group, and without summaries every start reads all group headers.
+   * First index → position of each group that does not begin where the previous one ended: the first group of each
+   * segment. Marks rarely fall on these groups, but a segment's summary needs its first group, and without summaries
+   * every start reads all group headers.
    */
   readonly #heads = new Map<number, number>();
 
@@ -132,7 +134,10 @@ export class GroupIndex {
   append(group: GroupMeta): void {
     assert(group.firstIndex === this.#lastIndex + 1, `group at ${group.firstIndex} does not follow ${this.#lastIndex}`);
     assert(group.lastIndex >= group.firstIndex, `empty group at ${group.firstIndex}`);
-    assert(group.position >= this.#endPosition, `group at position ${group.position} lies before the end ${this.#endPosition}`);
+    assert(
+      group.position >= this.#endPosition,
+      `group at position ${group.position} lies before the end ${this.#endPosition}`,
+    );
     assert(group.sizeBytes > 0 && group.sizeBytes <= 0xffff_ffff, `group of ${group.sizeBytes} bytes`);
     assert(group.term >= this.lastTerm, `term goes back from ${this.lastTerm} to ${group.term}`);
     assertU53(group.position + group.sizeBytes, 'endPosition');
@@ -151,11 +156,20 @@ export class GroupIndex {
     this.#endPosition = group.position + group.sizeBytes;
   }
 
-  /** Appends a range of which only the summary is known and which ends before `endPosition`. Afterwards no group is known exactly. */
+  /**
+   * Appends a range of which only the summary is known and which ends before `endPosition`. Afterwards no group is
+   * known exactly.
+   */
   appendSummary({ marks, terms, lastIndex }: GroupSummary, endPosition: number): void {
     const [first] = marks;
-    assert(first?.firstIndex === this.#lastIndex + 1, `summary from ${first?.firstIndex} does not follow ${this.#lastIndex}`);
-    assert(first.position >= this.#endPosition && lastIndex >= first.firstIndex, `summary of ${first.firstIndex} to ${lastIndex}`);
+    assert(
+      first?.firstIndex === this.#lastIndex + 1,
+      `summary from ${first?.firstIndex} does not follow ${this.#lastIndex}`,
+    );
+    assert(
+      first.position >= this.#endPosition && lastIndex >= first.firstIndex,
+      `summary of ${first.firstIndex} to ${lastIndex}`,
+    );
     while (this.#ringCount > 0) this.#evictOldest();
     if (this.#lastIndex === this.#startIndex) this.#startPosition = first.position;
     if (first.position !== this.#endPosition) this.#heads.set(first.firstIndex, first.position);
@@ -172,7 +186,8 @@ export class GroupIndex {
     const marks = [{ firstIndex, position: head ?? this.positionAtOrBelow(firstIndex) }];
     const add = (first: number, position: number): void => {
       const last = marks.at(-1)?.position as number;
-      if (first > firstIndex && first <= lastIndex && position >= last + this.#markStrideBytes) marks.push({ firstIndex: first, position });
+      if (first > firstIndex && first <= lastIndex && position >= last + this.#markStrideBytes)
+        marks.push({ firstIndex: first, position });
     };
     for (let at = 0; at < this.#markCount; at++) add(this.#markFirst[at] as number, this.#markPosition[at] as number);
     for (let at = 0; at < this.#ringCount; at++) {
@@ -198,7 +213,8 @@ export class GroupIndex {
             : (this.#ringPosition[slot] as number);
       this.#ringCount = at;
     } else {
-      // The truncated tail is longer than the exact window. The end of the group before it is unknown: the log ends where the tail began.
+      // The truncated tail is longer than the exact window. The end of the group before it is unknown: the log ends
+      // where the tail began.
       const mark = this.#markAtOrBelow(index);
       assert(this.#markFirst[mark] === index, `truncation at ${index}, which is no known group start`);
       this.#endPosition = this.#markPosition[mark] as number;
@@ -287,7 +303,8 @@ export class GroupIndex {
   boundaryAtOrBelow(index: number): number {
     if (index > this.#lastIndex) return this.#lastIndex + 1;
     if (index <= this.#startIndex + 1) return this.#startIndex + 1;
-    if (index >= this.exactFirstIndex) return this.#ringFirst[(this.#ringHead + this.#ringAtOrBelow(index)) & this.#mask] as number;
+    if (index >= this.exactFirstIndex)
+      return this.#ringFirst[(this.#ringHead + this.#ringAtOrBelow(index)) & this.#mask] as number;
     return this.#markFirst[this.#markAtOrBelow(index)] as number;
   }
 
@@ -295,7 +312,8 @@ export class GroupIndex {
   positionAtOrBelow(index: number): number {
     if (index > this.#lastIndex) return this.#endPosition;
     if (index <= this.#startIndex + 1) return this.#startPosition;
-    if (index >= this.exactFirstIndex) return this.#ringPosition[(this.#ringHead + this.#ringAtOrBelow(index)) & this.#mask] as number;
+    if (index >= this.exactFirstIndex)
+      return this.#ringPosition[(this.#ringHead + this.#ringAtOrBelow(index)) & this.#mask] as number;
     return this.#markPosition[this.#markAtOrBelow(index)] as number;
   }
 
@@ -304,15 +322,16 @@ export class GroupIndex {
   }
 
   /**
-   * Last index of a run of whole groups that starts at the boundary `fromIndex` and spans at most `maxBytes` of positions. The run has at
-   * least one group or, where only marks are known, at least the groups up to the next mark.
+   * Last index of a run of whole groups that starts at the boundary `fromIndex` and spans at most `maxBytes` of
+   * positions. The run has at least one group or, where only marks are known, at least the groups up to the next mark.
    */
   rangeEnd(fromIndex: number, maxBytes: number): number {
     assert(fromIndex > this.#startIndex && fromIndex <= this.#lastIndex, `range from ${fromIndex} is outside the log`);
     const limit = this.positionAtOrBelow(fromIndex) + maxBytes;
     if (this.#endPosition <= limit) return this.#lastIndex;
     const exactFirst = this.exactFirstIndex;
-    const exactPosition = this.#ringCount === 0 ? this.#endPosition : (this.#ringPosition[this.#ringHead & this.#mask] as number);
+    const exactPosition =
+      this.#ringCount === 0 ? this.#endPosition : (this.#ringPosition[this.#ringHead & this.#mask] as number);
     if (fromIndex < exactFirst && exactPosition > limit) {
       const from = this.#markAtOrBelow(fromIndex);
       assert(this.#markFirst[from] === fromIndex, `range from ${fromIndex}, which is no boundary`);
@@ -322,7 +341,10 @@ export class GroupIndex {
       return (next < this.#markCount ? (this.#markFirst[next] as number) : exactFirst) - 1;
     }
     const first = fromIndex < exactFirst ? -1 : this.#ringAtOrBelow(fromIndex);
-    assert(first < 0 || this.#ringFirst[(this.#ringHead + first) & this.#mask] === fromIndex, `range from ${fromIndex}, inside a group`);
+    assert(
+      first < 0 || this.#ringFirst[(this.#ringHead + first) & this.#mask] === fromIndex,
+      `range from ${fromIndex}, inside a group`,
+    );
     const last = lastWhere(first, this.#ringCount - 1, (group) => this.#endOf(group) <= limit);
     return last < 0 ? exactFirst - 1 : this.#lastIndexOf(last);
   }
@@ -345,7 +367,9 @@ export class GroupIndex {
   }
 
   #lastIndexOf(at: number): number {
-    return at + 1 < this.#ringCount ? (this.#ringFirst[(this.#ringHead + at + 1) & this.#mask] as number) - 1 : this.#lastIndex;
+    return at + 1 < this.#ringCount
+      ? (this.#ringFirst[(this.#ringHead + at + 1) & this.#mask] as number) - 1
+      : this.#lastIndex;
   }
 
   /** Offset in the ring of the last group that starts at or below `index`. The caller makes sure that there is one. */

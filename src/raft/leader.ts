@@ -7,16 +7,25 @@ import type { AppendResponse, GroupMeta, HeartbeatResponse, PeerStatus, ReplicaI
 
 const NO_GROUPS: readonly GroupMeta[] = Object.freeze([]);
 
-/** One term of leadership: replication, commit index, check-quorum, reads, transfer. Ends with the term or when the leader steps down. */
+/**
+ * One term of leadership: replication, commit index, check-quorum, reads, transfer. Ends with the term or when the
+ * leader steps down.
+ */
 export class Leader {
   readonly #core: CoreState;
   #peers: readonly Progress[] = [];
   readonly #byId: (Progress | undefined)[] = [];
-  /** By replica id: the acknowledged index that counts towards a commit. May be below the peer's matchIndex; see connectionLost(). */
+  /**
+   * By replica id: the acknowledged index that counts towards a commit. May be below the peer's matchIndex; see
+   * connectionLost().
+   */
   readonly #match = new Float64Array(MAX_REPLICAS + 1);
   readonly #scratch = new Float64Array(MAX_REPLICAS + 1);
   readonly #reads = new ReadQueue();
-  /** First index of this term. A commit by counting replicas (paper section 5.4.2) and reads need an entry at or after it. */
+  /**
+   * First index of this term. A commit by counting replicas (paper section 5.4.2) and reads need an entry at or after
+   * it.
+   */
   readonly #termStartIndex: number;
   #heartbeatAtMs: number;
   #heartbeatDue: boolean = true;
@@ -35,13 +44,15 @@ export class Leader {
   }
 
   /**
-   * Keeps progress for remaining peers, starts probing new ones, and drops removed ones so that their acknowledgements no longer count
-   * towards a quorum.
+   * Keeps progress for remaining peers, starts probing new ones, and drops removed ones so that their acknowledgements
+   * no longer count towards a quorum.
    */
   membershipChanged(): void {
     const { config, others, memberships, log, nowMs } = this.#core;
     const { learners } = memberships.current;
-    this.#peers = others.map((id) => this.#byId[id] ?? new Progress(id, false, log.lastIndex + 1, config.maxInflightMessages, nowMs));
+    this.#peers = others.map(
+      (id) => this.#byId[id] ?? new Progress(id, false, log.lastIndex + 1, config.maxInflightMessages, nowMs),
+    );
     this.#byId.length = 0;
     for (const peer of this.#peers) {
       this.#byId[peer.id] = peer;
@@ -50,13 +61,14 @@ export class Leader {
     for (let id = 0; id < this.#match.length; id++) if (this.#byId[id] === undefined) this.#match[id] = 0;
     if (this.#transferTo !== 0 && !this.#core.quorum.isVoter(this.#transferTo)) this.#transferTo = 0;
     this.advanceCommit();
-    // The remaining voters may all have answered the open read round. No further response would finish it then, and later reads would hang.
+    // The remaining voters may all have answered the open read round. No further response would finish it then, and
+    // later reads would hang.
     this.#finishReads();
   }
 
   /**
-   * One change at a time (thesis 4.1), and only after an entry of this term is committed (the published correction): otherwise alternating
-   * leaders could commit memberships whose majorities don't overlap.
+   * One change at a time (thesis 4.1), and only after an entry of this term is committed (the published correction):
+   * otherwise alternating leaders could commit memberships whose majorities don't overlap.
    */
   get mayChangeMembership(): boolean {
     const { commitIndex, memberships } = this.#core;
@@ -74,8 +86,9 @@ export class Leader {
   }
 
   /**
-   * @returns why the leader must step down, or 'ok'. 'quorumSilent': no quorum answered for an election timeout. 'diskStuck': this
-   * replica's disk completed none of its pending writes for as long, which delays all clients. The only voter has no successor, so it stays.
+   * @returns why the leader must step down, or 'ok'. 'quorumSilent': no quorum answered for an election timeout.
+   * 'diskStuck': this replica's disk completed none of its pending writes for as long, which delays all clients. The
+   * only voter has no successor, so it stays.
    */
   tick(): 'ok' | 'quorumSilent' | 'diskStuck' {
     const { nowMs, config, storedIndex, log, quorum } = this.#core;
@@ -136,7 +149,8 @@ export class Leader {
     assert(group.term === this.#core.term, `proposal of term ${group.term} in term ${this.#core.term}`);
     // The wait for an idle disk begins with this group, however long ago the last tick was.
     if (this.#core.storedIndex === this.#core.log.lastIndex) this.#storedSeenMs = this.#core.nowMs;
-    // No limits are checked here: the CommitLog already holds the group. canPropose() checks them before a group is created.
+    // No limits are checked here: the CommitLog already holds the group. canPropose() checks them before a group is
+    // created.
     this.#core.log.append(group);
     if (group.membership !== undefined) {
       assert(this.mayChangeMembership, `a second change of membership at ${group.firstIndex}`);
@@ -147,7 +161,10 @@ export class Leader {
     return true;
   }
 
-  /** Advances the commit index to the last entry that a majority has stored, this replica included, if that entry is of this term. */
+  /**
+   * Advances the commit index to the last entry that a majority has stored, this replica included, if that entry is of
+   * this term.
+   */
   advanceCommit(): void {
     const core = this.#core;
     this.#match[core.config.id] = core.storedIndex;
@@ -174,8 +191,13 @@ export class Leader {
       peer.readRound = message.readContext;
       this.#finishReads();
     }
-    if (peer.state === 'snapshot' && nowMs - peer.snapshotSentMs >= config.electionTimeoutMs) this.#requestSnapshot(peer);
-    if (peer.state === 'replicate' && peer.matchIndex < log.lastIndex && nowMs - peer.progressMs >= config.heartbeatIntervalMs) {
+    if (peer.state === 'snapshot' && nowMs - peer.snapshotSentMs >= config.electionTimeoutMs)
+      this.#requestSnapshot(peer);
+    if (
+      peer.state === 'replicate' &&
+      peer.matchIndex < log.lastIndex &&
+      nowMs - peer.progressMs >= config.heartbeatIntervalMs
+    ) {
       peer.nudgeDue = true;
       peer.progressMs = nowMs;
     }
@@ -196,7 +218,8 @@ export class Leader {
   }
 
   readIndex(context: number): void {
-    // Until an entry of this term is committed, the commit index may be lower than that of earlier leaders, and a read could be stale.
+    // Until an entry of this term is committed, the commit index may be lower than that of earlier leaders, and a read
+    // could be stale.
     if (this.#core.commitIndex < this.#termStartIndex || !this.#reads.add(context)) {
       this.#core.outbox.reads.push({ context, index: null });
     }
@@ -221,9 +244,9 @@ export class Leader {
   }
 
   /**
-   * Messages in flight to `id` are lost. If its process died, the end of its log may be lost too, and after its restart it asks the other
-   * replicas whether they have that end. So it does not count towards a commit until it acknowledges again. A peer that was not replicating
-   * is probed at the same index as before.
+   * Messages in flight to `id` are lost. If its process died, the end of its log may be lost too, and after its restart
+   * it asks the other replicas whether they have that end. So it does not count towards a commit until it acknowledges
+   * again. A peer that was not replicating is probed at the same index as before.
    */
   connectionLost(id: ReplicaId): void {
     const peer = this.#byId[id];
@@ -272,8 +295,8 @@ export class Leader {
   #rejected(peer: Progress, message: AppendResponse): void {
     const answersProbe = peer.state === 'probe' && peer.waiting && message.rejectedIndex === peer.probedIndex;
     if (message.rejectedIndex <= peer.matchIndex) {
-      // Either a stale rejection, or the peer lost acknowledged entries because the end of its log was damaged. Only an answer to the
-      // current probe proves the loss.
+      // Either a stale rejection, or the peer lost acknowledged entries because the end of its log was damaged. Only an
+      // answer to the current probe proves the loss.
       if (!answersProbe) return;
       peer.lost();
       this.#match[peer.id] = 0;
@@ -327,7 +350,8 @@ export class Leader {
 
   #probe(peer: Progress): void {
     const { log, config, nowMs } = this.#core;
-    // The first probe of a term waits for the no-op, so that it carries it. The driver appends the no-op in the same turn.
+    // The first probe of a term waits for the no-op, so that it carries it. The driver appends the no-op in the same
+    // turn.
     if (peer.waiting || log.lastIndex < this.#termStartIndex) return;
     if (peer.nextIndex < log.firstIndex) {
       this.#requestSnapshot(peer);
@@ -348,7 +372,8 @@ export class Leader {
         this.#requestSnapshot(peer);
         return;
       }
-      // For a slow follower, nextIndex may be older than the exact window and is rounded down. The follower ignores groups that it has.
+      // For a slow follower, nextIndex may be older than the exact window and is rounded down. The follower ignores
+      // groups that it has.
       const from = log.boundaryAtOrBelow(peer.nextIndex);
       const capacityBytes = config.maxInflightBytes - peer.inflightBytes;
       const to = log.rangeEnd(from, Math.min(config.maxAppendBytes, Math.max(capacityBytes, 0)));

@@ -1,7 +1,9 @@
 import { assert } from '../base/assert.ts';
 import type { Membership, ReplicaId } from './types.ts';
 
-/** Limit for memberships in the log after the newest one that is known to be committed. A leader proposes one at a time. */
+/**
+ * Limit for memberships in the log after the newest one that is known to be committed. A leader proposes one at a time.
+ */
 const MAX_UNCOMMITTED = 1024;
 
 export interface MembershipAt {
@@ -11,14 +13,18 @@ export interface MembershipAt {
 }
 
 /**
- * Memberships of the group by log index. A membership is in force as soon as its entry is in the log, committed or not (paper
- * section 6). So the newest one in the log is the current one, and a truncation that removes it restores the previous one.
+ * Memberships of the group by log index. A membership is in force as soon as its entry is in the log, committed or not
+ * (paper section 6). So the newest one in the log is the current one, and a truncation that removes it restores the
+ * previous one.
  */
 export class Memberships {
   /** By ascending index. The first is the newest one that is known to be committed. */
   readonly #known: MembershipAt[];
 
-  /** @param base the newest membership that is known to be committed @param rest later ones in the log, by ascending index */
+  /**
+   * @param base the newest membership that is known to be committed
+   * @param rest later ones in the log, by ascending index
+   */
   constructor(base: MembershipAt, rest: readonly MembershipAt[] = []) {
     this.#known = [base];
     for (const { index, membership } of rest) this.append(index, membership);
@@ -34,12 +40,14 @@ export class Memberships {
   }
 
   /**
-   * Whether `id` is a voter in the current membership, or in an earlier one whose replacement is not known to be committed. Thesis 4.2.2:
-   * a leader that proposed its own removal may have the only log that can win, so it may campaign until the change is committed.
+   * Whether `id` is a voter in the current membership, or in an earlier one whose replacement is not known to be
+   * committed. Thesis 4.2.2: a leader that proposed its own removal may have the only log that can win, so it may
+   * campaign until the change is committed.
    */
   mayLead(id: ReplicaId, isSelf: (membership: Membership) => boolean = () => true): boolean {
     return this.#known.some(
-      ({ membership }) => (membership.voters.includes(id) || (membership.outgoing?.includes(id) ?? false)) && isSelf(membership),
+      ({ membership }) =>
+        (membership.voters.includes(id) || (membership.outgoing?.includes(id) ?? false)) && isSelf(membership),
     );
   }
 
@@ -67,7 +75,10 @@ export class Memberships {
     while (this.#known.length > 1 && (this.#known[1] as MembershipAt).index <= commitIndex) this.#known.shift();
   }
 
-  /** A snapshot replaced the log. Without a membership in it the committed one stays. Later ones are dropped with the log. */
+  /**
+   * A snapshot replaced the log. Without a membership in it the committed one stays. Later ones are dropped with the
+   * log.
+   */
   reset(base: MembershipAt = this.#known[0] as MembershipAt): void {
     this.#known.length = 0;
     this.#known.push(base);

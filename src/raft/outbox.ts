@@ -32,7 +32,8 @@ export class Outbox {
 
   take(term: number, votedFor: number, commitIndex: number, role: Role, leader: number): Effects {
     const hardState = term !== this.#term || votedFor !== this.#votedFor ? { term, votedFor } : null;
-    const roleChange = role !== this.#role || term !== this.#roleTerm || leader !== this.#leader ? { role, term, leader } : null;
+    const roleChange =
+      role !== this.#role || term !== this.#roleTerm || leader !== this.#leader ? { role, term, leader } : null;
     const effects: Effects = {
       hardState,
       store: this.store.length > 0 ? this.store : NO_STORE,

@@ -25,7 +25,10 @@ export class Progress {
   /** snapshot: index of the requested snapshot, and time of the request. */
   snapshotIndex = 0;
   snapshotSentMs = 0;
-  /** Time of the last progress of matchIndex, or of the last probe or nudge. A heartbeat interval without progress means a lost message. */
+  /**
+   * Time of the last progress of matchIndex, or of the last probe or nudge. A heartbeat interval without progress means
+   * a lost message.
+   */
   progressMs: number;
   nudgeDue: boolean = false;
 
@@ -94,7 +97,10 @@ export class Progress {
     return true;
   }
 
-  /** The follower lost entries that it had acknowledged. Entries that were committed with its acknowledgement stay committed. */
+  /**
+   * The follower lost entries that it had acknowledged. Entries that were committed with its acknowledgement stay
+   * committed.
+   */
   lost(): void {
     this.matchIndex = 0;
   }

@@ -5,8 +5,8 @@ import type { Membership, ReplicaId } from './types.ts';
 export const MAX_REPLICAS = 7;
 
 /**
- * Majorities over one or, during joint consensus, two sets of voters (paper section 6): a joint decision needs a majority
- * of each. reached() runs for every acknowledgement, so it allocates nothing.
+ * Majorities over one or, during joint consensus, two sets of voters (paper section 6): a joint decision needs a
+ * majority of each. reached() runs for every acknowledgement, so it allocates nothing.
  */
 export class Quorum {
   readonly #sets: readonly (readonly ReplicaId[])[];

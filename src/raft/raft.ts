@@ -27,7 +27,8 @@ import type {
 /**
  * # Raft, without a clock, a disk or a network
  *
- * One `Raft` is one replica's consensus state. The driver reports events to it and carries out the effects that it returns.
+ * One `Raft` is one replica's consensus state. The driver reports events to it and carries out the effects that it
+ * returns.
  * It knows write groups (`GroupMeta`), not bytes. One driver calls it from one event loop; calls must not be nested.
  *
  * Sources: "paper" is Ongaro and Ousterhout, In Search of an Understandable Consensus Algorithm (extended version);
@@ -35,29 +36,38 @@ import type {
  *
  * ## The driver's duties
  *
- *  1. Start: recover the log (everything in `log` is on stable storage), the hard state and an index that is known to be
- *     committed (that of the restored state). Construct, then `tick` before anything else.
- *  2. Call `tick` first in every turn, with a monotonic clock, and when `dueMs` has come, which any call may change. After a pause of
- *     the process, `tick` comes before the queued messages: then a paused leader steps down before it counts old responses. A turn
- *     that only proposes, transfers or steps down may begin with `setTime` instead.
- *  3. After each turn's events call `takeEffects` once, and carry out the effects in the order of the loop below. `roleChange` comes
- *     before `messages` and `commitIndex`: a replaced leader must fail its pending proposals before it applies another leader's entries.
- *  4. `hardState` must be durable before any message of the same or a later `takeEffects` is sent. Writes to the log and to the
- *     hard state need not wait for each other, but call `stored` only once the hard state is durable: a group of one then commits.
- *  5. `store`: truncate, then append, through one queue that keeps the order on disk. When a write is durable, call `stored`
- *     with its last index and the term of that entry. Never report a write that a later truncation overlaps, even when the
- *     same index and term was written again since: report only the last write.
- *  6. The leader's own groups: create one at `log.lastIndex + 1` in the current term, call `propose`, and write it as in 5.
+ *  1. Start: recover the log (everything in `log` is on stable storage), the hard state and an index that is known to
+ *     be committed (that of the restored state). Construct, then `tick` before anything else.
+ *  2. Call `tick` first in every turn, with a monotonic clock, and when `dueMs` has come, which any call may change.
+ *     After a pause of the process, `tick` comes before the queued messages: then a paused leader steps down before it
+ *     counts old responses. A turn that only proposes, transfers or steps down may begin with `setTime` instead.
+ *  3. After each turn's events call `takeEffects` once, and carry out the effects in the order of the loop below.
+ *     `roleChange` comes before `messages` and `commitIndex`: a replaced leader must fail its pending proposals before
+ *     it applies another leader's entries.
+ *  4. `hardState` must be durable before any message of the same or a later `takeEffects` is sent. Writes to the log
+ *     and to the hard state need not wait for each other, but call `stored` only once the hard state is durable: a
+ *     group of one then commits.
+ *  5. `store`: truncate, then append, through one queue that keeps the order on disk. When a write is durable, call
+ *     `stored` with its last index and the term of that entry. Never report a write that a later truncation overlaps,
+ *     even when the same index and term was written again since: report only the last write.
+ *  6. The leader's own groups: create one at `log.lastIndex + 1` in the current term, call `propose`, and write it as
+ *     in 5.
  *     The messages of the next `takeEffects` name its range, so the same memory is written to disk and sent to peers in parallel.
- *  7. `roleChange` to leader: append a no-op group at once. Until it commits, no entry of older terms commits and no read is served.
- *  8. `messages` are sent in order per peer; they may be lost, delayed or duplicated. An appendRequest names a range of whole
- *     groups: the sender adds their bytes, and the receiver decodes `groups` from them. Drop a message whose checksum is wrong.
- *  9. `commitIndex`: apply in order up to it. It may be ahead of this replica's disk. If that takes several turns, call `setApplyBacklog`.
- * 10. `install`: fetch the state at that index, make it durable in place of the log, restore it, then call `installed`. On failure
- *     call `installFailed`. At the leader a snapshotRequest starts the transfer; ignore one that repeats a transfer in progress.
- * 11. Call `peerReset` when the connection to a peer broke or cannot send: the leader then treats messages in flight as lost.
- * 12. Call `stepDown` when the disk failed, and never report unwritten data as stored. (A leader whose disk only stalls for an
- *     election timeout steps down by itself, and does not campaign before its disk has caught up. The only voter stays.)
+ *  7. `roleChange` to leader: append a no-op group at once. Until it commits, no entry of older terms commits and no
+ *     read is served.
+ *  8. `messages` are sent in order per peer; they may be lost, delayed or duplicated. An appendRequest names a range of
+ *     whole groups: the sender adds their bytes, and the receiver decodes `groups` from them. Drop a message whose
+ *     checksum is wrong.
+ *  9. `commitIndex`: apply in order up to it. It may be ahead of this replica's disk. If that takes several turns, call
+ *     `setApplyBacklog`.
+ * 10. `install`: fetch the state at that index, make it durable in place of the log, restore it, then call `installed`.
+ *     On failure call `installFailed`. At the leader a snapshotRequest starts the transfer; ignore one that repeats a
+ *     transfer in progress.
+ * 11. Call `peerReset` when the connection to a peer broke or cannot send: the leader then treats messages in flight as
+ *     lost.
+ * 12. Call `stepDown` when the disk failed, and never report unwritten data as stored. (A leader whose disk only stalls
+ *     for an election timeout steps down by itself, and does not campaign before its disk has caught up. The only voter
+ *     stays.)
  *
  * ## The loop
  *
@@ -90,12 +100,19 @@ export class Raft implements RaftCore {
    * @param committedIndex an index that is known to be committed: that of the restored state, at least log.startIndex
    */
   constructor(config: RaftConfig, hardState: HardState, log: GroupIndex, committedIndex: number) {
-    assert(committedIndex >= log.startIndex && committedIndex <= log.lastIndex, `commit index ${committedIndex} is outside the log`);
-    assert(config.electionTimeoutMs > config.heartbeatIntervalMs, 'electionTimeoutMs must be above heartbeatIntervalMs');
+    assert(
+      committedIndex >= log.startIndex && committedIndex <= log.lastIndex,
+      `commit index ${committedIndex} is outside the log`,
+    );
+    assert(
+      config.electionTimeoutMs > config.heartbeatIntervalMs,
+      'electionTimeoutMs must be above heartbeatIntervalMs',
+    );
     const base = { index: config.membershipIndex ?? 0, membership: config.membership };
     const memberships = new Memberships(base, config.laterMemberships);
     memberships.committed(committedIndex);
-    // The log may have a newer term than the hard state. This replica then got entries from that term's leader but never voted in the term.
+    // The log may have a newer term than the hard state. This replica then got entries from that term's leader but
+    // never voted in the term.
     const known = hardState.term >= log.lastTerm ? hardState : { term: log.lastTerm, votedFor: 0 };
     this.#core = {
       config,
@@ -177,7 +194,8 @@ export class Raft implements RaftCore {
 
   setTime(nowMs: number): void {
     const core = this.#core;
-    if (this.#ticked && nowMs < core.nowMs) assert(false, `the monotonic clock went back from ${core.nowMs} to ${nowMs}`);
+    if (this.#ticked && nowMs < core.nowMs)
+      assert(false, `the monotonic clock went back from ${core.nowMs} to ${nowMs}`);
     core.nowMs = nowMs;
   }
 
@@ -208,7 +226,8 @@ export class Raft implements RaftCore {
 
   step(message: Message): void {
     const core = this.#core;
-    // The sender need not be a known member: a replica that is behind may not know yet that its leader or a candidate was added.
+    // The sender need not be a known member: a replica that is behind may not know yet that its leader or a candidate
+    // was added.
     if (message.to !== core.config.id || message.from === core.config.id || !isReplicaId(message.from)) return;
     if (message.term < core.term) {
       this.#answerOlderTerm(message);
@@ -293,7 +312,10 @@ export class Raft implements RaftCore {
   }
 
   trimStart(startIndex: number, startTerm: number, startPosition: number): void {
-    assert(startIndex <= this.#core.commitIndex, `trim at ${startIndex}, beyond the commit index ${this.#core.commitIndex}`);
+    assert(
+      startIndex <= this.#core.commitIndex,
+      `trim at ${startIndex}, beyond the commit index ${this.#core.commitIndex}`,
+    );
     this.#core.log.trimTo(startIndex, startTerm, startPosition);
   }
 
@@ -322,8 +344,9 @@ export class Raft implements RaftCore {
   }
 
   /**
-   * Answers a message of an older term with this replica's term, so that the sender adopts it. Without this answer a replica whose term is
-   * above its leader's would stay cut off: it ignores the leader, and pre-vote and check-quorum keep it from winning an election.
+   * Answers a message of an older term with this replica's term, so that the sender adopts it. Without this answer a
+   * replica whose term is above its leader's would stay cut off: it ignores the leader, and pre-vote and check-quorum
+   * keep it from winning an election.
    */
   #answerOlderTerm(message: Message): void {
     const { outbox, config, term } = this.#core;
@@ -414,7 +437,8 @@ export class Raft implements RaftCore {
         this.#leading?.snapshotResponse(message);
         return;
       case 'timeoutNow':
-        if (this.#core.role === 'follower' && this.#election.mayCampaign && !this.#follower.isInstalling) this.#campaign(true);
+        if (this.#core.role === 'follower' && this.#election.mayCampaign && !this.#follower.isInstalling)
+          this.#campaign(true);
         return;
       default:
         unreachable(message);
@@ -431,7 +455,9 @@ export class Raft implements RaftCore {
   #onPreVoteRequest(message: PreVoteRequest): void {
     const { outbox, config, term } = this.#core;
     const granted =
-      this.#isUnused(message.term) && !this.#election.hasLiveLeader && this.#election.mayGrant(message.lastIndex, message.lastTerm);
+      this.#isUnused(message.term) &&
+      !this.#election.hasLiveLeader &&
+      this.#election.mayGrant(message.lastIndex, message.lastTerm);
     outbox.messages.push({
       type: 'preVoteResponse',
       from: config.id,
@@ -442,8 +468,9 @@ export class Raft implements RaftCore {
   }
 
   /**
-   * Whether this replica neither voted in `term` nor knows a leader of it. This can hold for its current term, which it may have adopted
-   * from a candidate that could not win. Refusing a pre-vote then would make the only possible winner wait for another election timeout.
+   * Whether this replica neither voted in `term` nor knows a leader of it. This can hold for its current term, which it
+   * may have adopted from a candidate that could not win. Refusing a pre-vote then would make the only possible winner
+   * wait for another election timeout.
    */
   #isUnused(term: number): boolean {
     const { votedFor, leader, log, term: own } = this.#core;
@@ -458,7 +485,13 @@ export class Raft implements RaftCore {
       core.votedFor = message.from;
       this.#election.restartTimer();
     }
-    core.outbox.messages.push({ type: 'voteResponse', from: core.config.id, to: message.from, term: core.term, granted });
+    core.outbox.messages.push({
+      type: 'voteResponse',
+      from: core.config.id,
+      to: message.from,
+      term: core.term,
+      granted,
+    });
   }
 
   #onVoteAnswer(message: PreVoteResponse | VoteResponse): void {

@@ -7,10 +7,11 @@ export interface ReadAnswer {
 }
 
 /**
- * Linearizable reads without a log entry (ReadIndex): record the commit index, confirm with a majority that this replica still leads,
- * then answer with that index.
+ * Linearizable reads without a log entry (ReadIndex): record the commit index, confirm with a majority that this
+ * replica still leads, then answer with that index.
  *
- * One round is in progress at a time. It serves the reads that were queued when it began. Later reads wait for the next round.
+ * One round is in progress at a time. It serves the reads that were queued when it began. Later reads wait for the next
+ * round.
  */
 export class ReadQueue {
   #queued: number[] = [];

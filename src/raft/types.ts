@@ -20,11 +20,17 @@ export interface GroupMeta {
   readonly position: number;
   /** Padded size, a multiple of the block size. */
   readonly sizeBytes: number;
-  /** Set when the group is one membership entry, which is always alone in its group. It is in force once it is in the log. */
+  /**
+   * Set when the group is one membership entry, which is always alone in its group. It is in force once it is in the
+   * log.
+   */
   readonly membership?: Membership;
 }
 
-/** Term and vote. They are on stable storage before any message that depends on them is sent (Raft paper, figure 2, "persistent state"). */
+/**
+ * Term and vote. They are on stable storage before any message that depends on them is sent (Raft paper, figure 2,
+ * "persistent state").
+ */
 export interface HardState {
   readonly term: number;
   /** 0 = none. */
@@ -32,8 +38,10 @@ export interface HardState {
 }
 
 /**
- * The voters and learners of a group (paper section 6; thesis 4.2.1 learners, 4.3 joint consensus: `outgoing` is null outside it).
- * A replica that was not added to a group yet has a membership without voters: it accepts a leader's entries and never campaigns.
+ * The voters and learners of a group (paper section 6; thesis 4.2.1 learners, 4.3 joint consensus: `outgoing` is null
+ * outside it).
+ * A replica that was not added to a group yet has a membership without voters: it accepts a leader's entries and never
+ * campaigns.
  */
 export interface Membership {
   readonly voters: readonly ReplicaId[];
@@ -70,7 +78,8 @@ export interface VoteResponse extends MessageBase {
 }
 
 /**
- * AppendEntries. The core names the range to send (`firstIndex`…`lastIndex`, whole groups; empty when lastIndex < firstIndex).
+ * AppendEntries. The core names the range to send (`firstIndex`…`lastIndex`, whole groups; empty when lastIndex <
+ * firstIndex).
  * The sending driver adds the bytes of these groups, and the receiving driver decodes `groups` from them.
  */
 export interface AppendRequest extends MessageBase {
@@ -85,9 +94,15 @@ export interface AppendRequest extends MessageBase {
 }
 export interface AppendResponse extends MessageBase {
   readonly type: 'appendResponse';
-  /** false: prevIndex/prevTerm did not match; `lastIndex`, `hintTerm` say where to try next. A rejection counts as contact. */
+  /**
+   * false: prevIndex/prevTerm did not match; `lastIndex`, `hintTerm` say where to try next. A rejection counts as
+   * contact.
+   */
   readonly success: boolean;
-  /** On success, everything up to this index is stored durably and equals the leader's log (cumulative). On rejection, the hint index. */
+  /**
+   * On success, everything up to this index is stored durably and equals the leader's log (cumulative). On rejection,
+   * the hint index.
+   */
   readonly lastIndex: number;
   readonly hintTerm: number;
   /** The prevIndex that was rejected, to recognise stale rejections. 0 on success. */
@@ -145,14 +160,21 @@ export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
 export interface Effects {
   /** Must be on stable storage before `messages`, or any later message with this term or vote, is sent. */
   readonly hardState: HardState | null;
-  /** Follower: truncate the log from index truncateFrom on (null: no truncation), then append `groups`. Report with stored(). */
+  /**
+   * Follower: truncate the log from index truncateFrom on (null: no truncation), then append `groups`. Report with
+   * stored().
+   */
   readonly store: readonly StoreEffect[];
   readonly messages: readonly Message[];
   /** The new commit index, up to which entries are applied in order; null when it did not change. */
   readonly commitIndex: number | null;
-  /** ReadIndex answers: state applied up to `index` may serve the reads of `context`; index null = refused (not leader). */
+  /**
+   * ReadIndex answers: state applied up to `index` may serve the reads of `context`; index null = refused (not leader).
+   */
   readonly reads: readonly { readonly context: number; readonly index: number | null }[];
-  /** Set when role, term or leader changed. When this replica becomes leader, the driver appends a no-op group at once. */
+  /**
+   * Set when role, term or leader changed. When this replica becomes leader, the driver appends a no-op group at once.
+   */
   readonly roleChange: { readonly role: Role; readonly term: number; readonly leader: ReplicaId } | null;
   /**
    * Follower: fetch and install the state at `index` from the leader; end with installed() or installFailed().
@@ -176,8 +198,9 @@ export interface RaftConfig {
   /** Later memberships in the log, by ascending index, committed or not. */
   readonly laterMemberships?: readonly { readonly index: number; readonly membership: Membership }[];
   /**
-   * Whether this replica's id in `membership` means this replica, and not an earlier one with the same id. While a replica that took over
-   * an id catches up, it reads old memberships in which that id votes. They don't allow it to campaign. Default: always true.
+   * Whether this replica's id in `membership` means this replica, and not an earlier one with the same id. While a
+   * replica that took over an id catches up, it reads old memberships in which that id votes. They don't allow it to
+   * campaign. Default: always true.
    */
   readonly isSelf?: (membership: Membership) => boolean;
   /** Election timeout, ms: each election draws from [electionTimeoutMs, 2 * electionTimeoutMs). */
@@ -210,7 +233,10 @@ export interface PeerStatus {
   readonly lastContactMs: number;
 }
 
-/** The port between the core and its driver. Implemented by `Raft` (src/raft/raft.ts), whose package comment shows the loop. */
+/**
+ * The port between the core and its driver. Implemented by `Raft` (src/raft/raft.ts), whose package comment shows the
+ * loop.
+ */
 export interface RaftCore {
   readonly role: Role;
   readonly term: number;
@@ -227,14 +253,20 @@ export interface RaftCore {
   readonly isSingleVoter: boolean;
   /** Whether the newest membership in the log has this replica as a voter (see RaftConfig.isSelf). */
   readonly isVoter: boolean;
-  /** True for the leader, and for a follower that has committed up to the commit index in the latest append of this term's leader. */
+  /**
+   * True for the leader, and for a follower that has committed up to the commit index in the latest append of this
+   * term's leader.
+   */
   readonly holdsCommitted: boolean;
   /** The commit index, if it covers all that was acknowledged before the leader's latest append; otherwise null. */
   readonly confirmedIndex: number | null;
   /** The newest membership in the log, and the index of its entry. */
   readonly membership: Membership;
   readonly membershipIndex: number;
-  /** Leader: a membership change may be proposed, because the current membership and an entry of this term are committed. */
+  /**
+   * Leader: a membership change may be proposed, because the current membership and an entry of this term are
+   * committed.
+   */
   readonly mayChangeMembership: boolean;
   /** Elections that this replica started since its construction, without pre-votes. */
   readonly elections: number;
@@ -244,17 +276,24 @@ export interface RaftCore {
   readonly transferTarget: ReplicaId;
   /** Monotonic time before which tick() has no effect. Valid after the first tick, until the next call. */
   readonly dueMs: number;
-  /** Sets the current monotonic time and does what is due. Must be the first call of a turn, because all other calls use this time. */
+  /**
+   * Sets the current monotonic time and does what is due. Must be the first call of a turn, because all other calls use
+   * this time.
+   */
   tick(nowMs: number): void;
   /** Sets the time without doing what is due, so the role stays. Not enough before step() or stored(). */
   setTime(nowMs: number): void;
   step(message: Message): void;
   /**
-   * Leader: adds `group`, which starts at lastIndex + 1 and has the current term. Checks no limits: ask canPropose() before.
+   * Leader: adds `group`, which starts at lastIndex + 1 and has the current term. Checks no limits: ask canPropose()
+   * before.
    * @returns false when this replica is not the leader
    */
   propose(group: GroupMeta): boolean;
-  /** True for a leader without a transfer in progress, within maxUncommittedBytes. The first group of a term is always allowed. */
+  /**
+   * True for a leader without a transfer in progress, within maxUncommittedBytes. The first group of a term is always
+   * allowed.
+   */
   canPropose(sizeBytes: number): boolean;
   /** This replica's log is on stable storage up to `lastIndex`. `term` is the term of that entry. */
   stored(lastIndex: number, term: number): void;
@@ -262,32 +301,53 @@ export interface RaftCore {
   readIndex(context: number): void;
   /** @returns false when this replica is not the leader, `to` is not another voter, or a transfer is in progress */
   transferLeadership(to: ReplicaId): boolean;
-  /** The connection to `id` was reset. A follower suspects that its leader died; a leader treats messages in flight as lost. */
+  /**
+   * The connection to `id` was reset. A follower suspects that its leader died; a leader treats messages in flight as
+   * lost.
+   */
   peerReset(id: ReplicaId): void;
-  /** Call it after the first tick. A new group has no leader to wait for, so it elects one as quickly as after a reset. */
+  /**
+   * Call it after the first tick. A new group has no leader to wait for, so it elects one as quickly as after a reset.
+   */
   hastenFirstElection(): void;
-  /** For a failed disk or a drain: hands leadership to the voter with the longest matching log. No campaign until allowCampaign(). */
+  /**
+   * For a failed disk or a drain: hands leadership to the voter with the longest matching log. No campaign until
+   * allowCampaign().
+   */
   stepDown(): void;
   allowCampaign(): void;
-  /** Whether committed entries wait to be applied. If that lasts for a heartbeat interval, the other voters get to campaign first. */
+  /**
+   * Whether committed entries wait to be applied. If that lasts for a heartbeat interval, the other voters get to
+   * campaign first.
+   */
   setApplyBacklog(hasBacklog: boolean): void;
   /**
-   * Another replica reported a leader in the higher `term`: a leader steps down and adopts the term, so that the next leader's term is
-   * above it. Other roles ignore it.
+   * Another replica reported a leader in the higher `term`: a leader steps down and adopts the term, so that the next
+   * leader's term is above it. Other roles ignore it.
    */
   heardTerm(term: number): void;
   /**
-   * Grants no vote to a candidate whose log ends before `index`, and does not campaign with such a log. The driver persists the floor.
-   * @param term term of the entry at `index`; logs are compared by term first (paper section 5.4.1). 0 = unknown: only the index counts
+   * Grants no vote to a candidate whose log ends before `index`, and does not campaign with such a log. The driver
+   * persists the floor.
+   * @param term term of the entry at `index`; logs are compared by term first (paper section 5.4.1). 0 = unknown: only
+   * the index counts
    */
   setVoteFloor(index: number | null, term?: number): void;
   /**
    * The snapshot of an install effect is durable: the log starts after `index`, and the next group lies at `position`.
    * @param membership the newest membership up to `index`, from the snapshot; default: keep the newest committed one
    */
-  installed(index: number, term: number, position: number, membership?: { readonly index: number; readonly membership: Membership }): void;
+  installed(
+    index: number,
+    term: number,
+    position: number,
+    membership?: { readonly index: number; readonly membership: Membership },
+  ): void;
   installFailed(index: number): void;
-  /** Retention removed the head of the log: the first retained entry is startIndex + 1, at startPosition. startIndex <= commitIndex. */
+  /**
+   * Retention removed the head of the log: the first retained entry is startIndex + 1, at startPosition. startIndex <=
+   * commitIndex.
+   */
   trimStart(startIndex: number, startTerm: number, startPosition: number): void;
   /** Returns the effects that accumulated since the last call. */
   takeEffects(): Effects;

@@ -17,13 +17,15 @@ export interface DirectoryMarks {
   /** The log was durable up to this position. */
   readonly durablePosition: number;
   /**
-   * The replica has applied the entry at this position, so its group is committed. The commit index is stored nowhere, but applying a
-   * message adds an item to the index of ids, which is written twice a second and at a stop.
+   * The replica has applied the entry at this position, so its group is committed. The commit index is stored nowhere,
+   * but applying a message adds an item to the index of ids, which is written twice a second and at a stop.
    */
   readonly appliedPosition: number;
   /** The newest groups, which the segments may lack. */
   readonly copies: readonly Copy[];
-  /** The newest record of a write is damaged or missing. Then `copies` may be incomplete, or from before a truncation. */
+  /**
+   * The newest record of a write is damaged or missing. Then `copies` may be incomplete, or from before a truncation.
+   */
   readonly isEndUnknown: boolean;
 }
 
@@ -42,7 +44,10 @@ export async function readMarks(disk: Disk, directory: string): Promise<Director
   let appliedPosition = 0;
   for (const name of await disk.list(`${directory}/index`)) {
     if (segmentBase(name) === null) continue;
-    appliedPosition = Math.max(appliedPosition, await newestIndexed((at, size) => readPart(disk, `${directory}/index/${name}`, at, size)));
+    appliedPosition = Math.max(
+      appliedPosition,
+      await newestIndexed((at, size) => readPart(disk, `${directory}/index/${name}`, at, size)),
+    );
   }
   const durablePosition = Math.max(hardState?.durableEndPosition ?? 0, end?.endPosition ?? 0);
   return { meta, durablePosition, appliedPosition, copies, isEndUnknown: isRecorded && end === null };
@@ -54,7 +59,10 @@ async function readRecords(disk: Disk, directory: string): Promise<Recorded> {
   return last.end !== null ? last : readRing(await readPart(disk, `${directory}/${RING_NAME}`, 0, RING_BYTES));
 }
 
-/** Whether the replica is the only voter of its group. Then all entries in its log are committed, or will be at its next start. */
+/**
+ * Whether the replica is the only voter of its group. Then all entries in its log are committed, or will be at its next
+ * start.
+ */
 export function votesAlone({ others, formedWith }: Meta): boolean {
   return others === undefined ? Object.keys(formedWith ?? {}).length === 1 : others.length === 0;
 }
@@ -73,12 +81,16 @@ export async function readPart(disk: Disk, path: string, position: number, sizeB
   return bytes;
 }
 
-/** @returns null if the file is missing or damaged. Other failures, such as a missing permission, must not pass for damage */
+/**
+ * @returns null if the file is missing or damaged. Other failures, such as a missing permission, must not pass for
+ * damage
+ */
 async function unlessDamaged<T>(read: () => Promise<T>): Promise<T | null> {
   try {
     return await read();
   } catch (error) {
-    if (error instanceof LogRefused || (error instanceof DiskError && ['ENOENT', 'EIO'].includes(error.code))) return null;
+    if (error instanceof LogRefused || (error instanceof DiskError && ['ENOENT', 'EIO'].includes(error.code)))
+      return null;
     throw error;
   }
 }

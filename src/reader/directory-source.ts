@@ -18,7 +18,15 @@ import type { Copy } from '../log/recovery/write-record.ts';
 import { baseOf, COMPRESSED, segmentFilesIn } from '../log/segments/segment.ts';
 import { readSegmentBytes } from '../log/segments/segment-size.ts';
 import { type DirectoryMarks, readMarks, readPart, votesAlone } from './directory-marks.ts';
-import { Faults, type LogSource, type SegmentFile, type Snapshot, type SnapshotName, SourceError, type SourceGroup } from './source.ts';
+import {
+  Faults,
+  type LogSource,
+  type SegmentFile,
+  type Snapshot,
+  type SnapshotName,
+  SourceError,
+  type SourceGroup,
+} from './source.ts';
 
 /** Holds the largest group twice, so that little is read again for a group that crosses the end of a read. */
 const READ_BYTES = 2 * LARGEST_GROUP_BYTES;
@@ -32,7 +40,10 @@ interface Files {
   readonly snapshots: readonly SnapshotName[];
 }
 
-/** The data directory of a stopped replica. Files are only opened for reading: unlike a replica's recovery, it repairs nothing. */
+/**
+ * The data directory of a stopped replica. Files are only opened for reading: unlike a replica's recovery, it repairs
+ * nothing.
+ */
 export class DirectorySource implements LogSource {
   readonly name: string;
   readonly brokerName: string;
@@ -54,13 +65,17 @@ export class DirectorySource implements LogSource {
     this.snapshots = files.snapshots;
     this.#paths = files.paths;
     this.#copies = marks.copies;
-    if (marks.isEndUnknown) this.faults.add(`${directory}/raft: the record of the newest write is damaged, so the log may lack its end`);
+    if (marks.isEndUnknown)
+      this.faults.add(`${directory}/raft: the record of the newest write is damaged, so the log may lack its end`);
     this.startPosition = (files.paths.keys().next().value ?? 0) + BLOCK_BYTES;
     // A snapshot at a segment's head lies behind the unused end of the segment before, where no group ends.
     const saved = files.snapshots.at(-1)?.position ?? 0;
     const applied = Math.max(marks.appliedPosition, saved);
     this.committedPosition = marks.meta !== null && votesAlone(marks.meta) ? Number.POSITIVE_INFINITY : applied;
-    this.endPosition = Math.max(...[marks.durablePosition, marks.appliedPosition, saved].filter((end) => !this.#isHead(end)), 0);
+    this.endPosition = Math.max(
+      ...[marks.durablePosition, marks.appliedPosition, saved].filter((end) => !this.#isHead(end)),
+      0,
+    );
   }
 
   /**
@@ -71,11 +86,15 @@ export class DirectorySource implements LogSource {
     const files = segmentFilesIn(await disk.list(`${directory}/commitlog`));
     const paths = new Map([...files].map(([base, file]) => [base, `${directory}/commitlog/${file}`]));
     if (paths.size === 0)
-      throw new SourceError(`${directory} is not the data directory of a replica: it has no segments in ${directory}/commitlog`);
+      throw new SourceError(
+        `${directory} is not the data directory of a replica: it has no segments in ${directory}/commitlog`,
+      );
     const marks = await readMarks(disk, directory);
     const name = marks.meta?.brokerName ?? brokerName;
     if (name === undefined)
-      throw new SourceError(`${directory}/meta.json is missing or damaged; name the replica's broker group with --broker-group`);
+      throw new SourceError(
+        `${directory}/meta.json is missing or damaged; name the replica's broker group with --broker-group`,
+      );
     if (brokerName !== undefined && brokerName !== name)
       throw new SourceError(`${directory} belongs to broker group ${name}, not to ${brokerName}`);
     const names = await disk.list(`${directory}/snapshot`);
@@ -127,7 +146,10 @@ export class DirectorySource implements LogSource {
     return bytes;
   }
 
-  /** Tries every block that no intact header covers. A group names its own position, so old groups in a reused file do not count. */
+  /**
+   * Tries every block that no intact header covers. A group names its own position, so old groups in a reused file do
+   * not count.
+   */
   async *#scan(base: number, from: number, to: number, buffer: Uint8Array): AsyncGenerator<SourceGroup> {
     const path = this.#path(base);
     const file = await this.#disk.open(path, { access: 'read' });
@@ -143,7 +165,8 @@ export class DirectorySource implements LogSource {
         while (position < end && position - start < buffer.length) {
           const rest = buffer.subarray(position - start);
           const header = readGroupHeader(rest);
-          if (header === 'version') throw ofOtherRelease(`${path}: the format of the write group at byte ${position - base}`);
+          if (header === 'version')
+            throw ofOtherRelease(`${path}: the format of the write group at byte ${position - base}`);
           if (typeof header === 'string' || header.position !== position) {
             position += BLOCK_BYTES;
             continue;
@@ -178,7 +201,9 @@ export class DirectorySource implements LogSource {
   }
 }
 
-/** The copies that only fill gaps. Where a segment has other bytes, the log may have been truncated and written again. */
+/**
+ * The copies that only fill gaps. Where a segment has other bytes, the log may have been truncated and written again.
+ */
 async function uncontradicted(disk: Disk, { paths, segmentBytes }: Files, copies: readonly Copy[]): Promise<Copy[]> {
   const kept: Copy[] = [];
   for (const copy of copies) {
@@ -192,7 +217,13 @@ async function uncontradicted(disk: Disk, { paths, segmentBytes }: Files, copies
 }
 
 /** Bytes that are missing or cannot be read are zeros. */
-async function readSegment(disk: Disk, path: string, base: number, position: number, sizeBytes: number): Promise<Uint8Array> {
+async function readSegment(
+  disk: Disk,
+  path: string,
+  base: number,
+  position: number,
+  sizeBytes: number,
+): Promise<Uint8Array> {
   const bytes = new Uint8Array(sizeBytes);
   const reader = await openSegment(disk, path, base);
   await readAround(reader, bytes, position - base).finally(() => reader.close());

@@ -71,7 +71,8 @@ export async function inspect(source: LogSource, hooks: ReplayHooks = {}): Promi
     }
     const { header } = step.group;
     const base = baseOf(header.position, source.segmentBytes);
-    if (segments.at(-1)?.base !== base) segments.push({ base, ...emptyStretch(header), ...(await source.segmentFile?.(base)) });
+    if (segments.at(-1)?.base !== base)
+      segments.push({ base, ...emptyStretch(header), ...(await source.segmentFile?.(base)) });
     if (terms.at(-1)?.term !== header.term) terms.push({ term: header.term, ...emptyStretch(header) });
     if (terms.length > MAX_LISTED) terms.shift();
     for (const stretch of [segments.at(-1), terms.at(-1)]) extend(stretch as Stretch, header);
@@ -84,10 +85,26 @@ export async function inspect(source: LogSource, hooks: ReplayHooks = {}): Promi
   for (const name of unchecked.values()) await source.loadSnapshot(name);
   const { name, brokerName, segmentBytes } = source;
   const [state, faults] = [summaryOf(replay.state), source.faults.list()];
-  return { source: name, brokerName, segmentBytes, segments, terms, uncertainEntries, state, comparedSnapshots, gaps, faults };
+  return {
+    source: name,
+    brokerName,
+    segmentBytes,
+    segments,
+    terms,
+    uncertainEntries,
+    state,
+    comparedSnapshots,
+    gaps,
+    faults,
+  };
 }
 
-async function agrees(source: LogSource, name: SnapshotName, state: BrokerStateMachine, checksum: number): Promise<boolean> {
+async function agrees(
+  source: LogSource,
+  name: SnapshotName,
+  state: BrokerStateMachine,
+  checksum: number,
+): Promise<boolean> {
   const meta = (await source.loadSnapshot(name))?.meta;
   if (meta === undefined) return false;
   if (meta.stateDigest === state.digest() && meta.previousChecksum === checksum) return true;
@@ -118,7 +135,9 @@ function summaryOf(state: BrokerStateMachine): LogReport['state'] {
     .map(({ name, incarnation, queues }) => ({
       topic: name,
       incarnation,
-      queues: queues.map(rangeOf).map((range) => ({ ...range, minOffset: range.minOffset + shift, maxOffset: range.maxOffset + shift })),
+      queues: queues
+        .map(rangeOf)
+        .map((range) => ({ ...range, minOffset: range.minOffset + shift, maxOffset: range.maxOffset + shift })),
       ...(shift > 0 && { shift }),
     }));
   return {

@@ -1,9 +1,10 @@
 /**
  * Reads a log outside of a broker, for inspection, salvage, export and replay.
  *
- * The log has no offsets and no topic names. It also has batches that were repeated, refused, rolled back or copied. Only the state machine
- * knows which messages consumers got, so every reader runs it: LogReplay restores a snapshot, applies the write groups of a LogSource, and
- * reports the units that each group appended to queues. After a gap the state is unknown until the next intact snapshot.
+ * The log has no offsets and no topic names. It also has batches that were repeated, refused, rolled back or copied.
+ * Only the state machine knows which messages consumers got, so every reader runs it: LogReplay restores a snapshot,
+ * applies the write groups of a LogSource, and reports the units that each group appended to queues. After a gap the
+ * state is unknown until the next intact snapshot.
  *
  *   source.ts, directory-source.ts, archive-source.ts   snapshots and verified write groups
  *   log-replay.ts, offline-state.ts                     groups → units
@@ -37,7 +38,10 @@ export type Step =
 export interface ReplayRange {
   /** Default: the start of the source. */
   readonly from?: SnapshotName | null;
-  /** The replay ends with this entry, or before the first group that begins at `toPosition` or has a later time than `untilMs`. */
+  /**
+   * The replay ends with this entry, or before the first group that begins at `toPosition` or has a later time than
+   * `untilMs`.
+   */
   readonly lastIndex?: number;
   readonly toPosition?: number;
   readonly untilMs?: number;
@@ -137,7 +141,8 @@ export class LogReplay {
 
   #apply({ header, bytes }: SourceGroup, lastIndex: number): Unit[] {
     this.#units = [];
-    if (header.position % this.#source.segmentBytes === BLOCK_BYTES) this.state.onSegmentStart(header.position - BLOCK_BYTES);
+    if (header.position % this.#source.segmentBytes === BLOCK_BYTES)
+      this.state.onSegmentStart(header.position - BLOCK_BYTES);
     forEachEntry(bytes, this.#entry, (entry) => {
       if (entry.index > lastIndex) return;
       this.state.apply(entry as AppliedEntry);
@@ -152,18 +157,24 @@ export class LogReplay {
     const { index, position } = this.#reached;
     // A snapshot of the last entry may lie at the next segment's head, behind unused space.
     const reached = Math.max(position, this.#snapshots.get(index)?.position ?? 0);
-    const next = this.#source.snapshots.find((name) => name.index > index && name.position > position && name.position <= toPosition);
+    const next = this.#source.snapshots.find(
+      (name) => name.index > index && name.position > position && name.position <= toPosition,
+    );
     const end = Math.max(next?.position ?? 0, Math.min(this.#source.endPosition, toPosition));
     return reached < end || lastIndex < Infinity ? Math.max(end, position) : null;
   }
 
   #gap(toPosition: number, beforeMs: number | null): Step {
-    return { kind: 'gap', gap: { fromPosition: this.#reached.position, toPosition, afterMs: this.#reached.logTimeMs, beforeMs } };
+    return {
+      kind: 'gap',
+      gap: { fromPosition: this.#reached.position, toPosition, afterMs: this.#reached.logTimeMs, beforeMs },
+    };
   }
 }
 
 export function describeGap({ fromPosition, toPosition, afterMs, beforeMs }: Gap): string {
-  const time = (word: string, ms: number | null): string => (ms === null ? '' : `, ${word} ${new Date(ms).toISOString()}`);
+  const time = (word: string, ms: number | null): string =>
+    ms === null ? '' : `, ${word} ${new Date(ms).toISOString()}`;
   const end = toPosition > fromPosition ? `to ${toPosition}` : 'on';
   const lacksSnapshot = fromPosition === toPosition && beforeMs !== null;
   const what = lacksSnapshot
@@ -182,7 +193,8 @@ export class GapError extends SourceError {
 /** The newest intact snapshot within the source that includes no entry after `lastIndex`; null: there is none. */
 export async function newestSnapshot(source: LogSource, lastIndex = Infinity): Promise<SnapshotName | null> {
   for (const name of source.snapshots.toReversed()) {
-    if (name.index <= lastIndex && name.position >= source.startPosition && (await source.loadSnapshot(name)) !== null) return name;
+    if (name.index <= lastIndex && name.position >= source.startPosition && (await source.loadSnapshot(name)) !== null)
+      return name;
   }
   return null;
 }

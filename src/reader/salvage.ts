@@ -24,9 +24,9 @@ const MAX_GAPS = 100;
 type Found = Omit<FoundBatch, 'cursor'>;
 
 /**
- * Reads all messages that are left in a log, damaged or not. Where the state is known and the log is committed, they are exactly those that
- * consumers saw, and the delayed ones that still wait. All others are marked as uncertain. Half messages count only with a commit. Retries
- * are left out: their messages are in their first queue, too.
+ * Reads all messages that are left in a log, damaged or not. Where the state is known and the log is committed, they
+ * are exactly those that consumers saw, and the delayed ones that still wait. All others are marked as uncertain. Half
+ * messages count only with a commit. Retries are left out: their messages are in their first queue, too.
  */
 export class Salvage {
   /** The first gaps, and the number of all. */
@@ -71,7 +71,9 @@ export class Salvage {
       const { group, units } = step;
       if (units !== null) this.#ahead = undefined;
       let at = 0;
-      for await (const found of units === null ? this.#withoutState(group, replay.state) : this.#placed(group, units, replay.state))
+      for await (const found of units === null
+        ? this.#withoutState(group, replay.state)
+        : this.#placed(group, units, replay.state))
         yield { ...found, shift, cursor: [1, group.header.position, at++] };
     }
   }
@@ -92,7 +94,10 @@ export class Salvage {
     }
   }
 
-  /** Without the state, a batch may be a repetition or have been refused or dropped, and a delivery may have been rejected. */
+  /**
+   * Without the state, a batch may be a repetition or have been refused or dropped, and a delivery may have been
+   * rejected.
+   */
   async *#withoutState(group: SourceGroup, before: BrokerStateMachine): AsyncGenerator<Found> {
     if (this.#ahead === undefined) this.#ahead = await stateAfter(this.#source, group.header.lastIndex);
     const nameOf = (topicId: number): string =>
@@ -105,15 +110,28 @@ export class Salvage {
       const { body, topicId, queueId, logTimeMs } = entry;
       const flag = batchFlags(body, 0) & DEFERRED_FLAGS;
       if (flag === BatchFlag.half) continue;
-      const batch = new ReceivedBatch(body, { topic: nameOf(topicId), brokerName: this.#source.brokerName, queueId }, 0, logTimeMs);
+      const batch = new ReceivedBatch(
+        body,
+        { topic: nameOf(topicId), brokerName: this.#source.brokerName, queueId },
+        0,
+        logTimeMs,
+      );
       const delay = batchDelay(body, 0);
-      const dueMs = flag === BatchFlag.delayLevel ? logTimeMs + before.timers.levels.delayMs(delay) : dueOf(flag, delay, logTimeMs);
+      const dueMs =
+        flag === BatchFlag.delayLevel ? logTimeMs + before.timers.levels.delayMs(delay) : dueOf(flag, delay, logTimeMs);
       yield { batch, isUncertain: true, ...(flag === 0 ? {} : { waiting: { dueMs, cancelled: [] } }) };
     }
   }
 
-  /** The references of an entry deliver messages, or keep them over a trim: then the log may have no other trace of them. */
-  async *#delivered(entry: AppliedEntry, nameOf: (topicId: number) => string, before: BrokerStateMachine): AsyncGenerator<Found> {
+  /**
+   * The references of an entry deliver messages, or keep them over a trim: then the log may have no other trace of
+   * them.
+   */
+  async *#delivered(
+    entry: AppliedEntry,
+    nameOf: (topicId: number) => string,
+    before: BrokerStateMachine,
+  ): AsyncGenerator<Found> {
     const delivery = new DeliveryEntry(entry.body, entry.position);
     const command = decodeCommand(delivery.command, before.newestFeatureLevel);
     // Copied half messages have no outcome, and the last state has the units of retained ones.
@@ -125,9 +143,12 @@ export class Salvage {
     for (const [at, reference] of delivery.references.entries()) {
       const { topicId, queueId } = command.type === 'keep' ? command : reference;
       const place = { topic: nameOf(topicId), queueId, baseOffset: 0, timeMs: entry.logTimeMs };
-      const batch = this.#isWanted({ name: place.topic }) ? await this.batches.ofReference(reference, place, before) : null;
+      const batch = this.#isWanted({ name: place.topic })
+        ? await this.batches.ofReference(reference, place, before)
+        : null;
       const dueMs = duesMs[at];
-      if (batch !== null) yield { batch, isUncertain: true, ...(dueMs === undefined ? {} : { waiting: { dueMs, cancelled: [] } }) };
+      if (batch !== null)
+        yield { batch, isUncertain: true, ...(dueMs === undefined ? {} : { waiting: { dueMs, cancelled: [] } }) };
     }
   }
 }

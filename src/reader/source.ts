@@ -22,8 +22,9 @@ export interface SegmentFile {
 }
 
 /**
- * The log of one broker group outside of a running replica: a data directory, or a history in an archive. A source leaves out what is
- * damaged or missing. It does not check that a group continues the one before: LogReplay does, and reports the gaps.
+ * The log of one broker group outside of a running replica: a data directory, or a history in an archive. A source
+ * leaves out what is damaged or missing. It does not check that a group continues the one before: LogReplay does, and
+ * reports the gaps.
  */
 export interface LogSource {
   /** Names the source in messages. */
@@ -36,7 +37,9 @@ export interface LogSource {
   readonly endPosition: number;
   /** Groups that begin before this position are committed. Later ones may be. */
   readonly committedPosition: number;
-  /** Only of an archive: the log times of its start and its end. Its group may have stored more before and after them. */
+  /**
+   * Only of an archive: the log times of its start and its end. Its group may have stored more before and after them.
+   */
   readonly covers?: { readonly fromMs: number; readonly untilMs: number };
   /** Ascending. */
   readonly snapshots: readonly SnapshotName[];
@@ -48,7 +51,10 @@ export interface LogSource {
   segmentFile?(base: number): Promise<SegmentFile>;
   /** The intact groups that begin in [fromPosition, toPosition), in order, each once. */
   groups(fromPosition: number, toPosition: number): AsyncIterable<SourceGroup>;
-  /** Bytes within one group, which the caller must verify. They may be kept. @returns null if the source does not have them */
+  /**
+   * Bytes within one group, which the caller must verify. They may be kept.
+   * @returns null if the source does not have them
+   */
   read(position: number, sizeBytes: number): Promise<Uint8Array | null>;
 }
 

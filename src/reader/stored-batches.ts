@@ -1,6 +1,11 @@
 import { readU16, readU32 } from '../base/bytes.ts';
 import { isIntactBatchEntry } from '../broker/pull/intact-entries.ts';
-import { type DeliveryReference, decodeReference, REFERENCE_BYTES, WHOLE_BATCH } from '../broker/references/state/delivery.ts';
+import {
+  type DeliveryReference,
+  decodeReference,
+  REFERENCE_BYTES,
+  WHOLE_BATCH,
+} from '../broker/references/state/delivery.ts';
 import type { Gaps } from '../broker/retention/gaps/state/gaps.ts';
 import type { BrokerStateMachine } from '../broker/state/state-machine.ts';
 import { ReceivedBatch } from '../client/message.ts';
@@ -54,7 +59,12 @@ export class StoredBatches {
     const reference = referenceOf(unit, group);
     if (reference !== null) return this.ofReference(reference, unit, state);
     const { topic, queueId, baseOffset, timeMs } = unit;
-    return new ReceivedBatch(batchOf(unit, group).bytes, { topic, brokerName: this.#source.brokerName, queueId }, baseOffset, timeMs);
+    return new ReceivedBatch(
+      batchOf(unit, group).bytes,
+      { topic, brokerName: this.#source.brokerName, queueId },
+      baseOffset,
+      timeMs,
+    );
   }
 
   /** @returns null if the bytes are gone */
@@ -67,11 +77,21 @@ export class StoredBatches {
     if (stored === null) return null;
     const { messageIndex, attempts, originTopicId, originQueueId, originOffset, count } = reference;
     const originTopic = state.topics.withId(originTopicId)?.name ?? '';
-    const part = messageIndex === WHOLE_BATCH ? null : { messageIndex, attempts, originTopic, originQueueId, originOffset, count };
-    return new ReceivedBatch(stored.bytes, { topic, brokerName: this.#source.brokerName, queueId }, baseOffset, timeMs, part);
+    const part =
+      messageIndex === WHOLE_BATCH ? null : { messageIndex, attempts, originTopic, originQueueId, originOffset, count };
+    return new ReceivedBatch(
+      stored.bytes,
+      { topic, brokerName: this.#source.brokerName, queueId },
+      baseOffset,
+      timeMs,
+      part,
+    );
   }
 
-  async #find({ position: name, sizeBytes, count }: DeliveryReference, state: BrokerStateMachine): Promise<StoredBatch | null> {
+  async #find(
+    { position: name, sizeBytes, count }: DeliveryReference,
+    state: BrokerStateMachine,
+  ): Promise<StoredBatch | null> {
     if (this.#last?.name === name) return this.#last.stored;
     const place = state.relocated.placeOf(name);
     let stored = await this.#read(place, sizeBytes);
@@ -101,7 +121,11 @@ export function batchOf({ position, sizeBytes }: Unit, { header, bytes }: Source
 }
 
 function storedBatch(entry: Uint8Array): StoredBatch {
-  return { bytes: entry.subarray(ENTRY_HEADER_BYTES), topicId: readU32(entry, Entry.topicId), queueId: readU16(entry, Entry.queueId) };
+  return {
+    bytes: entry.subarray(ENTRY_HEADER_BYTES),
+    topicId: readU32(entry, Entry.topicId),
+    queueId: readU16(entry, Entry.queueId),
+  };
 }
 
 /** Calls `make` at the first need, and only once. */

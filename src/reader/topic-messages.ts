@@ -16,7 +16,10 @@ import { isTimer, WaitingMessages } from './waiting-messages.ts';
 /** First number of a cursor. */
 const [RETAINED, IN_LOG] = [0, 1];
 
-/** The messages of one incarnation of a topic in one log, as consumers saw them. Each queue's messages come in the order of their offsets. */
+/**
+ * The messages of one incarnation of a topic in one log, as consumers saw them. Each queue's messages come in the order
+ * of their offsets.
+ */
 export class TopicMessages {
   readonly batches: StoredBatches;
   /** Messages of the topic that waiting() has found waiting for a retry. */
@@ -59,7 +62,10 @@ export class TopicMessages {
     }
   }
 
-  /** Number of offsets in [from, to) that read() passes as gaps. A source that begins before a gap's messages still has them. */
+  /**
+   * Number of offsets in [from, to) that read() passes as gaps. A source that begins before a gap's messages still has
+   * them.
+   */
   async countGaps(queueId: number, from: number, to: number): Promise<number> {
     const queue = (await this.#latest()).topics.queue(this.#incarnation.topicId, queueId);
     if (queue === undefined || queue.gaps.length === 0) return 0;
@@ -79,8 +85,12 @@ export class TopicMessages {
     const waiting = new WaitingMessages(state, this.batches, this.#isWanted);
     if (waiting.isEmpty) return;
     // A trim first copies the waiting messages to the head of the log.
-    const from = this.#source.snapshots.findLast(({ position }) => position <= state.startPosition() + BLOCK_BYTES) ?? null;
-    const range = { from: (from?.position ?? 0) < this.#source.startPosition ? null : from, lastIndex: this.#incarnation.lastIndex };
+    const from =
+      this.#source.snapshots.findLast(({ position }) => position <= state.startPosition() + BLOCK_BYTES) ?? null;
+    const range = {
+      from: (from?.position ?? 0) < this.#source.startPosition ? null : from,
+      lastIndex: this.#incarnation.lastIndex,
+    };
     for await (const { group, units } of new LogReplay(this.#source, range, hooks).groups()) {
       for (const [at, unit] of units.entries()) {
         const found = isTimer(unit) ? await waiting.of(unit, group) : null;
@@ -109,12 +119,19 @@ export async function* retainedMessages(
       const { queueId, retained, gaps } = queue;
       const inLog = firstInLog(queue);
       const units = (retained?.units ?? []).filter(({ baseOffset }) => baseOffset < inLog);
-      for await (const { baseOffset, count, referencePosition, logTimeMs: timeMs } of eachBatch(source, batches, units, gaps)) {
+      for await (const { baseOffset, count, referencePosition, logTimeMs: timeMs } of eachBatch(
+        source,
+        batches,
+        units,
+        gaps,
+      )) {
         if (baseOffset >= inLog || !isInRange(timeMs) || gaps.covers(baseOffset, count)) continue;
         const bytes = await source.read(referencePosition, REFERENCE_BYTES);
         const reference = bytes === null ? null : decodeReference(bytes, 0);
         if (reference === null) batches.lostMessages += count;
-        const batch = reference && (await batches.ofReference(reference, { topic: topic.name, queueId, baseOffset, timeMs }, state));
+        const batch =
+          reference &&
+          (await batches.ofReference(reference, { topic: topic.name, queueId, baseOffset, timeMs }, state));
         if (batch !== null) yield { batch, gaps, cursor: [RETAINED, topic.id * 2 ** 16 + queueId, baseOffset] };
       }
     }
@@ -126,7 +143,8 @@ async function firstOffsetsIn(source: LogSource): Promise<(queue: QueueState) =>
   if (source.startPosition === BLOCK_BYTES) return () => 0;
   const head = source.snapshots.find(({ position }) => position === source.startPosition);
   const first = head === undefined ? null : await savedState(source, head);
-  return ({ topic, queueId, logMinOffset }) => (first === null ? logMinOffset : (first.topics.queue(topic.id, queueId)?.nextOffset ?? 0));
+  return ({ topic, queueId, logMinOffset }) =>
+    first === null ? logMinOffset : (first.topics.queue(topic.id, queueId)?.nextOffset ?? 0);
 }
 
 /** Replaces each run by the units of its batches. */

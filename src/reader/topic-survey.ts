@@ -39,7 +39,12 @@ export interface Incarnation {
 interface Sighting {
   readonly logTimeMs: number;
   readonly nextTopicId: number;
-  readonly topic: { readonly topicId: number; readonly incarnation: number; readonly shift: number; readonly messages: number } | null;
+  readonly topic: {
+    readonly topicId: number;
+    readonly incarnation: number;
+    readonly shift: number;
+    readonly messages: number;
+  } | null;
 }
 
 interface Boundary extends Sighting {
@@ -47,8 +52,9 @@ interface Boundary extends Sighting {
 }
 
 /**
- * Finds the incarnations of a topic within a range of committed entries, and where they got messages. Most segments need not be read for
- * that: the snapshots at both ends show it. Only those in which the topic may have been created or deleted are replayed, and the last one.
+ * Finds the incarnations of a topic within a range of committed entries, and where they got messages. Most segments
+ * need not be read for that: the snapshots at both ends show it. Only those in which the topic may have been created or
+ * deleted are replayed, and the last one.
  * @throws SourceError if one of these has a gap
  */
 export async function surveyTopic(
@@ -79,7 +85,10 @@ function sightingIn(state: BrokerStateMachine, name: string): Sighting {
   return {
     logTimeMs: state.logTimeMs,
     nextTopicId: state.topics.nextTopicId,
-    topic: topic === undefined ? null : { topicId: topic.id, incarnation: topic.incarnation, shift: state.shift.current, messages },
+    topic:
+      topic === undefined
+        ? null
+        : { topicId: topic.id, incarnation: topic.incarnation, shift: state.shift.current, messages },
   };
 }
 
@@ -103,7 +112,8 @@ class Survey {
     if (start?.topic != null && start.topic.topicId === end.topic?.topicId) {
       const incarnation = this.#seen(end.topic, start.logTimeMs, span.lastIndex);
       if (end.topic.messages > start.topic.messages) incarnation.spans.push(span);
-    } else if (start === null || start.topic !== null || start.nextTopicId !== end.nextTopicId) await this.#replay(start, span);
+    } else if (start === null || start.topic !== null || start.nextTopicId !== end.nextTopicId)
+      await this.#replay(start, span);
   }
 
   /** The log after the last snapshot of the range. */
@@ -112,7 +122,12 @@ class Survey {
   }
 
   #spanFrom(start: Boundary | null, toPosition: number, lastIndex: number): Span {
-    return { from: start?.name ?? null, fromPosition: start?.name?.position ?? this.#source.startPosition, toPosition, lastIndex };
+    return {
+      from: start?.name ?? null,
+      fromPosition: start?.name?.position ?? this.#source.startPosition,
+      toPosition,
+      lastIndex,
+    };
   }
 
   async #replay(start: Boundary | null, span: Span): Promise<void> {
@@ -126,7 +141,10 @@ class Survey {
           const topic = replay.state.topics.named(this.#topic);
           const shift = replay.state.shift.current;
           if (alive !== null && alive.topicId !== topic?.id) alive.deletedMs = logTimeMs;
-          alive = topic === undefined ? null : this.#seen({ topicId: topic.id, incarnation: topic.incarnation, shift }, logTimeMs, index);
+          alive =
+            topic === undefined
+              ? null
+              : this.#seen({ topicId: topic.id, incarnation: topic.incarnation, shift }, logTimeMs, index);
         },
       },
     );

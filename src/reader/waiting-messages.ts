@@ -9,8 +9,8 @@ import { batchOf, type FoundBatch, referenceOf, type StoredBatches } from './sto
 export const isTimer = ({ topic }: Unit): boolean => topic === SCHEDULE_TOPIC || topic === WHEEL_TOPIC;
 
 /**
- * The delayed messages that still wait in one state. The state has only counts and cursors of them. Their units are found by replaying its
- * retained log, and each one is tested against the cursors.
+ * The delayed messages that still wait in one state. The state has only counts and cursors of them. Their units are
+ * found by replaying its retained log, and each one is tested against the cursors.
  */
 export class WaitingMessages {
   /** Failed messages of the wanted topics that wait for another attempt. They are in their queue already. */
@@ -30,7 +30,10 @@ export class WaitingMessages {
     return wheel.pending === 0 && Array.from({ length: levels.count }).every((_, at) => levels.pending(at + 1) === 0);
   }
 
-  /** @param unit for which isTimer() is true, appended by `group` and included in the state @returns null unless it waits for a wanted topic */
+  /**
+   * @param unit for which isTimer() is true, appended by `group` and included in the state
+   * @returns null unless it waits for a wanted topic
+   */
   async of(unit: Unit, group: SourceGroup): Promise<Omit<FoundBatch, 'cursor'> | null> {
     const state = this.#state;
     const dueMs = this.#dueMs(unit);
@@ -47,7 +50,12 @@ export class WaitingMessages {
     const timeMs = group.header.logTimeMs;
     const batch =
       reference === null
-        ? new ReceivedBatch(batchOf(unit, group).bytes, { topic: topic.name, brokerName: state.brokerName, queueId }, 0, timeMs)
+        ? new ReceivedBatch(
+            batchOf(unit, group).bytes,
+            { topic: topic.name, brokerName: state.brokerName, queueId },
+            0,
+            timeMs,
+          )
         : await this.#batches.ofReference(reference, { topic: topic.name, queueId, baseOffset: 0, timeMs }, state);
     const cancelled = state.timers.cancelled.of(reference?.position ?? unit.position) ?? [];
     return batch === null ? null : { batch, waiting: { dueMs, cancelled } };

@@ -8,8 +8,8 @@ import { CommitStreak } from './commit-streak.ts';
 import { type AppliedEntry, EntryType, type StateMachine } from './types.ts';
 
 /**
- * Batches between two checks of the budget. It is checked after every other entry, because those may be slow: when all members
- * of a consumer group join a new leader, each causes a rebalance.
+ * Batches between two checks of the budget. It is checked after every other entry, because those may be slow: when all
+ * members of a consumer group join a new leader, each causes a rebalance.
  */
 const ENTRIES_PER_SLICE = 512;
 /** In a streak of commits, a follower collects them for this long. */
@@ -21,7 +21,10 @@ export interface ApplierPorts {
   readonly log: Log;
   readonly stateMachine: StateMachine;
   readonly segmentBytes: number;
-  /** The next entry to apply is the first of a segment: the current state belongs in the snapshot at that segment's head. */
+  /**
+   * The next entry to apply is the first of a segment: the current state belongs in the snapshot at that segment's
+   * head.
+   */
   segmentStarts(appliedIndex: number, logTimeMs: number, basePosition: number): void;
   /** Asked before segmentStarts(). If it returns a promise, applying waits for that. */
   segmentWaits?(): Promise<void> | null;
@@ -34,8 +37,9 @@ export interface ApplierPorts {
 }
 
 /**
- * Applies committed entries to the state machine, in log order, each once. It reads them from memory while they are there, else
- * from the files. A commit begins to apply during the call; what exceeds the budget of the turn is left to a task.
+ * Applies committed entries to the state machine, in log order, each once. It reads them from memory while they are
+ * there, else from the files. A commit begins to apply during the call; what exceeds the budget of the turn is left to
+ * a task.
  */
 export class Applier {
   readonly #ports: ApplierPorts;
@@ -112,8 +116,8 @@ export class Applier {
   }
 
   /**
-   * Like commit(), for a follower. No client waits for its apply, so in a streak of commits it applies many of them in one step. That
-   * costs less, and leaves the processor to the write that the leader waits for.
+   * Like commit(), for a follower. No client waits for its apply, so in a streak of commits it applies many of them in
+   * one step. That costs less, and leaves the processor to the write that the leader waits for.
    */
   commitSoon(commitIndex: number): void {
     const { clock } = this.#ports;
@@ -132,8 +136,8 @@ export class Applier {
   }
 
   /**
-   * Stops applying until restart(), because the log is about to be replaced. The result of a running read is dropped: the read
-   * may wait for a repair that only the new log makes unnecessary.
+   * Stops applying until restart(), because the log is about to be replaced. The result of a running read is dropped:
+   * the read may wait for a repair that only the new log makes unnecessary.
    */
   pause(): void {
     this.#paused = true;
@@ -164,7 +168,10 @@ export class Applier {
     while (this.#step()) yield;
   }
 
-  /** @returns whether another step must follow. If the next entries are only in the files or must wait, that continues the work */
+  /**
+   * @returns whether another step must follow. If the next entries are only in the files or must wait, that continues
+   * the work
+   */
   #step(): boolean {
     const { log, scheduler } = this.#ports;
     const { signal } = this.#abort;
@@ -253,7 +260,8 @@ export class Applier {
     this.#appliedIndex = entry.index;
     this.#logTimeMs = entry.logTimeMs;
     this.#endPosition = entry.position + ENTRY_HEADER_BYTES + entry.body.length;
-    // #step() checks the budget for batches. A read of the files brings about 4 MiB at most: copying them would save little.
+    // #step() checks the budget for batches. A read of the files brings about 4 MiB at most: copying them would save
+    // little.
     if (entry.type !== EntryType.batch) this.#stepIsOver = this.#ports.scheduler.shouldYield();
     return true;
   }
@@ -267,10 +275,10 @@ export class Applier {
 }
 
 /**
- * Returns the segment in which the applied entries end. At a segment's head this is the previous segment, so that the new
- * segment's start is announced again. The state may come from a snapshot that was taken before the position was known to be a
- * segment's head, and lack that start: then a trim there would have no effect on this replica alone. Announcing it twice is
- * harmless.
+ * Returns the segment in which the applied entries end. At a segment's head this is the previous segment, so that the
+ * new segment's start is announced again. The state may come from a snapshot that was taken before the position was
+ * known to be a segment's head, and lack that start: then a trim there would have no effect on this replica alone.
+ * Announcing it twice is harmless.
  */
 function segmentBefore(position: number, segmentBytes: number): number {
   const segment = Math.floor(position / segmentBytes);

@@ -1,14 +1,14 @@
 /**
- * Commits that follow each other within this time form a streak. It must be several times their mean gap, because requests arrive at
- * random: at 200 a second, every seventh gap is longer than 10 ms.
+ * Commits that follow each other within this time form a streak. It must be several times their mean gap, because
+ * requests arrive at random: at 200 a second, every seventh gap is longer than 10 ms.
  */
 const STREAK_GAP_MS = 50;
 /** An operator's change takes fewer commits than this. */
 const SHORT_STREAK = 20;
 
 /**
- * Tells a steady stream of commits from a few single ones. In a stream, work for one commit that no client waits for is better left to
- * the next.
+ * Tells a steady stream of commits from a few single ones. In a stream, work for one commit that no client waits for is
+ * better left to the next.
  */
 export class CommitStreak {
   #lastMs = Number.NEGATIVE_INFINITY;

@@ -29,15 +29,18 @@ interface Incoming {
   readonly bytes: Uint8Array;
 }
 
-/** Messages held back while a vote is being written. Beyond this number the newest are dropped: Raft retries what matters. */
+/**
+ * Messages held back while a vote is being written. Beyond this number the newest are dropped: Raft retries what
+ * matters.
+ */
 const MAX_HELD_MESSAGES = 4096;
 
 /**
- * The loop between the Raft core and the world: passes events to the core and carries out its effects until there are none. It
- * enforces three rules.
+ * The loop between the Raft core and the world: passes events to the core and carries out its effects until there are
+ * none. It enforces three rules.
  *
- * 1. Messages that depend on a term or vote wait, in order, until that is on stable storage. So do reports of the own disk,
- *    which would commit at once in a group of one.
+ * 1. Messages that depend on a term or vote wait, in order, until that is on stable storage. So do reports of the own
+ *    disk, which would commit at once in a group of one.
  * 2. Bytes are verified before the core hears of them, so that it never accepts an entry that the log then rejects.
  * 3. Reports of the own disk also wait until the newest membership is recorded outside the log (reportAfter()).
  */
@@ -79,9 +82,10 @@ export class RaftDriver {
 
   /** @returns the fault found in the bytes; null: they are whole */
   stepAppend(message: AppendRequest, bytes: Uint8Array): GroupFault | null {
-    // A follower that catches up waits for its compressor; entries that still need a quorum never do. The leader repeats the append after a
-    // heartbeat. After an answer it would do so at once, again and again.
-    if (bytes.length > 0 && message.commitIndex >= message.lastIndex && this.#ports.log.compressor.isBehind) return null;
+    // A follower that catches up waits for its compressor; entries that still need a quorum never do. The leader
+    // repeats the append after a heartbeat. After an answer it would do so at once, again and again.
+    if (bytes.length > 0 && message.commitIndex >= message.lastIndex && this.#ports.log.compressor.isBehind)
+      return null;
     const groups: CheckedGroup[] = [];
     const metas: GroupMeta[] = [];
     let index = message.firstIndex;
@@ -93,14 +97,16 @@ export class RaftDriver {
       if (header.firstIndex !== index) return 'index';
       if (chain !== null && header.previousChecksum !== chain) return 'chain';
       groups.push(verified);
-      metas.push(withMembership(header, header.entryCount, bytes.subarray(at + GROUP_HEADER_BYTES, at + header.dataBytes)));
+      metas.push(
+        withMembership(header, header.entryCount, bytes.subarray(at + GROUP_HEADER_BYTES, at + header.dataBytes)),
+      );
       chain = verified.lastChecksum;
       index = header.lastIndex + 1;
       at += header.sizeBytes;
     }
     if (index !== message.lastIndex + 1 && bytes.length > 0) return 'index';
-    // The core cannot take back entries that it accepted. When the log has no capacity for them, the core gets an empty append
-    // instead: it hears its leader and reports its progress, and the leader sends the entries again.
+    // The core cannot take back entries that it accepted. When the log has no capacity for them, the core gets an empty
+    // append instead: it hears its leader and reports its progress, and the leader sends the entries again.
     if (bytes.length > 0 && !this.#ports.log.hasCapacity(bytes.length)) {
       this.step({ ...message, lastIndex: message.firstIndex - 1, groups: [] });
       return null;
@@ -175,8 +181,8 @@ export class RaftDriver {
   }
 
   /**
-   * Limits a held-back report to the entries that remain. Otherwise it could later confirm a new entry with the same index and
-   * term that is not durable.
+   * Limits a held-back report to the entries that remain. Otherwise it could later confirm a new entry with the same
+   * index and term that is not durable.
    */
   #truncateHeldStored(truncateFrom: number): void {
     const held = this.#heldStored;
@@ -210,5 +216,12 @@ export class RaftDriver {
 export function withMembership(group: GroupMeta, entryCount: number, entry: Uint8Array): GroupMeta {
   if (entryCount !== 1 || entry[Entry.type] !== EntryType.membership) return group;
   const { firstIndex, lastIndex, term, position, sizeBytes } = group;
-  return { firstIndex, lastIndex, term, position, sizeBytes, membership: decodeMembership(entry.subarray(ENTRY_HEADER_BYTES)) };
+  return {
+    firstIndex,
+    lastIndex,
+    term,
+    position,
+    sizeBytes,
+    membership: decodeMembership(entry.subarray(ENTRY_HEADER_BYTES)),
+  };
 }

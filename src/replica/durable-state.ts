@@ -1,7 +1,10 @@
 import type { HardStateFile, StoredHardState } from '../log/metadata/hard-state.ts';
 import type { HardState } from '../raft/types.ts';
 
-/** The recorded durable end trails the real one by at most this much. A log that lost fewer bytes at its end may go unnoticed. */
+/**
+ * The recorded durable end trails the real one by at most this much. A log that lost fewer bytes at its end may go
+ * unnoticed.
+ */
 const DURABLE_END_STEP_BYTES = 16 * 1024 * 1024;
 
 export interface VoteFloor {
@@ -11,14 +14,25 @@ export interface VoteFloor {
   readonly voteFloorTerm?: number;
 }
 
-/** Returns the stricter of two floors, which fewer logs reach. Floors are compared like logs: by term, then by index. */
-export function higherFloor(a: VoteFloor, b: VoteFloor): { readonly voteFloor: number; readonly voteFloorTerm: number } {
+/**
+ * Returns the stricter of two floors, which fewer logs reach. Floors are compared like logs: by term, then by index.
+ */
+export function higherFloor(
+  a: VoteFloor,
+  b: VoteFloor,
+): { readonly voteFloor: number; readonly voteFloorTerm: number } {
   const [aTerm, bTerm] = [a.voteFloorTerm ?? 0, b.voteFloorTerm ?? 0];
   const first = aTerm > bTerm || (aTerm === bTerm && a.voteFloor >= b.voteFloor);
   return first ? { voteFloor: a.voteFloor, voteFloorTerm: aTerm } : { voteFloor: b.voteFloor, voteFloorTerm: bTerm };
 }
 
-export const NOTHING_STORED: StoredHardState = { term: 0, votedFor: 0, durableEndPosition: 0, voteFloor: 0, opaque: new Uint8Array(0) };
+export const NOTHING_STORED: StoredHardState = {
+  term: 0,
+  votedFor: 0,
+  durableEndPosition: 0,
+  voteFloor: 0,
+  opaque: new Uint8Array(0),
+};
 
 const BUFFERED = 'buffered ';
 
@@ -33,8 +47,8 @@ export function withBufferedBoot(state: StoredHardState, bootId: string | null):
 }
 
 /**
- * Term, vote, vote floor and the recorded durable end, all in the one hard-state file. While `settled` is false, a term or vote
- * is not on stable storage yet: no message that depends on it may be sent, and no own write may count.
+ * Term, vote, vote floor and the recorded durable end, all in the one hard-state file. While `settled` is false, a term
+ * or vote is not on stable storage yet: no message that depends on it may be sent, and no own write may count.
  */
 export class DurableState {
   readonly #file: HardStateFile;
@@ -72,8 +86,8 @@ export class DurableState {
   }
 
   /**
-   * The log is on stable storage up to `position`. This is recorded at once the first time, then at intervals, so that the next
-   * start recognises a log that was shortened or emptied.
+   * The log is on stable storage up to `position`. This is recorded at once the first time, then at intervals, so that
+   * the next start recognises a log that was shortened or emptied.
    */
   noteDurableEnd(position: number): void {
     const noted = this.#state.durableEndPosition;

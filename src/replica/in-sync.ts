@@ -4,8 +4,9 @@ import type { PeerStatus } from '../raft/types.ts';
 const MAX_WAITING = 65_536;
 
 /**
- * Replication mode `all`: a send is answered when every in-sync replica has it on disk, as with RocketMQ's SYNC_MASTER. A voter
- * is in sync if it was heard from within the last `silenceMs`, so a dead follower delays sends by no more than that.
+ * Replication mode `all`: a send is answered when every in-sync replica has it on disk, as with RocketMQ's SYNC_MASTER.
+ * A voter is in sync if it was heard from within the last `silenceMs`, so a dead follower delays sends by no more than
+ * that.
  */
 export class InSyncWaiters {
   readonly #silenceMs: number;

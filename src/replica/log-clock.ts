@@ -4,8 +4,8 @@ import type { ReplicaId } from '../raft/types.ts';
 /** Peers' clocks that were last heard longer ago than this are not counted in the median. */
 const PEER_CLOCK_MAX_AGE_MS = 10_000;
 /**
- * A peer's time is late by its message's transit time. So of all messages within this interval, the one with the shortest
- * transit counts.
+ * A peer's time is late by its message's transit time. So of all messages within this interval, the one with the
+ * shortest transit counts.
  */
 const BEST_OF_MS = 2_500;
 /** While log time only drifts, it is slewed towards the clocks by at most this part of the elapsed time. */
@@ -15,15 +15,17 @@ const CORRECTION_MS = 1_000;
 /** Log time jumps forwards only when the clocks have been ahead of it for this long. */
 const SETTLED_MS = 5_000;
 /**
- * Speed of log time while the clocks are behind it, as a part of real time. If it stood still, everything delayed would wait
- * until the clocks have caught up.
+ * Speed of log time while the clocks are behind it, as a part of real time. If it stood still, everything delayed would
+ * wait until the clocks have caught up.
  */
 const CATCH_UP_RATE = 0.5;
 /** Log time is compared with the clocks at most this often. The leader asks for it with each entry. */
 const REBASE_MS = 1;
 
 interface PeerClock {
-  /** Wall clock minus the own monotonic clock: the best value since `sinceMs`, and the best one of the interval before. */
+  /**
+   * Wall clock minus the own monotonic clock: the best value since `sinceMs`, and the best one of the interval before.
+   */
   offsetMs: number;
   formerMs: number;
   /** The value of the newest message. */
@@ -35,12 +37,12 @@ interface PeerClock {
 /**
  * Log time: the time in log entries, by which "early", "late" and "expired" are measured.
  *
- * A new leader starts with the larger of the last entry's time and the median of the replicas' wall clocks. Log time then
- * follows the leader's monotonic clock, is slewed towards that median, and never goes back. So one replica whose clock is off
- * by an hour changes nothing while a majority agrees.
+ * A new leader starts with the larger of the last entry's time and the median of the replicas' wall clocks. Log time
+ * then follows the leader's monotonic clock, is slewed towards that median, and never goes back. So one replica whose
+ * clock is off by an hour changes nothing while a majority agrees.
  *
- * When the median itself is set, log time follows: forwards in one step after some seconds, backwards by running at half speed
- * until the clocks have caught up.
+ * When the median itself is set, log time follows: forwards in one step after some seconds, backwards by running at
+ * half speed until the clocks have caught up.
  */
 export class LogClock {
   readonly #clock: Clock;
@@ -84,13 +86,14 @@ export class LogClock {
   }
 
   /**
-   * The two middle clocks, which differ only when the number of clocks is even. When two clocks disagree, it is unknown which
-   * one is wrong. A new leader starts with the lower one: delayed messages may then come late, but never early. After that, any
-   * log time between the two is right.
+   * The two middle clocks, which differ only when the number of clocks is even. When two clocks disagree, it is unknown
+   * which one is wrong. A new leader starts with the lower one: delayed messages may then come late, but never early.
+   * After that, any log time between the two is right.
    */
   #median(offset = offsetOf): { readonly lower: number; readonly upper: number } {
     const now = this.#clock.monotonicMs();
-    // A busy leader needs the median a thousand times a second, and sort() costs several times as much as these insertions.
+    // A busy leader needs the median a thousand times a second, and sort() costs several times as much as these
+    // insertions.
     const walls = this.#walls;
     let count = 1;
     walls[0] = this.#clock.wallMs();
@@ -105,8 +108,8 @@ export class LogClock {
   }
 
   /**
-   * How far this replica's wall clock is from the median, ms (positive: ahead). It is behind only as far as the newest messages confirm:
-   * the best value of a clock that runs slow is seconds old, and so too high.
+   * How far this replica's wall clock is from the median, ms (positive: ahead). It is behind only as far as the newest
+   * messages confirm: the best value of a clock that runs slow is seconds old, and so too high.
    */
   skewMs(): number {
     const wallMs = this.#clock.wallMs();
@@ -122,7 +125,10 @@ export class LogClock {
     return offsetOf(known) + now - this.medianMs();
   }
 
-  /** The log time with which this replica would begin to lead now. @param lastLogTimeMs time of the last entry in its log */
+  /**
+   * The log time with which this replica would begin to lead now.
+   * @param lastLogTimeMs time of the last entry in its log
+   */
   startMs(lastLogTimeMs: number): number {
     return Math.max(lastLogTimeMs, this.#median().lower);
   }
@@ -150,7 +156,9 @@ export class LogClock {
     this.#baseMonotonicMs = monotonic;
   }
 
-  /** How far log time is ahead of the clocks, ms; negative: behind. 0 anywhere between two middle clocks that disagree. */
+  /**
+   * How far log time is ahead of the clocks, ms; negative: behind. 0 anywhere between two middle clocks that disagree.
+   */
   aheadMs(): number {
     this.#rebase(this.#clock.monotonicMs());
     return this.#aheadMs();

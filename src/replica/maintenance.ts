@@ -20,7 +20,10 @@ export interface MaintenanceParts {
   readonly installer: SnapshotInstaller;
   /** Another object after each change. */
   role(): ReplicaRole;
-  /** retry() has work: a term's no-op waits for capacity in the log, or sends wait for a follower that may have fallen silent. */
+  /**
+   * retry() has work: a term's no-op waits for capacity in the log, or sends wait for a follower that may have fallen
+   * silent.
+   */
   isWaiting(): boolean;
   retry(): void;
   /** Gives Raft the open write group, before the leader steps down. */
@@ -30,9 +33,9 @@ export interface MaintenanceParts {
 }
 
 /**
- * All that a replica does because time has passed. Each line of #tick() is covered by a deadline in #dueMs() or by a condition in
- * #isPolling(), or it would stall. A leader's log time, and its look for peers with an emptied directory, need neither: their time limits
- * are seconds, and a leader ticks at each heartbeat.
+ * All that a replica does because time has passed. Each line of #tick() is covered by a deadline in #dueMs() or by a
+ * condition in #isPolling(), or it would stall. A leader's log time, and its look for peers with an emptied directory,
+ * need neither: their time limits are seconds, and a leader ticks at each heartbeat.
  */
 export class Maintenance {
   readonly ticker: Ticker;
@@ -48,8 +51,16 @@ export class Maintenance {
     this.#parts = parts;
     this.#disk = new DiskWatch(log, ports.electionTimeoutMs);
     this.#majorityLoss =
-      majorityLoss === undefined ? null : new MajorityLoss({ id, identity: (peer) => links.identityOf(peer), ...majorityLoss });
-    this.ticker = new Ticker({ clock, tickMs, dueMs: () => this.#dueMs(), isPolling: () => this.#isPolling(), tick: () => this.#tick() });
+      majorityLoss === undefined
+        ? null
+        : new MajorityLoss({ id, identity: (peer) => links.identityOf(peer), ...majorityLoss });
+    this.ticker = new Ticker({
+      clock,
+      tickMs,
+      dueMs: () => this.#dueMs(),
+      isPolling: () => this.#isPolling(),
+      tick: () => this.#tick(),
+    });
   }
 
   /** Groups were given to the disk. */
@@ -93,7 +104,10 @@ export class Maintenance {
     parts.watchMembership();
   }
 
-  /** A leader whose disk is stuck steps down, and does not campaign before the disk syncs again. The only voter has no successor. */
+  /**
+   * A leader whose disk is stuck steps down, and does not campaign before the disk syncs again. The only voter has no
+   * successor.
+   */
   #watchDisk(nowMs: number): void {
     const { raft, onEvent } = this.#ports;
     const waitingMs = this.#disk.changed(nowMs);

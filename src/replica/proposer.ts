@@ -5,9 +5,9 @@ import { encodeMembership, type GroupMembership, membershipChecksum } from './me
 import { EntryType, type ProposeRefusal } from './types.ts';
 
 /**
- * With this many groups in flight (closed, not committed), the open group stays open until one of them commits, instead of
- * closing at the end of the turn. So the group size adapts: an idle broker closes a group per turn (low latency), and a busy
- * one gathers what arrives during a disk write, so that single small messages do not take a block each.
+ * With this many groups in flight (closed, not committed), the open group stays open until one of them commits, instead
+ * of closing at the end of the turn. So the group size adapts: an idle broker closes a group per turn (low latency),
+ * and a busy one gathers what arrives during a disk write, so that single small messages do not take a block each.
  */
 export const MAX_GROUPS_IN_FLIGHT = 3;
 /** An open group of this size is closed without waiting. */
@@ -23,7 +23,10 @@ export interface ProposerPorts {
   leadingTerm(): number;
   canPropose(sizeBytes: number): boolean;
   logTimeMs(): number;
-  /** Hands a closed group to Raft; the bytes are already on their way to the disk. @param membership the one in the group, if any */
+  /**
+   * Hands a closed group to Raft; the bytes are already on their way to the disk.
+   * @param membership the one in the group, if any
+   */
   closed(group: ClosedGroup, membership: GroupMembership | null): void;
 }
 
@@ -57,8 +60,8 @@ export class Proposer {
     if (term === 0) return 'notLeader';
     if (!this.#ports.canPropose(log.openBytes + body.length)) return 'tooManyUncommitted';
     const index = log.append(type, topicId, queueId, bodyChecksum, body, term, this.#ports.logTimeMs());
-    // append() closes a full group by itself. Notify Raft at once: the group's write may end before this turn does, and a group
-    // that Raft does not know would stay in the log when leadership ends.
+    // append() closes a full group by itself. Notify Raft at once: the group's write may end before this turn does, and
+    // a group that Raft does not know would stay in the log when leadership ends.
     if (log.hasClosed) this.#handOver();
     if (index === 'full') return 'tooManyUncommitted';
     if (index === 'poisoned') return 'poisoned';

@@ -2,7 +2,10 @@ import type { Log } from '../log/types.ts';
 import type { RaftStatus } from '../protocol/operations/replicas.ts';
 import type { RaftCore } from '../raft/types.ts';
 
-/** The part of a replica's status that comes from its log and Raft. The caller adds the replica's identity and its applied state. */
+/**
+ * The part of a replica's status that comes from its log and Raft. The caller adds the replica's identity and its
+ * applied state.
+ */
 export function raftStatusOf(
   raft: RaftCore,
   log: Log,

@@ -10,8 +10,8 @@ interface Round {
 }
 
 /**
- * Linearizable reads by ReadIndex: one heartbeat round serves all reads of a turn. No lease is trusted, so a paused leader that
- * wakes up never answers from its stale state.
+ * Linearizable reads by ReadIndex: one heartbeat round serves all reads of a turn. No lease is trusted, so a paused
+ * leader that wakes up never answers from its stale state.
  */
 export class ReadBarriers {
   readonly #scheduler: Scheduler;

@@ -44,8 +44,8 @@ export interface ReplicaPorts {
   damagedRead?(position: number): void;
   damages?(): readonly LogDamage[];
   /**
-   * The membership was decided by an operator (`raft recover`) and is not in the log yet. onForced() is called when it is
-   * committed there.
+   * The membership was decided by an operator (`raft recover`) and is not in the log yet. onForced() is called when it
+   * is committed there.
    */
   readonly forced?: RecoverNote | undefined;
   onForced?(): Promise<void>;
@@ -58,8 +58,9 @@ export interface ReplicaPorts {
   /** Entries were applied, or a snapshot from the leader was installed. */
   onApplied?(): void;
   /**
-   * The newest membership in the log has changed. This replica's own writes count only after the promise resolves: damage may
-   * hide the membership from the next start, which must still know the other voters. Rejects when the replica must end.
+   * The newest membership in the log has changed. This replica's own writes count only after the promise resolves:
+   * damage may hide the membership from the next start, which must still know the other voters. Rejects when the
+   * replica must end.
    */
   onMembership?(membership: GroupMembership): Promise<void>;
   readonly onEvent: ReportEvent;

@@ -32,26 +32,32 @@ const IN_SYNC_ELECTION_TIMEOUTS = 3;
 /**
  * # One replica of a broker group
  *
- * This is the only place where Raft, the log and the peers meet. It knows nothing about the meaning of messages: the broker proposes
- * entries through `ReplicaApi` and receives the committed ones as a `StateMachine`. This class wires the parts together and passes
- * events to them.
+ * This is the only place where Raft, the log and the peers meet. It knows nothing about the meaning of messages: the
+ * broker proposes entries through `ReplicaApi` and receives the committed ones as a `StateMachine`. This class wires
+ * the parts together and passes events to them.
  *
  * ## Duties
  *
  *  1. Append proposals to write groups, and decide when a group is closed (`proposer.ts`).
- *  2. Carry out the effects of the Raft core: store, send, commit, install (`driver.ts`; `src/raft/raft.ts` has the rules).
+ *  2. Carry out the effects of the Raft core: store, send, commit, install (`driver.ts`; `src/raft/raft.ts` has the
+ *     rules).
  *  3. Apply committed entries in log order (`applier.ts`).
- *  4. Confirm the leadership before a linearizable read (`read-barriers.ts`), and give entries their log time (`log-clock.ts`).
+ *  4. Confirm the leadership before a linearizable read (`read-barriers.ts`), and give entries their log time
+ *     (`log-clock.ts`).
  *  5. Do the work that is due because time has passed (`maintenance.ts`).
  *
  * ## Invariants
  *
- *  - A term or vote is durable before a message that depends on it is sent. A write counts towards a quorum only when it is durable.
- *  - A leader's bytes are verified before the core sees them, because the core cannot take back an entry that it has accepted.
- *  - The core gets the time before a message or a finished write. So a leader that was paused steps down before it counts them.
+ *  - A term or vote is durable before a message that depends on it is sent. A write counts towards a quorum only when
+ *    it is durable.
+ *  - A leader's bytes are verified before the core sees them, because the core cannot take back an entry that it has
+ *    accepted.
+ *  - The core gets the time before a message or a finished write. So a leader that was paused steps down before it
+ *    counts them.
  *  - A term begins with a no-op entry. Proposals are rejected until it is appended.
  *  - The start of the log is trimmed only when a snapshot at the new start exists.
- *  - A replica that may have lost acknowledged entries has a vote floor: it does not vote for a log that ends before the floor.
+ *  - A replica that may have lost acknowledged entries has a vote floor: it does not vote for a log that ends before
+ *    the floor.
  *  - After `fail()` the replica neither votes nor acknowledges. It comes back only through recovery.
  *
  * ## Folders
@@ -59,20 +65,24 @@ const IN_SYNC_ELECTION_TIMEOUTS = 3;
  *  - `peers/`: links to the other replicas, and the streams of appends on them.
  *  - `membership/`: forming the group, adding and removing replicas, and the loss of a majority.
  *  - `leadership/`: which replica should lead, and transfers to it.
- *  - `snapshots/`: taking snapshots, trimming the log, and sending a snapshot to a follower that is behind the log's start.
+ *  - `snapshots/`: taking snapshots, trimming the log, and sending a snapshot to a follower that is behind the log's
+ *    start.
  *  - `recovery/`: what a start does before this class exists, the vote floor, and quarantine.
  *  - `repair/`: finding damaged bytes and replacing them with those of a peer.
  *
  * ## The way of one entry
  *
  *  1. `propose()` copies it into the log's open write group and returns its index.
- *  2. The `Proposer` closes the group, at the end of the turn unless too many groups wait for their commit. The log starts to write
- *     it, and the core is given its range.
- *  3. The `RaftDriver` takes the core's append requests. `AppendStreams` adds the group's bytes and sends them to the followers.
- *  4. On a follower, the driver verifies the bytes, steps the core and appends them to the log. After `onDurable()` the core answers.
- *  5. When a majority has the group on disk, the leader's core advances the commit index. Followers learn it from a later message.
- *  6. On every replica, the `Applier` reads the entry from memory or from the files and passes it to the state machine. A busy
- *     follower does so every 20 ms.
+ *  2. The `Proposer` closes the group, at the end of the turn unless too many groups wait for their commit. The log
+ *     starts to write it, and the core is given its range.
+ *  3. The `RaftDriver` takes the core's append requests. `AppendStreams` adds the group's bytes and sends them to the
+ *     followers.
+ *  4. On a follower, the driver verifies the bytes, steps the core and appends them to the log. After `onDurable()` the
+ *     core answers.
+ *  5. When a majority has the group on disk, the leader's core advances the commit index. Followers learn it from a
+ *     later message.
+ *  6. On every replica, the `Applier` reads the entry from memory or from the files and passes it to the state machine.
+ *     A busy follower does so every 20 ms.
  */
 export class Replica implements ReplicaApi {
   readonly id: ReplicaId;
@@ -111,7 +121,13 @@ export class Replica implements ReplicaApi {
     const { clock, raft, links, electionTimeoutMs } = ports;
     this.#durable = new DurableState(ports.hardState, (error) => this.fail(error));
     this.#logClock = new LogClock(clock);
-    this.#handOvers = new HandOvers({ clock, raft, logClock: this.#logClock, electionTimeoutMs, health: () => this.health() });
+    this.#handOvers = new HandOvers({
+      clock,
+      raft,
+      logClock: this.#logClock,
+      electionTimeoutMs,
+      health: () => this.health(),
+    });
     this.#barriers = new ReadBarriers(ports.scheduler, (context) => {
       raft.readIndex(context);
       this.#driver.run();
@@ -139,7 +155,10 @@ export class Replica implements ReplicaApi {
     return this.#ports.raft.membershipIndex;
   }
 
-  /** Leader only. Resolves when the added replica votes. Rejects with LedgerError NOT_LEADER, BAD_REQUEST, TOO_MANY, FEATURE_LEVEL. */
+  /**
+   * Leader only. Resolves when the added replica votes. Rejects with LedgerError NOT_LEADER, BAD_REQUEST, TOO_MANY,
+   * FEATURE_LEVEL.
+   */
   addReplica(member: Pick<Member, 'replicaId' | 'host' | 'port'>): Promise<void> {
     return this.#changes.add(member);
   }
@@ -179,7 +198,8 @@ export class Replica implements ReplicaApi {
         this.#streams.lost(peer);
         this.#sender.lost(peer);
         this.#installer.lost(peer);
-        // A leader must resend what was in flight, however the link ended. For a follower only a reset is evidence that the peer died.
+        // A leader must resend what was in flight, however the link ended. For a follower only a reset is evidence that
+        // the peer died.
         if (!this.#stopped && (reset || raft.role === 'leader')) {
           raft.tick(this.#ports.clock.monotonicMs());
           raft.peerReset(peer);
@@ -194,7 +214,7 @@ export class Replica implements ReplicaApi {
     this.#maintenance.ticker.update();
   }
 
-  // ---- for the broker (ReplicaApi) -----------------------------------------------------------------------------------
+  // ---- for the broker (ReplicaApi) ----------------------------------------------------------------------------------
 
   role(): ReplicaRole {
     return this.#role;
@@ -312,7 +332,7 @@ export class Replica implements ReplicaApi {
     this.#ports.damagedRead?.(position);
   }
 
-  // ---- for administration ----------------------------------------------------------------------------------------------
+  // ---- for administration -------------------------------------------------------------------------------------------
 
   status(): RaftStatus {
     const { raft, log, clock, brokerName, stateMachine } = this.#ports;
@@ -325,15 +345,26 @@ export class Replica implements ReplicaApi {
     };
   }
 
-  /** Resolves when this replica no longer leads. @param target 0 = the most advanced follower among those heard from recently */
+  /**
+   * Resolves when this replica no longer leads.
+   * @param target 0 = the most advanced follower among those heard from recently
+   */
   async transfer(target: ReplicaId): Promise<void> {
     const { raft } = this.#ports;
-    if (raft.role !== 'leader') throw new LedgerError('NOT_LEADER', 'this replica is not the leader; see `ledgermq raft status`');
+    if (raft.role !== 'leader')
+      throw new LedgerError('NOT_LEADER', 'this replica is not the leader; see `ledgermq raft status`');
     const to = target !== 0 ? target : this.#handOvers.best();
-    if (to === 0) throw new LedgerError('BAD_REQUEST', 'no follower can take over the leadership now: none is connected and up to date');
+    if (to === 0)
+      throw new LedgerError(
+        'BAD_REQUEST',
+        'no follower can take over the leadership now: none is connected and up to date',
+      );
     if (to === this.id) return;
     if (!this.#beginTransfer(to))
-      throw new LedgerError('BAD_REQUEST', `replica ${to} cannot take over the leadership: it is not a voting follower that is connected`);
+      throw new LedgerError(
+        'BAD_REQUEST',
+        `replica ${to} cannot take over the leadership: it is not a voting follower that is connected`,
+      );
     this.#driver.run();
     await this.#handOvers.commanded(to, this.#ports.tickMs);
   }
@@ -393,14 +424,17 @@ export class Replica implements ReplicaApi {
   }
 
   /**
-   * role() is not enough: a replica that may not campaign goes on naming a leader that has fallen silent. Raft's time stands still
-   * after a stop, which a stuck disk can make last.
+   * role() is not enough: a replica that may not campaign goes on naming a leader that has fallen silent. Raft's time
+   * stands still after a stop, which a stuck disk can make last.
    */
   get hasLiveLeader(): boolean {
     return !this.#stopped && !this.#failed && this.#ports.raft.hasLiveLeader;
   }
 
-  /** This replica votes, and has stored and applied a leader's log since this process started: a rollout may go on to the next replica. */
+  /**
+   * This replica votes, and has stored and applied a leader's log since this process started: a rollout may go on to
+   * the next replica.
+   */
   get caughtUp(): boolean {
     this.applyCommitted();
     const { isVoter, confirmedIndex } = this.#ports.raft;
@@ -430,12 +464,15 @@ export class Replica implements ReplicaApi {
     return this.#durable.state.voteFloorTerm ?? 0;
   }
 
-  /** The entries that this replica has acknowledged and may still have to protect end here. 0: its log lacks none of them. */
+  /**
+   * The entries that this replica has acknowledged and may still have to protect end here. 0: its log lacks none of
+   * them.
+   */
   lowerVoteFloor(index: number, term: number): void {
     if (this.#failed || this.#stopped || this.voteFloor === 0) return;
     this.#setVoteFloor(index, term);
-    // Accepts the log's end as complete. Otherwise the next start would again miss entries that no replica has. A pending write
-    // records the end by itself.
+    // Accepts the log's end as complete. Otherwise the next start would again miss entries that no replica has. A
+    // pending write records the end by itself.
     const { log } = this.#ports;
     if (index === 0 && log.durableIndex === log.lastIndex) log.acceptEnd().catch((error: unknown) => this.fail(error));
   }
@@ -444,7 +481,7 @@ export class Replica implements ReplicaApi {
     return this.#failed;
   }
 
-  // ---- lifecycle -------------------------------------------------------------------------------------------------------
+  // ---- lifecycle ----------------------------------------------------------------------------------------------------
 
   /** The log's `onDurable`. */
   onDurable(lastIndex: number, term: number): void {
@@ -466,7 +503,10 @@ export class Replica implements ReplicaApi {
     return this.#durable.lowerDurableEnd(endPosition);
   }
 
-  /** Ends the replica after a storage failure or a broken invariant: it stops leading, fails all waiters and acknowledges nothing more. */
+  /**
+   * Ends the replica after a storage failure or a broken invariant: it stops leading, fails all waiters and
+   * acknowledges nothing more.
+   */
   fail(error: unknown): void {
     if (this.#failed || this.#stopped) return;
     if (this.#ports.raft.role === 'leader') {
@@ -497,7 +537,7 @@ export class Replica implements ReplicaApi {
     if (!this.#failed && log.poisoned === null) await this.#durable.saveClean(log.syncedPosition);
   }
 
-  // ---- wiring: the parts call each other through these callbacks, and none does so while it is constructed ------------
+  // ---- wiring: the parts call each other through these callbacks, and none does so while it is constructed ----------
 
   #createAppendStreams(ports: ReplicaPorts): AppendStreams {
     const { clock, log, raft, links } = ports;
@@ -665,10 +705,11 @@ export class Replica implements ReplicaApi {
     });
   }
 
-  // ---- internal ----------------------------------------------------------------------------------------------------------
+  // ---- internal -----------------------------------------------------------------------------------------------------
 
   #refusalOf(type: EntryType): ProposeRefusal | null {
-    // Only batches are rejected on a full disk. Commands may use the reserve: offsets, log trims and membership changes free space.
+    // Only batches are rejected on a full disk. Commands may use the reserve: offsets, log trims and membership changes
+    // free space.
     if (!bringsMessages(type) || !this.#ports.log.diskFull) return this.#noopDue ? 'tooManyUncommitted' : null;
     return this.handsOverForSpace() ? 'tooManyUncommitted' : 'diskFull';
   }
@@ -680,7 +721,10 @@ export class Replica implements ReplicaApi {
     return raft.transferLeadership(to);
   }
 
-  /** Sets the vote floor; index 0 lifts it. Without a floor the log's membership is known to be the newest, so it is reported again. */
+  /**
+   * Sets the vote floor; index 0 lifts it. Without a floor the log's membership is known to be the newest, so it is
+   * reported again.
+   */
   #setVoteFloor(index: number, term: number): void {
     this.#ports.raft.setVoteFloor(index === 0 ? null : index, term);
     this.#durable.saveVoteFloor(index, term);
@@ -706,7 +750,8 @@ export class Replica implements ReplicaApi {
     // Tick first: a leader that was paused must step down before it counts old answers.
     this.#ports.raft.tick(this.#ports.clock.monotonicMs());
     this.#driver.run();
-    // A message with a higher term ends this leadership. Earlier proposals belong to the old term, so Raft must get them first.
+    // A message with a higher term ends this leadership. Earlier proposals belong to the old term, so Raft must get
+    // them first.
     if (term > this.#ports.raft.term) this.#endTerm();
     step();
     this.#liftFloorIfCaughtUp();
@@ -746,7 +791,10 @@ export class Replica implements ReplicaApi {
     this.#applier.applyCommitted();
   }
 
-  /** Appends the no-op that opens a term. If the hot tail is full, the next tick retries; other proposals are rejected until then. */
+  /**
+   * Appends the no-op that opens a term. If the hot tail is full, the next tick retries; other proposals are rejected
+   * until then.
+   */
   #appendNoop(): void {
     const body = encodeNoop(this.#ports.forced?.keepsOffsets === true);
     const index = this.#proposer.propose(EntryType.noop, 0, 0, readU32(body, 0), body);
@@ -759,7 +807,8 @@ export class Replica implements ReplicaApi {
     this.#barriers.applied(appliedIndex);
     this.#ports.onApplied?.();
     this.compressCommitted();
-    if (appliedIndex === this.#ports.raft.commitIndex) this.#snapshots.advanced(appliedIndex, logTimeMs, this.#applier.endPosition);
+    if (appliedIndex === this.#ports.raft.commitIndex)
+      this.#snapshots.advanced(appliedIndex, logTimeMs, this.#applier.endPosition);
   }
 
   /** See Snapshots.saveNext(). */

@@ -12,13 +12,16 @@ export interface TickerPorts {
 }
 
 /**
- * The replica's timer, set to the next moment at which something is due. It is only ever moved to an earlier time: each message of the
- * leader postpones the election, and a tick without work is cheaper than a timer for each message.
+ * The replica's timer, set to the next moment at which something is due. It is only ever moved to an earlier time: each
+ * message of the leader postpones the election, and a tick without work is cheaper than a timer for each message.
  */
 export class Ticker {
   readonly #ports: TickerPorts;
   #timer: Timer | null = null;
-  /** Time of the next tick. Negative infinity while no timer may be set: before the start, within a tick and after the stop. */
+  /**
+   * Time of the next tick. Negative infinity while no timer may be set: before the start, within a tick and after the
+   * stop.
+   */
   #nextMs = Number.NEGATIVE_INFINITY;
   #lastMs = 0;
   #stopped = false;
@@ -49,8 +52,8 @@ export class Ticker {
     if (dueMs >= this.#nextMs) return;
     this.#disarm();
     this.#nextMs = dueMs;
-    // The deadline may have passed since it was computed, and Node's timers can fire a fraction of a millisecond early. The tick then
-    // finds nothing due and sets the timer again, so a delay of 0 could spin.
+    // The deadline may have passed since it was computed, and Node's timers can fire a fraction of a millisecond early.
+    // The tick then finds nothing due and sets the timer again, so a delay of 0 could spin.
     this.#timer = ports.clock.setTimer(Math.max(1, Math.ceil(dueMs - ports.clock.monotonicMs())), () => this.tick());
   }
 

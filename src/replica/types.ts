@@ -14,11 +14,13 @@ export const EntryType = {
   /** A command with rows that put messages stored earlier into a queue (src/broker/references/state/delivery.ts). */
   delivery: 5,
   /**
-   * Body of a batch stored earlier, appended again before the log is trimmed there. References to the old position then lead to
-   * this copy (src/broker/retention/relocation/state/relocated-batches.ts).
+   * Body of a batch stored earlier, appended again before the log is trimmed there. References to the old position then
+   * lead to this copy (src/broker/retention/relocation/state/relocated-batches.ts).
    */
   relocated: 6,
-  /** A record batch that apply places or drops by a condition in its properties (src/broker/produce/state/guards.ts). */
+  /**
+   * A record batch that apply places or drops by a condition in its properties (src/broker/produce/state/guards.ts).
+   */
   guarded: 7,
 } as const;
 export type EntryType = (typeof EntryType)[keyof typeof EntryType];
@@ -50,33 +52,42 @@ export interface StateMachine {
   prepare?(entry: AppliedEntry): Iterator<void, void> | null;
   /** The only place where replicated state changes. Depends on nothing but the entry and the state. */
   apply(entry: AppliedEntry): void;
-  /** Ends a run of apply() calls: wakes waiters and sends acknowledgements. Reads up to `appliedIndex` may be served. */
+  /**
+   * Ends a run of apply() calls: wakes waiters and sends acknowledgements. Reads up to `appliedIndex` may be served.
+   */
   applied(appliedIndex: number): void;
   /**
-   * The next entry to apply is the first of the segment at `basePosition`. Called on every replica before that entry's apply(),
-   * also in recovery, and before snapshot() of the state at the segment's head. The state then records every queue's next
-   * offset, which becomes the queue's minimum offset when the log is trimmed there. Safe to repeat.
+   * The next entry to apply is the first of the segment at `basePosition`. Called on every replica before that entry's
+   * apply(), also in recovery, and before snapshot() of the state at the segment's head. The state then records every
+   * queue's next offset, which becomes the queue's minimum offset when the log is trimmed there. Safe to repeat.
    */
   onSegmentStart(basePosition: number): void;
   /**
-   * Start of the log after the replicated trims (a segment's base, 0 at first). Segments wholly below it may be deleted. Call
-   * after applied().
+   * Start of the log after the replicated trims (a segment's base, 0 at first). Segments wholly below it may be
+   * deleted. Call after applied().
    */
   startPosition(): number;
-  /** Bases of the segments after that start to which the log may still be trimmed. A base never returns to it. Default: all. */
+  /**
+   * Bases of the segments after that start to which the log may still be trimmed. A base never returns to it. Default:
+   * all.
+   */
   trimPlaces?(): readonly number[];
   /** Serialised state at the current applied index (msgpack). Deterministic: equal states give equal bytes. */
   snapshot(): Uint8Array;
   /** The bytes that snapshot() would return now, made in short steps. Entries may be applied between the steps. */
   snapshotInSteps?(): Task<Uint8Array>;
   /**
-   * Replaces the state in one step, which may take a second or more: the replica does not lead then. The ConsumeQueues must have been
-   * truncated to the snapshot's position before. It throws for a snapshot that it cannot read, and the replica must end then.
-   * @returns false when the derived files do not cover what the state retains: restore an older snapshot (at worst the one at
-   *   the log's start) and replay from there
+   * Replaces the state in one step, which may take a second or more: the replica does not lead then. The ConsumeQueues
+   * must have been truncated to the snapshot's position before. It throws for a snapshot that it cannot read, and the
+   * replica must end then.
+   * @returns false when the derived files do not cover what the state retains: restore an older snapshot (at worst the
+   *   one at the log's start) and replay from there
    */
   restore(snapshot: Uint8Array): boolean;
-  /** The newest applied membership entry, which snapshots include. Null: the group still has the membership that it was formed with. */
+  /**
+   * The newest applied membership entry, which snapshots include. Null: the group still has the membership that it was
+   * formed with.
+   */
   membership?(): { readonly index: number; readonly body: Uint8Array } | null;
   /** Resets to the state before the first entry, to replay a log that has no snapshot. */
   clear(): void;
@@ -98,7 +109,10 @@ export type ProposeRefusal = 'notLeader' | 'tooManyUncommitted' | 'diskFull' | '
 
 /** Reads committed bytes again, for pulls, message get and verify. */
 export interface LogReader {
-  /** Bytes of [position, position + sizeBytes) if they are still in the hot tail, else null. A view: copy before the turn ends. */
+  /**
+   * Bytes of [position, position + sizeBytes) if they are still in the hot tail, else null. A view: copy before the
+   * turn ends.
+   */
   readHot(position: number, sizeBytes: number): Uint8Array | null;
   /** Reads from the segment files. The caller verifies each entry. */
   readCold(into: Uint8Array, position: number): Promise<number>;
@@ -113,9 +127,10 @@ export interface ReplicaApi extends LogReader {
   readonly id: ReplicaId;
   role(): ReplicaRole;
   /**
-   * Appends `body` to the open write group. @returns the entry's index, or the reason for a refusal. The body is copied during
-   * the call.
-   * @param mayWait the entry is not worth a write of its own: the group stays open for up to 20 ms, until an urgent one joins it
+   * Appends `body` to the open write group.
+   * @returns the entry's index, or the reason for a refusal. The body is copied during the call.
+   * @param mayWait the entry is not worth a write of its own: the group stays open for up to 20 ms, until an urgent one
+   * joins it
    */
   propose(
     type: EntryType,
@@ -127,10 +142,16 @@ export interface ReplicaApi extends LogReader {
   ): number | ProposeRefusal;
   /** The proposed entries do not wait for an urgent one any longer. */
   hurry(): void;
-  /** Calls back once, at the last moment at which entries can join the open write group. If that must close early, at the next one. */
+  /**
+   * Calls back once, at the last moment at which entries can join the open write group. If that must close early, at
+   * the next one.
+   */
   beforeGroupCloses(callback: () => void): void;
   appliedIndex(): number;
-  /** A busy follower applies committed entries up to 20 ms late. This begins to apply them during the call, for a reader. */
+  /**
+   * A busy follower applies committed entries up to 20 ms late. This begins to apply them during the call, for a
+   * reader.
+   */
   applyCommitted?(): void;
   /** No entry waits to be written, committed or applied. The next entry then carries the current log time. */
   allApplied(): boolean;
@@ -138,35 +159,40 @@ export interface ReplicaApi extends LogReader {
   /** The commit index, if it covers all that was acknowledged before the leader's latest append; otherwise null. */
   confirmedIndex(): number | null;
   /**
-   * Calls back with true when the state applied here includes everything acknowledged before the call (ReadIndex), or with
-   * false when that cannot be confirmed at the moment. One round serves all calls of a turn.
+   * Calls back with true when the state applied here includes everything acknowledged before the call (ReadIndex), or
+   * with false when that cannot be confirmed at the moment. One round serves all calls of a turn.
    */
   readBarrier(done: (ok: boolean) => void): void;
   /**
-   * Calls back with true once every in-sync replica's durable end covers `index` (replication mode `all`), with false when
-   * leadership is lost first. Called for entries that are applied already; callbacks come in index order.
+   * Calls back with true once every in-sync replica's durable end covers `index` (replication mode `all`), with false
+   * when leadership is lost first. Called for entries that are applied already; callbacks come in index order.
    */
   whenAllInSync(index: number, done: (ok: boolean) => void): void;
-  /** True while this leader has heard from a quorum within the last election timeout, so that it may acknowledge alone. */
+  /**
+   * True while this leader has heard from a quorum within the last election timeout, so that it may acknowledge alone.
+   */
   quorumIsFresh(): boolean;
   /** Leader only: followers that are in sync and may serve reads. */
   readFollowers?(): readonly ReplicaId[];
   /** The disk is full, and the log uses its reserve. */
   diskFull?(): boolean;
-  /** This leader's disk is full, and a replica with room will take over. Clients should wait for that as they do for a busy leader. */
+  /**
+   * This leader's disk is full, and a replica with room will take over. Clients should wait for that as they do for a
+   * busy leader.
+   */
   handsOverForSpace?(): boolean;
   /** Leader only: another voter may have segments that lie before this replica's oldest one. */
   othersMayBeginEarlier?(): boolean;
   /**
-   * Space that the segments in [fromPosition, toPosition) take on this replica's disk, with their snapshots. Pass bases of segments. It can
-   * be far less than their length and differs between replicas, so apply must not depend on it.
+   * Space that the segments in [fromPosition, toPosition) take on this replica's disk, with their snapshots. Pass bases
+   * of segments. It can be far less than their length and differs between replicas, so apply must not depend on it.
    */
   diskBytes(fromPosition: number, toPosition: number): number;
   /** End of the log here. */
   endPosition?(): number;
   /**
-   * Current log time, ms. Compare it with times in the log, never with the wall clock. A leader's next entries carry this time
-   * or a later one.
+   * Current log time, ms. Compare it with times in the log, never with the wall clock. A leader's next entries carry
+   * this time or a later one.
    */
   logTimeMs(): number;
   /** The log time with which this replica would begin to lead now, ms. */

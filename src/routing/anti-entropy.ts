@@ -37,9 +37,10 @@ interface QueuedRow {
 }
 
 /**
- * Repairs differences that rumors left. One side sends the sums of its buckets. The other lists the rows of the buckets that differ. Then
- * each side sends the rows that the other one lacks or has in another version, and merging keeps the newer version. Neither side stores any
- * state of the exchange: any datagram may be lost, and the next round finds the remaining differences.
+ * Repairs differences that rumors left. One side sends the sums of its buckets. The other lists the rows of the buckets
+ * that differ. Then each side sends the rows that the other one lacks or has in another version, and merging keeps the
+ * newer version. Neither side stores any state of the exchange: any datagram may be lost, and the next round finds the
+ * remaining differences.
  */
 export class AntiEntropy {
   readonly #clock: Clock;

@@ -10,7 +10,8 @@ export interface OwnGroupView {
   /** Configured replicas, with the endpoints that clients dial. */
   readonly configured: BrokerRoute['replicas'];
   /**
-   * Whether to route to a replica that gossip has not heard of. It may run a release without gossip, or this broker has only just started.
+   * Whether to route to a replica that gossip has not heard of. It may run a release without gossip, or this broker has
+   * only just started.
    */
   present(replicaId: number): boolean;
 }
@@ -18,19 +19,29 @@ export interface OwnGroupView {
 type Broker = Pick<Member, 'broker' | 'state'>;
 
 /**
- * Resolves the route of a group: its reachable replicas and its leader. Dead replicas are left out, although they remain voters.
+ * Resolves the route of a group: its reachable replicas and its leader. Dead replicas are left out, although they
+ * remain voters.
  * @param brokers known brokers of the group, including dead ones
  * @param own null for another group
  */
-export function resolveGroup(brokers: readonly Broker[], group: GroupRecord | null, own: OwnGroupView | null): BrokerRoute {
+export function resolveGroup(
+  brokers: readonly Broker[],
+  group: GroupRecord | null,
+  own: OwnGroupView | null,
+): BrokerRoute {
   const brokerName = group?.brokerName ?? own?.brokerName ?? brokers[0]?.broker.brokerName ?? '';
   const replicas = replicasOf(brokers, group, own);
   const { term, leader } = own === null ? leaderOf(brokers, group) : ownLeader(own, group);
   return { brokerName, term, leader, replicas };
 }
 
-function replicasOf(brokers: readonly Broker[], group: GroupRecord | null, own: OwnGroupView | null): BrokerRoute['replicas'] {
-  const members = group === null ? null : new Set([...group.voters, ...group.learners].map(({ replicaId }) => replicaId));
+function replicasOf(
+  brokers: readonly Broker[],
+  group: GroupRecord | null,
+  own: OwnGroupView | null,
+): BrokerRoute['replicas'] {
+  const members =
+    group === null ? null : new Set([...group.voters, ...group.learners].map(({ replicaId }) => replicaId));
   const found = new Map<number, string>();
   const heard = new Set(brokers.map(({ broker }) => broker.replicaId));
   for (const { replicaId, endpoint } of own?.configured ?? []) {
@@ -64,5 +75,7 @@ function leaderOf(brokers: readonly Broker[], group: GroupRecord | null): { term
 
 export function sameBrokerRoute(x: BrokerRoute, y: BrokerRoute): boolean {
   if (x.term !== y.term || x.leader !== y.leader || x.replicas.length !== y.replicas.length) return false;
-  return x.replicas.every(({ replicaId, endpoint }, at) => replicaId === y.replicas[at]?.replicaId && endpoint === y.replicas[at].endpoint);
+  return x.replicas.every(
+    ({ replicaId, endpoint }, at) => replicaId === y.replicas[at]?.replicaId && endpoint === y.replicas[at].endpoint,
+  );
 }

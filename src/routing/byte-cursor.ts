@@ -7,7 +7,10 @@ export class MalformedBytes extends Error {
   override name = 'MalformedBytes';
 }
 
-/** Writes fields one after the other, little-endian. Writing beyond the end throws RangeError: callers ask for `capacity` first. */
+/**
+ * Writes fields one after the other, little-endian. Writing beyond the end throws RangeError: callers ask for
+ * `capacity` first.
+ */
 export class ByteWriter {
   readonly buffer: Buffer;
   at = 0;
@@ -49,7 +52,8 @@ export class ByteWriter {
 
   #take(sizeBytes: number): number {
     const at = this.at;
-    if (at + sizeBytes > this.buffer.length) throw new RangeError(`${sizeBytes} bytes at ${at} of ${this.buffer.length}`);
+    if (at + sizeBytes > this.buffer.length)
+      throw new RangeError(`${sizeBytes} bytes at ${at} of ${this.buffer.length}`);
     this.at = at + sizeBytes;
     return at;
   }

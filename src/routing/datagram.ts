@@ -37,8 +37,8 @@ import type { BrokerKey } from './records.ts';
  * | 26 | … | encrypted: type u8, then all that version 1 has from the boot generation to the last item |
  * | end − 16 | 16 | tag of AES-256-GCM |
  *
- * All keys are derived from the peer secret and the cluster's id. Replayed datagrams have no effect: records carry versions, and a sender's
- * address is learned only from a higher (version, sequence).
+ * All keys are derived from the peer secret and the cluster's id. Replayed datagrams have no effect: records carry
+ * versions, and a sender's address is learned only from a higher (version, sequence).
  */
 const MAGIC = 0x4c;
 const SIGNED = 1;
@@ -64,7 +64,8 @@ export const DatagramType = {
   userDigest: 11,
   userWant: 12,
   userEqual: 13,
-  // Sent to the discovery address, always encrypted: IP address (length u16, bytes) and port u16 at which to greet the sender.
+  // Sent to the discovery address, always encrypted: IP address (length u16, bytes) and port u16 at which to greet the
+  // sender.
   announce: 14,
   // Between leaders; see job-hints.ts.
   jobHints: 15,
@@ -88,8 +89,8 @@ export interface Opened {
 }
 
 /**
- * Why a datagram was rejected: it belongs to another cluster or protocol version, its MAC or tag is wrong, it is not encrypted although it
- * must be, or its fields cannot be decoded.
+ * Why a datagram was rejected: it belongs to another cluster or protocol version, its MAC or tag is wrong, it is not
+ * encrypted although it must be, or its fields cannot be decoded.
  */
 export type Refusal = 'foreign' | 'mac' | 'unencrypted' | 'malformed';
 
@@ -116,7 +117,8 @@ export class DatagramCodec {
   constructor({ clusterId, secret, secretAlso, random, encryptedOnly = false }: CodecOptions, firstSequence = 0) {
     const secrets: readonly [string, ...string[]] = secretAlso === undefined ? [secret] : [secret, secretAlso];
     this.#hmacs = secrets.map(
-      (one) => new ShortHmac(createHmac('sha256', one).update(`ledgermq gossip\0${clusterId}`).digest(), MAX_DATAGRAM_BYTES),
+      (one) =>
+        new ShortHmac(createHmac('sha256', one).update(`ledgermq gossip\0${clusterId}`).digest(), MAX_DATAGRAM_BYTES),
     );
     this.#cipher = new DatagramCipher(clusterId, secrets, random);
     this.#clusterHash = crc32(Buffer.from(clusterId));
@@ -180,7 +182,12 @@ export class DatagramCodec {
     }
     assert(to.buffer[0] === MAGIC, 'a datagram was sealed twice, with the same nonce');
     this.#sealed.set(to.buffer.subarray(0, ENCRYPTED_FROM));
-    this.#cipher.seal(to.buffer.readUInt32LE(6), to.buffer.subarray(ENCRYPTED_FROM, to.at), this.#sealed, ENCRYPTED_FROM);
+    this.#cipher.seal(
+      to.buffer.readUInt32LE(6),
+      to.buffer.subarray(ENCRYPTED_FROM, to.at),
+      this.#sealed,
+      ENCRYPTED_FROM,
+    );
     to.buffer[0] = 0;
     return this.#sealed.subarray(0, to.at + TAG_BYTES);
   }

@@ -7,28 +7,43 @@ import type { MemberRow, MemberTable } from './member-table.ts';
 /** One member is probed in each period. */
 const PROBE_INTERVAL_MS = 500;
 /**
- * A probe sends several pings before it asks other members to ping: with a fifth of all datagrams lost, five pings in a row fail once in
- * 160 times.
+ * A probe sends several pings before it asks other members to ping: with a fifth of all datagrams lost, five pings in a
+ * row fail once in 160 times.
  */
 const PROBE = { pingsAtMs: [0, 120, 240, 360, 480], indirectAtMs: 480, verdictAtMs: 900 } as const;
 /** Faster plan for a broker whose connection was reset or which missed a heartbeat. */
 const URGENT_PROBE = { pingsAtMs: [0, 80, 160, 240, 320], indirectAtMs: 160, verdictAtMs: 450 } as const;
 const INDIRECT_MEDIATORS = 3;
-/** Concurrent probes of this broker at most. Each period starts one, which lasts two periods at most; suspicions add some. */
+/**
+ * Concurrent probes of this broker at most. Each period starts one, which lasts two periods at most; suspicions add
+ * some.
+ */
 const MAX_PROBES = 64;
 
-/** Time that a suspect has to refute, in a cluster of 30: the longer one with a single accuser, the shorter one when three more agree. */
+/**
+ * Time that a suspect has to refute, in a cluster of 30: the longer one with a single accuser, the shorter one when
+ * three more agree.
+ */
 const SUSPICION_MIN_MS = 3_000;
 const SUSPICION_MAX_MS = 5_500;
 const CONFIRMATIONS = 3;
-/** Time to refute after a reset connection: the process is probably gone, and a refutation would arrive in a tenth of this time. */
+/**
+ * Time to refute after a reset connection: the process is probably gone, and a refutation would arrive in a tenth of
+ * this time.
+ */
 const RESET_SUSPICION_MS = 1_000;
 const SUSPECT_PING_MS = 500;
 const RESET_SUSPECT_PING_MS = 200;
 
-/** A timer that fires this late shows that this process was stalled. Answers that it missed meanwhile prove nothing about other brokers. */
+/**
+ * A timer that fires this late shows that this process was stalled. Answers that it missed meanwhile prove nothing
+ * about other brokers.
+ */
 const STALL_MS = 250;
-/** Lifeguard's local health (Dadgar, Phillips, Currey 2018): a broker that was stalled or hears nothing uses longer timeouts. */
+/**
+ * Lifeguard's local health (Dadgar, Phillips, Currey 2018): a broker that was stalled or hears nothing uses longer
+ * timeouts.
+ */
 const MAX_HEALTH_SCORE = 3;
 
 export interface DetectorPorts {
@@ -63,8 +78,8 @@ interface Watch {
 }
 
 /**
- * SWIM's failure detector (section 4.1): it probes members in rotation, asks other members to ping those that don't answer, and suspects a
- * member before it declares it dead.
+ * SWIM's failure detector (section 4.1): it probes members in rotation, asks other members to ping those that don't
+ * answer, and suspects a member before it declares it dead.
  */
 export class FailureDetector {
   readonly #clock: Clock;
@@ -146,7 +161,7 @@ export class FailureDetector {
     this.#probe(row, URGENT_PROBE, reset);
   }
 
-  // ---- probes ----------------------------------------------------------------------------------------------------------
+  // ---- probes -------------------------------------------------------------------------------------------------------
 
   #armPeriod(delayMs: number): void {
     if (this.#stopped) return;
@@ -178,7 +193,17 @@ export class FailureDetector {
     const id = this.#nextProbe;
     this.#nextProbe = (id + 1) >>> 0;
     const startedMs = this.#clock.monotonicMs();
-    const probe: Probe = { id, row, plan, startedMs, reset, attempt: 0, indirect: false, timer: null, dueMs: startedMs };
+    const probe: Probe = {
+      id,
+      row,
+      plan,
+      startedMs,
+      reset,
+      attempt: 0,
+      indirect: false,
+      timer: null,
+      dueMs: startedMs,
+    };
     this.#probes.set(id, probe);
     this.#step(probe);
   }
@@ -192,7 +217,8 @@ export class FailureDetector {
       this.#unanswered(probe);
       return;
     }
-    if (elapsedMs >= this.#stretched(plan.pingsAtMs[probe.attempt] ?? Number.POSITIVE_INFINITY)) this.#ports.ping(row, id, probe.attempt++);
+    if (elapsedMs >= this.#stretched(plan.pingsAtMs[probe.attempt] ?? Number.POSITIVE_INFINITY))
+      this.#ports.ping(row, id, probe.attempt++);
     if (!probe.indirect && elapsedMs >= this.#stretched(plan.indirectAtMs)) {
       probe.indirect = true;
       for (const mediator of this.#mediators(row)) this.#ports.pingThrough(mediator, row, id);
@@ -200,7 +226,9 @@ export class FailureDetector {
     const nextMs = probe.startedMs + this.#stretched(plan.pingsAtMs[probe.attempt] ?? plan.verdictAtMs);
     probe.dueMs = nextMs;
     // Whole milliseconds: a remainder of 10^-13 ms would never elapse.
-    probe.timer = this.#clock.setTimer(Math.max(1, Math.ceil(nextMs - this.#clock.monotonicMs())), () => this.#step(probe));
+    probe.timer = this.#clock.setTimer(Math.max(1, Math.ceil(nextMs - this.#clock.monotonicMs())), () =>
+      this.#step(probe),
+    );
   }
 
   #stretched(ms: number): number {
@@ -243,7 +271,7 @@ export class FailureDetector {
     this.healthScore = Math.min(MAX_HEALTH_SCORE, this.healthScore + 1);
   }
 
-  // ---- suspects --------------------------------------------------------------------------------------------------------
+  // ---- suspects -----------------------------------------------------------------------------------------------------
 
   #armWatch(row: MemberRow, graceMs: number, delayMs: number): void {
     const watch: Watch = {
@@ -255,8 +283,8 @@ export class FailureDetector {
   }
 
   /**
-   * Each broker that suspects a member pings it repeatedly, and the ping carries the suspicion: rumors spread by chance and may miss the
-   * suspect.
+   * Each broker that suspects a member pings it repeatedly, and the ping carries the suspicion: rumors spread by chance
+   * and may miss the suspect.
    */
   #onWatch(row: MemberRow, watch: Watch): void {
     if (row.suspicion === null) return;
@@ -283,7 +311,10 @@ export class FailureDetector {
     return ms * this.#scale() * (0.7 + 0.6 * this.#random.unit());
   }
 
-  /** Lifeguard, section IV.B: the timeout falls from the longer to the shorter one with the logarithm of the number of accusers. */
+  /**
+   * Lifeguard, section IV.B: the timeout falls from the longer to the shorter one with the logarithm of the number of
+   * accusers.
+   */
   #suspicionMs(row: MemberRow): number {
     const scale = this.#scale();
     if (row.suspicion?.reset) return RESET_SUSPICION_MS * scale;

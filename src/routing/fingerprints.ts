@@ -26,13 +26,16 @@ export interface BucketSums {
 }
 
 /**
- * Finds the differences between two tables cheaply. Each bucket has the exclusive-or of its rows' hashes, so one datagram shows which
- * buckets differ, and only their rows are listed. 30,000 rows are 470 a bucket, four datagrams.
+ * Finds the differences between two tables cheaply. Each bucket has the exclusive-or of its rows' hashes, so one
+ * datagram shows which buckets differ, and only their rows are listed. 30,000 rows are 470 a bucket, four datagrams.
  */
 export class Fingerprints {
   readonly sums: BucketSums = { a: new Uint32Array(BUCKETS), b: new Uint32Array(BUCKETS) };
   readonly #ids = new Map<string, number>();
-  readonly #buckets: Map<number, { readonly key: string; hash: number }>[] = Array.from({ length: BUCKETS }, () => new Map());
+  readonly #buckets: Map<number, { readonly key: string; hash: number }>[] = Array.from(
+    { length: BUCKETS },
+    () => new Map(),
+  );
 
   get size(): number {
     return this.#ids.size;
@@ -100,7 +103,10 @@ export class Fingerprints {
     }
   }
 
-  /** Mixes each hash with the id. Without this, two rows that changed in the same way would cancel each other out of the sum. */
+  /**
+   * Mixes each hash with the id. Without this, two rows that changed in the same way would cancel each other out of the
+   * sum.
+   */
   #toggle(id: number, hash: number): void {
     const bucket = bucketOf(id);
     const low = id >>> 0;

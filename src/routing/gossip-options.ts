@@ -18,7 +18,10 @@ export interface GossipOptions {
   readonly own: Omit<BrokerRecord, 'version'>;
   /** Generation of this boot; higher than that of any earlier boot. */
   readonly generation: number;
-  /** Other brokers know a higher generation, because this data directory was emptied. It must be stored for the next boot. */
+  /**
+   * Other brokers know a higher generation, because this data directory was emptied. It must be stored for the next
+   * boot.
+   */
   onGeneration?(generation: number): void;
   /** Addresses through which the cluster is found: seeds, and replicas of the own group. Called at each use. */
   contacts(): readonly HostPort[];

@@ -16,17 +16,29 @@ import type { SharedUsers } from './user-exchange.ts';
 
 const MAX_LISTENERS = 64;
 /**
- * A configured replica that gossip has not heard of within this time after the start, and that has no connection, is left out of the
- * routes.
+ * A configured replica that gossip has not heard of within this time after the start, and that has no connection, is
+ * left out of the routes.
  */
 const ABSENT_AFTER_MS = 10_000;
-/** Longer than a client repeats the creation of a topic, after it has looked for the name in the groups that had a leader then. */
+/**
+ * Longer than a client repeats the creation of a topic, after it has looked for the name in the groups that had a
+ * leader then.
+ */
 const SETTLED_AFTER_MS = 30_000;
 
 export interface GossipRoutingOptions
   extends Pick<
     GossipOptions,
-    'clock' | 'random' | 'clusterId' | 'secret' | 'secretAlso' | 'encryptedOnly' | 'own' | 'generation' | 'onGeneration' | 'contacts'
+    | 'clock'
+    | 'random'
+    | 'clusterId'
+    | 'secret'
+    | 'secretAlso'
+    | 'encryptedOnly'
+    | 'own'
+    | 'generation'
+    | 'onGeneration'
+    | 'contacts'
   > {
   /** Replicas of the own group by configuration, with the endpoints that clients dial. */
   readonly replicas: BrokerRoute['replicas'];
@@ -35,7 +47,10 @@ export interface GossipRoutingOptions
   readonly onEvent?: ReportEvent;
 }
 
-/** Routes of the whole cluster. They are derived from the records that brokers gossip and from those that the own group has applied. */
+/**
+ * Routes of the whole cluster. They are derived from the records that brokers gossip and from those that the own group
+ * has applied.
+ */
 export class GossipRouting implements ClusterGossip {
   readonly gossip: Gossip;
   readonly memory: TopicMemory;
@@ -104,7 +119,7 @@ export class GossipRouting implements ClusterGossip {
     this.gossip.stop();
   }
 
-  // ---- Routing ---------------------------------------------------------------------------------------------------------
+  // ---- Routing ------------------------------------------------------------------------------------------------------
 
   route(topics: readonly string[]): RouteResponse {
     const known: TopicRoute[] = [];
@@ -113,7 +128,8 @@ export class GossipRouting implements ClusterGossip {
       if (route !== undefined) known.push(route);
     }
     const absent = [...this.#placed.keys()].filter(
-      (brokerName) => !this.#brokerRoutes.has(brokerName) && this.gossip.table.groups.get(brokerName)?.record.isRemoved !== true,
+      (brokerName) =>
+        !this.#brokerRoutes.has(brokerName) && this.gossip.table.groups.get(brokerName)?.record.isRemoved !== true,
     );
     return { brokers: this.#brokers, topics: known, ...(absent.length > 0 && { absent }) };
   }
@@ -122,7 +138,7 @@ export class GossipRouting implements ClusterGossip {
     return listen(this.#routeListeners, listener);
   }
 
-  // ---- records of the own broker and group -----------------------------------------------------------------------------
+  // ---- records of the own broker and group --------------------------------------------------------------------------
 
   /** Called on every change of the own role. @param leader 0 = unknown in this term */
   setLeader(term: number, leader: number): void {
@@ -166,7 +182,7 @@ export class GossipRouting implements ClusterGossip {
     this.gossip.suspect(broker, evidence);
   }
 
-  // ---- known records ---------------------------------------------------------------------------------------------------
+  // ---- known records ------------------------------------------------------------------------------------------------
 
   onTopic(listener: (applied: AppliedTopic) => void): () => void {
     return listen(this.#topicListeners, listener);
@@ -189,7 +205,9 @@ export class GossipRouting implements ClusterGossip {
   }
 
   isSettled(brokerName: string): boolean {
-    return this.#clock.monotonicMs() - (this.#ledSinceMs.get(brokerName) ?? Number.POSITIVE_INFINITY) >= SETTLED_AFTER_MS;
+    return (
+      this.#clock.monotonicMs() - (this.#ledSinceMs.get(brokerName) ?? Number.POSITIVE_INFINITY) >= SETTLED_AFTER_MS
+    );
   }
 
   isGivenUp(brokerName: string): boolean {
@@ -218,14 +236,19 @@ export class GossipRouting implements ClusterGossip {
   }
 
   #self(): Member {
-    return { broker: this.gossip.own.record, state: 'alive', forMs: this.#clock.monotonicMs() - this.#startedMs, self: true };
+    return {
+      broker: this.gossip.own.record,
+      state: 'alive',
+      forMs: this.#clock.monotonicMs() - this.#startedMs,
+      self: true,
+    };
   }
 
   #member({ record, state, sinceMs }: MemberRow): Member {
     return { broker: record, state, forMs: this.#clock.monotonicMs() - sinceMs, self: false };
   }
 
-  // ---- updates of routes and listeners ---------------------------------------------------------------------------------
+  // ---- updates of routes and listeners ------------------------------------------------------------------------------
 
   #memberChanged(row: MemberRow): void {
     if (row.state === 'alive') this.#dropped.delete(row.record.brokerName);
@@ -255,7 +278,8 @@ export class GossipRouting implements ClusterGossip {
     const known = this.#brokerRoutes.get(brokerName);
     if (known !== undefined && sameBrokerRoute(known, route)) return;
     if (route.leader === 0) this.#ledSinceMs.delete(brokerName);
-    else if (route.leader !== known?.leader || route.term !== known.term) this.#ledSinceMs.set(brokerName, this.#clock.monotonicMs());
+    else if (route.leader !== known?.leader || route.term !== known.term)
+      this.#ledSinceMs.set(brokerName, this.#clock.monotonicMs());
     this.#brokerRoutes.set(brokerName, route);
     this.#brokers = [...this.#brokerRoutes.values()];
     for (const listener of this.#routeListeners) listener({ brokers: [route], topics: [], deletedTopics: [] });

@@ -19,9 +19,25 @@ import { Outbox } from './outbox.ts';
 import { generationOf, OwnRecord } from './own-record.ts';
 import { Probing } from './probing.ts';
 import { QuickSyncs } from './quick-syncs.ts';
-import { decodeBroker, decodeGroup, decodeState, encodeState, ItemKind, readBrokerHead, readTopicHead } from './record-codec.ts';
+import {
+  decodeBroker,
+  decodeGroup,
+  decodeState,
+  encodeState,
+  ItemKind,
+  readBrokerHead,
+  readTopicHead,
+} from './record-codec.ts';
 import { type Merged, RecordTable } from './record-table.ts';
-import type { AppliedTopic, BrokerKey, Destination, GossipAlarm, GroupRecord, HostPort, MemberState } from './records.ts';
+import type {
+  AppliedTopic,
+  BrokerKey,
+  Destination,
+  GossipAlarm,
+  GroupRecord,
+  HostPort,
+  MemberState,
+} from './records.ts';
 import { brokerKeyOf } from './records.ts';
 import { RecoveredCopies } from './recovered-copies.ts';
 import { Retirement } from './retirement.ts';
@@ -32,21 +48,27 @@ import { UserExchange, type UserExchangePorts } from './user-exchange.ts';
 /** While there are urgent rumors, each broker sends them to this many others per interval. */
 const GOSSIP_FANOUT = 3;
 const GOSSIP_INTERVAL_MS = 100;
-/** Datagrams per interval at most: one for every 6 waiting rumors. Many rumors wait when hundreds of brokers start at once. */
+/**
+ * Datagrams per interval at most: one for every 6 waiting rumors. Many rumors wait when hundreds of brokers start at
+ * once.
+ */
 const MAX_GOSSIP_DATAGRAMS = 4;
 const RUMORS_PER_DATAGRAM = 6;
 /** Longest interval at which a broker repeats its own records. They only travel on datagrams that are sent anyway. */
 const REFRESH_INTERVAL_MS = 30_000;
 const SYNC_INTERVAL_MS = 5_000;
-/** For this long after a sleep, datagrams are ignored: old ones in the socket's buffer don't prove that their senders are alive. */
+/**
+ * For this long after a sleep, datagrams are ignored: old ones in the socket's buffer don't prove that their senders
+ * are alive.
+ */
 const STALE_DATAGRAMS_MS = 200;
 /** Accusers of one suspect that are passed on. Further ones would not make the suspicion more certain. */
 const MAX_SPREAD_ACCUSERS = 4;
 const MAX_IP_BYTES = 64;
 
 /**
- * Spreads which brokers live, who leads each broker group, and its topics: SWIM membership, rumors (recent changes) on pings and their
- * answers, and anti-entropy, which compares the records of two brokers and sends what rumors missed.
+ * Spreads which brokers live, who leads each broker group, and its topics: SWIM membership, rumors (recent changes) on
+ * pings and their answers, and anti-entropy, which compares the records of two brokers and sends what rumors missed.
  */
 export class Gossip {
   readonly members: MemberTable;
@@ -73,9 +95,15 @@ export class Gossip {
   readonly #copies: RecoveredCopies;
   #notifying = false;
   #deafUntilMs = Number.NEGATIVE_INFINITY;
-  /** Key of the sender whose datagram is being read; null: its identity is in doubt, and the rest of the datagram is ignored. */
+  /**
+   * Key of the sender whose datagram is being read; null: its identity is in doubt, and the rest of the datagram is
+   * ignored.
+   */
   #speaker: string | null = null;
-  /** Set while rows of an exchange are read. They cause no datagrams: other members have them, or get them by exchanges too. */
+  /**
+   * Set while rows of an exchange are read. They cause no datagrams: other members have them, or get them by exchanges
+   * too.
+   */
   #syncing = false;
   #stopped = false;
 
@@ -104,7 +132,10 @@ export class Gossip {
     };
     const routes = { ...exchange, itemsOf: (key: string) => itemsOf(key, this.own, this.members, this.table) };
     this.#antiEntropy = new AntiEntropy(clock, this.#fingerprints, routes);
-    this.users = new UserExchange(clock, options.secret !== '', { ...exchange, foreignBroker: () => this.#foreignBroker() });
+    this.users = new UserExchange(clock, options.secret !== '', {
+      ...exchange,
+      foreignBroker: () => this.#foreignBroker(),
+    });
     this.#timers = new Timers(clock);
     const betweenLeaders = { ...exchange, leaderOf: (brokerName: string) => this.#livingLeaderOf(brokerName) };
     this.jobHints = new JobHints({ ...betweenLeaders, clock, timers: this.#timers, table: this.table });
@@ -129,7 +160,8 @@ export class Gossip {
       answered: (probe, sender) => this.contacts.answered(probe) || this.#identityConflicts.answered(probe, sender),
     });
     this.contacts = new Contacts(clock, random, this.members, this.own, options.contacts, (to, probe) =>
-      // The release at this address is unknown, so greetings are alternately signed and encrypted. Some brokers read only one of the two.
+      // The release at this address is unknown, so greetings are alternately signed and encrypted. Some brokers read
+      // only one of the two.
       this.#probing.greet({ ...to, readsEncrypted: probe % 2 === 1 }, probe),
     );
     this.#retirement = new Retirement(clock, this.members, this.table, this.own, {
@@ -174,7 +206,7 @@ export class Gossip {
     this.#timers.stop();
   }
 
-  // ---- records that this broker publishes ------------------------------------------------------------------------------
+  // ---- records that this broker publishes ---------------------------------------------------------------------------
 
   publishBroker(change: OwnBrokerChange): void {
     this.own.change(change);
@@ -183,7 +215,8 @@ export class Gossip {
   publishGroup(record: GroupRecord): Merged {
     const merged = this.table.mergeGroup(record);
     this.#groupMerged(merged, record, true);
-    // A removed group may be killed before the next round of rumors, and no other broker would ever learn of the removal.
+    // A removed group may be killed before the next round of rumors, and no other broker would ever learn of the
+    // removal.
     if (record.isRemoved === true && !this.#stopped && this.#outbox.socket !== null) {
       this.#retirement.checkSleep();
       this.#notifySome(this.members.live().filter((row) => row.record.brokerName !== record.brokerName));
@@ -214,7 +247,7 @@ export class Gossip {
     socket.send(this.#codec.seal(datagram), to.host, to.port);
   }
 
-  // ---- incoming datagrams ----------------------------------------------------------------------------------------------
+  // ---- incoming datagrams -------------------------------------------------------------------------------------------
 
   receive(bytes: Uint8Array, host: string, port: number): void {
     if (this.#stopped) return;
@@ -240,7 +273,11 @@ export class Gossip {
       this.detector.heard();
       this.#speaker = brokerKeyOf(opened.sender);
       this.#dispatch(opened, from, row);
-      if (row !== null && !this.#identityConflicts.isConflicting(opened.sender, from) && !this.#copies.isSender(opened.sender, from)) {
+      if (
+        row !== null &&
+        !this.#identityConflicts.isConflicting(opened.sender, from) &&
+        !this.#copies.isSender(opened.sender, from)
+      ) {
         this.#identityConflicts.spoke(row, opened.sender.version, from);
         this.members.learnAddress(row, opened.sender.version, opened.sequence, from);
       }
@@ -251,7 +288,10 @@ export class Gossip {
     if (row === null) this.#introduce(opened, from);
   }
 
-  /** Only greets the sender: its answer passes the same checks as any datagram. The source address is that of a socket used once. */
+  /**
+   * Only greets the sender: its answer passes the same checks as any datagram. The source address is that of a socket
+   * used once.
+   */
   #onAnnounce({ sender, body }: Opened, row: MemberRow | null): void {
     if (brokerKeyOf(sender) === this.own.key) return;
     if (row?.state === 'alive' && generationOf(row.record.version) >= sender.generation) return;
@@ -262,7 +302,10 @@ export class Gossip {
     this.#antiEntropy.begin(to);
   }
 
-  /** Detects a sender that uses the name of another member or of this broker. Its items are ignored; a ping is answered with the holder. */
+  /**
+   * Detects a sender that uses the name of another member or of this broker. Its items are ignored; a ping is answered
+   * with the holder.
+   */
   #isIdentityConflict({ type, sender, body, isEncrypted }: Opened, from: HostPort): boolean {
     const isOwnName = brokerKeyOf(sender) === this.own.key;
     if (!isOwnName && !this.#identityConflicts.isConflicting(sender, from)) return false;
@@ -280,7 +323,10 @@ export class Gossip {
     return true;
   }
 
-  /** Greets a sender without a record here, so that it sends one. An `ack` already brought it; a full table may have dropped it. */
+  /**
+   * Greets a sender without a record here, so that it sends one. An `ack` already brought it; a full table may have
+   * dropped it.
+   */
   #introduce({ sender, type }: Opened, from: Destination): void {
     if (this.members.find(sender) !== undefined) this.#met(from);
     else if (type !== DatagramType.ack) this.#probing.greet(from);
@@ -407,7 +453,8 @@ export class Gossip {
     const record = decodeBroker(bytes);
     const source = isDirect ? from : null;
     const isAdmitted =
-      this.#copies.admitsBroker(record, source) && (row === undefined || this.#identityConflicts.admits(row, record, bytes, source));
+      this.#copies.admitsBroker(record, source) &&
+      (row === undefined || this.#identityConflicts.admits(row, record, bytes, source));
     if (isAdmitted) this.#takeBroker(bytes);
     else if (isDirect) this.#speaker = null;
   }
@@ -450,7 +497,7 @@ export class Gossip {
     this.#topicMerged(merged, brokerName, name, applied, true);
   }
 
-  // ---- effects of received records -------------------------------------------------------------------------------------
+  // ---- effects of received records ----------------------------------------------------------------------------------
 
   #groupMerged(merged: Merged, record: GroupRecord, notify: boolean): void {
     const key = `g/${record.brokerName}`;
@@ -486,7 +533,10 @@ export class Gossip {
     if (!this.members.tombstone(row, version, this.#options.clock.monotonicMs())) return;
     this.#fingerprints.delete(`b/${row.key}`);
     this.#rumors.delete(`b/${row.key}`);
-    const item: Item = { kind: ItemKind.state, bytes: encodeState({ broker: row.record, version, state: 'dead', reset: false, by }) };
+    const item: Item = {
+      kind: ItemKind.state,
+      bytes: encodeState({ broker: row.record, version, state: 'dead', reset: false, by }),
+    };
     this.#spread(`s/${row.key}`, item.kind, item.bytes, false);
   }
 
@@ -511,7 +561,7 @@ export class Gossip {
     this.#options.onAlarm(alarm, key);
   }
 
-  // ---- removal of members and records ----------------------------------------------------------------------------------
+  // ---- removal of members and records -------------------------------------------------------------------------------
 
   #forget(row: MemberRow): void {
     this.members.delete(row);
@@ -551,10 +601,11 @@ export class Gossip {
     if (row.state !== 'dead') this.#fingerprints.set(`b/${row.key}`, row.bytes, 0);
   }
 
-  // ---- outgoing datagrams ----------------------------------------------------------------------------------------------
+  // ---- outgoing datagrams -------------------------------------------------------------------------------------------
 
   #begin(type: keyof typeof DatagramType, to: Destination): ByteWriter {
-    // After a sleep, a timer of the detector may run before anything else. Its ping must not carry the rumors of former times.
+    // After a sleep, a timer of the detector may run before anything else. Its ping must not carry the rumors of former
+    // times.
     this.#retirement.checkSleep();
     return this.#outbox.begin(type, to);
   }
@@ -590,7 +641,8 @@ export class Gossip {
   #refresh(): void {
     this.#spread(`b/${this.own.key}`, ItemKind.broker, this.own.bytes, true);
     const group = this.table.groups.get(this.own.record.brokerName);
-    const leads = group !== undefined && group.record.leader === this.own.record.replicaId && this.own.record.role === 'leader';
+    const leads =
+      group !== undefined && group.record.leader === this.own.record.replicaId && this.own.record.role === 'leader';
     if (leads) this.#spread(`g/${group.record.brokerName}`, ItemKind.group, group.bytes, true);
   }
 
@@ -602,7 +654,7 @@ export class Gossip {
     this.#outbox.notify(live.slice(0, 2 * GOSSIP_FANOUT), { kind: ItemKind.state, bytes });
   }
 
-  // ---- exchanges -------------------------------------------------------------------------------------------------------
+  // ---- exchanges ----------------------------------------------------------------------------------------------------
 
   /** A random broker of another group. */
   #foreignBroker(): Destination | null {

@@ -7,8 +7,9 @@ import type { RecordTable } from './record-table.ts';
 import type { BrokerKey } from './records.ts';
 
 /**
- * Items that an exchange sends for a key of the fingerprints: `b/` a broker, `g/` a group, `t/` a group's topic. A record that is too large
- * for one datagram is split into fragments. Removed records and unconfirmed (stale) members yield none.
+ * Items that an exchange sends for a key of the fingerprints: `b/` a broker, `g/` a group, `t/` a group's topic. A
+ * record that is too large for one datagram is split into fragments. Removed records and unconfirmed (stale) members
+ * yield none.
  */
 export function itemsOf(key: string, own: OwnRecord, members: MemberTable, table: RecordTable): readonly Item[] {
   const [kind, ...rest] = key.split('/') as [string, ...string[]];
@@ -19,7 +20,9 @@ export function itemsOf(key: string, own: OwnRecord, members: MemberTable, table
     return row === undefined || row.stale ? [] : fragmentsOf({ kind: ItemKind.broker, bytes: row.bytes });
   }
   const row = kind === 'g' ? table.groups.get(name) : table.topic(rest[0] as string, rest.slice(1).join('/'));
-  return row === undefined ? [] : fragmentsOf({ kind: kind === 'g' ? ItemKind.group : ItemKind.topic, bytes: row.bytes });
+  return row === undefined
+    ? []
+    : fragmentsOf({ kind: kind === 'g' ? ItemKind.group : ItemKind.topic, bytes: row.bytes });
 }
 
 /** A report about a member's current state. @param version record version that it is about @param by its source */

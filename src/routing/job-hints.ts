@@ -17,7 +17,10 @@ const ID_BYTES = 16;
 const BURST = { datagrams: 16, pauseMs: 10 } as const;
 const MAX_UNSENT = 100_000;
 
-/** Hints between the leaders of broker groups. They may be lost, late or repeated. The `brokerName` of a job is that of the other group. */
+/**
+ * Hints between the leaders of broker groups. They may be lost, late or repeated. The `brokerName` of a job is that of
+ * the other group.
+ */
 export interface JobHintPort {
   /** Of a broker group's leader; 0 if no living one is known. */
   termOf(brokerName: string): number;
@@ -41,7 +44,10 @@ interface Unsent extends Omit<NamedJob, 'msgId'> {
   readonly ids: string[];
 }
 
-/** Questions and answers about the ends of jobs. A datagram has the hint (u8), a topic, a consumer group, and ids of 16 bytes. */
+/**
+ * Questions and answers about the ends of jobs. A datagram has the hint (u8), a topic, a consumer group, and ids of 16
+ * bytes.
+ */
 export class JobHints implements JobHintPort {
   readonly #ports: Ports;
   readonly #unsent = new Map<string, Unsent>();
@@ -58,7 +64,9 @@ export class JobHints implements JobHintPort {
   }
 
   termOf(brokerName: string): number {
-    return this.#ports.leaderOf(brokerName) === undefined ? 0 : (this.#ports.table.groups.get(brokerName)?.record.term ?? 0);
+    return this.#ports.leaderOf(brokerName) === undefined
+      ? 0
+      : (this.#ports.table.groups.get(brokerName)?.record.term ?? 0);
   }
 
   send(hint: Hint, { brokerName, topic, group, msgId }: NamedJob): void {
@@ -70,14 +78,18 @@ export class JobHints implements JobHintPort {
     else unsent.ids.push(msgId);
   }
 
-  /** Hints count only from the known leader of their broker group. Those of later releases are skipped. @throws MalformedBytes */
+  /**
+   * Hints count only from the known leader of their broker group. Those of later releases are skipped.
+   * @throws MalformedBytes
+   */
   receive(sender: MemberRow, body: ByteReader): void {
     const { brokerName } = sender.record;
     const hint = HINTS[body.u8()];
     if (hint === undefined || this.#ports.leaderOf(brokerName) !== sender) return;
 
     const [topic, group] = [body.text(MAX_TOPIC_CHARACTERS), body.text(MAX_GROUP_CHARACTERS)];
-    if (body.left % ID_BYTES !== 0 || !/^[!-~]+ [!-~]+$/.test(`${topic} ${group}`)) throw new MalformedBytes('a hint about jobs');
+    if (body.left % ID_BYTES !== 0 || !/^[!-~]+ [!-~]+$/.test(`${topic} ${group}`))
+      throw new MalformedBytes('a hint about jobs');
     while (body.left > 0) {
       const msgId = Buffer.from(body.bytes(ID_BYTES)).toString('hex').toUpperCase();
       this.#listener?.(hint, { brokerName, topic, group, msgId });

@@ -66,7 +66,10 @@ export class LeaderNotes implements LeaderNotePort {
     this.#ports.send(datagram, to);
   }
 
-  /** Notes count only from the known leader of their broker group. Those of later releases are skipped. @throws MalformedBytes */
+  /**
+   * Notes count only from the known leader of their broker group. Those of later releases are skipped.
+   * @throws MalformedBytes
+   */
   receive(sender: MemberRow, body: ByteReader): void {
     const peer = sender.record.brokerName;
     const kind = KINDS[body.u8()];

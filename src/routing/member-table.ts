@@ -1,9 +1,18 @@
 import { equalBytes } from '../base/bytes.ts';
 import { generationOf } from './own-record.ts';
 import type { Merged } from './record-table.ts';
-import { type BrokerKey, type BrokerRecord, brokerKeyOf, type Destination, type HostPort, type MemberState } from './records.ts';
+import {
+  type BrokerKey,
+  type BrokerRecord,
+  brokerKeyOf,
+  type Destination,
+  type HostPort,
+  type MemberState,
+} from './records.ts';
 
-/** A cluster of 30 groups of 5 has 150 members. If 500 members an hour come and go, 125 dead ones are kept (15 minutes). */
+/**
+ * A cluster of 30 groups of 5 has 150 members. If 500 members an hour come and go, 125 dead ones are kept (15 minutes).
+ */
 export const MAX_MEMBERS = 1_024;
 /** Accusers that are counted for one suspect. More do not make a suspicion more certain. */
 const MAX_ACCUSERS = 8;
@@ -22,7 +31,10 @@ export interface MemberRow {
   /** The record as its owner encoded it. */
   bytes: Uint8Array;
   state: MemberState;
-  /** The record version to which `state` applies: that of `record`, or a later one of which only a suspicion or the death was received. */
+  /**
+   * The record version to which `state` applies: that of `record`, or a later one of which only a suspicion or the
+   * death was received.
+   */
   stateVersion: number;
   /** Time of the last change of state, by this broker's monotonic clock. */
   sinceMs: number;
@@ -30,8 +42,9 @@ export interface MemberRow {
   /** Source address of its newest datagram; null: use the address in its record. */
   heardFrom: HostPort | null;
   /**
-   * Record version in its newest datagram: older datagrams do not change the address. The boot generation cannot order them, because a
-   * replica that lost its directory continues in the generation of its previous run, and counts its datagrams from 0 again.
+   * Record version in its newest datagram: older datagrams do not change the address. The boot generation cannot order
+   * them, because a replica that lost its directory continues in the generation of its previous run, and counts its
+   * datagrams from 0 again.
    */
   heardVersion: number;
   sequence: number;
@@ -39,7 +52,10 @@ export interface MemberRow {
   stale: boolean;
 }
 
-/** Releases of this feature level and above read encrypted datagrams: LevelOf.encryptedGossip (src/broker/settings/state/feature-level.ts). */
+/**
+ * Releases of this feature level and above read encrypted datagrams: LevelOf.encryptedGossip
+ * (src/broker/settings/state/feature-level.ts).
+ */
 export const ENCRYPTION_LEVEL = 7;
 
 /** @param heardVersion record version in the member's newest datagram */
@@ -48,7 +64,10 @@ export function readsEncrypted({ record, heardVersion }: MemberRow, newestVersio
   return record.featureLevel >= ENCRYPTION_LEVEL && generationOf(newestVersion) <= generationOf(record.version);
 }
 
-/** The source of the member's newest datagram, or the address in its record. An announced IP address beats the source of a former boot. */
+/**
+ * The source of the member's newest datagram, or the address in its record. An announced IP address beats the source of
+ * a former boot.
+ */
 function placeOf({ record, heardFrom, heardVersion }: MemberRow): HostPort {
   const { address, ip, version } = record;
   if (ip !== undefined && generationOf(heardVersion) < generationOf(version)) return { host: ip, port: address.port };
@@ -65,8 +84,9 @@ export type MemberChanged = (row: MemberRow, was: MemberState | null) => void;
 const RANK: Readonly<Record<MemberState, number>> = { alive: 0, suspect: 1, dead: 2 };
 
 /**
- * SWIM's membership table (Das, Gupta, Motivala 2002, section 4.2): of two reports about a broker the higher version wins, and within a
- * version dead beats suspect beats alive. Only the broker itself creates versions, so only it can refute.
+ * SWIM's membership table (Das, Gupta, Motivala 2002, section 4.2): of two reports about a broker the higher version
+ * wins, and within a version dead beats suspect beats alive. Only the broker itself creates versions, so only it can
+ * refute.
  */
 export class MemberTable {
   readonly #rows = new Map<string, MemberRow>();
@@ -129,7 +149,8 @@ export class MemberTable {
   /** @returns whether the state changed or another accuser was added */
   accuse(row: MemberRow, version: number, by: string, reset: boolean, nowMs: number): boolean {
     if (version < row.stateVersion || row.state === 'dead') return false;
-    // A report about a later version means that the former suspicion was refuted: its time and accusers do not count for this one.
+    // A report about a later version means that the former suspicion was refuted: its time and accusers do not count
+    // for this one.
     const suspicion = version > row.stateVersion ? null : row.suspicion;
     row.stateVersion = version;
     if (suspicion === null) {

@@ -65,7 +65,10 @@ export class Outbox {
     this.send(datagram, to);
   }
 
-  /** Sends rumors, or only `item`, to several members: one datagram for all that read encrypted ones, and one for the others. */
+  /**
+   * Sends rumors, or only `item`, to several members: one datagram for all that read encrypted ones, and one for the
+   * others.
+   */
   notify(rows: readonly MemberRow[], item?: Item): void {
     const places = rows.map((row) => destinationOf(row));
     for (const isEncrypted of [true, false]) {
@@ -81,7 +84,8 @@ export class Outbox {
 
   #write(datagram: ByteWriter, items: readonly (Item | MemberRow)[]): void {
     for (const one of items) {
-      const item = 'key' in one ? stateItem(one, one.stateVersion, this.#own.record, one.suspicion?.reset ?? false) : one;
+      const item =
+        'key' in one ? stateItem(one, one.stateVersion, this.#own.record, one.suspicion?.reset ?? false) : one;
       // With names of 250 characters, not all items fit. An exchange brings the rest.
       if (item.bytes.length <= this.capacity(datagram) && this.admits(datagram, item)) this.item(datagram, item);
     }

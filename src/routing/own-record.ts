@@ -65,8 +65,9 @@ export class OwnRecord {
   }
 
   /**
-   * Another broker sent a record with this broker's identity. If its version is higher than the current one, it comes from a previous run
-   * whose directory was lost, or from another process with the same identity. @returns whether the same version came with different content
+   * Another broker sent a record with this broker's identity. If its version is higher than the current one, it comes
+   * from a previous run whose directory was lost, or from another process with the same identity.
+   * @returns whether the same version came with different content
    */
   outrun(version: number, bytes: Uint8Array): boolean {
     if (version < this.#record.version) return false;

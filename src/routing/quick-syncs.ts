@@ -1,8 +1,14 @@
 import type { Timers } from './timers.ts';
 
-/** Delay until the next exchange after one that brought new records: there may be more, and datagrams may have been lost. */
+/**
+ * Delay until the next exchange after one that brought new records: there may be more, and datagrams may have been
+ * lost.
+ */
 const INTERVAL_MS = 250;
-/** Quick exchanges in a row that may bring no new record. Some differences persist: only one side remembers a dead member. */
+/**
+ * Quick exchanges in a row that may bring no new record. Some differences persist: only one side remembers a dead
+ * member.
+ */
 const MAX_IN_A_ROW = 6;
 
 /** Repeats the exchange of anti-entropy at short intervals while this broker seems to lack records. */

@@ -1,11 +1,20 @@
 import type { TopicShare } from '../protocol/operations/routes.ts';
 import { prioritiesField } from '../protocol/priorities.ts';
 import { ByteReader, ByteWriter, MalformedBytes } from './byte-cursor.ts';
-import type { AppliedTopic, BrokerKey, BrokerRecord, BrokerRole, GroupRecord, GroupReplica, MemberState, TopicRecord } from './records.ts';
+import type {
+  AppliedTopic,
+  BrokerKey,
+  BrokerRecord,
+  BrokerRole,
+  GroupRecord,
+  GroupReplica,
+  MemberState,
+  TopicRecord,
+} from './records.ts';
 
 /**
- * A record is encoded once, by its owner, and passed on unchanged. So fields that a later release appends survive brokers that do not know
- * them, and two records are equal if their bytes are equal.
+ * A record is encoded once, by its owner, and passed on unchanged. So fields that a later release appends survive
+ * brokers that do not know them, and two records are equal if their bytes are equal.
  */
 export const ItemKind = { broker: 1, state: 2, group: 3, topic: 4, fragment: 5, user: 128 } as const;
 /** Items of this kind and above travel only in encrypted datagrams, between brokers that share a secret. */
@@ -82,7 +91,11 @@ export function encodeBroker(record: BrokerRecord): Uint8Array {
     to.u8(ROLES.indexOf(record.role));
     to.u53(record.term);
     to.u16(record.featureLevel);
-    to.u8((record.belowReserve ? BELOW_RESERVE : 0) | (record.lagging ? LAGGING : 0) | (record.ip === undefined ? 0 : HAS_IP));
+    to.u8(
+      (record.belowReserve ? BELOW_RESERVE : 0) |
+        (record.lagging ? LAGGING : 0) |
+        (record.ip === undefined ? 0 : HAS_IP),
+    );
     to.u16(record.priority);
     if (record.ip !== undefined) to.text(record.ip);
   });
@@ -179,7 +192,11 @@ export function decodeGroup(bytes: Uint8Array): GroupRecord {
   const readReplicas = (): GroupReplica[] => {
     const count = from.u8();
     if (count > MAX_LISTED_REPLICAS) throw new MalformedBytes(`${count} replicas`);
-    return Array.from({ length: count }, () => ({ replicaId: from.u16(), host: from.text(MAX_NAME_BYTES), port: from.u16() }));
+    return Array.from({ length: count }, () => ({
+      replicaId: from.u16(),
+      host: from.text(MAX_NAME_BYTES),
+      port: from.u16(),
+    }));
   };
   const brokerName = from.text(MAX_NAME_BYTES);
   const term = from.u53();
@@ -223,7 +240,11 @@ export function encodeTopic({ brokerName, logIndex, record }: AppliedTopic): Uin
 }
 
 /** Decodes only the head, because most received records are already known. */
-export function readTopicHead(bytes: Uint8Array): { readonly brokerName: string; readonly name: string; readonly logIndex: number } {
+export function readTopicHead(bytes: Uint8Array): {
+  readonly brokerName: string;
+  readonly name: string;
+  readonly logIndex: number;
+} {
   const from = new ByteReader(bytes);
   return { brokerName: from.text(MAX_NAME_BYTES), name: from.text(MAX_NAME_BYTES), logIndex: from.u53() };
 }
@@ -244,7 +265,17 @@ export function decodeTopic(bytes: Uint8Array): AppliedTopic {
   if (count > MAX_PLACES) throw new MalformedBytes(`${count} groups in a placement`);
   const placement = Array.from({ length: count }, () => readPlace(from));
   const priorities = prioritiesField((flags & HAS_PRIORITIES) === 0 ? 0 : placement[0]?.queues);
-  const record: TopicRecord = { name, incarnation, version, placement, perm, messageType, replication, deleted, ...priorities };
+  const record: TopicRecord = {
+    name,
+    incarnation,
+    version,
+    placement,
+    perm,
+    messageType,
+    replication,
+    deleted,
+    ...priorities,
+  };
   return { brokerName, logIndex, record };
 }
 
@@ -258,6 +289,9 @@ function readPlace(from: ByteReader): TopicShare {
 export function untellable(record: TopicRecord): string | null {
   if (record.placement.length > MAX_PLACES) return `${record.placement.length} groups in a placement`;
   if (record.placement.some(({ queues }) => queues > MAX_QUEUES)) return 'queues of a group';
-  const sizeBytes = record.placement.reduce((sum, { brokerName }) => sum + Buffer.byteLength(brokerName) + 5, 2 * MAX_NAME_BYTES + 64);
+  const sizeBytes = record.placement.reduce(
+    (sum, { brokerName }) => sum + Buffer.byteLength(brokerName) + 5,
+    2 * MAX_NAME_BYTES + 64,
+  );
   return sizeBytes > MAX_RECORD_BYTES ? `${sizeBytes} bytes` : null;
 }

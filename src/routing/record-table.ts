@@ -2,13 +2,19 @@ import { equalBytes } from '../base/bytes.ts';
 import { decodeTopic, encodeGroup, encodeTopic, readTopicHead } from './record-codec.ts';
 import type { AppliedTopic, GroupRecord, HostPort, TopicRecord } from './records.ts';
 
-/** Far above the size of real clusters (30 groups; 10,000 topics on three of them). Further records are dropped and counted. */
+/**
+ * Far above the size of real clusters (30 groups; 10,000 topics on three of them). Further records are dropped and
+ * counted.
+ */
 const MAX_GROUPS = 1_024;
 export const MAX_APPLIED_TOPICS = 100_000;
 /** Deleted topics that are examined for one that all its groups have deleted, when a new row needs capacity. */
 const MAX_LOOKS = 64;
 
-/** Result of a merge. `conflict`: the same epoch with different content, which a correct owner never produces. It raises an alarm. */
+/**
+ * Result of a merge. `conflict`: the same epoch with different content, which a correct owner never produces. It raises
+ * an alarm.
+ */
 export type Merged = 'taken' | 'known' | 'older' | 'conflict' | 'full';
 
 export interface GroupRow {
@@ -21,14 +27,15 @@ export interface TopicRow {
 }
 
 /**
- * Records of groups, and of the topics that groups have applied. The higher epoch wins in any order of arrival, and no record goes back to
- * a lower one, so tables that received the same records are equal. A group that is formed again after losing all its directories
- * begins with low epochs: the records of its predecessor win until its own log is longer.
+ * Records of groups, and of the topics that groups have applied. The higher epoch wins in any order of arrival, and no
+ * record goes back to a lower one, so tables that received the same records are equal. A group that is formed again
+ * after losing all its directories begins with low epochs: the records of its predecessor win until its own log is
+ * longer.
  */
 export class RecordTable {
   /**
-   * Addresses of the replicas of all groups, from the last records of their leaders. They help to find the cluster again when all seeds and
-   * members are gone.
+   * Addresses of the replicas of all groups, from the last records of their leaders. They help to find the cluster
+   * again when all seeds and members are gone.
    */
   replicas(): HostPort[] {
     return [...this.groups.values()].flatMap(({ record }) => [...record.voters, ...record.learners]);
@@ -39,7 +46,10 @@ export class RecordTable {
   /** Keyed by brokerName, then by topic. */
   readonly topics = new Map<string, Map<string, TopicRow>>();
   #topicRows = 0;
-  /** Rows of deleted topics, keyed by brokerName and name, oldest first. They are only removed to free capacity, or with their group. */
+  /**
+   * Rows of deleted topics, keyed by brokerName and name, oldest first. They are only removed to free capacity, or with
+   * their group.
+   */
   readonly #deleted = new Map<string, AppliedTopic>();
   readonly #onForgotten: (brokerName: string, name: string) => void;
 
@@ -53,8 +63,9 @@ export class RecordTable {
   }
 
   /**
-   * Whether records of deleted topics may have been dropped for lack of capacity, so that a missing record proves nothing. All records of a
-   * topic are dropped together, at most one per group, so the table stays above this threshold.
+   * Whether records of deleted topics may have been dropped for lack of capacity, so that a missing record proves
+   * nothing. All records of a topic are dropped together, at most one per group, so the table stays above this
+   * threshold.
    */
   get forgetsDeleted(): boolean {
     return this.#topicRows > MAX_APPLIED_TOPICS - MAX_GROUPS;
@@ -74,22 +85,30 @@ export class RecordTable {
     return 'taken';
   }
 
-  /** @param floor a record below this index is from before its group's recovery, and would lose against one from the lost end of the log */
+  /**
+   * @param floor a record below this index is from before its group's recovery, and would lose against one from the
+   * lost end of the log
+   */
   mergeTopic(applied: AppliedTopic, floor = 0): Merged {
     const known = this.topic(applied.brokerName, applied.record.name);
     // The same record was published again at a later index, after a restart: nothing has changed.
     const isCurrent = known !== undefined && known.applied.logIndex >= floor;
-    if (isCurrent && equalBytes(encodeTopic({ ...applied, logIndex: known.applied.logIndex }), known.bytes)) return 'known';
+    if (isCurrent && equalBytes(encodeTopic({ ...applied, logIndex: known.applied.logIndex }), known.bytes))
+      return 'known';
     const verdict = this.#judge(applied.brokerName, applied.record.name, applied.logIndex);
     return verdict === 'older' ? verdict : this.#takeTopic(applied, encodeTopic(applied), verdict);
   }
 
-  /** `applied` is null if the bytes were not decoded because the record is known, older or in conflict. @throws MalformedBytes */
+  /**
+   * `applied` is null if the bytes were not decoded because the record is known, older or in conflict.
+   * @throws MalformedBytes
+   */
   mergeTopicBytes(bytes: Uint8Array): { readonly merged: Merged; readonly applied: AppliedTopic | null } {
     const { brokerName, name, logIndex } = readTopicHead(bytes);
     const verdict = this.#judge(brokerName, name, logIndex);
     if (verdict === 'older') return { merged: verdict, applied: null };
-    if (verdict === 'same') return { merged: this.#sameBytes(brokerName, name, bytes) ? 'known' : 'conflict', applied: null };
+    if (verdict === 'same')
+      return { merged: this.#sameBytes(brokerName, name, bytes) ? 'known' : 'conflict', applied: null };
     const applied = decodeTopic(bytes);
     return { merged: this.#takeTopic(applied, Uint8Array.from(bytes), verdict), applied };
   }
@@ -158,8 +177,8 @@ export class RecordTable {
     }
     if (first === undefined) return false;
     const { name } = first[1].record;
-    // Remove the records of all groups together. From a single one that stayed, the other groups would learn of the deletion again, and
-    // wait for confirmations that no longer exist.
+    // Remove the records of all groups together. From a single one that stayed, the other groups would learn of the
+    // deletion again, and wait for confirmations that no longer exist.
     for (const [brokerName, rows] of this.topics) {
       if (!this.#deleted.delete(`${brokerName}/${name}`)) continue;
       rows.delete(name);

@@ -24,8 +24,9 @@ export type BrokerRole = 'leader' | 'follower' | 'candidate' | 'learner' | 'none
 /** A broker's record about itself. Only that broker creates new versions. */
 export interface BrokerRecord extends BrokerKey {
   /**
-   * Boot generation · 2^20 + a counter. The generation is stored on disk, so the records of a restarted broker supersede its earlier ones.
-   * This is also SWIM's incarnation number: a suspicion names a version, and the broker refutes it with a higher one.
+   * Boot generation · 2^20 + a counter. The generation is stored on disk, so the records of a restarted broker
+   * supersede its earlier ones. This is also SWIM's incarnation number: a suspicion names a version, and the broker
+   * refutes it with a higher one.
    */
   readonly version: number;
   /** Incarnation of its data directory (meta.json). */
@@ -36,7 +37,10 @@ export interface BrokerRecord extends BrokerKey {
   readonly admin: string;
   /** Address for peers (TCP) and gossip (UDP). */
   readonly address: HostPort;
-  /** IP address of that host, while the broker is so young that name servers may have a former one (setting `advertisedIp`). */
+  /**
+   * IP address of that host, while the broker is so young that name servers may have a former one (setting
+   * `advertisedIp`).
+   */
   readonly ip?: string | undefined;
   /** Name of the machine on which it runs. Leaders are spread over machines. */
   readonly machine: string;
@@ -48,7 +52,10 @@ export interface BrokerRecord extends BrokerKey {
   readonly featureLevel: number;
   /** Its disk has less free space than the reserve, so it should not lead. */
   readonly belowReserve: boolean;
-  /** Leadership must not be moved to it for balance: it has many entries left to apply, or a command moved leadership away from it. */
+  /**
+   * Leadership must not be moved to it for balance: it has many entries left to apply, or a command moved leadership
+   * away from it.
+   */
   readonly lagging: boolean;
   /** The replica with the higher priority should lead (setting `leaderPriority`). */
   readonly priority: number;
@@ -58,7 +65,10 @@ export interface GroupReplica extends HostPort {
   readonly replicaId: number;
 }
 
-/** The members and the leader of a group, published only by its leader. Epoch: (term, configVersion, logIndex); the higher one wins. */
+/**
+ * The members and the leader of a group, published only by its leader. Epoch: (term, configVersion, logIndex); the
+ * higher one wins.
+ */
 export interface GroupRecord {
   readonly brokerName: string;
   readonly term: number;
@@ -78,7 +88,10 @@ export interface GroupRecord {
 /** The cluster-wide record of a topic. */
 export interface TopicRecord {
   readonly name: string;
-  /** 53 random bits, chosen when the topic is created. A topic that is created again under its name has another incarnation. */
+  /**
+   * 53 random bits, chosen when the topic is created. A topic that is created again under its name has another
+   * incarnation.
+   */
   readonly incarnation: number;
   /** 1, 2, 3 …, the same in the whole cluster; each change adds one. */
   readonly version: number;
@@ -98,17 +111,18 @@ export interface TopicRecord {
 export interface AppliedTopic {
   readonly brokerName: string;
   /**
-   * Index in that group's log at which the topic had this state: that of the change, or a later one. A higher index in a group's log is a
-   * newer state, even if a deleted topic is created again and its version restarts at 1. After `raft recover` the group adds a base to
-   * its indexes, so that they do not go back.
+   * Index in that group's log at which the topic had this state: that of the change, or a later one. A higher index in
+   * a group's log is a newer state, even if a deleted topic is created again and its version restarts at 1. After
+   * `raft recover` the group adds a base to its indexes, so that they do not go back.
    */
   readonly logIndex: number;
   readonly record: TopicRecord;
 }
 
 /**
- * Number of elections that a replica which continues alone (`raft recover`) may have missed. Gossip, other brokers and clients follow the
- * highest term that they know, so they would ignore its leadership in a lower term for ever. Terms have 32 bits.
+ * Number of elections that a replica which continues alone (`raft recover`) may have missed. Gossip, other brokers and
+ * clients follow the highest term that they know, so they would ignore its leadership in a lower term for ever. Terms
+ * have 32 bits.
  */
 export const MISSED_TERMS = 2 ** 16;
 
@@ -122,7 +136,11 @@ export interface Member {
   readonly self: boolean;
 }
 
-export type GossipAlarm = 'broker record conflict' | 'group record conflict' | 'topic record conflict' | 'topic incarnation conflict';
+export type GossipAlarm =
+  | 'broker record conflict'
+  | 'group record conflict'
+  | 'topic record conflict'
+  | 'topic incarnation conflict';
 
 export function brokerKeyOf({ brokerName, replicaId }: BrokerKey): string {
   return `${brokerName}/${replicaId}`;

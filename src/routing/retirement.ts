@@ -6,15 +6,21 @@ import type { RecordTable } from './record-table.ts';
 
 /** Dead members are kept for this long, so that brokers that still report them as alive can be corrected. */
 export const DEAD_RETENTION_MS = 15 * 60_000;
-/** Groups without members are kept for this long, so that their queues remain in the routes during a long outage. Removed ones are not. */
+/**
+ * Groups without members are kept for this long, so that their queues remain in the routes during a long outage.
+ * Removed ones are not.
+ */
 const GROUP_RETENTION_MS = 24 * 3_600_000;
-/** Maximum number of groups without members. Above it, the one that has been without members longest is removed first. */
+/**
+ * Maximum number of groups without members. Above it, the one that has been without members longest is removed first.
+ */
 const MAX_ORPHANED_GROUPS = 64;
 const SWEEP_INTERVAL_MS = 1_000;
 /** Topics of expired groups that one sweep removes, in about 2 ms. */
 export const TOPICS_PER_SWEEP = 500;
 /**
- * A pause this long counts as a sleep. It is far below DEAD_RETENTION_MS, so a shorter pause cannot miss that a dead member was forgotten.
+ * A pause this long counts as a sleep. It is far below DEAD_RETENTION_MS, so a shorter pause cannot miss that a dead
+ * member was forgotten.
  */
 const SLEEP_MS = 60_000;
 /** After a sleep: time within which other brokers must confirm the known members. The others are removed. */
@@ -96,7 +102,10 @@ export class Retirement {
     this.#timer = this.#clock.setTimer(untilBeat(this.#clock, SWEEP_INTERVAL_MS), () => this.#sweep());
   }
 
-  /** A group with many topics takes several sweeps. If it gets a member meanwhile, anti-entropy brings the removed topics back. */
+  /**
+   * A group with many topics takes several sweeps. If it gets a member meanwhile, anti-entropy brings the removed
+   * topics back.
+   */
   #forgetOrphans(nowMs: number): void {
     let maxTopics = TOPICS_PER_SWEEP;
     for (const [brokerName, sinceMs] of [...this.#orphans]) {
@@ -122,13 +131,15 @@ export class Retirement {
     this.#rows.delete(brokerName);
     const known = this.#table.groups.has(brokerName) || this.#table.topics.has(brokerName);
     const isRemoved = this.#table.groups.get(brokerName)?.record.isRemoved === true;
-    if (known && brokerName !== this.#own.record.brokerName) this.#orphans.set(brokerName, isRemoved ? Number.NEGATIVE_INFINITY : nowMs);
+    if (known && brokerName !== this.#own.record.brokerName)
+      this.#orphans.set(brokerName, isRemoved ? Number.NEGATIVE_INFINITY : nowMs);
   }
 
   /**
-   * Must run before any record is sent or accepted, because any event may be the first one after a sleep. The wall clock advances while a
-   * machine sleeps, the monotonic clock may not. Setting the wall clock forward looks like a sleep; that only costs a new round of
-   * confirmation. After a long sleep, a dead member can count as alive for some seconds.
+   * Must run before any record is sent or accepted, because any event may be the first one after a sleep. The wall
+   * clock advances while a machine sleeps, the monotonic clock may not. Setting the wall clock forward looks like a
+   * sleep; that only costs a new round of confirmation. After a long sleep, a dead member can count as alive for some
+   * seconds.
    */
   checkSleep(): void {
     const nowMs = this.#clock.monotonicMs();

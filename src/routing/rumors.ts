@@ -1,6 +1,11 @@
-/** Maximum number of waiting rumors. Above it, the one that was sent longest ago is dropped; anti-entropy repairs the loss. */
+/**
+ * Maximum number of waiting rumors. Above it, the one that was sent longest ago is dropped; anti-entropy repairs the
+ * loss.
+ */
 const MAX_RUMORS = 4_096;
-/** A rumor is sent this number times log2 of the members: 15 times among 30, of which 12 arrive when a fifth is lost. */
+/**
+ * A rumor is sent this number times log2 of the members: 15 times among 30, of which 12 arrive when a fifth is lost.
+ */
 const RETRANSMIT_FACTOR = 3;
 /** A datagram counts as full after this many rumors that did not fit into the remaining space. */
 const MAX_MISSES = 3;
@@ -18,7 +23,10 @@ export function retransmitLimit(members: number): number {
   return RETRANSMIT_FACTOR * Math.max(1, Math.ceil(Math.log2(members + 1)));
 }
 
-/** Recent changes that are added to every datagram until each was sent often enough. New ones go first, then those sent least recently. */
+/**
+ * Recent changes that are added to every datagram until each was sent often enough. New ones go first, then those sent
+ * least recently.
+ */
 export class Rumors {
   readonly #fresh = new Map<string, Rumor>();
   /** Rumors that were sent at least once, in the order of their last sending. */
@@ -69,7 +77,13 @@ export class Rumors {
     this.#pass(this.#sent, sent, targets, limit, put);
   }
 
-  #pass(from: Map<string, Rumor>, count: number, targets: number, limit: number, put: (kind: number, bytes: Uint8Array) => boolean): void {
+  #pass(
+    from: Map<string, Rumor>,
+    count: number,
+    targets: number,
+    limit: number,
+    put: (kind: number, bytes: Uint8Array) => boolean,
+  ): void {
     let left = count;
     let misses = 0;
     for (const [key, rumor] of from) {

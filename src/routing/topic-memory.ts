@@ -7,7 +7,10 @@ import { type ResolvedTopic, resolveTopic } from './topic-routes.ts';
 export type MemoryChange = readonly [name: string, record: TopicRecord | null];
 
 export interface TopicMemoryPorts {
-  /** Whether gossip will bring no further topics of this broker group: it has had time for them, or the group was removed. */
+  /**
+   * Whether gossip will bring no further topics of this broker group: it has had time for them, or the group was
+   * removed.
+   */
   isAccountedFor(brokerName: string): boolean;
   /** The topic must be resolved again. */
   changed(name: string): void;
@@ -18,9 +21,10 @@ const isSame = (x: TopicRecord | null, y: TopicRecord | null): boolean =>
   x === null || y === null ? x === y : equalBytes(bytesOf(x), bytesOf(y));
 
 /**
- * Gossip lives in memory, so a restarted cluster would take the topics of a late broker group for missing. Each group therefore stores the
- * records of the topics that have no queues in it (`broker/topics/state/foreign-topics.ts`). This class routes by them while gossip has no
- * route, and finds where they differ from gossip. They are never gossiped, so an outdated one cannot change a topic.
+ * Gossip lives in memory, so a restarted cluster would take the topics of a late broker group for missing. Each group
+ * therefore stores the records of the topics that have no queues in it (`broker/topics/state/foreign-topics.ts`). This
+ * class routes by them while gossip has no route, and finds where they differ from gossip. They are never gossiped, so
+ * an outdated one cannot change a topic.
  */
 export class TopicMemory {
   readonly #ownName: string;
@@ -47,12 +51,15 @@ export class TopicMemory {
   resolve(name: string, applied: readonly AppliedTopic[]): ResolvedTopic {
     const stored = this.#stored.get(name) ?? null;
     const heard = resolveTopic(applied);
-    const isRecalled = heard.record === null && stored !== null && !applied.some(({ record }) => deletes(record, stored));
+    const isRecalled =
+      heard.record === null && stored !== null && !applied.some(({ record }) => deletes(record, stored));
     const resolved = isRecalled ? resolveTopic([...applied, ...asApplied(stored)]) : heard;
     if (isRecalled && resolved.record !== null) this.#unconfirmed.set(name, resolved.record);
     else this.#unconfirmed.delete(name);
 
-    const wanted = resolved.record?.placement.some(({ brokerName }) => brokerName === this.#ownName) ? null : resolved.record;
+    const wanted = resolved.record?.placement.some(({ brokerName }) => brokerName === this.#ownName)
+      ? null
+      : resolved.record;
     if (isSame(wanted, stored)) this.#outdated.delete(name);
     else this.#outdated.set(name, wanted);
     return resolved;
@@ -75,6 +82,8 @@ export class TopicMemory {
   }
 }
 
-const deletes = (record: TopicRecord, { incarnation }: TopicRecord): boolean => record.deleted && record.incarnation === incarnation;
+const deletes = (record: TopicRecord, { incarnation }: TopicRecord): boolean =>
+  record.deleted && record.incarnation === incarnation;
 
-const asApplied = (record: TopicRecord): AppliedTopic[] => record.placement.map(({ brokerName }) => ({ brokerName, logIndex: 0, record }));
+const asApplied = (record: TopicRecord): AppliedTopic[] =>
+  record.placement.map(({ brokerName }) => ({ brokerName, logIndex: 0, record }));

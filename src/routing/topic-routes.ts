@@ -9,27 +9,28 @@ export interface ResolvedTopic {
   /** The record behind the route. */
   readonly record: TopicRecord | null;
   /**
-   * Two topics with the same name exist, for example because they were created on both sides of a network partition. An operator has to
-   * merge them.
+   * Two topics with the same name exist, for example because they were created on both sides of a network partition. An
+   * operator has to merge them.
    */
   readonly conflict: boolean;
 }
 
 /**
- * The newest record that any group has applied counts; the other groups reconcile with it. If two topics have the same name, every broker
- * routes to the one with the lower incarnation.
+ * The newest record that any group has applied counts; the other groups reconcile with it. If two topics have the same
+ * name, every broker routes to the one with the lower incarnation.
  */
 export function resolveTopic(applied: Iterable<AppliedTopic>): ResolvedTopic {
   const newest = new Map<number, TopicRecord>();
   /**
-   * Incarnations that are confirmed by a group of their own placement. A group that a topic has left never updates its record again, so
-   * that record alone does not prove that the topic exists.
+   * Incarnations that are confirmed by a group of their own placement. A group that a topic has left never updates its
+   * record again, so that record alone does not prove that the topic exists.
    */
   const held = new Set<number>();
   /** By incarnation. A group of an earlier release announces the topic without them. */
   const priorities = new Map<number, number>();
   for (const { brokerName, record } of applied) {
-    if (!record.deleted && record.placement.some((place) => place.brokerName === brokerName)) held.add(record.incarnation);
+    if (!record.deleted && record.placement.some((place) => place.brokerName === brokerName))
+      held.add(record.incarnation);
     if (record.priorities !== undefined) priorities.set(record.incarnation, record.priorities);
     const known = newest.get(record.incarnation);
     if (known === undefined || record.version > known.version) newest.set(record.incarnation, record);
@@ -55,9 +56,14 @@ export function resolveTopic(applied: Iterable<AppliedTopic>): ResolvedTopic {
 export function sameTopicRoute(x: TopicRoute | null, y: TopicRoute | null): boolean {
   if (x === null || y === null) return x === y;
   if (x.priorities !== y.priorities) return false;
-  return x.topicId === y.topicId && x.version === y.version && x.perm === y.perm && samePlacement(x.placement, y.placement);
+  return (
+    x.topicId === y.topicId && x.version === y.version && x.perm === y.perm && samePlacement(x.placement, y.placement)
+  );
 }
 
 function samePlacement(x: TopicRoute['placement'], y: TopicRoute['placement']): boolean {
-  return x.length === y.length && x.every((place, at) => place.brokerName === y[at]?.brokerName && place.queues === y[at].queues);
+  return (
+    x.length === y.length &&
+    x.every((place, at) => place.brokerName === y[at]?.brokerName && place.queues === y[at].queues)
+  );
 }

@@ -14,7 +14,10 @@ export interface SharedUsers {
     /** Raised with each change. */
     readonly version: number;
     names(): readonly string[];
-    /** The packed form as JSON: equal records have equal bytes in every release. It is the same object until the user changes. */
+    /**
+     * The packed form as JSON: equal records have equal bytes in every release. It is the same object until the user
+     * changes.
+     */
     encoded(name: string): Uint8Array | undefined;
   };
   /** Whether all replicas of the group can store users, and this one has those that the group had before it started. */
@@ -32,7 +35,9 @@ const TYPES = {
   rows: 'rows',
 } as const satisfies Record<Parameters<AntiEntropyPorts['begin']>[0], keyof typeof DatagramType>;
 
-/** After the start, users are compared at this interval until another group has the same ones, this many times at most. */
+/**
+ * After the start, users are compared at this interval until another group has the same ones, this many times at most.
+ */
 const FIRST_INTERVAL_MS = 250;
 const FIRST_COMPARISONS = 20;
 
@@ -43,9 +48,9 @@ export interface UserExchangePorts extends Omit<AntiEntropyPorts, 'begin' | 'ite
 }
 
 /**
- * Compares the users of two brokers as anti-entropy does with routes, with sums of its own: releases without users would find common sums
- * different for ever. Everything about users travels encrypted, since hashes of their records would help to guess passwords. So nothing is
- * exchanged without a peer secret.
+ * Compares the users of two brokers as anti-entropy does with routes, with sums of its own: releases without users
+ * would find common sums different for ever. Everything about users travels encrypted, since hashes of their records
+ * would help to guess passwords. So nothing is exchanged without a peer secret.
  */
 export class UserExchange {
   readonly #fingerprints = new Fingerprints();

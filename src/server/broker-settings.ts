@@ -8,8 +8,8 @@ import type { BrokerConfig } from '../config.ts';
 export const MS_PER_HOUR = 3_600_000;
 
 /**
- * The broker's options from the configuration: the group's settings, which a new leader writes to the log if they differ, and those for
- * this replica's own disk.
+ * The broker's options from the configuration: the group's settings, which a new leader writes to the log if they
+ * differ, and those for this replica's own disk.
  * @param disks further inputs of retention: the disks of all replicas, and the log's start
  */
 export function brokerSettings(

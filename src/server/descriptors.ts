@@ -16,8 +16,8 @@ export interface DescriptorShares {
 }
 
 /**
- * Clients get two thirds of the descriptors that the replica does not need itself, so that they never prevent it from opening its log or
- * connecting to its peers.
+ * Clients get two thirds of the descriptors that the replica does not need itself, so that they never prevent it from
+ * opening its log or connecting to its peers.
  * @param limit of the process; undefined: unknown
  */
 export function descriptorShares(limit: number | undefined, maxConnections: number): DescriptorShares {

@@ -1,14 +1,18 @@
 /**
- * Composition root of one replica. It sets the order in which the parts start and stop; the files in `start/` wire them.
+ * Composition root of one replica. It sets the order in which the parts start and stop; the files in `start/` wire
+ * them.
  *
  * 1. `recovering`: open the files and recover the log (`start/recovery.ts`).
- * 2. `forming`: start gossip, connect to the peers, and wait until the group's formation is known (`start/connections.ts`).
- * 3. Make Raft and the replica (`start/replication.ts`), then the broker and the port for clients (`start/serving.ts`): `running`.
+ * 2. `forming`: start gossip, connect to the peers, and wait until the group's formation is known
+ *    (`start/connections.ts`).
+ * 3. Make Raft and the replica (`start/replication.ts`), then the broker and the port for clients (`start/serving.ts`):
+ *    `running`.
  *
- * A replica of a standby is `following` before all that, until it is promoted (`start/standby.ts`). The way back needs another server.
+ * A replica of a standby is `following` before all that, until it is promoted (`start/standby.ts`). The way back needs
+ * another server.
  *
- * Each phase takes the parts of the earlier ones as arguments, and returns its own. stop() or a failure may come at any `await`. So the
- * server keeps each part as soon as it exists, and checks its state before the next step.
+ * Each phase takes the parts of the earlier ones as arguments, and returns its own. stop() or a failure may come at any
+ * `await`. So the server keeps each part as soon as it exists, and checks its state before the next step.
  */
 import type { Archiver } from '../archive/upload/archiver.ts';
 import type { Broker } from '../broker/broker.ts';
@@ -71,7 +75,10 @@ export class Server implements ServerView {
   /** Secrets for logins and for the admin server. Set by startServer(). */
   access: BrokerAccess | null = null;
   #end: (error: Error) => void = () => undefined;
-  /** Resolves with the reason when the replica stops by itself, for example because its disk failed or its data directory was lost; see Retired. */
+  /**
+   * Resolves with the reason when the replica stops by itself, for example because its disk failed or its data
+   * directory was lost; see Retired.
+   */
   readonly ended: Promise<Error>;
 
   constructor(config: BrokerConfig, io: Io, options: ServerOptions = {}) {
@@ -153,10 +160,15 @@ export class Server implements ServerView {
     return this.#parts.peers?.formation.missing() ?? [];
   }
 
-  /** Recovers the log and starts to connect to the peers. Rejects if the directory cannot be used; the directory is then unchanged. */
+  /**
+   * Recovers the log and starts to connect to the peers. Rejects if the directory cannot be used; the directory is then
+   * unchanged.
+   */
   start(): Promise<void> {
     // A failure of the server also stops a repair that waits. Report the failure, not the stopped repair.
-    this.#starting = this.#start().catch(async (error) => Promise.reject(this.#state === 'failed' ? await this.ended : error));
+    this.#starting = this.#start().catch(async (error) =>
+      Promise.reject(this.#state === 'failed' ? await this.ended : error),
+    );
     return this.#starting;
   }
 
@@ -164,7 +176,8 @@ export class Server implements ServerView {
     const { config, io, options, directory } = this.#host;
     await directory.identify();
     await directory.findSegmentBytes();
-    if (config.standbyOf !== '' && options.archiveStore) this.watches.push(noteAddress(options.archiveStore, io.clock, config));
+    if (config.standbyOf !== '' && options.archiveStore)
+      this.watches.push(noteAddress(options.archiveStore, io.clock, config));
     if (!mustFollow(this.#host)) await this.#startMember();
     else if (this.#state === 'recovering') this.#following = this.#follow().catch(this.#host.failed);
     await options.stopMark?.take();
@@ -176,7 +189,8 @@ export class Server implements ServerView {
       const isForced = (await readRecoverNote(io.disk, config.dataDir)) !== null;
       if (isForced) await refuseBesideFormerGroup(config, io, directory.meta);
       const storage = this.#keep(await openStorage(this.#host, isForced, (opened) => this.#linkUp(opened)));
-      // stop() may have been called before the repair existed. It waits for the start to end, so a wait for peers must be interrupted here.
+      // stop() may have been called before the repair existed. It waits for the start to end, so a wait for peers must
+      // be interrupted here.
       if (this.#state !== 'recovering') void storage.repair.stop();
       const recovered = await this.#recover(storage).catch((error: unknown) => this.#rejoin(storage, error));
       if (recovered !== undefined && this.#state === 'recovering') await this.#meetPeers(storage, recovered);
@@ -212,9 +226,10 @@ export class Server implements ServerView {
   }
 
   /**
-   * The recovery has failed. If the directory's data cannot be trusted or repaired, it is quarantined, and this replica rejoins its group as
-   * a new one with the same id, but only once the group has a leader without it. Rejects with `cause` after other failures and if there are
-   * no other voters, and with LogRefused if too many directories are quarantined already.
+   * The recovery has failed. If the directory's data cannot be trusted or repaired, it is quarantined, and this replica
+   * rejoins its group as a new one with the same id, but only once the group has a leader without it. Rejects with
+   * `cause` after other failures and if there are no other voters, and with LogRefused if too many directories are
+   * quarantined already.
    */
   async #rejoin(storage: Storage, cause: unknown): Promise<undefined> {
     const { directory, event } = this.#host;
@@ -234,8 +249,8 @@ export class Server implements ServerView {
   }
 
   /**
-   * Connects to the peers. This happens before recovery if the log must be repaired: peers then answer questions about their logs, while
-   * Raft is not running.
+   * Connects to the peers. This happens before recovery if the log must be repaired: peers then answer questions about
+   * their logs, while Raft is not running.
    */
   async #linkUp(storage: Storage): Promise<GroupPeers> {
     if (this.#parts.peers !== undefined) return this.#parts.peers;
@@ -253,7 +268,8 @@ export class Server implements ServerView {
     const { gossip } = this.#keep({ gossip: await startGossip(this.#host, storage) });
     if (this.#state !== 'forming') return;
     const peers = await this.#linkUp(storage);
-    if (!recovered.isForced && peers.otherVoters().length === 0) refuseShortened(this.#host.config.dataDir, recovered.log);
+    if (!recovered.isForced && peers.otherVoters().length === 0)
+      refuseShortened(this.#host.config.dataDir, recovered.log);
     const connected = { ...storage, recovered, gossip, peers };
     this.#onFormed = () => {
       this.#forming = this.#form(connected).catch(this.#host.failed);
@@ -262,8 +278,8 @@ export class Server implements ServerView {
   }
 
   /**
-   * Starts Raft, the broker and the gateway, if the formation is known. Stores the formation first: all that this replica sends afterwards
-   * depends on it.
+   * Starts Raft, the broker and the gateway, if the formation is known. Stores the formation first: all that this
+   * replica sends afterwards depends on it.
    */
   async #form(met: Connected): Promise<void> {
     const host = this.#host;
@@ -277,7 +293,15 @@ export class Server implements ServerView {
     if (!isWanted()) return;
     const connected = { ...met, recovered };
     const { incarnation } = directory.meta;
-    const { raft, forced } = await startRaft({ config, io, incarnation, formedWith, recovered, hotTail, onEvent: event });
+    const { raft, forced } = await startRaft({
+      config,
+      io,
+      incarnation,
+      formedWith,
+      recovered,
+      hotTail,
+      onEvent: event,
+    });
     if (!isWanted()) return;
     const { replica } = this.#keep({ replica: makeReplica(host, connected, raft, forced) });
     const { broker, archiver } = this.#keep(makeServices(host, connected, replica));
@@ -290,7 +314,11 @@ export class Server implements ServerView {
 
     this.#state = 'running';
     peers.membershipChanged();
-    event('formed', { replicas: Object.keys(formedWith).length, first: Number(isNew), segmentBytes: directory.segmentBytes });
+    event('formed', {
+      replicas: Object.keys(formedWith).length,
+      first: Number(isNew),
+      segmentBytes: directory.segmentBytes,
+    });
     replica.start();
     this.#keep({ balance: startLeaderBalance(config, io, replica, () => gossip.routing.members()) });
     watchLog(connected, replica);
@@ -302,11 +330,15 @@ export class Server implements ServerView {
   }
 
   /**
-   * Stores the formation and the group's segment size in one write. A log of another size is deleted before that, so a crash leaves either
-   * a replica without a group, or one whose next log gets the right size.
+   * Stores the formation and the group's segment size in one write. A log of another size is deleted before that, so a
+   * crash leaves either a replica without a group, or one whose next log gets the right size.
    * @returns the log to continue with
    */
-  async #enterGroup(met: Connected, formedWith: Readonly<Record<string, string>>, isWanted: () => boolean): Promise<Recovered> {
+  async #enterGroup(
+    met: Connected,
+    formedWith: Readonly<Record<string, string>>,
+    isWanted: () => boolean,
+  ): Promise<Recovered> {
     const host = this.#host;
     const { segmentBytes } = met.peers.formation;
     if (segmentBytes === host.directory.segmentBytes) {
@@ -322,7 +354,10 @@ export class Server implements ServerView {
     return await this.#recover(met);
   }
 
-  /** Rejects new requests, transfers leadership to the best follower, and completes pending answers for up to drainTimeoutMs. */
+  /**
+   * Rejects new requests, transfers leadership to the best follower, and completes pending answers for up to
+   * drainTimeoutMs.
+   */
   async drain(): Promise<void> {
     const { config, options, event } = this.#host;
     const { replica, broker, gateway, archiver } = this.#parts;
@@ -331,7 +366,9 @@ export class Server implements ServerView {
     event('draining', {});
     const ledTerm = replica.role().role === 'leader' ? replica.role().term : 0;
     if (ledTerm > 0 && replica.membership().voters.length > 1) {
-      await replica.transfer(0).catch((error: unknown) => event('leadership not handed over', { error: String(error) }));
+      await replica
+        .transfer(0)
+        .catch((error: unknown) => event('leadership not handed over', { error: String(error) }));
     }
     await Promise.all([this.rocketmq?.drain(replica.membership().voters.length > 2), options.httpJobs?.drain(gateway)]);
     broker?.drain();
@@ -348,14 +385,16 @@ export class Server implements ServerView {
   async #stop(): Promise<void> {
     const hasFailed = this.#state === 'failed';
     this.#state = 'stopped';
-    // A running start stops at its next step; what it has opened is closed below. A start that waits for peers must be interrupted here.
+    // A running start stops at its next step; what it has opened is closed below. A start that waits for peers must be
+    // interrupted here.
     if (this.#parts.replica === undefined) await this.#parts.repair?.stop();
     this.#parts.standby?.stop();
     await this.#starting.catch(() => undefined);
     await this.#following;
     await this.#forming;
     const { options, directory, event } = this.#host;
-    const { derived, repair, recovered, gossip, peers, replica, broker, archiver, gateway, balance, quarantineWatch } = this.#parts;
+    const { derived, repair, recovered, gossip, peers, replica, broker, archiver, gateway, balance, quarantineWatch } =
+      this.#parts;
     for (const watch of this.watches) watch.close();
     this.#host.diskUse.close();
     this.#parts.siteWatch?.close();

@@ -28,7 +28,9 @@ export interface ServerOptions {
   readonly fillScale?: number;
   /** Disk space reserved for writes that must succeed on a full disk. Default: two segments. */
   readonly reserveBytes?: number;
-  /** Newest feature level that this replica supports and announces. Tests of upgrades set one below that of the release. */
+  /**
+   * Newest feature level that this replica supports and announces. Tests of upgrades set one below that of the release.
+   */
   readonly newestFeatureLevel?: number;
   /** For the dashboard. Closed with the server. */
   readonly history?: HistorySource;

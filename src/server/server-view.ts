@@ -15,7 +15,15 @@ import type { BrokerTls } from './security/broker-tls.ts';
 export type GossipView = Pick<Gossip, 'counts' | 'members' | 'rumorCount' | 'detector' | 'table'>;
 
 /** In the order of a replica's life cycle. */
-export const SERVER_STATES = ['recovering', 'following', 'forming', 'running', 'draining', 'stopped', 'failed'] as const;
+export const SERVER_STATES = [
+  'recovering',
+  'following',
+  'forming',
+  'running',
+  'draining',
+  'stopped',
+  'failed',
+] as const;
 export type ServerState = (typeof SERVER_STATES)[number];
 
 /** The parts of a server that health and metrics read. Each part is null until the start has created it. */

@@ -34,8 +34,9 @@ export interface ProcessOptions extends ServerOptions, Partial<Omit<Configuratio
 }
 
 /**
- * Starts one replica as a process of its own. Resolves when the log is recovered and the replica connects to its peers. Rejects if it must
- * not start; the data directory is then unchanged. The error is a ConfigError if a setting names a file that cannot be used.
+ * Starts one replica as a process of its own. Resolves when the log is recovered and the replica connects to its peers.
+ * Rejects if it must not start; the data directory is then unchanged. The error is a ConfigError if a setting names a
+ * file that cannot be used.
  */
 export async function startServer(config: BrokerConfig, io: Io, options: ProcessOptions = {}): Promise<Server> {
   const logger = openLog(config, io, options, options.logger);
@@ -54,7 +55,8 @@ export async function startServer(config: BrokerConfig, io: Io, options: Process
   let server: Server | null = null;
   try {
     access = await BrokerAccess.open(config, io, onEvent).catch(asConfigError);
-    for (const warning of await checkTrust(config, io.disk).catch(asConfigError)) logEvent(logger, 'doubtful configuration', { warning });
+    for (const warning of await checkTrust(config, io.disk).catch(asConfigError))
+      logEvent(logger, 'doubtful configuration', { warning });
     tls = await BrokerTls.open(config, io, onEvent).catch(asConfigError);
     const archive = await openArchiveStore(config, io).catch(asConfigError);
     const history = new RecentHistory(io, metrics.broker);
@@ -79,7 +81,8 @@ export async function startServer(config: BrokerConfig, io: Io, options: Process
     server.access = access;
     server.watches.push(metrics);
     metrics.watch(server);
-    if (options.adminHttp ?? true) server.admin = await openAdmin(server, config, io, metrics, options.settings ?? {}, access, onEvent);
+    if (options.adminHttp ?? true)
+      server.admin = await openAdmin(server, config, io, metrics, options.settings ?? {}, access, onEvent);
     history.start(server);
     await serve(server, config, io, { tls, access }, onEvent);
     return server;
@@ -137,7 +140,8 @@ function checkSegments({ segmentBytes }: Server, config: BrokerConfig, io: Io, o
   void checkVolume({ dataDir: config.dataDir, segmentBytes }, io.disk, onEvent);
   // A configured size was compared when the settings were read.
   if (config.segmentBytes !== 0) return;
-  for (const warning of retentionWarnings(config.retentionBytes, segmentBytes)) onEvent('doubtful configuration', { warning });
+  for (const warning of retentionWarnings(config.retentionBytes, segmentBytes))
+    onEvent('doubtful configuration', { warning });
 }
 
 function netWithTls(net: Net, tls: BrokerTls, trusted: readonly string[] | undefined): Net {

@@ -1,4 +1,7 @@
-/** Standby replicas have no gossip. So each replica notes its address in the store, where the command `standby` finds all of a site. */
+/**
+ * Standby replicas have no gossip. So each replica notes its address in the store, where the command `standby` finds
+ * all of a site.
+ */
 import type { BrokerConfig } from '../config.ts';
 import type { Clock, Timer } from '../io/clock.ts';
 import { type ObjectStore, UnreadableObject } from '../io/object-store.ts';
@@ -16,8 +19,8 @@ export type Address = Value<typeof address>;
 const addressesOf = (names: SiteNames): string => `${folderOf(names)}/addresses-${names.clusterId}`;
 
 /**
- * Writes the address now and then until close(), so that it neither expires nor needs a retired key of the archive. Others report a store
- * that fails.
+ * Writes the address now and then until close(), so that it neither expires nor needs a retired key of the archive.
+ * Others report a store that fails.
  */
 export function noteAddress(store: ObjectStore, clock: Clock, config: BrokerConfig): { close(): void } {
   const name = `${addressesOf(config)}/${config.brokerName}-${config.replicaId}`;
@@ -48,7 +51,9 @@ export async function hasOtherSite(store: ObjectStore, { clusterId, standbyOf }:
   return (await store.list(addressesOf({ clusterId: standbyOf, standbyOf: clusterId }))).length > 0;
 }
 
-/** Includes those of replicas that have been removed. Rejects with a StoreError, also if no address can be decrypted. */
+/**
+ * Includes those of replicas that have been removed. Rejects with a StoreError, also if no address can be decrypted.
+ */
 export async function findAddresses(store: ObjectStore, names: SiteNames): Promise<Address[]> {
   const folder = addressesOf(names);
   const read = await Promise.allSettled((await store.list(folder)).map((name) => store.get(`${folder}/${name}`)));

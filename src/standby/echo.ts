@@ -1,7 +1,8 @@
 /**
- * Following the log shows only that the store leads from the serving site to the standby. A promotion needs the way back, which a copied
- * bucket, a missing right or a wrong key breaks. So each standby replica writes *calls*, which are numbered by its wall clock. The serving
- * leader repeats the newest number that it can read in its history's status: the *echo*.
+ * Following the log shows only that the store leads from the serving site to the standby. A promotion needs the way
+ * back, which a copied bucket, a missing right or a wrong key breaks. So each standby replica writes *calls*, which are
+ * numbered by its wall clock. The serving leader repeats the newest number that it can read in its history's status:
+ * the *echo*.
  */
 import type { BrokerConfig } from '../config.ts';
 import type { Clock, Timer } from '../io/clock.ts';
@@ -13,11 +14,15 @@ const CALL_MS = 120_000;
 const HEARD_MS = 2.5 * CALL_MS;
 const RETRY_MS = 5_000;
 const LISTEN_MS = 30_000;
-/** Calls further from the present are ignored, so that a clock that was once wrong hides no later ones. Older ones are deleted. */
+/**
+ * Calls further from the present are ignored, so that a clock that was once wrong hides no later ones. Older ones are
+ * deleted.
+ */
 const WINDOW_MS = 3_600_000;
 const NUMBER_DIGITS = 15;
 
-const callsOf = (config: BrokerConfig, caller: string): string => `${folderOf(config)}/calls-${caller}/${config.brokerName}`;
+const callsOf = (config: BrokerConfig, caller: string): string =>
+  `${folderOf(config)}/calls-${caller}/${config.brokerName}`;
 const nameOf = (number: number): string => String(Math.round(number)).padStart(NUMBER_DIGITS, '0');
 
 /** The standby replica's part. Each call is a new object, since a bucket may forbid overwriting. */
@@ -66,14 +71,16 @@ export class Caller {
     } catch (error) {
       this.error = (error as Error).message;
     }
-    if (!this.#isClosed) this.#timer = this.#clock.setTimer(this.error === '' ? CALL_MS : RETRY_MS, () => void this.#call());
+    if (!this.#isClosed)
+      this.#timer = this.#clock.setTimer(this.error === '' ? CALL_MS : RETRY_MS, () => void this.#call());
   }
 
   async #prune(): Promise<void> {
     if (this.#clock.monotonicMs() < this.#pruneAtMs) return;
     this.#pruneAtMs = this.#clock.monotonicMs() + WINDOW_MS;
     const oldest = nameOf(this.#clock.wallMs() - WINDOW_MS);
-    for (const name of await this.#store.list(this.#folder)) if (name < oldest) await this.#store.delete(`${this.#folder}/${name}`);
+    for (const name of await this.#store.list(this.#folder))
+      if (name < oldest) await this.#store.delete(`${this.#folder}/${name}`);
   }
 }
 

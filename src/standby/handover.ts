@@ -1,29 +1,31 @@
 /**
  * # A standby: a second site that follows the archive, and can take over
  *
- * Two clusters, the *sites*, name each other in `standbyOf` and share only the object store. For each broker group, one site serves. The
- * replicas of the other are *standby replicas*: they apply the archived log, and have no Raft, gossip or clients. A replica's role is in
- * its data directory, so no setting changes it.
+ * Two clusters, the *sites*, name each other in `standbyOf` and share only the object store. For each broker group, one
+ * site serves. The replicas of the other are *standby replicas*: they apply the archived log, and have no Raft, gossip
+ * or clients. A replica's role is in its data directory, so no setting changes it.
  *
- * One register in the store says which site serves (`register.ts`). This file has its value, the changes to it, and what a serving replica
- * must do about it. All are pure functions. docs/internals/decisions/0039-the-standby.md has the table of states and crashes.
+ * One register in the store says which site serves (`register.ts`). This file has its value, the changes to it, and
+ * what a serving replica must do about it. All are pure functions. docs/internals/decisions/0039-the-standby.md has the
+ * table of states and crashes.
  *
  * ## A handover
  *
  *  1. `standby promote` writes a *stop* with a new number (`operating/promotion.ts`).
  *  2. The serving leader stops proposing, commits `superseded` with that number, and uploads it (`site-watch.ts`).
- *  3. A standby replica that has applied that entry reports its log as final, and reads no further. After a forced stop, the archive's end
- *     is enough (`following/standby-replica.ts`).
- *  4. When a majority of each group is final, the command writes the *takeover* of all groups at once: the last entry, and the replicas
- *     that vote. Otherwise it cancels the stop, and the leaders serve again.
+ *  3. A standby replica that has applied that entry reports its log as final, and reads no further. After a forced
+ *     stop, the archive's end is enough (`following/standby-replica.ts`).
+ *  4. When a majority of each group is final, the command writes the *takeover* of all groups at once: the last entry,
+ *     and the replicas that vote. Otherwise it cancels the stop, and the leaders serve again.
  *  5. Each standby replica brings its log to that entry, appends the same entries, and starts as a member.
  *
  * ## Invariants
  *
- *  - A stop ends in a takeover or is cancelled, never both, because each change of the register is conditional on the one before.
+ *  - A stop ends in a takeover or is cancelled, never both, because each change of the register is conditional on the
+ *    one before.
  *  - A leader acknowledges nothing that follows `superseded` in its log, until it has read that the stop was cancelled.
- *  - The highest *generation* serves. A takeover begins the generation with its stop's number. An operator who overrules the register
- *    begins a higher one in the log, and the leader then claims the group in the register.
+ *  - The highest *generation* serves. A takeover begins the generation with its stop's number. An operator who
+ *    overrules the register begins a higher one in the log, and the leader then claims the group in the register.
  *  - A member's directory is rewound or emptied only if `standby rejoin` has named its formation.
  */
 import { bool, list, map, nullable, optional, text, u16, u32, u53, type Value } from '../protocol/schema.ts';
@@ -34,8 +36,8 @@ const MAX_RETIRED = 8;
 /** A stop that has not been written again for this long has lost its command. */
 export const ABANDONED_MS = 60_000;
 /**
- * A promotion raises the term by this much. Clients follow the highest term, so it must stay above that of the former site, also after
- * `raft recover` there. Terms have 32 bits, which is enough for 8,000 promotions.
+ * A promotion raises the term by this much. Clients follow the highest term, so it must stay above that of the former
+ * site, also after `raft recover` there. Terms have 32 bits, which is enough for 8,000 promotions.
  */
 export const PROMOTION_TERMS = 8 * MISSED_TERMS;
 
@@ -90,7 +92,8 @@ export const recordOf = ({ groups }: Handovers, brokerName: string): GroupRecord
   groups.find((group) => group.brokerName === brokerName);
 
 /** Names the members that began a group together, and all that joined them later. */
-export const formationOf = (formedWith: Readonly<Record<string, string>>): string => Object.values(formedWith).sort()[0] ?? '';
+export const formationOf = (formedWith: Readonly<Record<string, string>>): string =>
+  Object.values(formedWith).sort()[0] ?? '';
 
 /** What a member knows of itself. */
 export interface Standing {
@@ -123,13 +126,19 @@ export function dutyOf(now: Handovers, own: Standing): Duty {
   return own.supersededBy < handover ? { kind: 'stop', handover } : { kind: 'stayStopped' };
 }
 
-// ---- changes of the register: each returns null if it does not apply to this value ---------------------------------------------------
+// ---- changes of the register: each returns null if it does not apply to this value ----------------------------------
 
 /**
  * Replaces any earlier stop of these groups.
  * @param generation the highest that their logs have. It exceeds the register's numbers if that was lost
  */
-export function withStop(now: Handovers, from: string, names: readonly string[], generation: number, isForced: boolean): Handovers | null {
+export function withStop(
+  now: Handovers,
+  from: string,
+  names: readonly string[],
+  generation: number,
+  isForced: boolean,
+): Handovers | null {
   const records = names.map((name) => recordOf(now, name) ?? firstRecord(name, from));
   if (records.some(({ site }) => site !== from)) return null;
   const handover = Math.max(now.lastNumber, generation) + 1;
@@ -138,12 +147,19 @@ export function withStop(now: Handovers, from: string, names: readonly string[],
 }
 
 export function withoutStop(now: Handovers, handover: number): Handovers | null {
-  const records = now.groups.filter(({ stop }) => stop?.handover === handover).map((record) => ({ ...record, stop: null }));
+  const records = now.groups
+    .filter(({ stop }) => stop?.handover === handover)
+    .map((record) => ({ ...record, stop: null }));
   return records.length === 0 ? null : withRecords(now, records);
 }
 
 /** @param takeovers by broker group. All need the stop with this number */
-export function withTakeovers(now: Handovers, to: string, handover: number, takeovers: ReadonlyMap<string, Takeover>): Handovers | null {
+export function withTakeovers(
+  now: Handovers,
+  to: string,
+  handover: number,
+  takeovers: ReadonlyMap<string, Takeover>,
+): Handovers | null {
   const records: GroupRecord[] = [];
   for (const [brokerName, takeover] of takeovers) {
     const record = recordOf(now, brokerName);
@@ -157,12 +173,21 @@ export function withClaim(now: Handovers, own: Standing): Handovers | null {
   if (dutyOf(now, own).kind !== 'claim') return null;
   const { brokerName, site, generation, formation } = own;
   const { rejoin, retired } = recordOf(now, brokerName) ?? firstRecord(brokerName, site);
-  const record = { ...firstRecord(brokerName, site), generation, rejoin, retired: retired.filter((each) => each !== formation) };
+  const record = {
+    ...firstRecord(brokerName, site),
+    generation,
+    rejoin,
+    retired: retired.filter((each) => each !== formation),
+  };
   return withRecords(now, [record], Math.max(now.lastNumber, generation));
 }
 
 /** @param formations by broker group: those of its members at the site that is to follow */
-export function withRejoin(now: Handovers, serving: string, formations: ReadonlyMap<string, readonly string[]>): Handovers | null {
+export function withRejoin(
+  now: Handovers,
+  serving: string,
+  formations: ReadonlyMap<string, readonly string[]>,
+): Handovers | null {
   const rejoin = now.lastNumber + 1;
   const records = [...formations].map(([brokerName, added]) => {
     const record = recordOf(now, brokerName) ?? firstRecord(brokerName, serving);

@@ -17,9 +17,9 @@ export type SiteNames = Pick<BrokerConfig, 'clusterId' | 'standbyOf'>;
 export const folderOf = ({ clusterId, standbyOf }: SiteNames): string => [clusterId, standbyOf].sort().join('+');
 
 /**
- * The handovers of two sites, in their object store. Each value is an object of its own, with the next number as its name. It is created
- * only if that name is free, so of two concurrent changes one fails and is decided again. All methods reject with a StoreError. Make one
- * call at a time.
+ * The handovers of two sites, in their object store. Each value is an object of its own, with the next number as its
+ * name. It is created only if that name is free, so of two concurrent changes one fails and is decided again. All
+ * methods reject with a StoreError. Make one call at a time.
  */
 export class Register {
   readonly #store: ObjectStore;
@@ -60,7 +60,8 @@ export class Register {
       else known = (await this.#get(newest)) ?? known;
     }
     // A listing may lack the newest objects.
-    for (let next = await this.#get(known.version + 1); next !== null; next = await this.#get(known.version + 1)) known = next;
+    for (let next = await this.#get(known.version + 1); next !== null; next = await this.#get(known.version + 1))
+      known = next;
     if (isListed) this.#listedMs = nowMs;
     this.#known = known;
     return known.value;
@@ -81,7 +82,13 @@ export class Register {
       if (value === null) return now;
       const [version, writtenMs] = [this.#known.version + 1, Math.round(this.#clock.wallMs())];
       taken = version;
-      if (!(await this.#store.create(this.#nameOf(version), Buffer.from(JSON.stringify({ format: FORMAT, writtenMs, value }))))) continue;
+      if (
+        !(await this.#store.create(
+          this.#nameOf(version),
+          Buffer.from(JSON.stringify({ format: FORMAT, writtenMs, value })),
+        ))
+      )
+        continue;
       this.#known = { version, writtenMs, value };
       return value;
     }
@@ -104,7 +111,9 @@ export class Register {
     const fields: unknown = JSON.parse(new TextDecoder().decode(bytes));
     const { format } = map({ format: u32 })(fields, name);
     if (format === FORMAT) return { version, ...stored(fields, name) };
-    throw new StoreError(`${this.#store.url}/${name} has format ${format}, which this release does not know; upgrade this site`);
+    throw new StoreError(
+      `${this.#store.url}/${name} has format ${format}, which this release does not know; upgrade this site`,
+    );
   }
 
   #nameOf(version: number): string {

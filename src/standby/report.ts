@@ -44,7 +44,10 @@ const memberReport = map({
 });
 export type MemberReport = Value<typeof memberReport>;
 
-/** What a replica with `standbyOf` tells the command `standby`, in /api/status. A replica that is starting has neither role. */
+/**
+ * What a replica with `standbyOf` tells the command `standby`, in /api/status. A replica that is starting has neither
+ * role.
+ */
 export const replicaReport = map({
   clusterId: text,
   standbyOf: text,

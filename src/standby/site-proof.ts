@@ -7,8 +7,9 @@ import { MAX_SIGNATURES, type SiteProof } from '../protocol/operations/archive.t
 type Names = Pick<BrokerConfig, 'clusterId' | 'standbyOf' | 'brokerName'>;
 
 /**
- * A leader's proof that it serves a generation, which a client carries to the other site. The client is not trusted. A proof needs a key of
- * the archive, as a change of the register does. It answers the challenge of one process, so it is of no use after a restore.
+ * A leader's proof that it serves a generation, which a client carries to the other site. The client is not trusted. A
+ * proof needs a key of the archive, as a change of the register does. It answers the challenge of one process, so it is
+ * of no use after a restore.
  */
 export class SiteProofs {
   readonly challenge: string;

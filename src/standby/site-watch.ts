@@ -12,7 +12,16 @@ import type { RequestBody, ResponseBody } from '../protocol/operations.ts';
 import { MAX_TEXT } from '../protocol/schema.ts';
 import type { Replica } from '../replica/replica.ts';
 import { Listener } from './echo.ts';
-import { ABANDONED_MS, type Duty, dutyOf, type Handovers, recordOf, type Standing, withClaim, withoutStop } from './handover.ts';
+import {
+  ABANDONED_MS,
+  type Duty,
+  dutyOf,
+  type Handovers,
+  recordOf,
+  type Standing,
+  withClaim,
+  withoutStop,
+} from './handover.ts';
 import { Register } from './register.ts';
 import type { RoleReport } from './report.ts';
 import type { SiteProofs } from './site-proof.ts';
@@ -23,11 +32,17 @@ const BARRED_TICK_MS = 100;
 /** A leader reads the register at about each tick, and so does a barred replica. */
 const URGENT_READ_MS = 900;
 const READ_MS = 5_000;
-/** A group that had no leader and no answer from the store for this long may have been replaced meanwhile. So may one that starts. */
+/**
+ * A group that had no leader and no answer from the store for this long may have been replaced meanwhile. So may one
+ * that starts.
+ */
 const ABSENCE_MS = 60_000;
 /** Its leader then waits this long for the store. Beyond that, a store that is down would stop all sends. */
 const DOUBT_MS = 10_000;
-/** Clients are warned after this time without an answer. It is below DOUBT_MS, so a site that starts warns before it serves. */
+/**
+ * Clients are warned after this time without an answer. It is below DOUBT_MS, so a site that starts warns before it
+ * serves.
+ */
 const UNINFORMED_MS = 7_000;
 /** The register is written again at this age, so that it needs no key of the archive that has been retired. */
 const RENEW_MS = 24 * 3_600_000;
@@ -91,7 +106,13 @@ export class SiteWatch implements SitePort {
     const { formation, state, broker, archiver } = this.#ports;
     const role = broker.ready ? 'serving' : broker.isEstablished ? 'barred' : 'other';
     const isArchived = archiver.progress()?.lagBytes === 0;
-    const member = { formation, role, isSuperseded: state.supersededBy > 0, isSuspended: state.isHeld, isArchived } as const;
+    const member = {
+      formation,
+      role,
+      isSuperseded: state.supersededBy > 0,
+      isSuspended: state.isHeld,
+      isArchived,
+    } as const;
     return { problem: this.#problem.slice(0, MAX_TEXT), copy: null, member };
   }
 
@@ -111,7 +132,9 @@ export class SiteWatch implements SitePort {
 
     const isStopped = state.supersededBy > 0 || this.#proven > generation;
     const standing = { generation, isStopped, challenge: proofs.challenge };
-    return challenge === undefined || isStopped ? standing : { ...standing, proof: proofs.prove(generation, challenge) };
+    return challenge === undefined || isStopped
+      ? standing
+      : { ...standing, proof: proofs.prove(generation, challenge) };
   }
 
   get #problem(): string {
@@ -122,10 +145,12 @@ export class SiteWatch implements SitePort {
     const duty = this.#duty?.kind;
     if (duty === 'stop' || duty === 'reinstate')
       return (
-        this.#commitError && `its leader cannot commit that it ${duty === 'stop' ? 'has stopped' : 'serves again'}: ${this.#commitError}`
+        this.#commitError &&
+        `its leader cannot commit that it ${duty === 'stop' ? 'has stopped' : 'serves again'}: ${this.#commitError}`
       );
     const record = recordOf(this.#known, config.brokerName);
-    const isExplained = record !== undefined && (record.site !== config.clusterId || record.generation === state.generation);
+    const isExplained =
+      record !== undefined && (record.site !== config.clusterId || record.generation === state.generation);
     if (duty !== 'stayStopped' || isExplained) return '';
     return `it has stopped, although the archive does not give its group to site ${config.standbyOf}. If that site does not serve, and this is the log to continue, run \`ledgermq cluster resume --take-back\``;
   }
@@ -194,7 +219,8 @@ export class SiteWatch implements SitePort {
     const nowMs = this.#ports.clock.monotonicMs();
     const handover = recordOf(now, this.#ports.config.brokerName)?.stop?.handover ?? 0;
     const { version } = this.#register;
-    if (handover !== this.#stop.handover || version !== this.#stop.version) this.#stop = { handover, version, sinceMs: nowMs };
+    if (handover !== this.#stop.handover || version !== this.#stop.version)
+      this.#stop = { handover, version, sinceMs: nowMs };
     this.#known = now;
     this.#informedMs = nowMs;
     this.#presentMs = nowMs;
@@ -241,7 +267,10 @@ export class SiteWatch implements SitePort {
       .then(() => {
         this.#commitError = '';
         archiver.hurry();
-        onEvent(type === 'superseded' ? 'group superseded' : 'group reinstated', { brokerName: config.brokerName, ...fields });
+        onEvent(type === 'superseded' ? 'group superseded' : 'group reinstated', {
+          brokerName: config.brokerName,
+          ...fields,
+        });
       })
       .catch(({ message }: Error) => {
         this.#commitError = message;

@@ -1,4 +1,6 @@
-/** The register needs a store in which only one writer can create a name. Many servers that speak S3 do not ensure that. */
+/**
+ * The register needs a store in which only one writer can create a name. Many servers that speak S3 do not ensure that.
+ */
 import { type ObjectStore, StoreError } from '../io/object-store.ts';
 import { folderOf, type SiteNames } from './register.ts';
 
@@ -39,8 +41,11 @@ export async function probeStore(store: ObjectStore, names: SiteNames, id: strin
 
 async function raceFor(store: ObjectStore, name: string): Promise<StoreFlaw | null> {
   const writes = Array.from({ length: WRITERS }, () => create(store, name));
-  // A store may answer the losers with errors. There may also be no winner: one whose answer was lost finds the name taken.
-  const answers = (await Promise.allSettled(writes)).flatMap((write) => (write.status === 'fulfilled' ? write.value : []));
+  // A store may answer the losers with errors. There may also be no winner: one whose answer was lost finds the name
+  // taken.
+  const answers = (await Promise.allSettled(writes)).flatMap((write) =>
+    write.status === 'fulfilled' ? write.value : [],
+  );
   if (answers.length === 0) await Promise.all(writes);
   if (answers.filter((hasWon) => hasWon).length <= 1) return null;
   return (await create(store, name)) ? IGNORES_CONDITION : SEVERAL_WINNERS;

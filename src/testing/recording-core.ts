@@ -12,7 +12,12 @@ type Request = { [O in RequestOp]: { readonly op: O; readonly body: Requests[O] 
 
 /** A router that is never started knows no broker, so it uses neither of these. */
 const NO_CONNECTIONS = {} as Connections;
-const NO_ROUTES = { seeds: [], requestTimeoutMs: 0, refreshMs: 0, backoff: { baseMs: 0, factor: 1, capMs: 0, jitter: false } };
+const NO_ROUTES = {
+  seeds: [],
+  requestTimeoutMs: 0,
+  refreshMs: 0,
+  backoff: { baseMs: 0, factor: 1, capMs: 0, jitter: false },
+};
 
 /** Answers a worker's requests about one job in place of a broker, and records what they would have done to it. */
 export class RecordingCore extends ClientCore {
@@ -31,10 +36,18 @@ export class RecordingCore extends ClientCore {
   override async askLeader<O extends RequestOp>(_brokerName: string, op: O, body: Requests[O]): Promise<Reply<O>> {
     checkRequest(op, body);
     // As at a broker, the first end counts.
-    if (this.#recorded.state === undefined) this.#recorded = { ...this.#recorded, ...effectOf({ op, body } as Request) };
+    if (this.#recorded.state === undefined)
+      this.#recorded = { ...this.#recorded, ...effectOf({ op, body } as Request) };
 
     // Each kind of request finds its fields of a success here.
-    const success: object = { checkpoint: 1, expired: [], errors: [], lost: [], isFair: true, json: this.#lastProgressJson };
+    const success: object = {
+      checkpoint: 1,
+      expired: [],
+      errors: [],
+      lost: [],
+      isFair: true,
+      json: this.#lastProgressJson,
+    };
     return { body: success, raw: new Uint8Array() } as Reply<O>;
   }
 }

@@ -6,7 +6,13 @@ import { asGiven, type Field, list, refused } from '../client/options/field.ts';
 import { Shape } from '../client/options/shape.ts';
 import { PopHandlers } from '../client/pop/pop-handlers.ts';
 import { PopReceipts } from '../client/pop/pop-receipts.ts';
-import { type JobHandler, type PopConsumerOptions, type PopSettings, popSettings, type TagHandlers } from '../client/pop/pop-settings.ts';
+import {
+  type JobHandler,
+  type PopConsumerOptions,
+  type PopSettings,
+  popSettings,
+  type TagHandlers,
+} from '../client/pop/pop-settings.ts';
 import { PoppedDelivery } from '../client/pop/popped-delivery.ts';
 import { PoppedMessage } from '../client/pop/popped-message.ts';
 import { byTag } from '../client/pop/tag-handlers.ts';
@@ -45,11 +51,19 @@ const TEST_JOB = new Shape<TestJob>(
     lastProgress: ENCODED,
     earlier: list(asGiven('an outcome'), 'outcomes like { msgId, state, result }'),
   },
-  { known: { data: 'body', progress: 'lastProgress', after: 'earlier', maxAttempts: 'the third argument, the options of work()' } },
+  {
+    known: {
+      data: 'body',
+      progress: 'lastProgress',
+      after: 'earlier',
+      maxAttempts: 'the third argument, the options of work()',
+    },
+  },
 );
 
 /**
- * Runs one attempt at a job with the code of a real worker, but without a broker. It also resolves if the handler throws.
+ * Runs one attempt at a job with the code of a real worker, but without a broker. It also resolves if the handler
+ * throws.
  * @param handler a function, or functions by tag, as for work() @param options as for work()
  * @throws LedgerError BAD_REQUEST, BAD_NAME, INVALID_BODY if add() or work() would refuse the arguments
  */
@@ -76,7 +90,12 @@ export async function testJob(work: unknown, given: TestJob = {}, options: unkno
   const popped = poppedOf(core, settings, job);
 
   const expiry = new Expiry(core, settings.group, undefined);
-  const worker = new PopHandlers(core.io, settings, (_messages, context) => handler(popped, context as JobContext), expiry);
+  const worker = new PopHandlers(
+    core.io,
+    settings,
+    (_messages, context) => handler(popped, context as JobContext),
+    expiry,
+  );
   worker.add([popped]);
   await worker.idle();
   worker.close();
@@ -90,8 +109,11 @@ export async function testJob(work: unknown, given: TestJob = {}, options: unkno
 
 function handlerOf({ router }: ClientCore, { handler, handlers, batchHandler, onError }: PopSettings): JobHandler {
   if (handler !== undefined) return handler;
-  if (handlers !== undefined) return byTag(new Map(Object.entries(handlers)), router.logTimes, onError, () => undefined);
-  throw refused('the handler', 'a function, or functions by tag (test a batchHandler with startTestBroker())', { batchHandler });
+  if (handlers !== undefined)
+    return byTag(new Map(Object.entries(handlers)), router.logTimes, onError, () => undefined);
+  throw refused('the handler', 'a function, or functions by tag (test a batchHandler with startTestBroker())', {
+    batchHandler,
+  });
 }
 
 function poppedOf(core: ClientCore, { group, typedTopics, onError }: PopSettings, job: TestJob): PoppedMessage {
@@ -114,7 +136,16 @@ function batchOf({ io }: ClientCore, message: Message, reserved: PropertyList): 
   const properties = [...reserved, ...propertyList(message.properties ?? {})];
   const nowMs = io.clock.wallMs();
 
-  const header = { producerId: 0, producerEpoch: 0, firstSequence: 0, idHigh: new MessageIdGenerator(io.random).high, idLow: 0 };
-  const { bytes } = encodeBatch([{ body: bytesOf(message.body), bornTimeMs: nowMs, tag, keys, shardingKey, properties }], header);
+  const header = {
+    producerId: 0,
+    producerEpoch: 0,
+    firstSequence: 0,
+    idHigh: new MessageIdGenerator(io.random).high,
+    idLow: 0,
+  };
+  const { bytes } = encodeBatch(
+    [{ body: bytesOf(message.body), bornTimeMs: nowMs, tag, keys, shardingKey, properties }],
+    header,
+  );
   return new ReceivedBatch(bytes, { topic, brokerName: BROKER_NAME, queueId: RECEIPT.queueId }, RECEIPT.offset, nowMs);
 }

@@ -17,7 +17,10 @@ export interface Run {
   outcome: Outcome | null;
 }
 
-/** How a job must end. With all but `finished`, no handler may finish it. `unstored`: a duplicate, or a message that was rolled back. */
+/**
+ * How a job must end. With all but `finished`, no handler may finish it. `unstored`: a duplicate, or a message that was
+ * rolled back.
+ */
 export type Fate = 'finished' | 'removed' | 'expired' | 'unstored';
 
 /** A job, or a stream's message for one of its readers. */
@@ -79,7 +82,17 @@ export class Account {
     }
   }
 
-  #begin({ run: name, id, queue, tag, worker, brokerName, attempt, token, atMs }: Entry & { readonly event: 'began' }): void {
+  #begin({
+    run: name,
+    id,
+    queue,
+    tag,
+    worker,
+    brokerName,
+    attempt,
+    token,
+    atMs,
+  }: Entry & { readonly event: 'began' }): void {
     const known = this.#jobs.get(queue)?.get(id);
     // The brokers add the jobs of schedules.
     assert.ok(known !== undefined || tag === 'schedule', `${worker} got ${id}, which was never added to ${queue}`);
@@ -97,9 +110,11 @@ export class Account {
   }
 }
 
-export const runsOf = (jobs: readonly Job[]): Run[] => jobs.flatMap(({ runs }) => runs).sort((a, b) => a.beganAt - b.beganAt);
+export const runsOf = (jobs: readonly Job[]): Run[] =>
+  jobs.flatMap(({ runs }) => runs).sort((a, b) => a.beganAt - b.beganAt);
 
-export const countOf = ({ runs }: Job, outcome: Outcome): number => runs.filter((run) => run.outcome === outcome).length;
+export const countOf = ({ runs }: Job, outcome: Outcome): number =>
+  runs.filter((run) => run.outcome === outcome).length;
 
 /** The most handlers that these jobs had at one time. */
 export function mostAtOnce(jobs: readonly Job[]): number {

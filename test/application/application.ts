@@ -59,7 +59,10 @@ export class Application implements AsyncDisposable {
     return this.#alone(() => this.sleep(Math.max(0, this.#recoveredMs - this.setup.nowMs())).then(work));
   }
 
-  /** Whether a call that began then had a reason to time out. Real processes always have one, because they wait for cores. */
+  /**
+   * Whether a call that began then had a reason to time out. Real processes always have one, because they wait for
+   * cores.
+   */
   wasDisturbedSince(beganMs: number): boolean {
     return beganMs < this.#recoveredMs || this.setup.timeouts !== undefined;
   }
@@ -106,7 +109,11 @@ export class Application implements AsyncDisposable {
   }
 
   /** @param what says what is missing */
-  async until(what: () => string | Promise<string>, holds: () => boolean | Promise<boolean>, pollMs = 200): Promise<void> {
+  async until(
+    what: () => string | Promise<string>,
+    holds: () => boolean | Promise<boolean>,
+    pollMs = 200,
+  ): Promise<void> {
     const untilMs = this.setup.nowMs() + PATIENCE_MS;
     for (this.account.update(); !(await holds()); this.account.update()) {
       if (this.setup.nowMs() > untilMs) assert.fail(`waited in vain for ${await what()}`);
@@ -127,4 +134,5 @@ export class Application implements AsyncDisposable {
   }
 }
 
-const isOutage = (error: unknown): boolean => error instanceof LedgerError && (error.retry !== 'no' || error.code === 'RETRIES_EXHAUSTED');
+const isOutage = (error: unknown): boolean =>
+  error instanceof LedgerError && (error.retry !== 'no' || error.code === 'RETRIES_EXHAUSTED');

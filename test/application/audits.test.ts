@@ -5,7 +5,10 @@ import { fencingLosesNoWrite, withinDeadline } from './fencing.ts';
 import type { Entry, Outcome } from './journal.ts';
 import { keysKeepTheirOrder, onlyUncommittedAreRepeated } from './streams/audits.ts';
 
-/** @param texts the runs of each job, like `1 failed 0 5; 2 finished 9 12`: attempt, outcome, begin and end in ms, and perhaps a token. All jobs have one key */
+/**
+ * @param texts the runs of each job, like `1 failed 0 5; 2 finished 9 12`: attempt, outcome, begin and end in ms, and
+ * perhaps a token. All jobs have one key
+ */
 function jobsOf(...texts: string[]): Job[] {
   const entries = texts.flatMap((id) =>
     id.split('; ').flatMap((run): Entry[] => {
@@ -48,7 +51,9 @@ describe('the audits of jobs', () => {
 
 describe('the audits of streams', () => {
   const repeat = (run: string, isConcerned = true) =>
-    onlyUncommittedAreRepeated(jobsOf(`${run}; 1 finished 9000 9001`), [{ beganMs: 1_000, endedMs: 5_000, concerns: () => isConcerned }]);
+    onlyUncommittedAreRepeated(jobsOf(`${run}; 1 finished 9000 9001`), [
+      { beganMs: 1_000, endedMs: 5_000, concerns: () => isConcerned },
+    ]);
 
   test('accept a repetition only if a rewind has met its commit', () => {
     expect(() => repeat('1 finished 899 900')).not.toThrow();
@@ -68,7 +73,8 @@ describe('the audits of streams', () => {
 });
 
 test('fencing may refuse a stale run, and the keys of a backlog that has outlasted the deadline', () => {
-  const audit = (...texts: string[]) => fencingLosesNoWrite(withinDeadline(jobsOf(...texts), [{ beganMs: 10, endedMs: 20 }]));
+  const audit = (...texts: string[]) =>
+    fencingLosesNoWrite(withinDeadline(jobsOf(...texts), [{ beganMs: 10, endedMs: 20 }]));
   expect(() => audit('1 finished 0 9 1; 1 finished 2 3 2', '1 finished 4 5 2')).not.toThrow();
   expect(() => audit('1 finished 0 9000 2', '1 finished 9001 9002 1')).toThrow('refused');
   expect(() => audit('1 finished 0 11000 2', '1 finished 11001 11002 1')).not.toThrow();

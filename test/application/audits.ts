@@ -1,4 +1,6 @@
-/** What the account must say of every job, whatever its feature. No incident of the application permits an exception. */
+/**
+ * What the account must say of every job, whatever its feature. No incident of the application permits an exception.
+ */
 import assert from 'node:assert/strict';
 import { ERRORS, type ErrorCode } from '../../src/protocol/errors.ts';
 import { type Account, countOf, describeJob, type Job, mostAtOnce, type Run } from './account.ts';
@@ -10,7 +12,9 @@ export function assertNone(jobs: readonly Job[], what: string, isWrong: (job: Jo
 
 export function noJobIsRepeated(jobs: readonly Job[]): void {
   assertNone(jobs, 'ran beside themselves', (job) => mostAtOnce([job]) > 1);
-  assertNone(jobs, 'ran again after they had finished', ({ runs }) => runs.slice(0, -1).some(({ outcome }) => outcome === 'finished'));
+  assertNone(jobs, 'ran again after they had finished', ({ runs }) =>
+    runs.slice(0, -1).some(({ outcome }) => outcome === 'finished'),
+  );
 }
 
 /** Holds only at the end of a run. */
@@ -21,7 +25,9 @@ export function eachJobMeetsItsFate(jobs: readonly Job[]): void {
 }
 
 export function onlyFailuresUseAttempts(jobs: readonly Job[]): void {
-  assertNone(jobs, 'have a wrong attempt', ({ runs }) => runs.some(({ attempt }, at) => attempt !== attemptAfter(runs[at - 1])));
+  assertNone(jobs, 'have a wrong attempt', ({ runs }) =>
+    runs.some(({ attempt }, at) => attempt !== attemptAfter(runs[at - 1])),
+  );
 }
 
 /** A dead letter that an operator retries gets all its attempts again. */

@@ -36,7 +36,10 @@ export async function statesAgree(stage: Stage, jobs: readonly Job[]): Promise<v
       .slice(0, LOOKUPS_OF_A_FEATURE)
       .map(async (job) => {
         const state = (await stage.operate(() => stage.web.state(job.msgId as string)))?.state ?? 'not found';
-        assert.ok(STATES[job.fate as keyof typeof STATES].includes(state), `the cluster says ${state} of ${describeJob(job)}`);
+        assert.ok(
+          STATES[job.fate as keyof typeof STATES].includes(state),
+          `the cluster says ${state} of ${describeJob(job)}`,
+        );
       });
     await Promise.all(lookups);
   }

@@ -36,7 +36,10 @@ function topicOf({ name, isSpread, priorities }: Queue): Topic {
 
 /** The file for `ledgermq definitions apply`. */
 export const DEFINITIONS = {
-  topics: [...QUEUES.map(topicOf), ...[...replies, ORDERS, REMINDERS, DESERTED].map((name): Topic => ({ name, queues: inEachGroup(2) }))],
+  topics: [
+    ...QUEUES.map(topicOf),
+    ...[...replies, ORDERS, REMINDERS, DESERTED].map((name): Topic => ({ name, queues: inEachGroup(2) })),
+  ],
   jobQueues: [...names, DESERTED].map((topic) => ({ topic })),
   groupLimits: QUEUES.flatMap(({ name, isSpread, limit }) =>
     limit === undefined ? [] : { group: name, topic: name, ...limit(isSpread ? BROKER_GROUPS.length : 1) },

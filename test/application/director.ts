@@ -1,7 +1,7 @@
 /**
- * The whole application, in simulated time or with real processes. Every feature repeats its round in its queues, all at the same
- * time, while incidents happen. Workers write a journal, from which the account of all jobs is judged. The first broken promise ends the
- * run. test/README.md says how to add a feature.
+ * The whole application, in simulated time or with real processes. Every feature repeats its round in its queues, all
+ * at the same time, while incidents happen. Workers write a journal, from which the account of all jobs is judged. The
+ * first broken promise ends the run. test/README.md says how to add a feature.
  */
 import { within } from '../../src/io/waits.ts';
 import type { Prng } from '../sim/prng.ts';
@@ -41,10 +41,16 @@ export class Director {
     this.#log = log;
   }
 
-  /** All workloads repeat their rounds until the incidents are over. The seed decides their order, and the pauses between them. */
+  /**
+   * All workloads repeat their rounds until the incidents are over. The seed decides their order, and the pauses
+   * between them.
+   */
   async workThrough(incidents: readonly Incident[]): Promise<void> {
     const happening = this.#cause(incidents, this.#random.fork());
-    await Promise.all([happening, this.#eachWorkload((workload) => this.#repeatRounds(workload, happening, this.#random.fork()))]);
+    await Promise.all([
+      happening,
+      this.#eachWorkload((workload) => this.#repeatRounds(workload, happening, this.#random.fork())),
+    ]);
     await this.#auditRuns();
   }
 
@@ -54,7 +60,9 @@ export class Director {
 
   /** Begins the work that lasts for days. @returns its end */
   async begin(work: 'beforeDays' | 'throughout'): Promise<AfterDays> {
-    const afterwards = new Map(await this.#eachWorkload(async (workload) => [workload, await workload[work]?.()] as const));
+    const afterwards = new Map(
+      await this.#eachWorkload(async (workload) => [workload, await workload[work]?.()] as const),
+    );
     return async () => void (await this.#eachWorkload((workload) => afterwards.get(workload)?.()));
   }
 

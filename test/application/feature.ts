@@ -19,8 +19,8 @@ export interface Tools {
 export type AfterDays = () => Promise<void>;
 
 /**
- * One feature of jobs, as an application uses it. The test and the workers both load its file, so it asserts with `node:assert`.
- * `Data` is the body of its jobs, without their `id`.
+ * One feature of jobs, as an application uses it. The test and the workers both load its file, so it asserts with
+ * `node:assert`. `Data` is the body of its jobs, without their `id`.
  */
 export interface Feature<Data extends object = object> {
   /** The tag of its jobs. */
@@ -33,13 +33,17 @@ export interface Feature<Data extends object = object> {
   readonly avoidsSpread?: boolean;
   /** The average pause between two rounds. Default: 30 s. */
   readonly pauseMs?: number;
-  /** What the web server and the operator do. It is repeated until the incidents are over, and any of them may hit it. */
+  /**
+   * What the web server and the operator do. It is repeated until the incidents are over, and any of them may hit it.
+   */
   round?(stage: Stage<Data>): Promise<void>;
   /** Runs in a worker, and returns the job's result. Default: the job is finished at once. */
   handle?(job: PoppedMessage<Data & { readonly id: string }>, tools: Tools): unknown;
   /** Runs while a broker group that does not have the queue is away. That group stays away until this has ended. */
   whileOtherGroupIsAway?(stage: Stage<Data>): Promise<void>;
-  /** Begins work that must outlast days, trims and restarts. It runs before the first round, and only in simulated time. */
+  /**
+   * Begins work that must outlast days, trims and restarts. It runs before the first round, and only in simulated time.
+   */
   beforeDays?(stage: Stage<Data>): Promise<AfterDays>;
   /** Like beforeDays(), but its work also outlasts the incidents after the days, with their promotion. */
   throughout?(stage: Stage<Data>): Promise<AfterDays>;

@@ -8,7 +8,10 @@ const DEADLINE_MS = 10_000;
 /** Leaves out each older message that was unfinished when the wait for it could end, and the later ones of its key. */
 export function withinDeadline(jobs: readonly Job[], changes: Account['hurriedChanges']): Job[] {
   const outlasts = ({ addedMs, runs }: Job): boolean =>
-    changes.some(({ beganMs, endedMs }) => addedMs < endedMs && runs.some((run) => run.endedMs > Math.max(beganMs, addedMs) + DEADLINE_MS));
+    changes.some(
+      ({ beganMs, endedMs }) =>
+        addedMs < endedMs && runs.some((run) => run.endedMs > Math.max(beganMs, addedMs) + DEADLINE_MS),
+    );
   const late = new Set<Job['key']>();
   return jobs.filter((job) => {
     if (outlasts(job)) late.add(job.key);
@@ -16,7 +19,10 @@ export function withinDeadline(jobs: readonly Job[], changes: Account['hurriedCh
   });
 }
 
-/** Each finished run writes its key's row, unless that has a higher token. A stale run may be refused, but not all runs of a job. */
+/**
+ * Each finished run writes its key's row, unless that has a higher token. A stale run may be refused, but not all runs
+ * of a job.
+ */
 export function fencingLosesNoWrite(jobs: readonly Job[]): void {
   const rows = new Map<Job['key'], number>();
   const written = new Set<Job>();
@@ -26,5 +32,9 @@ export function fencingLosesNoWrite(jobs: readonly Job[]): void {
     rows.set(job.key, token);
     written.add(job);
   }
-  assertNone([...new Set(writes.map(({ job }) => job))], 'count as done, but fencing has refused their writes', (job) => !written.has(job));
+  assertNone(
+    [...new Set(writes.map(({ job }) => job))],
+    'count as done, but fencing has refused their writes',
+    (job) => !written.has(job),
+  );
 }

@@ -1,8 +1,8 @@
 /** The workers write down what their handlers do. The test believes this journal, and not the brokers or the client. */
 
 /**
- * `dead`: the handler has given the job up, so it is a dead letter. `returned`: the handler has given the job back, or its worker has
- * closed. That uses no attempt.
+ * `dead`: the handler has given the job up, so it is a dead letter. `returned`: the handler has given the job back, or
+ * its worker has closed. That uses no attempt.
  */
 export type Outcome = 'finished' | 'failed' | 'dead' | 'returned';
 
@@ -60,7 +60,13 @@ export class JournalWriter {
   errorsOf(queue: string): (error: unknown, failedAttempt?: object) => void {
     return (error, failedAttempt) => {
       if (failedAttempt !== undefined) return;
-      this.#journal.append({ ...this.#stamp(), event: 'error', queue, code: (error as { code: string }).code, text: String(error) });
+      this.#journal.append({
+        ...this.#stamp(),
+        event: 'error',
+        queue,
+        code: (error as { code: string }).code,
+        text: String(error),
+      });
     };
   }
 

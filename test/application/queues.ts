@@ -1,4 +1,7 @@
-/** The application's job queues. Each kind exists twice: in one broker group, as a new queue is, and spread over all of them. */
+/**
+ * The application's job queues. Each kind exists twice: in one broker group, as a new queue is, and spread over all of
+ * them.
+ */
 import { z } from 'zod';
 import { type BatchWorkOptions, defineTopic, type GroupLimit, type TypedTopic } from '../../src/index.ts';
 

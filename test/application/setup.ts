@@ -8,7 +8,10 @@ import type { Journal } from './journal.ts';
 export interface Setup {
   readonly clock: Clock;
   readonly journal: Journal;
-  /** Tells handlers that something has happened, such as the repair of a job's cause of failure. All processes share the flags. */
+  /**
+   * Tells handlers that something has happened, such as the repair of a job's cause of failure. All processes share the
+   * flags.
+   */
   readonly flags: { add(name: string): void; has(name: string): boolean };
   /** For real processes, which may have to wait for a core. Simulated ones have the defaults. */
   readonly timeouts?: {

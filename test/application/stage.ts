@@ -10,7 +10,8 @@ const TENANTS = 20;
 
 /** The same for all jobs of a bulk, or by their position in it. */
 type ForEach<T> = T | ((at: number) => T);
-const valueAt = <T extends object>(given: ForEach<T>, at: number): T => (typeof given === 'function' ? given(at) : given);
+const valueAt = <T extends object>(given: ForEach<T>, at: number): T =>
+  typeof given === 'function' ? given(at) : given;
 
 /** A job of the account, with what add() has returned for it. */
 export type SentJob = Job & { readonly added: AddedJob };
@@ -53,9 +54,13 @@ export class Stage<Data extends object = object> {
   }
 
   /** Enters a job into the account, just before it is sent. By default it belongs to one of this feature's tenants. */
-  prepare(data: Data, given: AddOptions<KeepResult> = {}): { readonly job: Job; readonly message: NewJob<object, KeepResult> } {
+  prepare(
+    data: Data,
+    given: AddOptions<KeepResult> = {},
+  ): { readonly job: Job; readonly message: NewJob<object, KeepResult> } {
     const { account, setup } = this.application;
-    const tenant = this.queue.priorities === undefined ? { orderingKey: `${this.tag}-${this.random.between(1, TENANTS)}` } : {};
+    const tenant =
+      this.queue.priorities === undefined ? { orderingKey: `${this.tag}-${this.random.between(1, TENANTS)}` } : {};
     const options: AddOptions<KeepResult> = { tag: this.tag, ...tenant, ...given };
     const job = account.open({
       id: this.unique(),
@@ -82,7 +87,9 @@ export class Stage<Data extends object = object> {
     return this.application.send(async () => {
       const all = Array.from({ length: count }, (_, at) => this.prepare(valueAt(data, at), valueAt(options, at)));
       const results = await this.web.addMany(all.map(({ message }) => message));
-      return all.map(({ job }, at) => Object.assign(job, { msgId: results[at]?.msgId, brokerName: results[at]?.brokerName }));
+      return all.map(({ job }, at) =>
+        Object.assign(job, { msgId: results[at]?.msgId, brokerName: results[at]?.brokerName }),
+      );
     });
   }
 

@@ -35,7 +35,8 @@ export class Worker {
 
     const queue = this.client.jobs(topic);
     const options = { ...work, ...this.setup.timeouts?.worker, onError: this.journal.errorsOf(name) };
-    if (work?.batchSize === undefined) await queue.work(Object.fromEntries(tags.map((tag) => [tag, this.#handleOne])), options);
+    if (work?.batchSize === undefined)
+      await queue.work(Object.fromEntries(tags.map((tag) => [tag, this.#handleOne])), options);
     else await queue.work({ ...options, batchHandler: this.#handleBatch });
   }
 
@@ -56,8 +57,14 @@ export class Worker {
     return results.every((result) => result.status === 'fulfilled') ? results.map(({ value }) => value) : results;
   };
 
-  /** Runs the handlers of the jobs' features. All runs end with the last one, because the client reports a batch as a whole. */
-  readonly #runAll = async (jobs: readonly PoppedMessage[], context: JobContext): Promise<PromiseSettledResult<unknown>[]> => {
+  /**
+   * Runs the handlers of the jobs' features. All runs end with the last one, because the client reports a batch as a
+   * whole.
+   */
+  readonly #runAll = async (
+    jobs: readonly PoppedMessage[],
+    context: JobContext,
+  ): Promise<PromiseSettledResult<unknown>[]> => {
     const begun = (jobs as readonly ReceivedJob[]).map((job) => ({
       job,
       end: this.journal.begin({ ...deliveryOf(job), token: context.fencingToken }),
@@ -66,7 +73,9 @@ export class Worker {
     await this.takeAMoment();
 
     const results = await Promise.allSettled(
-      begun.map(async ({ job, end }) => this.#features.find(({ name }) => name === job.tag)?.handle?.(job, this.#toolsOf(context, end))),
+      begun.map(async ({ job, end }) =>
+        this.#features.find(({ name }) => name === job.tag)?.handle?.(job, this.#toolsOf(context, end)),
+      ),
     );
     for (const [at, result] of results.entries()) begun[at]?.end(outcomeOf(result, context));
     return results;

@@ -22,7 +22,10 @@ export interface Workload {
 }
 
 /** @throws Violation of this promise, for any error of `work` */
-export async function checkPromise<T>({ promise, where }: Pick<Workload, 'promise' | 'where'>, work: () => T | Promise<T>): Promise<T> {
+export async function checkPromise<T>(
+  { promise, where }: Pick<Workload, 'promise' | 'where'>,
+  work: () => T | Promise<T>,
+): Promise<T> {
   try {
     return await work();
   } catch (error) {
@@ -30,7 +33,11 @@ export async function checkPromise<T>({ promise, where }: Pick<Workload, 'promis
   }
 }
 
-export async function workloadsOf(application: Application, features: readonly Feature[], random: Prng): Promise<Workload[]> {
+export async function workloadsOf(
+  application: Application,
+  features: readonly Feature[],
+  random: Prng,
+): Promise<Workload[]> {
   const workloads: Workload[] = [];
   for (const feature of features) {
     for (const queue of queuesOf(feature, random)) {
@@ -41,7 +48,8 @@ export async function workloadsOf(application: Application, features: readonly F
         where: queue.name,
         pauseMs: feature.pauseMs ?? DEFAULT_PAUSE_MS,
         round: async () => feature.round?.(stage),
-        whileGroupIsAway: async (brokerName) => (brokerNames.has(brokerName) ? undefined : feature.whileOtherGroupIsAway?.(stage)),
+        whileGroupIsAway: async (brokerName) =>
+          brokerNames.has(brokerName) ? undefined : feature.whileOtherGroupIsAway?.(stage),
         beforeDays: async () => feature.beforeDays?.(stage),
         throughout: async () => feature.throughout?.(stage),
         audit: () => feature.audit?.(stage.jobs, application.account),
@@ -51,7 +59,9 @@ export async function workloadsOf(application: Application, features: readonly F
   return workloads;
 }
 
-/** The seed chooses a spread queue and another one. Many short runs find more than a few that have every combination. */
+/**
+ * The seed chooses a spread queue and another one. Many short runs find more than a few that have every combination.
+ */
 function queuesOf({ queues, avoidsSpread, whileOtherGroupIsAway }: Feature, random: Prng): Queue[] {
   const all = QUEUES.filter(({ kind }) => queues.includes(kind));
   const spread = all.filter(({ isSpread }) => isSpread);

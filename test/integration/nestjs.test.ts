@@ -1,4 +1,7 @@
-/** The module in this process. Node has no decorator syntax, so they are applied as functions; test/external/package compiles an application. */
+/**
+ * The module in this process. Node has no decorator syntax, so they are applied as functions; test/external/package
+ * compiles an application.
+ */
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import {
@@ -57,7 +60,11 @@ function decorate<I extends object, K extends keyof I & string>(
   name: K,
   decorator: NoInfer<(prototype: object, name: K, descriptor: TypedPropertyDescriptor<I[K]>) => void>,
 ): void {
-  decorator(type.prototype, name, Object.getOwnPropertyDescriptor(type.prototype, name) as TypedPropertyDescriptor<I[K]>);
+  decorator(
+    type.prototype,
+    name,
+    Object.getOwnPropertyDescriptor(type.prototype, name) as TypedPropertyDescriptor<I[K]>,
+  );
 }
 
 function moduleOf(metadata: ModuleMetadata): Type {
@@ -69,7 +76,10 @@ function moduleOf(metadata: ModuleMetadata): Type {
 const ledger = (): DynamicModule => LedgerModule.forRoot({ endpoints: broker.endpoint });
 
 async function start({ imports = [ledger()], ...rest }: ModuleMetadata): Promise<INestApplicationContext> {
-  const app = await NestFactory.createApplicationContext(moduleOf({ imports, ...rest }), { logger: false, abortOnError: false });
+  const app = await NestFactory.createApplicationContext(moduleOf({ imports, ...rest }), {
+    logger: false,
+    abortOnError: false,
+  });
   onTestFinished(() => app.close());
   return app;
 }
@@ -162,7 +172,10 @@ test('consumers start after all providers and finish before any is destroyed; th
   decorate(Service, 'take', OnMessage({ ...place, releaseTimeoutMs: 30_000 }));
   const global = (name: string): DynamicModule => ({ module: moduleOf({ providers: [hooksOf(name)] }), global: true });
   const deep = moduleOf({ imports: [moduleOf({ providers: [Service, hooksOf('deep')] })] });
-  const app = await start({ imports: [global('before'), ledger(), deep, global('after')], providers: [hooksOf('root')] });
+  const app = await start({
+    imports: [global('before'), ledger(), deep, global('after')],
+    providers: [hooksOf('root')],
+  });
   await began.promise;
   await app.close();
   const four = (event: string): string[] => Array(4).fill(event);
@@ -176,7 +189,9 @@ test('consumers start after all providers and finish before any is destroyed; th
 test('forRootAsync takes the options from other providers', async () => {
   const config = moduleOf({ providers: [{ provide: 'BROKERS', useValue: broker.endpoint }], exports: ['BROKERS'] });
   const useFactory = async (endpoints: string) => ({ endpoints, clientId: 'configured' });
-  const app = await start({ imports: [LedgerModule.forRootAsync({ imports: [config], inject: ['BROKERS'], useFactory })] });
+  const app = await start({
+    imports: [LedgerModule.forRootAsync({ imports: [config], inject: ['BROKERS'], useFactory })],
+  });
   await app.get(LedgerClient).connect();
   expect(app.get(LedgerClient).clientId).toBe('configured');
 });
@@ -194,8 +209,16 @@ test('instances share one schedule for each method, and a method gets only the m
     }
   }
   const common = { ...place, topic, startAt: new Date('2999-01-01') };
-  decorate(Service, 'sweep', OnSchedule('floor', { ...common, group: 'sweep', cron: '@daily', message: { body: { what: 'hall' } } }));
-  decorate(Service, 'dust', OnSchedule('shelf', { ...common, group: 'dust', everyMs: 60_000, message: { body: { what: 'books' } } }));
+  decorate(
+    Service,
+    'sweep',
+    OnSchedule('floor', { ...common, group: 'sweep', cron: '@daily', message: { body: { what: 'hall' } } }),
+  );
+  decorate(
+    Service,
+    'dust',
+    OnSchedule('shelf', { ...common, group: 'dust', everyMs: 60_000, message: { body: { what: 'books' } } }),
+  );
   await Promise.all([start({ providers: [Service] }), start({ providers: [Service] })]);
   const admin = client.admin();
   expect((await admin.listSchedules(topic)).schedules).toMatchObject([
@@ -229,17 +252,30 @@ function serviceWith(options: object, scope = Scope.DEFAULT, injected?: string):
 }
 
 test.each<[string, () => ModuleMetadata]>([
-  ['TOPIC_NOT_FOUND: Service.take(): no topic "%DLQ%missing"', () => ({ providers: [serviceWith({ topic: '%DLQ%missing' })] })],
+  [
+    'TOPIC_NOT_FOUND: Service.take(): no topic "%DLQ%missing"',
+    () => ({ providers: [serviceWith({ topic: '%DLQ%missing' })] }),
+  ],
   ['BAD_NAME: Service.take(): the group name', () => ({ providers: [serviceWith({ group: 'no name' })] })],
   [
     'Service.take() and Service.take() both consume topic t0 in group g',
-    () => ({ providers: [serviceWith({}), serviceWith({ topic: undefined, subscriptions: [{ topic: defineTopic('t0', z.null()) }] })] }),
+    () => ({
+      providers: [
+        serviceWith({}),
+        serviceWith({ topic: undefined, subscriptions: [{ topic: defineTopic('t0', z.null()) }] }),
+      ],
+    }),
   ],
   ['Service.take() needs a singleton', () => ({ providers: [serviceWith({}, Scope.REQUEST)] })],
   ['Service.take() needs a singleton', () => ({ providers: [serviceWith({}, Scope.TRANSIENT)] })],
   [
     'Service.take() needs a singleton',
-    () => ({ providers: [serviceWith({}, Scope.DEFAULT, 'user'), { provide: 'user', scope: Scope.REQUEST, useFactory: () => ({}) }] }),
+    () => ({
+      providers: [
+        serviceWith({}, Scope.DEFAULT, 'user'),
+        { provide: 'user', scope: Scope.REQUEST, useFactory: () => ({}) },
+      ],
+    }),
   ],
   ['both set schedule daily of topic t0', () => ({ providers: [scheduledWith({}), scheduledWith({ group: 'h' })] })],
   ['BAD_REQUEST: Service.take(): ', () => ({ providers: [scheduledWith({ cron: '61 * * * *' })] })],
@@ -276,7 +312,9 @@ test('the observable of an attempt that has timed out is unsubscribed', async ()
 });
 
 test('a second import of the module is refused', async () => {
-  await expect(start({ imports: [ledger(), moduleOf({ imports: [ledger()] })] })).rejects.toThrow('LedgerModule is imported twice');
+  await expect(start({ imports: [ledger(), moduleOf({ imports: [ledger()] })] })).rejects.toThrow(
+    'LedgerModule is imported twice',
+  );
 });
 
 test.each<[string, () => unknown]>([
@@ -284,10 +322,19 @@ test.each<[string, () => unknown]>([
   ['Service.take(): filter cannot be used here', () => scheduledWith({ filter: 'a' })],
   ['Service.take(): message.tag cannot be used here', () => scheduledWith({ message: { tag: 'a' } })],
   ['Service.take(): a schedule needs either cron or everyMs', () => scheduledWith({ everyMs: 1_000 })],
-  ['timezone: options of @OnSchedule() have no such field; did you mean timeZone?', () => scheduledWith({ timezone: 'UTC' })],
-  ['INVALID_BODY: Service.take(): the body for t0 is not valid', () => scheduledWith({ topic: defineTopic('t0', z.string()) })],
+  [
+    'timezone: options of @OnSchedule() have no such field; did you mean timeZone?',
+    () => scheduledWith({ timezone: 'UTC' }),
+  ],
+  [
+    'INVALID_BODY: Service.take(): the body for t0 is not valid',
+    () => scheduledWith({ topic: defineTopic('t0', z.string()) }),
+  ],
   ['Service.take(): handler cannot be used here', () => serviceWith({ handler: () => undefined })],
-  ['@OnMessage() can only decorate a method that is not static', () => OnMessage({ group: 'g' })(class {}, 'take', { value: () => 1 })],
+  [
+    '@OnMessage() can only decorate a method that is not static',
+    () => OnMessage({ group: 'g' })(class {}, 'take', { value: () => 1 }),
+  ],
   ['@OnMessage() can only decorate a method', () => OnMessage({ group: 'g' })({}, 'field', undefined as never)],
   [
     'useClass: options of forRootAsync() have no such field; use useFactory',
@@ -315,8 +362,13 @@ test('an injected queue adds jobs, and the methods for its tags share one worker
   InjectJobs(topic)(Mailer, undefined, 0);
   decorate(Mailer, 'welcome', OnJob(topic, { tag: 'welcome', ordered: 'key' }));
   decorate(Mailer, 'receipt', OnJob(topic, { tag: 'receipt' }));
-  const app = await start({ imports: [ledger(), LedgerModule.forJobs(topic), LedgerModule.forJobs('other')], providers: [Mailer] });
-  await app.get(Mailer).mails.addMany(['welcome', 'receipt'].map((tag) => ({ body: { to: 'ann' }, tag, orderingKey: 'ann' })));
+  const app = await start({
+    imports: [ledger(), LedgerModule.forJobs(topic), LedgerModule.forJobs('other')],
+    providers: [Mailer],
+  });
+  await app
+    .get(Mailer)
+    .mails.addMany(['welcome', 'receipt'].map((tag) => ({ body: { to: 'ann' }, tag, orderingKey: 'ann' })));
   await vi.waitFor(() => expect(seen).toEqual(['welcome ann false', 'receipt ann']), WAIT);
 });
 
@@ -353,7 +405,10 @@ test('the value of a method, or the last one of its observable, is the result of
   }
   decorate(Adder, 'part', OnJob(Sums.queue, { tag: 'part' }));
   decorate(Adder, 'total', OnJob(Sums.queue, { tag: 'total' }));
-  const app = await start({ imports: [ledger(), LedgerModule.forJobs(Sums, { keepResult: true })], providers: [Adder] });
+  const app = await start({
+    imports: [ledger(), LedgerModule.forJobs(Sums, { keepResult: true })],
+    providers: [Adder],
+  });
   const sums = app.get<TaggedJobQueue<{ part: object; total: object }>>(jobsToken(Sums));
   const total = await sums.add({}, { tag: 'total', after: [await sums.add({}, { tag: 'part' })] });
   expect((await sums.outcome(total)).result).toEqual([2]);
@@ -373,7 +428,10 @@ test('a method may return a query that is no promise, or a row with a field `the
   }
   decorate(Reader, 'query', OnJob(Rows.queue, { tag: 'query' }));
   decorate(Reader, 'row', OnJob(Rows.queue, { tag: 'row' }));
-  const app = await start({ imports: [ledger(), LedgerModule.forJobs(Rows, { keepResult: true })], providers: [Reader] });
+  const app = await start({
+    imports: [ledger(), LedgerModule.forJobs(Rows, { keepResult: true })],
+    providers: [Reader],
+  });
 
   const rows = app.get<TaggedJobQueue<{ query: object; row: object }>>(jobsToken(Rows));
   expect(await rows.result(await rows.add({}, { tag: 'query' }))).toBe('read');
@@ -410,7 +468,11 @@ test.each([
       seen.push(`receipt: ${tag}`);
     }
   }
-  decorate(Mailer, 'digest', OnSchedule('daily', { cron: '@daily', startAt: new Date('2999-01-01'), topic, ...ofSchedule }));
+  decorate(
+    Mailer,
+    'digest',
+    OnSchedule('daily', { cron: '@daily', startAt: new Date('2999-01-01'), topic, ...ofSchedule }),
+  );
   decorate(Mailer, 'receipt', OnJob(topic, { ...ofJob, concurrency: 1 }));
   await start({ providers: [Mailer] });
   await client.admin().runSchedule(topic, 'daily');
@@ -426,7 +488,9 @@ test("a schedule whose body does not match its queue's schema is refused", async
     receipt(): void {}
   }
   decorate(Mailer, 'receipt', OnJob(defineTopic(topic, z.string())));
-  await expect(start({ providers: [Mailer, scheduledWith({ topic, group: topic })] })).rejects.toThrow('INVALID_BODY: Service.take()');
+  await expect(start({ providers: [Mailer, scheduledWith({ topic, group: topic })] })).rejects.toThrow(
+    'INVALID_BODY: Service.take()',
+  );
 });
 
 /** The module for an address that refuses connections until `open()`. */
@@ -465,7 +529,10 @@ test('while the brokers are away, the application starts; its workers and schedu
   expect(warnings).toContainEqual(expect.stringMatching(/NO_ROUTE: Service.take\(\).*repeated in the background/s));
   open();
   await vi.waitFor(() => expect(seen).toEqual(new Set([jobs.topic, messages.topic, ticks.topic])), WAIT);
-  await vi.waitFor(() => expect(warnings).toContainEqual(expect.stringContaining('TOPIC_NOT_FOUND: Service.take()')), WAIT);
+  await vi.waitFor(
+    () => expect(warnings).toContainEqual(expect.stringContaining('TOPIC_NOT_FOUND: Service.take()')),
+    WAIT,
+  );
   await client.admin().removeSchedule(ticks.topic, 'tick');
 });
 

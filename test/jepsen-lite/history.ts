@@ -3,7 +3,8 @@ import { basename, dirname, join } from 'node:path';
 
 /**
  * A history in Jepsen's form: one JSON object per line. history.md defines the values.
- * invoke: the operation began · ok: it took effect · fail: it certainly did not · info: outcome unknown (as after a timeout).
+ * invoke: the operation began · ok: it took effect · fail: it certainly did not · info: outcome unknown (as after a
+ * timeout).
  */
 export type LineType = 'invoke' | 'ok' | 'fail' | 'info';
 
@@ -36,9 +37,15 @@ export interface NemesisValue {
 
 /** Messages `n … n + count − 1` of a stream (`producer/key`; key `-` is none). */
 export type SentRun = readonly [stream: string, n: number, count: number];
-/** A run of sent messages with the offset of the first; the others follow it. Offset null: acknowledged without an offset. */
+/**
+ * A run of sent messages with the offset of the first; the others follow it. Offset null: acknowledged without an
+ * offset.
+ */
 export type StoredRun = readonly [stream: string, n: number, count: number, queue: string, offset: number | null];
-/** Messages read: offsets `offset … offset + count − 1` hold messages `n …` of the stream. Stream `?`: an unknown body, n is its hex. */
+/**
+ * Messages read: offsets `offset … offset + count − 1` hold messages `n …` of the stream. Stream `?`: an unknown body,
+ * n is its hex.
+ */
 export type ReadRun = readonly [offset: number, count: number, stream: string, n: number | string, logMs?: number];
 
 export const UNREADABLE = '?';
@@ -65,7 +72,15 @@ export class HistoryWriter {
   }
 
   line(type: LineType, of: number | 'nemesis', f: string, value: unknown, error?: string): void {
-    const line = { index: -1, time: this.nowNs(), type, process: of, f, value, ...(error === undefined ? {} : { error }) };
+    const line = {
+      index: -1,
+      time: this.nowNs(),
+      type,
+      process: of,
+      f,
+      value,
+      ...(error === undefined ? {} : { error }),
+    };
     this.#waiting += `${JSON.stringify(line)}\n`;
     if (this.#eachLine || this.#waiting.length > WRITE_BYTES) this.flush();
   }
@@ -84,8 +99,8 @@ export class HistoryWriter {
 }
 
 /**
- * Reads a history line by line. Skips an incomplete last line: its writer was killed during the write, before the operation that the
- * line announces took effect.
+ * Reads a history line by line. Skips an incomplete last line: its writer was killed during the write, before the
+ * operation that the line announces took effect.
  * @throws Error for any other line that is not JSON
  */
 export function* readHistory(path: string): Generator<HistoryLine> {
@@ -96,7 +111,8 @@ export function* readHistory(path: string): Generator<HistoryLine> {
     for (let read = readSync(file, chunk); read > 0; read = readSync(file, chunk)) {
       const bytes = Buffer.concat([rest, chunk.subarray(0, read)]);
       const end = bytes.lastIndexOf(0x0a);
-      for (const text of bytes.toString('utf8', 0, end + 1).split('\n')) if (text !== '') yield JSON.parse(text) as HistoryLine;
+      for (const text of bytes.toString('utf8', 0, end + 1).split('\n'))
+        if (text !== '') yield JSON.parse(text) as HistoryLine;
       rest = bytes.subarray(end + 1);
     }
   } finally {
@@ -112,7 +128,10 @@ function withMembers(path: string): string[] {
   return [path, ...members.map((name) => join(dirname(path), name))];
 }
 
-/** Merges the histories of several processes by time and numbers the lines from 0. Keeps only one line of each file in memory. */
+/**
+ * Merges the histories of several processes by time and numbers the lines from 0. Keeps only one line of each file in
+ * memory.
+ */
 export function* mergeHistories(paths: readonly string[]): Generator<HistoryLine> {
   const heads = paths.flatMap(withMembers).flatMap((path) => {
     const lines = readHistory(path);

@@ -14,7 +14,11 @@ test('a repeated check replaces the earlier result, and keeps the facts of the r
     recoveryMs: [7],
     crashes: { all: 2, withReusedSegment: 1, withCompressedSegment: 2 },
   };
-  const earlier = { verdict: 'invalid', reasons: ['false alarm'], checkers: [{ name: 'lost', anomalies: [{ text: 'false alarm' }] }] };
+  const earlier = {
+    verdict: 'invalid',
+    reasons: ['false alarm'],
+    checkers: [{ name: 'lost', anomalies: [{ text: 'false alarm' }] }],
+  };
   writeFileSync(join(out, 'history.jsonl'), '');
   writeFileSync(join(out, 'result.json'), JSON.stringify({ ...earlier, ...facts }));
   expect(checkAgain(out).verdict).toBe('unknown');

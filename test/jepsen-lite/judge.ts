@@ -23,7 +23,12 @@ interface Kept {
 }
 
 /** Merges the histories, checks them and writes the result files of the run. */
-export function judge(options: ChaosOptions, historyFiles: readonly string[], outcome: Outcome, say: (text: string) => void): ChaosVerdict {
+export function judge(
+  options: ChaosOptions,
+  historyFiles: readonly string[],
+  outcome: Outcome,
+  say: (text: string) => void,
+): ChaosVerdict {
   const { out, schedule, replay, workloads, open } = options;
   const { nemesis, crashes, benchMsgsPerS, verify, problems, doubts } = outcome;
   const { seed, minutes } = schedule;

@@ -4,12 +4,17 @@ import { checkAgain } from './judge.ts';
 import { parseOptions, USAGE, UsageError, type Wish } from './options.ts';
 import { runChaos } from './run.ts';
 
-/** `npm run chaos`: runs real processes under faults and prints a verdict. README.md explains the files that a run writes. */
+/**
+ * `npm run chaos`: runs real processes under faults and prints a verdict. README.md explains the files that a run
+ * writes.
+ */
 const EXIT = { valid: 0, invalid: 1, usage: 2, unknown: 4 } as const;
 
 function list(): string {
   const width = Math.max(...FAULTS.map(({ name }) => name.length));
-  const lines = FAULTS.map(({ name, family, what, evidence }) => `${name.padEnd(width)}  ${what} [${family}]; known by ${evidence}`);
+  const lines = FAULTS.map(
+    ({ name, family, what, evidence }) => `${name.padEnd(width)}  ${what} [${family}]; known by ${evidence}`,
+  );
   return `${lines.join('\n')}\n`;
 }
 
@@ -33,7 +38,8 @@ async function main(): Promise<number> {
   }
   const stopping = new AbortController();
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => stopping.abort());
-  const { verdict, summary } = wish.do === 'run' ? await runChaos(wish.options, stopping.signal) : checkAgain(wish.directory);
+  const { verdict, summary } =
+    wish.do === 'run' ? await runChaos(wish.options, stopping.signal) : checkAgain(wish.directory);
   process.stdout.write(`verdict: ${verdict}${summary === '' ? '' : ` ${summary}`}\n`);
   return EXIT[verdict];
 }

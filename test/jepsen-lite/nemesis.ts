@@ -20,7 +20,10 @@ const START: Readonly<Record<string, StartFault>> = {
   ...DAMAGE_FAULTS,
   ...MEMBER_FAULTS,
 };
-/** A healed group must serve again within this time. Generous: the machine may be busy, and a replica may have to fetch the whole log. */
+/**
+ * A healed group must serve again within this time. Generous: the machine may be busy, and a replica may have to fetch
+ * the whole log.
+ */
 const RECOVERY_TIMEOUT_MS = 120_000;
 
 export interface NemesisReport {
@@ -42,7 +45,13 @@ export class Nemesis {
   readonly #problems: string[] = [];
   readonly #recoveryMs: number[] = [];
 
-  constructor(cluster: ChaosCluster, schedule: Schedule, history: HistoryWriter, say: (text: string) => void, stop: AbortSignal) {
+  constructor(
+    cluster: ChaosCluster,
+    schedule: Schedule,
+    history: HistoryWriter,
+    say: (text: string) => void,
+    stop: AbortSignal,
+  ) {
     this.#cluster = cluster;
     this.#schedule = schedule;
     this.#history = history;
@@ -66,7 +75,12 @@ export class Nemesis {
       calmMs = round.calmMs;
     }
     if (roundsDone === rounds.length) await this.#pause(calmMs);
-    return { faults: Object.fromEntries(this.#tallies), problems: this.#problems, roundsDone, recoveryMs: this.#recoveryMs };
+    return {
+      faults: Object.fromEntries(this.#tallies),
+      problems: this.#problems,
+      roundsDone,
+      recoveryMs: this.#recoveryMs,
+    };
   }
 
   async #round(round: Round): Promise<void> {
@@ -76,7 +90,8 @@ export class Nemesis {
 
   async #fault(planned: PlannedFault, leader: number | null): Promise<void> {
     const { id, fault, holdMs, leaderFirst } = planned;
-    const ids = leaderFirst && leader !== null ? [leader, ...planned.order.filter((each) => each !== leader)] : planned.order;
+    const ids =
+      leaderFirst && leader !== null ? [leader, ...planned.order.filter((each) => each !== leader)] : planned.order;
     const order = ids.map((each) => this.#cluster.replica(each));
     await this.#pause(planned.afterMs);
     const line = (phase: 'begin' | 'end' | 'note', more: object): void =>
@@ -84,7 +99,12 @@ export class Nemesis {
     line('begin', { targets: order.map(({ name }) => name), holdMs, leader });
     let evidence: Evidence;
     try {
-      const active = await (START[fault] as StartFault)({ cluster: this.#cluster, order, prng: new Prng(planned.seed), holdMs });
+      const active = await (START[fault] as StartFault)({
+        cluster: this.#cluster,
+        order,
+        prng: new Prng(planned.seed),
+        holdMs,
+      });
       line('note', { targets: active.targets });
       this.#say(`${fault} ${active.targets.join(' ')}`);
       if (active.over === undefined) await this.#pause(holdMs);

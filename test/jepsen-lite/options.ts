@@ -51,7 +51,11 @@ export function parseOptions(args: readonly string[]): Wish {
   const minutes = Number(values.minutes);
   if (!(minutes >= 0.5 && minutes <= 600)) throw new UsageError(`--minutes ${values.minutes}: 0.5 … 600`);
   const workloads =
-    values.workloads === undefined ? DEFAULT_WORKLOADS : values.workloads === 'all' ? WORKLOADS : values.workloads.split(',');
+    values.workloads === undefined
+      ? DEFAULT_WORKLOADS
+      : values.workloads === 'all'
+        ? WORKLOADS
+        : values.workloads.split(',');
   const unknown = workloads.filter((name) => !WORKLOADS.includes(name));
   if (unknown.length > 0) throw new UsageError(`--workloads ${unknown.join()}: of ${WORKLOADS.join(', ')}`);
   const schedule = values.schedule === undefined ? drawn(seed, minutes, values.faults) : read(values.schedule);

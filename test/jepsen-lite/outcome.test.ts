@@ -20,6 +20,8 @@ describe('the verdict of a run', () => {
 
   test('a worker that did not finish makes it unknown, but not less than invalid', () => {
     expect(withOutcome(valid, { problems: [], doubts: ['a worker was late'] }).verdict).toBe('unknown');
-    expect(withOutcome({ ...valid, verdict: 'invalid' }, { problems: [], doubts: ['a worker was late'] }).verdict).toBe('invalid');
+    expect(withOutcome({ ...valid, verdict: 'invalid' }, { problems: [], doubts: ['a worker was late'] }).verdict).toBe(
+      'invalid',
+    );
   });
 });

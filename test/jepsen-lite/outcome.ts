@@ -15,8 +15,14 @@ export interface Outcome {
   readonly doubts: readonly string[];
 }
 
-/** Adds failures outside the histories to the verdict: a group that did not recover, or a replica that exited by itself. */
-export function withOutcome(result: CheckResult, { problems, doubts }: Pick<Outcome, 'problems' | 'doubts'>): CheckResult {
-  const verdict = problems.length > 0 ? 'invalid' : result.verdict === 'valid' && doubts.length > 0 ? 'unknown' : result.verdict;
+/**
+ * Adds failures outside the histories to the verdict: a group that did not recover, or a replica that exited by itself.
+ */
+export function withOutcome(
+  result: CheckResult,
+  { problems, doubts }: Pick<Outcome, 'problems' | 'doubts'>,
+): CheckResult {
+  const verdict =
+    problems.length > 0 ? 'invalid' : result.verdict === 'valid' && doubts.length > 0 ? 'unknown' : result.verdict;
   return { ...result, verdict, reasons: [...problems, ...result.reasons, ...doubts] };
 }

@@ -17,7 +17,8 @@ const CONTEXT: CheckContext = {
 };
 const HISTORY = encodeHistory(new ModelHistory(5, 1_000).lines);
 
-const pageOf = (lines: readonly HistoryLine[], context = CONTEXT): string => reportPage(lines, checkHistory(lines, context), context);
+const pageOf = (lines: readonly HistoryLine[], context = CONTEXT): string =>
+  reportPage(lines, checkHistory(lines, context), context);
 const rowOf = (page: string, checker: string): string | undefined =>
   page.split('\n').find((line) => line.startsWith(`<tr><td>${checker}</td>`));
 

@@ -29,7 +29,10 @@ const FINAL_RECOVERY_TIMEOUT_MS = 120_000;
 const VERIFY_TIMEOUT_S = 120;
 const PROGRESS_MS = 10_000;
 
-/** Executes a whole run: hosts, replicas, clients, faults, log comparison, histories, report. Only the output directory remains. */
+/**
+ * Executes a whole run: hosts, replicas, clients, faults, log comparison, histories, report. Only the output directory
+ * remains.
+ */
 export async function runChaos(options: ChaosOptions, stop: AbortSignal): Promise<ChaosVerdict> {
   const { out, schedule } = options;
   await assertHostsPossible();
@@ -67,7 +70,12 @@ function sayer(): (text: string) => void {
 
 function toolsFor(faults: readonly string[], open: boolean): ClusterTools {
   const shimmed = ['fsync-error', 'write-error', 'short-write', 'torn-write', 'power-loss', 'power-loss-all'];
-  return { shim: faults.some((name) => shimmed.includes(name)), clock: faults.includes('clock'), relay: faults.includes('delay'), open };
+  return {
+    shim: faults.some((name) => shimmed.includes(name)),
+    clock: faults.includes('clock'),
+    relay: faults.includes('delay'),
+    open,
+  };
 }
 
 async function underFaults(
@@ -96,9 +104,12 @@ async function underFaults(
   const ticker = setInterval(() => {
     // After an interrupt the volumes may already be unmounted.
     if (stop.aborted) return;
-    const total = (what: 'ok' | 'fail' | 'info'): number => workers.reduce((sum, { progress }) => sum + progress[what], 0);
+    const total = (what: 'ok' | 'fail' | 'info'): number =>
+      workers.reduce((sum, { progress }) => sum + progress[what], 0);
     const freeMiB = Math.min(...cluster.members.map(({ volume }) => volume.freeBytes)) >> 20;
-    say(`operations: ${total('ok')} ok, ${total('fail')} failed, ${total('info')} unknown; ${freeMiB} MiB free on the fullest volume`);
+    say(
+      `operations: ${total('ok')} ok, ${total('fail')} failed, ${total('info')} unknown; ${freeMiB} MiB free on the fullest volume`,
+    );
   }, PROGRESS_MS);
   try {
     const nemesis = await new Nemesis(cluster, schedule, history, say, stop).run();
@@ -122,7 +133,10 @@ async function underFaults(
   }
 }
 
-/** The workloads fill their write groups, so their segments stay raw. A lone sender leaves the padding that makes replicas compress one. */
+/**
+ * The workloads fill their write groups, so their segments stay raw. A lone sender leaves the padding that makes
+ * replicas compress one.
+ */
 async function writeCompressedSegment(cluster: ChaosCluster): Promise<void> {
   const args = ['bench', 'produce', '--mode', 'sync', '--topic', 'chaos-bench', '--concurrency', '1', '--size', '200'];
   for (let round = 0; !cluster.members.every(({ hasCompressedSegment }) => hasCompressedSegment); round++) {
@@ -142,7 +156,10 @@ async function bench(cluster: ChaosCluster): Promise<number> {
 
 async function compare(cluster: ChaosCluster, say: (text: string) => void): Promise<readonly VerifyResult[] | null> {
   try {
-    const text = await cluster.cli(['verify', '--json', '--timeout', String(VERIFY_TIMEOUT_S)], VERIFY_TIMEOUT_S * 2000);
+    const text = await cluster.cli(
+      ['verify', '--json', '--timeout', String(VERIFY_TIMEOUT_S)],
+      VERIFY_TIMEOUT_S * 2000,
+    );
     return (JSON.parse(text) as { groups: VerifyResult[] }).groups;
   } catch (error) {
     // `verify` exits with 1 when the replicas differ, and still prints the result.
@@ -159,8 +176,11 @@ async function archiveProblems(cluster: ChaosCluster): Promise<string[]> {
   try {
     await cluster.cli(['archive', 'sync', '--timeout', String(VERIFY_TIMEOUT_S)], VERIFY_TIMEOUT_S * 2000);
     const histories = await History.find(await openArchive(from, {}, {}));
-    if (histories.length !== 1) return [`the archive has ${histories.length} histories, so it has diverged from the log`];
-    return (await verifyHistory(histories[0] as History, () => undefined)).problems.map((problem) => `archive: ${problem}`);
+    if (histories.length !== 1)
+      return [`the archive has ${histories.length} histories, so it has diverged from the log`];
+    return (await verifyHistory(histories[0] as History, () => undefined)).problems.map(
+      (problem) => `archive: ${problem}`,
+    );
   } catch (error) {
     return [`archive: ${(error as Error).message}`];
   }

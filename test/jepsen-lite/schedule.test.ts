@@ -9,9 +9,14 @@ const seeds = fc.integer({ min: 0, max: 2 ** 31 });
 describe('the schedule of faults', () => {
   test('is a function of seed, minutes and faults', () => {
     fc.assert(
-      fc.property(seeds, fc.integer({ min: 1, max: 40 }), fc.subarray(names, { minLength: 1 }), (seed, minutes, faults) => {
-        expect(makeSchedule(seed, minutes, faults)).toEqual(makeSchedule(seed, minutes, faults));
-      }),
+      fc.property(
+        seeds,
+        fc.integer({ min: 1, max: 40 }),
+        fc.subarray(names, { minLength: 1 }),
+        (seed, minutes, faults) => {
+          expect(makeSchedule(seed, minutes, faults)).toEqual(makeSchedule(seed, minutes, faults));
+        },
+      ),
       { numRuns: 50 },
     );
     expect(makeSchedule(1, 3, names)).not.toEqual(makeSchedule(2, 3, names));
@@ -38,26 +43,32 @@ describe('the schedule of faults', () => {
 
   test('keeps to what may be together, to its time, and to time without faults', () => {
     fc.assert(
-      fc.property(seeds, fc.integer({ min: 1, max: 20 }), fc.subarray(names, { minLength: 1 }), (seed, minutes, faults) => {
-        const { rounds } = makeSchedule(seed, minutes, faults);
-        let endMs = OPENING_MS;
-        for (const round of rounds) {
-          expect(round.atMs).toBeGreaterThanOrEqual(endMs);
-          expect(round.calmMs).toBeGreaterThanOrEqual(1_000);
-          const [first, second, ...more] = round.faults.map(({ fault }) => faultKind(fault));
-          expect(more).toEqual([]);
-          if (first !== undefined && second !== undefined) expect(goTogether(first, second)).toBe(true);
-          for (const { fault, holdMs, order } of round.faults) {
-            expect(faults).toContain(fault);
-            expect(holdMs).toBeLessThanOrEqual(faultKind(fault).holdMs[1] * LONG_HOLD_TIMES);
-            expect([...order].sort()).toEqual([1, 2, 3]);
+      fc.property(
+        seeds,
+        fc.integer({ min: 1, max: 20 }),
+        fc.subarray(names, { minLength: 1 }),
+        (seed, minutes, faults) => {
+          const { rounds } = makeSchedule(seed, minutes, faults);
+          let endMs = OPENING_MS;
+          for (const round of rounds) {
+            expect(round.atMs).toBeGreaterThanOrEqual(endMs);
+            expect(round.calmMs).toBeGreaterThanOrEqual(1_000);
+            const [first, second, ...more] = round.faults.map(({ fault }) => faultKind(fault));
+            expect(more).toEqual([]);
+            if (first !== undefined && second !== undefined) expect(goTogether(first, second)).toBe(true);
+            for (const { fault, holdMs, order } of round.faults) {
+              expect(faults).toContain(fault);
+              expect(holdMs).toBeLessThanOrEqual(faultKind(fault).holdMs[1] * LONG_HOLD_TIMES);
+              expect([...order].sort()).toEqual([1, 2, 3]);
+            }
+            endMs =
+              round.atMs + Math.max(...round.faults.map(({ afterMs, holdMs }) => afterMs + holdMs)) + round.calmMs;
           }
-          endMs = round.atMs + Math.max(...round.faults.map(({ afterMs, holdMs }) => afterMs + holdMs)) + round.calmMs;
-        }
-        if (rounds.length > 1) expect(endMs).toBeLessThanOrEqual(minutes * 60_000);
-        const ids = rounds.flatMap((round) => round.faults.map(({ id }) => id));
-        expect(ids).toEqual(ids.map((_, at) => at + 1));
-      }),
+          if (rounds.length > 1) expect(endMs).toBeLessThanOrEqual(minutes * 60_000);
+          const ids = rounds.flatMap((round) => round.faults.map(({ id }) => id));
+          expect(ids).toEqual(ids.map((_, at) => at + 1));
+        },
+      ),
       { numRuns: 100 },
     );
   });

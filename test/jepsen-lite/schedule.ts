@@ -1,7 +1,10 @@
 import { Prng } from '../sim/prng.ts';
 import { type FaultKind, faultKind, goTogether } from './faults/catalogue.ts';
 
-/** Each fault draws its details from its own `seed`, so that a schedule can be repeated. Only the leader is looked up at run time. */
+/**
+ * Each fault draws its details from its own `seed`, so that a schedule can be repeated. Only the leader is looked up at
+ * run time.
+ */
 export interface PlannedFault {
   readonly id: number;
   readonly fault: string;
@@ -17,7 +20,10 @@ export interface PlannedFault {
 
 /** Faults that overlap, followed by a fault-free time. */
 export interface Round {
-  /** Planned start, relative to the start of the schedule. The round starts later when recovery from the previous one takes longer. */
+  /**
+   * Planned start, relative to the start of the schedule. The round starts later when recovery from the previous one
+   * takes longer.
+   */
   readonly atMs: number;
   readonly faults: readonly PlannedFault[];
   readonly calmMs: number;
@@ -33,7 +39,9 @@ export interface Schedule {
 
 /** Time without faults before the first round. */
 export const OPENING_MS = 12_000;
-/** Planned time to restart, elect and catch up. The run waits longer when necessary, which delays the following rounds. */
+/**
+ * Planned time to restart, elect and catch up. The run waits longer when necessary, which delays the following rounds.
+ */
 const GETTING_OVER_MS = 2_500;
 const CALM_MS = [1_000, 2_000] as const;
 /** Some fault-free times are long enough to measure throughput. */
@@ -78,7 +86,10 @@ export function makeSchedule(seed: number, minutes: number, faults: readonly str
 
 /** Picks the least used faults, at random among equals. */
 function drawSwarm(prng: Prng, kinds: readonly FaultKind[], uses: ReadonlyMap<string, number>): FaultKind[] {
-  return leastUsed(prng, kinds, uses).slice(0, Math.max(Math.min(2, kinds.length), Math.ceil(kinds.length * SWARM_SHARE)));
+  return leastUsed(prng, kinds, uses).slice(
+    0,
+    Math.max(Math.min(2, kinds.length), Math.ceil(kinds.length * SWARM_SHARE)),
+  );
 }
 
 function drawFaults(prng: Prng, swarm: readonly FaultKind[], uses: ReadonlyMap<string, number>): FaultKind[] {

@@ -26,8 +26,23 @@ export class WorkerProcess {
   constructor(options: WorkerOptions) {
     this.options = options;
     const { endpoints, workload, id, seed, originNs, history, rate } = options;
-    const args = ['--endpoints', endpoints.join(','), '--workload', workload, '--id', String(id), '--seed', String(seed)];
-    args.push('--origin-ns', String(originNs), '--history', history, ...(rate === undefined ? [] : ['--rate', String(rate)]));
+    const args = [
+      '--endpoints',
+      endpoints.join(','),
+      '--workload',
+      workload,
+      '--id',
+      String(id),
+      '--seed',
+      String(seed),
+    ];
+    args.push(
+      '--origin-ns',
+      String(originNs),
+      '--history',
+      history,
+      ...(rate === undefined ? [] : ['--rate', String(rate)]),
+    );
     this.#child = spawn(process.execPath, [WORKER, ...args], { stdio: ['pipe', 'pipe', 'pipe'] });
     this.#child.stderr?.on('data', (chunk: Buffer) => {
       this.stderr += chunk.toString();
@@ -39,7 +54,9 @@ export class WorkerProcess {
     });
     // Prevents an unhandled rejection when no caller awaits ready().
     this.#ready.promise.catch(() => undefined);
-    this.#child.once('exit', (code) => this.#ready.reject(new Error(`${workload} ${id} ended with ${code}: ${this.stderr}`)));
+    this.#child.once('exit', (code) =>
+      this.#ready.reject(new Error(`${workload} ${id} ended with ${code}: ${this.stderr}`)),
+    );
   }
 
   /** @throws Error when the worker exits first */

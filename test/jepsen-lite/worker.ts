@@ -27,8 +27,9 @@ import type { Stage, Workload } from './workloads/workload.ts';
  *
  *     node test/jepsen-lite/worker.ts --endpoints ws://a:7460,ws://b:7460 --workload fifo --id 0 --seed 1 --origin-ns 0 --history FILE
  *
- * Prints `{"event":"ready"}` when operations begin, and a progress line each second. On `{"do":"finish"}`, or at the end of its input,
- * it starts no new operations, waits for the pending ones and exits with 0. FILE holds the history (format: history.md).
+ * Prints `{"event":"ready"}` when operations begin, and a progress line each second. On `{"do":"finish"}`, or at the
+ * end of its input, it starts no new operations, waits for the pending ones and exits with 0. FILE holds the history
+ * (format: history.md).
  */
 const WORKLOADS: Readonly<Record<string, new (stage: Stage) => Workload>> = {
   fifo: FifoWorkload,
@@ -122,7 +123,10 @@ const ticker = setInterval(() => {
 }, PROGRESS_MS);
 await asked;
 stopping.abort();
-const drained = await Promise.race([workload.drain().then(() => true), sleep(FINISH_TIMEOUT_MS, false, { ref: false })]);
+const drained = await Promise.race([
+  workload.drain().then(() => true),
+  sleep(FINISH_TIMEOUT_MS, false, { ref: false }),
+]);
 clearInterval(ticker);
 history.close();
 say({ event: 'progress', ...counts });

@@ -25,7 +25,12 @@ export class ChaosWorker {
   readonly #ended: Promise<string | null>;
   progress: Progress = { ok: 0, fail: 0, info: 0 };
 
-  constructor(cluster: ChaosCluster, host: NetHost, plan: WorkerPlan, run: { seed: number; originNs: bigint; out: string }) {
+  constructor(
+    cluster: ChaosCluster,
+    host: NetHost,
+    plan: WorkerPlan,
+    run: { seed: number; originNs: bigint; out: string },
+  ) {
     this.name = `${plan.workload}-${plan.id}`;
     this.historyFile = join(run.out, 'histories', `${this.name}.jsonl`);
     const flags = {
@@ -44,7 +49,9 @@ export class ChaosWorker {
     this.#child.stdin?.on('error', () => undefined);
     createInterface({ input: this.#child.stdout as NodeJS.ReadableStream }).on('line', (line) => this.#heard(line));
     this.#ended = once(this.#child, 'exit').then(([code, signal]) => {
-      this.#ready.reject(new Error(`worker ${this.name} ended with ${signal ?? code} before it was ready; see its log`));
+      this.#ready.reject(
+        new Error(`worker ${this.name} ended with ${signal ?? code} before it was ready; see its log`),
+      );
       return code === 0 ? null : `worker ${this.name} ended with ${signal ?? code}; see its log`;
     });
     // Prevents an unhandled rejection when no caller awaits ready().
@@ -57,12 +64,18 @@ export class ChaosWorker {
 
   /** @throws Error when the worker exits first, or takes too long */
   async ready(): Promise<void> {
-    const timer = setTimeout(() => this.#ready.reject(new Error(`worker ${this.name} did not get ready`)), READY_TIMEOUT_MS);
+    const timer = setTimeout(
+      () => this.#ready.reject(new Error(`worker ${this.name} did not get ready`)),
+      READY_TIMEOUT_MS,
+    );
     await this.#ready.promise;
     clearTimeout(timer);
   }
 
-  /** Asks the worker to finish, and kills it after the timeout. @returns null after exit code 0, otherwise how it ended */
+  /**
+   * Asks the worker to finish, and kills it after the timeout.
+   * @returns null after exit code 0, otherwise how it ended
+   */
   async finish(timeoutMs: number): Promise<string | null> {
     this.#child.stdin?.write('{"do":"finish"}\n');
     let late = false;

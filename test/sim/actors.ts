@@ -58,7 +58,10 @@ export interface Stage {
   readonly nowMs: number;
   /** Numbers producers over all lives: a restarted client is a new producer. */
   nextProducer(): number;
-  /** Registers a send; sends of a client that dies are dropped. @returns a function to call when the send has settled */
+  /**
+   * Registers a send; sends of a client that dies are dropped.
+   * @returns a function to call when the send has settled
+   */
   begin(): () => void;
   /** Kills the actor's process. A supervisor restarts it. */
   crash(): Promise<never>;
@@ -107,7 +110,11 @@ export async function producerActor(io: Io, stage: Stage): Promise<void> {
   let n = 0;
   const sendOne = (): void => {
     const key = prng.chance(0.8) ? prng.between(1, keys) : 0;
-    const message = { topic, body: encodeBody(number, key, n, fillBytes), ...(key === 0 ? {} : { orderingKey: `${number}-${key}` }) };
+    const message = {
+      topic,
+      body: encodeBody(number, key, n, fillBytes),
+      ...(key === 0 ? {} : { orderingKey: `${number}-${key}` }),
+    };
     stage.referee.fabricated.sent(number, n++);
     if (key === 0 && prng.chance(0.1)) {
       void Promise.resolve(producer.sendOneWay(message)).catch(() => {});
@@ -118,7 +125,11 @@ export async function producerActor(io: Io, stage: Stage): Promise<void> {
       settled();
       if (result === null) return;
       const offset = result.offset ?? -1;
-      stage.referee.acked.push({ queue: queueName(result.brokerName, topic, result.queueId), offset, identity: result.msgId });
+      stage.referee.acked.push({
+        queue: queueName(result.brokerName, topic, result.queueId),
+        offset,
+        identity: result.msgId,
+      });
     });
   };
   while (stage.open) {
@@ -196,8 +207,8 @@ export async function readerActor(io: Io, stage: Stage): Promise<void> {
 }
 
 /**
- * Commits rising offsets of a group without members and fetches them again, each time through a random replica. Now and then it commits
- * as a former member of the consumers' group, which must be refused.
+ * Commits rising offsets of a group without members and fetches them again, each time through a random replica. Now and
+ * then it commits as a former member of the consumers' group, which must be refused.
  */
 export async function offsetActor(io: Io, stage: Stage): Promise<void> {
   const prng = new Prng(io.random.u32());
@@ -249,11 +260,16 @@ export async function operatorActor(io: Io, stage: Stage): Promise<void> {
   }
 }
 
-/** Looks a message up by id. While retained, it must be found where it was acknowledged, unless the index answers that it can't tell. */
+/**
+ * Looks a message up by id. While retained, it must be found where it was acknowledged, unless the index answers that
+ * it can't tell.
+ */
 async function lookUp(stage: Stage, replicas: EveryReplica, { identity, queue, offset }: Acked): Promise<void> {
   const [brokerName, topic, queueId] = queue.split('/') as [string, string, string];
   try {
-    const { body } = await replicas.of(brokerName).request(Op.messageGet, { id: identity, topic: '', queueId: 0, offset: 0 });
+    const { body } = await replicas
+      .of(brokerName)
+      .request(Op.messageGet, { id: identity, topic: '', queueId: 0, offset: 0 });
     const place = `${queueName(brokerName, body.topic, body.queueId)}@${body.baseOffset + body.messageIndex}`;
     if (offset >= 0 && place !== `${queue}@${offset}`)
       throw new Violation('readers disagree', `${identity} was acknowledged at ${queue}@${offset}, found at ${place}`);
@@ -269,7 +285,16 @@ async function lookUp(stage: Stage, replicas: EveryReplica, { identity, queue, o
 function runTopics(stage: Stage): RequestBody<'topicPut'>[] {
   const placement = stage.groups.map(({ brokerName }) => ({ brokerName, queues: QUEUES }));
   const record = (topic: string, topicId: number, replication: number): RequestBody<'topicPut'> => {
-    return { topic, topicId, version: 1, perm: READ_WRITE, messageType: 'normal', placement, replication, deleted: false };
+    return {
+      topic,
+      topicId,
+      version: 1,
+      perm: READ_WRITE,
+      messageType: 'normal',
+      placement,
+      replication,
+      deleted: false,
+    };
   };
   return [record(TOPIC, 1_000_001, ReplicationMode.quorum), record(QUICK_TOPIC, 1_000_002, ReplicationMode.leader)];
 }

@@ -15,23 +15,31 @@ function check(holds: boolean, checker: string, detail: string): void {
   if (!holds) throw new Violation(checker, detail);
 }
 
-export const stateOf = (world: ArchiveWorld, hosts = HOSTS): BrokerStateMachine => world.leader(hosts).stateMachine as BrokerStateMachine;
+export const stateOf = (world: ArchiveWorld, hosts = HOSTS): BrokerStateMachine =>
+  world.leader(hosts).stateMachine as BrokerStateMachine;
 
-/** Sends about a segment in three seconds while `isOn`. @returns the acknowledged bodies by offset; a later one replaces an earlier one */
+/**
+ * Sends about a segment in three seconds while `isOn`.
+ * @returns the acknowledged bodies by offset; a later one replaces an earlier one
+ */
 export function produce(world: ArchiveWorld, hosts = HOSTS, isOn: () => boolean = () => true): Map<number, string> {
   const acknowledged = new Map<number, string>();
   world.client(hosts, async (client, io) => {
     await ensureTopic(io, client, TOPIC, 1);
     const producer = client.producer({ compressType: 'none' });
     for (let n = 0; ; n++, await sleep(io, 100)) {
-      const sent = isOn() ? await producer.send({ topic: TOPIC, body: String(n).padEnd(7_000) }).catch(() => null) : null;
+      const sent = isOn()
+        ? await producer.send({ topic: TOPIC, body: String(n).padEnd(7_000) }).catch(() => null)
+        : null;
       if (sent !== null) acknowledged.set(sent.offset as number, String(n));
     }
   });
   return acknowledged;
 }
 
-/** A group is lost, and is restored to an earlier time under its name, while its producer and its consumer keep running. */
+/**
+ * A group is lost, and is restored to an earlier time under its name, while its producer and its consumer keep running.
+ */
 export async function restoreUnderClients(seed: number): Promise<void> {
   const world = new ArchiveWorld(seed, BY_AGE);
   await world.form(HOSTS);
@@ -56,7 +64,10 @@ export async function restoreUnderClients(seed: number): Promise<void> {
   await world.pass(2_000);
   world.empty('r3');
   world.start('r3', HOSTS);
-  await world.until('the log is trimmed', () => world.leader(HOSTS) !== undefined && stateOf(world).startPosition() > SEGMENT_BYTES);
+  await world.until(
+    'the log is trimmed',
+    () => world.leader(HOSTS) !== undefined && stateOf(world).startPosition() > SEGMENT_BYTES,
+  );
   await world.untilWhole(HOSTS);
   const timeMs = stateOf(world).logTimeMs;
   await world.pass(3_000);
@@ -72,7 +83,11 @@ export async function restoreUnderClients(seed: number): Promise<void> {
   world.start('r2', HOSTS);
   await world.until('the log is replayed', () => world.leader(HOSTS) !== undefined);
   // Their sessions would only expire later. A member that returned before that would keep its own offsets.
-  check(stateOf(world).groups.named('billing')?.members.size === 0, 'not held', 'the restored consumer group has members');
+  check(
+    stateOf(world).groups.named('billing')?.members.size === 0,
+    'not held',
+    'the restored consumer group has members',
+  );
   for (const host of ['r1', 'r3']) world.start(host, HOSTS);
   await world.untilWhole(HOSTS);
   const queueOf = (topic: string): { minOffset: number; nextOffset: number } => {
@@ -81,8 +96,13 @@ export async function restoreUnderClients(seed: number): Promise<void> {
   };
   const { minOffset, nextOffset } = queueOf(TOPIC);
   await world.pass(5_000);
-  const isStill = minOffset < nextOffset - 50 && queueOf(TOPIC).nextOffset === nextOffset && queueOf('later').nextOffset === 0;
-  check(isStill && handled.length === 0, 'not held', 'messages were deleted, stored or delivered before `cluster resume`');
+  const isStill =
+    minOffset < nextOffset - 50 && queueOf(TOPIC).nextOffset === nextOffset && queueOf('later').nextOffset === 0;
+  check(
+    isStill && handled.length === 0,
+    'not held',
+    'messages were deleted, stored or delivered before `cluster resume`',
+  );
 
   await world.ask(HOSTS, Op.clusterResume, { isCheck: false });
   await world.pass(RETENTION_MS / 2);
@@ -94,9 +114,15 @@ export async function restoreUnderClients(seed: number): Promise<void> {
   );
   await world.until('retention works again', () => queueOf(TOPIC).minOffset > minOffset);
   const first = (handled[0]?.offset ?? 0) - shift;
-  check(first <= nextOffset && first < (lost.at(-1)?.offset ?? 0), 'lost', `the consumer continues at ${first}, the log at ${nextOffset}`);
+  check(
+    first <= nextOffset && first < (lost.at(-1)?.offset ?? 0),
+    'lost',
+    `the consumer continues at ${first}, the log at ${nextOffset}`,
+  );
   const bodyAt = (offset: number) => acknowledged.get(offset - shift < nextOffset ? offset - shift : offset);
-  const wrong = handled.slice(0, -1).find(({ offset, body }, at) => offset !== shift + first + at || (bodyAt(offset) ?? body) !== body);
+  const wrong = handled
+    .slice(0, -1)
+    .find(({ offset, body }, at) => offset !== shift + first + at || (bodyAt(offset) ?? body) !== body);
   check(wrong === undefined, 'lost', `the consumer got ${JSON.stringify(wrong)} out of its order`);
   check((handled[0]?.token ?? 0) > Math.max(...lost.map(({ token }) => token)), 'token went back', 'after the restore');
   await world.sync(HOSTS);
@@ -133,9 +159,17 @@ export async function longOutage(seed: number): Promise<void> {
   await world.pass(RETENTION_MS);
   check(acknowledged.size > 150, 'not live', `only ${acknowledged.size} sends while the store was down`);
   const behind = world.leader(HOSTS).archiver?.progress();
-  check(behind?.error !== '' && (behind?.lagMs ?? 0) > RETENTION_MS / 2, 'not reported', `the outage shows as ${JSON.stringify(behind)}`);
+  check(
+    behind?.error !== '' && (behind?.lagMs ?? 0) > RETENTION_MS / 2,
+    'not reported',
+    `the outage shows as ${JSON.stringify(behind)}`,
+  );
   world.store.isDown = false;
-  await world.until('the lag is below the interval', () => (world.leader(HOSTS).archiver?.progress()?.lagMs ?? 1_000) < 500, 10_000);
+  await world.until(
+    'the lag is below the interval',
+    () => (world.leader(HOSTS).archiver?.progress()?.lagMs ?? 1_000) < 500,
+    10_000,
+  );
   await world.until('the log is trimmed', () => stateOf(world).startPosition() > 0, 5_000);
   const [{ ranges } = { ranges: [] }] = await world.surveys();
   const hasGap = ranges.length !== 1 || world.events.some((event) => event.endsWith('archive gap'));
@@ -146,14 +180,21 @@ export async function longOutage(seed: number): Promise<void> {
 export async function pruning(seed: number): Promise<void> {
   const promisedMs = 2_000;
   const hosts = HOSTS.slice(0, 1);
-  const world = new ArchiveWorld(seed, { retentionBytes: 4 * SEGMENT_BYTES, archiveRetentionHours: promisedMs / 3_600_000 });
+  const world = new ArchiveWorld(seed, {
+    retentionBytes: 4 * SEGMENT_BYTES,
+    archiveRetentionHours: promisedMs / 3_600_000,
+  });
   await world.form(hosts);
   produce(world, hosts);
   await world.pass(2 * promisedMs);
   for (let i = 0; i < 100; i++) {
     await world.pass(250);
     const timeMs = stateOf(world, hosts).logTimeMs - promisedMs;
-    check(isWithin((await world.surveys())[0]?.ranges ?? [], timeMs), 'not restorable', `the time ${timeMs} was promised`);
+    check(
+      isWithin((await world.surveys())[0]?.ranges ?? [], timeMs),
+      'not restorable',
+      `the time ${timeMs} was promised`,
+    );
   }
   check(world.events.includes('r1: archive pruned'), 'not live', 'nothing was pruned');
 }

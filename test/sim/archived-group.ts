@@ -65,7 +65,15 @@ export class ArchiveWorld {
   /** @param hosts the replicas of its group, in the order of their ids */
   configOf(host: string, hosts: readonly string[], clusterId: string): BrokerConfig {
     const replicas = hosts.map((each, at) => ({ replicaId: at + 1, host: each, port: PORT }));
-    const flags = { clusterId, replicaId: hosts.indexOf(host) + 1, host, port: PORT, replicas, dataDir: '/data', logLevel: 'silent' };
+    const flags = {
+      clusterId,
+      replicaId: hosts.indexOf(host) + 1,
+      host,
+      port: PORT,
+      replicas,
+      dataDir: '/data',
+      logLevel: 'silent',
+    };
     return { ...resolveConfig({ flags }), ...this.#config };
   }
 
@@ -93,7 +101,10 @@ export class ArchiveWorld {
 
   untilWhole(hosts: readonly string[]): Promise<void> {
     const votes = (host: string): boolean => this.servers.get(host)?.replica?.caughtUp === true;
-    return this.until(`${hosts.join()} vote`, () => hosts.every(votes) && this.#leaderOf(hosts)?.replica?.membership().outgoing === null);
+    return this.until(
+      `${hosts.join()} vote`,
+      () => hosts.every(votes) && this.#leaderOf(hosts)?.replica?.membership().outgoing === null,
+    );
   }
 
   #leaderOf(hosts: readonly string[]): Server | undefined {
@@ -104,7 +115,10 @@ export class ArchiveWorld {
     return this.#leaderOf(hosts) as Server;
   }
 
-  /** Restores a replica's directory. @param killAtBytes the process is killed when it has written this much; the result is null then */
+  /**
+   * Restores a replica's directory.
+   * @param killAtBytes the process is killed when it has written this much; the result is null then
+   */
   async restore(
     host: string,
     config: BrokerConfig,
@@ -122,7 +136,10 @@ export class ArchiveWorld {
     return await this.act(host, async (io) => {
       const source = await findSource(this.store.of(io), config, { replaces, history }, io.clock.wallMs());
       const { plan } = await planRestore(source.history, timeMs);
-      return await Promise.race([killed.promise, restoreReplica({ io, config, source, plan, isToEnd: timeMs === null, onProgress })]);
+      return await Promise.race([
+        killed.promise,
+        restoreReplica({ io, config, source, plan, isToEnd: timeMs === null, onProgress }),
+      ]);
     });
   }
 

@@ -27,7 +27,10 @@ const KIB = 1024;
 const MIB = 1024 * KIB;
 const SUPERVISOR_RESTARTS_US = 500_000;
 const OPERATOR_RESTARTS_US = 1_000_000;
-/** On a sound disk, these mean that the replica has damaged its own data. Its repair from the others would hide that from all checkers. */
+/**
+ * On a sound disk, these mean that the replica has damaged its own data. Its repair from the others would hide that
+ * from all checkers.
+ */
 const DAMAGE_EVENTS: readonly string[] = ['log damaged', 'damaged bytes read', 'snapshot damaged'];
 
 export interface SimReplica {
@@ -105,20 +108,27 @@ export class BrokerGroup {
 
   /** @param among replicas of any group */
   endpointsOf(among: readonly SimReplica[]): string[] {
-    return this.members.filter((one) => among.includes(one)).map(({ process }) => `ws://${process.name}:${CLIENT_PORT}`);
+    return this.members
+      .filter((one) => among.includes(one))
+      .map(({ process }) => `ws://${process.name}:${CLIENT_PORT}`);
   }
 
   get terms(): number {
     return this.referee.leaders.terms;
   }
 
-  /** Whether the group has the newest feature level. It is raised after every replica has announced the level of its release. */
+  /**
+   * Whether the group has the newest feature level. It is raised after every replica has announced the level of its
+   * release.
+   */
   get isRaised(): boolean {
     return this.replicas.some(({ handle }) => handle?.featureLevel() === NEWEST_FEATURE_LEVEL);
   }
 
   get leader(): SimReplica | undefined {
-    const leading = this.replicas.filter(({ handle, process }) => !process.paused && handle?.status()?.role === 'leader');
+    const leading = this.replicas.filter(
+      ({ handle, process }) => !process.paused && handle?.status()?.role === 'leader',
+    );
     const termOf = ({ handle }: SimReplica): number => handle?.status()?.term ?? 0;
     return leading.reduce<SimReplica | undefined>(
       (best, one) => (best === undefined || termOf(one) > termOf(best) ? one : best),
@@ -136,7 +146,7 @@ export class BrokerGroup {
     return this.replicas.find((replica) => replica.process === process);
   }
 
-  // ---- processes -----------------------------------------------------------------------------------------------------------
+  // ---- processes ----------------------------------------------------------------------------------------------------
 
   start(replica: SimReplica): void {
     if (replica.process.alive || replica.retired) return;
@@ -161,7 +171,8 @@ export class BrokerGroup {
         if (this.#scheduler.trace.verbose) this.#scheduler.say(process.name, `${name} ${JSON.stringify(fields)}`);
         if (name === 'directory set aside') this.#setAside(replica);
         else if (name === 'derived file damaged') this.#damageFound(replica, fields);
-        else if (DAMAGE_EVENTS.includes(name) && !process.disk.wasDamaged) this.#failForDamage(replica, { event: name, ...fields });
+        else if (DAMAGE_EVENTS.includes(name) && !process.disk.wasDamaged)
+          this.#failForDamage(replica, { event: name, ...fields });
       });
       if (process.life === life) replica.handle = handle;
     } catch (error) {
@@ -182,15 +193,23 @@ export class BrokerGroup {
     this.#scheduler.schedule(null, SUPERVISOR_RESTARTS_US, EventKind.world, () => this.start(replica));
   }
 
-  /** Provides the machine for a replica to be added: a new one, or that of a removed replica with its old or an empty disk. */
+  /**
+   * Provides the machine for a replica to be added: a new one, or that of a removed replica with its old or an empty
+   * disk.
+   */
   provide(id: number, keepsDisk: boolean): SimReplica {
     const before = this.replicas.find((replica) => replica.id === id);
     const address = { replicaId: id, host: `${this.brokerName}${id}`, port: CLIENT_PORT };
-    const addresses = [...this.members.map(({ config: { replicaId, host, port } }) => ({ replicaId, host, port })), address];
+    const addresses = [
+      ...this.members.map(({ config: { replicaId, host, port } }) => ({ replicaId, host, port })),
+      address,
+    ];
     if (before === undefined) return this.#add(address, addresses);
     this.kill(before, 'kill');
     // Old data may name the replicas that formed the group. The replica refuses to start without their addresses.
-    const former = before.config.replicas.filter(({ replicaId }) => !addresses.some((one) => one.replicaId === replicaId));
+    const former = before.config.replicas.filter(
+      ({ replicaId }) => !addresses.some((one) => one.replicaId === replicaId),
+    );
     before.config = this.#configOf(address, keepsDisk ? [...addresses, ...former] : addresses);
     before.leaving = false;
     before.retired = false;
@@ -206,7 +225,11 @@ export class BrokerGroup {
     this.#newDisk(replica);
     replica.config = this.#configOf(
       { replicaId, host, port },
-      [...others, replica.config].map((config) => ({ replicaId: config.replicaId, host: config.host, port: config.port })),
+      [...others, replica.config].map((config) => ({
+        replicaId: config.replicaId,
+        host: config.host,
+        port: config.port,
+      })),
     );
     this.#scheduler.schedule(null, this.#prng.between(0, 2000) * 1000, EventKind.world, () => this.start(replica));
   }
@@ -218,7 +241,10 @@ export class BrokerGroup {
     this.setAsides++;
   }
 
-  /** Restarts a replica that reported a damaged derived file, as it rebuilds the file at start. Fails if no damage was injected. */
+  /**
+   * Restarts a replica that reported a damaged derived file, as it rebuilds the file at start. Fails if no damage was
+   * injected.
+   */
   #damageFound(replica: SimReplica, found: object): void {
     if (this.rot.derived.possible(replica.process.disk) === null) {
       this.#failForDamage(replica, found);
@@ -231,7 +257,9 @@ export class BrokerGroup {
   }
 
   #failForDamage({ id }: SimReplica, found: object): void {
-    this.#scheduler.fail(new Violation('no damage', `replica ${id} finds ${JSON.stringify(found)}, and nothing was damaged there`));
+    this.#scheduler.fail(
+      new Violation('no damage', `replica ${id} finds ${JSON.stringify(found)}, and nothing was damaged there`),
+    );
   }
 
   #startAgain(replica: SimReplica): void {
@@ -242,7 +270,8 @@ export class BrokerGroup {
   /** Restarts the replicas that may still have damaged derived files: they find the damage at start. */
   startDamaged(): void {
     this.rot.derived.forgetOlderQueueFiles();
-    for (const replica of this.members) if (this.rot.derived.possible(replica.process.disk) !== null) this.#startAgain(replica);
+    for (const replica of this.members)
+      if (this.rot.derived.possible(replica.process.disk) !== null) this.#startAgain(replica);
   }
 
   /** Describes a derived file that is still damaged after the restart; null if there is none. */
@@ -272,7 +301,7 @@ export class BrokerGroup {
     this.leader?.handle?.transfer(target).catch(() => {});
   }
 
-  // ---- what the world sees of it ---------------------------------------------------------------------------------------
+  // ---- what the world sees of it ------------------------------------------------------------------------------------
 
   watchStatus(watch?: (state: BrokerStateMachine) => void): void {
     for (const { config, handle, process } of this.replicas) {
@@ -304,7 +333,8 @@ export class BrokerGroup {
     if (first === undefined || first === null || views.some((view) => view === undefined || view === null))
       return `a replica of ${this.brokerName} is not running`;
     const same = views.every(
-      // Includes the durable index: a replica with a stalled disk has not written its last entries yet, so its file can't be compared.
+      // Includes the durable index: a replica with a stalled disk has not written its last entries yet, so its file
+      // can't be compared.
       (view) =>
         view?.appliedIndex === first.appliedIndex &&
         view.commitIndex === first.appliedIndex &&
@@ -317,11 +347,17 @@ export class BrokerGroup {
   /** Checks, after convergence, that all replicas have the same state and the same bytes on disk. */
   checkEqual(verdict: Verdict): void {
     const digests = new Set(this.members.map(({ handle }) => handle?.status()?.stateDigest));
-    if (digests.size > 1) throw new Violation('state differs', `${this.brokerName}: digests ${[...digests].join(' ')} at the end`);
+    if (digests.size > 1)
+      throw new Violation('state differs', `${this.brokerName}: digests ${[...digests].join(' ')} at the end`);
     this.topics();
     this.quotas();
     this.users();
-    verdict.stored(this.members.map(({ id, process }) => ({ replicaId: id, ...committedBytes(process.disk, `${DATA_DIR}/commitlog`) })));
+    verdict.stored(
+      this.members.map(({ id, process }) => ({
+        replicaId: id,
+        ...committedBytes(process.disk, `${DATA_DIR}/commitlog`),
+      })),
+    );
   }
 
   /** User topics after convergence. Throws a Violation if the replicas disagree. */
@@ -348,26 +384,37 @@ export class BrokerGroup {
   }
 
   #same<T>(what: string, ask: (handle: BrokerHandle) => readonly T[]): readonly T[] {
-    const [first, ...others] = this.members.map(({ id, handle }) => ({ id, found: handle === null ? [] : ask(handle) }));
+    const [first, ...others] = this.members.map(({ id, handle }) => ({
+      id,
+      found: handle === null ? [] : ask(handle),
+    }));
     const said = JSON.stringify(first?.found);
     for (const { id, found } of others) {
       const other = JSON.stringify(found);
       if (other !== said)
-        throw new Violation('state differs', `${this.brokerName}: ${what} are ${said} at replica ${first?.id}, ${other} at ${id}`);
+        throw new Violation(
+          'state differs',
+          `${this.brokerName}: ${what} are ${said} at replica ${first?.id}, ${other} at ${id}`,
+        );
     }
     return first?.found ?? [];
   }
 
-  // ---- configuration ---------------------------------------------------------------------------------------------------
+  // ---- configuration ------------------------------------------------------------------------------------------------
 
-  /** Smaller sizes than users may set, so that snapshots, new segments and retention occur within seconds. A batch still fits. */
+  /**
+   * Smaller sizes than users may set, so that snapshots, new segments and retention occur within seconds. A batch still
+   * fits.
+   */
   #drawSizes(): Partial<BrokerConfig> {
     const prng = this.#prng;
     const small = prng.chance(0.3);
     return {
       ...(prng.chance(0.25) && YOUNG_LOG),
       backlogPolicy: prng.pick(['auto', 'auto', 'keep', 'drop'] as const),
-      ...(small ? { segmentBytes: prng.pick([320, 512]) * KIB, retentionBytes: prng.pick([0, 512 * KIB, MIB, 4 * MIB]) } : {}),
+      ...(small
+        ? { segmentBytes: prng.pick([320, 512]) * KIB, retentionBytes: prng.pick([0, 512 * KIB, MIB, 4 * MIB]) }
+        : {}),
       snapshotIntervalBytes: prng.pick([64 * KIB, 512 * KIB, 16 * MIB]),
     };
   }
@@ -375,7 +422,15 @@ export class BrokerGroup {
   #add(address: ReplicaAddress, replicas: readonly ReplicaAddress[]): SimReplica {
     const process = this.#ports.makeProcess(address.host);
     const config = this.#configOf(address, replicas);
-    const replica: SimReplica = { id: address.replicaId, process, config, handle: null, joining: false, leaving: false, retired: false };
+    const replica: SimReplica = {
+      id: address.replicaId,
+      process,
+      config,
+      handle: null,
+      joining: false,
+      leaving: false,
+      retired: false,
+    };
     this.replicas.push(replica);
     this.referee.watch(address.replicaId, process);
     return replica;

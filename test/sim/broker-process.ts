@@ -42,8 +42,10 @@ export async function startWith(
     quotas: () => server.stateMachine?.quotas.all() ?? [],
     users: () => (server.stateMachine === null ? [] : recordsOf(server.stateMachine.users)),
     transfer: (target) => server.replica?.transfer(target) ?? Promise.resolve(),
-    membership: () => (server.replica === null ? null : { now: server.replica.membership(), index: server.replica.membershipIndex }),
+    membership: () =>
+      server.replica === null ? null : { now: server.replica.membership(), index: server.replica.membershipIndex },
     addReplica: (member) => server.replica?.addReplica(member) ?? Promise.reject(new LedgerError('NOT_LEADER')),
-    removeReplica: (replicaId) => server.replica?.removeReplica(replicaId) ?? Promise.reject(new LedgerError('NOT_LEADER')),
+    removeReplica: (replicaId) =>
+      server.replica?.removeReplica(replicaId) ?? Promise.reject(new LedgerError('NOT_LEADER')),
   };
 }

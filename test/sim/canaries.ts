@@ -105,7 +105,10 @@ export const CANARIES: readonly Canary[] = FAMILIES.flat();
 /** The first bug of each family. */
 export const SHORT_LIST: readonly Canary[] = FAMILIES.flatMap((family) => family.slice(0, 1));
 
-/** Runs seeds until one of the canary's checkers fails. @returns that failure, else the first other one; null when no seed failed */
+/**
+ * Runs seeds until one of the canary's checkers fails.
+ * @returns that failure, else the first other one; null when no seed failed
+ */
 export async function runCanary(canary: Canary, firstSeed = 1): Promise<SeedFailure | null> {
   let other: SeedFailure | null = null;
   for (let seed = firstSeed; seed < firstSeed + MAX_SEEDS; seed++) {

@@ -12,8 +12,8 @@ export interface CanarySearch {
 Error.stackTraceLimit = 0;
 
 /**
- * A process of canary.ts: gets the index of a planted bug in CANARIES and answers with the result, one after the other. Its argument is
- * the first seed.
+ * A process of canary.ts: gets the index of a planted bug in CANARIES and answers with the result, one after the other.
+ * Its argument is the first seed.
  */
 process.on('message', async (at: number) => {
   const startedMs = performance.now();

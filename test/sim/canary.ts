@@ -6,8 +6,9 @@ import type { CanarySearch } from './canary-worker.ts';
 import { forkSimulation, WORKERS } from './seed-process.ts';
 
 /**
- * npm run canary: plants bugs, one at a time in each process, and runs seeds until a checker finds each. This proves that the checkers
- * detect broken guarantees. Last line: `N of N planted bugs caught`; exit code 1 if one was not caught.
+ * npm run canary: plants bugs, one at a time in each process, and runs seeds until a checker finds each. This proves
+ * that the checkers detect broken guarantees. Last line: `N of N planted bugs caught`; exit code 1 if one was not
+ * caught.
  */
 const USAGE = `npm run canary             plants each of ${CANARIES.length} bugs and runs the simulator until a checker finds it; takes minutes
 npm run canary -- WORDS    only those in whose name or promise these words are
@@ -23,7 +24,11 @@ function refuse(reason: string): never {
 }
 
 function readFlags() {
-  const options = { help: { type: 'boolean', short: 'h' }, short: { type: 'boolean' }, start: { type: 'string', default: '1' } } as const;
+  const options = {
+    help: { type: 'boolean', short: 'h' },
+    short: { type: 'boolean' },
+    start: { type: 'string', default: '1' },
+  } as const;
   try {
     return parseArgs({ options, allowPositionals: true });
   } catch (error) {
@@ -47,7 +52,8 @@ let caught = 0;
 function report({ name, breaks, caughtBy }: Canary, { failure, seconds }: CanarySearch): void {
   const found = failure !== null && caughtBy.includes(failure.checker);
   if (found) caught++;
-  const what = failure === null ? `not found in ${MAX_SEEDS} seeds` : `seed ${failure.seed}: ${failure.message.split('\n')[0]}`;
+  const what =
+    failure === null ? `not found in ${MAX_SEEDS} seeds` : `seed ${failure.seed}: ${failure.message.split('\n')[0]}`;
   console.log(`${found ? 'caught' : 'MISSED'}  ${name} (${breaks})\n        ${what} (${seconds.toFixed(1)} s)`);
 }
 
@@ -66,7 +72,8 @@ function search(worker: ChildProcess, canary: Canary): Promise<CanarySearch> {
 async function work(): Promise<void> {
   const worker = forkSimulation('canary-worker.ts', [values.start]);
   try {
-    for (let canary = queue.shift(); canary !== undefined; canary = queue.shift()) report(canary, await search(worker, canary));
+    for (let canary = queue.shift(); canary !== undefined; canary = queue.shift())
+      report(canary, await search(worker, canary));
   } finally {
     worker.kill();
   }

@@ -27,7 +27,10 @@ interface History {
 }
 
 const rightHistory = fc
-  .array(fc.record({ producer: fc.integer({ min: 1, max: 3 }), key: fc.integer({ min: 1, max: 4 }) }), { minLength: 4, maxLength: 60 })
+  .array(fc.record({ producer: fc.integer({ min: 1, max: 3 }), key: fc.integer({ min: 1, max: 4 }) }), {
+    minLength: 4,
+    maxLength: 60,
+  })
   .map((sends): History => {
     const queues: History['queues'] = new Map();
     const acked: Acked[] = [];
@@ -36,7 +39,13 @@ const rightHistory = fc
       const queue = queues.get(name) ?? { minOffset: 0, messages: [] };
       queues.set(name, queue);
       const offset = queue.messages.length;
-      const seen = { queue: name, offset, identity: `id-${n}`, fingerprint: n * 7919, body: { producer, key, n, whole: true } };
+      const seen = {
+        queue: name,
+        offset,
+        identity: `id-${n}`,
+        fingerprint: n * 7919,
+        body: { producer, key, n, whole: true },
+      };
       queue.messages.push(seen);
       acked.push({ queue: name, offset, identity: seen.identity });
     });
@@ -182,7 +191,8 @@ describe('checkers that watch a run', () => {
     fc.assert(
       fc.property(historyAndPlace, ({ history, victim }) => {
         const checker = new ReadersChecker();
-        for (const queue of history.queues.values()) for (const seen of [...queue.messages, ...queue.messages]) checker.seen(seen);
+        for (const queue of history.queues.values())
+          for (const seen of [...queue.messages, ...queue.messages]) checker.seen(seen);
         checker.checkShown({ queues: history.queues });
         caught('readers disagree', () => checker.seen({ ...victim, fingerprint: victim.fingerprint + 1 }));
         messagesOf(history, victim).splice(victim.offset, 1);
@@ -292,7 +302,9 @@ describe('checkers that watch a run', () => {
       [8, [1, 3]],
       [9, [2]],
     ]);
-    const checker = new MembershipsChecker({ holdsMembership: (id, _index, checksum) => holders.get(checksum)?.includes(id) === true });
+    const checker = new MembershipsChecker({
+      holdsMembership: (id, _index, checksum) => holders.get(checksum)?.includes(id) === true,
+    });
     checker.formed(of([1, 2, 3], null));
     checker.durable(10, 7, of([1, 3], null), null);
     // An isolated former leader has appended this membership to its own log.
@@ -322,12 +334,34 @@ describe('checkers that watch a run', () => {
   describe('topics', () => {
     const record = (version: number, more: Partial<RequestBody<'topicPut'>> = {}): RequestBody<'topicPut'> => {
       const placement = [{ brokerName: 'a', queues: 2 }];
-      const put = { topic: 't', topicId: 7, version, perm: 6, messageType: 'normal', placement, replication: 2, deleted: false } as const;
+      const put = {
+        topic: 't',
+        topicId: 7,
+        version,
+        perm: 6,
+        messageType: 'normal',
+        placement,
+        replication: 2,
+        deleted: false,
+      } as const;
       return { ...put, known: true, ...more };
     };
-    const put = (body: RequestBody<'topicPut'>): Request => ({ op: Op.topicPut, requestId: 1, deadlineMs: 0, body, raw: new Uint8Array() });
-    const list: Request = { op: Op.topicList, requestId: 1, deadlineMs: 0, body: { topics: ['t'] }, raw: new Uint8Array() };
-    const done = (checker: TopicsChecker, request: Request): void => checker.answered('a', request, checker.begun('a', request), {});
+    const put = (body: RequestBody<'topicPut'>): Request => ({
+      op: Op.topicPut,
+      requestId: 1,
+      deadlineMs: 0,
+      body,
+      raw: new Uint8Array(),
+    });
+    const list: Request = {
+      op: Op.topicList,
+      requestId: 1,
+      deadlineMs: 0,
+      body: { topics: ['t'] },
+      raw: new Uint8Array(),
+    };
+    const done = (checker: TopicsChecker, request: Request): void =>
+      checker.answered('a', request, checker.begun('a', request), {});
     const described = ({ deleted: _, known: __, ...topic }: RequestBody<'topicPut'>, queues = 2) => {
       const places = Array.from({ length: queues }, (_, queueId) => ({ queueId, minOffset: 0, maxOffset: 0 }));
       return { topics: [{ ...topic, queues: places }] };

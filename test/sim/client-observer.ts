@@ -63,8 +63,8 @@ interface Asked {
 }
 
 /**
- * Decodes every frame between clients and brokers when it is sent. So the checkers don't depend on what the client's or the broker's
- * code reports about requests and responses.
+ * Decodes every frame between clients and brokers when it is sent. So the checkers don't depend on what the client's or
+ * the broker's code reports about requests and responses.
  */
 export class ClientObserver {
   /** A consumer has searched for a message that kills its process. */
@@ -90,13 +90,17 @@ export class ClientObserver {
     let floors: number[] = [];
     let newestEpochs: number[] = [];
     if (request.op === Op.offsetFetch) {
-      floors = request.body.queues.map(({ topic, queueId }) => offsets.floor(request.body.group, queueName(brokerName, topic, queueId)));
+      floors = request.body.queues.map(({ topic, queueId }) =>
+        offsets.floor(request.body.group, queueName(brokerName, topic, queueId)),
+      );
     } else if (request.op === Op.offsetCommit) {
       newestEpochs = request.body.offsets.map(({ topic, queueId }) =>
         owners.newest(request.body.group, queueName(brokerName, topic, queueId)),
       );
     } else if (request.op === Op.pull) {
-      newestEpochs = [owners.newest(request.body.group, queueName(brokerName, request.body.topic, request.body.queueId))];
+      newestEpochs = [
+        owners.newest(request.body.group, queueName(brokerName, request.body.topic, request.body.queueId)),
+      ];
     } else if (request.op === Op.groupResetOffset) this.#reset.add(request.body.group);
     let asked = this.#asked.get(connection);
     if (asked === undefined) {
@@ -112,7 +116,8 @@ export class ClientObserver {
     const asked = this.#asked.get(connection);
     if (asked === undefined) return;
     const op = peekOp(frame);
-    if (op === Op.push || (op === Op.response && peekRequestId(frame) !== -1 && !asked.has(peekRequestId(frame)))) return;
+    if (op === Op.push || (op === Op.response && peekRequestId(frame) !== -1 && !asked.has(peekRequestId(frame))))
+      return;
     const answer = decodeBrokerFrame(frame, (requestId) => asked.get(requestId)?.request.op);
     if (answer.kind === 'sendAcks') {
       forEachSendAck(answer.raw, (requestId, results) => {
@@ -144,10 +149,16 @@ export class ClientObserver {
   ): void {
     // A leader-only acknowledgement doesn't guarantee that a majority has the message.
     if (request.body.replication === ReplicationMode.leader) return;
-    for (const [i, checksum] of checksums.entries()) if (results[i]?.error === 0) group.synced.clientAck(replicaId, checksum);
+    for (const [i, checksum] of checksums.entries())
+      if (results[i]?.error === 0) group.synced.clientAck(replicaId, checksum);
   }
 
-  #answered({ request, brokerName, floors, newestEpochs }: Asked, group: GroupReferee, body: unknown, raw: Uint8Array): void {
+  #answered(
+    { request, brokerName, floors, newestEpochs }: Asked,
+    group: GroupReferee,
+    body: unknown,
+    raw: Uint8Array,
+  ): void {
     const { offsets, owners } = this.#checkers;
     if (request.op === Op.pull) {
       const { topic, queueId, member, epoch } = request.body;
@@ -155,15 +166,29 @@ export class ClientObserver {
       this.#shown(group, queueName(brokerName, topic, queueId), isMadeAgain(topic), pulled.batches, raw);
       // In a broadcasting group queues have no owner: every member reads them.
       if (member !== '' && request.body.group !== BROADCAST_GROUP)
-        owners.accepted(request.body.group, queueName(brokerName, topic, queueId), member, epoch, newestEpochs[0] as number);
+        owners.accepted(
+          request.body.group,
+          queueName(brokerName, topic, queueId),
+          member,
+          epoch,
+          newestEpochs[0] as number,
+        );
     } else if (request.op === Op.offsetCommit) {
       const { errors } = body as { errors: readonly number[] };
       const { group: consumers, member, epoch } = request.body;
       request.body.offsets.forEach(({ topic, queueId, offset, ...more }, i) => {
         if (errors[i] !== 0) return;
-        if (!this.#reset.has(consumers) && !isMadeAgain(topic)) offsets.committed(consumers, queueName(brokerName, topic, queueId), offset);
+        if (!this.#reset.has(consumers) && !isMadeAgain(topic))
+          offsets.committed(consumers, queueName(brokerName, topic, queueId), offset);
         const queueEpoch = (more as { epoch?: number }).epoch ?? epoch;
-        if (member !== '') owners.accepted(consumers, queueName(brokerName, topic, queueId), member, queueEpoch, newestEpochs[i] as number);
+        if (member !== '')
+          owners.accepted(
+            consumers,
+            queueName(brokerName, topic, queueId),
+            member,
+            queueEpoch,
+            newestEpochs[i] as number,
+          );
       });
     } else if (request.op === Op.offsetFetch) {
       const fetched = body as { offsets: readonly number[] };
@@ -171,7 +196,12 @@ export class ClientObserver {
       if (this.#reset.has(consumers)) return;
       queues.forEach(({ topic, queueId }, i) => {
         if (isMadeAgain(topic)) return;
-        offsets.fetched(consumers, queueName(brokerName, topic, queueId), floors[i] as number, fetched.offsets[i] as number);
+        offsets.fetched(
+          consumers,
+          queueName(brokerName, topic, queueId),
+          floors[i] as number,
+          fetched.offsets[i] as number,
+        );
       });
     }
   }

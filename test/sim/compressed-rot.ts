@@ -18,7 +18,8 @@ export function strikeCompressed(
   segmentBytes: number,
   prng: Prng,
 ): { readonly path: string; readonly original: Uint8Array; readonly what: string } | null {
-  const has = (one: SimDisk, path: string): boolean => path.endsWith(COMPRESSED) && one.nameIsDurable(path) && !isExpanded(one, path);
+  const has = (one: SimDisk, path: string): boolean =>
+    path.endsWith(COMPRESSED) && one.nameIsDurable(path) && !isExpanded(one, path);
   const paths = disk.paths(LOG).filter((path) => has(disk, path) && others.some((other) => has(other, path)));
   if (paths.length === 0) return null;
   const path = prng.pick(paths);
@@ -28,7 +29,8 @@ export function strikeCompressed(
   // A lost frame reads as zeros, so the unused end of a segment cannot be damaged.
   if (zstdDecompressSync(original.subarray(offset, offset + sizeBytes)).every((byte) => byte === 0)) return null;
   const kind = prng.pick(KINDS);
-  const at = kind === 'flipped row' ? prng.between(rowAt(frame), rowAt(frame + 1) - 1) : offset + prng.between(0, sizeBytes - 1);
+  const at =
+    kind === 'flipped row' ? prng.between(rowAt(frame), rowAt(frame + 1) - 1) : offset + prng.between(0, sizeBytes - 1);
   if (kind === 'cut' || kind === 'emptied') disk.shorten(path, kind === 'cut' ? offset + (sizeBytes >> 1) : 0);
   else if (kind === 'sector error') disk.spoilSector(path, at);
   else disk.damage(path, at, (bytes) => bytes.fill((original[at] as number) ^ 1), 1);

@@ -7,8 +7,8 @@ import { toyWorld } from './toy.ts';
 const PATH = '/data/index/00000000000000000000';
 
 /**
- * After a bit flip in a count, the file may be rebuilt, and the count may later grow to the flipped value. This is not certain damage.
- * Only damage on the replica's own disk counts.
+ * After a bit flip in a count, the file may be rebuilt, and the count may later grow to the flipped value. This is not
+ * certain damage. Only damage on the replica's own disk counts.
  */
 test('a flip is certainly there while nothing around it has changed, possibly while its byte is the same; another disk has none', async () => {
   const world = toyWorld(1);
@@ -31,7 +31,8 @@ test('a flip is certainly there while nothing around it has changed, possibly wh
   const at = Number(/\+(\d+),/.exec(said)?.[1]);
   const there = `${PATH}+${at}`;
   const damaged = disk.visibleBytes(PATH) as Uint8Array;
-  const write = (position: number, value: number): boolean => disk.damage(PATH, position, (bytes) => bytes.fill(value), 1);
+  const write = (position: number, value: number): boolean =>
+    disk.damage(PATH, position, (bytes) => bytes.fill(value), 1);
   const found = (): (string | null)[] => [rot.possible(disk), rot.certain(disk)];
   expect(rot.possible(world.process('r2').disk)).toBe(null);
   expect(found()).toEqual([there, there]);

@@ -5,12 +5,15 @@ import { SECTOR_BYTES } from './disk-image.ts';
 import type { Prng } from './prng.ts';
 
 /**
- * Directories of files that are rebuilt from the log. All their contents have checksums (docs/internals/formats.md), except the slots of an index
- * file. These come after a million items, which no run writes.
+ * Directories of files that are rebuilt from the log. All their contents have checksums (docs/internals/formats.md),
+ * except the slots of an index file. These come after a million items, which no run writes.
  */
 const DIRECTORIES = ['outline', 'consumequeue', 'index', 'keyindex'] as const;
 
-/** Bytes to compare before and after a flipped one, to tell whether the place was overwritten: the size of the largest header. */
+/**
+ * Bytes to compare before and after a flipped one, to tell whether the place was overwritten: the size of the largest
+ * header.
+ */
 const AROUND_BYTES = 72;
 
 interface Damage {
@@ -22,8 +25,9 @@ interface Damage {
 }
 
 /**
- * Damages derived files: flips a bit or makes a sector unreadable. The replica must detect this when it reads the file, reject the
- * request, and rebuild the file at its next start, which an operator triggers. It needs no other replica for that.
+ * Damages derived files: flips a bit or makes a sector unreadable. The replica must detect this when it reads the file,
+ * reject the request, and rebuild the file at its next start, which an operator triggers. It needs no other replica for
+ * that.
  */
 export class DerivedRot {
   readonly #prng: Prng;
@@ -59,7 +63,10 @@ export class DerivedRot {
     disk.damage(path, at, flip, 1);
   }
 
-  /** Call it before the restarts. A start verifies only the newest file of a queue, but rebuilds a queue that a read has marked. */
+  /**
+   * Call it before the restarts. A start verifies only the newest file of a queue, but rebuilds a queue that a read has
+   * marked.
+   */
   forgetOlderQueueFiles(): void {
     this.#damages = this.#damages.filter(({ disk, path }) => {
       const directory = path.slice(0, path.lastIndexOf('/'));
@@ -68,7 +75,10 @@ export class DerivedRot {
     });
   }
 
-  /** A place on this disk that may still be damaged; null if there is none. Later data may equal the damaged byte by chance. */
+  /**
+   * A place on this disk that may still be damaged; null if there is none. Later data may equal the damaged byte by
+   * chance.
+   */
   possible(disk: SimDisk): string | null {
     return this.#find(disk, ({ path, position, around }) => {
       const now = aroundOf(disk, path, position);
@@ -76,7 +86,10 @@ export class DerivedRot {
     });
   }
 
-  /** A place on this disk that is certainly still damaged, as the bytes around it are unchanged too; null if there is none. */
+  /**
+   * A place on this disk that is certainly still damaged, as the bytes around it are unchanged too; null if there is
+   * none.
+   */
   certain(disk: SimDisk): string | null {
     return this.#find(disk, ({ path, position, around }) => {
       const now = aroundOf(disk, path, position);
@@ -86,7 +99,9 @@ export class DerivedRot {
 
   #find(disk: SimDisk, isThere: (flip: Damage) => boolean): string | null {
     const found = this.#damages.find(
-      (damage) => damage.disk === disk && (damage.around === null ? !disk.isReadable(damage.path, damage.position) : isThere(damage)),
+      (damage) =>
+        damage.disk === disk &&
+        (damage.around === null ? !disk.isReadable(damage.path, damage.position) : isThere(damage)),
     );
     return found === undefined ? null : `${found.path}+${found.position}`;
   }

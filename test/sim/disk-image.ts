@@ -45,7 +45,8 @@ export class Inode {
   /** Sectors that are overwritten completely become readable again. */
   #renew(position: number, sizeBytes: number): void {
     for (const sector of this.#unreadable) {
-      if (sector * SECTOR_BYTES >= position && (sector + 1) * SECTOR_BYTES <= position + sizeBytes) this.#unreadable.delete(sector);
+      if (sector * SECTOR_BYTES >= position && (sector + 1) * SECTOR_BYTES <= position + sizeBytes)
+        this.#unreadable.delete(sector);
     }
   }
 
@@ -69,8 +70,8 @@ export class Inode {
   }
 
   /**
-   * Applies parts of an unfinished write, to the cache only. If a restarted process relies on them without a sync, the next power loss
-   * exposes that.
+   * Applies parts of an unfinished write, to the cache only. If a restarted process relies on them without a sync, the
+   * next power loss exposes that.
    */
   tear(bytes: Uint8Array, position: number, prng: Prng): void {
     for (const { at, part } of tornParts(bytes, prng)) this.writeBuffered(part, position + at);

@@ -76,7 +76,9 @@ export class SimDisk {
     this.memory.takeBack();
   }
 
-  /** Contents after a power loss in the worst case, when all unsynced data is lost; null if the file would not exist. */
+  /**
+   * Contents after a power loss in the worst case, when all unsynced data is lost; null if the file would not exist.
+   */
   durableBytes(path: string): Uint8Array | null {
     return this.#names.durable(path)?.durable.toBytes() ?? null;
   }
@@ -114,7 +116,9 @@ export class SimDisk {
 
   /** Paths of all files under `directory`, sorted. */
   paths(directory: string): string[] {
-    return [...this.#names.visible.keys()].filter((path) => path.startsWith(`${directory}/`)).sort((a, b) => (a < b ? -1 : 1));
+    return [...this.#names.visible.keys()]
+      .filter((path) => path.startsWith(`${directory}/`))
+      .sort((a, b) => (a < b ? -1 : 1));
   }
 
   /** Bit rot: changes stored bytes without any notification. */
@@ -138,7 +142,11 @@ export class SimDisk {
   }
 
   /** The durable bytes, and whether they are readable; null when the file doesn't exist or is too short. */
-  platter(path: string, position: number, sizeBytes: number): { readonly bytes: Uint8Array; readonly readable: boolean } | null {
+  platter(
+    path: string,
+    position: number,
+    sizeBytes: number,
+  ): { readonly bytes: Uint8Array; readonly readable: boolean } | null {
     const inode = this.#names.visible.get(path);
     if (inode === undefined) return null;
     const bytes = new Uint8Array(sizeBytes);
@@ -208,7 +216,14 @@ export class SimDisk {
     });
   }
 
-  write(owner: SimProcess, path: string, inode: Inode, bytes: Uint8Array, position: number, durable: boolean): Promise<void> {
+  write(
+    owner: SimProcess,
+    path: string,
+    inode: Inode,
+    bytes: Uint8Array,
+    position: number,
+    durable: boolean,
+  ): Promise<void> {
     const inFlight: InFlight = { inode, bytes, position };
     this.#inFlight.add(inFlight);
     return this.operate(owner, bytes.length, durable, () => {
@@ -324,7 +339,12 @@ class MountedDisk implements Disk {
         for (const paths of [this.#disk.names.visible.keys(), this.#disk.directories]) {
           for (const known of paths) {
             // Thousands of queues have paths that differ only near the end of the prefix.
-            if (known[prefix.length - 2] !== prefix.at(-2) || known.length <= prefix.length || !known.startsWith(prefix)) continue;
+            if (
+              known[prefix.length - 2] !== prefix.at(-2) ||
+              known.length <= prefix.length ||
+              !known.startsWith(prefix)
+            )
+              continue;
             names.add(known.slice(prefix.length).split('/')[0] as string);
           }
         }
@@ -337,7 +357,12 @@ class MountedDisk implements Disk {
     const name = normal(path);
     return (
       this.#dead<boolean>() ??
-      this.#disk.operate(this.#owner, 0, false, () => this.#disk.names.visible.has(name) || this.#disk.directories.has(name))
+      this.#disk.operate(
+        this.#owner,
+        0,
+        false,
+        () => this.#disk.names.visible.has(name) || this.#disk.directories.has(name),
+      )
     );
   }
 
@@ -347,7 +372,10 @@ class MountedDisk implements Disk {
       this.#disk.change(this.#owner, 'rename', from, () => {
         const [source, target] = [normal(from), normal(to)];
         // After a power loss undid its rename, a directory is known only by the paths of its files.
-        const isThere = this.#disk.directories.has(source) || this.#disk.names.visible.has(source) || this.#disk.paths(source).length > 0;
+        const isThere =
+          this.#disk.directories.has(source) ||
+          this.#disk.names.visible.has(source) ||
+          this.#disk.paths(source).length > 0;
         if (!isThere) throw new DiskError('ENOENT', 'rename', from);
         for (const directory of [...this.#disk.directories]) {
           if (directory === source || directory.startsWith(`${source}/`)) {
@@ -430,7 +458,10 @@ class SimFile implements DiskFile {
     if (this.#durable && (bytes.length % BLOCK_BYTES !== 0 || position % BLOCK_BYTES !== 0)) {
       return Promise.reject(new DiskError('EINVAL', 'write', this.path));
     }
-    return this.#check<void>('write', true) ?? this.#disk.write(this.#owner, this.path, this.#inode, bytes, position, this.#durable);
+    return (
+      this.#check<void>('write', true) ??
+      this.#disk.write(this.#owner, this.path, this.#inode, bytes, position, this.#durable)
+    );
   }
 
   read(into: Uint8Array, position: number): Promise<number> {
@@ -449,12 +480,16 @@ class SimFile implements DiskFile {
 
   truncate(sizeBytes: number): Promise<void> {
     return (
-      this.#check<void>('truncate', true) ?? this.#disk.change(this.#owner, 'truncate', this.path, () => this.#inode.truncate(sizeBytes))
+      this.#check<void>('truncate', true) ??
+      this.#disk.change(this.#owner, 'truncate', this.path, () => this.#inode.truncate(sizeBytes))
     );
   }
 
   sizeBytes(): Promise<number> {
-    return this.#check<number>('stat', false) ?? this.#disk.operate(this.#owner, 0, false, () => this.#inode.visible.sizeBytes);
+    return (
+      this.#check<number>('stat', false) ??
+      this.#disk.operate(this.#owner, 0, false, () => this.#inode.visible.sizeBytes)
+    );
   }
 
   close(): Promise<void> {

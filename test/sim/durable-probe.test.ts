@@ -14,13 +14,21 @@ function probed(snapshots: string[]): { readonly probe: DurableProbe; lay(index:
   const probe = new DurableProbe();
   probe.watch(1, disk);
   const told: string[] = [];
-  probe.onMembership = (now, before) => told.push(`${now.membership.voters.join()} after ${before?.membership.voters.join() ?? 'nothing'}`);
+  probe.onMembership = (now, before) =>
+    told.push(`${now.membership.voters.join()} after ${before?.membership.voters.join() ?? 'nothing'}`);
   let position = 0;
   return {
     probe,
     lay: (index, voters) => {
       const body = encodeMembership({ ...NOBODY, voters });
-      const one = { index, type: EntryType.membership, body, bodyChecksum: membershipChecksum(body), position, previousChecksum: 0 };
+      const one = {
+        index,
+        type: EntryType.membership,
+        body,
+        bodyChecksum: membershipChecksum(body),
+        position,
+        previousChecksum: 0,
+      };
       probe.durable(disk, LOG, entryGroup(one).bytes, position);
       position += BLOCK_BYTES;
       return told.splice(0);

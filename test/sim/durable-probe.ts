@@ -39,7 +39,9 @@ class MachineImage {
   readonly batches = new Map<number, number>();
   /** Memberships in the log, ascending. */
   readonly memberships: DurableMembership[] = [];
-  /** Start of a group whose end is not durable yet, by file. Recovery writes in chunks that need not be whole groups. */
+  /**
+   * Start of a group whose end is not durable yet, by file. Recovery writes in chunks that need not be whole groups.
+   */
   readonly unfinished = new Map<string, number>();
   term = 0;
   votedFor = 0;
@@ -118,7 +120,8 @@ export function newestSnapshotPosition(disk: SimDisk): number {
   return newest === undefined ? 0 : positionOfSnapshot(newest);
 }
 
-export const positionOfSnapshot = (path: string): number => Number(path.slice(SNAPSHOTS.length + 1, SNAPSHOTS.length + 21));
+export const positionOfSnapshot = (path: string): number =>
+  Number(path.slice(SNAPSHOTS.length + 1, SNAPSHOTS.length + 21));
 
 /** Whole snapshots with a durable name, oldest first. */
 export function snapshotPaths(disk: SimDisk): string[] {
@@ -133,8 +136,8 @@ function newestSnapshot(disk: SimDisk): number {
 }
 
 /**
- * Follows the durable writes of every disk, in the formats of docs/internals/formats.md. When data is acknowledged, the probe knows which disks
- * have it, without asking the broker.
+ * Follows the durable writes of every disk, in the formats of docs/internals/formats.md. When data is acknowledged, the
+ * probe knows which disks have it, without asking the broker.
  */
 export class DurableProbe implements Omit<DurableView, 'deciders'>, MembershipDisks, DiskWatcher {
   readonly #machines = new Map<SimDisk, MachineImage>();
@@ -176,7 +179,10 @@ export class DurableProbe implements Omit<DurableView, 'deciders'>, MembershipDi
     return this.#of(replicaId).image;
   }
 
-  /** Position before which recovery must not take damage for a torn last write: the log is recorded as durable or has a later snapshot. */
+  /**
+   * Position before which recovery must not take damage for a torn last write: the log is recorded as durable or has a
+   * later snapshot.
+   */
   provenEnd(replicaId: number): number {
     const { disk, image } = this.#of(replicaId);
     return Math.max(image.recordedEnd, newestSnapshotPosition(disk));
@@ -191,13 +197,17 @@ export class DurableProbe implements Omit<DurableView, 'deciders'>, MembershipDi
     return index !== undefined && this.#isBeforeLog(machine, index);
   }
 
-  /** Finds the stored batches, on any disk, that contain these messages: a reader may get only a part of a stored batch. */
+  /**
+   * Finds the stored batches, on any disk, that contain these messages: a reader may get only a part of a stored batch.
+   */
   batchesWith(batch: Uint8Array): readonly number[] {
     const checksum = batchChecksum(batch, 0);
     if (this.#indexOf.has(checksum)) return [checksum];
     const low = batchIdLow(batch, 0);
     const all = this.#idsOf.get(messageIdHighText(batchIdHigh(batch, 0))) ?? [];
-    return all.filter(({ from, to }) => from <= low && low + batchCount(batch, 0) <= to).map((stored) => stored.checksum);
+    return all
+      .filter(({ from, to }) => from <= low && low + batchCount(batch, 0) <= to)
+      .map((stored) => stored.checksum);
   }
 
   #noteIds(body: Uint8Array, checksum: number): void {
@@ -216,7 +226,10 @@ export class DurableProbe implements Omit<DurableView, 'deciders'>, MembershipDi
   holdsMembership(replicaId: number, index: number, checksum: number): boolean {
     const machine = this.#byReplica.get(replicaId);
     if (machine === undefined) return false;
-    return machine.image.memberships.some((one) => one.index === index && one.checksum === checksum) || this.#isBeforeLog(machine, index);
+    return (
+      machine.image.memberships.some((one) => one.index === index && one.checksum === checksum) ||
+      this.#isBeforeLog(machine, index)
+    );
   }
 
   /** Whether the entry is covered by a snapshot and the log begins after it. */
@@ -240,7 +253,8 @@ export class DurableProbe implements Omit<DurableView, 'deciders'>, MembershipDi
     if (path.includes('/commitlog/')) {
       const start = image.unfinished.get(path);
       const end = position + bytes.length;
-      if (start !== undefined && start < position) this.#log(disk, image, path, disk.readDurable(path, start, end - start), start);
+      if (start !== undefined && start < position)
+        this.#log(disk, image, path, disk.readDurable(path, start, end - start), start);
       else this.#log(disk, image, path, bytes, position);
     } else if (path === RING) {
       const record = decodeRecord(bytes, position);
@@ -280,7 +294,8 @@ export class DurableProbe implements Omit<DurableView, 'deciders'>, MembershipDi
         } else if (type === EntryType.membership)
           memberships.push({ index, checksum: bodyChecksum, membership: decodeMembership(body.slice()) });
       });
-      // The probe doesn't read the memberships in snapshots, so it can't compare memberships from before the gap with later ones.
+      // The probe doesn't read the memberships in snapshots, so it can't compare memberships from before the gap with
+      // later ones.
       if (image.isGap(header.firstIndex) && newestSnapshot(disk) >= header.firstIndex - 1) image.beginsAnew();
       const isNew = image.put({
         firstIndex: header.firstIndex,

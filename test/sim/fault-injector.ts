@@ -81,10 +81,12 @@ export class FaultInjector {
         this.#crash(victim, kind === 'kill' ? 'kill' : 'power', forMs);
         // Sometimes a majority crashes at once, or all replicas.
         if (prng.chance(0.15))
-          for (const other of group) if (prng.chance(0.7)) this.#crash(other, prng.chance(0.5) ? 'kill' : 'power', forMs * prng.unit());
+          for (const other of group)
+            if (prng.chance(0.7)) this.#crash(other, prng.chance(0.5) ? 'kill' : 'power', forMs * prng.unit());
         return;
       case 'sleep':
-        // Long enough for the others to truncate the head of their logs: the replica comes back behind their first entry.
+        // Long enough for the others to truncate the head of their logs: the replica comes back behind their first
+        // entry.
         this.#crash(victim, 'kill', 4_000 + 3 * forMs);
         return;
       case 'pause':
@@ -99,16 +101,25 @@ export class FaultInjector {
         this.#cut(kind, victim, group, forMs);
         return;
       case 'slowLink':
-        this.#eachLink((from, to) => prng.chance(0.5) && this.#change(from, to, { delayMs: prng.exponential(30) }, { delayMs: 0 }, forMs));
+        this.#eachLink(
+          (from, to) =>
+            prng.chance(0.5) && this.#change(from, to, { delayMs: prng.exponential(30) }, { delayMs: 0 }, forMs),
+        );
         return;
       case 'loss':
-        this.#eachLink((from, to) => prng.chance(0.5) && this.#change(from, to, { lossRate: prng.unit() * 0.3 }, { lossRate: 0 }, forMs));
+        this.#eachLink(
+          (from, to) =>
+            prng.chance(0.5) && this.#change(from, to, { lossRate: prng.unit() * 0.3 }, { lossRate: 0 }, forMs),
+        );
         return;
       case 'duplication':
-        this.#eachLink((from, to) => this.#change(from, to, { duplicateRate: prng.unit() }, { duplicateRate: 0 }, forMs));
+        this.#eachLink((from, to) =>
+          this.#change(from, to, { duplicateRate: prng.unit() }, { duplicateRate: 0 }, forMs),
+        );
         return;
       case 'reset':
-        for (const other of [...this.#replicas, ...this.#victims.clients]) this.#net.resetBetween(victim.name, other.name, 0.5);
+        for (const other of [...this.#replicas, ...this.#victims.clients])
+          this.#net.resetBetween(victim.name, other.name, 0.5);
         return;
       case 'slowDisk':
         victim.disk.faults.latencyMs = 0.3 + prng.exponential(20);
@@ -158,8 +169,8 @@ export class FaultInjector {
   }
 
   /**
-   * Stops one replica while the others continue, then stops all. The victim loses the end of its log, and restarts together with the
-   * replica that is behind.
+   * Stops one replica while the others continue, then stops all. The victim loses the end of its log, and restarts
+   * together with the replica that is behind.
    */
   #loseEnd(victim: SimProcess, group: readonly SimProcess[], forMs: number): void {
     const prng = this.#prng;
@@ -182,7 +193,12 @@ export class FaultInjector {
     this.#after(forMs, () => this.#victims.start(victim));
   }
 
-  #cut(kind: 'isolate' | 'halves' | 'ring' | 'bridge' | 'oneWay', victim: SimProcess, group: readonly SimProcess[], forMs: number): void {
+  #cut(
+    kind: 'isolate' | 'halves' | 'ring' | 'bridge' | 'oneWay',
+    victim: SimProcess,
+    group: readonly SimProcess[],
+    forMs: number,
+  ): void {
     const prng = this.#prng;
     // A partition affects one group, or all of them.
     const order = prng.shuffle(prng.chance(0.7) ? group : this.#replicas);
@@ -204,7 +220,9 @@ export class FaultInjector {
     });
     if (prng.chance(0.3))
       this.#after(forMs / 2, () =>
-        this.#eachLink((from, to) => this.#net.links.of(from.name, to.name).cut && this.#net.resetBetween(from.name, to.name, 0.5)),
+        this.#eachLink(
+          (from, to) => this.#net.links.of(from.name, to.name).cut && this.#net.resetBetween(from.name, to.name, 0.5),
+        ),
       );
   }
 

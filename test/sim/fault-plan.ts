@@ -68,5 +68,7 @@ export function drawFaultPlan(prng: Prng, apart: Prng): FaultPlan {
 export const frequent = (kinds: readonly FaultKind[]): FaultPlan => new Map(kinds.map((kind) => [kind, OFTEN_MEAN_MS]));
 
 export function describePlan(plan: FaultPlan): string {
-  return plan.size === 0 ? 'none' : [...plan].map(([kind, meanMs]) => `${kind}/${(meanMs / 1000).toFixed(1)}s`).join(' ');
+  return plan.size === 0
+    ? 'none'
+    : [...plan].map(([kind, meanMs]) => `${kind}/${(meanMs / 1000).toFixed(1)}s`).join(' ');
 }

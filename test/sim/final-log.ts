@@ -28,13 +28,16 @@ export async function pullAll(
       const messages: Seen[] = [];
       const queue = { name: queueName(brokerName, topic, queueId), topic, queueId };
       let minOffset = startOf(topic, queueId);
-      let place: Pick<PullResponse, 'minOffset' | 'maxOffset' | 'nextOffset'> = await pullOnce(replica, queue, minOffset, messages).catch(
-        (error) => {
-          // A follower also redirects a read of messages that retention has just deleted. The caller then reads again.
-          if (startOf(topic, queueId) !== minOffset) throw error;
-          return emptyQueue(error, minOffset);
-        },
-      );
+      let place: Pick<PullResponse, 'minOffset' | 'maxOffset' | 'nextOffset'> = await pullOnce(
+        replica,
+        queue,
+        minOffset,
+        messages,
+      ).catch((error) => {
+        // A follower also redirects a read of messages that retention has just deleted. The caller then reads again.
+        if (startOf(topic, queueId) !== minOffset) throw error;
+        return emptyQueue(error, minOffset);
+      });
       for (;;) {
         // Retention may delete messages during the reads: these are not missing.
         if (place.minOffset > minOffset) {
@@ -53,7 +56,9 @@ export async function pullAll(
   return queues;
 }
 
-/** A follower redirects reads at the end of its queue. If that happens at the first retained offset, the queue is empty. */
+/**
+ * A follower redirects reads at the end of its queue. If that happens at the first retained offset, the queue is empty.
+ */
 function emptyQueue(error: unknown, minOffset: number): Pick<PullResponse, 'minOffset' | 'maxOffset' | 'nextOffset'> {
   if (error instanceof LedgerError && (error.code === 'NOT_LEADER' || error.code === 'TOPIC_NOT_FOUND')) {
     return { minOffset, maxOffset: minOffset, nextOffset: minOffset };

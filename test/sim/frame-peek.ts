@@ -1,8 +1,9 @@
 import { FRAME_PREFIX_BYTES } from '../../src/protocol/frame.ts';
 
 /**
- * Reads the first two values of a frame's header, its operation and its request id, without decoding the rest. The header is a MessagePack
- * array. @returns −1 if the value has an unexpected form: decode the frame then
+ * Reads the first two values of a frame's header, its operation and its request id, without decoding the rest. The
+ * header is a MessagePack array.
+ * @returns −1 if the value has an unexpected form: decode the frame then
  */
 export function peekOp(frame: Uint8Array): number {
   return uintAt(frame, FRAME_PREFIX_BYTES + 1);

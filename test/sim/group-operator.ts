@@ -56,7 +56,9 @@ export class GroupOperator {
     this.#next();
   }
 
-  /** Replaces the disk of a replica, but only if the other voters that have all its acknowledged entries are a majority. */
+  /**
+   * Replaces the disk of a replica, but only if the other voters that have all its acknowledged entries are a majority.
+   */
   empty(victim: SimReplica): void {
     const leader = this.#group.leader;
     const now = leader?.handle?.membership()?.now;
@@ -77,7 +79,8 @@ export class GroupOperator {
       return;
     }
     const { asked, replica, kind } = step;
-    if (asked !== null && asked.leader.process.life === asked.life && this.#scheduler.nowUs - asked.atUs < ASK_AGAIN_US) return;
+    if (asked !== null && asked.leader.process.life === asked.life && this.#scheduler.nowUs - asked.atUs < ASK_AGAIN_US)
+      return;
     const leader = this.#group.leader;
     if (leader?.handle == null) return;
     const asking = { leader, life: leader.process.life, atUs: this.#scheduler.nowUs };
@@ -98,7 +101,10 @@ export class GroupOperator {
     this.#plan = [];
   }
 
-  /** Describes an unfinished change that the operator or a replica that set its directory aside has begun; null if there is none. */
+  /**
+   * Describes an unfinished change that the operator or a replica that set its directory aside has begun; null if there
+   * is none.
+   */
   unfinished(): string | null {
     // A replica that starts over can't vote until it has caught up, so a majority that includes it may not be one.
     return this.#acted || this.#group.setAsides > 0 ? this.unsettled() : null;

@@ -100,7 +100,12 @@ export class GroupReferee {
   #formed(replicaId: number): void {
     const { formedWith } = metaOf((this.#processes.get(replicaId) as SimProcess).disk) ?? { formedWith: null };
     if (formedWith === null) return;
-    const members = Object.entries(formedWith).map(([id, incarnation]) => ({ replicaId: Number(id), incarnation, host: '', port: 0 }));
+    const members = Object.entries(formedWith).map(([id, incarnation]) => ({
+      replicaId: Number(id),
+      incarnation,
+      host: '',
+      port: 0,
+    }));
     this.memberships.formed({ ...NOBODY, voters: members.map((member) => member.replicaId), members });
   }
 
@@ -110,7 +115,10 @@ export class GroupReferee {
     if (incarnation !== null && !this.#directories.has(disk)) {
       for (const other of this.#directories) {
         if (incarnationOf(other) === incarnation)
-          throw new Violation('wrong incarnation', `replica ${replicaId} says ${what} as the directory ${incarnation} that was lost`);
+          throw new Violation(
+            'wrong incarnation',
+            `replica ${replicaId} says ${what} as the directory ${incarnation} that was lost`,
+          );
       }
       this.#directories.add(disk);
     }
@@ -119,7 +127,8 @@ export class GroupReferee {
 
   #said(message: Message): void {
     const { from, to, term } = message;
-    if (this.#scheduler.trace.verbose) this.#scheduler.say(`${this.brokerName}${from}`, `→ ${this.brokerName}${to} ${describe(message)}`);
+    if (this.#scheduler.trace.verbose)
+      this.#scheduler.say(`${this.brokerName}${from}`, `→ ${this.brokerName}${to} ${describe(message)}`);
     switch (message.type) {
       case 'preVoteRequest':
       case 'preVoteResponse':

@@ -7,7 +7,10 @@ import { type ToyWorld, toyWorld } from './toy.ts';
 
 const filled = (value: number, sizeBytes: number): Uint8Array => new Uint8Array(sizeBytes).fill(value);
 
-async function onDisk(seed: number, main: (io: Io, world: ToyWorld, machine: SimProcess) => Promise<void>): Promise<SimProcess> {
+async function onDisk(
+  seed: number,
+  main: (io: Io, world: ToyWorld, machine: SimProcess) => Promise<void>,
+): Promise<SimProcess> {
   const world = toyWorld(seed);
   const process = world.process('r1');
   process.start((io) => void main(io, world, process).catch((error: unknown) => world.scheduler.fail(error)));
@@ -125,7 +128,14 @@ interface Talk {
 
 function talk(seed: number): Talk {
   const world = toyWorld(seed);
-  const it: Talk = { world, server: world.process('r1'), client: world.process('c1'), received: [], closes: [], connection: null };
+  const it: Talk = {
+    world,
+    server: world.process('r1'),
+    client: world.process('c1'),
+    received: [],
+    closes: [],
+    connection: null,
+  };
   const listen = (io: Io): void => {
     void io.net.listenStream('', 7000, () => ({
       onData: (_connection, bytes) => it.received.push(...bytes),
@@ -156,7 +166,9 @@ describe('simulated network', () => {
           it.connection?.write(Uint8Array.of(n));
         });
       }
-      it.world.scheduler.schedule(null, 50_000, EventKind.fault, () => it.world.net.links.set('c1', 'r1', { cut: true }));
+      it.world.scheduler.schedule(null, 50_000, EventKind.fault, () =>
+        it.world.net.links.set('c1', 'r1', { cut: true }),
+      );
       it.world.scheduler.schedule(null, 3_000_000, EventKind.fault, () => {
         expect(it.received.length).toBeLessThan(200);
         it.world.net.links.heal();
@@ -241,7 +253,10 @@ describe('simulated network', () => {
     const closes: string[] = [];
     world.process('r1').start(() => {});
     const dial = (io: Io, host: string): void => {
-      io.net.dialStream(host, 7000, { onData: () => {}, onClose: (_connection, reset) => closes.push(`${host} ${reset}`) });
+      io.net.dialStream(host, 7000, {
+        onData: () => {},
+        onClose: (_connection, reset) => closes.push(`${host} ${reset}`),
+      });
     };
     world.process('c1').start((io) => {
       dial(io, 'r1');

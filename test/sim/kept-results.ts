@@ -16,7 +16,8 @@ const LIMIT_MS = 300_000;
 const PARTS = { topic: 'parts', group: 'parts' };
 
 /** These do not compress, so they fill disks. */
-const bytesOf = (n: number, outputLength: number): Buffer => createHash('shake128', { outputLength }).update(`${n}`).digest();
+const bytesOf = (n: number, outputLength: number): Buffer =>
+  createHash('shake128', { outputLength }).update(`${n}`).digest();
 const resultOf = (n: number): string => bytesOf(n, n % 4 === 0 ? 4_500 : 75).toString('base64');
 
 function check(holds: boolean, detail: string): void {
@@ -29,8 +30,10 @@ class Weeks extends SmallDisks {
   static async begin(seed: number, segments: number, quotaBytes?: number): Promise<Weeks> {
     const weeks = new Weeks(seed, [segments, segments, segments]);
     await weeks.act('setting up', LIMIT_MS, async (client, io) => {
-      for (const topic of ['parts', 'last', 'noise']) await insist(io, () => client.admin().createTopic(topic, { queues: 1 }));
-      if (quotaBytes !== undefined) await client.admin().setRetention(RESULTS_TOPIC, { retentionMs: 75 * DAY_MS, maxBytes: quotaBytes });
+      for (const topic of ['parts', 'last', 'noise'])
+        await insist(io, () => client.admin().createTopic(topic, { queues: 1 }));
+      if (quotaBytes !== undefined)
+        await client.admin().setRetention(RESULTS_TOPIC, { retentionMs: 75 * DAY_MS, maxBytes: quotaBytes });
     });
     return weeks;
   }
@@ -56,8 +59,18 @@ class Weeks extends SmallDisks {
       const json = JSON.stringify(resultOf(this.parts.length));
       const added = await client.jobs('parts').add('by hand', { keepResult: true });
       const wire = new WireClient(io, this.leaderEndpoint);
-      const pop = { queueId: 0, maxMessages: 1, maxBytes: 1 << 20, waitMs: 1_000, maxAttempts: 9, invisibleMs: 60_000, tagHashes: [] };
-      const { body } = await insist(io, () => wire.request(Op.pop, { ...PARTS, ...pop, from: 'first', ordered: false, knowsNotes: true }));
+      const pop = {
+        queueId: 0,
+        maxMessages: 1,
+        maxBytes: 1 << 20,
+        waitMs: 1_000,
+        maxAttempts: 9,
+        invisibleMs: 60_000,
+        tagHashes: [],
+      };
+      const { body } = await insist(io, () =>
+        wire.request(Op.pop, { ...PARTS, ...pop, from: 'first', ordered: false, knowsNotes: true }),
+      );
       const note = { queueId: 0, checkpoint: body.checkpoint, offset: body.baseOffset, id: added.msgId, json };
       const late = { ...note, offset: 0, id: (this.parts[0] as AddedJob).msgId };
       const { expired } = (await wire.request(Op.popNotes, { ...PARTS, kind: 'result', notes: [note, late] })).body;
@@ -82,7 +95,10 @@ class Weeks extends SmallDisks {
     await this.until('the log is trimmed', LIMIT_MS, () => this.state.startPosition() >= endPosition);
   }
 
-  /** Kills leaders that propose a batch of results: the first before it is replicated, the others perhaps later. @returns how many */
+  /**
+   * Kills leaders that propose a batch of results: the first before it is replicated, the others perhaps later.
+   * @returns how many
+   */
   async electWhilePacking(work: () => Promise<void>, times: number): Promise<number> {
     const doomed = new Set<Replica>();
     const proposes = (leader: Replica, topicId: number): void => {
@@ -134,11 +150,17 @@ class Weeks extends SmallDisks {
 
   async checkLosses(): Promise<void> {
     const missing = await this.missing();
-    check(missing.length > 0 && missing.length === this.lost, `${missing.length} results are gone, and ${this.lost} were reported`);
+    check(
+      missing.length > 0 && missing.length === this.lost,
+      `${missing.length} results are gone, and ${this.lost} were reported`,
+    );
     const last = await this.lastStep();
     check(last.state === 'deadLetter', `the last step is ${last.state}`);
     for (const { reason = '' } of [...missing, last])
-      check(/quota of [\d,]+ bytes.*retention set %RESULTS%.*add disk space$/.test(reason), `the reason names no remedy: ${reason}`);
+      check(
+        /quota of [\d,]+ bytes.*retention set %RESULTS%.*add disk space$/.test(reason),
+        `the reason names no remedy: ${reason}`,
+      );
   }
 }
 
@@ -162,7 +184,10 @@ export async function tenWeeks(seed: number): Promise<void> {
   check((await weeks.lastStep()).state === 'finished', 'the last step has not finished');
 
   await weeks.pass(10);
-  check((await weeks.missing()).length === weeks.parts.length && weeks.lost === 0, 'the results have not ended with their time');
+  check(
+    (await weeks.missing()).length === weeks.parts.length && weeks.lost === 0,
+    'the results have not ended with their time',
+  );
 }
 
 export async function smallQuota(seed: number): Promise<void> {

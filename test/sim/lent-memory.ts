@@ -4,8 +4,9 @@ const SMALLEST_KEPT_BYTES = 64 * 1024;
 const free = new Map<number, Uint8Array[]>();
 
 /**
- * Buffers that a simulated process allocates for its disk. They are reused after the process has ended: a seed starts dozens of processes,
- * and V8 collects the whole heap for each 64 MiB allocated outside of it, which took a third of a run's time.
+ * Buffers that a simulated process allocates for its disk. They are reused after the process has ended: a seed starts
+ * dozens of processes, and V8 collects the whole heap for each 64 MiB allocated outside of it, which took a third of a
+ * run's time.
  */
 export class LentMemory {
   #lent: Uint8Array[] = [];

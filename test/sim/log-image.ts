@@ -6,10 +6,13 @@ import { Violation } from './checkers/violation.ts';
 import type { SimDisk } from './disk.ts';
 
 /**
- * The bytes of the log on a disk, from startPosition to the end of the last write group. They include segment headers and unused segment
- * ends, so that positions match.
+ * The bytes of the log on a disk, from startPosition to the end of the last write group. They include segment headers
+ * and unused segment ends, so that positions match.
  */
-export function committedBytes(disk: SimDisk, directory: string): { readonly startPosition: number; readonly bytes: Uint8Array } {
+export function committedBytes(
+  disk: SimDisk,
+  directory: string,
+): { readonly startPosition: number; readonly bytes: Uint8Array } {
   const names = disk.paths(directory).map((path) => path.slice(directory.length + 1));
   const segments = [...segmentFilesIn(names)].map(([base, name]) => ({ base, path: `${directory}/${name}` }));
   const startPosition = segments[0]?.base ?? 0;
@@ -21,8 +24,13 @@ export function committedBytes(disk: SimDisk, directory: string): { readonly sta
     }
     const next = segments[at + 1];
     // The last segment is read up to its last group: zeroed space after it and a spare segment differ between replicas.
-    const isLast = next === undefined || (!next.path.endsWith(COMPRESSED) && endOfGroups(disk, next.path) === BLOCK_BYTES);
-    chunks.push(isLast ? disk.peek(path, 0, endOfGroups(disk, path)) : padded(disk.peek(path, 0, next.base - base), next.base - base));
+    const isLast =
+      next === undefined || (!next.path.endsWith(COMPRESSED) && endOfGroups(disk, next.path) === BLOCK_BYTES);
+    chunks.push(
+      isLast
+        ? disk.peek(path, 0, endOfGroups(disk, path))
+        : padded(disk.peek(path, 0, next.base - base), next.base - base),
+    );
     if (isLast) break;
   }
   return { startPosition, bytes: Buffer.concat(chunks) };
@@ -44,7 +52,10 @@ function padded(bytes: Uint8Array, sizeBytes: number): Uint8Array {
   return whole;
 }
 
-/** The header in `bytes`, which were read at `offset` of a segment. null if there is none, or if it is an old one in a reused file. */
+/**
+ * The header in `bytes`, which were read at `offset` of a segment. null if there is none, or if it is an old one in a
+ * reused file.
+ */
 export function groupHeaderAt(bytes: Uint8Array, path: string, offset: number): GroupHeader | null {
   const header = readGroupHeader(bytes);
   return typeof header !== 'string' && header.position === Number(path.slice(-20)) + offset ? header : null;

@@ -16,7 +16,10 @@ export const CREDENTIALS: ClientCredentials = { user: ADMIN, password: PASSWORD 
 
 const derived = new Map<string, Uint8Array>();
 
-/** Takes no simulated time, because the result of a thread would arrive at a different event in each run. Keys are derived once. */
+/**
+ * Takes no simulated time, because the result of a thread would arrive at a different event in each run. Keys are
+ * derived once.
+ */
 export const deriveKeyAtOnce: DeriveKey = async (password, salt, iterations) => {
   const from = `${iterations} ${Buffer.from(salt).toString('base64')} ${password}`;
   let key = derived.get(from);
@@ -27,12 +30,20 @@ export const deriveKeyAtOnce: DeriveKey = async (password, salt, iterations) => 
   return key;
 };
 
-/** Every broker knows this user from its configuration, so that clients can log in before there is a leader. Not a super user: each request needs a permission. */
+/**
+ * Every broker knows this user from its configuration, so that clients can log in before there is a leader. Not a super
+ * user: each request needs a permission.
+ */
 const USER: UserRecord = userOf(ADMIN, {
   salt: SALT,
   iterations: MIN_ITERATIONS,
   passwords: [verifierOf(await scramKeys(PASSWORD, SALT, MIN_ITERATIONS, deriveKeyAtOnce))],
-  permissions: ['Topic:*', 'Group:*', 'Cluster:*'].map((resource) => ({ resource, actions: [...ACTIONS], sources: [], effect: 'Allow' })),
+  permissions: ['Topic:*', 'Group:*', 'Cluster:*'].map((resource) => ({
+    resource,
+    actions: [...ACTIONS],
+    sources: [],
+    effect: 'Allow',
+  })),
 });
 
 /** The same user, in runs that manage users. */

@@ -64,7 +64,11 @@ function integer(text: string, name: string): number {
 }
 
 /** @returns undefined when none is given */
-function namesOf<T extends string>(option: string, given: readonly string[] | undefined, known: readonly T[]): readonly T[] | undefined {
+function namesOf<T extends string>(
+  option: string,
+  given: readonly string[] | undefined,
+  known: readonly T[],
+): readonly T[] | undefined {
   for (const name of given ?? []) {
     if ((known as readonly string[]).includes(name)) continue;
     console.error(`--${option} ${name}: there is none of that name\n${USAGE}`);
@@ -73,11 +77,15 @@ function namesOf<T extends string>(option: string, given: readonly string[] | un
   return given as readonly T[] | undefined;
 }
 
-const tryOne = (seed: number, sink?: (line: string) => void): Promise<SeedOutcome> => trySeed(seed, startBroker, sink, faults, workloads);
+const tryOne = (seed: number, sink?: (line: string) => void): Promise<SeedOutcome> =>
+  trySeed(seed, startBroker, sink, faults, workloads);
 const runOne = values.twice ? (seed: number) => tryTwice(seed, tryOne) : (seed: number) => tryOne(seed);
 
 /** Forced faults and workloads change the run of a seed, so the replay command must repeat them. */
-const forced = [...faults.map((kind) => ` --fault ${kind}`), ...(workloads ?? []).map((name) => ` --workload ${name}`)].join('');
+const forced = [
+  ...faults.map((kind) => ` --fault ${kind}`),
+  ...(workloads ?? []).map((name) => ` --workload ${name}`),
+].join('');
 const replay = (seed: number): string => `npm run sim -- --seed ${seed}${forced} --trace`;
 
 function report(failure: SeedFailure): void {

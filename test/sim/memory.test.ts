@@ -54,7 +54,8 @@ test('two images that share pages behave like two separate arrays', () => {
         modelOf(written).set(bytes, position);
       }
     }
-    for (const [at, each] of images.entries()) expect(modelOf(at).equals(each.toBytes()), `${action} in step ${step}`).toBe(true);
+    for (const [at, each] of images.entries())
+      expect(modelOf(at).equals(each.toBytes()), `${action} in step ${step}`).toBe(true);
   }
 });
 

@@ -6,7 +6,9 @@ import { batchChecksum, batchCodec, Codec } from '../../src/protocol/record-batc
 import type { BatchReader } from '../../src/protocol/record-batch-reader.ts';
 import type { MessageBody } from './checkers/violation.ts';
 
-/** The body has four numbers (producer, key, n, length of the padding), then the padding, then a CRC-32 over all of it. */
+/**
+ * The body has four numbers (producer, key, n, length of the padding), then the padding, then a CRC-32 over all of it.
+ */
 const HEAD_BYTES = 16;
 const CHECKSUM_BYTES = 4;
 
@@ -31,7 +33,9 @@ export function decodeBody(bytes: Uint8Array): MessageBody {
   return { producer: readU32(bytes, 0), key: readU32(bytes, 4), n: readU32(bytes, 8), whole };
 }
 
-/** A hash over the whole message. It is the same whether the message is read from the stored batch or from a part of it. */
+/**
+ * A hash over the whole message. It is the same whether the message is read from the stored batch or from a part of it.
+ */
 export function fingerprintOf(batch: Uint8Array, reader: BatchReader, i: number): number {
   if (batchCodec(batch, 0) !== Codec.none) return batchChecksum(reader.single(i) as Uint8Array, 0);
   // The same bytes as single() returns, without an allocation outside of V8's heap.

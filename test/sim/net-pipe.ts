@@ -4,14 +4,20 @@ import type { SimProcess } from './process.ts';
 import { EventKind, type SimScheduler } from './scheduler.ts';
 import { wireCopy } from './wire-copy.ts';
 
-/** Limit of unacknowledged bytes in the simulated kernels, per direction. Further bytes stay buffered in the writing process. */
+/**
+ * Limit of unacknowledged bytes in the simulated kernels, per direction. Further bytes stay buffered in the writing
+ * process.
+ */
 const SOCKET_BUFFER_BYTES = 256 * 1024;
 const BYTES_PER_US = 1000;
 const BASE_DELAY_US = 60;
 const RETRANSMIT_US = 200_000;
 /** Longest time until the sender's kernel takes a write. */
 const MAX_FLUSH_US = 20;
-/** Share of the writes without a callback that wait for an event of the sender all the same, so that other events come in between. */
+/**
+ * Share of the writes without a callback that wait for an event of the sender all the same, so that other events come
+ * in between.
+ */
 const LATE_FLUSH_RATE = 1 / 16;
 
 interface Outgoing {
@@ -42,9 +48,10 @@ export interface PipeEnds {
 }
 
 /**
- * One direction of a connection: bytes arrive complete and in order, but may be late or never arrive. The writer's buffer is read just
- * before `onFlushed`, and never before the instant of the write has ended. That exposes a writer that changes the buffer too early.
- * Most messages take one event, their arrival: only a writer that waits for `onFlushed` or for room needs an event of its own.
+ * One direction of a connection: bytes arrive complete and in order, but may be late or never arrive. The writer's
+ * buffer is read just before `onFlushed`, and never before the instant of the write has ended. That exposes a writer
+ * that changes the buffer too early. Most messages take one event, their arrival: only a writer that waits for
+ * `onFlushed` or for room needs an event of its own.
  */
 export class Pipe {
   readonly #scheduler: SimScheduler;
@@ -109,14 +116,20 @@ export class Pipe {
       if (this.closed) return;
     }
     dropFirst(this.#outgoing, taken);
-    if (this.#wire.length > 0 && !this.#arriving) this.#awaitArrival((this.#wire[0] as OnTheWire).arrivesUs - this.#scheduler.nowUs);
+    if (this.#wire.length > 0 && !this.#arriving)
+      this.#awaitArrival((this.#wire[0] as OnTheWire).arrivesUs - this.#scheduler.nowUs);
   }
 
   #arrivalUs(sizeBytes: number, leavesInUs: number): number {
     const link = this.#link;
-    let delayUs = leavesInUs + BASE_DELAY_US + link.distanceMs * 1000 + this.#prng.exponential(20) + sizeBytes / BYTES_PER_US;
+    let delayUs =
+      leavesInUs + BASE_DELAY_US + link.distanceMs * 1000 + this.#prng.exponential(20) + sizeBytes / BYTES_PER_US;
     if (link.delayMs > 0) delayUs += this.#prng.exponential(link.delayMs * 1000);
-    for (let lost = link.lossRate, wait = RETRANSMIT_US; lost > 0 && wait < 4_000_000 && this.#prng.chance(lost); wait *= 2)
+    for (
+      let lost = link.lossRate, wait = RETRANSMIT_US;
+      lost > 0 && wait < 4_000_000 && this.#prng.chance(lost);
+      wait *= 2
+    )
       delayUs += wait;
     this.#lastArrivalUs = Math.max(this.#lastArrivalUs, Math.ceil(this.#scheduler.nowUs + delayUs));
     return this.#lastArrivalUs;

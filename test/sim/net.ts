@@ -18,7 +18,14 @@ import { wireCopy } from './wire-copy.ts';
 
 /** Sees every write when the code under test makes it, before the network delays or drops it. */
 export interface NetWatcher {
-  written(connection: number, from: SimProcess, to: SimProcess, isFromDialler: boolean, frames: boolean, bytes: Uint8Array): void;
+  written(
+    connection: number,
+    from: SimProcess,
+    to: SimProcess,
+    isFromDialler: boolean,
+    frames: boolean,
+    bytes: Uint8Array,
+  ): void;
 }
 
 type Handlers = StreamHandlers & FrameHandlers;
@@ -40,8 +47,8 @@ const BINDING_BYTES = 32;
 const WITHOUT_CERTIFICATE: TlsPeer = { holds: () => false };
 
 /**
- * The network between simulated processes. Streams and frames behave like TCP: data arrives complete, in order and without duplicates.
- * But connections stall on cut links, are reset, or stay half open when a machine loses power.
+ * The network between simulated processes. Streams and frames behave like TCP: data arrives complete, in order and
+ * without duplicates. But connections stall on cut links, are reset, or stay half open when a machine loses power.
  */
 export class SimNet {
   readonly links = new Links();
@@ -49,7 +56,10 @@ export class SimNet {
   readonly #prng: Prng;
   readonly #listeners = new Map<string, PortListener>();
   readonly #connections = new Set<Connection>();
-  readonly #sockets = new Map<string, { readonly owner: SimProcess; readonly life: number; readonly onDatagram: DatagramHandler }>();
+  readonly #sockets = new Map<
+    string,
+    { readonly owner: SimProcess; readonly life: number; readonly onDatagram: DatagramHandler }
+  >();
   readonly #machinesUp = new Set<string>();
   #nextPort = FIRST_FREE_PORT;
   #nextConnection = 1;
@@ -93,13 +103,15 @@ export class SimNet {
     return this.#connections.size;
   }
 
-  // ---- what a process' network calls -----------------------------------------------------------------------------------
+  // ---- what a process' network calls --------------------------------------------------------------------------------
 
   listen(host: string, port: number, listener: PortListener): Listener {
     const bound = port === 0 ? this.#nextPort++ : port;
-    const name = host === '' || host === '0.0.0.0' || host === '::' || host === '127.0.0.1' ? listener.owner.name : host;
+    const name =
+      host === '' || host === '0.0.0.0' || host === '::' || host === '127.0.0.1' ? listener.owner.name : host;
     const address = `${name}:${bound}`;
-    if (this.#listeners.has(address)) throw Object.assign(new Error(`listen ${address}: EADDRINUSE`), { code: 'EADDRINUSE' });
+    if (this.#listeners.has(address))
+      throw Object.assign(new Error(`listen ${address}: EADDRINUSE`), { code: 'EADDRINUSE' });
     this.#listeners.set(address, listener);
     return {
       port: bound,
@@ -131,7 +143,10 @@ export class SimNet {
       if (listener !== undefined && !cut && listener.frames === connection.frames) connection.accepted(listener);
       else if (!cut && this.#machinesUp.has(host)) client.end(true);
       else if (this.#scheduler.nowUs > giveUpUs) client.end(false);
-      else this.#scheduler.schedule(null, SYN_RETRY_US, EventKind.net, () => this.#syn(connection, client, address, giveUpUs));
+      else
+        this.#scheduler.schedule(null, SYN_RETRY_US, EventKind.net, () =>
+          this.#syn(connection, client, address, giveUpUs),
+        );
     });
   }
 
@@ -152,7 +167,9 @@ export class SimNet {
           const copy = wireCopy(bytes);
           // Each copy has its own delay, so datagrams can be reordered.
           const delayUs = LATENCY_US + this.#prng.exponential(40) + this.#prng.exponential(link.delayMs * 1000);
-          this.#scheduler.schedule(receiver.owner, delayUs, EventKind.net, () => receiver.onDatagram(copy, owner.name, port));
+          this.#scheduler.schedule(receiver.owner, delayUs, EventKind.net, () =>
+            receiver.onDatagram(copy, owner.name, port),
+          );
         }
       },
       close: () => {
@@ -199,7 +216,9 @@ class Connection {
     return this.#client;
   }
 
-  /** Called when the SYN has arrived: creates the server's end. The client's end opens after one more one-way latency. */
+  /**
+   * Called when the SYN has arrived: creates the server's end. The client's end opens after one more one-way latency.
+   */
   accepted(listener: PortListener): void {
     const client = this.#client as End;
     const server = new End(this, this.#scheduler, listener.owner, null, listener.maxFrameBytes);
@@ -246,7 +265,8 @@ class Connection {
 
   written(from: End, bytes: Uint8Array): void {
     const to = from === this.#client ? this.server : this.#client;
-    if (to !== null) this.#net.watcher?.written(this.id, from.owner, to.owner, from === this.#client, this.frames, bytes);
+    if (to !== null)
+      this.#net.watcher?.written(this.id, from.owner, to.owner, from === this.#client, this.frames, bytes);
   }
 
   /** Notifies the peer of `from` that the connection has ended, as soon as the link works. */
@@ -260,7 +280,8 @@ class Connection {
     this.#scheduler.schedule(null, delayUs, EventKind.net, () => {
       if (to.over) this.#net.forget(this);
       // Retried while the link is cut, as TCP does. Retries every 100 µs would be half of all events in some runs.
-      else if (this.#net.links.of(from.owner.name, to.owner.name).cut || !to.opened) this.tell(from, reset, SAY_AGAIN_US);
+      else if (this.#net.links.of(from.owner.name, to.owner.name).cut || !to.opened)
+        this.tell(from, reset, SAY_AGAIN_US);
       else to.end(reset);
     });
   }
@@ -318,7 +339,13 @@ class End implements StreamConnection, FrameConnection {
   over = false;
   dead = false;
 
-  constructor(connection: Connection, scheduler: SimScheduler, owner: SimProcess, handlers: Handlers | null, maxFrameBytes: number) {
+  constructor(
+    connection: Connection,
+    scheduler: SimScheduler,
+    owner: SimProcess,
+    handlers: Handlers | null,
+    maxFrameBytes: number,
+  ) {
     this.#connection = connection;
     this.#scheduler = scheduler;
     this.owner = owner;
@@ -392,7 +419,7 @@ class End implements StreamConnection, FrameConnection {
     this.end(false);
   }
 
-  // ---- what the connection calls ------------------------------------------------------------------------------------------
+  // ---- what the connection calls ------------------------------------------------------------------------------------
 
   get readable(): boolean {
     return this.opened && this.#reading && !this.over;
@@ -485,7 +512,11 @@ class ProcessNet implements Net {
     return Promise.resolve(this.#net.datagram(this.#owner, port, onDatagram));
   }
 
-  listenStream(host: string, port: number, accept: (connection: StreamConnection) => StreamHandlers): Promise<Listener> {
+  listenStream(
+    host: string,
+    port: number,
+    accept: (connection: StreamConnection) => StreamHandlers,
+  ): Promise<Listener> {
     return this.#listen(host, port, false, Number.POSITIVE_INFINITY, accept);
   }
 
@@ -515,7 +546,9 @@ class ProcessNet implements Net {
     accept: (connection: never) => StreamHandlers | FrameHandlers,
   ): Promise<Listener> {
     try {
-      return Promise.resolve(this.#net.listen(host, port, { owner: this.#owner, life: this.#life, frames, maxFrameBytes, accept }));
+      return Promise.resolve(
+        this.#net.listen(host, port, { owner: this.#owner, life: this.#life, frames, maxFrameBytes, accept }),
+      );
     } catch (error) {
       return Promise.reject(error as Error);
     }

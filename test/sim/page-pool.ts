@@ -6,8 +6,9 @@ let lentPages = 0;
 let runs = 0;
 
 /**
- * The files that `run` writes get pages that later runs use again, so they must not be read after it. A seed writes about 20 MB, and V8
- * frees them only in a full collection, dozens of seeds later. Until then each page would be fresh memory from the kernel.
+ * The files that `run` writes get pages that later runs use again, so they must not be read after it. A seed writes
+ * about 20 MB, and V8 frees them only in a full collection, dozens of seeds later. Until then each page would be fresh
+ * memory from the kernel.
  */
 export async function withPooledPages<T>(run: () => Promise<T>): Promise<T> {
   runs++;

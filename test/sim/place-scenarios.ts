@@ -17,7 +17,8 @@ function filesBegin(world: ArchiveWorld): number {
   return Math.min(replica?.filesBegin() ?? 0, replica?.startPosition() ?? 0) - BLOCK_BYTES;
 }
 
-const isTrimmed = (world: ArchiveWorld): boolean => filesBegin(world) > 0 && filesBegin(world) === stateOf(world, ONE).startPosition();
+const isTrimmed = (world: ArchiveWorld): boolean =>
+  filesBegin(world) > 0 && filesBegin(world) === stateOf(world, ONE).startPosition();
 
 /** The replica keeps few snapshots and its files follow the trims, while the archive can restore every time. */
 export function longLog(seed: number): Promise<void> {
@@ -32,7 +33,8 @@ export function longLog(seed: number): Promise<void> {
       moments.push({ timeMs, nextOffset: topics.named('orders')?.queues[0]?.nextOffset });
       // Besides the places: the log's start, and the newest state.
       const saved = snapshotPaths(world.machine('r1').disk).length;
-      if (saved > LIMITS.maxTrimPlaces + 2) throw new Violation('unbounded', `${saved} snapshots after ${segment} segments`);
+      if (saved > LIMITS.maxTrimPlaces + 2)
+        throw new Violation('unbounded', `${saved} snapshots after ${segment} segments`);
     }
     await world.until('the files follow a trim', () => isTrimmed(world));
     await world.sync(ONE);
@@ -43,7 +45,8 @@ export function longLog(seed: number): Promise<void> {
       await world.restore(copy[0], world.configOf(copy[0], copy, copy[0]), { timeMs, history });
       await world.form(copy, copy[0]);
       const restored = stateOf(world, [...copy]).topics.named('orders')?.queues[0]?.nextOffset;
-      if (restored !== nextOffset) throw new Violation('not restorable', `the queue ends at ${restored}, not at ${nextOffset}`);
+      if (restored !== nextOffset)
+        throw new Violation('not restorable', `the queue ends at ${restored}, not at ${nextOffset}`);
       world.kill(copy[0]);
     }
   });
@@ -56,11 +59,13 @@ export function interruptedTrim(seed: number): Promise<void> {
     await world.form(ONE);
     produce(world, ONE);
     const { disk } = world.machine('r1');
-    const oldest = (): number => Math.min(...disk.paths(SEGMENTS).map((path) => Number.parseInt(path.slice(SEGMENTS.length + 1), 10)));
+    const oldest = (): number =>
+      Math.min(...disk.paths(SEGMENTS).map((path) => Number.parseInt(path.slice(SEGMENTS.length + 1), 10)));
     await world.until('a trim is applied', () => stateOf(world, ONE).startPosition() > 0);
     // A slow disk lets a step of the scenario fall between two deletions.
     disk.faults.latencyMs = 40;
-    const hasSnapshot = (): boolean => snapshotPaths(disk).some((path) => positionOfSnapshot(path) === oldest() + BLOCK_BYTES);
+    const hasSnapshot = (): boolean =>
+      snapshotPaths(disk).some((path) => positionOfSnapshot(path) === oldest() + BLOCK_BYTES);
     await world.until('the oldest segment has no snapshot', () => oldest() > 0 && !hasSnapshot());
     world.kill('r1');
     disk.faults.latencyMs = 0.3;

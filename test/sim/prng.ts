@@ -1,6 +1,6 @@
 /**
- * Seeded randomness of a simulation: xoshiro128** over a splitmix32 seed, in 32-bit integer arithmetic only, so that the same
- * seed gives the same draws on every machine.
+ * Seeded randomness of a simulation: xoshiro128** over a splitmix32 seed, in 32-bit integer arithmetic only, so that
+ * the same seed gives the same draws on every machine.
  */
 export class Prng {
   #a: number;

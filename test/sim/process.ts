@@ -116,7 +116,10 @@ export class SimProcess implements Owner {
   }
 }
 
-/** A machine's clocks: the wall clock may be wrong and jump; the monotonic one runs a little fast or slow, and never back. */
+/**
+ * A machine's clocks: the wall clock may be wrong and jump; the monotonic one runs a little fast or slow, and never
+ * back.
+ */
 export class SimClock implements Clock {
   readonly #scheduler: SimScheduler;
   readonly #owner: SimProcess;
@@ -165,7 +168,12 @@ export class SimClock implements Clock {
   }
 
   setTimer(delayMs: number, callback: () => void): Timer {
-    return this.#scheduler.schedule(this.#owner, Math.ceil((Math.max(0, delayMs) * 1000) / this.rate), EventKind.timer, callback);
+    return this.#scheduler.schedule(
+      this.#owner,
+      Math.ceil((Math.max(0, delayMs) * 1000) / this.rate),
+      EventKind.timer,
+      callback,
+    );
   }
 
   clearTimer(timer: Timer): void {
@@ -177,7 +185,10 @@ export class SimClock implements Clock {
   }
 }
 
-/** Work takes no simulated time. So each life of a process draws how much a row costs, from next to nothing to a whole turn. */
+/**
+ * Work takes no simulated time. So each life of a process draws how much a row costs, from next to nothing to a whole
+ * turn.
+ */
 function seededStopwatch(prng: Prng): Stopwatch {
   const msPerRow = 2 * TURN_MS * 2 ** (-14 * prng.unit());
   let spentMs = 0;

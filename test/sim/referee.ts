@@ -51,20 +51,31 @@ export class Referee implements NetWatcher {
     return this.#groups.find((group) => group.brokerName === brokerName) as GroupReferee;
   }
 
-  written(connection: number, from: SimProcess, to: SimProcess, isFromDialler: boolean, frames: boolean, bytes: Uint8Array): void {
+  written(
+    connection: number,
+    from: SimProcess,
+    to: SimProcess,
+    isFromDialler: boolean,
+    frames: boolean,
+    bytes: Uint8Array,
+  ): void {
     // Fails the run directly: the process under test could swallow an exception.
     try {
       const [sender, receiver] = [this.#groupOf(from), this.#groupOf(to)];
       if (!frames) sender?.peerWritten(connection, from, to, bytes);
       else if (isFromDialler) {
-        if (receiver !== null && !this.#isPassedOn(connection, to, bytes)) this.#clients.toBroker(connection, receiver.brokerName, bytes);
+        if (receiver !== null && !this.#isPassedOn(connection, to, bytes))
+          this.#clients.toBroker(connection, receiver.brokerName, bytes);
       } else if (sender !== null) this.#clients.toClient(connection, sender, sender.idOf(from), bytes);
     } catch (error) {
       this.#scheduler.fail(error);
     }
   }
 
-  /** Whether the receiver only relays this connection. Its requests are checked on the next hop, at the replica that answers them. */
+  /**
+   * Whether the receiver only relays this connection. Its requests are checked on the next hop, at the replica that
+   * answers them.
+   */
   #isPassedOn(connection: number, to: SimProcess, frame: Uint8Array): boolean {
     if (peekOp(frame) === Op.hello) {
       const request = decodeRequest(frame);

@@ -26,11 +26,13 @@ export function strikeRing(disk: SimDisk, prng: Prng): RingDamage | null {
   const sector = offset + prng.between(0, sizeBytes / SECTOR_BYTES - 1) * SECTOR_BYTES;
   const original = disk.peek(RING, offset, sizeBytes);
   const kind = prng.pick(KINDS);
-  if (kind === 'flip') disk.damage(RING, sector + prng.between(0, SECTOR_BYTES - 1), (bytes) => bytes.set([(bytes[0] as number) ^ 1]), 1);
+  if (kind === 'flip')
+    disk.damage(RING, sector + prng.between(0, SECTOR_BYTES - 1), (bytes) => bytes.set([(bytes[0] as number) ^ 1]), 1);
   else if (kind === 'unreadable') disk.spoilSector(RING, sector);
   else if (kind === 'misdirected')
     disk.damage(RING, sector, (bytes) => bytes.set(disk.peek(RING, RING_BYTES - SECTOR_BYTES, SECTOR_BYTES)));
-  else if (kind === 'zeroed') for (const record of struck) disk.damage(RING, record.offset, (bytes) => bytes.fill(0), record.sizeBytes);
+  else if (kind === 'zeroed')
+    for (const record of struck) disk.damage(RING, record.offset, (bytes) => bytes.fill(0), record.sizeBytes);
   else disk.shorten(RING, kind === 'cut' ? sector + prng.between(0, SECTOR_BYTES - 1) : 0);
   const left = recordsOn(disk).at(-1)?.sequence ?? 0;
   let isRepaired = false;
@@ -46,16 +48,22 @@ export function strikeRing(disk: SimDisk, prng: Prng): RingDamage | null {
   };
 }
 
-/** Damages all records of a stopped replica but the newest. It still knows the end of its log, but needs a peer to repair damage before it. */
+/**
+ * Damages all records of a stopped replica but the newest. It still knows the end of its log, but needs a peer to
+ * repair damage before it.
+ */
 export function loseOlderCopies(disk: SimDisk): void {
   // One sector each: a whole damaged block behind the newest record would make the end unknown.
-  for (const { offset } of recordsOn(disk).slice(0, -1)) disk.damage(RING, offset, (bytes) => bytes.fill(0), SECTOR_BYTES);
+  for (const { offset } of recordsOn(disk).slice(0, -1))
+    disk.damage(RING, offset, (bytes) => bytes.fill(0), SECTOR_BYTES);
 }
 
 /** The number of writes that a stopped replica has only in its ring. The log must be within its first segment. */
 export function onlyInRing(disk: SimDisk): number {
   const segment = `/data/commitlog/${'0'.repeat(20)}`;
-  return recordsOn(disk).filter(({ position, copy }) => Buffer.compare(disk.peek(segment, position, copy.length), copy) !== 0).length;
+  return recordsOn(disk).filter(
+    ({ position, copy }) => Buffer.compare(disk.peek(segment, position, copy.length), copy) !== 0,
+  ).length;
 }
 
 export function recordsOn(disk: SimDisk): RingRecord[] {

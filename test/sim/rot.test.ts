@@ -8,7 +8,15 @@ const log = (...terms: number[]): Buffer =>
   Buffer.concat(
     terms.map((term, index) => {
       const position = (index + 1) * BLOCK_BYTES;
-      return entryGroup({ index: index + 1, term, position, type: 1, body: new Uint8Array(4), bodyChecksum: 0, previousChecksum: 0 }).bytes;
+      return entryGroup({
+        index: index + 1,
+        term,
+        position,
+        type: 1,
+        body: new Uint8Array(4),
+        bodyChecksum: 0,
+        previousChecksum: 0,
+      }).bytes;
     }),
   );
 const flipped = (bytes: Buffer, at: number): Buffer => bytes.fill((bytes[at] as number) ^ 1, at, at + 1);

@@ -18,14 +18,26 @@ const LOG = '/data/commitlog';
 const SECTOR_ERROR_RATE = 0.1;
 
 /** Kinds of damage to cold data. A repeated entry is more likely. */
-const ROT_KINDS = ['flip', 'misdirected', 'lostWrite', 'truncated', 'sectorErrors', 'snapshot', 'derived', 'derived'] as const;
+const ROT_KINDS = [
+  'flip',
+  'misdirected',
+  'lostWrite',
+  'truncated',
+  'sectorErrors',
+  'snapshot',
+  'derived',
+  'derived',
+] as const;
 type RotKind = (typeof ROT_KINDS)[number];
 
 /** Ways in which a log loses its end. A repeated entry is more likely. */
 const END_KINDS = ['cut', 'cut', 'cut in a group', 'zeroed', 'one block', 'file gone', 'meta.json too'] as const;
 /** Probability that the end is lost by damage to the ring. */
 const RING_RATE = 0.4;
-/** Probability that the ring is damaged together with the segment. Otherwise it restores most ends, and no vote floor is needed. */
+/**
+ * Probability that the ring is damaged together with the segment. Otherwise it restores most ends, and no vote floor is
+ * needed.
+ */
 const NO_COPIES_RATE = 0.6;
 const META = '/data/meta.json';
 
@@ -52,8 +64,8 @@ interface Stretch {
 }
 
 /**
- * Damages committed, cold data on the disks of a broker group and records the damage. Another disk always has an intact copy, so that
- * repair is possible. Damage that is left at the end of a run was not repaired.
+ * Damages committed, cold data on the disks of a broker group and records the damage. Another disk always has an intact
+ * copy, so that repair is possible. Damage that is left at the end of a run was not repaired.
  */
 export class Rot {
   readonly #prng: Prng;
@@ -71,19 +83,22 @@ export class Rot {
 
   /** @returns what was damaged; null when nothing may be */
   strike(victim: SimReplica): string | null {
-    // Recovery rightly gives up when data that it has just repaired is damaged again, so a starting replica is left alone.
+    // Recovery rightly gives up when data that it has just repaired is damaged again, so a starting replica is left
+    // alone.
     if (victim.process.alive && victim.handle?.status() == null) return null;
     // A replica that is being removed is not repaired any more.
     if (victim.leaving) return null;
     const kind = this.#prng.pick(ROT_KINDS);
     if (kind === 'derived') return this.derived.strike(victim);
-    // Never damages the log and a snapshot of one replica at once: a later snapshot proves that the log before it is complete.
+    // Never damages the log and a snapshot of one replica at once: a later snapshot proves that the log before it is
+    // complete.
     const standing = this.standing().filter(({ replicaId }) => replicaId === victim.id);
     if (standing.some(({ ofLog }) => ofLog === (kind === 'snapshot'))) return null;
     if (kind === 'snapshot') return this.#strikeSnapshot(victim, kind);
-    // If retention has deleted all intact copies, the replica starts over with an empty log. That takes a majority of the others, so
-    // only one replica is damaged at a time.
-    if (victim.config.retentionBytes > 0 && this.standing().some(({ replicaId }) => replicaId !== victim.id)) return null;
+    // If retention has deleted all intact copies, the replica starts over with an empty log. That takes a majority of
+    // the others, so only one replica is damaged at a time.
+    if (victim.config.retentionBytes > 0 && this.standing().some(({ replicaId }) => replicaId !== victim.id))
+      return null;
     const compressed = this.#prng.chance(0.5) ? this.#strikeCompressed(victim) : null;
     if (compressed !== null) return compressed;
     const stretch = this.#stretch(victim, kind === 'truncated');
@@ -100,18 +115,22 @@ export class Rot {
     if (groups.length === 0) return null;
     const kind = this.#prng.pick(END_KINDS);
     const last = groups.length - 1;
-    const lost = kind === 'file gone' ? last : Math.min(last, Math.floor(this.#prng.exponential(this.#prng.pick([1, 5, 50]))));
+    const lost =
+      kind === 'file gone' ? last : Math.min(last, Math.floor(this.#prng.exponential(this.#prng.pick([1, 5, 50]))));
     const first = groups[last - lost] as Stretch;
     const end = (groups[last] as Stretch).position + (groups[last] as Stretch).sizeBytes;
     const stretch = { path, position: first.position, sizeBytes: end - first.position };
     if (!this.#isElsewhere(victim, stretch)) return null;
     const original = (disk.platter(path, stretch.position, stretch.sizeBytes) as { bytes: Uint8Array }).bytes;
-    if (kind === 'zeroed') disk.damage(path, first.position, (bytes) => bytes.fill(0), disk.visibleSize(path) - first.position);
+    if (kind === 'zeroed')
+      disk.damage(path, first.position, (bytes) => bytes.fill(0), disk.visibleSize(path) - first.position);
     else if (kind === 'one block') disk.damage(path, first.position, (bytes) => bytes.fill(0), BLOCK_BYTES);
     else
       disk.shorten(
         path,
-        kind === 'file gone' ? 0 : first.position + (kind === 'cut in a group' ? this.#prng.between(1, BLOCK_BYTES - 1) : 0),
+        kind === 'file gone'
+          ? 0
+          : first.position + (kind === 'cut in a group' ? this.#prng.between(1, BLOCK_BYTES - 1) : 0),
       );
     const losesCopies = disk.exists(RING) && this.#prng.chance(NO_COPIES_RATE);
     if (losesCopies) loseOlderCopies(disk);
@@ -147,7 +166,10 @@ export class Rot {
     return this.#damages;
   }
 
-  /** Describes damage that is not repaired yet; null if there is none. Only snapshots at a segment's head are still needed. */
+  /**
+   * Describes damage that is not repaired yet; null if there is none. Only snapshots at a segment's head are still
+   * needed.
+   */
   unrepaired(): string | null {
     const left = this.standing().find(({ ofLog, path }) => ofLog || this.#isHead(path));
     return left === undefined ? null : `${left.what} of replica ${left.replicaId} at ${left.path}+${left.position}`;
@@ -171,7 +193,8 @@ export class Rot {
       }
     } else if (kind === 'misdirected') {
       const [to, from] = [prng.between(0, blocks - 1), prng.between(0, blocks - 1)];
-      // A block was written to the wrong place. If source and target are the same, the file's header block is used instead.
+      // A block was written to the wrong place. If source and target are the same, the file's header block is used
+      // instead.
       const source = to === from ? 0 : position + from * BLOCK_BYTES;
       const stray = (disk.platter(path, source, BLOCK_BYTES) as { bytes: Uint8Array }).bytes;
       disk.damage(path, position + to * BLOCK_BYTES, (bytes) => bytes.set(stray), BLOCK_BYTES);
@@ -183,7 +206,8 @@ export class Rot {
     else {
       const certain = prng.between(0, sectors - 1);
       for (let sector = 0; sector < sectors; sector++) {
-        if (sector === certain || prng.chance(SECTOR_ERROR_RATE)) disk.spoilSector(path, position + sector * SECTOR_BYTES);
+        if (sector === certain || prng.chance(SECTOR_ERROR_RATE))
+          disk.spoilSector(path, position + sector * SECTOR_BYTES);
       }
     }
     return this.#note({ replicaId: victim.id, disk, path, position, original, what: kind, ofLog: true });
@@ -191,7 +215,8 @@ export class Rot {
 
   #strikeRing(victim: SimReplica): string | null {
     const { probe } = this.#referee;
-    if (!this.#replicas.some((other) => other !== victim && hasCopies(other) && probe.covers(other.id, victim.id))) return null;
+    if (!this.#replicas.some((other) => other !== victim && hasCopies(other) && probe.covers(other.id, victim.id)))
+      return null;
     const { disk } = victim.process;
     const struck = strikeRing(disk, this.#prng);
     return struck && this.#note({ replicaId: victim.id, disk, path: RING, ofLog: true, ...struck });
@@ -200,7 +225,9 @@ export class Rot {
   #strikeCompressed(victim: SimReplica): string | null {
     if (this.standing().some(({ ofLog }) => ofLog)) return null;
     const { disk } = victim.process;
-    const others = this.#replicas.filter((replica) => replica !== victim && hasCopies(replica)).map(({ process }) => process.disk);
+    const others = this.#replicas
+      .filter((replica) => replica !== victim && hasCopies(replica))
+      .map(({ process }) => process.disk);
     const struck = strikeCompressed(disk, others, victim.config.segmentBytes, this.#prng);
     return struck && this.#note({ replicaId: victim.id, disk, position: 0, ofLog: true, ...struck });
   }
@@ -224,7 +251,10 @@ export class Rot {
     return `rot: ${damage.what} in ${damage.path}+${damage.position}, ${damage.original.length} bytes`;
   }
 
-  /** Picks a few committed groups of which another disk has an intact copy. @param sealed of a completed segment, up to its end */
+  /**
+   * Picks a few committed groups of which another disk has an intact copy.
+   * @param sealed of a completed segment, up to its end
+   */
   #stretch(victim: SimReplica, sealed: boolean): Stretch | null {
     const { disk } = victim.process;
     const segments = disk.paths(LOG).filter((path) => /\/\d{20}$/.test(path));
@@ -243,7 +273,8 @@ export class Rot {
 
   #isElsewhere(victim: SimReplica, { path, position, sizeBytes }: Stretch): boolean {
     const own = victim.process.disk.platter(path, position, sizeBytes);
-    // After a failed write, a group is only in the page cache. Its empty blocks would equal those of a replica that is behind.
+    // After a failed write, a group is only in the page cache. Its empty blocks would equal those of a replica that is
+    // behind.
     if (own === null || !own.readable || !areGroups(own.bytes)) return false;
     return this.#replicas.some((replica) => {
       const { process } = replica;
@@ -255,13 +286,19 @@ export class Rot {
 
   /** Groups of one segment file that are committed and that recovery must not take for a torn last write. */
   #committedGroups(victim: SimReplica, path: string): Stretch[] {
-    return committedGroups(victim.process.disk, path, this.#referee.committedIndex, this.#referee.probe.provenEnd(victim.id));
+    return committedGroups(
+      victim.process.disk,
+      path,
+      this.#referee.committedIndex,
+      this.#referee.probe.provenEnd(victim.id),
+    );
   }
 }
 
 /**
- * Whether the groups of `original` are intact in `now` up to one that a leader has replaced by a group of another term. A deposed
- * leader's entries look committed to the injector once the commit index has passed them, but no repair brings them back.
+ * Whether the groups of `original` are intact in `now` up to one that a leader has replaced by a group of another term.
+ * A deposed leader's entries look committed to the injector once the commit index has passed them, but no repair brings
+ * them back.
  */
 export function isSuperseded(original: Uint8Array, now: Uint8Array): boolean {
   for (let at = 0; at < original.length; ) {
@@ -314,7 +351,9 @@ function sameFile(a: Uint8Array | null, b: Uint8Array | null): boolean {
   return a !== null && b !== null && Buffer.compare(a, b) === 0;
 }
 
-/** Whether all replicas can repair from this one. They no longer ask one that leaves, and may not know one that joins. */
+/**
+ * Whether all replicas can repair from this one. They no longer ask one that leaves, and may not know one that joins.
+ */
 const hasCopies = ({ leaving, joining }: SimReplica): boolean => !leaving && !joining;
 
 function isWholeState(disk: SimDisk, path: string): boolean {
@@ -322,7 +361,10 @@ function isWholeState(disk: SimDisk, path: string): boolean {
   if (!disk.platter(path, 0, bytes.length)?.readable) return false;
   try {
     const { sizeBytes, stateChecksum } = decodeSnapshotHeader(bytes, path);
-    return bytes.length === SNAPSHOT_HEADER_BYTES + sizeBytes && crc32(bytes.subarray(SNAPSHOT_HEADER_BYTES)) === stateChecksum;
+    return (
+      bytes.length === SNAPSHOT_HEADER_BYTES + sizeBytes &&
+      crc32(bytes.subarray(SNAPSHOT_HEADER_BYTES)) === stateChecksum
+    );
   } catch {
     return false;
   }

@@ -6,8 +6,9 @@ import type { TraceSink } from './trace.ts';
 import type { WorkloadName } from './workloads.ts';
 import { type RunResult, runSeed } from './world.ts';
 
-// Seeds allocate much memory outside of the V8 heap, which triggers frequent full collections. The first flag makes them rarer; the
-// second keeps the bytecode of functions that only some seeds call. Together they save a tenth of the time.
+// Seeds allocate much memory outside of the V8 heap, which triggers frequent full collections. The first flag makes
+// them rarer; the second keeps the bytecode of functions that only some seeds call. Together they save a tenth of the
+// time.
 setFlagsFromString('--heap-growing-percent=500');
 setFlagsFromString('--no-flush-bytecode');
 
@@ -17,7 +18,9 @@ export interface SeedFailure {
   readonly checker: string;
   readonly message: string;
 }
-export type SeedOutcome = { readonly result: RunResult; readonly failure: null } | { readonly result: null; readonly failure: SeedFailure };
+export type SeedOutcome =
+  | { readonly result: RunResult; readonly failure: null }
+  | { readonly result: null; readonly failure: SeedFailure };
 
 /** Runs one seed. An error in it is returned as a failure, not thrown. */
 export async function trySeed(
@@ -39,7 +42,12 @@ export async function trySeed(
 
 export function failureOf(seed: number, error: unknown): SeedFailure {
   const checker = error instanceof Violation ? error.checker : error instanceof Error ? error.name : 'error';
-  const message = error instanceof Violation ? error.message : error instanceof Error ? (error.stack ?? error.message) : String(error);
+  const message =
+    error instanceof Violation
+      ? error.message
+      : error instanceof Error
+        ? (error.stack ?? error.message)
+        : String(error);
   return { seed, checker, message };
 }
 
@@ -48,10 +56,16 @@ export async function tryTwice(seed: number, run: (seed: number) => Promise<Seed
   const [first, again] = [await run(seed), await run(seed)];
   const [hash, other] = [first, again].map(({ result, failure }) => result?.traceHash ?? failure?.message);
   if (hash === other) return first;
-  return { result: null, failure: { seed, checker: 'not deterministic', message: `not deterministic: ${hash}, then ${other}` } };
+  return {
+    result: null,
+    failure: { seed, checker: 'not deterministic', message: `not deterministic: ${hash}, then ${other}` },
+  };
 }
 
-/** Runs seeds in order, up to the first failure. Errors have no stacks, which saves a tenth of the time: rerun the seed for them. */
+/**
+ * Runs seeds in order, up to the first failure. Errors have no stacks, which saves a tenth of the time: rerun the seed
+ * for them.
+ */
 export async function runSeeds(
   seeds: Iterable<number>,
   startBroker: StartBroker,

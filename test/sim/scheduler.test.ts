@@ -3,7 +3,10 @@ import type { Io } from '../../src/io/io.ts';
 import { EventKind, SimScheduler } from './scheduler.ts';
 import { echoClient, echoRegister, TOY_FILE, type ToyWorld, toyWorld } from './toy.ts';
 
-async function runToy(seed: number, disturb: (world: ToyWorld) => void = () => {}): Promise<{ hash: string; echoes: number[] }> {
+async function runToy(
+  seed: number,
+  disturb: (world: ToyWorld) => void = () => {},
+): Promise<{ hash: string; echoes: number[] }> {
   const world = toyWorld(seed);
   const server = world.process('r1');
   const client = world.process('c1');

@@ -35,8 +35,8 @@ const MAX_EVENTS_AT_ONCE = 100_000;
 const EVENTS_PER_TURN = 4096;
 
 /**
- * Simulated time: one heap of events ordered by (time, sequence), one random stream, no wall clock. Between two events all
- * microtasks run. Everything that happens is a function of the seed.
+ * Simulated time: one heap of events ordered by (time, sequence), one random stream, no wall clock. Between two events
+ * all microtasks run. Everything that happens is a function of the seed.
  */
 export class SimScheduler {
   readonly prng: Prng;
@@ -74,8 +74,8 @@ export class SimScheduler {
   }
 
   /**
-   * Runs `run` after the last event of the present instant. It is no event: it may schedule events, but must not call the code of a
-   * process, because no microtasks run after it.
+   * Runs `run` after the last event of the present instant. It is no event: it may schedule events, but must not call
+   * the code of a process, because no microtasks run after it.
    */
   beforeTimePasses(run: () => void): void {
     this.#closing.push(run);
@@ -101,7 +101,9 @@ export class SimScheduler {
     if (this.trace.verbose) this.trace.say(this.#nowUs, who, what);
   }
 
-  /** Runs until `untilUs`, until no event is left, or until `stop` returns true (called after each event of the world). */
+  /**
+   * Runs until `untilUs`, until no event is left, or until `stop` returns true (called after each event of the world).
+   */
   async run(untilUs: number, stop: () => boolean = () => false): Promise<void> {
     const rejected = (error: unknown): void => this.fail(error);
     process.on('unhandledRejection', rejected);
@@ -144,7 +146,9 @@ export class SimScheduler {
     this.#pop();
     this.#eventsNow = event.timeUs === this.#nowUs ? this.#eventsNow + 1 : 0;
     if (this.#eventsNow > MAX_EVENTS_AT_ONCE)
-      this.fail(new Error(`busy loop: ${this.#eventsNow} events at one time, the last of ${event.owner?.name ?? 'the world'}`));
+      this.fail(
+        new Error(`busy loop: ${this.#eventsNow} events at one time, the last of ${event.owner?.name ?? 'the world'}`),
+      );
     this.#nowUs = event.timeUs;
     const run = event.run;
     const owner = event.owner;

@@ -3,8 +3,8 @@ import { newPage, PAGE_BYTES } from './page-pool.ts';
 const ZERO_PAGE = new Uint8Array(PAGE_BYTES);
 
 /**
- * One of the two images of a file. Pages of zeros take no memory, so files filled ahead cost nothing. The twins share each page until only
- * one of them changes it, so a durable write is copied once and a power loss copies nothing.
+ * One of the two images of a file. Pages of zeros take no memory, so files filled ahead cost nothing. The twins share
+ * each page until only one of them changes it, so a durable write is copied once and a power loss copies nothing.
  */
 export class SparseBytes {
   #pages: (Uint8Array | undefined)[] = [];

@@ -50,7 +50,8 @@ export class SimStore {
         await wait(prng.exponential(this.latencyMs));
         return result;
       }
-      if (!this.isDown && mayBeLate) prng.pick([() => undefined, () => void effect(), () => this.#late.push(() => void effect())])();
+      if (!this.isDown && mayBeLate)
+        prng.pick([() => undefined, () => void effect(), () => this.#late.push(() => void effect())])();
       if (prng.chance(0.3)) await wait(DEADLINE_MS);
       throw new StoreError(`${contents.url}/${name}: no answer`);
     };

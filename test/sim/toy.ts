@@ -23,7 +23,10 @@ export function toyWorld(seed: number, sink: TraceSink | null = null): ToyWorld 
     scheduler,
     net,
     failures,
-    process: (name) => new SimProcess(id++, name, scheduler, net, new SimDisk(name, scheduler), (_process, error) => failures.push(error)),
+    process: (name) =>
+      new SimProcess(id++, name, scheduler, net, new SimDisk(name, scheduler), (_process, error) =>
+        failures.push(error),
+      ),
   };
 }
 

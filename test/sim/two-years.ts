@@ -1,6 +1,7 @@
 /**
- * Two years of a queue of reminders, with a real client and broker. A fixed number of users has one reminder each, up to ten years ahead.
- * Each month some are replaced, the due ones run and are set again, and retention passes all others. Every third month the broker is killed.
+ * Two years of a queue of reminders, with a real client and broker. A fixed number of users has one reminder each, up
+ * to ten years ahead. Each month some are replaced, the due ones run and are set again, and retention passes all
+ * others. Every third month the broker is killed.
  */
 
 import assert from 'node:assert/strict';
@@ -66,7 +67,9 @@ class Years {
     const config = resolveConfig({ flags: { ...address, replicas: [address], dataDir: '/data', logLevel: 'silent' } });
     this.#broker.kill('kill');
     this.#broker.start((io) => {
-      this.#server = new Server({ ...config, segmentBytes: this.#segmentBytes }, io, { limits: { retentionCheckMs: 1_000 } });
+      this.#server = new Server({ ...config, segmentBytes: this.#segmentBytes }, io, {
+        limits: { retentionCheckMs: 1_000 },
+      });
       void this.#server.ended.then((error) => this.#world.scheduler.fail(error));
       this.#server.start().catch((error: unknown) => this.#world.scheduler.fail(error));
     });
@@ -83,7 +86,8 @@ class Years {
     const { scheduler } = this.#world;
     const main = async (io: Io): Promise<void> => {
       const client = new LedgerClient({ endpoints: `ws://${HOST}:${PORT}`, logger: false, io });
-      for (const topic of ['filler', 'reminders']) await insist(io, () => client.admin().createTopic(topic, { queues: 1 }));
+      for (const topic of ['filler', 'reminders'])
+        await insist(io, () => client.admin().createTopic(topic, { queues: 1 }));
       await program(client.jobs('reminders'), client, io);
       await client.close();
     };
@@ -100,7 +104,9 @@ class Years {
     this.#application.kill('kill');
   }
 
-  /** Most are due within 400 days, in any hour. Half of those share a delay, and so a batch, as the jobs of a bulk do. */
+  /**
+   * Most are due within 400 days, in any hour. Half of those share a delay, and so a batch, as the jobs of a bulk do.
+   */
   #delayOf(nowMs: number): { readonly delayMs: number } | { readonly deliverAt: number } {
     const prng = this.#prng;
     if (prng.chance(0.45)) return { delayMs: 365 * DAY_MS };
@@ -118,7 +124,11 @@ class Years {
         .toSorted((a, b) => Number('delayMs' in a) - Number('delayMs' in b))
         .map(async (delay) => {
           const user = users.shift() as number;
-          const { msgId, duplicate } = await queue.add(`${user}`, { ...delay, dedupKey: `${user}`, dedupUntil: 'finished' });
+          const { msgId, duplicate } = await queue.add(`${user}`, {
+            ...delay,
+            dedupKey: `${user}`,
+            dedupUntil: 'finished',
+          });
           assert.ok(!duplicate, `the key of user ${user} is still taken`);
           this.#waiting.set(user, { msgId, dueMs: 'delayMs' in delay ? nowMs + delay.delayMs : delay.deliverAt });
         });
@@ -126,7 +136,10 @@ class Years {
     }
   }
 
-  /** Runs the due reminders. Those that are due within the next hour are removed, so that none is due while the program counts. */
+  /**
+   * Runs the due reminders. Those that are due within the next hour are removed, so that none is due while the program
+   * counts.
+   */
   async work(queue: JobQueue, io: Io): Promise<void> {
     const nowMs = io.clock.wallMs();
     const due = new Set([...this.#waiting].filter(([, { dueMs }]) => dueMs < nowMs + HOUR_MS).map(([user]) => user));
@@ -135,7 +148,8 @@ class Years {
       (job) => {
         const user = Number(job.text());
         const reminder = this.#waiting.get(user);
-        if (reminder?.msgId !== job.msgId || reminder.dueMs > io.clock.wallMs() + 10) wrong.push(`${job.msgId} of user ${user}`);
+        if (reminder?.msgId !== job.msgId || reminder.dueMs > io.clock.wallMs() + 10)
+          wrong.push(`${job.msgId} of user ${user}`);
         this.#waiting.delete(user);
         due.delete(user);
         this.ran++;
@@ -178,7 +192,9 @@ class Years {
     return this.#state.endPosition;
   }
 
-  /** Waits until retention has passed a position, and checks that nothing is left of the reminders that ended before it. */
+  /**
+   * Waits until retention has passed a position, and checks that nothing is left of the reminders that ended before it.
+   */
   async untilTrimmed(position: number, io: Io): Promise<void> {
     while (this.#state.startPosition() < position) await sleep(io, 1_000);
     const { cancelled, wheel } = this.#state.timers;
@@ -224,5 +240,8 @@ export async function twoYears(seed: number, users: number): Promise<void> {
     });
     years.checkDisk();
   }
-  assert.ok(years.ran > users / 4 && years.replaced > 2 * years.ran, `${years.ran} ran, and ${years.replaced} were replaced`);
+  assert.ok(
+    years.ran > users / 4 && years.replaced > 2 * years.ran,
+    `${years.ran} ran, and ${years.replaced} were replaced`,
+  );
 }

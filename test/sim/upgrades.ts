@@ -14,7 +14,10 @@ export interface UpgradingBrokers {
   readonly raises: number;
 }
 
-/** Starts replicas with a release of the first feature level, and with the current one from their second or third start on. */
+/**
+ * Starts replicas with a release of the first feature level, and with the current one from their second or third start
+ * on.
+ */
 export function upgradingBrokers(seed: number): UpgradingBrokers {
   const lives = new Map<string, number>();
   const counts = { started: { old: 0, upgraded: 0 }, raises: 0 };
@@ -36,7 +39,13 @@ export function upgradingBrokers(seed: number): UpgradingBrokers {
         event(what, fields);
       };
       const metrics = { ...NO_METRICS, event: seen };
-      return startWith({ metrics, ...(old ? { newestFeatureLevel: FIRST_FEATURE_LEVEL } : {}) }, io, config, ended, event);
+      return startWith(
+        { metrics, ...(old ? { newestFeatureLevel: FIRST_FEATURE_LEVEL } : {}) },
+        io,
+        config,
+        ended,
+        event,
+      );
     },
   };
 }

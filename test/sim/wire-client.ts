@@ -22,8 +22,8 @@ interface Waiting {
 }
 
 /**
- * One connection to one replica with the plain native protocol: no routing and no retries, so that callers choose the replica and see
- * every error. Reconnects when the connection ends.
+ * One connection to one replica with the plain native protocol: no routing and no retries, so that callers choose the
+ * replica and see every error. Reconnects when the connection ends.
  */
 export class WireClient {
   readonly #io: WireIo;
@@ -56,7 +56,9 @@ export class WireClient {
   #send<O extends RequestOp>(op: O, body: Requests[O], timeoutMs: number): Promise<Answer<O>> {
     const id = this.#nextId++;
     return new Promise<Answer<O>>((resolve, reject) => {
-      const timer = this.#io.clock.setTimer(timeoutMs, () => this.#settle(id, new LedgerError('DEADLINE_EXCEEDED', this.#url), null));
+      const timer = this.#io.clock.setTimer(timeoutMs, () =>
+        this.#settle(id, new LedgerError('DEADLINE_EXCEEDED', this.#url), null),
+      );
       this.#waiting.set(id, {
         op,
         settle: (error, answer) => {
@@ -98,7 +100,8 @@ export class WireClient {
 
   #onFrame(frame: Uint8Array): void {
     const answer = decodeBrokerFrame(frame, (id) => this.#waiting.get(id)?.op);
-    if (answer.kind === 'error') this.#settle(answer.requestId, new LedgerError(errorCodeOf(answer.error), answer.detail), null);
+    if (answer.kind === 'error')
+      this.#settle(answer.requestId, new LedgerError(errorCodeOf(answer.error), answer.detail), null);
     else if (answer.kind === 'response') this.#settle(answer.requestId, null, answer);
   }
 

@@ -5,8 +5,9 @@ let slab = new ArrayBuffer(SLAB_BYTES);
 let usedBytes = 0;
 
 /**
- * Copies bytes for the network. Small copies are views of shared slabs, as the data of Node's sockets is: memory of its own for each
- * message costs an allocation outside of V8's heap. No part of a slab is handed out twice, so receivers may keep their views.
+ * Copies bytes for the network. Small copies are views of shared slabs, as the data of Node's sockets is: memory of its
+ * own for each message costs an allocation outside of V8's heap. No part of a slab is handed out twice, so receivers
+ * may keep their views.
  */
 export function wireCopy(bytes: Uint8Array): Uint8Array {
   const sizeBytes = bytes.length;

@@ -82,7 +82,10 @@ const FEATURES = (Object.keys(WORKLOADS) as WorkloadName[]).filter((name) => nam
 /** Share of the runs with a second workload. Each costs about as much time as the rest of the run. */
 const PAIR_SHARE = 0.4;
 const LOGINS_SHARE = 0.25;
-/** Separate generators: a run depends on the names of its workloads, but not on how they were chosen or which others exist. */
+/**
+ * Separate generators: a run depends on the names of its workloads, but not on how they were chosen or which others
+ * exist.
+ */
 const DRAW_SALT = 0x64726177;
 const WORKLOAD_SALT = 0x776f726b;
 
@@ -100,7 +103,11 @@ export interface NamedWorkload {
   readonly workload: Workload;
 }
 
-export function makeWorkloads(seed: number, names: readonly WorkloadName[], brokerNames: readonly string[]): NamedWorkload[] {
+export function makeWorkloads(
+  seed: number,
+  names: readonly WorkloadName[],
+  brokerNames: readonly string[],
+): NamedWorkload[] {
   const prng = new Prng(seed ^ WORKLOAD_SALT);
   return names.map((name) => ({ name, workload: MAKERS[name](prng.fork(), brokerNames) }));
 }

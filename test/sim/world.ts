@@ -28,7 +28,10 @@ const BROKER_NAMES = ['a', 'b', 'c'];
 const STATUS_INTERVAL_MS = 10;
 /** The longest delivery timeout (30 s) plus 30 simulated seconds. */
 const LIVENESS_MS = 60_000;
-/** A message whose consumer was killed while it ran alone waits for its retry: a minute in an ordered queue, otherwise several. */
+/**
+ * A message whose consumer was killed while it ran alone waits for its retry: a minute in an ordered queue, otherwise
+ * several.
+ */
 const RETRY_AFTER_DEATH_MS = 300_000;
 const CONVERGENCE_MS = 30_000;
 /** A full pass of the scrub takes a little more than 30 s. */
@@ -69,7 +72,9 @@ export interface RunResult {
   readonly simulatedMs: number;
 }
 
-/** One simulated run: broker groups, their clients, injected faults, and the invariants that must hold in spite of them. */
+/**
+ * One simulated run: broker groups, their clients, injected faults, and the invariants that must hold in spite of them.
+ */
 export class World {
   readonly #scheduler: SimScheduler;
   readonly #net: SimNet;
@@ -135,7 +140,8 @@ export class World {
     };
     const names = this.#groups.map(({ brokerName }) => brokerName);
     this.#workloads = makeWorkloads(options.seed, options.workloads ?? drawWorkloads(options.seed), names);
-    for (const { workload } of this.#workloads) for (const group of this.#groups) group.configure(workload.config ?? {});
+    for (const { workload } of this.#workloads)
+      for (const group of this.#groups) group.configure(workload.config ?? {});
     for (const group of this.#groups) group.configure(options.config ?? {});
     if (this.#workloads.some(({ name }) => name === 'logins')) {
       this.#stage.login = { credentials: CREDENTIALS };
@@ -159,7 +165,9 @@ export class World {
   }
 
   run(): Promise<RunResult> {
-    return withStateLimits(Object.assign({}, ...this.#workloads.map(({ workload }) => workload.stateLimits)), () => this.#run());
+    return withStateLimits(Object.assign({}, ...this.#workloads.map(({ workload }) => workload.stateLimits)), () =>
+      this.#run(),
+    );
   }
 
   async #run(): Promise<RunResult> {
@@ -172,7 +180,9 @@ export class World {
     for (const process of this.#clients.keys()) this.#start(process);
     this.#watchStatus();
     // Faults mostly begin after the groups have formed, and sometimes while they form.
-    this.#scheduler.schedule(null, this.#prng.pick([0, 1_000, 2_000]) * 1000, EventKind.fault, () => this.#injector.start());
+    this.#scheduler.schedule(null, this.#prng.pick([0, 1_000, 2_000]) * 1000, EventKind.fault, () =>
+      this.#injector.start(),
+    );
     await this.#scheduler.run(this.#prng.between(8, 20) * 1_000_000);
     await this.#liveness();
     await this.#convergence();
@@ -193,11 +203,12 @@ export class World {
   readonly #retained: Retained = ({ brokerName, topic, queueId, offset: shifted }, consumers) => {
     const offset = plainOffset(shifted);
     const group = this.#groups.find((other) => other.brokerName === brokerName) as BrokerGroup;
-    if (offset >= group.minOffset(topic, queueId) && !group.gaps(topic, queueId).some((gaps) => gaps.has(offset))) return true;
+    if (offset >= group.minOffset(topic, queueId) && !group.gaps(topic, queueId).some((gaps) => gaps.has(offset)))
+      return true;
     return consumers !== undefined && group.referee.account.isOwed(consumers, topic, queueId, offset);
   };
 
-  // ---- processes -----------------------------------------------------------------------------------------------------------
+  // ---- processes ----------------------------------------------------------------------------------------------------
 
   #makeGroups(startBroker: StartBroker, apart: Prng, sizes?: readonly number[]): BrokerGroup[] {
     const count = sizes?.length ?? this.#prng.pick([1, 1, 1, 1, 2, 2, 3]);
@@ -243,7 +254,9 @@ export class World {
 
   #process(name: string): SimProcess {
     const disk = new SimDisk(name, this.#scheduler);
-    return new SimProcess(this.#nextProcess++, name, this.#scheduler, this.#net, disk, (process, error) => this.#crashed(process, error));
+    return new SimProcess(this.#nextProcess++, name, this.#scheduler, this.#net, disk, (process, error) =>
+      this.#crashed(process, error),
+    );
   }
 
   #groupOf(process: SimProcess): { readonly group: BrokerGroup; readonly replica: SimReplica } | null {
@@ -270,7 +283,10 @@ export class World {
       pending.sends++;
       return () => pending.sends--;
     };
-    const stage = Object.create(this.#stage, { begin: { value: begin }, crash: { value: () => this.#crashClient(process) } }) as Stage;
+    const stage = Object.create(this.#stage, {
+      begin: { value: begin },
+      crash: { value: () => this.#crashClient(process) },
+    }) as Stage;
     process.start((io) => void act(io, stage).catch((error: unknown) => this.#crashed(process, error)));
   }
 
@@ -316,16 +332,17 @@ export class World {
     });
   }
 
-  // ---- phases --------------------------------------------------------------------------------------------------------------
+  // ---- phases -------------------------------------------------------------------------------------------------------
 
   /** Heals a random majority of each group and leaves the other replicas broken. All pending work must then finish. */
   async #liveness(): Promise<void> {
     this.#injector.stop();
     const healed = this.#groups.flatMap(({ replicas, members, rot, operator, referee, isRaised }) => {
       operator.stop();
-      // All replicas are needed while one of them may have the only intact copy, while a membership change is in progress, and to form
-      // the group or raise its feature level.
-      const needsAll = rot.standing().length > 0 || operator.unfinished() !== null || referee.committedIndex === 0 || !isRaised;
+      // All replicas are needed while one of them may have the only intact copy, while a membership change is in
+      // progress, and to form the group or raise its feature level.
+      const needsAll =
+        rot.standing().length > 0 || operator.unfinished() !== null || referee.committedIndex === 0 || !isRaised;
       const all = this.#prng.chance(0.5) || needsAll;
       const size = all ? replicas.length : Math.floor(members.length / 2) + 1;
       return this.#prng.shuffle(all ? replicas : members).slice(0, size);
@@ -333,12 +350,14 @@ export class World {
     this.#scheduler.say('world', `liveness: healed ${healed.map(({ process }) => process.name).join(' ')}`);
     for (const left of this.#replicas) if (!healed.includes(left)) this.#cutOff(left.process);
     const reachable = new Set(this.#groups.flatMap((group) => group.endpointsOf(healed)));
-    // A client that knows only unreachable replicas may never learn of others: it is restarted with the current addresses.
+    // A client that knows only unreachable replicas may never learn of others: it is restarted with the current
+    // addresses.
     for (const [client, told] of this.#told) if (!told.some((url) => reachable.has(url))) this.#kill(client, 'kill');
     this.#heal(healed.map(({ process }) => process));
     this.#stage.open = false;
     const workloadsMs = Math.max(0, ...this.#workloads.map(({ workload }) => workload.graceMs ?? 0));
-    const graceMs = (): number => (this.#unanswered() === null ? workloadsMs + (this.#referee.hasIsolation ? RETRY_AFTER_DEATH_MS : 0) : 0);
+    const graceMs = (): number =>
+      this.#unanswered() === null ? workloadsMs + (this.#referee.hasIsolation ? RETRY_AFTER_DEATH_MS : 0) : 0;
     await this.#until('the healed majorities', LIVENESS_MS, () => this.#unanswered() ?? this.#unconsumed(), graceMs);
   }
 
@@ -383,7 +402,8 @@ export class World {
       const { queue, offset } = acked[this.#consumed] as Acked;
       const [brokerName, topic, queueId] = queue.split('/') as [string, string, string];
       if (topic !== TOPIC || offset < 0 || handled.has(`${queue}@${offset}`)) continue;
-      if (this.#retained({ brokerName, topic, queueId: Number(queueId), offset }, GROUP)) return `${queue}@${offset} is not consumed`;
+      if (this.#retained({ brokerName, topic, queueId: Number(queueId), offset }, GROUP))
+        return `${queue}@${offset} is not consumed`;
     }
     return null;
   }
@@ -424,7 +444,12 @@ export class World {
   }
 
   /** @param graceMs asked at the limit: how much longer to wait */
-  async #until(what: string, limitMs: number, unfinished: () => string | null, graceMs = (): number => 0): Promise<void> {
+  async #until(
+    what: string,
+    limitMs: number,
+    unfinished: () => string | null,
+    graceMs = (): number => 0,
+  ): Promise<void> {
     const endUs = this.#scheduler.nowUs + limitMs * 1000;
     let left: string | null = 'nothing was tried';
     let done = false;
@@ -440,7 +465,7 @@ export class World {
     if (!done) throw new Violation('not live', `${what}, ${(limitMs + moreMs) / 1000} s after healing: ${left}`);
   }
 
-  // ---- verdict -------------------------------------------------------------------------------------------------------------
+  // ---- verdict ------------------------------------------------------------------------------------------------------
 
   async #judge(): Promise<void> {
     const inTheEnd: InTheEnd = {
@@ -457,7 +482,9 @@ export class World {
     for (const group of this.#groups) group.checkEqual(this.#verdict);
     // Checks the log of every replica: round n combines the n-th log of each group, or its last if it has fewer.
     for (let n = 0; n < Math.max(...logs.map((ofGroup) => ofGroup.length)); n++) {
-      const log: FinalLog = { queues: new Map(logs.flatMap((ofGroup) => [...(ofGroup[Math.min(n, ofGroup.length - 1)] as GroupLog)])) };
+      const log: FinalLog = {
+        queues: new Map(logs.flatMap((ofGroup) => [...(ofGroup[Math.min(n, ofGroup.length - 1)] as GroupLog)])),
+      };
       this.#verdict.shown(log, this.#referee.acked);
       this.#referee.readers.checkShown(log);
       for (const { workload } of this.#workloads) workload.shown?.(log);
@@ -479,7 +506,8 @@ export class World {
           const replica = new WireClient(io, url, this.#stage.login.credentials);
           // The account and the workloads check the jobs between gaps.
           const minOffset = (topic: string, queueId: number): number =>
-            firstOffset() + Math.max(group.minOffset(topic, queueId), ...group.gaps(topic, queueId).map(({ end }) => end));
+            firstOffset() +
+            Math.max(group.minOffset(topic, queueId), ...group.gaps(topic, queueId).map(({ end }) => end));
           const pull = (): void => {
             pullAll(replica, group.brokerName, topics, QUEUES, minOffset).then(
               (log) => {
@@ -496,7 +524,9 @@ export class World {
         }
       });
     });
-    await this.#until('reading everything', CONVERGENCE_MS, () => (missing === 0 ? null : `not everything could be read: ${refusal}`));
+    await this.#until('reading everything', CONVERGENCE_MS, () =>
+      missing === 0 ? null : `not everything could be read: ${refusal}`,
+    );
     return logs;
   }
 }

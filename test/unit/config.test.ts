@@ -31,7 +31,13 @@ function problemsOf(sources: ConfigSources): readonly string[] {
 describe('config', () => {
   test('defaults make a group of one that keeps what it acknowledges', () => {
     const config = resolveConfig({});
-    expect(config).toMatchObject({ flush: 'sync', replication: 'quorum', port: 7460, segmentBytes: 0, retentionHours: 72 });
+    expect(config).toMatchObject({
+      flush: 'sync',
+      replication: 'quorum',
+      port: 7460,
+      segmentBytes: 0,
+      retentionHours: 72,
+    });
     expect(config.replicas).toEqual([{ replicaId: 1, host: '127.0.0.1', port: 7460 }]);
     expect(config.advertisedHost).toBe('127.0.0.1');
   });
@@ -44,7 +50,10 @@ describe('config', () => {
   });
 
   test('replicas are read from text and from JSON alike', () => {
-    const asText = resolveConfig({ env: { LEDGERMQ_REPLICAS: '1@a:7460, 2@b:7460,3@[::1]:7470' }, flags: { replicaId: 2 } });
+    const asText = resolveConfig({
+      env: { LEDGERMQ_REPLICAS: '1@a:7460, 2@b:7460,3@[::1]:7470' },
+      flags: { replicaId: 2 },
+    });
     const list = [
       { replicaId: 1, host: 'a', port: 7460 },
       { replicaId: 2, host: 'b', port: 7460 },
@@ -63,7 +72,9 @@ describe('config', () => {
     });
     expect(problems).toHaveLength(4);
     expect(problems.join('\n')).toContain('--port: "70000" is not allowed; use a whole number, 1 … 65531');
-    expect(problems.join('\n')).toContain('configuration file, flush: "sometimes" is not allowed; use one of sync | async');
+    expect(problems.join('\n')).toContain(
+      'configuration file, flush: "sometimes" is not allowed; use one of sync | async',
+    );
     expect(problems.join('\n')).toContain('configuration file, ports: there is no such setting');
     expect(problems.join('\n')).toContain('LEDGERMQ_RETENTION_HOURS: "-1" is not allowed');
   });
@@ -99,7 +110,9 @@ describe('config', () => {
     ['LEDGERMQ_BASE_PORT', 'LEDGERMQ_PORT'],
   ])('a misspelt variable is warned of, and the right one named: %s', (name, meant) => {
     const { warnings } = readConfig({ env: { [name]: '1' } });
-    expect(warnings).toEqual([`the variable ${name} has no effect, because there is no such setting; did you mean ${meant}?`]);
+    expect(warnings).toEqual([
+      `the variable ${name} has no effect, because there is no such setting; did you mean ${meant}?`,
+    ]);
   });
 
   test.each([
@@ -145,7 +158,12 @@ describe('config', () => {
     const text = Buffer.from('\uFEFF{\r\n  "port": 8000,\r\n  "flush": "async"\r\n}\r\n', 'utf16le');
     const { values, place } = parseConfigFile('b.json', text);
     const env = { LEDGERMQ_FLUSH: 'sync', LEDGERMQ_PEER_SECRET: ' abc' };
-    const { settings, warnings } = readConfig({ file: values, place, env, flags: { replicaId: '2', replicas: '2@[::1]:8000' } });
+    const { settings, warnings } = readConfig({
+      file: values,
+      place,
+      env,
+      flags: { replicaId: '2', replicas: '2@[::1]:8000' },
+    });
     expect(settings).toMatchObject({
       port: { value: 8000, from: 'b.json line 2, port' },
       flush: { value: 'sync', from: 'LEDGERMQ_FLUSH' },
@@ -154,7 +172,9 @@ describe('config', () => {
       brokerName: { value: 'a', from: 'default' },
     });
     expect(warnings).toEqual([expect.stringContaining('begins or ends with a quotation mark or a blank')]);
-    expect(readConfig({ flags: { seeds: 'b:7460' } }).warnings).toEqual([expect.stringContaining('peerSecret is not set')]);
+    expect(readConfig({ flags: { seeds: 'b:7460' } }).warnings).toEqual([
+      expect.stringContaining('peerSecret is not set'),
+    ]);
   });
 
   test.each([
@@ -181,7 +201,9 @@ describe('config', () => {
     [{ host: '10.0.0.7' }, []],
     [{}, []],
   ])('an address that leads other machines to themselves is warned of: %j', (flags, expectedWarnings) => {
-    const { warnings } = readConfig({ flags: { clientAccess: 'enforce', clientTls: 'required', tlsCertFile: 'tls.crt', ...flags } });
+    const { warnings } = readConfig({
+      flags: { clientAccess: 'enforce', clientTls: 'required', tlsCertFile: 'tls.crt', ...flags },
+    });
     expect(warnings).toEqual(expectedWarnings.map((warning) => expect.stringContaining(warning)));
   });
 
@@ -201,11 +223,16 @@ describe('config', () => {
     ['brokerName=a', 'a JSON object is expected'],
     ['{"brokerName": "caf\xe9"}', 'save it as UTF-8'],
   ])('a configuration file that is no JSON is refused with file and line: %j', (text, cause) => {
-    expect(() => parseConfigFile('b.json', Buffer.from(text, text.includes('\xe9') ? 'latin1' : 'utf8'))).toThrow(cause);
+    expect(() => parseConfigFile('b.json', Buffer.from(text, text.includes('\xe9') ? 'latin1' : 'utf8'))).toThrow(
+      cause,
+    );
   });
 
   test('a key that is given twice counts as it always did, and is warned of', () => {
-    const { values, warnings } = parseConfigFile('b.json', Buffer.from('{\n"port": 1,\n"port": 2, "replicas": [{"port": 3}]}'));
+    const { values, warnings } = parseConfigFile(
+      'b.json',
+      Buffer.from('{\n"port": 1,\n"port": 2, "replicas": [{"port": 3}]}'),
+    );
     expect(values).toMatchObject({ port: 2 });
     expect(warnings).toEqual(['b.json line 3: port replaces the value of line 2; keep one of them']);
   });
@@ -219,7 +246,10 @@ describe('config', () => {
     [{ segmentBytes: 16 * 2 ** 20 + 1 }, 'multiple of 1 MiB'],
     [{ maxBatchBytes: 327_680 }, 'maxBatchBytes: 327680 must be at least'],
     [{ peerTls: 'required' }, 'peerTls: required needs a peerSecret'],
-    [{ peerTls: 'required', peerSecret: 'a', peerSecretAlso: 'allow-empty' }, 'required does not allow replicas without a secret'],
+    [
+      { peerTls: 'required', peerSecret: 'a', peerSecretAlso: 'allow-empty' },
+      'required does not allow replicas without a secret',
+    ],
     [{ minSessionTimeoutMs: 20_000, maxSessionTimeoutMs: 10_000 }, 'minSessionTimeoutMs: 20000 is above'],
   ])('settings that do not fit together are refused: %j', (flags, text) => {
     expect(problemsOf({ flags }).join('\n')).toContain(text);

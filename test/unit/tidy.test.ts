@@ -82,7 +82,10 @@ function roomOf(path: string): string {
   return (first as string).replace(/\.ts$/, '');
 }
 
-/** What a file takes from others, each as `PATH NAME`. If it imports a whole module, any of its words may name an export. */
+/**
+ * What a file takes from others, each as `PATH NAME`. If it imports a whole module, any of its words may name an
+ * export.
+ */
 function importedBy({ path, text }: SourceFile): string[] {
   const taken = (specifier: string, words: string): string[] => {
     const target = join(dirname(path), specifier);
@@ -119,7 +122,9 @@ describe('tidy', () => {
     const foreign = files
       .filter((file) => roomOf(file.path) === 'raft')
       .flatMap((file) =>
-        file.imports.filter((target) => !['raft', 'base'].includes(roomOf(target))).map((target) => `${file.path} → ${target}`),
+        file.imports
+          .filter((target) => !['raft', 'base'].includes(roomOf(target)))
+          .map((target) => `${file.path} → ${target}`),
       );
     expect(foreign).toEqual([]);
   });
@@ -158,7 +163,8 @@ describe('tidy', () => {
     const offending = files
       .filter(
         (file) =>
-          /^export default|^(export )?(const )?enum /m.test(file.text) || (file.path.endsWith('/index.ts') && file.path !== 'src/index.ts'),
+          /^export default|^(export )?(const )?enum /m.test(file.text) ||
+          (file.path.endsWith('/index.ts') && file.path !== 'src/index.ts'),
       )
       .map((file) => file.path);
     expect(offending).toEqual([]);
@@ -173,11 +179,13 @@ describe('tidy', () => {
     const importers = [...files, ...[...others, join(ROOT, 'build.ts')].map(load)];
     const imported = new Set(importers.flatMap(importedBy));
 
-    // operationsIn() collects the operations. The declarations of a user's code may have to name the type of a parameter or a result.
+    // operationsIn() collects the operations. The declarations of a user's code may have to name the type of a
+    // parameter or a result.
     const values = /^export (?:abstract |async )?(?:const|function\*?|class) (\w+)\b(?! = operation\b)/gm;
     const types = /^export (?:interface|type) (\w+)/gm;
     const unusedIn = ({ path, text }: SourceFile): string[] => {
-      const namesOf = (declaration: RegExp): string[] => [...text.matchAll(declaration)].map(([, name]) => name as string);
+      const namesOf = (declaration: RegExp): string[] =>
+        [...text.matchAll(declaration)].map(([, name]) => name as string);
       const code = text.replace(/\/\*.*?\*\/|\/\/ [^\n]*/gs, '');
       const loneTypes = namesOf(types).filter((name) => code.match(new RegExp(`\\b${name}\\b`, 'g'))?.length === 1);
       return [...namesOf(values), ...loneTypes].map((name) => `${path} ${name}`).filter((name) => !imported.has(name));
@@ -190,12 +198,15 @@ describe('tidy', () => {
 
   test('a path shows whether a file is replicated', () => {
     const graph = new Map(files.map((file) => [file.path, file.imports]));
-    const isReplicated = (path: string): boolean => /^src\/broker(\/.*)?\/(state\/.*|state\.ts|commands\.ts)$/.test(path);
+    const isReplicated = (path: string): boolean =>
+      /^src\/broker(\/.*)?\/(state\/.*|state\.ts|commands\.ts)$/.test(path);
     // The limits of the state stand beside those of the leader, and the ports are only types.
     const shared = ['src/broker/limits.ts', 'src/broker/ports.ts'];
-    const isForbidden = (path: string): boolean => /^src\/(io|broker)\//.test(path) && !isReplicated(path) && !shared.includes(path);
+    const isForbidden = (path: string): boolean =>
+      /^src\/(io|broker)\//.test(path) && !isReplicated(path) && !shared.includes(path);
     const replicated = [...graph.keys()].filter(isReplicated);
-    const forbiddenIn = (path: string): string[] => (graph.get(path) ?? []).filter(isForbidden).map((next) => `${path} imports ${next}`);
+    const forbiddenIn = (path: string): string[] =>
+      (graph.get(path) ?? []).filter(isForbidden).map((next) => `${path} imports ${next}`);
     expect([...replicated, ...shared].flatMap(forbiddenIn)).toEqual([]);
 
     const reached = new Set(['src/broker/state/state-machine.ts']);
@@ -216,12 +227,16 @@ describe('tidy', () => {
     const cited = /\b(F\d\d|FAULTS \d+|I\d{1,2}|DESIGN\.md)\b|semantics §|(?<!-)\b[Ss]eeds? \d{3,}/;
     const prose = ['docs', 'test'].flatMap((folder) =>
       readdirSync(join(ROOT, folder), { recursive: true, encoding: 'utf8' })
-        .filter((name) => /\.(md|ts)$/.test(name) && !name.startsWith('unit/golden/') && !name.includes('node_modules/'))
+        .filter(
+          (name) => /\.(md|ts)$/.test(name) && !name.startsWith('unit/golden/') && !name.includes('node_modules/'),
+        )
         .map((name) => ({ path: join(folder, name), text: readFileSync(join(ROOT, folder, name), 'utf8') })),
     );
     const citing = [...files, ...prose]
       .filter(({ path }) => path !== 'test/unit/tidy.test.ts')
-      .flatMap(({ path, text }) => text.split('\n').flatMap((line, at) => (cited.test(line) ? [`${path}:${at + 1} ${line.trim()}`] : [])));
+      .flatMap(({ path, text }) =>
+        text.split('\n').flatMap((line, at) => (cited.test(line) ? [`${path}:${at + 1} ${line.trim()}`] : [])),
+      );
     expect(citing).toEqual([]);
   });
 });

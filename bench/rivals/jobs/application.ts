@@ -1,4 +1,7 @@
-/** A process of the application that measure.ts directs, with the Node client of a broker: `node application.ts BROKER ADDRESS` */
+/**
+ * A process of the application that measure.ts directs, with the Node client of a broker:
+ * `node application.ts BROKER ADDRESS`
+ */
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { clientOf, drain, HANDLERS, type Queue } from '../node/queue.ts';
@@ -91,5 +94,6 @@ async function run(step: Step): Promise<Outcome> {
   return { jobs, seconds, latenciesMs: step.kind === 'collect' ? latenciesMs.splice(0) : [] };
 }
 
-for await (const line of createInterface({ input: process.stdin })) console.log(JSON.stringify(await run(JSON.parse(line) as Step)));
+for await (const line of createInterface({ input: process.stdin }))
+  console.log(JSON.stringify(await run(JSON.parse(line) as Step)));
 process.exit();

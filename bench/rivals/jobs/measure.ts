@@ -1,8 +1,10 @@
 /**
- * Measures one column of the table of jobs, and prints its figures as JSON: `node measure.ts ROW 'SERVER_PID…' APPLICATION…`
+ * Measures one column of the table of jobs, and prints its figures as JSON:
+ * `node measure.ts ROW 'SERVER_PID…' APPLICATION…`
  *
- * The application reads steps and answers with outcomes, each a line of JSON. So all brokers and languages go through the same steps, and
- * are judged by the same code. It runs twice, to add and to work: at the highest rate, one process would be the limit.
+ * The application reads steps and answers with outcomes, each a line of JSON. So all brokers and languages go through
+ * the same steps, and are judged by the same code. It runs twice, to add and to work: at the highest rate, one process
+ * would be the limit.
  */
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
@@ -15,7 +17,10 @@ export type Step = {
   readonly queue: string;
 } /** Adds jobs at random times, and waits until they are confirmed. At most half a second's jobs are unconfirmed. */ & (
   | { readonly kind: 'pace'; readonly rate: number; readonly seconds: number }
-  /** Each sender has its own connection, and waits for each answer. They stop after `jobs` or `seconds`, whichever comes first. */
+  /**
+   * Each sender has its own connection, and waits for each answer. They stop after `jobs` or `seconds`, whichever comes
+   * first.
+   */
   | { readonly kind: 'send'; readonly senders: number; readonly jobs: number; readonly seconds: number }
   /** Starts a worker that stays. */
   | { readonly kind: 'work' }
@@ -39,7 +44,9 @@ export interface Worked {
   readonly p99Ms: number;
   /** For one job, in the servers and the application. */
   readonly cpuMs: number;
-  /** For one job, in the main thread of the first server. For LedgerMQ's row `jobs`, that is the leader's event loop. */
+  /**
+   * For one job, in the main thread of the first server. For LedgerMQ's row `jobs`, that is the leader's event loop.
+   */
   readonly mainThreadMs: number;
 }
 
@@ -53,7 +60,9 @@ export interface Figures {
   readonly at2000: Paced;
   readonly smallClients: Worked;
   readonly backlogRate: number;
-  /** For one job of the backlog, from files and sockets. It shows whether the servers had the jobs in their own memory. */
+  /**
+   * For one job of the backlog, from files and sockets. It shows whether the servers had the jobs in their own memory.
+   */
   readonly backlogReadBytes: number;
 }
 
@@ -94,9 +103,11 @@ function startApplication(): Application {
   return { pid: String(child.pid), run };
 }
 
-const usedCpuMs = (): number => [...servers, adder.pid, worker.pid].reduce((sum, pid) => sum + cpuMsIn(readProc(`${pid}/stat`)), 0);
+const usedCpuMs = (): number =>
+  [...servers, adder.pid, worker.pid].reduce((sum, pid) => sum + cpuMsIn(readProc(`${pid}/stat`)), 0);
 const usedMainThreadMs = (): number => cpuMsIn(readProc(`${servers[0]}/task/${servers[0]}/stat`));
-const readBytes = (): number => servers.reduce((sum, pid) => sum + Number(/^rchar: (\d+)/m.exec(readProc(`${pid}/io`) ?? '')?.[1]), 0);
+const readBytes = (): number =>
+  servers.reduce((sum, pid) => sum + Number(/^rchar: (\d+)/m.exec(readProc(`${pid}/io`) ?? '')?.[1]), 0);
 
 async function addAndWork(step: Step): Promise<Worked> {
   const before = { cpuMs: usedCpuMs(), mainThreadMs: usedMainThreadMs() };
@@ -129,11 +140,12 @@ async function measureSmallClients(): Promise<Worked> {
 }
 
 async function measureNear(): Promise<Figures> {
-  // The rehearsal's single jobs push the old ones out of the brokers' memory, however little the other steps write. Its drain warms up the
-  // code, and fills the caches for reads with other jobs. Each backlog is read only once.
+  // The rehearsal's single jobs push the old ones out of the brokers' memory, however little the other steps write. Its
+  // drain warms up the code, and fills the caches for reads with other jobs. Each backlog is read only once.
   const old = { queue: 'old', jobs: OLD_JOBS };
   const rehearsal = { queue: 'rehearsal', jobs: 2 * OLD_JOBS };
-  for (const backlog of [old, rehearsal]) await adder.run({ kind: 'send', ...backlog, senders: BACKLOG_SENDERS, seconds: UNLIMITED });
+  for (const backlog of [old, rehearsal])
+    await adder.run({ kind: 'send', ...backlog, senders: BACKLOG_SENDERS, seconds: UNLIMITED });
 
   await warmUp();
   const at200 = await pace(200, SECONDS);

@@ -1,4 +1,6 @@
-/** Runs RocketMQ's classic client for Java against three replicas with default settings. rocketmq-clients.sh calls this. */
+/**
+ * Runs RocketMQ's classic client for Java against three replicas with default settings. rocketmq-clients.sh calls this.
+ */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
@@ -17,12 +19,19 @@ const SENDS = 200;
 const POLL_MS = 20;
 const PATIENCE_MS = 120_000;
 
-const { values, positionals: java } = parseArgs({ options: { dir: { type: 'string' }, rows: { type: 'string' } }, allowPositionals: true });
+const { values, positionals: java } = parseArgs({
+  options: { dir: { type: 'string' }, rows: { type: 'string' } },
+  allowPositionals: true,
+});
 const rows = (values.rows ?? '').split(' ');
-const portOf = ({ endpoint }: { readonly endpoint: string }): number => Number(new URL(endpoint).port) + REMOTING_PORT_OFFSET;
+const portOf = ({ endpoint }: { readonly endpoint: string }): number =>
+  Number(new URL(endpoint).port) + REMOTING_PORT_OFFSET;
 
 function startJava(cluster: LocalCluster, args: readonly string[], output: 'inherit' | 'pipe'): ChildProcess {
-  const env = { ...process.env, NAMESRV_ADDR: cluster.replicas.map((replica) => `127.0.0.1:${portOf(replica)}`).join(';') };
+  const env = {
+    ...process.env,
+    NAMESRV_ADDR: cluster.replicas.map((replica) => `127.0.0.1:${portOf(replica)}`).join(';'),
+  };
   return spawn('java', [...java, ...args], { env, stdio: ['ignore', output, 'inherit'] });
 }
 
@@ -34,19 +43,31 @@ async function measureRates(cluster: LocalCluster, names: readonly string[]): Pr
   if (code !== 0) throw new Error(`the load ended with exit code ${code}`);
 }
 
-/** The longest time without an acknowledgement around a kill of the leader. With `gap-broker`, the client is connected to the leader. */
+/**
+ * The longest time without an acknowledgement around a kill of the leader. With `gap-broker`, the client is connected
+ * to the leader.
+ */
 async function measureGap(cluster: LocalCluster, row: string): Promise<void> {
   await ensureTopic(cluster.brokers, row, QUEUES);
   const sender = startJava(cluster, ['RocketmqGap', row], 'pipe');
   const acknowledged: number[][] = [];
-  createInterface({ input: sender.stdout as NodeJS.ReadableStream }).on('line', (line) => acknowledged.push(line.split(' ').map(Number)));
+  createInterface({ input: sender.stdout as NodeJS.ReadableStream }).on('line', (line) =>
+    acknowledged.push(line.split(' ').map(Number)),
+  );
   const untilMore = async (): Promise<void> => {
-    for (const wanted = acknowledged.length + SENDS, endMs = Date.now() + PATIENCE_MS; acknowledged.length < wanted; await sleep(POLL_MS))
-      if (Date.now() > endMs || sender.exitCode !== null) throw new Error(`${row}: the client's sends are not acknowledged`);
+    for (
+      const wanted = acknowledged.length + SENDS, endMs = Date.now() + PATIENCE_MS;
+      acknowledged.length < wanted;
+      await sleep(POLL_MS)
+    )
+      if (Date.now() > endMs || sender.exitCode !== null)
+        throw new Error(`${row}: the client's sends are not acknowledged`);
   };
   try {
     await untilMore();
-    const victim = cluster.replicas.find((replica) => (portOf(replica) === acknowledged.at(-1)?.[1]) === (row === 'gap-broker'));
+    const victim = cluster.replicas.find(
+      (replica) => (portOf(replica) === acknowledged.at(-1)?.[1]) === (row === 'gap-broker'),
+    );
     if (victim === undefined) throw new Error('the ids of the messages name no replica');
     await using client = new LedgerClient({ endpoints: cluster.endpoints });
     await client.admin().transferLeadership(victim.brokerName, victim.replicaId);

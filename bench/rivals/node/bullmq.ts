@@ -10,7 +10,11 @@ interface BullQueue {
 const bullmq = createRequire(import.meta.url)('bullmq') as {
   Queue: new (name: string, options: object) => BullQueue;
   QueueEvents: new (name: string, options: object) => object;
-  Worker: new <Data>(name: string, handler: (job: { data: Data }) => Promise<unknown>, options: object) => { close(): Promise<void> };
+  Worker: new <Data>(
+    name: string,
+    handler: (job: { data: Data }) => Promise<unknown>,
+    options: object,
+  ) => { close(): Promise<void> };
 };
 
 function connectionTo(address: string): object {
@@ -42,6 +46,7 @@ export async function openCalls<Data, Result>(address: string, name: string): Pr
       events ??= new bullmq.QueueEvents(name, { connection, lastEventId: '0' });
       return (await (await queue.add('job', data, {})).waitUntilFinished(events)) as Result;
     },
-    serve: async (handler, concurrency) => new bullmq.Worker<Data>(name, async ({ data }) => handler(data), { connection, concurrency }),
+    serve: async (handler, concurrency) =>
+      new bullmq.Worker<Data>(name, async ({ data }) => handler(data), { connection, concurrency }),
   };
 }

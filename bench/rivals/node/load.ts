@@ -1,4 +1,7 @@
-/** Measures one row through a rival's Node client, and prints the JSON line of `ledgermq bench`. The rival's script calls this. */
+/**
+ * Measures one row through a rival's Node client, and prints the JSON line of `ledgermq bench`. The rival's script
+ * calls this.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { BATCH_MESSAGES, Measurement } from '../../../src/cli/bench/load.ts';
@@ -8,10 +11,18 @@ import { clientOf, drain, HANDLERS } from './queue.ts';
 const BODY_BYTES = Number(process.env['BODY_BYTES']);
 /** Calls in flight in the row `dedup`, as in bench/jobs.ts. */
 const KEYED_SENDS = 1024;
-/** Unconfirmed sends in the rows `e2e-N`, as in `ledgermq bench e2e`. Without a limit, a rate that is too high exhausts the heap. */
+/**
+ * Unconfirmed sends in the rows `e2e-N`, as in `ledgermq bench e2e`. Without a limit, a rate that is too high exhausts
+ * the heap.
+ */
 const PACED_SENDS = 16_384;
 /** Handlers that run at the same time, as in LedgerMQ's rows of these names. */
-const DRAINS: Readonly<Record<string, number>> = { consume: HANDLERS, pop: HANDLERS, pop256: 256, priorities: HANDLERS };
+const DRAINS: Readonly<Record<string, number>> = {
+  consume: HANDLERS,
+  pop: HANDLERS,
+  pop256: 256,
+  priorities: HANDLERS,
+};
 /** The jobs of the row `priorities` have these many in turn. BullMQ counts them from 1. */
 const PRIORITIES = 8;
 /** Jobs of one call while a backlog is written. */
@@ -27,11 +38,21 @@ interface PacedJob {
 
 const text = { type: 'string', default: '' } as const;
 const { values } = parseArgs({
-  options: { broker: text, address: text, peer: text, row: text, warmup: text, seconds: text, jobs: text, backlog: text },
+  options: {
+    broker: text,
+    address: text,
+    peer: text,
+    row: text,
+    warmup: text,
+    seconds: text,
+    jobs: text,
+    backlog: text,
+  },
 });
 const openQueue = await clientOf(values.broker);
 const queue = await openQueue<string | PacedJob>(values.address, values.row);
-const addAll: NonNullable<typeof queue.addBulk> = queue.addBulk ?? ((jobs) => Promise.all(jobs.map(({ data }) => queue.add(data))));
+const addAll: NonNullable<typeof queue.addBulk> =
+  queue.addBulk ?? ((jobs) => Promise.all(jobs.map(({ data }) => queue.add(data))));
 let measurement = new Measurement();
 /** Paced jobs that have neither failed nor reached the handler. */
 let underWay = 0;
@@ -87,7 +108,8 @@ async function pace(perSecond: number, during: () => Promise<number>): Promise<n
   const ticker = setInterval(() => {
     // A late tick catches up, so that a stall shows as latency and not as a lower rate.
     const owed = Math.min(((performance.now() - startMs) / 1000) * perSecond, settled + PACED_SENDS);
-    for (; sent < owed; sent++, underWay++) void queue.add({ addedMs: performance.now(), text: PACED_TEXT }).catch(failed).then(settle);
+    for (; sent < owed; sent++, underWay++)
+      void queue.add({ addedMs: performance.now(), text: PACED_TEXT }).catch(failed).then(settle);
   }, 1);
   const seconds = await during();
   clearInterval(ticker);

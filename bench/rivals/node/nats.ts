@@ -1,4 +1,7 @@
-/** A queue is a stream and a consumer of one name. As a program, this creates queues: `node nats.ts ADDRESS explicit|all|unread NAME…` */
+/**
+ * A queue is a stream and a consumer of one name. As a program, this creates queues:
+ * `node nats.ts ADDRESS explicit|all|unread NAME…`
+ */
 import { createRequire } from 'node:module';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Queue } from './queue.ts';
@@ -29,7 +32,9 @@ const LEADER = '0';
 
 const require = createRequire(import.meta.url);
 const { connect } = require('@nats-io/transport-node') as { connect(options: object): Promise<Connection> };
-const { jetstream } = require('@nats-io/jetstream') as { jetstream(connection: Connection, options: object): JetStream };
+const { jetstream } = require('@nats-io/jetstream') as {
+  jetstream(connection: Connection, options: object): JetStream;
+};
 
 export async function openQueue<Data>(address: string, name: string): Promise<Queue<Data>> {
   // By default, the client captures a stack trace for each request.
@@ -58,7 +63,12 @@ async function work<Data>(consumer: Consumer, handler: (data: Data) => void): Pr
 }
 
 /** Repeats its requests, because a cluster without a leader refuses them or does not answer. */
-async function create(connection: Connection, kind: 'STREAM' | 'CONSUMER', path: string, definition: object): Promise<void> {
+async function create(
+  connection: Connection,
+  kind: 'STREAM' | 'CONSUMER',
+  path: string,
+  definition: object,
+): Promise<void> {
   const ask = (verb: string, body?: object): Promise<{ cluster?: { leader?: string }; error?: unknown }> =>
     connection.request(`$JS.API.${kind}.${verb}.${path}`, JSON.stringify(body) ?? '').then(
       (answer) => answer.json(),
@@ -66,7 +76,9 @@ async function create(connection: Connection, kind: 'STREAM' | 'CONSUMER', path:
     );
   const deadlineMs = performance.now() + PATIENCE_MS;
   for (let info = await ask('INFO'); info.cluster?.leader !== LEADER; info = await ask('INFO')) {
-    const { error } = await (info.error ? ask('CREATE', definition) : ask('LEADER.STEPDOWN', { placement: { preferred: LEADER } }));
+    const { error } = await (info.error
+      ? ask('CREATE', definition)
+      : ask('LEADER.STEPDOWN', { placement: { preferred: LEADER } }));
     if (performance.now() > deadlineMs) throw new Error(`server ${LEADER} does not lead ${path}`, { cause: error });
     await sleep(100);
   }

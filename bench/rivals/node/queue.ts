@@ -24,13 +24,20 @@ export type OpenCalls = <Data, Result>(address: string, name: string) => Promise
 /** Handlers that run at the same time: LedgerMQ's default. */
 export const HANDLERS = 20;
 
-/** The rivals' clients are no dependencies of the project. Their scripts install them, and name the place in NODE_PATH. */
+/**
+ * The rivals' clients are no dependencies of the project. Their scripts install them, and name the place in NODE_PATH.
+ */
 export async function clientOf(broker: string): Promise<OpenQueue> {
   return ((await import(`./${broker}.ts`)) as { openQueue: OpenQueue }).openQueue;
 }
 
 /** Works off waiting jobs. @returns the seconds from the worker's start until all are acknowledged */
-export async function drain<Data>(queue: Queue<Data>, jobs: number, concurrency: number, onJob?: () => void): Promise<number> {
+export async function drain<Data>(
+  queue: Queue<Data>,
+  jobs: number,
+  concurrency: number,
+  onJob?: () => void,
+): Promise<number> {
   const { promise: allHandled, resolve } = Promise.withResolvers<void>();
   const startMs = performance.now();
   let left = jobs;

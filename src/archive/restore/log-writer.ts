@@ -13,7 +13,10 @@ import type { ArchivedGroup } from '../read-log.ts';
 /** Bytes that are appended at once, unless a single group is larger. */
 const RUN_BYTES = 2 * 1024 * 1024;
 const POLL_MS = 2;
-/** A disk counts as full while it is in its reserve, where writes still succeed. They may wait a second for their space there. */
+/**
+ * A disk counts as full while it is in its reserve, where writes still succeed. They may wait a second for their space
+ * there.
+ */
 const STALLED_MS = 2_500;
 
 /** Divides groups into runs of at most so many bytes. A larger group is a run of its own. */
@@ -32,8 +35,8 @@ export function* runsOf(groups: readonly ArchivedGroup[], maxBytes: number): Gen
 }
 
 /**
- * Writes the CommitLog of a replica without Raft, as a follower would, and compresses its sealed segments. All methods reject with a
- * DiskError.
+ * Writes the CommitLog of a replica without Raft, as a follower would, and compresses its sealed segments. All methods
+ * reject with a DiskError.
  */
 export class LogWriter {
   readonly log: CommitLog;
@@ -77,15 +80,22 @@ export class LogWriter {
       const sizeBytes = run.reduce((sum, { bytes }) => sum + bytes.length, 0);
       await this.#until(() => this.#mayAppend(sizeBytes));
       const result = this.log.appendGroups(new Uint8Array(buffer, byteOffset, sizeBytes), run);
-      if (!result.ok) throw this.log.poisoned ?? new Error(`the archive does not continue entry ${this.log.lastIndex} (${result.reason})`);
+      if (!result.ok)
+        throw (
+          this.log.poisoned ?? new Error(`the archive does not continue entry ${this.log.lastIndex} (${result.reason})`)
+        );
       this.log.compressBefore(this.log.lastIndex);
     }
   }
 
-  /** Appends an entry as a group of its own, with the log time of the last one. Resolves when the whole log is durable. */
+  /**
+   * Appends an entry as a group of its own, with the log time of the last one. Resolves when the whole log is durable.
+   */
   async appendEntry(type: EntryType, body: Uint8Array, term: number = this.log.lastTerm): Promise<void> {
     const { log } = this;
-    await this.#until(() => typeof log.append(type, 0, 0, readU32(body, 0), body, term, log.lastLogTimeMs) === 'number');
+    await this.#until(
+      () => typeof log.append(type, 0, 0, readU32(body, 0), body, term, log.lastLogTimeMs) === 'number',
+    );
     log.closeGroup();
     await this.durable();
   }
@@ -97,7 +107,11 @@ export class LogWriter {
   /** The compressor sees only durable segments, so the log must not run ahead of the disk either. */
   #mayAppend(sizeBytes: number): boolean {
     const { log } = this;
-    return log.hasCapacity(sizeBytes) && !log.compressor.isBehind && log.endPosition - log.durablePosition < log.verifier.segmentBytes;
+    return (
+      log.hasCapacity(sizeBytes) &&
+      !log.compressor.isBehind &&
+      log.endPosition - log.durablePosition < log.verifier.segmentBytes
+    );
   }
 
   async #until(isDone: () => boolean): Promise<void> {
@@ -105,7 +119,8 @@ export class LogWriter {
     for (const stalledAtMs = clock.monotonicMs() + STALLED_MS; !isDone(); ) {
       if (this.log.poisoned !== null) throw this.log.poisoned;
       // The log itself would wait for space for ever.
-      if (this.log.diskFull && clock.monotonicMs() >= stalledAtMs) throw new DiskError('ENOSPC', 'write', this.#directory);
+      if (this.log.diskFull && clock.monotonicMs() >= stalledAtMs)
+        throw new DiskError('ENOSPC', 'write', this.#directory);
       await sleep(clock, POLL_MS);
     }
   }

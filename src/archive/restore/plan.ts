@@ -39,9 +39,13 @@ export async function planRestore(
   const { at, next } = found;
   const { ranges, lacksEnd } = survey;
   if (ranges.length === 0)
-    throw new StoreError(`${history.url} cannot be restored: its first upload is not complete, or objects at its beginning are missing`);
+    throw new StoreError(
+      `${history.url} cannot be restored: its first upload is not complete, or objects at its beginning are missing`,
+    );
   if (at === null || (timeMs !== null && !isWithin(ranges, timeMs)))
-    throw new StoreError(`${history.url} cannot be restored to ${isoTime(timeMs ?? 0)}; the possible times are ${showRanges(ranges)}`);
+    throw new StoreError(
+      `${history.url} cannot be restored to ${isoTime(timeMs ?? 0)}; the possible times are ${showRanges(ranges)}`,
+    );
   if (timeMs === null && lacksEnd)
     throw new StoreError(
       `the end of the archive cannot be restored: the objects after ${history.urlOf(at.chunk)} are missing or incomplete. Put them back, or give --time; the possible times are ${showRanges(ranges)}`,

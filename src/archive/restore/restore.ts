@@ -5,7 +5,14 @@ import { DiskError } from '../../io/disk.ts';
 import type { Io } from '../../io/io.ts';
 import { LogRefused } from '../../log/errors.ts';
 import { HardStateFile } from '../../log/metadata/hard-state.ts';
-import { META_COPY_NAME, NOT_DATA, RESTORE_NOTE_NAME, readText, replaceMeta, writeText } from '../../log/metadata/meta.ts';
+import {
+  META_COPY_NAME,
+  NOT_DATA,
+  RESTORE_NOTE_NAME,
+  readText,
+  replaceMeta,
+  writeText,
+} from '../../log/metadata/meta.ts';
 import { SnapshotStore } from '../../log/metadata/snapshot-store.ts';
 import type { LogBoundary } from '../../log/types.ts';
 import { NOTHING_STORED } from '../../replica/durable-state.ts';
@@ -52,16 +59,18 @@ export interface Restored {
 }
 
 /**
- * Makes the data directory of one replica from an archive. Its ordinary start then replays the log and rebuilds all derived files. The other
- * replicas start empty and copy the log.
+ * Makes the data directory of one replica from an archive. Its ordinary start then replays the log and rebuilds all
+ * derived files. The other replicas start empty and copy the log.
  *
  * What separates the restored group from the original is written here, before it can talk to anyone:
  *
  *  - a membership of the next epoch with only the addresses of the new configuration;
  *  - the command `restored`, which holds the group and ends the memberships of consumers;
- *  - a term far above all in the archive. Clients follow it, and its first entry raises the tokens, shifts the offsets and ends the history.
+ *  - a term far above all in the archive. Clients follow it, and its first entry raises the tokens, shifts the offsets
+ *    and ends the history.
  *
- * meta.json comes last, so a replica does not start from an incomplete directory. Rejects with LogRefused, StoreError or DiskError.
+ * meta.json comes last, so a replica does not start from an incomplete directory. Rejects with LogRefused, StoreError
+ * or DiskError.
  */
 export async function restoreReplica(options: RestoreOptions): Promise<Restored> {
   try {
@@ -81,7 +90,11 @@ async function writeDirectory(options: RestoreOptions): Promise<Restored> {
   const { segmentBytes } = source.history.info;
   const note = await beginOrContinue(options);
   const incarnation = randomHex(io);
-  const writer = await LogWriter.open(io, { dataDir, clusterId, segmentBytes }, await restoreSnapshot(options, note.start));
+  const writer = await LogWriter.open(
+    io,
+    { dataDir, clusterId, segmentBytes },
+    await restoreSnapshot(options, note.start),
+  );
   const { log } = writer;
   const nextTerm = (): number => Math.max(source.term, log.lastTerm) + MISSED_TERMS;
   let restored: Restored;
@@ -93,17 +106,27 @@ async function writeDirectory(options: RestoreOptions): Promise<Restored> {
     await writer.appendEntry(EntryType.command, encodeCommand({ type: 'featureLevelRaise', level: RESTORED_LEVEL }));
     await writer.appendEntry(EntryType.command, encodeCommand({ type: 'restored' }));
     if (options.isDrill) await writer.appendEntry(EntryType.command, encodeCommand({ type: 'drillBegin' }));
-    if (options.keepsOffsets) await writer.appendEntry(EntryType.command, encodeCommand({ type: 'offsetsKept', term: nextTerm() }));
-    await writer.appendEntry(EntryType.membership, encodeMembership(membershipOf(config, incarnation, source.epoch + 1)));
+    if (options.keepsOffsets)
+      await writer.appendEntry(EntryType.command, encodeCommand({ type: 'offsetsKept', term: nextTerm() }));
+    await writer.appendEntry(
+      EntryType.membership,
+      encodeMembership(membershipOf(config, incarnation, source.epoch + 1)),
+    );
   } finally {
     await log.close();
   }
   if (log.poisoned !== null) throw log.poisoned;
   await disk.mkdir(`${dataDir}/raft`);
   const hardState = await HardStateFile.open(disk, `${dataDir}/raft`);
-  await hardState.save({ ...NOTHING_STORED, term: nextTerm(), durableEndPosition: log.endPosition }).finally(() => hardState.close());
+  await hardState
+    .save({ ...NOTHING_STORED, term: nextTerm(), durableEndPosition: log.endPosition })
+    .finally(() => hardState.close());
   const identity = { clusterId, brokerName, replicaId, incarnation, segmentBytes };
-  await replaceMeta(disk, dataDir, { formatVersion: RESTORED_LEVEL, ...identity, formedWith: { [replicaId]: incarnation } });
+  await replaceMeta(disk, dataDir, {
+    formatVersion: RESTORED_LEVEL,
+    ...identity,
+    formedWith: { [replicaId]: incarnation },
+  });
   await disk.remove(`${dataDir}/${RESTORE_NOTE_NAME}`);
   return restored;
 }
@@ -126,13 +149,18 @@ async function beginOrContinue({ io: { disk }, config, source, plan, isToEnd }: 
     );
   }
   if (names.length > 0)
-    throw new LogRefused(`${dataDir} is not empty (${names.slice(0, 5).join(', ')}); a restore needs an empty directory as dataDir`);
+    throw new LogRefused(
+      `${dataDir} is not empty (${names.slice(0, 5).join(', ')}); a restore needs an empty directory as dataDir`,
+    );
   await disk.mkdir(dataDir);
-  // A replica needs two free segments as its reserve. The size of the sealed segments is known only when they are compressed.
+  // A replica needs two free segments as its reserve. The size of the sealed segments is known only when they are
+  // compressed.
   const neededBytes = Math.min(plan.endPosition - plan.start, segmentBytes) + 2 * segmentBytes;
   const { freeBytes } = await disk.space(dataDir);
   if (freeBytes < neededBytes)
-    throw new LogRefused(`the restore needs ${neededBytes} bytes in ${dataDir}, but only ${freeBytes} are free; use a larger disk`);
+    throw new LogRefused(
+      `the restore needs ${neededBytes} bytes in ${dataDir}, but only ${freeBytes} are free; use a larger disk`,
+    );
   // A start would take a former replica's identity from this copy, and would then accept even an unfinished restore.
   await disk.remove(`${dataDir}/${META_COPY_NAME}`);
   await disk.syncDirectory(dataDir);
@@ -149,7 +177,12 @@ async function restoreSnapshot({ io, config, source }: RestoreOptions, base: num
   return await snapshots.save(meta, state);
 }
 
-async function download(writer: LogWriter, history: History, plan: RestorePlan, { onProgress }: RestoreOptions): Promise<void> {
+async function download(
+  writer: LogWriter,
+  history: History,
+  plan: RestorePlan,
+  { onProgress }: RestoreOptions,
+): Promise<void> {
   const { log } = writer;
   const end = { index: log.lastIndex, position: log.endPosition, previousChecksum: log.lastChecksum };
   let readIndex = log.lastIndex;
@@ -159,7 +192,9 @@ async function download(writer: LogWriter, history: History, plan: RestorePlan, 
     onProgress?.(log.endPosition - plan.start, plan.endPosition - plan.start);
   }
   if (readIndex < plan.lastIndex)
-    throw new LogRefused(`${history.url} has lost the entries after ${readIndex} during the restore; empty the directory and begin again`);
+    throw new LogRefused(
+      `${history.url} has lost the entries after ${readIndex} during the restore; empty the directory and begin again`,
+    );
   await writer.durable();
 }
 

@@ -19,7 +19,12 @@ export interface RestoreSource {
 }
 
 /** Finds the history from which the replica with this configuration is restored. Rejects with a StoreError. */
-export async function findSource(store: ObjectStore, config: BrokerConfig, choice: SourceChoice, wallMs: number): Promise<RestoreSource> {
+export async function findSource(
+  store: ObjectStore,
+  config: BrokerConfig,
+  choice: SourceChoice,
+  wallMs: number,
+): Promise<RestoreSource> {
   const { clusterId, brokerName } = config;
   const all = await History.find(store, { brokerName });
   let [term, epoch] = [0, 0];
@@ -55,8 +60,8 @@ export function checkSegmentBytes({ url, info }: History, { segmentBytes }: Brok
 }
 
 /**
- * Never chooses between several, not even by the wanted time: a drill that archives itself can outlive its original, and is then the only
- * one with the latest times.
+ * Never chooses between several, not even by the wanted time: a drill that archives itself can outlive its original,
+ * and is then the only one with the latest times.
  * @param all the histories of the broker group
  */
 export async function chooseHistory(
@@ -67,14 +72,20 @@ export async function chooseHistory(
 ): Promise<History> {
   if (all.length === 0) {
     const groups = [...new Set((await History.find(store)).map(({ place }) => place.brokerName))];
-    const remedy = groups.length === 0 ? "give the brokers' archiveUrl" : `it has ${groups.join(', ')}, and a group keeps its brokerName`;
+    const remedy =
+      groups.length === 0
+        ? "give the brokers' archiveUrl"
+        : `it has ${groups.join(', ')}, and a group keeps its brokerName`;
     throw new StoreError(`${store.url} has no archive of broker group ${brokerName}; ${remedy}`);
   }
   const named = all.filter(({ place }) => name === undefined || place.name === name);
   if (named.length === 1) return named[0] as History;
   const lines: string[] = [];
   for (const history of all)
-    lines.push(`\n  ${history.place.name} of cluster ${history.place.clusterId}: ${showRanges((await surveyOf(history)).ranges)}`);
-  const problem = named.length === 0 ? `no history ${name}; it has these` : 'several histories; choose one with --history';
+    lines.push(
+      `\n  ${history.place.name} of cluster ${history.place.clusterId}: ${showRanges((await surveyOf(history)).ranges)}`,
+    );
+  const problem =
+    named.length === 0 ? `no history ${name}; it has these` : 'several histories; choose one with --history';
   throw new StoreError(`broker group ${brokerName} has ${problem}:${lines.join('')}`);
 }

@@ -13,9 +13,15 @@ const broker = parentPort as MessagePort;
 broker.on('message', async (call: Call & { readonly id: number }) => {
   const { id } = call;
   try {
-    const result = await ('bytes' in call ? store[call.method](call.name, call.bytes) : store[call.method](call.name, call.after));
+    const result = await ('bytes' in call
+      ? store[call.method](call.name, call.bytes)
+      : store[call.method](call.name, call.after));
     broker.postMessage({ id, result } satisfies Answer, movable(result));
   } catch (error) {
-    broker.postMessage({ id, error: (error as Error).message, isUnreadable: error instanceof UnreadableObject } satisfies Answer);
+    broker.postMessage({
+      id,
+      error: (error as Error).message,
+      isUnreadable: error instanceof UnreadableObject,
+    } satisfies Answer);
   }
 });

@@ -11,8 +11,8 @@ export interface ArchivedEnd {
 }
 
 /**
- * Finds where an upload continues. It begins at the segment that the status names, which saves listing a month of chunks. An outdated
- * status or listing only causes uploads that were not needed.
+ * Finds where an upload continues. It begins at the segment that the status names, which saves listing a month of
+ * chunks. An outdated status or listing only causes uploads that were not needed.
  */
 export async function findArchivedEnd(history: History, log: Pick<Log, 'start'>): Promise<ArchivedEnd> {
   const { segmentBytes } = history.info;
@@ -22,7 +22,9 @@ export async function findArchivedEnd(history: History, log: Pick<Log, 'start'>)
   if (end.chunk !== null && end.chunk.lastIndex >= log.start.index) return end;
   // An upload after a gap may have begun, and has not written a status yet.
   const afterGap = await follow(history, baseOf(log.start.position, segmentBytes));
-  return afterGap.chunk === null || afterGap.withoutSnapshot[0] === baseOf(log.start.position, segmentBytes) ? end : afterGap;
+  return afterGap.chunk === null || afterGap.withoutSnapshot[0] === baseOf(log.start.position, segmentBytes)
+    ? end
+    : afterGap;
 }
 
 /** Follows the chunks from the head of a segment on. @param first its base; null: the history's first segment */
@@ -42,15 +44,18 @@ async function follow(history: History, first: number | null): Promise<ArchivedE
 }
 
 /**
- * Whether a leader's log has other entries than the archive, or fewer. That happens if all replicas were set back to copies of their
- * directories.
+ * Whether a leader's log has other entries than the archive, or fewer. That happens if all replicas were set back to
+ * copies of their directories.
  */
 export async function hasDiverged(log: Log, { lastIndex, lastChecksum }: Chunk): Promise<boolean> {
   const own = await log.boundaryAt(lastIndex);
   return own !== null && (own.index !== lastIndex || own.previousChecksum !== lastChecksum);
 }
 
-/** Rejects unless this replica can decrypt the chunk. With another key, it would make a history that no key file restores. */
+/**
+ * Rejects unless this replica can decrypt the chunk. With another key, it would make a history that no key file
+ * restores.
+ */
 export async function assertReadable(history: History, chunk: Chunk): Promise<void> {
   await history.chunk(chunk).catch(({ message }: Error) => {
     throw new Error(`${message}. If the object is damaged, delete it; if its key is lost, use another archiveUrl`);

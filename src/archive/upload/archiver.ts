@@ -56,17 +56,21 @@ class Superseded extends Error {}
 /**
  * # The archive: the leader copies its committed log to an object store
  *
- * Committed bytes are equal on all replicas, so uploaders need no lock and no conditional write. A deposed leader can only add correct
- * bytes, and readers skip what overlaps. A log that continues from an earlier point gets another history id, which is replicated state.
+ * Committed bytes are equal on all replicas, so uploaders need no lock and no conditional write. A deposed leader can
+ * only add correct bytes, and readers skip what overlaps. A log that continues from an earlier point gets another
+ * history id, which is replicated state.
  *
  * ## Invariants
  *
  *  - Only committed write groups are uploaded, and each was verified.
- *  - Nothing waits for the store except trims that can wait (`neededFrom`). If a forced trim overtakes the upload, the archive has a gap.
- *  - A position counts as archived only when all chunks before it are stored. It stays out of the log, or each upload would cause another.
+ *  - Nothing waits for the store except trims that can wait (`neededFrom`). If a forced trim overtakes the upload, the
+ *    archive has a gap.
+ *  - A position counts as archived only when all chunks before it are stored. It stays out of the log, or each upload
+ *    would cause another.
  *  - After any failure the upload begins again with the archive's end, as a new leader's does.
  *
- * `upload.ts` stores chunks and snapshots, and `mender.ts` replaces lost ones. This class decides when, writes the status, and prunes.
+ * `upload.ts` stores chunks and snapshots, and `mender.ts` replaces lost ones. This class decides when, writes the
+ * status, and prunes.
  */
 export class Archiver implements ArchivePort {
   /** Bytes of log that this process has stored. */
@@ -82,7 +86,9 @@ export class Archiver implements ArchivePort {
   #last: Chunk | null = null;
   /** Log time up to which everything is archived; while that is unknown, the beginning of the leadership. */
   #completeMs = 0;
-  /** Log times: the latest that sync() was called with, and one before which everything is checked and can be restored. */
+  /**
+   * Log times: the latest that sync() was called with, and one before which everything is checked and can be restored.
+   */
   #wantedMs = -1;
   #syncedMs = 0;
   /** The group committed nothing after this entry until this log time. */
@@ -110,8 +116,8 @@ export class Archiver implements ArchivePort {
   }
 
   /**
-   * The last upload of a replica that stops and acknowledges nothing more. It need not lead any longer: if the whole group stops, no
-   * successor uploads for it. Takes at most drainTimeoutMs, and reports a failure as an event.
+   * The last upload of a replica that stops and acknowledges nothing more. It need not lead any longer: if the whole
+   * group stops, no successor uploads for it. Takes at most drainTimeoutMs, and reports a failure as an event.
    * @param ledTerm the term in which it led when the stop began; 0: it did not lead
    */
   async finish(ledTerm: number): Promise<void> {
@@ -121,7 +127,9 @@ export class Archiver implements ArchivePort {
     this.#isStopping = true;
     this.#wake();
     const ended = Promise.withResolvers<void>();
-    const timer = clock.setTimer(config.drainTimeoutMs, () => ended.reject(new Error('the upload did not end within drainTimeoutMs')));
+    const timer = clock.setTimer(config.drainTimeoutMs, () =>
+      ended.reject(new Error('the upload did not end within drainTimeoutMs')),
+    );
     this.#running.then(() => this.#uploadRest(ledTerm)).then(ended.resolve, ended.reject);
     await ended.promise.catch(({ message }: Error) => onEvent('archive incomplete', { error: message }));
     clock.clearTimer(timer);
@@ -170,7 +178,12 @@ export class Archiver implements ArchivePort {
 
   #isCurrent(): boolean {
     const { replica, state, isReady } = this.#ports;
-    return !this.#isStopping && isReady() && replica.role().term === this.#led.term && state.archive.historyId === this.#led.historyId;
+    return (
+      !this.#isStopping &&
+      isReady() &&
+      replica.role().term === this.#led.term &&
+      state.archive.historyId === this.#led.historyId
+    );
   }
 
   #assertCurrent(): void {
@@ -211,7 +224,9 @@ export class Archiver implements ArchivePort {
       // The first leader of a group raises the level at once.
       await this.#pause(IDLE_POLL_MS);
       if (state.featureLevel >= LevelOf.archive) return;
-      throw new Error(`the archive needs feature level ${LevelOf.archive}; upgrade all replicas, and run \`ledgermq cluster upgrade\``);
+      throw new Error(
+        `the archive needs feature level ${LevelOf.archive}; upgrade all replicas, and run \`ledgermq cluster upgrade\``,
+      );
     }
     if (this.#led.historyId === 0) return await this.#beginHistory('archive history begun');
     const history = await this.#openHistory();
@@ -260,8 +275,16 @@ export class Archiver implements ArchivePort {
 
   async #openHistory(): Promise<History> {
     const { config, store, log, state, replica, scheduler } = this.#ports;
-    const place = { clusterId: config.clusterId, brokerName: config.brokerName, name: historyName(state.archive.historyId) };
-    const info = { segmentBytes: log.verifier.segmentBytes, term: replica.role().term, epoch: replica.membership().epoch };
+    const place = {
+      clusterId: config.clusterId,
+      brokerName: config.brokerName,
+      name: historyName(state.archive.historyId),
+    };
+    const info = {
+      segmentBytes: log.verifier.segmentBytes,
+      term: replica.role().term,
+      epoch: replica.membership().epoch,
+    };
     const found = await History.open(store, place);
     const history = new History(store, place, found?.info ?? info, scheduler);
     if (found === null) await history.putInfo();
@@ -283,7 +306,12 @@ export class Archiver implements ArchivePort {
   #newMender(): Mender {
     const { chunkBytes = CHUNK_BYTES } = this.#ports;
     const led = this.#led;
-    return new Mender({ ...this.#ports, chunkBytes, reader: this.#newReader(), isWanted: () => led === this.#led && this.#isCurrent() });
+    return new Mender({
+      ...this.#ports,
+      chunkBytes,
+      reader: this.#newReader(),
+      isWanted: () => led === this.#led && this.#isCurrent(),
+    });
   }
 
   #goalNow(assertWanted: () => void): Goal {
@@ -337,7 +365,8 @@ export class Archiver implements ArchivePort {
       mender.poll(upload.history, this.#last, this.#wantedMs);
       // A sync ends with an upload after the check: its last chunk then needs no log that the check has left out.
       const { checkedMs } = mender;
-      const isStatusDue = nowMs >= statusAtMs || echo !== this.echo || (this.#wantedMs >= this.#syncedMs && checkedMs > this.#syncedMs);
+      const isStatusDue =
+        nowMs >= statusAtMs || echo !== this.echo || (this.#wantedMs >= this.#syncedMs && checkedMs > this.#syncedMs);
       if (isStatusDue || nowMs >= this.#uploadAtMs || upload.waitingBytes >= chunkBytes / 2) {
         this.#uploadAtMs = nowMs + config.archiveIntervalMs;
         await upload.advance(() => this.#goalNow(assertCurrent));
@@ -353,14 +382,17 @@ export class Archiver implements ArchivePort {
       if (nowMs >= this.#pruneAtMs && config.archiveRetentionHours > 0) void this.#prune(upload.history);
       const isBusy = log.endPosition !== endPosition || this.#wantedMs >= this.#syncedMs;
       endPosition = log.endPosition;
-      await this.#pause(Math.min(isBusy ? GROWING_POLL_MS : IDLE_POLL_MS, Math.max(1, this.#uploadAtMs - clock.monotonicMs())));
+      await this.#pause(
+        Math.min(isBusy ? GROWING_POLL_MS : IDLE_POLL_MS, Math.max(1, this.#uploadAtMs - clock.monotonicMs())),
+      );
     }
   }
 
   /** @returns the latest log time that can be restored */
   async #writeStatus(history: History, assertWanted: () => void): Promise<number> {
     const { clock, config, store, log, state, replica, groups, onEvent } = this.#ports;
-    if ((await History.open(store, history.place)) === null) throw new Error(`${history.url} was deleted; it is uploaded again`);
+    if ((await History.open(store, history.place)) === null)
+      throw new Error(`${history.url} was deleted; it is uploaded again`);
     assertWanted();
     const { lastIndex, endPosition, logTimeMs } = this.#last as Chunk;
     const { standbyOf } = config;
@@ -382,7 +414,9 @@ export class Archiver implements ArchivePort {
       groups: groups(),
       ...(standbyOf && { standbyOf, echo: this.echo }),
     };
-    await (state.featureLevel >= LevelOf.immutableArchive ? history.addStatus(status, nowMs) : history.putStatus(status));
+    await (state.featureLevel >= LevelOf.immutableArchive
+      ? history.addStatus(status, nowMs)
+      : history.putStatus(status));
     if (this.#uploadError !== '') onEvent('archive works again', {});
     this.#uploadError = '';
     return Math.max(logTimeMs, completeUntilMs);

@@ -12,9 +12,23 @@ export function cursorAfter({ lastIndex, endPosition, lastChecksum, logTimeMs }:
 }
 
 /** Describes the groups that were read after `from`. */
-export function chunkFor(from: LogCursor, { position, end }: VerifiedRun, neededFrom: number, featureLevel: number): Chunk {
+export function chunkFor(
+  from: LogCursor,
+  { position, end }: VerifiedRun,
+  neededFrom: number,
+  featureLevel: number,
+): Chunk {
   const { index: lastIndex, endPosition, logTimeMs, previousChecksum: lastChecksum } = end;
-  return { position, endPosition, firstIndex: from.index + 1, lastIndex, logTimeMs, lastChecksum, neededFrom, featureLevel };
+  return {
+    position,
+    endPosition,
+    firstIndex: from.index + 1,
+    lastIndex,
+    logTimeMs,
+    lastChecksum,
+    neededFrom,
+    featureLevel,
+  };
 }
 
 export interface ChunkReaderPorts extends Pick<Io, 'scheduler'> {
@@ -24,8 +38,8 @@ export interface ChunkReaderPorts extends Pick<Io, 'scheduler'> {
 }
 
 /**
- * Copies committed write groups out of the log: from the hot tail while the uploader keeps up, else from the files. It pins neither. Every
- * byte is verified, so a segment that is deleted or reused during a read yields nothing.
+ * Copies committed write groups out of the log: from the hot tail while the uploader keeps up, else from the files. It
+ * pins neither. Every byte is verified, so a segment that is deleted or reused during a read yields nothing.
  */
 export class ChunkReader {
   readonly #ports: ChunkReaderPorts;
@@ -37,7 +51,8 @@ export class ChunkReader {
   }
 
   /**
-   * Reads adjacent groups after `from`, up to the one with `lastIndex`, the segment's end, or about `maxBytes`. One call at a time.
+   * Reads adjacent groups after `from`, up to the one with `lastIndex`, the segment's end, or about `maxBytes`. One
+   * call at a time.
    * @returns null if retention has removed the first one. Rejects if that one is damaged
    */
   async read(from: LogCursor, lastIndex: number, maxBytes: number): Promise<VerifiedRun | null> {
@@ -53,17 +68,30 @@ export class ChunkReader {
     };
     while (chunk.end.index < lastIndex && chunk.bytes.length < maxBytes) {
       const stepBytes = Math.min(STEP_BYTES, maxBytes);
-      if (!(this.#fromMemory(chunk.end, lastIndex, stepBytes, add) ?? (await this.#fromFiles(chunk.end, lastIndex, stepBytes, add)))) break;
+      if (
+        !(
+          this.#fromMemory(chunk.end, lastIndex, stepBytes, add) ??
+          (await this.#fromFiles(chunk.end, lastIndex, stepBytes, add))
+        )
+      )
+        break;
       if (scheduler.shouldYield()) await scheduler.pause('background');
     }
     if (chunk.bytes.length > 0) return chunk;
     if (from.index < log.start.index) return null;
     this.#ports.damagedRead(from.endPosition);
-    throw new Error(`the log cannot be read after position ${from.endPosition}; the upload continues when it is repaired`);
+    throw new Error(
+      `the log cannot be read after position ${from.endPosition}; the upload continues when it is repaired`,
+    );
   }
 
   /** @returns the result of `add`; null if the next group is not in memory */
-  #fromMemory(cursor: LogCursor, lastIndex: number, stepBytes: number, add: (run: VerifiedRun) => boolean): boolean | null {
+  #fromMemory(
+    cursor: LogCursor,
+    lastIndex: number,
+    stepBytes: number,
+    add: (run: VerifiedRun) => boolean,
+  ): boolean | null {
     const runs = this.#ports.log.hotGroups(cursor.index + 1, lastIndex, stepBytes) ?? [];
     try {
       const bytes = runs[0]?.bytes ?? new Uint8Array(0);
@@ -75,7 +103,12 @@ export class ChunkReader {
     }
   }
 
-  async #fromFiles(cursor: LogCursor, lastIndex: number, stepBytes: number, add: (run: VerifiedRun) => boolean): Promise<boolean> {
+  async #fromFiles(
+    cursor: LogCursor,
+    lastIndex: number,
+    stepBytes: number,
+    add: (run: VerifiedRun) => boolean,
+  ): Promise<boolean> {
     const { log } = this.#ports;
     // Behind the durable end, the files may still have groups of a deposed leader.
     const last = Math.min(lastIndex, log.durableIndex);

@@ -29,8 +29,9 @@ export interface MenderPorts {
 }
 
 /**
- * Checks by the objects' names that the archive still has the whole retained log, and uploads again what it has lost. One missing chunk
- * would make every later time unrestorable, until retention has passed it. A Mender serves one leadership, and runs beside the upload.
+ * Checks by the objects' names that the archive still has the whole retained log, and uploads again what it has lost.
+ * One missing chunk would make every later time unrestorable, until retention has passed it. A Mender serves one
+ * leadership, and runs beside the upload.
  */
 export class Mender {
   /** Log time at which the last successful check began; 0: there was none. */
@@ -59,7 +60,8 @@ export class Mender {
    */
   poll(history: History, last: Chunk | null, wantedMs: number): void {
     const isAsked = wantedMs >= this.checkedMs && this.#failure === '';
-    if (!this.#isRunning && (isAsked || this.#ports.clock.monotonicMs() >= this.#dueAtMs)) void this.#run(history, last);
+    if (!this.#isRunning && (isAsked || this.#ports.clock.monotonicMs() >= this.#dueAtMs))
+      void this.#run(history, last);
   }
 
   async #run(history: History, last: Chunk | null): Promise<void> {
@@ -97,7 +99,11 @@ export class Mender {
         previous = chunk;
       }
     }
-    if ((previous?.lastIndex ?? 0) < last.lastIndex && !(await this.#fill(history, previous ?? start, last.lastIndex, last))) return false;
+    if (
+      (previous?.lastIndex ?? 0) < last.lastIndex &&
+      !(await this.#fill(history, previous ?? start, last.lastIndex, last))
+    )
+      return false;
     if (withSnapshot.has(start)) return true;
     if (!this.#isNeeded(start)) return false;
     this.hasHole = true;
@@ -141,6 +147,8 @@ export class Mender {
   #snapshotAt(base: number): SnapshotMeta {
     const meta = this.#ports.snapshots.list().find(({ position }) => position === base + BLOCK_BYTES);
     if (meta !== undefined) return meta;
-    throw new Error(`the snapshot at the log's start, position ${base}, is missing; it is uploaded when it is repaired`);
+    throw new Error(
+      `the snapshot at the log's start, position ${base}, is missing; it is uploaded when it is repaired`,
+    );
   }
 }

@@ -43,7 +43,10 @@ export class Upload {
   #cursor: LogCursor | null;
   /** See Chunk.neededFrom. */
   #neededFrom: number;
-  /** Bases of the segments whose snapshots are not stored yet. A replica saves one some time after the segment has begun. */
+  /**
+   * Bases of the segments whose snapshots are not stored yet. A replica saves one some time after the segment has
+   * begun.
+   */
   readonly #withoutSnapshot: Set<number>;
   /** Base of a segment that needs no further snapshot. */
   #beganAt = 0;
@@ -70,7 +73,10 @@ export class Upload {
     if (this.#failure !== null) throw this.#failure.error;
   }
 
-  /** Hands the log up to the goal to the store. The last chunks may still be in flight when it resolves. @param goalNow called anew after a gap */
+  /**
+   * Hands the log up to the goal to the store. The last chunks may still be in flight when it resolves.
+   * @param goalNow called anew after a gap
+   */
   async advance(goalNow: () => Goal): Promise<Goal> {
     const { reader, chunkBytes, pace, reached } = this.#ports;
     let cursor = this.#cursor ?? (await this.#beginAtStart());
@@ -132,15 +138,21 @@ export class Upload {
     const cursor = this.#ports.log.verifier.startCursor();
     const base = cursor.endPosition - BLOCK_BYTES;
     if (base > 0 && !(await this.#storeSnapshot(base)))
-      throw new Error(`the snapshot at the log's start, position ${base}, is missing; the upload continues when it is repaired`);
+      throw new Error(
+        `the snapshot at the log's start, position ${base}, is missing; the upload continues when it is repaired`,
+      );
     this.#beganAt = base;
     return cursor;
   }
 
-  /** Chunks do not wait for these: a restore begins at an earlier head if one is missing. No restore needs that of a merged place. */
+  /**
+   * Chunks do not wait for these: a restore begins at an earlier head if one is missing. No restore needs that of a
+   * merged place.
+   */
   async #storeSnapshots(): Promise<void> {
     for (const base of this.#withoutSnapshot) {
-      if ((await this.#storeSnapshot(base)) || base + BLOCK_BYTES < this.#ports.log.start.position) this.#withoutSnapshot.delete(base);
+      if ((await this.#storeSnapshot(base)) || base + BLOCK_BYTES < this.#ports.log.start.position)
+        this.#withoutSnapshot.delete(base);
     }
   }
 

@@ -3,8 +3,8 @@ import type { ReplicaApi } from '../../replica/types.ts';
 type Progress = Pick<ReplicaApi, 'confirmedIndex' | 'appliedIndex'>;
 
 /**
- * Reports whether this broker has applied everything that was confirmed before it started. Until then it may lack the newest users, so that
- * a failed login does not prove that the password is wrong.
+ * Reports whether this broker has applied everything that was confirmed before it started. Until then it may lack the
+ * newest users, so that a failed login does not prove that the password is wrong.
  */
 export class FirstCatchUp {
   readonly #replica: Progress;

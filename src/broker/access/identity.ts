@@ -1,7 +1,9 @@
 import type { TlsPeer } from '../../io/net.ts';
 import type { Credentials } from '../../protocol/access/user.ts';
 
-/** A logged-in user, and the proof that the client gave: the login ends when the user's record no longer contains it. */
+/**
+ * A logged-in user, and the proof that the client gave: the login ends when the user's record no longer contains it.
+ */
 export interface Identity {
   readonly user: string;
   /** Stored key of the password; null after a login by certificate. */
@@ -20,5 +22,7 @@ export const shownAddress = (address: string, identity: Identity | null): string
 /** Whether the login would still succeed. */
 export function isStillValid({ storedKey, tls }: Identity, user: Credentials | undefined): boolean {
   if (user?.enabled !== true) return false;
-  return storedKey === null ? tls?.holds(user.dnsNames) === true : user.passwords.some((password) => password.storedKey === storedKey);
+  return storedKey === null
+    ? tls?.holds(user.dnsNames) === true
+    : user.passwords.some((password) => password.storedKey === storedKey);
 }

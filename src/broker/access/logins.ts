@@ -28,7 +28,9 @@ export interface OpenLogin {
   /** Whether Logins.knowsUsers has been true since this login began. */
   readonly knowsUsers: boolean;
   /** @returns null if the login failed. @throws LedgerError BAD_REQUEST for a malformed message */
-  finish(clientFinal: string): { readonly message: string; readonly identity: Identity; readonly scope?: string } | null;
+  finish(
+    clientFinal: string,
+  ): { readonly message: string; readonly identity: Identity; readonly scope?: string } | null;
 }
 
 type Auth = NonNullable<RequestBody<'hello'>['auth']>;
@@ -89,13 +91,17 @@ export class Logins {
     return this.#mode === 'enforce';
   }
 
-  /** @returns null if the login failed already. @throws LedgerError BAD_REQUEST for a malformed message or an unknown mechanism */
+  /**
+   * @returns null if the login failed already.
+   * @throws LedgerError BAD_REQUEST for a malformed message or an unknown mechanism
+   */
   begin(auth: Auth, connection: LoginConnection): OpenLogin | Identity | null {
     return this.#loggingErrors('', connection, () => this.#begin(auth, connection));
   }
 
   #begin({ mechanism, data, origin }: Auth, connection: LoginConnection): OpenLogin | Identity | null {
-    if (mechanism === SCRAM) return this.#byPassword(data, origin === undefined ? connection : this.#forwarded(connection, origin, data));
+    if (mechanism === SCRAM)
+      return this.#byPassword(data, origin === undefined ? connection : this.#forwarded(connection, origin, data));
     if (mechanism === EXTERNAL) return this.#byCertificate(data, connection);
     throw new LedgerError(
       'BAD_REQUEST',
@@ -104,20 +110,26 @@ export class Logins {
   }
 
   /**
-   * The user of a login that begin() has taken, for diagnoses. Empty if there is no such user: strangers can send any number of names,
-   * and a mistyped one may be a password.
+   * The user of a login that begin() has taken, for diagnoses. Empty if there is no such user: strangers can send any
+   * number of names, and a mistyped one may be a password.
    */
   userOf({ mechanism, data }: Auth): string {
     const name = mechanism === SCRAM ? readClientFirst(data).user : data;
     return this.#accounts.credentials(name) === undefined ? '' : name;
   }
 
-  /** For a gateway that checks the signatures of RocketMQ's clients. It then logs in as their user, with the same password. */
+  /**
+   * For a gateway that checks the signatures of RocketMQ's clients. It then logs in as their user, with the same
+   * password.
+   */
   signingPasswords(name: string): SigningPasswords & { readonly isCertain: boolean } {
     return { ...this.#accounts.signingPasswords(name), isCertain: this.knowsUsers };
   }
 
-  /** Counts and logs a refused login. Gateways call it for those that they refuse themselves. @param name empty: the client gave none */
+  /**
+   * Counts and logs a refused login. Gateways call it for those that they refuse themselves.
+   * @param name empty: the client gave none
+   */
   refused(name: string, address: string, reason: string): void {
     this.counts.failed++;
     this.#event('login failed', { user: name.slice(0, MAX_NAMED), address: hostOf(address), reason });
@@ -175,14 +187,19 @@ export class Logins {
       return this.#failed(
         name,
         connection,
-        connection.tls === undefined ? 'the connection is not encrypted' : 'the client has no valid certificate for a DNS name of the user',
+        connection.tls === undefined
+          ? 'the connection is not encrypted'
+          : 'the client has no valid certificate for a DNS name of the user',
       );
     if (this.#mustWait(name)) return null;
     this.#succeeded(identity, connection, EXTERNAL);
     return identity;
   }
 
-  /** The user may have been deleted while this broker was down. The super user in the configuration is always the newest one. */
+  /**
+   * The user may have been deleted while this broker was down. The super user in the configuration is always the newest
+   * one.
+   */
   #mustWait(name: string): boolean {
     return this.#knowledge.isAwaited && !this.#accounts.isConfigured(name);
   }

@@ -8,22 +8,25 @@ import { isStillValid } from './identity.ts';
 /** Parked requests of a session, which end when their permission is withdrawn. */
 export interface ParkedRequests {
   /**
-   * Checks one request in each step. Turns can pass between the steps and before the first, so each request must also be
-   * checked before it gets messages.
+   * Checks one request in each step. Turns can pass between the steps and before the first, so each request must also
+   * be checked before it gets messages.
    */
   recheck(session: Session): Iterable<void>;
 }
 
 /**
- * Applies changes of users to the sessions that are open. A change takes effect at once: rights are looked up again, and sessions with an
- * invalid login are muted. Refusing parked requests and closing connections takes several turns of the event loop if there are many.
+ * Applies changes of users to the sessions that are open. A change takes effect at once: rights are looked up again,
+ * and sessions with an invalid login are muted. Refusing parked requests and closing connections takes several turns of
+ * the event loop if there are many.
  */
 export class Revocation implements Lifecycle {
   readonly #context: BrokerContext;
   readonly #accounts: Accounts;
   readonly #parked: readonly ParkedRequests[];
   readonly #byUser = new Map<string, Set<Session>>();
-  /** Sessions that wait for their check, with the reason for their end; null: only their parked requests are checked. */
+  /**
+   * Sessions that wait for their check, with the reason for their end; null: only their parked requests are checked.
+   */
   readonly #due = new Map<Session, string | null>();
   #isWorking = false;
 
@@ -78,7 +81,8 @@ export class Revocation implements Lifecycle {
       // An idle session would keep its outdated rights in memory.
       access.forget(session);
       if (reason !== null) session.end('AUTHENTICATION_FAILED', reason);
-      else for (const parked of this.#parked) for (const _ of parked.recheck(session)) if (scheduler.shouldYield()) yield;
+      else
+        for (const parked of this.#parked) for (const _ of parked.recheck(session)) if (scheduler.shouldYield()) yield;
       if (scheduler.shouldYield()) yield;
     }
     this.#isWorking = false;
@@ -88,5 +92,7 @@ export class Revocation implements Lifecycle {
 function reasonOf({ identity }: Session, user: ReturnType<Accounts['credentials']>): string {
   if (user === undefined) return 'was deleted';
   if (!user.enabled) return 'was disabled';
-  return identity?.storedKey === null ? 'no longer has the name in the certificate' : 'no longer has the password of this login';
+  return identity?.storedKey === null
+    ? 'no longer has the name in the certificate'
+    : 'no longer has the password of this login';
 }

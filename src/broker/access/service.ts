@@ -12,7 +12,10 @@ import type { Accounts } from './accounts.ts';
 
 /** Highest version that a client may set: each later change needs one more. */
 const MAX_PUT_VERSION = 2 ** 52;
-/** An answer ends after this many records, or once they have this many bytes: each is decoded, hashed and packed in the same turn. */
+/**
+ * An answer ends after this many records, or once they have this many bytes: each is decoded, hashed and packed in the
+ * same turn.
+ */
 const PAGE = 256;
 const PAGE_BYTES = 128 * 1024;
 
@@ -41,11 +44,16 @@ export class UserService {
     });
   }
 
-  /** Adds the passwords that stay. @throws LedgerError BAD_REQUEST; USER_CONFLICT if this group has another record than the client saw */
+  /**
+   * Adds the passwords that stay.
+   * @throws LedgerError BAD_REQUEST; USER_CONFLICT if this group has another record than the client saw
+   */
   #whole({ user, kept, keptFrom }: RequestBody<'userPut'>): UserRecord {
-    if (user.version > MAX_PUT_VERSION) throw new LedgerError('BAD_REQUEST', `the version of a user can be ${MAX_PUT_VERSION} at most`);
+    if (user.version > MAX_PUT_VERSION)
+      throw new LedgerError('BAD_REQUEST', `the version of a user can be ${MAX_PUT_VERSION} at most`);
     const passwords = [...(kept.length === 0 ? [] : this.#kept(user, kept, keptFrom)), ...user.passwords];
-    if (passwords.length > MAX_PASSWORDS) throw new LedgerError('BAD_REQUEST', `a user can have ${MAX_PASSWORDS} passwords at most`);
+    if (passwords.length > MAX_PASSWORDS)
+      throw new LedgerError('BAD_REQUEST', `a user can have ${MAX_PASSWORDS} passwords at most`);
     const whole = checkedUser(user.deleted ? deletedUser(user.name, user.version) : { ...user, passwords });
     checkUserSize(whole);
     return whole;
@@ -53,7 +61,8 @@ export class UserService {
 
   #kept({ name, salt, iterations }: UserRecord, kept: readonly number[], keptFrom: string): UserRecord['passwords'] {
     const old = this.#context.state.users.record(name);
-    if (old === undefined || hashOfUser(old) !== keptFrom) throw new LedgerError('USER_CONFLICT', this.#cause('USER_CONFLICT', name));
+    if (old === undefined || hashOfUser(old) !== keptFrom)
+      throw new LedgerError('USER_CONFLICT', this.#cause('USER_CONFLICT', name));
     if (old.salt !== salt || old.iterations !== iterations)
       throw new LedgerError('BAD_REQUEST', 'all passwords of a user have the same salt and iterations');
     return kept.map((at) => {
@@ -65,7 +74,8 @@ export class UserService {
 
   list({ name, after, keys }: RequestBody<'userList'>): Answer<'userList'> {
     const { users } = this.#context.state;
-    const found = name === '' ? users.names().filter((each) => each > after) : users.encoded(name) === undefined ? [] : [name];
+    const found =
+      name === '' ? users.names().filter((each) => each > after) : users.encoded(name) === undefined ? [] : [name];
     const page: ListedUser[] = [];
     let pageBytes = 0;
     for (const each of found.slice(0, PAGE)) {
@@ -73,7 +83,12 @@ export class UserService {
       pageBytes += (users.encoded(each) as Uint8Array).length;
       if (pageBytes >= PAGE_BYTES) break;
     }
-    return { users: page, more: found.length > page.length, admin: this.#accounts.haveAdmin, passwordKey: this.#accounts.passwordKey };
+    return {
+      users: page,
+      more: found.length > page.length,
+      admin: this.#accounts.haveAdmin,
+      passwordKey: this.#accounts.passwordKey,
+    };
   }
 
   #cause(code: ErrorCode, name: string): string {
@@ -85,5 +100,10 @@ export class UserService {
 
 function listed(user: UserRecord, keys: boolean): ListedUser {
   const rocketmqClients = user.passwords.some(({ sealed }) => sealed !== undefined);
-  return { user: keys ? user : { ...user, passwords: [] }, passwords: user.passwords.length, rocketmqClients, hash: hashOfUser(user) };
+  return {
+    user: keys ? user : { ...user, passwords: [] },
+    passwords: user.passwords.length,
+    rocketmqClients,
+    hash: hashOfUser(user),
+  };
 }

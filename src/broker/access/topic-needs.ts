@@ -9,8 +9,9 @@ type Known = Pick<TopicRecord, 'incarnation' | 'version' | 'placement'>;
 const ANY_CHANGE = ['Create', 'Update', 'Delete'] as const;
 
 /**
- * Permissions for a topic's record that a client sends. Other broker groups apply it when they hear of it by gossip, and they drop their
- * queues if it does not name them. So it needs Delete if it ends queues anywhere, whatever it changes here.
+ * Permissions for a topic's record that a client sends. Other broker groups apply it when they hear of it by gossip,
+ * and they drop their queues if it does not name them. So it needs Delete if it ends queues anywhere, whatever it
+ * changes here.
  * @param verdict what the record changes in this group
  * @param here the topic in this group
  * @param route the topic by gossip
@@ -37,7 +38,9 @@ function endsOthers(record: TopicRecord, known: readonly Known[]): boolean {
   const same = known.filter(({ incarnation }) => incarnation === record.incarnation);
   // A later version of a topic that this group has not heard of: what it changes is unknown.
   if (same.length === 0) return known.length > 0 || record.version > 1;
-  return same.some((old) => record.version >= old.version && !old.placement.every((place) => isPlaced(record, place.brokerName)));
+  return same.some(
+    (old) => record.version >= old.version && !old.placement.every((place) => isPlaced(record, place.brokerName)),
+  );
 }
 
 function isPlaced({ placement }: Pick<TopicRecord, 'placement'>, brokerName: string): boolean {

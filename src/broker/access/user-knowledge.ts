@@ -5,8 +5,8 @@ import type { FirstCatchUp } from './first-catch-up.ts';
 const MAX_WAIT_MS = 5_000;
 
 /**
- * Reports how far this broker can trust its copy of the users after its start. While it or its whole group was down, users may have been
- * created, deleted or changed.
+ * Reports how far this broker can trust its copy of the users after its start. While it or its whole group was down,
+ * users may have been created, deleted or changed.
  */
 export class UserKnowledge {
   readonly #clock: Clock;
@@ -27,7 +27,10 @@ export class UserKnowledge {
     return this.#catchUp.isDone && (this.#hasWaited || !this.#mayLackUsers());
   }
 
-  /** Whether users must wait until this broker knows more. Bounded, since clients need it even if all other groups are down. */
+  /**
+   * Whether users must wait until this broker knows more. Bounded, since clients need it even if all other groups are
+   * down.
+   */
   get isAwaited(): boolean {
     return !this.#hasWaited && !this.isComplete;
   }

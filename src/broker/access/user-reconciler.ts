@@ -20,7 +20,12 @@ export class UserReconciler implements Lifecycle {
   #wasFull = false;
 
   /** @param catchUp before it is done, this replica may have older users than its group */
-  constructor(context: BrokerContext, commands: PendingCommands, cluster: ClusterUsers, catchUp: Pick<FirstCatchUp, 'isDone'>) {
+  constructor(
+    context: BrokerContext,
+    commands: PendingCommands,
+    cluster: ClusterUsers,
+    catchUp: Pick<FirstCatchUp, 'isDone'>,
+  ) {
     this.#context = context;
     this.#commands = commands;
     const { state } = context;

@@ -47,7 +47,10 @@ export class ArchiveService {
     const { replica, state, leadership } = this.#context;
     if (!leadership.isEstablished) checkReady(this.#context);
     if (this.#archive === null)
-      throw new LedgerError('BAD_REQUEST', `the leader of broker group ${state.brokerName} has no archive; give it the setting archiveUrl`);
+      throw new LedgerError(
+        'BAD_REQUEST',
+        `the leader of broker group ${state.brokerName} has no archive; give it the setting archiveUrl`,
+      );
     const logTimeMs = Math.min(request.logTimeMs || Number.POSITIVE_INFINITY, replica.logTimeMs());
     const isDone = this.#archive.sync(logTimeMs);
     return { logTimeMs, isDone, progress: this.#archive.progress() };
@@ -62,7 +65,8 @@ export class ArchiveService {
 
   resume({ isCheck, takesBack = false, keepsOffsets = false }: RequestBody<'clusterResume'>): Answer<'clusterResume'> {
     const { leadership, state } = this.#context;
-    if (leadership.isEstablished && state.archive.supersededBy > 0) return this.#resumeSuperseded(takesBack && !isCheck, keepsOffsets);
+    if (leadership.isEstablished && state.archive.supersededBy > 0)
+      return this.#resumeSuperseded(takesBack && !isCheck, keepsOffsets);
     checkReady(this.#context);
     const held = this.#hooks.raftStatus().held ?? null;
     return held === null || isCheck ? { held, overdue: null } : this.#endHold(held);
@@ -76,7 +80,9 @@ export class ArchiveService {
     const generation = archive.supersededBy + 1;
     return change({
       command:
-        featureLevel >= LevelOf.shiftedOffsets ? { type: 'takenBack', generation, keepsOffsets } : { type: 'reinstated', generation },
+        featureLevel >= LevelOf.shiftedOffsets
+          ? { type: 'takenBack', generation, keepsOffsets }
+          : { type: 'reinstated', generation },
       logged: ['group reinstated', { brokerName, generation }],
       response: () => response,
     });
@@ -87,11 +93,17 @@ export class ArchiveService {
     const overdue = await countOverdue(this.#context).catch(() => null);
     checkReady(this.#context);
     const { brokerName } = this.#context.state;
-    return change({ command: { type: 'resume' }, logged: ['group resume', { brokerName }], response: () => ({ held, overdue }) });
+    return change({
+      command: { type: 'resume' },
+      logged: ['group resume', { brokerName }],
+      response: () => ({ held, overdue }),
+    });
   }
 
   /** Leader only. Rejects with a LedgerError. */
-  async commit(command: CommandIn<typeof ARCHIVE_COMMANDS, 'historyBegin' | 'superseded' | 'reinstated'>): Promise<void> {
+  async commit(
+    command: CommandIn<typeof ARCHIVE_COMMANDS, 'historyBegin' | 'superseded' | 'reinstated'>,
+  ): Promise<void> {
     await this.#commands.commit(command);
   }
 }

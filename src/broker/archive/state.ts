@@ -23,7 +23,10 @@ export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_C
   readonly #ports: ArchiveStatePorts;
   /** Names this line of the log in the archive; 0: it has no name yet. */
   historyId = 0;
-  /** The group was restored and waits for `cluster resume`: clients cannot send or consume, and nothing becomes due or expires. */
+  /**
+   * The group was restored and waits for `cluster resume`: clients cannot send or consume, and nothing becomes due or
+   * expires.
+   */
   isHeld = false;
   /** Log times of the last restore; 0: there was none. */
   restoredToMs = 0;
@@ -32,7 +35,10 @@ export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_C
   generation = 0;
   /** The handover for which the group has stopped; 0: it has not. */
   supersededBy = 0;
-  /** The group was restored for a drill, which may leave out other broker groups. It ends when the group gets an archive. */
+  /**
+   * The group was restored for a drill, which may leave out other broker groups. It ends when the group gets an
+   * archive.
+   */
   isDrill = false;
 
   constructor(ports: ArchiveStatePorts) {
@@ -108,13 +114,22 @@ export class ArchiveState implements StateTable, CommandHandler<typeof ARCHIVE_C
   }
 
   pack(): unknown {
-    const ofSites = this.generation + this.supersededBy === 0 && !this.isDrill ? [] : [this.generation, this.supersededBy];
-    return [this.historyId, this.isHeld, this.restoredToMs, this.resumedAtMs, ...ofSites, ...(this.isDrill ? [true] : [])];
+    const ofSites =
+      this.generation + this.supersededBy === 0 && !this.isDrill ? [] : [this.generation, this.supersededBy];
+    return [
+      this.historyId,
+      this.isHeld,
+      this.restoredToMs,
+      this.resumedAtMs,
+      ...ofSites,
+      ...(this.isDrill ? [true] : []),
+    ];
   }
 
   unpack(packed: unknown): void {
     const fields = packed as [number, boolean, number, number, number?, number?, boolean?];
-    [this.historyId, this.isHeld, this.restoredToMs, this.resumedAtMs, this.generation = 0, this.supersededBy = 0] = fields;
+    [this.historyId, this.isHeld, this.restoredToMs, this.resumedAtMs, this.generation = 0, this.supersededBy = 0] =
+      fields;
     this.isDrill = fields[6] ?? false;
   }
 }

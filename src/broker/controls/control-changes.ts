@@ -22,7 +22,10 @@ export interface Deliveries {
   wakePulls(group: string): void;
 }
 
-/** Follows changes of the controls at the leader: notifies consumers, wakes their parked requests, and ends pauses whose time is over. */
+/**
+ * Follows changes of the controls at the leader: notifies consumers, wakes their parked requests, and ends pauses whose
+ * time is over.
+ */
 export class ControlChanges implements Lifecycle {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
@@ -76,7 +79,10 @@ export class ControlChanges implements Lifecycle {
         this.#paused.delete(group);
         this.#deliveries.wakePulls(group);
       }
-      for (const session of new Set([...this.#deliveries.members(group), ...(isPaused ? this.#deliveries.popConsumers(group) : [])])) {
+      for (const session of new Set([
+        ...this.#deliveries.members(group),
+        ...(isPaused ? this.#deliveries.popConsumers(group) : []),
+      ])) {
         session.push(PushKind.groupControls, { group, ...state.controls.noticeOf(group) });
         if (scheduler.shouldYield()) yield;
       }

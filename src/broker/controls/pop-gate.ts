@@ -46,9 +46,10 @@ interface Held {
 /**
  * Applies a group's controls to its pops, at the leader.
  *
- * Apply need not check the limits again. A ready leader has applied all deliveries of earlier terms, and counts its own from their
- * admission on: first as reserved, then in the replicated state. For a moment a delivery counts twice, but it never counts less than once.
- * It stops counting when its acknowledgement is proposed: its handler has ended then, whatever becomes of that entry.
+ * Apply need not check the limits again. A ready leader has applied all deliveries of earlier terms, and counts its own
+ * from their admission on: first as reserved, then in the replicated state. For a moment a delivery counts twice, but
+ * it never counts less than once. It stops counting when its acknowledgement is proposed: its handler has ended then,
+ * whatever becomes of that entry.
  */
 export class PopGate {
   readonly lender: Lender;
@@ -118,8 +119,11 @@ export class PopGate {
     const borrows = this.borrower.borrows(group, topic);
     const dueAtMs = borrows ? this.#dueAtMs(topic, pop.request) : 0;
     if (dueAtMs > logTimeMs) return dueAtMs;
-    const elsewhere = borrows ? this.borrower.claim(topic, pop.request) : this.lender.lentAgainst(topic, pop.request, share);
-    if (elsewhere >= ALL_IN_USE) return this.#hold(share, share.hasRate ? 'rate' : 'concurrency', Number.POSITIVE_INFINITY);
+    const elsewhere = borrows
+      ? this.borrower.claim(topic, pop.request)
+      : this.lender.lentAgainst(topic, pop.request, share);
+    if (elsewhere >= ALL_IN_USE)
+      return this.#hold(share, share.hasRate ? 'rate' : 'concurrency', Number.POSITIVE_INFINITY);
 
     const reserved = this.#reserved.get(keyOf(topic.id, group)) ?? 0;
     let messages = share.allowance(logTimeMs) - reserved;
@@ -133,7 +137,10 @@ export class PopGate {
     return null;
   }
 
-  /** The other broker group knows neither this one's rate nor the keys of its jobs, so it must wait until those have no effect any more. */
+  /**
+   * The other broker group knows neither this one's rate nor the keys of its jobs, so it must wait until those have no
+   * effect any more.
+   */
   #running(group: string, topic: TopicState): number {
     const { replica, state } = this.#context;
     const share = this.#shareOf(group, topic.name);
@@ -154,7 +161,10 @@ export class PopGate {
     return left;
   };
 
-  /** The acknowledgement of the messages [from, to) is proposed. @returns the function to call when it is applied or has failed */
+  /**
+   * The acknowledgement of the messages [from, to) is proposed.
+   * @returns the function to call when it is applied or has failed
+   */
   finishing(checkpoint: Checkpoint, from: number, to: number): () => void {
     const offsets = this.#finishing.get(checkpoint) ?? new Set<number>();
     this.#finishing.set(checkpoint, offsets);
@@ -170,7 +180,8 @@ export class PopGate {
   }
 
   /**
-   * There are messages for a pop that was admitted in this turn. Reading them may take a while, so their number is reserved first.
+   * There are messages for a pop that was admitted in this turn. Reading them may take a while, so their number is
+   * reserved first.
    * @returns null if the group has no rate on the topic
    */
   reserve({ group, topic, maxMessages: messages }: PopRequest, reservation: Reservation): Permit | null {
@@ -188,10 +199,16 @@ export class PopGate {
     else this.#reserved.delete(key);
   }
 
-  /** Call it just before the delivery is proposed. If the log has no room for the charge, it has none for the delivery either. */
+  /**
+   * Call it just before the delivery is proposed. If the log has no room for the charge, it has none for the delivery
+   * either.
+   */
   charge({ group, topic, messages: permitted }: Permit, messages: number): void {
     if (messages === 0 || !this.limitsRate(group, topic)) return;
-    this.#commands.propose({ type: 'groupRateCharge', group, topic, messages: Math.min(messages, permitted) }, () => undefined);
+    this.#commands.propose(
+      { type: 'groupRateCharge', group, topic, messages: Math.min(messages, permitted) },
+      () => undefined,
+    );
   }
 
   /** Takes back the charges for a job that waits for others. Call it just before its return is proposed. */
@@ -232,7 +249,8 @@ export class PopGate {
     const inProgress = state.pop.inProgress(group, topicId, logTimeMs).messages;
     const isLent = this.lender.lent(topicId, group) > 0;
     const held = this.#held.get(share);
-    const recent = held !== undefined && (isLent || clock.monotonicMs() - held.atMs < REACHED_MS) ? held.kind : undefined;
+    const recent =
+      held !== undefined && (isLent || clock.monotonicMs() - held.atMs < REACHED_MS) ? held.kind : undefined;
     const reached = inProgress >= share.concurrency ? 'concurrency' : share.allowance(logTimeMs) <= 0 ? 'rate' : recent;
     return { ...share.limit, inProgress, ...(reached !== undefined && { reached }) };
   }

@@ -1,6 +1,11 @@
 import { type ErrorCode, LedgerError } from '../../protocol/errors.ts';
 import { checkUserGroupName } from '../../protocol/names.ts';
-import { type KeyChange, type ListedControls, MAX_KEY_INTERVAL_MS, type TopicLimit } from '../../protocol/operations/group-controls.ts';
+import {
+  type KeyChange,
+  type ListedControls,
+  MAX_KEY_INTERVAL_MS,
+  type TopicLimit,
+} from '../../protocol/operations/group-controls.ts';
 import type { RequestBody } from '../../protocol/operations.ts';
 import { type Answer, type Asking, inSteps, reportChange } from '../answers.ts';
 import type { BrokerContext } from '../context.ts';
@@ -20,8 +25,8 @@ const TOO_MANY = `a broker group keeps settings, pauses or limits of ${StateLimi
 type ControlCommand = CommandsIn<typeof CONTROL_COMMANDS>;
 
 /**
- * Handles requests about the controls of consumer groups. They take effect in PopGate, in the pull service and in the retry service;
- * ControlChanges tells the consumers.
+ * Handles requests about the controls of consumer groups. They take effect in PopGate, in the pull service and in the
+ * retry service; ControlChanges tells the consumers.
  */
 export class ControlService {
   readonly #context: BrokerContext;
@@ -35,11 +40,17 @@ export class ControlService {
   setSettings({ group, settings }: RequestBody<'groupSettingsSet'>, asking: Asking): Answer<'groupSettingsSet'> {
     const [maxAttempts, retryDelaysMs, order] = packSettings(settings);
     const command = { type: 'groupSettingsSet', group, maxAttempts, retryDelaysMs, order } as const;
-    return this.#change(asking, command, ['consumer group settings', { maxAttempts, retryDelaysMs: retryDelaysMs.join(','), order }]);
+    return this.#change(asking, command, [
+      'consumer group settings',
+      { maxAttempts, retryDelaysMs: retryDelaysMs.join(','), order },
+    ]);
   }
 
   pause({ group, forMs }: RequestBody<'groupPause'>, asking: Asking): Answer<'groupPause'> {
-    return this.#change(asking, { type: 'groupPause', group, forMs, isBackOff: false }, ['consumer group pause', { forMs }]);
+    return this.#change(asking, { type: 'groupPause', group, forMs, isBackOff: false }, [
+      'consumer group pause',
+      { forMs },
+    ]);
   }
 
   resume({ group }: RequestBody<'groupResume'>, asking: Asking): Answer<'groupResume'> {
@@ -50,7 +61,13 @@ export class ControlService {
   backOff({ group, forMs }: RequestBody<'groupBackOff'>): Answer<'groupBackOff'> {
     checkUserGroupName(group);
     const command = { type: 'groupPause', group, forMs, isBackOff: true } as const;
-    return change({ command, logged: null, subject: command, cause: (code) => controlCause(code, group), response: () => this.#others() });
+    return change({
+      command,
+      logged: null,
+      subject: command,
+      cause: (code) => controlCause(code, group),
+      response: () => this.#others(),
+    });
   }
 
   limit({ group, limit }: RequestBody<'groupLimit'>, asking: Asking): Answer<'groupLimit'> {
@@ -58,17 +75,30 @@ export class ControlService {
     return this.#change(asking, { type: 'groupLimit', group, ...limit }, ['consumer group limit', { ...limit }]);
   }
 
-  fairLimit({ group, limit: { perKey, ...shared } }: RequestBody<'groupFairLimit'>, asking: Asking): Answer<'groupFairLimit'> {
+  fairLimit(
+    { group, limit: { perKey, ...shared } }: RequestBody<'groupFairLimit'>,
+    asking: Asking,
+  ): Answer<'groupFairLimit'> {
     checkShare(shared);
     this.#checkFairness(shared.topic, perKey);
-    const fields = { ...shared, keyConcurrency: perKey.concurrency, keyMessages: perKey.messages, keyPerMs: perKey.perMs };
+    const fields = {
+      ...shared,
+      keyConcurrency: perKey.concurrency,
+      keyMessages: perKey.messages,
+      keyPerMs: perKey.perMs,
+    };
     return this.#change(asking, { type: 'groupFairLimit', group, ...fields }, ['consumer group limit', fields]);
   }
 
   fair({ group, perKey, ...own }: RequestBody<'groupFair'>, asking: Asking): Answer<'groupFair'> {
     const { concurrency = UNCHANGED, rate } = perKey;
     if (own.isFair) this.#checkFairness(own.topic, rate);
-    const fields = { ...own, keyConcurrency: concurrency, keyMessages: rate?.messages ?? UNCHANGED, keyPerMs: rate?.perMs ?? UNCHANGED };
+    const fields = {
+      ...own,
+      keyConcurrency: concurrency,
+      keyMessages: rate?.messages ?? UNCHANGED,
+      keyPerMs: rate?.perMs ?? UNCHANGED,
+    };
     const logged: Logged = ['consumer group fairness', { ...fields, isFair: String(own.isFair) }];
     return this.#change(asking, { type: 'groupFair', group, ...fields }, logged);
   }
@@ -141,14 +171,19 @@ export class ControlService {
     const { settings, pause } = controls;
     const limits = [...controls.limits.values()].map((share) => this.#gate.useOf(group, share));
     if (pause === null) return { group, settings, limits };
-    const left = pause.untilMs !== UNTIL_RESUMED && { leftMs: Math.max(0, Math.ceil(pause.untilMs - replica.logTimeMs())) };
+    const left = pause.untilMs !== UNTIL_RESUMED && {
+      leftMs: Math.max(0, Math.ceil(pause.untilMs - replica.logTimeMs())),
+    };
     return { group, settings, limits, pause: { ...left, isBackOff: pause.isBackOff } };
   }
 }
 
 function checkShare({ part, parts, concurrency }: TopicLimit): void {
   if (part >= parts || (concurrency > 0 && concurrency < parts))
-    throw new LedgerError('BAD_REQUEST', `share ${part} of ${parts} of a concurrency of ${concurrency} would allow no delivery`);
+    throw new LedgerError(
+      'BAD_REQUEST',
+      `share ${part} of ${parts} of a concurrency of ${concurrency} would allow no delivery`,
+    );
 }
 
 function controlCause(code: ErrorCode, group: string): string | undefined {

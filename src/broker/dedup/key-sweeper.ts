@@ -8,8 +8,8 @@ const CHECK_MS = 1_000;
 const NEXT_SWEEP_MS = 5;
 
 /**
- * Proposes sweeps while many keys are of ended jobs. New keys make room for themselves (state/job-keys.ts), but without this a queue that
- * has worked off its backlog would keep the memory, and look full to its operator.
+ * Proposes sweeps while many keys are of ended jobs. New keys make room for themselves (state/job-keys.ts), but without
+ * this a queue that has worked off its backlog would keep the memory, and look full to its operator.
  */
 export class KeySweeper implements Lifecycle, Deadline {
   dueMs = 0;

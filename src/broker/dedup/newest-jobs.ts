@@ -31,7 +31,10 @@ export class NewestJobs {
     this.#ids = ids;
   }
 
-  /** Call it behind a read barrier. @throws LedgerError FEATURE_LEVEL, TOPIC_NOT_FOUND, TOO_MANY, NOT_READY, REPAIRING */
+  /**
+   * Call it behind a read barrier.
+   * @throws LedgerError FEATURE_LEVEL, TOPIC_NOT_FOUND, TOO_MANY, NOT_READY, REPAIRING
+   */
   find({ topic, group, key }: RequestBody<'dedupKeyNewest'>): Promise<Answer> {
     const { brokerName, featureLevel, topics } = this.#context.state;
     if (featureLevel < LevelOf.indexedDedupKeys) {
@@ -40,7 +43,8 @@ export class NewestJobs {
     }
     const topicId = topics.named(topic)?.id;
     if (topicId === undefined) throw topicNotFound(topic);
-    if (this.#reading >= MAX_READING) throw new LedgerError('TOO_MANY', `${MAX_READING} keys are being looked up, the maximum; try again`);
+    if (this.#reading >= MAX_READING)
+      throw new LedgerError('TOO_MANY', `${MAX_READING} keys are being looked up, the maximum; try again`);
 
     this.#reading++;
     const look = (): Promise<Answer> => this.#look(topicId, Buffer.from(key), group);
@@ -64,12 +68,16 @@ export class NewestJobs {
 
   async #indexed(topicId: number, wanted: ScopedKey): Promise<NewestJob | null> {
     for (let beforePosition: number | null = Number.MAX_SAFE_INTEGER; beforePosition !== null; ) {
-      const { positions, restBefore } = await this.#ids.findKey(topicId, scopedKeyHash(wanted), { ...SEARCH, beforePosition });
+      const { positions, restBefore } = await this.#ids.findKey(topicId, scopedKeyHash(wanted), {
+        ...SEARCH,
+        beforePosition,
+      });
       for (const position of positions) {
         const entry = await this.#entries.at(position);
         if (entry === null || readU32(entry, Entry.topicId) !== topicId) continue;
         const msgId = idWithKey(entry.subarray(ENTRY_HEADER_BYTES), wanted);
-        if (msgId !== null) return { msgId, storedMs: readU53(entry, Entry.logTimeMs), hadKeyMs: await this.#entries.timeAt(position) };
+        if (msgId !== null)
+          return { msgId, storedMs: readU53(entry, Entry.logTimeMs), hadKeyMs: await this.#entries.timeAt(position) };
       }
       beforePosition = restBefore;
     }

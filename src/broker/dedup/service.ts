@@ -24,36 +24,52 @@ import type { Session } from '../session.ts';
 import { LevelOf } from '../settings/state/feature-level.ts';
 import type { BrokerStateMachine } from '../state/state-machine.ts';
 
-/** The sends whose batches are guarded. They are operations of their own so that a broker refuses those that it does not know. */
+/**
+ * The sends whose batches are guarded. They are operations of their own so that a broker refuses those that it does not
+ * know.
+ */
 export type GuardedOp = 'sendDeduplicated' | 'sendUnique' | 'sendJobs' | 'sendRetries';
 
-const isIn = (batch: Uint8Array, i: number, property: string): boolean => findMessageProperty(batch, i, property) !== null;
+const isIn = (batch: Uint8Array, i: number, property: string): boolean =>
+  findMessageProperty(batch, i, property) !== null;
 
 /** Checks a part of a guarded send before it is proposed. @param batch has passed checkBatch() */
-export function guardedRefusal({ access, state }: BrokerContext, session: Session, batch: Uint8Array): ErrorCode | LedgerError | null {
+export function guardedRefusal(
+  { access, state }: BrokerContext,
+  session: Session,
+  batch: Uint8Array,
+): ErrorCode | LedgerError | null {
   if (state.featureLevel < LevelOf.dedupKeys) return 'FEATURE_LEVEL';
   const isRetry = isIn(batch, 0, Property.retriedLetter);
   if (state.featureLevel < LevelOf.jobKeys && (isRetry || isIn(batch, 0, Property.dedupUntil))) {
     const need = `${isRetry ? 'retrying a dead letter' : 'dedupUntil'} needs feature level ${LevelOf.jobKeys}`;
     const remedy = 'upgrade all its replicas; `ledgermq cluster status` shows their levels';
-    return new LedgerError('FEATURE_LEVEL', `${need}, and broker group ${state.brokerName} is at level ${state.featureLevel}: ${remedy}`);
+    return new LedgerError(
+      'FEATURE_LEVEL',
+      `${need}, and broker group ${state.brokerName} is at level ${state.featureLevel}: ${remedy}`,
+    );
   }
   // A transaction that is rolled back would keep its key.
   if ((batchFlags(batch, 0) & BatchFlag.half) !== 0) return 'BAD_REQUEST';
   if (isRetry) {
     const letter = retriedLetterOf(batch);
     // Replicas of earlier releases read 15 digits, and would apply the entry differently.
-    if (letter === null || (letter.offset >= 10 ** 15 && state.featureLevel < LevelOf.shiftedOffsets)) return 'BAD_REQUEST';
+    if (letter === null || (letter.offset >= 10 ** 15 && state.featureLevel < LevelOf.shiftedOffsets))
+      return 'BAD_REQUEST';
     const denial = access.refusalOf(session, 'sendRetries', needsOf({ group: 'Sub' }, letter));
     return denial === null ? null : new LedgerError('NO_PERMISSION', denial);
   }
   const guard = state.guards.of(batch)?.guard;
   if (guard !== state.dedupKeys && guard !== state.jobKeys) return 'BAD_REQUEST';
-  for (let i = 0; i < batchCount(batch, 0); i++) if (dedupKeyOf(batch, i) === null || dedupWindowOf(batch, i) === 0) return 'BAD_REQUEST';
+  for (let i = 0; i < batchCount(batch, 0); i++)
+    if (dedupKeyOf(batch, i) === null || dedupWindowOf(batch, i) === 0) return 'BAD_REQUEST';
   return null;
 }
 
-/** The ids of the messages that have the keys of a dropped batch, with a space between them; an id is empty if its key is free by now. */
+/**
+ * The ids of the messages that have the keys of a dropped batch, with a space between them; an id is empty if its key
+ * is free by now.
+ */
 export function holdersOf({ state }: BrokerContext, topicId: number, batch: Uint8Array, dropped: number): string {
   const ids: string[] = [];
   for (let i = 0; i < batchCount(batch, 0); i++) {
@@ -67,15 +83,26 @@ export function holdersOf({ state }: BrokerContext, topicId: number, batch: Uint
   return ids.join(' ');
 }
 
-/** The keys of both kinds in a topic. The kind with less room decides about `maxKeys`. @returns null if the topic never had a key */
-export function dedupUseOf({ dedupKeys, jobKeys }: BrokerStateMachine, topicId: number, nowMs: number): DedupUse | null {
+/**
+ * The keys of both kinds in a topic. The kind with less room decides about `maxKeys`.
+ * @returns null if the topic never had a key
+ */
+export function dedupUseOf(
+  { dedupKeys, jobKeys }: BrokerStateMachine,
+  topicId: number,
+  nowMs: number,
+): DedupUse | null {
   const [windows, jobs] = [dedupKeys.use(topicId, nowMs), jobKeys.use(topicId)];
   if (windows === null || jobs === null) return windows ?? jobs;
   const maxKeys = Math.min(windows.maxKeys + jobs.keys, jobs.maxKeys + windows.keys);
   return { keys: windows.keys + jobs.keys, maxKeys, duplicates: windows.duplicates + jobs.duplicates };
 }
 
-function tooManyCause({ brokerName, dedupKeys, jobKeys, topics }: BrokerStateMachine, topic: string, op: GuardedOp): string {
+function tooManyCause(
+  { brokerName, dedupKeys, jobKeys, topics }: BrokerStateMachine,
+  topic: string,
+  op: GuardedOp,
+): string {
   const share = `and topic ${topic} has used up its share`;
   if (op === 'sendRetries')
     return `broker group ${brokerName} has no room for the job's key, or for more than ${StateLimits.maxReplayMarks} marks of retried dead letters: \`ledgermq topic describe ${topic}\` shows its keys, and \`ledgermq dlq purge\` deletes dead letters with their marks`;
@@ -99,6 +126,7 @@ export function getDedupKey(context: BrokerContext, request: RequestBody<'dedupK
   const topic = state.topics.named(request.topic);
   if (topic === undefined) throw refusalError(context, 'TOPIC_NOT_FOUND', request);
   const [key, nowMs] = [Buffer.from(request.key), replica.logTimeMs()];
-  const stored = state.jobKeys.find(topic.id, key, request.group ?? null, nowMs) ?? state.dedupKeys.find(topic.id, key, nowMs);
+  const stored =
+    state.jobKeys.find(topic.id, key, request.group ?? null, nowMs) ?? state.dedupKeys.find(topic.id, key, nowMs);
   return stored === null ? {} : { stored };
 }

@@ -55,13 +55,16 @@ interface Claim {
 }
 
 /**
- * Deduplication with `dedupUntilFinishedBy`, which also serves groups that consume a stream. If a key of a `sendUnique` is taken, the leader looks up the job that has it. If that has ended,
- * a release goes into the log just before the batch, which apply then judges like any other. So an acknowledgement knows nothing of keys,
- * and of several sends that find the same ended job, one is stored.
+ * Deduplication with `dedupUntilFinishedBy`, which also serves groups that consume a stream. If a key of a `sendUnique`
+ * is taken, the leader looks up the job that has it. If that has ended, a release goes into the log just before the
+ * batch, which apply then judges like any other. So an acknowledgement knows nothing of keys, and of several sends that
+ * find the same ended job, one is stored.
  *
- * If a job queue has moved, the leader also asks its former broker groups about all keys, and logs the duplicates before their batches.
+ * If a job queue has moved, the leader also asks its former broker groups about all keys, and logs the duplicates
+ * before their batches.
  *
- * These lookups take time. Meanwhile the connection's later sends wait here, because their sequences must reach the log in order.
+ * These lookups take time. Meanwhile the connection's later sends wait here, because their sequences must reach the log
+ * in order.
  */
 export class UniqueSends {
   readonly #context: BrokerContext;
@@ -81,7 +84,8 @@ export class UniqueSends {
   /** All sends pass here. One-way sends have no order, so they never wait. */
   send(kind: Kind, session: Session, requestId: number, request: SendRequest, raw: Uint8Array): void {
     const send = { kind, requestId, request, raw };
-    if (request.oneWay || (!mayClaim(kind) && !this.#bySession.has(session) && !this.#mustAsk(send))) this.#propose(session, send);
+    if (request.oneWay || (!mayClaim(kind) && !this.#bySession.has(session) && !this.#mustAsk(send)))
+      this.#propose(session, send);
     else this.#enqueue(session, send);
   }
 
@@ -103,7 +107,11 @@ export class UniqueSends {
     const queued = this.#bySession.get(session) ?? { sends: [], sizeBytes: 0 };
     const sizeBytes = SEND_BYTES + send.raw.length;
     if (!isWithinShare(queued.sizeBytes, sizeBytes, this.#waitingBytes, MAX_WAITING_BYTES)) {
-      session.refuse(send.requestId, 'BUSY', 'too many sends wait for the lookup of jobs with their deduplication keys; try again');
+      session.refuse(
+        send.requestId,
+        'BUSY',
+        'too many sends wait for the lookup of jobs with their deduplication keys; try again',
+      );
       return;
     }
     queued.sizeBytes += sizeBytes;
@@ -120,7 +128,8 @@ export class UniqueSends {
       const mustAsk = this.#mustAsk(send);
       const parts = mustAsk || mayClaim(send.kind) ? this.#partsOf(session, send) : [];
       if (typeof parts === 'string') refuse(this.#context, session, send.requestId, parts, ANY_REQUEST);
-      else if (mustAsk || parts.some((part) => this.#claimsOf(part).length > 0)) await this.#lookUpAndPropose(session, send, parts);
+      else if (mustAsk || parts.some((part) => this.#claimsOf(part).length > 0))
+        await this.#lookUpAndPropose(session, send, parts);
       else this.#propose(session, send);
       if (queued.sends.length > 1 && scheduler.shouldYield()) await scheduler.pause('request');
       // The client of a closed connection sends its unanswered batches again.
@@ -143,7 +152,9 @@ export class UniqueSends {
       const topic = state.topics.named(name);
       const batch = raw.subarray(from, from + sizeBytes);
       from += sizeBytes;
-      return topic !== undefined && access.maySend(session, name) && this.#produce.isIntact(batch) ? { at, topic, batch } : [];
+      return topic !== undefined && access.maySend(session, name) && this.#produce.isIntact(batch)
+        ? { at, topic, batch }
+        : [];
     });
   }
 
@@ -180,11 +191,16 @@ export class UniqueSends {
     try {
       for (let from = 0; from < parts.length; from += ASKED_TOGETHER)
         await Promise.all(parts.slice(from, from + ASKED_TOGETHER).map(lookUp));
-      if (parts.some(({ topic }, i) => topic.version !== versions[i])) throw new LedgerError('BUSY', 'its topic has changed');
+      if (parts.some(({ topic }, i) => topic.version !== versions[i]))
+        throw new LedgerError('BUSY', 'its topic has changed');
     } catch (error) {
       if (error instanceof AssertionError) throw error;
       // Producers repeat a send after BUSY. The causes pass: damage under repair, a trim, a relocation or a move.
-      session.refuse(send.requestId, 'BUSY', `the job that has a deduplication key cannot be looked up now: ${String(error)}`);
+      session.refuse(
+        send.requestId,
+        'BUSY',
+        `the job that has a deduplication key cannot be looked up now: ${String(error)}`,
+      );
       return;
     }
     if (session.closed) return;

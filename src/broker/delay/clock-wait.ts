@@ -4,14 +4,20 @@ import type { BrokerContext } from '../context.ts';
 import { LevelOf } from '../settings/state/feature-level.ts';
 
 /*
- * Timers run on log time, which never goes back. After the replicas' clocks were set back, log time is ahead of them, perhaps by hours.
- * That is harmless for a delay, but a message for a time of day would be early. Only the leader knows the clocks, so it decides:
+ * Timers run on log time, which never goes back. After the replicas' clocks were set back, log time is ahead of them,
+ * perhaps by hours. That is harmless for a delay, but a message for a time of day would be early. Only the leader knows
+ * the clocks, so it decides:
  *
- * - A batch whose time only log time has reached is stored behind a `timerHold`, and gets a timer instead of its place in the queue.
- * - A due timer of such a batch is postponed to the log time at which the clocks are expected to reach its time, and is checked again then.
+ * - A batch whose time only log time has reached is stored behind a `timerHold`, and gets a timer instead of its place
+ *   in the queue.
+ * - A due timer of such a batch is postponed to the log time at which the clocks are expected to reach its time, and is
+ *   checked again then.
  */
 
-/** While log time is ahead by no more than this, all timers of the wheel wait for the clocks, which saves reading their batches. */
+/**
+ * While log time is ahead by no more than this, all timers of the wheel wait for the clocks, which saves reading their
+ * batches.
+ */
 export const MAX_SHARED_WAIT_MS = 100;
 /** Log time that passes in a millisecond while it waits for the clocks, at least (src/replica/log-clock.ts). */
 const LOG_TIME_RATE = 0.5;
@@ -38,7 +44,10 @@ export function timeOfDayOf(batch: Uint8Array): number {
   return half?.flag === BatchFlag.deliverAt ? half.delay : deliverAtOf(batch);
 }
 
-/** Whether a batch that is appended now could be due by its entry's log time, although the clocks have not reached its time. */
+/**
+ * Whether a batch that is appended now could be due by its entry's log time, although the clocks have not reached its
+ * time.
+ */
 export function needsHold(context: BrokerContext, batch: Uint8Array): boolean {
   const deliverAtMs = deliverAtOf(batch);
   if (deliverAtMs === 0 || !canPostpone(context)) return false;
@@ -48,8 +57,8 @@ export function needsHold(context: BrokerContext, batch: Uint8Array): boolean {
 }
 
 /**
- * The clocks may be what is wrong, and jump forwards again. So a message is postponed by no more than it is overdue by log time: then it
- * is late by about as long as the clocks were wrong, and not by as much as they were.
+ * The clocks may be what is wrong, and jump forwards again. So a message is postponed by no more than it is overdue by
+ * log time: then it is late by about as long as the clocks were wrong, and not by as much as they were.
  * @returns how much log time a due timer must wait; 0: the clocks have reached its time
  */
 export function postponementMs(deliverAtMs: number, logTimeMs: number, aheadMs: number): number {

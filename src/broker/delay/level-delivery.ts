@@ -7,7 +7,10 @@ import { releasedBy, type WaitingReferences, type WaitingUnit, withoutCancelled 
 
 /** Maximum number of references in one entry: 64 KiB. */
 const REFERENCES_PER_ENTRY = 1_024;
-/** An entry with more references gets a turn of the event loop in which no other level builds one. All 64 levels can be due at once. */
+/**
+ * An entry with more references gets a turn of the event loop in which no other level builds one. All 64 levels can be
+ * due at once.
+ */
 const REFERENCES_WITHOUT_TURN = 16;
 
 /** Delivers the messages of one level's queue, at the leader. Continues from the replicated offset. */

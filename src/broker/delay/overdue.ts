@@ -5,7 +5,10 @@ import { bucketOf } from './state/timer-wheel.ts';
 
 const UNITS_PER_READ = 4_096;
 
-/** Counts the delayed messages and retries that are due and not delivered, including cancelled ones. It reads indexes, not the log. */
+/**
+ * Counts the delayed messages and retries that are due and not delivered, including cancelled ones. It reads indexes,
+ * not the log.
+ */
 export async function countOverdue(context: BrokerContext): Promise<number> {
   const { levels, wheel } = context.state.timers;
   const nowMs = Math.floor(context.replica.logTimeMs());

@@ -18,8 +18,9 @@ export interface PendingTimer extends WaitingPlace {
 }
 
 /**
- * Walks over the timers of all levels and buckets, each in the order of the log. Retention moves a timer only to the end of its bucket,
- * so the walk misses none. @throws as WaitingReferences.of()
+ * Walks over the timers of all levels and buckets, each in the order of the log. Retention moves a timer only to the
+ * end of its bucket, so the walk misses none.
+ * @throws as WaitingReferences.of()
  */
 export async function* pendingTimers(
   { scheduler, state }: BrokerContext,

@@ -15,10 +15,14 @@ interface TimerRange {
 
 /**
  * Walks over the timers that wait at the moment of the call, at the leader.
- * @param count gets them in rounds. Small buckets share a round, because their references are often neighbours in the log
+ * @param count gets them in rounds. Small buckets share a round, because their references are often neighbours in the
+ * log
  * @returns false if it may have missed some
  */
-export async function recount(context: BrokerContext, count: (units: readonly TimerUnit[]) => Promise<void>): Promise<boolean> {
+export async function recount(
+  context: BrokerContext,
+  count: (units: readonly TimerUnit[]) => Promise<void>,
+): Promise<boolean> {
   const { leadership, scheduler, state } = context;
   const round: TimerUnit[] = [];
 
@@ -51,7 +55,10 @@ function timerRanges({ endPosition, relocated, timers: { levels, wheel } }: Brok
     const queue = wheel.known(bucket) as QueueState;
     const movedPosition = wheel.movedPositionOf(bucket);
     const waited = (dueMs: number, position: number): boolean =>
-      position > movedPosition && position < endPosition && isAfter(dueMs, position, cursor) && !relocated.isMoved(position);
+      position > movedPosition &&
+      position < endPosition &&
+      isAfter(dueMs, position, cursor) &&
+      !relocated.isMoved(position);
     ranges.push({ queue, from: queue.minOffset, waited });
   }
   return ranges;

@@ -68,7 +68,13 @@ export class DelayService {
   readonly #ids: MessageIdIndex;
   readonly #delivery: TimerDelivery;
 
-  constructor(context: BrokerContext, commands: PendingCommands, entries: StoredEntries, ids: MessageIdIndex, delivery: TimerDelivery) {
+  constructor(
+    context: BrokerContext,
+    commands: PendingCommands,
+    entries: StoredEntries,
+    ids: MessageIdIndex,
+    delivery: TimerDelivery,
+  ) {
     this.#context = context;
     this.#commands = commands;
     this.#entries = entries;
@@ -94,7 +100,9 @@ export class DelayService {
       const timerMs = Math.max(dueMs, logTimeMs + 1);
       if (wheel.isMoved(timerMs, position)) return null;
       if (wheel.isPending(timerMs, position))
-        return (await holds(wheel.known(bucketOf(timerMs)), position)) ? { level: 0, dueMs: timerMs, timerPosition: position } : null;
+        return (await holds(wheel.known(bucketOf(timerMs)), position))
+          ? { level: 0, dueMs: timerMs, timerPosition: position }
+          : null;
       // It may have been postponed.
       return flag === BatchFlag.deliverAt ? this.#referencePlaceOf(position) : null;
     }
@@ -109,8 +117,10 @@ export class DelayService {
   }
 
   /**
-   * Searches the buckets for a unit, which alone has the due time: that of a reference, or of a batch whose level was being changed.
-   * @param bucket from the reference. One without it waits for 40 days at most, and one that is overdue may be postponed by minutes
+   * Searches the buckets for a unit, which alone has the due time: that of a reference, or of a batch whose level was
+   * being changed.
+   * @param bucket from the reference. One without it waits for 40 days at most, and one that is overdue may be
+   * postponed by minutes
    */
   async #timerAt(position: number, bucket?: number): Promise<WaitingPlace | null> {
     const { logTimeMs, timers } = this.#context.state;
@@ -142,7 +152,10 @@ export class DelayService {
     return (await this.#timerAt(position))?.dueMs ?? null;
   }
 
-  /** A batch that was copied to the log's head, or postponed, waits as a reference. Only the reference's index unit has the due time. */
+  /**
+   * A batch that was copied to the log's head, or postponed, waits as a reference. Only the reference's index unit has
+   * the due time.
+   */
   async #referencePlaceOf(position: number): Promise<WaitingPlace | null> {
     for (const { referencePosition, reference } of await this.#entries.referencesOf(position)) {
       if (reference.attempts > 0 || this.#context.state.relocated.isMoved(referencePosition)) continue;
@@ -154,7 +167,8 @@ export class DelayService {
 
   /**
    * @param key of the request
-   * @throws LedgerError MESSAGE_NOT_FOUND, ALREADY_DELIVERED, TOO_MANY, TOPIC_NOT_FOUND, BAD_REQUEST, and any error of a command
+   * @throws LedgerError MESSAGE_NOT_FOUND, ALREADY_DELIVERED, TOO_MANY, TOPIC_NOT_FOUND, BAD_REQUEST, and any error of
+   * a command
    */
   async cancel({ id, topic: name }: RequestBody<'delayCancel'>, key: RequestKey | null): Promise<void> {
     const before = this.#commands.answerOf(key);
@@ -181,7 +195,8 @@ export class DelayService {
 
   /**
    * Puts a delayed message into its queue now.
-   * @returns false if it waits no longer @throws LedgerError FEATURE_LEVEL, TOO_MANY, BAD_REQUEST, and any error of a command
+   * @returns false if it waits no longer
+   * @throws LedgerError FEATURE_LEVEL, TOO_MANY, BAD_REQUEST, and any error of a command
    */
   async runEarly(id: string, topic: TopicState, key: RequestKey | null): Promise<boolean> {
     const { high, low } = parseMessageId(id);
@@ -193,8 +208,15 @@ export class DelayService {
         (one) => typeof one === 'object',
       );
       if (typeof found === 'string') return false;
-      const command = { type: 'delayRun', ...fieldsOf(found), topicId: topic.id, timerPosition: found.timerPosition } as const;
-      const error = await new Promise<ErrorCode | null>((done) => this.#commands.propose(command, done, [found.reference], { key }));
+      const command = {
+        type: 'delayRun',
+        ...fieldsOf(found),
+        topicId: topic.id,
+        timerPosition: found.timerPosition,
+      } as const;
+      const error = await new Promise<ErrorCode | null>((done) =>
+        this.#commands.propose(command, done, [found.reference], { key }),
+      );
       // As in cancel(), the message may have been moved within the log after the search.
       if (error === 'ALREADY_DELIVERED' && relocated.changes !== changes) continue;
       if (error !== null) checkNotInParcel(this.#context.state, topic, { high, low });
@@ -224,18 +246,25 @@ export class DelayService {
   }
 
   /**
-   * Whether a cancellation missed its message because the batch was moved within the log. A move takes earlier cancellations along. A later
-   * one is refused from feature level 10 on. Below that, it is recorded at the old position, where nothing waits any more.
+   * Whether a cancellation missed its message because the batch was moved within the log. A move takes earlier
+   * cancellations along. A later one is refused from feature level 10 on. Below that, it is recorded at the old
+   * position, where nothing waits any more.
    */
   #hasMissed([stored = 0, messageIndex = 0]: readonly number[], error: ErrorCode | null): boolean {
     const { relocated, timers } = this.#context.state;
     if (error !== null) return error === 'ALREADY_DELIVERED';
     // Below level 10, a batch that waits as a reference keeps the position under which its cancellations are recorded.
-    return relocated.isMoved(stored) && relocated.placeOf(stored) === stored && timers.cancelled.has(stored, messageIndex);
+    return (
+      relocated.isMoved(stored) && relocated.placeOf(stored) === stored && timers.cancelled.has(stored, messageIndex)
+    );
   }
 
   /** @returns where the message waits, or why it cannot be cancelled */
-  async #waitingAt(high: Uint8Array, low: number, topic: TopicState): Promise<Waiting | 'ALREADY_DELIVERED' | 'MESSAGE_NOT_FOUND'> {
+  async #waitingAt(
+    high: Uint8Array,
+    low: number,
+    topic: TopicState,
+  ): Promise<Waiting | 'ALREADY_DELIVERED' | 'MESSAGE_NOT_FOUND'> {
     let found = false;
     for (const position of await this.#ids.findId(high, low)) {
       const entry = await this.#entries.at(position);
@@ -261,15 +290,20 @@ export class DelayService {
           'BAD_REQUEST',
           `the message was sent in a batch of ${count}; messages can be cancelled or run early in batches of at most ${MAX_CANCELLABLE_MESSAGES}`,
         );
-      return { ...place, stored: readU53(entry, Entry.position), messageIndex, reference: referenceTo(entry, messageIndex) };
+      return {
+        ...place,
+        stored: readU53(entry, Entry.position),
+        messageIndex,
+        reference: referenceTo(entry, messageIndex),
+      };
     }
     checkNotInParcel(this.#context.state, topic, { high, low });
     return found ? 'ALREADY_DELIVERED' : 'MESSAGE_NOT_FOUND';
   }
 
   /**
-   * For a batch without a timer: whether retention has copied a delayed message, or has left it out because it was cancelled. Either way,
-   * this entry must not make it pass for delivered.
+   * For a batch without a timer: whether retention has copied a delayed message, or has left it out because it was
+   * cancelled. Either way, this entry must not make it pass for delivered.
    */
   async #isReplaced(entry: Uint8Array, messageIndex: number): Promise<boolean> {
     const batch = entry.subarray(ENTRY_HEADER_BYTES);
@@ -277,7 +311,9 @@ export class DelayService {
     if (!isDelayed || this.#context.state.featureLevel < LevelOf.slicedTimers) return false;
 
     const places = await this.#entries.placesOf(entry);
-    return !places.some(({ reference }) => reference === null || [WHOLE_BATCH, messageIndex].includes(reference.messageIndex));
+    return !places.some(
+      ({ reference }) => reference === null || [WHOLE_BATCH, messageIndex].includes(reference.messageIndex),
+    );
   }
 
   /** Whether it is neither delivered, cancelled nor moved within the log. It reads only the state. */

@@ -8,8 +8,8 @@ import { WaitingReferences } from './waiting-references.ts';
 import { WheelDelivery } from './wheel-delivery.ts';
 
 /**
- * The leader's part of delayed delivery: proposes the delivery of due messages. A proposal may be lost or repeated, since the replicated
- * state delivers each message exactly once.
+ * The leader's part of delayed delivery: proposes the delivery of due messages. A proposal may be lost or repeated,
+ * since the replicated state delivers each message exactly once.
  */
 export class TimerDelivery implements TimersListener, Lifecycle {
   readonly #context: BrokerContext;
@@ -35,18 +35,22 @@ export class TimerDelivery implements TimersListener, Lifecycle {
 
   /** Log time at which the next message is due; −1 if none is known to wait. */
   get nextDueMs(): number {
-    const dues = [this.#wheel.near.nextDueMs, ...this.#levels.map((level) => level.nextDueMs)].filter((dueMs) => dueMs >= 0);
+    const dues = [this.#wheel.near.nextDueMs, ...this.#levels.map((level) => level.nextDueMs)].filter(
+      (dueMs) => dueMs >= 0,
+    );
     return dues.length === 0 ? -1 : Math.min(...dues);
   }
 
   onWaits(topicId: number, messages: number, askedDelayMs: number | null): void {
     const topic = this.#context.state.topics.withId(topicId);
-    if (topic !== undefined && this.#context.leadership.ready) this.#context.metrics.timersEnqueued(topic.name, messages, askedDelayMs);
+    if (topic !== undefined && this.#context.leadership.ready)
+      this.#context.metrics.timersEnqueued(topic.name, messages, askedDelayMs);
   }
 
   onPlaced(topicId: number, messages: number): void {
     const topic = this.#context.state.topics.withId(topicId);
-    if (topic !== undefined && this.#context.leadership.ready) this.#context.metrics.timersDequeued(topic.name, messages);
+    if (topic !== undefined && this.#context.leadership.ready)
+      this.#context.metrics.timersDequeued(topic.name, messages);
   }
 
   onLevel(level: number): void {

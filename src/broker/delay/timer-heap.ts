@@ -13,9 +13,10 @@ interface Chunk {
 }
 
 /**
- * Timers in memory: a min-max heap, which finds both the first and the last one in the order of delivery. A timer on an even level (the top
- * is level 0) comes before all timers below it, and a timer on an odd level comes after them. The heap consists of columns instead of
- * objects, with 84 bytes for each timer. A slot identifies a timer until it is freed.
+ * Timers in memory: a min-max heap, which finds both the first and the last one in the order of delivery. A timer on an
+ * even level (the top is level 0) comes before all timers below it, and a timer on an odd level comes after them. The
+ * heap consists of columns instead of objects, with 84 bytes for each timer. A slot identifies a timer until it is
+ * freed.
  */
 export class TimerHeap {
   readonly #chunks: Chunk[] = [];
@@ -43,7 +44,10 @@ export class TimerHeap {
     this.#used = 0;
   }
 
-  /** Reserves a slot for a timer, which push() then puts on the heap. The caller sets its reference: a reused slot has an old one. */
+  /**
+   * Reserves a slot for a timer, which push() then puts on the heap. The caller sets its reference: a reused slot has
+   * an old one.
+   */
   allocate(dueMs: number, position: number): number {
     const slot = this.#free.pop() ?? this.#used++;
     if (slot >= this.#chunks.length * CHUNK) {
@@ -110,7 +114,10 @@ export class TimerHeap {
     return this.#slotAt(this.#lastAt());
   }
 
-  /** Removes the last timer and frees its slot. Another timer must remain. @returns the key of the last one that remains */
+  /**
+   * Removes the last timer and frees its slot. Another timer must remain.
+   * @returns the key of the last one that remains
+   */
   dropLast(): TimerKey {
     this.free(this.#remove(this.#lastAt()));
     return this.key(this.last());

@@ -80,9 +80,10 @@ export interface TimerScanOptions {
 }
 
 /**
- * Reads the first timers of a bucket. Its units are in log order, so all of them have to be read; the event loop can run other work in
- * between.
- * @param found called in the same turn in which the queue's last units were read; `columns` has every timer after `after` up to `upTo`
+ * Reads the first timers of a bucket. Its units are in log order, so all of them have to be read; the event loop can
+ * run other work in between.
+ * @param found called in the same turn in which the queue's last units were read; `columns` has every timer after
+ * `after` up to `upTo`
  */
 export async function scanTimers(
   { queue, after, last, keep, scheduler, ended }: TimerScanOptions,
@@ -96,7 +97,8 @@ export async function scanTimers(
     if (ended()) return;
     const reading = queue.index.readUnits(offset, UNITS_PER_READ, units);
     const length = typeof reading === 'number' ? reading : await reading;
-    // Leadership may have ended during the read. Timers that are handed over then would be loaded again by the next scan.
+    // Leadership may have ended during the read. Timers that are handed over then would be loaded again by the next
+    // scan.
     if (ended()) return;
     if (length === 0) break;
     for (let i = 0; i < length; i++) {

@@ -8,7 +8,10 @@ export interface TimerUnit extends WaitingUnit {
   readonly timeMs: number;
 }
 
-/** Reads the queue of a level or a bucket from an offset on, in the order of the log. It also gets the units that are added meanwhile. */
+/**
+ * Reads the queue of a level or a bucket from an offset on, in the order of the log. It also gets the units that are
+ * added meanwhile.
+ */
 export async function* timersIn(
   { scheduler, unitsPerRead }: { readonly scheduler: Scheduler; readonly unitsPerRead: number },
   queue: QueueState | undefined,
@@ -26,7 +29,8 @@ export async function* timersIn(
       const timeMs = batch.logTimeMs[i] as number;
       const position = batch.position[i] as number;
       const count = batch.count[i] as number;
-      if (isWanted(timeMs, position)) units.push({ timeMs, position, count, sizeBytes: batch.sizeBytes[i] as number, tagBloom: 0 });
+      if (isWanted(timeMs, position))
+        units.push({ timeMs, position, count, sizeBytes: batch.sizeBytes[i] as number, tagBloom: 0 });
       offset = (batch.baseOffset[i] as number) + count;
     }
     yield units;

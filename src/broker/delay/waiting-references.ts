@@ -14,7 +14,13 @@ import {
 import type { BrokerContext } from '../context.ts';
 import { LogRanges, type Range } from '../pull/log-ranges.ts';
 import type { Reader } from '../pull/reader.ts';
-import { type DeliveryReference, decodeReference, MAX_REFERENCES, REFERENCE_BYTES, WHOLE_BATCH } from '../references/state/delivery.ts';
+import {
+  type DeliveryReference,
+  decodeReference,
+  MAX_REFERENCES,
+  REFERENCE_BYTES,
+  WHOLE_BATCH,
+} from '../references/state/delivery.ts';
 import { deliverAtOf, timeOfDayOf } from './clock-wait.ts';
 import type { Cancellations } from './state/cancellations.ts';
 
@@ -30,9 +36,12 @@ export interface WaitingUnit {
 export type StoredBatch = Pick<DeliveryReference, 'position' | 'sizeBytes'>;
 
 /** Size of the bytes that say what a unit delivers: a reference, or an entry's header. */
-const headBytes = (unit: WaitingUnit): number => (unit.sizeBytes === REFERENCE_BYTES ? REFERENCE_BYTES : ENTRY_HEADER_BYTES);
+const headBytes = (unit: WaitingUnit): number =>
+  unit.sizeBytes === REFERENCE_BYTES ? REFERENCE_BYTES : ENTRY_HEADER_BYTES;
 
-/** Reads what the units of a waiting queue deliver, and to which queue, at the leader. Only entriesOf() reads bodies. */
+/**
+ * Reads what the units of a waiting queue deliver, and to which queue, at the leader. Only entriesOf() reads bodies.
+ */
 export class WaitingReferences {
   readonly ranges: LogRanges;
   readonly #context: BrokerContext;
@@ -45,8 +54,9 @@ export class WaitingReferences {
   }
 
   /**
-   * @returns a reference for each unit, in their order; a promise only if files have to be read. Rejects with LedgerError REPAIRING
-   * (damaged: the bytes are fetched from a peer) or OFFSET_OUT_OF_RANGE (removed from the log meanwhile)
+   * @returns a reference for each unit, in their order; a promise only if files have to be read. Rejects with
+   * LedgerError REPAIRING (damaged: the bytes are fetched from a peer) or OFFSET_OUT_OF_RANGE (removed from the log
+   * meanwhile)
    */
   of(units: readonly WaitingUnit[]): DeliveryReference[] | Promise<DeliveryReference[]> {
     const references: DeliveryReference[] = new Array(units.length);
@@ -71,7 +81,8 @@ export class WaitingReferences {
   }
 
   /**
-   * Reads the headers of the references' batches. They have no checksum of their own, so do not trust a time beyond the timer's due time.
+   * Reads the headers of the references' batches. They have no checksum of their own, so do not trust a time beyond the
+   * timer's due time.
    * @returns for each reference the time of day for which it was sent; 0 if it has none, as a retry
    */
   async deliverAtOf(references: readonly DeliveryReference[]): Promise<number[]> {
@@ -94,7 +105,9 @@ export class WaitingReferences {
     return times;
   }
 
-  /** @returns for each batch the id of its first message, as four numbers. Like the times above, they are not verified */
+  /**
+   * @returns for each batch the id of its first message, as four numbers. Like the times above, they are not verified
+   */
   async firstIdsOf(batches: readonly StoredBatch[]): Promise<number[][]> {
     const ids: number[][] = new Array(batches.length);
     const headers = batches.map(({ position }) => ({ position, sizeBytes: BATCH_HEADER_BYTES }));
@@ -105,16 +118,26 @@ export class WaitingReferences {
     return ids;
   }
 
-  /** Reads the first `sizeBytes` of each batch, behind the header of its entry. They are not verified, and valid only during the call. */
+  /**
+   * Reads the first `sizeBytes` of each batch, behind the header of its entry. They are not verified, and valid only
+   * during the call.
+   */
   readStarts(starts: readonly StoredBatch[], found: (i: number, start: Uint8Array) => void): Promise<void> {
     const ranges = starts.map(({ position: name, sizeBytes }, i) => ({ i, position: this.#batchAt(name), sizeBytes }));
     return this.ranges.read(ranges, found);
   }
 
-  /** Like Reader.stored() for each batch, but reads neighbours together. Rejects with LedgerError REPAIRING or OFFSET_OUT_OF_RANGE. */
+  /**
+   * Like Reader.stored() for each batch, but reads neighbours together. Rejects with LedgerError REPAIRING or
+   * OFFSET_OUT_OF_RANGE.
+   */
   async entriesOf(batches: readonly StoredBatch[]): Promise<Uint8Array[]> {
     const { relocated } = this.#context.state;
-    const ranges = batches.map(({ position: name, sizeBytes }, i) => ({ i, position: relocated.placeOf(name), sizeBytes }));
+    const ranges = batches.map(({ position: name, sizeBytes }, i) => ({
+      i,
+      position: relocated.placeOf(name),
+      sizeBytes,
+    }));
     const entries: Uint8Array[] = new Array(batches.length);
     await this.ranges.read(ranges, (i, bytes) => {
       const { position } = ranges[i] as Range;
@@ -143,7 +166,10 @@ const decode = (unit: WaitingUnit, head: Uint8Array): DeliveryReference | null =
   unit.sizeBytes === REFERENCE_BYTES ? decodeReference(head, 0) : referenceOfBatch(unit, head);
 
 /** @returns null if the bytes are not the intact header of the unit's entry */
-function referenceOfBatch({ position, sizeBytes, count, tagBloom }: WaitingUnit, head: Uint8Array): DeliveryReference | null {
+function referenceOfBatch(
+  { position, sizeBytes, count, tagBloom }: WaitingUnit,
+  head: Uint8Array,
+): DeliveryReference | null {
   const whole =
     head.length === ENTRY_HEADER_BYTES &&
     readU32(head, Entry.magic) === ENTRY_MAGIC &&
@@ -190,8 +216,10 @@ export function withoutCancelled(
   const cancelled: number[] = [];
   for (let i = 0; i < units.length; i++) {
     const reference = references[i] as DeliveryReference;
-    const gone = reference.attempts === 0 && postponed?.has(reference) !== true ? cancellations.of(reference.position) : undefined;
-    if (left.length + (gone === undefined ? 1 : reference.count) > MAX_REFERENCES) return { units: i, references: left, cancelled };
+    const gone =
+      reference.attempts === 0 && postponed?.has(reference) !== true ? cancellations.of(reference.position) : undefined;
+    if (left.length + (gone === undefined ? 1 : reference.count) > MAX_REFERENCES)
+      return { units: i, references: left, cancelled };
     if (gone === undefined) left.push(reference);
     else {
       cancelled.push(reference.position);

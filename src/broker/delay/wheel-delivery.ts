@@ -4,7 +4,12 @@ import type { Task } from '../../base/task.ts';
 import type { BrokerContext } from '../context.ts';
 import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { ProposalLoop, type ProposalSource, proposableLogTimeMs } from '../proposals/proposal-loop.ts';
-import { type DeliveryReference, decodeReference, encodeReference, REFERENCE_BYTES } from '../references/state/delivery.ts';
+import {
+  type DeliveryReference,
+  decodeReference,
+  encodeReference,
+  REFERENCE_BYTES,
+} from '../references/state/delivery.ts';
 import type { PlainCommand } from '../state/commands.ts';
 import type { QueueState } from '../topics/state/topics.ts';
 import { canPostpone, logTimeAheadMs, MAX_SHARED_WAIT_MS, postponementMs } from './clock-wait.ts';
@@ -30,9 +35,10 @@ const REFERENCE_TOPIC_AT = 28;
 const REFERENCE_COUNT_AT = 24;
 
 /**
- * Delivers the timers of the wheel, at the leader. The first timers after the replicated cursor are in memory, and also their references if
- * the headers of their entries were read. The other timers stay in their buckets on disk until they are next. A bucket beyond the next hour
- * is read only if no earlier timer is left, so a new leader reads few of them, however many there are.
+ * Delivers the timers of the wheel, at the leader. The first timers after the replicated cursor are in memory, and also
+ * their references if the headers of their entries were read. The other timers stay in their buckets on disk until they
+ * are next. A bucket beyond the next hour is read only if no earlier timer is left, so a new leader reads few of them,
+ * however many there are.
  */
 export class WheelDelivery implements ProposalSource {
   readonly name = 'timers';
@@ -46,7 +52,9 @@ export class WheelDelivery implements ProposalSource {
   #loadedTo: TimerKey = END_OF_TIME;
   #active = false;
   #loading = false;
-  /** Loaded timers are being put on the heap, in log order. Until all are there, its top need not be the first timer. */
+  /**
+   * Loaded timers are being put on the heap, in log order. Until all are there, its top need not be the first timer.
+   */
   #taking = false;
   /** Raised when a running load becomes invalid: the leadership ended, or too many timers were in memory. */
   #loads = 0;
@@ -117,8 +125,8 @@ export class WheelDelivery implements ProposalSource {
   }
 
   /**
-   * Stores the unit's fields in the place of the reference until the entry's header is read. Topic id 0, which no topic has, marks such a
-   * slot.
+   * Stores the unit's fields in the place of the reference until the entry's header is read. Topic id 0, which no topic
+   * has, marks such a slot.
    */
   #setUnread(slot: number, sizeBytes: number, count: number, tagBloom: number): void {
     const bytes = this.#heap.referenceBytes(slot);
@@ -159,8 +167,8 @@ export class WheelDelivery implements ProposalSource {
   }
 
   /**
-   * Makes room for a timer, by a step back towards the horizon. It never goes further: due timers are out of the heap while they are
-   * proposed, and would be loaded a second time.
+   * Makes room for a timer, by a step back towards the horizon. It never goes further: due timers are out of the heap
+   * while they are proposed, and would be loaded a second time.
    */
   #retreat(): void {
     const horizon = this.#horizon();
@@ -177,7 +185,7 @@ export class WheelDelivery implements ProposalSource {
     this.#loading = false;
   }
 
-  // ---- from the buckets ------------------------------------------------------------------------------------------------
+  // ---- from the buckets ---------------------------------------------------------------------------------------------
 
   #loadMore(): void {
     if (this.#taking || this.#loading) return;
@@ -217,8 +225,8 @@ export class WheelDelivery implements ProposalSource {
     const keep = Math.min(LOAD, this.#maxNear / 2);
     scanTimers({ queue, after: this.#loadedTo, last: bucketEnd(bucket), keep, scheduler, ended }, (columns, upTo) => {
       this.#loading = false;
-      // A timer that was added meanwhile may be in an earlier bucket, which then has to be loaded first. Or the bucket was freed and made
-      // again, with another queue.
+      // A timer that was added meanwhile may be in an earlier bucket, which then has to be loaded first. Or the bucket
+      // was freed and made again, with another queue.
       if (this.#nextBucket() === bucket && state.timers.wheel.known(bucket) === queue) {
         // Set before the task begins: the scan has not seen the timers that are added from now on.
         this.#taking = true;
@@ -256,7 +264,9 @@ export class WheelDelivery implements ProposalSource {
     if (this.#active) this.loop.sleepUntil(this.#context.replica.logTimeMs() + RELOAD_MS);
   }
 
-  /** Reads the headers in log order. With many timers this is one pass over the log, instead of one read for each timer. */
+  /**
+   * Reads the headers in log order. With many timers this is one pass over the log, instead of one read for each timer.
+   */
   async #fill(columns: TimerColumns, slots: Uint32Array): Promise<void> {
     const leadership = this.#leadership;
     const wanted: number[] = [];
@@ -271,13 +281,14 @@ export class WheelDelivery implements ProposalSource {
       if (leadership !== this.#leadership) return;
       wanted.forEach((at, j) => {
         const filled = slots[at] as number;
-        if (this.#heap.position(filled) === columns.position[at]) this.#setReference(filled, references[j] as DeliveryReference);
+        if (this.#heap.position(filled) === columns.position[at])
+          this.#setReference(filled, references[j] as DeliveryReference);
       });
       wanted.length = 0;
     }
   }
 
-  // ---- due timers ------------------------------------------------------------------------------------------------------
+  // ---- due timers ---------------------------------------------------------------------------------------------------
 
   async propose(): Promise<boolean> {
     if (this.#taking) return false;
@@ -298,7 +309,8 @@ export class WheelDelivery implements ProposalSource {
     let waitsMs: readonly number[] = [];
     try {
       await this.#makeReady(slots);
-      if (isFarAhead && canPostpone(this.#context) && leadership === this.#leadership) waitsMs = await this.#waitsOf(slots);
+      if (isFarAhead && canPostpone(this.#context) && leadership === this.#leadership)
+        waitsMs = await this.#waitsOf(slots);
     } catch (error) {
       if (leadership === this.#leadership) this.#putBack(slots);
       throw error;
@@ -406,7 +418,10 @@ export class WheelDelivery implements ProposalSource {
     }
   }
 
-  /** Entries failed. Entries of an earlier leader may have delivered some of their timers; the others go back on the heap. */
+  /**
+   * Entries failed. Entries of an earlier leader may have delivered some of their timers; the others go back on the
+   * heap.
+   */
   restart(): void {
     const { cursor } = this.#context.state.timers.wheel;
     this.#restarts++;

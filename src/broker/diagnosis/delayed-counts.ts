@@ -15,8 +15,9 @@ export interface DelayedCount {
 }
 
 /**
- * Counts the delayed sends of all topics. Every replica keeps a tally as it applies the log. A snapshot has none, and timers are indexed
- * only by time. So the first question after a restore reads the topic of each timer from the log, as `../retries/retry-counts.ts` does.
+ * Counts the delayed sends of all topics. Every replica keeps a tally as it applies the log. A snapshot has none, and
+ * timers are indexed only by time. So the first question after a restore reads the topic of each timer from the log, as
+ * `../retries/retry-counts.ts` does.
  */
 export class DelayedCounts {
   readonly #context: BrokerContext;
@@ -65,7 +66,8 @@ export class DelayedCounts {
     // Apply enters later cancellations in the tally, so each batch counts with those that it had at this moment.
     const tally = state.timers.restartSendTally();
     const cancelledSince = new Map<number, number>();
-    cancelled.onChange = (position, rows): void => void cancelledSince.set(position, (cancelledSince.get(position) ?? 0) + rows);
+    cancelled.onChange = (position, rows): void =>
+      void cancelledSince.set(position, (cancelledSince.get(position) ?? 0) + rows);
 
     tally.isComplete = await recount(this.#context, async (units) => {
       for (const { topicId, count, attempts, position } of await this.#references.of(units)) {

@@ -26,7 +26,8 @@ export class Episodes<T> {
   add(key: string, event: T): number {
     const nowMs = this.#clock.monotonicMs();
     const known = this.#byKey.get(key);
-    const { firstMs, count } = known === undefined || nowMs - known.lastMs > this.#quietMs ? { firstMs: nowMs, count: 0 } : known;
+    const { firstMs, count } =
+      known === undefined || nowMs - known.lastMs > this.#quietMs ? { firstMs: nowMs, count: 0 } : known;
     this.#byKey.delete(key);
     for (const [oldest, { lastMs }] of this.#byKey) {
       if (this.#byKey.size < MAX_DIAGNOSED && nowMs - lastMs <= this.#quietMs) break;

@@ -25,9 +25,14 @@ interface Watched {
 }
 
 const isFor = ({ tagHashes, sql }: Watched, asked: Subscription): boolean =>
-  sql === asked.filter && tagHashes.length === asked.tagHashes.length && tagHashes.every((hash, i) => hash === asked.tagHashes[i]);
+  sql === asked.filter &&
+  tagHashes.length === asked.tagHashes.length &&
+  tagHashes.every((hash, i) => hash === asked.tagHashes[i]);
 
-/** The filter that each consumer group last used for each topic, and whether it has matched. Filters beyond the limit are not watched. */
+/**
+ * The filter that each consumer group last used for each topic, and whether it has matched. Filters beyond the limit
+ * are not watched.
+ */
 export class FilterWatch {
   readonly #clock: Clock;
   /** By group, then by topic. */
@@ -88,7 +93,17 @@ export class FilterWatch {
       for (const [topic, { tagHashes, tags, sql = '', usedMs, skipped, skippedMs, hasMatched }] of topics) {
         const age = skippedMs !== undefined && { forMs: Math.floor(nowMs - skippedMs) };
         if (usedMs < oldestMs) this.#forget(group, topic);
-        else uses.push({ group, topic, tagCount: tagHashes.length, tags, sql: truncated(sql), skipped, hasMatched, ...age });
+        else
+          uses.push({
+            group,
+            topic,
+            tagCount: tagHashes.length,
+            tags,
+            sql: truncated(sql),
+            skipped,
+            hasMatched,
+            ...age,
+          });
       }
     }
     return uses;

@@ -5,11 +5,12 @@ import type { Subscription } from './filter-watch.ts';
 
 type Filter = Pick<Subscription, 'tagHashes' | 'filter'>;
 
-const keyOf = ({ tagHashes, filter = '' }: Filter): string => `${[...new Set(tagHashes)].sort((a, b) => a - b).join()} ${filter}`;
+const keyOf = ({ tagHashes, filter = '' }: Filter): string =>
+  `${[...new Set(tagHashes)].sort((a, b) => a - b).join()} ${filter}`;
 
 /**
- * The filter with which each self-assigned member has last pulled each of its topics. Such members name no filters when they join, so a
- * group cannot refuse one that differs.
+ * The filter with which each self-assigned member has last pulled each of its topics. Such members name no filters when
+ * they join, so a group cannot refuse one that differs.
  */
 export class MemberFilters {
   readonly #byMember = new WeakMap<MemberState, Map<string, Filter>>();
@@ -19,7 +20,8 @@ export class MemberFilters {
     const member = group !== undefined && isSelfAssigned(group) ? group.members.get(pull.member) : undefined;
     if (member === undefined) return;
     const filters = this.#byMember.get(member) ?? new Map<string, Filter>();
-    if (filters.has(pull.topic) || member.topics.includes(pull.topic)) this.#byMember.set(member, filters.set(pull.topic, pull));
+    if (filters.has(pull.topic) || member.topics.includes(pull.topic))
+      this.#byMember.set(member, filters.set(pull.topic, pull));
   }
 
   /** The topics that members read with different filters, each with two such members. */
@@ -30,7 +32,8 @@ export class MemberFilters {
       for (const [topic, filter] of this.#byMember.get(member) ?? []) {
         const [seen, key] = [first.get(topic), keyOf(filter)];
         if (seen === undefined) first.set(topic, { member: member.name, key });
-        else if (seen.key !== key) rows.set(topic, { group: group.name, topic, member: seen.member, other: member.name });
+        else if (seen.key !== key)
+          rows.set(topic, { group: group.name, topic, member: seen.member, other: member.name });
         if (budget.shouldYield(1 + filter.tagHashes.length)) yield;
       }
     }

@@ -69,7 +69,15 @@ export class Observations implements Lifecycle {
   }
 
   leadershipLost(): void {
-    for (const each of [this.filters, this.throttled, this.discarded, this.handlerErrors, this.deaths, this.unfair, this.skipped])
+    for (const each of [
+      this.filters,
+      this.throttled,
+      this.discarded,
+      this.handlerErrors,
+      this.deaths,
+      this.unfair,
+      this.skipped,
+    ])
       each.clear();
     this.warned.clear();
     this.memberFilters = new MemberFilters();

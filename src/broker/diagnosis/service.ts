@@ -66,8 +66,16 @@ export class DiagnosisService {
     return inSteps(() => this.#diagnosis(session));
   }
 
-  handlerFailed({ group, topic, reason }: RequestBody<'groupHandlerError'>, session: Session): Answer<'groupHandlerError'> {
-    this.#context.observations.handlerErrors.add(`${group} ${topic}`, { group, topic, reason, client: session.clientId });
+  handlerFailed(
+    { group, topic, reason }: RequestBody<'groupHandlerError'>,
+    session: Session,
+  ): Answer<'groupHandlerError'> {
+    this.#context.observations.handlerErrors.add(`${group} ${topic}`, {
+      group,
+      topic,
+      reason,
+      client: session.clientId,
+    });
     noteHandlerError(this.#context, group, topic, reason);
     return {};
   }
@@ -76,7 +84,9 @@ export class DiagnosisService {
     const { access, observations, replica, scheduler, state } = this.#context;
     const transactions = yield* this.#openTransactions(session);
     const partlyRead = yield* this.#ofSelfAssigned(session, (group) => partlyReadTopics(group, scheduler));
-    const unlikeFilters = yield* this.#ofSelfAssigned(session, (group) => observations.memberFilters.unlike(group, scheduler));
+    const unlikeFilters = yield* this.#ofSelfAssigned(session, (group) =>
+      observations.memberFilters.unlike(group, scheduler),
+    );
     const outOfRoom = yield* this.#outOfRoom(session);
     const unfair = this.#unfair(session);
     const sees = ({ topic }: { readonly topic: string }): boolean =>
@@ -85,7 +95,9 @@ export class DiagnosisService {
     const expiring = this.#sources.retention.expiring();
     const extended = state.topics.all().flatMap((topic) => {
       const retention = expiring === null ? undefined : state.retentions.of(topic);
-      return retention === undefined ? [] : [{ topic: topic.name, ageMs: Math.floor(retention.retentionMs * NEAR_LIMIT) }];
+      return retention === undefined
+        ? []
+        : [{ topic: topic.name, ageMs: Math.floor(retention.retentionMs * NEAR_LIMIT) }];
     });
     const throttled = observations.throttled
       .current()
@@ -102,9 +114,10 @@ export class DiagnosisService {
       ...(outOfRoom.length > 0 && { outOfRoom }),
       ...(unfair.length > 0 && { unfair }),
       ...(stranded.length > 0 && { stranded }),
-      unread: observations.unreadTopics
-        .filter(sees)
-        .map((each) => ({ ...each, isExpiring: each.isExpiring || each.ageMs >= (expiring?.ageMs ?? Number.POSITIVE_INFINITY) })),
+      unread: observations.unreadTopics.filter(sees).map((each) => ({
+        ...each,
+        isExpiring: each.isExpiring || each.ageMs >= (expiring?.ageMs ?? Number.POSITIVE_INFINITY),
+      })),
       ...(expiring !== null && { expiring }),
       ...this.#retentionWait(session),
       ...this.#results(),
@@ -143,7 +156,8 @@ export class DiagnosisService {
     return observations.refusals.rows().flatMap((row) => {
       const { topic, group, user } = row;
       if (access.seesUser(session, user)) return [row];
-      const isSeen = (topic === '' || access.seesTopic(session, topic)) && (group === '' || access.seesGroup(session, group));
+      const isSeen =
+        (topic === '' || access.seesTopic(session, topic)) && (group === '' || access.seesGroup(session, group));
       // The text was written for the refused user, and may name its permissions and its other topics.
       return isSeen && topic + group !== '' ? [{ ...row, user: '', client: '', detail: '' }] : [];
     });
@@ -201,9 +215,14 @@ export class DiagnosisService {
 
   #unfair(session: Session): Unfair[] {
     const { access, clock, observations, state } = this.#context;
-    const isFair = ({ group, topic }: Unfair): boolean => state.controls.of(group)?.limits.get(topic)?.limit.perKey !== undefined;
-    const rows = observations.unfair.current().map(({ last, firstMs }) => ({ ...last, forMs: Math.floor(clock.monotonicMs() - firstMs) }));
-    return rows.filter((row) => isFair(row) && access.seesGroup(session, row.group) && access.seesTopic(session, row.topic));
+    const isFair = ({ group, topic }: Unfair): boolean =>
+      state.controls.of(group)?.limits.get(topic)?.limit.perKey !== undefined;
+    const rows = observations.unfair
+      .current()
+      .map(({ last, firstMs }) => ({ ...last, forMs: Math.floor(clock.monotonicMs() - firstMs) }));
+    return rows.filter(
+      (row) => isFair(row) && access.seesGroup(session, row.group) && access.seesTopic(session, row.topic),
+    );
   }
 
   *#outOfRoom(session: Session): Task<OutOfRoom[]> {
@@ -211,7 +230,8 @@ export class DiagnosisService {
     const rows: OutOfRoom[] = [];
     for (const group of state.controls.groups()) {
       for (const [topic, { limit }] of state.controls.of(group)?.limits ?? []) {
-        if (limit.perKey === undefined || !access.seesGroup(session, group) || !access.seesTopic(session, topic)) continue;
+        if (limit.perKey === undefined || !access.seesGroup(session, group) || !access.seesTopic(session, topic))
+          continue;
         const full = (state.topics.named(topic)?.queues ?? []).filter((queue) => {
           const popped = state.pop.queue(group, queue.topic.id, queue.queueId);
           return popped !== undefined && isOutOfRoom(queue, popped, state.pop.room);
@@ -224,7 +244,10 @@ export class DiagnosisService {
   }
 
   /** For each self-assigned group, the first row about a topic that the user sees. */
-  *#ofSelfAssigned<Row extends { readonly topic: string }>(session: Session, rowsOf: (group: GroupState) => Task<Row[]>): Task<Row[]> {
+  *#ofSelfAssigned<Row extends { readonly topic: string }>(
+    session: Session,
+    rowsOf: (group: GroupState) => Task<Row[]>,
+  ): Task<Row[]> {
     const { access, scheduler, state } = this.#context;
     const rows: Row[] = [];
     for (const group of state.groups.all()) {
@@ -246,7 +269,15 @@ export class DiagnosisService {
       for (const [producerGroup, { open, checked, overdue, discarded, oldestMs }] of groups) {
         const hasProducer = this.#sources.transactions.hasProducer(producerGroup, topic);
         const unanswered = hasProducer ? overdue : checked;
-        rows.push({ topic, producerGroup, open, unanswered, discarded, hasProducer, ...(unanswered > 0 && { oldestMs }) });
+        rows.push({
+          topic,
+          producerGroup,
+          open,
+          unanswered,
+          discarded,
+          hasProducer,
+          ...(unanswered > 0 && { oldestMs }),
+        });
         if (scheduler.shouldYield()) yield;
       }
     }
@@ -258,7 +289,13 @@ export class DiagnosisService {
   *#tallies(): Task<Map<number, Map<string, Tally>>> {
     const { observations, replica, scheduler, state } = this.#context;
     const tallies = new Map<number, Map<string, Tally>>();
-    const tallyOf = ({ topicId, producerGroup }: { readonly topicId: number; readonly producerGroup: string }): Tally => {
+    const tallyOf = ({
+      topicId,
+      producerGroup,
+    }: {
+      readonly topicId: number;
+      readonly producerGroup: string;
+    }): Tally => {
       const groups = tallies.get(topicId) ?? new Map<string, Tally>();
       const tally = groups.get(producerGroup) ?? { open: 0, checked: 0, overdue: 0, discarded: 0, oldestMs: 0 };
       tallies.set(topicId, groups.set(producerGroup, tally));

@@ -7,11 +7,14 @@ import { type TopicState, topicIdOf } from '../topics/state/topics.ts';
 
 /** Replies are read without a group. */
 const REPLIES = /-replies$/;
-/** Share of the retention from which an unread topic is a problem: with the default, an operator has a day and a half. */
+/**
+ * Share of the retention from which an unread topic is a problem: with the default, an operator has a day and a half.
+ */
 const EXPIRING_SHARE = 0.5;
 
 /**
- * Retention keeps a backlog only for a group that has offsets. So the messages of these topics are deleted although their policy is `keep`.
+ * Retention keeps a backlog only for a group that has offsets. So the messages of these topics are deleted although
+ * their policy is `keep`.
  * @returns the oldest first
  */
 export async function findUnreadTopics(context: BrokerContext): Promise<UnreadTopic[]> {
@@ -30,7 +33,12 @@ export async function findUnreadTopics(context: BrokerContext): Promise<UnreadTo
     }
     const [ageMs, retentionMs] = [Math.floor(logTimeMs - oldestMs), state.setting('retentionMs')];
     if (messages > 0)
-      found.push({ topic: topic.name, messages, ageMs, isExpiring: retentionMs > 0 && ageMs >= EXPIRING_SHARE * retentionMs });
+      found.push({
+        topic: topic.name,
+        messages,
+        ageMs,
+        isExpiring: retentionMs > 0 && ageMs >= EXPIRING_SHARE * retentionMs,
+      });
   }
   return found.sort((a, b) => b.ageMs - a.ageMs).slice(0, MAX_DIAGNOSED);
 }
@@ -46,5 +54,7 @@ function* withoutReaders({ scheduler, state }: BrokerContext): Task<TopicState[]
   }
   const isOrdinary = (topic: TopicState): boolean =>
     !topic.internal && !REPLIES.test(topic.name) && state.retentions.of(topic) === undefined;
-  return state.topics.all().filter((topic) => !read.has(topic.id) && isOrdinary(topic) && state.backlogPolicies.keeps(topic));
+  return state.topics
+    .all()
+    .filter((topic) => !read.has(topic.id) && isOrdinary(topic) && state.backlogPolicies.keeps(topic));
 }

@@ -28,31 +28,51 @@ export function joinRefusal(request: GroupJoinRequest): LedgerError | null {
   if (member.length === 0 || member.length > MAX_MEMBER_NAME_CHARACTERS)
     return new LedgerError('BAD_NAME', 'the member name must have 1 to 255 characters');
   if ((topics.length === 0 && !isOfClient(request)) || topics.length > StateLimits.maxTopicsPerMember)
-    return new LedgerError('BAD_REQUEST', `a member subscribes to 1 to ${StateLimits.maxTopicsPerMember} topics, not ${topics.length}`);
+    return new LedgerError(
+      'BAD_REQUEST',
+      `a member subscribes to 1 to ${StateLimits.maxTopicsPerMember} topics, not ${topics.length}`,
+    );
   if (queues.length > StateLimits.maxConfiguredQueuesPerMember)
-    return new LedgerError('BAD_REQUEST', `a member can name at most ${StateLimits.maxConfiguredQueuesPerMember} queues`);
+    return new LedgerError(
+      'BAD_REQUEST',
+      `a member can name at most ${StateLimits.maxConfiguredQueuesPerMember} queues`,
+    );
   if (brokerZones.length > StateLimits.maxPlaces || machineRooms.length > StateLimits.maxPlaces)
     return new LedgerError('BAD_REQUEST', `a member can name at most ${StateLimits.maxPlaces} zones`);
-  const said = [...queues.flatMap((queue) => [queue.topic, queue.brokerName]), ...brokerZones.flatMap(Object.values), ...machineRooms];
+  const said = [
+    ...queues.flatMap((queue) => [queue.topic, queue.brokerName]),
+    ...brokerZones.flatMap(Object.values),
+    ...machineRooms,
+  ];
   if (said.reduce((sum, text) => sum + text.length, 0) > MAX_SAID_CHARACTERS)
-    return new LedgerError('BAD_REQUEST', `the names of queues and zones can have at most ${MAX_SAID_CHARACTERS} characters together`);
+    return new LedgerError(
+      'BAD_REQUEST',
+      `the names of queues and zones can have at most ${MAX_SAID_CHARACTERS} characters together`,
+    );
   if (new Set(brokerZones.map(({ brokerName }) => brokerName)).size < brokerZones.length)
     return new LedgerError('BAD_REQUEST', 'brokerZones names a broker group twice; it can be in one zone only');
   return null;
 }
 
 /**
- * Makes the log command for a join. `groupJoinBy` needs feature level 3, so a sticky member that does not handle retries uses
- * `groupJoin`, and below that level every sticky member does. Lists are sorted, so that equal lists of two members compare as equal.
+ * Makes the log command for a join. `groupJoinBy` needs feature level 3, so a sticky member that does not handle
+ * retries uses `groupJoin`, and below that level every sticky member does. Lists are sorted, so that equal lists of two
+ * members compare as equal.
  */
-export function joinCommand(request: GroupJoinRequest, session: Session, sessionTimeoutMs: number, featureLevel: number): Join {
+export function joinCommand(
+  request: GroupJoinRequest,
+  session: Session,
+  sessionTimeoutMs: number,
+  featureLevel: number,
+): Join {
   const { group, member, strategy, queues = [], brokerZones = [], machineRooms = [], retries = false } = request;
   // Queues do not move between broadcasting members, so each may have its own filters.
   const { filterHash = NO_FILTER_HASH } = strategy === 'broadcasting' ? {} : request;
   const common = { group, member, address: session.address, topics: sortedSet(request.topics), sessionTimeoutMs };
   if (strategy === 'byClients' || (strategy === 'broadcasting' && isOfClient(request)))
     return { type: 'groupJoinClient', ...common, address: request.address ?? session.address, strategy, retries };
-  if (strategy === 'sticky' && !(retries && featureLevel >= LevelOf.retries)) return { type: 'groupJoin', ...common, strategy };
+  if (strategy === 'sticky' && !(retries && featureLevel >= LevelOf.retries))
+    return { type: 'groupJoin', ...common, strategy };
   return {
     type: 'groupJoinBy',
     ...common,
@@ -61,7 +81,9 @@ export function joinCommand(request: GroupJoinRequest, session: Session, session
     queues: (strategy === 'byConfig' ? queues : [])
       .map(({ topic, brokerName, queueId }): ConfiguredQueue => [topic, brokerName, queueId])
       .sort((a, b) => byText(a[0], b[0]) || byText(a[1], b[1]) || a[2] - b[2]),
-    brokerZones: brokerZones.map(({ brokerName, zone }) => [brokerName, zone] as const).sort((a, b) => byText(a[0], b[0])),
+    brokerZones: brokerZones
+      .map(({ brokerName, zone }) => [brokerName, zone] as const)
+      .sort((a, b) => byText(a[0], b[0])),
     machineRooms: sortedSet(machineRooms),
     retries,
     filterHash,

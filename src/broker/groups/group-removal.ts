@@ -32,7 +32,12 @@ export class GroupRemoval implements Deadline, Lifecycle {
   slot = -1;
 
   /** @param isWaiting whether a pop request or a retry of the group is waiting, which apply cannot tell */
-  constructor(context: BrokerContext, commands: PendingCommands, isWaiting: (group: string) => boolean, workers: PresentWorkers) {
+  constructor(
+    context: BrokerContext,
+    commands: PendingCommands,
+    isWaiting: (group: string) => boolean,
+    workers: PresentWorkers,
+  ) {
     this.#context = context;
     this.#commands = commands;
     this.#isWaiting = isWaiting;
@@ -96,7 +101,8 @@ export class GroupRemoval implements Deadline, Lifecycle {
     // A topic of dead letters can outlive its group, and expires once it is empty.
     for (const name of [...topics.names()]) {
       const group = name.slice(DLQ_PREFIX_CHARACTERS);
-      if (isDlqTopic(name) && groups.named(group) === undefined && groupCommands.hasExpired(group, logTimeMs)) found.push(group);
+      if (isDlqTopic(name) && groups.named(group) === undefined && groupCommands.hasExpired(group, logTimeMs))
+        found.push(group);
       if (budget.shouldYield()) yield;
     }
     this.#found = found.reverse();
@@ -109,12 +115,17 @@ export class GroupRemoval implements Deadline, Lifecycle {
     if (groups.length === 0) return;
     this.#commands.propose({ type: 'groupsExpire', groups }, (error, results) => {
       const ended = groups.filter((_, at) => results[at] === 1);
-      if (ended.length > 0) metrics.event('consumer groups expired', { count: ended.length, first: ended[0] as string });
-      if (error === null && this.#found.length > 0 && leadership.ready) deadlines.set(this, NEXT_MS_PER_GROUP * groups.length);
+      if (ended.length > 0)
+        metrics.event('consumer groups expired', { count: ended.length, first: ended[0] as string });
+      if (error === null && this.#found.length > 0 && leadership.ready)
+        deadlines.set(this, NEXT_MS_PER_GROUP * groups.length);
     });
   }
 
-  /** The groups for one entry. It ends with the first that has a topic of its own, because deleting a topic searches several large tables. */
+  /**
+   * The groups for one entry. It ends with the first that has a topic of its own, because deleting a topic searches
+   * several large tables.
+   */
   #takeNext(): string[] {
     const { groups, topics } = this.#context.state;
     const taken: string[] = [];

@@ -32,7 +32,10 @@ class Revocation implements Deadline {
   }
 }
 
-/** The queues that their owners must release, in the leader's memory. Proposes to take away those that are not released in time. */
+/**
+ * The queues that their owners must release, in the leader's memory. Proposes to take away those that are not released
+ * in time.
+ */
 export class GroupRevocations {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
@@ -44,7 +47,10 @@ export class GroupRevocations {
     this.#commands = commands;
   }
 
-  /** Starts and ends timeouts by the group's queues. If these change between the steps, it must be called again afterwards. */
+  /**
+   * Starts and ends timeouts by the group's queues. If these change between the steps, it must be called again
+   * afterwards.
+   */
   *follow(group: GroupState, budget: Budget): Task {
     const { deadlines, limits } = this.#context;
     const known = this.#byGroup.get(group.name) ?? new Map<number, Revocation>();
@@ -68,7 +74,8 @@ export class GroupRevocations {
   }
 
   clear(): void {
-    for (const queues of this.#byGroup.values()) for (const revocation of queues.values()) this.#context.deadlines.remove(revocation);
+    for (const queues of this.#byGroup.values())
+      for (const revocation of queues.values()) this.#context.deadlines.remove(revocation);
     this.#byGroup.clear();
   }
 

@@ -16,8 +16,9 @@ const CHECK_MS = 1_000;
 const NO_TOPIC = 0;
 
 /**
- * Proposes the changes of queue locks (state/queue-locks.ts). The leader notes when it had applied which entry, by its monotonic clock, and
- * expires the locks whose entries are older than LOCK_MS. A new leader has no notes, so it grants every lock the full time.
+ * Proposes the changes of queue locks (state/queue-locks.ts). The leader notes when it had applied which entry, by its
+ * monotonic clock, and expires the locks whose entries are older than LOCK_MS. A new leader has no notes, so it grants
+ * every lock the full time.
  */
 export class LockService implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
@@ -34,7 +35,12 @@ export class LockService implements Deadline, Lifecycle {
 
   lock(request: RequestBody<'groupLock'>): Answer<'groupLock'> {
     const command = { type: 'queuesLock', ...this.#locksOf(request) } as const;
-    return change({ command, logged: null, subject: { group: request.group }, response: ([index = 0, ...errors]) => ({ index, errors }) });
+    return change({
+      command,
+      logged: null,
+      subject: { group: request.group },
+      response: ([index = 0, ...errors]) => ({ index, errors }),
+    });
   }
 
   unlock(request: RequestBody<'groupUnlock'>): Answer<'groupUnlock'> {
@@ -47,7 +53,11 @@ export class LockService implements Deadline, Lifecycle {
     if (member.length === 0 || member.length > MAX_MEMBER_NAME_CHARACTERS)
       throw new LedgerError('BAD_NAME', `the member name must have 1 to ${MAX_MEMBER_NAME_CHARACTERS} characters`);
     const { topics } = this.#context.state;
-    return { group, member, queues: queues.map(({ topic, queueId }) => [topics.named(topic)?.id ?? NO_TOPIC, queueId]) };
+    return {
+      group,
+      member,
+      queues: queues.map(({ topic, queueId }) => [topics.named(topic)?.id ?? NO_TOPIC, queueId]),
+    };
   }
 
   becameReady(): void {
@@ -63,9 +73,13 @@ export class LockService implements Deadline, Lifecycle {
     const { clock, state } = this.#context;
     const nowMs = clock.monotonicMs();
     const upToIndex = this.#applied.findLast(({ atMs }) => atMs + LOCK_MS <= nowMs)?.index ?? 0;
-    this.#applied = [...this.#applied.filter(({ atMs }) => atMs + LOCK_MS > nowMs), { index: state.appliedIndex, atMs: nowMs }];
+    this.#applied = [
+      ...this.#applied.filter(({ atMs }) => atMs + LOCK_MS > nowMs),
+      { index: state.appliedIndex, atMs: nowMs },
+    ];
     // If the proposal fails, the next check covers these locks again.
-    if (state.locks.hasUpTo(upToIndex)) this.#commands.propose({ type: 'queueLocksExpire', upToIndex }, () => undefined);
+    if (state.locks.hasUpTo(upToIndex))
+      this.#commands.propose({ type: 'queueLocksExpire', upToIndex }, () => undefined);
     this.afterApply();
   }
 

@@ -31,7 +31,10 @@ export class MemberAssignments {
     this.#state = state;
   }
 
-  /** Groups the queues by owner in steps. Without it, or if the group changes meanwhile, the first call of of() does that in one step. */
+  /**
+   * Groups the queues by owner in steps. Without it, or if the group changes meanwhile, the first call of of() does
+   * that in one step.
+   */
   *prepare(group: GroupState, budget: Budget): Task {
     const { epoch } = group;
     if (group.owned.size < MIN_REMEMBERED_QUEUES || this.#remembered.get(group)?.epoch === epoch) return;
@@ -68,13 +71,18 @@ export class MemberAssignments {
         const key = rows[row + Column.key] as number;
         const topic = topicNames.get(topicIdOf(key)) as string;
         const queueId = queueIdOf(key);
-        // The offset needs no copy. Either this member has committed it, or the queue has another epoch and the member is fenced.
+        // The offset needs no copy. Either this member has committed it, or the queue has another epoch and the member
+        // is fenced.
         const committedOffset = group.offsets.get(key) ?? -1;
         const silentOwners = groups.hangCounts.owners(name, key, committedOffset);
         const queue = { topic, queueId, committedOffset, epoch: rows[row + Column.epoch] as number };
         const { owners: deadOwners, isCause, isSuspect } = groups.deathCounts.at(name, key, committedOffset);
         const hangs = silentOwners === 0 ? queue : { ...queue, silentOwners };
-        queues.push(deadOwners === 0 ? hangs : { ...hangs, deadOwners, ...(isCause && { isCause }), ...(isSuspect && { isSuspect }) });
+        queues.push(
+          deadOwners === 0
+            ? hangs
+            : { ...hangs, deadOwners, ...(isCause && { isCause }), ...(isSuspect && { isSuspect }) },
+        );
         if (rows[row + Column.isRevoking] === 1) revoking.push({ topic, queueId });
         if (budget.shouldYield(1)) yield;
       }
@@ -84,7 +92,8 @@ export class MemberAssignments {
   }
 
   #queuesOf(group: GroupState, member: string): readonly OwnedQueue[] {
-    if (group.owned.size < MIN_REMEMBERED_QUEUES) return [...group.owned.values()].filter(({ owner }) => owner === member);
+    if (group.owned.size < MIN_REMEMBERED_QUEUES)
+      return [...group.owned.values()].filter(({ owner }) => owner === member);
     atOnce(this.prepare(group, NO_LIMIT));
     return this.#remembered.get(group)?.byOwner.get(member) ?? [];
   }

@@ -9,8 +9,9 @@ interface Member {
 const keyOf = ({ group, member }: Member): string => `${group} ${member}`;
 
 /**
- * Keeps a member's requests in their order. A send-back reads the log before it is proposed, and a join may have to wait. A leave or a
- * release that overtook the former would have it refused, and a leave that overtook the latter would keep the member in its group.
+ * Keeps a member's requests in their order. A send-back reads the log before it is proposed, and a join may have to
+ * wait. A leave or a release that overtook the former would have it refused, and a leave that overtook the latter would
+ * keep the member in its group.
  */
 export class MemberOrder {
   readonly #holds = new Map<string, Set<Promise<void>>>();
@@ -28,7 +29,10 @@ export class MemberOrder {
     };
   }
 
-  /** Calls `step` when the member's present holds have ended; at once if there are none. The step holds the member until it calls `done`. */
+  /**
+   * Calls `step` when the member's present holds have ended; at once if there are none. The step holds the member until
+   * it calls `done`.
+   */
   after(member: Member, { session, requestId }: Omit<Asking, 'key'>, step: (done: () => void) => void): void {
     const holds = this.#holds.get(keyOf(member));
     const earlier = [...(holds ?? [])];

@@ -26,7 +26,14 @@ export function* partlyReadTopics(group: GroupState, budget: Budget): Task<Partl
     if (names.length === members.length) continue;
     // Both lists have the same order.
     const { name: other } = members.find(({ name }, at) => name !== names[at]) as MemberState;
-    rows.push({ group: group.name, topic, members: members.length, subscribers: names.length, subscriber: names[0] as string, other });
+    rows.push({
+      group: group.name,
+      topic,
+      members: members.length,
+      subscribers: names.length,
+      subscriber: names[0] as string,
+      other,
+    });
     if (budget.shouldYield(names.length)) yield;
   }
   return rows;

@@ -19,8 +19,8 @@ const MAX_RUN_MS = 1_000;
 type Chosen = RequestBody<'jobRetriesRun'>['only'];
 
 /**
- * Makes retries and postponed jobs due before their time. The command changes only the time, so attempts and error stay. It names the
- * checkpoint's id, and therefore cannot take a job from a worker that has got it meanwhile.
+ * Makes retries and postponed jobs due before their time. The command changes only the time, so attempts and error
+ * stay. It names the checkpoint's id, and therefore cannot take a job from a worker that has got it meanwhile.
  */
 export class EarlyRetries {
   readonly #context: BrokerContext;
@@ -39,12 +39,22 @@ export class EarlyRetries {
     return state.tokens.of(state.appliedIndex);
   }
 
-  /** @returns whether the job is a retry that is due now, or was made due by this call @throws LedgerError of a command */
-  async runOne(group: string, { topic, queueId }: QueueState, offset: number, key: RequestKey | null): Promise<boolean> {
+  /**
+   * @returns whether the job is a retry that is due now, or was made due by this call
+   * @throws LedgerError of a command
+   */
+  async runOne(
+    group: string,
+    { topic, queueId }: QueueState,
+    offset: number,
+    key: RequestKey | null,
+  ): Promise<boolean> {
     const { replica, state } = this.#context;
     const retry = (): Checkpoint | undefined => {
       const checkpoint = state.pop.queue(group, topic.id, queueId)?.checkpointWith(offset);
-      return checkpoint !== undefined && stateOfCheckpoint(checkpoint, replica.logTimeMs()) === 'retrying' ? checkpoint : undefined;
+      return checkpoint !== undefined && stateOfCheckpoint(checkpoint, replica.logTimeMs()) === 'retrying'
+        ? checkpoint
+        : undefined;
     };
     const waiting = retry();
     const isEarly = waiting !== undefined && !this.#isDue(waiting);
@@ -57,7 +67,12 @@ export class EarlyRetries {
    * @param offsets of jobs that workers may have returned for a time
    * @returns whether it has made any of them due @throws LedgerError of a command
    */
-  async runPostponed(group: string, { topic, queueId }: QueueState, offsets: readonly number[], key: RequestKey | null): Promise<boolean> {
+  async runPostponed(
+    group: string,
+    { topic, queueId }: QueueState,
+    offsets: readonly number[],
+    key: RequestKey | null,
+  ): Promise<boolean> {
     const { replica, state } = this.#context;
     const receipts = [...new Set(offsets)].flatMap((offset): PopReceipt[] => {
       const checkpoint = state.pop.queue(group, topic.id, queueId)?.checkpointWith(offset);
@@ -105,7 +120,8 @@ export class EarlyRetries {
     }
     if (only !== undefined) return;
     for (const { queueId } of topic.queues)
-      for (const checkpoint of state.pop.queue(group, topic.id, queueId)?.checkpoints.values() ?? []) yield [queueId, checkpoint];
+      for (const checkpoint of state.pop.queue(group, topic.id, queueId)?.checkpoints.values() ?? [])
+        yield [queueId, checkpoint];
   }
 
   #isDue({ invisibleUntilMs }: Checkpoint): boolean {
@@ -122,7 +138,9 @@ export class EarlyRetries {
     const group = receipts[0]?.[0];
     if (group === undefined) return 0;
     const propose = (receipt: PopReceipt): Promise<ErrorCode | null> =>
-      new Promise((done) => this.#commands.propose({ type: 'popChangePhase', receipt, invisibleMs: 0, phase }, done, [], { key }));
+      new Promise((done) =>
+        this.#commands.propose({ type: 'popChangePhase', receipt, invisibleMs: 0, phase }, done, [], { key }),
+      );
     const errors = await Promise.all(receipts.map(propose));
     this.#receipts.hastened(topic.name, group);
     const error = errors.find((each) => each !== null && each !== 'RECEIPT_EXPIRED') ?? null;

@@ -2,7 +2,12 @@ import { assert } from '../../base/assert.ts';
 import { readU32, readU53 } from '../../base/bytes.ts';
 import { ENTRY_HEADER_BYTES, Entry } from '../../log/layout.ts';
 import { LedgerError } from '../../protocol/errors.ts';
-import { type JobFailure, type JobState, MAX_LISTED_FAILURES, REASON_NOT_RETAINED } from '../../protocol/operations/jobs.ts';
+import {
+  type JobFailure,
+  type JobState,
+  MAX_LISTED_FAILURES,
+  REASON_NOT_RETAINED,
+} from '../../protocol/operations/jobs.ts';
 import type { RequestBody } from '../../protocol/operations.ts';
 import { EntryType } from '../../replica/types.ts';
 import type { BrokerContext } from '../context.ts';
@@ -26,8 +31,8 @@ interface Parts {
 }
 
 /**
- * Reads the error of a failed attempt, and its worker. They stay in the entry that reported the failure, and its checkpoint has only the
- * position. So they survive a change of leader, and cost a snapshot one number.
+ * Reads the error of a failed attempt, and its worker. They stay in the entry that reported the failure, and its
+ * checkpoint has only the position. So they survive a change of leader, and cost a snapshot one number.
  * @param position undefined: no error was reported @throws LedgerError REPAIRING
  */
 export async function failureAt(parts: Parts, position: number | undefined): Promise<Failure> {
@@ -40,7 +45,10 @@ export async function failureAt(parts: Parts, position: number | undefined): Pro
   return failureOf(command);
 }
 
-/** The failed attempts of one job, newest first. The index has only hashes, so each hit is compared. @throws LedgerError REPAIRING */
+/**
+ * The failed attempts of one job, newest first. The index has only hashes, so each hit is compared.
+ * @throws LedgerError REPAIRING
+ */
 export async function failuresOf(
   { ids, entries }: Pick<TracerParts, 'ids' | 'entries'>,
   topicId: number,
@@ -48,7 +56,10 @@ export async function failuresOf(
 ): Promise<JobFailure[]> {
   const hash = failureHash(job.group, job.queueId, job.offset);
   const failures: JobFailure[] = [];
-  for (let beforePosition: number | null = Number.MAX_SAFE_INTEGER; beforePosition !== null && failures.length < MAX_LISTED_FAILURES; ) {
+  for (
+    let beforePosition: number | null = Number.MAX_SAFE_INTEGER;
+    beforePosition !== null && failures.length < MAX_LISTED_FAILURES;
+  ) {
     const max = MAX_LISTED_FAILURES - failures.length;
     const { positions, restBefore } = await ids.findKey(topicId, hash, {
       fromTimeMs: 0,
@@ -71,7 +82,10 @@ export async function failuresOf(
   return failures;
 }
 
-/** Reads the errors of a group's dead letters. Use one object for one request: it keeps what it has read for the next letters. */
+/**
+ * Reads the errors of a group's dead letters. Use one object for one request: it keeps what it has read for the next
+ * letters.
+ */
 export class LetterFailures {
   readonly #reasons: LetterReasons;
   readonly #group: string;
@@ -102,10 +116,13 @@ const failureOf = ({ member, reason }: Reason): Failure => ({ reason, ...(member
 async function entryAt({ context, reader }: Parts, position: number): Promise<Uint8Array | null> {
   const { replica, state } = context;
   if (position < state.startPosition()) return null;
-  const sizeOf = (start: Uint8Array): number => (start.length < ENTRY_HEADER_BYTES ? 0 : readU32(start, Entry.sizeBytes));
+  const sizeOf = (start: Uint8Array): number =>
+    start.length < ENTRY_HEADER_BYTES ? 0 : readU32(start, Entry.sizeBytes);
   try {
     const header = replica.readHot(position, ENTRY_HEADER_BYTES);
-    const bytes = (header && replica.readHot(position, sizeOf(header))?.slice()) ?? (await reader.readBytes(position, MAX_ENTRY_BYTES));
+    const bytes =
+      (header && replica.readHot(position, sizeOf(header))?.slice()) ??
+      (await reader.readBytes(position, MAX_ENTRY_BYTES));
     const entry = bytes.subarray(0, sizeOf(bytes));
     // The reader reports the damage, and throws.
     return isIntactEntry(entry, position) ? entry : reader.verified(entry, position);

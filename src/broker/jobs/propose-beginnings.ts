@@ -4,7 +4,10 @@ import type { PendingCommands } from '../proposals/pending-commands.ts';
 import { LevelOf } from '../settings/state/feature-level.ts';
 import type { Beginning } from './state/commands.ts';
 
-/** Call it directly after proposing the start offsets of a group, so that no commit of a consumer comes between the two entries. */
+/**
+ * Call it directly after proposing the start offsets of a group, so that no commit of a consumer comes between the two
+ * entries.
+ */
 export function proposeBeginnings(
   { state }: BrokerContext,
   commands: PendingCommands,

@@ -28,13 +28,19 @@ export class Readership {
     return (group !== undefined && reads(group, topic)) || this.#pops(name, topic);
   }
 
-  /** Every message would seem to wait for a group without offsets, such as a mistyped one. @throws LedgerError GROUP_NOT_FOUND, BAD_NAME */
+  /**
+   * Every message would seem to wait for a group without offsets, such as a mistyped one.
+   * @throws LedgerError GROUP_NOT_FOUND, BAD_NAME
+   */
   checkReads(name: string, topic: TopicState): void {
     checkUserGroupName(name);
     if (this.reads(name, topic)) return;
     const { brokerName } = this.#context.state;
     const cause = `no consumer group ${JSON.stringify(name)} reads ${topic.name} in broker group ${brokerName}`;
-    throw new LedgerError('GROUP_NOT_FOUND', `${cause}: check the name, or start its first consumer. Broadcasting groups have no jobs`);
+    throw new LedgerError(
+      'GROUP_NOT_FOUND',
+      `${cause}: check the name, or start its first consumer. Broadcasting groups have no jobs`,
+    );
   }
 
   /** @throws LedgerError GROUP_MODE_CONFLICT, and as checkReads() */

@@ -18,8 +18,8 @@ const MAX_NAMED = 3;
 const PART_ROWS = 2_000;
 
 /**
- * Makes consumer groups known as groups of workers, before they have got a job. From then on retention keeps their backlog, their jobs can
- * be looked up and removed, and a further group in their topic is noticed.
+ * Makes consumer groups known as groups of workers, before they have got a job. From then on retention keeps their
+ * backlog, their jobs can be looked up and removed, and a further group in their topic is noticed.
  */
 export class WorkerRegistration {
   readonly #context: BrokerContext;
@@ -32,8 +32,14 @@ export class WorkerRegistration {
     this.#commands = commands;
   }
 
-  /** @throws LedgerError SECOND_GROUP, TOPIC_NOT_FOUND, BAD_NAME, NO_PERMISSION, GROUP_MODE_CONFLICT, TOO_MANY, FEATURE_LEVEL */
-  async register(session: Session, request: RequestBody<'jobQueueRegister'>): Promise<ResponseBody<'jobQueueRegister'>> {
+  /**
+   * @throws LedgerError SECOND_GROUP, TOPIC_NOT_FOUND, BAD_NAME, NO_PERMISSION, GROUP_MODE_CONFLICT, TOO_MANY,
+   * FEATURE_LEVEL
+   */
+  async register(
+    session: Session,
+    request: RequestBody<'jobQueueRegister'>,
+  ): Promise<ResponseBody<'jobQueueRegister'>> {
     const { access, metrics, state } = this.#context;
     const { group, begin, isTrial } = request;
     checkUserGroupName(group);
@@ -49,7 +55,9 @@ export class WorkerRegistration {
       this.#commands.propose({ type: 'workersRegister', group, topicId: topic.id, begin }, done),
     );
     if (error !== null)
-      throw error === 'SECOND_GROUP' ? this.#secondGroup(session, group, topic) : refusalError(this.#context, error, request);
+      throw error === 'SECOND_GROUP'
+        ? this.#secondGroup(session, group, topic)
+        : refusalError(this.#context, error, request);
     metrics.event('job queue register', { topic: topic.name, group, begin, ...requester(session) });
     return { isKnown, isRegistered: true };
   }
@@ -66,14 +74,20 @@ export class WorkerRegistration {
         for (const id of new Set(Array.from(group.offsets.keys(), topicIdOf))) {
           const topic = state.topics.withId(id);
           if (topic === undefined || topic.internal || !access.seesTopic(viewer, topic.name)) continue;
-          queues.push({ topic: topic.name, group: group.name, isRegistered: state.workerGroups.isRegistered(group.name, topic) });
+          queues.push({
+            topic: topic.name,
+            group: group.name,
+            isRegistered: state.workerGroups.isRegistered(group.name, topic),
+          });
         }
       }
       return { queues };
     });
   }
 
-  /** Called before each pop. Warns a worker of this project's client that begins a second group without saying where. */
+  /**
+   * Called before each pop. Warns a worker of this project's client that begins a second group without saying where.
+   */
   popping(session: Session, { group, topic: name, young, consumer }: PopRequest): void {
     const { leadership, state } = this.#context;
     this.#seen(group);

@@ -9,8 +9,9 @@ import type { QueueState } from '../topics/state/topics.ts';
 const PER_READ = 1_024;
 
 /**
- * The jobs that make the key of a job rest. Several handlers may have called backOff(), and the key rests until the last of them is due.
- * It reads the keys from the log, since a new leader has no index of keys before the group's next pop.
+ * The jobs that make the key of a job rest. Several handlers may have called backOff(), and the key rests until the
+ * last of them is due. It reads the keys from the log, since a new leader has no index of keys before the group's next
+ * pop.
  * @throws LedgerError NOT_READY, and the errors of reads
  */
 export async function restingWith(
@@ -23,7 +24,8 @@ export async function restingWith(
   const { replica, scheduler, state } = context;
   if (state.controls.keyLimit(group, queue.topic) === undefined) return [];
   const resting = new Set<number>();
-  for (const checkpoint of state.pop.queue(group, queue.topic.id, queue.queueId)?.visibleAfter(replica.logTimeMs()) ?? [])
+  for (const checkpoint of state.pop.queue(group, queue.topic.id, queue.queueId)?.visibleAfter(replica.logTimeMs()) ??
+    [])
     if (checkpoint.delivery.phase === Phase.resting) resting.add(checkpoint.firstLeft());
   if (resting.size === 0) return [];
   const hashes = new Map<number, number>();

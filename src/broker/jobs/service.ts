@@ -29,7 +29,10 @@ import { type Sighting, type Trace, Tracer, type TracerParts } from './trace.ts'
 
 /** Requests that read the log at a time. Clients repeat the others. */
 const MAX_RUNNING = 256;
-/** A worker has a job with `after` for a moment whenever it looks at the earlier ones. A removal waits for that, with these pauses. */
+/**
+ * A worker has a job with `after` for a moment whenever it looks at the earlier ones. A removal waits for that, with
+ * these pauses.
+ */
 const FIRST_LOOK_MS = 15;
 const LAST_LOOK_MS = 240;
 
@@ -50,12 +53,13 @@ export interface JobParts extends TracerParts {
 /**
  * # One job, by its id
  *
- * A job is a message as one consumer group sees it. Nothing is stored for it: `trace.ts` finds the places of the message in the indexes,
- * and `job-state.ts` compares them with what the group has done. So only the jobs that are asked for cost anything.
+ * A job is a message as one consumer group sees it. Nothing is stored for it: `trace.ts` finds the places of the
+ * message in the indexes, and `job-state.ts` compares them with what the group has done. So only the jobs that are
+ * asked for cost anything.
  *
- * Such a state is outdated at once. The changes that follow from it are therefore checked again at apply: a removal (`popRemove`,
- * `state/removed-jobs.ts`), an early start (`early-retries.ts`, `delayRun`), and the release of a deduplication key
- * (`../dedup/unique-sends.ts`).
+ * Such a state is outdated at once. The changes that follow from it are therefore checked again at apply: a removal
+ * (`popRemove`, `state/removed-jobs.ts`), an early start (`early-retries.ts`, `delayRun`), and the release of a
+ * deduplication key (`../dedup/unique-sends.ts`).
  */
 export class JobService {
   readonly #parts: JobParts;
@@ -76,7 +80,13 @@ export class JobService {
     this.#states = new JobStates(parts.context, parts.pops.registry);
     this.#readership = new Readership(parts.context, parts.pops.registry);
     const notes = new NoteReader(parts);
-    this.ends = new EndService({ ...parts, notes, tracer: this.#tracer, states: this.#states, readership: this.#readership });
+    this.ends = new EndService({
+      ...parts,
+      notes,
+      tracer: this.#tracer,
+      states: this.#states,
+      readership: this.#readership,
+    });
     this.flows = new FlowService({ ...parts, notes, watches: this.ends.watches });
     this.notes = new NoteService({ ...parts, notes, ends: this.ends });
     this.#retries = new EarlyRetries(parts.context, parts.commands, parts.pops.receipts);
@@ -88,15 +98,18 @@ export class JobService {
     const viewer = access.pinned(session);
     return this.#serve(name, async (topic) => {
       if (group !== '') checkUserGroupName(group);
-      const groups = group === '' ? await scheduler.run(this.#readership.groupsOf(topic, viewer), { priority: 'request' }) : [group];
+      const groups =
+        group === '' ? await scheduler.run(this.#readership.groupsOf(topic, viewer), { priority: 'request' }) : [group];
       const listed = groups.slice(0, MAX_JOB_GROUPS);
       const { trace, traced } = await this.#tracer.follow(topic, parseMessageId(id), listed, (trace) => ({
         trace,
         traced: listed.map((each) => this.#states.of(each, trace)),
       }));
       const states = await Promise.all(traced.map((state) => this.#withResult(trace, id, state)));
-      if (trace.sightings.length === 0 && states.every(({ state }) => state !== 'finished') && trace.isComplete) return { hasMore: false };
-      if (group !== '' && !states.every(({ state }) => STATES_WITHOUT_READING.has(state))) this.#readership.checkReads(group, topic);
+      if (trace.sightings.length === 0 && states.every(({ state }) => state !== 'finished') && trace.isComplete)
+        return { hasMore: false };
+      if (group !== '' && !states.every(({ state }) => STATES_WITHOUT_READING.has(state)))
+        this.#readership.checkReads(group, topic);
       const explained: NotedState[] = [];
       for (const { failurePosition, ...state } of states) {
         // An error may quote its message.
@@ -105,7 +118,12 @@ export class JobService {
         const letter = (mayRead || access.mayReadLetters(viewer, state.group)) && state.letter;
         const ofLetter = letter && (await new LetterFailures(this.#parts, state.group).at(letter.offset));
         const wait = mayRead && state.state === 'waiting' ? await this.flows.noteOf(trace, state.group) : undefined;
-        explained.push({ ...state, ...ofLetter, ...failure, ...(mayRead && (await this.notes.of(topic, id, state, wait))) });
+        explained.push({
+          ...state,
+          ...ofLetter,
+          ...failure,
+          ...(mayRead && (await this.notes.of(topic, id, state, wait))),
+        });
       }
       return { groups: explained, hasMore: groups.length > MAX_JOB_GROUPS };
     });
@@ -125,10 +143,18 @@ export class JobService {
 
   /** Whether the group will certainly not get the message again by itself. @throws as Tracer.follow() */
   hasEnded(topic: TopicState, id: string, group: string): Promise<boolean> {
-    return this.#tracer.follow(topic, parseMessageId(id), [], (trace) => trace.isComplete && !isUnfinished(this.#states.of(group, trace)));
+    return this.#tracer.follow(
+      topic,
+      parseMessageId(id),
+      [],
+      (trace) => trace.isComplete && !isUnfinished(this.#states.of(group, trace)),
+    );
   }
 
-  /** @returns false if the job has ended in another way, or is not here @throws LedgerError JOB_RUNNING, GROUP_MODE_CONFLICT, TOO_MANY */
+  /**
+   * @returns false if the job has ended in another way, or is not here
+   * @throws LedgerError JOB_RUNNING, GROUP_MODE_CONFLICT, TOO_MANY
+   */
   remove(job: Removal): Promise<boolean> {
     const { clock, state } = this.#parts.context;
     return this.#serve(job.topic, async (topic) => {
@@ -139,14 +165,18 @@ export class JobService {
           const code = error instanceof LedgerError ? error.code : null;
           // Its delay has ended since the search, so it is in its queue now.
           if (code === 'ALREADY_DELIVERED') return this.#remove(topic, job);
-          if (code !== 'JOB_RUNNING' || waitMs > LAST_LOOK_MS || !state.notes.isMarked(job.group, topic.id)) throw error;
+          if (code !== 'JOB_RUNNING' || waitMs > LAST_LOOK_MS || !state.notes.isMarked(job.group, topic.id))
+            throw error;
           await sleep(clock, waitMs);
         }
       }
     });
   }
 
-  /** @returns false if the job does not wait for a time @throws LedgerError GROUP_MODE_CONFLICT, and as DelayService.runEarly() */
+  /**
+   * @returns false if the job does not wait for a time
+   * @throws LedgerError GROUP_MODE_CONFLICT, and as DelayService.runEarly()
+   */
   run(job: Job, key: RequestKey | null): Promise<boolean> {
     const { commands, context, delays, reader } = this.#parts;
     return this.#serve(job.topic, async (topic) => {
@@ -185,7 +215,8 @@ export class JobService {
   async #serve<T>(name: string, work: (topic: TopicState) => Promise<T>): Promise<T> {
     const topic = this.#parts.context.state.topics.named(name);
     if (topic === undefined) throw topicNotFound(name);
-    if (this.#running >= MAX_RUNNING) throw new LedgerError('BUSY', `${MAX_RUNNING} jobs are being looked up, the maximum; try again`);
+    if (this.#running >= MAX_RUNNING)
+      throw new LedgerError('BUSY', `${MAX_RUNNING} jobs are being looked up, the maximum; try again`);
     this.#running++;
     return work(topic).finally(() => this.#running--);
   }
@@ -199,7 +230,8 @@ export class JobService {
 
   async #remove(topic: TopicState, job: Removal): Promise<boolean> {
     const places = await this.#placesOf(topic, job);
-    if (job.force !== true && places.some(({ state }) => state === 'inProgress')) throw this.#refusal('JOB_RUNNING', job);
+    if (job.force !== true && places.some(({ state }) => state === 'inProgress'))
+      throw this.#refusal('JOB_RUNNING', job);
     let isRemoved = places.some(({ state }) => state === 'removed');
     for (const { queue, offset } of places.filter(isUnfinished)) {
       if (queue.topic !== topic) throw this.#refusal('GROUP_MODE_CONFLICT', job);
@@ -215,7 +247,10 @@ export class JobService {
     // Members would get the job nevertheless, and a group without any may just be restarting them.
     if (!this.#readership.isOfWorkers(group)) throw this.#refusal('GROUP_MODE_CONFLICT', job);
     const error = await new Promise<ErrorCode | null>((done) =>
-      commands.propose({ type: job.force === true ? 'popRevoke' : 'popRemove', ...placeOf(group, queue), offset }, done),
+      commands.propose(
+        { type: job.force === true ? 'popRevoke' : 'popRemove', ...placeOf(group, queue), offset },
+        done,
+      ),
     );
     if (error === 'MESSAGE_NOT_FOUND') return false;
     if (error !== null) throw this.#refusal(error, job);
@@ -230,6 +265,8 @@ export class JobService {
       GROUP_MODE_CONFLICT: `a job can be removed only for a group of workers, and consumer group ${group} is none at broker group ${brokerName}: check the name, or register it with \`ledgermq topic create ${topic} --workers ${group}\``,
       TOO_MANY: tooManyRemoved(context.state, topic),
     };
-    return code in causes ? new LedgerError(code, causes[code]) : refusalError(context, code, { topic, group, messageId: id });
+    return code in causes
+      ? new LedgerError(code, causes[code])
+      : refusalError(context, code, { topic, group, messageId: id });
   }
 }

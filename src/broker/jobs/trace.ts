@@ -83,7 +83,10 @@ export interface TracerParts {
 /** Finds all places of one message, from the indexes of ids and references. */
 export class Tracer {
   readonly #parts: TracerParts;
-  /** Headers of entries and their batches, by position. The index finds up to 64 neighbours of an id, which a bulk of lookups shares. */
+  /**
+   * Headers of entries and their batches, by position. The index finds up to 64 neighbours of an id, which a bulk of
+   * lookups shares.
+   */
   readonly #headers = new Map<number, Uint8Array>();
 
   constructor(parts: TracerParts) {
@@ -91,8 +94,9 @@ export class Tracer {
   }
 
   /**
-   * Entries are applied between the reads. A message that moves meanwhile, as from its timer to its queue, could be seen in neither place
-   * and would pass for finished. Each move adds a reference, so a verdict counts only if none was added until after it.
+   * Entries are applied between the reads. A message that moves meanwhile, as from its timer to its queue, could be
+   * seen in neither place and would pass for finished. Each move adds a reference, so a verdict counts only if none was
+   * added until after it.
    * @param groups whose dead letters must be found
    * @param judge reads the state in one step; it may be called several times
    * @throws LedgerError NOT_READY, REPAIRING, BUSY
@@ -107,9 +111,12 @@ export class Tracer {
         const sightings: Sighting[] = [];
         for (const stored of all) sightings.push(...(await this.#sightingsOf(stored, groups)));
         const isComplete = all.every(({ read }) => read.size < MAX_REFERENCES);
-        const cancellations = sightings.length === 0 && isComplete ? all.flatMap((stored) => this.#pastCancellation(stored)) : [];
+        const cancellations =
+          sightings.length === 0 && isComplete ? all.flatMap((stored) => this.#pastCancellation(stored)) : [];
         if (cancellations.length > 0 && !(await this.#wasDelivered(all))) sightings.push(...cancellations);
-        const halfPosition = all.map(({ entry }) => readU53(entry, Entry.position)).find((at) => halfMessages.get(at) !== undefined);
+        const halfPosition = all
+          .map(({ entry }) => readU53(entry, Entry.position))
+          .find((at) => halfMessages.get(at) !== undefined);
         const isRolledBack = halfPosition === undefined && all.some((stored) => isUncommitted(stored, topic));
         checkNotInParcel(this.#parts.context.state, topic, id);
         const verdict = judge({ topic, sightings, isComplete, halfPosition, isRolledBack, ...originOf(all) });
@@ -132,7 +139,8 @@ export class Tracer {
       if (this.#headers.size >= MAX_HEADERS) this.#headers.clear();
       this.#headers.set(position, new Uint8Array(entry.subarray(0, ENTRY_HEADER_BYTES + BATCH_HEADER_BYTES)));
       const index = messageIndex(entry, id);
-      if (index >= 0 && readU32(entry, Entry.topicId) === topic.id) all.push({ entry, index, read: new Set(), references: new Map() });
+      if (index >= 0 && readU32(entry, Entry.topicId) === topic.id)
+        all.push({ entry, index, read: new Set(), references: new Map() });
     }
     return all;
   }
@@ -188,8 +196,9 @@ export class Tracer {
   }
 
   /**
-   * For a message that is seen nowhere. The state forgets a cancellation at the due time. But while the log has the entry that stored a
-   * delayed message, it also has any delivery of it. So one without a delivery and without a timer was cancelled.
+   * For a message that is seen nowhere. The state forgets a cancellation at the due time. But while the log has the
+   * entry that stored a delayed message, it also has any delivery of it. So one without a delivery and without a timer
+   * was cancelled.
    */
   #pastCancellation({ entry, index, references }: Stored): Sighting[] {
     const batch = entry.subarray(ENTRY_HEADER_BYTES);
@@ -199,25 +208,40 @@ export class Tracer {
     const hadTimer = halfDelayOf(batch) === null ? (batchFlags(batch, 0) & DELAY_FLAGS) !== 0 : isCommitted;
     if (!hadTimer) return [];
     return [
-      { ...propertiesOf(batch, index), queue, offset: null, timeMs: readU53(entry, Entry.logTimeMs), attempts: 0, isCancelled: true },
+      {
+        ...propertiesOf(batch, index),
+        queue,
+        offset: null,
+        timeMs: readU53(entry, Entry.logTimeMs),
+        attempts: 0,
+        isCancelled: true,
+      },
     ];
   }
 
-  /** Retention can delete a message from its queue while the log still has its entry. The queue's index then still has the unit. */
+  /**
+   * Retention can delete a message from its queue while the log still has its entry. The queue's index then still has
+   * the unit.
+   */
   async #wasDelivered(all: readonly Stored[]): Promise<boolean> {
     for (const { entry, references } of all) {
       const queue = this.#parts.delays.queueOf(entry);
       if (queue === undefined) continue;
-      for (const at of [readU53(entry, Entry.position), ...references.keys()]) if ((await unitAt(queue, at, 0)) !== null) return true;
+      for (const at of [readU53(entry, Entry.position), ...references.keys()])
+        if ((await unitAt(queue, at, 0)) !== null) return true;
     }
     return false;
   }
 
-  /** The queues that a reference may have gone to. That of a popped message's dead letter does not name it: apply has chosen the queue. */
+  /**
+   * The queues that a reference may have gone to. That of a popped message's dead letter does not name it: apply has
+   * chosen the queue.
+   */
   *#targetsOf({ topicId, queueId, attempts }: DeliveryReference, groups: readonly string[]): Generator<QueueState> {
     const { topics } = this.#parts.context.state;
     const named = topics.queue(topicId, queueId);
-    if (attempts > 0 && named?.topic.internal !== true) for (const group of groups) yield* topics.named(dlqTopicOf(group))?.queues ?? [];
+    if (attempts > 0 && named?.topic.internal !== true)
+      for (const group of groups) yield* topics.named(dlqTopicOf(group))?.queues ?? [];
     else if (named !== undefined) yield named;
   }
 }
@@ -231,9 +255,13 @@ function hereOf(entries: readonly Stored[]): Stored[] {
 }
 
 /** Number of messages that a reference places before message `index` of its batch. */
-const distanceIn = ({ messageIndex: first }: DeliveryReference, index: number): number => (first === WHOLE_BATCH ? index : index - first);
+const distanceIn = ({ messageIndex: first }: DeliveryReference, index: number): number =>
+  first === WHOLE_BATCH ? index : index - first;
 
-/** @param position of the batch or reference that may have a unit in the queue @param distance of the message within that unit */
+/**
+ * @param position of the batch or reference that may have a unit in the queue
+ * @param distance of the message within that unit
+ */
 async function placeIn(
   queue: QueueState,
   position: number,
@@ -250,13 +278,22 @@ async function placeIn(
 }
 
 const isUncommitted = ({ entry, references }: Stored, { id }: TopicState): boolean =>
-  (batchFlags(entry, ENTRY_HEADER_BYTES) & BatchFlag.half) !== 0 && ![...references.values()].some(({ topicId }) => topicId === id);
+  (batchFlags(entry, ENTRY_HEADER_BYTES) & BatchFlag.half) !== 0 &&
+  ![...references.values()].some(({ topicId }) => topicId === id);
 
 function originOf(all: readonly Stored[]): Pick<Trace, 'storedPosition' | 'resultGroup' | 'after'> {
-  const positions = all.map(({ entry }) => (entry[Entry.type] === EntryType.relocated ? -1 : readU53(entry, Entry.position)));
+  const positions = all.map(({ entry }) =>
+    entry[Entry.type] === EntryType.relocated ? -1 : readU53(entry, Entry.position),
+  );
   const first = (name: string): string | undefined =>
-    all.map(({ entry, index }) => propertyOf(entry.subarray(ENTRY_HEADER_BYTES), index, name)).find((value) => value !== undefined);
-  return { storedPosition: Math.max(-1, ...positions), resultGroup: first(Property.keepResult), after: first(Property.after) };
+    all
+      .map(({ entry, index }) => propertyOf(entry.subarray(ENTRY_HEADER_BYTES), index, name))
+      .find((value) => value !== undefined);
+  return {
+    storedPosition: Math.max(-1, ...positions),
+    resultGroup: first(Property.keepResult),
+    after: first(Property.after),
+  };
 }
 
 export function propertyOf(batch: Uint8Array, index: number, name: string): string | undefined {
@@ -264,7 +301,10 @@ export function propertyOf(batch: Uint8Array, index: number, name: string): stri
   return bytes === null ? undefined : DECODER.decode(bytes);
 }
 
-export function propertiesOf(batch: Uint8Array, index: number): Pick<Sighting, 'expiresAtMs' | 'isReplay' | 'onlyGroup'> {
+export function propertiesOf(
+  batch: Uint8Array,
+  index: number,
+): Pick<Sighting, 'expiresAtMs' | 'isReplay' | 'onlyGroup'> {
   const textOf = (name: string): string | undefined => propertyOf(batch, index, name);
   const expires = textOf(Property.expiresAtMs) ?? '';
   return {

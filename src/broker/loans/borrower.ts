@@ -40,10 +40,15 @@ export class Borrower implements Deadline, Lifecycle {
 
   borrows(group: string, topic: TopicState): boolean {
     const { brokerName, controls, featureLevel } = this.#parts.context.state;
-    return featureLevel >= LevelOf.loans && borrows(brokerName, topic, controls.of(group)?.limits.get(topic.name)?.limit);
+    return (
+      featureLevel >= LevelOf.loans && borrows(brokerName, topic, controls.of(group)?.limits.get(topic.name)?.limit)
+    );
   }
 
-  /** A pop has found a due job. Asks for the loan if necessary. @returns what others use of the limit; ALL_IN_USE or more without a loan */
+  /**
+   * A pop has found a due job. Asks for the loan if necessary.
+   * @returns what others use of the limit; ALL_IN_USE or more without a loan
+   */
   claim(topic: TopicState, request: ServedRequest): number {
     const known = this.#claimOf(topic, request.group);
     if (known !== undefined) {
@@ -61,7 +66,13 @@ export class Borrower implements Deadline, Lifecycle {
   /** The new ticket ends any loan before it. */
   #ask(topic: TopicState, request: ServedRequest): void {
     const unanswered = { elsewhere: ALL_IN_USE, isIdle: false, isUsed: false, turnMs: TURN_MS };
-    this.#claims.set(loanKey(topic.id, request.group), { ...this.#nextTicket(), topic, version: topic.version, request, ...unanswered });
+    this.#claims.set(loanKey(topic.id, request.group), {
+      ...this.#nextTicket(),
+      topic,
+      version: topic.version,
+      request,
+      ...unanswered,
+    });
     this.#report(topic, request.group);
   }
 

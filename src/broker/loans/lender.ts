@@ -36,7 +36,10 @@ export class Lender implements Deadline, Lifecycle {
     parts.notes.listen('borrow', (note) => this.#heard(note));
   }
 
-  /** How much of the share the borrowers use; ALL_IN_USE or more while one may deliver. @param except a borrower that does not count */
+  /**
+   * How much of the share the borrowers use; ALL_IN_USE or more while one may deliver.
+   * @param except a borrower that does not count
+   */
   lent(topicId: number, group: string, except = ''): number {
     let sum = 0;
     for (const loan of this.#parts.context.state.loans.of(topicId, group))
@@ -47,7 +50,8 @@ export class Lender implements Deadline, Lifecycle {
   /** Like lent(), for a pop of this broker group, which then asks for a turn. */
   lentAgainst(topic: TopicState, request: ServedRequest, share: LimitShare): number {
     const lent = this.lent(topic.id, request.group);
-    if (lent > 0 && takesTurns(topic, request)) this.#turns.set(share, { request, endMs: this.#turns.get(share)?.endMs ?? null });
+    if (lent > 0 && takesTurns(topic, request))
+      this.#turns.set(share, { request, endMs: this.#turns.get(share)?.endMs ?? null });
     return lent;
   }
 
@@ -106,7 +110,10 @@ export class Lender implements Deadline, Lifecycle {
     }
   }
 
-  /** Whether this broker group keeps the limit although a borrower asks for it. @param isRenewal that one has just had its turn */
+  /**
+   * Whether this broker group keeps the limit although a borrower asks for it.
+   * @param isRenewal that one has just had its turn
+   */
   #hasTurn(topic: TopicState, group: string, isRenewal: boolean): boolean {
     const { clock, replica, state } = this.#parts.context;
     const share = state.controls.of(group)?.limits.get(topic.name);
@@ -131,11 +138,15 @@ export class Lender implements Deadline, Lifecycle {
     const key = loanKey(topicId, group);
     if (this.#changing.has(key)) return;
     this.#changing.add(key);
-    this.#parts.commands.propose({ type: 'loanSet', topicId, version, group, borrower, term, serial, isEnded }, (error) => {
-      this.#changing.delete(key);
-      if (isEnded) this.#parts.wake(topicId, group);
-      // The borrower delivers nothing until it hears of the grant, so that does not wait for the next beat.
-      else if (error === null) for (const loan of this.#parts.context.state.loans.of(topicId, group)) this.#grant(loan);
-    });
+    this.#parts.commands.propose(
+      { type: 'loanSet', topicId, version, group, borrower, term, serial, isEnded },
+      (error) => {
+        this.#changing.delete(key);
+        if (isEnded) this.#parts.wake(topicId, group);
+        // The borrower delivers nothing until it hears of the grant, so that does not wait for the next beat.
+        else if (error === null)
+          for (const loan of this.#parts.context.state.loans.of(topicId, group)) this.#grant(loan);
+      },
+    );
   }
 }

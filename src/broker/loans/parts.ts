@@ -13,8 +13,9 @@ export const LOAN_BEAT_MS = 200;
 export const TURN_MS = 2_000;
 
 /**
- * With priorities or fairness, a newer job may be the more urgent one, so it must not wait for the borrower's whole backlog. But with an
- * order it must. And with limits for keys, neither side could start a job until the other's last one had ended.
+ * With priorities or fairness, a newer job may be the more urgent one, so it must not wait for the borrower's whole
+ * backlog. But with an order it must. And with limits for keys, neither side could start a job until the other's last
+ * one had ended.
  */
 export const takesTurns = ({ priorities }: TopicState, request: ServedRequest): boolean =>
   !request.ordered && !isLimitedByKey(request) && (priorities > 0 || request.perKey !== undefined);
@@ -23,7 +24,9 @@ export interface LoanParts {
   readonly context: BrokerContext;
   readonly commands: PendingCommands;
   readonly notes: LeaderNotePort;
-  /** How much of the limit this broker group still uses if it delivers nothing more: a number of jobs, or ALL_IN_USE. */
+  /**
+   * How much of the limit this broker group still uses if it delivers nothing more: a number of jobs, or ALL_IN_USE.
+   */
   running(group: string, topic: TopicState): number;
   /** The log time from which such a pop would find a job if there were no limits; Infinity: none is expected. */
   dueAtMs(topic: TopicState, request: ServedRequest): number;

@@ -1,17 +1,18 @@
 /**
  * # Loans: one limit for a queue that has moved
  *
- * A limit is divided among the broker groups that take a topic's sends. A closed group can have due jobs at any later time: its backlog,
- * retries, timers. It then borrows the share of the first open group, which delivers nothing meanwhile. Each side counts the jobs that still
- * run at the other, so a long job does not stop the queue.
+ * A limit is divided among the broker groups that take a topic's sends. A closed group can have due jobs at any later
+ * time: its backlog, retries, timers. It then borrows the share of the first open group, which delivers nothing
+ * meanwhile. Each side counts the jobs that still run at the other, so a long job does not stop the queue.
  *
- * Only the lender replicates a loan. The borrower names it by a *ticket*, and takes a later one whenever it stops delivering, as each new
- * leader does. So a later ticket proves that a loan is over, and a late grant has no effect.
+ * Only the lender replicates a loan. The borrower names it by a *ticket*, and takes a later one whenever it stops
+ * delivering, as each new leader does. So a later ticket proves that a loan is over, and a late grant has no effect.
  *
- * With priorities or fairness, the two can take turns (parts.ts). The borrower ends its turn by asking again with its next ticket. A lender without due
- * jobs grants that at once; any other first takes a turn of its own.
+ * With priorities or fairness, the two can take turns (parts.ts). The borrower ends its turn by asking again with its
+ * next ticket. A lender without due jobs grants that at once; any other first takes a turn of its own.
  *
- * After a drain without flags, the lender also ends the loan of a silent borrower. If that is only cut off, both deliver meanwhile.
+ * After a drain without flags, the lender also ends the loan of a silent borrower. If that is only cut off, both
+ * deliver meanwhile.
  */
 import { openPlaces } from '../../protocol/open-places.ts';
 import { type GroupControls, isUnbounded } from '../controls/state/group-controls.ts';
@@ -41,7 +42,8 @@ export const lenderOf = ({ placement }: TopicState): string | undefined => openP
 
 /** Whether the broker group has no share of its own. */
 export function borrows(brokerName: string, { placement }: TopicState, limit: GroupLimit | undefined): boolean {
-  if (limit === undefined || limit.parts >= placement.length || (isUnbounded(limit) && isUnbounded(limit.perKey))) return false;
+  if (limit === undefined || limit.parts >= placement.length || (isUnbounded(limit) && isUnbounded(limit.perKey)))
+    return false;
   const owners = openPlaces(placement).slice(0, limit.parts);
   return owners.length > 0 && placeOf(owners, brokerName) === undefined;
 }
@@ -92,7 +94,11 @@ export class Loans implements StateTable, CommandHandler<typeof LOAN_COMMANDS> {
 
   #mayLend({ topicId, borrower }: Loan): boolean {
     const topic = this.#ports.topics.withId(topicId);
-    return topic !== undefined && lenderOf(topic) === this.#ports.brokerName && placeOf(topic.placement, borrower) !== undefined;
+    return (
+      topic !== undefined &&
+      lenderOf(topic) === this.#ports.brokerName &&
+      placeOf(topic.placement, borrower) !== undefined
+    );
   }
 
   #set(loan: Loan, isEnded: boolean): void {
@@ -115,7 +121,8 @@ export class Loans implements StateTable, CommandHandler<typeof LOAN_COMMANDS> {
     for (const group of controls.groups()) {
       const limit = controls.of(group)?.limits.get(topic.name)?.limit;
       for (const { brokerName: borrower } of topic.placement)
-        if (borrows(borrower, topic, limit)) this.#set({ topicId: topic.id, group, borrower, term: 0, serial: 0 }, false);
+        if (borrows(borrower, topic, limit))
+          this.#set({ topicId: topic.id, group, borrower, term: 0, serial: 0 }, false);
     }
   }
 

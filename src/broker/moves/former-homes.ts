@@ -26,11 +26,12 @@ const STRANDED_MS = 60_000;
 export type Duplicate = readonly [msgId: string, holder: string];
 
 /**
- * Asks the broker groups from which job queues have come about keys and jobs, until they have none. Ask there first, and look here
- * afterwards: keys and jobs travel this way, so none is missed in both places.
+ * Asks the broker groups from which job queues have come about keys and jobs, until they have none. Ask there first,
+ * and look here afterwards: keys and jobs travel this way, so none is missed in both places.
  *
- * A drain without flags must break nothing that works without these questions, so its topics are *lenient*. A silent group counts as
- * empty. A job with `keepResult` is no duplicate of one elsewhere: clients up to 0.5.0 would look for that one's outcome here.
+ * A drain without flags must break nothing that works without these questions, so its topics are *lenient*. A silent
+ * group counts as empty. A job with `keepResult` is no duplicate of one elsewhere: clients up to 0.5.0 would look for
+ * that one's outcome here.
  */
 export class FormerHomes implements Lifecycle, Deadline {
   dueMs = 0;
@@ -46,12 +47,16 @@ export class FormerHomes implements Lifecycle, Deadline {
     this.#questions = new HolderQuestions(parts);
   }
 
-  /** The other broker groups that may have a key of a send. A closed group stores only the retries of its dead letters. */
+  /**
+   * The other broker groups that may have a key of a send. A closed group stores only the retries of its dead letters.
+   */
   peersOf(topic: TopicState, isRetry = false): string[] {
     const { brokerName, featureLevel, moves } = this.#parts.context.state;
     if (!isClosedIn(topic, brokerName))
       return [...(moves.formerHomes.get(topic.id)?.keys() ?? [])].filter((name) => isClosedIn(topic, name));
-    return isRetry && featureLevel >= LevelOf.queueMoves ? openPlaces(topic.placement).map((place) => place.brokerName) : [];
+    return isRetry && featureLevel >= LevelOf.queueMoves
+      ? openPlaces(topic.placement).map((place) => place.brokerName)
+      : [];
   }
 
   /** Whether a job has ended, wherever it is. @throws LedgerError if that cannot be told now */
@@ -61,14 +66,19 @@ export class FormerHomes implements Lifecycle, Deadline {
     return this.#parts.hasEnded(topic, id, group);
   }
 
-  /** The messages of an intact batch whose keys are taken in another broker group. @throws LedgerError if that cannot be told now */
+  /**
+   * The messages of an intact batch whose keys are taken in another broker group.
+   * @throws LedgerError if that cannot be told now
+   */
   async duplicatesIn(topic: TopicState, batch: Uint8Array, isRetry: boolean): Promise<Duplicate[]> {
     const peers = this.peersOf(topic, isRetry);
     if (peers.length === 0) return [];
 
     const isLenient = this.#parts.context.state.moves.lenient.has(topic.id);
     // A retry takes no key that only has a window.
-    const keys = keysOf(batch).filter(({ group, keepsResult }) => (isRetry ? group !== '' : !(isLenient && keepsResult)));
+    const keys = keysOf(batch).filter(({ group, keepsResult }) =>
+      isRetry ? group !== '' : !(isLenient && keepsResult),
+    );
     const duplicates: Duplicate[] = [];
     for (const alike of Map.groupBy(keys, ({ subject, group }) => `${subject} ${group}`).values()) {
       const { subject, group } = alike[0] as AskedKey;
@@ -76,7 +86,9 @@ export class FormerHomes implements Lifecycle, Deadline {
         const holders = await this.#ask(peer, { topic, group, subject, ids: alike.map(({ digest }) => digest) });
         for (const [i, { msgId }] of alike.entries()) {
           const holder = holders[i] ?? null;
-          const isFree = holder === null || (subject === 'window' && group !== '' && (await this.hasEnded(topic, holder, group, peers)));
+          const isFree =
+            holder === null ||
+            (subject === 'window' && group !== '' && (await this.hasEnded(topic, holder, group, peers)));
           if (!isFree) duplicates.push([msgId, holder]);
         }
       }
@@ -90,7 +102,8 @@ export class FormerHomes implements Lifecycle, Deadline {
       if (!isRetry) this.#questions.checkAnswers(peer, question.topic);
       return (await this.#questions.ask(peer, { ...question, isRetry })).holders;
     } catch (error) {
-      if (isRetry || !(error instanceof LedgerError) || !this.#parts.context.state.moves.lenient.has(question.topic.id)) throw error;
+      if (isRetry || !(error instanceof LedgerError) || !this.#parts.context.state.moves.lenient.has(question.topic.id))
+        throw error;
       return question.ids.map(() => null);
     }
   }
@@ -119,7 +132,8 @@ export class FormerHomes implements Lifecycle, Deadline {
     const isDone = isClosedIn(topic, brokerName)
       ? (await this.#questions.ask(brokerName, { topic, group: '', subject: 'job', ids: [] })).isVacated
       : ageMs >= MAX_OPEN_MS;
-    if (isDone && ageMs >= MIN_STAY_MS) await commands.commit({ type: 'formerHomeDrop', topicId: topic.id, brokerName, sinceMs });
+    if (isDone && ageMs >= MIN_STAY_MS)
+      await commands.commit({ type: 'formerHomeDrop', topicId: topic.id, brokerName, sinceMs });
   }
 
   #reportStranded(): void {

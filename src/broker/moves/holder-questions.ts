@@ -43,7 +43,10 @@ export interface QuestionParts {
 export const digestText = ({ buffer }: Uint32Array): string => Buffer.from(buffer).toString('hex');
 const digestFrom = (text: string): Uint32Array => new Uint32Array(Uint8Array.from(Buffer.from(text, 'hex')).buffer);
 
-/** Both sides of the questions between leaders about keys and jobs. An answer decides about a send, so it is never older than its question. */
+/**
+ * Both sides of the questions between leaders about keys and jobs. An answer decides about a send, so it is never older
+ * than its question.
+ */
 export class HolderQuestions {
   readonly #parts: QuestionParts;
   readonly #open = new Map<string, (answer: LeaderNote<'holders'>) => void>();
@@ -65,7 +68,10 @@ export class HolderQuestions {
     });
   }
 
-  /** Spares a send the wait for a silent group, which would delay the other topics of its connection. @throws as ask() */
+  /**
+   * Spares a send the wait for a silent group, which would delay the other topics of its connection.
+   * @throws as ask()
+   */
   checkAnswers(peer: string, topic: TopicState): void {
     if (this.#silent.get(topic)?.has(peer) === true) throw silenceOf(peer, topic);
   }
@@ -77,7 +83,13 @@ export class HolderQuestions {
     const index = context.state.appliedIndex;
     const serial = ++this.#serial;
     const { promise, resolve } = Promise.withResolvers<LeaderNote<'holders'>>();
-    const numbers = { index, serial, version: topic.version, subject: SUBJECTS.indexOf(subject), isRetry: Number(isRetry) };
+    const numbers = {
+      index,
+      serial,
+      version: topic.version,
+      subject: SUBJECTS.indexOf(subject),
+      isRetry: Number(isRetry),
+    };
 
     let answer: LeaderNote<'holders'> | undefined;
     this.#open.set(`${index} ${serial}`, resolve);
@@ -93,7 +105,10 @@ export class HolderQuestions {
       throw silenceOf(peer, topic);
     }
     this.#silent.get(topic)?.delete(peer);
-    return { holders: (answer.ids ?? []).map((id) => (id === NO_HOLDER ? null : id)), isVacated: answer.isVacated === 1 };
+    return {
+      holders: (answer.ids ?? []).map((id) => (id === NO_HOLDER ? null : id)),
+      isVacated: answer.isVacated === 1,
+    };
   }
 
   async #answer(question: LeaderNote<'askHolders'>): Promise<void> {
@@ -119,7 +134,8 @@ export class HolderQuestions {
     const holders: string[] = [];
     for (const id of ids) {
       if (subject === 'job') holders.push((await hasEnded(topic, id, group)) ? NO_HOLDER : id);
-      else if (subject === 'window') holders.push(state.dedupKeys.findDigest(topic.id, digestFrom(id), nowMs)?.msgId ?? NO_HOLDER);
+      else if (subject === 'window')
+        holders.push(state.dedupKeys.findDigest(topic.id, digestFrom(id), nowMs)?.msgId ?? NO_HOLDER);
       else holders.push(state.jobKeys.blockerOf(topic.id, group, digestFrom(id), subject, nowMs) ?? NO_HOLDER);
     }
     const vacated = Number(ids.length === 0 && isVacated(state, topic, nowMs));
@@ -129,5 +145,8 @@ export class HolderQuestions {
 
 function silenceOf(peer: string, { name }: TopicState): LedgerError {
   const remedy = `start it, or give it up with \`ledgermq cluster remove ${peer} --force\``;
-  return new LedgerError('QUEUES_CLOSED', `broker group ${peer} may have deduplication keys of ${name}, and does not answer: ${remedy}`);
+  return new LedgerError(
+    'QUEUES_CLOSED',
+    `broker group ${peer} may have deduplication keys of ${name}, and does not answer: ${remedy}`,
+  );
 }

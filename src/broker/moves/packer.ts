@@ -61,7 +61,8 @@ export class Packer {
   /** @returns false if the parcel has no room for all jobs of the batch */
   #add({ level, dueMs, timerPosition, reference }: PendingTimer, stored: Uint8Array): boolean {
     const { cancelled } = this.#context.state.timers;
-    const mayLeave = dueMs <= this.#lastDueMs && reference.count <= MAX_CANCELLABLE_MESSAGES && cancelled.hasRoomFor(this.#topicId);
+    const mayLeave =
+      dueMs <= this.#lastDueMs && reference.count <= MAX_CANCELLABLE_MESSAGES && cancelled.hasRoomFor(this.#topicId);
     const reader = mayLeave ? readerOf(stored) : null;
     const first = reference.messageIndex === WHOLE_BATCH ? 0 : reference.messageIndex;
 
@@ -74,7 +75,8 @@ export class Packer {
       }
 
       const batch = reader.single(i) as Uint8Array;
-      const isFull = this.jobs.length === MAX_PARCEL_JOBS || (this.jobs.length > 0 && this.#sizeBytes + batch.length > PARCEL_BYTES);
+      const isFull =
+        this.jobs.length === MAX_PARCEL_JOBS || (this.jobs.length > 0 && this.#sizeBytes + batch.length > PARCEL_BYTES);
       // A repeated import stores an id twice, and the receiver awaits each id of a parcel once.
       if (isFull || this.#ids.has(reader.messageId(i))) return false;
       markAsMoved(batch, timeOfDayOf(stored) || dueMs);

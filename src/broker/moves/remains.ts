@@ -27,33 +27,52 @@ export function countUnfinished(state: BrokerStateMachine, topic: TopicState): n
 /** Whether other broker groups need not ask this one about the topic's keys and jobs any more. */
 export function isVacated(state: BrokerStateMachine, topic: TopicState, nowMs: number): boolean {
   const hasKeys = state.jobKeys.hasDelayed(topic.id) || (state.dedupKeys.use(topic.id, nowMs)?.keys ?? 0) > 0;
-  return isClosedIn(topic, state.brokerName) && !hasKeys && !state.moves.parcels.has(topic.id) && countUnfinished(state, topic) === 0;
+  return (
+    isClosedIn(topic, state.brokerName) &&
+    !hasKeys &&
+    !state.moves.parcels.has(topic.id) &&
+    countUnfinished(state, topic) === 0
+  );
 }
 
-export function strandedParcels({ moves, topics }: BrokerStateMachine, logTimeMs: number): NonNullable<Diagnosis['stranded']> {
+export function strandedParcels(
+  { moves, topics }: BrokerStateMachine,
+  logTimeMs: number,
+): NonNullable<Diagnosis['stranded']> {
   return [...moves.parcels].flatMap(([topicId, { to, jobs, packedMs }]) => {
     const forMs = logTimeMs - packedMs;
-    return forMs < IN_TRANSIT_MS ? [] : [{ topic: (topics.withId(topicId) as TopicState).name, to, jobs: jobs.length, forMs }];
+    return forMs < IN_TRANSIT_MS
+      ? []
+      : [{ topic: (topics.withId(topicId) as TopicState).name, to, jobs: jobs.length, forMs }];
   });
 }
 
 export const resumeText = (topic: string, to: string): string =>
   `if its move was interrupted, repeat that command, or run \`ledgermq topic move ${topic} --to ${to}\``;
 
-/** A job in a parcel may be in no other broker group yet, so it must not pass for absent. @throws LedgerError BUSY, which clients retry */
+/**
+ * A job in a parcel may be in no other broker group yet, so it must not pass for absent.
+ * @throws LedgerError BUSY, which clients retry
+ */
 export function checkNotInParcel({ moves }: BrokerStateMachine, topic: TopicState, id: MessageId): void {
   const parcel = moves.parcels.get(topic.id);
   if (parcel === undefined) return;
   const wanted = formatMessageId(id);
   if (parcel.jobs.some(([msgId]) => msgId === wanted))
-    throw new LedgerError('BUSY', `job ${wanted} is on its way to broker group ${parcel.to}; ${resumeText(topic.name, parcel.to)}`);
+    throw new LedgerError(
+      'BUSY',
+      `job ${wanted} is on its way to broker group ${parcel.to}; ${resumeText(topic.name, parcel.to)}`,
+    );
 }
 
 /** Like checkNotInParcel(), for a request about all delayed jobs. */
 export function checkNoParcel({ moves }: BrokerStateMachine, { id, name }: TopicState): void {
   const to = moves.parcels.get(id)?.to;
   if (to !== undefined)
-    throw new LedgerError('BUSY', `delayed jobs of ${name} are on their way to broker group ${to}; ${resumeText(name, to)}`);
+    throw new LedgerError(
+      'BUSY',
+      `delayed jobs of ${name} are on their way to broker group ${to}; ${resumeText(name, to)}`,
+    );
 }
 
 /** The broker groups to which a job queue has moved from this one. */

@@ -40,8 +40,9 @@ type Walked = Omit<ResponseBody<'moveJobsOut'>, 'parcel'>;
 /**
  * # The move of a job queue
  *
- * A command carries delayed jobs and keys from a broker group whose queues are closed to the open one. This service answers it at both
- * ends; docs/internals/decisions/0045 has the steps. What stays behind (`remains.ts`) is asked for by the new group's leader (`former-homes.ts`).
+ * A command carries delayed jobs and keys from a broker group whose queues are closed to the open one. This service
+ * answers it at both ends; docs/internals/decisions/0045 has the steps. What stays behind (`remains.ts`) is asked for
+ * by the new group's leader (`former-homes.ts`).
  */
 export class MoveService {
   readonly #parts: Parts;
@@ -56,7 +57,9 @@ export class MoveService {
     const { state } = this.#parts.context;
     const topic = this.#topicOf(request);
     return {
-      workers: state.workerGroups.of(topic).map((group) => ({ group, isMarked: state.notes.isMarked(group, topic.id) })),
+      workers: state.workerGroups
+        .of(topic)
+        .map((group) => ({ group, isMarked: state.notes.isMarked(group, topic.id) })),
       unfinished: countUnfinished(state, topic),
       lastParcel: state.moves.lastArrival(topic.id),
       hasParcel: state.moves.parcels.has(topic.id),
@@ -77,16 +80,21 @@ export class MoveService {
     const { parcels } = context.state.moves;
     const { stored, pack } = request;
     const topic = this.#topicOf(request);
-    if (parcels.get(topic.id)?.number === stored) await commands.commit({ type: 'parcelConfirm', topicId: topic.id, number: stored });
+    if (parcels.get(topic.id)?.number === stored)
+      await commands.commit({ type: 'parcelConfirm', topicId: topic.id, number: stored });
 
     let walked: Walked = { left: 0 };
-    if (pack !== undefined) walked = parcels.has(topic.id) ? { left: 0, next: pack.cursor } : await this.#pack(topic, pack);
+    if (pack !== undefined)
+      walked = parcels.has(topic.id) ? { left: 0, next: pack.cursor } : await this.#pack(topic, pack);
     const parcel = parcels.get(topic.id);
     if (parcel === undefined) return walked;
 
     const jobs = parcel.jobs.map(([, queueId, batch]) => ({ queueId, sizeBytes: batch.length }));
     const batches = Buffer.concat(parcel.jobs.map(([, , batch]) => batch));
-    return withBytes<ResponseBody<'moveJobsOut'>>({ ...walked, parcel: { number: parcel.number, to: parcel.to, jobs } }, batches);
+    return withBytes<ResponseBody<'moveJobsOut'>>(
+      { ...walked, parcel: { number: parcel.number, to: parcel.to, jobs } },
+      batches,
+    );
   }
 
   async #pack(
@@ -136,16 +144,24 @@ export class MoveService {
     const { size } = context.state.moves.awaited(topic.id, from, number);
     if (size === 0) return;
     const causes = `it has no room for their keys (\`ledgermq topic describe ${topic.name}\`), or its clocks are behind those of ${from}`;
-    throw new LedgerError('TOO_MANY', `broker group ${context.state.brokerName} has refused ${size} delayed jobs: ${causes}`);
+    throw new LedgerError(
+      'TOO_MANY',
+      `broker group ${context.state.brokerName} has refused ${size} delayed jobs: ${causes}`,
+    );
   }
 
-  /** Asked before each parcel is packed. Afterwards its jobs have no timers, so none of this is a reason to refuse them. */
+  /**
+   * Asked before each parcel is packed. Afterwards its jobs have no timers, so none of this is a reason to refuse them.
+   */
   #checkTakesParcel(topic: TopicState): void {
     const { brokerName, jobKeys } = this.#parts.context.state;
     this.#checkIs('open', topic);
     this.#checkSpace();
     if (jobKeys.isFullFor(topic.id))
-      throw new LedgerError('TOO_MANY', `broker group ${brokerName} has no room for further jobs of ${topic.name} with dedupUntil`);
+      throw new LedgerError(
+        'TOO_MANY',
+        `broker group ${brokerName} has no room for further jobs of ${topic.name} with dedupUntil`,
+      );
   }
 
   async keysOut(request: RequestBody<'moveKeysOut'>): Promise<ResponseBody<'moveKeysOut'>> {
@@ -162,13 +178,16 @@ export class MoveService {
     this.#checkIs('open', topic);
     const keys = request.keys.map(({ digest, msgId, untilMs }) => {
       parseMessageId(msgId);
-      if (digest.length !== DIGEST_WORDS) throw new LedgerError('BAD_REQUEST', `the digest of a key has ${DIGEST_WORDS} numbers`);
+      if (digest.length !== DIGEST_WORDS)
+        throw new LedgerError('BAD_REQUEST', `the digest of a key has ${DIGEST_WORDS} numbers`);
       return [digest, msgId, untilMs] as const;
     });
     await this.#parts.commands.commit({ type: 'dedupAdopt', topicId: topic.id, keys });
   }
 
-  /** Counts the delayed messages and retries that would be lost with this broker group. A result above 0 may be too low. */
+  /**
+   * Counts the delayed messages and retries that would be lost with this broker group. A result above 0 may be too low.
+   */
   async countWaiting(session: Session): Promise<Pick<ResponseBody<'delayList'>, 'waiting' | 'waitingIn'>> {
     const { context } = this.#parts;
     const { access, clock, state } = context;
@@ -202,7 +221,10 @@ export class MoveService {
     const { brokerName } = this.#parts.context.state;
     const found = isClosedIn(topic, brokerName) ? 'closed' : 'open';
     if (found !== expected)
-      throw new LedgerError('TOPIC_CONFLICT', `${topic.name} is ${found} in broker group ${brokerName}: another command has changed it`);
+      throw new LedgerError(
+        'TOPIC_CONFLICT',
+        `${topic.name} is ${found} in broker group ${brokerName}: another command has changed it`,
+      );
   }
 
   #checkSpace(): void {
@@ -229,14 +251,19 @@ function jobsOf({ jobs }: RequestBody<'moveJobsIn'>, raw: Uint8Array): ArrivingJ
   });
 }
 
-/** A job joins the later ones of its ordering key. Other jobs keep the number of their queue, which may be their priority. */
+/**
+ * A job joins the later ones of its ordering key. Other jobs keep the number of their queue, which may be their
+ * priority.
+ */
 function queueChooser(topic: TopicState, brokerName: string): (job: ArrivingJob) => number {
   const placement = [{ brokerName, queues: topic.queues.length }];
   const queues = configuredQueues({ ...topic, placement, topic: topic.name, topicId: topic.incarnation });
   return ({ batch, queueId }) => {
     const orderingKey = topic.priorities > 0 ? undefined : propertyOf(batch, 0, Property.shardingKey);
     const chosen =
-      orderingKey === undefined ? null : selectByOrderingKeyHash(queues, { topic: topic.name, body: '', orderingKey }, undefined);
+      orderingKey === undefined
+        ? null
+        : selectByOrderingKeyHash(queues, { topic: topic.name, body: '', orderingKey }, undefined);
     return chosen?.queueId ?? queueId % topic.queues.length;
   };
 }

@@ -15,19 +15,25 @@ import type { QueueState } from '../topics/state/topics.ts';
 import { queueIdOf, queueKey, topicIdOf } from '../topics/state/topics.ts';
 
 /**
- * A queue is young while its first message is within this distance of the end of the log. RocketMQ uses 40 % of the machine's memory;
- * a fixed number gives the same answer on every replica.
+ * A queue is young while its first message is within this distance of the end of the log. RocketMQ uses 40 % of the
+ * machine's memory; a fixed number gives the same answer on every replica.
  */
 export const YOUNG_QUEUE_BYTES = 4 * 2 ** 30;
 /** Commits this offset for a queue with a preset one, which stays: a commit never moves an offset back. */
 export const KEEP_PRESET = 0;
 /** Maximum number of attempts: owners may change while the start offsets are committed. */
 const MAX_TRIES = 10;
-/** Start offsets in one entry. Finding and encoding them is one turn of the event loop, and applying them is another. */
+/**
+ * Start offsets in one entry. Finding and encoding them is one turn of the event loop, and applying them is another.
+ */
 const OFFSETS_PER_ENTRY = 4_000;
 
 /** Offset at which a group begins in a queue where it has committed none. */
-export function beginOffset(queue: QueueState, { from, timeMs }: GroupBegin, endPosition: number): number | Promise<number> {
+export function beginOffset(
+  queue: QueueState,
+  { from, timeMs }: GroupBegin,
+  endPosition: number,
+): number | Promise<number> {
   // A retry queue contains messages that this group failed to consume, so it must get all of them.
   if (from === 'first' || isRetryTopic(queue.topic.name)) return queue.minOffset;
   if (from === 'time') return queue.offsetAtTime(timeMs);
@@ -43,14 +49,15 @@ function isYoung(queue: QueueState, endPosition: number): boolean | Promise<bool
   if (queue.logMinOffset > 0) return false;
   if (queue.nextOffset === 0) return true;
   const units = new UnitBatch(1);
-  const isNear = (found: number): boolean => found > 0 && endPosition - (units.position[0] as number) <= YOUNG_QUEUE_BYTES;
+  const isNear = (found: number): boolean =>
+    found > 0 && endPosition - (units.position[0] as number) <= YOUNG_QUEUE_BYTES;
   const found = queue.readUnits(0, 1, units);
   return typeof found === 'number' ? isNear(found) : found.then(isNear);
 }
 
 /**
- * Another leader may have to finish the commits, and takes each queue above the highest one with an offset for an added one. So the highest
- * queue of a topic that is new to the group goes first, and added queues stay in ascending order.
+ * Another leader may have to finish the commits, and takes each queue above the highest one with an offset for an added
+ * one. So the highest queue of a topic that is new to the group goes first, and added queues stay in ascending order.
  * @param queues ascending within each topic @param known the highest queue that the group has begun, by topic
  */
 function inCommitOrder(queues: readonly OwnedQueue[], known: ReadonlyMap<number, number>): readonly OwnedQueue[] {
@@ -61,17 +68,23 @@ function inCommitOrder(queues: readonly OwnedQueue[], known: ReadonlyMap<number,
 }
 
 /**
- * Commits the start offsets of a group, for all queues that its members own, before a join is answered. So each start is decided only
- * once, even if the queue moves to another member or the leader changes. A queue that still has no offset was created later, and is
- * read from its first message. A queue whose offset an operator has set before gets a commit,
- * too: it records that the group has begun.
+ * Commits the start offsets of a group, for all queues that its members own, before a join is answered. So each start
+ * is decided only once, even if the queue moves to another member or the leader changes. A queue that still has no
+ * offset was created later, and is read from its first message. A queue whose offset an operator has set before gets a
+ * commit, too: it records that the group has begun.
  */
 export class GroupStarts {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
-  /** Last run of each group. Its joins are handled one after the other: in parallel, they could find different ends of a queue. */
+  /**
+   * Last run of each group. Its joins are handled one after the other: in parallel, they could find different ends of a
+   * queue.
+   */
   readonly #placing = new Map<string, Promise<boolean>>();
-  /** Epoch at which the group had begun in every owned queue. After a failover, each member's join would otherwise check all queues. */
+  /**
+   * Epoch at which the group had begun in every owned queue. After a failover, each member's join would otherwise check
+   * all queues.
+   */
   readonly #placedAt = new WeakMap<GroupState, number>();
 
   constructor(context: BrokerContext, commands: PendingCommands) {
@@ -90,7 +103,8 @@ export class GroupStarts {
   }
 
   /**
-   * @returns whether every owned queue has an offset; false at the maximum number of offsets, or if owners keep changing
+   * @returns whether every owned queue has an offset; false at the maximum number of offsets, or if owners keep
+   * changing
    * @throws LedgerError if nothing can be committed
    */
   place(groupName: string, begin: GroupBegin): Promise<boolean> {
@@ -135,7 +149,8 @@ export class GroupStarts {
     for (const { topicId, queueId, owner, ownerEpoch } of queues) {
       const queue = state.topics.queue(topicId, queueId);
       if (queue === undefined) continue;
-      // New queues get the highest numbers. The group consumed the topic before they were added, so it gets all their messages.
+      // New queues get the highest numbers. The group consumed the topic before they were added, so it gets all their
+      // messages.
       const isAdded = queueId > (known.get(topicId) ?? Number.POSITIVE_INFINITY);
       const isPreset = state.groups.named(groupName)?.preset.has(queueKey(topicId, queueId)) === true;
       const placed = isPreset ? KEEP_PRESET : isAdded ? queue.minOffset : null;
@@ -162,13 +177,14 @@ export class GroupStarts {
   }
 
   /**
-   * Highest queue number that the group has begun to consume, by topic. Empty if members name their queues themselves: a queue may then
-   * have no offset because no member has taken it yet.
+   * Highest queue number that the group has begun to consume, by topic. Empty if members name their queues themselves:
+   * a queue may then have no offset because no member has taken it yet.
    */
   #lastKnown(groupName: string): Map<number, number> {
     const known = new Map<number, number>();
     const group = this.#context.state.groups.named(groupName);
-    if (group === undefined || group.plan.strategy === 'byConfig' || group.plan.strategy === 'byMachineRoom') return known;
+    if (group === undefined || group.plan.strategy === 'byConfig' || group.plan.strategy === 'byMachineRoom')
+      return known;
     for (const key of group.offsets.keys())
       if (!group.preset.has(key)) known.set(topicIdOf(key), Math.max(queueIdOf(key), known.get(topicIdOf(key)) ?? 0));
     return known;
@@ -176,10 +192,15 @@ export class GroupStarts {
 
   #isLongSearch(groupName: string): boolean {
     const group = this.#context.state.groups.named(groupName);
-    return group !== undefined && group.owned.size > MAX_OFFSETS_PER_COMMIT && this.#placedAt.get(group) !== group.epoch;
+    return (
+      group !== undefined && group.owned.size > MAX_OFFSETS_PER_COMMIT && this.#placedAt.get(group) !== group.epoch
+    );
   }
 
-  /** If owners change between the steps, searches again in one step. So a group that changes all the time still gets a result. */
+  /**
+   * If owners change between the steps, searches again in one step. So a group that changes all the time still gets a
+   * result.
+   */
   *#search(groupName: string, max?: number): Task<OwnedQueue[]> {
     const { groups } = this.#context.state;
     const group = groups.named(groupName);
@@ -189,7 +210,8 @@ export class GroupStarts {
       const step = search.next();
       if (step.done === true) return step.value;
       yield;
-      if (groups.named(groupName) !== group || group?.epoch !== epoch) return atOnce(this.#unplaced(groupName, NO_LIMIT, max));
+      if (groups.named(groupName) !== group || group?.epoch !== epoch)
+        return atOnce(this.#unplaced(groupName, NO_LIMIT, max));
     }
   }
 
@@ -200,7 +222,8 @@ export class GroupStarts {
     if (group === undefined || this.#placedAt.get(group) === group.epoch) return [];
     const unplaced: OwnedQueue[] = [];
     for (const queue of group.owned.values()) {
-      if (queue.owner !== '' && !groups.hasBegun(groupName, queueKey(queue.topicId, queue.queueId))) unplaced.push(queue);
+      if (queue.owner !== '' && !groups.hasBegun(groupName, queueKey(queue.topicId, queue.queueId)))
+        unplaced.push(queue);
       if (unplaced.length >= max) break;
       if (budget.shouldYield(1)) yield;
     }

@@ -23,7 +23,12 @@ interface Held {
 }
 
 /** Adds the messages of a queue to `sum`. Those that retention has deleted do not count. */
-export function countInvisible({ checkpoints }: PopQueue, { minOffset }: QueueState, logTimeMs: number, sum: Invisible): void {
+export function countInvisible(
+  { checkpoints }: PopQueue,
+  { minOffset }: QueueState,
+  logTimeMs: number,
+  sum: Invisible,
+): void {
   for (const checkpoint of checkpoints.values()) {
     if (checkpoint.invisibleUntilMs <= logTimeMs) continue;
     if (checkpoint.isHeld) sum.inProgress += checkpoint.leftFrom(minOffset);
@@ -61,7 +66,8 @@ export class PopSummary {
     countInvisible(popped, queue, logTimeMs, sum);
     this.#blocked.add(popped, queue, logTimeMs, state.pop.room);
     for (const checkpoint of popped.checkpoints.values()) {
-      const left = checkpoint.isHeld && checkpoint.invisibleUntilMs > logTimeMs ? checkpoint.leftFrom(queue.minOffset) : 0;
+      const left =
+        checkpoint.isHeld && checkpoint.invisibleUntilMs > logTimeMs ? checkpoint.leftFrom(queue.minOffset) : 0;
       if (left === 0) continue;
       const holder = this.#registry.holderOf(checkpoint);
       this.#inProgress.set(holder, (this.#inProgress.get(holder) ?? 0) + left);
@@ -98,7 +104,8 @@ export class PopSummary {
   }
 
   #keepOldest(): void {
-    const byAge = ({ checkpoint: a }: Held, { checkpoint: b }: Held): number => a.delivery.sinceMs - b.delivery.sinceMs || a.id - b.id;
+    const byAge = ({ checkpoint: a }: Held, { checkpoint: b }: Held): number =>
+      a.delivery.sinceMs - b.delivery.sinceMs || a.id - b.id;
     this.#held = this.#held.sort(byAge).slice(0, MAX_LISTED_IN_PROGRESS);
   }
 
@@ -118,7 +125,8 @@ export class PopSummary {
         ...(delivery.sinceMs !== 0 && { ageMs: sinceOf(delivery.sinceMs, logTimeMs) }),
       };
       for (let offset = Math.max(checkpoint.firstLeft(), queue.minOffset); offset < endOffset; offset++)
-        if (!checkpoint.isAcked(offset) && messages.push({ ...shared, offset }) === MAX_LISTED_IN_PROGRESS) return messages;
+        if (!checkpoint.isAcked(offset) && messages.push({ ...shared, offset }) === MAX_LISTED_IN_PROGRESS)
+          return messages;
     }
     return messages;
   }

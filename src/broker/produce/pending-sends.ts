@@ -35,7 +35,9 @@ export class SendGather {
     this.#missing = parts.length;
   }
 
-  /** @param cause of the error; default: what its code means for this part. For a dropped part: the holders of its keys */
+  /**
+   * @param cause of the error; default: what its code means for this part. For a dropped part: the holders of its keys
+   */
   set(part: number, error: number, baseOffset: number, logTimeMs: number, cause?: string): void {
     if (error !== 0 || cause !== undefined) {
       this.#causes ??= [];
@@ -55,8 +57,8 @@ export class SendGather {
 }
 
 /**
- * Send parts whose entries are proposed but not applied yet, oldest first. A ring with a maximum capacity; when it is full, senders get
- * BUSY.
+ * Send parts whose entries are proposed but not applied yet, oldest first. A ring with a maximum capacity; when it is
+ * full, senders get BUSY.
  */
 export class PendingSends {
   readonly #capacity: number;
@@ -88,7 +90,10 @@ export class PendingSends {
     if (this.#size === this.#index.length) this.#widen();
     const slots = this.#index.length;
     const at = (this.#head + this.#size) & (slots - 1);
-    assert(this.#size === 0 || index > (this.#index[(at - 1) & (slots - 1)] as number), 'entries are proposed in order');
+    assert(
+      this.#size === 0 || index > (this.#index[(at - 1) & (slots - 1)] as number),
+      'entries are proposed in order',
+    );
     this.#index[at] = index;
     this.#part[at] = part;
     this.#mode[at] = mode;

@@ -2,7 +2,13 @@ import type { ErrorCode } from '../../protocol/errors.ts';
 import { retriedLetterOf } from '../../protocol/letter-retry.ts';
 import { ANY_QUEUE, type SendPart } from '../../protocol/operations/send.ts';
 import { Perm } from '../../protocol/perm.ts';
-import { batchCount, batchFirstSequence, batchHasSequence, batchProducerEpoch, batchProducerId } from '../../protocol/record-batch.ts';
+import {
+  batchCount,
+  batchFirstSequence,
+  batchHasSequence,
+  batchProducerEpoch,
+  batchProducerId,
+} from '../../protocol/record-batch.ts';
 import type { BrokerContext } from '../context.ts';
 import { LevelOf } from '../settings/state/feature-level.ts';
 import type { TopicState } from '../topics/state/topics.ts';
@@ -12,8 +18,8 @@ type RouteRefusal = 'QUEUES_CLOSED' | 'ROUTE_CHANGED';
 /**
  * Decides whether a batch may still enter the queue that its producer's route has chosen.
  *
- * QUEUES_CLOSED speaks only of this attempt. ROUTE_CHANGED promises that no attempt of the batch is stored, so its producer may send the
- * messages elsewhere even if it has lost an earlier answer.
+ * QUEUES_CLOSED speaks only of this attempt. ROUTE_CHANGED promises that no attempt of the batch is stored, so its
+ * producer may send the messages elsewhere even if it has lost an earlier answer.
  */
 export class RouteCheck {
   readonly #context: BrokerContext;
@@ -37,7 +43,9 @@ export class RouteCheck {
     this.#lastIndex = 0;
   }
 
-  /** @returns null if the batch may be proposed. A repetition of a stored batch always may, and so gets its first answer */
+  /**
+   * @returns null if the batch may be proposed. A repetition of a stored batch always may, and so gets its first answer
+   */
   refusal(topic: TopicState, { queueId, routeVersion }: SendPart, batch: Uint8Array): ErrorCode | null {
     const refusal = this.#byRoute(topic, routeVersion);
     if (refusal === null) return null;
@@ -59,13 +67,17 @@ export class RouteCheck {
 
   /** A dead letter is retried in the entry that marks it, so it goes back to its own queue even if that is closed. */
   admitsRetry(batch: Uint8Array): boolean {
-    return this.#context.state.featureLevel >= LevelOf.queueMoves && this.#isIntact(batch) && retriedLetterOf(batch) !== null;
+    return (
+      this.#context.state.featureLevel >= LevelOf.queueMoves && this.#isIntact(batch) && retriedLetterOf(batch) !== null
+    );
   }
 
   #byRoute(topic: TopicState, routeVersion: number | undefined): RouteRefusal | null {
     if ((topic.ownPerm & Perm.write) === 0)
       return routeVersion !== undefined && routeVersion < topic.version ? 'ROUTE_CHANGED' : 'QUEUES_CLOSED';
-    return routeVersion === undefined || routeVersion === ANY_QUEUE ? null : this.#context.state.seals.refusal(topic, routeVersion);
+    return routeVersion === undefined || routeVersion === ANY_QUEUE
+      ? null
+      : this.#context.state.seals.refusal(topic, routeVersion);
   }
 
   /** Apply does not check routes, so an attempt that was proposed before the topic changed is still stored. */

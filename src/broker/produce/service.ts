@@ -43,23 +43,25 @@ import { UnversionedSenders } from './unversioned-senders.ts';
 
 const HOLD = encodeCommand({ type: 'timerHold' });
 const NO_OFFSET = -1;
-/** Next sequence after a batch that apply may still reject. NaN equals no sequence, so no batch counts as the next one. */
+/**
+ * Next sequence after a batch that apply may still reject. NaN equals no sequence, so no batch counts as the next one.
+ */
 const UNCERTAIN = Number.NaN;
 
 export type RefusedParts = ReadonlyMap<number, LedgerError>;
 type BatchListener = (queue: QueueState, index: number, batch: Uint8Array, isGuarded: boolean) => void;
 
 /**
- * Highest codec that batches may use. Until the group's upgrade is complete, consumers may still run the previous release, which cannot
- * read newer codecs.
+ * Highest codec that batches may use. Until the group's upgrade is complete, consumers may still run the previous
+ * release, which cannot read newer codecs.
  */
 export function maxCodec(featureLevel: number): number {
   return featureLevel >= LevelOf.compressedBatches ? NEWEST_CODEC : Codec.none;
 }
 
 /**
- * Checks sends, proposes their batches and responds. Parts are handled in the order of arrival, so that the log has the batches of one
- * connection in the order of its frames. Each part has its own result.
+ * Checks sends, proposes their batches and responds. Parts are handled in the order of arrival, so that the log has the
+ * batches of one connection in the order of its frames. Each part has its own result.
  */
 export class ProduceService implements Lifecycle {
   readonly #context: BrokerContext;
@@ -81,7 +83,12 @@ export class ProduceService implements Lifecycle {
     this.#diskRefusal = diskRefusal;
     this.#onProposed = onProposed;
     this.#context = context;
-    this.#limits = { ...limits, maxCount: 65_535, maxCodec: NEWEST_CODEC, knownFlags: BatchFlag.noSequence | DEFERRED_FLAGS };
+    this.#limits = {
+      ...limits,
+      maxCount: 65_535,
+      maxCodec: NEWEST_CODEC,
+      knownFlags: BatchFlag.noSequence | DEFERRED_FLAGS,
+    };
     this.#pending = new PendingSends(limits.maxPendingSends);
     this.#routes = new RouteCheck(context, (batch) => this.isIntact(batch));
   }
@@ -99,7 +106,10 @@ export class ProduceService implements Lifecycle {
     return checkBatch(batch, this.#limits) === null;
   }
 
-  /** Names some connected clients whose sends to the topic have no route version: older ones, and those that choose their queues. */
+  /**
+   * Names some connected clients whose sends to the topic have no route version: older ones, and those that choose
+   * their queues.
+   */
   unversionedSenders(topicId: number): string[] {
     return this.#unversioned.of(topicId);
   }
@@ -113,11 +123,20 @@ export class ProduceService implements Lifecycle {
   }
 
   /**
-   * Each part is a guarded batch, which apply stores only if its condition holds: for example, that its deduplication keys are free.
+   * Each part is a guarded batch, which apply stores only if its condition holds: for example, that its deduplication
+   * keys are free.
    * @param refused parts whose condition cannot be checked now
    */
-  sendGuarded(op: GuardedOp, session: Session, requestId: number, request: SendRequest, raw: Uint8Array, refused?: RefusedParts): void {
-    if (request.oneWay) session.refuse(requestId, 'BAD_REQUEST', 'a deduplicated send cannot be one-way: set oneWay to 0');
+  sendGuarded(
+    op: GuardedOp,
+    session: Session,
+    requestId: number,
+    request: SendRequest,
+    raw: Uint8Array,
+    refused?: RefusedParts,
+  ): void {
+    if (request.oneWay)
+      session.refuse(requestId, 'BAD_REQUEST', 'a deduplicated send cannot be one-way: set oneWay to 0');
     else this.#send(session, requestId, request, raw, op, refused);
   }
 
@@ -189,7 +208,9 @@ export class ProduceService implements Lifecycle {
       guarded === null
         ? this.#explain
         : (error: number, part: SendPart) => guardedSendCause(this.#context, errorCodeOf(error), part, guarded);
-    return new SendGather(session, requestId, parts, explain, (error) => metrics.sendLatencyMs(clock.monotonicMs() - arrivedMs, error));
+    return new SendGather(session, requestId, parts, explain, (error) =>
+      metrics.sendLatencyMs(clock.monotonicMs() - arrivedMs, error),
+    );
   }
 
   #causeOf(refusal: ErrorCode): string {
@@ -209,7 +230,10 @@ export class ProduceService implements Lifecycle {
     return total === raw.length ? null : 'BAD_REQUEST';
   }
 
-  /** @returns the error if the part was not proposed; null: its result comes later, or is already set (replication mode `leader`) */
+  /**
+   * @returns the error if the part was not proposed; null: its result comes later, or is already set (replication mode
+   * `leader`)
+   */
   #sendPart(
     session: Session,
     request: SendRequest,
@@ -226,18 +250,26 @@ export class ProduceService implements Lifecycle {
     if (topic === undefined) return 'TOPIC_NOT_FOUND';
     if ((topic.perm & Perm.write) === 0) return 'NO_PERMISSION';
     if (sent.routeVersion === undefined) this.#unversioned.add(session, topic.id);
-    const misrouted = guarded === 'sendRetries' && this.#routes.admitsRetry(batch) ? null : this.#routes.refusal(topic, sent, batch);
+    const misrouted =
+      guarded === 'sendRetries' && this.#routes.admitsRetry(batch) ? null : this.#routes.refusal(topic, sent, batch);
     if (misrouted !== null) return misrouted;
     const queue = topic.queues[queueId];
     if (queue === undefined) return 'QUEUE_NOT_FOUND';
     if (gather !== null && this.#pending.isFullFor(gather.session)) return 'BUSY';
     const fault =
-      checkBatch(batch, this.#limits) ?? (isGuarded && gather !== null ? guardedRefusal(this.#context, gather.session, batch) : null);
+      checkBatch(batch, this.#limits) ??
+      (isGuarded && gather !== null ? guardedRefusal(this.#context, gather.session, batch) : null);
     if (fault !== null) return fault;
     const refusal = this.#codecRefusal(batch) ?? this.#deferralRefusal(batch) ?? this.#hold(batch);
     if (refusal !== null) return refusal;
     const sequenced = batchHasSequence(batch, 0);
-    const index = replica.propose(isGuarded ? EntryType.guarded : EntryType.batch, topic.id, queueId, batchChecksum(batch, 0), batch);
+    const index = replica.propose(
+      isGuarded ? EntryType.guarded : EntryType.batch,
+      topic.id,
+      queueId,
+      batchChecksum(batch, 0),
+      batch,
+    );
     if (typeof index === 'string') return refusalCode(index);
     this.#routes.proposed(index);
     const next = sequenced && this.#isNext(queue, batch, index);
@@ -250,7 +282,8 @@ export class ProduceService implements Lifecycle {
     if (gather === null) return null;
     const mode = Math.max(request.replication, topic.replication, ReplicationMode.leader);
     // A batch whose sequence apply may reject must wait for apply, or a rejected batch would be acknowledged.
-    if (mode === ReplicationMode.leader && next && placed && replica.quorumIsFresh()) gather.set(part, 0, NO_OFFSET, replica.logTimeMs());
+    if (mode === ReplicationMode.leader && next && placed && replica.quorumIsFresh())
+      gather.set(part, 0, NO_OFFSET, replica.logTimeMs());
     else this.#pending.push(index, gather, part, mode);
     return null;
   }
@@ -272,7 +305,10 @@ export class ProduceService implements Lifecycle {
     return limits.allows(dueOf(flag, batchDelay(batch, 0), logTimeMs), logTimeMs, 'send') ? null : 'BAD_DELAY';
   }
 
-  /** Keeps the next entry, this batch, from being delivered before the clocks have reached its time. @returns why that is not possible */
+  /**
+   * Keeps the next entry, this batch, from being delivered before the clocks have reached its time.
+   * @returns why that is not possible
+   */
   #hold(batch: Uint8Array): ErrorCode | null {
     if (!needsHold(this.#context, batch)) return null;
     const index = this.#context.replica.propose(EntryType.command, 0, 0, readU32(HOLD, 0), HOLD);
@@ -284,7 +320,8 @@ export class ProduceService implements Lifecycle {
     const producerId = batchProducerId(batch, 0);
     const known = queue.producers.get(producerId);
     // If the producer's state may be forgotten before this batch is applied, apply may reject the sequence.
-    if (known !== undefined && !state.producers.outlasts(known, index - 1 - state.appliedIndex, replica.logTimeMs())) return false;
+    if (known !== undefined && !state.producers.outlasts(known, index - 1 - state.appliedIndex, replica.logTimeMs()))
+      return false;
     return this.#uncommitted.isNext(queue, producerId, batchProducerEpoch(batch, 0), batchFirstSequence(batch, 0));
   }
 
@@ -305,7 +342,8 @@ export class ProduceService implements Lifecycle {
     const dropped = error === 0 ? droppedOfOffset(baseOffset) : 0;
     const holders = dropped === 0 ? undefined : holdersOf(this.#context, topicId, body, dropped);
     // A half message is acknowledged with the number of its transaction.
-    const offset = (batchFlags(body, 0) & BatchFlag.half) === 0 ? this.#context.state.shift.shifted(baseOffset) : baseOffset;
+    const offset =
+      (batchFlags(body, 0) & BatchFlag.half) === 0 ? this.#context.state.shift.shifted(baseOffset) : baseOffset;
     if (mode !== ReplicationMode.all || error !== 0) {
       gather.set(part, error, offset, logTimeMs, holders);
       return;
@@ -322,11 +360,11 @@ export class ProduceService implements Lifecycle {
   }
 
   /**
-   * This replica no longer leads. The next leader may still commit the proposed batches, so the client gets OUTCOME_UNKNOWN and retries
-   * with the same sequence. NOT_LEADER would promise that they were not stored.
+   * This replica no longer leads. The next leader may still commit the proposed batches, so the client gets
+   * OUTCOME_UNKNOWN and retries with the same sequence. NOT_LEADER would promise that they were not stored.
    *
-   * Refusals of later sends may overtake these answers, as BUSY always can. A client keeps an unanswered batch in its place, with its
-   * sequence, whatever happens to the batches behind it.
+   * Refusals of later sends may overtake these answers, as BUSY always can. A client keeps an unanswered batch in its
+   * place, with its sequence, whatever happens to the batches behind it.
    */
   leadershipLost(): void {
     const unanswered = this.#pending;

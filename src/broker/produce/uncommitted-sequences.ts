@@ -8,11 +8,13 @@ interface Tail {
 }
 
 /**
- * Producer sequences of entries that the leader has proposed but not applied yet. In replication mode `leader` a send is acknowledged
- * before apply checks its sequence. So its batch must directly follow the applied batches and these.
+ * Producer sequences of entries that the leader has proposed but not applied yet. In replication mode `leader` a send
+ * is acknowledged before apply checks its sequence. So its batch must directly follow the applied batches and these.
  */
 export class UncommittedSequences {
-  /** By queue key, not by queue: entries proposed after a topic's deletion must not keep the deleted topic in memory. */
+  /**
+   * By queue key, not by queue: entries proposed after a topic's deletion must not keep the deleted topic in memory.
+   */
   readonly #byQueue = new Map<number, Map<number, Tail>>();
 
   /** @returns whether apply will certainly accept the batch as the next one */
@@ -25,8 +27,8 @@ export class UncommittedSequences {
   }
 
   /**
-   * Call it only for a batch for which isNext() is true: a batch that apply rejects does not advance the sequence. `nextSequence`: that
-   * of the batch after it.
+   * Call it only for a batch for which isNext() is true: a batch that apply rejects does not advance the sequence.
+   * `nextSequence`: that of the batch after it.
    */
   proposed(queue: QueueState, producerId: number, epoch: number, nextSequence: number, index: number): void {
     const key = keyOf(queue);
@@ -45,8 +47,8 @@ export class UncommittedSequences {
   }
 
   /**
-   * An entry of this queue was applied. Producers whose last proposed entry it was are up to date in the state, so their tails are
-   * removed.
+   * An entry of this queue was applied. Producers whose last proposed entry it was are up to date in the state, so
+   * their tails are removed.
    */
   applied(topicId: number, queueId: number, index: number): void {
     const key = queueKey(topicId, queueId);

@@ -11,8 +11,8 @@ export type Logged = readonly [event: EventName, fields: EventFields];
 /** A request that changes the replicated state with one command. */
 export interface Change<T> {
   /**
-   * A function examines the state first, which a repetition of an applied request must not do. It throws a LedgerError to refuse the
-   * request, or returns a code, which is logged and answered as if apply had refused the command.
+   * A function examines the state first, which a repetition of an applied request must not do. It throws a LedgerError
+   * to refuse the request, or returns a code, which is logged and answered as if apply had refused the command.
    */
   readonly command: PlainCommand | (() => PlainCommand | ErrorCode);
   /** A code that `command` returns is answered only behind a read barrier. */
@@ -25,7 +25,10 @@ export interface Change<T> {
   readonly subject?: Subject;
   /** The text of an error that only this request can explain; undefined selects the usual text. */
   cause?(code: ErrorCode, results: readonly number[]): string | undefined;
-  /** The response to an applied command; it may refuse, too. @param before the outcome of an earlier attempt, if that was applied instead */
+  /**
+   * The response to an applied command; it may refuse, too.
+   * @param before the outcome of an earlier attempt, if that was applied instead
+   */
   response(results: readonly number[], before: StoredResult | null): T | Promise<T>;
 }
 

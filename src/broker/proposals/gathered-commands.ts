@@ -10,18 +10,22 @@ const MAX_IN_FLIGHT = 3;
 const MAX_REQUESTS = 1_024;
 /** No request is added to an entry with this many numbers. A single command can have more. */
 const MAX_SIZE = 4_096;
-/** An outcome in a list counts as this many numbers. That keeps the references of an entry far below their limit, and its apply short. */
+/**
+ * An outcome in a list counts as this many numbers. That keeps the references of an entry far below their limit, and
+ * its apply short.
+ */
 const OUTCOME_SIZE = 4;
 /**
- * The backlog has room for `maxPendingCommands` requests of this many numbers. Larger requests are refused when the backlog would exceed
- * that size. Others are limited only by their count, so that long lists cannot block the acknowledgements of other clients.
+ * The backlog has room for `maxPendingCommands` requests of this many numbers. Larger requests are refused when the
+ * backlog would exceed that size. Others are limited only by their count, so that long lists cannot block the
+ * acknowledgements of other clients.
  */
 const ORDINARY_SIZE = 64;
 
 /**
- * Proposes commands of which many clients send one each, such as acknowledgements and outcomes of transactions. Those that arrive while
- * some entries are in flight share the next one: an entry costs more than its content. Only for commands that do not depend on the index of
- * their entry.
+ * Proposes commands of which many clients send one each, such as acknowledgements and outcomes of transactions. Those
+ * that arrive while some entries are in flight share the next one: an entry costs more than its content. Only for
+ * commands that do not depend on the index of their entry.
  */
 export class GatheredCommands {
   readonly #context: BrokerContext;
@@ -42,7 +46,8 @@ export class GatheredCommands {
   propose(command: PlainCommand, done: CommandDone, references: readonly DeliveryReference[], asked: Asked): void {
     const request = { command, done, references, asked };
     // Replicas of older releases could not read the shared entry.
-    if (this.#context.state.featureLevel < LevelOf.sharedEntries) this.#commands.propose(command, done, references, asked);
+    if (this.#context.state.featureLevel < LevelOf.sharedEntries)
+      this.#commands.propose(command, done, references, asked);
     else if (this.#inFlight < MAX_IN_FLIGHT) this.#propose([request]);
     else if (this.#hasCapacity(sizeOf(command))) {
       this.#waiting.push(request);

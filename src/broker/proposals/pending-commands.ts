@@ -15,10 +15,15 @@ import { type Command, encodeCommand, levelOf, type Once, type PlainCommand } fr
 import type { StoredResult } from '../state/stored-result.ts';
 
 /**
- * `error` null = applied; `results` are those of the state machine. `before`: an earlier attempt of the request was applied, at that
- * answer's index; the results that the leader prepared for this attempt do not count.
+ * `error` null = applied; `results` are those of the state machine. `before`: an earlier attempt of the request was
+ * applied, at that answer's index; the results that the leader prepared for this attempt do not count.
  */
-export type CommandDone = (error: ErrorCode | null, results: readonly number[], index: number, before: StoredResult | null) => void;
+export type CommandDone = (
+  error: ErrorCode | null,
+  results: readonly number[],
+  index: number,
+  before: StoredResult | null,
+) => void;
 
 /** How a repeated attempt of the request behind a command is recognised. */
 export interface Asked {
@@ -53,7 +58,10 @@ interface Applied {
 const PASS_THE_BAR: ReadonlySet<string> = new Set(['historyBegin', 'superseded', 'reinstated', 'takenBack']);
 const NOTHING_ASKED: Asked = { key: null };
 
-/** Commands that are proposed but not applied yet. Their callbacks run at the end of a run of entries, when the state may be read. */
+/**
+ * Commands that are proposed but not applied yet. Their callbacks run at the end of a run of entries, when the state
+ * may be read.
+ */
 export class PendingCommands implements Lifecycle {
   readonly #context: BrokerContext;
   readonly #hasRoomFor: (command: PlainCommand) => boolean;
@@ -75,7 +83,9 @@ export class PendingCommands implements Lifecycle {
     return this.#waiting.size;
   }
 
-  /** Whether a command in flight passes the test. On a ready leader, the log has no other commands that are not applied. */
+  /**
+   * Whether a command in flight passes the test. On a ready leader, the log has no other commands that are not applied.
+   */
   some(test: (command: PlainCommand) => boolean): boolean {
     for (const commands of this.#waiting.values()) if (commands.some(({ command }) => test(command))) return true;
     return false;
@@ -86,7 +96,12 @@ export class PendingCommands implements Lifecycle {
    * @param references those that the command places, at most MAX_REFERENCES; with references the entry is a delivery
    * @returns the index of the entry; null if the command was rejected
    */
-  propose(command: PlainCommand, done: CommandDone, references: readonly DeliveryReference[] = [], asked = NOTHING_ASKED): number | null {
+  propose(
+    command: PlainCommand,
+    done: CommandDone,
+    references: readonly DeliveryReference[] = [],
+    asked = NOTHING_ASKED,
+  ): number | null {
     const index = this.#tryPropose(command, done, references, asked);
     if (typeof index === 'number') return index;
     done(index, [], 0, null);
@@ -127,7 +142,12 @@ export class PendingCommands implements Lifecycle {
     return key === null || !leadership.ready ? null : state.answers.find(key);
   }
 
-  #tryPropose(command: PlainCommand, done: CommandDone, references: readonly DeliveryReference[], asked: Asked): number | ErrorCode {
+  #tryPropose(
+    command: PlainCommand,
+    done: CommandDone,
+    references: readonly DeliveryReference[],
+    asked: Asked,
+  ): number | ErrorCode {
     const { leadership } = this.#context;
     const passesBar = leadership.isEstablished && PASS_THE_BAR.has(command.type);
     const refusal = passesBar ? null : leadership.refusal();
@@ -137,7 +157,8 @@ export class PendingCommands implements Lifecycle {
     const conflict = this.#retentionConflict(command);
     if (conflict !== null) return conflict;
     // A replica of an older release could not decode it.
-    if (levelOf(command) > this.#context.state.featureLevel && command.type !== 'featureLevelRaise') return 'FEATURE_LEVEL';
+    if (levelOf(command) > this.#context.state.featureLevel && command.type !== 'featureLevelRaise')
+      return 'FEATURE_LEVEL';
     const index = this.#append(this.#named(command, asked), references, asked.mayWait === true);
     if (typeof index === 'string') return index;
     this.#waiting.set(index, [{ command, done }]);
@@ -148,15 +169,17 @@ export class PendingCommands implements Lifecycle {
 
   /** What was planned without an extended retention would delete messages that an operator was told are retained. */
   #retentionConflict(command: PlainCommand): ErrorCode | null {
-    if (command.type === 'retentionSet') return this.#trims.size > 0 || this.some(({ type }) => type === 'thin') ? 'NOT_READY' : null;
+    if (command.type === 'retentionSet')
+      return this.#trims.size > 0 || this.some(({ type }) => type === 'thin') ? 'NOT_READY' : null;
     if (this.#retentions.size === 0) return null;
     if (isTrim(command)) return 'NOT_READY';
     return preparesTrim(command) ? 'FENCED' : null;
   }
 
   /**
-   * Proposes the commands of several requests in one entry; with more than one, the group must have `LevelOf.sharedEntries`. They are
-   * applied in order, each as if it had an entry of its own. Each `done` is called exactly once.
+   * Proposes the commands of several requests in one entry; with more than one, the group must have
+   * `LevelOf.sharedEntries`. They are applied in order, each as if it had an entry of its own. Each `done` is called
+   * exactly once.
    */
   proposeTogether(requests: readonly Proposed[]): void {
     if (requests.length <= 1 || !requests.every(({ command }) => this.#hasRoomFor(command))) {
@@ -199,8 +222,9 @@ export class PendingCommands implements Lifecycle {
   }
 
   /**
-   * Whether retention may remove the entries that the references point at before an entry proposed now is applied. Entries of delayed
-   * messages and open transactions are never removed, but a caller that found a message in its queue must look again.
+   * Whether retention may remove the entries that the references point at before an entry proposed now is applied.
+   * Entries of delayed messages and open transactions are never removed, but a caller that found a message in its queue
+   * must look again.
    */
   mayBeTrimmed(references: readonly DeliveryReference[]): boolean {
     const { state } = this.#context;
@@ -222,12 +246,13 @@ export class PendingCommands implements Lifecycle {
     if (this.#applied.length === 0) return;
     const run = this.#applied;
     this.#applied = [];
-    for (const { done, error, results, index, before } of run) done(error === 0 ? null : errorCodeOf(error), results, index, before);
+    for (const { done, error, results, index, before } of run)
+      done(error === 0 ? null : errorCodeOf(error), results, index, before);
   }
 
   /**
-   * The next leader may still commit these commands. Clients may repeat the request: the answer is remembered, or the command is
-   * idempotent.
+   * The next leader may still commit these commands. Clients may repeat the request: the answer is remembered, or the
+   * command is idempotent.
    */
   leadershipLost(): void {
     this.afterApply();

@@ -18,7 +18,8 @@ export interface ProposalSource {
   readonly name: string;
   /**
    * Proposes one entry by loop.propose().
-   * @returns false when there is nothing to propose; the source has called loop.sleepUntil() if something will be due later
+   * @returns false when there is nothing to propose; the source has called loop.sleepUntil() if something will be due
+   * later
    */
   propose(): Promise<boolean>;
   /** The last entries failed and none is in flight: start again from the state. */
@@ -26,8 +27,9 @@ export interface ProposalSource {
 }
 
 /**
- * Proposes entries that must be applied in order, a few of them in flight. When one fails, those after it fail too, and the loop starts
- * again from the state. Runs on the leader. An entry may be proposed twice, so applying it again must have no effect.
+ * Proposes entries that must be applied in order, a few of them in flight. When one fails, those after it fail too, and
+ * the loop starts again from the state. Runs on the leader. An entry may be proposed twice, so applying it again must
+ * have no effect.
  */
 export class ProposalLoop implements Deadline {
   readonly #context: BrokerContext;
@@ -92,7 +94,11 @@ export class ProposalLoop implements Deadline {
   }
 
   /** @param settled called exactly once */
-  propose(command: PlainCommand, references: readonly DeliveryReference[], settled: (error: ErrorCode | null) => void): void {
+  propose(
+    command: PlainCommand,
+    references: readonly DeliveryReference[],
+    settled: (error: ErrorCode | null) => void,
+  ): void {
     this.inFlight++;
     const done = (error: ErrorCode | null): void => {
       this.inFlight--;
@@ -127,7 +133,8 @@ export class ProposalLoop implements Deadline {
     const { replica, deadlines } = this.#context;
     const waitMs = dueMs - replica.logTimeMs();
     if (waitMs > 0) deadlines.set(this, Math.min(waitMs, MAX_SLEEP_MS));
-    // Log time has reached the due time since the source read it. No entry is in flight whose apply would wake the loop.
+    // Log time has reached the due time since the source read it. No entry is in flight whose apply would wake the
+    // loop.
     else if (replica.allApplied()) deadlines.set(this, 1);
     else {
       this.awaitsApply = true;
@@ -137,8 +144,9 @@ export class ProposalLoop implements Deadline {
 }
 
 /**
- * The log time up to which the state knows everything that is due. It is the current log time when every entry is applied, else that of
- * the last applied entry. An entry in flight may add something that is already due, and a delivery that overtook it would be rejected.
+ * The log time up to which the state knows everything that is due. It is the current log time when every entry is
+ * applied, else that of the last applied entry. An entry in flight may add something that is already due, and a
+ * delivery that overtook it would be rejected.
  */
 export function proposableLogTimeMs({ replica, state }: BrokerContext): number {
   return replica.allApplied() ? replica.logTimeMs() : state.logTimeMs;

@@ -23,12 +23,15 @@ interface BatchIndex {
 }
 
 const sizeOf = ({ head, checksums }: BatchIndex): number => OVERHEAD_BYTES + head.length + checksums.byteLength;
-const bodyAtOf = (entry: Uint8Array, index: number): number => readU32(entry, unitAt(ENTRY_HEADER_BYTES, index) + Unit.bodyAt);
-const bodyBytesOf = (entry: Uint8Array, index: number): number => readU32(entry, unitAt(ENTRY_HEADER_BYTES, index) + Unit.bodyBytes);
+const bodyAtOf = (entry: Uint8Array, index: number): number =>
+  readU32(entry, unitAt(ENTRY_HEADER_BYTES, index) + Unit.bodyAt);
+const bodyBytesOf = (entry: Uint8Array, index: number): number =>
+  readU32(entry, unitAt(ENTRY_HEADER_BYTES, index) + Unit.bodyBytes);
 
 /**
- * Reads single messages of large stored batches, for retries that are due in scattered order. A batch has only one checksum, so its first
- * message costs a read of the whole entry. That read leaves a batch index, with which each further message is read and verified alone.
+ * Reads single messages of large stored batches, for retries that are due in scattered order. A batch has only one
+ * checksum, so its first message costs a read of the whole entry. That read leaves a batch index, with which each
+ * further message is read and verified alone.
  */
 export class BatchIndexes {
   readonly #read: (position: number, sizeBytes: number) => Uint8Array | Promise<Uint8Array>;
@@ -43,9 +46,17 @@ export class BatchIndexes {
     this.#maxBytes = maxBytes;
   }
 
-  /** Keeps the batch index of a committed batch entry if that is worth its memory. @param entry verified, header included */
+  /**
+   * Keeps the batch index of a committed batch entry if that is worth its memory.
+   * @param entry verified, header included
+   */
   note(position: number, entry: Uint8Array): void {
-    if (entry.length < READ_COST_BYTES || batchCodec(entry, ENTRY_HEADER_BYTES) !== Codec.none || this.#batchIndexes.has(position)) return;
+    if (
+      entry.length < READ_COST_BYTES ||
+      batchCodec(entry, ENTRY_HEADER_BYTES) !== Codec.none ||
+      this.#batchIndexes.has(position)
+    )
+      return;
     const headBytes = bodiesWithin(entry, ENTRY_HEADER_BYTES).at;
     const count = batchCount(entry, ENTRY_HEADER_BYTES);
     if (count < MIN_SAVING || headBytes * MIN_SAVING > entry.length) return;
@@ -60,8 +71,8 @@ export class BatchIndexes {
   }
 
   /**
-   * @returns room for an entry's header, then a batch of only this message. null: there is no batch index, or the body is damaged or gone.
-   *   The caller then reads the whole entry, which also tells why.
+   * @returns room for an entry's header, then a batch of only this message. null: there is no batch index, or the body
+   *   is damaged or gone. The caller then reads the whole entry, which also tells why.
    */
   async single(position: number, index: number): Promise<Uint8Array | null> {
     const batchIndex = this.#batchIndexes.get(position);
@@ -79,7 +90,10 @@ export class BatchIndexes {
     if (body.length !== bodyBytes || crc32(body) !== checksums[index]) return null;
     const single = new Uint8Array(ENTRY_HEADER_BYTES + partBytes(head, ENTRY_HEADER_BYTES, index, index + 1));
     // The region of all bodies would begin `bodyAt` bytes before this one.
-    writePart(single.subarray(ENTRY_HEADER_BYTES), head, ENTRY_HEADER_BYTES, index, index + 1, { bytes: body, at: -bodyAt });
+    writePart(single.subarray(ENTRY_HEADER_BYTES), head, ENTRY_HEADER_BYTES, index, index + 1, {
+      bytes: body,
+      at: -bodyAt,
+    });
     return single;
   }
 

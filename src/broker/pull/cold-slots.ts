@@ -1,7 +1,10 @@
 import { hasFairCapacity } from '../../base/fair-share.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 
-/** Limits how many pulls read segment files at once. The others wait, and clients rotate, so that one backlog does not delay all. */
+/**
+ * Limits how many pulls read segment files at once. The others wait, and clients rotate, so that one backlog does not
+ * delay all.
+ */
 export class ColdSlots {
   readonly #slots: number;
   readonly #maxWaiting: number;
@@ -15,7 +18,10 @@ export class ColdSlots {
     this.#maxWaiting = maxWaiting;
   }
 
-  /** Resolves when this client has a slot; call leave() afterwards. @throws LedgerError TOO_MANY if too many pulls are waiting */
+  /**
+   * Resolves when this client has a slot; call leave() afterwards.
+   * @throws LedgerError TOO_MANY if too many pulls are waiting
+   */
   async enter(client: object): Promise<void> {
     if (this.#taken < this.#slots) {
       this.#taken++;
@@ -32,7 +38,10 @@ export class ColdSlots {
     await new Promise<void>((resolve) => own.push(resolve));
   }
 
-  /** Passes the slot directly to the next pull. If it were freed first, a new pull could take it too, and exceed the limit. */
+  /**
+   * Passes the slot directly to the next pull. If it were freed first, a new pull could take it too, and exceed the
+   * limit.
+   */
   leave(): void {
     const [first] = this.#waiting;
     if (first === undefined) {

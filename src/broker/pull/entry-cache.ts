@@ -11,7 +11,10 @@ interface Chunk {
   usedBytes: number;
 }
 
-/** Copies of small, committed entries by log position. The oldest are dropped first. Memory is never reused, so a view stays valid. */
+/**
+ * Copies of small, committed entries by log position. The oldest are dropped first. Memory is never reused, so a view
+ * stays valid.
+ */
 export class EntryCache {
   /** Newest first. */
   readonly #chunks: Chunk[] = [];
@@ -19,7 +22,8 @@ export class EntryCache {
   find(position: number, sizeBytes: number): Uint8Array | null {
     for (const { bytes, places } of this.#chunks) {
       const at = places.get(position);
-      if (at !== undefined && readU32(bytes, at + Entry.sizeBytes) === sizeBytes) return bytes.subarray(at, at + sizeBytes);
+      if (at !== undefined && readU32(bytes, at + Entry.sizeBytes) === sizeBytes)
+        return bytes.subarray(at, at + sizeBytes);
     }
     return null;
   }

@@ -5,12 +5,15 @@ import { ENTRY_HEADER_BYTES, ENTRY_MAGIC, Entry } from '../../log/layout.ts';
 import { bringsMessages, EntryType } from '../../replica/types.ts';
 
 /**
- * Whether the bytes are the intact batch entry that was stored at `position`. Verifies both checksums: a segment file may have been
- * damaged since it was written, and damaged bytes must never be served.
+ * Whether the bytes are the intact batch entry that was stored at `position`. Verifies both checksums: a segment file
+ * may have been damaged since it was written, and damaged bytes must never be served.
  * @param entry header and body, exactly
  */
 export function isIntactBatchEntry(entry: Uint8Array, position: number): boolean {
-  return isIntactEntry(entry, position) && (bringsMessages(entry[Entry.type] as number) || entry[Entry.type] === EntryType.relocated);
+  return (
+    isIntactEntry(entry, position) &&
+    (bringsMessages(entry[Entry.type] as number) || entry[Entry.type] === EntryType.relocated)
+  );
 }
 
 /** For entries whose body begins with its checksum: batches and commands. */

@@ -11,11 +11,17 @@ export interface Range {
 /** Gets the bytes of an item. They are not verified, and are valid only during the call. */
 type Found = (i: number, bytes: Uint8Array) => void;
 
-/** Ranges that are closer together than this are read from the files at once: one more read costs about as much as so many bytes. */
+/**
+ * Ranges that are closer together than this are read from the files at once: one more read costs about as much as so
+ * many bytes.
+ */
 const SPAN_GAP_BYTES = 16 * 1024;
 const SPAN_BYTES = 1024 * 1024;
 
-/** Reads many small parts of the log. Its methods reject with LedgerError OFFSET_OUT_OF_RANGE if retention has removed one. */
+/**
+ * Reads many small parts of the log. Its methods reject with LedgerError OFFSET_OUT_OF_RANGE if retention has removed
+ * one.
+ */
 export class LogRanges {
   readonly #context: BrokerContext;
   readonly #reader: Reader;
@@ -43,7 +49,8 @@ export class LogRanges {
     for (let from = 0; from < ranges.length; ) {
       const start = at(from).position;
       let to = from + 1;
-      while (to < ranges.length && at(to).position - end(to - 1) <= SPAN_GAP_BYTES && end(to) - start <= SPAN_BYTES) to++;
+      while (to < ranges.length && at(to).position - end(to - 1) <= SPAN_GAP_BYTES && end(to) - start <= SPAN_BYTES)
+        to++;
       const span = await this.#reader.readBytes(start, end(to - 1) - start);
       do {
         found(at(from).i, span.subarray(at(from).position - start, end(from) - start));

@@ -1,5 +1,12 @@
 import { alignUp, readU32 } from '../../base/bytes.ts';
-import { BLOCK_BYTES, ENTRY_HEADER_BYTES, ENTRY_MAGIC, Entry, GROUP_HEADER_BYTES, GROUP_MAGIC } from '../../log/layout.ts';
+import {
+  BLOCK_BYTES,
+  ENTRY_HEADER_BYTES,
+  ENTRY_MAGIC,
+  Entry,
+  GROUP_HEADER_BYTES,
+  GROUP_MAGIC,
+} from '../../log/layout.ts';
 import type { TopicState } from '../topics/state/topics.ts';
 import { CACHE_BYTES, EntryCache } from './entry-cache.ts';
 import { isIntactBatchEntry } from './intact-entries.ts';
@@ -9,7 +16,9 @@ import type { Chosen } from './pull-result.ts';
 const MAX_ENTRY_BYTES = 16 * 1024;
 /** Its entries are verified in one turn of the event loop. */
 const SPAN_BYTES = 1024 * 1024;
-/** The gap that a span bridges. Between two batches of a queue, a quiet log has about one block for each other queue. */
+/**
+ * The gap that a span bridges. Between two batches of a queue, a quiet log has about one block for each other queue.
+ */
 const GAP_BYTES = { min: 64 * 1024, perQueue: 4 * BLOCK_BYTES, max: SPAN_BYTES / 2 } as const;
 const MIN_SHARE_BYTES = 64 * 1024;
 
@@ -33,25 +42,34 @@ const endOf = ({ position, sizeBytes }: Chosen): number => position + sizeBytes;
 /** Whether a read that begins with this batch is worth sharing. */
 export const isWorthSharing = ({ sizeBytes }: Chosen): boolean => sizeBytes <= MAX_ENTRY_BYTES;
 
-/** Bytes that one read may have of its queue. With more, the entries of the other queues would leave the cache before they are read. */
-export const shareBytesOf = ({ queues }: TopicState): number => Math.max(MIN_SHARE_BYTES, CACHE_BYTES / 2 / queues.length);
+/**
+ * Bytes that one read may have of its queue. With more, the entries of the other queues would leave the cache before
+ * they are read.
+ */
+export const shareBytesOf = ({ queues }: TopicState): number =>
+  Math.max(MIN_SHARE_BYTES, CACHE_BYTES / 2 / queues.length);
 
 /**
- * Reads a backlog of small batches from the files once for all queues of its topic. The queues alternate in the log, so the read for one
- * of them passes over the next batches of all others. Those are verified and cached.
+ * Reads a backlog of small batches from the files once for all queues of its topic. The queues alternate in the log, so
+ * the read for one of them passes over the next batches of all others. Those are verified and cached.
  */
 export class SharedReads {
   readonly #reader: FileReads;
   readonly #cache = new EntryCache();
   readonly #running = new Map<Span, Promise<void>>();
-  /** The cold slots bound their number. A span is mostly padding, and new memory for it would cost more than its read. */
+  /**
+   * The cold slots bound their number. A span is mostly padding, and new memory for it would cost more than its read.
+   */
   readonly #idleBuffers: Uint8Array[] = [];
 
   constructor(reader: FileReads) {
     this.#reader = reader;
   }
 
-  /** Continues `entries`, which has those of the first batches, as far as the cache allows. @returns whether it has all now */
+  /**
+   * Continues `entries`, which has those of the first batches, as far as the cache allows.
+   * @returns whether it has all now
+   */
   addCached(chosen: readonly Chosen[], entries: Uint8Array[]): boolean {
     for (let next = chosen[entries.length]; next !== undefined; next = chosen[entries.length]) {
       const entry = this.#cache.find(next.position, next.sizeBytes);
@@ -82,7 +100,8 @@ export class SharedReads {
       const next = chosen[i] as Chosen;
       const gapBytes = next.position - endOf(last);
       // A reader that skips batches of this queue will skip those of the others, too.
-      if (gapBytes < 0 || gapBytes > (next.baseOffset === last.baseOffset + last.count ? wideGapBytes : GAP_BYTES.min)) break;
+      if (gapBytes < 0 || gapBytes > (next.baseOffset === last.baseOffset + last.count ? wideGapBytes : GAP_BYTES.min))
+        break;
       if (this.#cache.find(next.position, next.sizeBytes) !== null) break;
       // The next span then begins with `last`. A gap between the two would cost each other queue a read.
       if (endOf(next) - from > SPAN_BYTES) return { topicId, from, to: i > first + 1 ? last.position : endOf(last) };
@@ -105,7 +124,9 @@ export class SharedReads {
       do {
         const { position, sizeBytes } = chosen[entries.length] as Chosen;
         const at = position - from;
-        entries.push(this.#cache.find(position, sizeBytes) ?? this.#reader.verified(bytes.slice(at, at + sizeBytes), position));
+        entries.push(
+          this.#cache.find(position, sizeBytes) ?? this.#reader.verified(bytes.slice(at, at + sizeBytes), position),
+        );
       } while (isRead(chosen[entries.length]));
     } finally {
       this.#idleBuffers.push(buffer);
@@ -123,7 +144,8 @@ export class SharedReads {
       else if (magic !== ENTRY_MAGIC || sizeBytes < ENTRY_HEADER_BYTES) at = alignUp(from + at + 1, BLOCK_BYTES) - from;
       else {
         const isWanted = sizeBytes <= MAX_ENTRY_BYTES && readU32(bytes, at + Entry.topicId) === topicId;
-        const entry = isWanted && this.#cache.find(from + at, sizeBytes) === null ? bytes.subarray(at, at + sizeBytes) : null;
+        const entry =
+          isWanted && this.#cache.find(from + at, sizeBytes) === null ? bytes.subarray(at, at + sizeBytes) : null;
         if (entry !== null && isIntactBatchEntry(entry, from + at)) this.#cache.add(from + at, entry);
         at += sizeBytes;
       }

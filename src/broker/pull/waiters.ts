@@ -27,7 +27,14 @@ export class Waiter implements Deadline {
   slot = -1;
   home: Waiters | null = null;
 
-  constructor(session: Session, requestId: number, request: PullRequest, waitMs: number, arrivedMs: number, sql: SqlFilter | null) {
+  constructor(
+    session: Session,
+    requestId: number,
+    request: PullRequest,
+    waitMs: number,
+    arrivedMs: number,
+    sql: SqlFilter | null,
+  ) {
     this.session = session;
     this.requestId = requestId;
     this.request = request;
@@ -43,8 +50,8 @@ export class Waiter implements Deadline {
 }
 
 /**
- * Waiting pulls, by queue. An applied batch wakes only the pulls of its queue, at the end of the run of entries. All time-outs share one
- * timer. Pulls that exceed the budget of a turn stay parked until a later one.
+ * Waiting pulls, by queue. An applied batch wakes only the pulls of its queue, at the end of the run of entries. All
+ * time-outs share one timer. Pulls that exceed the budget of a turn stay parked until a later one.
  */
 export class Waiters {
   readonly #scheduler: Scheduler;
@@ -58,7 +65,12 @@ export class Waiters {
   #isWakingGrown = false;
   #size = 0;
 
-  constructor(scheduler: Scheduler, deadlines: Deadlines, limits: BrokerLimits, resume: (waiter: Waiter, timedOut: boolean) => void) {
+  constructor(
+    scheduler: Scheduler,
+    deadlines: Deadlines,
+    limits: BrokerLimits,
+    resume: (waiter: Waiter, timedOut: boolean) => void,
+  ) {
     this.#scheduler = scheduler;
     this.#deadlines = deadlines;
     this.#limits = limits;
@@ -73,7 +85,11 @@ export class Waiters {
   park(waiter: Waiter, key: number, delayMs: number): boolean {
     let ofQueue = this.#byQueue.get(key);
     const own = this.#bySession.get(waiter.session)?.size ?? 0;
-    if (!hasFairCapacity(this.#size, own, this.#limits.maxWaiters) || (ofQueue?.size ?? 0) >= this.#limits.maxWaitersPerQueue) return false;
+    if (
+      !hasFairCapacity(this.#size, own, this.#limits.maxWaiters) ||
+      (ofQueue?.size ?? 0) >= this.#limits.maxWaitersPerQueue
+    )
+      return false;
     if (ofQueue === undefined) {
       ofQueue = new Set();
       this.#byQueue.set(key, ofQueue);
@@ -114,7 +130,10 @@ export class Waiters {
     this.#isWakingGrown = false;
   }
 
-  /** Ends the wait of the pulls that are wanted. If many are parked, that can include pulls that arrive in the next turns. */
+  /**
+   * Ends the wait of the pulls that are wanted. If many are parked, that can include pulls that arrive in the next
+   * turns.
+   */
   wakeIf(wanted: (waiter: Waiter) => boolean): void {
     this.#scheduler.spawn(this.#wakeIf(wanted), { priority: 'apply' });
   }

@@ -9,8 +9,8 @@ import { NO_LIMIT, namespaceOf, type Quotas } from './state.ts';
 /** Burst that is allowed after a pause, in seconds of the rate: short, so that it does not disturb other clients. */
 const BURST_SECONDS = 0.25;
 /**
- * Maximum number of meters of disconnected clients. They are kept so that a client that reconnects at once still has its debt. The oldest
- * are dropped first.
+ * Maximum number of meters of disconnected clients. They are kept so that a client that reconnects at once still has
+ * its debt. The oldest are dropped first.
  */
 const MAX_IDLE_METERS = 10_000;
 
@@ -23,8 +23,10 @@ class Meter {
 
   constructor(quota: Quota, nowMs: number) {
     this.quota = quota;
-    this.#bytes = quota.bytesPerSecond === NO_LIMIT ? null : new TokenBucket(quota.bytesPerSecond, BURST_SECONDS, nowMs);
-    this.#messages = quota.messagesPerSecond === NO_LIMIT ? null : new TokenBucket(quota.messagesPerSecond, BURST_SECONDS, nowMs);
+    this.#bytes =
+      quota.bytesPerSecond === NO_LIMIT ? null : new TokenBucket(quota.bytesPerSecond, BURST_SECONDS, nowMs);
+    this.#messages =
+      quota.messagesPerSecond === NO_LIMIT ? null : new TokenBucket(quota.messagesPerSecond, BURST_SECONDS, nowMs);
   }
 
   get full(): boolean {
@@ -45,8 +47,9 @@ class Meter {
 const COMMAND_LINE = 'ledgermq-cli';
 
 /**
- * Measures the use of quotas. This is only the replica's memory, so a new leader begins with full buckets. Rates are enforced by the leader
- * of each broker group, limits on connections by each broker. Without quotas, a send costs one comparison.
+ * Measures the use of quotas. This is only the replica's memory, so a new leader begins with full buckets. Rates are
+ * enforced by the leader of each broker group, limits on connections by each broker. Without quotas, a send costs one
+ * comparison.
  */
 export class QuotaMeters implements Lifecycle {
   readonly #clock: Clock;
@@ -129,7 +132,9 @@ export class QuotaMeters implements Lifecycle {
     const client = this.#sessions.get(session) ?? null;
     const namespace = this.#namespace(topic);
     const nowMs = this.#clock.monotonicMs();
-    const { quota } = (client !== null && client.waitMs(nowMs) >= (namespace?.waitMs(nowMs) ?? 0) ? client : namespace) as Meter;
+    const { quota } = (
+      client !== null && client.waitMs(nowMs) >= (namespace?.waitMs(nowMs) ?? 0) ? client : namespace
+    ) as Meter;
     const rates = [
       ...(quota.messagesPerSecond === NO_LIMIT ? [] : [`${quota.messagesPerSecond} messages`]),
       ...(quota.bytesPerSecond === NO_LIMIT ? [] : [`${quota.bytesPerSecond} bytes`]),
@@ -148,7 +153,8 @@ export class QuotaMeters implements Lifecycle {
     if (this.#quotas.size === 0) return [];
     const topics = this.#topicsByNamespace();
     const connections = new Map<Quota, number>();
-    for (const meter of this.#sessions.values()) if (meter) connections.set(meter.quota, (connections.get(meter.quota) ?? 0) + 1);
+    for (const meter of this.#sessions.values())
+      if (meter) connections.set(meter.quota, (connections.get(meter.quota) ?? 0) + 1);
     return this.#quotas.all().map((quota) => ({
       ...quota,
       used: (quota.kind === 'namespace' ? topics.get(quota.name) : connections.get(quota)) ?? 0,

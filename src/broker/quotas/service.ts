@@ -9,7 +9,10 @@ import { quotaFault } from './state.ts';
 
 const TOO_MANY_QUOTAS = `the cluster has ${StateLimits.maxQuotas} quotas, the maximum: remove some (\`ledgermq quota remove\`), or let one cover many clients with a prefix and --each`;
 
-/** Handles operators' requests about quotas. Changes are commands in the log; the use of quotas is only this leader's memory. */
+/**
+ * Handles operators' requests about quotas. Changes are commands in the log; the use of quotas is only this leader's
+ * memory.
+ */
 export class QuotaService {
   readonly #context: BrokerContext;
 
@@ -30,7 +33,11 @@ export class QuotaService {
   }
 
   remove({ kind, name }: RequestBody<'quotaRemove'>): Answer<'quotaRemove'> {
-    return change({ command: { type: 'quotaRemove', kind, name }, logged: ['quota remove', { kind, quota: name }], response: () => ({}) });
+    return change({
+      command: { type: 'quotaRemove', kind, name },
+      logged: ['quota remove', { kind, quota: name }],
+      response: () => ({}),
+    });
   }
 
   list(): Answer<'quotaList'> {

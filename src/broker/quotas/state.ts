@@ -11,13 +11,22 @@ export const NO_LIMIT = -1;
 const MAX_NAME_CHARACTERS = 255;
 const PREFIX_MARK = '*';
 
-type PackedQuota = [kind: Quota['kind'], name: string, each: boolean, bytes: number, messages: number, connections: number, topics: number];
+type PackedQuota = [
+  kind: Quota['kind'],
+  name: string,
+  each: boolean,
+  bytes: number,
+  messages: number,
+  connections: number,
+  topics: number,
+];
 
 /** Says why a quota is invalid; null if it is valid. Called before the proposal and at apply, which must agree. */
 export function quotaFault(quota: Quota): string | null {
   const { kind, name, each, bytesPerSecond, messagesPerSecond, connections, topics } = quota;
   if (kind !== 'client' && kind !== 'namespace') return 'a quota needs a client or a namespace';
-  if (name === '' || name.length > MAX_NAME_CHARACTERS) return `the name of a quota must have 1…${MAX_NAME_CHARACTERS} characters`;
+  if (name === '' || name.length > MAX_NAME_CHARACTERS)
+    return `the name of a quota must have 1…${MAX_NAME_CHARACTERS} characters`;
   if (kind === 'namespace' && (each || !/^[a-zA-Z0-9_-]+$/.test(name)))
     return 'a quota for a namespace needs its full name (letters, digits, _ and -), without * and without --each';
   for (const limit of [bytesPerSecond, messagesPerSecond, connections, topics]) {
@@ -29,7 +38,10 @@ export function quotaFault(quota: Quota): string | null {
   return null;
 }
 
-/** Namespace of a topic, as RocketMQ's clients write it: `shop` for `shop%orders`, and for the retry topics of its groups; '' = none. */
+/**
+ * Namespace of a topic, as RocketMQ's clients write it: `shop` for `shop%orders`, and for the retry topics of its
+ * groups; '' = none.
+ */
 export function namespaceOf(topic: string): string {
   const start = topic.startsWith('%') ? topic.indexOf('%', 1) + 1 : 0;
   const end = topic.indexOf('%', start);
@@ -37,8 +49,8 @@ export function namespaceOf(topic: string): string {
 }
 
 /**
- * The quotas that operators have set. They are replicated, so that every leader of the group enforces the same ones. Their use is only in
- * the leader's memory (quota-meters.ts).
+ * The quotas that operators have set. They are replicated, so that every leader of the group enforces the same ones.
+ * Their use is only in the leader's memory (quota-meters.ts).
  */
 export class Quotas implements StateTable, CommandHandler<typeof QUOTA_COMMANDS> {
   readonly name = 'quotas';
@@ -71,7 +83,12 @@ export class Quotas implements StateTable, CommandHandler<typeof QUOTA_COMMANDS>
   }
 
   handle(command: CommandsIn<typeof QUOTA_COMMANDS>): CommandResult {
-    const error = command.type === 'quotaSet' ? this.#set(command) : command.type === 'quotaRemove' ? this.#remove(command) : 'INTERNAL';
+    const error =
+      command.type === 'quotaSet'
+        ? this.#set(command)
+        : command.type === 'quotaRemove'
+          ? this.#remove(command)
+          : 'INTERNAL';
     return resultOf(error);
   }
 

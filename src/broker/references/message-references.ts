@@ -9,8 +9,9 @@ import { partOfSeries } from './state/reference-series.ts';
 const UNITS = 64;
 
 /**
- * Makes the references that deliver messages of a queue again. Each says where the bytes are, how often the message failed, and where it
- * was first. The caller sets the target queue. Use one object for one request: it keeps what it has read for the next messages.
+ * Makes the references that deliver messages of a queue again. Each says where the bytes are, how often the message
+ * failed, and where it was first. The caller sets the target queue. Use one object for one request: it keeps what it
+ * has read for the next messages.
  */
 export class MessageReferences {
   readonly #queue: QueueState;
@@ -27,7 +28,8 @@ export class MessageReferences {
   /**
    * Returns a promise only if something must be read. Must not be called before the previous call has ended.
    * @param maxCount the reference covers up to so many offsets, as far as they share an index unit
-   * @returns null if the message is not in the queue (any more). Throws or rejects with LedgerError REPAIRING, OFFSET_OUT_OF_RANGE
+   * @returns null if the message is not in the queue (any more). Throws or rejects with LedgerError REPAIRING,
+   * OFFSET_OUT_OF_RANGE
    */
   of(offset: number, maxCount = 1): DeliveryReference | null | Promise<DeliveryReference | null> {
     if (offset < this.#queue.minOffset || offset >= this.#queue.nextOffset) return null;
@@ -47,11 +49,16 @@ export class MessageReferences {
     return unit < 0 ? null : this.#ofUnit(unit, offset, maxCount);
   }
 
-  #ofUnit(unit: number, offset: number, maxCount: number): DeliveryReference | null | Promise<DeliveryReference | null> {
+  #ofUnit(
+    unit: number,
+    offset: number,
+    maxCount: number,
+  ): DeliveryReference | null | Promise<DeliveryReference | null> {
     const units = this.#units;
     const sizeBytes = units.sizeBytes[unit] as number;
     const count = Math.min(maxCount, (units.baseOffset[unit] as number) + (units.count[unit] as number) - offset);
-    if (sizeBytes !== REFERENCE_BYTES) return this.#ofBatch(unit, offset, count, units.position[unit] as number, sizeBytes);
+    if (sizeBytes !== REFERENCE_BYTES)
+      return this.#ofBatch(unit, offset, count, units.position[unit] as number, sizeBytes);
     this.#references ??= new ReferenceRuns(this.#reader, (i) =>
       i < this.#length && units.sizeBytes[i] === REFERENCE_BYTES ? units.position[i] : undefined,
     );
@@ -67,9 +74,11 @@ export class MessageReferences {
       this.#queue.throwIfCopied(offset);
       return null;
     }
-    if (reference.messageIndex === WHOLE_BATCH) return this.#ofBatch(unit, offset, count, reference.position, reference.sizeBytes);
+    if (reference.messageIndex === WHOLE_BATCH)
+      return this.#ofBatch(unit, offset, count, reference.position, reference.sizeBytes);
     const part = partOfSeries(reference, offset - (this.#units.baseOffset[unit] as number), count);
-    // In an internal topic, such as that of retries, the reference has the first origin already. Otherwise this queue is the first.
+    // In an internal topic, such as that of retries, the reference has the first origin already. Otherwise this queue
+    // is the first.
     return topic.internal ? part : { ...part, originTopicId: topic.id, originQueueId: queueId, originOffset: offset };
   }
 

@@ -6,8 +6,9 @@ export interface ReferenceSource {
 }
 
 /**
- * Reads the references of consecutive ConsumeQueue units. Messages that came due together have adjacent references, and these take one
- * read. A read never goes beyond the entry of its first reference: later entries may not be in this replica's files yet.
+ * Reads the references of consecutive ConsumeQueue units. Messages that came due together have adjacent references, and
+ * these take one read. A read never goes beyond the entry of its first reference: later entries may not be in this
+ * replica's files yet.
  */
 export class ReferenceRuns {
   readonly #source: ReferenceSource;
@@ -18,7 +19,10 @@ export class ReferenceRuns {
   #counts: Map<number, number> | null = null;
   reads = 0;
 
-  /** @param positionOf position of the reference of the unit with this index; undefined if there is no such unit, or it has no reference */
+  /**
+   * @param positionOf position of the reference of the unit with this index; undefined if there is no such unit, or it
+   * has no reference
+   */
   constructor(source: ReferenceSource, positionOf: (unit: number) => number | undefined) {
     this.#source = source;
     this.#positionOf = positionOf;
@@ -33,12 +37,16 @@ export class ReferenceRuns {
   countOf(position: number): number {
     if (this.#counts === null) {
       this.#counts = new Map();
-      for (const reference of this.#references) this.#counts.set(reference.position, (this.#counts.get(reference.position) ?? 0) + 1);
+      for (const reference of this.#references)
+        this.#counts.set(reference.position, (this.#counts.get(reference.position) ?? 0) + 1);
     }
     return this.#counts.get(position) ?? 0;
   }
 
-  /** Reads the reference of a unit, and the adjacent ones of the next units. @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE */
+  /**
+   * Reads the reference of a unit, and the adjacent ones of the next units.
+   * @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE
+   */
   async read(unit: number): Promise<DeliveryReference> {
     const position = this.#positionOf(unit) as number;
     let count = 1;

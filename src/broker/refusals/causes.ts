@@ -1,10 +1,12 @@
 /**
  * The texts of refusals. Each names the limit or conflict, its value, and the setting or command that helps.
  *
- * The state machine decides only codes. The replica that answers derives the text from the request and its state, just after the decision.
- * So no text is in the log, in a digest or in a remembered answer, and releases with different texts can share a broker group.
+ * The state machine decides only codes. The replica that answers derives the text from the request and its state, just
+ * after the decision. So no text is in the log, in a digest or in a remembered answer, and releases with different
+ * texts can share a broker group.
  *
- * CAUSES has a text for each code. Where a code has a meaning of its own for a request, the files beside this one give the text.
+ * CAUSES has a text for each code. Where a code has a meaning of its own for a request, the files beside this one give
+ * the text.
  */
 
 import { MAX_ENTRY_BODY_BYTES } from '../../log/layout.ts';
@@ -73,20 +75,30 @@ type Cause = (context: BrokerContext, subject: Subject) => string;
 const MAX_LISTED = 3;
 
 export function listed(names: readonly string[]): string {
-  return names.length <= MAX_LISTED ? names.join(', ') : `${names.slice(0, MAX_LISTED).join(', ')} and ${names.length - MAX_LISTED} more`;
+  return names.length <= MAX_LISTED
+    ? names.join(', ')
+    : `${names.slice(0, MAX_LISTED).join(', ')} and ${names.length - MAX_LISTED} more`;
 }
 
-export const permText = (perm: number): string => `${perm & Perm.read ? 'r' : ''}${perm & Perm.write ? 'w' : ''}` || '-';
+export const permText = (perm: number): string =>
+  `${perm & Perm.read ? 'r' : ''}${perm & Perm.write ? 'w' : ''}` || '-';
 
 const here = ({ replica, state }: BrokerContext): string => `replica ${replica.id} of ${state.brokerName}`;
-const topicOf = ({ state }: BrokerContext, { topic = '' }: Subject): TopicState | undefined => state.topics.named(topic);
-const queueText = ({ topic, queueId }: Subject): string => (topic === undefined ? 'the queue' : `queue ${queueId} of ${topic}`);
+const topicOf = ({ state }: BrokerContext, { topic = '' }: Subject): TopicState | undefined =>
+  state.topics.named(topic);
+const queueText = ({ topic, queueId }: Subject): string =>
+  topic === undefined ? 'the queue' : `queue ${queueId} of ${topic}`;
 export const lockedText = (group: string): string =>
   `an orderly consumer of RocketMQ's remoting protocol has locked queues of consumer group ${group}: stop it and wait a minute for its locks to expire, or use another group`;
 
-const membersOf = ({ state }: BrokerContext, { group = '' }: Subject): string[] => [...(state.groups.named(group)?.members.keys() ?? [])];
+const membersOf = ({ state }: BrokerContext, { group = '' }: Subject): string[] => [
+  ...(state.groups.named(group)?.members.keys() ?? []),
+];
 
-function ownerOf(context: BrokerContext, subject: Subject): { readonly owner: string | null; readonly ownerEpoch: number } | undefined {
+function ownerOf(
+  context: BrokerContext,
+  subject: Subject,
+): { readonly owner: string | null; readonly ownerEpoch: number } | undefined {
   const topic = topicOf(context, subject);
   return topic && context.state.groups.named(subject.group ?? '')?.owned.get(queueKey(topic.id, subject.queueId ?? 0));
 }
@@ -97,7 +109,9 @@ const lostText = ({ state }: BrokerContext): string =>
 function receiptText(context: BrokerContext, subject: Subject): string {
   const { offset } = subject;
   if (offset === LOST_OFFSET) return lostText(context);
-  return receiptExpiredText(offset === undefined ? subject : { ...subject, offset: context.state.shift.shifted(offset) });
+  return receiptExpiredText(
+    offset === undefined ? subject : { ...subject, offset: context.state.shift.shifted(offset) },
+  );
 }
 
 function rangeText(context: BrokerContext, subject: Subject): string {
@@ -112,7 +126,9 @@ function rangeText(context: BrokerContext, subject: Subject): string {
     return `retention has removed the message at offset ${offset} in ${queueText(subject)}, which every consumer group had finished; raise retentionHours to keep messages longer`;
   const has = `offset ${offset} is out of range: ${queueText(subject)} begins at offset ${queue.minOffset + shift}, and its next message gets offset ${queue.nextOffset + shift}`;
   const remedy =
-    subject.offset < queue.minOffset ? 'Retention has removed the message (setting retentionHours)' : 'No message has this offset yet';
+    subject.offset < queue.minOffset
+      ? 'Retention has removed the message (setting retentionHours)'
+      : 'No message has this offset yet';
   return `${has}. ${remedy}. \`ledgermq topic describe ${subject.topic}\` shows the offsets`;
 }
 
@@ -124,10 +140,12 @@ const sequenceCause =
 const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause } = {
   NOT_LEADER: (context) => `${here(context)} is not the leader; \`ledgermq cluster status\` shows which replica leads`,
   NOT_READY: (context) =>
-    context.leadership.bar ?? `${here(context)} has just been elected, is stopping, or is changing this part of its log; try again`,
+    context.leadership.bar ??
+    `${here(context)} has just been elected, is stopping, or is changing this part of its log; try again`,
   OUTCOME_UNKNOWN: (context) =>
     `${here(context)} lost its leadership or a follower before it could confirm the request, which may still take effect; \`ledgermq cluster status\` shows the replicas`,
-  STORE_POISONED: (context) => `a write to the disk of ${here(context)} failed, so it stops; its log has the error of the disk`,
+  STORE_POISONED: (context) =>
+    `a write to the disk of ${here(context)} failed, so it stops; its log has the error of the disk`,
   REPAIRING: (context) => `${here(context)} is fetching damaged data from another replica; try again`,
   INTERNAL: (context) => `${here(context)} failed to process the request; its log has the reason`,
   BUSY: (context) =>
@@ -137,7 +155,9 @@ const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause }
     const backlog = worst && reported(context, worst);
     if (backlog?.stopsWorkers === true)
       return `the disks of broker group ${context.state.brokerName} are full, because ${backlogText(backlog, context.state.shift.current)}`;
-    const workers = context.observations.disksStopWorkers ? '. Workers have no room either, so they wait until space is freed' : '';
+    const workers = context.observations.disksStopWorkers
+      ? '. Workers have no room either, so they wait until space is freed'
+      : '';
     if (backlog?.pinsDisk === true)
       return `the disks of broker group ${context.state.brokerName} are full, because ${backlogText(backlog, context.state.shift.current)}. Larger disks help, too${workers}`;
     const { retentionWait: wait, isRelocating, isStepping } = context.observations;
@@ -151,7 +171,8 @@ const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause }
   },
   FEATURE_LEVEL: ({ state }) =>
     `broker group ${state.brokerName} has feature level ${state.featureLevel}, which is too low for this; this release supports ${state.newestFeatureLevel}. When all replicas run it, run \`ledgermq cluster upgrade\``,
-  UNKNOWN_OPERATION: (context) => `${here(context)} does not know this operation; upgrade it to the release of the client`,
+  UNKNOWN_OPERATION: (context) =>
+    `${here(context)} does not know this operation; upgrade it to the release of the client`,
   UNSUPPORTED_VERSION: (context) =>
     `${here(context)} does not know the format, codec or flags of the batch; upgrade it to the release of the client`,
   ANSWER_FORGOTTEN: () =>
@@ -161,7 +182,8 @@ const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause }
   BAD_NAME: (_context, { group, topic }) =>
     group === undefined
       ? `${topic} is an internal topic, which only the broker changes; \`ledgermq group delete\` removes the topics of a consumer group`
-      : (nameRefusal(() => checkUserGroupName(group))?.detail ?? `a member name has at most ${MAX_MEMBER_NAME_CHARACTERS} characters`),
+      : (nameRefusal(() => checkUserGroupName(group))?.detail ??
+        `a member name has at most ${MAX_MEMBER_NAME_CHARACTERS} characters`),
   BAD_DELAY: delayCause,
   CORRUPT_BATCH: (_context, subject) =>
     `the batch for ${queueText(subject)} does not match its checksum or its header; do not change a body before its send has settled`,
@@ -175,7 +197,8 @@ const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause }
     `topic ${subject.topic} has the permission ${permText(topicOf(context, subject)?.perm ?? 0)}; \`ledgermq topic update ${subject.topic} --perm rw\` allows reading and writing`,
   QUEUES_CLOSED: ({ state }, { topic }) =>
     `the queues of ${topic} in broker group ${state.brokerName} are drained and take no messages; send to another queue, or run \`ledgermq cluster drain ${state.brokerName} --undo\``,
-  ROUTE_CHANGED: (_context, { topic }) => `the writable queues of ${topic} have changed; fetch its route, and place the messages again`,
+  ROUTE_CHANGED: (_context, { topic }) =>
+    `the writable queues of ${topic} have changed; fetch its route, and place the messages again`,
   OFFSET_OUT_OF_RANGE: rangeText,
   MESSAGE_NOT_FOUND: (context, subject) =>
     subject.messageId === undefined
@@ -195,13 +218,16 @@ const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause }
   DUPLICATE_FORGOTTEN: (_context, subject) =>
     `the batch is stored in ${queueText(subject)}, but only the offsets of a producer's last ${StateLimits.keptBatchResults} batches are kept`,
   FENCED: (context, subject) => {
-    if (subject.group === undefined) return sequenceCause('this producer has already used a higher epoch')(context, subject);
+    if (subject.group === undefined)
+      return sequenceCause('this producer has already used a higher epoch')(context, subject);
     const owned = ownerOf(context, subject);
-    const epochs = owned === undefined ? '' : ` in epoch ${owned.ownerEpoch}, and the request has epoch ${subject.epoch}`;
+    const epochs =
+      owned === undefined ? '' : ` in epoch ${owned.ownerEpoch}, and the request has epoch ${subject.epoch}`;
     return `consumer group ${subject.group} has assigned ${queueText(subject)} again${epochs}; fetch the assignment`;
   },
 
-  GROUP_NOT_FOUND: ({ state }, { group }) => `broker group ${state.brokerName} has no consumer group ${JSON.stringify(group)}`,
+  GROUP_NOT_FOUND: ({ state }, { group }) =>
+    `broker group ${state.brokerName} has no consumer group ${JSON.stringify(group)}`,
   UNKNOWN_MEMBER: (_context, { group, member }) =>
     `consumer group ${group} has no member ${JSON.stringify(member)}: it left, or sent no heartbeat within its sessionTimeoutMs; join again`,
   NOT_OWNER: (context, subject) => {
@@ -214,7 +240,8 @@ const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause }
   },
   GROUP_MODE_CONFLICT: (context, subject) => {
     const group = context.state.groups.named(subject.group ?? '');
-    if (subject.member === undefined && group?.members.size === 0 && group.locks !== null) return lockedText(group.name);
+    if (subject.member === undefined && group?.members.size === 0 && group.locks !== null)
+      return lockedText(group.name);
     if (subject.member === '' && group?.members.size === 0)
       return `consumer group ${group.name} reads this queue with pop consumers, so a commit cannot lower its offset; use \`ledgermq group reset-offset\``;
     return subject.member === undefined
@@ -229,15 +256,22 @@ const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause }
 
   TRANSACTION_NOT_FOUND: ({ state }, { messageId }) =>
     `broker group ${state.brokerName} has no open transaction for message ${messageId}: it has ended, or the id or the producer group is wrong. Brokers remember the last ${StateLimits.maxEndedTransactions} outcomes for ${StateLimits.endedTransactionMs / 3_600_000} hours; \`ledgermq transaction list\` shows the open ones`,
-  TRANSACTION_CONFLICT: (_context, { messageId }) => `the transaction of message ${messageId} ${TRANSACTION_CONFLICT_CAUSE}`,
+  TRANSACTION_CONFLICT: (_context, { messageId }) =>
+    `the transaction of message ${messageId} ${TRANSACTION_CONFLICT_CAUSE}`,
 };
 
 /** The text of a refusal with this code, by the current state. */
 export function causeOf(context: BrokerContext, code: ErrorCode, subject: Subject): string {
-  return (CAUSES as { readonly [Code in ErrorCode]?: Cause })[code]?.(context, subject) ?? `${here(context)}: ${ERRORS[code].text}`;
+  return (
+    (CAUSES as { readonly [Code in ErrorCode]?: Cause })[code]?.(context, subject) ??
+    `${here(context)}: ${ERRORS[code].text}`
+  );
 }
 
-/** Like causeOf(), but shows no queues or offsets of a topic that the session may not see: some requests need only a right to a group. */
+/**
+ * Like causeOf(), but shows no queues or offsets of a topic that the session may not see: some requests need only a
+ * right to a group.
+ */
 export function causeFor(context: BrokerContext, session: Session, code: ErrorCode, subject: Subject): string {
   const { topic } = subject;
   const describesTopic = topic !== undefined && (code === 'QUEUE_NOT_FOUND' || code === 'OFFSET_OUT_OF_RANGE');

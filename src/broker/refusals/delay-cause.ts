@@ -15,7 +15,8 @@ export function delayCause({ replica, state }: BrokerContext): string {
     const upgrade = `Ten years need feature level ${LevelOf.longDelays}, and broker group ${brokerName} has ${featureLevel}`;
     return `the delivery time is more than 40 days after ${now}: ${remedy}. ${upgrade}: run \`ledgermq cluster upgrade\``;
   }
-  if (timers.limits.hasFarHourLeft(logTimeMs)) return `the delivery time is more than ten years after ${now}: ${remedy}`;
+  if (timers.limits.hasFarHourLeft(logTimeMs))
+    return `the delivery time is more than ten years after ${now}: ${remedy}`;
 
   const full = `broker group ${brokerName} has messages for ${StateLimits.maxFarHours} different hours beyond the next ${NEAR_DAYS} days`;
   return `${full}, and takes no further hour: round deliverAt to midnight in UTC, which is always taken up to ten years after ${now}`;

@@ -11,7 +11,11 @@ const STUCK_PARTS =
 export const SENT_BACK_CAUSE = `too many messages have failed behind an unfinished one: the limit is ${StateLimits.maxSentBackPerQueue} for a consumer group in one queue, and ${StateLimits.maxSentBack} for all groups together. Finish the earlier message; \`ledgermq group explain GROUP\` shows it`;
 
 /** Why the broker group has no capacity for another topic with this many queues; null if it has. */
-export function topicLimitCause({ topics, brokerName }: BrokerStateMachine, topic: string, queues: number): string | null {
+export function topicLimitCause(
+  { topics, brokerName }: BrokerStateMachine,
+  topic: string,
+  queues: number,
+): string | null {
   const remedy = 'delete unused topics (`ledgermq topic delete TOPIC`), or add a broker group';
   const old = topics.named(topic);
   const added = queues - (old?.queues.length ?? 0);
@@ -21,7 +25,10 @@ export function topicLimitCause({ topics, brokerName }: BrokerStateMachine, topi
   return `${topic} needs ${added} more queues, but broker group ${brokerName} has ${topics.queueCount} of at most ${StateLimits.maxQueues}: ask for fewer (--queues), ${remedy}`;
 }
 
-/** The limits that a consumer group has reached. A request can run into several, and apply does not tell which one it met first. */
+/**
+ * The limits that a consumer group has reached. A request can run into several, and apply does not tell which one it
+ * met first.
+ */
 export function groupLimitCause(state: BrokerStateMachine, group: string, topic: string, queueId: number): string {
   const { groups, pop, topics, brokerName } = state;
   const reached: string[] = [];
@@ -37,7 +44,8 @@ export function groupLimitCause(state: BrokerStateMachine, group: string, topic:
     );
   const { id = -1, queues = [] } = topics.named(topic) ?? {};
   const sleeping = queues.reduce((sum, queue) => sum + (pop.queue(group, id, queue.queueId)?.sleepingCount ?? 0), 0);
-  const isAtLimit = pop.checkpointCount >= StateLimits.maxPopCheckpoints || pop.retryCount(group, id) >= StateLimits.maxPopRetries;
+  const isAtLimit =
+    pop.checkpointCount >= StateLimits.maxPopCheckpoints || pop.retryCount(group, id) >= StateLimits.maxPopRetries;
   if (isAtLimit && 2 * sleeping > pop.retryCount(group, id))
     return `${sleeping} jobs of ${topic} wait for other jobs, the most that broker group ${brokerName} has room for, so consumer group ${group} gets no new ones. ${STUCK_PARTS}`;
   if (pop.checkpointCount >= StateLimits.maxPopCheckpoints)
@@ -53,7 +61,8 @@ export function groupLimitCause(state: BrokerStateMachine, group: string, topic:
       ? `. Below feature level 9, this limit includes messages that wait for a retry: ${FEWER_RETRIES}`
       : '';
   const perQueue = `consumer group ${group} can have ${StateLimits.maxPopCheckpointsPerQueue} unacknowledged deliveries in a queue: acknowledge messages, or pop more at a time${retries}`;
-  const isFull = (each: number): boolean => pop.deliveryCount(pop.queue(group, id, each)) >= StateLimits.maxPopCheckpointsPerQueue;
+  const isFull = (each: number): boolean =>
+    pop.deliveryCount(pop.queue(group, id, each)) >= StateLimits.maxPopCheckpointsPerQueue;
   if (queueId < 0 ? queues.some((queue) => isFull(queue.queueId)) : isFull(queueId)) reached.push(perQueue);
   const missing = [dlqTopicOf(group), retryTopicOf(group)].find((name) => topics.named(name) === undefined);
   const noTopic = missing === undefined ? null : topicLimitCause(state, missing, 1);

@@ -24,32 +24,41 @@ export function joinCause(context: BrokerContext, session: Session, code: ErrorC
   const isSeen = (topic: string): boolean => context.access.seesTopic(session, topic);
   for (const other of group.members.values()) {
     const difference = other.name === join.member ? null : differenceOf(group, other, join, isSeen);
-    if (difference !== null) return `member ${other.name} at ${other.address} of consumer group ${group.name} ${difference}. ${remedy}`;
+    if (difference !== null)
+      return `member ${other.name} at ${other.address} of consumer group ${group.name} ${difference}. ${remedy}`;
   }
   if (group.locks !== null) return lockedText(group.name);
   return `the members of consumer group ${group.name} that differed from this one have just left; join again`;
 }
 
-function differenceOf({ plan }: GroupState, other: MemberState, join: Join, isSeen: (topic: string) => boolean): string | null {
+function differenceOf(
+  { plan }: GroupState,
+  other: MemberState,
+  join: Join,
+  isSeen: (topic: string) => boolean,
+): string | null {
   if (!samePlan(plan, planOf(join))) return `uses ${planText(plan)}, and this one ${planText(planOf(join))}`;
   const [theirs, ours] = [new Set(other.topics), new Set(join.topics)];
   const onlyTheirs = other.topics.filter((topic) => !ours.has(topic));
   const onlyOurs = join.topics.filter((topic) => !theirs.has(topic));
-  const seen = onlyTheirs.length > 0 && onlyTheirs.every(isSeen) ? listed(onlyTheirs) : 'topics that this user may not see';
+  const seen =
+    onlyTheirs.length > 0 && onlyTheirs.every(isSeen) ? listed(onlyTheirs) : 'topics that this user may not see';
   const differences = [
     ...(onlyTheirs.length > 0 ? [`subscribes to ${seen}, unlike this one`] : []),
     ...(onlyOurs.length > 0 ? [`does not subscribe to ${listed(onlyOurs)}`] : []),
   ];
   if (differences.length > 0) return differences.join(', and ');
   const filterHash = join.type === 'groupJoinBy' ? join.filterHash : NO_FILTER_HASH;
-  const isAlike = filterHash === NO_FILTER_HASH || other.filterHash === NO_FILTER_HASH || other.filterHash === filterHash;
+  const isAlike =
+    filterHash === NO_FILTER_HASH || other.filterHash === NO_FILTER_HASH || other.filterHash === filterHash;
   return isAlike ? null : `has other tags or another filter expression for ${listed(join.topics)}`;
 }
 
 function planText({ strategy, brokerZones, machineRooms }: AssignmentPlan): string {
   if (strategy === 'broadcasting') return 'the mode broadcasting';
   if (strategy === 'byClients') return "RocketMQ's remoting protocol, whose clients share out the queues themselves";
-  const zones = brokerZones.length === 0 ? '' : ` with brokerZones ${listed(brokerZones.map((pair) => pair.join('=')))}`;
+  const zones =
+    brokerZones.length === 0 ? '' : ` with brokerZones ${listed(brokerZones.map((pair) => pair.join('=')))}`;
   const rooms = machineRooms.length === 0 ? '' : ` with machineRooms ${listed(machineRooms)}`;
   return `the strategy ${strategy}${zones}${rooms}`;
 }

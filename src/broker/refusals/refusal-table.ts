@@ -4,11 +4,20 @@ import type { ItemErrors } from '../../protocol/item-errors.ts';
 import { isReservedTopic, noTopicText } from '../../protocol/names.ts';
 import { DASHBOARD_AGENT, type Refused } from '../../protocol/operations/diagnosis.ts';
 import type { RouteResponse } from '../../protocol/operations/routes.ts';
-import { Op, operationOf, type RequestBody, type RequestOp, type Requests, type ResponseBody } from '../../protocol/operations.ts';
+import {
+  Op,
+  operationOf,
+  type RequestBody,
+  type RequestOp,
+  type Requests,
+  type ResponseBody,
+} from '../../protocol/operations.ts';
 import { Episodes } from '../diagnosis/episodes.ts';
 
 const KEPT_MS = 600_000;
-/** Clients retry within the pause. Their periodic refresh of routes, which may name a deleted topic, is less frequent. */
+/**
+ * Clients retry within the pause. Their periodic refresh of routes, which may name a deleted topic, is less frequent.
+ */
 const ONGOING = { count: 3, forMs: 3_000, pauseMs: 15_000 } as const;
 const MAX_DETAIL_CHARACTERS = 600;
 /** Bounds the work for one request, which may name thousands of topics. */
@@ -40,7 +49,10 @@ export interface Asker {
   readonly identity: { readonly user: string } | null;
 }
 
-/** The types that a field has in all operations, so that the compiler notices an operation that uses its name for something else. */
+/**
+ * The types that a field has in all operations, so that the compiler notices an operation that uses its name for
+ * something else.
+ */
 type Field<Name extends string, Body = Requests[RequestOp]> = Body extends unknown ? Body[Name & keyof Body] : never;
 
 /** The fields by which requests name their subjects. */
@@ -49,8 +61,8 @@ type Subjects = { readonly [Name in 'group' | 'topic' | 'topics' | 'parts']?: Fi
 type Last = Omit<Refused, 'count' | 'forMs' | 'agoMs' | 'isOngoing'>;
 
 /**
- * Counts the refusals of the last minutes by code, topic, consumer group and user. The gateway reports them as it sends the answers, so no
- * service can forget to. At the limit, the row that has been quiet for longest is dropped.
+ * Counts the refusals of the last minutes by code, topic, consumer group and user. The gateway reports them as it sends
+ * the answers, so no service can forget to. At the limit, the row that has been quiet for longest is dropped.
  */
 export class RefusalTable {
   readonly #clock: Clock;
@@ -65,7 +77,13 @@ export class RefusalTable {
   }
 
   /** @param request null: it could not be decoded @param part the refused part of a send; default: the whole request */
-  refused(asker: Asker, request: Asked | null, code: ErrorCode, detail: string = ERRORS[code].text, part?: number): void {
+  refused(
+    asker: Asker,
+    request: Asked | null,
+    code: ErrorCode,
+    detail: string = ERRORS[code].text,
+    part?: number,
+  ): void {
     // A redirect is no refusal, and a failover causes thousands.
     if (code === 'NOT_LEADER' || code === 'ROUTE_CHANGED') return;
     for (const topic of topicsOf(request?.body ?? {}, part)) this.#add(asker, request, topic, code, detail);
@@ -77,7 +95,8 @@ export class RefusalTable {
     const { errors, causes } = itemErrorsOf(request, response);
     if (errors === undefined || errors.every((error) => error === 0)) return;
     for (const error of new Set(errors.filter((each, at) => !isNotYetCreated(request, each, at))))
-      if (error !== 0) this.refused(asker, request, errorCodeOf(error), causes?.find((cause) => cause.error === error)?.text);
+      if (error !== 0)
+        this.refused(asker, request, errorCodeOf(error), causes?.find((cause) => cause.error === error)?.text);
   }
 
   rows(): Refused[] {
@@ -103,16 +122,30 @@ export class RefusalTable {
     const [topic, other] = (request.body as { readonly topics: readonly string[] }).topics;
     if (topic === undefined || other !== undefined || topics.length > 0) return;
     const reason = refused?.[0]?.reason;
-    this.#add(asker, request, topic, reason === undefined ? 'TOPIC_NOT_FOUND' : 'NO_PERMISSION', reason ?? noTopicText(topic));
+    this.#add(
+      asker,
+      request,
+      topic,
+      reason === undefined ? 'TOPIC_NOT_FOUND' : 'NO_PERMISSION',
+      reason ?? noTopicText(topic),
+    );
   }
 
-  #add({ clientId, address, agent, identity }: Asker, request: Asked | null, topic: string, code: ErrorCode, detail: string): void {
+  #add(
+    { clientId, address, agent, identity }: Asker,
+    request: Asked | null,
+    topic: string,
+    code: ErrorCode,
+    detail: string,
+  ): void {
     // A page shows its own errors, and looking at it must not add evidence.
     if (agent === DASHBOARD_AGENT) return;
     const isTraffic = request !== null && (TRAFFIC.has(request.op) || operationOf(request.op)?.movesMessages === true);
-    // Look-ups go to all broker groups, and internal topics exist from their first message on. There, "not found" is an ordinary answer.
+    // Look-ups go to all broker groups, and internal topics exist from their first message on. There, "not found" is an
+    // ordinary answer.
     if (code.endsWith('_NOT_FOUND') && (!isTraffic || isReservedTopic(topic))) return;
-    // A classic consumer that one broker group has accepted may ask the others for locks before its first heartbeat reaches them.
+    // A classic consumer that one broker group has accepted may ask the others for locks before its first heartbeat
+    // reaches them.
     if (code === 'GROUP_NOT_FOUND' && request?.op === Op.groupLock) return;
     const last: Last = {
       code,
@@ -130,17 +163,25 @@ export class RefusalTable {
   }
 }
 
-const keyOf = ({ code, topic, group, user, isTraffic }: Last): string => JSON.stringify([code, topic, group, user, isTraffic]);
+const keyOf = ({ code, topic, group, user, isTraffic }: Last): string =>
+  JSON.stringify([code, topic, group, user, isTraffic]);
 
-/** A seal or a reset renews epochs under waiting pulls. FENCED makes their owner fetch its assignment, and is a fault only if it lasts. */
-const isNewEpoch = ({ code, operation, isOngoing }: Refused): boolean => code === 'FENCED' && operation === 'pull' && !isOngoing;
+/**
+ * A seal or a reset renews epochs under waiting pulls. FENCED makes their owner fetch its assignment, and is a fault
+ * only if it lasts.
+ */
+const isNewEpoch = ({ code, operation, isOngoing }: Refused): boolean =>
+  code === 'FENCED' && operation === 'pull' && !isOngoing;
 
 function itemErrorsOf({ op }: Asked, response: object): Partial<ItemErrors> {
   if (op !== Op.transactionOutcomes) return response;
   return { errors: (response as ResponseBody<'transactionOutcomes'>).results.filter((_, at) => at % 2 === 0) };
 }
 
-/** Whether an item failed for want of an internal topic. Classic consumers lock and commit its queue as soon as it has a route. */
+/**
+ * Whether an item failed for want of an internal topic. Classic consumers lock and commit its queue as soon as it has a
+ * route.
+ */
 function isNotYetCreated({ op, body }: Asked, error: number, at: number): boolean {
   if (error !== ERRORS.TOPIC_NOT_FOUND.number && error !== ERRORS.QUEUE_NOT_FOUND.number) return false;
   if (op === Op.groupLock) return isReservedTopic((body as RequestBody<'groupLock'>).queues[at]?.topic ?? '');

@@ -17,7 +17,8 @@ export interface TopicChange {
   readonly messageType?: string;
 }
 
-const replicationText = (mode: number): string => Object.entries(ReplicationMode).find(([, number]) => number === mode)?.[0] ?? `${mode}`;
+const replicationText = (mode: number): string =>
+  Object.entries(ReplicationMode).find(([, number]) => number === mode)?.[0] ?? `${mode}`;
 
 /** The text for a refused creation, change or deletion of a topic. */
 export function topicCause(context: BrokerContext, code: ErrorCode, change: TopicChange): string {

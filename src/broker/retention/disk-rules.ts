@@ -2,7 +2,9 @@ import type { DiskSpace } from '../../io/disk.ts';
 import { DISK_THRESHOLDS, majorityIsFull, RESERVE_LEFT, usablePart, usedPercent } from './disk-thresholds.ts';
 
 export interface Volume extends DiskSpace {
-  /** The log has grown by this much since the replica measured its disk. In a peak, a second can use up a small reserve. */
+  /**
+   * The log has grown by this much since the replica measured its disk. In a peak, a second can use up a small reserve.
+   */
   readonly grownBytes: number;
 }
 
@@ -29,7 +31,9 @@ export interface SendFacts {
 
 /** How the use of the disks is judged. */
 export interface DiskRules {
-  /** The leader watches the reserve of all replicas. Otherwise each replica's log refuses messages at its own reserve. */
+  /**
+   * The leader watches the reserve of all replicas. Otherwise each replica's log refuses messages at its own reserve.
+   */
   readonly guardsReserve: boolean;
   /** Space to free so that no disk is above `percent`. */
   excessOfAny(volumes: Volumes, percent: number): number;
@@ -46,17 +50,22 @@ export const MAJORITY_RULES: DiskRules = {
   refusesSends(volumes, { refusesNow, canTrim, growthBytes }) {
     const spareBytes = majorityFreeBytes(volumes) - volumes.reserveBytes - volumes.promisedBytes;
     return (
-      spareBytes < 0 || (canTrim && majorityUsedPercent(volumes) >= DISK_THRESHOLDS.refusing && (refusesNow || spareBytes < growthBytes))
+      spareBytes < 0 ||
+      (canTrim && majorityUsedPercent(volumes) >= DISK_THRESHOLDS.refusing && (refusesNow || spareBytes < growthBytes))
     );
   },
 };
 
-/** For a group that an earlier release formed, until it gets a backlog policy: whole volumes count, and the fullest one decides. */
+/**
+ * For a group that an earlier release formed, until it gets a backlog policy: whole volumes count, and the fullest one
+ * decides.
+ */
 export const FULLEST_DISK_RULES: DiskRules = {
   guardsReserve: false,
   excessOfAny: ({ spaces }, percent) => excessBytes(spaces, percent, 0),
   excessOfDeciding: ({ spaces }, percent) => excessBytes(spaces, percent, 0),
-  refusesSends: ({ spaces }, { refusesNow, canTrim, isFreeing }) => (isFreeing ? refusesNow : canTrim && majorityIsFull(spaces)),
+  refusesSends: ({ spaces }, { refusesNow, canTrim, isFreeing }) =>
+    isFreeing ? refusesNow : canTrim && majorityIsFull(spaces),
 };
 
 /** Space that the copies of a step may take of so much free space. */
@@ -69,10 +78,15 @@ export function majorityFreeBytes({ spaces, voters }: Volumes): number {
   return ofMajority(values, voters) ?? Number.POSITIVE_INFINITY;
 }
 
-/** Space that is left below the threshold for refusals, on the fullest disk that a commit needs. Promised space is not deducted. */
+/**
+ * Space that is left below the threshold for refusals, on the fullest disk that a commit needs. Promised space is not
+ * deducted.
+ */
 export function majoritySpareBytes(volumes: Volumes): number {
   const disks = usableOf({ ...volumes, promisedBytes: 0 }, Number.POSITIVE_INFINITY);
-  const values = disks.map(({ freeBytes, totalBytes }) => freeBytes - (1 - DISK_THRESHOLDS.refusing / 100) * totalBytes);
+  const values = disks.map(
+    ({ freeBytes, totalBytes }) => freeBytes - (1 - DISK_THRESHOLDS.refusing / 100) * totalBytes,
+  );
   return Math.max(0, ofMajority(values, volumes.voters) ?? Number.POSITIVE_INFINITY);
 }
 
@@ -82,14 +96,21 @@ export function majorityUsedPercent(volumes: Volumes): number {
   return 100 - (ofMajority(freePercents, volumes.voters) ?? 100);
 }
 
-/** @param maxGrownBytes a replica that is far behind may compress most of what it lacks, so that is no reason to delete messages */
+/**
+ * @param maxGrownBytes a replica that is far behind may compress most of what it lacks, so that is no reason to delete
+ * messages
+ */
 const usableOf = ({ spaces, reserveBytes, promisedBytes }: Volumes, maxGrownBytes = reserveBytes): DiskSpace[] =>
   spaces.map(({ freeBytes, grownBytes, totalBytes }) =>
-    usablePart({ freeBytes: freeBytes - Math.min(grownBytes, maxGrownBytes) - promisedBytes, totalBytes }, reserveBytes),
+    usablePart(
+      { freeBytes: freeBytes - Math.min(grownBytes, maxGrownBytes) - promisedBytes, totalBytes },
+      reserveBytes,
+    ),
   );
 
 /** The greatest value after `skipped` greater ones. */
-const ranked = (values: readonly number[], skipped: number): number | undefined => values.toSorted((a, b) => b - a)[skipped];
+const ranked = (values: readonly number[], skipped: number): number | undefined =>
+  values.toSorted((a, b) => b - a)[skipped];
 
 /** The lowest value among the best disks that form a majority. */
 const ofMajority = (values: readonly number[], voters: number): number | undefined =>
@@ -97,6 +118,8 @@ const ofMajority = (values: readonly number[], voters: number): number | undefin
 
 /** Space to free so that at most `ignored` disks are above `percent`; 0 = no threshold. */
 function excessBytes(disks: readonly DiskSpace[], percent: number, ignored: number): number {
-  const excesses = disks.map(({ freeBytes, totalBytes }) => totalBytes - freeBytes - Math.floor((totalBytes * percent) / 100));
+  const excesses = disks.map(
+    ({ freeBytes, totalBytes }) => totalBytes - freeBytes - Math.floor((totalBytes * percent) / 100),
+  );
   return percent === 0 ? 0 : Math.max(0, ranked(excesses, ignored) ?? 0);
 }

@@ -7,9 +7,10 @@ import { NeededOffsets } from './needed-offsets.ts';
 import { offsetsOf } from './state/segments.ts';
 
 /**
- * What happens as the disks fill, in this order. All figures are percentages of one scale: the used part of a volume without its reserve,
- * with the space that is promised to copies counted as used (`disk-rules.ts`). So no later stage can begin before an earlier one. At 100 %
- * the reserve begins, and sends are refused in any case. 75, 85 and 90 are RocketMQ's.
+ * What happens as the disks fill, in this order. All figures are percentages of one scale: the used part of a volume
+ * without its reserve, with the space that is promised to copies counted as used (`disk-rules.ts`). So no later stage
+ * can begin before an earlier one. At 100 % the reserve begins, and sends are refused in any case. 75, 85 and 90 are
+ * RocketMQ's.
  */
 export const DISK_THRESHOLDS = {
   /** Above this, a backlog that pins the log is reported. */
@@ -21,8 +22,8 @@ export const DISK_THRESHOLDS = {
   /** From here on, results of jobs are not packed: they must not take the space that is left for sends. */
   packing: 87,
   /**
-   * From here on, sends are refused unless retention is freeing space, and has enough left for that. Followers must compress for space
-   * before this: see NEAR_RESERVE_SHARE in `log/segments/segment-space.ts`.
+   * From here on, sends are refused unless retention is freeing space, and has enough left for that. Followers must
+   * compress for space before this: see NEAR_RESERVE_SHARE in `log/segments/segment-space.ts`.
    */
   refusing: 90,
 } as const;
@@ -31,11 +32,15 @@ export const DISK_THRESHOLDS = {
 export const RESERVE_LEFT = {
   /** Commands of `new` work, and of `due` work unless a trim waits for it (`../state/command.ts`). */
   newWork: 1 / 2,
-  /** Commands of `running` work, and the copies of a step. The rest is for operators' commands, trims and their snapshots. */
+  /**
+   * Commands of `running` work, and the copies of a step. The rest is for operators' commands, trims and their
+   * snapshots.
+   */
   runningWork: 1 / 8,
 } as const;
 
-export const usedPercent = ({ freeBytes, totalBytes }: DiskSpace): number => (1 - freeBytes / Math.max(1, totalBytes)) * 100;
+export const usedPercent = ({ freeBytes, totalBytes }: DiskSpace): number =>
+  (1 - freeBytes / Math.max(1, totalBytes)) * 100;
 
 /** A volume without the log's reserve. Its free space is negative while the reserve is in use. */
 export const usablePart = ({ freeBytes, totalBytes }: DiskSpace, reserveBytes: number): DiskSpace => ({
@@ -43,13 +48,17 @@ export const usablePart = ({ freeBytes, totalBytes }: DiskSpace, reserveBytes: n
   totalBytes: Math.max(1, totalBytes - reserveBytes),
 });
 
-/** Whether more than half of the known replicas have no room for messages. Without them, no message would be acknowledged anyway. */
+/**
+ * Whether more than half of the known replicas have no room for messages. Without them, no message would be
+ * acknowledged anyway.
+ */
 export function majorityIsFull(disks: readonly DiskSpace[]): boolean {
   return 2 * disks.filter((disk) => usedPercent(disk) >= DISK_THRESHOLDS.refusing).length > disks.length;
 }
 
 /**
- * @returns the last start of a segment, up to `wanted`, before which every consumer group has consumed everything; null if there is none
+ * @returns the last start of a segment, up to `wanted`, before which every consumer group has consumed everything; null
+ * if there is none
  */
 export function* consumedUpTo(state: BrokerStateMachine, wanted: number, budget: Budget): Task<number | null> {
   const needed = yield* NeededOffsets.of(state, budget);
@@ -63,10 +72,16 @@ export function* consumedUpTo(state: BrokerStateMachine, wanted: number, budget:
 }
 
 /**
- * No group consumes the queues in which delayed messages wait, or those of results: the trim copies what is still needed.
+ * No group consumes the queues in which delayed messages wait, or those of results: the trim copies what is still
+ * needed.
  * @param ends pairs [queue key, offset]
  */
-function* isConsumed(state: BrokerStateMachine, ends: readonly number[], needed: NeededOffsets, budget: Budget): Task<boolean> {
+function* isConsumed(
+  state: BrokerStateMachine,
+  ends: readonly number[],
+  needed: NeededOffsets,
+  budget: Budget,
+): Task<boolean> {
   for (let i = 0; i < ends.length; i += 2) {
     const key = ends[i] as number;
     const end = ends[i + 1] as number;

@@ -1,10 +1,12 @@
 /**
- * A follower on a full disk deletes what the leader has trimmed, before it has that trim and the copies before it. If `raft recover` makes
- * it the leader, those entries are lost, and its state refers to segments that no replica has. Readers would wait for them for ever. So its
- * first trim gives them up: apply counts the dropped backlogs as for any forced trim, and ends the timers and transactions there.
+ * A follower on a full disk deletes what the leader has trimmed, before it has that trim and the copies before it. If
+ * `raft recover` makes it the leader, those entries are lost, and its state refers to segments that no replica has.
+ * Readers would wait for them for ever. So its first trim gives them up: apply counts the dropped backlogs as for any
+ * forced trim, and ends the timers and transactions there.
  *
- * A replica also lacks its oldest segments if their files were lost, and no peer answered at its start. So a leader gives nothing up before
- * all other voters have reported that they lack them, too. Until then it makes no trim at all, since it cannot see what needs copies.
+ * A replica also lacks its oldest segments if their files were lost, and no peer answered at its start. So a leader
+ * gives nothing up before all other voters have reported that they lack them, too. Until then it makes no trim at all,
+ * since it cannot see what needs copies.
  */
 
 import { atOnce, NO_LIMIT } from '../../base/task.ts';
@@ -22,7 +24,10 @@ export function lostStartOf({ replica, state }: BrokerContext): number | null {
   return state.segments.starts.find(({ position }) => position >= filesBegin)?.position ?? null;
 }
 
-/** @returns pairs [bucket, its pending units before `position`]. They stay right, because no such unit can be delivered or moved */
+/**
+ * @returns pairs [bucket, its pending units before `position`]. They stay right, because no such unit can be delivered
+ * or moved
+ */
 export async function lostTimers(context: BrokerContext, position: number): Promise<number[]> {
   const pairs: number[] = [];
   for (const bucket of context.state.timers.wheel.buckets()) {
@@ -51,7 +56,10 @@ async function lostIn({ scheduler, state }: BrokerContext, bucket: number, posit
   return timers.wheel.pendingIn(bucket) - left.length;
 }
 
-/** For the operator. A timer of the wheel can stand for a batch, and counts as one. @param timers result of lostTimers() */
+/**
+ * For the operator. A timer of the wheel can stand for a batch, and counts as one.
+ * @param timers result of lostTimers()
+ */
 export function lostCounts(
   state: BrokerStateMachine,
   position: number,
@@ -62,7 +70,11 @@ export function lostCounts(
   let delayed = timers.reduce((sum, each, at) => sum + (at % 2) * each, 0);
   for (let level = 1; level <= levels.count; level++) {
     const queue = levels.known(level);
-    if (queue !== undefined) delayed += Math.max(0, (begins.get(queue.topic.id)?.[queue.queueId] ?? 0) - levels.delivered(level));
+    if (queue !== undefined)
+      delayed += Math.max(0, (begins.get(queue.topic.id)?.[queue.queueId] ?? 0) - levels.delivered(level));
   }
-  return { delayed, transactions: [...state.transactions.halfMessages.all()].filter((half) => half.position < position).length };
+  return {
+    delayed,
+    transactions: [...state.transactions.halfMessages.all()].filter((half) => half.position < position).length,
+  };
 }

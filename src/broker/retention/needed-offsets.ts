@@ -15,8 +15,9 @@ interface Consumers {
 }
 
 /**
- * For each queue, the first offset that a consumer group still needs. A group that consumes a topic needs all messages of the queues in
- * which it has no offset: they may have been added while it was away, or its start may take several entries.
+ * For each queue, the first offset that a consumer group still needs. A group that consumes a topic needs all messages
+ * of the queues in which it has no offset: they may have been added while it was away, or its start may take several
+ * entries.
  */
 export class NeededOffsets {
   readonly #state: BrokerStateMachine;
@@ -39,7 +40,9 @@ export class NeededOffsets {
   in(key: number): number {
     const consumers = this.#byTopic.get(topicIdOf(key));
     const queueId = queueIdOf(key);
-    return consumers !== undefined && consumers.begun[queueId] === consumers.count ? (consumers.lowest[queueId] as number) : 0;
+    return consumers !== undefined && consumers.begun[queueId] === consumers.count
+      ? (consumers.lowest[queueId] as number)
+      : 0;
   }
 
   *#add(group: GroupState): Task {
@@ -64,7 +67,10 @@ export class NeededOffsets {
     }
   }
 
-  /** Members that store their offsets themselves may need any message. The offsets of the others are groups of their own. */
+  /**
+   * Members that store their offsets themselves may need any message. The offsets of the others are groups of their
+   * own.
+   */
   *#addBroadcasting(group: GroupState): Task {
     const { groups, topics } = this.#state;
     const stored = groups.withPrefix(broadcastPrefixOf(group.name)).length;
@@ -84,7 +90,12 @@ export class NeededOffsets {
     let consumers = this.#byTopic.get(topicId);
     if (consumers === undefined) {
       const queues = this.#state.topics.withId(topicId)?.queues.length ?? 0;
-      consumers = { count: 0, last: null, begun: new Array(queues).fill(0), lowest: new Array(queues).fill(Number.POSITIVE_INFINITY) };
+      consumers = {
+        count: 0,
+        last: null,
+        begun: new Array(queues).fill(0),
+        lowest: new Array(queues).fill(Number.POSITIVE_INFINITY),
+      };
       this.#byTopic.set(topicId, consumers);
     }
     if (consumers.last !== group) consumers.count++;

@@ -24,11 +24,13 @@ interface LogExtent {
 }
 
 /**
- * Space that the last steps seem to have taken, but that returns by itself. It must not begin a refusal of sends. Further copies do not
- * rely on it.
+ * Space that the last steps seem to have taken, but that returns by itself. It must not begin a refusal of sends.
+ * Further copies do not rely on it.
  *
- *  - A follower's report can be two steps old. Their copies count as the log's growth since then, so their trims must count, too.
- *  - Copies out of compressed segments shrink again when their own segment is compressed, which is while the next one is written.
+ *  - A follower's report can be two steps old. Their copies count as the log's growth since then, so their trims must
+ *    count, too.
+ *  - Copies out of compressed segments shrink again when their own segment is compressed, which is while the next one
+ *    is written.
  */
 export class ReturningSpace {
   #trims: readonly MadeTrim[] = [];
@@ -36,12 +38,15 @@ export class ReturningSpace {
   expandingBytes = 0;
 
   note(trim: MadeTrim): void {
-    this.#trims = [...this.#trims.filter(({ endPosition }) => endPosition > trim.startPosition), trim].slice(-StateLimits.maxTrimPlaces);
+    this.#trims = [...this.#trims.filter(({ endPosition }) => endPosition > trim.startPosition), trim].slice(
+      -StateLimits.maxTrimPlaces,
+    );
   }
 
   /**
-   * The reports have ended a refusal. The log has stood still meanwhile, so their positions do not show which trims they include. Counting
-   * those again would let sends use up the reserve. A recent trim may be missing from them, so it goes on counting, but only as one step.
+   * The reports have ended a refusal. The log has stood still meanwhile, so their positions do not show which trims
+   * they include. Counting those again would let sends use up the reserve. A recent trim may be missing from them, so
+   * it goes on counting, but only as one step.
    */
   sendsResume(nowMs: number, segmentBytes: number): void {
     this.#trims = this.#trims.map((trim) => ({
@@ -56,13 +61,19 @@ export class ReturningSpace {
       const { freeBytes, grownBytes } = space;
       if (grownBytes === 0) return space;
       // While the leader has the files of a trim, their space is deducted from the promised one.
-      const unreported = within(grownBytes + DELETING_SHARE * segmentBytes).filter(({ startPosition }) => startPosition <= filesBegin);
+      const unreported = within(grownBytes + DELETING_SHARE * segmentBytes).filter(
+        ({ startPosition }) => startPosition <= filesBegin,
+      );
       const freedBytes = unreported.reduce((sum, trim) => sum + trim.freedBytes, 0);
       return { ...space, freeBytes: freeBytes + Math.min(freedBytes, grownBytes + segmentBytes) };
     });
 
     const uncompressed = within(segmentBytes + (endPosition % segmentBytes));
     const expandedBytes = uncompressed.reduce((sum, trim) => sum + trim.expandedBytes, this.expandingBytes);
-    return { ...volumes, spaces, promisedBytes: Math.max(0, volumes.promisedBytes - Math.min(expandedBytes, segmentBytes)) };
+    return {
+      ...volumes,
+      spaces,
+      promisedBytes: Math.max(0, volumes.promisedBytes - Math.min(expandedBytes, segmentBytes)),
+    };
   }
 }

@@ -6,8 +6,8 @@ import type { Cost, Extent } from './plan.ts';
 import { RelocationScan } from './relocation/relocation-scan.ts';
 
 /**
- * A cost is measured again after this multiple of the time that it took. Millions of delayed messages can pin the log for weeks, and must
- * not be read at every check. Full disks cannot wait as long.
+ * A cost is measured again after this multiple of the time that it took. Millions of delayed messages can pin the log
+ * for weeks, and must not be read at every check. Full disks cannot wait as long.
  */
 const REMEMBERED_FACTOR = { roomy: 200, short: 10 } as const;
 const MAX_REMEMBERED_MS = 3_600_000;
@@ -20,7 +20,10 @@ interface Measured {
   readonly retentionChanges: number;
 }
 
-/** Measures, at the leader, the copies that a trim needs besides those of backlogs. It reads indexes and headers, and no bodies. */
+/**
+ * Measures, at the leader, the copies that a trim needs besides those of backlogs. It reads indexes and headers, and no
+ * bodies.
+ */
 export class TrimCosts {
   readonly #context: BrokerContext;
   readonly #references: WaitingReferences;

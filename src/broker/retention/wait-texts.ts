@@ -5,9 +5,11 @@ const CAUSES: { readonly [Reason in WaitReason]: (topic: string) => string } = {
   withinLimits: () => 'no message has reached a limit of the retention. Lower retentionHours or retentionBytes',
   freeing: () => 'the files of deleted messages are still being removed. Wait a moment',
   noSegment: () => 'the log has only the segment that is being written. Remove other files from the disks',
-  unconsumed: () => 'the oldest messages are within retentionHours, and not consumed. Consume them, or lower retentionHours',
+  unconsumed: () =>
+    'the oldest messages are within retentionHours, and not consumed. Consume them, or lower retentionHours',
   archive: () => 'the archive does not have the oldest segments yet. `ledgermq cluster check` says why',
-  results: () => "the results of jobs in the oldest segments are being copied. If that fails, the leader's log has `results not packed`",
+  results: () =>
+    "the results of jobs in the oldest segments are being copied. If that fails, the leader's log has `results not packed`",
   backlog: () =>
     'the oldest segments hold a backlog that is too large to be copied. Consume or skip it; `ledgermq cluster check` names its group',
   delayedMessages: (topic) =>
@@ -18,13 +20,16 @@ const CAUSES: { readonly [Reason in WaitReason]: (topic: string) => string } = {
     'the oldest segments hold too many messages with a longer retention. `ledgermq retention list` shows these retentions: lower their sizes',
   relocationLimit: () =>
     `more than ${StateLimits.maxRelocatedBatches} batches would be read from copies. Let the waiting retries end, and run \`ledgermq cluster upgrade\` if the feature level is below 10`,
-  featureLevel: () => 'the oldest segments are still needed, and the feature level is too low to copy them. Run `ledgermq cluster upgrade`',
+  featureLevel: () =>
+    'the oldest segments are still needed, and the feature level is too low to copy them. Run `ledgermq cluster upgrade`',
   missingSegments: () =>
     'the leader lacks the oldest segments and cannot serve their messages, but another replica may have them. Start all replicas, and then restart the leader, which fetches them',
   dueMessages: () => 'delayed messages in the oldest segments are about to be delivered. Wait a moment',
   outdated: () => 'groups or settings changed while a trim was prepared. Wait for the next one',
-  contended: () => 'new retries and deliveries keep referring to the oldest segments. Pause the groups that retry old messages',
-  failed: () => "messages that are still needed could not be copied. The leader's log has the error, as `log not carried on`",
+  contended: () =>
+    'new retries and deliveries keep referring to the oldest segments. Pause the groups that retry old messages',
+  failed: () =>
+    "messages that are still needed could not be copied. The leader's log has the error, as `log not carried on`",
 };
 
 /** Says why the log is not trimmed, and what ends that. Errors, the log and findings use the same words. */
@@ -39,7 +44,13 @@ const TRIM_CAUSES = {
 } as const;
 
 /** Says why the log is trimmed, as the fields of an event. */
-export function whyTrimmed({ cause, isForced, isOfConsumed, isStep }: Trim): { readonly reason: string; readonly cause: string } {
+export function whyTrimmed({ cause, isForced, isOfConsumed, isStep }: Trim): {
+  readonly reason: string;
+  readonly cause: string;
+} {
   const reason = isOfConsumed ? 'consumed' : cause === 'disk' && isForced ? 'diskLimit' : cause;
-  return { reason, cause: `${TRIM_CAUSES[reason]}${isStep ? '; this is one step, and later ones free the space' : ''}` };
+  return {
+    reason,
+    cause: `${TRIM_CAUSES[reason]}${isStep ? '; this is one step, and later ones free the space' : ''}`,
+  };
 }

@@ -12,9 +12,9 @@ import type { QueueState } from '../topics/state/topics.ts';
 const UNITS_PER_READ = 256;
 
 /**
- * Reads why messages became dead letters. From feature level 11 on, a reason lies in the entry that has the letter's reference, and is
- * copied with it. So it lasts as long as the letter, and costs the state nothing. Older letters have theirs in
- * `state/dead-letter-reasons.ts`.
+ * Reads why messages became dead letters. From feature level 11 on, a reason lies in the entry that has the letter's
+ * reference, and is copied with it. So it lasts as long as the letter, and costs the state nothing. Older letters have
+ * theirs in `state/dead-letter-reasons.ts`.
  */
 export class LetterReasons {
   readonly #context: BrokerContext;
@@ -25,10 +25,15 @@ export class LetterReasons {
     this.#ranges = ranges;
   }
 
-  /** @returns the known reasons of the group's letters at the offsets [from, to), by offset @throws LedgerError REPAIRING */
+  /**
+   * @returns the known reasons of the group's letters at the offsets [from, to), by offset
+   * @throws LedgerError REPAIRING
+   */
   async between(group: string, from: number, to: number): Promise<Map<number, Reason>> {
     const { scheduler, state } = this.#context;
-    const reasons = new Map<number, Reason>(state.deadLetterReasons.of(group, from, to).map(({ offset, ...why }) => [offset, why]));
+    const reasons = new Map<number, Reason>(
+      state.deadLetterReasons.of(group, from, to).map(({ offset, ...why }) => [offset, why]),
+    );
     const queue = state.topics.named(dlqTopicOf(group))?.queues[0];
     if (queue === undefined || state.featureLevel < LevelOf.reasonsInReferences) return reasons;
     for (let offset = Math.max(from, queue.minOffset); offset < Math.min(to, queue.nextOffset); ) {
@@ -46,8 +51,15 @@ export class LetterReasons {
     return reasons;
   }
 
-  /** Gives their reasons to the references with which retention copies a queue's messages from an offset on. @throws as between() */
-  async addTo({ topic }: QueueState, from: number, references: readonly DeliveryReference[]): Promise<readonly DeliveryReference[]> {
+  /**
+   * Gives their reasons to the references with which retention copies a queue's messages from an offset on.
+   * @throws as between()
+   */
+  async addTo(
+    { topic }: QueueState,
+    from: number,
+    references: readonly DeliveryReference[],
+  ): Promise<readonly DeliveryReference[]> {
     if (!isDlqTopic(topic.name) || this.#context.state.featureLevel < LevelOf.reasonsInReferences) return references;
     const to = references.reduce((end, { count }) => end + count, from);
     const reasons = await this.between(topic.name.slice(DLQ_TOPIC_PREFIX.length), from, to);
@@ -66,12 +78,14 @@ export class LetterReasons {
     if (length === 0) return to;
     const references: Range[] = [];
     for (let i = 0; i < length && (units.baseOffset[i] as number) < to; i++)
-      if (units.sizeBytes[i] === REFERENCE_BYTES) references.push({ i, position: units.position[i] as number, sizeBytes: REFERENCE_BYTES });
+      if (units.sizeBytes[i] === REFERENCE_BYTES)
+        references.push({ i, position: units.position[i] as number, sizeBytes: REFERENCE_BYTES });
     const places = new Map<number, Range>();
     await this.#ranges.read(references, (i, bytes) => {
       const position = units.position[i] as number;
       const { storedReason } = decodeReference(bytes, 0) ?? this.#damaged(position);
-      if (storedReason !== undefined) places.set(i, { i, position: position + storedReason.distance, sizeBytes: storedReason.sizeBytes });
+      if (storedReason !== undefined)
+        places.set(i, { i, position: position + storedReason.distance, sizeBytes: storedReason.sizeBytes });
     });
     await this.#ranges.read([...places.values()], (i, bytes) => {
       into.set(units.baseOffset[i] as number, decodeReason(bytes) ?? this.#damaged((places.get(i) as Range).position));

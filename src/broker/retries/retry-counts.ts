@@ -13,9 +13,10 @@ const MAX_WAIT_MS = 1_000;
 /**
  * Tells how many retries of a stream wait for their time. Such a retry is only a timer, so it is no part of any lag.
  *
- * Every replica keeps a tally as it applies the log. A snapshot has none, and a timer's index unit does not name its group. So the first
- * question after a restore begins a recount: it starts an empty tally, and reads from the log the timers that waited at that moment. Apply
- * enters all later changes in the same tally, so the sum is exact however long the reading takes.
+ * Every replica keeps a tally as it applies the log. A snapshot has none, and a timer's index unit does not name its
+ * group. So the first question after a restore begins a recount: it starts an empty tally, and reads from the log the
+ * timers that waited at that moment. Apply enters all later changes in the same tally, so the sum is exact however long
+ * the reading takes.
  */
 export class RetryCounts {
   readonly #context: BrokerContext;

@@ -31,7 +31,10 @@ import type { SendBackCommand } from './state/retries.ts';
 
 /** As in RocketMQ, the first retry is at delay level 3 (10 s), and each further one a level higher. */
 const FIRST_RETRY_LEVEL = 3;
-/** Highest delay level and number of failed attempts that a reference can hold; levels above the last one count as the last one. */
+/**
+ * Highest delay level and number of failed attempts that a reference can hold; levels above the last one count as the
+ * last one.
+ */
 const MAX_ATTEMPTS = 0xffff;
 const DEAD = -1;
 /** Offsets for which one answer has the reasons. */
@@ -50,8 +53,8 @@ interface Prepared {
 }
 
 /**
- * Handles send-backs at the leader: finds the message at each offset, decides where and when it is delivered next, and proposes that. The
- * decision is in the entry. Apply checks again whether it is still allowed (Retries).
+ * Handles send-backs at the leader: finds the message at each offset, decides where and when it is delivered next, and
+ * proposes that. The decision is in the entry. Apply checks again whether it is still allowed (Retries).
  */
 export class RetryService {
   readonly #context: BrokerContext;
@@ -71,8 +74,12 @@ export class RetryService {
   }
 
   sendBack(session: Session, requestId: number, request: SendBackRequest, key: RequestKey | null): void {
-    const answer = (_error: ErrorCode | null, results: readonly number[], _index: number, before: StoredResult | null): void =>
-      this.#respond(session, requestId, request, errorsOf(before?.note ?? [], results));
+    const answer = (
+      _error: ErrorCode | null,
+      results: readonly number[],
+      _index: number,
+      before: StoredResult | null,
+    ): void => this.#respond(session, requestId, request, errorsOf(before?.note ?? [], results));
     if (this.#commands.repeated(key, answer)) return;
     const refusal = this.#refusal(request);
     if (refusal !== null) {
@@ -98,7 +105,15 @@ export class RetryService {
     session.respond(Op.sendBack, requestId, { errors, ...causes });
   }
 
-  #refusal({ group: name, member, topic: topicName, queueId, epoch, messages, mayBeLate }: SendBackRequest): ErrorCode | null {
+  #refusal({
+    group: name,
+    member,
+    topic: topicName,
+    queueId,
+    epoch,
+    messages,
+    mayBeLate,
+  }: SendBackRequest): ErrorCode | null {
     const { leadership, state, limits } = this.#context;
     const refusal = leadership.refusal() ?? nameRefusal(() => checkUserGroupName(name))?.code ?? null;
     if (refusal !== null) return refusal;
@@ -112,7 +127,11 @@ export class RetryService {
     if (group === undefined) return 'UNKNOWN_MEMBER';
     const committed = group.offsets.get(queueKey(topic.id, queueId)) ?? 0;
     // Apply would confirm these messages and drop them.
-    if (mayBeLate === true && state.featureLevel < LevelOf.lateSendBacks && messages.some(({ offset }) => offset < committed))
+    if (
+      mayBeLate === true &&
+      state.featureLevel < LevelOf.lateSendBacks &&
+      messages.some(({ offset }) => offset < committed)
+    )
       return 'FEATURE_LEVEL';
     return ownership(group, member, topic.id, queueId, epoch);
   }
@@ -127,17 +146,26 @@ export class RetryService {
     const { refusals, messages, references } = await preparing.finally(() => this.#underWay--);
     if (messages.length === 0) return refusals;
     if (this.#commands.mayBeTrimmed(references))
-      throw new LedgerError('NOT_READY', 'retention is removing the part of the log that has these messages; try again');
+      throw new LedgerError(
+        'NOT_READY',
+        'retention is removing the part of the log that has these messages; try again',
+      );
     const hasSeries = references.some(({ count }) => count > 1);
-    if (hasSeries && messages.some(([, level]) => level === DEAD)) return this.#refusal(request) ?? this.#store(request, key, false);
+    if (hasSeries && messages.some(([, level]) => level === DEAD))
+      return this.#refusal(request) ?? this.#store(request, key, false);
 
     const what = { group, member, topicId, queueId, epoch, messages };
     const command: SendBackCommand = hasSeries ? { type: 'sendBackSeries', ...what } : this.#commandOf(what, request);
     const [error, results, , before] = await new Promise<Parameters<CommandDone>>((resolve) =>
-      this.#commands.propose(command, (...outcome) => resolve(outcome), this.#withReason(references, messages, request), {
-        key,
-        note: refusals,
-      }),
+      this.#commands.propose(
+        command,
+        (...outcome) => resolve(outcome),
+        this.#withReason(references, messages, request),
+        {
+          key,
+          note: refusals,
+        },
+      ),
     );
     // Some of the messages were sent back before, or there is no room for all: each needs a result of its own.
     if (hasSeries && error === 'NOT_READY') return this.#refusal(request) ?? this.#store(request, key, false);
@@ -152,21 +180,33 @@ export class RetryService {
     return errorsOf(refusals, results);
   }
 
-  /** Only dead letters have a reason. From feature level 7 to 10 it is in the command, and later in their references. */
+  /**
+   * Only dead letters have a reason. From feature level 7 to 10 it is in the command, and later in their references.
+   */
   #commandOf(what: Omit<CommandOf<'sendBack'>, 'type'>, { reason, mayBeLate }: SendBackRequest): SendBackCommand {
     const { featureLevel } = this.#context.state;
     if (mayBeLate === true && featureLevel >= LevelOf.lateSendBacks) return { type: 'sendBackLate', ...what };
-    const isKept = reason !== undefined && featureLevel >= LevelOf.deadLetterReasons && featureLevel < LevelOf.reasonsInReferences;
+    const isKept =
+      reason !== undefined && featureLevel >= LevelOf.deadLetterReasons && featureLevel < LevelOf.reasonsInReferences;
     if (isKept && what.messages.some(([, level]) => level === DEAD)) return { type: 'sendBackFor', ...what, reason };
     return { type: 'sendBack', ...what };
   }
 
-  #withReason(references: DeliveryReference[], messages: readonly SentBack[], { member, reason }: SendBackRequest): DeliveryReference[] {
+  #withReason(
+    references: DeliveryReference[],
+    messages: readonly SentBack[],
+    { member, reason }: SendBackRequest,
+  ): DeliveryReference[] {
     if (reason === undefined || this.#context.state.featureLevel < LevelOf.reasonsInReferences) return references;
-    return references.map((reference, i) => (messages[i]?.[1] === DEAD ? { ...reference, why: { member, reason } } : reference));
+    return references.map((reference, i) =>
+      messages[i]?.[1] === DEAD ? { ...reference, why: { member, reason } } : reference,
+    );
   }
 
-  /** Decides the next delivery of each message. It awaits only what is not in memory: a promise costs more than a message's reference. */
+  /**
+   * Decides the next delivery of each message. It awaits only what is not in memory: a promise costs more than a
+   * message's reference.
+   */
   async #prepare(queue: QueueState, request: SendBackRequest, joins: boolean): Promise<Prepared> {
     const prepared: Prepared = { refusals: [], messages: [], references: [] };
     const sources = new MessageReferences(queue, this.#reader);
@@ -193,7 +233,9 @@ export class RetryService {
       const groupDelayMs = delayLevel === 0 && delayMs === 0 ? retryDelayOf(settings, before + 1) : undefined;
       const count = dead ? 1 : source.count;
       for (let i = 0; i < count; i++) prepared.refusals.push(0);
-      prepared.messages.push(dead ? [offset, DEAD, 0] : [offset, level, groupDelayMs === undefined ? delayMs : Math.max(1, groupDelayMs)]);
+      prepared.messages.push(
+        dead ? [offset, DEAD, 0] : [offset, level, groupDelayMs === undefined ? delayMs : Math.max(1, groupDelayMs)],
+      );
       prepared.references.push({
         ...source,
         count,
@@ -205,7 +247,10 @@ export class RetryService {
     return prepared;
   }
 
-  /** Returns the group's retry or dead-letter topic, creating it if missing. @throws LedgerError when the proposal is rejected */
+  /**
+   * Returns the group's retry or dead-letter topic, creating it if missing.
+   * @throws LedgerError when the proposal is rejected
+   */
   async #topic(group: string, dead: boolean): Promise<TopicState> {
     const { topics } = this.#context.state;
     const name = dead ? dlqTopicOf(group) : retryTopicOf(group);
@@ -228,11 +273,16 @@ export class RetryService {
     return changeLetters({ type: 'deadLetterRemove', group, offsets }, 'dead letter remove');
   }
 
-  async marks(session: Session, { group, from, to }: RequestBody<'deadLetterMarks'>): Promise<ResponseBody<'deadLetterMarks'>> {
+  async marks(
+    session: Session,
+    { group, from, to }: RequestBody<'deadLetterMarks'>,
+  ): Promise<ResponseBody<'deadLetterMarks'>> {
     const { access, limits, state } = this.#context;
     if (this.#underWay >= limits.maxPendingCommands) throw refusalError(this.#context, 'BUSY', { group });
     this.#underWay++;
-    const found = await this.#reasons.between(group, from, Math.min(to, from + MAX_REASONS)).finally(() => this.#underWay--);
+    const found = await this.#reasons
+      .between(group, from, Math.min(to, from + MAX_REASONS))
+      .finally(() => this.#underWay--);
     const reasons = Array.from(found, ([offset, why]) => ({ offset, ...why })).sort((a, b) => a.offset - b.offset);
     const deletedBefore = state.topics.named(dlqTopicOf(group))?.queues[0]?.minOffset ?? to;
     const marks = state.retries.marks(group, from, to);
@@ -242,13 +292,18 @@ export class RetryService {
   }
 }
 
-function changeLetters(command: CommandOf<'deadLetterMark' | 'deadLetterRemove'>, event: EventName): Answer<'deadLetterMark'> {
+function changeLetters(
+  command: CommandOf<'deadLetterMark' | 'deadLetterRemove'>,
+  event: EventName,
+): Answer<'deadLetterMark'> {
   const { group, offsets } = command;
   const fields = { group, count: offsets.length, firstOffset: offsets[0] ?? -1 };
   return change({ command, logged: [event, fields], subject: { group }, response: (errors) => ({ errors }) });
 }
 
-/** @returns the index after the messages from `from` on that have consecutive offsets, and the same attempts and delay */
+/**
+ * @returns the index after the messages from `from` on that have consecutive offsets, and the same attempts and delay
+ */
 function endOfAlike(messages: readonly SentBackMessage[], from: number): number {
   const first = messages[from] as SentBackMessage;
   let end = from + 1;
@@ -260,7 +315,10 @@ function endOfAlike(messages: readonly SentBackMessage[], from: number): number 
   return end;
 }
 
-/** @param refusals error of each message, 0 = it was proposed @param results of the proposed messages, in order; none: all are 0 */
+/**
+ * @param refusals error of each message, 0 = it was proposed
+ * @param results of the proposed messages, in order; none: all are 0
+ */
 function errorsOf(refusals: readonly number[], results: readonly number[]): number[] {
   let at = 0;
   return refusals.map((refusal) => (refusal !== 0 ? refusal : (results[at++] ?? 0)));

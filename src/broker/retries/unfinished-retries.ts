@@ -31,8 +31,8 @@ export function dueRetriesOf(state: BrokerStateMachine, group: string): DueRetri
 /**
  * Workers never read the queue of a stream's retries, so they may take a group over only when those are done.
  *
- * A group in the pop table has had jobs since its last member. If it has retries, its workers have taken it over under an earlier release.
- * They go on, because an upgrade must not stop them.
+ * A group in the pop table has had jobs since its last member. If it has retries, its workers have taken it over under
+ * an earlier release. They go on, because an upgrade must not stop them.
  * @returns null if the group may pop
  */
 export function takeoverRefusal(
@@ -45,7 +45,8 @@ export function takeoverRefusal(
   if (due === null || topic === due.queue.topic.name) return null;
 
   const waiting = counts.of(group);
-  if (waiting === null) return { code: 'NOT_READY', text: `the retries of consumer group ${group} are being counted; try again` };
+  if (waiting === null)
+    return { code: 'NOT_READY', text: `the retries of consumer group ${group} are being counted; try again` };
   if (waiting + due.messages === 0) return null;
 
   const sentences = [
@@ -56,7 +57,10 @@ export function takeoverRefusal(
   return { code: 'GROUP_MODE_CONFLICT', text: sentences.join('. ') };
 }
 
-/** Broadcasting members never read the retries either. They are admitted all the same, because released brokers admit them. */
+/**
+ * Broadcasting members never read the retries either. They are admitted all the same, because released brokers admit
+ * them.
+ */
 export async function warnOfStrandedRetries(context: BrokerContext, counts: RetryCounts, group: string): Promise<void> {
   const { leadership, metrics, observations, state } = context;
   for (let waits = 0; waits < MAX_COUNT_WAITS && leadership.ready && counts.of(group) === null; waits++)

@@ -11,8 +11,8 @@ const MAX_MADE_UP = 1_000;
 /** With `missed: 'skip'`, an occurrence that is later than this is dropped. */
 const MAX_LATE_MS = 60_000;
 /**
- * The stored due time may come from a leader with other time zone data. Runs at one fixed time of day lie about a day apart, so the
- * search for the next one begins half a day later: other data can shift a run, but not repeat it.
+ * The stored due time may come from a leader with other time zone data. Runs at one fixed time of day lie about a day
+ * apart, so the search for the next one begins half a day later: other data can shift a run, but not repeat it.
  */
 const HALF_DAY_MS = 12 * 3_600_000;
 /** An evaluation of a pattern costs as much as this many rows of other work. */
@@ -73,7 +73,8 @@ export class Calendar {
   }
 
   /**
-   * Applies the policy for missed occurrences. It searches backwards from now, so its work does not grow with the length of an outage.
+   * Applies the policy for missed occurrences. It searches backwards from now, so its work does not grow with the
+   * length of an outage.
    * @param firstMs the oldest due time that has no message; at most `nowMs`
    */
   *due(firstMs: number, nowMs: number, budget: Budget): Task<DueTimes> {
@@ -98,7 +99,8 @@ const invalid = (text: string): LedgerError => new LedgerError('BAD_REQUEST', te
 /** @throws LedgerError BAD_REQUEST */
 export function recurrenceOf({ cron, timeZone, everyMs, startAtMs = 0 }: ScheduleTiming): Recurrence {
   if (cron !== undefined && everyMs === undefined) return new CronRecurrence(cron, timeZone ?? 'UTC');
-  if (cron !== undefined || everyMs === undefined) throw invalid('a schedule needs either a cron pattern or an interval');
+  if (cron !== undefined || everyMs === undefined)
+    throw invalid('a schedule needs either a cron pattern or an interval');
   if (timeZone !== undefined) throw invalid('an interval has no time zone; use a cron pattern for local times');
   return {
     after: (timeMs) => startAtMs + (Math.floor((timeMs - startAtMs) / everyMs) + 1) * everyMs,
@@ -123,7 +125,9 @@ class CronRecurrence implements Recurrence {
     this.#cron = new Cron(pattern, { ...CRON_OPTIONS, timezone: timeZone });
     this.isDaily = new CronPattern(pattern, timeZone, { ...CRON_OPTIONS, fixedTimeRule: 'single-value' }).isFixedTime;
     if (this.after(PROBE_MS) === NEVER)
-      throw invalid(`cron pattern ${JSON.stringify(typed)}: it never matches, because its month does not have its day of month`);
+      throw invalid(
+        `cron pattern ${JSON.stringify(typed)}: it never matches, because its month does not have its day of month`,
+      );
   }
 
   after(timeMs: number): number {
@@ -140,10 +144,15 @@ class CronRecurrence implements Recurrence {
   }
 }
 
-/** Refuses abbreviations, which the platform would accept: it takes BST for Bangladesh, and EST for a zone without summer time. */
+/**
+ * Refuses abbreviations, which the platform would accept: it takes BST for Bangladesh, and EST for a zone without
+ * summer time.
+ */
 function checkTimeZone(timeZone: string): void {
   const refusal = (): LedgerError =>
-    invalid(`the time zone ${JSON.stringify(timeZone)} is not known; write UTC, or a name like Europe/Berlin or America/New_York`);
+    invalid(
+      `the time zone ${JSON.stringify(timeZone)} is not known; write UTC, or a name like Europe/Berlin or America/New_York`,
+    );
   if (!/^(UTC|GMT|\w+\/.+)$/i.test(timeZone)) throw refusal();
   try {
     new Intl.DateTimeFormat('en-US', { timeZone });

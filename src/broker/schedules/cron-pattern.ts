@@ -2,11 +2,14 @@ import { Cron, type CronOptions } from 'croner';
 import { LedgerError } from '../../protocol/errors.ts';
 
 /*
- * Cron has dialects that read the same text differently. A text with one meaning is accepted in any of them. One with several is
- * refused: a job that runs on the wrong day shows only in production.
+ * Cron has dialects that read the same text differently. A text with one meaning is accepted in any of them. One with
+ * several is refused: a job that runs on the wrong day shows only in production.
  */
 
-/** `sloppyRanges` allows Quartz's `0/15`. With `no-wildcard`, each listed time of day runs once when the clocks change, as in Vixie cron. */
+/**
+ * `sloppyRanges` allows Quartz's `0/15`. With `no-wildcard`, each listed time of day runs once when the clocks change,
+ * as in Vixie cron.
+ */
 export const CRON_OPTIONS: CronOptions = { mode: '6-part', sloppyRanges: true, fixedTimeRule: 'no-wildcard' };
 
 const NICKNAMES: ReadonlyMap<string, string> = new Map([
@@ -37,7 +40,8 @@ const NO_YEAR = 'a pattern has no year: limit the schedule with a start and an e
 
 /** @returns the pattern in six fields @throws LedgerError BAD_REQUEST, which names the field */
 export function readCronPattern(typed: string): string {
-  const refused = (problem: string): LedgerError => new LedgerError('BAD_REQUEST', `cron pattern ${JSON.stringify(typed)}: ${problem}`);
+  const refused = (problem: string): LedgerError =>
+    new LedgerError('BAD_REQUEST', `cron pattern ${JSON.stringify(typed)}: ${problem}`);
   const text = typed.trim().toUpperCase();
   const given = (NICKNAMES.get(text) ?? text).replace(LONG_NAMES, (name) => name.slice(0, 3)).split(/\s+/);
   const fields = given.length === 5 ? ['0', ...given] : given.slice(0, 6);
@@ -69,7 +73,8 @@ function fieldProblem(fields: readonly string[]): string | null {
 }
 
 function isValidAt(at: number, field: string): boolean {
-  // The library takes a text with a colon for a date, and gives + and ? meanings of its own. L alone is Saturday to Quartz.
+  // The library takes a text with a colon for a date, and gives + and ? meanings of its own. L alone is Saturday to
+  // Quartz.
   if (!/^[A-Z\d*,/#-]+$/.test(field) || (at === DAY_OF_WEEK && field === 'L')) return false;
   return Cron.validate(FIELDS.map((_, i) => (i === at ? field : '*')).join(' '), CRON_OPTIONS).valid;
 }

@@ -8,14 +8,17 @@ import { encodeBatch } from '../../protocol/record-batch-encoder.ts';
 import { tagHash } from '../../protocol/tag-hash.ts';
 import type { TopicState } from '../topics/state/topics.ts';
 
-/** An occurrence that is stored again after a restore from a backup has its former id, so consumers can recognise it. */
+/**
+ * An occurrence that is stored again after a restore from a backup has its former id, so consumers can recognise it.
+ */
 function idOf(topic: string, name: string, dueMs: number, extraRun: number): MessageId {
   const digest = hash('sha256', `${topic} ${name} ${dueMs} ${extraRun}`, 'buffer');
   return { high: digest.subarray(0, MESSAGE_ID_HIGH_BYTES), low: digest.readUIntBE(MESSAGE_ID_HIGH_BYTES, 6) };
 }
 
 /** The id of the message for a time of the calendar. */
-export const occurrenceId = (topic: string, name: string, dueMs: number): string => formatMessageId(idOf(topic, name, dueMs, 0));
+export const occurrenceId = (topic: string, name: string, dueMs: number): string =>
+  formatMessageId(idOf(topic, name, dueMs, 0));
 
 /** Encodes the message of an occurrence as a batch without a sequence. */
 export function occurrenceBatch(topic: TopicState, template: MessageTemplate, occurrence: Occurrence): Uint8Array {
@@ -25,16 +28,39 @@ export function occurrenceBatch(topic: TopicState, template: MessageTemplate, oc
   properties.push([OCCURRENCE_PROPERTY, encodeOccurrence(occurrence)]);
   if (ttlMs !== undefined) properties.push([Property.expiresAtMs, String(dueMs + ttlMs)]);
   if (priority !== undefined) properties.push([Property.priority, String(priority)]);
-  if (keepResultIn !== undefined) properties.push(...resultProperties(stateOnly === true ? 'state' : true, keepResultIn));
+  if (keepResultIn !== undefined)
+    properties.push(...resultProperties(stateOnly === true ? 'state' : true, keepResultIn));
   const { high, low } = idOf(topic.name, name, dueMs, extraRun);
-  const message = { body: Buffer.from(bodyBase64, 'base64'), bornTimeMs: dueMs, tag, keys, shardingKey: orderingKey, properties };
+  const message = {
+    body: Buffer.from(bodyBase64, 'base64'),
+    bornTimeMs: dueMs,
+    tag,
+    keys,
+    shardingKey: orderingKey,
+    properties,
+  };
   const ids = { idHigh: high, idLow: low };
   // The log copies the batch at once, so it can lie in Node's shared pool.
-  return encodeBatch([message], { producerId: 0, producerEpoch: 0, firstSequence: 0, ...ids }, 0, 0, 1, Buffer.allocUnsafe).bytes;
+  return encodeBatch(
+    [message],
+    { producerId: 0, producerEpoch: 0, firstSequence: 0, ...ids },
+    0,
+    0,
+    1,
+    Buffer.allocUnsafe,
+  ).bytes;
 }
 
-/** All messages of a schedule go to one queue. With an ordering key it is the one that producers choose, if that is in this broker group. */
-export function queueOf(topic: TopicState, brokerName: string, name: string, { orderingKey, priority = 0 }: MessageTemplate): number {
+/**
+ * All messages of a schedule go to one queue. With an ordering key it is the one that producers choose, if that is in
+ * this broker group.
+ */
+export function queueOf(
+  topic: TopicState,
+  brokerName: string,
+  name: string,
+  { orderingKey, priority = 0 }: MessageTemplate,
+): number {
   if (topic.priorities > 0) return priority;
   if (orderingKey !== undefined) {
     const queues = configuredQueues({ ...topic, topic: topic.name, topicId: topic.incarnation });

@@ -8,7 +8,10 @@ export type HasEnded = (topic: TopicState, id: string, group: string) => Promise
 /** Further schedules wait for a later round. */
 const MAX_LOOKING = 64;
 
-/** Finds out for the runner whether the last occurrence of a schedule is unfinished. That reads the log, so a later round gets the answer. */
+/**
+ * Finds out for the runner whether the last occurrence of a schedule is unfinished. That reads the log, so a later
+ * round gets the answer.
+ */
 export class Overlaps {
   readonly #hasEnded: HasEnded;
   readonly #onAnswer: () => void;

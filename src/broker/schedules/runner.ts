@@ -39,10 +39,12 @@ const hasRoom = ({ entries, sizeBytes, skips, isRefused }: Round): boolean =>
   !isRefused && entries < ROUND_ENTRIES && sizeBytes < ROUND_BYTES && skips < ROUND_SKIPS;
 
 /**
- * Stores the messages of due schedules, on the leader. It works in rounds: find the due rows, propose their messages, and wait until these
- * are applied. So it remembers nothing about single schedules, and a new leader continues from the state alone.
+ * Stores the messages of due schedules, on the leader. It works in rounds: find the due rows, propose their messages,
+ * and wait until these are applied. So it remembers nothing about single schedules, and a new leader continues from the
+ * state alone.
  *
- * A row may change while its messages are on their way. The guard drops them then, and the next round reads the new row.
+ * A row may change while its messages are on their way. The guard drops them then, and the next round reads the new
+ * row.
  */
 export class ScheduleRunner implements Lifecycle, Deadline {
   readonly #context: BrokerContext;
@@ -94,7 +96,14 @@ export class ScheduleRunner implements Lifecycle, Deadline {
   /** Begins a round, unless the last one is not applied yet: its end wakes the runner again. */
   due(): void {
     const { leadership, scheduler, state } = this.#context;
-    if (!leadership.ready || this.#isInRound || this.#awaitedIndex > 0 || this.#awaitedSkips > 0 || state.schedules.size === 0) return;
+    if (
+      !leadership.ready ||
+      this.#isInRound ||
+      this.#awaitedIndex > 0 ||
+      this.#awaitedSkips > 0 ||
+      state.schedules.size === 0
+    )
+      return;
     this.#isInRound = true;
     this.#seenChanges = state.schedules.changes;
     scheduler.spawn(this.#round(), { priority: 'request', key: this, signal: leadership.signal });
@@ -166,7 +175,12 @@ export class ScheduleRunner implements Lifecycle, Deadline {
     // Several that were missed would overlap each other.
     const duesMs = group === undefined ? laterMs : isUnfinished ? [] : laterMs.slice(-1);
     if (isUnfinished)
-      this.#context.metrics.event('schedule skip', { topic: topic.name, schedule: name, group, reason: 'its last job is unfinished' });
+      this.#context.metrics.event('schedule skip', {
+        topic: topic.name,
+        schedule: name,
+        group,
+        reason: 'its last job is unfinished',
+      });
     if (duesMs.length === 0) {
       round.skips++;
       this.#awaitedSkips++;

@@ -27,11 +27,20 @@ import type { StuckSchedules } from './stuck.ts';
 const PART_ROWS = 500;
 const PART_BYTES = 256 * 1024;
 const UPCOMING_TIMES = 5;
-/** Far behind the latest start of a schedule. A calendar throws for a number that is no date, and its row could then not be listed. */
+/**
+ * Far behind the latest start of a schedule. A calendar throws for a number that is no date, and its row could then not
+ * be listed.
+ */
 const MAX_MOVED_DUE_MS = Date.UTC(4000, 0, 1) - 1;
 
 type ScheduleCommand = CommandsIn<typeof SCHEDULE_COMMANDS>;
-type ChangeName = 'scheduleSet' | 'schedulePause' | 'scheduleResume' | 'scheduleRun' | 'scheduleStop' | 'scheduleRemove';
+type ChangeName =
+  | 'scheduleSet'
+  | 'schedulePause'
+  | 'scheduleResume'
+  | 'scheduleRun'
+  | 'scheduleStop'
+  | 'scheduleRemove';
 
 interface Named {
   readonly topic: string;
@@ -64,9 +73,13 @@ export class ScheduleService {
       checkScheduleName(name);
       checkTemplate(request.message);
       this.#checkSkipping(request.timing);
-      if (request.message.stateOnly !== undefined) this.#needLevel(LevelOf.scheduledStates, "keepResult: 'state' in a schedule");
+      if (request.message.stateOnly !== undefined)
+        this.#needLevel(LevelOf.scheduledStates, "keepResult: 'state' in a schedule");
       if (moved !== undefined && Math.max(moved.lastDueMs, moved.nextDueMs) > MAX_MOVED_DUE_MS)
-        throw new LedgerError('BAD_REQUEST', `the due times of the moved schedule ${name} must be ms since 1970, before the year 4000`);
+        throw new LedgerError(
+          'BAD_REQUEST',
+          `the due times of the moved schedule ${name} must be ms since 1970, before the year 4000`,
+        );
       const { priority = 0, orderingKey } = request.message;
       checkPriority({ topic: topic.name, priority }, topic.priorities, orderingKey !== undefined);
       const isDrained = (topic.perm & ~topic.ownPerm & Perm.write) !== 0;
@@ -76,7 +89,12 @@ export class ScheduleService {
           `broker group ${this.#context.state.brokerName} is drained, and takes no schedule; try again`,
         );
       // The schema gives the fields a fixed order, so equal definitions have equal texts.
-      const definition = { topicId: topic.id, name, timing: JSON.stringify(request.timing), message: JSON.stringify(request.message) };
+      const definition = {
+        topicId: topic.id,
+        name,
+        timing: JSON.stringify(request.timing),
+        message: JSON.stringify(request.message),
+      };
       const calendar = this.#calendarOf(definition.timing);
       if (moved !== undefined) return { type: 'scheduleAdopt', ...definition, ...moved };
       return { type: 'scheduleSet', ...definition, nextDueMs: this.#nextFromNow(calendar, row) };
@@ -108,7 +126,8 @@ export class ScheduleService {
   run(request: Named): Answer<'scheduleRun'> {
     return this.#change('scheduleRun', request, (topic) => {
       const obstacle = this.#outlook.obstacle(topic);
-      if (obstacle !== null) throw new LedgerError('BAD_REQUEST', `schedule ${request.name} cannot run now: ${obstacle}`);
+      if (obstacle !== null)
+        throw new LedgerError('BAD_REQUEST', `schedule ${request.name} cannot run now: ${obstacle}`);
       return { type: 'scheduleRun', topicId: topic.id, name: request.name };
     });
   }
@@ -119,7 +138,12 @@ export class ScheduleService {
 
   remove(request: RequestBody<'scheduleRemove'>): Answer<'scheduleRemove'> {
     const { name, isMoved } = request;
-    return this.#change('scheduleRemove', request, ({ id }) => ({ type: 'scheduleRemove', topicId: id, name, isMoved }));
+    return this.#change('scheduleRemove', request, ({ id }) => ({
+      type: 'scheduleRemove',
+      topicId: id,
+      name,
+      isMoved,
+    }));
   }
 
   /** @throws LedgerError BAD_REQUEST */
@@ -163,23 +187,30 @@ export class ScheduleService {
   list(request: RequestBody<'scheduleList'>, session: Session): Answer<'scheduleList'> {
     const { access, leadership, scheduler } = this.#context;
     if (request.topic === '' || request.name === '')
-      return scheduler.run(this.#part(session, request), { priority: 'request', key: this, signal: leadership.signal }).then(
-        (part) => inSteps<ResponseBody<'scheduleList'>>(part),
-        () => Promise.reject(refusalError(this.#context, 'NOT_LEADER', request)),
-      );
+      return scheduler
+        .run(this.#part(session, request), { priority: 'request', key: this, signal: leadership.signal })
+        .then(
+          (part) => inSteps<ResponseBody<'scheduleList'>>(part),
+          () => Promise.reject(refusalError(this.#context, 'NOT_LEADER', request)),
+        );
     const row = access.seesTopic(session, request.topic) ? this.#find(request) : undefined;
-    const schedules = row === undefined ? [] : [this.#describe(row, UPCOMING_TIMES, access.maySend(session, request.topic))];
+    const schedules =
+      row === undefined ? [] : [this.#describe(row, UPCOMING_TIMES, access.maySend(session, request.topic))];
     return { schedules, hasMore: false };
   }
 
-  *#part(session: Session, wanted: RequestBody<'scheduleList'>): Task<{ schedules: ListedSchedule[]; hasMore: boolean }> {
+  *#part(
+    session: Session,
+    wanted: RequestBody<'scheduleList'>,
+  ): Task<{ schedules: ListedSchedule[]; hasMore: boolean }> {
     const { access, scheduler, state } = this.#context;
     const keys: string[] = [];
     const nowMs = this.#outlook.nowMs();
     for (const row of state.schedules.rows()) {
       const topic = this.#outlook.topicOf(row).name;
       const key = `${topic} ${row.name}`;
-      const isWanted = (wanted.topic === '' || wanted.topic === topic) && (wanted.name === '' || wanted.name === row.name);
+      const isWanted =
+        (wanted.topic === '' || wanted.topic === topic) && (wanted.name === '' || wanted.name === row.name);
       const isOverdue = this.#outlook.overdueMs(row, nowMs) >= (wanted.minOverdueMs ?? 0);
       if (isWanted && isOverdue && key > wanted.after && access.seesTopic(session, topic)) keys.push(key);
       if (scheduler.shouldYield(1)) yield;
@@ -190,7 +221,8 @@ export class ScheduleService {
       if (schedules.length === PART_ROWS || sizeBytes >= PART_BYTES) return { schedules, hasMore: true };
       const [topic = '', name = ''] = key.split(' ');
       const row = this.#find({ topic, name });
-      if (row !== undefined) schedules.push(this.#describe(row, 1, wanted.isBrief !== true && access.maySend(session, topic)));
+      if (row !== undefined)
+        schedules.push(this.#describe(row, 1, wanted.isBrief !== true && access.maySend(session, topic)));
       if (wanted.isBrief !== true) sizeBytes += row?.message.length ?? 0;
       if (scheduler.shouldYield()) yield;
     }

@@ -20,7 +20,10 @@ interface Stuck {
 
 const keyOf = ({ topicId, name, lastDueMs }: ScheduleRow): string => `${topicId} ${name} ${lastDueMs}`;
 
-/** Finds the schedules that keep skipping because one job does not end. Replicated state shows that, so a new leader finds the same. */
+/**
+ * Finds the schedules that keep skipping because one job does not end. Replicated state shows that, so a new leader
+ * finds the same.
+ */
 export class StuckSchedules {
   readonly #context: BrokerContext;
   readonly #outlook: Outlook;
@@ -74,7 +77,10 @@ export class StuckSchedules {
     for (const { row, group } of stuck) {
       const topic = state.topics.withId(row.topicId);
       if (topic === undefined) continue;
-      const [job, queue] = [jobKeyOf(group, occurrenceId(topic.name, row.name, row.lastDueMs)), queueKeyOf(topic.id, group)];
+      const [job, queue] = [
+        jobKeyOf(group, occurrenceId(topic.name, row.name, row.lastDueMs)),
+        queueKeyOf(topic.id, group),
+      ];
       // Before a job was watched, any report in its queue may have been its own.
       const progressMs = attempts.awaited.get(job) ?? attempts.of(state.groups.named(group), topic).progressMs;
       byJob.set(job, progressMs);
@@ -89,13 +95,16 @@ export class StuckSchedules {
     const { skipIfUnfinishedIn: group } = JSON.parse(row.timing) as ScheduleTiming;
     if (group === undefined || !isRunning(row) || row.lastDueMs === 0) return undefined;
     const calendar = this.#outlook.calendarOf(row.timing);
-    const skippedMs = calendar instanceof LedgerError ? undefined : calendar.from(row.lastDueMs, MANY_SKIPS + 1)[MANY_SKIPS];
+    const skippedMs =
+      calendar instanceof LedgerError ? undefined : calendar.from(row.lastDueMs, MANY_SKIPS + 1)[MANY_SKIPS];
     return skippedMs !== undefined && skippedMs < row.nextDueMs ? group : undefined;
   }
 
   /** A job that cannot be read now holds up its schedule, too. */
   async #hasLastEnded({ topicId, name, lastDueMs }: ScheduleRow, group: string): Promise<boolean> {
     const topic = this.#context.state.topics.withId(topicId);
-    return topic === undefined || this.#hasEnded(topic, occurrenceId(topic.name, name, lastDueMs), group).catch(() => false);
+    return (
+      topic === undefined || this.#hasEnded(topic, occurrenceId(topic.name, name, lastDueMs), group).catch(() => false)
+    );
   }
 }

@@ -5,7 +5,12 @@ import type { PopService } from '../pop/service.ts';
 import type { SealWaits } from './waits.ts';
 
 /** What a consumer group waits for here because its topics have grown or moved. */
-export function handoverWaits({ state }: BrokerContext, waits: SealWaits, { gate }: PopService, group: string): HandoverWait[] {
+export function handoverWaits(
+  { state }: BrokerContext,
+  waits: SealWaits,
+  { gate }: PopService,
+  group: string,
+): HandoverWait[] {
   const hasMembers = (state.groups.named(group)?.members.size ?? 0) > 0;
   const ofSeals = waits.describe(group, (seal) =>
     hasMembers ? state.seals.before(group, seal.topicId) === seal : gate.stopsAt(seal, group),

@@ -32,7 +32,13 @@ export class SealService implements Deadline, Lifecycle {
     this.#unversionedSenders = unversionedSenders;
   }
 
-  seal({ topic, topicId: incarnation, version, purpose, isLenient = false }: RequestBody<'topicSeal'>): Answer<'topicSeal'> {
+  seal({
+    topic,
+    topicId: incarnation,
+    version,
+    purpose,
+    isLenient = false,
+  }: RequestBody<'topicSeal'>): Answer<'topicSeal'> {
     return change({
       command: { type: 'topicSeal', name: topic, incarnation, version, purpose, isLenient },
       logged: ['topic seal', { topic, version, purpose }],
@@ -45,7 +51,10 @@ export class SealService implements Deadline, Lifecycle {
     });
   }
 
-  /** A later commit would place its message in its key's old queue, but behind the seal. @returns the producers that take too long */
+  /**
+   * A later commit would place its message in its key's old queue, but behind the seal.
+   * @returns the producers that take too long
+   */
   async #awaitTransactions(topicId: number): Promise<string[]> {
     const { clock, state } = this.#context;
     const { halfMessages } = state.transactions;
@@ -78,7 +87,9 @@ export class SealService implements Deadline, Lifecycle {
     if (state.seals.sealing.size > 0 && this.slot < 0 && leadership.ready) deadlines.set(this, CHECK_MS);
   }
 
-  /** Only the first broker group of a topic decides. Its record takes the version that the new placement would have had. */
+  /**
+   * Only the first broker group of a topic decides. Its record takes the version that the new placement would have had.
+   */
   due(): void {
     const { leadership, metrics, replica, state } = this.#context;
     if (!leadership.ready) return;

@@ -17,17 +17,23 @@ export function unfinishedQueues({ groups }: State, topic: TopicState, { ends }:
 }
 
 /**
- * The *stragglers* of a seal are the keys that still have unfinished messages before it, such as a retry that waits for an hour. They only
- * become fewer, so an outdated filter is safe to use.
+ * The *stragglers* of a seal are the keys that still have unfinished messages before it, such as a retry that waits for
+ * an hour. They only become fewer, so an outdated filter is safe to use.
  * @returns null if they are too many, or not all known: only pops that look at keys read them
  */
-export function stragglersIn({ pop }: State, queues: readonly QueueState[], { ends }: Seal, group: string): KeyFilter | null {
+export function stragglersIn(
+  { pop }: State,
+  queues: readonly QueueState[],
+  { ends }: Seal,
+  group: string,
+): KeyFilter | null {
   const hashes: number[] = [];
   for (const { topic, queueId, gaps } of queues) {
     const end = ends[queueId] ?? 0;
     const popped = pop.queue(group, topic.id, queueId);
     const index = KeyIndex.of(popped);
-    if (popped === undefined || index?.knowsStarted !== true || (index.unread(1)[0] ?? gaps.skip(popped.cursor)) < end) return null;
+    if (popped === undefined || index?.knowsStarted !== true || (index.unread(1)[0] ?? gaps.skip(popped.cursor)) < end)
+      return null;
 
     for (const [hash, key] of index.keys) if (key.first < end && hashes.push(hash) > MAX_FILTER_KEYS) return null;
   }

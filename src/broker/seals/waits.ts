@@ -24,11 +24,16 @@ import { stragglersIn, unfinishedQueues } from './stragglers.ts';
 const CHECK_MS = 200;
 /** Finding the stragglers passes over all keys that wait. */
 const STRAGGLERS_MS = 1_000;
-/** The broker group that finishes last tells the others. So a repetition only makes up for a lost note or another leader. */
+/**
+ * The broker group that finishes last tells the others. So a repetition only makes up for a lost note or another
+ * leader.
+ */
 const MAX_REPEAT_MS = 10_000;
 /** A larger burst could displace pings in the receiver's socket buffer. */
 const MAX_NOTES_PER_CHECK = 100;
-/** The longest wait of consumers at a lenient seal. Older jobs may wait for days, or be in a broker group that is down. */
+/**
+ * The longest wait of consumers at a lenient seal. Older jobs may wait for days, or be in a broker group that is down.
+ */
 const LENIENT_WAIT_MS = 10_000;
 
 interface Consumers {
@@ -54,7 +59,9 @@ interface Wait {
   isPassing: boolean;
 }
 
-/** Lets a consumer group pass a seal when it has finished all messages before it, here and in the other broker groups. */
+/**
+ * Lets a consumer group pass a seal when it has finished all messages before it, here and in the other broker groups.
+ */
 export class SealWaits implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
@@ -141,8 +148,9 @@ export class SealWaits implements Deadline, Lifecycle {
   }
 
   /**
-   * The fencing token for a wait that may end before the older messages have. The peers may be down, so the clock gives one above theirs.
-   * A closed broker group keeps its tokens, or its older messages would fence out the newer ones of the open groups.
+   * The fencing token for a wait that may end before the older messages have. The peers may be down, so the clock gives
+   * one above theirs. A closed broker group keeps its tokens, or its older messages would fence out the newer ones of
+   * the open groups.
    */
   #earlyToken(seals: readonly Seal[]): number {
     return seals.some(({ isOpen }) => isOpen) ? tokenAt(this.#context.replica.logTimeMs()) : KEEP_TOKENS;
@@ -173,7 +181,8 @@ export class SealWaits implements Deadline, Lifecycle {
     const { clock, state } = this.#context;
     const topic = state.topics.withId(seal.topicId);
     const wait = this.#waitOf(seal, group);
-    if (topic === undefined || wait.isPassing || clock.monotonicMs() < wait.stragglersAtMs || this.#notesLeft <= 0) return;
+    if (topic === undefined || wait.isPassing || clock.monotonicMs() < wait.stragglersAtMs || this.#notesLeft <= 0)
+      return;
 
     const queues = unfinishedQueues(state, topic, seal, group);
     const seen = stragglersIn(state, queues, seal, group);
@@ -184,7 +193,13 @@ export class SealWaits implements Deadline, Lifecycle {
     if (all === null) return;
 
     if (queues.length > 0) {
-      const note = { topic: topic.name, group, version: seal.version, token: state.tokens.of(state.appliedIndex), ids: idsOfFilter(all) };
+      const note = {
+        topic: topic.name,
+        group,
+        version: seal.version,
+        token: state.tokens.of(state.appliedIndex),
+        ids: idsOfFilter(all),
+      };
       this.#notesLeft -= seal.peers.length;
       for (const peer of seal.peers) this.#notes.send('stragglers', { ...note, peer });
     }
@@ -275,13 +290,16 @@ export class SealWaits implements Deadline, Lifecycle {
     const topic = topics.withId(seal.topicId);
     if (topic === undefined || controls.of(group)?.settings.order !== undefined) return;
 
-    const isUnordered = (member: MemberState): boolean => this.#unordered.has(member) && member.topics.includes(topic.name);
-    if ([...(groups.named(group)?.members.values() ?? [])].some(isUnordered)) this.#pass(topic, seal, group, KEEP_TOKENS);
+    const isUnordered = (member: MemberState): boolean =>
+      this.#unordered.has(member) && member.topics.includes(topic.name);
+    if ([...(groups.named(group)?.members.values() ?? [])].some(isUnordered))
+      this.#pass(topic, seal, group, KEEP_TOKENS);
   }
 
   end({ group }: RequestBody<'groupEndWait'>): Answer<'groupEndWait'> {
     const { state } = this.#context;
-    if (state.groups.named(group) === undefined) throw new LedgerError('GROUP_NOT_FOUND', `consumer group ${group} does not exist`);
+    if (state.groups.named(group) === undefined)
+      throw new LedgerError('GROUP_NOT_FOUND', `consumer group ${group} does not exist`);
     const seals = state.seals.all().filter(({ waiting }) => waiting.has(group));
     const topics = [...new Set(seals.flatMap(({ topicId }) => state.topics.withId(topicId)?.name ?? []))];
     if (topics.length === 0) return { topics };
@@ -300,10 +318,20 @@ export class SealWaits implements Deadline, Lifecycle {
     const { brokerName, seals, topics } = this.#context.state;
     return seals.all().flatMap((seal) => {
       const topic = topics.withId(seal.topicId) as TopicState;
-      if (!seal.waiting.has(group) || !stopsAt(seal) || topic.queues.every((queue) => endAt(seal, queue) === queue.nextOffset)) return [];
+      if (
+        !seal.waiting.has(group) ||
+        !stopsAt(seal) ||
+        topic.queues.every((queue) => endAt(seal, queue) === queue.nextOffset)
+      )
+        return [];
       const own = this.#isFinishedHere(topic, seal, group) ? [] : [brokerName];
       const queueIds = unfinishedQueues(this.#context.state, topic, seal, group).map(({ queueId }) => queueId);
-      return { topic: topic.name, kind: 'seal', brokerNames: [...own, ...this.#awaitedPeers(topic, seal, group)], queueIds };
+      return {
+        topic: topic.name,
+        kind: 'seal',
+        brokerNames: [...own, ...this.#awaitedPeers(topic, seal, group)],
+        queueIds,
+      };
     });
   }
 }

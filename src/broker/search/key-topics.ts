@@ -10,8 +10,9 @@ import type { MessageIdIndex } from '../ports.ts';
 const MAX_PAGE_MS = 500;
 
 /**
- * Finds the topics that may have a key, among those that the viewer may read. The index mixes the topic into each hash, so this looks
- * once for each topic. It reads no message: a topic may be named although its message is gone, or has another key with the same hash.
+ * Finds the topics that may have a key, among those that the viewer may read. The index mixes the topic into each hash,
+ * so this looks once for each topic. It reads no message: a topic may be named although its message is gone, or has
+ * another key with the same hash.
  * @throws LedgerError BAD_NAME (key), INTERNAL (the index is damaged)
  */
 export async function topicsWithKey(
@@ -39,12 +40,18 @@ function keyTest(ids: MessageIdIndex, { key, fromTimeMs, toTimeMs }: KeyTopicsRe
   checkKey(key);
   const hash = keyHash(key);
   return async (topicId) => {
-    const hits = await ids.findKey(topicId, hash, { fromTimeMs, toTimeMs, beforePosition: Number.MAX_SAFE_INTEGER, max: 1 });
+    const hits = await ids.findKey(topicId, hash, {
+      fromTimeMs,
+      toTimeMs,
+      beforePosition: Number.MAX_SAFE_INTEGER,
+      max: 1,
+    });
     return hits.positions.length > 0 || hits.restBefore !== null;
   };
 }
 
 function dedupKeyTest({ state, replica }: BrokerContext, request: KeyTopicsRequest): Test {
   const [key, nowMs] = [Buffer.from(request.key), replica.logTimeMs()];
-  return (topicId) => (state.jobKeys.find(topicId, key, null, nowMs) ?? state.dedupKeys.find(topicId, key, nowMs)) !== null;
+  return (topicId) =>
+    (state.jobKeys.find(topicId, key, null, nowMs) ?? state.dedupKeys.find(topicId, key, nowMs)) !== null;
 }

@@ -33,9 +33,9 @@ interface Page {
 }
 
 /**
- * Finds messages by topic, key and log time, newest first. The index has only hashes of keys, so each hit is compared with the key in
- * the stored message. A page is limited in messages, bytes and entries read. A page that ends at a limit always has a cursor for the
- * next one.
+ * Finds messages by topic, key and log time, newest first. The index has only hashes of keys, so each hit is compared
+ * with the key in the stored message. A page is limited in messages, bytes and entries read. A page that ends at a
+ * limit always has a cursor for the next one.
  */
 export class MessageQuery {
   readonly #context: BrokerContext;
@@ -45,7 +45,13 @@ export class MessageQuery {
   readonly #delays: DelayService;
   #running = 0;
 
-  constructor(context: BrokerContext, reader: Reader, entries: StoredEntries, ids: MessageIdIndex, delays: DelayService) {
+  constructor(
+    context: BrokerContext,
+    reader: Reader,
+    entries: StoredEntries,
+    ids: MessageIdIndex,
+    delays: DelayService,
+  ) {
     this.#context = context;
     this.#reader = reader;
     this.#entries = entries;
@@ -54,8 +60,8 @@ export class MessageQuery {
   }
 
   /**
-   * Call it behind a read barrier. Rejects with TOPIC_NOT_FOUND, BAD_NAME (key), TOO_MANY, REPAIRING (damage), INTERNAL (the index is
-   * damaged).
+   * Call it behind a read barrier. Rejects with TOPIC_NOT_FOUND, BAD_NAME (key), TOO_MANY, REPAIRING (damage), INTERNAL
+   * (the index is damaged).
    */
   query(request: RequestBody<'messageQuery'>): Answer<'messageQuery'> {
     return this.#run(async (): Promise<ReadyAnswer<'messageQuery'>> => {
@@ -67,14 +73,18 @@ export class MessageQuery {
     });
   }
 
-  /** The first step of a search without a topic. Call it behind a read barrier. Rejects with BAD_NAME (key), TOO_MANY, INTERNAL. */
+  /**
+   * The first step of a search without a topic. Call it behind a read barrier. Rejects with BAD_NAME (key), TOO_MANY,
+   * INTERNAL.
+   */
   topics(request: RequestBody<'keyTopics'>, session: Session): Answer<'keyTopics'> {
     return this.#run(() => topicsWithKey(this.#context, this.#ids, this.#context.access.pinned(session), request));
   }
 
   #run<T>(search: () => Promise<T>): Promise<T> {
     const { maxQueries } = this.#context.limits;
-    if (this.#running >= maxQueries) throw new LedgerError('TOO_MANY', `${maxQueries} searches are running, the maximum; try again`);
+    if (this.#running >= maxQueries)
+      throw new LedgerError('TOO_MANY', `${maxQueries} searches are running, the maximum; try again`);
     this.#running++;
     return search().finally(() => this.#running--);
   }
@@ -87,8 +97,16 @@ export class MessageQuery {
     const { maxQueryEntries, maxQueryMessages } = this.#context.limits;
     const max = Math.max(1, Math.min(request.max, maxQueryMessages));
     if (topic.name === DISCARDED_HALF_MESSAGES_TOPIC) return this.#discarded(topic, request, before.position, max);
-    const beforePosition = Math.min(Number.MAX_SAFE_INTEGER, before.messageIndex > 0 ? before.position + 1 : before.position);
-    const hits = await this.#ids.findKey(topic.id, keyHash(key), { fromTimeMs, toTimeMs, beforePosition, max: maxQueryEntries });
+    const beforePosition = Math.min(
+      Number.MAX_SAFE_INTEGER,
+      before.messageIndex > 0 ? before.position + 1 : before.position,
+    );
+    const hits = await this.#ids.findKey(topic.id, keyHash(key), {
+      fromTimeMs,
+      toTimeMs,
+      beforePosition,
+      max: maxQueryEntries,
+    });
     const page: Page = { found: [], batches: [], messages: 0, sizeBytes: 0, next: null };
     for (const position of hits.positions) {
       const below = position === before.position ? before.messageIndex : Number.MAX_SAFE_INTEGER;
@@ -100,8 +118,9 @@ export class MessageQuery {
   }
 
   /**
-   * Searches half messages that were rolled back after the last check. The index has their keys under the original topics, so this reads
-   * the queue itself, from the newest message on; there are few. @param before an offset, which is the cursor in this topic
+   * Searches half messages that were rolled back after the last check. The index has their keys under the original
+   * topics, so this reads the queue itself, from the newest message on; there are few.
+   * @param before an offset, which is the cursor in this topic
    */
   async #discarded(
     topic: TopicState,
@@ -144,7 +163,10 @@ export class MessageQuery {
     return page;
   }
 
-  /** Adds the messages with the key from the entry at `position`. Sets `next` if the page is full before the entry or within it. */
+  /**
+   * Adds the messages with the key from the entry at `position`. Sets `next` if the page is full before the entry or
+   * within it.
+   */
   async #take(
     page: Page,
     topic: TopicState,
@@ -183,11 +205,19 @@ export class MessageQuery {
     // The timer is looked up first, so that a message that becomes due between the two reads is found by one of them.
     const timer = findsDelayed ? await this.#delays.placeOf(entry) : null;
     const waiting = timer === null ? [] : messages.filter((index) => !this.#delays.isCancelled(entry, index));
-    const places = (await this.#entries.placesOf(entry)).map(({ queue: { queueId }, baseOffset, reference, logTimeMs }): Placed => {
-      const pulled = this.#reader.pulledReference(reference);
-      const messageIndexes = messages.filter((index) => pulled === undefined || pulled.messageIndex === index);
-      return { queueId, baseOffset, logTimeMs, messageIndexes, ...(pulled === undefined ? {} : { reference: pulled }) };
-    });
+    const places = (await this.#entries.placesOf(entry)).map(
+      ({ queue: { queueId }, baseOffset, reference, logTimeMs }): Placed => {
+        const pulled = this.#reader.pulledReference(reference);
+        const messageIndexes = messages.filter((index) => pulled === undefined || pulled.messageIndex === index);
+        return {
+          queueId,
+          baseOffset,
+          logTimeMs,
+          messageIndexes,
+          ...(pulled === undefined ? {} : { reference: pulled }),
+        };
+      },
+    );
     const queue = this.#delays.queueOf(entry);
     if (timer === null || queue === undefined) return places;
     const placed = new Set(places.flatMap(({ messageIndexes }) => messageIndexes));
@@ -197,7 +227,14 @@ export class MessageQuery {
   }
 
   /** @param part index of the only message that `batch` contains; null if it is the whole stored batch */
-  #add(page: Page, places: readonly Placed[], position: number, batch: Uint8Array, shown: readonly number[], part: number | null): void {
+  #add(
+    page: Page,
+    places: readonly Placed[],
+    position: number,
+    batch: Uint8Array,
+    shown: readonly number[],
+    part: number | null,
+  ): void {
     const before = page.found.length;
     for (const place of places) {
       const messageIndexes = place.messageIndexes.filter((index) => shown.includes(index));

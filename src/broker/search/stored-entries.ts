@@ -22,16 +22,22 @@ export interface StoredPlace {
 }
 
 /**
- * References examined per batch. A batch whose messages are delivered singly has a reference for each message, and two for each retry.
+ * References examined per batch. A batch whose messages are delivered singly has a reference for each message, and two
+ * for each retry.
  */
 const MAX_REFERENCES_OF_BATCH = 8_192;
-/** Search attempts per request. While millions of delayed messages are being moved, something changes during each attempt. */
+/**
+ * Search attempts per request. While millions of delayed messages are being moved, something changes during each
+ * attempt.
+ */
 const MAX_LOOKS = 16;
 
 /**
- * Reads whole verified entries by their position, and finds the places of their messages. For searches that start from an index.
+ * Reads whole verified entries by their position, and finds the places of their messages. For searches that start from
+ * an index.
  *
- * Message ids and references share one index with hashes of 32 bits. So a search for an entry can lead to a reference, and the reverse.
+ * Message ids and references share one index with hashes of 32 bits. So a search for an entry can lead to a reference,
+ * and the reverse.
  */
 export class StoredEntries {
   readonly #context: BrokerContext;
@@ -45,8 +51,8 @@ export class StoredEntries {
   }
 
   /**
-   * Repeats a search whose result is not `final` if entries were moved or removed meanwhile: the wanted entry may have moved past the
-   * part of the index that was already read. A search whose read a trim has overtaken is repeated, too.
+   * Repeats a search whose result is not `final` if entries were moved or removed meanwhile: the wanted entry may have
+   * moved past the part of the index that was already read. A search whose read a trim has overtaken is repeated, too.
    * Rejects with LedgerError NOT_READY after too many attempts.
    */
   async steadily<T>(look: () => Promise<T>, final: (result: T) => boolean): Promise<T> {
@@ -58,7 +64,8 @@ export class StoredEntries {
         const result = await look();
         if (final(result) || (state.startPosition() === start && state.relocated.changes === changes)) return result;
       } catch (error) {
-        const wasOvertaken = error instanceof LedgerError && error.code === 'OFFSET_OUT_OF_RANGE' && state.startPosition() !== start;
+        const wasOvertaken =
+          error instanceof LedgerError && error.code === 'OFFSET_OUT_OF_RANGE' && state.startPosition() !== start;
         if (!wasOvertaken) throw error;
       }
     }
@@ -66,8 +73,8 @@ export class StoredEntries {
   }
 
   /**
-   * Reads the entry whose header is at `position`, as it was first stored. Its size comes from the header. The key index also leads
-   * to commands, which have notes and no topic id.
+   * Reads the entry whose header is at `position`, as it was first stored. Its size comes from the header. The key
+   * index also leads to commands, which have notes and no topic id.
    * @returns null when retention removed it, a reference is at that position, or its topic is hidden
    * @throws LedgerError REPAIRING when it is damaged on this replica
    */
@@ -90,7 +97,8 @@ export class StoredEntries {
     const { replica, state } = this.#context;
     if (position < state.startPosition()) return null;
     try {
-      const header = replica.readHot(position, ENTRY_HEADER_BYTES) ?? (await this.#reader.readBytes(position, ENTRY_HEADER_BYTES));
+      const header =
+        replica.readHot(position, ENTRY_HEADER_BYTES) ?? (await this.#reader.readBytes(position, ENTRY_HEADER_BYTES));
       if (decodeReference(header, 0) !== null) return null;
       const sizeBytes = isHeaderAt(header, position) ? readU32(header, Entry.sizeBytes) : 0;
       // Only applied entries are indexed. So other bytes are damage, and must not be reported as "not found".
@@ -104,10 +112,14 @@ export class StoredEntries {
     }
   }
 
-  /** The log time of the entry at a position; for a copy, that of the copying. @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE */
+  /**
+   * The log time of the entry at a position; for a copy, that of the copying.
+   * @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE
+   */
   async timeAt(position: number): Promise<number> {
     const header =
-      this.#context.replica.readHot(position, ENTRY_HEADER_BYTES) ?? (await this.#reader.readBytes(position, ENTRY_HEADER_BYTES));
+      this.#context.replica.readHot(position, ENTRY_HEADER_BYTES) ??
+      (await this.#reader.readBytes(position, ENTRY_HEADER_BYTES));
     // The reader reports the damage, and throws.
     return readU53(isHeaderAt(header, position) ? header : this.#reader.verified(header, position), Entry.logTimeMs);
   }
@@ -119,15 +131,17 @@ export class StoredEntries {
   async referenceAt(position: number): Promise<DeliveryReference | null> {
     const { replica, state } = this.#context;
     if (position < state.startPosition()) return null;
-    const bytes = replica.readHot(position, REFERENCE_BYTES) ?? (await this.#reader.readBytes(position, REFERENCE_BYTES));
+    const bytes =
+      replica.readHot(position, REFERENCE_BYTES) ?? (await this.#reader.readBytes(position, REFERENCE_BYTES));
     if (isHeaderAt(bytes, position)) return null;
     // The reader reports the damage, and throws.
     return decodeReference(bytes, 0) ?? this.#reader.reference(position);
   }
 
   /**
-   * Finds a batch's messages in its own topic: at the batch's own place, or at the first places that references gave them. Empty for a
-   * batch that is in no queue: a duplicate, or messages that still wait for their due time or transaction and must stay hidden.
+   * Finds a batch's messages in its own topic: at the batch's own place, or at the first places that references gave
+   * them. Empty for a batch that is in no queue: a duplicate, or messages that still wait for their due time or
+   * transaction and must stay hidden.
    */
   async placesOf(entry: Uint8Array): Promise<readonly StoredPlace[]> {
     const position = readU53(entry, Entry.position);
@@ -166,7 +180,9 @@ export class StoredEntries {
   }
 
   /** The first references that refer to a batch. */
-  async referencesOf(position: number): Promise<{ readonly referencePosition: number; readonly reference: DeliveryReference }[]> {
+  async referencesOf(
+    position: number,
+  ): Promise<{ readonly referencePosition: number; readonly reference: DeliveryReference }[]> {
     const references: { referencePosition: number; reference: DeliveryReference }[] = [];
     for (const referencePosition of await this.#ids.findReferences(position, MAX_REFERENCES_OF_BATCH)) {
       const reference = await this.referenceAt(referencePosition);
@@ -189,7 +205,11 @@ export class StoredEntries {
 }
 
 function isHeaderAt(bytes: Uint8Array, position: number): boolean {
-  return bytes.length >= ENTRY_HEADER_BYTES && readU32(bytes, Entry.magic) === ENTRY_MAGIC && readU53(bytes, Entry.position) === position;
+  return (
+    bytes.length >= ENTRY_HEADER_BYTES &&
+    readU32(bytes, Entry.magic) === ENTRY_MAGIC &&
+    readU53(bytes, Entry.position) === position
+  );
 }
 
 /** @returns null when the queue does not contain it: a duplicate that apply rejected is in the log but in no queue */
@@ -199,7 +219,11 @@ export async function baseOffsetOf(queue: QueueState, position: number): Promise
 }
 
 /** @returns the unit at that position, in the first reference of the columns; null when the queue has none */
-export async function unitAt(queue: QueueState, position: number, minOffset: number = queue.logMinOffset): Promise<UnitBatch | null> {
+export async function unitAt(
+  queue: QueueState,
+  position: number,
+  minOffset: number = queue.logMinOffset,
+): Promise<UnitBatch | null> {
   const unit = new UnitBatch(1);
   const found = await queue.index.readUnits(await firstOffsetFrom(queue, position, minOffset), 1, unit);
   return found > 0 && unit.position[0] === position ? unit : null;
@@ -210,6 +234,10 @@ export async function unitAt(queue: QueueState, position: number, minOffset: num
  * @param minOffset 0 includes units that have left the queue, as long as the log has their entries
  * @returns its first offset
  */
-export async function firstOffsetFrom(queue: QueueState, position: number, minOffset: number = queue.logMinOffset): Promise<number> {
+export async function firstOffsetFrom(
+  queue: QueueState,
+  position: number,
+  minOffset: number = queue.logMinOffset,
+): Promise<number> {
   return Math.max(minOffset, await queue.index.offsetAtPosition(position));
 }

@@ -38,8 +38,8 @@ export class ConfiguredSettings implements Deadline, Lifecycle {
   }
 
   /**
-   * Called after each run of applied entries. Proposes the settings once in a leadership. After a raise of the feature level, it
-   * proposes those that the old level did not support.
+   * Called after each run of applied entries. Proposes the settings once in a leadership. After a raise of the feature
+   * level, it proposes those that the old level did not support.
    */
   afterApply(): void {
     const { state, leadership } = this.#context;
@@ -49,7 +49,8 @@ export class ConfiguredSettings implements Deadline, Lifecycle {
     this.#level = featureLevel;
     const isNew = (level: number): boolean => level > before && level <= featureLevel;
     for (const [name, value] of Object.entries(this.#settings) as [SettingName, number][])
-      if (isNew(settingLevel(name)) && state.setting(name) !== value) this.#propose({ type: 'setSetting', name, value });
+      if (isNew(settingLevel(name)) && state.setting(name) !== value)
+        this.#propose({ type: 'setSetting', name, value });
     const delaysMs = this.#delaysMs;
     if (delaysMs !== null && isNew(LevelOf.delays) && String(delaysMs) !== String(state.timers.levels.delaysMs))
       this.#propose({ type: 'delayLevelsSet', delaysMs });

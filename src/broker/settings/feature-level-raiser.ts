@@ -11,8 +11,9 @@ import { requester, type Session } from '../session.ts';
 import { FIRST_FEATURE_LEVEL } from './state/feature-level.ts';
 
 /**
- * Wait between two checks. A replica announces its level when it connects, but nothing announces that the last replica of an older
- * release was removed: only the next check finds that. The wait doubles, so that a group that stays at its level rarely checks.
+ * Wait between two checks. A replica announces its level when it connects, but nothing announces that the last replica
+ * of an older release was removed: only the next check finds that. The wait doubles, so that a group that stays at its
+ * level rarely checks.
  */
 const FIRST_WAIT_MS = 1_000;
 const LONGEST_WAIT_MS = 16_000;
@@ -26,7 +27,10 @@ export interface FeatureLevelPorts {
   readonly startingLevel?: () => number;
 }
 
-/** Raises the feature level of the group once all its replicas support a higher one (leader only). The level is never lowered. */
+/**
+ * Raises the feature level of the group once all its replicas support a higher one (leader only). The level is never
+ * lowered.
+ */
 export class FeatureLevelRaiser implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
@@ -66,7 +70,9 @@ export class FeatureLevelRaiser implements Deadline, Lifecycle {
     const { state, leadership, deadlines } = this.#context;
     const { autoRaise, announcedLevel, startingLevel } = this.#ports;
     const highestLevel = autoRaise ? state.newestFeatureLevel : startingLevel?.();
-    const mayRise = autoRaise ? state.featureLevel < state.newestFeatureLevel : state.featureLevel === FIRST_FEATURE_LEVEL;
+    const mayRise = autoRaise
+      ? state.featureLevel < state.newestFeatureLevel
+      : state.featureLevel === FIRST_FEATURE_LEVEL;
     if (!leadership.ready || !mayRise || highestLevel === undefined) return;
 
     deadlines.set(this, this.#waitMs);

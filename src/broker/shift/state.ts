@@ -1,11 +1,13 @@
 /**
  * # The shift of offsets
  *
- * A log that continues from an earlier point gives new messages the offsets of lost ones. A reader that keeps its own offset would skip
- * them. So the state notes the end of each queue, the *fork*, and clients see all offsets plus a *shift* from then on. An offset below the
- * shift is recognisably old. Before the fork it means the same message, and a reader that was beyond the fork continues there.
+ * A log that continues from an earlier point gives new messages the offsets of lost ones. A reader that keeps its own
+ * offset would skip them. So the state notes the end of each queue, the *fork*, and clients see all offsets plus a
+ * *shift* from then on. An offset below the shift is recognisably old. Before the fork it means the same message, and a
+ * reader that was beyond the fork continues there.
  *
- * All other state, the log and the indexes have plain offsets. docs/internals/decisions/0042-shifted-offsets.md explains the numbers.
+ * All other state, the log and the indexes have plain offsets. docs/internals/decisions/0042-shifted-offsets.md
+ * explains the numbers.
  */
 
 import { SHIFT_STEP } from '../../protocol/offset-fields.ts';
@@ -94,7 +96,8 @@ export class OffsetShift implements StateTable {
   }
 
   /**
-   * Call it for the first entry of each leader. Unlike the entries that a promotion or a restore appends, that one has the present time.
+   * Call it for the first entry of each leader. Unlike the entries that a promotion or a restore appends, that one has
+   * the present time.
    * @returns whether the offsets were shifted
    */
   enter(entry: AppliedEntry): boolean {
@@ -104,7 +107,10 @@ export class OffsetShift implements StateTable {
     return mayHaveLost;
   }
 
-  /** The shift follows the clock, because it must also exceed that of an earlier recovery of which this log knows nothing. */
+  /**
+   * The shift follows the clock, because it must also exceed that of an earlier recovery of which this log knows
+   * nothing.
+   */
   fork(logTimeMs: number): void {
     const ends = new Map<number, readonly number[]>();
     let highest = 0;

@@ -1,9 +1,12 @@
 /**
- * Definitions of the replicated commands. The log has the number of a command and its fields in order, so these never change. A command
- * that needs other fields gets a definition of its own, with another number and level.
+ * Definitions of the replicated commands. The log has the number of a command and its fields in order, so these never
+ * change. A command that needs other fields gets a definition of its own, with another number and level.
  */
 
-/** The type of a field. Nothing checks it at run time: a command was checked before it was proposed, and the log has its checksum. */
+/**
+ * The type of a field. Nothing checks it at run time: a command was checked before it was proposed, and the log has its
+ * checksum.
+ */
 export interface Field<T> {
   readonly type?: T;
 }
@@ -24,11 +27,15 @@ export interface GroupOffset {
 /** What the leader must know about a command before it is applied. None of this is in the log. */
 export interface CommandTraits<C = never> {
   /**
-   * Decides when full disks refuse the command (`retention/disk-guard.ts`). `new`: it begins work that writes more entries. `due`: it
-   * delivers delayed messages. `running`: consumers write it without end. Without this, it is never refused.
+   * Decides when full disks refuse the command (`retention/disk-guard.ts`). `new`: it begins work that writes more
+   * entries. `due`: it delivers delayed messages. `running`: consumers write it without end. Without this, it is never
+   * refused.
    */
   readonly work?: 'new' | 'due' | 'running';
-  /** The offsets from which it may make a group read, although the messages count as consumed now (`retention/rewinds.ts`). */
+  /**
+   * The offsets from which it may make a group read, although the messages count as consumed now
+   * (`retention/rewinds.ts`).
+   */
   readonly readsFrom?: 'anywhere' | ((command: C) => readonly GroupOffset[]);
 }
 
@@ -52,7 +59,9 @@ export function command<const F extends Readonly<Record<string, Field<unknown>>>
 type ValueOf<F> = F extends Field<infer T> ? T : never;
 /** The command `K` of a set of definitions; a union if `K` is one. */
 export type CommandIn<S, K extends keyof S> = K extends keyof S
-  ? { readonly type: K } & (S[K] extends CommandDefinition<infer F> ? { readonly [N in keyof F]: ValueOf<F[N]> } : never)
+  ? { readonly type: K } & (S[K] extends CommandDefinition<infer F>
+      ? { readonly [N in keyof F]: ValueOf<F[N]> }
+      : never)
   : never;
 /** Every command of a set of definitions. */
 export type CommandsIn<S> = { readonly [K in keyof S]: CommandIn<S, K> }[keyof S];

@@ -38,8 +38,8 @@ import type { CommandDefinition, CommandIn, CommandTraits } from './command.ts';
 
 /**
  * Commands of the state machine. The body of a `command` entry is [CRC-32 u32][msgpack array [level, number, …fields]].
- * Each command is defined once, in the commands.ts of its feature. Commands identify queues by number (topicId, queueId), so that a topic
- * that is deleted and created again under its old name inherits nothing.
+ * Each command is defined once, in the commands.ts of its feature. Commands identify queues by number (topicId,
+ * queueId), so that a topic that is deleted and created again under its old name inherits nothing.
  *
  * To add a command, define it there, and apply it in the table that holds the feature's state.
  */
@@ -85,8 +85,9 @@ export type CommandOf<T extends PlainType> = CommandIn<typeof COMMANDS, T>;
 export type PlainCommand = { readonly [T in PlainType]: CommandOf<T> }[PlainType];
 
 /**
- * The command of a request that a client may retry (protocol/request-key.ts). It is applied only if no earlier attempt was, and its
- * answer is remembered. `redo`: apply it again, because the result of the earlier attempt is of no use any more.
+ * The command of a request that a client may retry (protocol/request-key.ts). It is applied only if no earlier attempt
+ * was, and its answer is remembered. `redo`: apply it again, because the result of the earlier attempt is of no use any
+ * more.
  */
 export interface Once extends RequestKey {
   readonly type: 'once';
@@ -96,7 +97,10 @@ export interface Once extends RequestKey {
   readonly command: PlainCommand;
 }
 
-/** Commands of several requests in one entry. They are applied in order, each with the next `referenceCounts` references of the entry. */
+/**
+ * Commands of several requests in one entry. They are applied in order, each with the next `referenceCounts` references
+ * of the entry.
+ */
 export interface Together {
   readonly type: 'together';
   readonly referenceCounts: readonly number[];
@@ -110,11 +114,19 @@ interface Layout {
   readonly level: number;
   readonly fields: readonly string[];
 }
-const layoutOf = ({ number, level, fields }: CommandDefinition): Layout => ({ number, level, fields: Object.keys(fields) });
+const layoutOf = ({ number, level, fields }: CommandDefinition): Layout => ({
+  number,
+  level,
+  fields: Object.keys(fields),
+});
 const LAYOUT = {
   ...Object.fromEntries(Object.entries(COMMANDS).map(([type, definition]) => [type, layoutOf(definition)])),
   // The field `command` is the inner command, packed as a nested array.
-  once: { number: 110, fields: ['client', 'number', 'open', 'redo', 'note', 'command'], level: LevelOf.rememberedAnswers },
+  once: {
+    number: 110,
+    fields: ['client', 'number', 'open', 'redo', 'note', 'command'],
+    level: LevelOf.rememberedAnswers,
+  },
   // The field `commands` is a list of nested arrays.
   together: { number: 130, fields: ['referenceCounts', 'commands'], level: LevelOf.sharedEntries },
 } as unknown as Readonly<Record<Command['type'], Layout>>;
@@ -129,7 +141,10 @@ export const plainPackr: { pack(value: unknown): Uint8Array; unpack(bytes: Uint8
   structuredClone: false,
 });
 
-/** Feature level that the group needs before this command may be proposed. For a raise: the level that it raises the group to. */
+/**
+ * Feature level that the group needs before this command may be proposed. For a raise: the level that it raises the
+ * group to.
+ */
 export function levelOf(command: Command): number {
   if (command.type === 'featureLevelRaise') return command.level;
   return LAYOUT[command.type].level;
@@ -171,7 +186,10 @@ function commandOf(values: readonly unknown[], newestLevel: number): Command {
   assert(Array.isArray(values), 'a command is a list');
   assertLevelKnown(values[0] as number, newestLevel, 'a command of the log');
   const type = TYPE_OF.get(values[1] as number);
-  assert(type !== undefined, `command ${String(values[1])} is not known to this release; start the release that wrote it, or a newer one`);
+  assert(
+    type !== undefined,
+    `command ${String(values[1])} is not known to this release; start the release that wrote it, or a newer one`,
+  );
   const { fields } = LAYOUT[type];
   assert(values.length === fields.length + 2, `command ${type} has ${values.length - 2} fields`);
   const command: Record<string, unknown> = { type };

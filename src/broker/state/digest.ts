@@ -1,6 +1,7 @@
 /**
- * Running 32-bit digest of the state's history: each effect of an entry is mixed in, in order. If two replicas apply a batch or
- * command with different results, their digests differ from then on. It does not detect damaged data: the log has checksums for that.
+ * Running 32-bit digest of the state's history: each effect of an entry is mixed in, in order. If two replicas apply a
+ * batch or command with different results, their digests differ from then on. It does not detect damaged data: the log
+ * has checksums for that.
  */
 export class Digest {
   /** Digest of the state before the first entry, on every replica. */
@@ -16,18 +17,26 @@ export class Digest {
   }
 }
 
-/** One minute of log time. It is long compared with the time between two scrapes, so replicas are mostly seen at the same checkpoint. */
+/**
+ * One minute of log time. It is long compared with the time between two scrapes, so replicas are mostly seen at the
+ * same checkpoint.
+ */
 const CHECKPOINT_MS = 60_000;
 
 /**
- * The digest before the first entry of each minute of log time. Running digests can be compared only at the same log index, but during
- * writes, replicas that are read one after the other are at different ones. The checkpoint stays the same for a minute.
+ * The digest before the first entry of each minute of log time. Running digests can be compared only at the same log
+ * index, but during writes, replicas that are read one after the other are at different ones. The checkpoint stays the
+ * same for a minute.
  */
 export class DigestCheckpoint {
   /** Null until the first checkpoint after the process started or the state was replaced. */
   last: { readonly index: number; readonly digest: number } | null = null;
 
-  /** Call it before applying the entry after `index`. @param beforeMs log time at `index` @param logTimeMs that of the next entry */
+  /**
+   * Call it before applying the entry after `index`.
+   * @param beforeMs log time at `index`
+   * @param logTimeMs that of the next entry
+   */
   entering(index: number, digest: number, beforeMs: number, logTimeMs: number): void {
     if (Math.floor(beforeMs / CHECKPOINT_MS) !== Math.floor(logTimeMs / CHECKPOINT_MS)) this.last = { index, digest };
   }

@@ -6,8 +6,8 @@ import { listHead } from './packed-list.ts';
 const SLICE_BYTES = 4_096;
 
 /**
- * Reads one MessagePack value part by part. Decoded as a whole, a snapshot can take several times the memory of the state. The counterpart
- * of PackedWriter.
+ * Reads one MessagePack value part by part. Decoded as a whole, a snapshot can take several times the memory of the
+ * state. The counterpart of PackedWriter.
  */
 export class PackedReader {
   readonly #bytes: Uint8Array;

@@ -4,12 +4,18 @@ import { listHead } from './packed-list.ts';
 
 /** Copying this many bytes into fresh memory costs as much as packing a value. */
 const BYTES_PER_WORK = 64;
-/** Values wait for the packer up to this much work. More would survive young collections, and cause full ones with their long pauses. */
+/**
+ * Values wait for the packer up to this much work. More would survive young collections, and cause full ones with their
+ * long pauses.
+ */
 const MAX_WAITING_WORK = 1_024;
 const FIRST_CHUNK_BYTES = 1024;
 const MAX_CHUNK_BYTES = 1024 * 1024;
 
-/** A copy of a large table that later entries do not change. Making it is quick; packing it is left to the steps of the snapshot. */
+/**
+ * A copy of a large table that later entries do not change. Making it is quick; packing it is left to the steps of the
+ * snapshot.
+ */
 export class CapturedTable {
   readonly write: (out: PackedWriter) => Task;
 
@@ -55,8 +61,8 @@ export class CapturedTable {
 }
 
 /**
- * Writes one MessagePack value part by part. The bytes are the same as when it is packed in one call. As a budget, it adds the values that were
- * written to the caller's rows.
+ * Writes one MessagePack value part by part. The bytes are the same as when it is packed in one call. As a budget, it
+ * adds the values that were written to the caller's rows.
  */
 export class PackedWriter implements Budget {
   readonly #budget: Budget;
@@ -96,7 +102,8 @@ export class PackedWriter implements Budget {
   binary(sizeBytes: number): void {
     const low = [(sizeBytes >>> 8) & 0xff, sizeBytes & 0xff];
     if (sizeBytes < 0x100) this.#head([0xc4, sizeBytes]);
-    else this.#head(sizeBytes < 0x1_0000 ? [0xc5, ...low] : [0xc6, sizeBytes >>> 24, (sizeBytes >>> 16) & 0xff, ...low]);
+    else
+      this.#head(sizeBytes < 0x1_0000 ? [0xc5, ...low] : [0xc6, sizeBytes >>> 24, (sizeBytes >>> 16) & 0xff, ...low]);
   }
 
   /** Copies bytes that are packed already. */

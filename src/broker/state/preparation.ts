@@ -4,9 +4,9 @@ import { type Command, decodeCommand } from './commands.ts';
 import type { CommandHandler } from './state-table.ts';
 
 /**
- * Long work between two entries, while the state stands still: copying it for a snapshot, and computing what the next command will need.
- * The replica does this work in steps and then applies the entry at once, so no request sees half of an entry. It saves only time: an entry
- * that is applied without it has the same effect.
+ * Long work between two entries, while the state stands still: copying it for a snapshot, and computing what the next
+ * command will need. The replica does this work in steps and then applies the entry at once, so no request sees half of
+ * an entry. It saves only time: an entry that is applied without it has the same effect.
  */
 export class Preparation {
   readonly #handlers: ReadonlyMap<string, CommandHandler<never>>;
@@ -16,7 +16,10 @@ export class Preparation {
   #copying: Task | null = null;
   /** Index of the last entry whose preparation was begun. */
   #index = 0;
-  /** Its command, so that apply need not decode it again. Not kept over a pause, since it may refer to the memory of the entry. */
+  /**
+   * Its command, so that apply need not decode it again. Not kept over a pause, since it may refer to the memory of the
+   * entry.
+   */
   #command: Command | null = null;
 
   constructor(handlers: ReadonlyMap<string, CommandHandler<never>>, newestLevel: number, budget: Budget) {
@@ -25,7 +28,10 @@ export class Preparation {
     this.#budget = budget;
   }
 
-  /** Does the first step. @returns the rest, after which it must be called again; null if the entry can be applied now */
+  /**
+   * Does the first step.
+   * @returns the rest, after which it must be called again; null if the entry can be applied now
+   */
   before(entry: AppliedEntry): Task | null {
     if (this.#copying?.next().done === false) {
       this.#command = null;
@@ -35,7 +41,8 @@ export class Preparation {
     this.#index = entry.index;
     this.#command = decodeCommand(entry.body, this.#newestLevel);
     const command = this.#command.type === 'once' ? this.#command.command : this.#command;
-    const work = this.#handlers.get(command.type)?.prepare?.(command as never, entry.index, this.#budget, entry.logTimeMs) ?? null;
+    const work =
+      this.#handlers.get(command.type)?.prepare?.(command as never, entry.index, this.#budget, entry.logTimeMs) ?? null;
     if (work === null || work.next().done === true) return null;
     this.#command = null;
     return work;

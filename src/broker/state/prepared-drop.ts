@@ -1,4 +1,7 @@
-/** What a table has prepared for the entry that deletes a topic. It is valid for that entry only, and is not part of the state. */
+/**
+ * What a table has prepared for the entry that deletes a topic. It is valid for that entry only, and is not part of the
+ * state.
+ */
 export class PreparedDrop<T> {
   #index = 0;
   #value: T | null = null;

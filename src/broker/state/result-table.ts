@@ -25,16 +25,28 @@ interface ClientAnswers {
   size: number;
 }
 
-type PackedResult = readonly [number, number, readonly number[], readonly number[], CommandOf<'topicPut' | 'priorityTopicPut'> | null];
-type PackedClient = readonly [client: number, open: number, forgotten: number, usedMs: number, answers: readonly PackedResult[]];
+type PackedResult = readonly [
+  number,
+  number,
+  readonly number[],
+  readonly number[],
+  CommandOf<'topicPut' | 'priorityTopicPut'> | null,
+];
+type PackedClient = readonly [
+  client: number,
+  open: number,
+  forgotten: number,
+  usedMs: number,
+  answers: readonly PackedResult[],
+];
 
 /**
- * Answers of requests that changed something. A client that lost an answer repeats its request: the repetition changes nothing and gets the
- * same answer. Refusals are not stored: they changed nothing, so the next attempt may be executed.
+ * Answers of requests that changed something. A client that lost an answer repeats its request: the repetition changes
+ * nothing and gets the same answer. Refusals are not stored: they changed nothing, so the next attempt may be executed.
  *
- * With each request, a client says which of its earlier ones are finished, so usually only those in progress are here. The answers of a
- * client expire some time after its last request. If there are too many answers in all, the client that has most loses its oldest ones. So
- * a client that never says that it is done does not harm the others.
+ * With each request, a client says which of its earlier ones are finished, so usually only those in progress are here.
+ * The answers of a client expire some time after its last request. If there are too many answers in all, the client
+ * that has most loses its oldest ones. So a client that never says that it is done does not harm the others.
  */
 export class ResultTable implements LargeStateTable {
   readonly name = 'answers';
@@ -52,10 +64,19 @@ export class ResultTable implements LargeStateTable {
     return this.#size;
   }
 
-  /** Called at apply, before the command is executed. @returns the answer of an earlier execution; null if the command is to be executed */
+  /**
+   * Called at apply, before the command is executed.
+   * @returns the answer of an earlier execution; null if the command is to be executed
+   */
   begin({ client: id, number, open, redo }: Once, logTimeMs: number): StoredResult | typeof FORGOTTEN | null {
     this.#expire(logTimeMs);
-    const client = this.#clients.get(id) ?? { open: 0, forgotten: 0, usedMs: 0, answers: new Map<number, StoredResult>(), size: 0 };
+    const client = this.#clients.get(id) ?? {
+      open: 0,
+      forgotten: 0,
+      usedMs: 0,
+      answers: new Map<number, StoredResult>(),
+      size: 0,
+    };
     this.#clients.delete(id);
     this.#clients.set(id, client);
     client.usedMs = logTimeMs;
@@ -66,7 +87,12 @@ export class ResultTable implements LargeStateTable {
   }
 
   /** Stores the answer of a command that the entry at `index` executed. */
-  remember({ client: id, number, note, command }: Once, index: number, results: readonly number[], topics: Topics): void {
+  remember(
+    { client: id, number, note, command }: Once,
+    index: number,
+    results: readonly number[],
+    topics: Topics,
+  ): void {
     const client = this.#clients.get(id);
     if (client === undefined) return;
     const isTopic = command.type === 'topicCreate' || command.type === 'topicUpdate';
@@ -91,8 +117,8 @@ export class ResultTable implements LargeStateTable {
 
   #raise(client: ClientAnswers, open: number): void {
     client.open = open;
-    // Answers are in log order, which is nearly the order of their numbers. One that comes after a higher number is dropped by a later
-    // call.
+    // Answers are in log order, which is nearly the order of their numbers. One that comes after a higher number is
+    // dropped by a later call.
     for (const number of client.answers.keys()) {
       if (number >= open) return;
       this.#drop(client, number);

@@ -9,7 +9,14 @@ import { placesFrom, unpackRecord } from '../topics/state/topic-records.ts';
 import type { QueueState, Topics } from '../topics/state/topics.ts';
 import { plainPackr } from './commands.ts';
 import { PackedReader } from './packed-reader.ts';
-import { type PackedMembership, type PackedTopic, PRODUCER_COLUMNS, RESULT_COLUMNS, type StateHead, type StateTables } from './snapshot.ts';
+import {
+  type PackedMembership,
+  type PackedTopic,
+  PRODUCER_COLUMNS,
+  RESULT_COLUMNS,
+  type StateHead,
+  type StateTables,
+} from './snapshot.ts';
 import type { AnyStateTable } from './state-table.ts';
 
 /** The parts of a snapshot. The large ones are still packed. */
@@ -85,7 +92,8 @@ export function restoreTables(parts: SnapshotParts, tables: StateTables): void {
 export function restoreQueues(restored: Topics, oldNames: readonly string[], store: QueueStore): boolean {
   let covered = true;
   for (const topic of restored.all()) {
-    for (const queue of topic.queues) covered = queue.openIndex().restore(queue.logMinOffset, queue.nextOffset) && covered;
+    for (const queue of topic.queues)
+      covered = queue.openIndex().restore(queue.logMinOffset, queue.nextOffset) && covered;
   }
   const names = new Set(restored.all().map(({ name }) => name));
   for (const name of oldNames) if (!names.has(name)) store.removeTopic(name);
@@ -96,8 +104,19 @@ function restoreTopics(from: PackedReader, topics: Topics): void {
   const length = from.list();
   topics.nextTopicId = from.value<number>();
   for (let left = length - 1; left > 0; left--) {
-    const [id, name, version, perm, messageType, replication, offsets, incarnation = id, places, internal = false, priorities] =
-      from.value<PackedTopic>();
+    const [
+      id,
+      name,
+      version,
+      perm,
+      messageType,
+      replication,
+      offsets,
+      incarnation = id,
+      places,
+      internal = false,
+      priorities,
+    ] = from.value<PackedTopic>();
     const queues = offsets.length / 3;
     const placement = places === undefined ? topics.ownPlacement(queues) : placesFrom(places);
     const record = { name, incarnation, version, placement, perm, messageType, replication, deleted: false };
@@ -126,7 +145,8 @@ function restoreProducers(bytes: Uint8Array, tables: StateTables): void {
     const state = new ProducerState(queue, number(at + 2), number(at + 3));
     const next = number(at + 4);
     const lastTimeMs = number(at + 5);
-    for (at += PRODUCER_COLUMNS; at < end; at += RESULT_COLUMNS) state.keep(number(at), number(at + 1), number(at + 2), number(at + 3));
+    for (at += PRODUCER_COLUMNS; at < end; at += RESULT_COLUMNS)
+      state.keep(number(at), number(at + 1), number(at + 2), number(at + 3));
     assert(state.nextSequence === next && state.lastTimeMs === lastTimeMs, 'a producer state that contradicts itself');
     tables.producers.restore(state);
   }

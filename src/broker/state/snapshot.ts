@@ -59,7 +59,9 @@ export function* copyState(head: StateHead, tables: StateTables, budget: Budget)
     rest: [
       segments.pack(),
       pack([...settings].sort(([a], [b]) => (a < b ? -1 : 1))),
-      ...(level < LevelOf.topicRecords ? [] : [pack(topics.allGone().map(packRecord)), pack(packMembership(head.membership))]),
+      ...(level < LevelOf.topicRecords
+        ? []
+        : [pack(topics.allGone().map(packRecord)), pack(packMembership(head.membership))]),
     ],
     added:
       level < LevelOf.references
@@ -82,11 +84,12 @@ function* copyEach<T, R>(budget: Budget, items: Iterable<T>, copy: (item: T) => 
 }
 
 /**
- * Serialises the state in the format of its feature level. Parts that a later level added are omitted, so that replicas of an older
- * release can read the result.
+ * Serialises the state in the format of its feature level. Parts that a later level added are omitted, so that replicas
+ * of an older release can read the result.
  *
- * Equal states give equal bytes, however they came about: tables are sorted by their keys, and lists whose order is part of the state
- * (producers by last use, segments) keep it. Once the copy is made, entries may be applied between the steps.
+ * Equal states give equal bytes, however they came about: tables are sorted by their keys, and lists whose order is
+ * part of the state (producers by last use, segments) keep it. Once the copy is made, entries may be applied between
+ * the steps.
  */
 export function* packState(copy: Task<StateCopy>, budget: Budget): Task<Uint8Array> {
   const { head, nextTopicId, topics, producers, groups, rest, added } = yield* copy;
@@ -113,7 +116,10 @@ export function* packState(copy: Task<StateCopy>, budget: Budget): Task<Uint8Arr
   return yield* out.finish();
 }
 
-/** Columns before the batch results: topic id, queue id, producer id, epoch, next sequence, last time, number of results. */
+/**
+ * Columns before the batch results: topic id, queue id, producer id, epoch, next sequence, last time, number of
+ * results.
+ */
 export const PRODUCER_COLUMNS = 7;
 export const RESULT_COLUMNS = 4;
 /** Number of producers that are written together. */
@@ -122,13 +128,14 @@ const PRODUCERS_AT_ONCE = 1024;
 const keptOf = (state: ProducerState): number => Math.min(state.written, StateLimits.keptBatchResults);
 
 /**
- * Producers are the only table that is usually large: 100,000 producers are 4 million numbers, and packing these as a list is slow. So each
- * number takes 8 bytes, little-endian like every processor that Node runs on here.
+ * Producers are the only table that is usually large: 100,000 producers are 4 million numbers, and packing these as a
+ * list is slow. So each number takes 8 bytes, little-endian like every processor that Node runs on here.
  */
 function* packProducers(out: PackedWriter, states: readonly ProducerState[]): Task {
   let total = 0;
   for (let from = 0; from < states.length; from += PRODUCERS_AT_ONCE) {
-    for (const state of states.slice(from, from + PRODUCERS_AT_ONCE)) total += PRODUCER_COLUMNS + keptOf(state) * RESULT_COLUMNS;
+    for (const state of states.slice(from, from + PRODUCERS_AT_ONCE))
+      total += PRODUCER_COLUMNS + keptOf(state) * RESULT_COLUMNS;
     if (out.shouldYield(PRODUCERS_AT_ONCE)) yield;
   }
   out.binary(8 * total);

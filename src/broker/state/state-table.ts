@@ -8,8 +8,9 @@ import type { PackedReader } from './packed-reader.ts';
 import type { CapturedTable } from './packed-writer.ts';
 
 /**
- * A part of the replicated state that is saved under its own name. The packed form contains everything on which the table's decisions
- * depend, and equal tables have equal packed forms. It consists of plain arrays, strings, numbers and bytes.
+ * A part of the replicated state that is saved under its own name. The packed form contains everything on which the
+ * table's decisions depend, and equal tables have equal packed forms. It consists of plain arrays, strings, numbers and
+ * bytes.
  */
 export interface StateTable {
   /** Stored on disk, so a name is never reused. */
@@ -21,11 +22,17 @@ export interface StateTable {
   pack(): unknown;
   /** Restores an empty table. Topics and groups are restored already. */
   unpack(packed: unknown): void;
-  /** Called before a topic is removed with all its queues. @param index of the entry, if it is a command for this topic */
+  /**
+   * Called before a topic is removed with all its queues.
+   * @param index of the entry, if it is a command for this topic
+   */
   topicDropped?(topic: TopicState, index?: number): void;
   /** Long work that makes topicDropped() quick for the entry with this index. It must not change the state. */
   prepareDrop?(topic: TopicState, index: number, budget: Budget): Task;
-  /** Frees the result of prepareDrop(). Called after the entry, which may not have deleted the topic: a repeated request does not. */
+  /**
+   * Frees the result of prepareDrop(). Called after the entry, which may not have deleted the topic: a repeated request
+   * does not.
+   */
   discardDrop?(): void;
 }
 
@@ -33,15 +40,18 @@ export interface StateTable {
 export interface LargeStateTable extends Omit<StateTable, 'pack'> {
   /** No entry is applied between the steps, so they should only copy, and leave the packing to the result. */
   capture(budget: Budget): Task<CapturedTable>;
-  /** Takes the place of unpack() if the decoded form needs far more memory than the table: it decodes a few rows at a time. */
+  /**
+   * Takes the place of unpack() if the decoded form needs far more memory than the table: it decodes a few rows at a
+   * time.
+   */
   restore?(from: PackedReader): void;
 }
 
 export type AnyStateTable = StateTable | LargeStateTable;
 
 /**
- * `error` is a number from protocol/errors.ts, 0 = success. Error and results are in the digest, and are returned to the proposer of the
- * command.
+ * `error` is a number from protocol/errors.ts, 0 = success. Error and results are in the digest, and are returned to
+ * the proposer of the command.
  */
 export interface CommandResult {
   readonly error: number;
@@ -65,7 +75,11 @@ export function resultOf(code: ErrorCode | null, results = NO_RESULTS): CommandR
  */
 export interface CommandHandler<S> {
   handle(command: CommandsIn<S>, entry: AppliedEntry, placed: PlacedReferences): CommandResult;
-  /** Long work that makes handle() quick. It must not change the state, and handle() must have the same result without it. @param index of the entry */
+  /**
+   * Long work that makes handle() quick. It must not change the state, and handle() must have the same result without
+   * it.
+   * @param index of the entry
+   */
   prepare?(command: CommandsIn<S>, index: number, budget: Budget, logTimeMs: number): Task | null;
 }
 

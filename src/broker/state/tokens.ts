@@ -3,8 +3,8 @@ import { LevelOf } from '../settings/state/feature-level.ts';
 import type { StateTable } from './state-table.ts';
 
 /**
- * A term that is this far above the one before marks a log that has lost its end: `raft recover` skips twice as many terms, and
- * elections never do. Replicas must agree on this number, so it never changes.
+ * A term that is this far above the one before marks a log that has lost its end: `raft recover` skips twice as many
+ * terms, and elections never do. Replicas must agree on this number, so it never changes.
  */
 export const TERM_GAP = 2 ** 15;
 /** More than a group can append in a millisecond. */
@@ -22,13 +22,13 @@ export const tokenAt = (logTimeMs: number): number => Math.min(logTimeMs * TOKEN
 /**
  * Numbers the entries for use outside the log: fencing tokens, pop receipts, and the order of topic records in gossip.
  *
- * An entry's token is its index plus a base. The index alone would go back when a log continues from an earlier point, while databases,
- * consumers and other brokers remember the lost entries. Their number is unknown. But the log grows more slowly than the clock,
- * so tokens that continue at log time × TOKENS_PER_MS are above all lost ones, also above those of an earlier recovery that was lost.
- * This holds only if the clock of the recovered replica is right.
+ * An entry's token is its index plus a base. The index alone would go back when a log continues from an earlier point,
+ * while databases, consumers and other brokers remember the lost entries. Their number is unknown. But the log grows
+ * more slowly than the clock, so tokens that continue at log time × TOKENS_PER_MS are above all lost ones, also above
+ * those of an earlier recovery that was lost. This holds only if the clock of the recovered replica is right.
  *
- * The gap in the terms triggers this, so it happens at the new leader's first entry, before any request is served. Whatever continues a
- * log from an earlier point, such as a restore from a backup, only has to skip TERM_GAP terms.
+ * The gap in the terms triggers this, so it happens at the new leader's first entry, before any request is served.
+ * Whatever continues a log from an earlier point, such as a restore from a backup, only has to skip TERM_GAP terms.
  */
 export class Tokens implements StateTable {
   readonly name = 'tokens';
@@ -47,7 +47,10 @@ export class Tokens implements StateTable {
     return index + Math.max(lifted, index >= this.#fromIndex ? this.#base : this.#formerBase);
   }
 
-  /** From this entry on, tokens are above that of another broker group, from which keys have come. No entries were lost, so `floor` stays. */
+  /**
+   * From this entry on, tokens are above that of another broker group, from which keys have come. No entries were lost,
+   * so `floor` stays.
+   */
   lift(index: number, token: number): void {
     if (this.of(index) <= token) this.#lifts = [...this.#lifts, [index, token + 1 - index] as const].slice(-MAX_LIFTS);
   }
@@ -58,8 +61,8 @@ export class Tokens implements StateTable {
   }
 
   /**
-   * Call it for the first entry of each term, and for the entry that raises the group to this table's level. That one finds a gap if the
-   * group was recovered at a lower level.
+   * Call it for the first entry of each term, and for the entry that raises the group to this table's level. That one
+   * finds a gap if the group was recovered at a lower level.
    * @returns whether the entry follows a gap, and so needs raise()
    */
   enter({ term }: AppliedEntry): boolean {
@@ -84,6 +87,12 @@ export class Tokens implements StateTable {
   }
 
   unpack(packed: unknown): void {
-    [this.#term, this.#fromIndex, this.#base, this.#formerBase, ...this.#lifts] = packed as [number, number, number, number, ...Lift[]];
+    [this.#term, this.#fromIndex, this.#base, this.#formerBase, ...this.#lifts] = packed as [
+      number,
+      number,
+      number,
+      number,
+      ...Lift[],
+    ];
   }
 }

@@ -18,7 +18,10 @@ const GATHER_MS = 20;
 const PASS_MS = 5_000;
 const MAX_CHANGES_PER_COMMAND = 200;
 
-/** Passes the stored records of other groups' topics to the routes. On the leader, it stores what gossip says about them. */
+/**
+ * Passes the stored records of other groups' topics to the routes. On the leader, it stores what gossip says about
+ * them.
+ */
 export class ForeignTopicRecorder implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;

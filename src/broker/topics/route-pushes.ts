@@ -10,15 +10,18 @@ import type { OwnRoutes } from '../ports.ts';
 import type { Session } from '../session.ts';
 
 /**
- * Maximum number of topics in a request whose permissions are checked; further ones count as unknown. Clients also ask for each topic alone
- * when they first use it, so they find those as well.
+ * Maximum number of topics in a request whose permissions are checked; further ones count as unknown. Clients also ask
+ * for each topic alone when they first use it, so they find those as well.
  */
 const MAX_CHECKED = 10_000;
 /** Maximum number of refused topics that a response names. Finding a reason costs much more than the refusal itself. */
 const MAX_REASONS = 100;
 /** So few routes are encoded in one step, and need none of the session's capacity. */
 const MAX_ROUTES_OF_SMALL_ANSWER = 200;
-/** Names in the requests of one session that wait for capacity. Further requests are answered without it, or they could hold gigabytes. */
+/**
+ * Names in the requests of one session that wait for capacity. Further requests are answered without it, or they could
+ * hold gigabytes.
+ */
 const MAX_WAITING_NAMES = 200_000;
 const MAX_TOPICS_PER_PUSH = 200;
 
@@ -36,8 +39,8 @@ interface RoutePushPorts {
 }
 
 /**
- * Answers route requests, and pushes route changes to the sessions that asked for the topics. A pass over many sessions takes several
- * turns of the event loop. Changes that occur meanwhile share the next pass.
+ * Answers route requests, and pushes route changes to the sessions that asked for the topics. A pass over many sessions
+ * takes several turns of the event loop. Changes that occur meanwhile share the next pass.
  */
 export class RoutePushes implements Lifecycle {
   readonly #scheduler: Scheduler;
@@ -94,7 +97,9 @@ export class RoutePushes implements Lifecycle {
       if (reason !== null) refused.push({ topic, reason });
       return reason === null;
     };
-    const { absent, ...answer } = this.#routes.route(this.#access.mode === 'open' ? named : named.slice(0, MAX_CHECKED).filter(isSeen));
+    const { absent, ...answer } = this.#routes.route(
+      this.#access.mode === 'open' ? named : named.slice(0, MAX_CHECKED).filter(isSeen),
+    );
     for (const { topic } of answer.topics) wanted.add(topic);
     if (!session.closed) this.#asked.set(session, wanted);
     return { ...answer, ...(absent && !this.#ports.isDrill() && { absent }), ...(refused.length > 0 && { refused }) };
@@ -133,12 +138,18 @@ export class RoutePushes implements Lifecycle {
     this.#isPushing = false;
   }
 
-  /** Reads routes and permissions when it sends, so that a push is never older than an answer that the session got before it. */
+  /**
+   * Reads routes and permissions when it sends, so that a push is never older than an answer that the session got
+   * before it.
+   */
   *#pushTo(session: Session, brokerNames: ReadonlySet<string>, names: readonly string[]): Task {
     for (let at = 0; (at === 0 || at < names.length) && this.#asked.has(session); at += MAX_TOPICS_PER_PUSH) {
       const part = names.slice(at, at + MAX_TOPICS_PER_PUSH);
-      const { brokers: all, topics } = this.#routes.route(part.filter((topic) => this.#access.seesTopic(session, topic)));
-      const brokers = at === 0 && brokerNames.size > 0 ? all.filter(({ brokerName }) => brokerNames.has(brokerName)) : [];
+      const { brokers: all, topics } = this.#routes.route(
+        part.filter((topic) => this.#access.seesTopic(session, topic)),
+      );
+      const brokers =
+        at === 0 && brokerNames.size > 0 ? all.filter(({ brokerName }) => brokerNames.has(brokerName)) : [];
       if (brokers.length > 0 || topics.length > 0) session.push(PushKind.routeChanged, { brokers, topics });
       if (this.#scheduler.shouldYield()) yield;
     }

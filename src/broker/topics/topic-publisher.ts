@@ -32,8 +32,8 @@ export class TopicPublisher implements Lifecycle {
   restored(): void {
     if (this.#closed) return;
     const { topics, pastTopics, appliedIndex } = this.#state;
-    // A published topic that the snapshot lacks was deleted, or it was moved to other groups. Only a deleted one may be published
-    // as deleted: for a moved topic, the other groups would delete it with all its messages.
+    // A published topic that the snapshot lacks was deleted, or it was moved to other groups. Only a deleted one may be
+    // published as deleted: for a moved topic, the other groups would delete it with all its messages.
     for (const old of this.#published.values()) {
       if (topics.record(old.name) === null && pastTopics.wasDeleted(old))
         this.publish({ ...old, version: versionAfter(old), deleted: true }, appliedIndex);

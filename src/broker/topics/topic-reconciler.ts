@@ -25,12 +25,17 @@ export type Heard = 'put' | 'conflict' | null;
  * @param own the topic as this group has it; null when it never had it, or when its tombstone is forgotten
  * @param announced the record that this group last announced for the topic, if any: it outlives the tombstone
  */
-export function heardOf(own: TopicRecord | null, announced: TopicRecord | undefined, heard: TopicRecord, brokerName: string): Heard {
+export function heardOf(
+  own: TopicRecord | null,
+  announced: TopicRecord | undefined,
+  heard: TopicRecord,
+  brokerName: string,
+): Heard {
   const mine = placeOf(heard.placement, brokerName) !== undefined;
   if (own === null) {
     if (!mine) return null;
-    // A deleted record wins over every version, in gossip too: the current leader may have received the other groups' deletion after that
-    // of its own group.
+    // A deleted record wins over every version, in gossip too: the current leader may have received the other groups'
+    // deletion after that of its own group.
     return announced?.incarnation === heard.incarnation && announced.deleted ? null : 'put';
   }
   if (own.incarnation !== heard.incarnation) return own.deleted || heard.deleted ? null : 'conflict';
@@ -41,8 +46,8 @@ export function heardOf(own: TopicRecord | null, announced: TopicRecord | undefi
 }
 
 /**
- * Whether the other group has applied the record that ended a topic here. A group that has another incarnation of the name must have
- * forgotten this one first.
+ * Whether the other group has applied the record that ended a topic here. A group that has another incarnation of the
+ * name must have forgotten this one first.
  */
 function hasFollowed(gone: TopicRecord, applied: TopicRecord | undefined): boolean {
   if (applied === undefined) return false;
@@ -51,9 +56,9 @@ function hasFollowed(gone: TopicRecord, applied: TopicRecord | undefined): boole
 }
 
 /**
- * Updates a group that was disconnected from the others. Its leader proposes newer records of topics that name the group, and drops a
- * tombstone once every group of the topic's placement has announced that it applied it. It reports two incarnations of one name, but
- * never chooses between them: an operator merges or deletes them.
+ * Updates a group that was disconnected from the others. Its leader proposes newer records of topics that name the
+ * group, and drops a tombstone once every group of the topic's placement has announced that it applied it. It reports
+ * two incarnations of one name, but never chooses between them: an operator merges or deletes them.
  */
 export class TopicReconciler implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
@@ -118,8 +123,8 @@ export class TopicReconciler implements Deadline, Lifecycle {
     if (pastTopics.has(record)) return;
     const own = topics.record(record.name);
     const announced = own === null ? this.#applied(record.name, this.#brokerName) : undefined;
-    // Gossip may have forgotten that this group applied the deletion. A second tombstone would wait forever for confirmations that the
-    // other groups no longer send.
+    // Gossip may have forgotten that this group applied the deletion. A second tombstone would wait forever for
+    // confirmations that the other groups no longer send.
     if (own === null && announced === undefined && record.deleted && this.#cluster.forgetsDeleted()) return;
     const verdict = heardOf(own, announced, record, this.#brokerName);
     const reason = verdict === 'put' ? overlookedQueues(this.#context.state, record) : null;
@@ -172,6 +177,12 @@ export class TopicReconciler implements Deadline, Lifecycle {
     if (this.#reported.has(key)) return;
     if (this.#reported.size >= MAX_REPORTED) this.#reported.clear();
     this.#reported.add(key);
-    this.#context.metrics.event('topic conflict', { topic: name, incarnation, version, from, ...(reason !== null && { reason }) });
+    this.#context.metrics.event('topic conflict', {
+      topic: name,
+      incarnation,
+      version,
+      from,
+      ...(reason !== null && { reason }),
+    });
   }
 }

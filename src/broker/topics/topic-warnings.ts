@@ -6,8 +6,8 @@ import type { TopicState } from './state/topics.ts';
 const SHOWN_MS = 24 * 3_600_000;
 
 /**
- * Normal topics in which RocketMQ's clients have sent or received messages with a message group: they consume them in any order. This is
- * in the leader's memory only. Gateways repeat their reports, so the next leader learns it, too.
+ * Normal topics in which RocketMQ's clients have sent or received messages with a message group: they consume them in
+ * any order. This is in the leader's memory only. Gateways repeat their reports, so the next leader learns it, too.
  */
 export class TopicWarnings {
   readonly #context: BrokerContext;
@@ -36,12 +36,17 @@ export class TopicWarnings {
 
   isUnordered(topic: TopicState): boolean {
     const reportedMs = this.#reportedMs.get(topic);
-    return reportedMs !== undefined && this.#context.clock.monotonicMs() - reportedMs < SHOWN_MS && this.#ignoresKeys(topic);
+    return (
+      reportedMs !== undefined && this.#context.clock.monotonicMs() - reportedMs < SHOWN_MS && this.#ignoresKeys(topic)
+    );
   }
 
   /** If a group is fair on the topic, the message groups name tenants, and need no order. */
   #ignoresKeys(topic: TopicState): boolean {
     const { controls } = this.#context.state;
-    return topic.messageType === 'normal' && !controls.groups().some((group) => controls.keyLimit(group, topic) !== undefined);
+    return (
+      topic.messageType === 'normal' &&
+      !controls.groups().some((group) => controls.keyLimit(group, topic) !== undefined)
+    );
   }
 }

@@ -15,9 +15,9 @@ interface Member {
 }
 
 /**
- * Connections over which producer groups can be asked for outcomes. This is only the leader's memory; a new leader learns them from the
- * next heartbeats. There are at most `maxMembers`: further connections are not asked. A user, or a host without a login, that has more than
- * half of them cannot use the last tenth.
+ * Connections over which producer groups can be asked for outcomes. This is only the leader's memory; a new leader
+ * learns them from the next heartbeats. There are at most `maxMembers`: further connections are not asked. A user, or a
+ * host without a login, that has more than half of them cannot use the last tenth.
  */
 export class ProducerSessions {
   readonly #clock: Clock;
@@ -75,7 +75,10 @@ export class ProducerSessions {
     return true;
   }
 
-  /** Silent members that the sweep has not reached must not keep a live one out. This drops a tenth of the limit at most. */
+  /**
+   * Silent members that the sweep has not reached must not keep a live one out. This drops a tenth of the limit at
+   * most.
+   */
   #freeCapacity(owner: string): boolean {
     const silent = this.#silent();
     while (!hasFairCapacity(this.#members.size, this.#owned.get(owner) ?? 0, this.#maxMembers)) {
@@ -104,11 +107,15 @@ export class ProducerSessions {
 
   /** Whether pick() would find a member. */
   has(group: string, mayAsk: (session: Session) => boolean): boolean {
-    for (const member of this.#byGroup.get(group) ?? []) if (this.#isLive(member) && mayAsk(member.session)) return true;
+    for (const member of this.#byGroup.get(group) ?? [])
+      if (this.#isLive(member) && mayAsk(member.session)) return true;
     return false;
   }
 
-  /** Whether an unanswered check says that the outcome is not known: a member can be asked, and none wants the broker to wait. */
+  /**
+   * Whether an unanswered check says that the outcome is not known: a member can be asked, and none wants the broker to
+   * wait.
+   */
   countsChecks(group: string, mayAsk: (session: Session) => boolean): boolean {
     let canAsk = false;
     for (const member of this.#byGroup.get(group) ?? []) {

@@ -48,7 +48,8 @@ export class TransactionService implements TransactionsListener, Lifecycle {
       return;
     }
     const half = this.#context.state.transactions.halfMessages.get(transaction);
-    // A refusal names the topic, which a client must not learn by guessing numbers. With another message id the request ends nothing.
+    // A refusal names the topic, which a client must not learn by guessing numbers. With another message id the request
+    // ends nothing.
     const denial = half?.messageId === messageId ? this.#refusal(session, 'transactionEnd', half) : null;
     if (denial !== null) {
       session.refuse(requestId, 'NO_PERMISSION', denial);
@@ -59,7 +60,13 @@ export class TransactionService implements TransactionsListener, Lifecycle {
       return;
     }
     const commit = outcome === 'commit';
-    const command: CommandOf<'transactionEnd'> = { type: 'transactionEnd', transaction, messageId, producerGroup, commit };
+    const command: CommandOf<'transactionEnd'> = {
+      type: 'transactionEnd',
+      transaction,
+      messageId,
+      producerGroup,
+      commit,
+    };
     const references = commit && half !== undefined ? [referenceOfCommit(half)] : [];
     this.#ends.propose(
       command,
@@ -92,7 +99,10 @@ export class TransactionService implements TransactionsListener, Lifecycle {
     request.outcomes.forEach(({ transaction, messageId, commit }, i) => {
       const found = state.transactions.halfMessages.get(transaction);
       const half = found?.messageId === messageId ? found : undefined;
-      const denial = half === undefined || half.topicId === allowedTopicId ? null : this.#refusal(session, 'transactionOutcomes', half);
+      const denial =
+        half === undefined || half.topicId === allowedTopicId
+          ? null
+          : this.#refusal(session, 'transactionOutcomes', half);
       if (denial !== null) {
         reason = denial;
         denied.push(i);
@@ -115,7 +125,13 @@ export class TransactionService implements TransactionsListener, Lifecycle {
       for (const i of denied) results.splice(2 * i, 0, ERRORS.NO_PERMISSION.number, -1);
       session.respond(Op.transactionOutcomes, requestId, { results });
     };
-    const command = { type: 'transactionOutcomes', producerGroup: request.producerGroup, transactions, messageIds, outcomes } as const;
+    const command = {
+      type: 'transactionOutcomes',
+      producerGroup: request.producerGroup,
+      transactions,
+      messageIds,
+      outcomes,
+    } as const;
     if (request.outcomes.length === 0) done(null, []);
     else if (transactions.length === 0) session.refuse(requestId, 'NO_PERMISSION', reason);
     else this.#ends.propose(command, done, references, { key: null });
@@ -134,7 +150,10 @@ export class TransactionService implements TransactionsListener, Lifecycle {
     this.#context.metrics.event('transaction ended by hand', fields);
   }
 
-  heartbeat({ group, leave = false, waitForOutcome }: RequestBody<'producerHeartbeat'>, session: Session): Answer<'producerHeartbeat'> {
+  heartbeat(
+    { group, leave = false, waitForOutcome }: RequestBody<'producerHeartbeat'>,
+    session: Session,
+  ): Answer<'producerHeartbeat'> {
     checkReady(this.#context);
     checkGroupName(group);
     if (leave) {
@@ -161,7 +180,8 @@ export class TransactionService implements TransactionsListener, Lifecycle {
 
   get({ transaction, messageId }: TransactionRef, session: Session): Answer<'transactionGet'> {
     const half = this.#context.state.transactions.halfMessages.get(transaction);
-    if (half === undefined || half.messageId !== messageId) throw refusalError(this.#context, 'TRANSACTION_NOT_FOUND', { messageId });
+    if (half === undefined || half.messageId !== messageId)
+      throw refusalError(this.#context, 'TRANSACTION_NOT_FOUND', { messageId });
     const denial = this.#refusal(session, 'transactionGet', half);
     if (denial !== null) throw new LedgerError('NO_PERMISSION', denial);
     return this.#reader
@@ -180,7 +200,10 @@ export class TransactionService implements TransactionsListener, Lifecycle {
     return { halves: listed, total: halfMessages.size, logTimeMs: this.#context.replica.logTimeMs() };
   }
 
-  /** Requests about a transaction need Pub on the topic of its message. @returns why the client may not; null if it may */
+  /**
+   * Requests about a transaction need Pub on the topic of its message.
+   * @returns why the client may not; null if it may
+   */
   #refusal(session: Session, operation: OperationName, half: HalfMessage): string | null {
     return this.#context.access.refusalOf(session, operation, [onTopic(this.#topicName(half.topicId), 'Pub')]);
   }
@@ -196,7 +219,7 @@ export class TransactionService implements TransactionsListener, Lifecycle {
     return this.#context.state.topics.withId(topicId)?.name ?? '';
   }
 
-  // ---- events at apply -------------------------------------------------------------------------------------------------
+  // ---- events at apply ----------------------------------------------------------------------------------------------
 
   onHalfMessage(half: HalfMessage): void {
     if (this.#context.leadership.ready) this.#checks.stored(half);
@@ -205,7 +228,11 @@ export class TransactionService implements TransactionsListener, Lifecycle {
   onHalfMessageEnded(half: HalfMessage, how: Ended, logTimeMs: number): void {
     if (!this.#context.leadership.ready) return;
     this.#checks.ended(half);
-    this.#context.metrics.transactionEnded(this.#topicName(half.topicId), how === Ended.committed, logTimeMs - half.storedMs);
+    this.#context.metrics.transactionEnded(
+      this.#topicName(half.topicId),
+      how === Ended.committed,
+      logTimeMs - half.storedMs,
+    );
   }
 
   /** They are not counted: the metrics of a topic are deleted with it. */

@@ -15,7 +15,9 @@ import { referenceOfHalf } from './state/transactions.ts';
 const MAX_GATHERED = 1_000;
 /** Delay before a failed proposal is repeated. */
 const RETRY_MS = 1_000;
-/** Checks that found no member are pushed to the next one that is heard of: at most so many at each of its heartbeats. */
+/**
+ * Checks that found no member are pushed to the next one that is heard of: at most so many at each of its heartbeats.
+ */
 const MAX_PUSHED_AT_ONCE = 256;
 /** Maximum number of transactions that share a deadline. It bounds the turn in which the open ones get their own. */
 const MAX_RECENT = 4_096;
@@ -37,12 +39,13 @@ class HalfDeadline implements Deadline {
 }
 
 /**
- * Asks producer groups for missing outcomes, at the leader. The number and the times of checks are replicated, so a new leader makes its
- * schedule from the state. If there is no member to ask, or the member disconnects without an answer, the next one that is available is
- * asked.
+ * Asks producer groups for missing outcomes, at the leader. The number and the times of checks are replicated, so a new
+ * leader makes its schedule from the state. If there is no member to ask, or the member disconnects without an answer,
+ * the next one that is available is asked.
  *
- * A check counts when its entry is applied, and the last one leads to a rollback. That must not hit committed work whose producers are
- * down, or cannot reach their database. So while an answer may still come, the leader repeats the latest check without an entry.
+ * A check counts when its entry is applied, and the last one leads to a rollback. That must not hit committed work
+ * whose producers are down, or cannot reach their database. So while an answer may still come, the leader repeats the
+ * latest check without an entry.
  */
 export class TransactionChecks {
   readonly #context: BrokerContext;
@@ -50,7 +53,10 @@ export class TransactionChecks {
   readonly #sessions: ProducerSessions;
   /** By transaction: one for each half message that is not in #recent, while this replica leads. */
   readonly #deadlines = new Map<number, HalfDeadline>();
-  /** The newest transactions, ended ones included. Most end long before their first check, and so never need a deadline of their own. */
+  /**
+   * The newest transactions, ended ones included. Most end long before their first check, and so never need a deadline
+   * of their own.
+   */
   #recent: number[] = [];
   /** Set for the earliest check among them. */
   readonly #recentDeadline = new HalfDeadline(-1, () => this.#scheduleRecent());
@@ -119,14 +125,20 @@ export class TransactionChecks {
     return recent;
   }
 
-  /** Deadlines are in monotonic time, the schedule is in log time. A deadline that fires too early by log time is set again. */
+  /**
+   * Deadlines are in monotonic time, the schedule is in log time. A deadline that fires too early by log time is set
+   * again.
+   */
   #schedule({ transaction, nextCheckMs }: HalfMessage, atLeastMs = 0): void {
     const deadline = this.#deadlines.get(transaction) ?? new HalfDeadline(transaction, (due) => this.#isDue(due));
     this.#deadlines.set(transaction, deadline);
     this.#context.deadlines.set(deadline, Math.max(atLeastMs, nextCheckMs - this.#context.replica.logTimeMs()));
   }
 
-  /** Log time of the next check. The state has only that of the next one that counts, which is in the past while checks are repeated. */
+  /**
+   * Log time of the next check. The state has only that of the next one that counts, which is in the past while checks
+   * are repeated.
+   */
   nextCheckMs({ transaction, nextCheckMs }: HalfMessage): number {
     const { clock, replica } = this.#context;
     const deadline = this.#deadlines.get(transaction);
@@ -144,7 +156,10 @@ export class TransactionChecks {
     this.#forgetUnheard(producerGroup, transaction);
   }
 
-  /** Like ended() for each, over several turns. A check that is due before its step finds no transaction, and does nothing. */
+  /**
+   * Like ended() for each, over several turns. A check that is due before its step finds no transaction, and does
+   * nothing.
+   */
   allEnded(halfMessages: readonly HalfMessage[]): void {
     this.#context.scheduler.spawn(this.#endAll(halfMessages), { priority: 'background' });
   }
@@ -168,7 +183,8 @@ export class TransactionChecks {
   /** The member has left the group: asks another one for the outcomes that it has not reported. */
   left(group: string, session: Session): void {
     for (const transaction of [...(this.#askedOf.get(session) ?? [])]) {
-      if (this.#context.state.transactions.halfMessages.get(transaction)?.producerGroup === group) this.#ask(transaction);
+      if (this.#context.state.transactions.halfMessages.get(transaction)?.producerGroup === group)
+        this.#ask(transaction);
     }
   }
 
@@ -245,7 +261,8 @@ export class TransactionChecks {
     assert(topic !== undefined, 'made with the first half message');
     const topicId = topic.id;
     const transactions = halfMessages.map(({ transaction }) => transaction);
-    // A reference for a single message, not for a whole batch: only those tell readers the queue for which the message was meant.
+    // A reference for a single message, not for a whole batch: only those tell readers the queue for which the message
+    // was meant.
     const references = halfMessages.map((half) => ({
       ...referenceOfHalf(half, topicId, 0),
       messageIndex: 0,

@@ -53,7 +53,9 @@ export function removing(brokers: Brokers, group: string, warn: (text: string) =
         await deleteGroup(session.groups(), group, false, ADMIN_TIMEOUT_MS);
       } catch (error) {
         if (error instanceof LedgerError && error.code === 'GROUP_NOT_FOUND') return;
-        warn(`warning: consumer group ${group} stays: ${(error as Error).message}. Run \`ledgermq group delete ${group}\``);
+        warn(
+          `warning: consumer group ${group} stays: ${(error as Error).message}. Run \`ledgermq group delete ${group}\``,
+        );
       }
     },
   };

@@ -4,7 +4,9 @@ import { round } from './load.ts';
 import type { Usage } from './usage.ts';
 
 const REPLICAS = 3;
-/** From this share of a probe's rate on, the resource counts as exhausted: the probes run alone, and drift by this much. */
+/**
+ * From this share of a probe's rate on, the resource counts as exhausted: the probes run alone, and drift by this much.
+ */
 const NEAR_LIMIT = 0.7;
 /** From this share of the time on, cores or an event loop count as fully used. */
 const FULLY_BUSY = 0.85;
@@ -49,7 +51,8 @@ export function percent(share: number): string {
 }
 
 /**
- * Of the exhausted resources, the most used is the bottleneck. If none is exhausted, the row waits: for the disk if the system says so.
+ * Of the exhausted resources, the most used is the bottleneck. If none is exhausted, the row waits: for the disk if the
+ * system says so.
  * @param hostCores the cores that the shares of `usage` refer to
  */
 export function judge(rate: number, ceilings: Ceilings, usage: Usage, hostCores: number): Judgement {
@@ -58,26 +61,42 @@ export function judge(rate: number, ceilings: Ceilings, usage: Usage, hostCores:
   const disk = ceilings.disk === null ? 0 : rate / ceilings.disk;
   const network = rate / ceilings.network;
   const loopName = loop?.of === 'load' ? 'the load generator' : 'a replica';
-  const signs: readonly (readonly [Judgement['bottleneck'], used: number, exhaustedFrom: number, evidence: string])[] = [
-    ['disk', disk, NEAR_LIMIT, `the rate is ${percent(disk)} of the disk's limit`],
-    ['network', network, NEAR_LIMIT, `the rate is ${percent(network)} of loopback's limit`],
-    ['processor', cpu ?? 0, FULLY_BUSY, `the cores are ${percent(cpu ?? 0)} busy`],
-    ['processor', loop?.cpu ?? 0, FULLY_BUSY, `the event loop of ${loopName} uses ${percent(loop?.cpu ?? 0)} of a core`],
-  ];
+  const signs: readonly (readonly [Judgement['bottleneck'], used: number, exhaustedFrom: number, evidence: string])[] =
+    [
+      ['disk', disk, NEAR_LIMIT, `the rate is ${percent(disk)} of the disk's limit`],
+      ['network', network, NEAR_LIMIT, `the rate is ${percent(network)} of loopback's limit`],
+      ['processor', cpu ?? 0, FULLY_BUSY, `the cores are ${percent(cpu ?? 0)} busy`],
+      [
+        'processor',
+        loop?.cpu ?? 0,
+        FULLY_BUSY,
+        `the event loop of ${loopName} uses ${percent(loop?.cpu ?? 0)} of a core`,
+      ],
+    ];
   const exhausted = signs.filter(([, used, from]) => used >= from).toSorted(([, left], [, right]) => right - left);
   const [first] = exhausted;
-  if (first !== undefined) return { bottleneck: first[0], evidence: exhausted.map(([, , , evidence]) => evidence).join('; ') };
+  if (first !== undefined)
+    return { bottleneck: first[0], evidence: exhausted.map(([, , , evidence]) => evidence).join('; ') };
   if (ioWait === null)
-    return { bottleneck: 'unclear', evidence: 'nothing is exhausted, and this system does not show waiting for the disk' };
+    return {
+      bottleneck: 'unclear',
+      evidence: 'nothing is exhausted, and this system does not show waiting for the disk',
+    };
   if (ioWait * hostCores >= WAITING_CORES)
-    return { bottleneck: 'disk', evidence: `nothing is exhausted, but the cores wait for the disk ${percent(ioWait)} of the time` };
+    return {
+      bottleneck: 'disk',
+      evidence: `nothing is exhausted, but the cores wait for the disk ${percent(ioWait)} of the time`,
+    };
   return {
     bottleneck: 'unclear',
     evidence: 'nothing is exhausted, and the cores hardly wait for the disk: the processes wait for each other',
   };
 }
 
-/** Bytes that a replica wrote for each acknowledged byte of a body. null: not known, as on a file system in memory, which counts none. */
+/**
+ * Bytes that a replica wrote for each acknowledged byte of a body. null: not known, as on a file system in memory,
+ * which counts none.
+ */
 export function writtenPerByte(usage: Usage, acknowledgedBytes: number): number | null {
   return usage.written_bytes === null || usage.written_bytes === 0 || acknowledgedBytes === 0
     ? null

@@ -57,7 +57,9 @@ async function diskLimit(dir: string, writeBytes: number, seconds: number, maxFi
   const bytes = randomFillSync(disk.allocateAligned(writeBytes));
   const files: DiskFile[] = [];
   /** @returns the number of writes of each file, and their rate */
-  const writeAll = async (blockOf: (writer: number, write: number) => number | null): Promise<{ counts: number[]; rate: number }> => {
+  const writeAll = async (
+    blockOf: (writer: number, write: number) => number | null,
+  ): Promise<{ counts: number[]; rate: number }> => {
     const startMs = performance.now();
     const counts = await Promise.all(
       files.map(async (file, writer) => {

@@ -14,7 +14,10 @@ const MAX_LATENCY_US = 2 ** 33;
 /** No compression: benchmark bodies repeat one letter and would shrink to nothing, which would falsify the results. */
 const PLAIN = { compressType: 'none' } as const;
 
-/** The JSON output of a measurement. Its field names match the load generators of other brokers, so that results can be compared. */
+/**
+ * The JSON output of a measurement. Its field names match the load generators of other brokers, so that results can be
+ * compared.
+ */
 export interface BenchResult {
   readonly peer: 'ledgermq';
   readonly mode: string;
@@ -103,7 +106,8 @@ type Lane = () => Promise<void> | void;
 
 /**
  * Keeps `concurrency` calls in flight during the warm-up and the measurement.
- * sync: loops that await each acknowledgement · async: each acknowledgement's callback sends the next message · batch: calls with 32.
+ * sync: loops that await each acknowledgement · async: each acknowledgement's callback sends the next message · batch:
+ * calls with 32.
  */
 export async function benchProduce(options: ProduceOptions): Promise<BenchResult> {
   const clients = await Promise.all(Array.from({ length: options.producers }, () => connectClient(options.brokers)));
@@ -174,7 +178,8 @@ function asyncLane(producer: Producer, topic: string, body: Uint8Array, measurem
       next();
     } else {
       measurement.failed(1, error);
-      // A call may fail synchronously: without a turn of the event loop in between, failing calls would block it forever.
+      // A call may fail synchronously: without a turn of the event loop in between, failing calls would block it
+      // forever.
       setImmediate(next);
     }
   };
@@ -268,7 +273,10 @@ export async function benchConsume(options: ConsumeOptions): Promise<BenchResult
     const endWatch = options.watch?.();
     const ticker = setInterval(() => options.onProgress(`${consumed} of ${options.backlog} messages`), 2000);
     const timeout = new AbortController();
-    await Promise.race([promise, sleep(options.timeoutS * 1000, undefined, { signal: timeout.signal }).catch(() => undefined)]);
+    await Promise.race([
+      promise,
+      sleep(options.timeoutS * 1000, undefined, { signal: timeout.signal }).catch(() => undefined),
+    ]);
     endWatch?.();
     timeout.abort();
     clearInterval(ticker);
@@ -288,13 +296,18 @@ export interface EndToEndOptions extends Omit<ProduceOptions, 'mode' | 'concurre
   readonly inFlight: number;
   /** Bodies are random bytes, which cannot be compressed. */
   readonly isRandom?: boolean;
-  /** Workers that take the messages as jobs, each with a connection of its own. Missing: one consumer reads a stream. */
+  /**
+   * Workers that take the messages as jobs, each with a connection of its own. Missing: one consumer reads a stream.
+   */
   readonly workers?: number | undefined;
 }
 
 const TICK_MS = 1;
 
-/** Produces and consumes at the same time. Latency is from the call of send() to the consumer's handler, measured by one clock. */
+/**
+ * Produces and consumes at the same time. Latency is from the call of send() to the consumer's handler, measured by one
+ * clock.
+ */
 export async function benchEndToEnd(options: EndToEndOptions): Promise<BenchResult> {
   const { group, topic, workers } = options;
   const clients: LedgerClient[] = [];
@@ -307,10 +320,19 @@ export async function benchEndToEnd(options: EndToEndOptions): Promise<BenchResu
       const startMs = new DataView(body.buffer, body.byteOffset, body.byteLength).getFloat64(0, true);
       if (startMs > 0) measurement.done(startMs, 1);
     };
-    const common = { group, topic, consumeFromWhere: 'last', onError: (error: unknown) => measurement.failed(1, error) } as const;
+    const common = {
+      group,
+      topic,
+      consumeFromWhere: 'last',
+      onError: (error: unknown) => measurement.failed(1, error),
+    } as const;
     const consumers = receivers.map((client) =>
       workers === undefined
-        ? client.consumer({ ...common, batchHandler: (messages) => messages.forEach(handler), consumeMessageBatchMaxSize: 256 })
+        ? client.consumer({
+            ...common,
+            batchHandler: (messages) => messages.forEach(handler),
+            consumeMessageBatchMaxSize: 256,
+          })
         : client.popConsumer({ ...common, handler }),
     );
     await Promise.all(consumers.map((consumer) => consumer.start()));
@@ -321,14 +343,26 @@ export async function benchEndToEnd(options: EndToEndOptions): Promise<BenchResu
     await sending;
     await Promise.all(consumers.map((consumer) => consumer.close()));
     sayFirstError(measurement, options.onProgress);
-    return measurement.result(options.rate === 0 ? `e2e-${options.inFlight}` : `e2e-rate-${options.rate}`, options.sizeBytes, seconds);
+    return measurement.result(
+      options.rate === 0 ? `e2e-${options.inFlight}` : `e2e-rate-${options.rate}`,
+      options.sizeBytes,
+      seconds,
+    );
   } finally {
     await closeAll(clients);
   }
 }
 
-/** Sends at the given rate. A late tick sends the missing messages, so that a stall shows as latency and not as a lower rate. */
-async function sendAtRate(producer: Producer, options: EndToEndOptions, measurement: Measurement, run: RunState): Promise<void> {
+/**
+ * Sends at the given rate. A late tick sends the missing messages, so that a stall shows as latency and not as a lower
+ * rate.
+ */
+async function sendAtRate(
+  producer: Producer,
+  options: EndToEndOptions,
+  measurement: Measurement,
+  run: RunState,
+): Promise<void> {
   const startMs = performance.now();
   let sent = 0;
   const settled = (error: Error | null): void => {

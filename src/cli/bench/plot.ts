@@ -40,6 +40,9 @@ export function plot(points: readonly Point[]): string {
   }
   const margin = ' '.repeat(LABEL_WIDTH + 1);
   const scale = `0${grouped(maxRate / 2).padStart(COLUMNS / 2 + 2)}`;
-  lines.push(`${margin}+${'-'.repeat(COLUMNS)}`, `${margin}${scale}${grouped(maxRate).padStart(COLUMNS + 1 - scale.length)} messages/s`);
+  lines.push(
+    `${margin}+${'-'.repeat(COLUMNS)}`,
+    `${margin}${scale}${grouped(maxRate).padStart(COLUMNS + 1 - scale.length)} messages/s`,
+  );
   return `${lines.join('\n')}\n`;
 }

@@ -37,7 +37,8 @@ export function reportText(report: Report): string {
 /** Lines of cells, with the first column on the left and the others aligned right. */
 function table(lines: readonly (readonly string[])[]): string {
   const widthOf = (column: number): number => Math.max(...lines.map((cells) => cells[column]?.length ?? 0));
-  const aligned = (cell: string, column: number): string => (column === 0 ? cell.padEnd(widthOf(0)) : cell.padStart(widthOf(column)));
+  const aligned = (cell: string, column: number): string =>
+    column === 0 ? cell.padEnd(widthOf(0)) : cell.padStart(widthOf(column));
   return lines.map((cells) => `${`  ${cells.map(aligned).join('  ')}`.trimEnd()}\n`).join('');
 }
 
@@ -78,7 +79,8 @@ function rowsText({ rows, low_rate: lowRate, settings }: Report): string {
     const { disk, network, processor } = row.limit_msgs_per_s;
     // The latency of consuming is the time between two deliveries, which does not compare with the others.
     const measured = row.mode === 'consume' ? [grouped(row.msgs_per_s), UNKNOWN, UNKNOWN] : figures(row);
-    const limit = (rate: number | null): string => (rate === null ? UNKNOWN : `${grouped(rate)} (${percent(row.msgs_per_s / rate)})`);
+    const limit = (rate: number | null): string =>
+      rate === null ? UNKNOWN : `${grouped(rate)} (${percent(row.msgs_per_s / rate)})`;
     return [row.name, ...measured, limit(disk), limit(network), limit(processor)];
   };
   const lines = [...rows.map(line), [`end to end at ${LOW_RATE}/s`, ...figures(lowRate)]];
@@ -126,8 +128,12 @@ export function warningsOf({ machine, settings, rows, low_rate: lowRate, curve }
   const others = Math.max(...rows.map(({ usage }) => usage.cpu_others ?? 0));
   const stolen = Math.max(...results.map(({ usage }) => usage.cpu_stolen ?? 0));
   const errors = results.reduce((sum, result) => sum + result.errors, 0);
-  const isAboveLimit = rows.some(({ msgs_per_s: rate, limit_msgs_per_s: { disk } }) => disk !== null && rate > ABOVE_LIMIT * disk);
-  const lacksCounters = rows.some(({ usage }) => usage.io_wait === null || usage.busiest_loop === null || usage.written_bytes === null);
+  const isAboveLimit = rows.some(
+    ({ msgs_per_s: rate, limit_msgs_per_s: { disk } }) => disk !== null && rate > ABOVE_LIMIT * disk,
+  );
+  const lacksCounters = rows.some(
+    ({ usage }) => usage.io_wait === null || usage.busiest_loop === null || usage.written_bytes === null,
+  );
   const warnings: readonly (readonly [boolean, string])[] = [
     [errors > 0, `${grouped(errors)} messages failed.`],
     [
@@ -135,7 +141,10 @@ export function warningsOf({ machine, settings, rows, low_rate: lowRate, curve }
       `${machine.directory} is in memory, so no sync waits for a disk. Name a directory on a disk with --dir.`,
     ],
     [settings.flush !== 'sync', `With flush ${settings.flush}, acknowledgements do not wait for the disk.`],
-    [others >= DISTURBED, `Other programs or virtual machines took up to ${percent(others)} of the cores. Repeat on an idle machine.`],
+    [
+      others >= DISTURBED,
+      `Other programs or virtual machines took up to ${percent(others)} of the cores. Repeat on an idle machine.`,
+    ],
     [
       stolen >= PAUSED,
       `A hypervisor withheld the cores for up to ${percent(stolen)} of the time. The p99 of such a row includes its pauses.`,

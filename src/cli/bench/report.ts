@@ -1,6 +1,7 @@
 /**
- * `ledgermq bench report`. It probes the machine (limits.ts), then runs rows of load (load.ts) on one temporary cluster while it reads
- * the system's counters (usage.ts). judgement.ts names each row's bottleneck, and report-text.ts prints the result.
+ * `ledgermq bench report`. It probes the machine (limits.ts), then runs rows of load (load.ts) on one temporary cluster
+ * while it reads the system's counters (usage.ts). judgement.ts names each row's bottleneck, and report-text.ts prints
+ * the result.
  */
 import { ensureTopic } from '../connection/client.ts';
 import { inheritedSetting } from '../local/inherited-settings.ts';
@@ -8,7 +9,15 @@ import type { LocalCluster } from '../local/local-cluster.ts';
 import { lagOf } from './backlog.ts';
 import { type Ceilings, ceilingsOf, type Judgement, judge, type Work, writtenPerByte } from './judgement.ts';
 import { type Limits, measureLimits } from './limits.ts';
-import { type BenchResult, benchConsume, benchEndToEnd, benchProduce, type ProduceMode, type ProduceOptions, type Watch } from './load.ts';
+import {
+  type BenchResult,
+  benchConsume,
+  benchEndToEnd,
+  benchProduce,
+  type ProduceMode,
+  type ProduceOptions,
+  type Watch,
+} from './load.ts';
 import { describeMachine, type Machine } from './machine.ts';
 import { Scratch } from './scratch.ts';
 import { takeSample, type Usage, usageBetween } from './usage.ts';
@@ -71,7 +80,9 @@ export async function measureReport({ parent, seconds, onProgress }: ReportOptio
   const spaceBytes = Math.floor(scratch.freeBytes * SPACE_SHARE);
   const machine = await describeMachine(scratch.dir);
   onProgress('measuring the disk, loopback and a core');
-  const limits = await scratch.step(measureLimits(scratch.dir, seconds / 2, Math.min(spaceBytes, MAX_PROBE_FILE_BYTES)));
+  const limits = await scratch.step(
+    measureLimits(scratch.dir, seconds / 2, Math.min(spaceBytes, MAX_PROBE_FILE_BYTES)),
+  );
   const settings = { flush: inheritedSetting('flush'), replication: inheritedSetting('replication') };
   return await scratch.withCluster({ retentionBytes: spaceBytes }, onProgress, async (cluster) => {
     const run = new Run(cluster, machine, limits, { seconds, onProgress });
@@ -87,7 +98,8 @@ export async function measureReport({ parent, seconds, onProgress }: ReportOptio
     ];
     const peak = await run.peak('end to end');
     const curve: Watched[] = [];
-    for (const share of CURVE) curve.push(await run.paced(Math.max(1, Math.round(share * peak.msgs_per_s)), seconds / 2));
+    for (const share of CURVE)
+      curve.push(await run.paced(Math.max(1, Math.round(share * peak.msgs_per_s)), seconds / 2));
     const lowRate = await run.paced(LOW_RATE, seconds);
     return { machine, settings, limits, rows: [...rows, peak], low_rate: lowRate, curve };
   });
@@ -108,7 +120,13 @@ class Run {
     this.#options = options;
   }
 
-  async produce(name: string, mode: ProduceMode, concurrency: number, work: Work, seconds: number = this.#options.seconds): Promise<Row> {
+  async produce(
+    name: string,
+    mode: ProduceMode,
+    concurrency: number,
+    work: Work,
+    seconds: number = this.#options.seconds,
+  ): Promise<Row> {
     const load = await this.#load(`${mode}-${concurrency}`, seconds);
     return this.#row(name, work, (watch) => benchProduce({ ...load, mode, concurrency, producers: 1, watch }));
   }
@@ -116,7 +134,13 @@ class Run {
   /** Consumes what an earlier row has sent, until its end or a timeout. */
   async consume(name: string, topic: string): Promise<Row> {
     const { brokers } = this.#cluster;
-    const load = { brokers, topic, group: topic, timeoutS: Math.max(MIN_CONSUME_S, this.#options.seconds), onProgress: this.#onDetail };
+    const load = {
+      brokers,
+      topic,
+      group: topic,
+      timeoutS: Math.max(MIN_CONSUME_S, this.#options.seconds),
+      onProgress: this.#onDetail,
+    };
     const backlog = await lagOf(brokers, topic, topic);
     return this.#row(name, CONSUMING, async (watch) => {
       const { consumed: _, ...result } = await benchConsume({ ...load, backlog, watch });
@@ -126,7 +150,9 @@ class Run {
 
   async peak(name: string): Promise<Row> {
     const load = await this.#load('peak', this.#options.seconds);
-    return this.#row(name, END_TO_END, (watch) => benchEndToEnd({ ...load, group: load.topic, rate: 0, inFlight: IN_FLIGHT, watch }));
+    return this.#row(name, END_TO_END, (watch) =>
+      benchEndToEnd({ ...load, group: load.topic, rate: 0, inFlight: IN_FLIGHT, watch }),
+    );
   }
 
   async paced(rate: number, seconds: number): Promise<Watched> {

@@ -10,7 +10,10 @@ import { onStopSignal } from '../process/signals.ts';
 /** Disk space for each group of three replicas: preallocated segments, and the reserve that each replica keeps free. */
 const MIN_FREE_BYTES = 2 * 2 ** 30;
 
-/** The temporary directory of a benchmark. While it exists, a stop signal fails the running step, so that nothing is left behind. */
+/**
+ * The temporary directory of a benchmark. While it exists, a stop signal fails the running step, so that nothing is
+ * left behind.
+ */
 export class Scratch {
   readonly dir: string;
   /** Free space of its file system at the start. */

@@ -27,10 +27,15 @@ export function registerLeaders(archive: Command, context: Context): void {
     .description(
       'Shows how far the archive of each broker group is behind. With --from, it reads the archive instead, and shows its histories with the times that can be restored. Exits with 1 if an archive fails, is five minutes behind, or lacks objects. Leaders look for missing objects hourly and at `archive sync`; --from looks now.',
     );
-  withArchiveFlags(withClientFlags(status).option(...FROM_FLAG)).action(({ from, ...flags }: ClientFlags & Partial<ObjectFlags>) =>
-    from === undefined ? showLeaders(context, flags) : showHistories(context, { from, ...flags }),
+  withArchiveFlags(withClientFlags(status).option(...FROM_FLAG)).action(
+    ({ from, ...flags }: ClientFlags & Partial<ObjectFlags>) =>
+      from === undefined ? showLeaders(context, flags) : showHistories(context, { from, ...flags }),
   );
-  withClientFlags(archive.command('sync').description('Waits until everything that was acknowledged before the call can be restored.'))
+  withClientFlags(
+    archive
+      .command('sync')
+      .description('Waits until everything that was acknowledged before the call can be restored.'),
+  )
     .option('--timeout <seconds>', 'how long to wait', seconds, 600)
     .action((flags: SyncFlags) => sync(context, flags));
 }
@@ -48,13 +53,21 @@ async function showLeaders(context: Context, flags: ClientFlags): Promise<void> 
     const error = leader ? 'its leader has no setting archiveUrl, or has just been elected' : 'it has no leader';
     return { brokerName, history: null, lagMs: null, lagBytes: null, gaps: null, error, ...leader?.archive };
   });
-  const rows = groups.map((group) => [group.brokerName, group.history, group.lagMs, group.lagBytes, group.gaps, group.checkAgeMs ?? null]);
+  const rows = groups.map((group) => [
+    group.brokerName,
+    group.history,
+    group.lagMs,
+    group.lagBytes,
+    group.gaps,
+    group.checkAgeMs ?? null,
+  ]);
   if (flags.json) writeJson(context, { groups });
   else write(context, formatTable(['group', 'history', 'lag ms', 'lag bytes', 'gaps', 'checked ms ago'], rows));
   endWith(context, session.absent);
   for (const { brokerName, error, lagMs, checkAgeMs } of groups) {
     if (error !== '') noteFailure(context, `group ${brokerName}: ${error}`);
-    else if ((lagMs ?? 0) > BEHIND_MS) noteFailure(context, `group ${brokerName}: the archive is more than five minutes behind`);
+    else if ((lagMs ?? 0) > BEHIND_MS)
+      noteFailure(context, `group ${brokerName}: the archive is more than five minutes behind`);
     else if (isChecking(leaders.get(brokerName)))
       noteFailure(
         context,
@@ -76,12 +89,14 @@ async function sync(context: Context, flags: SyncFlags): Promise<void> {
       logTimeMs = Math.max(logTimeMs, body.logTimeMs);
       if (body.isDone) return { brokerName, history, logTimeMs };
       const state = `group ${brokerName}: ${error || `${grouped(lagBytes)} bytes are left`}`;
-      if (performance.now() >= deadlineMs) throw new CommandError(Exit.timedOut, `not archived within ${flags.timeout} s; ${state}`);
+      if (performance.now() >= deadlineMs)
+        throw new CommandError(Exit.timedOut, `not archived within ${flags.timeout} s; ${state}`);
       progress.tick(() => state);
     }
   };
   endWith(context, session.absent);
   const groups = await Promise.all(session.brokers.map(({ brokerName }) => syncGroup(brokerName)));
   if (flags.json) return writeJson(context, { groups });
-  for (const { brokerName, logTimeMs } of groups) write(context, `group ${brokerName} is archived until ${showTime(logTimeMs)}\n`);
+  for (const { brokerName, logTimeMs } of groups)
+    write(context, `group ${brokerName} is archived until ${showTime(logTimeMs)}\n`);
 }

@@ -46,7 +46,10 @@ export function registerObjects(archive: Command, context: Context): void {
     .option('--history <name>', 'history (default: all)')
     .option('--deep', 'then replay the log, and compare its state with the snapshot at the head of each segment')
     .action((flags: VerifyFlags) => verify(context, flags));
-  command('copy', 'Copies what a restore to one time needs into another archive, with the same keys. An interrupted copy can be continued.')
+  command(
+    'copy',
+    'Copies what a restore to one time needs into another archive, with the same keys. An interrupted copy can be continued.',
+  )
     .requiredOption('--to <url>', 'a directory, or s3://BUCKET/PREFIX at the same server', typedPath)
     .option('--time <time>', 'the time (default: the end)', timeOption(context, 'past'))
     .option(...GROUP_FLAG)
@@ -54,7 +57,11 @@ export function registerObjects(archive: Command, context: Context): void {
     .action((flags: CopyFlags) => copy(context, flags));
   command('prune', 'Deletes a history that has ended. Leaders prune only the one that they write.')
     .requiredOption('--history <name>', 'the history; `archive status --from URL` lists them')
-    .option('--before <time>', 'delete only what restores to this time and later ones do not need', timeOption(context, 'past'))
+    .option(
+      '--before <time>',
+      'delete only what restores to this time and later ones do not need',
+      timeOption(context, 'past'),
+    )
     .action((flags: PruneFlags) => prune(context, flags));
 }
 
@@ -69,7 +76,8 @@ async function withHistories(
   try {
     const histories = await History.find(store, { brokerName: flags.group, name: flags.history });
     const what = `${flags.history === undefined ? 'no archive' : `no history ${flags.history}`}${flags.group === undefined ? '' : ` of broker group ${flags.group}`}`;
-    if (histories.length === 0) throw new CommandError(Exit.failed, `${store.url} has ${what}; give the brokers' archiveUrl as --from`);
+    if (histories.length === 0)
+      throw new CommandError(Exit.failed, `${store.url} has ${what}; give the brokers' archiveUrl as --from`);
     await work(histories, store);
   } finally {
     store.close();
@@ -87,18 +95,23 @@ export function showHistories(context: Context, flags: ObjectFlags): Promise<voi
       return { ...place, segmentBytes: info.segmentBytes, isActive, lacksEnd, logBytes, ranges };
     });
     const rows = histories.flatMap(({ clusterId, brokerName, name, isActive, logBytes, ranges }): Cell[][] =>
-      (ranges.length === 0 ? [[null, null]] : ranges.map(({ fromMs, untilMs }) => [isoTime(fromMs), isoTime(untilMs)])).map((times) => [
-        ...[clusterId, brokerName, name, isActive ? 'active' : 'ended', logBytes],
-        ...times,
-      ]),
+      (ranges.length === 0
+        ? [[null, null]]
+        : ranges.map(({ fromMs, untilMs }) => [isoTime(fromMs), isoTime(untilMs)])
+      ).map((times) => [...[clusterId, brokerName, name, isActive ? 'active' : 'ended', logBytes], ...times]),
     );
     if (flags.json) writeJson(context, { histories });
-    else write(context, formatTable(['cluster', 'group', 'history', 'state', 'log bytes', 'restorable from', 'until'], rows));
+    else
+      write(
+        context,
+        formatTable(['cluster', 'group', 'history', 'state', 'log bytes', 'restorable from', 'until'], rows),
+      );
     for (const [history, { lacksEnd, holes, ranges }] of surveys) {
       for (const hole of holes.filter(({ kind }) => kind === 'gap')) note(context, describeHole(history, hole));
       if (lacksEnd || holes.some(({ kind }) => kind === 'lost'))
         noteFailure(context, `${history.url}: objects are missing; \`ledgermq archive verify\` names them`);
-      else if (ranges.length === 0) noteFailure(context, `${history.url} cannot be restored: its first upload is not complete`);
+      else if (ranges.length === 0)
+        noteFailure(context, `${history.url} cannot be restored: its first upload is not complete`);
     }
     await reportMissingGroups(context, flags, all);
   });
@@ -111,7 +124,10 @@ async function reportMissingGroups(context: Context, flags: ObjectFlags, all: re
   for (const history of all) {
     const lacking = await groupsWithoutArchive(history, all);
     if (lacking.length > 0)
-      noteFailure(context, `${history.url}: its cluster also had the broker groups ${lacking.join(', ')}, which have no archive here`);
+      noteFailure(
+        context,
+        `${history.url}: its cluster also had the broker groups ${lacking.join(', ')}, which have no archive here`,
+      );
   }
 }
 
@@ -122,13 +138,21 @@ function verify(context: Context, flags: VerifyFlags): Promise<void> {
     const progress = new Progress(context, 2_000);
     const histories = [];
     for (const history of all) {
-      const read = await verifyHistory(history, (logBytes) => progress.tick(() => `${history.url}: ${grouped(logBytes)} bytes of log`));
+      const read = await verifyHistory(history, (logBytes) =>
+        progress.tick(() => `${history.url}: ${grouped(logBytes)} bytes of log`),
+      );
       const goesDeep = flags.deep === true && read.problems.length === 0;
-      const found = goesDeep ? { ...read, ...(await (await import('../messages/inspect.ts')).replayHistory(context, history)) } : read;
+      const found = goesDeep
+        ? { ...read, ...(await (await import('../messages/inspect.ts')).replayHistory(context, history)) }
+        : read;
       histories.push({ ...history.place, ...found });
-      const verdict = found.problems.length === 0 ? `intact${goesDeep ? ', replayed' : ''}` : `${found.problems.length} problems`;
+      const verdict =
+        found.problems.length === 0 ? `intact${goesDeep ? ', replayed' : ''}` : `${found.problems.length} problems`;
       if (!flags.json)
-        write(context, `${history.url}: ${grouped(found.objects)} objects, ${grouped(found.logBytes)} bytes of log, ${verdict}\n`);
+        write(
+          context,
+          `${history.url}: ${grouped(found.objects)} objects, ${grouped(found.logBytes)} bytes of log, ${verdict}\n`,
+        );
       if (!flags.json && found.problems.length === 0) write(context, `  restorable: ${showRanges(found.ranges)}\n`);
       for (const gap of found.knownGaps) note(context, gap);
       for (const problem of found.problems) noteFailure(context, problem);
@@ -157,7 +181,9 @@ function copy(context: Context, flags: CopyFlags): Promise<void> {
     for (const source of sources) {
       const { plan } = await planRestore(source, timeMs);
       const { url } = await copyHistory(source, plan, target, (position) =>
-        progress.tick(() => `group ${source.place.brokerName}: ${grouped(plan.endPosition - position)} bytes of log are left`),
+        progress.tick(
+          () => `group ${source.place.brokerName}: ${grouped(plan.endPosition - position)} bytes of log are left`,
+        ),
       );
       groups.push({ ...source.place, untilMs: plan.untilMs });
       if (!flags.json) write(context, `${url} can be restored to ${isoTime(plan.untilMs)}\n`);
@@ -178,7 +204,9 @@ function prune(context: Context, flags: PruneFlags): Promise<void> {
       };
       if (flags.before !== undefined) await pruneBefore(history, flags.before, isWanted);
       else if (Date.now() < ((await history.status())?.freshUntilMs ?? 0))
-        throw new StoreError(`a leader has just written to ${history.url}, so it has not ended; archiveRetentionHours bounds its size`);
+        throw new StoreError(
+          `a leader has just written to ${history.url}, so it has not ended; archiveRetentionHours bounds its size`,
+        );
       else await history.delete(isWanted);
       if (!flags.json) write(context, `${flags.before === undefined ? 'deleted' : 'pruned'} ${history.url}\n`);
     }

@@ -23,7 +23,11 @@ export function registerReplay(archive: Command, context: Context): void {
     )
     .option('--groups', 'with --create: consumer groups continue where they were')
     .option('--waiting', 'also schedule the delayed messages that were not due yet')
-    .option('--waiting-since <time>', 'like --waiting, but only those that were sent at or after this time', timeOption(context, 'past'))
+    .option(
+      '--waiting-since <time>',
+      'like --waiting, but only those that were sent at or after this time',
+      timeOption(context, 'past'),
+    )
     .option(...NEW_IDS_FLAG)
     .option('--progress-file <file>', 'where the progress is recorded (default: replay-TOPIC.progress)', typedPath);
   withSourceFlags(withSelectionFlags(replay, context)).action(async (topic: string, flags: ReplayFlags) =>

@@ -33,7 +33,11 @@ export function registerRestore(archive: Command, context: Context): void {
     )
     .option(FROM_FLAG[0], 'the archive (default: the setting archiveUrl)', FROM_FLAG[2])
     .option('--config <file>', 'JSON file with the settings of the new replica')
-    .option('--time <time>', 'restore the state at this time (default: the end of the archive)', timeOption(context, 'past'))
+    .option(
+      '--time <time>',
+      'restore the state at this time (default: the end of the archive)',
+      timeOption(context, 'past'),
+    )
     .option('--history <name>', 'history, if the group has several')
     .option('--replace', 'keep the clusterId of the original, none of whose replicas of this group may run')
     .option(...KEEP_OFFSETS)
@@ -45,7 +49,10 @@ export function registerRestore(archive: Command, context: Context): void {
   restore.action((flags: RestoreFlags) => run(context, flags));
 }
 
-async function run(context: Context, { from, time, history, replace = false, keepOffsets = false, ...flags }: RestoreFlags): Promise<void> {
+async function run(
+  context: Context,
+  { from, time, history, replace = false, keepOffsets = false, ...flags }: RestoreFlags,
+): Promise<void> {
   const { describeHole } = await import('../../archive/restore-points.ts');
   const { planRestore, showRanges } = await import('../../archive/restore/plan.ts');
   const { RESTORED_LEVEL, restoreReplica } = await import('../../archive/restore/restore.ts');
@@ -55,14 +62,20 @@ async function run(context: Context, { from, time, history, replace = false, kee
   const { config } = configuration(context, flags);
   const { clusterId, brokerName, replicaId, dataDir, archiveUrl, archiveEndpoint, archiveRegion } = config;
   if ((from ?? archiveUrl) === '') throw usageError('give the archive with --from, or as the setting archiveUrl');
-  const secrets = { archiveCredentials: config.archiveCredentials || 'env', archiveKeyFile: config.archiveKeyFile || 'none' };
+  const secrets = {
+    archiveCredentials: config.archiveCredentials || 'env',
+    archiveKeyFile: config.archiveKeyFile || 'none',
+  };
   const store = await openArchiveFor(context, from ?? archiveUrl, { archiveEndpoint, archiveRegion, ...secrets });
   using _store = { [Symbol.dispose]: (): void => store.close() };
   const timeMs = time ?? null;
   const source = await findSource(store, config, { history, replaces: replace }, Date.now());
   const { plan, survey } = await planRestore(source.history, timeMs);
   note(context, `the archive of group ${brokerName} covers ${showRanges(survey.ranges)}`);
-  note(context, `the restored group will have feature level ${RESTORED_LEVEL}, whatever it had then; older releases cannot run it`);
+  note(
+    context,
+    `the restored group will have feature level ${RESTORED_LEVEL}, whatever it had then; older releases cannot run it`,
+  );
   const isDrill = !replace && archiveUrl === '';
   if (isDrill) note(context, DRILL);
   if (!keepOffsets) note(context, SHIFTED);
@@ -94,12 +107,21 @@ async function run(context: Context, { from, time, history, replace = false, kee
   const result = { ...restored, featureLevel: RESTORED_LEVEL, elapsedMs, otherGroups };
   if (flags.json) return writeJson(context, { clusterId, brokerName, dataDir, from: source.history.place, ...result });
   write(context, `restored group ${brokerName} to entry ${restored.lastIndex} of ${showTime(restored.logTimeMs)}\n`);
-  write(context, `${grouped(restored.logBytes)} bytes of log from ${source.history.url}, in ${grouped(elapsedMs)} ms\n`);
+  write(
+    context,
+    `${grouped(restored.logBytes)} bytes of log from ${source.history.url}, in ${grouped(elapsedMs)} ms\n`,
+  );
   if (otherGroups.length > 0) note(context, `the cluster also had these broker groups: ${otherGroups.join(', ')}`);
-  note(context, `now start replica ${replicaId}, and the others with empty directories; then run \`ledgermq cluster resume\``);
+  note(
+    context,
+    `now start replica ${replicaId}, and the others with empty directories; then run \`ledgermq cluster resume\``,
+  );
 }
 
-/** The size of a compressed log is known only when it is written. Retention by disk use also runs while the group is suspended. */
+/**
+ * The size of a compressed log is known only when it is written. Retention by disk use also runs while the group is
+ * suspended.
+ */
 async function warnOfFullDisk(context: Context, disk: Disk, dataDir: string, segmentBytes: number): Promise<void> {
   const { DISK_THRESHOLDS, usablePart, usedPercent } = await import('../../broker/retention/disk-thresholds.ts');
   const { RESERVE_SEGMENTS } = await import('../../log/segments/segment-store.ts');

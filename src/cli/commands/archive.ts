@@ -6,7 +6,9 @@ import { registerReplay } from './archive-replay.ts';
 import { registerRestore } from './archive-restore.ts';
 
 export function register(program: Command, context: Context): void {
-  const archive = program.command('archive').description('Works with the continuous backup that the setting archiveUrl turns on.');
+  const archive = program
+    .command('archive')
+    .description('Works with the continuous backup that the setting archiveUrl turns on.');
   registerLeaders(archive, context);
   registerObjects(archive, context);
   registerRestore(archive, context);

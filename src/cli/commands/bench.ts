@@ -48,7 +48,10 @@ const CONSUME_TIMEOUT_S = 300;
 const MAX_OWN_GROUPS = 9;
 const OWN_GROUP = 'bench';
 const GROUP_HELP = `consumer group, which stays (default: ${OWN_GROUP}, which is deleted afterwards)`;
-const DIR_FLAG = ['--dir <dir>', 'data directory of the temporary cluster (default: the temporary directory of the system)'] as const;
+const DIR_FLAG = [
+  '--dir <dir>',
+  'data directory of the temporary cluster (default: the temporary directory of the system)',
+] as const;
 
 export function register(program: Command, context: Context): void {
   const bench = program
@@ -69,15 +72,25 @@ export function register(program: Command, context: Context): void {
     bench
       .command(name)
       .description(text)
-      .option('--endpoint <urls>', 'broker addresses, comma-separated (or LEDGERMQ_ENDPOINT; default: start a temporary cluster)')
+      .option(
+        '--endpoint <urls>',
+        'broker addresses, comma-separated (or LEDGERMQ_ENDPOINT; default: start a temporary cluster)',
+      )
       .option(...CONTEXT_FLAG)
       .option('--json', 'print one JSON document')
       .option('--topic <topic>', 'topic; created if it does not exist', 'bench')
       .option('--queues <n>', 'queues in each broker group if the topic is created', integer(1, 65_535), 8)
       .option('--size <bytes>', 'size of a message body', size(8, 4 * 1024 * 1024), 1024)
       .option(...DIR_FLAG, typedPath)
-      .option('--groups <n>', 'broker groups of the temporary cluster, three replicas each (default: 1)', integer(1, MAX_OWN_GROUPS))
-      .option('--relay', 'relay all connections: through a follower of the temporary cluster, or through the given brokers');
+      .option(
+        '--groups <n>',
+        'broker groups of the temporary cluster, three replicas each (default: 1)',
+        integer(1, MAX_OWN_GROUPS),
+      )
+      .option(
+        '--relay',
+        'relay all connections: through a follower of the temporary cluster, or through the given brokers',
+      );
   sub('produce', 'Measures sending. Latency is the time from the call of send() to the acknowledgement.')
     .option('--seconds <s>', 'duration of the measurement', seconds, 20)
     .option('--warmup <s>', 'time to run before the measurement begins', secondsOrNone, WARMUP_S)
@@ -92,17 +105,27 @@ export function register(program: Command, context: Context): void {
     .option('--concurrency <n>', 'N in the description of --mode', integer(1, 100_000), 1024)
     .option('--producers <n>', 'number of clients, each with a connection of its own', integer(1, 1000), 1)
     .action((flags: ProduceFlags) => produce(context, flags));
-  sub('consume', 'Measures receiving: consumes a backlog and commits it. Latency is the time between two calls of the handler.')
+  sub(
+    'consume',
+    'Measures receiving: consumes a backlog and commits it. Latency is the time between two calls of the handler.',
+  )
     .option('--group <group>', GROUP_HELP)
     .option('--backlog <n>', 'messages to send first (temporary cluster only)', integer(1, 100_000_000), 500_000)
     .action((flags: ConsumeFlags) => consume(context, flags));
-  sub('e2e', 'Measures sending and receiving together. Latency is the time from the call of send() to the call of the handler.')
+  sub(
+    'e2e',
+    'Measures sending and receiving together. Latency is the time from the call of send() to the call of the handler.',
+  )
     .option('--group <group>', GROUP_HELP)
     .option('--seconds <s>', 'duration of the measurement', seconds, 20)
     .option('--warmup <s>', 'time to run before the measurement begins', secondsOrNone, WARMUP_S)
     .option('--rate <n>', 'messages per second; 0 = as fast as --concurrency allows', notNegative, 10_000)
     .option('--concurrency <n>', 'maximum number of messages in flight', integer(1, 100_000), 16_384)
-    .option('--workers <n>', 'take the messages as jobs, with this many workers (default: one consumer of a stream)', integer(1, 1000))
+    .option(
+      '--workers <n>',
+      'take the messages as jobs, with this many workers (default: one consumer of a stream)',
+      integer(1, 1000),
+    )
     .option('--random', 'send bodies of random bytes, which cannot be compressed')
     .action((flags: EndToEndFlags) => endToEnd(context, flags));
 }
@@ -110,7 +133,11 @@ export function register(program: Command, context: Context): void {
 async function report(context: Context, flags: ReportFlags): Promise<void> {
   const { measureReport } = await import('../bench/report.ts');
   const { reportText } = await import('../bench/report-text.ts');
-  const result = await measureReport({ parent: flags.dir ?? tmpdir(), seconds: flags.seconds, onProgress: (text) => note(context, text) });
+  const result = await measureReport({
+    parent: flags.dir ?? tmpdir(),
+    seconds: flags.seconds,
+    onProgress: (text) => note(context, text),
+  });
   if (flags.json) writeJson(context, result);
   else write(context, reportText(result));
   if (result.rows.some((row) => row.msgs_per_s === 0)) context.exit = Exit.failed;
@@ -119,7 +146,12 @@ async function report(context: Context, flags: ReportFlags): Promise<void> {
 async function produce(context: Context, flags: ProduceFlags): Promise<void> {
   const { benchProduce } = await import('../bench/load.ts');
   await measured(context, flags, (brokers, onProgress) =>
-    benchProduce({ ...shared(flags, brokers, onProgress), mode: flags.mode, concurrency: flags.concurrency, producers: flags.producers }),
+    benchProduce({
+      ...shared(flags, brokers, onProgress),
+      mode: flags.mode,
+      concurrency: flags.concurrency,
+      producers: flags.producers,
+    }),
   );
 }
 
@@ -159,12 +191,26 @@ async function endToEnd(context: Context, flags: EndToEndFlags): Promise<void> {
   await measured(context, flags, async (brokers, onProgress, own) => {
     const { group = OWN_GROUP, rate, concurrency, random = false, workers } = flags;
     await using _group = own || flags.group !== undefined ? null : removing(brokers, group, onProgress);
-    return await benchEndToEnd({ ...shared(flags, brokers, onProgress), group, rate, inFlight: concurrency, isRandom: random, workers });
+    return await benchEndToEnd({
+      ...shared(flags, brokers, onProgress),
+      group,
+      rate,
+      inFlight: concurrency,
+      isRandom: random,
+      workers,
+    });
   });
 }
 
 function shared(flags: BenchFlags, brokers: Brokers, onProgress: (text: string) => void) {
-  return { brokers, topic: flags.topic, sizeBytes: flags.size, warmupS: flags.warmup, seconds: flags.seconds, onProgress };
+  return {
+    brokers,
+    topic: flags.topic,
+    sizeBytes: flags.size,
+    warmupS: flags.warmup,
+    seconds: flags.seconds,
+    onProgress,
+  };
 }
 
 /** The leader would serve its own connections without a relay. */
@@ -184,7 +230,9 @@ async function measured(
   // A context that is only in use does not count: its cluster may be in production.
   const own = !namesCluster(context, flags);
   if (!own && flags.groups !== undefined)
-    throw usageError('--groups cannot be combined with --endpoint, --context or their variables: the cluster already exists');
+    throw usageError(
+      '--groups cannot be combined with --endpoint, --context or their variables: the cluster already exists',
+    );
   const on = async (brokers: Brokers): Promise<BenchResult> => {
     await ensureTopic(brokers, flags.topic, flags.queues);
     return run(brokers, onProgress, own);
@@ -192,9 +240,13 @@ async function measured(
   const onOwnCluster = async (): Promise<BenchResult> => {
     const { Scratch } = await import('../bench/scratch.ts');
     using scratch = new Scratch(flags.dir ?? tmpdir(), flags.groups ?? 1);
-    return await scratch.withCluster({}, onProgress, async (cluster) => on(flags.relay ? await throughFollower(cluster) : cluster.brokers));
+    return await scratch.withCluster({}, onProgress, async (cluster) =>
+      on(flags.relay ? await throughFollower(cluster) : cluster.brokers),
+    );
   };
-  const result = own ? await onOwnCluster() : await on({ ...brokersOf(context, flags), ...(flags.relay ? { relay: 'always' } : {}) });
+  const result = own
+    ? await onOwnCluster()
+    : await on({ ...brokersOf(context, flags), ...(flags.relay ? { relay: 'always' } : {}) });
   if (flags.json) writeJson(context, result);
   else write(context, formatTable(Object.keys(result), [Object.values(result) as (string | number)[]]));
   if (result.msgs_per_s === 0) context.exit = Exit.failed;

@@ -53,7 +53,8 @@ async function run(context: Context, flags: BrokerFlags): Promise<void> {
   const stopAsked = Promise.race([stopSignal(Exit.failed), ...(flags.stopWithStdin ? [endOf(context.stdin)] : [])]);
   const lost = directoryLost(config.dataDir);
   for (;;) {
-    // The start may wait for peers without limit. It can be aborted: there are no clients yet, and every start recovers as after kill -9.
+    // The start may wait for peers without limit. It can be aborted: there are no clients yet, and every start recovers
+    // as after kill -9.
     const starting = startServer(config, nodeIo(), { settings, warnings }).catch(refused);
     const server = await Promise.race([starting, stopAsked.then(() => null)]);
     if (server === null) return endProcess(Exit.done);
@@ -73,7 +74,10 @@ async function run(context: Context, flags: BrokerFlags): Promise<void> {
   }
 }
 
-/** A fault of the configuration gets the exit code for wrong usage, after which supervisors do not start the broker again. */
+/**
+ * A fault of the configuration gets the exit code for wrong usage, after which supervisors do not start the broker
+ * again.
+ */
 export function withExitCode(error: unknown): unknown {
   return error instanceof ConfigError ? new CommandError(Exit.usage, error.message, { cause: error }) : error;
 }
@@ -85,7 +89,8 @@ export function configuration(context: Context, flags: BrokerFlags): Configurati
   try {
     return localConfiguration({ flags: given, env: context.env }, file);
   } catch (error) {
-    if (error instanceof ConfigError) throw new CommandError(Exit.usage, `the configuration has errors:\n  ${error.problems.join('\n  ')}`);
+    if (error instanceof ConfigError)
+      throw new CommandError(Exit.usage, `the configuration has errors:\n  ${error.problems.join('\n  ')}`);
     throw error;
   }
 }

@@ -19,7 +19,9 @@ export function registerBalance(cluster: Command, context: Context): void {
   withClientFlags(
     cluster
       .command('balance')
-      .description('Spreads the leaders evenly over the machines: afterwards no machine has two leaders more than another.'),
+      .description(
+        'Spreads the leaders evenly over the machines: afterwards no machine has two leaders more than another.',
+      ),
   ).action((flags: ClientFlags) => balance(context, flags));
 }
 
@@ -53,13 +55,17 @@ async function balance(context: Context, flags: ClientFlags): Promise<void> {
   if (failed.size + unled.length > 0) context.exit = Exit.failed;
   if (flags.json) return writeJson(context, { moves: made, leaders });
   for (const { brokerName, from, to, fromHost, toHost, error } of made) {
-    if (error === null) write(context, `group ${brokerName}: replica ${from} on ${fromHost} → replica ${to} on ${toHost}\n`);
+    if (error === null)
+      write(context, `group ${brokerName}: replica ${from} on ${fromHost} → replica ${to} on ${toHost}\n`);
     else note(context, `group ${brokerName}: leadership was not moved to replica ${to}: ${error}`);
   }
   write(context, `leaders: ${hosts.map((host) => `${host} ${leaders[host]}`).join(', ')}\n`);
 }
 
-/** Builds the input of planMoves() from the replicas' statuses. Older releases do not report a machine: their endpoint's host is used. */
+/**
+ * Builds the input of planMoves() from the replicas' statuses. Older releases do not report a machine: their endpoint's
+ * host is used.
+ */
 function viewOf(views: readonly ReplicaView[]): { hosts: string[]; groups: LedGroup[] } {
   const hostOf = ({ endpoint, status }: ReplicaView): string => status?.machine ?? new URL(endpoint).hostname;
   const live = views.filter(({ status }) => status !== null);

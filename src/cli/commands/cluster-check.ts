@@ -12,7 +12,9 @@ export function registerCheck(cluster: Command, context: Context): void {
     'It also compares the quotas, retentions and group controls of the broker groups.',
     'The exit code is 1 if there is a problem.',
   ];
-  withClientFlags(cluster.command('check').description(description.join('\n'))).action((flags: ClientFlags) => check(context, flags));
+  withClientFlags(cluster.command('check').description(description.join('\n'))).action((flags: ClientFlags) =>
+    check(context, flags),
+  );
 }
 
 function problemOf({ name, text }: Disagreement): Record<'kind' | 'severity' | 'title' | 'object' | 'remedy', string> {
@@ -53,5 +55,8 @@ async function check(context: Context, flags: ClientFlags): Promise<void> {
     sends?.p99Ms || null,
     sends?.refused.map(({ code, count }) => `${count} ${code}`).join(', ') ?? null,
   ]);
-  write(context, `\n${formatTable(['group', 'leader', 'voters', 'disk %', 'sends in 5 min', 'p99 ms', 'refused'], rows)}`);
+  write(
+    context,
+    `\n${formatTable(['group', 'leader', 'voters', 'disk %', 'sends in 5 min', 'p99 ms', 'refused'], rows)}`,
+  );
 }

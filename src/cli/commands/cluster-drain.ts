@@ -52,7 +52,10 @@ export function registerDrain(cluster: Command, context: Context): void {
         'Removes a drained broker group from all topics. Its job queues take their delayed jobs and keys along. Fails while it has other messages that wait, or that an extended retention keeps. Afterwards its processes can be stopped.',
       )
       .argument('<brokerName>')
-      .option('--force', 'remove the group even if it has such messages, which are lost, or if all its replicas are gone')
+      .option(
+        '--force',
+        'remove the group even if it has such messages, which are lost, or if all its replicas are gone',
+      )
       .option(...YES),
   ).action((brokerName: string, flags: RemoveFlags) => remove(context, brokerName, flags));
 }
@@ -82,17 +85,35 @@ async function noteDeadGroups(context: Context, session: AdminSession): Promise<
     );
 }
 
-async function drainOrUndo(context: Context, session: AdminSession, brokerName: string, flags: DrainFlags): Promise<void> {
+async function drainOrUndo(
+  context: Context,
+  session: AdminSession,
+  brokerName: string,
+  flags: DrainFlags,
+): Promise<void> {
   const isUndo = flags.undo ?? false;
   if (!isUndo) await warnOfDeadLetters(context, session, brokerName);
   if (!isUndo) await warnOfResults(context, session, brokerName);
-  await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, brokerName, isUndo, flags.keepOrder === true), flags);
+  await confirmKeyMoves(
+    context,
+    session.groups(),
+    await keyMovesOf(session, brokerName, isUndo, flags.keepOrder === true),
+    flags,
+  );
 
   const carried = new CarryReport(context);
   const outcomes = await changeInterruptibly(context, session, (topics) =>
     topics[isUndo ? 'open' : 'drain'](brokerName, flags.keepOrder, carried.listener),
   );
-  report(context, flags, brokerName, isUndo ? 'opened' : 'drained', outcomes, await moveSchedules(session, brokerName), carried);
+  report(
+    context,
+    flags,
+    brokerName,
+    isUndo ? 'opened' : 'drained',
+    outcomes,
+    await moveSchedules(session, brokerName),
+    carried,
+  );
   // After a drain, moveSchedules() has tried these again.
   if (isUndo) for (const { schedules } of carried.done) endWith(context, schedules.failed);
 }
@@ -109,7 +130,8 @@ async function remove(context: Context, brokerName: string, flags: RemoveFlags):
   await warnOfResults(context, session, brokerName);
   if (hasLetters && !isForced) await confirm(context, flags);
   const carried = new CarryReport(context, 'removed');
-  // Schedules would go with the group's queues. They move only out of a drained group; another one is refused below unless forced.
+  // Schedules would go with the group's queues. They move only out of a drained group; another one is refused below
+  // unless forced.
   if (isForced) {
     await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, brokerName, false, true), flags);
     await changeInterruptibly(context, session, (topics) => topics.drain(brokerName, false, carried.listener));
@@ -117,25 +139,36 @@ async function remove(context: Context, brokerName: string, flags: RemoveFlags):
   const schedules = await moveSchedules(session, brokerName);
   if (!isForced && schedules.failed[0] !== undefined) throw schedules.failed[0].error;
   const onLoss = (what: string): void => note(context, `given up with ${brokerName}: ${what}`);
-  const outcomes = await changeInterruptibly(context, session, (topics) => topics.remove(brokerName, isForced, carried.listener, onLoss));
+  const outcomes = await changeInterruptibly(context, session, (topics) =>
+    topics.remove(brokerName, isForced, carried.listener, onLoss),
+  );
   report(context, flags, brokerName, 'removed', outcomes, schedules, carried);
 }
 
-/** No consumer takes dead letters out of a drained broker group, and a retry needs their own queue. @returns whether it has some */
+/**
+ * No consumer takes dead letters out of a drained broker group, and a retry needs their own queue.
+ * @returns whether it has some
+ */
 async function warnOfDeadLetters(context: Context, session: AdminSession, brokerName: string): Promise<boolean> {
   const letters = await deadLettersAt(session.groups(), brokerName, ADMIN_TIMEOUT_MS);
   if (letters.size === 0) return false;
   const groups = listText(Array.from(letters, ([group, count]) => `${group} (${count})`));
   note(context, `warning: broker group ${brokerName} has dead letters of the consumer groups ${groups}`);
   note(context, 'They are lost when it is removed, so retry them before that.');
-  note(context, 'To run them again elsewhere after the drain, use `ledgermq dlq replay GROUP --all --not-replayed --own-group-only`.');
+  note(
+    context,
+    'To run them again elsewhere after the drain, use `ledgermq dlq replay GROUP --all --not-replayed --own-group-only`.',
+  );
   return true;
 }
 
 async function warnOfResults(context: Context, session: AdminSession, brokerName: string): Promise<void> {
   const [results] = await keptResultsAt(session.groups(), [brokerName]);
   if (results === undefined) return;
-  note(context, `warning: broker group ${brokerName} has results of jobs (${results.count}), which are lost when it is removed`);
+  note(
+    context,
+    `warning: broker group ${brokerName} has results of jobs (${results.count}), which are lost when it is removed`,
+  );
   const queues = await queuesWithResults(session, brokerName);
   if (queues.length > 0) note(context, `These job queues keep results there: ${listText(queues)}.`);
   note(context, 'Jobs that still wait for them become dead letters. Leave the group drained until those have run.');
@@ -158,7 +191,12 @@ const jobQueueNames = async (session: AdminSession, brokerName: string): Promise
  * The topics that a drain closes in the broker group, or that its end opens there.
  * @param carries job queues that move as a whole take their keys along
  */
-async function keyMovesOf(session: AdminSession, brokerName: string, isUndo: boolean, carries: boolean): Promise<KeyMove[]> {
+async function keyMovesOf(
+  session: AdminSession,
+  brokerName: string,
+  isUndo: boolean,
+  carries: boolean,
+): Promise<KeyMove[]> {
   const { topics } = (await session.leader(Op.topicList, { topics: [] }, brokerName)).body;
   return topics
     .filter((each) => each.movedAway !== 'move' && isDrained(each, brokerName) === isUndo)
@@ -187,11 +225,17 @@ async function removeLost(context: Context, session: AdminSession, lost: string,
   if (outcomes.every(isApplied)) await dropRoutes(context, session, lost);
 }
 
-/** While a broker group is in the routes, lists and definitions wait for it, and clients cannot tell that a topic is missing. */
+/**
+ * While a broker group is in the routes, lists and definitions wait for it, and clients cannot tell that a topic is
+ * missing.
+ */
 async function dropRoutes(context: Context, session: AdminSession, lost: string): Promise<void> {
   const drop = async (endpoint: string): Promise<void> => {
     await session.core.askReplica(endpoint, Op.routeDrop, { brokerName: lost }).catch(({ message }: Error) => {
-      note(context, `warning: ${endpoint} keeps ${lost} in its routes for up to a day, unless you restart that replica: ${message}`);
+      note(
+        context,
+        `warning: ${endpoint} keeps ${lost} in its routes for up to a day, unless you restart that replica: ${message}`,
+      );
     });
   };
   await Promise.all(session.brokers.flatMap(({ replicas }) => replicas.map(({ endpoint }) => drop(endpoint))));
@@ -214,7 +258,10 @@ function report(
   const topics = outcomes.map((outcome) => ({ topic: outcome.record.topic, groups: reportGroups(context, outcome) }));
   for (const { warning } of outcomes) if (warning !== undefined) note(context, `warning: ${warning}`);
   warnOfUnfenced(context, outcomes);
-  const changes = [topics.length > 0 && `${topics.length} topics changed`, moved.length > 0 && `${moved.length} schedules moved`];
+  const changes = [
+    topics.length > 0 && `${topics.length} topics changed`,
+    moved.length > 0 && `${moved.length} schedules moved`,
+  ];
   if (flags.json)
     writeJson(context, {
       brokerName,

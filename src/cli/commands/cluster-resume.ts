@@ -36,7 +36,10 @@ export function registerResume(cluster: Command, context: Context): void {
   )
     .option('--group <brokerName>', 'broker group (default: all)')
     .option('--force', 'do not wait for replicas that are still missing')
-    .option('--take-back', 'resume the groups that a standby has replaced, because that site is gone; it stops if it returns')
+    .option(
+      '--take-back',
+      'resume the groups that a standby has replaced, because that site is gone; it stops if it returns',
+    )
     .option(KEEP_OFFSETS[0], `with --take-back: ${KEEP_OFFSETS[1]}`)
     .option('--timeout <seconds>', 'how long to wait for them', seconds, 600)
     .action((flags: ResumeFlags) => resume(context, flags));
@@ -44,7 +47,9 @@ export function registerResume(cluster: Command, context: Context): void {
 
 async function resume(context: Context, flags: ResumeFlags): Promise<void> {
   if (flags.keepOffsets && !flags.takeBack)
-    throw usageError('--keep-offsets needs --take-back. After a restore or a promotion it is too late: give it to that command');
+    throw usageError(
+      '--keep-offsets needs --take-back. After a restore or a promotion it is too late: give it to that command',
+    );
   using session = await AdminSession.open(context, flags);
   const leaders = await untilComplete(context, session, flags);
   const superseded = leaders.filter(({ isSuperseded }) => isSuperseded).map(({ brokerName }) => brokerName);
@@ -57,19 +62,32 @@ async function resume(context: Context, flags: ResumeFlags): Promise<void> {
   for (const { brokerName, held, isSuperseded } of leaders) {
     const request = { isCheck: false, takesBack: isSuperseded, keepsOffsets: flags.keepOffsets === true };
     const { overdue } = (await session.leader(Op.clusterResume, request, brokerName)).body;
-    groups.push({ brokerName, resumed: held !== null || isSuperseded, restoredToMs: held?.restoredToMs ?? null, overdue });
+    groups.push({
+      brokerName,
+      resumed: held !== null || isSuperseded,
+      restoredToMs: held?.restoredToMs ?? null,
+      overdue,
+    });
     if (isSuperseded && !flags.json)
       write(context, `group ${brokerName} serves again; restart the clients that have used the other site\n`);
     if (flags.json || isSuperseded) continue;
-    const due = overdue ? `; overdue delayed messages and retries, which are delivered at once: ${grouped(overdue)}` : '';
-    write(context, `group ${brokerName} ${held === null ? 'is not suspended' : `resumed from ${showTime(held.restoredToMs)}`}${due}\n`);
+    const due = overdue
+      ? `; overdue delayed messages and retries, which are delivered at once: ${grouped(overdue)}`
+      : '';
+    write(
+      context,
+      `group ${brokerName} ${held === null ? 'is not suspended' : `resumed from ${showTime(held.restoredToMs)}`}${due}\n`,
+    );
   }
   if (flags.group === undefined) endWith(context, session.absent);
   if (flags.json) writeJson(context, { groups });
   const times = groups.flatMap(({ restoredToMs }) => restoredToMs ?? []);
   const apartMs = Math.max(...times) - Math.min(...times);
   if (apartMs > 0)
-    note(context, `the groups' last entries are ${apartMs} ms apart: a consumer that sends to another group may have to go back that far`);
+    note(
+      context,
+      `the groups' last entries are ${apartMs} ms apart: a consumer that sends to another group may have to go back that far`,
+    );
 }
 
 /** Waits until each group has a leader that has replayed its log, and all its replicas. */
@@ -86,10 +104,13 @@ async function untilComplete(context: Context, session: AdminSession, flags: Res
       if (leader === null) waits.push(`group ${brokerName} has no leader, or is replaying its log`);
       else leaders.push(leader);
       if (missing.length > 0)
-        waits.push(`group ${brokerName} waits for replica ${missing.join(', ')}, which must start with an empty directory`);
+        waits.push(
+          `group ${brokerName} waits for replica ${missing.join(', ')}, which must start with an empty directory`,
+        );
     }
     if (waits.length === 0) return leaders;
-    if (performance.now() >= deadlineMs) throw new CommandError(Exit.timedOut, `nothing was resumed: ${waits.join('; ')}`);
+    if (performance.now() >= deadlineMs)
+      throw new CommandError(Exit.timedOut, `nothing was resumed: ${waits.join('; ')}`);
     progress.tick(() => waits.join('; '));
     await sleep(POLL_MS);
   }

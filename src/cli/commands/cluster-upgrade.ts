@@ -16,10 +16,17 @@ export function registerUpgrade(cluster: Command, context: Context): void {
   withClientFlags(
     cluster
       .command('upgrade')
-      .description('Raises the feature level of the broker groups. After that, an older release cannot open their data.'),
+      .description(
+        'Raises the feature level of the broker groups. After that, an older release cannot open their data.',
+      ),
   )
     .option('--group <brokerName>', 'broker group (default: all)')
-    .option('--level <number>', 'the new feature level; 0 = the highest that all replicas of the group support', integer(0, 65_535), 0)
+    .option(
+      '--level <number>',
+      'the new feature level; 0 = the highest that all replicas of the group support',
+      integer(0, 65_535),
+      0,
+    )
     .action((flags: UpgradeFlags) => upgrade(context, flags));
 }
 

@@ -15,7 +15,20 @@ import { registerDrain } from './cluster-drain.ts';
 import { registerResume } from './cluster-resume.ts';
 import { registerUpgrade } from './cluster-upgrade.ts';
 
-const COLUMNS = ['group', 'replica', 'endpoint', 'role', 'term', 'commit', 'applied', 'lag', 'level', 'rocketmq', 'namesrv', 'version'];
+const COLUMNS = [
+  'group',
+  'replica',
+  'endpoint',
+  'role',
+  'term',
+  'commit',
+  'applied',
+  'lag',
+  'level',
+  'rocketmq',
+  'namesrv',
+  'version',
+];
 /** The only version whose replicas do not report one. */
 const FIRST_VERSION = '0.1.0';
 /** A leader without a majority does not answer, and the status is needed most then. */
@@ -75,9 +88,11 @@ async function status(context: Context, flags: ClientFlags): Promise<void> {
   noteUnverified(context, views);
   endWith(context, session.absent);
   const held = new Set(views.filter((view) => view.status?.held !== undefined).map(({ brokerName }) => brokerName));
-  if (held.size > 0) note(context, `restored, and suspended until \`ledgermq cluster resume\`: ${[...held].join(', ')}`);
+  if (held.size > 0)
+    note(context, `restored, and suspended until \`ledgermq cluster resume\`: ${[...held].join(', ')}`);
   const stopped = new Set(views.filter((view) => view.status?.isSuperseded).map(({ brokerName }) => brokerName));
-  if (stopped.size > 0) note(context, `stopped for the other site, see \`ledgermq standby status\`: ${[...stopped].join(', ')}`);
+  if (stopped.size > 0)
+    note(context, `stopped for the other site, see \`ledgermq standby status\`: ${[...stopped].join(', ')}`);
   const unserved = groups.filter((group) => group.leader === 0).map((group) => group.brokerName);
   const hidden = unserved.filter((name) => unverifiedLeader(views.filter((view) => view.brokerName === name)) !== null);
   const isOutOfReach = (name: string): boolean =>
@@ -97,10 +112,17 @@ async function markOf(session: AdminSession, brokerName: string): Promise<GroupM
   return answer === null ? null : (answer.body.mark ?? 'open');
 }
 
-function noteMarks(context: Context, groups: readonly { readonly brokerName: string; readonly mark: GroupMark | null }[]): void {
-  const marked = (wanted: GroupMark): string => groups.flatMap(({ brokerName, mark }) => (mark === wanted ? brokerName : [])).join(', ');
+function noteMarks(
+  context: Context,
+  groups: readonly { readonly brokerName: string; readonly mark: GroupMark | null }[],
+): void {
+  const marked = (wanted: GroupMark): string =>
+    groups.flatMap(({ brokerName, mark }) => (mark === wanted ? brokerName : [])).join(', ');
   if (marked('drained') !== '')
-    note(context, `drained, and without new messages until \`ledgermq cluster drain NAME --undo\`: ${marked('drained')}`);
+    note(
+      context,
+      `drained, and without new messages until \`ledgermq cluster drain NAME --undo\`: ${marked('drained')}`,
+    );
   if (marked('removed') !== '') note(context, `removed, so their processes can be stopped: ${marked('removed')}`);
 }
 
@@ -111,9 +133,13 @@ function noteUnprotected(context: Context, views: readonly ReplicaView[]): void 
       .filter(({ status: found }) => found?.unprotected?.includes(what) === true)
       .map(({ brokerName, replicaId }) => `${brokerName}/${replicaId}`);
   const [logins, encryption] = [lacking('logins'), lacking('encryption')];
-  if (logins.length > 0) note(context, `other machines reach these replicas without a login: ${logins.join(', ')} (setting clientAccess)`);
+  if (logins.length > 0)
+    note(context, `other machines reach these replicas without a login: ${logins.join(', ')} (setting clientAccess)`);
   if (encryption.length > 0)
-    note(context, `other machines reach these replicas without encryption: ${encryption.join(', ')} (setting clientTls)`);
+    note(
+      context,
+      `other machines reach these replicas without encryption: ${encryption.join(', ')} (setting clientTls)`,
+    );
 }
 
 /** The leader is the replica that reports this role with the highest term. */
@@ -141,7 +167,14 @@ function describe(
 } {
   const { replicaId, endpoint, status: found } = view;
   if (found === null) {
-    const unknown = { term: null, commitIndex: null, appliedIndex: null, lag: null, featureLevel: null, rocketmqPort: null };
+    const unknown = {
+      term: null,
+      commitIndex: null,
+      appliedIndex: null,
+      lag: null,
+      featureLevel: null,
+      rocketmqPort: null,
+    };
     return { replicaId, endpoint, role: absenceOf(view), ...unknown, remotingPort: null, version: null };
   }
   const newest = Math.max(...group.map((other) => other.status?.commitIndex ?? 0));
@@ -153,5 +186,17 @@ function describe(
   const rocketmqPort = found.rocketmqPort || null;
   const remotingPort = found.remotingPort || null;
   const version = found.version ?? FIRST_VERSION;
-  return { replicaId, endpoint, role, term, commitIndex, appliedIndex, lag, featureLevel, rocketmqPort, remotingPort, version };
+  return {
+    replicaId,
+    endpoint,
+    role,
+    term,
+    commitIndex,
+    appliedIndex,
+    lag,
+    featureLevel,
+    rocketmqPort,
+    remotingPort,
+    version,
+  };
 }

@@ -6,7 +6,11 @@ import { write } from '../output/output.ts';
 /** Maps each command, such as `ledgermq topic create`, to its possible next words: subcommands or options. */
 type Words = ReadonlyMap<string, readonly string[]>;
 
-const SHELLS: Readonly<Record<string, (words: Words) => string>> = { bash: bashScript, zsh: zshScript, fish: fishScript };
+const SHELLS: Readonly<Record<string, (words: Words) => string>> = {
+  bash: bashScript,
+  zsh: zshScript,
+  fish: fishScript,
+};
 
 export function register(program: Command, context: Context): void {
   program
@@ -18,7 +22,9 @@ export function register(program: Command, context: Context): void {
     .action((shell: string) => {
       const script = Object.hasOwn(SHELLS, shell) ? SHELLS[shell] : undefined;
       if (script === undefined)
-        throw usageError(`there is no completion for ${JSON.stringify(shell)}; there is for ${Object.keys(SHELLS).join(', ')}`);
+        throw usageError(
+          `there is no completion for ${JSON.stringify(shell)}; there is for ${Object.keys(SHELLS).join(', ')}`,
+        );
       const words = new Map<string, readonly string[]>();
       collect(program, 'ledgermq', words);
       write(context, script(words));
@@ -27,7 +33,10 @@ export function register(program: Command, context: Context): void {
 
 function collect(command: Command, path: string, words: Map<string, readonly string[]>): void {
   const options = command.createHelp().visibleOptions(command);
-  const names = command.commands.length > 0 ? command.commands.map((child) => child.name()) : options.flatMap(({ long }) => long ?? []);
+  const names =
+    command.commands.length > 0
+      ? command.commands.map((child) => child.name())
+      : options.flatMap(({ long }) => long ?? []);
   words.set(path, names);
   for (const child of command.commands) collect(child, `${path} ${child.name()}`, words);
 }
@@ -73,7 +82,9 @@ compdef _ledgermq ledgermq
 }
 
 function fishScript(words: Words): string {
-  const branches = [...words].map(([path, names]) => `    case '${path}'\n      string split ' ' -- '${names.join(' ')}'`).join('\n');
+  const branches = [...words]
+    .map(([path, names]) => `    case '${path}'\n      string split ' ' -- '${names.join(' ')}'`)
+    .join('\n');
   return `function __ledgermq_words
   switch "$argv[1]"
 ${branches}

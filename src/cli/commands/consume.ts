@@ -69,7 +69,8 @@ async function consume(context: Context, topic: string, flags: ConsumeFlags): Pr
     // The consumer retries, for example while the topic is missing: print the same error only once.
     if (error.message !== lastError?.message) note(context, `ledgermq: ${error.message}; trying again`);
     lastError = error;
-    if (error instanceof LedgerError && error.code === 'TOPIC_NOT_FOUND') advice ??= warnIfMistyped(context, flags, 'topic', topic);
+    if (error instanceof LedgerError && error.code === 'TOPIC_NOT_FOUND')
+      advice ??= warnIfMistyped(context, flags, 'topic', topic);
   };
   const { group, from, filter } = flags;
   const member = { subscriptions: [{ topic, ...filter }], releaseTimeoutMs: RELEASE_TIMEOUT_MS, onError };
@@ -95,8 +96,18 @@ async function consume(context: Context, topic: string, flags: ConsumeFlags): Pr
   release();
   await advice;
   // After a timeout, check whether messages could have arrived: an unreadable topic is a failure, an empty one is not.
-  await Promise.all([consumer.close(), how === 'timeout' ? assertReadable(brokers, topic, flags, lastError) : undefined]);
-  if (how === 'timeout' && received === 0 && lastError === null && group !== undefined && from !== undefined && from !== 'last')
+  await Promise.all([
+    consumer.close(),
+    how === 'timeout' ? assertReadable(brokers, topic, flags, lastError) : undefined,
+  ]);
+  if (
+    how === 'timeout' &&
+    received === 0 &&
+    lastError === null &&
+    group !== undefined &&
+    from !== undefined &&
+    from !== 'last'
+  )
     note(context, '--from applies only to a new group; `group reset-offset` moves a group that has consumed before');
   if (how === 'timeout' && flags.max !== undefined) {
     note(context, `timed out: ${received} of ${flags.max} messages received`);
@@ -113,7 +124,8 @@ async function printMessages(
   onPrinted: () => void,
 ): Promise<{ readonly how: 'max' | 'signal' | 'timeout' | 'unread'; readonly received: number }> {
   for (let received = 0; ; received++) {
-    // next() acknowledges the previous message. So it is also called after the last one, and its result is then ignored.
+    // next() acknowledges the previous message. So it is also called after the last one, and its result is then
+    // ignored.
     const next = messages.next();
     next.catch(() => undefined);
     if (received === flags.max) return { how: 'max', received };
@@ -131,12 +143,18 @@ async function printMessages(
 }
 
 /**
- * Checks whether messages could have arrived. With --max, an answer of any broker is enough: then the time was too short.
+ * Checks whether messages could have arrived. With --max, an answer of any broker is enough: then the time was too
+ * short.
  * @param refusal the last error, if no message came after it
- * @throws CommandError (unreachable) when no broker answers, or a broker group of the topic has no leader; LedgerError when the topic
- * does not exist or must not be read
+ * @throws CommandError (unreachable) when no broker answers, or a broker group of the topic has no leader; LedgerError
+ * when the topic does not exist or must not be read
  */
-async function assertReadable(brokers: Brokers, topic: string, { max }: ConsumeFlags, refusal: Error | null): Promise<void> {
+async function assertReadable(
+  brokers: Brokers,
+  topic: string,
+  { max }: ConsumeFlags,
+  refusal: Error | null,
+): Promise<void> {
   using session = await AdminSession.connect(brokers);
   if (max !== undefined) return;
   const described = await session.topics().describe([topic]);
@@ -144,7 +162,10 @@ async function assertReadable(brokers: Brokers, topic: string, { max }: ConsumeF
   const answering = new Set(described.map(({ describedBy }) => describedBy));
   const silent = described.flatMap(({ placement }) => placement).find(({ brokerName }) => !answering.has(brokerName));
   if (silent !== undefined)
-    throw new CommandError(Exit.unreachable, `broker group ${silent.brokerName} has no leader; its messages were not received`);
+    throw new CommandError(
+      Exit.unreachable,
+      `broker group ${silent.brokerName} has no leader; its messages were not received`,
+    );
   // After TOPIC_NOT_FOUND the topic was created, and it is empty.
   if (refusal instanceof LedgerError && refusal.retry === 'no' && refusal.code !== 'TOPIC_NOT_FOUND') throw refusal;
 }

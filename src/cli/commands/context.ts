@@ -3,7 +3,13 @@ import type { Command } from 'commander';
 import { exposedSecret } from '../../server/process/exposed-files.ts';
 import { addressesIn } from '../connection/addresses.ts';
 import { contextNamed, optionsOf, PRECEDENCE } from '../connection/chosen-context.ts';
-import { checkContext, DEFAULT_CONTEXT, type NamedContext, readContexts, saveContexts } from '../connection/named-contexts.ts';
+import {
+  checkContext,
+  DEFAULT_CONTEXT,
+  type NamedContext,
+  readContexts,
+  saveContexts,
+} from '../connection/named-contexts.ts';
 import { type Context, programName, usageError } from '../context.ts';
 import { typedPath } from '../input/typed-path.ts';
 import { formatFields, formatTable, note, write, writeJson } from '../output/output.ts';
@@ -23,11 +29,15 @@ const NAME_WIDTH = 15;
 export function register(program: Command, context: Context): void {
   const contexts = program
     .command('context')
-    .description(`Saves addresses and logins of clusters under names. Other commands use the chosen one.\n${PRECEDENCE}`);
+    .description(
+      `Saves addresses and logins of clusters under names. Other commands use the chosen one.\n${PRECEDENCE}`,
+    );
   const path = (text: string): string => resolve(typedPath(text));
   contexts
     .command('set')
-    .description('Saves a context, or changes the given parts of an existing one. To drop a part, remove the context first.')
+    .description(
+      'Saves a context, or changes the given parts of an existing one. To drop a part, remove the context first.',
+    )
     .argument('<name>')
     .option('--endpoint <urls>', 'broker addresses, comma-separated')
     .option('--user <name>', 'user to log in as; needs --password-file')
@@ -37,7 +47,9 @@ export function register(program: Command, context: Context): void {
   contexts
     .command('use')
     .summary('Chooses the context for all terminals.')
-    .description(`Chooses the context for all terminals; \`default\` is the local address without a login.\n${PRECEDENCE}`)
+    .description(
+      `Chooses the context for all terminals; \`default\` is the local address without a login.\n${PRECEDENCE}`,
+    )
     .argument('<name>')
     .action((name: string) => use(context, name));
   contexts
@@ -63,18 +75,23 @@ async function set(context: Context, name: string, flags: SetFlags): Promise<voi
   const place = `context ${name}`;
   const before = saved.contexts.find((one) => one.name === name);
   const endpoint = flags.endpoint ?? before?.endpoint;
-  if (endpoint === undefined) throw usageError(`${place} does not exist yet: give the addresses of its brokers with --endpoint`);
+  if (endpoint === undefined)
+    throw usageError(`${place} does not exist yet: give the addresses of its brokers with --endpoint`);
   // The saved file has the password of the former user.
   if (flags.user !== undefined && flags.passwordFile === undefined) throw usageError('--user needs --password-file');
   const named: NamedContext = { ...before, ...flags, name, endpoint: addressesIn(endpoint, '--endpoint').join(',') };
   checkContext(named, place);
   // Finds a wrong path now, and not at the first use.
   optionsOf(named);
-  for (const warning of exposedSecret('--password-file', named.passwordFile ?? '')) note(context, `warning: ${warning}`);
-  const contexts = [...saved.contexts.filter((one) => one !== before), named].toSorted((a, b) => (a.name < b.name ? -1 : 1));
+  for (const warning of exposedSecret('--password-file', named.passwordFile ?? ''))
+    note(context, `warning: ${warning}`);
+  const contexts = [...saved.contexts.filter((one) => one !== before), named].toSorted((a, b) =>
+    a.name < b.name ? -1 : 1,
+  );
   const file = await saveContexts(context, { ...saved, contexts });
   write(context, `${place}: saved in ${file}\n`);
-  if (saved.current !== name) note(context, `To use it: ${programName(context)} context use ${name}, or --context ${name} for one command`);
+  if (saved.current !== name)
+    note(context, `To use it: ${programName(context)} context use ${name}, or --context ${name} for one command`);
 }
 
 async function use(context: Context, name: string): Promise<void> {
@@ -127,7 +144,10 @@ async function remove(context: Context, name: string): Promise<void> {
   const removed = contextNamed(context, name, 'context remove');
   const { current, contexts } = readContexts(context);
   const wasInUse = current === name;
-  await saveContexts(context, { ...(wasInUse ? {} : { current }), contexts: contexts.filter((one) => one.name !== removed.name) });
+  await saveContexts(context, {
+    ...(wasInUse ? {} : { current }),
+    contexts: contexts.filter((one) => one.name !== removed.name),
+  });
   write(context, `context ${name}: removed\n`);
   if (wasInUse) note(context, `It was in use. Commands go to ${DEFAULT_CONTEXT.endpoint} now.`);
 }

@@ -32,9 +32,17 @@ export function register(program: Command, context: Context): void {
   sub('apply', 'Checks a whole file, then creates and changes what differs. Safe to repeat.')
     .argument(...FILE)
     .option('--prune', 'also delete what the sections of the file do not have')
-    .option('--force', 'also make changes that cost messages: shorten retentions, and with --prune delete topics and retentions')
+    .option(
+      '--force',
+      'also make changes that cost messages: shorten retentions, and with --prune delete topics and retentions',
+    )
     .option('--keep-queues', 'read "queues" as "at least", so that an older file applies to a topic that has grown')
-    .addOption(new Option('--partial', 'if changes need --force, make all others, and then exit with 2').conflicts(['force', 'prune']))
+    .addOption(
+      new Option('--partial', 'if changes need --force, make all others, and then exit with 2').conflicts([
+        'force',
+        'prune',
+      ]),
+    )
     .option(...YES)
     .action(async (file: string, flags: DefinitionsFlags) => (await load()).applyDefinitions(context, file, flags));
 }

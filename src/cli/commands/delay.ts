@@ -40,7 +40,12 @@ async function list(context: Context, flags: ListFlags): Promise<void> {
 
   if (flags.json) return writeJson(context, { groups, ...failedField(failed) });
   for (const { brokerName, levels, timers, nextDueMs, buckets, bucketCount } of groups) {
-    const rows = levels.map(({ level, delayMs, pending, nextDueMs: due }) => [level, `${delayMs / 1_000} s`, pending, time(due)]);
+    const rows = levels.map(({ level, delayMs, pending, nextDueMs: due }) => [
+      level,
+      `${delayMs / 1_000} s`,
+      pending,
+      time(due),
+    ]);
     write(context, `group ${brokerName}\n${formatTable(['level', 'delay', 'pending', 'next due'], rows)}`);
     // Retries that share a timer count singly in `timers`, but once in their bucket.
     const total = buckets.length < bucketCount ? timers : buckets.reduce((sum, bucket) => sum + bucket.timers, 0);

@@ -43,7 +43,9 @@ async function demo(context: Context, flags: DemoFlags): Promise<void> {
   const { DemoRun } = await import('../demo/demo-run.ts');
   const { onStopSignal } = await import('../process/signals.ts');
   const say = (text: string): void => note(context, text);
-  const messages = await (flags.input === undefined ? flights({ cacheDir: cacheDirectory(context.env), say }) : linesOf(flags.input));
+  const messages = await (flags.input === undefined
+    ? flights({ cacheDir: cacheDirectory(context.env), say })
+    : linesOf(flags.input));
   const deadlineMs = performance.now() + flags.timeout * 1000;
   const dir = flags.dir ?? mkdtempSync(join(tmpdir(), 'ledgermq-demo-'));
   say(`${grouped(messages.length)} messages read; starting ${3 * flags.groups} replicas in ${dir}`);
@@ -53,7 +55,10 @@ async function demo(context: Context, flags: DemoFlags): Promise<void> {
     () => process.exit(Exit.failed),
   );
   let passed = false;
-  const cluster = await LocalCluster.start({ groups: flags.groups, dir: flags.dir === undefined ? dir : join(dir, `demo-${Date.now()}`) });
+  const cluster = await LocalCluster.start({
+    groups: flags.groups,
+    dir: flags.dir === undefined ? dir : join(dir, `demo-${Date.now()}`),
+  });
   try {
     const run = new DemoRun(cluster, messages, deadlineMs, say);
     const ticker = setInterval(() => say(run.state), PROGRESS_MS);
@@ -64,7 +69,9 @@ async function demo(context: Context, flags: DemoFlags): Promise<void> {
     if (!passed) context.exit = Exit.failed;
   } catch (error) {
     if (error instanceof CommandError) throw error;
-    throw new CommandError(performance.now() > deadlineMs ? Exit.timedOut : Exit.failed, (error as Error).message, { cause: error });
+    throw new CommandError(performance.now() > deadlineMs ? Exit.timedOut : Exit.failed, (error as Error).message, {
+      cause: error,
+    });
   } finally {
     await cluster.stop();
     if (passed && flags.dir === undefined) rmSync(dir, { recursive: true, force: true });
@@ -87,7 +94,10 @@ function isClean(report: DemoReport, messages: number): boolean {
 function textOf(report: DemoReport, passed: boolean): string {
   const { verify, killed } = report;
   const lines: [string, string][] = [
-    ['sent', `${grouped(report.sent)} messages of ${grouped(report.keys)} keys, all acknowledged by a majority of disks`],
+    [
+      'sent',
+      `${grouped(report.sent)} messages of ${grouped(report.keys)} keys, all acknowledged by a majority of disks`,
+    ],
     ['consumed', grouped(report.consumed)],
     ['lost', grouped(report.lost)],
     ['duplicated', grouped(report.duplicated)],

@@ -52,7 +52,9 @@ async function dev(context: Context, options: DevOptions): Promise<void> {
   const formed = formedReplicas(options.dir);
   if (formed !== null && formed !== options.replicas) {
     const count = `${formed} replica${formed === 1 ? '' : 's'}`;
-    throw usageError(`${options.dir} has the data of a broker group with ${count}: use --replicas ${formed}, or another --dir`);
+    throw usageError(
+      `${options.dir} has the data of a broker group with ${count}: use --replicas ${formed}, or another --dir`,
+    );
   }
   await holdDirectory(resolve(options.dir));
   context.outlivesReader = true;
@@ -103,10 +105,15 @@ async function dev(context: Context, options: DevOptions): Promise<void> {
   endProcess(Exit.done);
 }
 
-/** Number of replicas that formed the first group of this directory, which options cannot change. null: there is no data yet. */
+/**
+ * Number of replicas that formed the first group of this directory, which options cannot change. null: there is no data
+ * yet.
+ */
 function formedReplicas(dir: string): number | null {
   try {
-    const { formedWith } = JSON.parse(readFileSync(join(dir, 'a-1', 'meta.json'), 'utf8')) as { formedWith: object | null };
+    const { formedWith } = JSON.parse(readFileSync(join(dir, 'a-1', 'meta.json'), 'utf8')) as {
+      formedWith: object | null;
+    };
     return formedWith === null ? null : Object.keys(formedWith).length;
   } catch {
     // The replica itself reports a damaged file.
@@ -114,7 +121,10 @@ function formedReplicas(dir: string): number | null {
   }
 }
 
-/** Logs in as the user in the environment, like `ledgermq dashboard`, or else as the administrator. The cluster is useful without its page. */
+/**
+ * Logs in as the user in the environment, like `ledgermq dashboard`, or else as the administrator. The cluster is
+ * useful without its page.
+ */
 async function openPage(context: Context, cluster: LocalCluster): Promise<Dashboard | null> {
   const { openDashboard } = await import('./open-dashboard.ts');
   try {
@@ -126,7 +136,13 @@ async function openPage(context: Context, cluster: LocalCluster): Promise<Dashbo
   }
 }
 
-function ready(context: Context, options: DevOptions, cluster: LocalCluster, dashboard: Dashboard | null, isStandby: boolean): void {
+function ready(
+  context: Context,
+  options: DevOptions,
+  cluster: LocalCluster,
+  dashboard: Dashboard | null,
+  isStandby: boolean,
+): void {
   const { endpoints, admin, pids, basePort, dir } = cluster;
   if (options.json) {
     writeJson(context, { event: 'ready', dashboard: dashboard?.url ?? null, endpoints, admin, pids, basePort, dir });

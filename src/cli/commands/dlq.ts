@@ -47,19 +47,34 @@ interface ReplayFlags extends ChoiceFlags {
 }
 
 export function register(program: Command, context: Context): void {
-  const dlq = program.command('dlq').description('Manages dead letters: messages that a consumer group could not process.');
-  withFilter(context, withClientFlags(dlq.command('list').description('Lists the dead letters of a group, by broker group, oldest first.')))
+  const dlq = program
+    .command('dlq')
+    .description('Manages dead letters: messages that a consumer group could not process.');
+  withFilter(
+    context,
+    withClientFlags(
+      dlq.command('list').description('Lists the dead letters of a group, by broker group, oldest first.'),
+    ),
+  )
     .argument('<group>')
     .option('--limit <n>', 'maximum number of dead letters to show', integer(1, 100_000), 100)
-    .option('--from <place>', 'start of the page, as printed at the end of the previous page (`next` with --json)', parsePlace)
+    .option(
+      '--from <place>',
+      'start of the page, as printed at the end of the previous page (`next` with --json)',
+      parsePlace,
+    )
     .action((group: string, flags: ListFlags) => list(context, group, flags));
-  withClientFlags(dlq.command('show').description('Shows one dead letter with its body, its origin and the last error.'))
+  withClientFlags(
+    dlq.command('show').description('Shows one dead letter with its body, its origin and the last error.'),
+  )
     .argument('<group>')
     .argument('<letter>', 'message id, or brokerName:offset as printed by "dlq list"')
     .action((group: string, letter: string, flags: ClientFlags) => show(context, group, letter, flags));
   const retry = dlq
     .command('retry')
-    .description('Runs dead letters again, for this group alone and with their ids and keys. Safe to repeat: each is retried once.');
+    .description(
+      'Runs dead letters again, for this group alone and with their ids and keys. Safe to repeat: each is retried once.',
+    );
   withChoice(context, retry).action((group: string, letters: string[], flags: ChoiceFlags) =>
     retryDeadLetters(context, group, letters, flags),
   );
@@ -72,7 +87,9 @@ export function register(program: Command, context: Context): void {
     .action((group: string, flags: ClientFlags) => purge(context, group, flags));
   const replay = dlq
     .command('replay')
-    .description('Sends copies of dead letters to their topic, with the same message ids: also changed, or a second time.');
+    .description(
+      'Sends copies of dead letters to their topic, with the same message ids: also changed, or a second time.',
+    );
   withChoice(context, replay)
     .option('--own-group-only', 'only this group gets the messages; the other groups of their topics skip them')
     .option('--to-topic <topic>', 'send to this topic instead of the original one')
@@ -81,7 +98,9 @@ export function register(program: Command, context: Context): void {
     .option('--property <name=value>', 'replace all properties by the given ones; can be repeated', parseProperty)
     .option('--set-tag <tag>', 'send with this tag instead')
     .option('--set-key <key>', 'replace all keys by the given ones; can be repeated', collect)
-    .action((group: string, letters: string[], flags: ReplayFlags) => replayDeadLetters(context, group, letters, flags));
+    .action((group: string, letters: string[], flags: ReplayFlags) =>
+      replayDeadLetters(context, group, letters, flags),
+    );
 }
 
 async function purge(context: Context, group: string, flags: ClientFlags): Promise<void> {
@@ -98,7 +117,11 @@ function withFilter(context: Context, command: Command): Command {
     .option('--tag <tag>', 'only messages with this tag')
     .option('--key <key>', 'only messages with this key')
     .option('--reason <text>', 'only messages whose last error contains this text, in any letter case')
-    .option('--since <time>', `only messages that became dead letters at or after this time: ${TIME_FORMS}`, timeOption(context, 'past'))
+    .option(
+      '--since <time>',
+      `only messages that became dead letters at or after this time: ${TIME_FORMS}`,
+      timeOption(context, 'past'),
+    )
     .option('--until <time>', 'only messages that became dead letters before this time', timeOption(context))
     .option('--not-replayed', 'only dead letters that were never retried or replayed');
 }
@@ -132,8 +155,17 @@ function parseDeadLetter(text: string): string | DeadLetterPlace {
 
 const placeText = ({ brokerName, offset }: DeadLetterPlace): string => `${brokerName}:${offset}`;
 
-function filterOf({ topic, tag, key, reason: text, since, until, notReplayed }: FilterFlags): (letter: DeadLetter) => boolean {
-  if (since !== undefined && until !== undefined && since >= until) throw usageError('--since must be earlier than --until');
+function filterOf({
+  topic,
+  tag,
+  key,
+  reason: text,
+  since,
+  until,
+  notReplayed,
+}: FilterFlags): (letter: DeadLetter) => boolean {
+  if (since !== undefined && until !== undefined && since >= until)
+    throw usageError('--since must be earlier than --until');
   return ({ origin, message, deadTimeMs, replays, reason }) => {
     if (text !== undefined && !(reason ?? '').toLowerCase().includes(text.toLowerCase())) return false;
     if (topic !== undefined && origin.topic !== topic) return false;
@@ -141,7 +173,11 @@ function filterOf({ topic, tag, key, reason: text, since, until, notReplayed }: 
     if (until !== undefined && deadTimeMs >= until) return false;
     if (notReplayed === true && replays > 0) return false;
     if (tag === undefined && key === undefined) return true;
-    return message.hasSoundProperties && (tag === undefined || message.tag === tag) && (key === undefined || message.keys.includes(key));
+    return (
+      message.hasSoundProperties &&
+      (tag === undefined || message.tag === tag) &&
+      (key === undefined || message.keys.includes(key))
+    );
   };
 }
 
@@ -156,13 +192,34 @@ interface ShownDeadLetter
 function shownDeadLetter(letter: DeadLetter): ShownDeadLetter {
   const { message, origin, attempts, reason, member, deadTimeMs, replays, lastReplayMs } = letter;
   const { msgId, topic, brokerName, bornTimeMs, storeTimeMs, decodable } = message;
-  const plain = { msgId, topic, brokerName, tag: null, keys: [], orderKey: null, properties: {}, bornTimeMs, storeTimeMs };
+  const plain = {
+    msgId,
+    topic,
+    brokerName,
+    tag: null,
+    keys: [],
+    orderKey: null,
+    properties: {},
+    bornTimeMs,
+    storeTimeMs,
+  };
   const {
     queueId: _,
     offset: __,
     ...shown
   } = message.hasSoundProperties ? shownMessage(message) : { ...plain, queueId: 0, offset: 0, ...shownBody(message) };
-  return { letter: placeText(letter), ...shown, origin, attempts, reason, member, deadTimeMs, replays, lastReplayMs, decodable };
+  return {
+    letter: placeText(letter),
+    ...shown,
+    origin,
+    attempts,
+    reason,
+    member,
+    deadTimeMs,
+    replays,
+    lastReplayMs,
+    decodable,
+  };
 }
 
 async function withDeadLetters(
@@ -174,7 +231,8 @@ async function withDeadLetters(
   const { connectClient } = await import('../connection/client.ts');
   await using client: LedgerClient = await connectClient(brokersOf(context, flags), context);
   await work(client.admin().deadLetters(group)).catch(async (error: unknown) => {
-    if (error instanceof LedgerError && error.code === 'MESSAGE_NOT_FOUND') await warnIfUnknown(context, flags, 'consumer group', group);
+    if (error instanceof LedgerError && error.code === 'MESSAGE_NOT_FOUND')
+      await warnIfUnknown(context, flags, 'consumer group', group);
     throw error;
   });
 }
@@ -191,7 +249,11 @@ async function list(context: Context, group: string, flags: ListFlags): Promise<
     const { letters, next } = await deadLetters.list({ limit, filter: filterOf(flags), ...(from && { from }) });
     if (letters.length === 0) await warnOfNames(context, group, flags);
     if (flags.json)
-      return writeJson(context, { group, letters: letters.map(shownDeadLetter), next: next === null ? null : placeText(next) });
+      return writeJson(context, {
+        group,
+        letters: letters.map(shownDeadLetter),
+        next: next === null ? null : placeText(next),
+      });
     const rows = letters.map((letter) => [
       placeText(letter),
       new Date(letter.deadTimeMs).toISOString(),
@@ -224,9 +286,15 @@ async function show(context: Context, group: string, letter: string, flags: Clie
       ['at member', found.member ?? '(not known)'],
       ['given up', new Date(found.deadTimeMs).toISOString()],
       ['born', new Date(found.bornTimeMs).toISOString()],
-      ['replays', found.lastReplayMs === null ? '0' : `${found.replays}, the last at ${new Date(found.lastReplayMs).toISOString()}`],
+      [
+        'replays',
+        found.lastReplayMs === null
+          ? '0'
+          : `${found.replays}, the last at ${new Date(found.lastReplayMs).toISOString()}`,
+      ],
     ];
-    if (!found.decodable) rows.push([found.bodyBase64 === undefined && found.body === null ? 'body' : 'properties', 'cannot be decoded']);
+    if (!found.decodable)
+      rows.push([found.bodyBase64 === undefined && found.body === null ? 'body' : 'properties', 'cannot be decoded']);
     if (found.uniqueKey !== undefined) rows.push(['RocketMQ', found.uniqueKey]);
     if (found.tag !== null) rows.push(['tag', found.tag]);
     if (found.keys.length > 0) rows.push(['keys', found.keys.join(' ')]);
@@ -238,7 +306,8 @@ async function show(context: Context, group: string, letter: string, flags: Clie
 }
 
 async function changesOf(flags: ReplayFlags): Promise<DeadLetterChanges> {
-  if (flags.body !== undefined && flags.bodyFile !== undefined) throw usageError('give either --body or --body-file, not both');
+  if (flags.body !== undefined && flags.bodyFile !== undefined)
+    throw usageError('give either --body or --body-file, not both');
   const body = flags.bodyFile === undefined ? flags.body : new Uint8Array(await readFile(flags.bodyFile));
   const { toTopic: topic, property: properties, setTag: tag, setKey: keys } = flags;
   return {
@@ -257,12 +326,18 @@ function placesOf(named: readonly string[], flags: ChoiceFlags, verb: string): (
 }
 
 /** A letter that stays dead does not stop the others, but the command fails at its end. */
-async function retryDeadLetters(context: Context, group: string, named: readonly string[], flags: ChoiceFlags): Promise<void> {
+async function retryDeadLetters(
+  context: Context,
+  group: string,
+  named: readonly string[],
+  flags: ChoiceFlags,
+): Promise<void> {
   const [places, filter] = [placesOf(named, flags, 'retry'), filterOf(flags)];
   context.outlivesReader = true;
   await withDeadLetters(context, group, flags, async (deadLetters) => {
     async function* retryChosen(): AsyncGenerator<[DeadLetter, RetryOutcome]> {
-      for await (const letter of filtered(chosen(deadLetters, places), filter)) yield [letter, await deadLetters.retry(letter)];
+      for await (const letter of filtered(chosen(deadLetters, places), filter))
+        yield [letter, await deadLetters.retry(letter)];
     }
     const progress = new Progress(context);
     const refusals: LedgerError[] = [];
@@ -274,46 +349,70 @@ async function retryDeadLetters(context: Context, group: string, named: readonly
       if (isRetried) retried++;
       const error = refusal === null ? {} : { error: { code: refusal.code, message: refusal.detail } };
       const said = isRetried ? 'retried' : (refusal?.message ?? 'was retried or replayed before');
-      if (flags.json) writeJson(context, { letter: placeText(letter), msgId: letter.msgId, retried: isRetried, ...error });
+      if (flags.json)
+        writeJson(context, { letter: placeText(letter), msgId: letter.msgId, retried: isRetried, ...error });
       else write(context, `${placeText(letter)}  ${letter.msgId}  ${said}\n`);
       progress.tick(() => `${grouped(retried)} retried`);
     }
     if (retried === 0) await warnOfNames(context, group, flags);
     if (!flags.json && named.length !== 1) write(context, `${retried} retried\n`);
     const [first] = refusals;
-    if (first !== undefined) throw new LedgerError(first.code, `${refusals.length} could not be retried. The first: ${first.detail}`);
+    if (first !== undefined)
+      throw new LedgerError(first.code, `${refusals.length} could not be retried. The first: ${first.detail}`);
   });
 }
 
-async function removeDeadLetters(context: Context, group: string, named: readonly string[], flags: ChoiceFlags): Promise<void> {
+async function removeDeadLetters(
+  context: Context,
+  group: string,
+  named: readonly string[],
+  flags: ChoiceFlags,
+): Promise<void> {
   const [places, filter] = [placesOf(named, flags, 'remove'), filterOf(flags)];
   context.outlivesReader = true;
   await withDeadLetters(context, group, flags, async (deadLetters) => {
-    const letters = flags.all === true ? filtered(deadLetters, ({ replays }) => replays === 0) : chosen(deadLetters, places);
+    const letters =
+      flags.all === true ? filtered(deadLetters, ({ replays }) => replays === 0) : chosen(deadLetters, places);
     let removed = 0;
     for await (const letter of filtered(letters, filter)) {
       const isRemoved = await deadLetters.remove(letter);
       if (isRemoved) removed++;
       if (flags.json) writeJson(context, { letter: placeText(letter), msgId: letter.msgId, removed: isRemoved });
-      else write(context, `${placeText(letter)}  ${letter.msgId}  ${isRemoved ? 'removed' : 'was retried or replayed before'}\n`);
+      else
+        write(
+          context,
+          `${placeText(letter)}  ${letter.msgId}  ${isRemoved ? 'removed' : 'was retried or replayed before'}\n`,
+        );
     }
     if (removed === 0) await warnOfNames(context, group, flags);
     if (!flags.json && named.length !== 1) write(context, `${removed} removed\n`);
   });
 }
 
-async function replayDeadLetters(context: Context, group: string, named: readonly string[], flags: ReplayFlags): Promise<void> {
+async function replayDeadLetters(
+  context: Context,
+  group: string,
+  named: readonly string[],
+  flags: ReplayFlags,
+): Promise<void> {
   const places = placesOf(named, flags, 'replay');
   const changes = await changesOf(flags);
   context.outlivesReader = true;
   await withDeadLetters(context, group, flags, async (deadLetters) => {
     const progress = new Progress(context);
     let replayed = 0;
-    for await (const letter of filtered(flags.all === true ? deadLetters : chosen(deadLetters, places), filterOf(flags))) {
+    for await (const letter of filtered(
+      flags.all === true ? deadLetters : chosen(deadLetters, places),
+      filterOf(flags),
+    )) {
       const stored = await deadLetters.replay(letter, changes);
       replayed++;
       if (flags.json) writeJson(context, { letter: placeText(letter), ...stored });
-      else write(context, `${placeText(letter)}  ${stored.msgId}  ${stored.topic} queue ${stored.queueId} offset ${stored.offset}\n`);
+      else
+        write(
+          context,
+          `${placeText(letter)}  ${stored.msgId}  ${stored.topic} queue ${stored.queueId} offset ${stored.offset}\n`,
+        );
       progress.tick(() => `${grouped(replayed)} replayed`);
     }
     if (replayed === 0) await warnOfNames(context, group, flags);
@@ -321,12 +420,20 @@ async function replayDeadLetters(context: Context, group: string, named: readonl
   });
 }
 
-async function* filtered(letters: AsyncIterable<DeadLetter>, filter: (letter: DeadLetter) => boolean): AsyncGenerator<DeadLetter> {
+async function* filtered(
+  letters: AsyncIterable<DeadLetter>,
+  filter: (letter: DeadLetter) => boolean,
+): AsyncGenerator<DeadLetter> {
   for await (const letter of letters) if (filter(letter)) yield letter;
 }
 
-/** Finds all dead letters before the first one is sent, so that a mistyped id stops the command before it has sent any. */
-async function* chosen(letters: DeadLetters, places: readonly (string | DeadLetterPlace)[]): AsyncGenerator<DeadLetter> {
+/**
+ * Finds all dead letters before the first one is sent, so that a mistyped id stops the command before it has sent any.
+ */
+async function* chosen(
+  letters: DeadLetters,
+  places: readonly (string | DeadLetterPlace)[],
+): AsyncGenerator<DeadLetter> {
   const found: DeadLetter[] = [];
   for (const place of places) found.push(await letters.get(place));
   yield* found;

@@ -4,7 +4,14 @@ import { type ControlOutcome, GroupControlAdmin } from '../../client/admin/group
 import type { Fairness, GroupControls, GroupLimit } from '../../client/admin/group-controls-types.ts';
 import { type JobQueueRow, jobQueuesAt } from '../../client/admin/queue-moves.ts';
 import { unquoted } from '../../config/parse-value.ts';
-import { DELAYS_FORMS, DURATION_FORMS, delaysMsOf, durationMsOf, RATE_FORMS, rateOf } from '../../dashboard/texts/control-input.ts';
+import {
+  DELAYS_FORMS,
+  DURATION_FORMS,
+  delaysMsOf,
+  durationMsOf,
+  RATE_FORMS,
+  rateOf,
+} from '../../dashboard/texts/control-input.ts';
 import { controlRows, durationText, rateText, UNEVEN_TEXT } from '../../dashboard/texts/control-texts.ts';
 import {
   GROUP_ORDERS,
@@ -56,12 +63,26 @@ interface FairFlags extends ClientFlags {
 
 export function registerControls(group: Command, context: Context): void {
   const sub = (name: string, text: string): Command => withClientFlags(group.command(name).description(text));
-  sub('set', `Changes settings of a group, which replace the options of its consumers. The value ${DEFAULT} removes a setting.`)
+  sub(
+    'set',
+    `Changes settings of a group, which replace the options of its consumers. The value ${DEFAULT} removes a setting.`,
+  )
     .argument('<group>')
-    .option('--max-attempts <n>', 'attempts at a message before it is a dead letter', orDefault(integer(1, MAX_GROUP_ATTEMPTS)))
-    .option('--retry-delays <list>', 'delays before the retries, like 1s,10s,1m; the last one repeats', orDefault(delays))
+    .option(
+      '--max-attempts <n>',
+      'attempts at a message before it is a dead letter',
+      orDefault(integer(1, MAX_GROUP_ATTEMPTS)),
+    )
+    .option(
+      '--retry-delays <list>',
+      'delays before the retries, like 1s,10s,1m; the last one repeats',
+      orDefault(delays),
+    )
     .addOption(
-      new Option('--order <kind>', 'one message at a time of each queue, or of each ordering key').choices([...GROUP_ORDERS, DEFAULT]),
+      new Option('--order <kind>', 'one message at a time of each queue, or of each ordering key').choices([
+        ...GROUP_ORDERS,
+        DEFAULT,
+      ]),
     )
     .action((name: string, flags: SetFlags) => set(context, name, flags));
   sub('pause', 'Stops all deliveries to a group. Running handlers finish.')
@@ -90,11 +111,18 @@ export function registerControls(group: Command, context: Context): void {
     )
     .option('--remove', 'remove the limit')
     .action((name: string, flags: LimitFlags) => limit(context, name, flags));
-  sub('fair', 'Lets ordering keys take turns, also with the jobs that wait. A later limit keeps this, unless it sets fairness itself.')
+  sub(
+    'fair',
+    'Lets ordering keys take turns, also with the jobs that wait. A later limit keeps this, unless it sets fairness itself.',
+  )
     .argument('<group>')
     .option('--topic <topic>', "topic of the jobs (default: the group's name)")
     .option('--key-rate <rate>', `maximum deliveries of each key, at least 1/m; or ${NONE}`, keyRate)
-    .option('--key-concurrency <n>', `maximum jobs of each key that are in progress at once; or ${NONE}`, keyConcurrency)
+    .option(
+      '--key-concurrency <n>',
+      `maximum jobs of each key that are in progress at once; or ${NONE}`,
+      keyConcurrency,
+    )
     .option('--off', 'end the turns, and the limits of the keys')
     .action((name: string, flags: FairFlags) => fair(context, name, flags));
   sub('controls', 'Shows the settings, pause and limits of a group, or of all groups that have any.')
@@ -108,7 +136,12 @@ function orDefault<T>(parse: (text: string) => T): (text: string) => T | typeof 
 
 function delays(text: string): readonly number[] {
   const delaysMs = delaysMsOf(unquoted(text));
-  if (delaysMs !== null && delaysMs.length <= MAX_GROUP_RETRY_DELAYS && Math.max(...delaysMs) <= MAX_GROUP_RETRY_DELAY_MS) return delaysMs;
+  if (
+    delaysMs !== null &&
+    delaysMs.length <= MAX_GROUP_RETRY_DELAYS &&
+    Math.max(...delaysMs) <= MAX_GROUP_RETRY_DELAY_MS
+  )
+    return delaysMs;
   throw new InvalidArgumentError(
     `Use ${DELAYS_FORMS}: at most ${MAX_GROUP_RETRY_DELAYS}, each up to ${durationText(MAX_GROUP_RETRY_DELAY_MS)}`,
   );
@@ -122,24 +155,31 @@ function pauseMs(text: string): number {
 
 function rate(text: string): GroupLimit {
   const { messages = 0, perMs = 0 } = rateOf(unquoted(text)) ?? {};
-  if (messages > 0 && messages <= MAX_LIMIT_MESSAGES && perMs > 0 && perMs <= MAX_LIMIT_PERIOD_MS) return { messages, perMs };
-  throw new InvalidArgumentError(`Use ${RATE_FORMS}: 1 … ${MAX_LIMIT_MESSAGES} messages in up to ${durationText(MAX_LIMIT_PERIOD_MS)}`);
+  if (messages > 0 && messages <= MAX_LIMIT_MESSAGES && perMs > 0 && perMs <= MAX_LIMIT_PERIOD_MS)
+    return { messages, perMs };
+  throw new InvalidArgumentError(
+    `Use ${RATE_FORMS}: 1 … ${MAX_LIMIT_MESSAGES} messages in up to ${durationText(MAX_LIMIT_PERIOD_MS)}`,
+  );
 }
 
 const keyRate = (text: string): Fairness => (unquoted(text) === NONE ? { messages: 0 } : rate(text));
-const keyConcurrency = (text: string): Fairness => ({ concurrency: unquoted(text) === NONE ? 0 : integer(1, MAX_LIMIT_CONCURRENCY)(text) });
+const keyConcurrency = (text: string): Fairness => ({
+  concurrency: unquoted(text) === NONE ? 0 : integer(1, MAX_LIMIT_CONCURRENCY)(text),
+});
 
 async function fair(context: Context, group: string, flags: FairFlags): Promise<void> {
   const { topic = group, off = false } = flags;
   const perKey = { ...flags.keyRate, ...flags.keyConcurrency };
-  if (off && Object.keys(perKey).length > 0) throw usageError('--off cannot be combined with limits of keys: only a fair group has them');
+  if (off && Object.keys(perKey).length > 0)
+    throw usageError('--off cannot be combined with limits of keys: only a fair group has them');
   await change(context, group, flags, (admin) => admin.fair(group, topic, !off && perKey));
 }
 
 async function set(context: Context, group: string, flags: SetFlags): Promise<void> {
   const wanted = { maxAttempts: flags.maxAttempts, retryDelaysMs: flags.retryDelays, order: flags.order };
   const given = Object.entries(wanted).filter(([, value]) => value !== undefined);
-  if (given.length === 0) throw usageError('give --max-attempts, --retry-delays or --order; "group controls" shows the settings');
+  if (given.length === 0)
+    throw usageError('give --max-attempts, --retry-delays or --order; "group controls" shows the settings');
   await change(context, group, flags, async (admin) => {
     const { groups, failed } = await admin.list(group);
     // The settings that stay would be lost if only the missing broker groups had them.
@@ -159,17 +199,22 @@ async function limit(context: Context, group: string, flags: LimitFlags): Promis
     ...(Object.keys(perKey).length > 0 && { fair: true, perKey }),
   };
   if (remove === Object.keys(wanted).length > 0)
-    throw usageError('give one or more of --rate, --concurrency, --fair, --key-rate and --key-concurrency; or else --remove');
+    throw usageError(
+      'give one or more of --rate, --concurrency, --fair, --key-rate and --key-concurrency; or else --remove',
+    );
   await change(context, group, flags, async (admin, port) => {
     const topic = flags.topic ?? (await onlyTopicOf(port, group));
     if (remove) return admin.removeLimit(group, topic);
 
     const before = (await admin.list(group)).groups[0]?.limits.find((each) => each.topic === topic);
     const outcome = await admin.limit(group, topic, wanted);
-    if (outcome.isKnown && outcome.done.length > 0) await warnOfStream(context, port, outcome.done[0] as string, { group, topic });
+    if (outcome.isKnown && outcome.done.length > 0)
+      await warnOfStream(context, port, outcome.done[0] as string, { group, topic });
 
     // An operator who adds --fair during a flood may not know of a rate that protects another service.
-    const kept = flagsOf(before?.keepsFairness && !wanted.fair ? { ...wanted, fair: true, perKey: before.perKey ?? {} } : wanted);
+    const kept = flagsOf(
+      before?.keepsFairness && !wanted.fair ? { ...wanted, fair: true, perKey: before.perKey ?? {} } : wanted,
+    );
     const ended = [...flagsOf(before ?? {})].filter(([flag]) => !kept.has(flag)).map((words) => words.join(' ').trim());
     if (ended.length > 0 && outcome.done.length > 0)
       note(
@@ -202,7 +247,10 @@ async function warnOfStream(
   const queues = await jobQueuesAt(port, brokerName, ADMIN_TIMEOUT_MS).catch(() => null);
   if (queues === null || queues.some((each) => each.group === group && each.topic === topic)) return;
   const undo = `\`${programName(context)} group limit ${group} --topic ${topic} --remove\``;
-  note(context, `warning: group ${group} has no workers on ${topic}. If it reads a stream, its consumers are refused until ${undo}`);
+  note(
+    context,
+    `warning: group ${group} has no workers on ${topic}. If it reads a stream, its consumers are refused until ${undo}`,
+  );
 }
 
 /** Applies a change, and prints the controls that the group has afterwards. */
@@ -214,12 +262,17 @@ async function change(
 ): Promise<void> {
   using session = await AdminSession.open(context, flags);
   const port = session.groups();
-  const { done, failed, isKnown, warning } = await apply(new GroupControlAdmin(port, ADMIN_TIMEOUT_MS), port).catch(rethrowAsUsage);
-  const { groups } = await new GroupControlAdmin({ ...port, brokerNames: async () => done }, ADMIN_TIMEOUT_MS).list(group);
+  const { done, failed, isKnown, warning } = await apply(new GroupControlAdmin(port, ADMIN_TIMEOUT_MS), port).catch(
+    rethrowAsUsage,
+  );
+  const { groups } = await new GroupControlAdmin({ ...port, brokerNames: async () => done }, ADMIN_TIMEOUT_MS).list(
+    group,
+  );
   if (flags.json) writeJson(context, { group, controls: groups[0] ?? null, done, failed: failedGroups(failed) });
   else if (done.length > 0) show(context, group, groups);
   if (warning !== undefined && done.length > 0) note(context, warning);
-  if (!isKnown && done.length > 0) note(context, `no consumer has used group ${group} yet; if it is not a new group, check its name`);
+  if (!isKnown && done.length > 0)
+    note(context, `no consumer has used group ${group} yet; if it is not a new group, check its name`);
   endWith(context, failed);
 }
 

@@ -38,7 +38,18 @@ async function explain(context: Context, group: string, flags: ClientFlags): Pro
     page = await answers.of('group', { group });
   }
   answers.endWith(page);
-  const { blockedAt, lag, oldestMs, trend, memberCount: members, recentRetries, deadLetters, controls, history, failed } = page;
+  const {
+    blockedAt,
+    lag,
+    oldestMs,
+    trend,
+    memberCount: members,
+    recentRetries,
+    deadLetters,
+    controls,
+    history,
+    failed,
+  } = page;
   const { pace, pop } = page;
   const health = page.queue ?? page.stream;
   const cause = causeWithCommand(page);
@@ -72,20 +83,39 @@ async function explain(context: Context, group: string, flags: ClientFlags): Pro
   if (page.blockedKeys !== undefined) write(context, formatBlockedKeys(page.blockedKeys));
 }
 
-function fieldsOf(page: GroupPage, waitsFor: readonly { readonly topic: string; readonly group: string }[]): [string, string][] {
-  const { lag, oldestMs, trend, memberCount: members, recentRetries, deadLetters, controls, pop, isPartial = false } = page;
+function fieldsOf(
+  page: GroupPage,
+  waitsFor: readonly { readonly topic: string; readonly group: string }[],
+): [string, string][] {
+  const {
+    lag,
+    oldestMs,
+    trend,
+    memberCount: members,
+    recentRetries,
+    deadLetters,
+    controls,
+    pop,
+    isPartial = false,
+  } = page;
   const health = page.queue ?? page.stream;
-  const countText = (count: number): string => (!isPartial ? String(count) : count === 0 ? 'not known' : `at least ${count}`);
+  const countText = (count: number): string =>
+    !isPartial ? String(count) : count === 0 ? 'not known' : `at least ${count}`;
   return [
     ['lag', trend === null ? countText(lag) : `${countText(lag)}, ${trend}`],
     ['oldest message', lag === 0 || oldestMs === null ? '-' : `${Math.round(oldestMs / 1_000)} s`],
     pop === null ? ['members', countText(members)] : ['pop consumers', countText(pop.consumerCount)],
     ...(pop === null ? [] : [['jobs', popCountsText(pop, page.retrying !== undefined)] satisfies [string, string]]),
     ...(health === undefined ? [] : [['health', healthText(health, isPartial)] satisfies [string, string]]),
-    ...waitsFor.map(({ topic, group: other }): [string, string] => ['waits for', `jobs of ${topic}: \`ledgermq group explain ${other}\``]),
+    ...waitsFor.map(({ topic, group: other }): [string, string] => [
+      'waits for',
+      `jobs of ${topic}: \`ledgermq group explain ${other}\``,
+    ]),
     ...paceRows(truePace(page), pop !== null),
     ...page.filters.map(({ topic, text }): [string, string] => ['filter', `${topic}: ${text}`]),
-    ...(page.retrying === undefined ? [] : [['retrying', String(page.retrying ?? 'not known')] satisfies [string, string]]),
+    ...(page.retrying === undefined
+      ? []
+      : [['retrying', String(page.retrying ?? 'not known')] satisfies [string, string]]),
     ['recent retries', `${recentRetries} in the last 10 min`],
     ['dead letters', String(deadLetters ?? '-')],
     ...(controls === null ? [] : controlRows(controls)),
@@ -96,10 +126,20 @@ function fieldsOf(page: GroupPage, waitsFor: readonly { readonly topic: string; 
 }
 
 /** The queues for whose jobs the oldest jobs of a group wait. */
-async function awaitedQueues(answers: PageAnswers, group: string, topics: readonly string[]): Promise<{ topic: string; group: string }[]> {
-  const pages = await Promise.all(topics.slice(0, MAX_TOPICS).map((topic) => answers.of('jobs', { group, topic, state: 'waiting' })));
+async function awaitedQueues(
+  answers: PageAnswers,
+  group: string,
+  topics: readonly string[],
+): Promise<{ topic: string; group: string }[]> {
+  const pages = await Promise.all(
+    topics.slice(0, MAX_TOPICS).map((topic) => answers.of('jobs', { group, topic, state: 'waiting' })),
+  );
   const awaited = pages.flatMap(({ rows }) => rows.flatMap(({ waitsFor }) => waitsFor?.next ?? []));
-  return [...new Map(awaited.map((next) => [`${next.topic} ${next.group}`, { topic: next.topic, group: next.group }])).values()];
+  return [
+    ...new Map(
+      awaited.map((next) => [`${next.topic} ${next.group}`, { topic: next.topic, group: next.group }]),
+    ).values(),
+  ];
 }
 
 function formatBlockedKeys({ keys, longest }: GroupBlockedKeys): string {

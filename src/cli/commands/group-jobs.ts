@@ -6,7 +6,12 @@ import { JobRemoval } from '../../client/admin/job-removal.ts';
 import { reportingLostErrors } from '../../client/admin/lost-errors.ts';
 import { declaredText } from '../../client/body-text.ts';
 import { JOB_STATE_TEXTS, noteText, waitText } from '../../dashboard/texts/job-texts.ts';
-import { LISTED_STATES, type ListedState, MAX_LISTED_JOBS, REMOVABLE_STATES } from '../../protocol/operations/job-lists.ts';
+import {
+  LISTED_STATES,
+  type ListedState,
+  MAX_LISTED_JOBS,
+  REMOVABLE_STATES,
+} from '../../protocol/operations/job-lists.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import { type Context, rethrowAsUsage, usageError } from '../context.ts';
 import { type ClientFlags, integer, withClientFlags } from '../input/options.ts';
@@ -32,11 +37,17 @@ export function registerJobs(group: Command, context: Context): void {
     .option('--state <state>', `list the jobs in this state: ${LISTED_STATES.join(', ')}`, stateOf)
     .option('--limit <n>', 'jobs in a page (default 50)', integer(1, MAX_LISTED_JOBS))
     .option('--cursor <text>', 'start of the page, as printed at the end of the previous page (`next` with --json)')
-    .action((name: string, flags: JobsFlags) => (flags.state === undefined ? count(context, name, flags) : list(context, name, flags)));
-  sub('retry', 'Starts the retries of a group of workers now, instead of at their due times. For dead letters, use "dlq".').action(
-    (name: string, flags: JobsFlags) => retry(context, name, flags),
-  );
-  sub('remove-jobs', 'Removes the jobs that match, except those in progress. Delayed ones are cancelled for all groups. Safe to repeat.')
+    .action((name: string, flags: JobsFlags) =>
+      flags.state === undefined ? count(context, name, flags) : list(context, name, flags),
+    );
+  sub(
+    'retry',
+    'Starts the retries of a group of workers now, instead of at their due times. For dead letters, use "dlq".',
+  ).action((name: string, flags: JobsFlags) => retry(context, name, flags));
+  sub(
+    'remove-jobs',
+    'Removes the jobs that match, except those in progress. Delayed ones are cancelled for all groups. Safe to repeat.',
+  )
     .option('--state <state>', `only jobs in this state: ${REMOVABLE_STATES.join(', ')}`, stateOf)
     .option('--all', 'empty the queue, including its delayed jobs and dead letters')
     .option('--dry-run', 'only count the jobs')
@@ -47,13 +58,15 @@ export function registerJobs(group: Command, context: Context): void {
 function stateOf(text: string): ListedState {
   const bare = text.toLowerCase().replace(/[-_ ]|s$/g, '');
   const state = LISTED_STATES.find((each) => each.toLowerCase().replace(/s$/, '') === bare);
-  if (state === undefined) throw new InvalidArgumentError(`Use one of ${LISTED_STATES.join(', ')}. Finished jobs have no list`);
+  if (state === undefined)
+    throw new InvalidArgumentError(`Use one of ${LISTED_STATES.join(', ')}. Finished jobs have no list`);
   return state;
 }
 
 async function count(context: Context, group: string, flags: JobsFlags): Promise<void> {
   const { topic = group } = flags;
-  if (QUERY_FLAGS.some((flag) => flags[flag] !== undefined)) throw usageError('only a list can be narrowed or paged: add --state');
+  if (QUERY_FLAGS.some((flag) => flags[flag] !== undefined))
+    throw usageError('only a list can be narrowed or paged: add --state');
   using session = await AdminSession.open(context, flags);
   const { failed, ...counts } = await new JobLists(session.groups(), ADMIN_TIMEOUT_MS).count(group, topic);
   const rows = LISTED_STATES.map((state) => [state, counts[state]]);
@@ -69,13 +82,22 @@ const DUE = ['due', ({ dueAtMs }: ListedJob): Cell => timeOf(dueAtMs)] as const;
 const SINCE = ['since', ({ sinceMs }: ListedJob): Cell => timeOf(sinceMs)] as const;
 const WORKER = ['worker', ({ consumer }: ListedJob): Cell => consumer ?? null] as const;
 const ERROR = ['error', ({ reason }: ListedJob): Cell => reason?.split('\n', 1)[0] ?? null] as const;
-const PROGRESS = ['progress', ({ progress }: ListedJob): Cell => (progress === undefined ? null : noteText(progress))] as const;
-const WAITS_FOR = ['waits for', ({ waitsFor }: ListedJob): Cell => (waitsFor === undefined ? null : waitText(waitsFor))] as const;
+const PROGRESS = [
+  'progress',
+  ({ progress }: ListedJob): Cell => (progress === undefined ? null : noteText(progress)),
+] as const;
+const WAITS_FOR = [
+  'waits for',
+  ({ waitsFor }: ListedJob): Cell => (waitsFor === undefined ? null : waitText(waitsFor)),
+] as const;
 
 type Column = readonly [title: string, cell: (job: ListedJob) => Cell];
 const JOB: readonly Column[] = [
   ['tag', ({ tag }) => tag ?? null],
-  ['keys', ({ orderingKey = '', keys, dedupKey = '' }) => [...new Set([orderingKey, ...keys, dedupKey])].join(' ').trim()],
+  [
+    'keys',
+    ({ orderingKey = '', keys, dedupKey = '' }) => [...new Set([orderingKey, ...keys, dedupKey])].join(' ').trim(),
+  ],
   ['body', (job) => excerpt(bodyOf(job))],
 ];
 const COLUMNS: Readonly<Record<ListedState, readonly Column[]>> = {
@@ -90,7 +112,10 @@ const COLUMNS: Readonly<Record<ListedState, readonly Column[]>> = {
 function bodyOf({ bodyStart, bodyBytes, charset }: ListedJob): string | null {
   const isCut = bodyStart.length < bodyBytes;
   try {
-    return declaredText(bodyStart, charset, isCut) ?? new TextDecoder('utf-8', { fatal: true }).decode(bodyStart, { stream: isCut });
+    return (
+      declaredText(bodyStart, charset, isCut) ??
+      new TextDecoder('utf-8', { fatal: true }).decode(bodyStart, { stream: isCut })
+    );
   } catch {
     return null;
   }
@@ -102,7 +127,9 @@ function filtered<T>(context: Context, session: AdminSession, call: (port: Group
 
 async function list(context: Context, group: string, flags: JobsFlags): Promise<void> {
   const { topic = group } = flags;
-  const query = Object.fromEntries(['state' as const, ...QUERY_FLAGS].map((flag) => [flag, flags[flag]])) as unknown as JobQuery;
+  const query = Object.fromEntries(
+    ['state' as const, ...QUERY_FLAGS].map((flag) => [flag, flags[flag]]),
+  ) as unknown as JobQuery;
   using session = await AdminSession.open(context, flags);
   const page = filtered(context, session, (port) => new JobLists(port, ADMIN_TIMEOUT_MS).list(group, topic, query));
   const { jobs, next, failed } = await page.catch(rethrowAsUsage);
@@ -111,7 +138,8 @@ async function list(context: Context, group: string, flags: JobsFlags): Promise<
     const rows = jobs.map((job) => ({ ...job, bodyStart: bodyOf(job) }));
     return writeJson(context, { group, topic, jobs: rows, next, failed: failedGroups(failed) });
   }
-  const isUsed = (column: Column): boolean => (column !== PROGRESS && column !== WAITS_FOR) || jobs.some((job) => column[1](job) !== null);
+  const isUsed = (column: Column): boolean =>
+    (column !== PROGRESS && column !== WAITS_FOR) || jobs.some((job) => column[1](job) !== null);
   const columns = COLUMNS[query.state].filter(isUsed);
   const rows = jobs.map((job) => [job.msgId, ...columns.map(([, cell]) => cell(job))]);
   if (rows.length > 0) write(context, formatTable(['id', ...columns.map(([title]) => title)], rows));
@@ -123,7 +151,9 @@ async function retry(context: Context, group: string, flags: JobsFlags): Promise
   const { topic = group } = flags;
   const filter = Object.fromEntries(FILTER_FLAGS.map((flag) => [flag, flags[flag]]));
   using session = await AdminSession.open(context, flags);
-  const run = filtered(context, session, (port) => new JobLists(port, ADMIN_TIMEOUT_MS).runRetries(group, topic, filter));
+  const run = filtered(context, session, (port) =>
+    new JobLists(port, ADMIN_TIMEOUT_MS).runRetries(group, topic, filter),
+  );
   const { started, failed } = await run;
   if (flags.json) writeJson(context, { group, topic, started, failed: failedGroups(failed) });
   else write(context, `${group}: ${grouped(started)} ${started === 1 ? 'retry' : 'retries'} of ${topic} made due\n`);
@@ -132,19 +162,28 @@ async function retry(context: Context, group: string, flags: JobsFlags): Promise
 
 async function remove(context: Context, group: string, flags: RemoveFlags): Promise<void> {
   const { topic = group, all = false, dryRun = false } = flags;
-  const filters = (['state', ...FILTER_FLAGS] as const).flatMap((flag) => (flags[flag] === undefined ? [] : [[flag, flags[flag]]]));
-  if (filters.length === 0 && !all) throw usageError('give --state, --tag, --key, --ordering-key or --error; or --all to empty the queue');
-  if (flags.state === 'inProgress') throw usageError('jobs in progress cannot be removed: pause the group, and let their handlers end');
+  const filters = (['state', ...FILTER_FLAGS] as const).flatMap((flag) =>
+    flags[flag] === undefined ? [] : [[flag, flags[flag]]],
+  );
+  if (filters.length === 0 && !all)
+    throw usageError('give --state, --tag, --key, --ordering-key or --error; or --all to empty the queue');
+  if (flags.state === 'inProgress')
+    throw usageError('jobs in progress cannot be removed: pause the group, and let their handlers end');
   const progress = new Progress(context);
-  const text = (jobs: number): string => `${grouped(jobs)} ${jobs === 1 ? 'job' : 'jobs'} of ${topic} ${dryRun ? 'would be ' : ''}removed`;
+  const text = (jobs: number): string =>
+    `${grouped(jobs)} ${jobs === 1 ? 'job' : 'jobs'} of ${topic} ${dryRun ? 'would be ' : ''}removed`;
   const onProgress: RemoveAllOptions['onProgress'] = (soFar) => progress.tick(() => `${text(soFar.removed)} so far`);
   const options = { ...Object.fromEntries(filters), all, dryRun, onProgress };
   using session = await AdminSession.open(context, flags);
   const run = filtered(context, session, (port) => new JobRemoval(port, ADMIN_TIMEOUT_MS, group, topic, options).run());
   const { removed, isLowerBound, running, failed } = await run.catch(rethrowAsUsage);
-  if (flags.json) writeJson(context, { group, topic, dryRun, removed, isLowerBound, running, failed: failedGroups(failed) });
+  if (flags.json)
+    writeJson(context, { group, topic, dryRun, removed, isLowerBound, running, failed: failedGroups(failed) });
   else write(context, `${group}: ${isLowerBound ? 'at least ' : ''}${text(removed)}\n`);
   if (running > 0)
-    note(context, `jobs that match and stay, because they are in progress: ${grouped(running)}; repeat the command if they fail`);
+    note(
+      context,
+      `jobs that match and stay, because they are in progress: ${grouped(running)}; repeat the command if they fail`,
+    );
   endWith(context, failed);
 }

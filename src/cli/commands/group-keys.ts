@@ -33,12 +33,16 @@ async function list(context: Context, group: string, flags: KeysFlags): Promise<
   if (flags.json) writeJson(context, { group, topic, ...found, failed: failedGroups(failed) });
   else if (found.keys.length > 0) write(context, formatKeys(found));
   else if (found.unread === 0) write(context, `${group} has no unfinished jobs in ${topic}\n`);
-  if (flags.topic === undefined && fairTopics.length > 1) note(context, `this is ${topic}; --topic chooses among ${fairTopics.join(', ')}`);
+  if (flags.topic === undefined && fairTopics.length > 1)
+    note(context, `this is ${topic}; --topic chooses among ${fairTopics.join(', ')}`);
   if (found.unread > 0) {
     const unread = `the keys of ${grouped(found.unread)} jobs are not read`;
     const remedy = `run \`ledgermq group fair ${group} --topic ${topic}\``;
     const later = `${unread} yet; the leader reads them when a worker asks for jobs`;
-    note(context, fairTopics.includes(topic) ? later : `${group} is not fair, so ${unread}; to let keys take turns, ${remedy}`);
+    note(
+      context,
+      fairTopics.includes(topic) ? later : `${group} is not fair, so ${unread}; to let keys take turns, ${remedy}`,
+    );
   }
   endWith(context, failed);
 }

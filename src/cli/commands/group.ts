@@ -66,7 +66,10 @@ export function register(program: Command, context: Context): void {
   sub('list', 'Lists all consumer groups.')
     .option('--wide', 'add a column with the broker groups of each job queue')
     .action((flags: ListFlags) => list(context, flags));
-  sub('describe', 'Shows the consumers of a group, its pace, its queues and offsets, and the popped messages in progress.')
+  sub(
+    'describe',
+    'Shows the consumers of a group, its pace, its queues and offsets, and the popped messages in progress.',
+  )
     .argument('<group>')
     .action((name: string, flags: ClientFlags) => describe(context, name, flags));
   sub('lag', 'Shows how many messages a group has not consumed yet, and the age of the oldest.')
@@ -94,7 +97,10 @@ export function register(program: Command, context: Context): void {
     .argument('<group>')
     .option('--with-dead-letters', 'also delete its dead letters')
     .action((name: string, flags: DeleteFlags) => remove(context, name, flags));
-  sub('forget', 'Removes the offsets of a group in a topic that it no longer consumes. Messages of that topic are then not kept for it.')
+  sub(
+    'forget',
+    'Removes the offsets of a group in a topic that it no longer consumes. Messages of that topic are then not kept for it.',
+  )
     .argument('<group>')
     .requiredOption('--topic <topic>', 'topic')
     .action((name: string, flags: SkipFlags) => forget(context, name, flags));
@@ -119,7 +125,11 @@ async function remove(context: Context, group: string, flags: DeleteFlags): Prom
   const deadLetters = await deleteGroup(session.groups(), group, flags.withDeadLetters === true, GROUP_TIMEOUT_MS);
   if (flags.json) writeJson(context, { group, deleted: true, deadLetters });
   else if (deadLetters === 0) write(context, `deleted ${group}\n`);
-  else write(context, `deleted ${group}; ${deadLetters} dead letters stay until their retention ends (--with-dead-letters deletes them)\n`);
+  else
+    write(
+      context,
+      `deleted ${group}; ${deadLetters} dead letters stay until their retention ends (--with-dead-letters deletes them)\n`,
+    );
 }
 
 async function list(context: Context, flags: ListFlags): Promise<void> {
@@ -127,7 +137,10 @@ async function list(context: Context, flags: ListFlags): Promise<void> {
   const { answers, failed } = await session.leaders(Op.groupList, {});
   const answering = answers.map(({ brokerName }) => brokerName);
   const places = flags.wide || flags.json ? await queuePlaces(session, answering) : null;
-  const groups = mergeGroups(answers.map(({ body }) => body.groups)).map((each) => ({ ...each, brokerGroups: places?.get(each.group) }));
+  const groups = mergeGroups(answers.map(({ body }) => body.groups)).map((each) => ({
+    ...each,
+    brokerGroups: places?.get(each.group),
+  }));
   endWith(context, failed);
   if (flags.json) return writeJson(context, { groups, ...failedField(failed) });
 
@@ -139,7 +152,8 @@ async function list(context: Context, flags: ListFlags): Promise<void> {
     ...(flags.wide ? [placesText(group.brokerGroups ?? [])] : []),
   ]);
   write(context, formatTable(['group', 'members', 'epoch', 'lag', ...(flags.wide ? ['jobs in'] : [])], rows));
-  for (const { group, retrying } of groups) if (retrying !== undefined) note(context, `${group}: ${retryingText(retrying)}`);
+  for (const { group, retrying } of groups)
+    if (retrying !== undefined) note(context, `${group}: ${retryingText(retrying)}`);
 }
 
 const retryingText = (retrying: number | null): string =>
@@ -221,18 +235,26 @@ async function describe(context: Context, name: string, flags: ClientFlags): Pro
       ...failedField(failed),
     });
   }
-  const shown = epochs.map(({ brokerName, epoch }) => (epochs.length === 1 ? `${epoch}` : `${brokerName} ${epoch}`)).join(', ');
+  const shown = epochs
+    .map(({ brokerName, epoch }) => (epochs.length === 1 ? `${epoch}` : `${brokerName} ${epoch}`))
+    .join(', ');
   const head = `${name}: epoch ${shown}, ${members.length} member${members.length === 1 ? '' : 's'}, ${strategy}, lag ${sumLag(queues)}\n`;
   const memberTable = formatTable(
     ['member', 'address', 'topics'],
     members.map((member) => [member.member, member.address, member.topics.join(',')]),
   );
-  write(context, pop === null ? `${head}${memberTable}` : formatPopGroup(name, sumLag(queues), pop, retrying !== undefined));
+  write(
+    context,
+    pop === null ? `${head}${memberTable}` : formatPopGroup(name, sumLag(queues), pop, retrying !== undefined),
+  );
   if (retrying !== undefined) write(context, `\n${retryingText(retrying)}\n`);
-  if (pace !== null) write(context, `\n${formatFields(paceRows(pace, pop !== null, retrying !== undefined || expired > 0), 19)}`);
+  if (pace !== null)
+    write(context, `\n${formatFields(paceRows(pace, pop !== null, retrying !== undefined || expired > 0), 19)}`);
   if (controls !== null) write(context, `\n${formatTable(['control', 'value'], controlRows(controls))}`);
-  if (expired > 0) write(context, `\nexpired messages that were skipped under the present leaders: ${grouped(expired)}\n`);
-  if (filtered > 0) write(context, `\nmessages that the filter has skipped under the present leaders: ${grouped(filtered)}\n`);
+  if (expired > 0)
+    write(context, `\nexpired messages that were skipped under the present leaders: ${grouped(expired)}\n`);
+  if (filtered > 0)
+    write(context, `\nmessages that the filter has skipped under the present leaders: ${grouped(filtered)}\n`);
   const rows = queues.map((queue) => [
     queue.topic,
     queue.brokerName,
@@ -252,7 +274,9 @@ async function lag(context: Context, name: string, flags: LagFlags): Promise<voi
   if (flags.topic !== undefined && found.queues.length === 0 && found.failed.length === 0) {
     if ((await session.topics().describe([flags.topic])).length === 0) throw topicNotFound(flags.topic);
   }
-  const queues = found.queues.toSorted((a, b) => compare(a.topic, b.topic) || compare(a.brokerName, b.brokerName) || a.queueId - b.queueId);
+  const queues = found.queues.toSorted(
+    (a, b) => compare(a.topic, b.topic) || compare(a.brokerName, b.brokerName) || a.queueId - b.queueId,
+  );
   const seconds = (ageMs: number | null): number | null => (ageMs === null ? null : Math.round(ageMs) / 1_000);
   const { postponed, retrying } = found;
   if (flags.json)
@@ -297,8 +321,10 @@ function sumLag(queues: readonly OwnedQueue[]): number {
 }
 
 async function resetOffset(context: Context, group: string, flags: ResetFlags): Promise<void> {
-  if ((flags.offset === undefined) === (flags.to === undefined)) throw usageError('give either --offset or --to, not both');
-  if (flags.offset !== undefined && flags.queue === undefined) throw usageError('--offset needs --queue: each queue has its own offsets');
+  if ((flags.offset === undefined) === (flags.to === undefined))
+    throw usageError('give either --offset or --to, not both');
+  if (flags.offset !== undefined && flags.queue === undefined)
+    throw usageError('--offset needs --queue: each queue has its own offsets');
   await reset(context, group, flags, flags.offset === undefined ? (flags.to as From) : { offset: flags.offset });
 }
 
@@ -310,21 +336,32 @@ async function reset(context: Context, group: string, flags: SkipFlags, to: Rese
     ...(flags.queue === undefined ? {} : { queueId: flags.queue }),
     ...(flags.brokerGroup === undefined ? {} : { brokerName: session.broker(flags.brokerGroup).brokerName }),
   };
-  const outcome = await resetOffsets(session.groups(), group, topic, to, scope, GROUP_TIMEOUT_MS).catch((error: unknown) => {
-    if (error instanceof LedgerError && error.code === 'BAD_REQUEST')
-      throw usageError('--offset: several broker groups have a queue with this number; add --broker-group');
-    throw error;
-  });
+  const outcome = await resetOffsets(session.groups(), group, topic, to, scope, GROUP_TIMEOUT_MS).catch(
+    (error: unknown) => {
+      if (error instanceof LedgerError && error.code === 'BAD_REQUEST')
+        throw usageError('--offset: several broker groups have a queue with this number; add --broker-group');
+      throw error;
+    },
+  );
   const results = outcome.queues.map(({ previous, ...rest }) => ({ ...rest, previous: previous ?? -1 }));
-  const sum = (name: 'repeats' | 'skips'): number => outcome.queues.reduce((total, queue) => total + (queue[name] ?? 0), 0);
+  const sum = (name: 'repeats' | 'skips'): number =>
+    outcome.queues.reduce((total, queue) => total + (queue[name] ?? 0), 0);
   const [repeats, skips] = [sum('repeats'), sum('skips')];
-  if (flags.json) writeJson(context, { group, topic, queues: results, repeats, skips, dryRun, ...failedField(outcome.failed) });
+  if (flags.json)
+    writeJson(context, { group, topic, queues: results, repeats, skips, dryRun, ...failedField(outcome.failed) });
   else {
     write(
       context,
       formatTable(
         ['group', 'queue', 'before', dryRun ? 'then' : 'now', 'repeats', 'skips'],
-        results.map((result) => [result.brokerName, result.queueId, result.previous, result.offset, result.repeats, result.skips]),
+        results.map((result) => [
+          result.brokerName,
+          result.queueId,
+          result.previous,
+          result.offset,
+          result.repeats,
+          result.skips,
+        ]),
       ),
     );
     const verdict = dryRun ? 'would be' : 'are';
@@ -333,7 +370,8 @@ async function reset(context: Context, group: string, flags: SkipFlags, to: Rese
     if (results.length > 0 && outcome.queues.every(({ previous }) => previous === null))
       note(context, `consumer group ${group} had no offsets in these queues; if it is not a new group, check its name`);
   }
-  if (to === 'last' && !flags.json && outcome.failed.length === 0) await noteWaitingRetries(context, session.groups(), group, topic);
+  if (to === 'last' && !flags.json && outcome.failed.length === 0)
+    await noteWaitingRetries(context, session.groups(), group, topic);
   endWith(context, outcome.failed);
 }
 

@@ -12,11 +12,15 @@ export function register(program: Command, context: Context): void {
     .command('log')
     .description('Reads the log of a stopped replica or of an archive. Needs no broker and changes nothing.');
   withSourceFlags(
-    log.command('inspect').description('Verifies a log, and shows its segments, terms, topics and damage. Exits with 1 if it is damaged.'),
+    log
+      .command('inspect')
+      .description('Verifies a log, and shows its segments, terms, topics and damage. Exits with 1 if it is damaged.'),
   )
     .argument(...SOURCE)
     .option('--json', 'print one JSON document, with the offsets of all queues')
-    .action(async (source: string, flags: InspectFlags) => (await import('../messages/inspect.ts')).inspectSource(context, source, flags));
+    .action(async (source: string, flags: InspectFlags) =>
+      (await import('../messages/inspect.ts')).inspectSource(context, source, flags),
+    );
   withSourceFlags(
     log
       .command('salvage')
@@ -27,5 +31,7 @@ export function register(program: Command, context: Context): void {
     .argument(...SOURCE)
     .option('--topic <topic>', 'only this topic')
     .option(...OUTPUT_FLAG, typedPath)
-    .action(async (source: string, flags: SalvageFlags) => (await import('../messages/salvage.ts')).salvageSource(context, source, flags));
+    .action(async (source: string, flags: SalvageFlags) =>
+      (await import('../messages/salvage.ts')).salvageSource(context, source, flags),
+    );
 }

@@ -12,7 +12,9 @@ interface KeyFlags extends ClientFlags {
 }
 
 export function registerDedupKey(message: Command, context: Context): void {
-  withClientFlags(message.command('dedup-key').description('Shows which message has taken a deduplication key, and until when.'))
+  withClientFlags(
+    message.command('dedup-key').description('Shows which message has taken a deduplication key, and until when.'),
+  )
     .argument('<key>', 'deduplication key', dedupKeyOf)
     .requiredOption('--topic <topic>', 'topic')
     .action((key: string, flags: KeyFlags) => show(context, key, flags));

@@ -24,10 +24,17 @@ type ChangeFlags = StatusFlags & { readonly topic: string; readonly group: strin
 /** The commands about one message in its consumer groups. */
 export function registerJob(message: Command, context: Context): void {
   withJob(message.command('status').description('Shows what has become of a message in each consumer group.'))
-    .option('--topic <topic>', 'topic of the message; with it, a message is also found if only its retry or dead letter is left')
+    .option(
+      '--topic <topic>',
+      'topic of the message; with it, a message is also found if only its retry or dead letter is left',
+    )
     .option('--group <group>', 'only this consumer group; needs --topic')
     .action((id: string | undefined, flags: StatusFlags) => status(context, jobOf(id, flags), flags));
-  withJob(message.command('remove').description('Removes a waiting job of a pop group. A delayed one is cancelled for all groups.'))
+  withJob(
+    message
+      .command('remove')
+      .description('Removes a waiting job of a pop group. A delayed one is cancelled for all groups.'),
+  )
     .requiredOption('--topic <topic>', 'topic of the message')
     .requiredOption('--group <group>', 'consumer group')
     .option('--force', 'also if a worker runs it: the worker aborts its signal, and the job does not come again')
@@ -54,17 +61,26 @@ function jobOf(id: string | undefined, { dedupKey }: StatusFlags): JobId {
   if (id === undefined && dedupKey !== undefined) return { dedupKey };
   if (id === undefined || dedupKey !== undefined) throw usageError('give either a message id or --dedup-key');
   if (ANY_MESSAGE_ID.test(id.trim())) return id.trim();
-  throw usageError(`${JSON.stringify(id)} is not a message id (32 hexadecimal digits); for an id of your own, use --dedup-key`);
+  throw usageError(
+    `${JSON.stringify(id)} is not a message id (32 hexadecimal digits); for an id of your own, use --dedup-key`,
+  );
 }
 
 /**
- * Brokers know a job by its own id only. The id of a RocketMQ client can look like one, so it is looked up if the first call finds nothing.
+ * Brokers know a job by its own id only. The id of a RocketMQ client can look like one, so it is looked up if the first
+ * call finds nothing.
  * @returns null or false if there is no such job
  */
-async function onJob<T>(session: AdminSession, topic: string, job: JobId, call: (admin: JobAdmin, job: JobId) => Promise<T>): Promise<T> {
+async function onJob<T>(
+  session: AdminSession,
+  topic: string,
+  job: JobId,
+  call: (admin: JobAdmin, job: JobId) => Promise<T>,
+): Promise<T> {
   const admin = new JobAdmin(session.groups(), ADMIN_TIMEOUT_MS);
   if (typeof job !== 'string') return call(admin, job);
-  const ownId = async (): Promise<string> => (await findByAnyId(session.groups(), topic, job, ADMIN_TIMEOUT_MS)).message.msgId;
+  const ownId = async (): Promise<string> =>
+    (await findByAnyId(session.groups(), topic, job, ADMIN_TIMEOUT_MS)).message.msgId;
   if (!isOwnMessageId(job)) return call(admin, await ownId());
   const result = await call(admin, job);
   if (result) return result;
@@ -72,7 +88,10 @@ async function onJob<T>(session: AdminSession, topic: string, job: JobId, call: 
   return id.toUpperCase() === job.toUpperCase() ? result : call(admin, id);
 }
 
-const cellsOf = (job: JobState): string[] => [JOB_STATE_TEXTS[job.state], jobDetails(job, (ms) => new Date(ms).toISOString())];
+const cellsOf = (job: JobState): string[] => [
+  JOB_STATE_TEXTS[job.state],
+  jobDetails(job, (ms) => new Date(ms).toISOString()),
+];
 
 async function status(context: Context, job: JobId, flags: StatusFlags): Promise<void> {
   const { topic, group } = flags;
@@ -102,7 +121,16 @@ async function statusWithPlace(context: Context, id: string, flags: ClientFlags)
   const { message, jobs } = await answers.of('message', { id });
   const { msgId, topic, brokerName, queueId, offset, dueMs, consumers } = message;
   if (flags.json)
-    return writeJson(context, { msgId, topic, brokerName, queueId, offset: dueMs === null ? offset : null, dueMs, consumers, ...jobs });
+    return writeJson(context, {
+      msgId,
+      topic,
+      brokerName,
+      queueId,
+      offset: dueMs === null ? offset : null,
+      dueMs,
+      consumers,
+      ...jobs,
+    });
   if (dueMs !== null) return write(context, `${topic}: delayed until ${new Date(dueMs).toISOString()}\n`);
   write(context, `${topic}: queue ${queueId} of ${brokerName}, offset ${offset}\n`);
   const offsets = new Map(consumers.map((consumer) => [consumer.group, stateOf(consumer)]));
@@ -116,7 +144,9 @@ async function statusWithPlace(context: Context, id: string, flags: ClientFlags)
 async function remove(context: Context, job: JobId, flags: ChangeFlags): Promise<void> {
   const { topic, group } = flags;
   using session = await AdminSession.open(context, flags);
-  const removed = await onJob(session, topic, job, (admin, id) => admin.remove(group, topic, id, { force: flags.force === true }));
+  const removed = await onJob(session, topic, job, (admin, id) =>
+    admin.remove(group, topic, id, { force: flags.force === true }),
+  );
   if (flags.json) writeJson(context, { topic, group, removed });
   else if (removed) write(context, `removed: ${group} will not get the message\n`);
   else note(context, 'not removed: the job has ended, or there is none; `ledgermq message status` tells which');
@@ -129,6 +159,10 @@ async function run(context: Context, job: JobId, flags: ChangeFlags): Promise<vo
   const started = await onJob(session, topic, job, (admin, id) => admin.runNow(group, topic, id));
   if (flags.json) writeJson(context, { topic, group, started });
   else if (started) write(context, `due now: ${group} can get the message\n`);
-  else note(context, 'not started: the job does not wait for a time, or there is none; `ledgermq message status` tells which');
+  else
+    note(
+      context,
+      'not started: the job does not wait for a time, or there is none; `ledgermq message status` tells which',
+    );
   if (!started) context.exit = Exit.failed;
 }

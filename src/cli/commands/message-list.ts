@@ -17,7 +17,9 @@ interface ListFlags extends ClientFlags {
 
 export function registerList(message: Command, context: Context): void {
   withClientFlags(message.command('list'))
-    .description('Lists the 50 newest messages of a topic, and their state in each consumer group. `message status` shows the details.')
+    .description(
+      'Lists the 50 newest messages of a topic, and their state in each consumer group. `message status` shows the details.',
+    )
     .argument('<topic>')
     .option('--broker-group <brokerName>', 'with --queue: broker group of the queue')
     .option('--queue <id>', 'only this queue', integer(0, 65_535))
@@ -27,16 +29,21 @@ export function registerList(message: Command, context: Context): void {
     .action((topic: string, flags: ListFlags) => list(context, topic, flags));
 }
 
-/** @param jobs missing if the brokers cannot tell them. Then only the group's offset says whether it has passed the message */
+/**
+ * @param jobs missing if the brokers cannot tell them. Then only the group's offset says whether it has passed the
+ * message
+ */
 export function stateOf({ group, state, before }: ConsumedBy, jobs: readonly JobState[] = []): string {
   const job = jobs.find((each) => each.group === group);
-  if (job === undefined || job.state === 'unknown') return state === 'waiting' ? `not committed, behind ${before}` : state;
+  if (job === undefined || job.state === 'unknown')
+    return state === 'waiting' ? `not committed, behind ${before}` : state;
   return job.before === undefined ? JOB_STATE_TEXTS[job.state] : `waiting behind ${job.before}`;
 }
 
 async function list(context: Context, topic: string, flags: ListFlags): Promise<void> {
   const { brokerGroup, queue, from, to, cursor } = flags;
-  if ((brokerGroup === undefined) !== (queue === undefined)) throw usageError('give both --broker-group and --queue, or neither');
+  if ((brokerGroup === undefined) !== (queue === undefined))
+    throw usageError('give both --broker-group and --queue, or neither');
   const { PageAnswers } = await import('./page-answers.ts');
   using answers = await PageAnswers.open(context, flags);
   await answers.readBacklogs();
@@ -60,6 +67,9 @@ async function list(context: Context, topic: string, flags: ListFlags): Promise<
     orderingKey,
     consumers.map((consumer) => `${consumer.group}: ${stateOf(consumer, jobs)}`).join(', '),
   ]);
-  write(context, formatTable(['stored', 'group', 'queue', 'offset', 'id', 'keys', 'order key', 'consumer groups'], rows));
+  write(
+    context,
+    formatTable(['stored', 'group', 'queue', 'offset', 'id', 'keys', 'order key', 'consumer groups'], rows),
+  );
   if (next !== null) write(context, `more: --cursor '${next}'\n`);
 }

@@ -28,7 +28,11 @@ export function registerTransfer(message: Command, context: Context): void {
       ),
   )
     .argument('<topic>')
-    .argument('<file>', 'lines as "message export" prints them, at least {"body":"text"}; - for standard input', typedPath)
+    .argument(
+      '<file>',
+      'lines as "message export" prints them, at least {"body":"text"}; - for standard input',
+      typedPath,
+    )
     .option(...NEW_IDS_FLAG)
     .option('--progress-file <file>', 'where the progress is recorded (default: FILE.progress)', typedPath)
     .action(async (topic: string, file: string, flags: ImportFlags) =>

@@ -51,7 +51,10 @@ export function register(program: Command, context: Context): void {
   withClientFlags(message.command('get').description('Shows a message, found by its id or by topic, queue and offset.'))
     .argument('[msgId]', 'message id, as printed by "send" or given by a RocketMQ client')
     .option('--topic <topic>', 'topic of the queue; an id needs none')
-    .option('--broker-group <brokerName>', 'broker group of the queue; needed if several groups have a queue with this number')
+    .option(
+      '--broker-group <brokerName>',
+      'broker group of the queue; needed if several groups have a queue with this number',
+    )
     .option('--queue <id>', 'queue', integer(0, 65_535))
     .option('--offset <n>', 'queue offset', integer(0))
     .action((id: string | undefined, flags: GetFlags) => get(context, id, flags));
@@ -59,14 +62,23 @@ export function register(program: Command, context: Context): void {
     .argument('<msgId>', 'message id: 32 hexadecimal digits, as printed by "send"')
     .requiredOption('--topic <topic>', 'topic of the message')
     .action((id: string, flags: CancelFlags) => cancel(context, id.toUpperCase(), flags));
-  withClientFlags(message.command('query').description('Finds messages by key in all broker groups, newest first, also delayed ones.'))
+  withClientFlags(
+    message
+      .command('query')
+      .description('Finds messages by key in all broker groups, newest first, also delayed ones.'),
+  )
     .option('--topic <topic>', 'only this topic; default: all that you may read')
     .requiredOption('--key <key>', 'one of the keys of the message, complete')
     .option('--from <time>', `only messages stored at or after this time: ${TIME_FORMS}`, timeOption(context, 'past'))
     .option('--to <time>', 'only messages stored at or before this time', timeOption(context))
     .option('--max <n>', 'maximum number of messages to show', integer(1, 256), 32)
     .option('--cursor <text>', 'start of the page, as printed at the end of the previous page (`next` with --json)')
-    .option('--timeout <seconds>', 'how long to wait for a broker group without a leader', seconds, GROUP_TIMEOUT_MS / 1_000)
+    .option(
+      '--timeout <seconds>',
+      'how long to wait for a broker group without a leader',
+      seconds,
+      GROUP_TIMEOUT_MS / 1_000,
+    )
     .action((flags: QueryFlags) => query(context, flags));
   registerDedupKey(message, context);
   registerList(message, context);
@@ -99,13 +111,16 @@ async function get(context: Context, id: string | undefined, flags: GetFlags): P
     ['topic', found.topic],
     ['group', found.brokerName],
     ['queue', String(found.queueId)],
-    pendingUntilMs === null ? ['offset', String(found.offset)] : ['pending', `until ${new Date(pendingUntilMs).toISOString()}`],
+    pendingUntilMs === null
+      ? ['offset', String(found.offset)]
+      : ['pending', `until ${new Date(pendingUntilMs).toISOString()}`],
     ['stored', new Date(found.storeTimeMs).toISOString()],
     ['born', new Date(found.bornTimeMs).toISOString()],
   ];
   if (found.expiresAtMs !== undefined) rows.push(['expires', new Date(found.expiresAtMs).toISOString()]);
   if (found.priority !== undefined) rows.push(['priority', String(found.priority)]);
-  if (found.schedule) rows.push(['schedule', `${found.schedule.name}, due ${new Date(found.schedule.dueAtMs).toISOString()}`]);
+  if (found.schedule)
+    rows.push(['schedule', `${found.schedule.name}, due ${new Date(found.schedule.dueAtMs).toISOString()}`]);
   if (position !== null) rows.push(['position', String(position)]);
   if (found.uniqueKey !== undefined) rows.push(['RocketMQ', found.uniqueKey]);
   if (found.tag !== null) rows.push(['tag', found.tag]);
@@ -122,7 +137,10 @@ function jsonOf({ message, pendingUntilMs }: SeenMessage): object {
   return { ...shownMessage(message), ...(pendingUntilMs !== null && { offset: null, pendingUntilMs }) };
 }
 
-async function atOffset(session: AdminSession, { topic = '', queue = 0, offset = 0, brokerGroup }: GetFlags): Promise<FoundMessage> {
+async function atOffset(
+  session: AdminSession,
+  { topic = '', queue = 0, offset = 0, brokerGroup }: GetFlags,
+): Promise<FoundMessage> {
   const brokerName = brokerGroup ?? (await onlyGroupOf(session, topic, queue));
   const { body, raw } = await session.leader(Op.messageGet, { id: '', topic, queueId: queue, offset }, brokerName);
   return foundMessage(brokerName, body, raw);
@@ -133,11 +151,13 @@ async function onlyGroupOf(session: AdminSession, topic: string, queueId: number
   const { answers, failed } = await session.leaders(Op.topicList, { topics: [topic] });
   // A group that did not answer may also have the queue.
   if (failed[0] !== undefined) throw failed[0].error;
-  if (answers.every(({ body }) => body.topics.length === 0)) throw new LedgerError('TOPIC_NOT_FOUND', noTopicText(topic));
+  if (answers.every(({ body }) => body.topics.length === 0))
+    throw new LedgerError('TOPIC_NOT_FOUND', noTopicText(topic));
   const having = answers.filter(({ body }) => body.topics[0]?.queues.some((queue) => queue.queueId === queueId));
   const [only] = having;
   if (only === undefined) throw new LedgerError('QUEUE_NOT_FOUND', `${topic} has no queue ${queueId}`);
-  if (having.length > 1) throw usageError(`several broker groups have queue ${queueId} of ${topic}; add --broker-group`);
+  if (having.length > 1)
+    throw usageError(`several broker groups have queue ${queueId} of ${topic}; add --broker-group`);
   return only.brokerName;
 }
 
@@ -160,7 +180,8 @@ async function query(context: Context, flags: QueryFlags): Promise<void> {
     status,
     ...(error === undefined ? {} : { error: error.code, detail: error.detail }),
   }));
-  if (flags.json) writeJson(context, { status: result.status, messages: result.found.map(jsonOf), groups, next: result.next });
+  if (flags.json)
+    writeJson(context, { status: result.status, messages: result.found.map(jsonOf), groups, next: result.next });
   else {
     write(context, tableOf(result.found, topic === null));
     write(context, `${result.status}: ${result.found.length} messages\n`);
@@ -177,7 +198,19 @@ function tableOf(found: readonly SeenMessage[], showsTopics: boolean): string {
     const { storeTimeMs, topic, brokerName, queueId, offset, msgId, keys } = message;
     const place = pendingUntilMs === null ? offset : `due ${new Date(pendingUntilMs).toISOString()}`;
     const stored = new Date(storeTimeMs).toISOString();
-    return [stored, ...(showsTopics ? [topic] : []), brokerName, queueId, place, msgId, keys.join(' '), excerpt(readableBody(message))];
+    return [
+      stored,
+      ...(showsTopics ? [topic] : []),
+      brokerName,
+      queueId,
+      place,
+      msgId,
+      keys.join(' '),
+      excerpt(readableBody(message)),
+    ];
   });
-  return formatTable(['stored', ...(showsTopics ? ['topic'] : []), 'group', 'queue', 'offset', 'id', 'keys', 'body'], rows);
+  return formatTable(
+    ['stored', ...(showsTopics ? ['topic'] : []), 'group', 'queue', 'offset', 'id', 'keys', 'body'],
+    rows,
+  );
 }

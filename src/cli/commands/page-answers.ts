@@ -30,14 +30,20 @@ export class PageAnswers {
     return new PageAnswers(context, session, sourcesOf(clusterOf(session.core, brokers.endpoints)));
   }
 
-  /** Reads the backlogs of all consumer groups. A page shows those that are late with its next refresh, but a command has none. */
+  /**
+   * Reads the backlogs of all consumer groups. A page shows those that are late with its next refresh, but a command
+   * has none.
+   */
   async readBacklogs(): Promise<void> {
     const { lists, backlogs } = this.#sources;
     await backlogs.complete((await lists.groups.get()).value.groups.values());
   }
 
   /** @throws CommandError, LedgerError */
-  async of<P extends PageName>(page: P, fields: Readonly<Record<string, string | number | undefined>> = {}): Promise<Pages[P]> {
+  async of<P extends PageName>(
+    page: P,
+    fields: Readonly<Record<string, string | number | undefined>> = {},
+  ): Promise<Pages[P]> {
     const given = Object.entries(fields).map(([name, value]): [string, string] => [name, String(value ?? '')]);
     try {
       return (await answerPage(this.#sources, page, new Query(new URLSearchParams(given)))) as Pages[P];
@@ -47,7 +53,10 @@ export class PageAnswers {
     }
   }
 
-  /** Compares the settings that each broker group stores for itself. @param silent broker groups that are not asked again */
+  /**
+   * Compares the settings that each broker group stores for itself.
+   * @param silent broker groups that are not asked again
+   */
   async disagreements(silent: Pages[PageName]['failed']): Promise<readonly Disagreement[]> {
     const port = this.#session.groups();
     const names = (await port.brokerNames()).filter((name) => !silent.some(({ brokerName }) => brokerName === name));
@@ -60,7 +69,8 @@ export class PageAnswers {
 
   /** Prints each broker group that is missing in the answer, and sets the exit code if there is one. */
   endWith({ failed }: Pages[PageName]): void {
-    for (const { brokerName, code, message } of failed) note(this.#context, `broker group ${brokerName}: ${code}: ${message}`);
+    for (const { brokerName, code, message } of failed)
+      note(this.#context, `broker group ${brokerName}: ${code}: ${message}`);
     if (failed.length > 0) this.#context.exit = Exit.failed;
   }
 

@@ -1,5 +1,12 @@
 import type { Command } from 'commander';
-import { type QuotaLimits, type QuotaSubject, quotaOf, quotas, removeQuota, setQuota } from '../../client/admin/quotas.ts';
+import {
+  type QuotaLimits,
+  type QuotaSubject,
+  quotaOf,
+  quotas,
+  removeQuota,
+  setQuota,
+} from '../../client/admin/quotas.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import { type Context, rethrowAsUsage, usageError } from '../context.ts';
 import { byteRate, type ClientFlags, integer, withClientFlags } from '../input/options.ts';
@@ -29,7 +36,12 @@ export function register(program: Command, context: Context): void {
     command
       .option('--client <id>', 'a client id, or a prefix and * for all client ids that begin with it')
       .option('--namespace <name>', 'a namespace: the part of a topic name before %');
-  ofSubject(sub('set', 'Sets the limits of a client or namespace and replaces earlier ones. A limit that is not given does not apply.'))
+  ofSubject(
+    sub(
+      'set',
+      'Sets the limits of a client or namespace and replaces earlier ones. A limit that is not given does not apply.',
+    ),
+  )
     .option('--each', 'apply the limits to each matching client separately, not to all together')
     .option('--bytes-per-s <n>', 'maximum bytes sent per second', byteRate)
     .option('--messages-per-s <n>', 'maximum messages sent per second', integer(1))
@@ -37,11 +49,14 @@ export function register(program: Command, context: Context): void {
     .option('--topics <n>', 'maximum number of topics (only with --namespace)', integer(0))
     .action((flags: SetFlags) => set(context, flags));
   sub('list', 'Lists all quotas and their current use.').action((flags: ClientFlags) => list(context, flags));
-  ofSubject(sub('remove', 'Removes the limits of a client or namespace.')).action((flags: SubjectFlags) => remove(context, flags));
+  ofSubject(sub('remove', 'Removes the limits of a client or namespace.')).action((flags: SubjectFlags) =>
+    remove(context, flags),
+  );
 }
 
 function subjectOf({ client, namespace }: SubjectFlags): QuotaSubject {
-  if ((client === undefined) === (namespace === undefined)) throw usageError('give either --client or --namespace, not both');
+  if ((client === undefined) === (namespace === undefined))
+    throw usageError('give either --client or --namespace, not both');
   return client === undefined ? { namespace: namespace as string } : { client };
 }
 
@@ -54,7 +69,8 @@ async function set(context: Context, flags: SetFlags): Promise<void> {
     ...(topics === undefined ? {} : { topics }),
     ...(each === true ? { each } : {}),
   };
-  if (Object.keys(limits).every((name) => name === 'each')) throw usageError('give at least one limit; "quota remove" removes all limits');
+  if (Object.keys(limits).every((name) => name === 'each'))
+    throw usageError('give at least one limit; "quota remove" removes all limits');
   const quota = quotaOf(subjectOf(flags), limits);
   using session = await AdminSession.open(context, flags);
   const { done, failed } = await setQuota(session.groups(), quota, GROUP_TIMEOUT_MS).catch(rethrowAsUsage);
@@ -69,7 +85,10 @@ async function remove(context: Context, flags: SubjectFlags): Promise<void> {
   const { done, failed } = await removeQuota(session.groups(), subject, GROUP_TIMEOUT_MS).catch(rethrowAsUsage);
   if (flags.json) writeJson(context, { ...subject, done, failed: failedGroups(failed) });
   else
-    write(context, `${'client' in subject ? `client ${subject.client}` : `namespace ${subject.namespace}`}: removed at ${listed(done)}\n`);
+    write(
+      context,
+      `${'client' in subject ? `client ${subject.client}` : `namespace ${subject.namespace}`}: removed at ${listed(done)}\n`,
+    );
   endWith(context, failed);
 }
 

@@ -36,7 +36,12 @@ export function registerMembers(raft: Command, context: Context): void {
       .argument('<group>', 'broker group')
       .argument('<replica>', 'replica to add, as ID@HOST:PORT with its client port', parseReplica),
   )
-    .option('--timeout <seconds>', 'how long to wait; to continue after that, run the command again', seconds, DEFAULT_TIMEOUT_S)
+    .option(
+      '--timeout <seconds>',
+      'how long to wait; to continue after that, run the command again',
+      seconds,
+      DEFAULT_TIMEOUT_S,
+    )
     .action((brokerName: string, replica: Address, flags: MemberFlags) =>
       changeMembers(context, flags, brokerName, { op: Op.raftAdd, body: replica }),
     );
@@ -47,7 +52,12 @@ export function registerMembers(raft: Command, context: Context): void {
       .argument('<group>', 'broker group')
       .argument('<replicaId>', 'id of the replica', integer(1, MAX_REPLICAS)),
   )
-    .option('--timeout <seconds>', 'how long to wait; to continue after that, run the command again', seconds, DEFAULT_TIMEOUT_S)
+    .option(
+      '--timeout <seconds>',
+      'how long to wait; to continue after that, run the command again',
+      seconds,
+      DEFAULT_TIMEOUT_S,
+    )
     .action((brokerName: string, replicaId: number, flags: MemberFlags) =>
       changeMembers(context, flags, brokerName, { op: Op.raftRemove, body: { replicaId } }),
     );
@@ -55,18 +65,22 @@ export function registerMembers(raft: Command, context: Context): void {
 
 /** Parses `ID@HOST:PORT`; an IPv6 address must be in brackets. */
 function parseReplica(text: string): Address {
-  const [, id = '', bracketed, plain, port = ''] = /^(\d+)@(?:\[([0-9A-Fa-f:.]+)\]|([^\s:@/[\]]+)):(\d+)$/.exec(text) ?? [];
+  const [, id = '', bracketed, plain, port = ''] =
+    /^(\d+)@(?:\[([0-9A-Fa-f:.]+)\]|([^\s:@/[\]]+)):(\d+)$/.exec(text) ?? [];
   const host = bracketed ?? plain;
   const member = { replicaId: Number(id), host: host ?? '', port: Number(port) };
   const fits = member.replicaId >= 1 && member.replicaId <= MAX_REPLICAS && member.port >= 1 && member.port <= 0xffff;
-  if (host === undefined || !fits) throw new InvalidArgumentError(`Write it as ID@HOST:PORT, with an id from 1 to ${MAX_REPLICAS}`);
+  if (host === undefined || !fits)
+    throw new InvalidArgumentError(`Write it as ID@HOST:PORT, with an id from 1 to ${MAX_REPLICAS}`);
   return member;
 }
 
 /** Describes the membership that the leader uses, to append to the group's name. */
 export function membershipLine(views: readonly ReplicaView[]): string {
   const known = views.flatMap(({ status }) => (status?.voters === undefined ? [] : [status]));
-  const [status] = known.toSorted((a, b) => Number(b.role === 'leader') - Number(a.role === 'leader') || b.term - a.term);
+  const [status] = known.toSorted(
+    (a, b) => Number(b.role === 'leader') - Number(a.role === 'leader') || b.term - a.term,
+  );
   if (status === undefined) return '';
   const { voters = [], learners = [], outgoing = [] } = status;
   const parts = [`voters ${voters.join(', ')}`];
@@ -92,14 +106,22 @@ async function changeMembers(context: Context, flags: MemberFlags, group: string
   const tookMs = Math.round(performance.now() - startMs);
   if (flags.json) return writeJson(context, { brokerName, replicaId, changed, tookMs });
   const now = change.op === Op.raftAdd ? `votes in group ${brokerName}` : `is not in group ${brokerName}`;
-  write(context, changed ? `replica ${replicaId} ${now} now (${tookMs} ms)\n` : `replica ${replicaId} ${now} already\n`);
+  write(
+    context,
+    changed ? `replica ${replicaId} ${now} now (${tookMs} ms)\n` : `replica ${replicaId} ${now} already\n`,
+  );
 }
 
 /**
  * Waits until a leader reports that the change is done. The change is in the log, so a new leader continues it.
  * @returns whether there was anything to change
  */
-async function untilDone(session: AdminSession, brokerName: string, { op, body }: Change, deadlineMs: number): Promise<boolean> {
+async function untilDone(
+  session: AdminSession,
+  brokerName: string,
+  { op, body }: Change,
+  deadlineMs: number,
+): Promise<boolean> {
   const leftMs = (): number => Math.max(1, deadlineMs - performance.now());
   try {
     const before = (await session.leader(Op.raftStatus, {}, brokerName, leftMs())).body;
@@ -107,11 +129,17 @@ async function untilDone(session: AdminSession, brokerName: string, { op, body }
     return isToDo(before, op, body.replicaId);
   } catch (error) {
     if (!(error instanceof CommandError && error.exit === Exit.timedOut)) throw error;
-    throw new CommandError(Exit.timedOut, `the change did not finish in time; run the command again: ${error.message}`, { cause: error });
+    throw new CommandError(
+      Exit.timedOut,
+      `the change did not finish in time; run the command again: ${error.message}`,
+      { cause: error },
+    );
   }
 }
 
-/** Whether the change is still to be made. Leaders of older releases do not report voters; they will reject the request. */
+/**
+ * Whether the change is still to be made. Leaders of older releases do not report voters; they will reject the request.
+ */
 function isToDo({ voters, learners = [], outgoing = [] }: RaftStatus, op: Change['op'], replicaId: number): boolean {
   if (voters === undefined) return true;
   if (op === Op.raftAdd) return !voters.includes(replicaId) || outgoing.length > 0;
@@ -132,16 +160,23 @@ async function showProgress(
     await sleep(PROGRESS_MS, undefined, { signal: stop }).catch(() => {});
     if (stop.aborted) return;
     const leader = core.router.leader(brokerName);
-    const status = leader?.ready ? await core.ask(leader, Op.raftStatus, {}, STATUS_TIMEOUT_MS).catch(() => null) : null;
-    if (!stop.aborted) progress.tick(() => (status === null ? 'waiting for a leader' : progressOf(status.body, change)));
+    const status = leader?.ready
+      ? await core.ask(leader, Op.raftStatus, {}, STATUS_TIMEOUT_MS).catch(() => null)
+      : null;
+    if (!stop.aborted)
+      progress.tick(() => (status === null ? 'waiting for a leader' : progressOf(status.body, change)));
   }
 }
 
 /** Describes the progress of a membership change from the leader's status. */
-export function progressOf({ lastIndex, learners = [], outgoing = [], peers }: RaftStatus, { op, body }: Change): string {
+export function progressOf(
+  { lastIndex, learners = [], outgoing = [], peers }: RaftStatus,
+  { op, body }: Change,
+): string {
   const { replicaId } = body;
   const peer = peers.find((one) => one.replicaId === replicaId);
-  if (op === Op.raftRemove || outgoing.length > 0) return `replica ${replicaId}: waiting for a majority of the old and of the new members`;
+  if (op === Op.raftRemove || outgoing.length > 0)
+    return `replica ${replicaId}: waiting for a majority of the old and of the new members`;
   if (learners.includes(replicaId))
     return `replica ${replicaId} has ${grouped(peer?.matchIndex ?? 0)} of ${grouped(lastIndex)} log entries`;
   return `replica ${replicaId}: the leader cannot reach it yet; check that it is running at ${hostPort(body.host, body.port)}`;

@@ -36,7 +36,10 @@ async function recover(context: Context, flags: RecoverFlags): Promise<void> {
   }
   // A running replica would read the note only at its next start, perhaps long after the majority has returned.
   using _ = await holdDirectory(flags.dataDir);
-  await writeRecoverNote(disk, flags.dataDir, { reason: flags.reason, ...(flags.keepOffsets && { keepsOffsets: true }) });
+  await writeRecoverNote(disk, flags.dataDir, {
+    reason: flags.reason,
+    ...(flags.keepOffsets && { keepsOffsets: true }),
+  });
   if (flags.json) writeJson(context, { dataDir: flags.dataDir, reason: flags.reason });
   else
     note(

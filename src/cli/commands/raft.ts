@@ -51,7 +51,12 @@ async function status(context: Context, flags: RaftFlags): Promise<void> {
   if (views.every((view) => view.status === null)) context.exit = Exit.unreachable;
   noteUnverified(context, views);
   if (flags.json) {
-    const replicas = views.map(({ replicaId, endpoint, status: found }) => ({ ...found, replicaId, endpoint, reachable: found !== null }));
+    const replicas = views.map(({ replicaId, endpoint, status: found }) => ({
+      ...found,
+      replicaId,
+      endpoint,
+      reachable: found !== null,
+    }));
     return writeJson(context, { brokerName, replicas });
   }
   const header = ['replica', 'role', 'term', 'leader', 'first', 'last', 'durable', 'commit', 'applied', 'start', 'end'];

@@ -21,7 +21,8 @@ const NO_POLICY = 'drop, as before the upgrade';
 
 export function registerBacklog(retention: Command, context: Context): void {
   const sub = (name: string, text: string): Command => withClientFlags(retention.command(name).description(text));
-  const meaning = 'keep: without room, sends are refused; drop: age and full disks delete them; default: removes an earlier choice';
+  const meaning =
+    'keep: without room, sends are refused; drop: age and full disks delete them; default: removes an earlier choice';
   sub('backlog', 'Shows or sets what retention does with messages that a consumer group has not finished.')
     .addArgument(new Argument('[policy]', meaning).choices(['keep', 'drop', 'default']))
     .option('--topic <topic>', 'only this topic (default: all topics without a policy of their own)')
@@ -33,7 +34,9 @@ export function registerBacklog(retention: Command, context: Context): void {
     'Lists the messages that retention has deleted before a consumer group had finished them, or before their longer retention ended.',
   )
     .option('--clear <group>', 'remove the records of this consumer group, which ends their alert and their finding')
-    .action((flags: DropFlags) => (flags.clear === undefined ? listDrops(context, flags) : clear(context, flags.clear, flags)));
+    .action((flags: DropFlags) =>
+      flags.clear === undefined ? listDrops(context, flags) : clear(context, flags.clear, flags),
+    );
 }
 
 async function set(context: Context, policy: Choice, flags: PolicyFlags): Promise<void> {

@@ -40,7 +40,9 @@ export function register(program: Command, context: Context): void {
       size(1),
     )
     .action((name: string, flags: SetFlags) => set(context, name, flags));
-  sub('list', 'Lists all extended retentions, and how much they keep beyond the log.').action((flags: ClientFlags) => list(context, flags));
+  sub('list', 'Lists all extended retentions, and how much they keep beyond the log.').action((flags: ClientFlags) =>
+    list(context, flags),
+  );
   sub(
     'remove',
     'Removes an extended retention. The messages that it kept are deleted with the next cleanup of the log. Results of jobs return to their default.',
@@ -58,7 +60,10 @@ async function set(context: Context, name: string, flags: SetFlags): Promise<voi
   const endsPacking = name === RESULTS_TOPIC && flags.maxBytes === 1;
   await warnOfName(context, flags, name);
   if (flags.maxBytes <= MIN_LIKELY_BYTES && !endsPacking)
-    note(context, `warning: ${formatSize(flags.maxBytes)} keep next to nothing. Give --max-bytes a unit, such as ${flags.maxBytes}MiB`);
+    note(
+      context,
+      `warning: ${formatSize(flags.maxBytes)} keep next to nothing. Give --max-bytes a unit, such as ${flags.maxBytes}MiB`,
+    );
   if (done.length > 0 && !endsPacking) await warnIfNoLonger(context, session, name, retention.retentionMs);
 
   if (flags.json) writeJson(context, { retention, done, failed: failedGroups(failed) });
@@ -80,7 +85,10 @@ async function warnIfNoLonger(context: Context, session: AdminSession, name: str
   const isOfResults = name === RESULTS_TOPIC;
   const kept = isOfResults ? 'results with its log' : 'all messages';
   const remedy = `To delete sooner, lower retentionHours${isOfResults ? '' : '; to stop deliveries sooner, give messages a time to live'}`;
-  note(context, `warning: this deletes nothing earlier: broker group ${longer.brokerName} keeps ${kept} ${anyway}. ${remedy}`);
+  note(
+    context,
+    `warning: this deletes nothing earlier: broker group ${longer.brokerName} keeps ${kept} ${anyway}. ${remedy}`,
+  );
 }
 
 async function remove(context: Context, name: string, flags: ClientFlags): Promise<void> {
@@ -107,7 +115,10 @@ async function list(context: Context, flags: ClientFlags): Promise<void> {
 
 /** The table has only what operators have set. */
 async function noteDefaults(context: Context, session: AdminSession, brokerNames: readonly string[]): Promise<void> {
-  for (const { brokerName, isDefault, retentionMs, keptBytes, maxBytes } of await resultsAt(session.groups(), brokerNames)) {
+  for (const { brokerName, isDefault, retentionMs, keptBytes, maxBytes } of await resultsAt(
+    session.groups(),
+    brokerNames,
+  )) {
     const use = `${retentionMs / HOUR_MS} h, ${formatSize(keptBytes)} of at most ${formatSize(maxBytes)}`;
     if (isDefault) note(context, `results of jobs (${RESULTS_TOPIC}) have their default at ${brokerName}: ${use}`);
   }

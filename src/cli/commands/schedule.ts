@@ -51,11 +51,18 @@ const CHANGES = [
 ] as const;
 
 export function register(program: Command, context: Context): void {
-  const schedule = program.command('schedule').description('Manages schedules, by which the brokers store a message again and again.');
+  const schedule = program
+    .command('schedule')
+    .description('Manages schedules, by which the brokers store a message again and again.');
   const sub = (name: string, text: string): Command => withClientFlags(schedule.command(name).description(text));
   const named = (name: string, text: string): Command =>
-    sub(name, text).argument('<name>').option('--topic <topic>', 'its topic; needed if several topics have a schedule of this name');
-  withDefinitionFlags(sub('set', 'Creates a schedule or replaces its definition, and prints the next five times.'), context)
+    sub(name, text)
+      .argument('<name>')
+      .option('--topic <topic>', 'its topic; needed if several topics have a schedule of this name');
+  withDefinitionFlags(
+    sub('set', 'Creates a schedule or replaces its definition, and prints the next five times.'),
+    context,
+  )
     .argument('<name>')
     .action((name: string, flags: SetFlags) => set(context, name, flags));
   sub('list', 'Lists the schedules with their last and next times.')
@@ -79,7 +86,11 @@ export function register(program: Command, context: Context): void {
     withSchedule(context, name, flags, async (admin, topic) => {
       const existed = await admin.remove(topic, name);
       if (flags.json) writeJson(context, { topic, name, removed: existed });
-      else write(context, existed ? `removed schedule ${name} of ${topic}\n` : `${topic} has no schedule ${name}; nothing to remove\n`);
+      else
+        write(
+          context,
+          existed ? `removed schedule ${name} of ${topic}\n` : `${topic} has no schedule ${name}; nothing to remove\n`,
+        );
     }),
   );
 }
@@ -89,7 +100,11 @@ function withDefinitionFlags(command: Command, context: Context): Command {
     .requiredOption('--topic <topic>', 'topic of the messages')
     .option('--cron <pattern>', 'times as a cron pattern in quotes, like "0 5 * * MON-FRI" or @daily', unquoted)
     .option('--time-zone <zone>', 'zone of the pattern, like Europe/Berlin (default: UTC)', unquoted)
-    .option('--every <duration>', 'times as an interval, like 2m', duration(MIN_SCHEDULE_INTERVAL_MS, MAX_SCHEDULE_INTERVAL_MS))
+    .option(
+      '--every <duration>',
+      'times as an interval, like 2m',
+      duration(MIN_SCHEDULE_INTERVAL_MS, MAX_SCHEDULE_INTERVAL_MS),
+    )
     .option(
       '--start-at <time>',
       'no message before this time, like "2027-03-01 08:00" or +1h; intervals count from it',
@@ -97,15 +112,27 @@ function withDefinitionFlags(command: Command, context: Context): Command {
     )
     .option('--end-at <time>', 'no message after this time', timeOption(context))
     .addOption(
-      new Option('--missed <policy>', 'after an outage, store the latest (default), all or none that is late').choices(MISSED_POLICIES),
+      new Option('--missed <policy>', 'after an outage, store the latest (default), all or none that is late').choices(
+        MISSED_POLICIES,
+      ),
     )
-    .option('--skip-if-unfinished-in <group>', 'skip an occurrence while this consumer group has not finished the last one')
+    .option(
+      '--skip-if-unfinished-in <group>',
+      'skip an occurrence while this consumer group has not finished the last one',
+    )
     .option('--body <text>', 'body of the messages (default: empty)')
     .option('--tag <tag>', 'tag, which consumers can filter by')
-    .option('--key <key>', 'business key; can be repeated', (key: string, keys: readonly string[] = []) => [...keys, key])
+    .option('--key <key>', 'business key; can be repeated', (key: string, keys: readonly string[] = []) => [
+      ...keys,
+      key,
+    ])
     .option('--order-key <key>', 'messages with the same order key are delivered in order')
     .option('--priority <n>', 'for a topic with priorities (default: 0)', integer(0, MAX_PRIORITIES - 1))
-    .option('--ttl <duration>', 'consumers skip a message this long after it was due, like 90s', duration(1, MAX_TTL_MS));
+    .option(
+      '--ttl <duration>',
+      'consumers skip a message this long after it was due, like 90s',
+      duration(1, MAX_TTL_MS),
+    );
 }
 
 function duration(minMs: number, maxMs: number): (text: string) => number {
@@ -117,7 +144,19 @@ function duration(minMs: number, maxMs: number): (text: string) => number {
 }
 
 async function set(context: Context, name: string, flags: SetFlags): Promise<void> {
-  const { topic, cron, timeZone, every: everyMs, startAt, endAt, missed, body = '', tag, key: keys, orderKey: orderingKey } = flags;
+  const {
+    topic,
+    cron,
+    timeZone,
+    every: everyMs,
+    startAt,
+    endAt,
+    missed,
+    body = '',
+    tag,
+    key: keys,
+    orderKey: orderingKey,
+  } = flags;
   if ((cron === undefined) === (everyMs === undefined)) throw usageError('give either --cron or --every');
   const message = { topic, body, tag, keys, orderingKey, ttlMs: flags.ttl, priority: flags.priority };
   // The client takes fields that are undefined as missing.
@@ -140,9 +179,11 @@ async function list(context: Context, flags: TopicFlags): Promise<void> {
   const { schedules, failed } = await adminOf(session).list({ topic: flags.topic ?? '', isBrief: !flags.json });
   if (flags.json) writeJson(context, { schedules: schedules.map(shownSchedule), failed: failedGroups(failed) });
   else if (schedules.length > 0) write(context, scheduleTable(schedules));
-  else if (failed.length === 0) write(context, `no schedules${flags.topic === undefined ? '' : ` in ${flags.topic}`}\n`);
+  else if (failed.length === 0)
+    write(context, `no schedules${flags.topic === undefined ? '' : ` in ${flags.topic}`}\n`);
   for (const [problem, [first, ...others]] of Map.groupBy(schedules, problemOf))
-    if (problem !== null) note(context, `${first?.name}${others.length > 0 ? ` and ${others.length} more` : ''}: ${problem}`);
+    if (problem !== null)
+      note(context, `${first?.name}${others.length > 0 ? ` and ${others.length} more` : ''}: ${problem}`);
   endWith(context, failed);
 }
 
@@ -167,9 +208,14 @@ async function topicOf(admin: ScheduleAdmin, name: string): Promise<string> {
     throw new LedgerError(failed[0].error.code, `broker group ${failed[0].brokerName} did not answer: give --topic`);
   const [topic, ...others] = new Set(schedules.map((each) => each.topic));
   if (topic === undefined)
-    throw new LedgerError('SCHEDULE_NOT_FOUND', `no topic has a schedule ${name}; \`ledgermq schedule list\` shows them`);
+    throw new LedgerError(
+      'SCHEDULE_NOT_FOUND',
+      `no topic has a schedule ${name}; \`ledgermq schedule list\` shows them`,
+    );
   if (others.length > 0)
-    throw usageError(`${others.length + 1} topics have a schedule ${name}, such as ${topic} and ${others[0]}: give --topic`);
+    throw usageError(
+      `${others.length + 1} topics have a schedule ${name}, such as ${topic} and ${others[0]}: give --topic`,
+    );
   return topic;
 }
 

@@ -27,11 +27,13 @@ const EXCLUDED = [
 export function checkWaitFlags(flags: Partial<WaitFlags & Record<(typeof EXCLUDED)[number][0], unknown>>): void {
   if (flags.wait === undefined) return;
   if (flags.wait > MAX_WAIT_DAYS * 86_400) throw usageError(`--wait can be at most ${MAX_WAIT_DAYS}d`);
-  for (const [flag, text] of EXCLUDED) if (flags[flag] !== undefined) throw usageError(`--wait cannot be combined with ${text}`);
+  for (const [flag, text] of EXCLUDED)
+    if (flags[flag] !== undefined) throw usageError(`--wait cannot be combined with ${text}`);
 }
 
 /**
- * Sends each body as a request and prints its reply. It sends one at a time, so that each has the whole time, and none follows a failure.
+ * Sends each body as a request and prints its reply. It sends one at a time, so that each has the whole time, and none
+ * follows a failure.
  */
 export async function sendRequests(
   context: Context,

@@ -47,12 +47,17 @@ export function register(program: Command, context: Context): void {
     .argument('<topic>')
     .option('--body <text>', 'send one message with this body')
     .option('--file <file>', 'send each line of this file as a message (default: standard input)', typedPath)
-    .option('--wait <duration>', 'send each message as a request, wait this long for its reply, and print the reply', seconds)
+    .option(
+      '--wait <duration>',
+      'send each message as a request, wait this long for its reply, and print the reply',
+      seconds,
+    )
     .option('--tag <tag>', 'tag, which consumers can filter by')
-    .option('--key <key>', 'business key, to find the message by; can be repeated', (key: string, keys: readonly string[] = []) => [
-      ...keys,
-      key,
-    ])
+    .option(
+      '--key <key>',
+      'business key, to find the message by; can be repeated',
+      (key: string, keys: readonly string[] = []) => [...keys, key],
+    )
     .option('--order-key <key>', 'messages with the same order key are delivered in order')
     .option('--delay <duration>', 'deliver this long after the message was stored, like 90s or 2h', delayMs)
     .option('--delay-level <level>', 'deliver after the delay of this level; 0 = no delay', integer(0))
@@ -67,7 +72,11 @@ export function register(program: Command, context: Context): void {
       integer(0, MAX_PRIORITIES - 1),
     )
     .option('--ttl <duration>', 'consumers skip the message this long after it was sent or due, like 90s or 2h', ttlMs)
-    .option('--expires-at <time>', 'consumers skip the message from this time on; written like --deliver-at', timeOption(context));
+    .option(
+      '--expires-at <time>',
+      'consumers skip the message from this time on; written like --deliver-at',
+      timeOption(context),
+    );
   withDedupFlags(command).action((topic: string, flags: SendFlags) => send(context, topic, flags));
 }
 
@@ -86,7 +95,8 @@ function delayMs(text: string): number {
 
 async function send(context: Context, topic: string, flags: SendFlags): Promise<void> {
   if (flags.body !== undefined && flags.file !== undefined) throw usageError('give either --body or --file, not both');
-  if (flags.ttl !== undefined && flags.expiresAt !== undefined) throw usageError('give either --ttl or --expires-at, not both');
+  if (flags.ttl !== undefined && flags.expiresAt !== undefined)
+    throw usageError('give either --ttl or --expires-at, not both');
   if (flags.ttl !== undefined && (flags.delayLevel ?? 0) > 0)
     throw usageError('--ttl cannot be combined with --delay-level: use --deliver-at or --delay');
   if (flags.delay !== undefined && (flags.delayLevel ?? flags.deliverAt) !== undefined)
@@ -105,12 +115,23 @@ async function send(context: Context, topic: string, flags: SendFlags): Promise<
     ...(deliverAt !== undefined && { deliverAt }),
   };
   // An empty option is still set: with `--order-key "$CUSTOMER"`, messages stay in order even if the variable is empty.
-  const marks = { ...(tag !== undefined && { tag }), ...(keys && { keys }), ...(orderingKey !== undefined && { orderingKey }) };
+  const marks = {
+    ...(tag !== undefined && { tag }),
+    ...(keys && { keys }),
+    ...(orderingKey !== undefined && { orderingKey }),
+  };
   const expiry = {
     ...(flags.ttl !== undefined && { ttlMs: flags.ttl }),
     ...(flags.expiresAt !== undefined && { expiresAt: flags.expiresAt }),
   };
-  const fields = { topic, ...dedup, ...marks, ...delay, ...expiry, ...(flags.priority !== undefined && { priority: flags.priority }) };
+  const fields = {
+    topic,
+    ...dedup,
+    ...marks,
+    ...delay,
+    ...expiry,
+    ...(flags.priority !== undefined && { priority: flags.priority }),
+  };
   const { body, file, wait } = flags;
   const input = (): NodeJS.ReadableStream => (file === undefined ? context.stdin : createReadStream(file));
   if (wait !== undefined)
@@ -125,7 +146,10 @@ async function send(context: Context, topic: string, flags: SendFlags): Promise<
   await sendLines(context, flags, producer, fields, input());
 }
 
-/** Sends each line as a message. Prints each result as soon as it and those before it are known, while the input may stay open. */
+/**
+ * Sends each line as a message. Prints each result as soon as it and those before it are known, while the input may
+ * stay open.
+ */
 export async function sendLines(
   context: Context,
   flags: Pick<SendFlags, 'json'>,
@@ -146,7 +170,8 @@ export async function sendLines(
     }
     if (settled > MAX_IN_FLIGHT) progress.tick(() => `${grouped(settled - failures.length)} messages sent`);
   };
-  // After a failure no further line is sent, and the input is closed: it may never end. Results of sends in flight are still reported.
+  // After a failure no further line is sent, and the input is closed: it may never end. Results of sends in flight are
+  // still reported.
   let refused = false;
   const refuse = (): void => {
     refused = true;
@@ -183,6 +208,7 @@ export async function sendLines(
 
 function print(context: Context, flags: Pick<SendFlags, 'json'>, result: SendResult): void {
   if (flags.json) writeJson(context, result);
-  else if (result.duplicate === true) write(context, 'duplicate: an earlier message has this key, so this one was not stored\n');
+  else if (result.duplicate === true)
+    write(context, 'duplicate: an earlier message has this key, so this one was not stored\n');
   else write(context, `${result.msgId}  queue ${result.queueId}  offset ${result.offset ?? '-'}\n`);
 }

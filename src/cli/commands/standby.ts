@@ -26,7 +26,10 @@ export function register(program: Command, context: Context): void {
     'promote',
     'Makes this site serve. The other one stops first, so nothing is lost; if it has not stopped after 30 s, it serves again. Safe to repeat.',
   )
-    .option('--force', 'do not wait for the other site, and lose what it has not archived; leave out groups that are not loaded')
+    .option(
+      '--force',
+      'do not wait for the other site, and lose what it has not archived; leave out groups that are not loaded',
+    )
     .option('--lose-archived', 'with --force: also lose the archived messages that this site cannot read')
     .option(...KEEP_OFFSETS)
     .option('--suspended', 'keep clients out until `ledgermq cluster resume`')

@@ -21,8 +21,12 @@ async function activity(context: Context, topic: string, flags: ClientFlags): Pr
   answers.endWith(page);
   const { messages, groups, history, delayed, refusals, failed } = page;
   const messagesPerS = history?.series[0]?.values.at(-1) ?? null;
-  if (flags.json) return writeJson(context, { topic, messages, messagesPerS, groups, history, delayed, refusals, failed });
-  write(context, `${topic}: ${messages} messages stored${messagesPerS === null ? '' : `, ${messagesPerS.toFixed(1)} per second`}\n`);
+  if (flags.json)
+    return writeJson(context, { topic, messages, messagesPerS, groups, history, delayed, refusals, failed });
+  write(
+    context,
+    `${topic}: ${messages} messages stored${messagesPerS === null ? '' : `, ${messagesPerS.toFixed(1)} per second`}\n`,
+  );
   if (delayed.messages > 0) write(context, `delayed: ${delayed.isComplete ? '' : 'at least '}${delayed.messages}\n`);
   for (const row of refusals) write(context, `${printable(refusedText(row))}\n`);
   const rows = (groups ?? []).map(({ group, members, lag, oldestMs }) => [

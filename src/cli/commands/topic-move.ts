@@ -29,10 +29,17 @@ async function move(context: Context, topic: string, flags: MoveFlags): Promise<
   const { to } = flags;
   session.broker(to);
   const report = new CarryReport(context);
-  const groups = reportGroups(context, await changeInterruptibly(context, session, (topics) => topics.move(topic, to, report.listener)));
+  const groups = reportGroups(
+    context,
+    await changeInterruptibly(context, session, (topics) => topics.move(topic, to, report.listener)),
+  );
   if (report.done.some(({ obstacle }) => obstacle !== null)) context.exit = Exit.failed;
 
-  const moved = { schedules: report.schedules.length, delayedJobs: report.total('delayedJobs'), keys: report.total('keys') };
+  const moved = {
+    schedules: report.schedules.length,
+    delayedJobs: report.total('delayedJobs'),
+    keys: report.total('keys'),
+  };
   const left = { unfinishedJobs: report.total('unfinished'), delayedJobs: report.total('delayedLeft') };
   if (flags.json) return writeJson(context, { topic, to, groups, moved, left });
   const counts = `${counted(moved.schedules, 'schedule')} and ${counted(moved.delayedJobs, 'delayed job')}`;

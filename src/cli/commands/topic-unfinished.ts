@@ -79,11 +79,15 @@ export function deletedText(unfinished: Unfinished, hasLogin: boolean): string {
 
 /** Groups are named one by one, because they share messages: a sum would count those twice. */
 function countsText({ byGroup, stored, delayed, isComplete }: Unfinished): string {
-  const behind = [...byGroup].filter(([, count]) => count > 0).sort(([a, ofA], [b, ofB]) => ofB - ofA || (a < b ? -1 : 1));
+  const behind = [...byGroup]
+    .filter(([, count]) => count > 0)
+    .sort(([a, ofA], [b, ofB]) => ofB - ofA || (a < b ? -1 : 1));
   const parts = behind.map(([group, count]) => `${counted(count, 'unfinished message')} of group ${group}`);
-  if (isComplete && byGroup.size === 0 && stored > 0) parts.push(`${counted(stored, 'message')} for which no consumer group was found`);
+  if (isComplete && byGroup.size === 0 && stored > 0)
+    parts.push(`${counted(stored, 'message')} for which no consumer group was found`);
   if (delayed > 0) parts.unshift(counted(delayed, 'delayed message'));
 
-  if (parts.length === 0) return isComplete ? 'the topic had no unfinished messages' : 'its unfinished messages could not be counted';
+  if (parts.length === 0)
+    return isComplete ? 'the topic had no unfinished messages' : 'its unfinished messages could not be counted';
   return `deleted with the topic: ${listText(parts)}${isComplete ? '' : '; the count is incomplete'}`;
 }

@@ -18,7 +18,15 @@ import { type Context, Exit, programName, usageError } from '../context.ts';
 import { YES, type YesFlags } from '../input/confirm.ts';
 import { KEEP_ORDER, type KeepOrderFlags } from '../input/keep-order.ts';
 import { confirmKeyMoves, type KeyMove } from '../input/key-moves.ts';
-import { type ClientFlags, integer, parsePerm, parseReplication, showPerm, showReplication, withClientFlags } from '../input/options.ts';
+import {
+  type ClientFlags,
+  integer,
+  parsePerm,
+  parseReplication,
+  showPerm,
+  showReplication,
+  withClientFlags,
+} from '../input/options.ts';
 import { placesText } from '../output/broker-places.ts';
 import { endWith, failedField } from '../output/failed-groups.ts';
 import { formatTable, note, write, writeJson } from '../output/output.ts';
@@ -64,11 +72,18 @@ export function register(program: Command, context: Context): void {
     )
     .option('--queues <n>', 'queues in each broker group, 1 … 65535', integer(1, 65_535), DEFAULT_TOPIC_QUEUES)
     .addOption(
-      new Option('--priorities <n>', 'number of priorities, 2 … 32, instead of --queues: each is a queue; cannot be changed later')
+      new Option(
+        '--priorities <n>',
+        'number of priorities, 2 … 32, instead of --queues: each is a queue; cannot be changed later',
+      )
         .argParser(integer(MIN_PRIORITIES, MAX_PRIORITIES))
         .conflicts('queues'),
     )
-    .addOption(new Option('--perm <perm>', 'permission: rw (read and write), r, w or - (none)').argParser(parsePerm).default(6, 'rw'))
+    .addOption(
+      new Option('--perm <perm>', 'permission: rw (read and write), r, w or - (none)')
+        .argParser(parsePerm)
+        .default(6, 'rw'),
+    )
     .addOption(messageTypeOption().default('normal'))
     .addOption(
       new Option('--replication <mode>', 'minimum replication before a message is acknowledged: leader, quorum or all')
@@ -80,13 +95,16 @@ export function register(program: Command, context: Context): void {
       "make it a job queue: register the consumer group of its workers, so that jobs are kept for it (default name: the topic's)",
     )
     .addOption(
-      new Option('--from <place>', 'with --workers: where a new group begins; required for a second group of workers').choices([
-        'first',
-        'last',
-      ]),
+      new Option(
+        '--from <place>',
+        'with --workers: where a new group begins; required for a second group of workers',
+      ).choices(['first', 'last']),
     )
     .addOption(
-      new Option('--spread', 'with --workers: give it queues in all broker groups, which then divide its limits').conflicts('group'),
+      new Option(
+        '--spread',
+        'with --workers: give it queues in all broker groups, which then divide its limits',
+      ).conflicts('group'),
     )
     .action((name: string, flags: CreateFlags, command: Command) => create(context, name, flags, command));
   sub('update', 'Changes a topic. Queues and broker groups can be added; queues cannot be removed.')
@@ -99,7 +117,11 @@ export function register(program: Command, context: Context): void {
     .option('--queues <n>', 'new total number of queues in each broker group', integer(1, 65_535))
     .option('--perm <perm>', 'permission: rw (read and write), r, w or - (none)', parsePerm)
     .addOption(messageTypeOption())
-    .option('--replication <mode>', 'minimum replication before a message is acknowledged: leader, quorum or all', parseReplication)
+    .option(
+      '--replication <mode>',
+      'minimum replication before a message is acknowledged: leader, quorum or all',
+      parseReplication,
+    )
     .option(...KEEP_ORDER)
     .option(...YES)
     .action((name: string, flags: UpdateFlags) => update(context, name, flags));
@@ -137,21 +159,30 @@ function brokerNamesOf(text: string): string[] {
 async function create(context: Context, topic: string, flags: CreateFlags, command: Command): Promise<void> {
   const workers = flags.workers === true ? topic : flags.workers;
   if (workers !== undefined) checkUserGroupName(workers);
-  else if (flags.from !== undefined) throw usageError('--from needs --workers: it says where the group of workers begins');
+  else if (flags.from !== undefined)
+    throw usageError('--from needs --workers: it says where the group of workers begins');
   using session = await AdminSession.open(context, flags);
   for (const brokerName of flags.group ?? []) session.broker(brokerName);
   const { priorities, perm, messageType, replication } = flags;
   const queues = priorities ?? flags.queues;
   const given = Object.keys(flags).filter((name) => command.getOptionValueSource(name) !== 'default');
   const where = flags.group ?? (workers === undefined || flags.spread ? 'all' : 'home');
-  const outcome = await session.topics().create(topic, { queues, perm, messageType, replication, priorities, given }, where);
+  const outcome = await session
+    .topics()
+    .create(topic, { queues, perm, messageType, replication, priorities, given }, where);
   const placed = new Set(outcome.record.placement.map(({ brokerName }) => brokerName));
-  const down = [...session.brokers.filter(({ replicas }) => replicas.length === 0), ...session.absent].map(({ brokerName }) => brokerName);
+  const down = [...session.brokers.filter(({ replicas }) => replicas.length === 0), ...session.absent].map(
+    ({ brokerName }) => brokerName,
+  );
   const leftOut = where === 'all' ? down.filter((brokerName) => !placed.has(brokerName)) : [];
   if (leftOut.length > 0) context.exit = Exit.failed;
   changed(context, flags, 'created', outcome, leftOut);
   if (workers !== undefined) {
-    const { failed } = await registerQueue(session, { topic, group: workers, consumeFromWhere: flags.from }, outcome.record.placement);
+    const { failed } = await registerQueue(
+      session,
+      { topic, group: workers, consumeFromWhere: flags.from },
+      outcome.record.placement,
+    );
     endWith(context, failed);
     if (failed.length === 0 && !flags.json) write(context, `jobs are kept for the group of workers ${workers}\n`);
   }
@@ -173,18 +204,27 @@ async function update(context: Context, topic: string, flags: UpdateFlags): Prom
     throw usageError('--group needs --queues: the number of queues in the broker group');
   using session = await AdminSession.open(context, flags);
   for (const brokerName of flags.group ?? []) session.broker(brokerName);
-  if (queues !== undefined) await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, topic, queues, flags.group), flags);
-  const outcome = await session.topics().update(topic, { queues, perm, messageType, replication }, flags.group, flags.keepOrder);
+  if (queues !== undefined)
+    await confirmKeyMoves(context, session.groups(), await keyMovesOf(session, topic, queues, flags.group), flags);
+  const outcome = await session
+    .topics()
+    .update(topic, { queues, perm, messageType, replication }, flags.group, flags.keepOrder);
   changed(context, flags, 'updated', outcome);
   if (outcome.warning !== undefined) {
     note(context, outcome.warning);
     context.exit = Exit.failed;
   }
-  if (messageType !== undefined) note(context, "RocketMQ's push consumers read the type when they start: restart them if it has changed");
+  if (messageType !== undefined)
+    note(context, "RocketMQ's push consumers read the type when they start: restart them if it has changed");
 }
 
 /** Empty if the topic has these queues already. */
-async function keyMovesOf(session: AdminSession, topic: string, queues: number, brokerNames?: readonly string[]): Promise<KeyMove[]> {
+async function keyMovesOf(
+  session: AdminSession,
+  topic: string,
+  queues: number,
+  brokerNames?: readonly string[],
+): Promise<KeyMove[]> {
   const described = await session.topics().describe([topic]);
   const [known, record] = [newestRecord(topic, described), planUpdate(topic, described, { queues }, brokerNames)];
   if (configuredQueues(record).length === configuredQueues(known).length) return [];
@@ -192,7 +232,13 @@ async function keyMovesOf(session: AdminSession, topic: string, queues: number, 
 }
 
 /** @param leftOut broker groups that got no queues because they are down */
-function changed(context: Context, flags: ClientFlags, what: string, outcome: TopicOutcome, leftOut: readonly string[] = []): void {
+function changed(
+  context: Context,
+  flags: ClientFlags,
+  what: string,
+  outcome: TopicOutcome,
+  leftOut: readonly string[] = [],
+): void {
   const { topic, topicId, version, perm, messageType, placement, priorities } = outcome.record;
   const groups = reportGroups(context, outcome);
   warnOfUnfenced(context, [outcome]);
@@ -212,8 +258,12 @@ function changed(context: Context, flags: ClientFlags, what: string, outcome: To
       ...down,
     });
   else {
-    const places = placement.length === 1 ? '' : ` (${placement.map((place) => `${place.brokerName} ${place.queues}`).join(', ')})`;
-    write(context, `${what} ${topic}: ${queues} queues${places}, ${typeText(outcome.record)}, perm ${showPerm(perm)}\n`);
+    const places =
+      placement.length === 1 ? '' : ` (${placement.map((place) => `${place.brokerName} ${place.queues}`).join(', ')})`;
+    write(
+      context,
+      `${what} ${topic}: ${queues} queues${places}, ${typeText(outcome.record)}, perm ${showPerm(perm)}\n`,
+    );
   }
 }
 
@@ -231,7 +281,15 @@ async function list(context: Context, flags: ListFlags): Promise<void> {
     topic.messages,
     ...(flags.wide ? [placesText(topic.brokerGroups)] : []),
   ]);
-  const header = ['topic', 'queues', 'type', 'perm', 'replication', 'messages', ...(flags.wide ? ['broker groups'] : [])];
+  const header = [
+    'topic',
+    'queues',
+    'type',
+    'perm',
+    'replication',
+    'messages',
+    ...(flags.wide ? ['broker groups'] : []),
+  ];
   write(context, formatTable(header, rows));
 }
 
@@ -248,15 +306,27 @@ async function describe(context: Context, name: string, flags: ClientFlags): Pro
       `RocketMQ's clients use message groups in this topic, but consume it in any order. For order: ${programName(context)} topic update ${name} --message-type fifo`,
     );
   if (parts.some(({ topicId }) => topicId !== first.topicId))
-    note(context, `${name} was created twice, and clients see only one of the two. Run: ${programName(context)} topic merge ${name}`);
+    note(
+      context,
+      `${name} was created twice, and clients see only one of the two. Run: ${programName(context)} topic merge ${name}`,
+    );
   const dedup = totalDedupUse(parts);
   if (flags.json) {
     const { topicId, version, placement } = newest;
-    return writeJson(context, { ...summary(parts), topicId, version, placement, queues, ...(dedup && { dedup }), ...failedField(failed) });
+    return writeJson(context, {
+      ...summary(parts),
+      topicId,
+      version,
+      placement,
+      queues,
+      ...(dedup && { dedup }),
+      ...failedField(failed),
+    });
   }
   const { perm, replication, messages, ...type } = summary(parts);
   write(context, `${name}: ${typeText(type)}, perm ${perm}, replication ${replication}, ${messages} messages\n`);
-  if (dedup !== null) write(context, `deduplication: ${dedup.keys} of ${dedup.maxKeys} keys, ${dedup.duplicates} duplicates dropped\n`);
+  if (dedup !== null)
+    write(context, `deduplication: ${dedup.keys} of ${dedup.maxKeys} keys, ${dedup.duplicates} duplicates dropped\n`);
   const closed = newest.placement.filter((place) => place.perm !== undefined).map(({ brokerName }) => brokerName);
   const left = parts.filter(({ movedAway }) => movedAway === 'move').map(({ brokerName }) => brokerName);
   for (const [how, groups] of Map.groupBy(closed, (group) => (left.includes(group) ? 'moved from' : 'drained')))
@@ -273,7 +343,10 @@ async function describe(context: Context, name: string, flags: ClientFlags): Pro
 async function merge(context: Context, topic: string, flags: ClientFlags): Promise<void> {
   using session = await AdminSession.open(context, flags);
   changed(context, flags, 'merged', await mergeTopics(topicPortOf(session.core, session.groups()), topic));
-  note(context, 'each broker group has kept its own limits, retention and schedules: set them again, or apply your definitions');
+  note(
+    context,
+    'each broker group has kept its own limits, retention and schedules: set them again, or apply your definitions',
+  );
 }
 
 async function remove(context: Context, topic: string, flags: ClientFlags): Promise<void> {

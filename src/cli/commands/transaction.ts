@@ -32,7 +32,10 @@ export function register(program: Command, context: Context): void {
   sub('list', 'Lists open transactions (half messages), oldest first, with their age and number of checks.')
     .option('--group <name>', 'only this producer group (default: all)')
     .option('--max <n>', 'maximum number of transactions to show', integer(1), DEFAULT_MAX)
-    .option('--discarded', 'show instead the messages that were rolled back after the last check (topic TRANS_CHECK_MAX_TIME_TOPIC)')
+    .option(
+      '--discarded',
+      'show instead the messages that were rolled back after the last check (topic TRANS_CHECK_MAX_TIME_TOPIC)',
+    )
     .action((flags: ListFlags) => (flags.discarded ? discarded(context, flags) : list(context, flags)));
   sub('show', 'Shows one open transaction and the body of its half message.')
     .argument('<id>', 'transaction id, as printed by "transaction list"')
@@ -45,7 +48,10 @@ export function register(program: Command, context: Context): void {
     'Rolls a transaction back by hand, or all open ones of a producer group. Consumers never see their messages. The broker logs it.',
   )
     .argument('[id]', 'transaction id, as printed by "transaction list"')
-    .option('--group <name>', 'all open transactions of this producer group, also those whose work is committed; for a retired group')
+    .option(
+      '--group <name>',
+      'all open transactions of this producer group, also those whose work is committed; for a retired group',
+    )
     .action((id: string | undefined, flags: ClientFlags & { readonly group?: string }) => {
       if (id !== undefined && flags.group === undefined) return end(context, id, 'rollback', flags);
       if (id === undefined && flags.group !== undefined) return rollBackAll(context, flags.group, flags);
@@ -55,7 +61,9 @@ export function register(program: Command, context: Context): void {
 
 async function list(context: Context, flags: ListFlags): Promise<void> {
   using session = await AdminSession.open(context, flags);
-  const { parts, failed } = await session.eachGroup((port) => pendingTransactions(port, flags.group ?? '', flags.max, GROUP_TIMEOUT_MS));
+  const { parts, failed } = await session.eachGroup((port) =>
+    pendingTransactions(port, flags.group ?? '', flags.max, GROUP_TIMEOUT_MS),
+  );
   const transactions = parts
     .flatMap((part) => part.transactions)
     .sort((a, b) => a.storedMs - b.storedMs)
@@ -77,9 +85,12 @@ async function list(context: Context, flags: ListFlags): Promise<void> {
 
 async function discarded(context: Context, flags: ListFlags): Promise<void> {
   using session = await AdminSession.open(context, flags);
-  const { parts, failed } = await session.eachGroup((port) => discardedTransactions(port, flags.max + 1, GROUP_TIMEOUT_MS));
+  const { parts, failed } = await session.eachGroup((port) =>
+    discardedTransactions(port, flags.max + 1, GROUP_TIMEOUT_MS),
+  );
   const messages = parts.flatMap((part) => part.slice(0, flags.max));
-  if (parts.some(({ length }) => length > flags.max)) note(context, `only the oldest ${flags.max} of each broker group; --max shows more`);
+  if (parts.some(({ length }) => length > flags.max))
+    note(context, `only the oldest ${flags.max} of each broker group; --max shows more`);
   endWith(context, failed);
   if (flags.json) return writeJson(context, { messages: messages.map(shownMessage), ...failedField(failed) });
   const rows = messages.map(({ msgId, topic, brokerName, offset, keys, storeTimeMs }) => [
@@ -95,11 +106,23 @@ async function discarded(context: Context, flags: ListFlags): Promise<void> {
 
 async function show(context: Context, id: string, flags: ClientFlags): Promise<void> {
   using session = await AdminSession.open(context, flags);
-  const { transaction, message } = await pendingTransaction(session.groups(), id, GROUP_TIMEOUT_MS).catch(rethrowAsUsage);
+  const { transaction, message } = await pendingTransaction(session.groups(), id, GROUP_TIMEOUT_MS).catch(
+    rethrowAsUsage,
+  );
   const { tag, keys, orderKey, properties, bornTimeMs, body, bodyBase64 } = shownMessage(message);
-  const { transactionId, msgId, producerGroup, topic, brokerName, queueId, storedMs, nextCheckMs, checks } = transaction;
+  const { transactionId, msgId, producerGroup, topic, brokerName, queueId, storedMs, nextCheckMs, checks } =
+    transaction;
   const place = { transactionId, msgId, producerGroup, topic, brokerName, queueId, storedMs, nextCheckMs, checks };
-  const document = { ...place, tag, keys, orderKey, properties, bornTimeMs, body, ...(bodyBase64 === undefined ? {} : { bodyBase64 }) };
+  const document = {
+    ...place,
+    tag,
+    keys,
+    orderKey,
+    properties,
+    bornTimeMs,
+    body,
+    ...(bodyBase64 === undefined ? {} : { bodyBase64 }),
+  };
   if (flags.json) return writeJson(context, document);
   const rows = Object.entries(document).map(([name, value]): [string, string] => [
     `${name}: `,
@@ -113,7 +136,11 @@ async function end(context: Context, id: string, outcome: 'commit' | 'rollback',
   const offset = await endByHand(session.groups(), id, outcome, GROUP_TIMEOUT_MS).catch(rethrowAsUsage);
   if (flags.json) writeJson(context, { transactionId: id, outcome, offset });
   else if (outcome === 'rollback') write(context, 'rolled back\n');
-  else write(context, (offset ?? -1) < 0 ? 'committed; the message is delivered when it is due\n' : `committed at offset ${offset}\n`);
+  else
+    write(
+      context,
+      (offset ?? -1) < 0 ? 'committed; the message is delivered when it is due\n' : `committed at offset ${offset}\n`,
+    );
 }
 
 async function rollBackAll(context: Context, producerGroup: string, flags: ClientFlags): Promise<void> {
@@ -125,7 +152,8 @@ async function rollBackAll(context: Context, producerGroup: string, flags: Clien
     rollBackGroup(port, producerGroup, GROUP_TIMEOUT_MS, (transaction) => transactions.push(transaction)),
   );
   endWith(context, failed);
-  if (flags.json) return writeJson(context, { producerGroup, outcome: 'rollback', transactions, ...failedField(failed) });
+  if (flags.json)
+    return writeJson(context, { producerGroup, outcome: 'rollback', transactions, ...failedField(failed) });
   const rows = transactions.map(({ transactionId, topic }) => [transactionId, topic]);
   if (rows.length > 0) write(context, formatTable(['rolled back', 'topic'], rows));
   else if (failed.length === 0) note(context, `producer group ${producerGroup} has no open transaction`);

@@ -10,7 +10,14 @@ import {
   usersOf,
 } from '../../client/admin/users.ts';
 import type { Action } from '../../protocol/access/actions.ts';
-import { actionsOf, type Permission, permissionWarning, resourceOf, showPermission, sourceOf } from '../../protocol/access/permissions.ts';
+import {
+  actionsOf,
+  type Permission,
+  permissionWarning,
+  resourceOf,
+  showPermission,
+  sourceOf,
+} from '../../protocol/access/permissions.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { AdminSession } from '../connection/admin-session.ts';
 import { type Context, programName, rethrowAsUsage, usageError } from '../context.ts';
@@ -49,7 +56,9 @@ interface ExplainFlags extends ClientFlags {
 export function register(program: Command, context: Context): void {
   const user = program
     .command('user')
-    .description('Manages users and their permissions. A change is sent to every broker group, and each group decides by its own copy.');
+    .description(
+      'Manages users and their permissions. A change is sent to every broker group, and each group decides by its own copy.',
+    );
   const sub = (name: string, text: string): Command => withClientFlags(user.command(name).description(text));
   withRecord(
     sub(
@@ -81,7 +90,10 @@ export function register(program: Command, context: Context): void {
     .option('--remove-old-password', 'keep only the newest password')
     .option(...PASSWORD_FILE)
     .option(...PASSWORD_STDIN)
-    .option('--rocketmq-clients', "with a new password: RocketMQ's own clients can use it, too; default: as with the old one")
+    .option(
+      '--rocketmq-clients',
+      "with a new password: RocketMQ's own clients can use it, too; default: as with the old one",
+    )
     .option('--no-rocketmq-clients', 'with a new password: they cannot')
     .action((name: string, flags: UpdateFlags) => change(context, name, flags));
   sub('delete', 'Deletes a user and ends its sessions.')
@@ -105,7 +117,11 @@ function withRecord(command: Command): Command {
       each(entryFrom),
     )
     .option('--deny <entry>', 'add an exception, in the same form', each(entryFrom))
-    .option('--from <network>', 'the added entries apply only from this address or network; repeat it for more', each(parsed(sourceOf)))
+    .option(
+      '--from <network>',
+      'the added entries apply only from this address or network; repeat it for more',
+      each(parsed(sourceOf)),
+    )
     .addOption(new Option('--type <type>', 'a super user may do everything').choices(['normal', 'super']))
     .option('--dns-name <name>', 'log in by client certificates for this name; repeat it for more', each(String));
 }
@@ -128,7 +144,8 @@ function parsed<T>(parse: (text: string) => T): (text: string) => T {
 
 const entryFrom = parsed((text: string): Entry => {
   const [, actions = '', resource = ''] = /^(.*?)\s+(\*|\w+\s*:.*)$/.exec(text.trim()) ?? [];
-  if (resource === '') throw new InvalidArgumentError("Use actions and a resource, like 'Pub,Sub Topic:orders*' or 'Sub Group:billing'");
+  if (resource === '')
+    throw new InvalidArgumentError("Use actions and a resource, like 'Pub,Sub Topic:orders*' or 'Sub Group:billing'");
   return { actions: actionsOf(actions), resource: resourceOf(resource) };
 });
 
@@ -141,8 +158,12 @@ function actionOf(text: string): Action {
 
 function added(context: Context, { allow = [], deny = [], from: sources = [] }: RecordFlags): PermissionEntry[] {
   if (sources.length > 0 && allow.length + deny.length === 0) throw usageError('--from needs --allow or --deny');
-  for (const warning of [...allow, ...deny].map(permissionWarning)) if (warning !== null) note(context, `warning: ${warning}`);
-  return [...allow.map((entry) => ({ ...entry, sources })), ...deny.map((entry) => ({ ...entry, sources, effect: 'Deny' as const }))];
+  for (const warning of [...allow, ...deny].map(permissionWarning))
+    if (warning !== null) note(context, `warning: ${warning}`);
+  return [
+    ...allow.map((entry) => ({ ...entry, sources })),
+    ...deny.map((entry) => ({ ...entry, sources, effect: 'Deny' as const })),
+  ];
 }
 
 function warnOfDenials(context: Context, permissions: readonly Permission[]): void {
@@ -159,24 +180,39 @@ async function create(context: Context, name: string, flags: RecordFlags): Promi
   const byCertificate = flags.dnsName !== undefined && flags.passwordFile === undefined && flags.passwordStdin !== true;
   const given = byCertificate ? null : await newPassword(context, flags);
   const { rocketmqClients = false } = flags;
-  if (rocketmqClients && given === null) throw usageError('--rocketmq-clients needs a password: add --password-file or --password-stdin');
-  const definition = { ...recordOf(flags), permissions, ...(given === null ? {} : { password: given.password, rocketmqClients }) };
+  if (rocketmqClients && given === null)
+    throw usageError('--rocketmq-clients needs a password: add --password-file or --password-stdin');
+  const definition = {
+    ...recordOf(flags),
+    permissions,
+    ...(given === null ? {} : { password: given.password, rocketmqClients }),
+  };
   const outcome = await asked(context, flags, (users) => users.create(name, definition));
   warnOfDenials(context, permissions);
   report(context, flags, name, 'created', outcome, given?.isGenerated === true ? given.password : null);
 }
 
 async function change(context: Context, name: string, flags: UpdateFlags): Promise<void> {
-  const { revoke = [], enable, disable, newPassword: replaces = false, addPassword: adds = false, removeOldPassword = false } = flags;
+  const {
+    revoke = [],
+    enable,
+    disable,
+    newPassword: replaces = false,
+    addPassword: adds = false,
+    removeOldPassword = false,
+  } = flags;
   const entries = added(context, flags).map(entryOf);
   const changesRecord =
-    entries.length + revoke.length > 0 || [enable, disable, flags.type, flags.dnsName].some((flag) => flag !== undefined);
+    entries.length + revoke.length > 0 ||
+    [enable, disable, flags.type, flags.dnsName].some((flag) => flag !== undefined);
   const passwordChanges = [replaces, adds, removeOldPassword].filter(Boolean).length;
   if (enable === true && disable === true) throw usageError('give either --enable or --disable, not both');
   if (passwordChanges > 1 || (passwordChanges === 1 && changesRecord))
     throw usageError('--new-password, --add-password and --remove-old-password each need a command of their own');
   if (!replaces && !adds && (flags.passwordFile !== undefined || flags.passwordStdin === true))
-    throw usageError('say what the password is for: --new-password replaces all others, and --add-password leaves the first one valid');
+    throw usageError(
+      'say what the password is for: --new-password replaces all others, and --add-password leaves the first one valid',
+    );
   const { rocketmqClients } = flags;
   if (rocketmqClients !== undefined && !replaces && !adds)
     throw usageError(
@@ -189,9 +225,19 @@ async function change(context: Context, name: string, flags: UpdateFlags): Promi
   if (replaces || adds) {
     const { password, isGenerated } = await newPassword(context, flags);
     const outcome = await asked(context, flags, (users) =>
-      users.setPassword(name, password, { keepOld: adds, ...(rocketmqClients === undefined ? {} : { rocketmqClients }) }),
+      users.setPassword(name, password, {
+        keepOld: adds,
+        ...(rocketmqClients === undefined ? {} : { rocketmqClients }),
+      }),
     );
-    return report(context, flags, name, adds ? 'second password added' : 'new password set', outcome, isGenerated ? password : null);
+    return report(
+      context,
+      flags,
+      name,
+      adds ? 'second password added' : 'new password set',
+      outcome,
+      isGenerated ? password : null,
+    );
   }
   const isEnabled = enable === true ? { enabled: true } : disable === true ? { enabled: false } : {};
   let stored: readonly Permission[] = [];
@@ -227,7 +273,14 @@ function report(
   { version, done, failed }: UserOutcome,
   password: string | null,
 ): void {
-  if (flags.json) writeJson(context, { name, version, ...(password === null ? {} : { password }), done, failed: failedGroups(failed) });
+  if (flags.json)
+    writeJson(context, {
+      name,
+      version,
+      ...(password === null ? {} : { password }),
+      done,
+      failed: failedGroups(failed),
+    });
   else {
     write(context, `user ${name}: ${what} at ${listed(done)}\n`);
     if (password !== null) write(context, `password: ${password}\n`);
@@ -235,7 +288,11 @@ function report(
   endWith(context, failed);
 }
 
-async function list(context: Context, names: readonly string[], flags: ClientFlags & { readonly deleted?: boolean }): Promise<void> {
+async function list(
+  context: Context,
+  names: readonly string[],
+  flags: ClientFlags & { readonly deleted?: boolean },
+): Promise<void> {
   const found = await asked(context, flags, (users) => users.list({ deleted: flags.deleted ?? false }));
   const missing = names.find((name) => !found.users.some((user) => user.name === name));
   if (missing !== undefined) {
@@ -245,7 +302,13 @@ async function list(context: Context, names: readonly string[], flags: ClientFla
   const users = found.users.filter(({ name }) => names.length === 0 || names.includes(name));
   if (flags.json) writeJson(context, { users, ...failedField(found.failed) });
   else
-    write(context, formatTable(['name', 'type', 'enabled', 'passwords', 'rocketmq clients', 'dns names', 'permissions'], users.map(rowOf)));
+    write(
+      context,
+      formatTable(
+        ['name', 'type', 'enabled', 'passwords', 'rocketmq clients', 'dns names', 'permissions'],
+        users.map(rowOf),
+      ),
+    );
   for (const { name, differing, deleted } of users) {
     if (differing.length === 0) continue;
     const remedy = deleted ? '' : `; to send it there: ${programName(context)} user update ${name}`;
@@ -254,8 +317,24 @@ async function list(context: Context, names: readonly string[], flags: ClientFla
   endWith(context, found.failed);
 }
 
-function rowOf({ name, type, enabled, passwords, rocketmqClients, dnsNames, permissions }: User): (string | number | boolean)[] {
-  return [name, type, enabled, passwords, rocketmqClients, dnsNames.join(', '), permissions.map(showPermission).join('; ')];
+function rowOf({
+  name,
+  type,
+  enabled,
+  passwords,
+  rocketmqClients,
+  dnsNames,
+  permissions,
+}: User): (string | number | boolean)[] {
+  return [
+    name,
+    type,
+    enabled,
+    passwords,
+    rocketmqClients,
+    dnsNames.join(', '),
+    permissions.map(showPermission).join('; '),
+  ];
 }
 
 async function explain(context: Context, name: string, flags: ExplainFlags): Promise<void> {

@@ -5,11 +5,15 @@ import { Op } from '../../protocol/operations.ts';
 import type { AdminSession } from '../connection/admin-session.ts';
 import { CommandError, Exit } from '../context.ts';
 
-/** Maximum number of log entries per request: limits the time that a replica spends on it and the size of the response. */
+/**
+ * Maximum number of log entries per request: limits the time that a replica spends on it and the size of the response.
+ */
 const STEP_ENTRIES = 262_144;
 const STEP_TIMEOUT_MS = 120_000;
 const CATCH_UP_POLL_MS = 50;
-/** Attempts to get state digests at the same index from all replicas, which rarely succeeds while messages are written. */
+/**
+ * Attempts to get state digests at the same index from all replicas, which rarely succeeds while messages are written.
+ */
 const DIGEST_TRIES = 20;
 
 export interface Difference {
@@ -37,7 +41,8 @@ export interface VerifyResult {
 type ReplicaChain = { readonly replicaId: number; readonly chain: VerifyChainResponse };
 
 /**
- * Compares the logs of a group's replicas by hash, slice by slice, over the entries that all of them hold, and then their state digests.
+ * Compares the logs of a group's replicas by hash, slice by slice, over the entries that all of them hold, and then
+ * their state digests.
  * @throws CommandError: unreachable when a replica does not answer, timed out when one does not catch up in time
  */
 export async function verifyReplicas(
@@ -53,7 +58,12 @@ export async function verifyReplicas(
   const ask = (first: number, last: number): Promise<ReplicaChain[]> =>
     Promise.all(
       endpoints.map(async ({ replicaId, endpoint }) => {
-        const { body } = await session.core.askReplica(endpoint, Op.verifyChain, { fromIndex: first, toIndex: last }, STEP_TIMEOUT_MS);
+        const { body } = await session.core.askReplica(
+          endpoint,
+          Op.verifyChain,
+          { fromIndex: first, toIndex: last },
+          STEP_TIMEOUT_MS,
+        );
         return { replicaId, chain: body };
       }),
     );
@@ -63,8 +73,14 @@ export async function verifyReplicas(
   const result = { brokerName, replicaIds, fromIndex, damages };
   let done = fromIndex - 1;
   while (done < toIndex) {
-    const { answers, firstRetained } = await hashStep(session, brokerName, done + 1, ask(done + 1, Math.min(toIndex, done + STEP_ENTRIES)));
-    for (const { replicaId, chain } of answers) for (const damage of chain.damages ?? []) damages.push({ ...damage, replicaId });
+    const { answers, firstRetained } = await hashStep(
+      session,
+      brokerName,
+      done + 1,
+      ask(done + 1, Math.min(toIndex, done + STEP_ENTRIES)),
+    );
+    for (const { replicaId, chain } of answers)
+      for (const damage of chain.damages ?? []) damages.push({ ...damage, replicaId });
     // Retention has cut a replica's log meanwhile, so its slices begin elsewhere.
     if (firstRetained > done + 1) {
       result.fromIndex = firstRetained;
@@ -86,8 +102,8 @@ export async function verifyReplicas(
 }
 
 /**
- * Waits for the hashes from `fromIndex` on. Replicas of older releases fail or stop early if a trim overtakes them, so the statuses decide
- * whether an entry is still retained.
+ * Waits for the hashes from `fromIndex` on. Replicas of older releases fail or stop early if a trim overtakes them, so
+ * the statuses decide whether an entry is still retained.
  */
 async function hashStep(
   session: AdminSession,
@@ -102,10 +118,14 @@ async function hashStep(
   return { answers: firstRetained > fromIndex ? answers : await asking, firstRetained };
 }
 
-/** The current digests if possible, otherwise the checkpoints, which a replica has within a minute of its start. null: neither in time. */
+/**
+ * The current digests if possible, otherwise the checkpoints, which a replica has within a minute of its start. null:
+ * neither in time.
+ */
 async function statesAtOneIndex(ask: () => Promise<ReplicaChain[]>, timeoutMs: number): Promise<ReplicaChain[] | null> {
   const deadlineMs = performance.now() + timeoutMs;
-  const isAligned = (answers: readonly ReplicaChain[]): boolean => new Set(answers.map(({ chain }) => chain.digestIndex)).size === 1;
+  const isAligned = (answers: readonly ReplicaChain[]): boolean =>
+    new Set(answers.map(({ chain }) => chain.digestIndex)).size === 1;
   for (let tries = 1; ; tries++) {
     const answers = await ask();
     if (isAligned(answers)) return answers;
@@ -133,7 +153,9 @@ async function caughtUp(session: AdminSession, brokerName: string, timeoutMs: nu
     const newest = Math.max(0, ...statuses.map((status) => status.commitIndex));
     wantedIndex ??= statuses.length === views.length ? newest : null;
     const wanted = wantedIndex ?? newest;
-    const behind = views.filter((view) => view.status === null || Math.min(view.status.appliedIndex, view.status.durableIndex) < wanted);
+    const behind = views.filter(
+      (view) => view.status === null || Math.min(view.status.appliedIndex, view.status.durableIndex) < wanted,
+    );
     if (behind.length === 0 && views.length > 0) return statuses;
     if (performance.now() > deadlineMs) throw lateError(brokerName, behind, wanted);
     // If all replicas of the group are down, it is no longer in the routes: refresh them to find replicas that return.
@@ -143,7 +165,8 @@ async function caughtUp(session: AdminSession, brokerName: string, timeoutMs: nu
 }
 
 function lateError(brokerName: string, behind: readonly ReplicaView[], wanted: number): CommandError {
-  if (behind.length === 0) return new CommandError(Exit.unreachable, `cannot compare: no replica of broker group ${brokerName} answers`);
+  if (behind.length === 0)
+    return new CommandError(Exit.unreachable, `cannot compare: no replica of broker group ${brokerName} answers`);
   const unreachable = behind.some((view) => view.status === null);
   const texts = behind.map((view) =>
     view.status === null

@@ -1,4 +1,10 @@
-import { askAll, type FailedGroup, type GroupAnswer, type GroupPort, groupsOf } from '../../client/admin/every-group.ts';
+import {
+  askAll,
+  type FailedGroup,
+  type GroupAnswer,
+  type GroupPort,
+  groupsOf,
+} from '../../client/admin/every-group.ts';
 import { eachGroup } from '../../client/admin/partial-lists.ts';
 import { type ReplicaView, replicasOf } from '../../client/admin/replicas.ts';
 import { type TopicAdmin, topicsOf } from '../../client/admin/topic-admin.ts';
@@ -17,8 +23,8 @@ const AGENT = 'ledgermq-cli';
 const LEADER_TIMEOUT_MS = 15_000;
 
 /**
- * The client's connections, as the administration commands use them: a command fails early if no broker answers, chooses a broker group by
- * its name, and ends with the command line's exit codes.
+ * The client's connections, as the administration commands use them: a command fails early if no broker answers,
+ * chooses a broker group by its name, and ends with the command line's exit codes.
  */
 export class AdminSession {
   /** For requests to a replica of choice. */
@@ -71,10 +77,15 @@ export class AdminSession {
   /**
    * Sends one request to the leader of a broker group.
    * @param brokerName undefined: the first group
-   * @throws LedgerError if the leader rejects the request; CommandError (timed out) when there is no leader, or none finished it in time;
-   * CommandError (unreachable) when no broker answers any more
+   * @throws LedgerError if the leader rejects the request; CommandError (timed out) when there is no leader, or none
+   * finished it in time; CommandError (unreachable) when no broker answers any more
    */
-  async leader<O extends RequestOp>(op: O, body: Requests[O], brokerName?: string, timeoutMs = LEADER_TIMEOUT_MS): Promise<Reply<O>> {
+  async leader<O extends RequestOp>(
+    op: O,
+    body: Requests[O],
+    brokerName?: string,
+    timeoutMs = LEADER_TIMEOUT_MS,
+  ): Promise<Reply<O>> {
     const name = this.broker(brokerName).brokerName;
     try {
       return await this.groups().askLeader(name, op, body, timeoutMs);
@@ -87,7 +98,8 @@ export class AdminSession {
   #late(brokerName: string, error: unknown): unknown {
     if (!isLate(error)) return error;
     if (!this.core.connections.all.some(({ ready }) => ready)) return new NoBrokerError(this.#endpoints);
-    const text = error.code === 'NO_ROUTE' ? error.detail : `broker group ${brokerName} did not finish in time: ${error.message}`;
+    const text =
+      error.code === 'NO_ROUTE' ? error.detail : `broker group ${brokerName} did not finish in time: ${error.message}`;
     return new CommandError(Exit.timedOut, text, { cause: error });
   }
 
@@ -103,7 +115,10 @@ export class AdminSession {
   ): Promise<{ readonly answers: readonly GroupAnswer<Responses[O]>[]; readonly failed: readonly FailedGroup[] }> {
     const { askLeader } = this.groups();
     const names = this.brokers.map(({ brokerName }) => brokerName);
-    const { answers, failed } = await askAll(names, async (name) => (await askLeader(name, op, body, LEADER_TIMEOUT_MS)).body);
+    const { answers, failed } = await askAll(
+      names,
+      async (name) => (await askLeader(name, op, body, LEADER_TIMEOUT_MS)).body,
+    );
     const real = failed.filter(({ error }) => error.code !== absent);
     const [first] = real.length > 0 ? real : failed;
     if (answers.length === 0 && first !== undefined) throw this.#late(first.brokerName, first.error);
@@ -111,7 +126,8 @@ export class AdminSession {
   }
 
   /**
-   * Does work that needs an answer of every broker group for each group alone, so that one that is down does not hide the others.
+   * Does work that needs an answer of every broker group for each group alone, so that one that is down does not hide
+   * the others.
    * @throws LedgerError of the first group, if none answers
    */
   async eachGroup<T>(
@@ -141,17 +157,25 @@ export class AdminSession {
           return await this.#groups.askLeader(brokerName, op, body, timeoutMs, sent);
         } catch (error) {
           if (!isLate(error) || error.retry !== 'redirect' || error.code === 'NO_ROUTE') throw error;
-          throw new LedgerError('NO_ROUTE', `no leader of broker group ${JSON.stringify(brokerName)} answers: ${error.message}`);
+          throw new LedgerError(
+            'NO_ROUTE',
+            `no leader of broker group ${JSON.stringify(brokerName)} answers: ${error.message}`,
+          );
         }
       },
     };
   }
 
-  /** Returns the named group, or the only one. With several groups the name is required. @throws CommandError (usage) */
+  /**
+   * Returns the named group, or the only one. With several groups the name is required.
+   * @throws CommandError (usage)
+   */
   onlyBroker(brokerName: string | undefined): BrokerRoute {
     const { brokers } = this;
     if (brokerName !== undefined || brokers.length < 2) return this.broker(brokerName);
-    throw usageError(`--group: choose a broker group; this cluster has ${brokers.map((broker) => broker.brokerName).join(', ')}`);
+    throw usageError(
+      `--group: choose a broker group; this cluster has ${brokers.map((broker) => broker.brokerName).join(', ')}`,
+    );
   }
 
   /** Returns the named group, or the first one, for requests that any group can answer. @throws CommandError (usage) */

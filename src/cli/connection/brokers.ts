@@ -17,8 +17,8 @@ const QUIET_MS = 250;
 export type Brokers = ClientOptions & { readonly endpoints: readonly string[] };
 
 /**
- * Makes the client's options from flags, environment variables and the context in use, in this order. All commands that connect take them
- * from here.
+ * Makes the client's options from flags, environment variables and the context in use, in this order. All commands that
+ * connect take them from here.
  * @throws CommandError (usage)
  */
 export function brokersOf(context: Context, flags: BrokerFlags & { readonly json?: boolean }): Brokers {
@@ -26,7 +26,8 @@ export function brokersOf(context: Context, flags: BrokerFlags & { readonly json
   const chosen = chosenContext(context, flags);
   const saved = chosen === null ? {} : contextOptions(context, chosen);
   const options = withEnvironment(endpoint === undefined ? saved : { ...saved, endpoints: endpoint }, context.env);
-  const source = endpoint !== undefined ? '--endpoint' : chosen !== null ? `context ${chosen.named.name}` : 'LEDGERMQ_ENDPOINT';
+  const source =
+    endpoint !== undefined ? '--endpoint' : chosen !== null ? `context ${chosen.named.name}` : 'LEDGERMQ_ENDPOINT';
   const endpoints = addressesIn(options.endpoints ?? DEFAULT_ENDPOINT, source);
   // The context may have been chosen days ago, in another terminal.
   if (chosen?.by === 'use' && flags.json !== true && context.hasNamedCluster !== true) {
@@ -37,7 +38,8 @@ export function brokersOf(context: Context, flags: BrokerFlags & { readonly json
 }
 
 /**
- * Creates a client and waits until a broker has answered, so that a command fails within seconds instead of at its own deadline.
+ * Creates a client and waits until a broker has answered, so that a command fails within seconds instead of at its own
+ * deadline.
  * @param answered waits for the first answer
  * @param context if given, the command prints which addresses it tries when its first connection gets no answer soon
  * @throws CommandError (unreachable), or (usage) if an option is not allowed

@@ -30,8 +30,8 @@ export function namesCluster({ env }: Environment, { endpoint, context }: Broker
 }
 
 /**
- * The context that a command uses. null: none, because there is none in use, or because the address comes from a flag or variable. The login
- * of a context is only for its own cluster.
+ * The context that a command uses. null: none, because there is none in use, or because the address comes from a flag
+ * or variable. The login of a context is only for its own cluster.
  * @throws CommandError (usage)
  */
 export function chosenContext(context: Environment, flags: BrokerFlags): ChosenContext | null {
@@ -40,7 +40,9 @@ export function chosenContext(context: Environment, flags: BrokerFlags): ChosenC
   const name = context.env[CONTEXT_VARIABLE] || undefined;
   if (context.env['LEDGERMQ_ENDPOINT']) {
     if (name === undefined) return null;
-    throw usageError(`LEDGERMQ_ENDPOINT and ${CONTEXT_VARIABLE} are both set, and may mean different clusters: unset one of them`);
+    throw usageError(
+      `LEDGERMQ_ENDPOINT and ${CONTEXT_VARIABLE} are both set, and may mean different clusters: unset one of them`,
+    );
   }
   if (name !== undefined) return { named: contextNamed(context, name, CONTEXT_VARIABLE), by: CONTEXT_VARIABLE };
   const { current, contexts } = readContexts(context);
@@ -58,7 +60,10 @@ export function contextNamed(context: Environment, name: string, source: string)
   throw usageError(`${source}: there is no context ${JSON.stringify(name)}; there is ${names.join(', ')}`);
 }
 
-/** The options of clients that a context has. Variables take precedence, unless the flag chose it. @throws CommandError (usage) */
+/**
+ * The options of clients that a context has. Variables take precedence, unless the flag chose it.
+ * @throws CommandError (usage)
+ */
 export function contextOptions({ env }: Environment, { named, by }: ChosenContext): ClientOptions {
   if (by === '--context') return optionsOf(named);
   const hasLogin = Boolean(env['LEDGERMQ_USER'] || env['LEDGERMQ_PASSWORD_FILE']);
@@ -108,9 +113,11 @@ export function otherTarget(context: Context, endpoints: readonly string[]): str
   try {
     // LEDGERMQ_ENDPOINT may be set in this terminal only.
     const chosen = chosenContext({ env: { ...context.env, LEDGERMQ_ENDPOINT: undefined } }, {});
-    if (chosen === null || splitEndpoints(chosen.named.endpoint).some((address) => endpoints.includes(address))) return null;
+    if (chosen === null || splitEndpoints(chosen.named.endpoint).some((address) => endpoints.includes(address)))
+      return null;
     const { name, endpoint } = chosen.named;
-    const remedy = chosen.by === 'use' ? `\`${programName(context)} context use default\`` : `\`unset ${CONTEXT_VARIABLE}\``;
+    const remedy =
+      chosen.by === 'use' ? `\`${programName(context)} context use default\`` : `\`unset ${CONTEXT_VARIABLE}\``;
     return `Context ${name} is in use: without --endpoint, commands go to ${endpoint}. ${remedy} changes that.`;
   } catch (error) {
     return `Without --endpoint, commands fail: ${(error as Error).message}`;

@@ -7,7 +7,10 @@ import { CommandError, type Context, Exit } from '../context.ts';
 import { AdminSession } from './admin-session.ts';
 import { type Brokers, connected } from './brokers.ts';
 
-/** Creates a client for commands that send and receive. @throws CommandError (unreachable) when none of the addresses answers */
+/**
+ * Creates a client for commands that send and receive.
+ * @throws CommandError (unreachable) when none of the addresses answers
+ */
 export async function connectClient(brokers: Brokers, context?: Context): Promise<LedgerClient> {
   const { LedgerClient } = await import('../../client/ledger-client.ts');
   return connected(
@@ -22,7 +25,9 @@ export async function connectClient(brokers: Brokers, context?: Context): Promis
 export async function ensureTopic(brokers: Brokers, topic: string, queues: number): Promise<void> {
   using session = await AdminSession.connect(brokers);
   try {
-    assertApplied(await session.topics().create(topic, { queues, perm: Perm.readWrite, messageType: 'normal', replication: 0 }));
+    assertApplied(
+      await session.topics().create(topic, { queues, perm: Perm.readWrite, messageType: 'normal', replication: 0 }),
+    );
   } catch (error) {
     if (!(error instanceof LedgerError) || error.code !== 'TOPIC_EXISTS') throw error;
   }

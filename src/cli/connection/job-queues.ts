@@ -8,7 +8,11 @@ import type { TopicShare } from '../../protocol/operations/routes.ts';
 import type { AdminSession } from './admin-session.ts';
 
 /** Registers a group of workers in every broker group of its topic. @throws LedgerError SECOND_GROUP */
-export function registerQueue(session: AdminSession, names: QueueNames, placement: readonly TopicShare[]): Promise<GroupOutcome> {
+export function registerQueue(
+  session: AdminSession,
+  names: QueueNames,
+  placement: readonly TopicShare[],
+): Promise<GroupOutcome> {
   return registerWorkers(
     session.groups(),
     placement.map(({ brokerName }) => brokerName),
@@ -18,11 +22,19 @@ export function registerQueue(session: AdminSession, names: QueueNames, placemen
 }
 
 /** The broker groups of each job queue, by its group of workers. Brokers of an earlier release name no queues. */
-export async function queuePlaces(session: AdminSession, brokerNames: readonly string[]): Promise<Map<string, BrokerPlace[]>> {
+export async function queuePlaces(
+  session: AdminSession,
+  brokerNames: readonly string[],
+): Promise<Map<string, BrokerPlace[]>> {
   const port = { ...session.groups(), brokerNames: async () => [...brokerNames] };
   const { queues } = await readJobQueues(port, { countsDelayed: false });
   if (queues.size === 0) return new Map();
 
   const parts = Map.groupBy((await listTopics(port, [], ADMIN_TIMEOUT_MS)).topics, ({ topic }) => topic);
-  return new Map([...queues].map(([group, { topics }]) => [group, brokerPlacesOf(topics.flatMap((topic) => parts.get(topic) ?? []))]));
+  return new Map(
+    [...queues].map(([group, { topics }]) => [
+      group,
+      brokerPlacesOf(topics.flatMap((topic) => parts.get(topic) ?? [])),
+    ]),
+  );
 }

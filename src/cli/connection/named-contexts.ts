@@ -27,7 +27,13 @@ export interface SavedContexts {
 /** Always exists and is not saved: the way back from another context. */
 export const DEFAULT_CONTEXT: NamedContext = { name: 'default', endpoint: DEFAULT_ENDPOINT };
 
-const FIELDS: readonly string[] = ['name', 'endpoint', 'user', 'passwordFile', 'caFile'] satisfies (keyof NamedContext)[];
+const FIELDS: readonly string[] = [
+  'name',
+  'endpoint',
+  'user',
+  'passwordFile',
+  'caFile',
+] satisfies (keyof NamedContext)[];
 const NAME = /^[a-z0-9][a-z0-9._-]{0,63}$/i;
 const EXAMPLE = '{"contexts": [{"name": "prod", "endpoint": "wss://host:7460"}]}';
 
@@ -48,7 +54,9 @@ export function readContexts(context: Environment): SavedContexts {
   try {
     bytes = readFileSync(path);
   } catch (error) {
-    throw usageError(`${path} cannot be read: ${(error as Error).message}; change its owner or permissions, or delete it`);
+    throw usageError(
+      `${path} cannot be read: ${(error as Error).message}; change its owner or permissions, or delete it`,
+    );
   }
   try {
     return contextsIn(path, bytes);
@@ -62,7 +70,8 @@ function contextsIn(path: string, bytes: Uint8Array): SavedContexts {
   if (warnings[0] !== undefined) throw new Error(warnings[0]);
   const { current, contexts, ...others } = objectIn(values, path);
   const [unknown] = Object.keys(others);
-  if (unknown !== undefined) throw new Error(`${path}: ${JSON.stringify(unknown)} is unknown; allowed are current and contexts`);
+  if (unknown !== undefined)
+    throw new Error(`${path}: ${JSON.stringify(unknown)} is unknown; allowed are current and contexts`);
   if (!Array.isArray(contexts)) throw new Error(`${path}: contexts must be a list, like ${EXAMPLE}`);
   const found = contexts.map((value: unknown, at) => contextIn(value, `${path}, context ${at + 1}`));
   const names = found.map(({ name }) => name);
@@ -83,7 +92,8 @@ function objectIn(value: unknown, place: string): Record<string, unknown> {
 function contextIn(value: unknown, place: string): NamedContext {
   const fields = objectIn(value, place);
   for (const [field, text] of Object.entries(fields)) {
-    if (!FIELDS.includes(field)) throw new Error(`${place}: ${JSON.stringify(field)} is unknown; allowed are ${FIELDS.join(', ')}`);
+    if (!FIELDS.includes(field))
+      throw new Error(`${place}: ${JSON.stringify(field)} is unknown; allowed are ${FIELDS.join(', ')}`);
     if (typeof text !== 'string') throw new Error(`${place}: ${field} must be a string`);
   }
   const { name = '', endpoint = '', ...others } = fields as Partial<NamedContext>;
@@ -95,9 +105,13 @@ function contextIn(value: unknown, place: string): NamedContext {
 /** @param place where the context comes from, for errors @throws CommandError (usage) */
 export function checkContext({ name, endpoint, user, passwordFile, caFile }: NamedContext, place: string): void {
   if (!NAME.test(name))
-    throw usageError(`${place}: ${JSON.stringify(name)} is not a name; use up to 64 letters, digits, dots, hyphens and underscores`);
+    throw usageError(
+      `${place}: ${JSON.stringify(name)} is not a name; use up to 64 letters, digits, dots, hyphens and underscores`,
+    );
   if (name.toLowerCase() === DEFAULT_CONTEXT.name)
-    throw usageError(`${place}: the name default is reserved for ${DEFAULT_ENDPOINT} without a login; choose another name`);
+    throw usageError(
+      `${place}: the name default is reserved for ${DEFAULT_ENDPOINT} without a login; choose another name`,
+    );
   const addresses = addressesIn(endpoint, place).map((address) => new URL(address));
   if (addresses.some(({ username, password }) => username + password !== ''))
     throw usageError(`${place}: an address contains a user; name the user and the file of the password separately`);
@@ -105,15 +119,21 @@ export function checkContext({ name, endpoint, user, passwordFile, caFile }: Nam
     throw usageError(`${place}: a user and the file of the password belong together; give both or neither`);
   if (user === '') throw usageError(`${place}: the name of the user is empty`);
   for (const path of [passwordFile, caFile])
-    if (path !== undefined && !isAbsolute(path)) throw usageError(`${place}: write ${JSON.stringify(path)} as an absolute path`);
+    if (path !== undefined && !isAbsolute(path))
+      throw usageError(`${place}: write ${JSON.stringify(path)} as an absolute path`);
   if (caFile !== undefined && !addresses.some(({ protocol }) => protocol === 'wss:'))
     throw usageError(`${place}: the file of a CA needs an address with TLS; write it as wss://host:port`);
 }
 
-/** Replaces the file in one step, so that a crash leaves the old or the new one. @returns its path @throws CommandError */
+/**
+ * Replaces the file in one step, so that a crash leaves the old or the new one.
+ * @returns its path
+ * @throws CommandError
+ */
 export async function saveContexts(context: Environment, saved: SavedContexts): Promise<string> {
   const path = fileOf(context);
-  if (path === null) throw usageError('there is no place for contexts, because the variable HOME is not set; set it or XDG_CONFIG_HOME');
+  if (path === null)
+    throw usageError('there is no place for contexts, because the variable HOME is not set; set it or XDG_CONFIG_HOME');
   try {
     makeDirectory(dirname(path), 0o700);
     // Dotfiles are often links into a repository: replace the file there, not the link.

@@ -41,7 +41,14 @@ export async function changesOf(sections: readonly Section[], target: Target): P
     }
     const extra = [...all].filter(([name, { isKept }]) => !wanted.has(name) && isKept !== true);
     deletions = [
-      ...extra.map(([name, existing]): Change => ({ action: 'delete', name, differences: [], check: () => kind.remove(existing, target) })),
+      ...extra.map(
+        ([name, existing]): Change => ({
+          action: 'delete',
+          name,
+          differences: [],
+          check: () => kind.remove(existing, target),
+        }),
+      ),
       ...deletions,
     ];
   }
@@ -55,7 +62,10 @@ export interface Plan {
   readonly skipped: readonly string[];
 }
 
-/** @param isPartial skips the updates that need --force @throws CommandError (usage) with all changes that are not allowed */
+/**
+ * @param isPartial skips the updates that need --force
+ * @throws CommandError (usage) with all changes that are not allowed
+ */
 export async function checkAll(changes: readonly Change[], isPartial: boolean): Promise<Plan> {
   const problems: string[] = [];
   const skipped: string[] = [];

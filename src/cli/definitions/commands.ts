@@ -69,7 +69,10 @@ export async function applyDefinitions(context: Context, path: string, flags: De
 
   for (const [at, [change, action]] of [...actions].entries()) {
     await action().catch((error: unknown) => {
-      note(context, `${at} of ${changes.length} changes are made; ${change.name} failed. Repeat the command to continue`);
+      note(
+        context,
+        `${at} of ${changes.length} changes are made; ${change.name} failed. Repeat the command to continue`,
+      );
       throw error;
     });
     if (!flags.json) write(context, lineOf(change));
@@ -78,7 +81,10 @@ export async function applyDefinitions(context: Context, path: string, flags: De
   if (flags.json) writeJson(context, { changes: [...actions.keys()] });
   else if (changes.length === 0) write(context, 'no changes\n');
   if (all.length > changes.length)
-    note(context, `the cluster has ${all.length - changes.length} more definitions; "definitions diff" lists them, --prune deletes them`);
+    note(
+      context,
+      `the cluster has ${all.length - changes.length} more definitions; "definitions diff" lists them, --prune deletes them`,
+    );
   if (skipped.length > 0) throw usageError(['all changes were made except these:', ...skipped].join('\n  '));
 }
 

@@ -16,10 +16,16 @@ export interface Target {
   readonly keepsQueues: boolean;
   /** Whether the file has a definition. @param name as Kind.nameOf() gives it */
   defines(name: string): boolean;
-  /** Whether the file has a job queue in this topic, even if `--only` leaves that section out. An export has all, or none. */
+  /**
+   * Whether the file has a job queue in this topic, even if `--only` leaves that section out. An export has all, or
+   * none.
+   */
   isJobQueue(topic: string): boolean;
   /** Reads a secret that the file refers to. @throws LedgerError */
-  secret(reference: { readonly file?: string | undefined; readonly variable?: string | undefined }): Promise<string | undefined>;
+  secret(reference: {
+    readonly file?: string | undefined;
+    readonly variable?: string | undefined;
+  }): Promise<string | undefined>;
   warn(text: string): void;
 }
 
@@ -39,8 +45,9 @@ export type Action = () => Promise<void>;
 /**
  * One section of a file of definitions. To add one, write a file in kinds/ and list it in kinds.ts.
  *
- * put() and remove() only check the change and return its action, so that a file is validated completely before anything is changed.
- * They throw a LedgerError for each refusal that can be known, also if it follows from an earlier change of the file (outlook.ts).
+ * put() and remove() only check the change and return its action, so that a file is validated completely before
+ * anything is changed. They throw a LedgerError for each refusal that can be known, also if it follows from an earlier
+ * change of the file (outlook.ts).
  */
 export interface Kind<T extends object = object, E extends Existing<T> = Existing<T>> {
   /** Key of the section, a plural. */
@@ -62,7 +69,9 @@ export interface Kind<T extends object = object, E extends Existing<T> = Existin
 export function changedFields(wanted: object, existing: object): string[] {
   const [now, then] = [new Map(Object.entries(existing)), new Map(Object.entries(wanted))];
   return [...new Set([...now.keys(), ...then.keys()])].flatMap((name) => {
-    const [from = 'none', to = 'none'] = [now, then].map((fields): string | undefined => JSON.stringify(fields.get(name)));
+    const [from = 'none', to = 'none'] = [now, then].map((fields): string | undefined =>
+      JSON.stringify(fields.get(name)),
+    );
     return from === to ? [] : [`${name}: ${from} → ${to}`];
   });
 }
@@ -84,7 +93,11 @@ export function needAll<T extends { readonly failed: readonly FailedGroup[] }>(o
 }
 
 /** Merges the settings that each broker group stores by itself. @param found one for each group that has it */
-export function acrossGroups<T>(found: readonly T[], outcome: GroupOutcome, nameOf: (definition: T) => string): Existing<T>[] {
+export function acrossGroups<T>(
+  found: readonly T[],
+  outcome: GroupOutcome,
+  nameOf: (definition: T) => string,
+): Existing<T>[] {
   const groups = needAll(outcome).done.length;
   return [...Map.groupBy(found, nameOf).values()].map((all) => ({
     definition: all[0] as T,

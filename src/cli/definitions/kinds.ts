@@ -9,7 +9,10 @@ import { SCHEDULES } from './kinds/schedules.ts';
 import { TOPICS } from './kinds/topics.ts';
 import { USERS } from './kinds/users.ts';
 
-/** In the order in which they are applied: a quota may make room for topics, and a limit needs its topic. Deletions go backwards. */
+/**
+ * In the order in which they are applied: a quota may make room for topics, and a limit needs its topic. Deletions go
+ * backwards.
+ */
 export const KINDS: readonly Kind[] = [
   QUOTAS,
   TOPICS,

@@ -8,7 +8,8 @@ import type { TopicOutline } from './outlook.ts';
 /** @returns the topic as it will be; undefined if its own definition is refused, which is reported there */
 export async function needTopic(topic: string, { outlook, defines }: Target): Promise<TopicOutline | undefined> {
   const outline = await outlook.topic(topic);
-  if (outline === undefined && !defines(`topic ${topic}`)) throw invalid(`neither the file nor the cluster has the topic ${topic}`);
+  if (outline === undefined && !defines(`topic ${topic}`))
+    throw invalid(`neither the file nor the cluster has the topic ${topic}`);
   return outline;
 }
 
@@ -20,6 +21,8 @@ export async function needNoMembers(group: string, brokerNames: readonly string[
       if (!(error instanceof LedgerError) || !['GROUP_NOT_FOUND', 'NO_PERMISSION'].includes(error.code)) throw error;
     });
     if (answer !== undefined && answer.body.members.length > 0)
-      throw invalid(`group ${group} has stream consumers, and this applies only to workers; stop them, or choose another group`);
+      throw invalid(
+        `group ${group} has stream consumers, and this applies only to workers; stop them, or choose another group`,
+      );
   }
 }

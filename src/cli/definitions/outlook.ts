@@ -18,8 +18,8 @@ interface Cluster {
 }
 
 /**
- * The cluster as it will be after the changes that have been checked so far. A definition may depend on an earlier one of the same file,
- * and its check runs before that one is applied.
+ * The cluster as it will be after the changes that have been checked so far. A definition may depend on an earlier one
+ * of the same file, and its check runs before that one is applied.
  */
 export class Outlook {
   /** The existing topics that get more queues. */

@@ -40,7 +40,9 @@ export class DeliveryCheck {
   }
 }
 
-/** Measures the longest pause between two acknowledgements after startAt(): the time that a failover blocks producers. */
+/**
+ * Measures the longest pause between two acknowledgements after startAt(): the time that a failover blocks producers.
+ */
 export class GapMeter {
   #lastMs: number;
   #from: number | null = null;

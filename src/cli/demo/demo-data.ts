@@ -5,7 +5,10 @@ import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { CommandError, Exit } from '../context.ts';
 
-/** A file of an npm package that only the demo needs. It is not a dependency, because every application would install that. */
+/**
+ * A file of an npm package that only the demo needs. It is not a dependency, because every application would install
+ * that.
+ */
 export interface DemoPackage {
   readonly name: string;
   readonly version: string;
@@ -51,7 +54,9 @@ export function directoryOf(name: string, version: string): string | null {
   try {
     const manifest = findPackageJSON(name, import.meta.url);
     if (manifest === undefined) return null;
-    return (JSON.parse(readFileSync(manifest, 'utf8')) as { version: string }).version === version ? dirname(manifest) : null;
+    return (JSON.parse(readFileSync(manifest, 'utf8')) as { version: string }).version === version
+      ? dirname(manifest)
+      : null;
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ERR_MODULE_NOT_FOUND') return null;
     throw error;
@@ -59,7 +64,10 @@ export function directoryOf(name: string, version: string): string | null {
 }
 
 /** @throws CommandError */
-export async function cachedFile(source: DemoPackage, { cacheDir, say, install = installByNpm }: DemoDataOptions): Promise<string> {
+export async function cachedFile(
+  source: DemoPackage,
+  { cacheDir, say, install = installByNpm }: DemoDataOptions,
+): Promise<string> {
   const wanted = `${source.name}@${source.version}`;
   const home = join(cacheDir, wanted);
   const file = join(home, 'node_modules', source.name, source.file);
@@ -68,7 +76,8 @@ export async function cachedFile(source: DemoPackage, { cacheDir, say, install =
   let fresh: string | null = null;
   try {
     mkdirSync(cacheDir, { recursive: true });
-    // Install in a separate directory and rename it, so that a concurrent or interrupted run leaves no incomplete package.
+    // Install in a separate directory and rename it, so that a concurrent or interrupted run leaves no incomplete
+    // package.
     fresh = mkdtempSync(join(cacheDir, 'fetching-'));
     await install(fresh, wanted);
     if (!existsSync(file)) {
@@ -78,9 +87,13 @@ export async function cachedFile(source: DemoPackage, { cacheDir, say, install =
     }
   } catch (error) {
     if (!existsSync(file))
-      throw new CommandError(Exit.failed, `cannot download the data set of the demo: ${(error as Error).message}; ${ADVICE}`, {
-        cause: error,
-      });
+      throw new CommandError(
+        Exit.failed,
+        `cannot download the data set of the demo: ${(error as Error).message}; ${ADVICE}`,
+        {
+          cause: error,
+        },
+      );
   } finally {
     if (fresh !== null) rmSync(fresh, { recursive: true, force: true });
   }
@@ -88,7 +101,10 @@ export async function cachedFile(source: DemoPackage, { cacheDir, say, install =
 }
 
 /** The user's cache directory. */
-export function cacheDirectory(env: Readonly<Record<string, string | undefined>>, platform: NodeJS.Platform = process.platform): string {
+export function cacheDirectory(
+  env: Readonly<Record<string, string | undefined>>,
+  platform: NodeJS.Platform = process.platform,
+): string {
   const ofSystem = platform === 'darwin' ? join(homedir(), 'Library', 'Caches') : join(homedir(), '.cache');
   return join((platform === 'win32' ? env['LOCALAPPDATA'] : env['XDG_CACHE_HOME']) || ofSystem, 'ledgermq');
 }
@@ -98,7 +114,11 @@ function installByNpm(into: string, wanted: string): Promise<void> {
   writeFileSync(join(into, 'package.json'), '{"private":true}');
   const args = ['install', '--ignore-scripts', '--no-audit', '--no-fund', '--loglevel', 'error', wanted];
   // On Windows, npm is a script and needs a shell.
-  const child = spawn('npm', args, { cwd: into, stdio: ['ignore', 'ignore', 'pipe'], shell: process.platform === 'win32' });
+  const child = spawn('npm', args, {
+    cwd: into,
+    stdio: ['ignore', 'ignore', 'pipe'],
+    shell: process.platform === 'win32',
+  });
   let said = '';
   child.stderr.on('data', (chunk: Buffer) => {
     said += chunk.toString();

@@ -40,7 +40,8 @@ function jsonValue(_key: string, value: unknown): unknown {
 export async function linesOf(path: string): Promise<DemoMessage[]> {
   const messages: DemoMessage[] = [];
   for await (const line of readLines(createReadStream(path))) {
-    if (messages.length === MAX_FILE_LINES) throw new Error(`${path} has more than ${MAX_FILE_LINES} lines, the maximum`);
+    if (messages.length === MAX_FILE_LINES)
+      throw new Error(`${path} has more than ${MAX_FILE_LINES} lines, the maximum`);
     messages.push({ key: `key-${messages.length % FILE_KEYS}`, body: isUtf8(line) ? line.toString() : line });
   }
   if (messages.length === 0) throw new Error(`${path} is empty; each line of the file becomes a message`);

@@ -18,7 +18,9 @@ const CONSUMERS = 3;
 const MAX_IN_FLIGHT = 1024;
 /** Minimum downtime of the killed replica, to show that the others continue without it. */
 const AWAY_MS = 1000;
-/** After this share of the messages, sending waits for the kill. Otherwise a small input would be finished before it. */
+/**
+ * After this share of the messages, sending waits for the kill. Otherwise a small input would be finished before it.
+ */
 const KEPT_FOR_THE_KILL = 0.9;
 /** Wait after the last message, in which a duplicate could still arrive. */
 const SETTLE_MS = 500;
@@ -40,7 +42,10 @@ export interface DemoReport {
   readonly lost: number;
   readonly duplicated: number;
   readonly outOfOrder: number;
-  /** Longest pause between two acknowledgements of the killed leader's group, from the kill on. Other groups are not interrupted. */
+  /**
+   * Longest pause between two acknowledgements of the killed leader's group, from the kill on. Other groups are not
+   * interrupted.
+   */
   readonly gapMs: number;
   /** Acknowledged messages per second, including the gap. */
   readonly msgsPerS: number;
@@ -68,7 +73,12 @@ export class DemoRun {
   #sendErrors = 0;
 
   /** @param deadlineMs time of performance.now() at which the run is aborted */
-  constructor(cluster: LocalCluster, messages: readonly DemoMessage[], deadlineMs: number, say: (text: string) => void) {
+  constructor(
+    cluster: LocalCluster,
+    messages: readonly DemoMessage[],
+    deadlineMs: number,
+    say: (text: string) => void,
+  ) {
     this.#cluster = cluster;
     this.#messages = messages;
     this.#deadlineMs = deadlineMs;
@@ -187,7 +197,9 @@ export class DemoRun {
     this.#kept = null;
     for (const send of kept) send();
     await killed;
-    this.#say(`killed the leader of group ${brokerName}, replica ${replicaId}, after ${grouped(afterMessages)} acknowledgements (kill -9)`);
+    this.#say(
+      `killed the leader of group ${brokerName}, replica ${replicaId}, after ${grouped(afterMessages)} acknowledgements (kill -9)`,
+    );
     await sleep(AWAY_MS);
     await this.#cluster.restart(replicaId, undefined, brokerName);
     this.#say(`replica ${replicaId} is running again`);

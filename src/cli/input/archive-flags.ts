@@ -1,6 +1,12 @@
 import { readFileSync, statSync } from 'node:fs';
 import type { Command } from 'commander';
-import { addressProblem, CREDENTIAL_SOURCES, type ObjectStore, type StoreAddress, StoreError } from '../../io/object-store.ts';
+import {
+  addressProblem,
+  CREDENTIAL_SOURCES,
+  type ObjectStore,
+  type StoreAddress,
+  StoreError,
+} from '../../io/object-store.ts';
 import type { Context } from '../context.ts';
 import { Progress } from '../output/output.ts';
 
@@ -17,11 +23,15 @@ export function withArchiveFlags(command: Command): Command {
     .option('--archive-key-file <file>', 'keys of the archive (default: none, for one that is not encrypted)')
     .option('--archive-endpoint <url>', 'address of an S3-compatible server (default: AWS_ENDPOINT_URL, else AWS)')
     .option('--archive-region <name>', 'region of the bucket')
-    .option('--archive-credentials <source>', `where the credentials for S3 come from: ${CREDENTIAL_SOURCES} (default: env)`);
+    .option(
+      '--archive-credentials <source>',
+      `where the credentials for S3 come from: ${CREDENTIAL_SOURCES} (default: env)`,
+    );
 }
 
 /**
- * Opens an archive for `History`. The caller closes it. Flags that are missing come from the brokers' environment variables.
+ * Opens an archive for `History`. The caller closes it. Flags that are missing come from the brokers' environment
+ * variables.
  * @param urlFlag the flag or argument that gave `url`, for messages
  * @throws StoreError
  */
@@ -43,16 +53,31 @@ export async function openArchive(
     region: flags.archiveRegion ?? env['LEDGERMQ_ARCHIVE_REGION'] ?? '',
     credentials: flags.archiveCredentials ?? env['LEDGERMQ_ARCHIVE_CREDENTIALS'] ?? 'env',
   };
-  const names = { url: urlFlag, endpoint: '--archive-endpoint', region: '--archive-region', credentials: '--archive-credentials' };
+  const names = {
+    url: urlFlag,
+    endpoint: '--archive-endpoint',
+    region: '--archive-region',
+    credentials: '--archive-credentials',
+  };
   const problem = addressProblem(address, names);
   if (problem !== null) throw new StoreError(problem);
   const keyFile = flags.archiveKeyFile ?? env['LEDGERMQ_ARCHIVE_KEY_FILE'] ?? NO_KEY;
-  const keys = keyFile === NO_KEY ? NO_KEYS : parseKeys(readKeyFile(keyFile, MAX_KEY_FILE_BYTES), `the key file ${keyFile}`);
-  return new SealedStore(openStore(address, env, { pausesMs: PATIENT_RETRY_MS, onPause: onRetry }), keys, new NodeRandom());
+  const keys =
+    keyFile === NO_KEY ? NO_KEYS : parseKeys(readKeyFile(keyFile, MAX_KEY_FILE_BYTES), `the key file ${keyFile}`);
+  return new SealedStore(
+    openStore(address, env, { pausesMs: PATIENT_RETRY_MS, onPause: onRetry }),
+    keys,
+    new NodeRandom(),
+  );
 }
 
 /** Like openArchive(), for a command: it says why it waits for a store. */
-export function openArchiveFor(context: Context, url: string, flags: ArchiveFlags, urlFlag?: string): Promise<ObjectStore> {
+export function openArchiveFor(
+  context: Context,
+  url: string,
+  flags: ArchiveFlags,
+  urlFlag?: string,
+): Promise<ObjectStore> {
   const progress = new Progress(context, 2_000);
   return openArchive(url, flags, context.env, urlFlag, (problem) => progress.tick(() => `trying again: ${problem}`));
 }
@@ -62,6 +87,8 @@ function readKeyFile(path: string, maxBytes: number): Uint8Array {
     if (statSync(path).size > maxBytes) throw new Error(`it has more than ${maxBytes} bytes`);
     return readFileSync(path);
   } catch (error) {
-    throw new StoreError(`the key file ${path} cannot be read (${(error as Error).message}); correct --archive-key-file`);
+    throw new StoreError(
+      `the key file ${path} cannot be read (${(error as Error).message}); correct --archive-key-file`,
+    );
   }
 }

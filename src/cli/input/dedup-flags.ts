@@ -16,8 +16,16 @@ export interface DedupFlags {
 
 export function withDedupFlags(command: Command): Command {
   return command
-    .option('--dedup-key <key>', 'drop the message if one with this key was stored within its window; needs --body', dedupKeyOf)
-    .option('--dedup-window <duration>', 'how long the key stays taken, like 90s or 1h, up to 7d (default: 5m)', windowMsOf)
+    .option(
+      '--dedup-key <key>',
+      'drop the message if one with this key was stored within its window; needs --body',
+      dedupKeyOf,
+    )
+    .option(
+      '--dedup-window <duration>',
+      'how long the key stays taken, like 90s or 1h, up to 7d (default: 5m)',
+      windowMsOf,
+    )
     .option(
       '--dedup-until-finished-by <group>',
       'the key is also free once this consumer group has finished its message; needs --dedup-window',
@@ -43,12 +51,15 @@ function windowMsOf(text: string): number {
 export function dedupFields(flags: DedupFlags): Pick<Message, 'dedupKey' | 'dedupWindowMs' | 'dedupUntilFinishedBy'> {
   const { body, dedupKey, dedupWindow, dedupUntilFinishedBy } = flags;
   if (dedupUntilFinishedBy !== undefined && dedupWindow === undefined)
-    throw usageError('--dedup-until-finished-by needs --dedup-window: the longest time that the job may stay unfinished');
+    throw usageError(
+      '--dedup-until-finished-by needs --dedup-window: the longest time that the job may stay unfinished',
+    );
   if (dedupKey === undefined) {
     if (dedupWindow !== undefined) throw usageError('--dedup-window needs --dedup-key');
     return {};
   }
-  if (body === undefined) throw usageError('--dedup-key needs --body: of several lines with one key, only the first would be stored');
+  if (body === undefined)
+    throw usageError('--dedup-key needs --body: of several lines with one key, only the first would be stored');
   if (dedupWindow === undefined) return { dedupKey };
   return { dedupKey, dedupWindowMs: dedupWindow, ...(dedupUntilFinishedBy !== undefined && { dedupUntilFinishedBy }) };
 }

@@ -22,13 +22,14 @@ const LIST = /^\s*[^\s'"()=<>|,;]+(\s*[,;]\s*[^\s'"()=<>|,;]+)+\s*$/;
 const RESERVED: Readonly<Record<string, string>> = { tag: 'TAGS', tags: 'TAGS', key: 'KEYS', keys: 'KEYS' };
 
 /**
- * Parses words with || between them as tags, anything else as SQL92. For a tag of two words, write `TAGS = 'two words'`. A valid
- * expression that probably means something else is used as it is, with a warning.
+ * Parses words with || between them as tags, anything else as SQL92. For a tag of two words, write
+ * `TAGS = 'two words'`. A valid expression that probably means something else is used as it is, with a warning.
  */
 export function filterOption(context: Context): (text: string) => Filter {
   return (text) => {
     const filter = parseFilter(text);
-    const warnings = filter.sql === undefined ? warningsAboutTags(filter.filter ?? '') : warningsAbout(parseExpression(filter.sql));
+    const warnings =
+      filter.sql === undefined ? warningsAboutTags(filter.filter ?? '') : warningsAbout(parseExpression(filter.sql));
     for (const warning of warnings) note(context, `warning: --filter: ${warning}`);
     return filter;
   };
@@ -37,7 +38,10 @@ export function filterOption(context: Context): (text: string) => Filter {
 /** @throws InvalidArgumentError */
 export function parseFilter(given: string): Filter {
   // Windows shells pass single quotes on to the program.
-  const text = /^(["']).*\1$/.test(given.trim()) && !given.trim().slice(1, -1).includes(given.trim().charAt(0)) ? unquoted(given) : given;
+  const text =
+    /^(["']).*\1$/.test(given.trim()) && !given.trim().slice(1, -1).includes(given.trim().charAt(0))
+      ? unquoted(given)
+      : given;
   if (LIST.test(text)) {
     const tags = text.split(/[,;]/).map((tag) => tag.trim());
     throw new InvalidArgumentError(
@@ -71,7 +75,9 @@ function warningsAbout(condition: Condition): string[] {
   };
   const compare = (left: Value, right: Value): void => {
     if (left.kind === 'property' && left.name === 'TAGS' && right.kind === 'property')
-      warnings.add(`TAGS is compared with the property ${right.name}; to compare with a text, put it in quotes: TAGS = '${right.name}'`);
+      warnings.add(
+        `TAGS is compared with the property ${right.name}; to compare with a text, put it in quotes: TAGS = '${right.name}'`,
+      );
     for (const side of [left, right]) if (side.kind === 'property') name(side.name);
   };
   const walk = (part: Condition): void => {
@@ -85,18 +91,26 @@ function warningsAbout(condition: Condition): string[] {
   };
   walk(condition);
   if (flags.length > 1)
-    warnings.add(`${flags.join(' and ')} are used as properties with the value true or false; for tags, write '${flags.join(' || ')}'`);
+    warnings.add(
+      `${flags.join(' and ')} are used as properties with the value true or false; for tags, write '${flags.join(' || ')}'`,
+    );
   const both = contradiction(condition, new Map());
   if (both !== null) warnings.add(`the filter matches no message: ${both}`);
   return [...warnings];
 }
 
-/** Finds a property that must equal two texts at once. @param wanted texts by property, from the conditions joined by AND so far */
+/**
+ * Finds a property that must equal two texts at once.
+ * @param wanted texts by property, from the conditions joined by AND so far
+ */
 function contradiction(part: Condition, wanted: Map<string, string>): string | null {
   if (part.kind === 'and') return contradiction(part.left, wanted) ?? contradiction(part.right, wanted);
-  if (part.kind !== 'compare' || part.sign !== '=' || part.left.kind !== 'property' || part.right.kind !== 'text') return null;
+  if (part.kind !== 'compare' || part.sign !== '=' || part.left.kind !== 'property' || part.right.kind !== 'text')
+    return null;
   const { name } = part.left;
   const before = wanted.get(name);
   wanted.set(name, part.right.text);
-  return before === undefined || before === part.right.text ? null : `${name} cannot be '${before}' and '${part.right.text}' at once`;
+  return before === undefined || before === part.right.text
+    ? null
+    : `${name} cannot be '${before}' and '${part.right.text}' at once`;
 }

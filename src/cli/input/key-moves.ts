@@ -1,4 +1,7 @@
-/** A change of a topic's writable queues moves its keys. This names the job queues and streams that it concerns, before it is made. */
+/**
+ * A change of a topic's writable queues moves its keys. This names the job queues and streams that it concerns, before
+ * it is made.
+ */
 import type { GroupPort } from '../../client/admin/every-group.ts';
 import { JobLists } from '../../client/admin/job-lists.ts';
 import { type JobQueueRow, jobQueuesAt } from '../../client/admin/queue-moves.ts';
@@ -38,7 +41,10 @@ const MAX_PAGES = 5;
 const TIMEOUT_MS = 5_000;
 const CONCURRENT_QUEUES = 16;
 
-/** Warns. At a terminal it also asks, but only for jobs: scripts that run there rely on that. @throws CommandError if the answer is no */
+/**
+ * Warns. At a terminal it also asks, but only for jobs: scripts that run there rely on that.
+ * @throws CommandError if the answer is no
+ */
 export async function confirmKeyMoves(
   context: Context,
   port: GroupPort,
@@ -51,16 +57,22 @@ export async function confirmKeyMoves(
 
   const brokerNames = [...new Set(moves.flatMap(({ placement }) => placement.map(({ brokerName }) => brokerName)))];
   const byTopic = async <Row extends { readonly topic: string }>(list: Lister<Row>): Promise<Map<string, Row[]>> => {
-    const rows = await Promise.all(brokerNames.map((brokerName) => list(port, brokerName, TIMEOUT_MS).catch(orElse<Row[]>([]))));
+    const rows = await Promise.all(
+      brokerNames.map((brokerName) => list(port, brokerName, TIMEOUT_MS).catch(orElse<Row[]>([]))),
+    );
     return Map.groupBy(rows.flat(), ({ topic }) => topic);
   };
   const [workers, backlogs] = await Promise.all([byTopic(jobQueuesAt), byTopic(backlogsAt)]);
   const queues = await withKeys(moves, (move) => searchesOfJobs(port, move, workers.get(move.topic) ?? []));
-  const streams = await withKeys(moves, ({ topic }) => searchesOfStream(port, backlogs.get(topic) ?? [], workers.get(topic) ?? []));
+  const streams = await withKeys(moves, ({ topic }) =>
+    searchesOfStream(port, backlogs.get(topic) ?? [], workers.get(topic) ?? []),
+  );
   if (queues.size + streams.size === 0) return;
 
   warn(context, queues, 'unfinished jobs');
-  const twice = [...queues.keys()].some(({ changesGroups }) => changesGroups) ? ', and one with the same dedupKey can be stored again' : '';
+  const twice = [...queues.keys()].some(({ changesGroups }) => changesGroups)
+    ? ', and one with the same dedupKey can be stored again'
+    : '';
   if (queues.size > 0)
     note(
       context,
@@ -68,8 +80,14 @@ export async function confirmKeyMoves(
     );
   warn(context, streams, 'unconsumed messages');
   if (streams.size > 0)
-    note(context, 'A later message with the same ordering key waits for up to 10 s, and can then overtake such a message.');
-  note(context, 'To keep the order, use `topic update` or `cluster drain` with --keep-order, or stop sending until the backlog is empty.');
+    note(
+      context,
+      'A later message with the same ordering key waits for up to 10 s, and can then overtake such a message.',
+    );
+  note(
+    context,
+    'To keep the order, use `topic update` or `cluster drain` with --keep-order, or stop sending until the backlog is empty.',
+  );
   if ([...queues.keys()].some(({ isResumed }) => isResumed !== true)) await confirm(context, flags);
 }
 
@@ -87,14 +105,22 @@ async function warnOfDedupKeys(context: Context, port: GroupPort, moves: readonl
   const byGroup = Map.groupBy(places, ({ brokerName }) => brokerName);
   await Promise.all(Array.from(byGroup, (entry) => look(entry).catch(orElse(undefined))));
   if (found.size > 0)
-    note(context, `warning: a dedupKey that is taken in ${listText([...found].sort())} can be stored again in another broker group`);
+    note(
+      context,
+      `warning: a dedupKey that is taken in ${listText([...found].sort())} can be stored again in another broker group`,
+    );
 }
 
-/** They stay in their broker group, whose fencing tokens cannot be compared with those of the key's new one. No seal covers them. */
+/**
+ * They stay in their broker group, whose fencing tokens cannot be compared with those of the key's new one. No seal
+ * covers them.
+ */
 async function warnOfDelayed(context: Context, port: GroupPort, moves: readonly KeyMove[]): Promise<void> {
   const leaving = moves.filter(({ changesGroups, carriesKeys }) => changesGroups && carriesKeys !== true);
   // One question for each broker group, so that one which is down costs its timeout only once.
-  const brokerNames = new Set(leaving.flatMap(({ placement }) => openPlaces(placement).map(({ brokerName }) => brokerName)));
+  const brokerNames = new Set(
+    leaving.flatMap(({ placement }) => openPlaces(placement).map(({ brokerName }) => brokerName)),
+  );
   const withTimers = new Set<string>();
   await Promise.all(
     Array.from(brokerNames, async (brokerName) => {
@@ -109,7 +135,10 @@ async function warnOfDelayed(context: Context, port: GroupPort, moves: readonly 
   );
   if (found.size === 0) return;
   const topics = listText([...found.keys()].map(({ topic }) => topic).sort((a, b) => (a < b ? -1 : 1)));
-  note(context, `warning: any delayed messages of ${topics} stay in their broker group, while their ordering keys may leave it`);
+  note(
+    context,
+    `warning: any delayed messages of ${topics} stay in their broker group, while their ordering keys may leave it`,
+  );
   note(
     context,
     'If you store fencing tokens, they can then keep writes out. `ledgermq topic move` takes the delayed jobs of a job queue along.',
@@ -138,15 +167,20 @@ function searchOfDelayed(port: GroupPort, brokerName: string, topic: string): Se
 }
 
 function warn(context: Context, found: ReadonlyMap<KeyMove, HasKeys>, what: string): void {
-  const named = (wanted: HasKeys): string[] => [...found].flatMap(([{ topic }, hasKeys]) => (hasKeys === wanted ? topic : [])).sort();
+  const named = (wanted: HasKeys): string[] =>
+    [...found].flatMap(([{ topic }, hasKeys]) => (hasKeys === wanted ? topic : [])).sort();
   const sure = named('yes');
   const unsure = named('perhaps');
   if (sure.length > 0) note(context, `warning: this moves the keys of ${what} in ${listText(sure)}`);
-  if (unsure.length > 0) note(context, `warning: this may move the keys of ${what} in ${listText(unsure)}; not all could be read`);
+  if (unsure.length > 0)
+    note(context, `warning: this may move the keys of ${what} in ${listText(unsure)}; not all could be read`);
 }
 
 /** Runs the searches of each topic until one finds a key. */
-async function withKeys(moves: readonly KeyMove[], searchesOf: (move: KeyMove) => Search[]): Promise<Map<KeyMove, HasKeys>> {
+async function withKeys(
+  moves: readonly KeyMove[],
+  searchesOf: (move: KeyMove) => Search[],
+): Promise<Map<KeyMove, HasKeys>> {
   const found = new Map<KeyMove, HasKeys>();
   const waiting = [...moves];
   const work = async (): Promise<void> => {
@@ -185,7 +219,10 @@ async function searchKeys(
     let cursor: string | null = null;
     for (let pages = 0; pages === 0 || (cursor !== null && pages < MAX_PAGES); pages++) {
       const { jobs, next, failed } = await lists.list(group, topic, { state, limit: MAX_LISTED_JOBS, cursor });
-      if (jobs.some(({ orderingKey, dedupKey }) => orderingKey !== undefined || (changesGroups && dedupKey !== undefined))) return 'yes';
+      if (
+        jobs.some(({ orderingKey, dedupKey }) => orderingKey !== undefined || (changesGroups && dedupKey !== undefined))
+      )
+        return 'yes';
       if (failed.length > 0) return 'perhaps';
       cursor = next;
     }

@@ -33,8 +33,15 @@ export async function beginsWithKeys(port: GroupPort, backlog: Backlog, timeoutM
 
   let at = 0;
   for (const { baseOffset, logTimeMs, sizeBytes, reference } of body.batches) {
-    const batch = new ReceivedBatch(raw.subarray(at, at + sizeBytes), { topic, brokerName, queueId }, baseOffset, logTimeMs, reference);
-    for (let each = Math.max(baseOffset, offset); each < batch.endOffset; each++) if (batch.at(each).orderingKey !== undefined) return true;
+    const batch = new ReceivedBatch(
+      raw.subarray(at, at + sizeBytes),
+      { topic, brokerName, queueId },
+      baseOffset,
+      logTimeMs,
+      reference,
+    );
+    for (let each = Math.max(baseOffset, offset); each < batch.endOffset; each++)
+      if (batch.at(each).orderingKey !== undefined) return true;
     at += sizeBytes;
   }
   return false;

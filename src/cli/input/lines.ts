@@ -12,8 +12,9 @@ export class LineTooLong extends Error {
 }
 
 /**
- * Reads lines as unchanged bytes; they end with LF or CR LF. Only UTF-16 is converted to UTF-8, because its line ends have two bytes.
- * node:readline is not suitable: it replaces invalid UTF-8, and also ends a line at U+2028, which JSON may contain.
+ * Reads lines as unchanged bytes; they end with LF or CR LF. Only UTF-16 is converted to UTF-8, because its line ends
+ * have two bytes. node:readline is not suitable: it replaces invalid UTF-8, and also ends a line at U+2028, which JSON
+ * may contain.
  * @throws Error of the stream; LineTooLong
  */
 export async function* readLines(input: Bytes, maxBytes = Number.POSITIVE_INFINITY): AsyncGenerator<Buffer> {
@@ -31,12 +32,16 @@ export async function* readLines(input: Bytes, maxBytes = Number.POSITIVE_INFINI
       from = end + 1;
     }
     if (from < block.length) chunks.push(block.subarray(from));
-    if (chunks.reduce((sum, chunk) => sum + chunk.length, 0) > maxBytes) throw new LineTooLong(`the line has more than ${maxBytes} bytes`);
+    if (chunks.reduce((sum, chunk) => sum + chunk.length, 0) > maxBytes)
+      throw new LineTooLong(`the line has more than ${maxBytes} bytes`);
   }
   if (chunks.length > 0) yield next();
 }
 
-/** Detects the encoding from the first bytes and removes the byte order mark. Does not wait for more input than a mark needs. */
+/**
+ * Detects the encoding from the first bytes and removes the byte order mark. Does not wait for more input than a mark
+ * needs.
+ */
 async function* withoutMark(input: Bytes): AsyncGenerator<Buffer> {
   let head: Buffer | null = Buffer.alloc(0);
   let decode = (bytes: Buffer): Buffer => bytes;

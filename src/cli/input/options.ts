@@ -13,12 +13,18 @@ export interface ClientFlags extends BrokerFlags {
   readonly json?: boolean;
 }
 
-export const CONTEXT_FLAG = ['--context <name>', 'use the addresses and the login of this context (or LEDGERMQ_CONTEXT)'] as const;
+export const CONTEXT_FLAG = [
+  '--context <name>',
+  'use the addresses and the login of this context (or LEDGERMQ_CONTEXT)',
+] as const;
 
 /** Adds the options of all commands that connect to brokers. */
 export function withClientFlags(command: Command, json = 'print one JSON document'): Command {
   return command
-    .option('--endpoint <urls>', `broker addresses, comma-separated (or LEDGERMQ_ENDPOINT, or a context; default ${DEFAULT_ENDPOINT})`)
+    .option(
+      '--endpoint <urls>',
+      `broker addresses, comma-separated (or LEDGERMQ_ENDPOINT, or a context; default ${DEFAULT_ENDPOINT})`,
+    )
     .option(...CONTEXT_FLAG)
     .option('--json', json);
 }
@@ -27,14 +33,16 @@ export function withClientFlags(command: Command, json = 'print one JSON documen
 export function integer(min: number, max = Number.MAX_SAFE_INTEGER): (text: string) => number {
   return (text) => {
     const value = Number(text);
-    if (!/^\d+$/.test(text) || value < min || value > max) throw new InvalidArgumentError(`Use a whole number, ${min} … ${max}`);
+    if (!/^\d+$/.test(text) || value < min || value > max)
+      throw new InvalidArgumentError(`Use a whole number, ${min} … ${max}`);
     return value;
   };
 }
 
 export function notNegative(text: string): number {
   const value = Number(text);
-  if (!(value >= 0 && Number.isFinite(value)) || text.trim() === '') throw new InvalidArgumentError('Use a number, 0 or more');
+  if (!(value >= 0 && Number.isFinite(value)) || text.trim() === '')
+    throw new InvalidArgumentError('Use a number, 0 or more');
   return value;
 }
 
@@ -71,7 +79,9 @@ export function size(min: number, max = Number.MAX_SAFE_INTEGER): (text: string)
     const value = parseSize(unquoted(text));
     const problem = unitProblem(unquoted(text));
     if (value >= min && value <= max) return value;
-    throw new InvalidArgumentError(`Use a number of bytes, ${min} … ${max}, or a size like 64MiB${problem === '' ? '' : `; ${problem}`}`);
+    throw new InvalidArgumentError(
+      `Use a number of bytes, ${min} … ${max}, or a size like 64MiB${problem === '' ? '' : `; ${problem}`}`,
+    );
   };
 }
 

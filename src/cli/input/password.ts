@@ -7,7 +7,9 @@ import { note } from '../output/output.ts';
 import { readLines } from './lines.ts';
 import { typedPath } from './typed-path.ts';
 
-/** Flags that say where a new password comes from. None takes the password itself, because lists of processes show it. */
+/**
+ * Flags that say where a new password comes from. None takes the password itself, because lists of processes show it.
+ */
 export interface PasswordFlags {
   readonly passwordFile?: string;
   readonly passwordStdin?: boolean;
@@ -25,8 +27,12 @@ export interface NewPassword {
 }
 
 /** @throws CommandError (usage) */
-export async function newPassword(context: Context, { passwordFile, passwordStdin }: PasswordFlags): Promise<NewPassword> {
-  if (passwordFile !== undefined && passwordStdin === true) throw usageError('give either --password-file or --password-stdin, not both');
+export async function newPassword(
+  context: Context,
+  { passwordFile, passwordStdin }: PasswordFlags,
+): Promise<NewPassword> {
+  if (passwordFile !== undefined && passwordStdin === true)
+    throw usageError('give either --password-file or --password-stdin, not both');
   if (passwordStdin === true) return { password: await fromStdin(context), isGenerated: false };
   if (passwordFile !== undefined) return { password: await fromFile(context, passwordFile), isGenerated: false };
   const bytes = Buffer.alloc(GENERATED_BYTES);
@@ -48,7 +54,8 @@ async function fromStdin({ stdin }: Context): Promise<string> {
   const lines: string[] = [];
   for await (const line of readLines(stdin)) {
     lines.push(line.toString());
-    if (lines.length > 1) throw usageError('--password-stdin: standard input has several lines; a password is a single one');
+    if (lines.length > 1)
+      throw usageError('--password-stdin: standard input has several lines; a password is a single one');
   }
   const [password = ''] = lines;
   if (password === '') throw usageError('--password-stdin: standard input has no password');

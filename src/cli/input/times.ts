@@ -12,14 +12,21 @@ export const TIME_FORMS = 'a date like "2026-12-03 14:00", seconds or ms since 1
 /** Allowed difference for brokers whose clocks are ahead of this machine. */
 const CLOCK_SLACK_MS = 60_000;
 
-/** Parses a point in time for all commands. @returns ms since 1970 @throws InvalidArgumentError with the accepted formats */
+/**
+ * Parses a point in time for all commands.
+ * @returns ms since 1970
+ * @throws InvalidArgumentError with the accepted formats
+ */
 export function parseTime(text: string, nowMs: number): number {
   const timeMs = timeMsOf(text, nowMs);
   if (timeMs === null) throw new InvalidArgumentError(`${timeProblem(text)}; ${FORMS}`);
   return timeMs;
 }
 
-/** Returns an option parser that prints the parsed time to stderr. @param past rejects future times: they would match no or all messages */
+/**
+ * Returns an option parser that prints the parsed time to stderr.
+ * @param past rejects future times: they would match no or all messages
+ */
 export function timeOption(context: Context, past?: 'past'): (text: string) => number {
   return (text) => {
     const nowMs = Date.now();
@@ -35,6 +42,8 @@ export function timeOption(context: Context, past?: 'past'): (text: string) => n
 export function showTime(timeMs: number): string {
   const offset = -new Date(timeMs).getTimezoneOffset();
   const local = new Date(timeMs + offset * 60_000).toISOString().slice(0, -1);
-  const [hours, minutes] = [Math.trunc(Math.abs(offset) / 60), Math.abs(offset) % 60].map((part) => String(part).padStart(2, '0'));
+  const [hours, minutes] = [Math.trunc(Math.abs(offset) / 60), Math.abs(offset) % 60].map((part) =>
+    String(part).padStart(2, '0'),
+  );
   return `${local}${offset < 0 ? '-' : '+'}${hours}:${minutes} (${Intl.DateTimeFormat().resolvedOptions().timeZone})`;
 }

@@ -14,7 +14,8 @@ export async function untilGroupsMet(brokers: Brokers, groups: number, timeoutMs
   await Promise.all(
     brokers.endpoints.map(async (endpoint) => {
       while ((await session.routeOf(endpoint)).filter(({ leader }) => leader !== 0).length < groups) {
-        if (performance.now() > deadlineMs) throw new Error(`${endpoint} does not know all ${groups} broker groups after ${timeoutMs} ms`);
+        if (performance.now() > deadlineMs)
+          throw new Error(`${endpoint} does not know all ${groups} broker groups after ${timeoutMs} ms`);
         await sleep(POLL_MS);
       }
     }),

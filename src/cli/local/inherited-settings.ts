@@ -5,8 +5,8 @@ import { type ConfigKey, environmentOf, settingOf } from '../../config.ts';
 export type GivenSettings = Partial<Readonly<Record<ConfigKey, string | number>>>;
 
 /**
- * Reads a setting as the replicas of a local cluster do, which inherit the environment of this process. For a value that is not allowed it
- * returns the default: the replicas report the mistake.
+ * Reads a setting as the replicas of a local cluster do, which inherit the environment of this process. For a value
+ * that is not allowed it returns the default: the replicas report the mistake.
  * @param given takes precedence over the environment
  */
 export function inheritedSetting(key: ConfigKey, given: GivenSettings = {}): string {

@@ -10,7 +10,10 @@ import { blockIsFree, freeBasePort, PORT_STRIDE } from './local-ports.ts';
 import { LocalReplica, type ReplicaExit } from './local-replica.ts';
 
 export interface LocalClusterOptions {
-  /** Directory of the cluster: data in DIR/<brokerName>-<replicaId>/, logs in DIR/<brokerName>-<replicaId>.log. Reused if it exists. */
+  /**
+   * Directory of the cluster: data in DIR/<brokerName>-<replicaId>/, logs in DIR/<brokerName>-<replicaId>.log. Reused
+   * if it exists.
+   */
   readonly dir: string;
   /** Number of broker groups, 1 (default) … 9; their names are a, b, c … */
   readonly groups?: number;
@@ -31,7 +34,13 @@ export interface LocalClusterOptions {
 
 export type ClusterEvent =
   /** `again`: the replica has run before. */
-  | { readonly event: 'started'; readonly brokerName: string; readonly replicaId: number; readonly pid: number; readonly again: boolean }
+  | {
+      readonly event: 'started';
+      readonly brokerName: string;
+      readonly replicaId: number;
+      readonly pid: number;
+      readonly again: boolean;
+    }
   /** `expected`: the cluster stopped or killed it. */
   | ({
       readonly event: 'exited';
@@ -51,7 +60,10 @@ const READY_POLL_MS = 25;
 const STOP_GRACE_MS = 15_000;
 const MAX_PORT_TRIES = 3;
 const MAX_RESTART_DELAY_MS = 30_000;
-/** After this many failed starts the cluster gives up: the reason is permanent, such as a port in use or another cluster's directory. */
+/**
+ * After this many failed starts the cluster gives up: the reason is permanent, such as a port in use or another
+ * cluster's directory.
+ */
 const MAX_FAILED_STARTS = 3;
 /** If a replica ran for at least this long, its restart delay begins at 1 s again. */
 const HEALTHY_RUN_MS = 60_000;
@@ -85,7 +97,10 @@ export class LocalCluster {
       const brokerName = localBrokerName(group);
       const port = portOf(group, at);
       const dataDir = join(this.dir, `${brokerName}-${at + 1}`);
-      const replicas = Array.from({ length: count }, (_, each) => `${each + 1}@${LOCAL_HOST}:${portOf(group, each)}`).join(',');
+      const replicas = Array.from(
+        { length: count },
+        (_, each) => `${each + 1}@${LOCAL_HOST}:${portOf(group, each)}`,
+      ).join(',');
       const identity = {
         clusterId: options.clusterId ?? 'local',
         brokerName,
@@ -114,7 +129,8 @@ export class LocalCluster {
     const groups = options.groups ?? 1;
     if (!Number.isInteger(groups) || groups < 1 || groups > MAX_LOCAL_GROUPS)
       throw new Error(`a local cluster has 1 … ${MAX_LOCAL_GROUPS} broker groups, not ${groups}`);
-    // The start of several groups ends with a question to each replica. Without a login for it, fail before anything runs.
+    // The start of several groups ends with a question to each replica. Without a login for it, fail before anything
+    // runs.
     if (groups > 1) localBrokers([], options.settings);
     const asked = options.basePort ?? 0;
     if (asked !== 0 && !(await blockIsFree(LOCAL_HOST, asked, groups * count))) {
@@ -123,7 +139,12 @@ export class LocalCluster {
       );
     }
     for (let tries = 1; ; tries++) {
-      const cluster = new LocalCluster(options, asked === 0 ? await freeBasePort(LOCAL_HOST, groups * count) : asked, groups, count);
+      const cluster = new LocalCluster(
+        options,
+        asked === 0 ? await freeBasePort(LOCAL_HOST, groups * count) : asked,
+        groups,
+        count,
+      );
       try {
         for (const replica of cluster.replicas) cluster.#spawn(replica);
         await cluster.waitReady(undefined, options.readyTimeoutMs);
@@ -173,12 +194,18 @@ export class LocalCluster {
   /** Whether a replica follows another site. */
   async isStandby(): Promise<boolean> {
     if (inheritedSetting('standbyOf', this.#options.settings) === '') return false;
-    return (await Promise.all(this.replicas.map((replica) => replica.status()))).some((status) => status?.['role'] === 'following');
+    return (await Promise.all(this.replicas.map((replica) => replica.status()))).some(
+      (status) => status?.['role'] === 'following',
+    );
   }
 
-  /** Id of the group's leader. If several replicas report to be leader, the highest term wins; null if there is none. */
+  /**
+   * Id of the group's leader. If several replicas report to be leader, the highest term wins; null if there is none.
+   */
   async leader(brokerName = FIRST_GROUP): Promise<number | null> {
-    const answers = await Promise.all(this.#group(brokerName).map((replica) => (replica.running ? replica.status() : null)));
+    const answers = await Promise.all(
+      this.#group(brokerName).map((replica) => (replica.running ? replica.status() : null)),
+    );
     const leaders = answers
       .filter((answer) => answer !== null && answer['role'] === 'leader')
       .sort((left, right) => Number(right?.['term']) - Number(left?.['term']));
@@ -191,7 +218,8 @@ export class LocalCluster {
     for (;;) {
       const leader = await this.leader(brokerName);
       if (leader !== null) return leader;
-      if (performance.now() > deadlineMs) throw new Error(`broker group ${brokerName} has no leader after ${timeoutMs} ms`);
+      if (performance.now() > deadlineMs)
+        throw new Error(`broker group ${brokerName} has no leader after ${timeoutMs} ms`);
       await sleep(READY_POLL_MS);
     }
   }
@@ -209,9 +237,12 @@ export class LocalCluster {
             throw new Error(
               `replica ${nameOf(replica)} was started ${starts} times and ended each time before it was ready:\n${replica.lastWords}`,
             );
-          if (!replica.running && !this.#options.restart) throw new Error(`replica ${nameOf(replica)} ended:\n${replica.logTail()}`);
+          if (!replica.running && !this.#options.restart)
+            throw new Error(`replica ${nameOf(replica)} ended:\n${replica.logTail()}`);
           if (performance.now() > deadlineMs) {
-            throw new Error(`replica ${nameOf(replica)} is not ready after ${timeoutMs} ms:\n${await replica.trouble()}`);
+            throw new Error(
+              `replica ${nameOf(replica)} is not ready after ${timeoutMs} ms:\n${await replica.trouble()}`,
+            );
           }
           await sleep(READY_POLL_MS);
         }
@@ -282,7 +313,8 @@ export class LocalCluster {
 
   #onExit(replica: LocalReplica, exit: ReplicaExit): void {
     const expected = this.#state === 'stopping' || this.#expectedExits.has(replica);
-    const restartInMs = expected || !this.#options.restart || replica.isMisconfigured ? null : this.#restartDelayMs(replica);
+    const restartInMs =
+      expected || !this.#options.restart || replica.isMisconfigured ? null : this.#restartDelayMs(replica);
     const { brokerName, replicaId } = replica;
     this.#options.onEvent?.({ event: 'exited', brokerName, replicaId, expected, restartInMs, ...exit });
     if (restartInMs === null) return;

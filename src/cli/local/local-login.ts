@@ -8,8 +8,8 @@ import { typedPath } from '../input/typed-path.ts';
 import { type GivenSettings, inheritedSetting } from './inherited-settings.ts';
 
 /**
- * How this process reaches replicas that it started itself. It logs in as their administrator, because a new cluster has no other user.
- * Without an administrator, the client takes the user from the environment, as usual.
+ * How this process reaches replicas that it started itself. It logs in as their administrator, because a new cluster
+ * has no other user. Without an administrator, the client takes the user from the environment, as usual.
  * @param settings of the replicas
  * @throws CommandError (usage) if clients must log in, but there is no user
  */

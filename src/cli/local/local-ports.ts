@@ -8,7 +8,10 @@ export const DASHBOARD_PORT = 7459;
 /** Distance between the client ports of two replicas in a local cluster. */
 export const PORT_STRIDE = 10;
 const PORTS_USED = 5;
-/** A replica leaves this port unused. Listening on it keeps other processes from choosing the replica's ports while it is down. */
+/**
+ * A replica leaves this port unused. Listening on it keeps other processes from choosing the replica's ports while it
+ * is down.
+ */
 const RESERVATION_OFFSET = 8;
 /** Below the ephemeral port range, so that outgoing connections do not take a port between the check and its use. */
 const FIRST_PORT = 15_000;
@@ -71,7 +74,12 @@ export function httpGet(
   return new Promise((resolve) => {
     const isEncrypted = url.startsWith('https:');
     // Replicas of a local cluster are known by their ports, and their certificate may be valid for other names.
-    const options = { timeout: timeoutMs, agent: false, headers, ...(isEncrypted && { rejectUnauthorized: false }) } as const;
+    const options = {
+      timeout: timeoutMs,
+      agent: false,
+      headers,
+      ...(isEncrypted && { rejectUnauthorized: false }),
+    } as const;
     const request = (isEncrypted ? getEncrypted : httpModule().get)(url, options, (response) => {
       let text = '';
       response.setEncoding('utf8');

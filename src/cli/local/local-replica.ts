@@ -14,17 +14,19 @@ import { inheritedSetting } from './inherited-settings.ts';
 import { httpGet } from './local-ports.ts';
 
 /**
- * V8 flags of a replica. V8 collects the whole heap when its old generation and the external memory have grown by a share of the heap
- * size, which is small here: reading 200 MB/s from sockets in chunks of 64 KB caused ten full collections a second, a fifth of the two
- * cores. A larger initial old generation reduces them to one a second. The chunks are freed by collections of the young generation only.
- * One of 16 MiB fills slowly, because a message allocates little. With 1 MiB, the chunks are freed before they count as growth, and each
- * pause is short. Single sends: 201,000–217,000/s with a p99 of 11–12 ms; without this 143,000–195,000/s and 18–28 ms. These settings were
- * not better: a young generation of 2 or 64 MiB, an old one of 512 MiB, --single-threaded-gc, --no-parallel-scavenge, --v8-pool-size=1.
+ * V8 flags of a replica. V8 collects the whole heap when its old generation and the external memory have grown by a
+ * share of the heap size, which is small here: reading 200 MB/s from sockets in chunks of 64 KB caused ten full
+ * collections a second, a fifth of the two cores. A larger initial old generation reduces them to one a second. The
+ * chunks are freed by collections of the young generation only. One of 16 MiB fills slowly, because a message allocates
+ * little. With 1 MiB, the chunks are freed before they count as growth, and each pause is short. Single sends:
+ * 201,000–217,000/s with a p99 of 11–12 ms; without this 143,000–195,000/s and 18–28 ms. These settings were not
+ * better: a young generation of 2 or 64 MiB, an old one of 512 MiB, --single-threaded-gc, --no-parallel-scavenge,
+ * --v8-pool-size=1.
  */
 const RUNTIME_FLAGS = ['--initial-old-space-size=128', '--max-semi-space-size=1'];
 /**
- * Enables Node's compile cache by the environment, because main.ts, which enables it for its imports, is itself loaded earlier. In a
- * checkout, main.ts alone would load the type stripper into each replica, which costs 17 MB of memory.
+ * Enables Node's compile cache by the environment, because main.ts, which enables it for its imports, is itself loaded
+ * earlier. In a checkout, main.ts alone would load the type stripper into each replica, which costs 17 MB of memory.
  */
 const COMPILE_CACHE = { NODE_COMPILE_CACHE: join(tmpdir(), 'node-compile-cache') };
 const MAX_LOG_FILE_BYTES = 64 * 1024 * 1024;
@@ -54,8 +56,8 @@ export interface ReplicaExit {
 /**
  * One `ledgermq broker` process of a local cluster.
  *
- * The child has its own process group, so that Ctrl-C in the terminal reaches only the supervisor. The child ends when its standard
- * input closes, which also happens when the supervisor is killed with -9.
+ * The child has its own process group, so that Ctrl-C in the terminal reaches only the supervisor. The child ends when
+ * its standard input closes, which also happens when the supervisor is killed with -9.
  */
 export class LocalReplica {
   readonly brokerName: string;
@@ -114,12 +116,16 @@ export class LocalReplica {
   spawn(onExit: (exit: ReplicaExit) => void): void {
     if (this.#child !== null) return;
     const log = this.#openLog();
-    const child = spawn(process.execPath, [...RUNTIME_FLAGS, this.program, 'broker', '--stop-with-stdin', ...this.#options.args], {
-      stdio: ['pipe', log, log],
-      detached: true,
-      windowsHide: true,
-      env: { ...COMPILE_CACHE, ...process.env, ...this.#options.env },
-    });
+    const child = spawn(
+      process.execPath,
+      [...RUNTIME_FLAGS, this.program, 'broker', '--stop-with-stdin', ...this.#options.args],
+      {
+        stdio: ['pipe', log, log],
+        detached: true,
+        windowsHide: true,
+        env: { ...COMPILE_CACHE, ...process.env, ...this.#options.env },
+      },
+    );
     if (log !== 'ignore') closeSync(log);
     // The pipe breaks when the child ends first; onExit handles that.
     child.stdin?.on('error', () => undefined);

@@ -24,7 +24,11 @@ export interface QueuePart extends MessageQueue {
 export const messagesInPart = ({ from, to, deleted = 0 }: QueuePart): number => to - from - deleted;
 
 /** Number of a part's offsets, from one on, that lie in gaps now. */
-async function countGaps(session: AdminSession, { topic, brokerName, queueId, to }: QueuePart, from: number): Promise<number> {
+async function countGaps(
+  session: AdminSession,
+  { topic, brokerName, queueId, to }: QueuePart,
+  from: number,
+): Promise<number> {
   const countFrom = async (deletedFrom: number): Promise<number> =>
     (await session.leader(Op.queueRange, { topic, queueId, timeMs: 0, deletedFrom }, brokerName)).body.deleted ?? 0;
   const all = from < to ? await countFrom(from) : 0;
@@ -54,13 +58,16 @@ export async function queueParts(
   if (described.length === 0) throw topicNotFound(topic);
   const parts: QueuePart[] = [];
   for (const { brokerName, queues } of described.filter((each) => each.brokerName === (only ?? each.brokerName))) {
-    for (const { queueId, minOffset, maxOffset, deleted } of queues.filter((queue) => queue.maxOffset > queue.minOffset)) {
+    for (const { queueId, minOffset, maxOffset, deleted } of queues.filter(
+      (queue) => queue.maxOffset > queue.minOffset,
+    )) {
       const offsetAt = async (timeMs: number): Promise<number> =>
         (await session.leader(Op.queueRange, { topic, queueId, timeMs }, brokerName)).body.timeOffset;
       const from = sinceMs === undefined ? minOffset : await offsetAt(sinceMs);
       const to = untilMs === undefined ? maxOffset : Math.min(maxOffset, await offsetAt(untilMs + 1));
       const part = { topic, brokerName, queueId, from, to };
-      if (from < to) parts.push(deleted === undefined ? part : { ...part, deleted: await countGaps(session, part, from) });
+      if (from < to)
+        parts.push(deleted === undefined ? part : { ...part, deleted: await countGaps(session, part, from) });
     }
   }
   return parts;
@@ -73,7 +80,10 @@ export class ClusterMessages {
   readonly #session: AdminSession;
   readonly #maker: LineMaker;
   readonly #filter: MessageFilter | null;
-  /** Offsets in the rest of the current part that are known to lie in gaps. They are counted already, or were never to be read. */
+  /**
+   * Offsets in the rest of the current part that are known to lie in gaps. They are counted already, or were never to
+   * be read.
+   */
   #knownGaps = 0;
 
   constructor(session: AdminSession, maker: LineMaker, filter: MessageFilter | null) {
@@ -83,7 +93,11 @@ export class ClusterMessages {
   }
 
   /** @param onRead called with the number of messages that are done */
-  async *read(parts: readonly QueuePart[], after: Cursor, onRead: (messages: number) => void): AsyncGenerator<Placed<MessageLine>> {
+  async *read(
+    parts: readonly QueuePart[],
+    after: Cursor,
+    onRead: (messages: number) => void,
+  ): AsyncGenerator<Placed<MessageLine>> {
     const [first = 0, written = -1] = after;
     let done = 0;
     for (const [at, part] of parts.entries()) {
@@ -98,7 +112,10 @@ export class ClusterMessages {
     }
   }
 
-  /** Counts the new gaps from `offset` on, before the export continues at `nextOffset`. @param trimmed unread offsets before the queue's start */
+  /**
+   * Counts the new gaps from `offset` on, before the export continues at `nextOffset`.
+   * @param trimmed unread offsets before the queue's start
+   */
   async #countDeleted(part: QueuePart, offset: number, nextOffset: number, trimmed: number): Promise<void> {
     const gaps = await countGaps(this.#session, part, offset);
     this.expiredMessages += Math.max(0, trimmed + gaps - this.#knownGaps);
@@ -107,7 +124,9 @@ export class ClusterMessages {
 
   /** After a shift of offsets, a part looks as if retention had deleted it. */
   async #checkUnshifted({ topic, brokerName, queueId, to }: QueuePart): Promise<void> {
-    const { offset = to } = (await this.#session.leader(Op.queueRange, { topic, queueId, timeMs: 0, offset: to }, brokerName)).body;
+    const { offset = to } = (
+      await this.#session.leader(Op.queueRange, { topic, queueId, timeMs: 0, offset: to }, brokerName)
+    ).body;
     if (offset === to) return;
 
     throw new LedgerError(
@@ -120,10 +139,12 @@ export class ClusterMessages {
   async *#pull(part: QueuePart, at: number, offset: number): AsyncGenerator<Placed<MessageLine>, number> {
     const { topic, brokerName, queueId } = part;
     const request = { topic, queueId, offset, ...PULL, ...pullFilter(this.#filter) };
-    const answer = await this.#session.leader(Op.pull, request, brokerName, 4 * ADMIN_TIMEOUT_MS).catch((error: unknown) => {
-      if (error instanceof LedgerError && error.code === 'OFFSET_OUT_OF_RANGE') return error;
-      throw error;
-    });
+    const answer = await this.#session
+      .leader(Op.pull, request, brokerName, 4 * ADMIN_TIMEOUT_MS)
+      .catch((error: unknown) => {
+        if (error instanceof LedgerError && error.code === 'OFFSET_OUT_OF_RANGE') return error;
+        throw error;
+      });
     if (answer instanceof LedgerError) {
       const { minOffset } = (await this.#session.leader(Op.queueRange, { topic, queueId, timeMs: 0 }, brokerName)).body;
       if (minOffset <= offset) throw answer;
@@ -136,13 +157,22 @@ export class ClusterMessages {
     let from = 0;
     let passed = answer.body.nextOffset - offset;
     const batches = answer.body.batches.map(({ baseOffset, logTimeMs, sizeBytes, reference }) => {
-      const batch = new ReceivedBatch(answer.raw.subarray(from, from + sizeBytes), part, baseOffset, logTimeMs, reference);
+      const batch = new ReceivedBatch(
+        answer.raw.subarray(from, from + sizeBytes),
+        part,
+        baseOffset,
+        logTimeMs,
+        reference,
+      );
       from += sizeBytes;
       passed -= batch.endOffset - Math.max(offset, baseOffset);
       return batch;
     });
     // A pull from before the queue's start begins there.
-    const start = Math.max(offset, Math.min(answer.body.minOffset, batches[0]?.baseOffset ?? answer.body.nextOffset, part.to));
+    const start = Math.max(
+      offset,
+      Math.min(answer.body.minOffset, batches[0]?.baseOffset ?? answer.body.nextOffset, part.to),
+    );
     // An answer does not tell gaps from messages that the filter has left out.
     if (passed > 0) await this.#countDeleted(part, start, answer.body.nextOffset, start - offset);
 

@@ -18,11 +18,18 @@ const POLL_MS = 100;
 const CATCH_UP_MS = 60_000;
 const FAILING_MS = 5_000;
 
-/** By broker group, if the cluster may write the history that is read. An archive that ends before `untilMs` has this problem. */
+/**
+ * By broker group, if the cluster may write the history that is read. An archive that ends before `untilMs` has this
+ * problem.
+ */
 export type Uploads = Map<string, { readonly untilMs: number; readonly problem: string }>;
 
 /** Has the cluster's leaders upload what these histories still lack. */
-export async function catchUp(context: Context, session: AdminSession, histories: readonly History[]): Promise<Uploads> {
+export async function catchUp(
+  context: Context,
+  session: AdminSession,
+  histories: readonly History[],
+): Promise<Uploads> {
   const uploads: Uploads = new Map();
   const shown = new Progress(context, 2_000);
   const beganMs = performance.now();
@@ -47,9 +54,12 @@ export async function catchUp(context: Context, session: AdminSession, histories
   const refused = ({ place: { brokerName } }: History, error: unknown): void => {
     if (!(error instanceof LedgerError)) throw error;
     const writesNoArchive = error.code === 'BAD_REQUEST' || isFromOlderBroker(error);
-    if (!writesNoArchive) uploads.set(brokerName, { untilMs: Infinity, problem: `may be behind its cluster: ${error.message}` });
+    if (!writesNoArchive)
+      uploads.set(brokerName, { untilMs: Infinity, problem: `may be behind its cluster: ${error.message}` });
   };
-  const inCluster = histories.filter(({ place }) => session.brokers.some(({ brokerName }) => brokerName === place.brokerName));
+  const inCluster = histories.filter(({ place }) =>
+    session.brokers.some(({ brokerName }) => brokerName === place.brokerName),
+  );
   await Promise.all(inCluster.map((history) => sync(history).catch((error: unknown) => refused(history, error))));
   return uploads;
 }
@@ -66,14 +76,18 @@ export class Coverage {
     this.#selected = selected;
   }
 
-  /** Describes the archives that end before --until, or have not caught up with their cluster. Warns of others that may end early. */
+  /**
+   * Describes the archives that end before --until, or have not caught up with their cluster. Warns of others that may
+   * end early.
+   */
   async earlyEnds(uploads: Uploads = new Map()): Promise<string[]> {
     const { logs, range } = this.#selected;
     const found: string[] = [];
     for (const source of this.#sources.all) {
       const { brokerName, covers } = source;
       const upload = uploads.get(brokerName);
-      if (covers === undefined || Math.min(range.untilMs ?? Infinity, upload?.untilMs ?? Infinity) <= covers.untilMs) continue;
+      if (covers === undefined || Math.min(range.untilMs ?? Infinity, upload?.untilMs ?? Infinity) <= covers.untilMs)
+        continue;
       const log = logs.find((each) => each.source === source);
       if (log === undefined ? !(await this.#mayHaveQueues(brokerName)) : log.incarnation.deletedMs !== null) continue;
       const ends = `the archive of group ${brokerName} ends at ${isoTime(covers.untilMs)}`;
@@ -88,7 +102,8 @@ export class Coverage {
   async reportMissing(): Promise<void> {
     const context = this.#context;
     const { logs, range } = this.#selected;
-    for (const name of this.#sources.missingGroups) if (await this.#mayHaveQueues(name)) noteFailure(context, describeMissingGroup(name));
+    for (const name of this.#sources.missingGroups)
+      if (await this.#mayHaveQueues(name)) noteFailure(context, describeMissingGroup(name));
     for (const log of logs) {
       const { source, incarnation } = log;
       if (source.covers === undefined) await warnOfOtherGroups(context, log);
@@ -118,15 +133,27 @@ export class Coverage {
 }
 
 /** A directory has one broker group. Reading it is the whole job, but the result must not pass for the whole topic. */
-async function warnOfOtherGroups(context: Context, { source, incarnation, messages }: SelectedMessages['logs'][number]): Promise<void> {
+async function warnOfOtherGroups(
+  context: Context,
+  { source, incarnation, messages }: SelectedMessages['logs'][number],
+): Promise<void> {
   const placement = (await messages.finalState()).topics.withId(incarnation.topicId)?.placement ?? [];
   const others = placement.map(({ brokerName }) => brokerName).filter((name) => name !== source.brokerName);
   if (others.length > 0)
-    note(context, `warning: ${source.name} has only group ${source.brokerName}; the topic is also in ${others.join(', ')}`);
+    note(
+      context,
+      `warning: ${source.name} has only group ${source.brokerName}; the topic is also in ${others.join(', ')}`,
+    );
 }
 
-/** The topic's messages that precede its source and that no longer retention has kept; 0 if all are older than `sinceMs`. */
-async function messagesBeforeStart({ source, incarnation, messages }: SelectedMessages['logs'][number], sinceMs: number): Promise<number> {
+/**
+ * The topic's messages that precede its source and that no longer retention has kept; 0 if all are older than
+ * `sinceMs`.
+ */
+async function messagesBeforeStart(
+  { source, incarnation, messages }: SelectedMessages['logs'][number],
+  sinceMs: number,
+): Promise<number> {
   const head = source.snapshots.find(({ position }) => position === source.startPosition);
   const first = head === undefined ? null : await savedState(source, head);
   if (first === null || first.logTimeMs < sinceMs) return 0;

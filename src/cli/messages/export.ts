@@ -42,7 +42,8 @@ export async function exportTopic(context: Context, topic: string, flags: Export
 }
 
 async function fromCluster(context: Context, topic: string, work: string, flags: ExportFlags): Promise<number> {
-  if (flags.incarnation !== undefined) throw usageError('--incarnation needs --from: a cluster has only the newest topic of a name');
+  if (flags.incarnation !== undefined)
+    throw usageError('--incarnation needs --from: a cluster has only the newest topic of a name');
   const range = timeRangeOf(flags);
   const output = await LineOutput.open<QueuePart[]>(context, flags.output, work);
   using session = await AdminSession.open(context, flags);
@@ -70,7 +71,9 @@ async function fromCluster(context: Context, topic: string, work: string, flags:
 async function findDelayed(session: AdminSession, topic: string, only: string | null): Promise<string | null> {
   const port = session.groups();
   const brokerNames = only === null ? await port.brokerNames(topic).catch(() => []) : [only];
-  const { answers, failed } = await askAll(brokerNames, (name) => port.askLeader(name, Op.delayCount, { topic }, COUNT_MS));
+  const { answers, failed } = await askAll(brokerNames, (name) =>
+    port.askLeader(name, Op.delayCount, { topic }, COUNT_MS),
+  );
 
   const counts = answers.map(({ body: reply }) => reply.body);
   const isComplete = counts.length > 0 && counts.every((count) => count.isComplete) && failed.every(isWithoutTopic);
@@ -86,7 +89,13 @@ function noteDelayed(context: Context, topic: string, found: string): void {
   note(context, `${found}. An export has none that is not due yet: ${remedy}`);
 }
 
-async function fromSource(context: Context, topic: string, work: string, from: string, flags: ExportFlags): Promise<number> {
+async function fromSource(
+  context: Context,
+  topic: string,
+  work: string,
+  from: string,
+  flags: ExportFlags,
+): Promise<number> {
   const output = await LineOutput.open<Selection>(context, flags.output, work);
   using sources = await openSources(context, from, flags);
   try {
@@ -96,7 +105,8 @@ async function fromSource(context: Context, topic: string, work: string, from: s
     selected.reportOmissions();
     for (const { source, messages } of selected.logs) {
       const { levels, wheel } = (await messages.finalState()).timers;
-      if (wheel.pending > 0 || !levels.isEmpty) noteDelayed(context, topic, `${source.name} may have delayed messages of ${topic}`);
+      if (wheel.pending > 0 || !levels.isEmpty)
+        noteDelayed(context, topic, `${source.name} may have delayed messages of ${topic}`);
     }
     const coverage = new Coverage(context, sources, selected);
     for (const end of await coverage.earlyEnds()) noteFailure(context, `${end}; later messages are left out`);

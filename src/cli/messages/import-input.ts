@@ -13,7 +13,10 @@ export const MAX_HELD_BYTES = 256 * 1024 * 1024;
 const MAX_LISTED = 100;
 
 /** @returns the bytes of a pipe. They can be read repeatedly if `isWhole` */
-export async function holdPipe(pipe: NodeJS.ReadableStream, maxBytes = MAX_HELD_BYTES): Promise<{ bytes: Bytes; isWhole: boolean }> {
+export async function holdPipe(
+  pipe: NodeJS.ReadableStream,
+  maxBytes = MAX_HELD_BYTES,
+): Promise<{ bytes: Bytes; isWhole: boolean }> {
   const blocks: (Buffer | string)[] = [];
   const rest = pipe[Symbol.asyncIterator]();
   for (let sizeBytes = 0; sizeBytes <= maxBytes; ) {

@@ -13,14 +13,21 @@ export interface ImportFlags extends ClientFlags {
   readonly progressFile?: string;
 }
 
-/** The input is checked completely before anything is sent. A pipe can be read only once, so its import cannot be continued. */
+/**
+ * The input is checked completely before anything is sent. A pipe can be read only once, so its import cannot be
+ * continued.
+ */
 export async function importLines(context: Context, topic: string, file: string, flags: ImportFlags): Promise<void> {
   const { newIds = false } = flags;
   const found =
-    file === '-' ? null : await stat(file).catch((error: Error) => Promise.reject(usageError(`cannot read ${file}: ${error.message}`)));
-  if (found?.isDirectory() === true) throw usageError(`${file} is a directory; give a file with JSON lines, or - for standard input`);
+    file === '-'
+      ? null
+      : await stat(file).catch((error: Error) => Promise.reject(usageError(`cannot read ${file}: ${error.message}`)));
+  if (found?.isDirectory() === true)
+    throw usageError(`${file} is a directory; give a file with JSON lines, or - for standard input`);
   const isFile = found?.isFile() === true;
-  if (!isFile && flags.progressFile !== undefined) throw usageError('--progress-file needs a file to import: a pipe cannot be read again');
+  if (!isFile && flags.progressFile !== undefined)
+    throw usageError('--progress-file needs a file to import: a pipe cannot be read again');
   const name = file === '-' ? 'standard input' : file;
   const lines = (): NodeJS.ReadableStream => (file === '-' ? context.stdin : createReadStream(file));
   using session = await AdminSession.open(context, flags);
@@ -30,17 +37,28 @@ export async function importLines(context: Context, topic: string, file: string,
   const input = new ImportInput(name, () => pipe?.bytes ?? lines(), planned.plan);
   const checked = pipe?.isWhole === false ? null : await input.check(shown);
   if (checked === null)
-    note(context, `warning: ${name} has more than ${grouped(MAX_HELD_BYTES)} bytes, so its lines are checked only as they are sent`);
+    note(
+      context,
+      `warning: ${name} has more than ${grouped(MAX_HELD_BYTES)} bytes, so its lines are checked only as they are sent`,
+    );
   const work = `import into ${topic}${newIds ? ' with new ids' : ''} of a file with the hash ${checked?.hash}`;
-  const progress = await ProgressFile.open<Imported>(context, isFile ? (flags.progressFile ?? `${file}.progress`) : null, work);
+  const progress = await ProgressFile.open<Imported>(
+    context,
+    isFile ? (flags.progressFile ?? `${file}.progress`) : null,
+    work,
+  );
   let stored = progress.found ?? planned;
   await progress
     .save(stored)
-    .catch((error: Error) => Promise.reject(new CommandError(Exit.failed, `${error.message}; choose another place with --progress-file`)));
+    .catch((error: Error) =>
+      Promise.reject(new CommandError(Exit.failed, `${error.message}; choose another place with --progress-file`)),
+    );
   try {
     await importMessages(session, stored, input.messages(stored.cursor[0]), async (now) => {
       stored = now;
-      shown.tick(() => `imported ${grouped(now.messages)}${checked === null ? '' : ` of ${grouped(checked.messages)}`} messages`);
+      shown.tick(
+        () => `imported ${grouped(now.messages)}${checked === null ? '' : ` of ${grouped(checked.messages)}`} messages`,
+      );
       if (progress.isDue) await progress.save(now);
     });
   } catch (error) {

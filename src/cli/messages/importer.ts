@@ -29,10 +29,16 @@ export interface Imported {
 }
 
 /**
- * @param keepsQueues messages go to their old queues even if their priority says otherwise, as that of an earlier release's producer does
+ * @param keepsQueues messages go to their old queues even if their priority says otherwise, as that of an earlier
+ * release's producer does
  * @throws LedgerError if the topic does not exist or takes no messages
  */
-export async function planImport(session: AdminSession, topic: string, hasNewIds: boolean, keepsQueues = false): Promise<Imported> {
+export async function planImport(
+  session: AdminSession,
+  topic: string,
+  hasNewIds: boolean,
+  keepsQueues = false,
+): Promise<Imported> {
   checkSendTopicName(topic);
   const record = newestRecord(topic, await session.topics().describe([topic]));
   const queues = configuredQueues(record);
@@ -41,7 +47,14 @@ export async function planImport(session: AdminSession, topic: string, hasNewIds
   const idHigh = Buffer.alloc(8);
   random.fill(idHigh);
   const producerId = 1 + random.u32() + (random.u32() % 2 ** 20) * 2 ** 32;
-  const plan = { topic, queues, producerId, idHigh: idHigh.toString('hex'), hasNewIds, startedMs: Math.floor(clock.wallMs()) };
+  const plan = {
+    topic,
+    queues,
+    producerId,
+    idHigh: idHigh.toString('hex'),
+    hasNewIds,
+    startedMs: Math.floor(clock.wallMs()),
+  };
   return {
     plan: { ...plan, ...prioritiesField(keepsQueues ? 0 : record.priorities) },
     rounds: 0,
@@ -52,8 +65,9 @@ export async function planImport(session: AdminSession, topic: string, hasNewIds
 }
 
 /**
- * Stores messages with their ids and born times, which a Producer would replace. It reads the next round while one is being stored. If the
- * input fails, the round that was not complete is not sent: a continued run would fill it differently.
+ * Stores messages with their ids and born times, which a Producer would replace. It reads the next round while one is
+ * being stored. If the input fails, the round that was not complete is not sent: a continued run would fill it
+ * differently.
  * @param from a plan, or any progress that `onStored` has got. Within a day, brokers drop what was stored after it
  */
 export async function importMessages(
@@ -69,11 +83,13 @@ export async function importMessages(
   const store = async (round: Round, cursor: Cursor): Promise<void> => {
     const byGroup = Map.groupBy(round.encode(), ({ queue }) => queue.brokerName);
     await storing;
-    storing = Promise.all([...byGroup].map(([brokerName, batches]) => sendAll(session, brokerName, batches))).then(() => {
-      const byQueue = plan.queues.map((queue, at) => (progress.byQueue[at] as number) + round.messagesIn(queue));
-      progress = { plan, rounds: round.number, cursor, messages: progress.messages + round.messages, byQueue };
-      return onStored(progress);
-    });
+    storing = Promise.all([...byGroup].map(([brokerName, batches]) => sendAll(session, brokerName, batches))).then(
+      () => {
+        const byQueue = plan.queues.map((queue, at) => (progress.byQueue[at] as number) + round.messagesIn(queue));
+        progress = { plan, rounds: round.number, cursor, messages: progress.messages + round.messages, byQueue };
+        return onStored(progress);
+      },
+    );
     // The next call, or the end, throws it.
     storing.catch(() => undefined);
   };

@@ -26,7 +26,10 @@ export async function inspectSource(context: Context, given: string, flags: Insp
 }
 
 /** For `archive verify --deep`. */
-export async function replayHistory(context: Context, history: History): Promise<{ comparedSnapshots: number; problems: string[] }> {
+export async function replayHistory(
+  context: Context,
+  history: History,
+): Promise<{ comparedSnapshots: number; problems: string[] }> {
   const source = await ArchiveSource.open(history);
   const { comparedSnapshots, gaps, faults } = await inspect(source, showingProgress(context, source));
   const known = await history.knownGaps();
@@ -65,7 +68,10 @@ function formatReport({
   const fields: [string, string][] = [
     ['source', source],
     ['broker group', brokerName],
-    ['state', `at index ${state.index}, feature level ${state.featureLevel}, digest ${state.digest}; ${comparedSnapshots} snapshots agree`],
+    [
+      'state',
+      `at index ${state.index}, feature level ${state.featureLevel}, digest ${state.digest}; ${comparedSnapshots} snapshots agree`,
+    ],
     ['uncertain', `${uncertainEntries} entries at the end are not known to be committed; a few are normal`],
     ['consumer groups', String(state.consumerGroups)],
     ['open transactions', String(state.openTransactions)],

@@ -17,8 +17,8 @@ interface Written<Plan> {
 }
 
 /**
- * Writes messages as JSON lines to standard output, or to a file. An interrupted run leaves FILE.progress, which names the part of the file
- * that is on disk. The next run cuts the file there and continues.
+ * Writes messages as JSON lines to standard output, or to a file. An interrupted run leaves FILE.progress, which names
+ * the part of the file that is on disk. The next run cuts the file there and continues.
  */
 export class LineOutput<Plan> {
   /** Lines so far, with those of earlier runs. */
@@ -37,7 +37,11 @@ export class LineOutput<Plan> {
   /** @param path undefined or "-": standard output @param work see ProgressFile */
   static async open<Plan>(context: Context, given: string | undefined, work: string): Promise<LineOutput<Plan>> {
     const path = given === '-' ? undefined : given;
-    const progress = await ProgressFile.open<Written<Plan>>(context, path === undefined ? null : `${path}.progress`, work);
+    const progress = await ProgressFile.open<Written<Plan>>(
+      context,
+      path === undefined ? null : `${path}.progress`,
+      work,
+    );
     if (path !== undefined && progress.found === null && existsSync(path))
       throw new CommandError(Exit.failed, `--output: ${path} exists; delete it, or choose another file`);
     return new LineOutput(context, path, progress);
@@ -85,6 +89,9 @@ export class LineOutput<Plan> {
       return file;
     }
     await file.close();
-    throw new CommandError(Exit.failed, `${this.#path} has lost lines since the interrupted run; delete it and ${this.#path}.progress`);
+    throw new CommandError(
+      Exit.failed,
+      `${this.#path} has lost lines since the interrupted run; delete it and ${this.#path}.progress`,
+    );
   }
 }

@@ -9,7 +9,13 @@ import { PRIORITY } from '../../client/producing/priority.ts';
 import { EXPIRES_AT } from '../../client/producing/send-expiry.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import { type MessageId, parseMessageId } from '../../protocol/message-id.ts';
-import { checkForeignTag, checkKey, checkUserProperties, isReservedProperty, Property } from '../../protocol/properties.ts';
+import {
+  checkForeignTag,
+  checkKey,
+  checkUserProperties,
+  isReservedProperty,
+  Property,
+} from '../../protocol/properties.ts';
 import { DEFAULT_BATCH_LIMITS } from '../../protocol/record-batch.ts';
 import { type BatchMessage, checkMessage, tooLargeText } from '../../protocol/record-batch-encoder.ts';
 import type { Cursor, FoundBatch } from '../../reader/stored-batches.ts';
@@ -55,7 +61,9 @@ const FIELD_OF: Readonly<Record<string, string>> = {
   [Property.priority]: 'priority',
 };
 
-/** Converts batches to lines, and counts the messages that a faulty client has stored with bytes that cannot be decoded. */
+/**
+ * Converts batches to lines, and counts the messages that a faulty client has stored with bytes that cannot be decoded.
+ */
 export class LineMaker {
   undecodable = 0;
   readonly #filter: MessageFilter | null;
@@ -68,7 +76,8 @@ export class LineMaker {
     const { batch, cursor, waiting, gaps } = found;
     for (let offset = Math.max(fromOffset, batch.baseOffset); offset < Math.min(toOffset, batch.endOffset); offset++) {
       if (gaps?.has(offset) === true) continue;
-      const message = waiting?.cancelled.includes(batch.indexAt(offset)) === true ? null : wanted(batch, offset, this.#filter);
+      const message =
+        waiting?.cancelled.includes(batch.indexAt(offset)) === true ? null : wanted(batch, offset, this.#filter);
       if (message === null) continue;
       if (message.decodable) yield { value: lineOf(message, found), cursor: [...cursor, offset] };
       else this.undecodable++;
@@ -92,7 +101,10 @@ function lineOf(message: ReceivedMessage, { batch, shift = 0, isUncertain = fals
     ...(deliverAtMs === undefined ? {} : { deliverAtMs }),
     ...(reconsumeTimes === 0
       ? {}
-      : { reconsumeTimes, origin: origin && origin.offset >= 0 ? { ...origin, offset: origin.offset + shift } : origin }),
+      : {
+          reconsumeTimes,
+          origin: origin && origin.offset >= 0 ? { ...origin, offset: origin.offset + shift } : origin,
+        }),
     ...(isUncertain ? { uncertain: true } : {}),
   };
 }
@@ -150,7 +162,14 @@ const LINE = new Shape<GivenLine>('messages', {
   bodyBase64: textOrNone,
   // It is read from one of the system properties.
   schedule: ignored,
-  ...{ topic: ignored, offset: ignored, storeTimeMs: ignored, reconsumeTimes: ignored, origin: ignored, uncertain: ignored },
+  ...{
+    topic: ignored,
+    offset: ignored,
+    storeTimeMs: ignored,
+    reconsumeTimes: ignored,
+    origin: ignored,
+    uncertain: ignored,
+  },
 });
 
 /** @returns null for a line without content @throws LedgerError with what is wrong */
@@ -178,7 +197,9 @@ export function parseLine(bytes: Buffer, nowMs: number): ImportedMessage | null 
 function fieldsOf(given: object): GivenLine {
   const unknown = Object.keys(given).find((name) => !Object.hasOwn(LINE.fields, name));
   if (unknown === undefined) return LINE.read(given);
-  const meant = Object.hasOwn(OTHER_NAMES, unknown) ? OTHER_NAMES[unknown] : nearestName(unknown, Object.keys(LINE.fields));
+  const meant = Object.hasOwn(OTHER_NAMES, unknown)
+    ? OTHER_NAMES[unknown]
+    : nearestName(unknown, Object.keys(LINE.fields));
   throw new LedgerError(
     'BAD_REQUEST',
     `${unknown}: messages have no such field; ${meant === null ? 'put it into properties' : `use ${meant}`}`,
@@ -223,18 +244,24 @@ export function importedOf(line: { readonly [K in keyof MessageLine]?: MessageLi
   };
 }
 
-function checkedProperties(user: Readonly<Record<string, string>>, system: Readonly<Record<string, string>>): [string, string][] {
+function checkedProperties(
+  user: Readonly<Record<string, string>>,
+  system: Readonly<Record<string, string>>,
+): [string, string][] {
   checkUserProperties(Object.entries(user));
   for (const name of Object.keys(system)) {
-    if (Object.hasOwn(FIELD_OF, name)) throw new LedgerError('BAD_NAME', `systemProperties.${name}: use the field ${FIELD_OF[name]}`);
-    if (!isReservedProperty(name)) throw new LedgerError('BAD_NAME', `systemProperties.${name} is not reserved; put it into properties`);
+    if (Object.hasOwn(FIELD_OF, name))
+      throw new LedgerError('BAD_NAME', `systemProperties.${name}: use the field ${FIELD_OF[name]}`);
+    if (!isReservedProperty(name))
+      throw new LedgerError('BAD_NAME', `systemProperties.${name} is not reserved; put it into properties`);
   }
   return [...Object.entries(user), ...Object.entries(system)];
 }
 
 function bodyOf(plain: string | undefined, base64: string | undefined): Uint8Array {
   if (plain !== undefined && base64 === undefined) return Buffer.from(plain);
-  if (plain !== undefined || base64 === undefined) throw new LedgerError('BAD_REQUEST', 'give either body or bodyBase64');
+  if (plain !== undefined || base64 === undefined)
+    throw new LedgerError('BAD_REQUEST', 'give either body or bodyBase64');
   const bytes = Buffer.from(base64, 'base64');
   // Node skips what it cannot decode.
   const digits = base64
@@ -242,7 +269,8 @@ function bodyOf(plain: string | undefined, base64: string | undefined): Uint8Arr
     .replace(/={1,2}$/, '')
     .replaceAll('+', '-')
     .replaceAll('/', '_');
-  if (bytes.toString('base64url') !== digits) throw new LedgerError('BAD_REQUEST', 'bodyBase64 is not base64; use body for text');
+  if (bytes.toString('base64url') !== digits)
+    throw new LedgerError('BAD_REQUEST', 'bodyBase64 is not base64; use body for text');
   return bytes;
 }
 

@@ -34,7 +34,8 @@ export class ProgressFile<T> {
     const text = path === null ? null : await readFile(path, 'utf8').catch(unlessMissing);
     if (text === null) return new ProgressFile<T>(path, work, null);
     const saved = parsed(text) as { readonly work?: unknown; readonly progress: T } | null;
-    if (typeof saved?.work !== 'string') throw new CommandError(Exit.failed, `${path} is not a progress file, or is damaged; move it away`);
+    if (typeof saved?.work !== 'string')
+      throw new CommandError(Exit.failed, `${path} is not a progress file, or is damaged; move it away`);
     if (saved.work !== work)
       throw new CommandError(
         Exit.failed,
@@ -55,7 +56,9 @@ export class ProgressFile<T> {
       await file.writeFile(`${JSON.stringify({ work: this.#work, progress })}\n`);
       await file.datasync();
     } catch (error) {
-      throw new CommandError(Exit.failed, `cannot write the progress file ${this.#path}: ${(error as Error).message}`, { cause: error });
+      throw new CommandError(Exit.failed, `cannot write the progress file ${this.#path}: ${(error as Error).message}`, {
+        cause: error,
+      });
     }
     await rename(`${this.#path}.tmp`, this.#path);
     this.#savedMs = performance.now();

@@ -31,7 +31,9 @@ export interface ReplayFlags extends ClientFlags, SourceFlags, SelectionFlags {
 interface Replayed {
   readonly selection: Selection;
   readonly imported: Imported;
-  /** Set when all messages of the queues are stored, and the groups have their offsets. Only delayed messages follow. */
+  /**
+   * Set when all messages of the queues are stored, and the groups have their offsets. Only delayed messages follow.
+   */
   readonly queued: { readonly messages: number; readonly groups: readonly string[] } | null;
 }
 
@@ -45,9 +47,15 @@ export async function replayTopic(context: Context, topic: string, given: Replay
     throw usageError('--groups needs --create: offsets fit only a topic without other messages');
   const into = flags.into ?? topic;
   checkTopicName(into);
-  const switches = (['create', 'groups', 'waiting', 'newIds'] as const).filter((name) => flags[name] === true).map((name) => `, ${name}`);
+  const switches = (['create', 'groups', 'waiting', 'newIds'] as const)
+    .filter((name) => flags[name] === true)
+    .map((name) => `, ${name}`);
   const work = `replay of ${topic} from ${flags.from} into ${into}${describeFilter(flags)}${switches.join('')}`;
-  const progress = await ProgressFile.open<Replayed>(context, flags.progressFile ?? `replay-${into.replace(/[%|]/g, '_')}.progress`, work);
+  const progress = await ProgressFile.open<Replayed>(
+    context,
+    flags.progressFile ?? `replay-${into.replace(/[%|]/g, '_')}.progress`,
+    work,
+  );
   using session = await AdminSession.open(context, flags);
   let uploads: Uploads | undefined;
   const prepare = async (histories: readonly History[]): Promise<void> => {
@@ -116,10 +124,16 @@ async function listUnfinished(context: Context, { logs }: SelectedMessages, { gr
     const open = [...(await messages.finalState()).transactions.halfMessages.all()].filter(
       ({ topicId }) => topicId === incarnation.topicId,
     );
-    const listed = open.slice(0, MAX_LISTED).map(({ messageId, producerGroup }) => `\n  ${messageId} of ${producerGroup}`);
-    if (open.length > 0) note(context, `${source.brokerName}: ${open.length} open transactions are not replayed:${listed.join('')}`);
+    const listed = open
+      .slice(0, MAX_LISTED)
+      .map(({ messageId, producerGroup }) => `\n  ${messageId} of ${producerGroup}`);
+    if (open.length > 0)
+      note(context, `${source.brokerName}: ${open.length} open transactions are not replayed:${listed.join('')}`);
     if (messages.waitingRetries > 0)
-      noteRetries(context, `${source.brokerName}: ${messages.waitingRetries} messages waited for a retry, which is not scheduled again`);
+      noteRetries(
+        context,
+        `${source.brokerName}: ${messages.waitingRetries} messages waited for a retry, which is not scheduled again`,
+      );
   }
 }
 
@@ -137,6 +151,7 @@ function report(
     write(context, `replayed ${grouped(messages)} messages of ${names.topic} into ${names.into}\n`);
     for (const name of settings) write(context, `restored the ${name}\n`);
     if (flags.waiting === true) write(context, `scheduled ${grouped(waiting)} delayed messages\n`);
-    if (flags.groups === true) write(context, `restored the offsets of ${groups.length === 0 ? 'no consumer group' : groups.join(', ')}\n`);
+    if (flags.groups === true)
+      write(context, `restored the offsets of ${groups.length === 0 ? 'no consumer group' : groups.join(', ')}\n`);
   }
 }

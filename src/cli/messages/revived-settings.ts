@@ -44,7 +44,8 @@ export class RevivedSettings {
     await this.#restore(({ backlogPolicies }, { name }) => {
       const policy = backlogPolicies.all().find(({ topic }) => topic === name)?.policy;
       if (policy === undefined) return [];
-      const set = async (): Promise<unknown> => needAll(await setBacklogPolicy(this.#session.groups(), this.#name, policy));
+      const set = async (): Promise<unknown> =>
+        needAll(await setBacklogPolicy(this.#session.groups(), this.#name, policy));
       return [{ name: 'backlog policy', values: { policy }, set }];
     });
     await this.#restore((state, topic) => {
@@ -52,7 +53,11 @@ export class RevivedSettings {
       if (retention === undefined) return [];
       const values = { ...retention, name: this.#name };
       return [
-        { name: 'retention', values, set: async () => needAll(await setRetention(this.#session.groups(), values, ADMIN_TIMEOUT_MS)) },
+        {
+          name: 'retention',
+          values,
+          set: async () => needAll(await setRetention(this.#session.groups(), values, ADMIN_TIMEOUT_MS)),
+        },
       ];
     });
   }
@@ -65,12 +70,19 @@ export class RevivedSettings {
         const share = controls.of(group)?.limits.get(topic.name);
         if (share === undefined) return [];
         const values = groupLimitOf(share.limit);
-        return { name: `limit of group ${group}`, values, set: async () => needAll(await admin.limit(group, this.#name, values)) };
+        return {
+          name: `limit of group ${group}`,
+          values,
+          set: async () => needAll(await admin.limit(group, this.#name, values)),
+        };
       }),
     );
   }
 
-  /** After the offsets, which fit only a topic without other messages. They continue from now on; those that had ended are left out. */
+  /**
+   * After the offsets, which fit only a topic without other messages. They continue from now on; those that had ended
+   * are left out.
+   */
   restoreSchedules(): Promise<void> {
     const admin = new ScheduleAdmin(this.#session.groups(), ADMIN_TIMEOUT_MS);
     return this.#restore(({ schedules }, topic) =>
@@ -95,7 +107,8 @@ export class RevivedSettings {
     const byName = new Map<string, Setting>();
     for (const { incarnation, messages } of this.#logs) {
       const state = await messages.finalState();
-      for (const setting of find(state, state.topics.withId(incarnation.topicId) as TopicState)) byName.set(setting.name, setting);
+      for (const setting of find(state, state.topics.withId(incarnation.topicId) as TopicState))
+        byName.set(setting.name, setting);
     }
     for (const { name, values, set } of byName.values()) {
       try {

@@ -27,8 +27,8 @@ export class RevivedTopic {
   }
 
   /**
-   * Creates the topic without the permission to read, so that running consumers wait until open(). An empty topic of that name is used as
-   * it is: an interrupted run may have left it.
+   * Creates the topic without the permission to read, so that running consumers wait until open(). An empty topic of
+   * that name is used as it is: an interrupted run may have left it.
    * @param needsSameQueues refuse a cluster that lacks one of the topic's broker groups
    */
   async create(needsSameQueues: boolean): Promise<void> {
@@ -44,7 +44,9 @@ export class RevivedTopic {
     const brokerNames = this.#session.brokers.map(({ brokerName }) => brokerName);
     const missing = old.find(({ brokerName }) => !brokerNames.includes(brokerName));
     if (missing !== undefined && needsSameQueues)
-      throw usageError(`--groups needs the topic's broker group ${missing.brokerName}, but this cluster has ${brokerNames.join(', ')}`);
+      throw usageError(
+        `--groups needs the topic's broker group ${missing.brokerName}, but this cluster has ${brokerNames.join(', ')}`,
+      );
     const wanted = {
       queues: Math.max(...old.map(({ queues }) => queues)),
       perm: Perm.write,
@@ -73,8 +75,8 @@ export class RevivedTopic {
   }
 
   /**
-   * Sets each consumer group as far before the end of each queue as it was. Messages that were left out make it read some again; it never
-   * skips one.
+   * Sets each consumer group as far before the end of each queue as it was. Messages that were left out make it read
+   * some again; it never skips one.
    * @returns the names of the groups
    */
   async restoreOffsets(context: Context, { plan, byQueue }: Imported): Promise<string[]> {
@@ -86,10 +88,14 @@ export class RevivedTopic {
       const revived = described.find(({ describedBy }) => describedBy === brokerName);
       if (revived === undefined) throw new LedgerError('NO_ROUTE', `broker group ${brokerName} does not answer`);
       for (const { queueId, nextOffset } of (state.topics.withId(incarnation.topicId) as TopicState).queues) {
-        const replayed = byQueue[plan.queues.findIndex((queue) => queue.brokerName === brokerName && queue.queueId === queueId)] ?? 0;
+        const replayed =
+          byQueue[plan.queues.findIndex((queue) => queue.brokerName === brokerName && queue.queueId === queueId)] ?? 0;
         const isMixed = revived.queues[queueId]?.maxOffset !== shiftOf(revived) + replayed;
         if (isMixed)
-          note(context, `producers have sent to queue ${queueId} in ${brokerName} meanwhile, so its groups read it from the start`);
+          note(
+            context,
+            `producers have sent to queue ${queueId} in ${brokerName} meanwhile, so its groups read it from the start`,
+          );
         for (const { name: group, offsets } of state.groups.all()) {
           const committed = offsets.get(queueKey(incarnation.topicId, queueId));
           if (committed === undefined) continue;

@@ -68,15 +68,19 @@ export class QueueChoice {
       return this.same(brokerName, priority) ?? (this.same(any.brokerName, priority) as MessageQueue);
     }
     if (queueId !== undefined)
-      return this.same(brokerName, queueId) ?? (queues[((tagHash(brokerName) >>> 0) + queueId) % queues.length] as MessageQueue);
+      return (
+        this.same(brokerName, queueId) ??
+        (queues[((tagHash(brokerName) >>> 0) + queueId) % queues.length] as MessageQueue)
+      );
     if (shardingKey === undefined) return queues[number % queues.length] as MessageQueue;
     return selectByOrderingKeyHash(queues, { topic: '', body, orderingKey: shardingKey }, undefined) as MessageQueue;
   }
 }
 
 /**
- * The messages that an import sends together. Equal input gives equal rounds. The round's number is the producer's epoch, and sequences
- * begin at 0 in each round. So brokers recognise a round that a continued run sends again, and the number is all that it must remember.
+ * The messages that an import sends together. Equal input gives equal rounds. The round's number is the producer's
+ * epoch, and sequences begin at 0 in each round. So brokers recognise a round that a continued run sends again, and the
+ * number is all that it must remember.
  */
 export class Round {
   readonly number: number;
@@ -98,10 +102,18 @@ export class Round {
     const { hasNewIds, startedMs } = this.#plan;
     // RocketMQ's clients take the unique key for the id.
     const properties =
-      hasNewIds && Array.isArray(given.properties) ? given.properties.filter(([name]) => name !== Property.uniqueKey) : given.properties;
-    const message = { ...given, properties, bornTimeMs: given.bornTimeMs ?? startedMs, id: hasNewIds ? undefined : given.id };
+      hasNewIds && Array.isArray(given.properties)
+        ? given.properties.filter(([name]) => name !== Property.uniqueKey)
+        : given.properties;
+    const message = {
+      ...given,
+      properties,
+      bornTimeMs: given.bornTimeMs ?? startedMs,
+      id: hasNewIds ? undefined : given.id,
+    };
     const sizeBytes = batchedSizeBound(message);
-    if (this.messages > 0 && (this.#sizeBytes + sizeBytes > ROUND_BYTES || this.#batches === MAX_SEND_PARTS)) return false;
+    if (this.messages > 0 && (this.#sizeBytes + sizeBytes > ROUND_BYTES || this.#batches === MAX_SEND_PARTS))
+      return false;
     const queue = this.#choice.of(given, this.number + this.messages);
     const all = this.#series.get(queue) ?? [];
     this.#series.set(queue, all);
@@ -130,7 +142,14 @@ export class Round {
       for (const { id = { high, low: nextId }, deliverAtMs, messages } of all) {
         // A time in the past delays nothing, but consumers see it.
         const deferral = deliverAtMs === undefined ? null : { flag: BatchFlag.deliverAt, delay: deliverAtMs };
-        const header = { producerId, producerEpoch: this.number, firstSequence, idHigh: id.high, idLow: id.low, deferral };
+        const header = {
+          producerId,
+          producerEpoch: this.number,
+          firstSequence,
+          idHigh: id.high,
+          idLow: id.low,
+          deferral,
+        };
         batches.push({ queue, bytes: encodeBatch(messages, header).bytes });
         firstSequence += messages.length;
         nextId += messages.length;

@@ -21,7 +21,11 @@ export interface SalvageFlags extends SourceFlags {
  * commit. A continued run reads the log from its start again, so its report is complete.
  */
 export async function salvageSource(context: Context, given: string, flags: SalvageFlags): Promise<void> {
-  const output = await LineOutput.open<null>(context, flags.output, `salvage of ${flags.topic ?? 'all topics'} from ${given}`);
+  const output = await LineOutput.open<null>(
+    context,
+    flags.output,
+    `salvage of ${flags.topic ?? 'all topics'} from ${given}`,
+  );
   using sources = await openSources(context, given, flags, { flag: 'the source', isSalvage: true });
   for (const name of sources.missingGroups) noteFailure(context, describeMissingGroup(name));
   const maker = new LineMaker();
@@ -29,7 +33,9 @@ export async function salvageSource(context: Context, given: string, flags: Salv
   await output.write(null, async function* (): AsyncGenerator<Placed<MessageLine>> {
     for (const [at, source] of sources.all.entries()) {
       const salvage = await Salvage.open(source, flags.topic);
-      for await (const found of salvage.read(showingProgress(context, source, () => `, ${grouped(output.messages)} messages`))) {
+      for await (const found of salvage.read(
+        showingProgress(context, source, () => `, ${grouped(output.messages)} messages`),
+      )) {
         for (const line of maker.linesOf({ ...found, cursor: [at, ...found.cursor] })) {
           if (found.isUncertain === true) uncertain++;
           yield line;
@@ -42,11 +48,16 @@ export async function salvageSource(context: Context, given: string, flags: Salv
   note(context, `salvaged ${grouped(output.messages)} messages; ${grouped(uncertain)} of them are uncertain`);
 }
 
-function report(context: Context, { name, faults }: LogSource, { gaps, gapCount, batches, openTransactions }: Salvage): void {
+function report(
+  context: Context,
+  { name, faults }: LogSource,
+  { gaps, gapCount, batches, openTransactions }: Salvage,
+): void {
   for (const gap of gaps) noteFailure(context, `${name}: ${describeGap(gap)}`);
   if (gapCount > gaps.length) note(context, `${name}: ${gapCount - gaps.length} more gaps`);
   for (const fault of faults.list()) noteFailure(context, fault);
   if (batches.lostMessages > 0)
     noteFailure(context, `${name}: ${batches.lostMessages} messages were delivered later, but their bytes are lost`);
-  if (openTransactions > 0) note(context, `${name}: ${openTransactions} half messages are left out: their transactions have no outcome`);
+  if (openTransactions > 0)
+    note(context, `${name}: ${openTransactions} half messages are left out: their transactions have no outcome`);
 }

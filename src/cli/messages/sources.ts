@@ -33,7 +33,12 @@ export interface SourceOptions {
 }
 
 /** Prints what an archive covers. @throws SourceError, StoreError, CommandError */
-export async function openSources(context: Context, given: string, flags: SourceFlags, options: SourceOptions = {}): Promise<Sources> {
+export async function openSources(
+  context: Context,
+  given: string,
+  flags: SourceFlags,
+  options: SourceOptions = {},
+): Promise<Sources> {
   const { flag = '--from', isSalvage = false } = options;
   const place = given.includes('://') ? given : typedPath(given);
   if (!given.includes('://') && !existsSync(place)) throw new SourceError(`${flag}: ${place} does not exist`);
@@ -43,8 +48,13 @@ export async function openSources(context: Context, given: string, flags: Source
     const onGuess = isSalvage ? (problem: string): void => noteFailure(context, problem) : undefined;
     const histories = await History.find(store, { clusterId: flags.clusterId, brokerName: flags.brokerGroup }, onGuess);
     if (histories.length === 0) {
-      const only = flags.clusterId === undefined && flags.brokerGroup === undefined ? '' : ' with this --cluster-id and --broker-group';
-      throw new SourceError(`${place} is neither the data directory of a replica, which has the folder commitlog, nor an archive${only}`);
+      const only =
+        flags.clusterId === undefined && flags.brokerGroup === undefined
+          ? ''
+          : ' with this --cluster-id and --broker-group';
+      throw new SourceError(
+        `${place} is neither the data directory of a replica, which has the folder commitlog, nor an archive${only}`,
+      );
     }
     const all: LogSource[] = [];
     const missing = new Set<string>();
@@ -54,7 +64,8 @@ export async function openSources(context: Context, given: string, flags: Source
       const source = await ArchiveSource.open(history, { isSalvage });
       note(context, `the archive of group ${source.brokerName} covers ${showRanges([source.covers])}`);
       all.push(source);
-      if (flags.brokerGroup === undefined) for (const name of await groupsWithoutArchive(history, chosen)) missing.add(name);
+      if (flags.brokerGroup === undefined)
+        for (const name of await groupsWithoutArchive(history, chosen)) missing.add(name);
     }
     return { all, missingGroups: [...missing], [Symbol.dispose]: () => store.close() };
   } catch (error) {
@@ -66,10 +77,14 @@ export async function openSources(context: Context, given: string, flags: Source
 /** Never chooses between several: after a restore, two histories have different messages at the same offsets. */
 function oneForEachGroup(histories: readonly History[], named: readonly string[]): History[] {
   const unknown = named.find((name) => !histories.some(({ place }) => place.name === name));
-  if (unknown !== undefined) throw usageError(`--history: the archive has no history ${unknown}; "archive status" lists them`);
+  if (unknown !== undefined)
+    throw usageError(`--history: the archive has no history ${unknown}; "archive status" lists them`);
   const isNamed = ({ place }: History): boolean => named.includes(place.name);
-  const clusters = new Set((named.length === 0 ? histories : histories.filter(isNamed)).map(({ place }) => place.clusterId));
-  if (clusters.size > 1) throw usageError(`the archive has the clusters ${[...clusters].join(', ')}; choose one with --cluster-id`);
+  const clusters = new Set(
+    (named.length === 0 ? histories : histories.filter(isNamed)).map(({ place }) => place.clusterId),
+  );
+  if (clusters.size > 1)
+    throw usageError(`the archive has the clusters ${[...clusters].join(', ')}; choose one with --cluster-id`);
   const ofCluster = histories.filter(({ place }) => clusters.has(place.clusterId));
   return [...Map.groupBy(ofCluster, ({ place }) => place.brokerName)].flatMap(([brokerName, all]) => {
     const chosen = all.some(isNamed) ? all.filter(isNamed) : all;

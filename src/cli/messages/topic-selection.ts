@@ -16,11 +16,13 @@ export interface Selection extends TimeRange {
 
 /** @throws CommandError (usage) */
 export function timeRangeOf({ since, until }: SelectionFlags): TimeRange {
-  if (since !== undefined && until !== undefined && since > until) throw usageError('--since must not be later than --until');
+  if (since !== undefined && until !== undefined && since > until)
+    throw usageError('--since must not be later than --until');
   return { sinceMs: since, untilMs: until };
 }
 
-export const filterOf = ({ filter }: SelectionFlags): MessageFilter | null => messageFilter(filter?.filter, filter?.sql);
+export const filterOf = ({ filter }: SelectionFlags): MessageFilter | null =>
+  messageFilter(filter?.filter, filter?.sql);
 
 /** For the description of a command's work. */
 export const describeFilter = ({ filter }: SelectionFlags): string =>
@@ -44,7 +46,9 @@ export async function selectTopic(
     );
     found.push(...incarnations.map((incarnation) => ({ name: source.name, incarnation })));
   }
-  const logs = found.filter(({ incarnation }) => incarnation.incarnation === (flags.incarnation ?? incarnation.incarnation));
+  const logs = found.filter(
+    ({ incarnation }) => incarnation.incarnation === (flags.incarnation ?? incarnation.incarnation),
+  );
   // Each broker group numbers its own topics for retries and dead letters.
   const isAmbiguous = topic.startsWith('%')
     ? new Set(logs.map(({ name }) => name)).size < logs.length
@@ -57,8 +61,11 @@ export async function selectTopic(
       `${sources.map(({ name }) => name).join(', ')} has no topic ${topic}${when}; "log inspect" lists the topics`,
     );
   }
-  const choices = [...new Map(found.map(({ incarnation }) => [incarnation.incarnation, describe(incarnation)])).values()];
-  const problem = logs.length === 0 ? `${topic} has no incarnation ${flags.incarnation}` : `several topics had the name ${topic}`;
+  const choices = [
+    ...new Map(found.map(({ incarnation }) => [incarnation.incarnation, describe(incarnation)])).values(),
+  ];
+  const problem =
+    logs.length === 0 ? `${topic} has no incarnation ${flags.incarnation}` : `several topics had the name ${topic}`;
   throw usageError(`${problem}; choose one:\n${choices.join('\n')}`);
 }
 
@@ -69,7 +76,11 @@ function describe({ incarnation, fromMs, deletedMs }: Incarnation): string {
 
 /** Reads a selection from its sources, one after the other. */
 export class SelectedMessages {
-  readonly logs: readonly { readonly source: LogSource; readonly incarnation: Incarnation; readonly messages: TopicMessages }[];
+  readonly logs: readonly {
+    readonly source: LogSource;
+    readonly incarnation: Incarnation;
+    readonly messages: TopicMessages;
+  }[];
   readonly range: TimeRange;
   readonly #context: Context;
   readonly #maker: LineMaker;
@@ -80,7 +91,8 @@ export class SelectedMessages {
     this.#maker = maker;
     this.logs = selection.logs.map(({ name, incarnation }) => {
       const source = sources.find((each) => each.name === name);
-      if (source === undefined) throw new CommandError(Exit.failed, `the interrupted run has read ${name}, which is missing now`);
+      if (source === undefined)
+        throw new CommandError(Exit.failed, `the interrupted run has read ${name}, which is missing now`);
       return { source, incarnation, messages: new TopicMessages(source, incarnation) };
     });
   }
@@ -105,8 +117,11 @@ export class SelectedMessages {
   /** The delayed messages that still wait at the end of the selection. Their cursors come after all of read(). */
   async *waiting(sinceMs = 0): AsyncGenerator<Placed<MessageLine>> {
     for (const [at, { source, messages }] of this.logs.entries()) {
-      for await (const found of messages.waiting(showingProgress(this.#context, source, () => ', looking for delayed messages')))
-        if (found.batch.storeTimeMs >= sinceMs) yield* this.#maker.linesOf({ ...found, cursor: [this.logs.length + at, ...found.cursor] });
+      for await (const found of messages.waiting(
+        showingProgress(this.#context, source, () => ', looking for delayed messages'),
+      ))
+        if (found.batch.storeTimeMs >= sinceMs)
+          yield* this.#maker.linesOf({ ...found, cursor: [this.logs.length + at, ...found.cursor] });
     }
   }
 
@@ -115,7 +130,10 @@ export class SelectedMessages {
     for (const { source, messages } of this.logs) {
       const { expiredMessages, lostMessages } = messages.batches;
       if (expiredMessages > 0)
-        note(this.#context, `${source.name}: ${expiredMessages} messages are left out: they were sent before its start`);
+        note(
+          this.#context,
+          `${source.name}: ${expiredMessages} messages are left out: they were sent before its start`,
+        );
       if (lostMessages === 0) continue;
       note(this.#context, `${source.name}: ${lostMessages} messages are left out: their bytes are damaged or missing`);
       this.#context.exit = Exit.failed;
@@ -126,6 +144,9 @@ export class SelectedMessages {
 
 export function reportUndecodable(context: Context, { undecodable }: LineMaker): void {
   if (undecodable === 0) return;
-  note(context, `${undecodable} messages are left out: their producer sent bodies or properties that cannot be decoded`);
+  note(
+    context,
+    `${undecodable} messages are left out: their producer sent bodies or properties that cannot be decoded`,
+  );
   context.exit = Exit.failed;
 }

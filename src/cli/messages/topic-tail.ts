@@ -21,7 +21,10 @@ export interface TailOptions {
   onError(error: unknown): void;
 }
 
-/** Reads all queues of a topic without a consumer group. It stores nothing at the brokers, so it leaves no backlog behind. */
+/**
+ * Reads all queues of a topic without a consumer group. It stores nothing at the brokers, so it leaves no backlog
+ * behind.
+ */
 export class TopicTail {
   readonly #puller: PullConsumer;
   readonly #options: TailOptions;
@@ -65,12 +68,16 @@ export class TopicTail {
     let offset = from === 'first' ? 0 : null;
     return this.#repeat(async () => {
       offset ??=
-        typeof from === 'object' ? (await this.#puller.range(queue, from.timeMs)).timeOffset : (await this.#puller.range(queue)).maxOffset;
-      const pulled = await this.#puller.pull(queue, offset, { ...PULL, ...this.#options.filter }).catch((error: unknown) => {
-        // The topic was deleted, and may be created again.
-        if (hasCode(error, 'OFFSET_OUT_OF_RANGE') || hasCode(error, 'TOPIC_NOT_FOUND')) offset = 0;
-        throw error;
-      });
+        typeof from === 'object'
+          ? (await this.#puller.range(queue, from.timeMs)).timeOffset
+          : (await this.#puller.range(queue)).maxOffset;
+      const pulled = await this.#puller
+        .pull(queue, offset, { ...PULL, ...this.#options.filter })
+        .catch((error: unknown) => {
+          // The topic was deleted, and may be created again.
+          if (hasCode(error, 'OFFSET_OUT_OF_RANGE') || hasCode(error, 'TOPIC_NOT_FOUND')) offset = 0;
+          throw error;
+        });
       for (const message of pulled.messages) await new Promise((taken) => this.#messages.write(message, taken));
       offset = pulled.nextOffset;
     });
@@ -91,4 +98,5 @@ export class TopicTail {
   }
 }
 
-const hasCode = (error: unknown, code: LedgerError['code']): boolean => error instanceof LedgerError && error.code === code;
+const hasCode = (error: unknown, code: LedgerError['code']): boolean =>
+  error instanceof LedgerError && error.code === code;

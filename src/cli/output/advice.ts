@@ -11,7 +11,9 @@ const ADMIN_PORT_OFFSET = 2;
 /** An error of several attempts says only how many failed, so the reason of the last one is added. */
 export function describeFailure(error: Error): string {
   const last = error instanceof LedgerError ? error.causes.at(-1) : undefined;
-  return last === undefined || error.message.includes(last.detail) ? error.message : `${error.message}; last error: ${last.message}`;
+  return last === undefined || error.message.includes(last.detail)
+    ? error.message
+    : `${error.message}; last error: ${last.message}`;
 }
 
 /** Prints an error with its remedy. @param command the command that has failed; null: none has started */
@@ -20,7 +22,10 @@ export async function explain(context: Context, error: unknown, command: Command
   const code = error instanceof LedgerError ? error.code : null;
   // The client's remedy names its options, which the command line does not have.
   const login = `set the variables LEDGERMQ_USER and LEDGERMQ_PASSWORD_FILE, or save the login with \`${program} context set NAME --endpoint URL --user USER --password-file FILE\` and add --context NAME`;
-  note(context, `ledgermq: ${describeFailure(error as Error).replace(/(?<=requires a login: )set the option .*/, login)}`);
+  note(
+    context,
+    `ledgermq: ${describeFailure(error as Error).replace(/(?<=requires a login: )set the option .*/, login)}`,
+  );
   if (error instanceof NoBrokerError && error.mistakes.length === 0) explainSilence(context, error.endpoints);
   if (code !== 'TOPIC_NOT_FOUND' && code !== 'GROUP_NOT_FOUND') return;
 
@@ -35,7 +40,10 @@ export async function explain(context: Context, error: unknown, command: Command
   if (command !== null) await suggestName(context, command, error as LedgerError);
   if (code === 'GROUP_NOT_FOUND') note(context, `\`${program} group list\` shows the consumer groups`);
   else if (command !== null && takesGroupAsTopic(command))
-    note(context, `if the group's topic has another name, add --topic; \`${program} group list\` shows the consumer groups`);
+    note(
+      context,
+      `if the group's topic has another name, add --topic; \`${program} group list\` shows the consumer groups`,
+    );
   else note(context, `\`${program} topic list\` shows the topics, \`${program} topic create TOPIC\` creates one`);
 }
 
@@ -43,7 +51,10 @@ export async function explain(context: Context, error: unknown, command: Command
 function explainSilence(context: Context, endpoints: readonly string[]): void {
   const urls = endpoints.flatMap((endpoint) => URL.parse(endpoint) ?? []);
   const [first] = urls;
-  const admin = first === undefined || first.port === '' ? 'HOST:7462' : `${first.hostname}:${Number(first.port) + ADMIN_PORT_OFFSET}`;
+  const admin =
+    first === undefined || first.port === ''
+      ? 'HOST:7462'
+      : `${first.hostname}:${Number(first.port) + ADMIN_PORT_OFFSET}`;
   note(
     context,
     `if a replica runs there, it belongs to a standby, or it is not ready: a new broker group serves clients only when all its replicas have started. http://${admin}/readyz?verbose shows what it waits for`,
@@ -55,7 +66,10 @@ function explainSilence(context: Context, endpoints: readonly string[]): void {
   );
 }
 
-/** Suggests an option where commander has found none: it knows only typing errors, not another unit as in --retention-days. */
+/**
+ * Suggests an option where commander has found none: it knows only typing errors, not another unit as in
+ * --retention-days.
+ */
 export function suggestOption(context: Context, error: CommanderError, command: Command): void {
   const [, typed] = /^error: unknown option '(--[^'=]+)[^']*'$/.exec(error.message) ?? [];
   if (typed === undefined) return;

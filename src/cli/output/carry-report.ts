@@ -20,7 +20,8 @@ export class CarryReport {
     const { topic, from, to, delayedJobs, keys, delayedLeft, obstacle, isDone } = carried;
     if (!isDone) {
       const further = keys > 0 ? ` and ${counted(keys, 'further key')}` : '';
-      if (delayedJobs + keys > 0) this.#progress.tick(() => `${topic}: moved ${counted(delayedJobs, 'delayed job')}${further} to ${to}`);
+      if (delayedJobs + keys > 0)
+        this.#progress.tick(() => `${topic}: moved ${counted(delayedJobs, 'delayed job')}${further} to ${to}`);
       return;
     }
 
@@ -36,8 +37,12 @@ export class CarryReport {
 
     const again = `\`ledgermq topic move ${topic} --to ${to}\``;
     if (obstacle !== null)
-      note(this.#context, `warning: delayed jobs and keys of ${topic} stay in ${from} until you run ${again}: ${obstacle.detail}`);
-    else if (delayedLeft > 0) note(this.#context, `${counted(delayedLeft, 'delayed job')} of ${topic} will stay in ${from}, and run there`);
+      note(
+        this.#context,
+        `warning: delayed jobs and keys of ${topic} stay in ${from} until you run ${again}: ${obstacle.detail}`,
+      );
+    else if (delayedLeft > 0)
+      note(this.#context, `${counted(delayedLeft, 'delayed job')} of ${topic} will stay in ${from}, and run there`);
   };
 
   total(field: 'delayedJobs' | 'keys' | 'delayedLeft' | 'unfinished'): number {

@@ -4,7 +4,10 @@ import type { Context } from '../context.ts';
 
 export type Cell = string | number | boolean | null;
 
-/** Waits until data is written, for commands that commit afterwards. @returns null, or the error; EPIPE = the reader has closed the pipe */
+/**
+ * Waits until data is written, for commands that commit afterwards.
+ * @returns null, or the error; EPIPE = the reader has closed the pipe
+ */
 export function writeThrough(context: Context, data: string | Uint8Array): Promise<NodeJS.ErrnoException | null> {
   return new Promise((resolve) => {
     context.stdout.write(data, (error) => resolve(error ?? null));
@@ -52,7 +55,9 @@ export function excerpt(body: string | null): string {
 export function formatTable(header: readonly string[], rows: readonly (readonly Cell[])[]): string {
   const shown = rows.map((row) => row.map((cell) => (cell === null || cell === '' ? '-' : printable(String(cell)))));
   const widths = header.map((name, at) => Math.max(name.length, ...shown.map((row) => (row[at] ?? '').length)));
-  const right = header.map((_, at) => rows.length > 0 && rows.every((row) => typeof row[at] === 'number' || row[at] === null));
+  const right = header.map(
+    (_, at) => rows.length > 0 && rows.every((row) => typeof row[at] === 'number' || row[at] === null),
+  );
   const line = (cells: readonly string[]): string =>
     cells
       .map((cell, at) => (right[at] ? cell.padStart(widths[at] as number) : cell.padEnd(widths[at] as number)))

@@ -8,7 +8,10 @@ const SHOWN_MESSAGES = 20;
 const seconds = (ms: number | undefined): number | null => (ms === undefined ? null : Math.round(ms / 100) / 10);
 
 /** @param hasStreamRetries the caller shows those, which a count of 0 here would contradict */
-export function popCountsText({ waiting, postponed = 0, inProgress, retrying }: PopCounts, hasStreamRetries: boolean): string {
+export function popCountsText(
+  { waiting, postponed = 0, inProgress, retrying }: PopCounts,
+  hasStreamRetries: boolean,
+): string {
   const text = `${waiting} waiting${postponed === 0 ? '' : ` (${postponed} postponed)`}, ${inProgress} in progress`;
   return hasStreamRetries && retrying === 0 ? text : `${text}, ${retrying} waiting for a retry`;
 }
@@ -25,7 +28,16 @@ export function formatPopGroup(group: string, lag: number, pop: PopOverview, has
   const consumerTable = formatTable(
     ['consumer', 'kind', 'address', 'topics', 'in progress', 'acknowledged', 'expired', 'last pop s'],
     consumers.map(({ consumer, kind, isHttp, address, topics, inProgress, acknowledged, expired, idleMs }) => {
-      return [consumer, isHttp ? 'http' : kind, address, topics.join(','), inProgress, acknowledged, expired, seconds(idleMs)];
+      return [
+        consumer,
+        isHttp ? 'http' : kind,
+        address,
+        topics.join(','),
+        inProgress,
+        acknowledged,
+        expired,
+        seconds(idleMs),
+      ];
     }),
   );
   const shown = messages.slice(0, SHOWN_MESSAGES);

@@ -28,8 +28,21 @@ export interface ShownMessage {
 
 /** A message as `--json` prints it. */
 export function shownMessage(message: ReceivedMessage): ShownMessage {
-  const { msgId, topic, brokerName, queueId, offset, tag, keys, orderingKey, properties, bornTimeMs, storeTimeMs, expiresAtMs, priority } =
-    message;
+  const {
+    msgId,
+    topic,
+    brokerName,
+    queueId,
+    offset,
+    tag,
+    keys,
+    orderingKey,
+    properties,
+    bornTimeMs,
+    storeTimeMs,
+    expiresAtMs,
+    priority,
+  } = message;
   const uniqueKey = message.property(Property.uniqueKey);
   const { schedule } = message;
   return {
@@ -64,7 +77,10 @@ export function shownBody(message: ReceivedMessage): { body: string | null; body
   }
 }
 
-/** The body for people, in its charset. JSON has shownBody() instead, from which an import restores the bytes. null if it is no text. */
+/**
+ * The body for people, in its charset. JSON has shownBody() instead, from which an import restores the bytes. null if
+ * it is no text.
+ */
 export function readableBody(message: ReceivedMessage): string | null {
   return message.hasBody ? (declaredText(message.body, message.charset) ?? shownBody(message).body) : null;
 }

@@ -16,7 +16,9 @@ export function shownSchedule(schedule: Schedule): object {
   return { ...schedule, message: { ...message, ...bodyFields(body) } };
 }
 
-/** `Mon 2027-01-04 05:00:00 +01:00`, in the zone of the schedule: the day of the week shows a pattern that was misread. */
+/**
+ * `Mon 2027-01-04 05:00:00 +01:00`, in the zone of the schedule: the day of the week shows a pattern that was misread.
+ */
 function timeText(timeMs: number, timeZone = 'UTC'): string {
   try {
     const weekday = new Intl.DateTimeFormat('en', { timeZone, weekday: 'short' }).format(timeMs);
@@ -63,7 +65,8 @@ export function scheduleFields(schedule: Schedule): string {
 }
 
 export function scheduleTable(schedules: readonly Schedule[]): string {
-  const time = (timeMs: number | null = null): string => (timeMs === null ? '' : `${new Date(timeMs).toISOString().slice(0, 19)}Z`);
+  const time = (timeMs: number | null = null): string =>
+    timeMs === null ? '' : `${new Date(timeMs).toISOString().slice(0, 19)}Z`;
   const rows = schedules.map((each) => [
     each.name,
     each.topic,

@@ -10,8 +10,8 @@ export interface ReportedGroup {
 }
 
 /**
- * Reports the result of a topic change for each broker group. Failed groups are printed to stderr and set the exit code. The change is
- * safe to repeat, and a group that was down gets it from the others.
+ * Reports the result of a topic change for each broker group. Failed groups are printed to stderr and set the exit
+ * code. The change is safe to repeat, and a group that was down gets it from the others.
  * @throws LedgerError when no group applied it
  */
 export function reportGroups(context: Context, { record, groups, unversioned = [] }: TopicOutcome): ReportedGroup[] {
@@ -35,6 +35,7 @@ export function reportGroups(context: Context, { record, groups, unversioned = [
 /** One line for each cause, because a drain changes all topics. */
 export function warnOfUnfenced(context: Context, outcomes: readonly TopicOutcome[]): void {
   for (const [cause, alike] of Map.groupBy(outcomes, ({ unfenced }) => unfenced)) {
-    if (cause !== undefined) note(context, `warning: ${unfencedText(listText(alike.map(({ record }) => record.topic)), cause)}`);
+    if (cause !== undefined)
+      note(context, `warning: ${unfencedText(listText(alike.map(({ record }) => record.topic)), cause)}`);
   }
 }

@@ -27,7 +27,12 @@ async function namesOf(session: AdminSession, kind: NameKind): Promise<string[]>
  * Never rejects: a command must not fail because of its advice.
  * @returns null if the name exists or that is not known; else the name that was probably meant, if there is one
  */
-async function lookUp(context: Context, flags: ClientFlags, kind: NameKind, name: string): Promise<{ meant: string | null } | null> {
+async function lookUp(
+  context: Context,
+  flags: ClientFlags,
+  kind: NameKind,
+  name: string,
+): Promise<{ meant: string | null } | null> {
   try {
     using session = await AdminSession.open(context, flags);
     const names = await namesOf(session, kind);
@@ -41,7 +46,10 @@ async function lookUp(context: Context, flags: ClientFlags, kind: NameKind, name
 export async function warnIfUnknown(context: Context, flags: ClientFlags, kind: NameKind, name: string): Promise<void> {
   const unknown = await lookUp(context, flags, kind, name);
   if (unknown === null) return;
-  note(context, `warning: there is no ${kind} ${name}${unknown.meant === null ? '' : `; did you mean ${unknown.meant}?`}`);
+  note(
+    context,
+    `warning: there is no ${kind} ${name}${unknown.meant === null ? '' : `; did you mean ${unknown.meant}?`}`,
+  );
 }
 
 /**
@@ -66,7 +74,10 @@ function given(command: Command, field: 'topic' | 'group'): unknown {
   return command.processedArgs[at] ?? command.getOptionValue('toTopic') ?? command.getOptionValue(field);
 }
 
-/** Whether the command names a group, and has an option --topic that was left out. It then looks for a topic of the group's name. */
+/**
+ * Whether the command names a group, and has an option --topic that was left out. It then looks for a topic of the
+ * group's name.
+ */
 export function takesGroupAsTopic(command: Command): boolean {
   const hasOption = command.options.some(({ long }) => long === '--topic');
   return hasOption && given(command, 'topic') === undefined && given(command, 'group') !== undefined;

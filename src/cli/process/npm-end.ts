@@ -6,8 +6,8 @@ const LOOK_MS = 500;
 const SHELL = /^(ba|da|a|z|k)?sh$|^busybox$/;
 
 /**
- * Resolves when the npm (or npx) that started this process has ended for any reason. Never resolves if npm did not start it: such a process
- * may be meant to outlive its parent.
+ * Resolves when the npm (or npx) that started this process has ended for any reason. Never resolves if npm did not
+ * start it: such a process may be meant to outlive its parent.
  */
 export async function npmEnded(
   env: Readonly<Record<string, string | undefined>>,

@@ -2,8 +2,9 @@
 const SAME_PRESS_MS = 1000;
 
 /**
- * Calls `stop` at the first SIGINT or SIGTERM, and `force` at a SIGINT more than one second later (the user does not want to
- * wait). @returns a function that removes the handlers
+ * Calls `stop` at the first SIGINT or SIGTERM, and `force` at a SIGINT more than one second later (the user does not
+ * want to wait).
+ * @returns a function that removes the handlers
  */
 export function onStopSignal(stop: (signal: NodeJS.Signals) => void, force: () => void): () => void {
   let firstMs: number | null = null;

@@ -1,6 +1,9 @@
 import { readFileSync } from 'node:fs';
 
-/** A member at the first level of a formatted class or interface: its comment, its modifiers, its name and the text after the name. */
+/**
+ * A member at the first level of a formatted class or interface: its comment, its modifiers, its name and the text
+ * after the name.
+ */
 const MEMBER = /^(?: {2}\/\*\*((?:(?!\*\/)[\s\S])*)\*\/\n)? {2}((?:\w+ )*)(\w+)(?=([?:<(][\s\S]*| =[\s\S]*))/gm;
 
 /** Generated from the comments that editors show for the public types. */

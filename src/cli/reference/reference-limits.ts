@@ -11,12 +11,15 @@ const KEY_WAITS = 'The key starts no new job.';
 const REFUSED = 'A further one is refused.';
 
 /**
- * Each limit in the words of a user, in the order of the table. The compiler demands a row for a new limit. It is null if a user does not
- * plan for the limit; the comment in StateLimits then says what happens beyond it.
+ * Each limit in the words of a user, in the order of the table. The compiler demands a row for a new limit. It is null
+ * if a user does not plan for the limit; the comment in StateLimits then says what happens beyond it.
  */
 const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, beyond: string] | null>> = {
   maxTopics: ['topics', `${REFUSED} The topics for retries and dead letters count, too.`],
-  maxQueues: ['queues of all topics', `${QUEUES_REFUSED} Each hour in which delayed messages are due counts as a queue.`],
+  maxQueues: [
+    'queues of all topics',
+    `${QUEUES_REFUSED} Each hour in which delayed messages are due counts as a queue.`,
+  ],
   maxQueuesPerTopic: ['queues of one topic', QUEUES_REFUSED],
   maxUsers: ['users, including deleted ones', 'A new name is refused.'],
   maxQuotas: ['quotas', REFUSED],
@@ -31,8 +34,14 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
   maxGroupsSinceV7: ['consumer groups', 'A new group cannot start.'],
   maxControlledGroups: ['consumer groups that you configure, pause or limit', REFUSED],
   maxGroupLimits: ['limits of consumer groups, one for each topic', REFUSED],
-  maxOffsets: ['queues that groups read, counted once for each group', 'No group can read a further queue. Delete unused groups.'],
-  maxPopQueues: ['queues that workers read, counted once for each group', 'Workers cannot read a further queue. Delete unused groups.'],
+  maxOffsets: [
+    'queues that groups read, counted once for each group',
+    'No group can read a further queue. Delete unused groups.',
+  ],
+  maxPopQueues: [
+    'queues that workers read, counted once for each group',
+    'Workers cannot read a further queue. Delete unused groups.',
+  ],
   maxQueueLocks: ["queues that RocketMQ's orderly consumers read", 'A further queue waits.'],
   maxMembersPerGroup: ['stream consumers in one group', 'Another cannot join.'],
   maxTopicsPerMember: ['topics of one stream consumer', 'It cannot join.'],
@@ -42,7 +51,10 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
     'jobs that are in progress, or wait for a retry or for other jobs; those fetched together count as one',
     WORKERS_WAIT,
   ],
-  maxPopCheckpointsPerQueue: ['jobs that one group has in progress from one queue, counted in the same way', WORKERS_WAIT],
+  maxPopCheckpointsPerQueue: [
+    'jobs that one group has in progress from one queue, counted in the same way',
+    WORKERS_WAIT,
+  ],
   maxPopRetries: [
     'jobs of one job queue that wait for a retry or for other jobs',
     'New jobs do not start, even those that the others wait for. Give the parts of large flows a queue of their own.',
@@ -76,7 +88,10 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
   maxSchedules: ['schedules', REFUSED],
   maxScheduleBytes: ['all schedules with their messages', REFUSED],
   maxHalfMessages: ['open transactions; half of this in one producer group', REFUSED],
-  maxCheckImmunityMs: ['`checkImmunityTimeInSeconds` of a transaction', "The send fails. RocketMQ's clients get this time instead."],
+  maxCheckImmunityMs: [
+    '`checkImmunityTimeInSeconds` of a transaction',
+    "The send fails. RocketMQ's clients get this time instead.",
+  ],
   maxProducerStates: [
     'queues to which producers send, counted once for each producer',
     'The longest idle is forgotten, so a message can be [stored twice](guarantees.md#when-a-message-is-stored-twice).',

@@ -23,7 +23,9 @@ interface Section {
   readonly notes?: Readonly<Record<string, string>>;
 }
 
-const WORK_NOTES = Object.fromEntries(Object.entries(WORK_DEFAULTS).map(([name, value]) => [name, `; \`${value}\` for \`work()\``]));
+const WORK_NOTES = Object.fromEntries(
+  Object.entries(WORK_DEFAULTS).map(([name, value]) => [name, `; \`${value}\` for \`work()\``]),
+);
 
 const SECTIONS: readonly Section[] = [
   { title: 'new LedgerClient(options)', fields: CLIENT_OPTIONS.fields, defaults: CLIENT_DEFAULTS },
@@ -37,7 +39,11 @@ const SECTIONS: readonly Section[] = [
   { title: 'client.producer(options)', fields: PRODUCER_OPTIONS.fields, defaults: PRODUCER_DEFAULTS },
   { title: 'producer.send(message)', fields: MESSAGE.fields, defaults: {} },
   { title: 'producer.request(message, options)', fields: REQUEST_OPTIONS.fields, defaults: REQUEST_DEFAULTS },
-  { title: 'client.transactionProducer(options)', fields: TRANSACTION_PRODUCER_OPTIONS.fields, defaults: PRODUCER_DEFAULTS },
+  {
+    title: 'client.transactionProducer(options)',
+    fields: TRANSACTION_PRODUCER_OPTIONS.fields,
+    defaults: PRODUCER_DEFAULTS,
+  },
   { title: 'client.databaseProducer(options)', fields: DATABASE_PRODUCER_OPTIONS.fields, defaults: PRODUCER_DEFAULTS },
   {
     title: 'client.consumer(options)',
@@ -55,7 +61,11 @@ const SECTIONS: readonly Section[] = [
     defaults: POP_CONSUMER_DEFAULTS,
     notes: { maxMessages: `; \`${MAX_POP_MESSAGES}\` with a handler, unless \`ordered\` is true`, ...WORK_NOTES },
   },
-  { title: 'admin.setSchedule(name, definition)', fields: SCHEDULE.fields, defaults: { timeZone: 'UTC', missed: 'once' } },
+  {
+    title: 'admin.setSchedule(name, definition)',
+    fields: SCHEDULE.fields,
+    defaults: { timeZone: 'UTC', missed: 'once' },
+  },
   { title: 'The message of a schedule', fields: SCHEDULED_MESSAGE.fields, defaults: {} },
 ];
 

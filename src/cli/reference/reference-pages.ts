@@ -7,7 +7,10 @@ import { COMMANDS, createProgram } from '../program.ts';
 import { apiReference } from './reference-api.ts';
 import { optionsReference } from './reference-options.ts';
 
-/** Generates the pages of docs/reference (file name → text) from tables in the source. A test compares them with the checked-in files. */
+/**
+ * Generates the pages of docs/reference (file name → text) from tables in the source. A test compares them with the
+ * checked-in files.
+ */
 export async function referencePages(): Promise<Record<string, string>> {
   return {
     'cli.md': await cliReference(),
@@ -75,7 +78,9 @@ function describe(command: Command, parent: string, lines: string[]): void {
   const usage = [path, ...command.registeredArguments.map(argumentText)].join(' ');
   lines.push(`## ${usage}`, '', command.description().replaceAll('\n', ' '), '');
   // The broker's settings are documented on a page of their own.
-  const options = help.visibleOptions(command).filter((option) => option.long !== '--help' && option.helpGroupHeading !== 'Settings:');
+  const options = help
+    .visibleOptions(command)
+    .filter((option) => option.long !== '--help' && option.helpGroupHeading !== 'Settings:');
   if (options.length > 0) lines.push('| option | meaning |', '| --- | --- |', ...options.map(optionRow), '');
   if (path === 'ledgermq broker') lines.push('Every setting in [config.md](config.md) is also an option.', '');
 }

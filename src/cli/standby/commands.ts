@@ -2,7 +2,15 @@ import { randomUUID } from 'node:crypto';
 import { deafnessOf, surveyWithEcho, unseenStandbyOf } from '../../standby/operating/deafness.ts';
 import { promote } from '../../standby/operating/promotion.ts';
 import { rejoin } from '../../standby/operating/rejoin.ts';
-import { doubtOf, type GroupSurvey, obstacleOf, problemsOf, Refusal, rivalOf, type Site } from '../../standby/operating/survey.ts';
+import {
+  doubtOf,
+  type GroupSurvey,
+  obstacleOf,
+  problemsOf,
+  Refusal,
+  rivalOf,
+  type Site,
+} from '../../standby/operating/survey.ts';
 import { IGNORES_CONDITION, probeStore, SEVERAL_WINNERS } from '../../standby/store-probe.ts';
 import { CommandError, type Context, Exit, programName, usageError } from '../context.ts';
 import { showTime } from '../input/times.ts';
@@ -46,11 +54,15 @@ export async function showStatus(context: Context, flags: SiteFlags): Promise<vo
       `${answering} of ${replicas}`,
       lagMs,
     ]);
-    write(context, `site ${site.clusterId}, paired with ${site.standbyOf}\n${formatTable(['group', 'state', 'replicas', 'lag ms'], rows)}`);
+    write(
+      context,
+      `site ${site.clusterId}, paired with ${site.standbyOf}\n${formatTable(['group', 'state', 'replicas', 'lag ms'], rows)}`,
+    );
     showLostTails(context, lost);
   }
   for (const problem of [...groups.flatMap((group) => group.problems), ...problems]) noteFailure(context, problem);
-  if (groups.some(({ answering, replicas }) => answering < replicas)) for (const text of site.silences()) noteFailure(context, text);
+  if (groups.some(({ answering, replicas }) => answering < replicas))
+    for (const text of site.silences()) noteFailure(context, text);
 }
 
 export async function promoteSite(context: Context, given: PromoteFlags): Promise<void> {
@@ -59,7 +71,9 @@ export async function promoteSite(context: Context, given: PromoteFlags): Promis
   using site = await openSite(context, flags);
   const { clusterId, standbyOf } = site;
   const options = { isForced: force, isSuspended: suspended, losesArchived: loseArchived, keepsOffsets: keepOffsets };
-  const promoting = interruptible(Exit.failed, (signal) => promote(site, { ...options, signal, onWait: waiting(context) }));
+  const promoting = interruptible(Exit.failed, (signal) =>
+    promote(site, { ...options, signal, onWait: waiting(context) }),
+  );
   const { groups, skipped, givenUp } = await promoting.catch(asCommandError);
 
   const shown = groups.map(({ brokerName, takeover, isServing }) => ({
@@ -80,27 +94,40 @@ export async function promoteSite(context: Context, given: PromoteFlags): Promis
   for (const text of givenUp) note(context, `given up: ${text}`);
   for (const reason of skipped) noteFailure(context, `not promoted: ${reason}`);
   for (const { brokerName } of groups.filter(({ isServing }) => !isServing)) {
-    note(context, `group ${brokerName} has no leader yet; \`${programName(context)} standby status\` shows its replicas`);
+    note(
+      context,
+      `group ${brokerName} has no leader yet; \`${programName(context)} standby status\` shows its replicas`,
+    );
     context.exit = Exit.timedOut;
   }
   if (!shown.some(({ promoted }) => promoted)) return;
-  if (suspended) note(context, `clients are kept out until \`${programName(context)} cluster resume\` at site ${clusterId}`);
+  if (suspended)
+    note(context, `clients are kept out until \`${programName(context)} cluster resume\` at site ${clusterId}`);
   note(context, `to make site ${standbyOf} the standby, run \`${programName(context)} standby rejoin\` there`);
 }
 
 export async function rejoinSite(context: Context, { force = false, timeout, ...flags }: RejoinFlags): Promise<void> {
   using site = await openSite(context, flags);
-  const { groups, late, missing } = await rejoin(site, { isForced: force, timeoutMs: 1_000 * timeout, onWait: waiting(context) }).catch(
-    asCommandError,
-  );
+  const { groups, late, missing } = await rejoin(site, {
+    isForced: force,
+    timeoutMs: 1_000 * timeout,
+    onWait: waiting(context),
+  }).catch(asCommandError);
   const lost = await lostTails(context, site, groups);
   if (flags.json)
-    writeJson(context, { clusterId: site.clusterId, groups: groups.map(({ brokerName }) => brokerName), late, missing, lost });
+    writeJson(context, {
+      clusterId: site.clusterId,
+      groups: groups.map(({ brokerName }) => brokerName),
+      late,
+      missing,
+      lost,
+    });
   else {
     for (const { brokerName } of groups) write(context, `group ${brokerName} follows site ${site.standbyOf}\n`);
     showLostTails(context, lost);
   }
-  for (const name of missing) noteFailure(context, `no replica of broker group ${name} answers here; start it, and repeat this command`);
+  for (const name of missing)
+    noteFailure(context, `no replica of broker group ${name} answers here; start it, and repeat this command`);
   if (late.length === 0) return;
   note(context, `replica ${late.join(', ')} has not read the order yet; it obeys when it reaches the archive`);
   context.exit = Exit.timedOut;
@@ -120,9 +147,18 @@ function describe(site: Site, group: GroupSurvey): GroupRow {
   const { brokerName, reports, replicas, isOwn } = group;
   const lags = reports.flatMap(({ copy }) => copy?.lagMs ?? []);
   const state = stateOf(group);
-  const ofGroup = isOwn ? state === 'no leader' && `broker group ${brokerName} has no leader` : (obstacleOf(group) ?? doubtOf(site, group));
+  const ofGroup = isOwn
+    ? state === 'no leader' && `broker group ${brokerName} has no leader`
+    : (obstacleOf(group) ?? doubtOf(site, group));
   const problems = [...(ofGroup ? [ofGroup] : []), ...problemsOf(reports)];
-  return { brokerName, state, replicas, answering: reports.length, lagMs: lags.length === 0 ? null : Math.max(...lags), problems };
+  return {
+    brokerName,
+    state,
+    replicas,
+    answering: reports.length,
+    lagMs: lags.length === 0 ? null : Math.max(...lags),
+    problems,
+  };
 }
 
 function stateOf({ reports, isOwn, record }: GroupSurvey): string {
@@ -130,9 +166,19 @@ function stateOf({ reports, isOwn, record }: GroupSurvey): string {
   if (reports.length === 0) return 'missing';
   if (record?.stop) return 'handing over';
   const leader = members.find(({ role }) => role !== 'other');
-  if (isOwn) return leader === undefined ? 'no leader' : leader.isSuperseded ? 'superseded' : leader.isSuspended ? 'suspended' : 'serving';
+  if (isOwn)
+    return leader === undefined
+      ? 'no leader'
+      : leader.isSuperseded
+        ? 'superseded'
+        : leader.isSuspended
+          ? 'suspended'
+          : 'serving';
   if (members.length > 0) return 'superseded';
-  return ['waiting', 'loading'].find((state) => reports.some(({ copy }) => (copy?.state ?? 'waiting') === state)) ?? 'following';
+  return (
+    ['waiting', 'loading'].find((state) => reports.some(({ copy }) => (copy?.state ?? 'waiting') === state)) ??
+    'following'
+  );
 }
 
 export function waiting(context: Context): (text: string) => void {
@@ -141,5 +187,7 @@ export function waiting(context: Context): (text: string) => void {
 }
 
 export function asCommandError(error: unknown): never {
-  throw error instanceof Refusal ? new CommandError(error.isTimeout ? Exit.timedOut : Exit.failed, error.message) : error;
+  throw error instanceof Refusal
+    ? new CommandError(error.isTimeout ? Exit.timedOut : Exit.failed, error.message)
+    : error;
 }

@@ -10,8 +10,9 @@ interface Deferred<T> {
 }
 
 /**
- * A job with `after` fails if a worker finds one of its parts missing, and those may be anywhere in the tails of all broker groups. So a
- * replay defers such a job until its parts are stored, together with the later messages of its ordering key.
+ * A job with `after` fails if a worker finds one of its parts missing, and those may be anywhere in the tails of all
+ * broker groups. So a replay defers such a job until its parts are stored, together with the later messages of its
+ * ordering key.
  */
 export class DeferredJobs<T extends { readonly line: MessageLine }> {
   readonly #deferred: Deferred<T>[] = [];

@@ -5,7 +5,10 @@ import { type Context, programName } from '../context.ts';
 import { noteFailure } from '../output/failure.ts';
 import { grouped, write } from '../output/output.ts';
 
-/** The messages of one topic that are lost in one broker group. `replay` is a command that sends them all, finished or not. */
+/**
+ * The messages of one topic that are lost in one broker group. `replay` is a command that sends them all, finished or
+ * not.
+ */
 export type LostMessages = LostTail['topics'][number] & { readonly brokerName: string; readonly replay: string };
 
 /** A tail that cannot be read makes the command fail, but does not end it. */
@@ -41,7 +44,10 @@ export function showLostTails(context: Context, lost: readonly LostMessages[]): 
     const more = delayed > 0 ? `, and ${grouped(delayed)} with a delay` : '';
     write(context, `  ${topic} in group ${brokerName}: ${grouped(messages)}${more}\n`);
   }
-  write(context, `\`${programName(context)} standby replay\` sends them to the site that serves, except for finished jobs.\n`);
+  write(
+    context,
+    `\`${programName(context)} standby replay\` sends them to the site that serves, except for finished jobs.\n`,
+  );
 }
 
 /** For a POSIX shell. */

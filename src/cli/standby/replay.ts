@@ -42,7 +42,11 @@ export async function replayTails(context: Context, { dryRun = false, ...flags }
   const replays = new Map<string, TailReplay>();
   const replayAll = async (signal: AbortSignal): Promise<void> => {
     for (const record of (await site.register.read()).groups) {
-      const replay = await openReplay(context, site, session, record, { isDryRun: dryRun, signal, onProgress: waiting(context) });
+      const replay = await openReplay(context, site, session, record, {
+        isDryRun: dryRun,
+        signal,
+        onProgress: waiting(context),
+      });
       if (replay !== null) replays.set(record.brokerName, replay);
     }
     await TailReplay.runAll([...replays.values()]);
@@ -87,21 +91,35 @@ async function openReplay(
   }
   if (tail === null) return null;
   if (tail.isCut)
-    noteFailure(context, `the archive has the lost messages of group ${brokerName} only since ${new Date(tail.sinceMs).toISOString()}`);
+    noteFailure(
+      context,
+      `the archive has the lost messages of group ${brokerName} only since ${new Date(tail.sinceMs).toISOString()}`,
+    );
 
   const { clusterId } = (await session.leader(Op.clusterStatus, {}, brokerName)).body;
   if (clusterId !== record.site)
     throw usageError(
       `these brokers belong to ${clusterId}, but site ${record.site} serves group ${brokerName}; give its address with --endpoint`,
     );
-  return new TailReplay(session.core, await TailReader.open(tail), new ReplayJournal(site, fork, randomUUID()), options);
+  return new TailReplay(
+    session.core,
+    await TailReader.open(tail),
+    new ReplayJournal(site, fork, randomUUID()),
+    options,
+  );
 }
 
 function rowsOf(brokerName: string, { topics }: TailReplay): Row[] {
-  return [...topics].map(([topic, outcome]) => ({ brokerName, topic, ...outcome })).sort((a, b) => (a.topic < b.topic ? -1 : 1));
+  return [...topics]
+    .map(([topic, outcome]) => ({ brokerName, topic, ...outcome }))
+    .sort((a, b) => (a.topic < b.topic ? -1 : 1));
 }
 
-function show(context: Context, { brokerName, topic, counts, refusal, hasLostResults }: Row, { json, dryRun }: ReplayFlags): void {
+function show(
+  context: Context,
+  { brokerName, topic, counts, refusal, hasLostResults }: Row,
+  { json, dryRun }: ReplayFlags,
+): void {
   const lines = [`${topic} in group ${brokerName}: ${grouped(counts.sent ?? 0)} ${dryRun ? 'to send' : 'sent'}`];
   for (const [fate, why] of Object.entries(LEFT_OUT)) {
     const count = counts[fate as Fate];
@@ -110,6 +128,8 @@ function show(context: Context, { brokerName, topic, counts, refusal, hasLostRes
   if (hasLostResults) lines.push('the results of the finished jobs are lost, so jobs that wait for them see a failure');
   if (!json) write(context, `${lines.join('\n  ')}\n`);
 
-  if (refusal !== undefined) noteFailure(context, `${topic} is not complete; remove the cause, and repeat the command: ${refusal}`);
-  if (counts.unreadable !== undefined) noteFailure(context, `${grouped(counts.unreadable)} messages of ${topic} cannot be decoded`);
+  if (refusal !== undefined)
+    noteFailure(context, `${topic} is not complete; remove the cause, and repeat the command: ${refusal}`);
+  if (counts.unreadable !== undefined)
+    noteFailure(context, `${grouped(counts.unreadable)} messages of ${topic} cannot be decoded`);
 }

@@ -36,7 +36,9 @@ export async function openSite(context: Context, flags: SiteFlags): Promise<Open
   const { config } = configuration(context, flags);
   const { clusterId, standbyOf, archiveUrl } = config;
   if (standbyOf === '')
-    throw usageError('name the two sites with --cluster-id THIS --standby-of OTHER, or give the settings of a replica with --config');
+    throw usageError(
+      'name the two sites with --cluster-id THIS --standby-of OTHER, or give the settings of a replica with --config',
+    );
   const store = await openArchiveFor(
     context,
     archiveUrl,
@@ -46,7 +48,8 @@ export async function openSite(context: Context, flags: SiteFlags): Promise<Open
   try {
     const ports = new AdminPorts(config, await findAddresses(store, config));
     if ((await ports.reports()).length === 0) {
-      const why = ports.silences().join('; ') || `none has run with standbyOf=${standbyOf} and the archive ${store.url}`;
+      const why =
+        ports.silences().join('; ') || `none has run with standbyOf=${standbyOf} and the archive ${store.url}`;
       throw new CommandError(Exit.unreachable, `no replica of site ${clusterId} answers: ${why}`);
     }
     const { clock } = nodeIo();
@@ -74,7 +77,9 @@ class AdminPorts {
   constructor(config: BrokerConfig, addresses: readonly Address[]) {
     const { adminTls, adminTokenFile } = config;
     const urls = new Set(
-      addresses.map(({ host, port }) => `http${adminTls === 'required' ? 's' : ''}://${hostPort(host, port + 2)}/api/status`),
+      addresses.map(
+        ({ host, port }) => `http${adminTls === 'required' ? 's' : ''}://${hostPort(host, port + 2)}/api/status`,
+      ),
     );
     this.#config = config;
     this.#ports = [...urls].map((url) => ({ url: new URL(url), outcome: null, asking: null }));
@@ -101,13 +106,21 @@ class AdminPorts {
   }
 
   async #ask(port: Port): Promise<void> {
-    port.outcome = await this.#report(port.url).catch((error: NodeJS.ErrnoException) => error.message || String(error.code));
+    port.outcome = await this.#report(port.url).catch(
+      (error: NodeJS.ErrnoException) => error.message || String(error.code),
+    );
     port.asking = null;
   }
 
   async #report(url: URL): Promise<ReplicaReport> {
     const { clusterId, standbyOf } = this.#config;
-    const { status, body } = await httpCall({ method: 'GET', url, ...this.#call, maxBytes: MAX_STATUS_BYTES, timeoutMs: TIMEOUT_MS });
+    const { status, body } = await httpCall({
+      method: 'GET',
+      url,
+      ...this.#call,
+      maxBytes: MAX_STATUS_BYTES,
+      timeoutMs: TIMEOUT_MS,
+    });
     if (status === 401) throw new Error('it needs its token; give the setting adminTokenFile');
     if (status !== 200) throw new Error(`it answers ${status}; give the setting adminTls as the replicas have it`);
     const { standby } = JSON.parse(body.toString()) as { readonly standby?: unknown };

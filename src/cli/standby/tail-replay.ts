@@ -1,7 +1,7 @@
 /**
- * Sends the lost tail of one broker group to the site that serves. Two checks make that safe to repeat. The journal has what earlier runs
- * have dealt with. The brokers are asked for each other id, which finds the last sends of a killed run, those that a producer has
- * repeated, and the occurrences of a schedule that both sites have stored.
+ * Sends the lost tail of one broker group to the site that serves. Two checks make that safe to repeat. The journal has
+ * what earlier runs have dealt with. The brokers are asked for each other id, which finds the last sends of a killed
+ * run, those that a producer has repeated, and the occurrences of a schedule that both sites have stored.
  *
  * A job follows the jobs that it waits for. A job that had released its deduplication key is sent without it. The end
  * of an older delay or transaction is left out, because the site that serves does the same by itself.
@@ -29,7 +29,10 @@ export type Fate = Exclude<TailPart['kind'], 'batch'> | 'sent' | 'finished' | 'p
 
 export interface TopicReplay {
   readonly counts: Partial<Record<Fate, number>>;
-  /** Why the site that serves has refused a message. The later ones of the topic were not tried, which keeps their order. */
+  /**
+   * Why the site that serves has refused a message. The later ones of the topic were not tried, which keeps their
+   * order.
+   */
   refusal?: string;
   /** Some finished jobs had `keepResult`. */
   hasLostResults?: true;
@@ -75,7 +78,10 @@ export class TailReplay {
     this.#sender = new CopySender(core);
   }
 
-  /** Rejects with a Refusal, a StoreError or a SourceError. @param replays one for each broker group, since a flow may span them */
+  /**
+   * Rejects with a Refusal, a StoreError or a SourceError.
+   * @param replays one for each broker group, since a flow may span them
+   */
   static async runAll(replays: readonly TailReplay[]): Promise<void> {
     const unsent = new Set<string>();
     for (const replay of replays) {
@@ -85,14 +91,17 @@ export class TailReplay {
 
     for (let hasAdvanced = true; hasAdvanced; ) {
       hasAdvanced = false;
-      for (const replay of replays) if (await replay.#deliverDeferred(replay.#deferred.takeReady(unsent))) hasAdvanced = true;
+      for (const replay of replays)
+        if (await replay.#deliverDeferred(replay.#deferred.takeReady(unsent))) hasAdvanced = true;
     }
 
     // Without a refusal, the rest wait for each other through their ordering keys, as they did at the replaced site.
     const isRefused = replays.some(({ topics }) => [...topics.values()].some(({ refusal }) => refusal !== undefined));
     for (const replay of replays) {
       const rest = replay.#deferred.takeAll();
-      if (isRefused) for (const { line } of rest) replay.#of(line.topic).refusal ??= 'some of its jobs wait for jobs that were refused';
+      if (isRefused)
+        for (const { line } of rest)
+          replay.#of(line.topic).refusal ??= 'some of its jobs wait for jobs that were refused';
       await replay.#deliverDeferred(rest);
     }
   }
@@ -105,7 +114,10 @@ export class TailReplay {
   async #withJournal(work: () => Promise<void>): Promise<void> {
     const { isDryRun } = this.#options;
     if (isDryRun) await this.#journal.read();
-    else await this.#journal.begin(() => this.#progress('waiting for another replay to end; after a killed one, that takes 45 s'));
+    else
+      await this.#journal.begin(() =>
+        this.#progress('waiting for another replay to end; after a killed one, that takes 45 s'),
+      );
 
     try {
       await work();
@@ -120,7 +132,8 @@ export class TailReplay {
       if (part.kind !== 'batch') this.#count(part.topic, part.kind, part.count);
       for (const parcel of part.kind === 'batch' ? this.#parcelsOf(part.found) : []) {
         this.#unsent.add(parcel.line.msgId);
-        if (!this.#deferred.defer(parcel) && round.push(parcel) === ROUND_MESSAGES) await this.#deliver(round.splice(0));
+        if (!this.#deferred.defer(parcel) && round.push(parcel) === ROUND_MESSAGES)
+          await this.#deliver(round.splice(0));
       }
       await this.#goOn();
     }
@@ -148,7 +161,8 @@ export class TailReplay {
         if (system[Property.keepResult] !== undefined) this.#of(topic).hasLostResults = true;
       }
       for (const group of groups) {
-        if ([group, EVERY_GROUP].some((each) => this.#journal.has(keyOf({ line, group: each })))) this.#count(topic, 'present');
+        if ([group, EVERY_GROUP].some((each) => this.#journal.has(keyOf({ line, group: each }))))
+          this.#count(topic, 'present');
         else yield { line, group };
       }
     }
@@ -185,8 +199,12 @@ export class TailReplay {
   }
 
   async #isPresent({ msgId: id, queue: { topic, brokerName }, group }: Outgoing): Promise<boolean> {
-    const { groups } = (await this.#core.askLeader(brokerName, Op.jobState, { id, topic, group: '' }, COPY_TIMEOUT_MS)).body;
-    return groups !== undefined && (group === EVERY_GROUP || groups.some((each) => each.group === group && each.state !== 'notRetained'));
+    const { groups } = (await this.#core.askLeader(brokerName, Op.jobState, { id, topic, group: '' }, COPY_TIMEOUT_MS))
+      .body;
+    return (
+      groups !== undefined &&
+      (group === EVERY_GROUP || groups.some((each) => each.group === group && each.state !== 'notRetained'))
+    );
   }
 
   /** @param left for one queue, in order */
@@ -216,7 +234,8 @@ export class TailReplay {
   }
 
   #progress(text: string): void {
-    if (this.#options.signal?.aborted) throw new Refusal('the replay was interrupted; repeat the command to continue', []);
+    if (this.#options.signal?.aborted)
+      throw new Refusal('the replay was interrupted; repeat the command to continue', []);
     this.#options.onProgress?.(text);
   }
 
@@ -242,20 +261,36 @@ export class TailReplay {
 function outgoingOf({ line, group }: Parcel, choice: QueueChoice, reader: TailReader, nowMs: number): Outgoing {
   const { msgId, bornTimeMs } = line;
   const isForAll = group === EVERY_GROUP;
-  const message = importedOf(isForAll ? line : { ...line, systemProperties: { ...line.systemProperties, [Property.onlyGroup]: group } });
+  const message = importedOf(
+    isForAll ? line : { ...line, systemProperties: { ...line.systemProperties, [Property.onlyGroup]: group } },
+  );
   const op = isForAll ? sendOpOf(line, reader, nowMs) : Op.send;
-  return { line, group, msgId, op, queue: choice.of(message, 0), message: { ...message, bornTimeMs }, deliverAtMs: message.deliverAtMs };
+  return {
+    line,
+    group,
+    msgId,
+    op,
+    queue: choice.of(message, 0),
+    message: { ...message, bornTimeMs },
+    deliverAtMs: message.deliverAtMs,
+  };
 }
 
 /**
- * The application may have added the job again. A key whose window has ended may belong to another message by now. So may one that its
- * job has released, as a dead letter does: taking it again would drop a later job of the tail as a duplicate.
+ * The application may have added the job again. A key whose window has ended may belong to another message by now. So
+ * may one that its job has released, as a dead letter does: taking it again would drop a later job of the tail as a
+ * duplicate.
  */
-function sendOpOf({ topic, msgId, systemProperties: system = {}, bornTimeMs }: MessageLine, reader: TailReader, nowMs: number): SendOp {
+function sendOpOf(
+  { topic, msgId, systemProperties: system = {}, bornTimeMs }: MessageLine,
+  reader: TailReader,
+  nowMs: number,
+): SendOp {
   const key = system[Property.dedupKey];
   const group = system[Property.dedupGroup];
   if (key === undefined) return Op.send;
-  if (system[Property.dedupUntil] !== undefined) return reader.holdsKey(topic, msgId, key, group ?? '') ? Op.sendJobs : Op.send;
+  if (system[Property.dedupUntil] !== undefined)
+    return reader.holdsKey(topic, msgId, key, group ?? '') ? Op.sendJobs : Op.send;
   if (bornTimeMs + Number(system[Property.dedupWindowMs] ?? DEFAULT_DEDUP_WINDOW_MS) <= nowMs) return Op.send;
   if (group === undefined) return Op.sendDeduplicated;
   return reader.holdsKey(topic, msgId, key, null) ? Op.sendUnique : Op.send;

@@ -18,7 +18,10 @@ import type { ResetScope, ResetTarget } from './backlog.ts';
 import type { MessageQuery } from './message-search.ts';
 import type { TopicRetention } from './retentions.ts';
 
-/** Checks for arguments of the admin API. Arguments without a check here are checked with their request (checkRequest()). */
+/**
+ * Checks for arguments of the admin API. Arguments without a check here are checked with their request
+ * (checkRequest()).
+ */
 export const NAMES = list(text, 'names');
 export const TOPICS = list(TOPIC_NAME, 'names');
 
@@ -34,9 +37,18 @@ const target: Field<ResetTarget> = {
     return timeMs === undefined ? { offset: offset as number } : { timeMs };
   },
 };
-/** Rejects unknown words: a typing error that counted as time 0 would make the group consume the whole backlog again. */
-export const RESET_TARGET: Field<ResetTarget> = either<ResetTarget, ResetTarget>(word<'first' | 'last'>(['first', 'last']), target);
-export const RESET_SCOPE = new Shape<ResetScope>('scopes of a reset', { brokerName: text, queueId: whole(0, 0xffff), dryRun: flag });
+/**
+ * Rejects unknown words: a typing error that counted as time 0 would make the group consume the whole backlog again.
+ */
+export const RESET_TARGET: Field<ResetTarget> = either<ResetTarget, ResetTarget>(
+  word<'first' | 'last'>(['first', 'last']),
+  target,
+);
+export const RESET_SCOPE = new Shape<ResetScope>('scopes of a reset', {
+  brokerName: text,
+  queueId: whole(0, 0xffff),
+  dryRun: flag,
+});
 
 export const MESSAGE_QUERY = new Shape<MessageQuery>(
   'message queries',
@@ -64,7 +76,9 @@ export const RETENTION = new Shape<TopicRetention>(
   { retentionMs: whole(0, Number.MAX_SAFE_INTEGER, 'ms'), maxBytes: whole(0, Number.MAX_SAFE_INTEGER, 'bytes') },
   { required: ['retentionMs', 'maxBytes'], open: true },
 );
-export const DELETE_GROUP_OPTIONS = new Shape<{ readonly deadLetters?: boolean }>('options of deleteGroup()', { deadLetters: flag });
+export const DELETE_GROUP_OPTIONS = new Shape<{ readonly deadLetters?: boolean }>('options of deleteGroup()', {
+  deadLetters: flag,
+});
 export const PENDING_OPTIONS = new Shape<{ readonly producerGroup?: string; readonly max?: number }>(
   'options of pendingTransactions()',
   { producerGroup: text, max: whole(0, Number.MAX_SAFE_INTEGER, 'transactions') },

@@ -62,12 +62,26 @@ import { assertEverywhere, GroupControlAdmin, type GroupControlsList } from './g
 import type { Fairness, GroupLimit, PauseOptions } from './group-controls-types.ts';
 import { deleteGroup } from './group-deletion.ts';
 import { mergeGroups } from './group-merge.ts';
-import type { JobCounts, JobFilter, JobPage, JobQuery, RemoveAllOptions, RemovedJobs, StartedRetries } from './job-list-types.ts';
+import type {
+  JobCounts,
+  JobFilter,
+  JobPage,
+  JobQuery,
+  RemoveAllOptions,
+  RemovedJobs,
+  StartedRetries,
+} from './job-list-types.ts';
 import { JobLists } from './job-lists.ts';
 import { JobRemoval } from './job-removal.ts';
 import { JobAdmin, type JobStates, type RemoveOptions } from './jobs.ts';
 import { reportingLostErrors } from './lost-errors.ts';
-import { findMessage, foundMessage, type MessageQuery, type MessageQueryResult, queryMessages } from './message-search.ts';
+import {
+  findMessage,
+  foundMessage,
+  type MessageQuery,
+  type MessageQueryResult,
+  queryMessages,
+} from './message-search.ts';
 import {
   type DelayedList,
   type GroupDetails,
@@ -80,7 +94,15 @@ import {
   type TopicList,
   type TransactionList,
 } from './partial-lists.ts';
-import { type GroupQuota, type QuotaLimits, type QuotaSubject, quotaOf, quotas, removeQuota, setQuota } from './quotas.ts';
+import {
+  type GroupQuota,
+  type QuotaLimits,
+  type QuotaSubject,
+  quotaOf,
+  quotas,
+  removeQuota,
+  setQuota,
+} from './quotas.ts';
 import { replicasOf } from './replicas.ts';
 import { type GroupRetention, removeRetention, retentions, setRetention, type TopicRetention } from './retentions.ts';
 import type { Schedule, ScheduleDefinition, ScheduleList, TypedScheduleDefinition } from './schedule-types.ts';
@@ -100,13 +122,16 @@ export interface TopicDefinition {
   readonly queues?: number;
   /** Permission: 4 = read, 2 = write, 6 = both (default for a new topic). */
   readonly perm?: number;
-  /** 'fifo': RocketMQ's own clients consume the topic in order, and send only messages with a group. Others ignore it. Default: 'normal'. */
+  /**
+   * 'fifo': RocketMQ's own clients consume the topic in order, and send only messages with a group. Others ignore it.
+   * Default: 'normal'.
+   */
   readonly messageType?: 'normal' | 'fifo';
   /** Minimum replication of the messages; topicMinimum = the default of the broker. */
   readonly replication?: Replication;
   /**
-   * Number of priorities, 2…32, fixed at creation. Messages then have a `priority` from 0 to one less, and pop consumers get the highest
-   * first. The topic has one queue for each in every broker group. Default: none.
+   * Number of priorities, 2…32, fixed at creation. Messages then have a `priority` from 0 to one less, and pop
+   * consumers get the highest first. The topic has one queue for each in every broker group. Default: none.
    */
   readonly priorities?: number;
 }
@@ -120,12 +145,21 @@ const TOPIC_DEFINITION = new Shape<TopicDefinition>(
     replication: word(['topicMinimum', 'leader', 'quorum', 'all']),
     priorities: whole(MIN_PRIORITIES, MAX_PRIORITIES),
   },
-  { known: { queueNum: 'queues', readQueueNums: 'queues', writeQueueNums: 'queues', partitions: 'queues', numPartitions: 'queues' } },
+  {
+    known: {
+      queueNum: 'queues',
+      readQueueNums: 'queues',
+      writeQueueNums: 'queues',
+      partitions: 'queues',
+      numPartitions: 'queues',
+    },
+  },
 );
 
 /**
- * Administration of topics, groups, brokers and single messages. A change applies to all broker groups unless you name some. A method
- * whose result has `failed` resolves even if every broker group has refused, and logs a warning that names those it missed.
+ * Administration of topics, groups, brokers and single messages. A change applies to all broker groups unless you name
+ * some. A method whose result has `failed` resolves even if every broker group has refused, and logs a warning that
+ * names those it missed.
  */
 export class Admin {
   readonly #core: ClientCore;
@@ -148,12 +182,18 @@ export class Admin {
   }
 
   /**
-   * Creates a topic. Safe to repeat: an existing topic must match only the given fields, and broker groups that missed it create it then.
+   * Creates a topic. Safe to repeat: an existing topic must match only the given fields, and broker groups that missed
+   * it create it then.
    * @param brokerNames default: all broker groups
    * @returns the route of the topic, one entry for each broker group
-   * @throws LedgerError TOPIC_EXISTS, BAD_NAME, or the error of a broker group that did not create it; the others have created it
+   * @throws LedgerError TOPIC_EXISTS, BAD_NAME, or the error of a broker group that did not create it; the others have
+   * created it
    */
-  async createTopic(topic: string | TypedTopic, definition: TopicDefinition = {}, brokerNames?: readonly string[]): Promise<TopicRoute[]> {
+  async createTopic(
+    topic: string | TypedTopic,
+    definition: TopicDefinition = {},
+    brokerNames?: readonly string[],
+  ): Promise<TopicRoute[]> {
     const name = TOPIC_NAME.read(topic, 'topic');
     if (brokerNames !== undefined) NAMES.read(brokerNames, 'brokerNames');
     const fields = TOPIC_DEFINITION.read(definition);
@@ -164,7 +204,14 @@ export class Admin {
       messageType = 'normal',
       replication = 'topicMinimum',
     } = fields;
-    const wanted = { queues, perm, messageType, priorities, replication: ReplicationMode[replication], given: Object.keys(fields) };
+    const wanted = {
+      queues,
+      perm,
+      messageType,
+      priorities,
+      replication: ReplicationMode[replication],
+      given: Object.keys(fields),
+    };
     return routesOf(await this.#topics.create(name, wanted, brokerNames));
   }
 
@@ -172,7 +219,11 @@ export class Admin {
    * Changes a topic. The number of queues can grow, but not shrink.
    * @param brokerNames broker groups to change, including new ones for the topic; default: all groups that have it
    */
-  async updateTopic(topic: string | TypedTopic, change: TopicDefinition, brokerNames?: readonly string[]): Promise<TopicRoute[]> {
+  async updateTopic(
+    topic: string | TypedTopic,
+    change: TopicDefinition,
+    brokerNames?: readonly string[],
+  ): Promise<TopicRoute[]> {
     const name = TOPIC_NAME.read(topic, 'topic');
     if (brokerNames !== undefined) NAMES.read(brokerNames, 'brokerNames');
     const { queues, perm, replication, messageType, priorities } = TOPIC_DEFINITION.read(change);
@@ -197,7 +248,8 @@ export class Admin {
   }
 
   /**
-   * Describes topics: one entry for each topic and broker group. Broker groups that don't answer are left out; listTopics() names them.
+   * Describes topics: one entry for each topic and broker group. Broker groups that don't answer are left out;
+   * listTopics() names them.
    * @param topics default: all
    */
   async topics(topics: readonly (string | TypedTopic)[] = []): Promise<TopicDescription[]> {
@@ -209,7 +261,10 @@ export class Admin {
    * @param topics default: all @param timeoutMs how long to wait for a broker group without a leader
    */
   async listTopics(topics: readonly (string | TypedTopic)[] = [], timeoutMs = ADMIN_TIMEOUT_MS): Promise<TopicList> {
-    return this.#warned('listTopics()', listTopics(this.#groups, TOPICS.read(topics, 'topics'), TIMEOUT.read(timeoutMs, 'timeoutMs')));
+    return this.#warned(
+      'listTopics()',
+      listTopics(this.#groups, TOPICS.read(topics, 'topics'), TIMEOUT.read(timeoutMs, 'timeoutMs')),
+    );
   }
 
   /**
@@ -231,7 +286,8 @@ export class Admin {
 
   /**
    * Describes a consumer group: one entry for each broker group, with committed offset and lag of each queue.
-   * @throws LedgerError GROUP_NOT_FOUND; the error of a broker group that does not answer; inspectGroup() then returns what the others say
+   * @throws LedgerError GROUP_NOT_FOUND; the error of a broker group that does not answer; inspectGroup() then returns
+   * what the others say
    */
   async describeGroup(group: string): Promise<GroupDescription[]> {
     return (await this.#everywhere(Op.groupDescribe, { group }, 'GROUP_NOT_FOUND')).map(({ body }) => body);
@@ -250,27 +306,36 @@ export class Admin {
   }
 
   /**
-   * Deletes the offsets, popped messages and retries of a consumer group on all broker groups. Its dead letters stay until retention
-   * deletes them, unless `deadLetters` is true.
+   * Deletes the offsets, popped messages and retries of a consumer group on all broker groups. Its dead letters stay
+   * until retention deletes them, unless `deadLetters` is true.
    * @returns the number of dead letters that stay
    * @throws LedgerError GROUP_IN_USE while it has members or workers; GROUP_NOT_FOUND
    */
   async deleteGroup(group: string, options: { readonly deadLetters?: boolean } = {}): Promise<number> {
-    const kept = await deleteGroup(this.#groups, group, DELETE_GROUP_OPTIONS.read(options).deadLetters ?? false, ADMIN_TIMEOUT_MS);
+    const kept = await deleteGroup(
+      this.#groups,
+      group,
+      DELETE_GROUP_OPTIONS.read(options).deadLetters ?? false,
+      ADMIN_TIMEOUT_MS,
+    );
     this.#core.onDeleted(group);
     return kept;
   }
 
   /**
-   * Replaces all settings of a consumer group; `{}` removes them. They win over the options of its consumers, also of running ones. The
-   * group need not exist yet.
-   * @throws LedgerError BAD_REQUEST, FEATURE_LEVEL, or the error of a broker group that did not apply it. Safe to repeat
+   * Replaces all settings of a consumer group; `{}` removes them. They win over the options of its consumers, also of
+   * running ones. The group need not exist yet.
+   * @throws LedgerError BAD_REQUEST, FEATURE_LEVEL, or the error of a broker group that did not apply it. Safe to
+   * repeat
    */
   async setGroupSettings(group: string, settings: GroupSettings): Promise<void> {
     assertEverywhere(await this.#controls.setSettings(group, settings));
   }
 
-  /** Stops all deliveries to a consumer group, and replaces an earlier pause. Running handlers finish. @throws as setGroupSettings() */
+  /**
+   * Stops all deliveries to a consumer group, and replaces an earlier pause. Running handlers finish.
+   * @throws as setGroupSettings()
+   */
   async pauseGroup(group: string, options: PauseOptions = {}): Promise<void> {
     assertEverywhere(await this.#controls.pause(group, options));
   }
@@ -282,7 +347,8 @@ export class Admin {
 
   /**
    * Limits all pop consumers and RocketMQ's clients of a group together, and replaces its earlier limit on the topic.
-   * @throws LedgerError TOPIC_NOT_FOUND; GROUP_MODE_CONFLICT if the group has members that own queues; as setGroupSettings()
+   * @throws LedgerError TOPIC_NOT_FOUND; GROUP_MODE_CONFLICT if the group has members that own queues; as
+   * setGroupSettings()
    */
   async limitGroup(group: string, topic: string | TypedTopic, limit: GroupLimit): Promise<void> {
     const { warning, ...outcome } = await this.#controls.limit(group, nameOf(topic), limit);
@@ -291,15 +357,22 @@ export class Admin {
   }
 
   /**
-   * Lets the ordering keys of a topic take turns in a group, and changes nothing else. A later limitGroup() keeps this, unless it
-   * has `fair` or `perKey`.
+   * Lets the ordering keys of a topic take turns in a group, and changes nothing else. A later limitGroup() keeps this,
+   * unless it has `fair` or `perKey`.
    * @param fairness the limits of each key to change; false switches fairness off @throws as limitGroup()
    */
-  async setGroupFairness(group: string, topic: string | TypedTopic, fairness: Fairness | boolean | null = true): Promise<void> {
+  async setGroupFairness(
+    group: string,
+    topic: string | TypedTopic,
+    fairness: Fairness | boolean | null = true,
+  ): Promise<void> {
     assertEverywhere(await this.#controls.fair(group, nameOf(topic), fairness));
   }
 
-  /** Removes the limit of a consumer group on a topic. Fairness from setGroupFairness() stays. @throws as setGroupSettings() */
+  /**
+   * Removes the limit of a consumer group on a topic. Fairness from setGroupFairness() stays.
+   * @throws as setGroupSettings()
+   */
   async removeGroupLimit(group: string, topic: string | TypedTopic): Promise<void> {
     assertEverywhere(await this.#controls.removeLimit(group, nameOf(topic)));
   }
@@ -309,7 +382,10 @@ export class Admin {
    * @throws LedgerError TOPIC_NOT_FOUND, NO_PERMISSION, FEATURE_LEVEL
    */
   async busiestKeys(group: string, topic: string | TypedTopic): Promise<BusyKeyList> {
-    return this.#warned(`busiestKeys(${group})`, busiestKeys(groupsOf(this.#core), group, nameOf(topic), ADMIN_TIMEOUT_MS));
+    return this.#warned(
+      `busiestKeys(${group})`,
+      busiestKeys(groupsOf(this.#core), group, nameOf(topic), ADMIN_TIMEOUT_MS),
+    );
   }
 
   /** Settings, pauses and limits. Groups without any are left out. @param group default: all */
@@ -318,18 +394,26 @@ export class Admin {
   }
 
   /**
-   * Makes the brokers store a message at the times of a cron pattern or an interval, exactly once for each. The topic of the message and
-   * the name identify the schedule. An equal definition changes nothing, so every process may call this at its start. A changed one
-   * applies from now on. Neither ends a pause.
-   * @throws LedgerError BAD_REQUEST, BAD_NAME, TOPIC_NOT_FOUND, TOO_MANY, FEATURE_LEVEL, or the error of a broker group of the topic
+   * Makes the brokers store a message at the times of a cron pattern or an interval, exactly once for each. The topic
+   * of the message and the name identify the schedule. An equal definition changes nothing, so every process may call
+   * this at its start. A changed one applies from now on. Neither ends a pause.
+   * @throws LedgerError BAD_REQUEST, BAD_NAME, TOPIC_NOT_FOUND, TOO_MANY, FEATURE_LEVEL, or the error of a broker group
+   * of the topic
    */
-  setSchedule<T extends TypedTopic = never>(name: string, definition: ScheduleDefinition | TypedScheduleDefinition<T>): Promise<Schedule> {
+  setSchedule<T extends TypedTopic = never>(
+    name: string,
+    definition: ScheduleDefinition | TypedScheduleDefinition<T>,
+  ): Promise<Schedule> {
     return this.#core.router.creatingIfMissing(nameOf(definition?.message?.topic), () =>
       this.#schedules.set(name, definition as ScheduleDefinition),
     );
   }
 
-  /** Describes a schedule, with its next five times. @returns null if there is none @throws LedgerError TOPIC_NOT_FOUND */
+  /**
+   * Describes a schedule, with its next five times.
+   * @returns null if there is none
+   * @throws LedgerError TOPIC_NOT_FOUND
+   */
   schedule(topic: string | TypedTopic, name: string): Promise<Schedule | null> {
     return this.#schedules.get(nameOf(topic), name);
   }
@@ -339,17 +423,26 @@ export class Admin {
     return this.#warned(`listSchedules(${nameOf(topic)})`, this.#schedules.list({ topic: nameOf(topic) }));
   }
 
-  /** Once this resolves, no occurrence is stored until resumeSchedule(). @throws LedgerError SCHEDULE_NOT_FOUND, TOPIC_NOT_FOUND */
+  /**
+   * Once this resolves, no occurrence is stored until resumeSchedule().
+   * @throws LedgerError SCHEDULE_NOT_FOUND, TOPIC_NOT_FOUND
+   */
   pauseSchedule(topic: string | TypedTopic, name: string): Promise<Schedule> {
     return this.#schedules.change('schedulePause', nameOf(topic), name);
   }
 
-  /** Continues with the next occurrence from now; those during the pause are not made up for. @throws as pauseSchedule() */
+  /**
+   * Continues with the next occurrence from now; those during the pause are not made up for.
+   * @throws as pauseSchedule()
+   */
   resumeSchedule(topic: string | TypedTopic, name: string): Promise<Schedule> {
     return this.#schedules.change('scheduleResume', nameOf(topic), name);
   }
 
-  /** Has one extra message stored right away, also during a pause. The times of the schedule stay. @throws as pauseSchedule() */
+  /**
+   * Has one extra message stored right away, also during a pause. The times of the schedule stay.
+   * @throws as pauseSchedule()
+   */
   runSchedule(topic: string | TypedTopic, name: string): Promise<Schedule> {
     return this.#schedules.change('scheduleRun', nameOf(topic), name);
   }
@@ -374,25 +467,40 @@ export class Admin {
   async resetOffset(group: string, queue: MessageQueue, offset: number): Promise<number | null> {
     const { topic, queueId, brokerName } = QUEUE.read(queue, 'queue');
     QUEUE_OFFSET.read(offset, 'offset');
-    const { body } = await this.#groups.askLeader(brokerName, Op.groupResetOffset, { group, topic, queueId, offset }, ADMIN_TIMEOUT_MS);
+    const { body } = await this.#groups.askLeader(
+      brokerName,
+      Op.groupResetOffset,
+      { group, topic, queueId, offset },
+      ADMIN_TIMEOUT_MS,
+    );
     return body.previous < 0 ? null : body.previous;
   }
 
   /**
-   * The backlog of a group by queue: number of messages and age of the oldest. `failed` names broker groups that did not answer.
+   * The backlog of a group by queue: number of messages and age of the oldest. `failed` names broker groups that did
+   * not answer.
    * @param topic default: all
    * @param timeoutMs how long to wait for a broker group without a leader
    * @throws LedgerError GROUP_NOT_FOUND if no broker group has the consumer group
    */
   async backlog(group: string, topic: string | TypedTopic = '', timeoutMs = ADMIN_TIMEOUT_MS): Promise<Backlog> {
-    return this.#warned(`backlog(${group})`, backlog(this.#groups, group, nameOf(topic), TIMEOUT.read(timeoutMs, 'timeoutMs')));
+    return this.#warned(
+      `backlog(${group})`,
+      backlog(this.#groups, group, nameOf(topic), TIMEOUT.read(timeoutMs, 'timeoutMs')),
+    );
   }
 
   /**
-   * Moves the committed offsets of a group on all broker groups. Its members can be running. RocketMQ's resetOffsetByTime.
+   * Moves the committed offsets of a group on all broker groups. Its members can be running. RocketMQ's
+   * resetOffsetByTime.
    * @throws LedgerError TOPIC_NOT_FOUND, QUEUE_NOT_FOUND, BAD_REQUEST (an offset without one queue)
    */
-  async resetOffsets(group: string, topic: string | TypedTopic, to: ResetPlace, scope: ResetScope = {}): Promise<ResetOutcome> {
+  async resetOffsets(
+    group: string,
+    topic: string | TypedTopic,
+    to: ResetPlace,
+    scope: ResetScope = {},
+  ): Promise<ResetOutcome> {
     const target = RESET_TARGET.read(to, 'to');
     return this.#warned(
       `resetOffsets(${group}, ${nameOf(topic)})`,
@@ -410,14 +518,23 @@ export class Admin {
     return usersOf(this.#core, this.#groups, this.#core.warnings);
   }
 
-  /** Sets a quota on all broker groups and replaces an earlier one for the same client or namespace. @throws LedgerError BAD_REQUEST */
+  /**
+   * Sets a quota on all broker groups and replaces an earlier one for the same client or namespace.
+   * @throws LedgerError BAD_REQUEST
+   */
   async setQuota(subject: QuotaSubject, limits: QuotaLimits): Promise<GroupOutcome> {
-    return this.#warned(`setQuota(${JSON.stringify(subject)})`, setQuota(this.#groups, quotaOf(subject, limits), ADMIN_TIMEOUT_MS));
+    return this.#warned(
+      `setQuota(${JSON.stringify(subject)})`,
+      setQuota(this.#groups, quotaOf(subject, limits), ADMIN_TIMEOUT_MS),
+    );
   }
 
   /** Removes a quota on all broker groups. */
   async removeQuota(subject: QuotaSubject): Promise<GroupOutcome> {
-    return this.#warned(`removeQuota(${JSON.stringify(subject)})`, removeQuota(this.#groups, subject, ADMIN_TIMEOUT_MS));
+    return this.#warned(
+      `removeQuota(${JSON.stringify(subject)})`,
+      removeQuota(this.#groups, subject, ADMIN_TIMEOUT_MS),
+    );
   }
 
   /** All quotas and their current use, for each broker group. */
@@ -426,8 +543,9 @@ export class Admin {
   }
 
   /**
-   * Keeps messages of a topic, dead letters of a group (`%DLQ%group`) or all dead letters (`%DLQ%*`) for longer than the log. Applies to
-   * all broker groups and replaces an earlier setting for the same name. Messages that retention has already deleted are not restored.
+   * Keeps messages of a topic, dead letters of a group (`%DLQ%group`) or all dead letters (`%DLQ%*`) for longer than
+   * the log. Applies to all broker groups and replaces an earlier setting for the same name. Messages that retention
+   * has already deleted are not restored.
    * @throws LedgerError BAD_REQUEST. `failed` has FEATURE_LEVEL if a replica runs a release without longer retentions
    */
   async setRetention(name: string | TypedTopic, retention: TopicRetention): Promise<GroupOutcome> {
@@ -454,7 +572,10 @@ export class Admin {
     return this.#warned('backlogPolicies()', backlogPolicies(this.#groups));
   }
 
-  /** The messages that retention has deleted before a consumer group had finished them, by group and topic; newest first. */
+  /**
+   * The messages that retention has deleted before a consumer group had finished them, by group and topic; newest
+   * first.
+   */
   drops(): Promise<{ readonly drops: readonly GroupDrops[] } & GroupOutcome> {
     return this.#warned('drops()', drops(this.#groups));
   }
@@ -465,7 +586,8 @@ export class Admin {
   }
 
   /**
-   * Removes the offsets of a consumer group in a topic that it no longer consumes, so that no backlog is kept for it there.
+   * Removes the offsets of a consumer group in a topic that it no longer consumes, so that no backlog is kept for it
+   * there.
    * @returns the number of messages that it had not finished
    * @throws LedgerError GROUP_IN_USE while it consumes the topic; GROUP_NOT_FOUND if it has no offsets there
    */
@@ -480,7 +602,10 @@ export class Admin {
 
   /** Removes a longer retention. The messages that it kept are deleted with the next cleanup of the log. */
   removeRetention(name: string | TypedTopic): Promise<GroupOutcome> {
-    return this.#warned(`removeRetention(${nameOf(name)})`, removeRetention(this.#groups, nameOf(name), ADMIN_TIMEOUT_MS));
+    return this.#warned(
+      `removeRetention(${nameOf(name)})`,
+      removeRetention(this.#groups, nameOf(name), ADMIN_TIMEOUT_MS),
+    );
   }
 
   /** All longer retentions and how much they keep, for each broker group. */
@@ -491,7 +616,8 @@ export class Admin {
   /**
    * Looks up a deduplication key.
    * @returns the message that has taken it, and until when; null if the key is free
-   * @throws LedgerError TOPIC_NOT_FOUND; the error of a broker group that does not answer, unless another one has the key
+   * @throws LedgerError TOPIC_NOT_FOUND; the error of a broker group that does not answer, unless another one has the
+   * key
    */
   dedupKey(topic: string | TypedTopic, key: string): Promise<TakenDedupKey | null> {
     return findDedupKey(this.#groups, nameOf(topic), key, ADMIN_TIMEOUT_MS);
@@ -500,8 +626,8 @@ export class Admin {
   /**
    * Tells what has become of a message in one consumer group.
    * @returns null if the topic has no such message, or no longer
-   * @throws LedgerError TOPIC_NOT_FOUND; GROUP_NOT_FOUND if the group does not read the topic; the error of a broker group that does not
-   * answer, unless another one has the message
+   * @throws LedgerError TOPIC_NOT_FOUND; GROUP_NOT_FOUND if the group does not read the topic; the error of a broker
+   * group that does not answer, unless another one has the message
    */
   jobState(group: string, topic: string | TypedTopic, job: JobRef): Promise<JobState | null> {
     return this.#jobs.state(group, nameOf(topic), job);
@@ -513,11 +639,12 @@ export class Admin {
   }
 
   /**
-   * Removes a job that waits for a pop group or for its retry. A delayed one is cancelled, for all groups. Safe to repeat.
+   * Removes a job that waits for a pop group or for its retry. A delayed one is cancelled, for all groups. Safe to
+   * repeat.
    * @param options `force: true` also removes a running job
    * @returns false if the job has ended in another way, or there is none
-   * @throws LedgerError JOB_RUNNING; GROUP_MODE_CONFLICT unless the group pops; TOPIC_NOT_FOUND, TOO_MANY, FEATURE_LEVEL; the error of
-   * a broker group that does not answer, unless another one has removed the job
+   * @throws LedgerError JOB_RUNNING; GROUP_MODE_CONFLICT unless the group pops; TOPIC_NOT_FOUND, TOO_MANY,
+   * FEATURE_LEVEL; the error of a broker group that does not answer, unless another one has removed the job
    */
   removeJob(group: string, topic: string | TypedTopic, job: JobRef, options: RemoveOptions = {}): Promise<boolean> {
     return this.#jobs.remove(group, nameOf(topic), job, options);
@@ -528,41 +655,56 @@ export class Admin {
    * @throws LedgerError GROUP_MODE_CONFLICT unless the group pops; FEATURE_LEVEL, and as listJobs()
    */
   async removeJobs(group: string, topic: string | TypedTopic, options: RemoveAllOptions): Promise<RemovedJobs> {
-    return this.#filtered(`removeJobs(${group})`, (port) => new JobRemoval(port, ADMIN_TIMEOUT_MS, group, nameOf(topic), options).run());
+    return this.#filtered(`removeJobs(${group})`, (port) =>
+      new JobRemoval(port, ADMIN_TIMEOUT_MS, group, nameOf(topic), options).run(),
+    );
   }
 
   /**
    * Returns one page of the jobs in a state. It takes no job, and counts no attempt.
-   * @throws LedgerError TOPIC_NOT_FOUND, GROUP_NOT_FOUND, NO_PERMISSION; GROUP_MODE_CONFLICT for `inProgress` and `retrying` unless the
-   * group pops; the error of a broker group if none answers
+   * @throws LedgerError TOPIC_NOT_FOUND, GROUP_NOT_FOUND, NO_PERMISSION; GROUP_MODE_CONFLICT for `inProgress` and
+   * `retrying` unless the group pops; the error of a broker group if none answers
    */
   async listJobs(group: string, topic: string | TypedTopic, query: JobQuery): Promise<JobPage> {
-    return this.#filtered(`listJobs(${group})`, (port) => new JobLists(port, ADMIN_TIMEOUT_MS).list(group, nameOf(topic), query));
+    return this.#filtered(`listJobs(${group})`, (port) =>
+      new JobLists(port, ADMIN_TIMEOUT_MS).list(group, nameOf(topic), query),
+    );
   }
 
-  /** Counts the jobs in each state. @throws LedgerError TOPIC_NOT_FOUND, GROUP_NOT_FOUND; the error of a broker group if none answers */
+  /**
+   * Counts the jobs in each state.
+   * @throws LedgerError TOPIC_NOT_FOUND, GROUP_NOT_FOUND; the error of a broker group if none answers
+   */
   async countJobs(group: string, topic: string | TypedTopic): Promise<JobCounts> {
     return this.#warned(`countJobs(${group})`, this.#jobLists.count(group, nameOf(topic)));
   }
 
   /**
-   * Makes a retry or a postponed job due for this group, or puts a delayed job into its queue for all groups. Safe to repeat.
+   * Makes a retry or a postponed job due for this group, or puts a delayed job into its queue for all groups. Safe to
+   * repeat.
    * @returns false if the job is in another state, or there is none
-   * @throws LedgerError GROUP_MODE_CONFLICT for the retry of a group that does not pop; TOO_MANY, FEATURE_LEVEL, and as jobState()
+   * @throws LedgerError GROUP_MODE_CONFLICT for the retry of a group that does not pop; TOO_MANY, FEATURE_LEVEL, and as
+   * jobState()
    */
   runJobNow(group: string, topic: string | TypedTopic, job: JobRef): Promise<boolean> {
     return this.#jobs.runNow(group, nameOf(topic), job);
   }
 
-  /** Makes the retries due that wait now: all, or those that match. A job that fails again is not started a second time. @throws as listJobs() */
+  /**
+   * Makes the retries due that wait now: all, or those that match. A job that fails again is not started a second time.
+   * @throws as listJobs()
+   */
   async runRetries(group: string, topic: string | TypedTopic, filter?: JobFilter): Promise<StartedRetries> {
-    return this.#filtered(`runRetries(${group})`, (port) => new JobLists(port, ADMIN_TIMEOUT_MS).runRetries(group, nameOf(topic), filter));
+    return this.#filtered(`runRetries(${group})`, (port) =>
+      new JobLists(port, ADMIN_TIMEOUT_MS).runRetries(group, nameOf(topic), filter),
+    );
   }
 
   /**
    * Cancels a delayed message, so that it is never delivered. Safe to repeat until its delivery time.
    * @param msgId message id returned by send() @param topic topic of the message
-   * @throws LedgerError ALREADY_DELIVERED if it is in its queue or was never delayed; MESSAGE_NOT_FOUND, TOPIC_NOT_FOUND
+   * @throws LedgerError ALREADY_DELIVERED if it is in its queue or was never delayed; MESSAGE_NOT_FOUND,
+   * TOPIC_NOT_FOUND
    */
   cancelDelayed(msgId: string, topic: string | TypedTopic): Promise<void> {
     return cancelDelayed(this.#groups, msgId, nameOf(topic), ADMIN_TIMEOUT_MS);
@@ -596,7 +738,11 @@ export class Admin {
     return views.flatMap(({ status }) => (status === null ? [] : [status]));
   }
 
-  /** Transfers leadership of a broker group. @param target replica id; 0 = the best one @returns the id of the new leader */
+  /**
+   * Transfers leadership of a broker group.
+   * @param target replica id; 0 = the best one
+   * @returns the id of the new leader
+   */
   async transferLeadership(brokerName: string, target = 0): Promise<number> {
     return (await this.#core.askLeader(brokerName, Op.raftTransfer, { target }, ADMIN_TIMEOUT_MS)).body.target;
   }
@@ -604,8 +750,8 @@ export class Admin {
   /**
    * Adds a running replica to a broker group. Resolves when it has caught up and votes. Safe to repeat.
    * @param member id, host and client port of the replica
-   * @throws LedgerError BAD_REQUEST if the id is not valid or belongs to a member at another address; FEATURE_LEVEL; DEADLINE_EXCEEDED
-   * after 10 min
+   * @throws LedgerError BAD_REQUEST if the id is not valid or belongs to a member at another address; FEATURE_LEVEL;
+   * DEADLINE_EXCEEDED after 10 min
    */
   async addReplica(
     brokerName: string,
@@ -678,7 +824,10 @@ export class Admin {
     timeoutMs = ADMIN_TIMEOUT_MS,
   ): Promise<TransactionList> {
     const { producerGroup = '', max = 1_000 } = PENDING_OPTIONS.read(options);
-    return this.#warned('listTransactions()', listTransactions(this.#groups, producerGroup, max, TIMEOUT.read(timeoutMs, 'timeoutMs')));
+    return this.#warned(
+      'listTransactions()',
+      listTransactions(this.#groups, producerGroup, max, TIMEOUT.read(timeoutMs, 'timeoutMs')),
+    );
   }
 
   /**
@@ -699,15 +848,23 @@ export class Admin {
   }
 
   /** As #warned(), for a call that may filter jobs by their error. */
-  #filtered<T extends { readonly failed: readonly FailedGroup[] }>(call: string, ask: (port: GroupPort) => Promise<T>): Promise<T> {
+  #filtered<T extends { readonly failed: readonly FailedGroup[] }>(
+    call: string,
+    ask: (port: GroupPort) => Promise<T>,
+  ): Promise<T> {
     const warn = (text: string): void => this.#core.warnings.warn(`${call} lost errors`, () => `${call}: ${text}`);
     return this.#warned(call, reportingLostErrors(this.#groups, ask, warn));
   }
 
   /** Sends a request to the leaders of all broker groups. @throws LedgerError as askEveryGroup() */
-  async #everywhere<O extends RequestOp>(op: O, request: Requests[O], absent?: ErrorCode): Promise<readonly GroupAnswer<Responses[O]>[]> {
+  async #everywhere<O extends RequestOp>(
+    op: O,
+    request: Requests[O],
+    absent?: ErrorCode,
+  ): Promise<readonly GroupAnswer<Responses[O]>[]> {
     const known = await this.#core.router.findBrokers(ADMIN_TIMEOUT_MS);
-    const ask = async (brokerName: string) => (await this.#groups.askLeader(brokerName, op, request, ADMIN_TIMEOUT_MS)).body;
+    const ask = async (brokerName: string) =>
+      (await this.#groups.askLeader(brokerName, op, request, ADMIN_TIMEOUT_MS)).body;
     return askEveryGroup(
       known.map(({ brokerName }) => brokerName),
       ask,
@@ -719,5 +876,13 @@ export class Admin {
 function routesOf(outcome: TopicOutcome): TopicRoute[] {
   assertApplied(outcome);
   const { topic, topicId, version, perm, messageType, placement, priorities } = outcome.record;
-  return placement.map(() => ({ topic, topicId, version, perm, messageType, placement, ...prioritiesField(priorities) }));
+  return placement.map(() => ({
+    topic,
+    topicId,
+    version,
+    perm,
+    messageType,
+    placement,
+    ...prioritiesField(priorities),
+  }));
 }

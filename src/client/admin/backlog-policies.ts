@@ -15,15 +15,22 @@ export interface GroupDrops extends DroppedMessages {
 }
 
 /** @param topic ALL_TOPICS: those without a policy of their own @throws LedgerError BAD_NAME */
-export async function setBacklogPolicy(port: GroupPort, topic: string, policy: BacklogPolicy | 'default'): Promise<GroupOutcome> {
+export async function setBacklogPolicy(
+  port: GroupPort,
+  topic: string,
+  policy: BacklogPolicy | 'default',
+): Promise<GroupOutcome> {
   if (topic !== ALL_TOPICS) checkNewTopicName(topic);
   return everywhere(
     port,
-    async (brokerName) => void (await port.askLeader(brokerName, Op.backlogPolicySet, { topic, policy }, ADMIN_TIMEOUT_MS)),
+    async (brokerName) =>
+      void (await port.askLeader(brokerName, Op.backlogPolicySet, { topic, policy }, ADMIN_TIMEOUT_MS)),
   );
 }
 
-export async function backlogPolicies(port: GroupPort): Promise<{ readonly brokerGroups: readonly GroupBacklogPolicies[] } & GroupOutcome> {
+export async function backlogPolicies(
+  port: GroupPort,
+): Promise<{ readonly brokerGroups: readonly GroupBacklogPolicies[] } & GroupOutcome> {
   const found: GroupBacklogPolicies[] = [];
   const outcome = await everywhere(port, async (brokerName) => {
     found.push({ brokerName, ...(await port.askLeader(brokerName, Op.backlogPolicyList, {}, ADMIN_TIMEOUT_MS)).body });
@@ -43,10 +50,16 @@ export async function drops(port: GroupPort): Promise<{ readonly drops: readonly
 
 export async function clearDrops(port: GroupPort, group: string): Promise<GroupOutcome> {
   checkGroupName(group);
-  return everywhere(port, async (brokerName) => void (await port.askLeader(brokerName, Op.dropsClear, { group }, ADMIN_TIMEOUT_MS)));
+  return everywhere(
+    port,
+    async (brokerName) => void (await port.askLeader(brokerName, Op.dropsClear, { group }, ADMIN_TIMEOUT_MS)),
+  );
 }
 
-/** @returns the number of unfinished messages that the group gives up @throws LedgerError GROUP_IN_USE, GROUP_NOT_FOUND */
+/**
+ * @returns the number of unfinished messages that the group gives up
+ * @throws LedgerError GROUP_IN_USE, GROUP_NOT_FOUND
+ */
 export async function forgetTopic(port: GroupPort, group: string, topic: string): Promise<number> {
   checkGroupName(group);
   checkTopicName(topic);

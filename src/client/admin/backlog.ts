@@ -38,8 +38,8 @@ export interface Backlog {
   /** The part of the lag that is postponed; missing: none. */
   readonly postponed?: number;
   /**
-   * Failed messages of a stream that wait for their retry. They are no part of the lag until they are due. Missing: none; null: a broker
-   * has restarted, and is still counting them.
+   * Failed messages of a stream that wait for their retry. They are no part of the lag until they are due. Missing:
+   * none; null: a broker has restarted, and is still counting them.
    */
   readonly retrying?: number | null;
   /** Age of the oldest message in all queues, without postponed ones. */
@@ -50,8 +50,8 @@ export interface Backlog {
 }
 
 /**
- * first, last: the first stored message, or the end of the queue · timeMs: the first message stored at or after this time · offset: an
- * offset of one queue.
+ * first, last: the first stored message, or the end of the queue · timeMs: the first message stored at or after this
+ * time · offset: an offset of one queue.
  */
 export type ResetTarget = 'first' | 'last' | { readonly timeMs: number } | { readonly offset: number };
 
@@ -123,8 +123,8 @@ function queueLags(brokerName: string, { queues, logTimeMs }: GroupLagResponse):
 }
 
 /**
- * Moves the committed offsets of a group forwards or backwards while its members run. Each member continues its queues at the new offset.
- * Messages that are being handled at that moment may be handled twice.
+ * Moves the committed offsets of a group forwards or backwards while its members run. Each member continues its queues
+ * at the new offset. Messages that are being handled at that moment may be handled twice.
  * @throws LedgerError TOPIC_NOT_FOUND, QUEUE_NOT_FOUND, BAD_REQUEST (an offset without one queue)
  */
 export async function resetOffsets(
@@ -138,26 +138,36 @@ export async function resetOffsets(
   const placed = await queuesOf(port, topic, scope, timeoutMs);
   const chosen = placed.queues.length;
   if (chosen === 0 && placed.failed.length === 0) {
-    if (placed.found) throw new LedgerError('QUEUE_NOT_FOUND', `${topic} has no queue with this number in this broker group`);
+    if (placed.found)
+      throw new LedgerError('QUEUE_NOT_FOUND', `${topic} has no queue with this number in this broker group`);
     if (scope.brokerName === undefined) throw topicNotFound(topic);
-    throw new LedgerError('TOPIC_NOT_FOUND', `no topic ${JSON.stringify(topic)} in broker group ${JSON.stringify(scope.brokerName)}`);
+    throw new LedgerError(
+      'TOPIC_NOT_FOUND',
+      `no topic ${JSON.stringify(topic)} in broker group ${JSON.stringify(scope.brokerName)}`,
+    );
   }
   if (typeof to === 'object' && 'offset' in to && chosen > 1)
     throw new LedgerError('BAD_REQUEST', 'an offset belongs to one queue: also give its broker group and number');
   const done: QueueReset[] = [];
   const move = async (brokerName: string, queueId: number, offset: number): Promise<number> =>
     (await port.askLeader(brokerName, Op.groupResetOffset, { group, topic, queueId, offset }, timeoutMs)).body.previous;
-  const one = async ({ brokerName, queueId, hasGaps }: ChosenQueue, progress: ReadonlyMap<number, GroupQueue>): Promise<void> => {
+  const one = async (
+    { brokerName, queueId, hasGaps }: ChosenQueue,
+    progress: ReadonlyMap<number, GroupQueue>,
+  ): Promise<void> => {
     const { offset, minOffset } = await targetOffset(port, brokerName, topic, queueId, to, timeoutMs);
     const before = progress.get(queueId);
     const found = scope.dryRun === true ? (before?.committedOffset ?? -1) : await move(brokerName, queueId, offset);
     const previous = found < 0 ? null : found;
-    const gapsFrom = (from: number): Promise<number> => countGapsFrom(port, { brokerName, topic, queueId }, from, timeoutMs);
+    const gapsFrom = (from: number): Promise<number> =>
+      countGapsFrom(port, { brokerName, topic, queueId }, from, timeoutMs);
     const gapsAhead = hasGaps && previous !== null ? await gapsFrom(previous) : 0;
     const passedGaps = hasGaps && previous !== null ? gapsAhead - (await gapsFrom(offset)) : 0;
     const reset = { brokerName, queueId, previous, offset, ...distance(previous, offset, minOffset, passedGaps) };
     const doneAhead = Math.max(0, (before?.doneAhead ?? 0) - gapsAhead);
-    done.push(before?.committedOffset === previous ? withDoneAhead(reset, doneAhead, offset >= before.maxOffset) : reset);
+    done.push(
+      before?.committedOffset === previous ? withDoneAhead(reset, doneAhead, offset >= before.maxOffset) : reset,
+    );
   };
   const byGroup = Map.groupBy(placed.queues, ({ brokerName }) => brokerName);
   const { failed } = await askAll([...byGroup.keys()], async (brokerName) => {
@@ -168,11 +178,15 @@ export async function resetOffsets(
       return new Map<number, GroupQueue>();
     });
     for (let at = 0; at < queues.length; at += RESETS_AT_ONCE) {
-      const settled = await Promise.allSettled(queues.slice(at, at + RESETS_AT_ONCE).map((queue) => one(queue, progress)));
+      const settled = await Promise.allSettled(
+        queues.slice(at, at + RESETS_AT_ONCE).map((queue) => one(queue, progress)),
+      );
       for (const result of settled) if (result.status === 'rejected') throw result.reason;
     }
   });
-  const queues = done.toSorted((a, b) => (a.brokerName === b.brokerName ? a.queueId - b.queueId : a.brokerName < b.brokerName ? -1 : 1));
+  const queues = done.toSorted((a, b) =>
+    a.brokerName === b.brokerName ? a.queueId - b.queueId : a.brokerName < b.brokerName ? -1 : 1,
+  );
   return { queues, failed: [...placed.failed, ...failed] };
 }
 
@@ -191,10 +205,18 @@ async function queuesOf(
   const names = wantedGroup === undefined ? await port.brokerNames(topic) : [wantedGroup];
   const { answers, failed } = await askAll(names, async (brokerName) => {
     const { body } = await port.askLeader(brokerName, Op.topicList, { topics: [topic] }, timeoutMs);
-    return (body.topics[0]?.queues ?? []).map(({ queueId, deleted }) => ({ brokerName, queueId, hasGaps: deleted !== undefined }));
+    return (body.topics[0]?.queues ?? []).map(({ queueId, deleted }) => ({
+      brokerName,
+      queueId,
+      hasGaps: deleted !== undefined,
+    }));
   });
   const all = answers.flatMap(({ body }) => body);
-  return { found: all.length > 0, queues: all.filter(({ queueId }) => wantedQueue === undefined || queueId === wantedQueue), failed };
+  return {
+    found: all.length > 0,
+    queues: all.filter(({ queueId }) => wantedQueue === undefined || queueId === wantedQueue),
+    failed,
+  };
 }
 
 async function targetOffset(
@@ -207,7 +229,9 @@ async function targetOffset(
 ): Promise<{ readonly offset: number; readonly minOffset: number }> {
   const timeMs = typeof to === 'object' && 'timeMs' in to ? to.timeMs : 0;
   const request = { topic, queueId, timeMs, ...(typeof to === 'object' && 'offset' in to && { offset: to.offset }) };
-  const { minOffset, maxOffset, timeOffset, offset } = (await port.askLeader(brokerName, Op.queueRange, request, timeoutMs)).body;
+  const { minOffset, maxOffset, timeOffset, offset } = (
+    await port.askLeader(brokerName, Op.queueRange, request, timeoutMs)
+  ).body;
   if (typeof to === 'object') return { offset: 'offset' in to ? (offset ?? to.offset) : timeOffset, minOffset };
   return { offset: to === 'first' ? minOffset : maxOffset, minOffset };
 }
@@ -219,19 +243,30 @@ export async function countGapsFrom(
   deletedFrom: number,
   timeoutMs: number,
 ): Promise<number> {
-  return (await port.askLeader(brokerName, Op.queueRange, { topic, queueId, timeMs: 0, deletedFrom }, timeoutMs)).body.deleted ?? 0;
+  return (
+    (await port.askLeader(brokerName, Op.queueRange, { topic, queueId, timeMs: 0, deletedFrom }, timeoutMs)).body
+      .deleted ?? 0
+  );
 }
 
-/** Counts the stored messages between two offsets. Deleted messages are neither repeated nor skipped. @param passedGaps negative for a move back */
-function distance(previous: number | null, offset: number, minOffset: number, passedGaps: number): Pick<QueueReset, 'repeats' | 'skips'> {
+/**
+ * Counts the stored messages between two offsets. Deleted messages are neither repeated nor skipped.
+ * @param passedGaps negative for a move back
+ */
+function distance(
+  previous: number | null,
+  offset: number,
+  minOffset: number,
+  passedGaps: number,
+): Pick<QueueReset, 'repeats' | 'skips'> {
   if (previous === null) return { repeats: null, skips: null };
   const moved = Math.max(offset, minOffset) - Math.max(previous, minOffset) - passedGaps;
   return { repeats: Math.max(0, -moved), skips: Math.max(0, moved) };
 }
 
 /**
- * Workers finish jobs beyond the committed offset, which stays at the oldest retry. A move back repeats them, and a move to the end does
- * not skip them. For a place in between, it is not known on which side they are.
+ * Workers finish jobs beyond the committed offset, which stays at the oldest retry. A move back repeats them, and a
+ * move to the end does not skip them. For a place in between, it is not known on which side they are.
  */
 function withDoneAhead(reset: QueueReset, doneAhead: number, isToEnd: boolean): QueueReset {
   const { repeats, skips } = reset;

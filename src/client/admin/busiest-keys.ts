@@ -12,11 +12,20 @@ export interface BusyKeyList extends BusyKeys {
   readonly failed: readonly FailedGroup[];
 }
 
-/** A key lives in one queue, so the lists of the broker groups only need merging. @throws LedgerError if none of them answers */
-export async function busiestKeys(port: GroupPort, group: string, topic: string, timeoutMs: number): Promise<BusyKeyList> {
+/**
+ * A key lives in one queue, so the lists of the broker groups only need merging.
+ * @throws LedgerError if none of them answers
+ */
+export async function busiestKeys(
+  port: GroupPort,
+  group: string,
+  topic: string,
+  timeoutMs: number,
+): Promise<BusyKeyList> {
   checkUserGroupName(text.read(group, 'group'));
   const { answers, failed } = await askAll(await placesOf(port, topic, timeoutMs), async (brokerName) => {
-    return (await port.askLeader(brokerName, Op.groupKeys, { group, topic }, timeoutMs).catch(throwAsFeatureLevel)).body;
+    return (await port.askLeader(brokerName, Op.groupKeys, { group, topic }, timeoutMs).catch(throwAsFeatureLevel))
+      .body;
   });
   if (answers.length === 0 && failed[0] !== undefined) throw failed[0].error;
   const keys = answers.flatMap(({ brokerName, body }) => body.keys.map((listed) => busyKeyOf(brokerName, listed)));
@@ -29,7 +38,17 @@ export async function busiestKeys(port: GroupPort, group: string, topic: string,
 }
 
 function busyKeyOf(brokerName: string, listed: ListedKey): BusyKey {
-  const { key = null, isKeyless, queueId, offset, waiting, inProgress, retrying, oldestAgeMs = null, heldBy = null } = listed;
+  const {
+    key = null,
+    isKeyless,
+    queueId,
+    offset,
+    waiting,
+    inProgress,
+    retrying,
+    oldestAgeMs = null,
+    heldBy = null,
+  } = listed;
   const unfinished = waiting + inProgress + retrying;
   return {
     key,

@@ -29,8 +29,8 @@ interface Sequence {
 }
 
 /**
- * Stores copies of messages, each as a batch of its own. The batches have the sequences of one producer, so that an attempt after a
- * lost answer gets the first answer, and stores no second copy.
+ * Stores copies of messages, each as a batch of its own. The batches have the sequences of one producer, so that an
+ * attempt after a lost answer gets the first answer, and stores no second copy.
  */
 export class CopySender {
   readonly #core: ClientCore;
@@ -54,7 +54,8 @@ export class CopySender {
 
   /**
    * Sends the first few copies in one request.
-   * @returns the results of those that were stored or dropped, at least one @throws LedgerError that refuses the first copy
+   * @returns the results of those that were stored or dropped, at least one
+   * @throws LedgerError that refuses the first copy
    */
   async send(op: SendOp, queue: MessageQueue, copies: readonly Copy[]): Promise<SendResult[]> {
     const key = `${queue.topic}/${queue.brokerName}/${queue.queueId}`;
@@ -86,15 +87,19 @@ export class CopySender {
     const { clock } = this.#core.io;
     const deadlineAt = clock.monotonicMs() + COPY_TIMEOUT_MS;
     for (;;) {
-      const { results } = (await this.#core.askLeader(brokerName, op, request, Math.max(1, deadlineAt - clock.monotonicMs()), { sent }))
-        .body;
+      const { results } = (
+        await this.#core.askLeader(brokerName, op, request, Math.max(1, deadlineAt - clock.monotonicMs()), { sent })
+      ).body;
       const refused = results.findIndex(({ error }) => error !== 0);
       const done = refused < 0 ? results : results.slice(0, refused);
       sequence.next += done.length;
       if (done.length > 0) return [...done];
       const [first] = results;
       assert(first !== undefined, 'each part of a send has a result');
-      const failure = new LedgerError(errorCodeOf(first.error), first.cause ?? `${topic}: replay of ${copies[0]?.msgId}`);
+      const failure = new LedgerError(
+        errorCodeOf(first.error),
+        first.cause ?? `${topic}: replay of ${copies[0]?.msgId}`,
+      );
       const isThrottled = failure.code === 'QUOTA_EXCEEDED';
       if (!(isRetried(failure) || isThrottled) || clock.monotonicMs() >= deadlineAt) throw failure;
       await this.#core.sleep(isThrottled ? Math.min(first.logTimeMs, COPY_TIMEOUT_MS) : RETRY_MS);
@@ -107,7 +112,13 @@ export class CopySender {
       const isLarge = message.body.length > MAX_SHARED_BYTES;
       if (isLarge && batches.length > 0) break;
       const { high: idHigh, low: idLow } = parseMessageId(msgId);
-      const header = { producerId: this.#producerId, producerEpoch: epoch, firstSequence: next + batches.length, idHigh, idLow };
+      const header = {
+        producerId: this.#producerId,
+        producerEpoch: epoch,
+        firstSequence: next + batches.length,
+        idHigh,
+        idLow,
+      };
       const deferral = deliverAtMs === undefined ? null : { flag: BatchFlag.deliverAt, delay: deliverAtMs };
       batches.push(encodeBatch([message], { ...header, deferral }).bytes);
       if (isLarge) break;

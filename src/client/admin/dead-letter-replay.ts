@@ -38,7 +38,14 @@ export interface DeadLetterChanges {
   readonly ownGroupOnly?: boolean;
 }
 
-const CHANGES: readonly string[] = ['body', 'properties', 'tag', 'keys', 'topic', 'ownGroupOnly'] satisfies (keyof DeadLetterChanges)[];
+const CHANGES: readonly string[] = [
+  'body',
+  'properties',
+  'tag',
+  'keys',
+  'topic',
+  'ownGroupOnly',
+] satisfies (keyof DeadLetterChanges)[];
 
 /** The place where the replayed message was stored. It has the same message id as the dead letter. */
 export interface ReplayedLetter extends MessageQueue {
@@ -81,7 +88,12 @@ export class Replayer {
     checkTarget(topic);
     const stored = await this.#send(letter, topic, message);
     const { brokerName, offset } = letter;
-    const { body } = await this.#core.askLeader(brokerName, Op.deadLetterMark, { group: this.#group, offsets: [offset] }, COPY_TIMEOUT_MS);
+    const { body } = await this.#core.askLeader(
+      brokerName,
+      Op.deadLetterMark,
+      { group: this.#group, offsets: [offset] },
+      COPY_TIMEOUT_MS,
+    );
     // No error, because the caller would send the message once more.
     if (body.errors[0] === ERRORS.TOO_MANY.number) {
       const cause = `dead letter ${brokerName}:${offset} was replayed, but still shows as dead: its broker group cannot mark more`;
@@ -93,21 +105,24 @@ export class Replayer {
   /** Programs may pass a whole message as changes, so further fields are no error. */
   #warnOfIgnored(changes: DeadLetterChanges): void {
     if (!isPlain(changes)) return;
-    const [name] = Object.entries(changes).find(([each, value]) => !CHANGES.includes(each) && value !== undefined) ?? [];
+    const [name] =
+      Object.entries(changes).find(([each, value]) => !CHANGES.includes(each) && value !== undefined) ?? [];
     if (name === undefined) return;
     this.#core.warnings.warn('replay changes', () => `a replay ignores the change ${name}${suggestion(name, CHANGES)}`);
   }
 
   /**
-   * Sends to the original queue if it is writable, so that the message stays with the others of its ordering key; otherwise to another
-   * queue, of the same priority.
+   * Sends to the original queue if it is writable, so that the message stays with the others of its ordering key;
+   * otherwise to another queue, of the same priority.
    */
   async #send(letter: DeadLetter, topic: string, message: ReplayMessage): Promise<ReplayedLetter> {
     const { placement, perm, priorities } = (await this.#core.router.find(topic, COPY_TIMEOUT_MS)).route;
     const priority = topic === letter.origin.topic ? letter.origin.queueId : (letter.message.priority ?? 0);
     const queues = placement
       .filter((place) => ((place.perm ?? perm) & Perm.write) !== 0)
-      .flatMap(({ brokerName, queues: count }) => Array.from({ length: count }, (_, queueId) => ({ topic, brokerName, queueId })))
+      .flatMap(({ brokerName, queues: count }) =>
+        Array.from({ length: count }, (_, queueId) => ({ topic, brokerName, queueId })),
+      )
       .filter(({ queueId }) => priorities === undefined || queueId === Math.min(priority, priorities - 1));
     const first = queues.findIndex(
       ({ brokerName, queueId }) => brokerName === letter.origin.brokerName && queueId === letter.origin.queueId,
@@ -132,10 +147,16 @@ export class Replayer {
 function checkTarget(topic: string): void {
   checkSendTopicName(topic);
   if (isRetryTopic(topic) || isDlqTopic(topic))
-    throw new LedgerError('BAD_NAME', `${topic} is written by the brokers alone; replay to a topic that the consumer group reads`);
+    throw new LedgerError(
+      'BAD_NAME',
+      `${topic} is written by the brokers alone; replay to a topic that the consumer group reads`,
+    );
 }
 
-/** @param reserved further reserved properties @throws LedgerError CORRUPT_BATCH, BAD_REQUEST, BAD_NAME, MESSAGE_TOO_LARGE */
+/**
+ * @param reserved further reserved properties
+ * @throws LedgerError CORRUPT_BATCH, BAD_REQUEST, BAD_NAME, MESSAGE_TOO_LARGE
+ */
 export function replayMessage(
   { message, msgId }: DeadLetter,
   topic: string,
@@ -153,8 +174,14 @@ export function replayMessage(
   const keys = changes.keys ?? (unreadable ? [] : message.keys);
   const uniqueKey = unreadable ? undefined : message.property(Property.uniqueKey);
   const charset = unreadable || (changes.body ?? null) !== null ? undefined : message.property(Property.charset);
-  // Only the changes are checked like a message of send(): what the dead letter has was accepted before, perhaps from another client.
-  const given = withoutObject({ topic, body: changes.body ?? message.body, tag: changes.tag, keys: changes.keys ?? [] } as JsonMessage);
+  // Only the changes are checked like a message of send(): what the dead letter has was accepted before, perhaps from
+  // another client.
+  const given = withoutObject({
+    topic,
+    body: changes.body ?? message.body,
+    tag: changes.tag,
+    keys: changes.keys ?? [],
+  } as JsonMessage);
   checkFields(given);
   propertyList(changes.properties ?? {});
   const replayed: ReplayMessage = {

@@ -11,10 +11,24 @@ import type { DeadLetter } from './dead-letter.ts';
 import { type ReplayedLetter, replayMessage } from './dead-letter-replay.ts';
 import { originQueueOf } from './flow-order.ts';
 
-/** The reserved properties that make a copy the same job. Its expiry is not among them: a job that is retried on purpose must run. */
-const KEPT_PROPERTIES = [Property.dedupKey, Property.dedupWindowMs, Property.dedupGroup, Property.dedupUntil, OCCURRENCE_PROPERTY];
+/**
+ * The reserved properties that make a copy the same job. Its expiry is not among them: a job that is retried on purpose
+ * must run.
+ */
+const KEPT_PROPERTIES = [
+  Property.dedupKey,
+  Property.dedupWindowMs,
+  Property.dedupGroup,
+  Property.dedupUntil,
+  OCCURRENCE_PROPERTY,
+];
 /** These refusals concern one letter or its queue, so the other letters are still tried. */
-const OF_ONE_LETTER: ReadonlySet<ErrorCode> = new Set(['MESSAGE_TOO_LARGE', 'QUEUES_CLOSED', 'QUEUE_NOT_FOUND', 'TOPIC_NOT_FOUND']);
+const OF_ONE_LETTER: ReadonlySet<ErrorCode> = new Set([
+  'MESSAGE_TOO_LARGE',
+  'QUEUES_CLOSED',
+  'QUEUE_NOT_FOUND',
+  'TOPIC_NOT_FOUND',
+]);
 const REPLAY_INSTEAD = '`ledgermq dlq replay` can send it with changes, or to another queue';
 
 /** The place of the retried job; null if the letter is not dead any more; or why it stays dead. */
@@ -42,14 +56,17 @@ export async function retryLetters(
     else if (retry !== null) retries.push(retry);
   }
   const byQueue = Map.groupBy(retries, ({ letter }) => originQueueOf(letter));
-  const ends = await copies.serially(() => Promise.allSettled([...byQueue.values()].map((own) => retryInQueue(copies, own, outcomes))));
+  const ends = await copies.serially(() =>
+    Promise.allSettled([...byQueue.values()].map((own) => retryInQueue(copies, own, outcomes))),
+  );
   for (const end of ends) if (end.status === 'rejected') throw end.reason;
   return outcomes;
 }
 
 function retryOf(letter: DeadLetter, group: string): Retry | LedgerError {
   const { message, msgId, origin, offset } = letter;
-  if (origin.topic === '') return new LedgerError('TOPIC_NOT_FOUND', `the topic of ${msgId} was deleted. ${REPLAY_INSTEAD}`);
+  if (origin.topic === '')
+    return new LedgerError('TOPIC_NOT_FOUND', `the topic of ${msgId} was deleted. ${REPLAY_INSTEAD}`);
   if (!message.hasSoundProperties || !message.hasBody)
     return new LedgerError('CORRUPT_BATCH', `${msgId} cannot be decoded. ${REPLAY_INSTEAD}`);
   const kept = KEPT_PROPERTIES.flatMap((name): PropertyList => {
@@ -57,7 +74,11 @@ function retryOf(letter: DeadLetter, group: string): Retry | LedgerError {
     return value === undefined ? [] : [[name, value]];
   });
   try {
-    return { letter, msgId, message: replayMessage(letter, origin.topic, {}, group, [...kept, [Property.retriedLetter, String(offset)]]) };
+    return {
+      letter,
+      msgId,
+      message: replayMessage(letter, origin.topic, {}, group, [...kept, [Property.retriedLetter, String(offset)]]),
+    };
   } catch (error) {
     if (error instanceof LedgerError) return error;
     throw error;
@@ -74,14 +95,22 @@ async function retryInQueue(copies: CopySender, left: Retry[], outcomes: Map<Dea
         outcomes.set(letter, outcomeOf(letter, queue, result));
       }
     } catch (error) {
-      if (!(error instanceof LedgerError) || !OF_ONE_LETTER.has(error.code)) throw ifTooOldTo('retry a dead letter', brokerName, error);
-      outcomes.set(first.letter, new LedgerError(error.code, `${first.msgId} was not retried: ${error.detail}. ${REPLAY_INSTEAD}`));
+      if (!(error instanceof LedgerError) || !OF_ONE_LETTER.has(error.code))
+        throw ifTooOldTo('retry a dead letter', brokerName, error);
+      outcomes.set(
+        first.letter,
+        new LedgerError(error.code, `${first.msgId} was not retried: ${error.detail}. ${REPLAY_INSTEAD}`),
+      );
       left.shift();
     }
   }
 }
 
-function outcomeOf({ msgId, message }: DeadLetter, queue: MessageQueue, { baseOffset, holders }: SendResult): RetryOutcome {
+function outcomeOf(
+  { msgId, message }: DeadLetter,
+  queue: MessageQueue,
+  { baseOffset, holders }: SendResult,
+): RetryOutcome {
   const drop = droppedOfOffset(baseOffset);
   if (drop === 0) return { msgId, ...queue, offset: baseOffset };
   if (drop === RetryDrop.notDead) return null;

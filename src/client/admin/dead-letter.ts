@@ -8,7 +8,9 @@ export interface DeadLetterPlace {
   readonly offset: number;
 }
 
-/** A message that a consumer group could not process. It stays in the list until it is removed or retention deletes it. */
+/**
+ * A message that a consumer group could not process. It stays in the list until it is removed or retention deletes it.
+ */
 export interface DeadLetter extends DeadLetterPlace {
   /** The original message; `topic` is the topic to which it was sent. `decodable` may be false. */
   readonly message: ReceivedMessage;
@@ -18,8 +20,9 @@ export interface DeadLetter extends DeadLetterPlace {
   /** Number of failed attempts. */
   readonly attempts: number;
   /**
-   * Name and message of the error in the last attempt, and of its causes. null if it was not reported, as by brokers below feature level 7,
-   * or is forgotten: of the letters made below level 11, a broker group keeps the newest 20,000 reasons.
+   * Name and message of the error in the last attempt, and of its causes. null if it was not reported, as by brokers
+   * below feature level 7, or is forgotten: of the letters made below level 11, a broker group keeps the newest 20,000
+   * reasons.
    */
   readonly reason: string | null;
   /** The member whose handler failed, or the client id of a pop consumer; null as for `reason`. */

@@ -32,7 +32,10 @@ type Reason = NonNullable<ResponseBody<'deadLetterMarks'>['reasons']>[number];
 interface Notes {
   readonly marks: ReadonlyMap<number, Mark>;
   readonly reasons: ReadonlyMap<number, Reason>;
-  /** Letters before this offset were deleted after their pull. Without its mark, a removed or replayed one would look untouched. */
+  /**
+   * Letters before this offset were deleted after their pull. Without its mark, a removed or replayed one would look
+   * untouched.
+   */
   readonly deletedBefore: number;
 }
 
@@ -51,7 +54,10 @@ export interface DeadLetterPage {
   readonly letters: readonly DeadLetter[];
   /** Start of the next page; null if this is the last one. */
   readonly next: DeadLetterPlace | null;
-  /** Broker groups that were asked. A group that is down is missing if the other brokers have not heard of it since they started. */
+  /**
+   * Broker groups that were asked. A group that is down is missing if the other brokers have not heard of it since they
+   * started.
+   */
   readonly brokerNames: readonly string[];
 }
 
@@ -88,7 +94,10 @@ export interface ReplayQuery {
 }
 
 /** Unknown fields are refused: a condition that was ignored would select, and replay, all dead letters. */
-const BY_FILTER = { topic: 'filter: (letter) => letter.origin.topic === …', since: 'filter: (letter) => letter.deadTimeMs >= …' };
+const BY_FILTER = {
+  topic: 'filter: (letter) => letter.origin.topic === …',
+  since: 'filter: (letter) => letter.deadTimeMs >= …',
+};
 const LIMIT = orEndless(whole(0, Number.MAX_SAFE_INTEGER, 'dead letters'));
 
 const PLACE = new Shape<DeadLetterPlace>(
@@ -129,7 +138,9 @@ export class DeadLetters {
     this.#replayer = new Replayer(core, group, this.#copies);
   }
 
-  /** Returns one page of dead letters, oldest first in each broker group. Pass `next` as `from` to get the next page. */
+  /**
+   * Returns one page of dead letters, oldest first in each broker group. Pass `next` as `from` to get the next page.
+   */
   async list(query: DeadLetterQuery = {}): Promise<DeadLetterPage> {
     const { from, limit = PAGE_DEAD_LETTERS, filter = () => true } = LIST_QUERY.read(query);
     const letters: DeadLetter[] = [];
@@ -165,7 +176,9 @@ export class DeadLetters {
       return { first, from, total: end - first, letters };
     });
     warnOfMissed(this.#core.warnings, `deadLetters(${this.group}).newest()`, failed);
-    const letters = answers.flatMap(({ body }) => body.letters.toReversed()).sort((a, b) => b.deadTimeMs - a.deadTimeMs);
+    const letters = answers
+      .flatMap(({ body }) => body.letters.toReversed())
+      .sort((a, b) => b.deadTimeMs - a.deadTimeMs);
     const page = letters.slice(0, limit);
     const next = answers.map(({ brokerName, body }) => {
       const shown = page.filter((letter) => letter.brokerName === brokerName).length;
@@ -174,7 +187,12 @@ export class DeadLetters {
     });
     const total = answers.reduce((sum, { body }) => sum + body.total, 0);
     const isLast = next.every(({ offset, first }) => offset <= first);
-    return { letters: page, total, next: isLast ? null : next.map(({ brokerName, offset }) => ({ brokerName, offset })), failed };
+    return {
+      letters: page,
+      total,
+      next: isLast ? null : next.map(({ brokerName, offset }) => ({ brokerName, offset })),
+      failed,
+    };
   }
 
   /** Iterates over all dead letters that exist when the iteration starts. */
@@ -182,11 +200,15 @@ export class DeadLetters {
     for (const { brokerName, offset, end } of await this.#allRanges()) yield* this.#walk(brokerName, offset, end);
   }
 
-  /** Finds a dead letter by its place, or the newest one with an id, which may be from a RocketMQ client. @throws LedgerError MESSAGE_NOT_FOUND */
+  /**
+   * Finds a dead letter by its place, or the newest one with an id, which may be from a RocketMQ client.
+   * @throws LedgerError MESSAGE_NOT_FOUND
+   */
   async get(at: string | DeadLetterPlace): Promise<DeadLetter> {
     let found: DeadLetter | null = null;
     if (typeof at === 'string') {
-      for await (const letter of this) if (hasId(letter, at) && letter.deadTimeMs >= (found?.deadTimeMs ?? 0)) found = letter;
+      for await (const letter of this)
+        if (hasId(letter, at) && letter.deadTimeMs >= (found?.deadTimeMs ?? 0)) found = letter;
     } else {
       found = await this.#at(PLACE.read(at, 'at'));
     }
@@ -196,15 +218,20 @@ export class DeadLetters {
   }
 
   /**
-   * Sends a dead letter to its original topic again, with the same message id and its origin in the properties, and counts the replay. The
-   * dead letter stays. If no answer arrives and you repeat the call, the message may be stored twice, with the same message id.
-   * @throws LedgerError CORRUPT_BATCH if `changes` does not replace a body or properties that cannot be decoded; any error of the send
+   * Sends a dead letter to its original topic again, with the same message id and its origin in the properties, and
+   * counts the replay. The dead letter stays. If no answer arrives and you repeat the call, the message may be stored
+   * twice, with the same message id.
+   * @throws LedgerError CORRUPT_BATCH if `changes` does not replace a body or properties that cannot be decoded; any
+   * error of the send
    */
   async replay(letter: DeadLetter, changes: DeadLetterChanges = {}): Promise<ReplayedLetter> {
     return this.#replayer.replay(letter, changes);
   }
 
-  /** Replays all dead letters that exist at the start, in order. Stops and rejects at the first failure. @returns the number of replays */
+  /**
+   * Replays all dead letters that exist at the start, in order. Stops and rejects at the first failure.
+   * @returns the number of replays
+   */
   async replayAll(query: ReplayQuery = {}): Promise<number> {
     const { filter = () => true, changes = () => ({}), ownGroupOnly } = REPLAY_QUERY.read(query);
     let replayed = 0;
@@ -222,7 +249,9 @@ export class DeadLetters {
   }
 
   /** @internal Retries the letters that are dead at the start and pass the filter, a page at a time. */
-  async *retryEach(filter: (letter: DeadLetter) => boolean | Promise<boolean>): AsyncGenerator<[DeadLetter, RetryOutcome]> {
+  async *retryEach(
+    filter: (letter: DeadLetter) => boolean | Promise<boolean>,
+  ): AsyncGenerator<[DeadLetter, RetryOutcome]> {
     const page: DeadLetter[] = [];
     let sizeBytes = 0;
     let limit = RETRY_PAGE;
@@ -256,9 +285,17 @@ export class DeadLetters {
   /** @returns ascending; null if they are many, or the broker group does not list them for this user */
   async #deadOffsets(brokerName: string): Promise<number[] | null> {
     if (this.#topic === undefined) return null;
-    const request = { topic: this.#topic, group: this.group, state: 'deadLetter', limit: MAX_LISTED_JOBS, after: [] } as const;
+    const request = {
+      topic: this.#topic,
+      group: this.group,
+      state: 'deadLetter',
+      limit: MAX_LISTED_JOBS,
+      after: [],
+    } as const;
     const reply = await this.#core.askLeader(brokerName, Op.jobList, request, TIMEOUT_MS).catch(() => null);
-    return reply === null || reply.body.next !== undefined ? null : reply.body.jobs.map(({ offset = 0 }) => offset).reverse();
+    return reply === null || reply.body.next !== undefined
+      ? null
+      : reply.body.jobs.map(({ offset = 0 }) => offset).reverse();
   }
 
   /** @internal The newest letter that is wanted, even if it was retried. It reads no older pages than it must. */
@@ -297,12 +334,18 @@ export class DeadLetters {
   }
 
   /** Offsets of the current dead letters in each broker group, starting at `from`. */
-  async #ranges(brokerNames: readonly string[], from?: DeadLetterPlace): Promise<{ brokerName: string; offset: number; end: number }[]> {
+  async #ranges(
+    brokerNames: readonly string[],
+    from?: DeadLetterPlace,
+  ): Promise<{ brokerName: string; offset: number; end: number }[]> {
     const wanted = brokerNames.filter((brokerName) => from === undefined || brokerName >= from.brokerName);
     const ranges = await Promise.all(
       wanted.map(async (brokerName) => {
         const range = await this.#range(brokerName);
-        const offset = brokerName === from?.brokerName ? Math.max(await this.#shifted(from, range.offset), range.offset) : range.offset;
+        const offset =
+          brokerName === from?.brokerName
+            ? Math.max(await this.#shifted(from, range.offset), range.offset)
+            : range.offset;
         return { brokerName, offset, end: range.end };
       }),
     );
@@ -341,10 +384,16 @@ export class DeadLetters {
 
   async #isStored({ brokerName, offset }: DeadLetterPlace): Promise<boolean> {
     try {
-      await this.#core.askLeader(brokerName, Op.messageGet, { id: '', topic: dlqTopicOf(this.group), queueId: 0, offset }, TIMEOUT_MS);
+      await this.#core.askLeader(
+        brokerName,
+        Op.messageGet,
+        { id: '', topic: dlqTopicOf(this.group), queueId: 0, offset },
+        TIMEOUT_MS,
+      );
       return true;
     } catch (error) {
-      if (error instanceof LedgerError && ['OFFSET_OUT_OF_RANGE', 'MESSAGE_NOT_FOUND'].includes(error.code)) return false;
+      if (error instanceof LedgerError && ['OFFSET_OUT_OF_RANGE', 'MESSAGE_NOT_FOUND'].includes(error.code))
+        return false;
       throw error;
     }
   }
@@ -365,7 +414,10 @@ export class DeadLetters {
     }
   }
 
-  async #pull(brokerName: string, offset: number): Promise<{ messages: ReceivedMessage[]; minOffset: number; nextOffset: number }> {
+  async #pull(
+    brokerName: string,
+    offset: number,
+  ): Promise<{ messages: ReceivedMessage[]; minOffset: number; nextOffset: number }> {
     const queue = { topic: dlqTopicOf(this.group), brokerName, queueId: 0 };
     const request = {
       ...queue,
@@ -409,7 +461,10 @@ export class DeadLetters {
 }
 
 function hasId({ msgId, message }: DeadLetter, id: string): boolean {
-  return msgId === id || (message.hasSoundProperties && message.property(Property.uniqueKey)?.toUpperCase() === id.toUpperCase());
+  return (
+    msgId === id ||
+    (message.hasSoundProperties && message.property(Property.uniqueKey)?.toUpperCase() === id.toUpperCase())
+  );
 }
 
 function deadLetterOf(message: ReceivedMessage, mark: Mark | undefined, why: Reason | undefined): DeadLetter {

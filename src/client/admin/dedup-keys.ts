@@ -10,7 +10,10 @@ import { askAll, type GroupPort, lacksTopic, lookInGroups } from './every-group.
 export interface TakenDedupKey {
   /** Id of the message that was stored with the key. */
   readonly msgId: string;
-  /** End of the window, or the time at which a job loses its key at the latest. By the clock of the broker group, ms since 1970. */
+  /**
+   * End of the window, or the time at which a job loses its key at the latest. By the clock of the broker group, ms
+   * since 1970.
+   */
   readonly untilMs: number;
 }
 
@@ -29,7 +32,8 @@ export async function findDedupKey(
   text.read(topic, 'topic');
   checkDedupKey(text.read(key, 'key'), 'key');
   const ask = async (brokerName: string): Promise<TakenDedupKey | undefined> =>
-    (await port.askLeader(brokerName, Op.dedupKeyGet, { topic, key, ...(group !== '' && { group }) }, timeoutMs)).body.stored;
+    (await port.askLeader(brokerName, Op.dedupKeyGet, { topic, key, ...(group !== '' && { group }) }, timeoutMs)).body
+      .stored;
   const { answers, failed } = await lookInGroups(
     port,
     topic,

@@ -11,11 +11,12 @@ export interface DelayedInGroup extends DelayListResponse {
 /**
  * Cancels a delayed message. Safe to repeat until its delivery time.
  * @param topic topic to which it was sent
- * @throws LedgerError ALREADY_DELIVERED: it is in its queue, or was never delayed; MESSAGE_NOT_FOUND, TOPIC_NOT_FOUND; BAD_REQUEST: it
- *   belongs to a batch of more than 1,024 messages
+ * @throws LedgerError ALREADY_DELIVERED: it is in its queue, or was never delayed; MESSAGE_NOT_FOUND, TOPIC_NOT_FOUND;
+ *   BAD_REQUEST: it belongs to a batch of more than 1,024 messages
  */
 export async function cancelDelayed(port: GroupPort, id: string, topic: string, timeoutMs: number): Promise<void> {
-  const ask = (brokerName: string): Promise<unknown> => port.askLeader(brokerName, Op.delayCancel, { id, topic }, timeoutMs);
+  const ask = (brokerName: string): Promise<unknown> =>
+    port.askLeader(brokerName, Op.delayCancel, { id, topic }, timeoutMs);
   const failure = await lookInGroups(
     port,
     topic,
@@ -27,7 +28,10 @@ export async function cancelDelayed(port: GroupPort, id: string, topic: string, 
 
 const isAbsence = ({ code }: LedgerError): boolean => code === 'MESSAGE_NOT_FOUND' || code === 'TOPIC_NOT_FOUND';
 
-/** Resolves when one group succeeds, since only one has the message. The errors of the others count only if none succeeds. */
+/**
+ * Resolves when one group succeeds, since only one has the message. The errors of the others count only if none
+ * succeeds.
+ */
 async function failureOf(asked: readonly Promise<unknown>[]): Promise<LedgerError | undefined> {
   try {
     await Promise.any(asked);
@@ -42,7 +46,8 @@ async function failureOf(asked: readonly Promise<unknown>[]): Promise<LedgerErro
 
 /** @param maxBuckets maximum number of time buckets for each broker group, earliest first */
 export async function delayed(port: GroupPort, maxBuckets: number, timeoutMs: number): Promise<DelayedInGroup[]> {
-  const ask = async (brokerName: string) => (await port.askLeader(brokerName, Op.delayList, { maxBuckets }, timeoutMs)).body;
+  const ask = async (brokerName: string) =>
+    (await port.askLeader(brokerName, Op.delayList, { maxBuckets }, timeoutMs)).body;
   const answers = await askEveryGroup(await port.brokerNames(), ask);
   return answers.map(({ brokerName, body }) => ({ brokerName, ...body }));
 }

@@ -13,7 +13,8 @@ const BRIEF_MS = 2_000;
 export interface GroupPort {
   /**
    * All groups of the cluster, including those that are down.
-   * @param topic only the groups in its route, so that an outage of another one does not delay a call. All, if its route is unknown
+   * @param topic only the groups in its route, so that an outage of another one does not delay a call. All, if its
+   * route is unknown
    */
   brokerNames(topic?: string): Promise<readonly string[]>;
   /** Whether a topic's queues in a group are closed, and that group cannot be reached now. */
@@ -23,7 +24,13 @@ export interface GroupPort {
   /** brokerNames() leaves groups out on purpose, and changes must not reach those. */
   readonly isPartial?: boolean;
   /** Follows redirects and elections until `timeoutMs`. Rejects with LedgerError. @param sent the data of the frame */
-  askLeader<O extends RequestOp>(brokerName: string, op: O, body: Requests[O], timeoutMs: number, sent?: Uint8Array): Promise<Reply<O>>;
+  askLeader<O extends RequestOp>(
+    brokerName: string,
+    op: O,
+    body: Requests[O],
+    timeoutMs: number,
+    sent?: Uint8Array,
+  ): Promise<Reply<O>>;
 }
 
 /** @param timeoutMs how long brokerNames() waits for the first answer of any broker */
@@ -43,16 +50,20 @@ export function groupsOf(core: ClientCore, timeoutMs = ADMIN_TIMEOUT_MS): GroupP
 }
 
 /**
- * For a change of a consumer group that a job queue asks for. It goes to all broker groups, because the consumer group may read further
- * topics, but waits only briefly for those in which the queue has no part.
+ * For a change of a consumer group that a job queue asks for. It goes to all broker groups, because the consumer group
+ * may read further topics, but waits only briefly for those in which the queue has no part.
  */
 export function briefBeyond(port: GroupPort, own: readonly string[]): GroupPort {
-  return { ...port, askLeader: (name, op, body, timeoutMs) => port.askLeader(name, op, body, own.includes(name) ? timeoutMs : BRIEF_MS) };
+  return {
+    ...port,
+    askLeader: (name, op, body, timeoutMs) => port.askLeader(name, op, body, own.includes(name) ? timeoutMs : BRIEF_MS),
+  };
 }
 
 /** The error of an administrative request that is not worth another attempt. */
 function finalError(op: RequestOp, body: object): ErrorCode {
-  // Only a person makes room for a creation. A deletion waits for other broker groups to confirm earlier ones, which takes moments.
+  // Only a person makes room for a creation. A deletion waits for other broker groups to confirm earlier ones, which
+  // takes moments.
   if (operationOf(op)?.isCreation && !('deleted' in body && body.deleted === true)) return 'TOO_MANY';
   // A person has named the queue, so no outdated route can be the reason why it does not exist.
   return 'QUEUE_NOT_FOUND';
@@ -65,9 +76,10 @@ export interface FailedGroup {
 }
 
 /**
- * For each public call that resolves although broker groups failed. A program that does not read `failed` would believe that all have
- * the change, or that a list is complete.
- * @param call with its subject, like `setBacklogPolicy(orders)`: calls for different subjects don't suppress each other's warnings
+ * For each public call that resolves although broker groups failed. A program that does not read `failed` would believe
+ * that all have the change, or that a list is complete.
+ * @param call with its subject, like `setBacklogPolicy(orders)`: calls for different subjects don't suppress each
+ * other's warnings
  */
 export function warnOfMissed(warnings: Warnings, call: string, failed: readonly FailedGroup[]): void {
   if (failed.length === 0) return;
@@ -82,7 +94,8 @@ export interface GroupAnswer<T> {
 }
 
 /**
- * Asks all broker groups at once, since each has only its own part of the answer. Groups that fail don't hide the answers of the others.
+ * Asks all broker groups at once, since each has only its own part of the answer. Groups that fail don't hide the
+ * answers of the others.
  * @param isFatal errors that are thrown at once instead of reported for their group
  */
 export async function askAll<T>(
@@ -102,7 +115,8 @@ export async function askAll<T>(
       }
     }),
   );
-  const byName = (a: { brokerName: string }, b: { brokerName: string }): number => (a.brokerName < b.brokerName ? -1 : 1);
+  const byName = (a: { brokerName: string }, b: { brokerName: string }): number =>
+    a.brokerName < b.brokerName ? -1 : 1;
   return { answers: answers.sort(byName), failed: failed.sort(byName) };
 }
 
@@ -122,8 +136,9 @@ export async function askEveryGroup<T>(
 }
 
 /**
- * Looks for a job or a key in the broker groups of its topic. One that is moving can arrive after its new group has answered, and leave
- * before the old one does. It moves at most once under one route, so it is absent only if two looks under that route miss it.
+ * Looks for a job or a key in the broker groups of its topic. One that is moving can arrive after its new group has
+ * answered, and leave before the old one does. It moves at most once under one route, so it is absent only if two looks
+ * under that route miss it.
  */
 export async function lookInGroups<T>(
   port: GroupPort,

@@ -1,4 +1,7 @@
-/** The order in which the dead letters of flows are retried. A job that is retried before its part finds that dead, and fails again. */
+/**
+ * The order in which the dead letters of flows are retried. A job that is retried before its part finds that dead, and
+ * fails again.
+ */
 import { decodeAfter, isAfterFor, type NamedJob } from '../../protocol/after-list.ts';
 import { Property } from '../../protocol/properties.ts';
 import type { DeadLetter } from './dead-letter.ts';
@@ -14,7 +17,8 @@ interface Step<L> {
   readonly parts: readonly string[];
 }
 
-export const originQueueOf = ({ origin }: FlowLetter): string => `${origin.topic}/${origin.brokerName}/${origin.queueId}`;
+export const originQueueOf = ({ origin }: FlowLetter): string =>
+  `${origin.topic}/${origin.brokerName}/${origin.queueId}`;
 
 /** The jobs that a message waits for in this group. */
 export function partsOf(message: FlowLetter['message'], group: string): readonly NamedJob[] {
@@ -28,8 +32,8 @@ export function partsOf(message: FlowLetter['message'], group: string): readonly
 }
 
 /**
- * Divides letters into rounds, to be retried one after the other. The parts of a job are in an earlier round, or before it in its own queue.
- * The letters of a queue keep their order, unless that would put a job before its part.
+ * Divides letters into rounds, to be retried one after the other. The parts of a job are in an earlier round, or before
+ * it in its own queue. The letters of a queue keep their order, unless that would put a job before its part.
  */
 export function* inFlowOrder<L extends FlowLetter>(letters: readonly L[], group: string): Generator<L[]> {
   const ids = new Set(letters.map(({ msgId }) => msgId));
@@ -58,14 +62,23 @@ function takeLeading<L extends FlowLetter>(queue: Step<L>[], dead: ReadonlyMap<s
   return queue.splice(0);
 }
 
-/** Each queue is blocked, so some part was retried and has died again after its job. Only such parts, and their own, may overtake. */
-function takeLateParts<L extends FlowLetter>(queues: readonly Step<L>[][], dead: ReadonlyMap<string, Step<L>>): Step<L>[] {
+/**
+ * Each queue is blocked, so some part was retried and has died again after its job. Only such parts, and their own, may
+ * overtake.
+ */
+function takeLateParts<L extends FlowLetter>(
+  queues: readonly Step<L>[][],
+  dead: ReadonlyMap<string, Step<L>>,
+): Step<L>[] {
   const deadPartsOf = ({ parts }: Step<L>): Step<L>[] => parts.flatMap((id) => dead.get(id) ?? []);
-  const latePartsOf = (step: Step<L>): Step<L>[] => deadPartsOf(step).filter(({ letter }) => letter.deadTimeMs >= step.letter.deadTimeMs);
+  const latePartsOf = (step: Step<L>): Step<L>[] =>
+    deadPartsOf(step).filter(({ letter }) => letter.deadTimeMs >= step.letter.deadTimeMs);
   const late = new Set(queues.flatMap((queue) => queue.slice(0, 1)).flatMap(latePartsOf));
   for (const step of late) for (const part of deadPartsOf(step)) late.add(part);
 
-  const ready = [...late].filter((step) => deadPartsOf(step).length === 0).sort((a, b) => a.letter.offset - b.letter.offset);
+  const ready = [...late]
+    .filter((step) => deadPartsOf(step).length === 0)
+    .sort((a, b) => a.letter.offset - b.letter.offset);
   for (const step of ready) {
     const queue = queues.find((each) => each.includes(step));
     queue?.splice(queue.indexOf(step), 1);

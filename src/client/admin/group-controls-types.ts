@@ -9,7 +9,9 @@ export interface PauseOptions {
 
 /** A limit for each ordering key. It needs `messages`, `concurrency` or both. */
 export interface KeyLimit {
-  /** Maximum number of a key's deliveries in `perMs`, retries included: at least one a minute. They are evenly spaced. */
+  /**
+   * Maximum number of a key's deliveries in `perMs`, retries included: at least one a minute. They are evenly spaced.
+   */
   readonly messages?: number;
   /** Up to a day. Default 1 s. */
   readonly perMs?: number;
@@ -27,7 +29,9 @@ export interface Fairness {
   readonly concurrency?: number;
 }
 
-/** A limit for all consumers of a group together, on one topic. It needs `messages`, `concurrency`, `fair` or `perKey`. */
+/**
+ * A limit for all consumers of a group together, on one topic. It needs `messages`, `concurrency`, `fair` or `perKey`.
+ */
 export interface GroupLimit {
   /** Maximum number of deliveries in `perMs`, retries included. They are evenly spaced. */
   readonly messages?: number;
@@ -87,7 +91,9 @@ export interface BusyKey {
   readonly postponed?: number;
   /** null: it is not known. */
   readonly oldestAgeMs: number | null;
-  /** Why the key may start no job now; null: it may. `retries`: too many of its jobs wait for a retry, or are postponed. */
+  /**
+   * Why the key may start no job now; null: it may. `retries`: too many of its jobs wait for a retry, or are postponed.
+   */
   readonly heldBy: 'concurrency' | 'rate' | 'backOff' | 'retries' | 'order' | null;
   /** Set if the `retries` that hold it are postponed jobs. */
   readonly arePostponed?: true;
@@ -103,6 +109,9 @@ export interface BusyKeys {
   readonly keys: readonly BusyKey[];
   /** Includes the keys that are not listed. */
   readonly keyCount: number;
-  /** Unfinished jobs whose keys the brokers have not read. They read keys only for a group that is fair or ordered by key. */
+  /**
+   * Unfinished jobs whose keys the brokers have not read. They read keys only for a group that is fair or ordered by
+   * key.
+   */
   readonly unread: number;
 }

@@ -58,7 +58,10 @@ export const GROUP_SETTINGS = new Shape<GroupSettings>(
 );
 export const PAUSE_OPTIONS = new Shape<PauseOptions>('options of a pause', { forMs: milliseconds(1, MAX_PAUSE_MS) });
 
-/** Changes and reads the controls of consumer groups. Each broker group stores its own copy, so a change goes to all of them. */
+/**
+ * Changes and reads the controls of consumer groups. Each broker group stores its own copy, so a change goes to all of
+ * them.
+ */
 export class GroupControlAdmin {
   readonly #port: GroupPort;
   readonly #timeoutMs: number;
@@ -71,23 +74,33 @@ export class GroupControlAdmin {
   /** Replaces all settings of the group. */
   async setSettings(group: string, given: GroupSettings): Promise<ControlOutcome> {
     const settings = GROUP_SETTINGS.read(given);
-    return this.#change(group, (brokerName) => this.#port.askLeader(brokerName, Op.groupSettingsSet, { group, settings }, this.#timeoutMs));
+    return this.#change(group, (brokerName) =>
+      this.#port.askLeader(brokerName, Op.groupSettingsSet, { group, settings }, this.#timeoutMs),
+    );
   }
 
   async pause(group: string, options: PauseOptions): Promise<ControlOutcome> {
     const { forMs = 0 } = PAUSE_OPTIONS.read(options);
-    return this.#change(group, (brokerName) => this.#port.askLeader(brokerName, Op.groupPause, { group, forMs }, this.#timeoutMs));
+    return this.#change(group, (brokerName) =>
+      this.#port.askLeader(brokerName, Op.groupPause, { group, forMs }, this.#timeoutMs),
+    );
   }
 
   resume(group: string): Promise<ControlOutcome> {
-    return this.#change(group, (brokerName) => this.#port.askLeader(brokerName, Op.groupResume, { group }, this.#timeoutMs));
+    return this.#change(group, (brokerName) =>
+      this.#port.askLeader(brokerName, Op.groupResume, { group }, this.#timeoutMs),
+    );
   }
 
-  /** Divides the group's rate and concurrency equally among the broker groups that take the topic's sends. A key's limits stay whole. */
+  /**
+   * Divides the group's rate and concurrency equally among the broker groups that take the topic's sends. A key's
+   * limits stay whole.
+   */
   async limit(group: string, topic: string, given: GroupLimit): Promise<ControlOutcome> {
     const outcome = await this.#replaceLimit(group, topic, given);
     if (given.fair !== false || outcome.failed.length > 0) return outcome;
-    // Brokers cannot tell `fair: false` from a limit that does not name fairness. Those that refuse the request keep no fairness.
+    // Brokers cannot tell `fair: false` from a limit that does not name fairness. Those that refuse the request keep no
+    // fairness.
     const { failed } = await this.#fair(group, topic, false, outcome.done, outcome.done.length);
     return { ...outcome, failed: failed.filter(({ error }) => error.code !== 'FEATURE_LEVEL') };
   }
@@ -98,17 +111,30 @@ export class GroupControlAdmin {
     return this.#fair(group, topic, given, namesIn(placed), (await shareOwners(this.#port, placed)).length);
   }
 
-  #fair(group: string, topic: string, given: Fairness | boolean | null, places: readonly string[], parts: number): Promise<ControlOutcome> {
+  #fair(
+    group: string,
+    topic: string,
+    given: Fairness | boolean | null,
+    places: readonly string[],
+    parts: number,
+  ): Promise<ControlOutcome> {
     const perKey = keyChangeOf(given);
     const request = { group, topic, parts, isFair: perKey !== null, perKey: perKey ?? {} };
-    return this.#change(group, (brokerName) => this.#port.askLeader(brokerName, Op.groupFair, request, this.#timeoutMs), places);
+    return this.#change(
+      group,
+      (brokerName) => this.#port.askLeader(brokerName, Op.groupFair, request, this.#timeoutMs),
+      places,
+    );
   }
 
   async #replaceLimit(group: string, topic: string, given: GroupLimit): Promise<ControlOutcome> {
     const stored = storedLimitOf(given);
     if (limitsNothing(stored)) {
       if (given.fair !== undefined) return this.removeLimit(group, topic);
-      throw new LedgerError('BAD_REQUEST', 'a limit needs messages, concurrency, fair or perKey; removeGroupLimit() removes one');
+      throw new LedgerError(
+        'BAD_REQUEST',
+        'a limit needs messages, concurrency, fair or perKey; removeGroupLimit() removes one',
+      );
     }
     const { messages, concurrency } = stored;
     const placed = await newestOf(this.#port, topic, this.#timeoutMs);
@@ -125,7 +151,9 @@ export class GroupControlAdmin {
     };
     const outcome = await this.#change(group, ask, namesIn(placed));
     const shares = `topic ${topic} is in ${parts} broker groups, and each allows 1/${parts} of the limit, also while the others have no messages`;
-    return parts === 1 || messages + concurrency === 0 ? outcome : { ...outcome, warning: `${shares}. ${oneGroupText(places)}` };
+    return parts === 1 || messages + concurrency === 0
+      ? outcome
+      : { ...outcome, warning: `${shares}. ${oneGroupText(places)}` };
   }
 
   async removeLimit(group: string, topic: string): Promise<ControlOutcome> {
@@ -161,7 +189,10 @@ export class GroupControlAdmin {
     const names = brokerNames ?? (await this.#port.brokerNames());
     const known = await askAll(names, askEach);
     // A broker group that is down may be missing from the routes. It would go on as before when it is back.
-    const named = brokerNames !== undefined || this.#port.isPartial ? [] : known.answers.flatMap(({ body }) => body.body.others ?? []);
+    const named =
+      brokerNames !== undefined || this.#port.isPartial
+        ? []
+        : known.answers.flatMap(({ body }) => body.body.others ?? []);
     const further = await askAll(
       [...new Set(named)].filter((name) => !names.includes(name)),
       askEach,
@@ -170,7 +201,11 @@ export class GroupControlAdmin {
       [...known.answers, ...further.answers],
       [...known.failed, ...further.failed],
     ];
-    return { done: answers.map(({ brokerName }) => brokerName), failed, isKnown: answers.some(({ body }) => body.body.isKnown) };
+    return {
+      done: answers.map(({ brokerName }) => brokerName),
+      failed,
+      isKnown: answers.some(({ body }) => body.body.isKnown),
+    };
   }
 }
 
@@ -189,7 +224,12 @@ async function newestOf(port: GroupPort, topic: string, timeoutMs: number): Prom
 }
 
 /** The controls in one broker group. @param group empty: of all groups */
-export async function controlsAt(port: GroupPort, brokerName: string, group: string, timeoutMs: number): Promise<ListedControls[]> {
+export async function controlsAt(
+  port: GroupPort,
+  brokerName: string,
+  group: string,
+  timeoutMs: number,
+): Promise<ListedControls[]> {
   const found: ListedControls[] = [];
   try {
     for (let hasMore = true; hasMore; ) {
@@ -208,7 +248,10 @@ export async function controlsAt(port: GroupPort, brokerName: string, group: str
 const oneGroupText = ([first]: readonly string[]): string =>
   `For an undivided limit, use a topic in one broker group: \`ledgermq topic create NAME --group ${first}\`, or admin.createTopic(name, {}, ['${first}'])`;
 
-/** A program that pauses a group must not go on as if it were paused. @throws LedgerError the first error of a broker group */
+/**
+ * A program that pauses a group must not go on as if it were paused.
+ * @throws LedgerError the first error of a broker group
+ */
 export function assertEverywhere({ done, failed: [first] }: GroupOutcome): void {
   if (first === undefined) return;
   const others = done.length === 0 ? '' : `. The change is in effect at ${done.join(', ')}; it is safe to repeat`;
@@ -225,7 +268,8 @@ function merged(group: string, parts: readonly ListedControls[], answered: numbe
     ({ topic }) => topic,
   );
   const isAlike = (values: readonly unknown[], expected: number): boolean =>
-    values.length === 0 || (values.length >= expected && new Set(values.map((value) => JSON.stringify(value))).size === 1);
+    values.length === 0 ||
+    (values.length >= expected && new Set(values.map((value) => JSON.stringify(value))).size === 1);
   // Timed pauses end at slightly different moments, so only those of operators without a time are compared.
   const endless = pauses.filter(({ leftMs }) => leftMs === undefined);
   const areLimitsAlike = [...byTopic.values()].every((shares) =>

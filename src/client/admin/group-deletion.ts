@@ -7,9 +7,15 @@ import { askEveryGroup, type GroupPort } from './every-group.ts';
  * Deletes a consumer group on all broker groups: its offsets, popped messages and retries.
  * @param withDeadLetters also deletes its dead letters; otherwise they stay until retention deletes them
  * @returns the number of dead letters that stay
- * @throws LedgerError GROUP_NOT_FOUND if no broker group has it; GROUP_IN_USE if it has members or workers: nothing was deleted
+ * @throws LedgerError GROUP_NOT_FOUND if no broker group has it; GROUP_IN_USE if it has members or workers: nothing was
+ * deleted
  */
-export async function deleteGroup(port: GroupPort, group: string, withDeadLetters: boolean, timeoutMs: number): Promise<number> {
+export async function deleteGroup(
+  port: GroupPort,
+  group: string,
+  withDeadLetters: boolean,
+  timeoutMs: number,
+): Promise<number> {
   const brokerNames = await port.brokerNames();
   // Check all broker groups first, so that a group that is in use loses nothing on any of them.
   const descriptions = await askEveryGroup(
@@ -34,7 +40,8 @@ export async function deleteGroup(port: GroupPort, group: string, withDeadLetter
   const answers = await askEveryGroup(
     brokerNames,
     async (brokerName) =>
-      (await port.askLeader(brokerName, Op.groupDelete, { group, deadLetters: withDeadLetters }, timeoutMs)).body.deadLetters,
+      (await port.askLeader(brokerName, Op.groupDelete, { group, deadLetters: withDeadLetters }, timeoutMs)).body
+        .deadLetters,
     'GROUP_NOT_FOUND',
   );
   return answers.reduce((sum, { body }) => sum + body, 0);

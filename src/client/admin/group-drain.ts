@@ -14,7 +14,11 @@ import { assertSealable } from './topic-seal.ts';
 import { redivideLimits } from './topic-spread.ts';
 
 /** Returns the new record of a topic for a change of one broker group; null: the topic does not change. */
-type GroupPlan = (topic: string, described: readonly DescribedTopic[], brokerName: string) => RequestBody<'topicPut'> | null;
+type GroupPlan = (
+  topic: string,
+  described: readonly DescribedTopic[],
+  brokerName: string,
+) => RequestBody<'topicPut'> | null;
 
 const isApplied = ({ groups }: TopicOutcome): boolean => groups.every(({ error }) => error === null);
 
@@ -24,13 +28,19 @@ function onlyHomeOf({ placement }: Pick<TopicDescription, 'placement'>): string 
   return open.length === 1 ? open[0]?.brokerName : undefined;
 }
 
-/** A job queue that has moved away does not open beside its new home. One that an operator has spread since the drain does. */
+/**
+ * A job queue that has moved away does not open beside its new home. One that an operator has spread since the drain
+ * does.
+ */
 const planReopen: GroupPlan = (topic, described, brokerName) => {
   const movedAway = described.find(({ describedBy }) => describedBy === brokerName)?.movedAway;
   return movedAway === 'move' ? null : planOpen(topic, described, brokerName);
 };
 
-/** A removal needs no permission for messages. A user who lacks it is warned of the keys, and leftOn() finds the delayed jobs. */
+/**
+ * A removal needs no permission for messages. A user who lacks it is warned of the keys, and leftOn() finds the delayed
+ * jobs.
+ */
 function stuckText({ topic, obstacle }: Carried): string[] {
   return obstacle === null || obstacle.code === 'NO_PERMISSION'
     ? []
@@ -54,22 +64,28 @@ export class GroupDrain {
   }
 
   /**
-   * Stops writes to all topics in the group. Topics that are created later get no queues there; the existing queues are read until they
-   * are empty. A job queue that lives there moves to another group.
+   * Stops writes to all topics in the group. Topics that are created later get no queues there; the existing queues are
+   * read until they are empty. A job queue that lives there moves to another group.
    * @param keepsOrder also moves job queues as `topic move` does: with their delayed jobs, and with strict keys
    */
   async drain(keepsOrder: boolean): Promise<TopicOutcome[]> {
     const brokerName = this.#brokerName;
-    // Plan first, to report a topic that cannot leave the group before the group is marked: from then on, new topics avoid it.
+    // Plan first, to report a topic that cannot leave the group before the group is marked: from then on, new topics
+    // avoid it.
     const { described, closed, failed } = await this.#topics.described([]);
     const isTarget = (name: string): boolean => name !== brokerName && !failed.some((each) => each.brokerName === name);
     const targets = (await this.#topics.openGroups(closed)).filter(isTarget);
     const byTopic = Map.groupBy(described, ({ topic }) => topic);
     const confined = [...byTopic].filter(([topic, ofTopic]) => isOnlyOpenIn(newestRecord(topic, ofTopic), brokerName));
     if (confined.length > 0 && failed.length === 0 && targets.length === 0)
-      throw new LedgerError('BAD_REQUEST', `${brokerName} is the last open broker group: add another one first, or undo the drain of one`);
+      throw new LedgerError(
+        'BAD_REQUEST',
+        `${brokerName} is the last open broker group: add another one first, or undo the drain of one`,
+      );
 
-    const moves = await this.#mover.planAll(brokerName, new Map(targets.length > 0 ? confined : []), (topic) => homeOf(topic, targets));
+    const moves = await this.#mover.planAll(brokerName, new Map(targets.length > 0 ? confined : []), (topic) =>
+      homeOf(topic, targets),
+    );
     for (const { record } of moves) byTopic.delete(record.topic);
     for (const [topic, ofTopic] of byTopic) planDrain(topic, ofTopic, brokerName);
     if (keepsOrder) for (const { record } of moves) await assertSealable(this.#port, record);
@@ -89,7 +105,9 @@ export class GroupDrain {
     const brokerName = this.#brokerName;
     await this.#mark('open', false);
     const byTopic = Map.groupBy(await this.#topics.describe([]), ({ topic }) => topic);
-    const drained = [...byTopic].filter(([, all]) => all.some((each) => each.describedBy === brokerName && each.movedAway === 'drain'));
+    const drained = [...byTopic].filter(([, all]) =>
+      all.some((each) => each.describedBy === brokerName && each.movedAway === 'drain'),
+    );
     // A move needs all broker groups of its queue. Without one, the queue opens like any topic, so that it takes jobs.
     const movable = new Map(drained.filter(([topic, all]) => all.length >= newestRecord(topic, all).placement.length));
     const spread = new Set(drained.map(([topic]) => topic).filter((topic) => !movable.has(topic)));
@@ -111,8 +129,8 @@ export class GroupDrain {
   }
 
   /**
-   * Removes the drained group from all topics, with the messages that its queues still have. The job queues that have left it first get
-   * their delayed jobs and keys.
+   * Removes the drained group from all topics, with the messages that its queues still have. The job queues that have
+   * left it first get their delayed jobs and keys.
    * @param force also if it has messages that must be kept (group-remains.ts)
    * @param onLoss is told what `force` gives up
    * @throws LedgerError BAD_REQUEST if the group is not drained, or has such messages
@@ -146,7 +164,10 @@ export class GroupDrain {
     if (left.length === 0) return;
     const saving = '`ledgermq message export`, or delayed ones with `ledgermq log salvage`';
     const remedy = `Repeat the command when these messages are finished or have expired. Or save them with ${saving}, and give them up with --force`;
-    throw new LedgerError('BAD_REQUEST', `broker group ${this.#brokerName} is not empty: ${left.join('; ')}. ${remedy}`);
+    throw new LedgerError(
+      'BAD_REQUEST',
+      `broker group ${this.#brokerName} is not empty: ${left.join('; ')}. ${remedy}`,
+    );
   }
 
   /** Ends at the first move that a broker group has missed. */
@@ -160,7 +181,10 @@ export class GroupDrain {
     return outcomes;
   }
 
-  /** For all job queues that have moved out of the group, or into it. It goes by their state, and so completes an interrupted command. */
+  /**
+   * For all job queues that have moved out of the group, or into it. It goes by their state, and so completes an
+   * interrupted command.
+   */
   async #carry(
     direction: 'out' | 'in',
     keepsOrder: boolean,
@@ -174,7 +198,8 @@ export class GroupDrain {
         const home = onlyHomeOf(record);
         if (home === undefined || home === from || (direction === 'out' ? from : home) !== this.#brokerName) continue;
         // An earlier command without `--keep-order` may have switched the queue.
-        if (keepsOrder) await this.#port.askLeader(home, Op.moveExpect, { topic, isLenient: false, from }, ADMIN_TIMEOUT_MS);
+        if (keepsOrder)
+          await this.#port.askLeader(home, Op.moveExpect, { topic, isLenient: false, from }, ADMIN_TIMEOUT_MS);
         const carrier = new QueueCarrier(this.#port, record, home, this.#listener);
         await carrier.finishParcels(described.map(({ describedBy }) => describedBy));
         carried.push(await carrier.carry(from, withJobs(former)));
@@ -192,7 +217,9 @@ export class GroupDrain {
     }
   }
 
-  /** Plans all changes before it applies any, to report a topic that cannot leave the group before others have left it. */
+  /**
+   * Plans all changes before it applies any, to report a topic that cannot leave the group before others have left it.
+   */
   async #changeAll(plan: GroupPlan, keepsOrder: boolean): Promise<TopicOutcome[]> {
     const outcomes: TopicOutcome[] = [];
     for (const { record, described } of await this.#planAll(plan))

@@ -1,4 +1,7 @@
-/** A group's limit has two forms. Programs leave out what they don't limit; brokers store zeros, and `perKey` for a fair group. */
+/**
+ * A group's limit has two forms. Programs leave out what they don't limit; brokers store zeros, and `perKey` for a fair
+ * group.
+ */
 import { LedgerError } from '../../protocol/errors.ts';
 import {
   type KeyChange,
@@ -33,8 +36,19 @@ export const GROUP_LIMIT = new Shape<GroupLimit>(
 
 const OF_EACH_KEY = new Shape<Fairness>(
   'limits of a key',
-  { ...AMOUNTS, messages: whole(0, MAX_LIMIT_MESSAGES, 'messages'), concurrency: whole(0, MAX_LIMIT_CONCURRENCY, 'messages') },
-  { known: { ...OF_BULLMQ, perKey: 'its fields, like fair({ concurrency: 5 })', keyConcurrency: 'concurrency', off: 'fair(false)' } },
+  {
+    ...AMOUNTS,
+    messages: whole(0, MAX_LIMIT_MESSAGES, 'messages'),
+    concurrency: whole(0, MAX_LIMIT_CONCURRENCY, 'messages'),
+  },
+  {
+    known: {
+      ...OF_BULLMQ,
+      perKey: 'its fields, like fair({ concurrency: 5 })',
+      keyConcurrency: 'concurrency',
+      off: 'fair(false)',
+    },
+  },
 );
 export const FAIRNESS: Field<Fairness | boolean> = {
   allowed: `true, false, or ${OF_EACH_KEY.allowed}`,
@@ -63,7 +77,8 @@ export function storedLimitOf(given: GroupLimit): StoredLimit {
   const { fair, perKey, ...own } = GROUP_LIMIT.read(given);
   const stored = storedAmounts(own, '');
   if (perKey === undefined) return fair === true ? { ...stored, perKey: storedAmounts({}, '') } : stored;
-  if (fair === false) throw invalid('perKey cannot be combined with fair: false, since only a fair group knows the keys');
+  if (fair === false)
+    throw invalid('perKey cannot be combined with fair: false, since only a fair group knows the keys');
   const ofKey = storedAmounts(perKey, 'perKey.');
   if (limitsNothing(ofKey)) throw invalid('perKey needs messages or concurrency; for turns alone, use { fair: true }');
   checkKeyRate(ofKey.messages, ofKey.perMs);
@@ -89,7 +104,8 @@ export function limitRequest(
 }
 
 function storedAmounts({ messages = 0, perMs, concurrency = 0 }: KeyLimit, path: string): Required<KeyLimit> {
-  if (messages === 0 && perMs !== undefined) throw invalid(`${path}perMs needs ${path}messages: the deliveries in that time`);
+  if (messages === 0 && perMs !== undefined)
+    throw invalid(`${path}perMs needs ${path}messages: the deliveries in that time`);
   return { messages, perMs: perMs ?? DEFAULT_PERIOD_MS, concurrency };
 }
 

@@ -13,8 +13,9 @@ import type { ResponseBody } from '../../protocol/operations.ts';
 export type GroupSummary = ResponseBody<'groupList'>['groups'][number];
 
 /**
- * Merges the summaries of all broker groups into one for each consumer group. Lags are added. A member is registered at every broker group
- * that has queues for it, so the highest number of members is taken. Each broker group counts its own epochs; the highest is taken.
+ * Merges the summaries of all broker groups into one for each consumer group. Lags are added. A member is registered at
+ * every broker group that has queues for it, so the highest number of members is taken. Each broker group counts its
+ * own epochs; the highest is taken.
  */
 export function mergeGroups(lists: readonly (readonly GroupSummary[])[]): GroupSummary[] {
   const merged = new Map<string, GroupSummary>();
@@ -38,7 +39,10 @@ export function mergeGroups(lists: readonly (readonly GroupSummary[])[]): GroupS
   return [...merged.values()].sort((a, b) => (a.group < b.group ? -1 : 1));
 }
 
-/** Adds up the waiting retries of a stream. The field is missing without any, and null while a broker group is counting them. */
+/**
+ * Adds up the waiting retries of a stream. The field is missing without any, and null while a broker group is counting
+ * them.
+ */
 export function retryingOf(parts: readonly Pick<GroupSummary, 'retrying'>[]): { readonly retrying?: number | null } {
   if (parts.some(({ retrying }) => retrying === null)) return { retrying: null };
   const retrying = parts.reduce((sum, part) => sum + (part.retrying ?? 0), 0);
@@ -49,9 +53,11 @@ export function retryingOf(parts: readonly Pick<GroupSummary, 'retrying'>[]): { 
 export const consumerCountOf = ({ members, popConsumers = 0 }: GroupSummary): number => members + popConsumers;
 
 /** Expired messages that the consumers of a group have reported to the present leaders. */
-export const expiredOf = (parts: readonly GroupDescription[]): number => parts.reduce((sum, { expired = 0 }) => sum + expired, 0);
+export const expiredOf = (parts: readonly GroupDescription[]): number =>
+  parts.reduce((sum, { expired = 0 }) => sum + expired, 0);
 /** Messages that the filters of a group have skipped at the present leaders. */
-export const filteredOf = (parts: readonly GroupDescription[]): number => parts.reduce((sum, { filtered = 0 }) => sum + filtered, 0);
+export const filteredOf = (parts: readonly GroupDescription[]): number =>
+  parts.reduce((sum, { filtered = 0 }) => sum + filtered, 0);
 
 /** A group that pops, over all broker groups. */
 export interface PopOverview extends PopCounts {
@@ -60,8 +66,13 @@ export interface PopOverview extends PopCounts {
   readonly consumers: readonly ListedPopConsumer[];
   /** The messages that have been in progress for longest, oldest first; at most 100. */
   readonly messages: readonly (MessageInProgress & { readonly brokerName: string })[];
-  /** With order by key: the keys whose messages wait behind one that has failed or takes long, at most 20 of them listed; null: none. */
-  readonly blocked: (Omit<BlockedKeys, 'longest'> & { readonly longest: readonly (BlockedKey & { readonly brokerName: string })[] }) | null;
+  /**
+   * With order by key: the keys whose messages wait behind one that has failed or takes long, at most 20 of them
+   * listed; null: none.
+   */
+  readonly blocked:
+    | (Omit<BlockedKeys, 'longest'> & { readonly longest: readonly (BlockedKey & { readonly brokerName: string })[] })
+    | null;
 }
 
 /** @returns null if the group does not pop */
@@ -84,7 +95,9 @@ export function mergePops(parts: readonly (GroupDescription & { readonly brokerN
     deadLetters: sumOf(pops, 'deadLetters'),
     consumers: [...byId.values()].map(mergeConsumer).sort((a, b) => (a.consumer < b.consumer ? -1 : 1)),
     messages: messages.sort((a, b) => (b.ageMs ?? 0) - (a.ageMs ?? 0)).slice(0, MAX_LISTED_IN_PROGRESS),
-    blocked: mergeBlocked(pops.flatMap(({ brokerName, blocked }) => (blocked === undefined ? [] : [{ brokerName, ...blocked }]))),
+    blocked: mergeBlocked(
+      pops.flatMap(({ brokerName, blocked }) => (blocked === undefined ? [] : [{ brokerName, ...blocked }])),
+    ),
   };
 }
 

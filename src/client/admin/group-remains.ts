@@ -44,20 +44,32 @@ const SEARCHES: Record<KeptKind, (group: Group) => Promise<string[]>> = {
 };
 
 /** Returns the reasons why a broker group cannot be removed, as text. */
-export async function leftOn(port: GroupPort, brokerName: string, when: 'beforeMoves' | 'afterMoves' = 'afterMoves'): Promise<string[]> {
-  const ask: Ask = async (op, body, timeoutMs = ADMIN_TIMEOUT_MS) => (await port.askLeader(brokerName, op, body, timeoutMs)).body;
+export async function leftOn(
+  port: GroupPort,
+  brokerName: string,
+  when: 'beforeMoves' | 'afterMoves' = 'afterMoves',
+): Promise<string[]> {
+  const ask: Ask = async (op, body, timeoutMs = ADMIN_TIMEOUT_MS) =>
+    (await port.askLeader(brokerName, op, body, timeoutMs)).body;
   const { topics } = await ask(Op.topicList, { topics: [] });
   const open = topics.filter((topic) => !isDrained(topic, brokerName));
   if (open.length > 0) {
     const names = open.slice(0, MAX_NAMED).map(({ topic }) => topic);
-    return [`it still takes messages of ${names.join(', ')}: drain it first, with \`ledgermq cluster drain ${brokerName}\``];
+    return [
+      `it still takes messages of ${names.join(', ')}: drain it first, with \`ledgermq cluster drain ${brokerName}\``,
+    ];
   }
 
   const delays = await listDelays(ask);
-  const retentions = new Map((await ask(Op.retentionList, {})).retentions.map((retention) => [retention.name, retention]));
-  const moving = new Set(topics.flatMap(({ topic, movedAway }) => (when === 'beforeMoves' && movedAway !== undefined ? topic : [])));
+  const retentions = new Map(
+    (await ask(Op.retentionList, {})).retentions.map((retention) => [retention.name, retention]),
+  );
+  const moving = new Set(
+    topics.flatMap(({ topic, movedAway }) => (when === 'beforeMoves' && movedAway !== undefined ? topic : [])),
+  );
   const left: string[] = [];
-  for (const kind of KEPT_KINDS) left.push(...(await SEARCHES[kind]({ port, brokerName, ask, topics, retentions, delays, moving })));
+  for (const kind of KEPT_KINDS)
+    left.push(...(await SEARCHES[kind]({ port, brokerName, ask, topics, retentions, delays, moving })));
   return left.length > MAX_NAMED ? [...left.slice(0, MAX_NAMED), `and ${left.length - MAX_NAMED} more`] : left;
 }
 
@@ -79,7 +91,8 @@ async function backlogsIn({ ask, topics }: Group): Promise<string[]> {
 
   for (const { topic, queues } of topics) {
     const messages = messagesIn(queues);
-    if (messages > 0 && !read.has(topic)) left.push(`no consumer group has read the ${counted(messages, 'message')} of ${topic}`);
+    if (messages > 0 && !read.has(topic))
+      left.push(`no consumer group has read the ${counted(messages, 'message')} of ${topic}`);
   }
   return left;
 }
@@ -142,9 +155,13 @@ async function delayedIn({ ask, delays, moving }: Group): Promise<string[]> {
     .slice(0, 1);
 }
 
-const listDelays = (ask: Ask): Promise<DelayListResponse> => ask(Op.delayList, { maxBuckets: 0, countsWaiting: true }, COUNT_TIMEOUT_MS);
+const listDelays = (ask: Ask): Promise<DelayListResponse> =>
+  ask(Op.delayList, { maxBuckets: 0, countsWaiting: true }, COUNT_TIMEOUT_MS);
 
-/** Retries are stored as delayed messages. Brokers of earlier releases count a cancelled one until its delivery time, and name no topics. */
+/**
+ * Retries are stored as delayed messages. Brokers of earlier releases count a cancelled one until its delivery time,
+ * and name no topics.
+ */
 function waitingText({ levels, timers, waiting, waitingIn = [] }: DelayListResponse): string | null {
   const messages = waiting ?? levels.reduce((sum, { pending }) => sum + pending, timers);
   if (messages === 0) return null;
@@ -152,14 +169,19 @@ function waitingText({ levels, timers, waiting, waitingIn = [] }: DelayListRespo
   const kinds = waitingIn
     .slice(0, MAX_NAMED)
     .map(({ topic, origin }) =>
-      isRetryTopic(topic) ? `retries of group ${topic.slice(RETRY_TOPIC_PREFIX.length)} in ${origin}` : `delayed in ${topic}`,
+      isRetryTopic(topic)
+        ? `retries of group ${topic.slice(RETRY_TOPIC_PREFIX.length)} in ${origin}`
+        : `delayed in ${topic}`,
     );
   if (waitingIn.length > MAX_NAMED) kinds.push('and more');
   const what = kinds.join(', ') || 'delayed, or retries';
   return `it has ${counted(messages, 'message')} for later (${what})`;
 }
 
-/** Messages in the queues that were added to a group's topics while it was stopped. Brokers of earlier releases omit them from its lag. */
+/**
+ * Messages in the queues that were added to a group's topics while it was stopped. Brokers of earlier releases omit
+ * them from its lag.
+ */
 function countUnbegun(begun: readonly GroupQueue[], topics: readonly TopicDescription[]): number {
   const byTopic = Map.groupBy(begun, ({ topic }) => topic);
   let messages = 0;

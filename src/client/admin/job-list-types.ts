@@ -5,8 +5,8 @@ import type { FailedGroup } from './every-group.ts';
 /** Selects a page of jobs. */
 export interface JobQuery {
   /**
-   * `waiting`: oldest first, by priority if the topic has them. `inProgress`: oldest first. `retrying`, `delayed`: next due first.
-   * `deadLetter`: newest first, without those that were retried.
+   * `waiting`: oldest first, by priority if the topic has them. `inProgress`: oldest first. `retrying`, `delayed`: next
+   * due first. `deadLetter`: newest first, without those that were retried.
    */
   readonly state: ListedState;
   /** Maximum number of jobs in the page, 1…200; default 50. */
@@ -56,7 +56,10 @@ export interface ListedJob {
   readonly charset?: string | undefined;
   /** Size of the whole body. */
   readonly bodyBytes: number;
-  /** Log time at which it entered its queue. `inProgress`: was delivered. `delayed`: was stored. `deadLetter`: became one. */
+  /**
+   * Log time at which it entered its queue. `inProgress`: was delivered. `delayed`: was stored. `deadLetter`: became
+   * one.
+   */
   readonly sinceMs: number;
   /** Number of attempts that have begun. */
   readonly attempts: number;
@@ -75,13 +78,19 @@ export interface ListedJob {
 /** One page of jobs, from all broker groups. */
 export interface JobPage {
   readonly jobs: readonly ListedJob[];
-  /** Pass it as `cursor` to go on; null at the end. A page reads for about a second, so one with few jobs or none can have it, too. */
+  /**
+   * Pass it as `cursor` to go on; null at the end. A page reads for about a second, so one with few jobs or none can
+   * have it, too.
+   */
   readonly next: string | null;
   /** Broker groups that did not answer. Their jobs are missing, and the next page asks for them again. */
   readonly failed: readonly FailedGroup[];
 }
 
-/** The number of jobs in each state. Jobs that have expired, or that the group's filter rejects, count until a worker passes them. */
+/**
+ * The number of jobs in each state. Jobs that have expired, or that the group's filter rejects, count until a worker
+ * passes them.
+ */
 export interface JobCounts {
   readonly waiting: number;
   readonly inProgress: number;
@@ -89,7 +98,10 @@ export interface JobCounts {
   readonly retrying: number;
   readonly delayed: number;
   readonly deadLetter: number;
-  /** false: there may be more jobs, because a count took too long, a broker group did not answer, or delayed jobs are moving. */
+  /**
+   * false: there may be more jobs, because a count took too long, a broker group did not answer, or delayed jobs are
+   * moving.
+   */
   readonly isComplete: boolean;
   /** Broker groups that did not answer. */
   readonly failed: readonly FailedGroup[];
@@ -103,7 +115,10 @@ export interface StartedRetries {
   readonly failed: readonly FailedGroup[];
 }
 
-/** Selects the jobs that removeAll() removes. A job must match all filters. A filter that is undefined or empty is refused. */
+/**
+ * Selects the jobs that removeAll() removes. A job must match all filters. A filter that is undefined or empty is
+ * refused.
+ */
 export interface RemoveAllOptions extends JobFilter {
   /** Default: all four. */
   readonly state?: RemovableState;
@@ -119,7 +134,10 @@ export interface RemoveAllOptions extends JobFilter {
 export interface RemovedJobs {
   /** Number of jobs that the call has removed. */
   readonly removed: number;
-  /** Set if an answer was lost, as in a change of leader. The jobs that it had counted are removed, but missing in `removed`. */
+  /**
+   * Set if an answer was lost, as in a change of leader. The jobs that it had counted are removed, but missing in
+   * `removed`.
+   */
   readonly isLowerBound?: true;
   /** Jobs that match, but stay because workers have them. It is 0 if you name a `state` or an `error`. */
   readonly running: number;

@@ -62,7 +62,10 @@ const READ_ELSEWHERE = { isReadElsewhere: true } as const;
 interface Asked<T> {
   readonly answers: readonly GroupAnswer<T>[];
   readonly failed: readonly FailedGroup[];
-  /** The broker groups in which the consumer group has not begun, as when they were away during its registration. Jobs may wait there. */
+  /**
+   * The broker groups in which the consumer group has not begun, as when they were away during its registration. Jobs
+   * may wait there.
+   */
   readonly unread: readonly string[];
 }
 
@@ -88,12 +91,18 @@ export class JobLists {
   }
 
   /** Like list(), for a query that is checked already. It also has the list `finished`, which includes dead letters. */
-  async page<S extends AnyState>(group: string, topic: string, query: Omit<JobQuery, 'state'> & { readonly state: S }): Promise<PageOf<S>> {
+  async page<S extends AnyState>(
+    group: string,
+    topic: string,
+    query: Omit<JobQuery, 'state'> & { readonly state: S },
+  ): Promise<PageOf<S>> {
     const { cursor, timeoutMs = this.#timeoutMs, limit = DEFAULT_LIMIT, state, ...narrowing } = query;
     if (group !== '' || state !== 'delayed') checkNames(group, topic);
     if (narrowing.error !== undefined) checkHasErrors(state);
     const from: Cursor =
-      typeof cursor === 'string' ? decodeCursor(cursor, state) : new Map((await this.#port.brokerNames(topic)).map((name) => [name, []]));
+      typeof cursor === 'string'
+        ? decodeCursor(cursor, state)
+        : new Map((await this.#port.brokerNames(topic)).map((name) => [name, []]));
     const { answers, failed } = await askAlsoUnread([...from.keys()], 'list jobs', async (brokerName, isKnown) => {
       // The broker groups that know the group may have ended on an earlier page.
       const known = (isKnown || typeof cursor === 'string') && READ_ELSEWHERE;
@@ -102,7 +111,11 @@ export class JobLists {
     });
     const { jobs, rest } = merged(answers, from, limit);
     const again = failed.map(({ brokerName }) => [brokerName, from.get(brokerName)]);
-    return { jobs, next: rest.size === 0 ? null : Buffer.from(JSON.stringify([state, ...rest, ...again])).toString('base64url'), failed };
+    return {
+      jobs,
+      next: rest.size === 0 ? null : Buffer.from(JSON.stringify([state, ...rest, ...again])).toString('base64url'),
+      failed,
+    };
   }
 
   async count(group: string, topic: string): Promise<JobCounts> {
@@ -139,7 +152,12 @@ export class JobLists {
       do {
         const request = { topic, group, ...(chosen && { only: chosen.splice(0, MAX_CHOSEN_RETRIES) }) };
         for (let bound = {}, hasMore = request.only?.length !== 0; hasMore; ) {
-          const { body } = await this.#port.askLeader(brokerName, Op.jobRetriesRun, { ...request, ...bound }, this.#timeoutMs);
+          const { body } = await this.#port.askLeader(
+            brokerName,
+            Op.jobRetriesRun,
+            { ...request, ...bound },
+            this.#timeoutMs,
+          );
           started += body.started;
           bound = { upTo: body.upTo };
           hasMore = body.hasMore;
@@ -154,8 +172,14 @@ export class JobLists {
     const request = { topic, group, state: 'retrying', limit: MAX_LISTED_JOBS, ...filter } as const;
     const places: JobPlace[] = [];
     for (let after: ListPlace | undefined = []; after !== undefined; ) {
-      const { body }: Reply<typeof Op.jobList> = await this.#port.askLeader(brokerName, Op.jobList, { ...request, after }, this.#timeoutMs);
-      for (const { queueId, offset } of body.jobs) if (offset !== undefined) places.push({ brokerName, queueId, offset });
+      const { body }: Reply<typeof Op.jobList> = await this.#port.askLeader(
+        brokerName,
+        Op.jobList,
+        { ...request, after },
+        this.#timeoutMs,
+      );
+      for (const { queueId, offset } of body.jobs)
+        if (offset !== undefined) places.push({ brokerName, queueId, offset });
       after = body.next;
     }
     return places;
@@ -177,7 +201,10 @@ export async function askEach<T>(
   return { answers, failed, unread: unreadOf(all) };
 }
 
-/** As askEach(). An answer shows that the group's name is right, so the broker groups that do not know it are asked again with `isKnown`. */
+/**
+ * As askEach(). An answer shows that the group's name is right, so the broker groups that do not know it are asked
+ * again with `isKnown`.
+ */
 async function askAlsoUnread<T>(
   brokerNames: readonly string[],
   action: string,
@@ -187,10 +214,15 @@ async function askAlsoUnread<T>(
   if (first.unread.length === 0) return first;
 
   const { answers, failed } = await askAll(first.unread, (brokerName) => ask(brokerName, true));
-  return { answers: [...first.answers, ...answers], failed: [...first.failed, ...failed.filter(isFailure)], unread: unreadOf(failed) };
+  return {
+    answers: [...first.answers, ...answers],
+    failed: [...first.failed, ...failed.filter(isFailure)],
+    unread: unreadOf(failed),
+  };
 }
 
-const isFailure = ({ error }: FailedGroup): boolean => error.code !== 'TOPIC_NOT_FOUND' && error.code !== 'GROUP_NOT_FOUND';
+const isFailure = ({ error }: FailedGroup): boolean =>
+  error.code !== 'TOPIC_NOT_FOUND' && error.code !== 'GROUP_NOT_FOUND';
 const unreadOf = (failed: readonly FailedGroup[]): string[] =>
   failed.filter(({ error }) => error.code === 'GROUP_NOT_FOUND').map(({ brokerName }) => brokerName);
 
@@ -213,14 +245,28 @@ function partOf<S extends AnyState>(brokerName: string, state: S, { body, raw }:
       const names = { tag, orderingKey, dedupKey, priority };
       return {
         place,
-        job: { state, brokerName, ...always, offset, ...names, bodyStart, dueAtMs, consumer, reason, ...valuesOfNotes(notes) },
+        job: {
+          state,
+          brokerName,
+          ...always,
+          offset,
+          ...names,
+          bodyStart,
+          dueAtMs,
+          consumer,
+          reason,
+          ...valuesOfNotes(notes),
+        },
       };
     },
   );
   return { rows, next: body.next };
 }
 
-/** Takes rows only as far as all broker groups have searched, so the pages stay in order. The others come again with the next page. */
+/**
+ * Takes rows only as far as all broker groups have searched, so the pages stay in order. The others come again with the
+ * next page.
+ */
 function merged<S extends AnyState>(
   answers: readonly GroupAnswer<Part<S>>[],
   from: Cursor,
@@ -244,10 +290,17 @@ function merged<S extends AnyState>(
 /** @throws LedgerError BAD_REQUEST */
 function decodeCursor(cursor: string, state: AnyState): Cursor {
   try {
-    const [ofState, ...parts] = JSON.parse(Buffer.from(cursor, 'base64url').toString()) as [string, ...[unknown, unknown][]];
-    if (ofState === state) return new Map(parts.map(([name, place]) => [text.read(name, 'cursor'), listPlace(place, 'cursor')]));
+    const [ofState, ...parts] = JSON.parse(Buffer.from(cursor, 'base64url').toString()) as [
+      string,
+      ...[unknown, unknown][],
+    ];
+    if (ofState === state)
+      return new Map(parts.map(([name, place]) => [text.read(name, 'cursor'), listPlace(place, 'cursor')]));
   } catch {
     // Refused below, like the cursor of another list.
   }
-  throw new LedgerError('BAD_REQUEST', `cursor is not valid: pass \`next\` of an earlier page of ${state} jobs unchanged`);
+  throw new LedgerError(
+    'BAD_REQUEST',
+    `cursor is not valid: pass \`next\` of an earlier page of ${state} jobs unchanged`,
+  );
 }

@@ -18,7 +18,10 @@ const OPTIONS = new Shape<RemoveAllOptions>(
 export interface RemovalPlace {
   readonly brokerName: string;
   readonly after: readonly number[];
-  /** A delayed job may have moved here after the first walk had passed its place. It begins when all first walks have ended. */
+  /**
+   * A delayed job may have moved here after the first walk had passed its place. It begins when all first walks have
+   * ended.
+   */
   readonly isSecondWalk?: boolean;
 }
 
@@ -79,10 +82,16 @@ export class JobRemoval {
       place.isSecondWalk === true && !isSecondWalk ? 'later' : 'now',
     );
     const laterHomes = new Set(later.map(({ brokerName }) => brokerName));
-    const brokerNames = places === undefined ? await this.#port.brokerNames(this.#topic) : now.map(({ brokerName }) => brokerName);
+    const brokerNames =
+      places === undefined ? await this.#port.brokerNames(this.#topic) : now.map(({ brokerName }) => brokerName);
     const ask = async (brokerName: string) => {
       const after = now.find((place) => place.brokerName === brokerName)?.after ?? [];
-      const { body, isRepeated } = await this.#port.askLeader(brokerName, Op.jobRemoveAll, { ...request, after }, this.#timeoutMs);
+      const { body, isRepeated } = await this.#port.askLeader(
+        brokerName,
+        Op.jobRemoveAll,
+        { ...request, after },
+        this.#timeoutMs,
+      );
       for (const home of body.movedTo ?? []) laterHomes.add(home);
       return { ...body, isRepeated };
     };
@@ -106,7 +115,10 @@ export class JobRemoval {
     };
   }
 
-  /** A broker group cannot remove jobs for a group that has not begun there. @throws LedgerError GROUP_NOT_FOUND if such jobs would run */
+  /**
+   * A broker group cannot remove jobs for a group that has not begun there.
+   * @throws LedgerError GROUP_NOT_FOUND if such jobs would run
+   */
   async #checkUnread(brokerName: string): Promise<void> {
     const request = { topic: this.#topic, group: this.#group, isReadElsewhere: true };
     const { body } = await this.#port.askLeader(brokerName, Op.jobCount, request, this.#timeoutMs);
@@ -124,9 +136,13 @@ function checked(given: RemoveAllOptions): RemoveAllOptions {
   const options = OPTIONS.read(given);
   const named = (Object.keys(FILTERS) as (keyof typeof FILTERS)[]).filter((name) => name in given);
   for (const name of named)
-    if ((options[name] ?? '') === '') throw refused(name, 'a text that is not empty, or leave the filter out', given[name]);
+    if ((options[name] ?? '') === '')
+      throw refused(name, 'a text that is not empty, or leave the filter out', given[name]);
   if (named.length === 0 && options.all !== true)
-    throw new LedgerError('BAD_REQUEST', 'name a state, tag, key, orderingKey or error; to empty the queue, pass { all: true }');
+    throw new LedgerError(
+      'BAD_REQUEST',
+      'name a state, tag, key, orderingKey or error; to empty the queue, pass { all: true }',
+    );
   if (options.error !== undefined && options.state !== undefined) checkHasErrors(options.state);
   return options;
 }

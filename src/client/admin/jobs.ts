@@ -55,14 +55,19 @@ export class JobAdmin {
   async states(topic: string, job: JobRef, group = ''): Promise<JobStates | null> {
     const taken = await this.#idOf(topic, job, group);
     const id =
-      taken ?? (typeof job === 'string' || 'msgId' in job || group === '' ? null : await this.#deadWith(group, topic, job.dedupKey));
+      taken ??
+      (typeof job === 'string' || 'msgId' in job || group === ''
+        ? null
+        : await this.#deadWith(group, topic, job.dedupKey));
     if (id === null) return null;
     const answers = await this.#ask(Op.jobState, { id, topic, group }, ({ groups }) => groups !== undefined);
     if (answers.length === 0) return null;
     const all = answers
       .flatMap(({ groups = [] }) => groups.map((state) => stateWithNotes(state, this.#parse)))
       .sort((a, b) => rankOf(b) - rankOf(a));
-    const groups = [...new Map(all.map((state) => [state.group, state])).values()].sort((a, b) => (a.group < b.group ? -1 : 1));
+    const groups = [...new Map(all.map((state) => [state.group, state])).values()].sort((a, b) =>
+      a.group < b.group ? -1 : 1,
+    );
     return { msgId: id, groups, hasMore: answers.some(({ hasMore }) => hasMore) };
   }
 
@@ -71,7 +76,10 @@ export class JobAdmin {
     // Programs pass the method to map(), which adds an index.
     const forced = typeof options === 'object' && REMOVE_OPTIONS.read(options).force === true && { force: true };
     const id = await this.#idOf(topic, job, group);
-    return id !== null && (await this.#ask(Op.jobRemove, { id, topic, group, ...forced }, ({ isRemoved }) => isRemoved)).length > 0;
+    return (
+      id !== null &&
+      (await this.#ask(Op.jobRemove, { id, topic, group, ...forced }, ({ isRemoved }) => isRemoved)).length > 0
+    );
   }
 
   async runNow(group: string, topic: string, job: JobRef): Promise<boolean> {
@@ -84,10 +92,15 @@ export class JobAdmin {
   async #idOf(topic: string, job: JobRef, group: string): Promise<string | null> {
     text.read(topic, 'topic');
     const id = jobIdOf(job, topic);
-    return typeof id === 'string' ? id : ((await findDedupKey(this.#port, topic, id.dedupKey, this.#timeoutMs, group))?.msgId ?? null);
+    return typeof id === 'string'
+      ? id
+      : ((await findDedupKey(this.#port, topic, id.dedupKey, this.#timeoutMs, group))?.msgId ?? null);
   }
 
-  /** A dead letter has given up its key, so the brokers search their list. @returns the id of the newest one that was not retried */
+  /**
+   * A dead letter has given up its key, so the brokers search their list.
+   * @returns the id of the newest one that was not retried
+   */
   async #deadWith(group: string, topic: string, key: string): Promise<string | null> {
     const lists = new JobLists(this.#port, this.#timeoutMs);
     try {
@@ -110,7 +123,10 @@ export class JobAdmin {
     }
   }
 
-  /** @returns the answers of the broker groups that have the job @throws LedgerError of another one, if there is none */
+  /**
+   * @returns the answers of the broker groups that have the job
+   * @throws LedgerError of another one, if there is none
+   */
   async #ask<O extends typeof Op.jobState | typeof Op.jobRemove | typeof Op.jobRun>(
     op: O,
     request: RequestBody<'jobRemove'>,
@@ -125,15 +141,16 @@ export class JobAdmin {
       (all) => all.failed.every(lacksTopic) && !all.answers.some(({ body }) => hasJob(body)),
     );
     const found = answers.map(({ body }) => body).filter(hasJob);
-    const failure = failed.find(({ error }) => error.code !== 'TOPIC_NOT_FOUND') ?? (answers.length === 0 ? failed[0] : undefined);
+    const failure =
+      failed.find(({ error }) => error.code !== 'TOPIC_NOT_FOUND') ?? (answers.length === 0 ? failed[0] : undefined);
     if (found.length > 0 || failure === undefined) return found;
     throw ifTooOldTo(op === Op.jobRun ? 'run jobs early' : 'look up jobs', failure.brokerName, failure.error);
   }
 }
 
 /**
- * The lowest rank counts. Two broker groups have one message if a dead letter was replayed while its queue was drained. A deleted dead
- * letter no longer has the count of its replays.
+ * The lowest rank counts. Two broker groups have one message if a dead letter was replayed while its queue was drained.
+ * A deleted dead letter no longer has the count of its replays.
  */
 function rankOf({ state, letter }: JobState): number {
   const mayBeReplayed = state === 'deadLetter' && letter?.replays !== 0;

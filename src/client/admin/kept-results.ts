@@ -4,7 +4,10 @@ import { ADMIN_TIMEOUT_MS, askAll, type GroupPort } from './every-group.ts';
 
 type GroupResults = ResultsStatus & { readonly brokerName: string };
 
-/** The results of jobs in these broker groups, and their limits. It serves advice, so it leaves out those that do not answer. */
+/**
+ * The results of jobs in these broker groups, and their limits. It serves advice, so it leaves out those that do not
+ * answer.
+ */
 export async function resultsAt(port: GroupPort, brokerNames: readonly string[]): Promise<GroupResults[]> {
   const ask = async (brokerName: string): Promise<ResultsStatus | undefined> =>
     (await port.askLeader(brokerName, Op.diagnose, {}, ADMIN_TIMEOUT_MS).catch(() => null))?.body.results;

@@ -17,12 +17,15 @@ export async function topicsWithKey(
   wanted: Omit<KeyTopicsRequest, 'from'>,
   timeoutMs: number,
 ): Promise<readonly string[]> {
-  const needsTopic = (cause: string): LedgerError => new LedgerError('BAD_REQUEST', `broker group ${brokerName} ${cause}: name the topic`);
+  const needsTopic = (cause: string): LedgerError =>
+    new LedgerError('BAD_REQUEST', `broker group ${brokerName} ${cause}: name the topic`);
   const topics: string[] = [];
   for (let pages = 0, from = 0; pages < MAX_PAGES; pages++) {
-    const { body } = await port.askLeader(brokerName, Op.keyTopics, { ...wanted, from }, timeoutMs).catch((error: unknown) => {
-      throw isFromOlderBroker(error) ? needsTopic('has a release that searches one topic at a time') : error;
-    });
+    const { body } = await port
+      .askLeader(brokerName, Op.keyTopics, { ...wanted, from }, timeoutMs)
+      .catch((error: unknown) => {
+        throw isFromOlderBroker(error) ? needsTopic('has a release that searches one topic at a time') : error;
+      });
     topics.push(...body.topics);
     if (topics.length > MAX_KEY_TOPICS) throw needsTopic(`has this key in more than ${MAX_KEY_TOPICS} topics`);
     if (body.next === undefined) return topics;

@@ -1,4 +1,7 @@
-/** A limit has one share for each broker group that takes the topic's sends. Closed groups borrow the first (src/broker/loans). */
+/**
+ * A limit has one share for each broker group that takes the topic's sends. Closed groups borrow the first
+ * (src/broker/loans).
+ */
 import { openPlaces } from '../../protocol/open-places.ts';
 import type { TopicDescription } from '../../protocol/operations/topics.ts';
 import { Op } from '../../protocol/operations.ts';
@@ -14,12 +17,17 @@ export async function shareOwners(port: GroupPort, { topic, placement }: Placed)
   const open = openPlaces(placement).map(({ brokerName }) => brokerName);
   if (open.length === all.length || open.length === 0) return all;
 
-  const { answers, failed } = await askAll(all, (name) => port.askLeader(name, Op.topicList, { topics: [topic] }, TIMEOUT_MS));
+  const { answers, failed } = await askAll(all, (name) =>
+    port.askLeader(name, Op.topicList, { topics: [topic] }, TIMEOUT_MS),
+  );
   if (answers.length === 0 && failed[0] !== undefined) throw failed[0].error;
   return answers.every(({ body }) => body.body.seals === true) ? open : all;
 }
 
-export const shareOf = (brokerName: string, owners: readonly string[]): { readonly part: number; readonly parts: number } => ({
+export const shareOf = (
+  brokerName: string,
+  owners: readonly string[],
+): { readonly part: number; readonly parts: number } => ({
   part: Math.max(0, owners.indexOf(brokerName)),
   parts: owners.length,
 });

@@ -4,8 +4,10 @@ import type { Reply } from '../client-core.ts';
 import type { GroupPort } from './every-group.ts';
 
 /**
- * Runs a call that may filter jobs by their error. Retention deletes the error of an old retry, and the filter then passes over it.
- * @param call must ask through the port that it is given @param report called once if the answers have counted such retries
+ * Runs a call that may filter jobs by their error. Retention deletes the error of an old retry, and the filter then
+ * passes over it.
+ * @param call must ask through the port that it is given
+ * @param report called once if the answers have counted such retries
  */
 export async function reportingLostErrors<T>(
   port: GroupPort,
@@ -13,7 +15,12 @@ export async function reportingLostErrors<T>(
   report: (text: string) => void,
 ): Promise<T> {
   let count = 0;
-  const askLeader = async <O extends RequestOp>(name: string, op: O, body: Requests[O], timeoutMs: number): Promise<Reply<O>> => {
+  const askLeader = async <O extends RequestOp>(
+    name: string,
+    op: O,
+    body: Requests[O],
+    timeoutMs: number,
+  ): Promise<Reply<O>> => {
     const reply = await port.askLeader(name, op, body, timeoutMs);
     count += (reply.body as { readonly lostErrors?: number }).lostErrors ?? 0;
     return reply;
@@ -22,6 +29,8 @@ export async function reportingLostErrors<T>(
   if (count === 0) return result;
 
   const retries = count === 1 ? '1 retry' : `${count} retries`;
-  report(`the filter passed over ${retries} whose error retention has deleted; to select those, filter by "${REASON_NOT_RETAINED}"`);
+  report(
+    `the filter passed over ${retries} whose error retention has deleted; to select those, filter by "${REASON_NOT_RETAINED}"`,
+  );
   return result;
 }

@@ -24,11 +24,15 @@ interface Survey {
 /**
  * Takes a broker group out of all topics without asking it. Safe to repeat.
  *
- * A topic that only it had gets empty queues elsewhere, under the same id. Clients follow that as any change of a route. They would never
- * learn of a deletion, since only a group in the route can tell them.
+ * A topic that only it had gets empty queues elsewhere, under the same id. Clients follow that as any change of a
+ * route. They would never learn of a deletion, since only a group in the route can tell them.
  * @param running each must answer, or its topics would be missed
  */
-export async function removeLostGroup(port: TopicPort, lost: string, running: readonly string[]): Promise<LostGroupOutcome> {
+export async function removeLostGroup(
+  port: TopicPort,
+  lost: string,
+  running: readonly string[],
+): Promise<LostGroupOutcome> {
   const topics = new TopicAdmin(port);
   const { described, replacements } = await survey(port, lost, running);
   const outcomes: TopicOutcome[] = [];
@@ -58,12 +62,20 @@ export async function removeLostGroup(port: TopicPort, lost: string, running: re
   return { outcomes, emptied };
 }
 
-/** A job queue that had moved to the lost group has only closed queues left. It goes back, unless its former groups are drained. */
+/**
+ * A job queue that had moved to the lost group has only closed queues left. It goes back, unless its former groups are
+ * drained.
+ */
 async function reopenMoved(topics: TopicAdmin, { open, described }: Survey): Promise<void> {
   if (open.length === 0) return;
-  const closed = described.filter(({ movedAway, placement }) => movedAway !== undefined && openPlaces(placement).length === 0);
+  const closed = described.filter(
+    ({ movedAway, placement }) => movedAway !== undefined && openPlaces(placement).length === 0,
+  );
   for (const [topic, former] of Map.groupBy(closed, (each) => each.topic))
-    await topics.move(topic, former.find(({ describedBy }) => open.includes(describedBy))?.describedBy ?? homeOf(topic, open));
+    await topics.move(
+      topic,
+      former.find(({ describedBy }) => open.includes(describedBy))?.describedBy ?? homeOf(topic, open),
+    );
 }
 
 export const isApplied = ({ groups }: TopicOutcome): boolean => groups.every(({ error }) => error === null);
@@ -74,7 +86,9 @@ async function survey(port: TopicPort, lost: string, running: readonly string[])
     return { brokerName, ...body };
   };
   const lists = await Promise.all(running.map(ask));
-  const described = lists.flatMap(({ brokerName, topics }) => topics.map((topic) => ({ ...topic, describedBy: brokerName })));
+  const described = lists.flatMap(({ brokerName, topics }) =>
+    topics.map((topic) => ({ ...topic, describedBy: brokerName })),
+  );
   const open = lists.filter(({ mark = 'open' }) => mark === 'open').map(({ brokerName }) => brokerName);
   const confined = new Map(lists.flatMap((list) => list.confined ?? []).map((record) => [record.topic, record]));
   // Gossip may not have brought an earlier replacement to all groups yet.

@@ -38,8 +38,8 @@ export interface MessageQuery<T extends TypedTopic = never> {
 }
 
 /**
- * found: the search is complete and found messages · notFound: the search is complete and found none · truncated: there may be more,
- * ask for the next page · failed: a broker group did not answer, so it may have more messages.
+ * found: the search is complete and found messages · notFound: the search is complete and found none · truncated: there
+ * may be more, ask for the next page · failed: a broker group did not answer, so it may have more messages.
  */
 export type SearchStatus = 'found' | 'notFound' | 'truncated' | 'failed';
 
@@ -53,13 +53,19 @@ export interface SearchedGroup {
 
 /** One page of found messages. */
 export interface MessageQueryResult {
-  /** failed if the search failed in any broker group, even if others found messages; otherwise truncated if any was truncated. */
+  /**
+   * failed if the search failed in any broker group, even if others found messages; otherwise truncated if any was
+   * truncated.
+   */
   readonly status: SearchStatus;
   /** Messages of all broker groups, newest first. */
   readonly messages: readonly ReceivedMessage[];
   /** The broker groups that were asked for this page. */
   readonly groups: readonly SearchedGroup[];
-  /** Pass it as `cursor` to get the next page, which also asks failed groups again. null if no group that answered has more messages. */
+  /**
+   * Pass it as `cursor` to get the next page, which also asks failed groups again. null if no group that answered has
+   * more messages.
+   */
   readonly next: string | null;
 }
 
@@ -95,22 +101,36 @@ interface Answered extends Source {
 }
 
 /** @throws as searchKey() */
-export async function queryMessages(port: GroupPort, query: MessageQuery, timeoutMs: number): Promise<MessageQueryResult> {
+export async function queryMessages(
+  port: GroupPort,
+  query: MessageQuery,
+  timeoutMs: number,
+): Promise<MessageQueryResult> {
   const { found, ...result } = await searchKey(port, { ...query, delayed: false }, timeoutMs);
   return { ...result, messages: found.map(({ message }) => message) };
 }
 
-/** @throws LedgerError TOPIC_NOT_FOUND if all groups return it, BAD_NAME (key), BAD_REQUEST (cursor, times, and as topicsWithKey()) */
+/**
+ * @throws LedgerError TOPIC_NOT_FOUND if all groups return it, BAD_NAME (key), BAD_REQUEST (cursor, times, and as
+ * topicsWithKey())
+ */
 export async function searchKey(port: GroupPort, search: KeySearch, timeoutMs: number): Promise<KeySearchResult> {
   const { topic, cursor } = search;
   const max = Math.min(search.max ?? DEFAULT_MAX, MAX_PER_PAGE);
   const sources =
-    cursor === undefined ? (await port.brokerNames()).map((brokerName) => ({ brokerName, topic, before: null })) : sourcesIn(cursor, topic);
+    cursor === undefined
+      ? (await port.brokerNames()).map((brokerName) => ({ brokerName, topic, before: null }))
+      : sourcesIn(cursor, topic);
   const byGroup = Map.groupBy(sources, ({ brokerName }) => brokerName);
-  const answers = (await Promise.all([...byGroup.values()].map((own) => askGroup(port, own, { ...search, max }, timeoutMs)))).flat();
-  if (topic !== null && answers.length > 0 && answers.every(({ error }) => error?.code === 'TOPIC_NOT_FOUND')) throw topicNotFound(topic);
+  const answers = (
+    await Promise.all([...byGroup.values()].map((own) => askGroup(port, own, { ...search, max }, timeoutMs)))
+  ).flat();
+  if (topic !== null && answers.length > 0 && answers.every(({ error }) => error?.code === 'TOPIC_NOT_FOUND'))
+    throw topicNotFound(topic);
   // A group without queues of the topic has none of its messages, so its search is complete.
-  const settled = answers.map((answer) => (answer.error?.code === 'TOPIC_NOT_FOUND' ? { ...answer, error: null } : answer));
+  const settled = answers.map((answer) =>
+    answer.error?.code === 'TOPIC_NOT_FOUND' ? { ...answer, error: null } : answer,
+  );
   return merged([...byGroup.keys()], settled, max);
 }
 
@@ -132,7 +152,14 @@ async function askGroup(
         open.push(...topics.map((each) => ({ brokerName, topic: each, before: null })));
         continue;
       }
-      const request = { ...wanted, topic, max, parts: true, ...(delayed && { delayed }), ...(before !== null && { before }) };
+      const request = {
+        ...wanted,
+        topic,
+        max,
+        parts: true,
+        ...(delayed && { delayed }),
+        ...(before !== null && { before }),
+      };
       const { body, raw } = await port.askLeader(brokerName, Op.messageQuery, request, timeoutMs);
       answers.push({ ...source, hits: hitsOf(topic, brokerName, body, raw), next: body.next, error: null });
     } catch (error) {
@@ -148,19 +175,21 @@ async function askGroup(
 function hitsOf(topic: string, brokerName: string, { found }: ResponseBody<'messageQuery'>, raw: Uint8Array): Hit[] {
   let at = 0;
   let bytes = raw.subarray(0, 0);
-  const hits = found.flatMap(({ queueId, baseOffset, logTimeMs, position, sizeBytes, messageIndexes, part, reference, pendingUntilMs }) => {
-    if (sizeBytes > 0) bytes = raw.subarray(at, at + sizeBytes);
-    at += sizeBytes;
-    const alone = part !== undefined && reference !== undefined ? { ...reference, messageIndex: 0 } : reference;
-    const first = reference === undefined ? baseOffset + (part ?? 0) : baseOffset;
-    const batch = new ReceivedBatch(bytes, { topic, brokerName, queueId }, first, logTimeMs, alone);
-    return messageIndexes.map((messageIndex) => {
-      const message = messageAt(batch, messageIndex - (part ?? 0));
-      // The caller may keep the message for long, so do not keep the rest of the answer alive.
-      message.detach();
-      return { found: { message, pendingUntilMs: pendingUntilMs ?? null }, cursor: { position, messageIndex } };
-    });
-  });
+  const hits = found.flatMap(
+    ({ queueId, baseOffset, logTimeMs, position, sizeBytes, messageIndexes, part, reference, pendingUntilMs }) => {
+      if (sizeBytes > 0) bytes = raw.subarray(at, at + sizeBytes);
+      at += sizeBytes;
+      const alone = part !== undefined && reference !== undefined ? { ...reference, messageIndex: 0 } : reference;
+      const first = reference === undefined ? baseOffset + (part ?? 0) : baseOffset;
+      const batch = new ReceivedBatch(bytes, { topic, brokerName, queueId }, first, logTimeMs, alone);
+      return messageIndexes.map((messageIndex) => {
+        const message = messageAt(batch, messageIndex - (part ?? 0));
+        // The caller may keep the message for long, so do not keep the rest of the answer alive.
+        message.detach();
+        return { found: { message, pendingUntilMs: pendingUntilMs ?? null }, cursor: { position, messageIndex } };
+      });
+    },
+  );
   // The messages of a batch may have several places, but a page must end in the order of the cursors.
   return hits.sort(({ cursor: a }, { cursor: b }) => b.position - a.position || b.messageIndex - a.messageIndex);
 }
@@ -176,7 +205,8 @@ function merged(brokerNames: readonly string[], answers: readonly Answered[], ma
   const taken = all.slice(0, max);
   const unfinished = answers.flatMap((answer): Answered[] => {
     const mine = taken.filter((each) => each.answer === answer);
-    if (answer.error !== null || mine.length < answer.hits.length) return [{ ...answer, before: mine.at(-1)?.hit.cursor ?? answer.before }];
+    if (answer.error !== null || mine.length < answer.hits.length)
+      return [{ ...answer, before: mine.at(-1)?.hit.cursor ?? answer.before }];
     return answer.next === null ? [] : [{ ...answer, before: answer.next }];
   });
   const groups = brokerNames.map((brokerName): SearchedGroup => {
@@ -197,7 +227,12 @@ function byName(a: Answered, b: Answered): number {
 }
 
 function cursorOf(sources: readonly Source[]): string {
-  const rows = sources.map(({ brokerName, topic, before }) => [brokerName, before?.position ?? -1, before?.messageIndex ?? 0, topic]);
+  const rows = sources.map(({ brokerName, topic, before }) => [
+    brokerName,
+    before?.position ?? -1,
+    before?.messageIndex ?? 0,
+    topic,
+  ]);
   return Buffer.from(JSON.stringify(rows)).toString('base64url');
 }
 
@@ -207,7 +242,8 @@ function sourcesIn(cursor: string, wanted: string | null): Source[] {
     const rows = JSON.parse(Buffer.from(cursor, 'base64url').toString()) as [string, number, number, unknown][];
     return rows.map(([brokerName, position, messageIndex, own]): Source => {
       const topic = wanted ?? own;
-      if (typeof brokerName !== 'string' || !Number.isSafeInteger(position) || !Number.isSafeInteger(messageIndex)) throw new TypeError();
+      if (typeof brokerName !== 'string' || !Number.isSafeInteger(position) || !Number.isSafeInteger(messageIndex))
+        throw new TypeError();
       if (typeof topic !== 'string' && topic !== null) throw new TypeError();
       return { brokerName, topic, before: position < 0 ? null : { position, messageIndex } };
     });
@@ -218,7 +254,8 @@ function sourcesIn(cursor: string, wanted: string | null): Source[] {
 
 /**
  * Finds a message by its id on any broker group.
- * @throws LedgerError MESSAGE_NOT_FOUND if all groups answered and none has it; the error of a failed group if no other group has it
+ * @throws LedgerError MESSAGE_NOT_FOUND if all groups answered and none has it; the error of a failed group if no other
+ * group has it
  */
 export async function findMessage(port: GroupPort, id: string, timeoutMs: number): Promise<FoundMessage> {
   const request = { id, topic: '', queueId: 0, offset: 0 };
@@ -256,16 +293,21 @@ export async function findByAnyId(
   }
   // The classic client for Go mixes the cases; all others write capitals.
   for (const key of new Set([id, id.toUpperCase()])) {
-    const { found, groups } = await searchKey(port, { topic, key, delayed: true }, timeoutMs).catch((error: unknown) => {
-      // Brokers of an earlier release need the topic. The id has the form of our own, so it is more likely one of those.
-      if (isOwnMessageId(id) && error instanceof LedgerError && error.code === 'BAD_REQUEST') return { found: [], groups: [] };
-      throw error;
-    });
+    const { found, groups } = await searchKey(port, { topic, key, delayed: true }, timeoutMs).catch(
+      (error: unknown) => {
+        // Brokers of an earlier release need the topic. The id has the form of our own, so it is more likely one of
+        // those.
+        if (isOwnMessageId(id) && error instanceof LedgerError && error.code === 'BAD_REQUEST')
+          return { found: [], groups: [] };
+        throw error;
+      },
+    );
     const seen = found.find(({ message }) => message.property(Property.uniqueKey) === key);
     if (seen !== undefined) return seen;
     failure ??= groups.find(({ error }) => error !== undefined)?.error;
   }
-  const missing = topic === null ? `no stored message has the id ${id}` : `topic ${topic} has no message with the id ${id}`;
+  const missing =
+    topic === null ? `no stored message has the id ${id}` : `topic ${topic} has no message with the id ${id}`;
   throw failure ?? new LedgerError('MESSAGE_NOT_FOUND', missing);
 }
 

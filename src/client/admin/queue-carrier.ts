@@ -29,7 +29,10 @@ export type CarryListener = (carried: Readonly<Carried>) => void;
 /** A drain relieves full disks, and needs no permission for messages. So these must not make it fail. */
 const OBSTACLES: ReadonlySet<ErrorCode> = new Set(['DISK_FULL', 'NO_PERMISSION', 'TOO_MANY']);
 
-/** Brings a job queue's schedules, delayed jobs and keys to the broker group that takes its jobs (docs/internals/decisions/0045). Safe to repeat. */
+/**
+ * Brings a job queue's schedules, delayed jobs and keys to the broker group that takes its jobs
+ * (docs/internals/decisions/0045). Safe to repeat.
+ */
 export class QueueCarrier {
   readonly #port: GroupPort;
   readonly #topic: string;
@@ -50,14 +53,20 @@ export class QueueCarrier {
     this.#listener = listener;
   }
 
-  /** Delivers the parcels of an interrupted command. Call it before the queue moves on, or they would arrive in a group that it has left. */
+  /**
+   * Delivers the parcels of an interrupted command. Call it before the queue moves on, or they would arrive in a group
+   * that it has left.
+   */
   async finishParcels(brokerNames = this.#brokerNames): Promise<void> {
     for (const from of brokerNames) {
       if ((await this.status(from)).hasParcel) await this.#deliver(from, await this.#takeOut(from, { stored: 0 }));
     }
   }
 
-  /** @param withJobs false: only the schedules. Clients up to 0.5.0 can miss a job while it moves, and its outcome afterwards */
+  /**
+   * @param withJobs false: only the schedules. Clients up to 0.5.0 can miss a job while it moves, and its outcome
+   * afterwards
+   */
   async carry(from: string, withJobs: boolean): Promise<Carried> {
     const topic = this.#topic;
     const schedules = await new ScheduleAdmin(this.#port, ADMIN_TIMEOUT_MS).moveFrom(from, topic);

@@ -19,7 +19,9 @@ export async function jobQueuesAt(port: GroupPort, brokerName: string, timeoutMs
   let rows: JobQueueRow[] = [];
   try {
     for (let from: string | undefined = ''; from !== undefined; ) {
-      const { queues, next }: ResponseBody<'jobQueueList'> = (await port.askLeader(brokerName, Op.jobQueueList, { from }, timeoutMs)).body;
+      const { queues, next }: ResponseBody<'jobQueueList'> = (
+        await port.askLeader(brokerName, Op.jobQueueList, { from }, timeoutMs)
+      ).body;
       [rows, from] = [rows.concat(queues), next];
     }
   } catch (error) {
@@ -44,14 +46,16 @@ export interface QueueMove {
   readonly isSealed: boolean;
 }
 
-const isOpenIn = ({ placement }: TopicRecord, name: string): boolean => openPlaces(placement).some(({ brokerName }) => brokerName === name);
+const isOpenIn = ({ placement }: TopicRecord, name: string): boolean =>
+  openPlaces(placement).some(({ brokerName }) => brokerName === name);
 const othersOf = ({ placement }: TopicRecord, name: string): string[] =>
   placement.map(({ brokerName }) => brokerName).filter((brokerName) => brokerName !== name);
 
 function withQueuesIn(to: string, topic: string, described: readonly DescribedTopic[]): TopicRecord {
   const known = newestRecord(topic, described);
   const queues = Math.max(...known.placement.map((place) => place.queues));
-  const hasThem = isOpenIn(known, to) || known.placement.some((place) => place.brokerName === to && place.queues === queues);
+  const hasThem =
+    isOpenIn(known, to) || known.placement.some((place) => place.brokerName === to && place.queues === queues);
   return hasThem ? known : closedIn(planUpdate(topic, described, { queues }, [to]), [to]);
 }
 
@@ -74,7 +78,8 @@ export class QueueMover {
   async planOne(topic: string, described: readonly DescribedTopic[], to: string): Promise<QueueMove> {
     const record = withQueuesIn(to, topic, described);
     await assertSealable(this.#port, record);
-    const from = openPlaces(record.placement)[0]?.brokerName ?? described.find(({ movedAway }) => movedAway)?.describedBy ?? to;
+    const from =
+      openPlaces(record.placement)[0]?.brokerName ?? described.find(({ movedAway }) => movedAway)?.describedBy ?? to;
     const [move] = await this.planAll(from, new Map([[topic, described]]), () => to);
     if (move !== undefined) return move;
 
@@ -82,7 +87,10 @@ export class QueueMover {
     throw new LedgerError('BAD_REQUEST', `only a job queue can move, and ${topic} has no workers: ${remedy}`);
   }
 
-  /** Plans a move for each of these topics that is a job queue in `from`. @throws LedgerError BAD_REQUEST if a limit cannot be divided */
+  /**
+   * Plans a move for each of these topics that is a job queue in `from`.
+   * @throws LedgerError BAD_REQUEST if a limit cannot be divided
+   */
   async planAll(
     from: string,
     topics: ReadonlyMap<string, readonly DescribedTopic[]>,
@@ -100,7 +108,9 @@ export class QueueMover {
       moves.push({ from, to, record, described, workers, isSealed: await this.#canSeal(record) });
     }
 
-    const records = moves.map(({ record, to }) => (openPlaces(record.placement).length > 0 ? record : onlyOpenIn(to, record)));
+    const records = moves.map(({ record, to }) =>
+      openPlaces(record.placement).length > 0 ? record : onlyOpenIn(to, record),
+    );
     const spreads = moves.length === 0 ? [] : await TopicSpread.read(this.#port, records, [from]);
     return moves.map((move, at) => ({ ...move, spread: spreads[at] as TopicSpread }));
   }
@@ -132,7 +142,10 @@ export class QueueMover {
     return unfenced === undefined ? outcome : { ...outcome, unfenced };
   }
 
-  async #switchSealed({ from, to, record, described }: QueueMove, { purpose, isLenient }: Required<SealOptions>): Promise<TopicOutcome> {
+  async #switchSealed(
+    { from, to, record, described }: QueueMove,
+    { purpose, isLenient }: Required<SealOptions>,
+  ): Promise<TopicOutcome> {
     const { topic } = record;
     const carrier = new QueueCarrier(this.#port, record, from);
     await carrier.finishParcels();
@@ -145,7 +158,9 @@ export class QueueMover {
   async #copySettings({ to, record: { topic }, workers, spread }: QueueMove): Promise<void> {
     await spread.copyTo([to]);
     for (const group of workers)
-      assertEverywhere(await registerWorkers(this.#port, [to], { topic, group, consumeFromWhere: 'first' }, ADMIN_TIMEOUT_MS));
+      assertEverywhere(
+        await registerWorkers(this.#port, [to], { topic, group, consumeFromWhere: 'first' }, ADMIN_TIMEOUT_MS),
+      );
   }
 
   /** After the switch: gives the new broker group the whole of each limit, and all that can leave the others. */

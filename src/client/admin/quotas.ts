@@ -4,10 +4,16 @@ import { flag, refused, whole } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { everywhere, type GroupOutcome, type GroupPort } from './every-group.ts';
 
-/** The subject of a quota: a client id, `billing-*` for all client ids with this prefix, or a namespace (`shop` in topic `shop%orders`). */
+/**
+ * The subject of a quota: a client id, `billing-*` for all client ids with this prefix, or a namespace (`shop` in topic
+ * `shop%orders`).
+ */
 export type QuotaSubject = { readonly client: string } | { readonly namespace: string };
 
-/** A limit that is not given does not apply. Rates and topics are limited in each broker group, connections at each broker. */
+/**
+ * A limit that is not given does not apply. Rates and topics are limited in each broker group, connections at each
+ * broker.
+ */
 export interface QuotaLimits {
   /** Maximum bytes sent per second, 1 or more. */
   readonly bytesPerSecond?: number;
@@ -36,7 +42,13 @@ const LISTED = new Shape<QuotaLimits>('quota limits', FIELDS, { open: true });
 
 export function quotaOf(subject: QuotaSubject, given: QuotaLimits): Quota {
   const limits = ((given as Partial<GroupQuota> | null)?.kind === undefined ? LIMITS : LISTED).read(given);
-  const { bytesPerSecond = NO_LIMIT, messagesPerSecond = NO_LIMIT, connections = NO_LIMIT, topics = NO_LIMIT, each = false } = limits;
+  const {
+    bytesPerSecond = NO_LIMIT,
+    messagesPerSecond = NO_LIMIT,
+    connections = NO_LIMIT,
+    topics = NO_LIMIT,
+    each = false,
+  } = limits;
   return { ...keyOf(subject), each, bytesPerSecond, messagesPerSecond, connections, topics };
 }
 
@@ -53,10 +65,16 @@ export function setQuota(port: GroupPort, quota: Quota, timeoutMs: number): Prom
 }
 
 export function removeQuota(port: GroupPort, subject: QuotaSubject, timeoutMs: number): Promise<GroupOutcome> {
-  return everywhere(port, async (brokerName) => void (await port.askLeader(brokerName, Op.quotaRemove, keyOf(subject), timeoutMs)));
+  return everywhere(
+    port,
+    async (brokerName) => void (await port.askLeader(brokerName, Op.quotaRemove, keyOf(subject), timeoutMs)),
+  );
 }
 
-export async function quotas(port: GroupPort, timeoutMs: number): Promise<{ quotas: readonly GroupQuota[] } & GroupOutcome> {
+export async function quotas(
+  port: GroupPort,
+  timeoutMs: number,
+): Promise<{ quotas: readonly GroupQuota[] } & GroupOutcome> {
   const found: GroupQuota[] = [];
   const outcome = await everywhere(port, async (brokerName) => {
     const { body } = await port.askLeader(brokerName, Op.quotaList, {}, timeoutMs);

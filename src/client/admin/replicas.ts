@@ -20,13 +20,18 @@ type AskStatus = (core: ClientCore, endpoint: string) => Promise<RaftStatus>;
 const raftStatusAt: AskStatus = async (core, endpoint) => (await core.askReplica(endpoint, Op.raftStatus, {})).body;
 
 /** The same status for every user that is logged in. The answer also has all routes. */
-export const clusterStatusAt: AskStatus = async (core, endpoint) => (await core.askReplica(endpoint, Op.clusterStatus, {})).body.self;
+export const clusterStatusAt: AskStatus = async (core, endpoint) =>
+  (await core.askReplica(endpoint, Op.clusterStatus, {})).body.self;
 
 /**
- * Asks every replica of these broker groups for its own status, so the answer does not depend on a leader. Dead replicas are no longer in
- * the routes, so they are added from the members that the others report.
+ * Asks every replica of these broker groups for its own status, so the answer does not depend on a leader. Dead
+ * replicas are no longer in the routes, so they are added from the members that the others report.
  */
-export async function replicasOf(core: ClientCore, brokers: readonly BrokerRoute[], statusAt = raftStatusAt): Promise<ReplicaView[]> {
+export async function replicasOf(
+  core: ClientCore,
+  brokers: readonly BrokerRoute[],
+  statusAt = raftStatusAt,
+): Promise<ReplicaView[]> {
   const views = await Promise.all(
     brokers.flatMap(({ brokerName, replicas }) =>
       replicas.map(async ({ replicaId, endpoint }): Promise<ReplicaView> => {
@@ -35,7 +40,13 @@ export async function replicasOf(core: ClientCore, brokers: readonly BrokerRoute
           return null;
         });
         const link = status === null ? core.connections.to(endpoint) : null;
-        return { brokerName, replicaId, endpoint, status, ...(link?.troubleKind === 'unverified' ? { unverified: link.trouble } : {}) };
+        return {
+          brokerName,
+          replicaId,
+          endpoint,
+          status,
+          ...(link?.troubleKind === 'unverified' ? { unverified: link.trouble } : {}),
+        };
       }),
     ),
   );
@@ -47,11 +58,16 @@ export async function replicasOf(core: ClientCore, brokers: readonly BrokerRoute
   );
 }
 
-/** Members that are missing in the routes, according to the leader or, without one, to the replica with the highest term. */
+/**
+ * Members that are missing in the routes, according to the leader or, without one, to the replica with the highest
+ * term.
+ */
 function missingOf(brokerName: string, views: readonly ReplicaView[]): ReplicaView[] {
   const group = views.filter((view) => view.brokerName === brokerName);
   const statuses = group.flatMap(({ status }) => (status === null ? [] : [status]));
-  const [said] = statuses.toSorted((a, b) => Number(b.role === 'leader') - Number(a.role === 'leader') || b.term - a.term);
+  const [said] = statuses.toSorted(
+    (a, b) => Number(b.role === 'leader') - Number(a.role === 'leader') || b.term - a.term,
+  );
   if (said === undefined) return [];
   const { peers, voters = [], learners = [], outgoing = [] } = said;
   const members = new Set([...peers.map(({ replicaId }) => replicaId), ...voters, ...learners, ...outgoing]);
@@ -61,7 +77,8 @@ function missingOf(brokerName: string, views: readonly ReplicaView[]): ReplicaVi
 
 /**
  * The leader of a broker group in which no verified replica leads.
- * @returns the id of an unverified replica that the others follow; `unknown` if none of them can be asked; null if there is no leader
+ * @returns the id of an unverified replica that the others follow; `unknown` if none of them can be asked; null if
+ * there is no leader
  */
 export function unverifiedLeader(group: readonly ReplicaView[]): number | 'unknown' | null {
   const unverified = group.filter((view) => view.unverified !== undefined);

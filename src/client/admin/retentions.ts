@@ -6,7 +6,10 @@ import { everywhere, type GroupOutcome, type GroupPort } from './every-group.ts'
 export interface TopicRetention {
   /** How long to keep a message after it was stored, ms. */
   readonly retentionMs: number;
-  /** Space in each broker group for messages that are kept for longer than the log. If it is full, the oldest are deleted. */
+  /**
+   * Space in each broker group for messages that are kept for longer than the log. If it is full, the oldest are
+   * deleted.
+   */
   readonly maxBytes: number;
 }
 
@@ -17,11 +20,17 @@ export interface GroupRetention extends RetentionUse {
 
 /** @throws LedgerError BAD_REQUEST: not a retention */
 export function setRetention(port: GroupPort, retention: LongerRetention, timeoutMs: number): Promise<GroupOutcome> {
-  return everywhere(port, async (brokerName) => void (await port.askLeader(brokerName, Op.retentionSet, retention, timeoutMs)));
+  return everywhere(
+    port,
+    async (brokerName) => void (await port.askLeader(brokerName, Op.retentionSet, retention, timeoutMs)),
+  );
 }
 
 export function removeRetention(port: GroupPort, name: string, timeoutMs: number): Promise<GroupOutcome> {
-  return everywhere(port, async (brokerName) => void (await port.askLeader(brokerName, Op.retentionRemove, { name }, timeoutMs)));
+  return everywhere(
+    port,
+    async (brokerName) => void (await port.askLeader(brokerName, Op.retentionRemove, { name }, timeoutMs)),
+  );
 }
 
 export async function retentions(

@@ -74,7 +74,10 @@ export const SCHEDULED_MESSAGE = new Shape<ScheduledMessage>(
 const anyMessage: Field<ScheduledMessage> = {
   allowed: SCHEDULED_MESSAGE.allowed,
   read: (value, name) =>
-    SCHEDULED_MESSAGE.read(isTypedTopic((value as Message | null)?.topic) ? withoutObject(value as Message) : value, name),
+    SCHEDULED_MESSAGE.read(
+      isTypedTopic((value as Message | null)?.topic) ? withoutObject(value as Message) : value,
+      name,
+    ),
 };
 
 export const SCHEDULE = new Shape<ScheduleDefinition>(
@@ -110,10 +113,23 @@ export interface WireDefinition {
   readonly message: MessageTemplate;
 }
 
-/** Checks all but the pattern and the time zone, which only brokers evaluate. @throws LedgerError BAD_REQUEST, BAD_NAME, MESSAGE_TOO_LARGE */
+/**
+ * Checks all but the pattern and the time zone, which only brokers evaluate.
+ * @throws LedgerError BAD_REQUEST, BAD_NAME, MESSAGE_TOO_LARGE
+ */
 export function wireDefinition(given: ScheduleDefinition): WireDefinition {
-  const { cron, timeZone, everyMs, startAt, endAt, missed = 'once', skipIfUnfinishedIn, message } = SCHEDULE.read(given);
-  if ((cron === undefined) === (everyMs === undefined)) throw new LedgerError('BAD_REQUEST', 'a schedule needs either cron or everyMs');
+  const {
+    cron,
+    timeZone,
+    everyMs,
+    startAt,
+    endAt,
+    missed = 'once',
+    skipIfUnfinishedIn,
+    message,
+  } = SCHEDULE.read(given);
+  if ((cron === undefined) === (everyMs === undefined))
+    throw new LedgerError('BAD_REQUEST', 'a schedule needs either cron or everyMs');
   if (cron === undefined && timeZone !== undefined)
     throw new LedgerError('BAD_REQUEST', 'an interval has no time zone; use a cron pattern for local times');
   const timing = {
@@ -139,7 +155,18 @@ export function wireDefinition(given: ScheduleDefinition): WireDefinition {
 }
 
 export function scheduleOf(brokerName: string, listed: ListedSchedule): Schedule {
-  const { topic, name, message, isMoving, isPaused, lastDueMs, nextDueMs, upcomingMs, overdueMs, problem = null } = listed;
+  const {
+    topic,
+    name,
+    message,
+    isMoving,
+    isPaused,
+    lastDueMs,
+    nextDueMs,
+    upcomingMs,
+    overdueMs,
+    problem = null,
+  } = listed;
   const { startAtMs, endAtMs, ...times } = listed.timing;
   const unlessPaused = nextDueMs === 0 ? 'ended' : 'active';
   const unlessMoving = isPaused ? 'paused' : unlessPaused;
@@ -159,12 +186,17 @@ export function scheduleOf(brokerName: string, listed: ListedSchedule): Schedule
   };
 }
 
-export function messageOf(topic: string, { bodyBase64, keys, properties, ...plain }: MessageTemplate): NonNullable<Schedule['message']> {
+export function messageOf(
+  topic: string,
+  { bodyBase64, keys, properties, ...plain }: MessageTemplate,
+): NonNullable<Schedule['message']> {
   return {
     topic,
     body: Buffer.from(bodyBase64, 'base64'),
     ...plain,
     ...(keys.length > 0 && { keys }),
-    ...(properties.length > 0 && { properties: Object.fromEntries(properties.map(({ name, value }) => [name, value])) }),
+    ...(properties.length > 0 && {
+      properties: Object.fromEntries(properties.map(({ name, value }) => [name, value])),
+    }),
   };
 }

@@ -3,15 +3,21 @@ import type { BodyOf, TypedTopic } from '../typed/typed-topic.ts';
 import type { Message } from '../types.ts';
 import type { FailedGroup } from './every-group.ts';
 
-/** The message that a schedule stores at each occurrence. Body, tag, keys and properties together can have up to 16 KiB. */
-export interface ScheduledMessage extends Pick<Message, 'topic' | 'tag' | 'keys' | 'properties' | 'orderingKey' | 'priority'> {
+/**
+ * The message that a schedule stores at each occurrence. Body, tag, keys and properties together can have up to 16 KiB.
+ */
+export interface ScheduledMessage
+  extends Pick<Message, 'topic' | 'tag' | 'keys' | 'properties' | 'orderingKey' | 'priority'> {
   /** A string is stored as UTF-8, an object or a list as JSON. */
   readonly body: Uint8Array | string | object;
   /** Consumers skip the message this long after its due time. */
   readonly ttlMs?: number;
   /** A group of workers, which then store each result as for a job with `keepResult`. */
   readonly keepResultIn?: string;
-  /** With `keepResultIn`: that group stores only how each job has ended, as with `keepResult: 'state'`. Needs feature level 12. */
+  /**
+   * With `keepResultIn`: that group stores only how each job has ended, as with `keepResult: 'state'`. Needs feature
+   * level 12.
+   */
   readonly stateOnly?: boolean;
 }
 
@@ -41,7 +47,10 @@ export interface ScheduleOptions {
   readonly endAt?: Date | number;
   /** What happens to occurrences that were due while the broker group could not store messages. Default: 'once'. */
   readonly missed?: MissedPolicy;
-  /** A consumer group. An occurrence is skipped while the last one waits, runs or waits for a retry there. Extra runs do not count. */
+  /**
+   * A consumer group. An occurrence is skipped while the last one waits, runs or waits for a retry there. Extra runs do
+   * not count.
+   */
   readonly skipIfUnfinishedIn?: string;
 }
 
@@ -54,7 +63,10 @@ export type TypedScheduleDefinition<T extends TypedTopic = TypedTopic> = (CronTi
     readonly message: Omit<ScheduledMessage, 'topic' | 'body'> & { readonly topic: T; readonly body: BodyOf<T> };
   };
 
-/** `ended`: no occurrence is left before `endAt`. `moving`: `ledgermq cluster drain` is moving it to another broker group. */
+/**
+ * `ended`: no occurrence is left before `endAt`. `moving`: `ledgermq cluster drain` is moving it to another broker
+ * group.
+ */
 export type ScheduleState = 'active' | 'paused' | 'ended' | 'moving';
 
 /** A schedule as its broker group describes it. Times are ms since 1970. */

@@ -34,9 +34,9 @@ export interface MoveOutcome {
 const CONCURRENT_MOVES = 32;
 
 /**
- * Changes and reads schedules. Each lives in one broker group of its topic. Which one depends on the placement when it was created, so
- * every call first asks all groups of the topic. If two clients create a schedule while these groups change, it can
- * exist twice, which the list reports. Quotas do not apply to the messages of schedules.
+ * Changes and reads schedules. Each lives in one broker group of its topic. Which one depends on the placement when it
+ * was created, so every call first asks all groups of the topic. If two clients create a schedule while these groups
+ * change, it can exist twice, which the list reports. Quotas do not apply to the messages of schedules.
  */
 export class ScheduleAdmin {
   readonly #port: GroupPort;
@@ -53,7 +53,9 @@ export class ScheduleAdmin {
     const { record, copies } = await this.#locateLive(request.topic, name);
     if (request.message.keepResultIn !== undefined) await this.#mark(record, request.message.keepResultIn);
     const brokerNames = copies.length > 0 ? liveOnes(copies) : [homeOf(record, name, request.message)];
-    const set = await this.#changeAt(brokerNames, request, (at) => this.#port.askLeader(at, Op.scheduleSet, request, this.#timeoutMs));
+    const set = await this.#changeAt(brokerNames, request, (at) =>
+      this.#port.askLeader(at, Op.scheduleSet, request, this.#timeoutMs),
+    );
     if (request.message.stateOnly === true && set.message?.stateOnly !== true) {
       const cause = `schedule ${name} is set, but its jobs store values: the release of broker group ${set.brokerName} lacks keepResult: 'state'`;
       throw new LedgerError('FEATURE_LEVEL', `${cause}. Upgrade its brokers`);
@@ -75,10 +77,16 @@ export class ScheduleAdmin {
     return schedules.find(({ state }) => state !== 'moving') ?? schedules[0] ?? null;
   }
 
-  async change(operation: 'schedulePause' | 'scheduleResume' | 'scheduleRun', topic: string, name: string): Promise<Schedule> {
+  async change(
+    operation: 'schedulePause' | 'scheduleResume' | 'scheduleRun',
+    topic: string,
+    name: string,
+  ): Promise<Schedule> {
     const all = liveOnes((await this.#locateLive(topic, name)).copies);
     const brokerNames = operation === 'scheduleRun' ? all.slice(0, 1) : all;
-    return this.#changeAt(brokerNames, { topic, name }, (at) => this.#port.askLeader(at, Op[operation], { topic, name }, this.#timeoutMs));
+    return this.#changeAt(brokerNames, { topic, name }, (at) =>
+      this.#port.askLeader(at, Op[operation], { topic, name }, this.#timeoutMs),
+    );
   }
 
   /** @returns whether it existed */
@@ -93,14 +101,16 @@ export class ScheduleAdmin {
 
   async list(wanted: Wanted): Promise<ScheduleList> {
     text.read(wanted.topic ?? '', 'topic');
-    const { answers, failed } = await askAll(await this.#port.brokerNames(wanted.topic), (at) => this.#listAt(at, wanted));
+    const { answers, failed } = await askAll(await this.#port.brokerNames(wanted.topic), (at) =>
+      this.#listAt(at, wanted),
+    );
     return { schedules: described(answers.flatMap(({ body }) => body)), failed };
   }
 
   /**
-   * Moves the schedules that a drained broker group cannot run, and completes moves that were interrupted. Each takes three steps that are
-   * safe to repeat: stop it, copy it with its due times and waiting extra runs, remove it. So no two groups run it at once, and the new one
-   * makes up for the gap.
+   * Moves the schedules that a drained broker group cannot run, and completes moves that were interrupted. Each takes
+   * three steps that are safe to repeat: stop it, copy it with its due times and waiting extra runs, remove it. So no
+   * two groups run it at once, and the new one makes up for the gap.
    * @param only a topic; default: all
    */
   async moveFrom(source: string, only = ''): Promise<MoveOutcome> {
@@ -115,7 +125,10 @@ export class ScheduleAdmin {
           if (to !== null) moved.push({ topic, name, to });
         } catch (error) {
           if (!(error instanceof LedgerError)) throw error;
-          failed.push({ brokerName: source, error: new LedgerError(error.code, `schedule ${name} of ${topic}: ${error.detail}`) });
+          failed.push({
+            brokerName: source,
+            error: new LedgerError(error.code, `schedule ${name} of ${topic}: ${error.detail}`),
+          });
           // The others would wait for the same broker group, each for the whole timeout.
           if (error.retry !== 'no') waiting.length = 0;
         }
@@ -135,7 +148,9 @@ export class ScheduleAdmin {
     const adopter = copies.find(({ brokerName, body }) => brokerName !== source && !body.isMoving)?.brokerName;
     const target = adopter ?? (isOpen ? source : homeOf(record, name, here.message));
     // A group that cannot take schedules yet must show before this one is stopped.
-    await this.#port.askLeader(target, Op.scheduleList, { topic, name, after: '' }, this.#timeoutMs).catch(throwAsFeatureLevel);
+    await this.#port
+      .askLeader(target, Op.scheduleList, { topic, name, after: '' }, this.#timeoutMs)
+      .catch(throwAsFeatureLevel);
     await this.#port.askLeader(source, Op.scheduleStop, { topic, name }, this.#timeoutMs);
     const schedule = (await this.#listAt(source, { topic, name }))[0]?.body;
     if (schedule?.message === undefined || !schedule.isMoving) return null;
@@ -177,17 +192,24 @@ export class ScheduleAdmin {
     return away.length === 0 || found.copies.some(({ body }) => !body.isMoving) ? found : this.#locate(topic, name);
   }
 
-  /** @throws LedgerError TOPIC_NOT_FOUND; the error of a broker group of the topic, since that group may have the schedule */
+  /**
+   * @throws LedgerError TOPIC_NOT_FOUND; the error of a broker group of the topic, since that group may have the
+   * schedule
+   */
   async #locate(topic: string, name: string, skipped: readonly string[] = []): Promise<Located> {
     checkScheduleName(text.read(name, 'name'));
     const isAsked = (brokerName: string): boolean => !skipped.includes(brokerName);
-    const port: GroupPort = { ...this.#port, brokerNames: async (of) => (await this.#port.brokerNames(of)).filter(isAsked) };
+    const port: GroupPort = {
+      ...this.#port,
+      brokerNames: async (of) => (await this.#port.brokerNames(of)).filter(isAsked),
+    };
     const { topics, failed } = await listTopics(port, [text.read(topic, 'topic')], this.#timeoutMs);
     const [record] = topics.toSorted((a, b) => b.version - a.version);
     if (record === undefined) throw failed[0]?.error ?? topicNotFound(topic);
     const places = record.placement.map(({ brokerName }) => brokerName).filter(isAsked);
     const missing = failed.find(({ brokerName }) => places.includes(brokerName));
-    if (missing !== undefined) throw new LedgerError(missing.error.code, `broker group ${missing.brokerName}: ${missing.error.detail}`);
+    if (missing !== undefined)
+      throw new LedgerError(missing.error.code, `broker group ${missing.brokerName}: ${missing.error.detail}`);
     const answers = await askEveryGroup(places, (at) => this.#listAt(at, { topic, name }));
     return { record, copies: answers.flatMap(({ body }) => body) };
   }
@@ -217,7 +239,10 @@ export class ScheduleAdmin {
 
 const keyOf = ({ topic, name }: ListedSchedule): string => `${topic} ${name}`;
 
-/** The broker groups that take a change. A stopped copy counts only if there is no other: its group then says why it refuses. */
+/**
+ * The broker groups that take a change. A stopped copy counts only if there is no other: its group then says why it
+ * refuses.
+ */
 function liveOnes(copies: readonly Copy[]): string[] {
   const live = copies.filter(({ body }) => !body.isMoving);
   return (live.length > 0 ? live : copies).map(({ brokerName }) => brokerName);
@@ -227,7 +252,8 @@ function liveOnes(copies: readonly Copy[]): string[] {
 function homeOf(record: TopicDescription, name: string, { orderingKey = name }: MessageTemplate): string {
   const { topic } = record;
   const queue = selectByOrderingKeyHash(configuredQueues(record), { topic, body: '', orderingKey }, undefined);
-  if (queue === undefined) throw new LedgerError('QUEUES_CLOSED', `topic ${topic} has no broker group that takes messages`);
+  if (queue === undefined)
+    throw new LedgerError('QUEUES_CLOSED', `topic ${topic} has no broker group that takes messages`);
   return queue.brokerName;
 }
 

@@ -28,7 +28,11 @@ function setting<O extends RequestOp>(name: string, topic: string | null, op: O,
 }
 
 /** @param topics their backlog policy is included also if they keep their backlog by the general one */
-export async function settingsAt(port: GroupPort, brokerName: string, topics: readonly string[]): Promise<StoredSetting[]> {
+export async function settingsAt(
+  port: GroupPort,
+  brokerName: string,
+  topics: readonly string[],
+): Promise<StoredSetting[]> {
   const list = async <O extends RequestOp>(op: O, body: Requests[O]): Promise<Partial<Responses[O]>> => {
     try {
       return (await port.askLeader(brokerName, op, body, ADMIN_TIMEOUT_MS)).body;
@@ -49,7 +53,9 @@ export async function settingsAt(port: GroupPort, brokerName: string, topics: re
   const overridden = new Set(policies.map(({ topic }) => topic));
   const kept = general === 'keep' ? topics.filter((topic) => !overridden.has(topic)) : [];
   return [
-    ...quotas.map(({ used: _, refused: __, ...quota }) => setting(`the quota of ${quota.kind} ${quota.name}`, null, Op.quotaSet, quota)),
+    ...quotas.map(({ used: _, refused: __, ...quota }) =>
+      setting(`the quota of ${quota.kind} ${quota.name}`, null, Op.quotaSet, quota),
+    ),
     ...retentions.map(({ name, retentionMs, maxBytes }) =>
       setting(`the retention of ${name}`, isDlqTopic(name) || isResultsTopic(name) ? null : name, Op.retentionSet, {
         name,
@@ -65,7 +71,8 @@ export async function settingsAt(port: GroupPort, brokerName: string, topics: re
 
 function settingsOfControls({ group, settings, pause, limits }: ListedControls): StoredSetting[] {
   const found = limits.flatMap((limit) => settingsOfLimit(group, limit));
-  if (Object.keys(settings).length > 0) found.push(setting(`the settings of ${group}`, null, Op.groupSettingsSet, { group, settings }));
+  if (Object.keys(settings).length > 0)
+    found.push(setting(`the settings of ${group}`, null, Op.groupSettingsSet, { group, settings }));
   if (pause !== undefined && pause.leftMs !== 0) {
     const paused = setting(`the pause of ${group}`, null, Op.groupPause, { group, forMs: pause.leftMs ?? 0 });
     found.push(pause.leftMs === undefined ? paused : { ...paused, value: null });
@@ -74,7 +81,10 @@ function settingsOfControls({ group, settings, pause, limits }: ListedControls):
 }
 
 /** Fairness that outlasts limits has a request of its own. */
-function settingsOfLimit(group: string, { inProgress: _, reached: __, keepsFairness, ...limit }: LimitUse): StoredSetting[] {
+function settingsOfLimit(
+  group: string,
+  { inProgress: _, reached: __, keepsFairness, ...limit }: LimitUse,
+): StoredSetting[] {
   const { perKey, ...shared } = limit;
   const { topic, parts } = limit;
   const limitOf = (own: typeof limit): StoredSetting =>
@@ -106,14 +116,19 @@ export async function findDisagreements(
     const settings = await settingsAt(port, brokerName, topics);
     return { topics: new Set(topics), settings, values: new Map(settings.map(({ name, value }) => [name, value])) };
   });
-  const lasting = answers.flatMap(({ body }) => body.settings).filter(({ value, isImplied }) => value !== null && !isImplied);
+  const lasting = answers
+    .flatMap(({ body }) => body.settings)
+    .filter(({ value, isImplied }) => value !== null && !isImplied);
   const disagreements: Disagreement[] = [];
   for (const [name, topic] of new Map(lasting.map((each) => [each.name, each.topic]))) {
     const concerned = answers.filter(({ body }) => (topic === null ? body.topics.size > 0 : body.topics.has(topic)));
     const byValue = Map.groupBy(concerned, ({ body }) => body.values.get(name));
     if (byValue.size < 2) continue;
     const names = (byValue.get(undefined) ?? concerned).map(({ brokerName }) => brokerName).join(', ');
-    disagreements.push({ name, text: byValue.has(undefined) ? `It is missing in ${names}.` : `It differs between ${names}.` });
+    disagreements.push({
+      name,
+      text: byValue.has(undefined) ? `It is missing in ${names}.` : `It differs between ${names}.`,
+    });
   }
   return { disagreements, failed };
 }

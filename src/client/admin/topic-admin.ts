@@ -20,7 +20,14 @@ import {
   planUpdate,
   type TopicChange,
 } from './topic-plan.ts';
-import { awayError, type GroupResult, orInternal, type TopicOutcome, type TopicPort, TopicRecords } from './topic-records.ts';
+import {
+  awayError,
+  type GroupResult,
+  orInternal,
+  type TopicOutcome,
+  type TopicPort,
+  TopicRecords,
+} from './topic-records.ts';
 import { assertSealable } from './topic-seal.ts';
 import { TopicSpread } from './topic-spread.ts';
 
@@ -34,7 +41,8 @@ export function topicPortOf(core: ClientCore, groups: GroupPort): TopicPort {
     clock: core.io.clock,
     random: core.io.random,
     brokerNames: async () => (await core.router.findBrokers(ADMIN_TIMEOUT_MS)).map(({ brokerName }) => brokerName),
-    isGone: (brokerName) => [...core.router.brokers].find((broker) => broker.brokerName === brokerName)?.replicas.length === 0,
+    isGone: (brokerName) =>
+      [...core.router.brokers].find((broker) => broker.brokerName === brokerName)?.replicas.length === 0,
     askLeader: groups.askLeader,
     sleep: (delayMs) => core.sleep(delayMs),
   };
@@ -43,8 +51,8 @@ export function topicPortOf(core: ClientCore, groups: GroupPort): TopicPort {
 const isTaken = ({ error }: GroupResult): boolean => error?.code === 'TOPIC_CONFLICT';
 
 /**
- * Returns a random id that distinguishes topics of the same name. It has 32 bits, although records allow 53: clients of feature
- * level 1 cannot read more.
+ * Returns a random id that distinguishes topics of the same name. It has 32 bits, although records allow 53: clients of
+ * feature level 1 cannot read more.
  */
 function newIncarnation(random: Random): number {
   return random.u32() || 1;
@@ -53,10 +61,15 @@ function newIncarnation(random: Random): number {
 /** The commands for topics. Each plans the next record from the present one. */
 export class TopicAdmin extends TopicRecords {
   /**
-   * @param where the broker groups of a new topic: named ones, all that are not drained, or the one of those in which a job queue lives
+   * @param where the broker groups of a new topic: named ones, all that are not drained, or the one of those in which a
+   * job queue lives
    * @throws LedgerError TOPIC_EXISTS, TOPIC_CONFLICT, BAD_NAME, NO_ROUTE, QUEUES_CLOSED
    */
-  async create(topic: string, wanted: NewTopic, where: readonly string[] | 'all' | 'home' = 'all'): Promise<TopicOutcome> {
+  async create(
+    topic: string,
+    wanted: NewTopic,
+    where: readonly string[] | 'all' | 'home' = 'all',
+  ): Promise<TopicOutcome> {
     const { described, closed, failed, away } = await this.described([topic]);
     // Brokers refuse it with the same code, which programs take for "exists already".
     if (away.length > 0) throw new LedgerError('TOPIC_CONFLICT', awayText(topic, away));
@@ -76,20 +89,29 @@ export class TopicAdmin extends TopicRecords {
   }
 
   /** @param brokerNames broker groups to change, including new ones for the topic; default: all that have it */
-  async update(topic: string, change: TopicChange, brokerNames?: readonly string[], keepsOrder = false): Promise<TopicOutcome> {
+  async update(
+    topic: string,
+    change: TopicChange,
+    brokerNames?: readonly string[],
+    keepsOrder = false,
+  ): Promise<TopicOutcome> {
     const { described, closed, keepType, away } = await this.described([topic]);
     if (away.length > 0) throw awayError(topic, away);
     if (brokerNames !== undefined) assertOpen(brokerNames, closed);
     if (change.messageType !== undefined) assertTypeChanges(described, change.messageType, keepType);
     const record = planUpdate(topic, described, change, brokerNames);
-    if (brokerNames !== undefined && record.priorities !== undefined) await this.assertKnowPriorities(topic, brokerNames);
+    if (brokerNames !== undefined && record.priorities !== undefined)
+      await this.assertKnowPriorities(topic, brokerNames);
     const opened = openedBy(record, newestRecord(topic, described));
-    return opened.length === 0 ? this.moveKeys(record, described, keepsOrder) : this.#spread(record, described, opened, keepsOrder);
+    return opened.length === 0
+      ? this.moveKeys(record, described, keepsOrder)
+      : this.#spread(record, described, opened, keepsOrder);
   }
 
   /**
-   * The queues in `opened` take sends only once the topic's settings are in effect there, and all its broker groups know of them: a change
-   * through a group that has missed them would delete them. If this is interrupted, they stay closed, and the same change continues it.
+   * The queues in `opened` take sends only once the topic's settings are in effect there, and all its broker groups
+   * know of them: a change through a group that has missed them would delete them. If this is interrupted, they stay
+   * closed, and the same change continues it.
    */
   async #spread(
     record: RequestBody<'topicPut'>,
@@ -104,24 +126,40 @@ export class TopicAdmin extends TopicRecords {
       const { code, detail } = orInternal(thrown);
       // A seal holds back only the consumer groups that have offsets there.
       if (code !== 'NO_PERMISSION' || keepsOrder)
-        throw new LedgerError(code, `${record.topic} takes no sends in ${where} until its settings are there: ${detail}`);
+        throw new LedgerError(
+          code,
+          `${record.topic} takes no sends in ${where} until its settings are there: ${detail}`,
+        );
       // The permission for a topic is enough to give it queues.
       warning = `${record.topic} has queues in ${where}, but its settings and its groups' offsets were not all copied there: ${detail}. An administrator finds missing settings with 'ledgermq cluster check'`;
     };
 
-    const sources = described.map(({ describedBy }) => describedBy).filter((brokerName) => !opened.includes(brokerName));
+    const sources = described
+      .map(({ describedBy }) => describedBy)
+      .filter((brokerName) => !opened.includes(brokerName));
     const [spread] = (await TopicSpread.read(this.port, [record], sources).catch(notCopied)) ?? [];
 
     // The present queues stay as they are in this step, so that keys move only once.
-    const present = newestRecord(record.topic, described).placement.filter(({ brokerName }) => !opened.includes(brokerName));
-    const placement = record.placement.map((place) => present.find(({ brokerName }) => brokerName === place.brokerName) ?? place);
+    const present = newestRecord(record.topic, described).placement.filter(
+      ({ brokerName }) => !opened.includes(brokerName),
+    );
+    const placement = record.placement.map(
+      (place) => present.find(({ brokerName }) => brokerName === place.brokerName) ?? place,
+    );
     const closed = await this.put(closedIn({ ...record, placement }, opened), described);
     if (keepsOrder) assertApplied(closed);
     if (closed.groups.some(({ error }) => error !== null))
-      return { ...closed, warning: `${record.topic} takes no sends in ${where} yet: repeat the change when all its broker groups answer` };
+      return {
+        ...closed,
+        warning: `${record.topic} takes no sends in ${where} yet: repeat the change when all its broker groups answer`,
+      };
     if (spread?.isEmpty === false) await spread.copyTo(opened).catch(notCopied);
 
-    const outcome = await this.moveKeys({ ...record, version: record.version + 1 }, await this.describe([record.topic]), keepsOrder);
+    const outcome = await this.moveKeys(
+      { ...record, version: record.version + 1 },
+      await this.describe([record.topic]),
+      keepsOrder,
+    );
     // A seal lifts the tokens only of the consumer groups that have offsets there.
     return warning === undefined
       ? outcome
@@ -137,7 +175,8 @@ export class TopicAdmin extends TopicRecords {
 
   /**
    * Gives a job queue one broker group, and brings its schedules, delayed jobs and keys there. Safe to repeat.
-   * @throws LedgerError FEATURE_LEVEL, QUEUES_CLOSED; BAD_REQUEST for a topic without workers; the error of one of its broker groups
+   * @throws LedgerError FEATURE_LEVEL, QUEUES_CLOSED; BAD_REQUEST for a topic without workers; the error of one of its
+   * broker groups
    */
   async move(topic: string, to: string, listener?: CarryListener): Promise<TopicOutcome> {
     const { described, closed, away } = await this.described([topic]);
@@ -159,7 +198,12 @@ export class TopicAdmin extends TopicRecords {
     return new GroupDrain(this.port, this, brokerName, listener).undo(keepsOrder);
   }
 
-  remove(brokerName: string, force: boolean, listener?: CarryListener, onLoss?: (what: string) => void): Promise<TopicOutcome[]> {
+  remove(
+    brokerName: string,
+    force: boolean,
+    listener?: CarryListener,
+    onLoss?: (what: string) => void,
+  ): Promise<TopicOutcome[]> {
     return new GroupDrain(this.port, this, brokerName, listener).remove(force, onLoss);
   }
 }
@@ -172,15 +216,25 @@ export function assertApplied({ record, groups }: TopicOutcome): void {
   const causes = failed.map(({ error }) => error as LedgerError);
   if (groups.length === 1) throw first.error;
   const detail = failed.map(({ brokerName, error }) => `${brokerName}: ${error?.message}`).join('; ');
-  throw new LedgerError(first.error.code, `${record.topic} was not changed on all broker groups; repeat the change: ${detail}`, causes);
+  throw new LedgerError(
+    first.error.code,
+    `${record.topic} was not changed on all broker groups; repeat the change: ${detail}`,
+    causes,
+  );
 }
 
 /**
  * Checked before any group is changed: a group that refuses the type would refuse all later changes of the topic, too.
  * @throws LedgerError FEATURE_LEVEL
  */
-function assertTypeChanges(described: readonly DescribedTopic[], type: DescribedTopic['messageType'], keepType: readonly string[]): void {
-  const found = described.find(({ describedBy, messageType }) => messageType !== type && keepType.includes(describedBy));
+function assertTypeChanges(
+  described: readonly DescribedTopic[],
+  type: DescribedTopic['messageType'],
+  keepType: readonly string[],
+): void {
+  const found = described.find(
+    ({ describedBy, messageType }) => messageType !== type && keepType.includes(describedBy),
+  );
   if (found !== undefined)
     throw new LedgerError(
       'FEATURE_LEVEL',
@@ -197,5 +251,8 @@ function assertOpen(brokerNames: readonly string[], closed: ReadonlyMap<string, 
       `broker group ${found} is ${closed.get(found)}; to use it again, run 'ledgermq cluster drain ${found} --undo'`,
     );
   if (brokerNames.length === 0)
-    throw new LedgerError('QUEUES_CLOSED', "all broker groups are drained; to use one again, run 'ledgermq cluster drain NAME --undo'");
+    throw new LedgerError(
+      'QUEUES_CLOSED',
+      "all broker groups are drained; to use one again, run 'ledgermq cluster drain NAME --undo'",
+    );
 }

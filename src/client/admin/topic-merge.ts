@@ -1,4 +1,7 @@
-/** Two topics get one name if it is created on both sides of a partition. Clients then see only the one with the lower id. */
+/**
+ * Two topics get one name if it is created on both sides of a partition. Clients then see only the one with the lower
+ * id.
+ */
 import { LedgerError } from '../../protocol/errors.ts';
 import { Op, type RequestBody } from '../../protocol/operations.ts';
 import { ADMIN_TIMEOUT_MS } from './every-group.ts';
@@ -18,7 +21,8 @@ export async function mergeTopics(port: TopicPort, topic: string): Promise<Topic
   if (failed[0] !== undefined) throw failed[0].error;
   const record = planMerge(topic, described);
 
-  // An absent group may have a newer record of the visible topic. That would replace this one, and delete the merged queues.
+  // An absent group may have a newer record of the visible topic. That would replace this one, and delete the merged
+  // queues.
   const places = described.filter(({ topicId }) => topicId === record.topicId).flatMap(({ placement }) => placement);
   const absent = places.find(({ brokerName }) => !asked.includes(brokerName));
   if (absent !== undefined) throw awayError(topic, [absent.brokerName]);
@@ -28,7 +32,8 @@ export async function mergeTopics(port: TopicPort, topic: string): Promise<Topic
   for (const { describedBy } of hidden) await assertMerges(port, describedBy, topic);
   await placeReaders(port, topic, described);
 
-  // The visible topic goes first: a later change through one of its groups that lacks this record would delete the merged queues.
+  // The visible topic goes first: a later change through one of its groups that lacks this record would delete the
+  // merged queues.
   for (const brokerName of new Set(places.map((place) => place.brokerName))) {
     if (hidden.some(({ describedBy }) => describedBy === brokerName)) continue;
     const known = described.some(({ describedBy }) => describedBy === brokerName);
@@ -43,10 +48,16 @@ async function assertMerges(port: TopicPort, brokerName: string, topic: string):
   const { body } = await port.askLeader(brokerName, Op.topicList, { topics: [topic] }, ADMIN_TIMEOUT_MS);
   // Seals have the same feature level.
   if (body.seals !== true)
-    throw new LedgerError('FEATURE_LEVEL', `merging ${topic} needs feature level 12: finish the upgrade of ${brokerName}, then try again`);
+    throw new LedgerError(
+      'FEATURE_LEVEL',
+      `merging ${topic} needs feature level 12: finish the upgrade of ${brokerName}, then try again`,
+    );
 }
 
-/** A consumer group that has read only one of the topics could begin at the end of the other's queues, and skip their messages. */
+/**
+ * A consumer group that has read only one of the topics could begin at the end of the other's queues, and skip their
+ * messages.
+ */
 async function placeReaders(port: TopicPort, topic: string, described: readonly DescribedTopic[]): Promise<void> {
   const groups = new Set<string>();
   const begun = new Set<string>();
@@ -68,7 +79,9 @@ async function placeReaders(port: TopicPort, topic: string, described: readonly 
 }
 
 function planMerge(topic: string, described: readonly DescribedTopic[]): RequestBody<'topicPut'> {
-  const records = [...Map.groupBy(described, ({ topicId }) => topicId).values()].map((parts) => newestRecord(topic, parts));
+  const records = [...Map.groupBy(described, ({ topicId }) => topicId).values()].map((parts) =>
+    newestRecord(topic, parts),
+  );
   const [visible, ...hidden] = records.sort((a, b) => a.topicId - b.topicId);
   if (visible === undefined || hidden.length === 0) return newestRecord(topic, described);
   if (hidden.some(({ priorities }) => priorities !== visible.priorities))

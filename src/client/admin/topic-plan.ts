@@ -72,8 +72,8 @@ export function newestRecord(topic: string, described: readonly TopicDescription
  * Returns the record for a topic to create.
  * @param brokerNames broker groups for a new topic
  * @param incarnation id for a new topic
- * @param named whether the caller chose the groups: an existing topic must then be on all of them. Otherwise it may be older than some
- *   groups
+ * @param named whether the caller chose the groups: an existing topic must then be on all of them. Otherwise it may be
+ *   older than some groups
  * @throws LedgerError TOPIC_EXISTS if the topic exists with another definition
  */
 export function planCreate(
@@ -91,14 +91,17 @@ export function planCreate(
   if (described.length === 0) return created;
   const known = newestRecord(topic, described);
   const isGiven = (field: string): boolean => wanted.given?.includes(field) ?? true;
-  if (isGiven('priorities') && known.priorities !== wanted.priorities) throw new LedgerError('TOPIC_EXISTS', fixedPrioritiesText(known));
+  if (isGiven('priorities') && known.priorities !== wanted.priorities)
+    throw new LedgerError('TOPIC_EXISTS', fixedPrioritiesText(known));
   const places = named ? placement.map(({ brokerName }) => placeIn(known, brokerName)) : known.placement;
   const differences = [
     isGiven('perm') && known.perm !== perm && 'another permission',
     isGiven('messageType') && known.messageType !== messageType && `the type ${known.messageType}`,
     replication !== 0 && known.replication !== replication && 'another replication',
     ...places.map((place) =>
-      place === undefined ? 'other broker groups' : isGiven('queues') && place.queues !== queues && `${place.queues} queues`,
+      place === undefined
+        ? 'other broker groups'
+        : isGiven('queues') && place.queues !== queues && `${place.queues} queues`,
     ),
   ];
   const difference = differences.find((text) => text !== false);
@@ -111,7 +114,10 @@ export function planCreate(
   return known;
 }
 
-/** @param brokerNames broker groups whose number of queues changes, including new ones for the topic; undefined: all that have it */
+/**
+ * @param brokerNames broker groups whose number of queues changes, including new ones for the topic; undefined: all
+ * that have it
+ */
 export function planUpdate(
   topic: string,
   described: readonly TopicDescription[],
@@ -130,7 +136,10 @@ export function planUpdate(
     for (const brokerName of named) {
       const old = placeIn(known, brokerName);
       if (old !== undefined && old.queues > queues)
-        throw new LedgerError('BAD_REQUEST', `${topic} has ${old.queues} queues in broker group ${brokerName}; queues cannot be removed`);
+        throw new LedgerError(
+          'BAD_REQUEST',
+          `${topic} has ${old.queues} queues in broker group ${brokerName}; queues cannot be removed`,
+        );
     }
     // A group that was drained takes messages again when it is named.
     const kept = placement.filter(({ brokerName }) => !named.includes(brokerName));
@@ -149,13 +158,21 @@ export function planUpdate(
 /** The broker groups whose queues `record` opens for sends: further ones, and drained ones. */
 export function openedBy(record: RequestBody<'topicPut'>, known: RequestBody<'topicPut'>): string[] {
   const isOpen = (place: TopicShare | undefined): boolean => place !== undefined && place.perm !== READ_ONLY;
-  return record.placement.filter((place) => isOpen(place) && !isOpen(placeIn(known, place.brokerName))).map(({ brokerName }) => brokerName);
+  return record.placement
+    .filter((place) => isOpen(place) && !isOpen(placeIn(known, place.brokerName)))
+    .map(({ brokerName }) => brokerName);
 }
 
 /** Whether two records differ at most in their versions. */
 export function isSameDefinition(a: RequestBody<'topicPut'>, b: RequestBody<'topicPut'>): boolean {
   const textOf = ({ topicId, perm, messageType, replication, placement }: RequestBody<'topicPut'>): string =>
-    JSON.stringify([topicId, perm, messageType, replication, placement.map((place) => [place.brokerName, place.queues, place.perm])]);
+    JSON.stringify([
+      topicId,
+      perm,
+      messageType,
+      replication,
+      placement.map((place) => [place.brokerName, place.queues, place.perm]),
+    ]);
   return textOf(a) === textOf(b);
 }
 
@@ -163,7 +180,9 @@ export function isSameDefinition(a: RequestBody<'topicPut'>, b: RequestBody<'top
 export function closedIn(record: RequestBody<'topicPut'>, brokerNames: readonly string[]): RequestBody<'topicPut'> {
   return {
     ...record,
-    placement: record.placement.map((place) => (brokerNames.includes(place.brokerName) ? { ...place, perm: READ_ONLY } : place)),
+    placement: record.placement.map((place) =>
+      brokerNames.includes(place.brokerName) ? { ...place, perm: READ_ONLY } : place,
+    ),
   };
 }
 
@@ -192,10 +211,16 @@ export function planDelete(topic: string, described: readonly TopicDescription[]
 }
 
 /** Makes the queues on a broker group read-only. @returns null if there is nothing to change */
-export function planDrain(topic: string, described: readonly TopicDescription[], brokerName: string): RequestBody<'topicPut'> | null {
+export function planDrain(
+  topic: string,
+  described: readonly TopicDescription[],
+  brokerName: string,
+): RequestBody<'topicPut'> | null {
   const known = newestRecord(topic, described);
   if (placeIn(known, brokerName) === undefined || placeIn(known, brokerName)?.perm === READ_ONLY) return null;
-  const placement = known.placement.map((place) => (place.brokerName === brokerName ? { ...place, perm: READ_ONLY } : place));
+  const placement = known.placement.map((place) =>
+    place.brokerName === brokerName ? { ...place, perm: READ_ONLY } : place,
+  );
   if (placement.every(({ perm }) => perm === READ_ONLY))
     throw new LedgerError(
       'BAD_REQUEST',
@@ -205,15 +230,25 @@ export function planDrain(topic: string, described: readonly TopicDescription[],
 }
 
 /** Makes the queues on a drained broker group writable again. @returns null if there is nothing to change */
-export function planOpen(topic: string, described: readonly TopicDescription[], brokerName: string): RequestBody<'topicPut'> | null {
+export function planOpen(
+  topic: string,
+  described: readonly TopicDescription[],
+  brokerName: string,
+): RequestBody<'topicPut'> | null {
   const known = newestRecord(topic, described);
   if (placeIn(known, brokerName)?.perm !== READ_ONLY) return null;
   const open = ({ brokerName: name, queues }: TopicShare): TopicShare => ({ brokerName: name, queues });
-  return changedTo(known, { placement: known.placement.map((place) => (place.brokerName === brokerName ? open(place) : place)) });
+  return changedTo(known, {
+    placement: known.placement.map((place) => (place.brokerName === brokerName ? open(place) : place)),
+  });
 }
 
 /** Removes a broker group from the placement, with the messages in its queues. @returns null if it is not in it */
-export function planRemove(topic: string, described: readonly TopicDescription[], brokerName: string): RequestBody<'topicPut'> | null {
+export function planRemove(
+  topic: string,
+  described: readonly TopicDescription[],
+  brokerName: string,
+): RequestBody<'topicPut'> | null {
   const known = newestRecord(topic, described);
   const placement = known.placement.filter((place) => place.brokerName !== brokerName);
   if (placement.length === known.placement.length) return null;

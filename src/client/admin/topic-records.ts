@@ -14,7 +14,10 @@ import { commitSealed, fencingObstacle, type SealOptions } from './topic-seal.ts
 export interface TopicPort extends GroupPort {
   readonly clock: Clock;
   readonly random: Random;
-  /** Whether no replica of the group is known any more: it was stopped for good or is completely down. New topics get no queues there. */
+  /**
+   * Whether no replica of the group is known any more: it was stopped for good or is completely down. New topics get no
+   * queues there.
+   */
   isGone?(brokerName: string): boolean;
   sleep(delayMs: number): Promise<void>;
 }
@@ -52,7 +55,8 @@ interface Described {
   readonly away: readonly string[];
 }
 
-export const awayError = (topic: string, away: readonly string[]): LedgerError => new LedgerError('NO_ROUTE', awayText(topic, away));
+export const awayError = (topic: string, away: readonly string[]): LedgerError =>
+  new LedgerError('NO_ROUTE', awayText(topic, away));
 
 /** Short, so that a group without a leader does not delay the answers of the others. */
 const LIST_TIMEOUT_MS = 5_000;
@@ -62,9 +66,9 @@ const AGAIN_MS = 200;
 const RAISE_MS = 3_000;
 
 /**
- * Changes topics on all broker groups, without a coordinator. The complete record is sent to the leader of each group in the placement. It
- * is idempotent, and a group that is down gets it from the others when it is back. So each change reports its outcome for every group and
- * is safe to repeat.
+ * Changes topics on all broker groups, without a coordinator. The complete record is sent to the leader of each group
+ * in the placement. It is idempotent, and a group that is down gets it from the others when it is back. So each change
+ * reports its outcome for every group and is safe to repeat.
  */
 export class TopicRecords {
   protected readonly port: TopicPort;
@@ -74,21 +78,25 @@ export class TopicRecords {
   }
 
   async openGroups(closed: ReadonlyMap<string, GroupMark>): Promise<string[]> {
-    return (await this.port.brokerNames()).filter((brokerName) => !closed.has(brokerName) && this.port.isGone?.(brokerName) !== true);
+    return (await this.port.brokerNames()).filter(
+      (brokerName) => !closed.has(brokerName) && this.port.isGone?.(brokerName) !== true,
+    );
   }
 
   /**
-   * An earlier release would create the topic without priorities. Groups without queues of it must know them, too: their brokers answer
-   * route requests. Only those without a leader are passed over.
+   * An earlier release would create the topic without priorities. Groups without queues of it must know them, too:
+   * their brokers answer route requests. Only those without a leader are passed over.
    * @param placed groups that get queues
    * @throws LedgerError FEATURE_LEVEL, or the error of a group in `placed`
    */
   async assertKnowPriorities(topic: string, placed: readonly string[]): Promise<void> {
     const endMs = this.port.clock.monotonicMs() + RAISE_MS;
     const check = async (brokerName: string): Promise<void> => {
-      const answer = await this.port.askLeader(brokerName, Op.topicList, { topics: [topic] }, LIST_TIMEOUT_MS).catch((error: unknown) => {
-        if (placed.includes(brokerName)) throw error;
-      });
+      const answer = await this.port
+        .askLeader(brokerName, Op.topicList, { topics: [topic] }, LIST_TIMEOUT_MS)
+        .catch((error: unknown) => {
+          if (placed.includes(brokerName)) throw error;
+        });
       // Types can change from the same feature level on.
       if (answer === undefined || answer.body.changesType === true) return;
       if (this.port.clock.monotonicMs() >= endMs)
@@ -124,9 +132,13 @@ export class TopicRecords {
     );
     if (failed[0] !== undefined && failed.length === answers.length) throw failed[0].error;
     const described = answers.flatMap((answer, at) =>
-      answer.status === 'fulfilled' ? answer.value.body.topics.map((topic) => ({ ...topic, describedBy: brokerNames[at] as string })) : [],
+      answer.status === 'fulfilled'
+        ? answer.value.body.topics.map((topic) => ({ ...topic, describedBy: brokerNames[at] as string }))
+        : [],
     );
-    const elsewhere = new Set(answers.flatMap((answer) => (answer.status === 'fulfilled' ? (answer.value.body.elsewhere ?? []) : [])));
+    const elsewhere = new Set(
+      answers.flatMap((answer) => (answer.status === 'fulfilled' ? (answer.value.body.elsewhere ?? []) : [])),
+    );
     const isSilent = (brokerName: string): boolean => answers[brokerNames.indexOf(brokerName)]?.status !== 'fulfilled';
     const away = described.length === 0 ? [...elsewhere].filter(isSilent) : [];
     for (const brokerName of away.filter((each) => !brokerNames.includes(each)))
@@ -137,24 +149,35 @@ export class TopicRecords {
       const mark = answer.status === 'fulfilled' ? (answer.value.body.mark ?? 'open') : 'open';
       if (mark !== 'open') closed.set(brokerNames[at] as string, mark);
     }
-    const keepType = brokerNames.filter((_, at) => answers[at]?.status === 'fulfilled' && answers[at].value.body.changesType !== true);
+    const keepType = brokerNames.filter(
+      (_, at) => answers[at]?.status === 'fulfilled' && answers[at].value.body.changesType !== true,
+    );
     return { described, closed, keepType, failed, away };
   }
 
   /** Sends a record to every group that it names, and to groups that have to give up the topic. */
-  async put(record: RequestBody<'topicPut'>, described: readonly DescribedTopic[], isNew = false): Promise<TopicOutcome> {
-    const places = [record, ...described.filter(({ topicId }) => topicId === record.topicId)].flatMap(({ placement }) => placement);
+  async put(
+    record: RequestBody<'topicPut'>,
+    described: readonly DescribedTopic[],
+    isNew = false,
+  ): Promise<TopicOutcome> {
+    const places = [record, ...described.filter(({ topicId }) => topicId === record.topicId)].flatMap(
+      ({ placement }) => placement,
+    );
     const names = [...new Set(places.map(({ brokerName }) => brokerName))].sort();
     const alone = names.length === 1;
-    // Another client may be creating the name as a job queue. Its group must decide between the two, before any other has the topic.
+    // Another client may be creating the name as a job queue. Its group must decide between the two, before any other
+    // has the topic.
     if (described.length === 0) names.unshift(...names.splice(names.indexOf(homeOf(record.topic, names)), 1));
-    const knowing = new Set(described.filter(({ topicId }) => topicId === record.topicId).map(({ describedBy }) => describedBy));
+    const knowing = new Set(
+      described.filter(({ topicId }) => topicId === record.topicId).map(({ describedBy }) => describedBy),
+    );
     const put = (brokerName: string, said: RequestBody<'topicPut'>) =>
       this.#putOne(brokerName, { ...said, known: knowing.has(brokerName) }, alone, isNew);
     const groups: GroupResult[] = [];
     let agreed = record;
-    // If the record leaves the replication to the default of the brokers, ask one group for its value first: groups with different defaults
-    // would create different records.
+    // If the record leaves the replication to the default of the brokers, ask one group for its value first: groups
+    // with different defaults would create different records.
     while (agreed.replication === 0 && names.length > 0) {
       const brokerName = names.shift() as string;
       const { error, replication } = await put(brokerName, agreed);
@@ -163,7 +186,9 @@ export class TopicRecords {
       if (record.version === 1 && groups.length === 1 && error?.code === 'TOPIC_CONFLICT') return { record, groups };
       if (error === null) agreed = { ...agreed, replication };
     }
-    const others = await Promise.all(names.map(async (brokerName) => ({ brokerName, error: (await put(brokerName, agreed)).error })));
+    const others = await Promise.all(
+      names.map(async (brokerName) => ({ brokerName, error: (await put(brokerName, agreed)).error })),
+    );
     return { record: agreed, groups: [...groups, ...others].sort((a, b) => (a.brokerName < b.brokerName ? -1 : 1)) };
   }
 
@@ -171,28 +196,46 @@ export class TopicRecords {
    * Like put(), but each key keeps its order. All broker groups of the record must have the one before it.
    * @throws LedgerError FEATURE_LEVEL, or any error that has kept the first group from committing the change
    */
-  async putSealed(record: RequestBody<'topicPut'>, described: readonly DescribedTopic[], options: SealOptions): Promise<TopicOutcome> {
+  async putSealed(
+    record: RequestBody<'topicPut'>,
+    described: readonly DescribedTopic[],
+    options: SealOptions,
+  ): Promise<TopicOutcome> {
     const unversioned = await commitSealed(this.port, record, options);
     return { ...(await this.put(record, described)), unversioned };
   }
 
   /**
    * For a record that may move keys. Their fencing tokens rise only at a seal, so it takes one.
-   * @param keepsOrder false: consumers wait only briefly at the seal, and a topic that cannot be sealed changes all the same
+   * @param keepsOrder false: consumers wait only briefly at the seal, and a topic that cannot be sealed changes all the
+   * same
    */
-  async moveKeys(record: RequestBody<'topicPut'>, described: readonly DescribedTopic[], keepsOrder: boolean): Promise<TopicOutcome> {
+  async moveKeys(
+    record: RequestBody<'topicPut'>,
+    described: readonly DescribedTopic[],
+    keepsOrder: boolean,
+  ): Promise<TopicOutcome> {
     const known = newestRecord(record.topic, described);
     if (keyLayoutOf(record.placement) === keyLayoutOf(known.placement)) return this.put(record, described);
     if (keepsOrder) return this.putSealed(record, described, { purpose: 'order' });
 
-    const silent = record.placement.find(({ brokerName }) => described.every(({ describedBy }) => describedBy !== brokerName));
-    const unfenced = silent === undefined ? await fencingObstacle(this.port, record) : `broker group ${silent.brokerName} does not answer`;
+    const silent = record.placement.find(({ brokerName }) =>
+      described.every(({ describedBy }) => describedBy !== brokerName),
+    );
+    const unfenced =
+      silent === undefined
+        ? await fencingObstacle(this.port, record)
+        : `broker group ${silent.brokerName} does not answer`;
     if (unfenced !== undefined) return { ...(await this.put(record, described)), unfenced };
     return this.#putLenient(record, described, 1);
   }
 
   /** @param retries how often to seal again @throws LedgerError if another change has come first */
-  async #putLenient(record: RequestBody<'topicPut'>, before: readonly DescribedTopic[], retries: number): Promise<TopicOutcome> {
+  async #putLenient(
+    record: RequestBody<'topicPut'>,
+    before: readonly DescribedTopic[],
+    retries: number,
+  ): Promise<TopicOutcome> {
     const sealed = await this.putSealed(record, before, { purpose: 'order', isLenient: true }).catch(orInternal);
     if (!(sealed instanceof LedgerError)) return sealed;
 
@@ -201,10 +244,14 @@ export class TopicRecords {
     if (isSameDefinition(newest, record)) return this.put(newest, described);
     if (!isSameDefinition(newest, newestRecord(record.topic, before))) throw sealed;
 
-    // The decider may give the record's own version to the old placement, and two records of one version would conflict for good.
+    // The decider may give the record's own version to the old placement, and two records of one version would conflict
+    // for good.
     const version = Math.max(record.version, newest.version) + 1;
     if (sealed.code !== 'TOPIC_CONFLICT' || retries === 0)
-      return { ...(await this.put({ ...record, version }, described)), unfenced: `their seal has failed with ${sealed.code}` };
+      return {
+        ...(await this.put({ ...record, version }, described)),
+        unfenced: `their seal has failed with ${sealed.code}`,
+      };
 
     // A broker group is behind, or the topic was reopened. All need the same record before they can be sealed.
     await this.put({ ...newest, version }, described);
@@ -212,11 +259,16 @@ export class TopicRecords {
   }
 
   async #has(brokerName: string, topic: string): Promise<boolean> {
-    const answer = await this.port.askLeader(brokerName, Op.topicList, { topics: [topic] }, LIST_TIMEOUT_MS).catch(() => null);
+    const answer = await this.port
+      .askLeader(brokerName, Op.topicList, { topics: [topic] }, LIST_TIMEOUT_MS)
+      .catch(() => null);
     return answer !== null && answer.body.topics.length > 0;
   }
 
-  /** @param isNew no group had the topic a moment ago. If the group has it now, another client was faster, so a retry would be useless */
+  /**
+   * @param isNew no group had the topic a moment ago. If the group has it now, another client was faster, so a retry
+   * would be useless
+   */
   async #putOne(
     brokerName: string,
     record: RequestBody<'topicPut'>,
@@ -232,8 +284,8 @@ export class TopicRecords {
       } catch (thrown) {
         const error = orInternal(thrown);
         if (error.code === 'FEATURE_LEVEL' && alone) return this.#putBefore(brokerName, record);
-        // Retry: the first leader of a new group is about to raise its feature level, or the tombstone of an earlier topic of this name is
-        // still on its way.
+        // Retry: the first leader of a new group is about to raise its feature level, or the tombstone of an earlier
+        // topic of this name is still on its way.
         const soon = error.code === 'FEATURE_LEVEL' || (error.code === 'TOPIC_CONFLICT' && record.version === 1);
         if (!soon || leftMs <= AGAIN_MS || (isNew && (await this.#has(brokerName, record.topic))))
           return { error, replication: record.replication };
@@ -243,8 +295,8 @@ export class TopicRecords {
   }
 
   /**
-   * Applies a change to a single group of feature level 1, with the commands of that level. Such a group manages its topics by itself. It
-   * stays at that level when its brokers run the first release with `featureLevelAutoRaise=off`.
+   * Applies a change to a single group of feature level 1, with the commands of that level. Such a group manages its
+   * topics by itself. It stays at that level when its brokers run the first release with `featureLevelAutoRaise=off`.
    */
   async #putBefore(
     brokerName: string,
@@ -255,8 +307,14 @@ export class TopicRecords {
     try {
       if (deleted) await this.port.askLeader(brokerName, Op.topicDelete, { topic }, PUT_TIMEOUT_MS);
       else if (version === 1) {
-        await this.port.askLeader(brokerName, Op.topicCreate, { topic, queues, perm, messageType, replication }, PUT_TIMEOUT_MS);
-      } else await this.port.askLeader(brokerName, Op.topicUpdate, { topic, queues, perm, replication }, PUT_TIMEOUT_MS);
+        await this.port.askLeader(
+          brokerName,
+          Op.topicCreate,
+          { topic, queues, perm, messageType, replication },
+          PUT_TIMEOUT_MS,
+        );
+      } else
+        await this.port.askLeader(brokerName, Op.topicUpdate, { topic, queues, perm, replication }, PUT_TIMEOUT_MS);
       return { error: null, replication: replication === 0 ? 2 : replication };
     } catch (error) {
       return { error: orInternal(error), replication };

@@ -11,9 +11,15 @@ export interface SealOptions {
 type TopicRecord = RequestBody<'topicPut'>;
 
 /** The broker groups of the record that lack an ability. @throws LedgerError of one that does not answer */
-async function groupsWithout(ability: 'seals' | 'fences', port: GroupPort, { topic, placement }: TopicRecord): Promise<string[]> {
+async function groupsWithout(
+  ability: 'seals' | 'fences',
+  port: GroupPort,
+  { topic, placement }: TopicRecord,
+): Promise<string[]> {
   const names = placement.map(({ brokerName }) => brokerName);
-  const answers = await Promise.all(names.map((name) => port.askLeader(name, Op.topicList, { topics: [topic] }, SEAL_MS)));
+  const answers = await Promise.all(
+    names.map((name) => port.askLeader(name, Op.topicList, { topics: [topic] }, SEAL_MS)),
+  );
   return names.filter((_, at) => answers[at]?.body[ability] !== true);
 }
 
@@ -39,14 +45,16 @@ export async function fencingObstacle(port: GroupPort, record: TopicRecord): Pro
 }
 
 /**
- * Seals the record before this one in all broker groups, and then commits this one in the first (docs/internals/decisions/0044-seals.md).
+ * Seals the record before this one in all broker groups, and then commits this one in the first
+ * (docs/internals/decisions/0044-seals.md).
  * @returns the connected producers that a seal does not stop
  */
 export async function commitSealed(port: GroupPort, record: TopicRecord, options: SealOptions): Promise<string[]> {
   const { topic, topicId, version, placement } = record;
   const [decider = '', ...others] = placement.map(({ brokerName }) => brokerName);
   const seal = async (brokerName: string): Promise<readonly string[]> =>
-    (await port.askLeader(brokerName, Op.topicSeal, { topic, topicId, version: version - 1, ...options }, SEAL_MS)).body.unversioned;
+    (await port.askLeader(brokerName, Op.topicSeal, { topic, topicId, version: version - 1, ...options }, SEAL_MS)).body
+      .unversioned;
   await assertSealable(port, record);
 
   // The decider seals first, because only it can reopen the others.
@@ -56,7 +64,8 @@ export async function commitSealed(port: GroupPort, record: TopicRecord, options
 
   await port.askLeader(decider, Op.topicPut, { ...record, known: true }, ADMIN_TIMEOUT_MS).catch((thrown: unknown) => {
     const { code, detail } = asLedgerError(thrown);
-    if (code !== 'TOPIC_CONFLICT') throw new LedgerError(code, `${topic} may not have changed, so repeat the command: ${detail}`);
+    if (code !== 'TOPIC_CONFLICT')
+      throw new LedgerError(code, `${topic} may not have changed, so repeat the command: ${detail}`);
     unchanged(topic)(new LedgerError(code, `the change took over ${SEAL_MS} ms, or another one came first`));
   });
   return [...new Set([...first, ...answers.flatMap(({ body }) => body)])];

@@ -29,10 +29,13 @@ export class TopicSpread {
 
   /**
    * Reads each broker group once for all topics.
-   * @param records with the further broker groups @param sources broker groups that have the topics already @returns one for each record
+   * @param records with the further broker groups
+   * @param sources broker groups that have the topics already
+   * @returns one for each record
    */
   static async read(port: GroupPort, records: readonly Placed[], sources: readonly string[]): Promise<TopicSpread[]> {
-    if (sources.length === 0) throw new LedgerError('NO_ROUTE', 'no broker group that has them answers; repeat the change');
+    if (sources.length === 0)
+      throw new LedgerError('NO_ROUTE', 'no broker group that has them answers; repeat the change');
     const spreads = new Map(records.map((record) => [record.topic, new TopicSpread(port, record)]));
     for (const brokerName of sources) {
       for (const each of await settingsAt(port, brokerName, [...spreads.keys()]))
@@ -68,7 +71,9 @@ export class TopicSpread {
     const { topic, placement } = this.#record;
     const settings = [...this.#settings.values()];
     for (const brokerName of brokerNames) {
-      const present = new Map((await settingsAt(this.#port, brokerName, [topic])).map(({ name, value }) => [name, value]));
+      const present = new Map(
+        (await settingsAt(this.#port, brokerName, [topic])).map(({ name, value }) => [name, value]),
+      );
       for (const each of settings) {
         // A broker group's own version of a general setting also applies to its other topics, so it stays.
         const isThere = each.topic === null ? present.has(each.name) : present.get(each.name) === each.value;
@@ -76,10 +81,13 @@ export class TopicSpread {
       }
       await this.#placeGroups(brokerName);
     }
-    for (const { body } of settings.filter(isLimit)) await divide(this.#port, body, placement, await shareOwners(this.#port, this.#record));
+    for (const { body } of settings.filter(isLimit))
+      await divide(this.#port, body, placement, await shareOwners(this.#port, this.#record));
   }
 
-  /** Without an offset, a stopped group would have no backlog in the empty queues, and could later begin at their end. */
+  /**
+   * Without an offset, a stopped group would have no backlog in the empty queues, and could later begin at their end.
+   */
   async #placeGroups(brokerName: string): Promise<void> {
     const { topic } = this.#record;
     const { topics } = await ask(this.#port, brokerName, Op.topicList, { topics: [topic] });
@@ -92,12 +100,18 @@ export class TopicSpread {
 }
 
 /** Sets offsets of a consumer group, whether it runs or not. */
-export async function placeGroup(port: GroupPort, brokerName: string, group: string, starts: readonly Start[]): Promise<void> {
+export async function placeGroup(
+  port: GroupPort,
+  brokerName: string,
+  group: string,
+  starts: readonly Start[],
+): Promise<void> {
   for (let from = 0; from < starts.length; from += MAX_OFFSETS_PER_COMMIT) {
     const offsets = starts.slice(from, from + MAX_OFFSETS_PER_COMMIT);
     const { errors } = await ask(port, brokerName, Op.offsetCommit, { group, member: '', epoch: 0, offsets });
     // A group with members there refuses the commit, but takes a reset.
-    for (const start of offsets.filter((_, at) => errors[at] !== 0)) await ask(port, brokerName, Op.groupResetOffset, { group, ...start });
+    for (const start of offsets.filter((_, at) => errors[at] !== 0))
+      await ask(port, brokerName, Op.groupResetOffset, { group, ...start });
   }
 }
 
@@ -107,12 +121,16 @@ export async function* readersAt(port: GroupPort, brokerName: string): AsyncGene
     const described = await ask(port, brokerName, Op.groupDescribe, { group }).catch((error: unknown) => {
       if (!(error instanceof LedgerError && error.code === 'GROUP_NOT_FOUND')) throw error;
     });
-    for (const { topic, queueId, committedOffset } of described?.queues ?? []) if (committedOffset >= 0) yield { topic, queueId, group };
+    for (const { topic, queueId, committedOffset } of described?.queues ?? [])
+      if (committedOffset >= 0) yield { topic, queueId, group };
   }
 }
 
 /** Divides the limits by these placements. A closed broker group keeps its share while it has jobs. Safe to repeat. */
-export async function redivideLimits(port: GroupPort, described: readonly (Placed & { readonly describedBy: string })[]): Promise<void> {
+export async function redivideLimits(
+  port: GroupPort,
+  described: readonly (Placed & { readonly describedBy: string })[],
+): Promise<void> {
   for (const [brokerName, topics] of Map.groupBy(described, ({ describedBy }) => describedBy)) {
     const byName = new Map(topics.map((placed) => [placed.topic, placed]));
     for (const { group, limits } of await controlsAt(port, brokerName, '', ADMIN_TIMEOUT_MS)) {
@@ -120,7 +138,10 @@ export async function redivideLimits(port: GroupPort, described: readonly (Place
         const placed = byName.get(limit.topic);
         if (placed === undefined || openPlaces(placed.placement).length === limit.parts) continue;
         const all = placed.placement.map((place) => place.brokerName);
-        const owners = limit.parts >= all.length && (await hasClosedJobs(port, group, placed)) ? all : await shareOwners(port, placed);
+        const owners =
+          limit.parts >= all.length && (await hasClosedJobs(port, group, placed))
+            ? all
+            : await shareOwners(port, placed);
         const isDivisible = limit.concurrency === 0 || limit.concurrency >= owners.length;
         if (owners.length !== limit.parts && isDivisible) await redivide(port, group, limit, placed.placement, owners);
       }
@@ -130,10 +151,15 @@ export async function redivideLimits(port: GroupPort, described: readonly (Place
 
 /** A broker group that does not answer may have some. */
 async function hasClosedJobs(port: GroupPort, group: string, { topic, placement }: Placed): Promise<boolean> {
-  const closed = placement.filter((place) => !openPlaces(placement).includes(place)).map(({ brokerName }) => brokerName);
+  const closed = placement
+    .filter((place) => !openPlaces(placement).includes(place))
+    .map(({ brokerName }) => brokerName);
   const { answers, failed } = await askAll(closed, (brokerName) => ask(port, brokerName, Op.groupDescribe, { group }));
   const queues = answers.flatMap(({ body }) => body.queues);
-  return failed.some(({ error }) => error.code !== 'GROUP_NOT_FOUND') || queues.some((queue) => queue.topic === topic && queue.lag > 0);
+  return (
+    failed.some(({ error }) => error.code !== 'GROUP_NOT_FOUND') ||
+    queues.some((queue) => queue.topic === topic && queue.lag > 0)
+  );
 }
 
 /** A limit that named the fairness from fair() would replace it by one that the next limit ends. */
@@ -164,6 +190,11 @@ async function divide(
     await ask(port, brokerName, ...limitRequest(group, { ...limit, ...shareOf(brokerName, owners) }));
 }
 
-async function ask<O extends RequestOp>(port: GroupPort, brokerName: string, op: O, body: Requests[O]): Promise<Responses[O]> {
+async function ask<O extends RequestOp>(
+  port: GroupPort,
+  brokerName: string,
+  op: O,
+  body: Requests[O],
+): Promise<Responses[O]> {
   return (await port.askLeader(brokerName, op, body, ADMIN_TIMEOUT_MS).catch(throwAsFeatureLevel)).body;
 }

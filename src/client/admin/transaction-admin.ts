@@ -54,7 +54,12 @@ export async function pendingTransactions(
       for (let after = NO_OFFSET, total = 0; ; ) {
         const limit = Math.min(MAX_LISTED_HALF_MESSAGES, max - found.length);
         if (limit <= 0) return { found, total };
-        const { body } = await port.askLeader(brokerName, Op.transactionList, { producerGroup, after, limit }, timeoutMs);
+        const { body } = await port.askLeader(
+          brokerName,
+          Op.transactionList,
+          { producerGroup, after, limit },
+          timeoutMs,
+        );
         found.push(...body.halves.map((half) => shown(half, brokerName, body.logTimeMs)));
         total = body.total;
         if (body.halves.length < limit) return { found, total };
@@ -80,7 +85,8 @@ export async function pendingTransaction(
 }
 
 /**
- * Ends a transaction in place of its producer group. The broker logs it. Check the outcome of the local transaction first.
+ * Ends a transaction in place of its producer group. The broker logs it. Check the outcome of the local transaction
+ * first.
  * @returns the offset of the committed message; null for a rollback
  * @throws LedgerError TRANSACTION_NOT_FOUND if it has ended
  */
@@ -110,11 +116,17 @@ export async function rollBackGroup(
   const rollBack = async (transaction: PendingTransaction): Promise<void> => {
     const { brokerName, ...ref } = parseTransactionId(transaction.transactionId);
     try {
-      await port.askLeader(brokerName, Op.transactionEnd, { ...ref, producerGroup, outcome: 'rollback', source: 'operator' }, timeoutMs);
+      await port.askLeader(
+        brokerName,
+        Op.transactionEnd,
+        { ...ref, producerGroup, outcome: 'rollback', source: 'operator' },
+        timeoutMs,
+      );
       onRolledBack(transaction);
     } catch (error) {
       // A producer has ended it meanwhile.
-      if (!(error instanceof LedgerError && ['TRANSACTION_NOT_FOUND', 'TRANSACTION_CONFLICT'].includes(error.code))) throw error;
+      if (!(error instanceof LedgerError && ['TRANSACTION_NOT_FOUND', 'TRANSACTION_CONFLICT'].includes(error.code)))
+        throw error;
     }
   };
   const { transactions } = await pendingTransactions(port, producerGroup, Number.POSITIVE_INFINITY, timeoutMs);
@@ -125,10 +137,15 @@ export async function rollBackGroup(
 }
 
 /**
- * Messages of transactions that were rolled back because no producer gave an outcome, oldest first for each broker group.
+ * Messages of transactions that were rolled back because no producer gave an outcome, oldest first for each broker
+ * group.
  * @param max maximum number for each broker group
  */
-export async function discardedTransactions(port: GroupPort, max: number, timeoutMs: number): Promise<ReceivedMessage[]> {
+export async function discardedTransactions(
+  port: GroupPort,
+  max: number,
+  timeoutMs: number,
+): Promise<ReceivedMessage[]> {
   const groups = await Promise.all(
     (await port.brokerNames()).map(async (brokerName) => {
       try {
@@ -143,9 +160,15 @@ export async function discardedTransactions(port: GroupPort, max: number, timeou
   return groups.flat();
 }
 
-async function discardedOf(port: GroupPort, brokerName: string, max: number, timeoutMs: number): Promise<ReceivedMessage[]> {
+async function discardedOf(
+  port: GroupPort,
+  brokerName: string,
+  max: number,
+  timeoutMs: number,
+): Promise<ReceivedMessage[]> {
   const queue = { topic: DISCARDED_HALF_MESSAGES_TOPIC, queueId: 0 };
-  const { minOffset, maxOffset } = (await port.askLeader(brokerName, Op.queueRange, { ...queue, timeMs: 0 }, timeoutMs)).body;
+  const { minOffset, maxOffset } = (await port.askLeader(brokerName, Op.queueRange, { ...queue, timeMs: 0 }, timeoutMs))
+    .body;
   const messages: ReceivedMessage[] = [];
   for (let offset = minOffset; offset < maxOffset && messages.length < max; ) {
     const plain = { waitMs: 0, group: '', member: '', epoch: 0, tagHashes: [] };
@@ -153,7 +176,13 @@ async function discardedOf(port: GroupPort, brokerName: string, max: number, tim
     const { body, raw } = await port.askLeader(brokerName, Op.pull, request, timeoutMs);
     let at = 0;
     for (const { baseOffset, logTimeMs, sizeBytes, reference } of body.batches) {
-      const batch = new ReceivedBatch(raw.slice(at, at + sizeBytes), { ...queue, brokerName }, baseOffset, logTimeMs, reference);
+      const batch = new ReceivedBatch(
+        raw.slice(at, at + sizeBytes),
+        { ...queue, brokerName },
+        baseOffset,
+        logTimeMs,
+        reference,
+      );
       messages.push(batch.at(baseOffset));
       at += sizeBytes;
     }

@@ -1,4 +1,11 @@
-import { type Action, actionsIn, bitsOf, type Need, onTopic, type ResourceKind } from '../../protocol/access/actions.ts';
+import {
+  type Action,
+  actionsIn,
+  bitsOf,
+  type Need,
+  onTopic,
+  type ResourceKind,
+} from '../../protocol/access/actions.ts';
 import { fullNameHint, PermissionRules, type Verdict } from '../../protocol/access/permission-rules.ts';
 import { type Permission, resourceOf, showPermission, sourceOf } from '../../protocol/access/permissions.ts';
 import type { UserRecord } from '../../protocol/access/user.ts';
@@ -10,7 +17,8 @@ import type { GroupAnswer } from './every-group.ts';
 const ANY_GROUP = '';
 
 /** A user, as administrators see it. */
-export interface User extends Pick<UserRecord, 'name' | 'version' | 'type' | 'enabled' | 'deleted' | 'dnsNames' | 'permissions'> {
+export interface User
+  extends Pick<UserRecord, 'name' | 'version' | 'type' | 'enabled' | 'deleted' | 'dnsNames' | 'permissions'> {
   /** Number of passwords. Two: the older one still works until it is removed. */
   readonly passwords: number;
   /** RocketMQ's own clients can log in as this user. */
@@ -25,7 +33,8 @@ export type FoundUser = GroupAnswer<ListedUser | null>;
 /** The record that wins when broker groups have different ones (access/user-versions.ts). */
 export function newestOf(found: readonly FoundUser[]): GroupAnswer<ListedUser> | null {
   let newest: GroupAnswer<ListedUser> | null = null;
-  for (const { brokerName, body } of found) if (body !== null && isNewer(body, newest?.body)) newest = { brokerName, body };
+  for (const { brokerName, body } of found)
+    if (body !== null && isNewer(body, newest?.body)) newest = { brokerName, body };
   return newest;
 }
 
@@ -72,7 +81,10 @@ export interface Question {
   readonly from?: string;
 }
 
-/** @throws LedgerError BAD_REQUEST if the question is malformed, or if the answer depends on an address that is not given */
+/**
+ * @throws LedgerError BAD_REQUEST if the question is malformed, or if the answer depends on an address that is not
+ * given
+ */
 export function explain(user: User, { resource, action, from }: Question): Explanation {
   const { kind, name, actions } = needOf(resource, action);
   if (!user.enabled) return { allowed: false, by: null, reason: 'the user is disabled and cannot log in' };
@@ -88,8 +100,10 @@ export function explain(user: User, { resource, action, from }: Question): Expla
 }
 
 /**
- * Retries and dead letters belong to their consumer group. Any group may read a denied topic one day, so denying some groups is no remedy.
- * @returns null unless the entries deny reading a topic, and allow Sub on all groups or on the group that is named like the topic
+ * Retries and dead letters belong to their consumer group. Any group may read a denied topic one day, so denying some
+ * groups is no remedy.
+ * @returns null unless the entries deny reading a topic, and allow Sub on all groups or on the group that is named like
+ * the topic
  */
 export function denialWarning(entries: readonly Permission[]): string | null {
   // A grant counts from wherever it applies, and a denial only if it applies everywhere.
@@ -101,7 +115,9 @@ export function denialWarning(entries: readonly Permission[]): string | null {
     if (effect !== 'Deny' || !resource.startsWith('Topic:') || !isReading) continue;
 
     const ownGroup = resource.slice('Topic:'.length).replace('*', '');
-    const grant = [ANY_GROUP, ownGroup].map((group) => rules.verdict('Group', group, 'Sub', '')).find(({ allowed }) => allowed)?.by;
+    const grant = [ANY_GROUP, ownGroup]
+      .map((group) => rules.verdict('Group', group, 'Sub', ''))
+      .find(({ allowed }) => allowed)?.by;
     if (grant === undefined || grant === null) continue;
 
     const cause = `although ${resource} is denied, "${showPermission(grant)}" shows its retries and dead letters`;
@@ -111,8 +127,15 @@ export function denialWarning(entries: readonly Permission[]): string | null {
 }
 
 /** The verdict for every address. @throws LedgerError BAD_REQUEST if there are several */
-function verdictAnywhere(entries: readonly Permission[], kind: ResourceKind, name: string, action: Action, asked: string): Verdict {
-  // Of two equally specific entries the first Allow or the last Deny decides. That must be one for all addresses, if there is one.
+function verdictAnywhere(
+  entries: readonly Permission[],
+  kind: ResourceKind,
+  name: string,
+  action: Action,
+  asked: string,
+): Verdict {
+  // Of two equally specific entries the first Allow or the last Deny decides. That must be one for all addresses, if
+  // there is one.
   const order = ({ sources, effect }: Permission): number => (sources.length > 0 ? 1 : effect === 'Allow' ? 0 : 2);
   const sorted = [...entries].sort((a, b) => order(a) - order(b));
   const anywhere = sorted.map((entry): Permission => ({ ...entry, sources: [] }));
@@ -129,12 +152,16 @@ function verdictAnywhere(entries: readonly Permission[], kind: ResourceKind, nam
 function needOf(typed: string, action: Action): Need {
   const [kind, name = ''] = resourceOf(typed).split(':') as [ResourceKind | '*', string?];
   if (kind === '*' || (kind !== 'Cluster' && name.endsWith('*')))
-    throw new LedgerError('BAD_REQUEST', `${JSON.stringify(typed)} is not a single resource: use Topic:NAME, Group:NAME or Cluster:*`);
+    throw new LedgerError(
+      'BAD_REQUEST',
+      `${JSON.stringify(typed)} is not a single resource: use Topic:NAME, Group:NAME or Cluster:*`,
+    );
   return kind === 'Topic' ? onTopic(name, action) : { kind, name, actions: bitsOf(action) };
 }
 
 function addressOf(typed: string): string {
   const address = sourceOf(typed);
-  if (address.includes('/')) throw new LedgerError('BAD_REQUEST', `${JSON.stringify(typed)} is a network; give the address of one client`);
+  if (address.includes('/'))
+    throw new LedgerError('BAD_REQUEST', `${JSON.stringify(typed)} is a network; give the address of one client`);
   return address;
 }

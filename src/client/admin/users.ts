@@ -13,8 +13,24 @@ import type { ClientCore } from '../client-core.ts';
 import { flag, list, text, word } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import type { Warnings } from '../warnings.ts';
-import { askAll, type FailedGroup, type GroupAnswer, type GroupOutcome, type GroupPort, groupsOf, warnOfMissed } from './every-group.ts';
-import { type Explanation, explain, type FoundUser, newestOf, type Question, type User, viewOf } from './user-records.ts';
+import {
+  askAll,
+  type FailedGroup,
+  type GroupAnswer,
+  type GroupOutcome,
+  type GroupPort,
+  groupsOf,
+  warnOfMissed,
+} from './every-group.ts';
+import {
+  type Explanation,
+  explain,
+  type FoundUser,
+  newestOf,
+  type Question,
+  type User,
+  viewOf,
+} from './user-records.ts';
 
 /** One entry of a user's permissions. */
 export interface PermissionEntry {
@@ -43,8 +59,8 @@ export interface NewUser extends UserChange {
   /** 1–256 printable ASCII characters. Without one, the user can log in by certificate only. */
   readonly password?: string;
   /**
-   * RocketMQ's own clients can log in as this user. They sign with the password, so the brokers store it in a form that they can read. Default:
-   * false.
+   * RocketMQ's own clients can log in as this user. They sign with the password, so the brokers store it in a form that
+   * they can read. Default: false.
    */
   readonly rocketmqClients?: boolean;
 }
@@ -104,18 +120,27 @@ const MAX_ATTEMPTS = 8;
 const SALT_BYTES = 16;
 
 /** Errors that concern the request, not a broker group. */
-const isFatal = ({ code }: LedgerError): boolean => ['BAD_REQUEST', 'NO_PERMISSION', 'AUTHENTICATION_FAILED'].includes(code);
+const isFatal = ({ code }: LedgerError): boolean =>
+  ['BAD_REQUEST', 'NO_PERMISSION', 'AUTHENTICATION_FAILED'].includes(code);
 
-/** @param groups access to the broker groups, if it is not the usual one @param warnings null: the caller reports `failed` itself */
-export function usersOf(core: ClientCore, groups: GroupPort = groupsOf(core), warnings: Warnings | null = null): UserAdmin {
+/**
+ * @param groups access to the broker groups, if it is not the usual one
+ * @param warnings null: the caller reports `failed` itself
+ */
+export function usersOf(
+  core: ClientCore,
+  groups: GroupPort = groupsOf(core),
+  warnings: Warnings | null = null,
+): UserAdmin {
   const { clock, random } = core.io;
   const { brokerNames, askLeader } = groups;
   return new UserAdmin({ clock, random, brokerNames, askLeader, sleep: (delayMs) => core.sleep(delayMs) }, warnings);
 }
 
 /**
- * Manages the users of the cluster. Each broker group has a copy of every user. A change sends the next version to all groups; `failed` names
- * those that did not get it, and they keep the old one until another group passes the new one on, or until the next change.
+ * Manages the users of the cluster. Each broker group has a copy of every user. A change sends the next version to all
+ * groups; `failed` names those that did not get it, and they keep the old one until another group passes the new one
+ * on, or until the next change.
  */
 export class UserAdmin {
   readonly #port: UserPort;
@@ -136,7 +161,9 @@ export class UserAdmin {
     const users = [...names].sort().flatMap((name) => {
       const found = answers.map(({ brokerName, body }) => ({ brokerName, body: body.get(name) ?? null }));
       const newest = newestOf(found);
-      return newest === null || newest.body.user.deleted !== (options.deleted ?? false) ? [] : [viewOf(newest.body, found)];
+      return newest === null || newest.body.user.deleted !== (options.deleted ?? false)
+        ? []
+        : [viewOf(newest.body, found)];
     });
     return this.#warned('users().list()', { users, failed });
   }
@@ -152,7 +179,10 @@ export class UserAdmin {
     checkUserName(name);
     const { password, rocketmqClients = false, ...change } = NEW_USER.read(definition);
     if (rocketmqClients && password === undefined)
-      throw new LedgerError('BAD_REQUEST', 'rocketmqClients needs a password: RocketMQ clients cannot log in by certificate');
+      throw new LedgerError(
+        'BAD_REQUEST',
+        'rocketmqClients needs a password: RocketMQ clients cannot log in by certificate',
+      );
     const blank = changed({ ...deletedUser(name, 1), enabled: true, deleted: false }, change);
     const user = password === undefined ? blank : await this.#withPassword(blank, password, { rocketmqClients });
     return this.#change(name, (old) => {
@@ -163,7 +193,8 @@ export class UserAdmin {
 
   /**
    * Changes a user. Without changes, it only sends the newest record to all broker groups.
-   * @param change a function gets the current user, and may be called again if another administrator changed it meanwhile
+   * @param change a function gets the current user, and may be called again if another administrator changed it
+   * meanwhile
    * @throws LedgerError USER_NOT_FOUND, BAD_REQUEST
    */
   update(name: string, change: UserChange | ((user: User) => UserChange)): Promise<UserOutcome> {
@@ -194,7 +225,10 @@ export class UserAdmin {
       const { rocketmqClients = listed.rocketmqClients } = options;
       const keepOld = options.keepOld === true && passwords > 0;
       if (keepOld && passwords >= MAX_PASSWORDS)
-        throw new LedgerError('BAD_REQUEST', `user ${name} has ${passwords} passwords already: remove the old one first`);
+        throw new LedgerError(
+          'BAD_REQUEST',
+          `user ${name} has ${passwords} passwords already: remove the old one first`,
+        );
       return {
         user: await this.#withPassword(user, password, { keepSalt: keepOld, rocketmqClients }),
         kept: keepOld ? indexes(passwords) : [],
@@ -218,16 +252,27 @@ export class UserAdmin {
 
   /** @returns null if no broker has this user in its configuration */
   async #explainAdmin(): Promise<Explanation | null> {
-    const { answers } = await this.#ask((brokerName) => this.#list(brokerName, { name: ADMIN, after: '', keys: false }));
-    const [has, lacks] = [true, false].map((wanted) => answers.filter(({ body }) => body.admin === wanted).map((each) => each.brokerName));
+    const { answers } = await this.#ask((brokerName) =>
+      this.#list(brokerName, { name: ADMIN, after: '', keys: false }),
+    );
+    const [has, lacks] = [true, false].map((wanted) =>
+      answers.filter(({ body }) => body.admin === wanted).map((each) => each.brokerName),
+    );
     if (has === undefined || has.length === 0) return null;
     if (lacks === undefined || lacks.length === 0)
-      return { allowed: true, by: null, reason: 'the setting adminPasswordFile makes admin a super user, which may do everything' };
+      return {
+        allowed: true,
+        by: null,
+        reason: 'the setting adminPasswordFile makes admin a super user, which may do everything',
+      };
     const reason = `the setting adminPasswordFile makes admin a super user at ${has.join(', ')}, but it is missing at ${lacks.join(', ')}`;
     return { allowed: false, by: null, reason };
   }
 
-  /** Passwords of one user share salt and iterations, because a broker sends them before it knows which password the client has. */
+  /**
+   * Passwords of one user share salt and iterations, because a broker sends them before it knows which password the
+   * client has.
+   */
   async #withPassword(
     user: UserRecord,
     password: string,
@@ -236,13 +281,17 @@ export class UserAdmin {
     checkPassword(password);
     const { salt, iterations } = keepSalt ? user : { salt: this.#newSalt(), iterations: DEFAULT_ITERATIONS };
     const verifier = verifierOf(await scramKeys(password, salt, iterations));
-    const sealed = rocketmqClients ? { sealed: sealPassword(await this.#passwordKey(), user.name, password, this.#port.random) } : {};
+    const sealed = rocketmqClients
+      ? { sealed: sealPassword(await this.#passwordKey(), user.name, password, this.#port.random) }
+      : {};
     return { ...user, salt, iterations, passwords: [{ ...verifier, ...sealed }] };
   }
 
   /** @throws LedgerError BAD_REQUEST if brokers have no key or different ones */
   async #passwordKey(): Promise<string> {
-    const { answers } = await this.#ask((brokerName) => this.#list(brokerName, { name: ADMIN, after: '', keys: false }));
+    const { answers } = await this.#ask((brokerName) =>
+      this.#list(brokerName, { name: ADMIN, after: '', keys: false }),
+    );
     const lacks = answers.filter(({ body }) => body.passwordKey === '').map(({ brokerName }) => brokerName);
     if (lacks.length > 0)
       throw new LedgerError(
@@ -251,7 +300,10 @@ export class UserAdmin {
       );
     const keys = new Set(answers.map(({ body }) => body.passwordKey));
     if (keys.size > 1)
-      throw new LedgerError('BAD_REQUEST', 'the brokers have different keys in their signingKeyFile: give all of them the same file');
+      throw new LedgerError(
+        'BAD_REQUEST',
+        'the brokers have different keys in their signingKeyFile: give all of them the same file',
+      );
     return answers[0]?.body.passwordKey ?? '';
   }
 
@@ -288,7 +340,9 @@ export class UserAdmin {
 
   #find(name: string): Promise<{ readonly answers: readonly FoundUser[]; readonly failed: readonly FailedGroup[] }> {
     checkUserName(name);
-    return this.#ask(async (brokerName) => (await this.#list(brokerName, { name, after: '', keys: false })).users[0] ?? null);
+    return this.#ask(
+      async (brokerName) => (await this.#list(brokerName, { name, after: '', keys: false })).users[0] ?? null,
+    );
   }
 
   async #list(brokerName: string, request: RequestBody<'userList'>) {
@@ -304,7 +358,11 @@ export class UserAdmin {
       const version = (newest?.body.user.version ?? 0) + 1;
       try {
         const outcome = await this.#putAll({ ...next, user: { ...next.user, version } }, newest, answers);
-        return this.#warned(`the change of user ${name}`, { version, done: outcome.done, failed: [...failed, ...outcome.failed] });
+        return this.#warned(`the change of user ${name}`, {
+          version,
+          done: outcome.done,
+          failed: [...failed, ...outcome.failed],
+        });
       } catch (error) {
         if (!isConflict(error) || attempt === MAX_ATTEMPTS) throw error;
       }
@@ -312,15 +370,25 @@ export class UserAdmin {
   }
 
   /**
-   * Writes to one group first. All administrators take the same one, so that of two changes at once only one gets further, and the other one
-   * is planned again.
-   * @throws LedgerError USER_CONFLICT if the first group has a newer record; the first error if no group took the change
+   * Writes to one group first. All administrators take the same one, so that of two changes at once only one gets
+   * further, and the other one is planned again.
+   * @throws LedgerError USER_CONFLICT if the first group has a newer record; the first error if no group took the
+   * change
    */
-  async #putAll(plan: Plan, newest: GroupAnswer<ListedUser> | null, found: readonly FoundUser[]): Promise<GroupOutcome> {
+  async #putAll(
+    plan: Plan,
+    newest: GroupAnswer<ListedUser> | null,
+    found: readonly FoundUser[],
+  ): Promise<GroupOutcome> {
     const isBehind = ({ body }: FoundUser): boolean => body?.hash !== newest?.body.hash;
-    const whole = plan.kept.length > 0 && found.some(isBehind) ? await this.#withKeys(plan, newest as GroupAnswer<ListedUser>) : plan.user;
+    const whole =
+      plan.kept.length > 0 && found.some(isBehind)
+        ? await this.#withKeys(plan, newest as GroupAnswer<ListedUser>)
+        : plan.user;
     const put = async (group: FoundUser): Promise<void> => {
-      const request = isBehind(group) ? { user: whole, kept: [], keptFrom: '' } : { ...plan, keptFrom: newest?.body.hash ?? '' };
+      const request = isBehind(group)
+        ? { user: whole, kept: [], keptFrom: '' }
+        : { ...plan, keptFrom: newest?.body.hash ?? '' };
       await this.#put(group.brokerName, request);
     };
     const failed: FailedGroup[] = [];
@@ -337,7 +405,10 @@ export class UserAdmin {
         others.map(({ brokerName }) => brokerName),
         (brokerName) => put(others.find((each) => each.brokerName === brokerName) as FoundUser),
       );
-      return { done: [first.brokerName, ...outcome.answers.map(({ brokerName }) => brokerName)], failed: [...failed, ...outcome.failed] };
+      return {
+        done: [first.brokerName, ...outcome.answers.map(({ brokerName }) => brokerName)],
+        failed: [...failed, ...outcome.failed],
+      };
     }
     throw failed[0]?.error ?? new LedgerError('NO_ROUTE');
   }
@@ -375,7 +446,10 @@ function existing(name: string, listed: ListedUser | null | undefined): ListedUs
 }
 
 export function userNotFound(name: string): LedgerError {
-  const hint = name === ADMIN ? ' that is stored in the cluster; the one of the setting adminPasswordFile is changed in that file' : '';
+  const hint =
+    name === ADMIN
+      ? ' that is stored in the cluster; the one of the setting adminPasswordFile is changed in that file'
+      : '';
   return new LedgerError('USER_NOT_FOUND', `there is no user ${name}${hint}`);
 }
 

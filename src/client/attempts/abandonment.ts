@@ -1,7 +1,8 @@
 /**
- * A consumer abandons an attempt when it stops waiting for the handler: after consumeTimeoutMs, or at the end of close(). The handler may
- * never end, so its wrappers must then release their connections, claims and subscriptions. `context.signal` cannot tell them, because it is
- * also aborted when close() begins, and the handler may still finish then.
+ * A consumer abandons an attempt when it stops waiting for the handler: after consumeTimeoutMs, or at the end of
+ * close(). The handler may never end, so its wrappers must then release their connections, claims and subscriptions.
+ * `context.signal` cannot tell them, because it is also aborted when close() begins, and the handler may still finish
+ * then.
  */
 import type { ConsumeContext } from '../types.ts';
 
@@ -19,7 +20,10 @@ export function abandon(context: ConsumeContext, reason: unknown): void {
   controllerOf(context).abort(reason);
 }
 
-/** Call it while the handler runs. @returns a signal that is aborted, with DEADLINE_EXCEEDED or CLOSED, when the attempt is abandoned */
+/**
+ * Call it while the handler runs.
+ * @returns a signal that is aborted, with DEADLINE_EXCEEDED or CLOSED, when the attempt is abandoned
+ */
 export function abandonmentOf(context: ConsumeContext): AbortSignal {
   return controllerOf(context).signal;
 }

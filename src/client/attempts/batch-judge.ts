@@ -1,6 +1,7 @@
 /**
- * A batchHandler names its messages only by position: in the list that it returns, and with `ackIndex`. BatchJudge finds the message of
- * each position. Where it cannot be sure, a failure of one message fails all, because a repetition does less harm than a loss.
+ * A batchHandler names its messages only by position: in the list that it returns, and with `ackIndex`. BatchJudge
+ * finds the message of each position. Where it cannot be sure, a failure of one message fails all, because a repetition
+ * does less harm than a loss.
  *
  * A list of another length than the batch names no message: all succeed, unless it has a rejected promise.
  */
@@ -20,7 +21,8 @@ const MAX_SUSPECTED_LENGTH = 8;
 export const DOUBTS = {
   lostOrder: 'batchHandler has taken messages out of its list in another order than the list had, or has put some back',
   otherWork: 'batchHandler has returned a list of this length for a batch of another size, too',
-  onlyRetries: 'all batches of this consumer were retries of this size, so the list of its batchHandler may have that length by chance',
+  onlyRetries:
+    'all batches of this consumer were retries of this size, so the list of its batchHandler may have that length by chance',
 } as const;
 
 type Doubt = keyof typeof DOUBTS;
@@ -41,11 +43,14 @@ export interface Judgement {
 export class BatchJudge {
   readonly #onError: (error: unknown) => void;
   /**
-   * Lengths of lists that did not match their batch, as in `Promise.allSettled([store(batch), index(batch)])`. Failed batches shrink, so
-   * one of them will have that length.
+   * Lengths of lists that did not match their batch, as in `Promise.allSettled([store(batch), index(batch)])`. Failed
+   * batches shrink, so one of them will have that length.
    */
   readonly #otherLengths = new Set<number>();
-  /** While all batches were retries of one size: that size, or 0 before the first. They may have shrunk at another consumer. */
+  /**
+   * While all batches were retries of one size: that size, or 0 before the first. They may have shrunk at another
+   * consumer.
+   */
   #sizeOfRetries: number | null = 0;
 
   /** @param onError gets the errors of invalid values in the context */

@@ -1,12 +1,15 @@
 /**
- * One bad message fails its whole batch. So batches shrink as their messages fail, until the bad one runs alone. The sizes follow from
- * the number of attempts, because a retry may come to another process, and with other neighbours.
+ * One bad message fails its whole batch. So batches shrink as their messages fail, until the bad one runs alone. The
+ * sizes follow from the number of attempts, because a retry may come to another process, and with other neighbours.
  */
 
 /** Most failures pass by themselves, so the first retry is not split. */
 const WHOLE_ATTEMPTS = 2;
 
-/** Largest batch in which a message may make this attempt. Its last retry runs alone, so that it never dies for a neighbour. */
+/**
+ * Largest batch in which a message may make this attempt. Its last retry runs alone, so that it never dies for a
+ * neighbour.
+ */
 export function batchLimit(batchSize: number, attempt: number, maxAttempts: number): number {
   if (attempt > 1 && attempt >= maxAttempts) return 1;
   return attempt <= WHOLE_ATTEMPTS ? batchSize : Math.max(1, Math.ceil(batchSize / 2 ** (attempt - WHOLE_ATTEMPTS)));

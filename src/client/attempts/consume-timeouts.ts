@@ -11,8 +11,8 @@ export interface WatchedCall {
 }
 
 /**
- * Detects handler calls that exceed the timeout. One timer is enough: all calls have the same timeout and are watched in the
- * order in which they began.
+ * Detects handler calls that exceed the timeout. One timer is enough: all calls have the same timeout and are watched
+ * in the order in which they began.
  */
 export class ConsumeTimeouts<Call extends WatchedCall> {
   readonly #clock: Clock;

@@ -1,13 +1,16 @@
 /**
- * A batchHandler's results follow the order of its list. A list that was sorted and then emptied shows nothing of that order, so some of
- * its methods record what they do. A proxy would slow each access.
+ * A batchHandler's results follow the order of its list. A list that was sorted and then emptied shows nothing of that
+ * order, so some of its methods record what they do. A proxy would slow each access.
  */
 
 /** The last certain order of each list, with the elements that it has lost at the front. */
 const orders = new WeakMap<readonly unknown[], readonly unknown[]>();
 /** The length of each list when it was last seen. */
 const lengths = new WeakMap<readonly unknown[], number>();
-/** The handler has taken messages from the middle or the end of these, or has put some back. Its results may have either order. */
+/**
+ * The handler has taken messages from the middle or the end of these, or has put some back. Its results may have either
+ * order.
+ */
 const uncertain = new WeakSet<readonly unknown[]>();
 
 /** A length that has changed unseen, as by push() or a library, makes the order uncertain. */
@@ -71,14 +74,18 @@ export interface ListOrder<M> {
   readonly isCertain: boolean;
 }
 
-/** The order to which a handler's results and its `ackIndex` refer. Removing messages from the front of the list does not change it. */
+/**
+ * The order to which a handler's results and its `ackIndex` refer. Removing messages from the front of the list does
+ * not change it.
+ */
 export function orderOf<M>(list: readonly M[], batch: readonly M[]): ListOrder<M> {
   const isUnchanged = list.length === batch.length && batch.every((message, at) => message === list[at]);
   if (batch.length === 1 || isUnchanged) return { order: batch, isCertain: true };
 
   // The handler may have put other things into the list, such as its results.
   const messages = new Set<unknown>(batch);
-  const messagesIn = (elements: readonly unknown[]): M[] => [...new Set(elements)].filter((element) => messages.has(element)) as M[];
+  const messagesIn = (elements: readonly unknown[]): M[] =>
+    [...new Set(elements)].filter((element) => messages.has(element)) as M[];
   const left = messagesIn(list);
   if (left.length === batch.length) return { order: left, isCertain: true };
 

@@ -9,7 +9,9 @@ export const HANDLER_DURATION_BUCKETS_MS: readonly number[] = [1, 3, 5, 10, 30, 
 /** Maximum number of message ids in a report of a slow call. */
 const NAMED_IDS = 8;
 
-/** `node:diagnostics_channel`: one HandledCall for each finished call of a handler, one SlowHandler for each slow one. */
+/**
+ * `node:diagnostics_channel`: one HandledCall for each finished call of a handler, one SlowHandler for each slow one.
+ */
 const handledChannel = channel('ledgermq.consumer.handled');
 const slowChannel = channel('ledgermq.consumer.slow');
 
@@ -33,8 +35,8 @@ interface Counts {
 }
 
 /**
- * Measures handler calls by topic, with one clock read at each end of a call. Reports calls that take longer than slowHandlerMs
- * while they still run, so that a call that never ends is reported, too.
+ * Measures handler calls by topic, with one clock read at each end of a call. Reports calls that take longer than
+ * slowHandlerMs while they still run, so that a call that never ends is reported, too.
  */
 export class HandlerTimings {
   readonly #clock: Clock;
@@ -48,7 +50,10 @@ export class HandlerTimings {
   #closed = false;
   #endedMs = 0;
 
-  constructor(clock: Clock, options: { group: string; slowHandlerMs: number; onSlowHandler: (slow: SlowHandler) => void }) {
+  constructor(
+    clock: Clock,
+    options: { group: string; slowHandlerMs: number; onSlowHandler: (slow: SlowHandler) => void },
+  ) {
     this.#clock = clock;
     this.#group = options.group;
     this.#slowMs = options.slowHandlerMs;
@@ -136,7 +141,15 @@ export class HandlerTimings {
   #notify({ queue, messages }: HandlerCall, durationMs: number, running: boolean): void {
     const msgIds = messages.slice(0, NAMED_IDS).map(({ msgId }) => msgId);
     const offset = messages[0]?.offset ?? 0;
-    const slow: SlowHandler = { group: this.#group, queue: queue.queue, offset, msgIds, messages: messages.length, durationMs, running };
+    const slow: SlowHandler = {
+      group: this.#group,
+      queue: queue.queue,
+      offset,
+      msgIds,
+      messages: messages.length,
+      durationMs,
+      running,
+    };
     this.#onSlow(slow);
     if (slowChannel.hasSubscribers) slowChannel.publish(slow);
   }

@@ -40,23 +40,32 @@ export class BroadcastOffsets implements OffsetKeeper {
 
   /** Records that the member waits for a topic, so that a later run reads it from its beginning. */
   noteMissing(topic: string): void {
-    if (this.#options.store?.hasTopic !== undefined) this.#placeholders.push({ topic, topicId: 0, brokerName: '', queueId: 0, offset: 0 });
+    if (this.#options.store?.hasTopic !== undefined)
+      this.#placeholders.push({ topic, topicId: 0, brokerName: '', queueId: 0, offset: 0 });
   }
 
-  /** Without hasTopic(), a topic that was created while the member was stopped looks like one that it reads for the first time. */
+  /**
+   * Without hasTopic(), a topic that was created while the member was stopped looks like one that it reads for the
+   * first time.
+   */
   noteSkipped(topic: string): void {
     const { store, owner } = this.#options;
     if (store === null || store.hasTopic !== undefined) return;
 
     const cause = `consumer ${owner.instanceName} of group ${owner.group} has no offset yet, and skips the stored messages of ${topic}`;
-    const remedy = "Set consumeFromWhere to 'first' to get such messages in future, or to 'last' to skip them without this warning";
+    const remedy =
+      "Set consumeFromWhere to 'first' to get such messages in future, or to 'last' to skip them without this warning";
     this.#core.warnings.warn(cause, () => `${cause}, even if that topic was created while it was stopped. ${remedy}`);
   }
 
-  /** Whether an earlier run of this member has stored offsets of the queue's topic. A queue without one was then added since. */
+  /**
+   * Whether an earlier run of this member has stored offsets of the queue's topic. A queue without one was then added
+   * since.
+   */
   hasReadTopicOf(queue: ProcessQueue): Promise<boolean> {
     const { topic, topicId, brokerName } = this.#stored(queue);
-    // Offsets at the brokers follow their topic into further broker groups. So no other one is asked, which might be away.
+    // Offsets at the brokers follow their topic into further broker groups. So no other one is asked, which might be
+    // away.
     const isAtBrokers = this.#options.store instanceof BrokerOffsetStore;
     const key = isAtBrokers ? `${brokerName}/${topic}` : topic;
     const known = this.#readBefore.get(key);
@@ -69,7 +78,11 @@ export class BroadcastOffsets implements OffsetKeeper {
     return answer;
   }
 
-  async #hasAnyOffset(topic: string, topicId: number, places: readonly { readonly brokerName: string }[]): Promise<boolean> {
+  async #hasAnyOffset(
+    topic: string,
+    topicId: number,
+    places: readonly { readonly brokerName: string }[],
+  ): Promise<boolean> {
     const { store, owner } = this.#options;
     if (store === null) return false;
     if (store.hasTopic !== undefined) return store.hasTopic(owner, topic);

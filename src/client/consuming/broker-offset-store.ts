@@ -7,7 +7,9 @@ import type { OffsetOwner, OffsetStore, StoredOffset, StoredQueue } from './offs
 /** Each member stores its offsets under a consumer group of its own, which has no members. */
 export const broadcastGroupOf = ({ group, instanceName }: OffsetOwner): string => `%BROADCAST%${group}%${instanceName}`;
 
-const brokersOf = (queues: readonly StoredQueue[]): string[] => [...new Set(queues.map(({ brokerName }) => brokerName))];
+const brokersOf = (queues: readonly StoredQueue[]): string[] => [
+  ...new Set(queues.map(({ brokerName }) => brokerName)),
+];
 
 /** Stores the offsets of each broadcasting member at the brokers: they are replicated, and `group lag` shows them. */
 export class BrokerOffsetStore implements OffsetStore {
@@ -45,7 +47,12 @@ export class BrokerOffsetStore implements OffsetStore {
   }
 
   async #save(group: string, brokerName: string, offsets: readonly StoredOffset[]): Promise<void> {
-    const request = { group, member: '', epoch: 0, offsets: offsets.map(({ topic, queueId, offset }) => ({ topic, queueId, offset })) };
+    const request = {
+      group,
+      member: '',
+      epoch: 0,
+      offsets: offsets.map(({ topic, queueId, offset }) => ({ topic, queueId, offset })),
+    };
     const { body } = await this.#core.askLeader(brokerName, Op.offsetCommit, request);
     // Offsets of a deleted topic need not be stored.
     const error = body.errors.find(

@@ -34,7 +34,10 @@ const ROCKETMQ_DELAYS = [
 export type StartPlace = 'first' | 'last' | 'young' | { readonly timeMs: number };
 
 /** The fields that change while the consumer runs, by the settings of its group (member-controls.ts). */
-export type OverriddenSettings = Pick<ConsumerSettings, 'ordered' | 'maxReconsumeTimes' | 'retryBackoff' | 'groupSettings'>;
+export type OverriddenSettings = Pick<
+  ConsumerSettings,
+  'ordered' | 'maxReconsumeTimes' | 'retryBackoff' | 'groupSettings'
+>;
 
 /** ConsumerOptions with every default filled in and checked. */
 export interface ConsumerSettings extends Pick<ConsumerOptions, 'onAssigned' | 'onRevoked'> {
@@ -81,15 +84,22 @@ export interface ConsumerSettings extends Pick<ConsumerOptions, 'onAssigned' | '
   readonly onError: ErrorListener;
 }
 
-/** @param warn receives errors when the options have no onError @throws LedgerError BAD_NAME, BAD_REQUEST, BAD_FILTER */
-export function consumerSettings(options: ConsumerOptions, warn: (error: unknown) => void = () => undefined): ConsumerSettings {
+/**
+ * @param warn receives errors when the options have no onError
+ * @throws LedgerError BAD_NAME, BAD_REQUEST, BAD_FILTER
+ */
+export function consumerSettings(
+  options: ConsumerOptions,
+  warn: (error: unknown) => void = () => undefined,
+): ConsumerSettings {
   const given = CONSUMER_OPTIONS.read(options);
   checkUserGroupName(given.group);
   const filters = filtersByTopic(given, given.onError ?? warn);
   const settings = withDefaults(CONSUMER_DEFAULTS, given);
   const { sessionTimeoutMs } = settings;
   // Three heartbeats per session: two may be late before it expires.
-  const heartbeatIntervalMs = given.heartbeatIntervalMs ?? Math.min(CONSUMER_DEFAULTS.heartbeatIntervalMs, sessionTimeoutMs / 3);
+  const heartbeatIntervalMs =
+    given.heartbeatIntervalMs ?? Math.min(CONSUMER_DEFAULTS.heartbeatIntervalMs, sessionTimeoutMs / 3);
   if (heartbeatIntervalMs >= sessionTimeoutMs)
     throw new LedgerError(
       'BAD_REQUEST',
@@ -98,12 +108,17 @@ export function consumerSettings(options: ConsumerOptions, warn: (error: unknown
   return {
     ...settings,
     heartbeatIntervalMs,
-    // As in RocketMQ, broadcasting members begin at the end: without an offset store, each start would read everything again.
-    consumeFromWhere: (given.consumeFromWhere as StartPlace) ?? (settings.messageModel === 'broadcasting' ? 'last' : 'young'),
+    // As in RocketMQ, broadcasting members begin at the end: without an offset store, each start would read everything
+    // again.
+    consumeFromWhere:
+      (given.consumeFromWhere as StartPlace) ?? (settings.messageModel === 'broadcasting' ? 'last' : 'young'),
     isStartChosen: given.consumeFromWhere !== undefined,
     filters,
     typedTopics: typedTopicsOf(given),
-    share: { ...shareOf(given), ...(settings.messageModel === 'broadcasting' ? {} : { filterHash: filterHash(filters) }) },
+    share: {
+      ...shareOf(given),
+      ...(settings.messageModel === 'broadcasting' ? {} : { filterHash: filterHash(filters) }),
+    },
     broadcasting: settings.messageModel === 'broadcasting',
     ...retryDelaysOf(given),
     instanceName: instanceNameOf(given),
@@ -115,19 +130,24 @@ export function consumerSettings(options: ConsumerOptions, warn: (error: unknown
   };
 }
 
-function handlerOf(given: ConsumerOptions): Pick<ConsumerSettings, 'handler' | 'hasBatches' | 'batchSize' | 'batchWaitMs'> {
+function handlerOf(
+  given: ConsumerOptions,
+): Pick<ConsumerSettings, 'handler' | 'hasBatches' | 'batchSize' | 'batchWaitMs'> {
   const { handler, batchHandler, batchWaitMs = 0 } = given;
   if (batchHandler === undefined) {
     const batchOption = (['batchSize', 'batchWaitMs'] as const).find((name) => given[name] !== undefined);
     if (batchOption !== undefined) throw new LedgerError('BAD_REQUEST', `${batchOption} needs a batchHandler`);
 
-    const single: ConsumerSettings['handler'] = handler ? (messages, context) => handler(messages[0] as never, context) : null;
+    const single: ConsumerSettings['handler'] = handler
+      ? (messages, context) => handler(messages[0] as never, context)
+      : null;
     return { handler: single, hasBatches: false, batchSize: 1, batchWaitMs: 0 };
   }
   if (handler !== undefined) throw new LedgerError('BAD_REQUEST', 'give handler or batchHandler, not both');
 
   const rocketmqSize = given.consumeMessageBatchMaxSize ?? given.consumerMessageBatchMaxSize;
-  if (given.batchSize !== undefined) mustFit(rocketmqSize, false, 'consumeMessageBatchMaxSize', 'batchSize: both set the size of a batch');
+  if (given.batchSize !== undefined)
+    mustFit(rocketmqSize, false, 'consumeMessageBatchMaxSize', 'batchSize: both set the size of a batch');
   const defaultSize = batchWaitMs === 0 ? CONSUMER_DEFAULTS.consumeMessageBatchMaxSize : WAITING_BATCH_SIZE;
   return {
     handler: awaitingElements(batchHandler as Handler<readonly ReceivedMessage[]>),
@@ -144,9 +164,22 @@ function retryDelaysOf(given: ConsumerOptions): Pick<ConsumerSettings, 'retryBac
     return { retryBackoff: retryBackoffOf(given), inPlaceBackoff: retryBackoffOf(given) };
   }
   const settings = withDefaults(CONSUMER_DEFAULTS, given);
-  const { reconsumeBackoffBaseMs, reconsumeBackoffCapMs, reconsumeBackoffJitter, suspendCurrentQueueTimeMillis: suspendMs } = settings;
-  const exponential = { baseMs: reconsumeBackoffBaseMs, factor: 2, capMs: reconsumeBackoffCapMs, jitter: reconsumeBackoffJitter };
-  const { reconsumeBackoffBaseMs: baseMs = IN_PLACE_BACKOFF.baseMs, reconsumeBackoffCapMs: capMs = IN_PLACE_BACKOFF.capMs } = given;
+  const {
+    reconsumeBackoffBaseMs,
+    reconsumeBackoffCapMs,
+    reconsumeBackoffJitter,
+    suspendCurrentQueueTimeMillis: suspendMs,
+  } = settings;
+  const exponential = {
+    baseMs: reconsumeBackoffBaseMs,
+    factor: 2,
+    capMs: reconsumeBackoffCapMs,
+    jitter: reconsumeBackoffJitter,
+  };
+  const {
+    reconsumeBackoffBaseMs: baseMs = IN_PLACE_BACKOFF.baseMs,
+    reconsumeBackoffCapMs: capMs = IN_PLACE_BACKOFF.capMs,
+  } = given;
   return {
     retryBackoff: settings.reconsumeBackoff === 'levels' ? null : exponential,
     inPlaceBackoff: settings.ordered
@@ -167,7 +200,9 @@ function maxReconsumeTimesOf(options: ConsumerOptions): number {
   return options.messageModel === 'broadcasting' ? 0 : DEFAULT_RECONSUME_TIMES;
 }
 
-/** Requires the options that the strategy needs, and rejects those that it does not use: they are probably a mistake. */
+/**
+ * Requires the options that the strategy needs, and rejects those that it does not use: they are probably a mistake.
+ */
 function shareOf(given: ConsumerOptions): GroupShare {
   if (given.messageModel === 'broadcasting') {
     mustFit(given.allocateMessageQueueStrategy, false, 'allocateMessageQueueStrategy', 'messageModel broadcasting');
@@ -182,7 +217,12 @@ function shareOf(given: ConsumerOptions): GroupShare {
   mustFit(machineRooms, strategy === 'byMachineRoom', 'machineRooms', chosen);
   const queues = messageQueueList?.map(({ topic, brokerName, queueId }) => ({ topic, brokerName, queueId }));
   const zones = brokerZones && Object.entries(brokerZones).map(([brokerName, zone]) => ({ brokerName, zone }));
-  return { strategy, ...(queues && { queues }), ...(zones && { brokerZones: zones }), ...(machineRooms && { machineRooms }) };
+  return {
+    strategy,
+    ...(queues && { queues }),
+    ...(zones && { brokerZones: zones }),
+    ...(machineRooms && { machineRooms }),
+  };
 }
 
 function mustFit(value: unknown, wanted: boolean, option: string, chosen: string): void {

@@ -16,7 +16,12 @@ export function errorReporter(core: ClientCore, group: string): ErrorReporter {
     nextMs = nowMs + INTERVAL_MS;
     const leader = core.router.leader(brokerName);
     if (leader?.ready)
-      leader.request(Op.groupHandlerError, { group, topic, reason: reasonOf(error) }, core.requestTimeoutMs, () => undefined);
+      leader.request(
+        Op.groupHandlerError,
+        { group, topic, reason: reasonOf(error) },
+        core.requestTimeoutMs,
+        () => undefined,
+      );
   };
 }
 

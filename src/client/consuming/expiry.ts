@@ -55,7 +55,9 @@ export class Expiry {
     const { router, requestTimeoutMs } = this.#core;
     for (const [brokerName, counts] of this.#unreported) {
       for (const [topic, messages] of counts)
-        router.leader(brokerName)?.request(Op.groupExpired, { group: this.#group, topic, messages }, requestTimeoutMs, () => undefined);
+        router
+          .leader(brokerName)
+          ?.request(Op.groupExpired, { group: this.#group, topic, messages }, requestTimeoutMs, () => undefined);
     }
     this.#unreported.clear();
   }

@@ -35,11 +35,21 @@ function withoutContent(this: FailedAttempt): object {
   });
   return { message: placeOf(message), messages: messages.map(placeOf), attempt, isLastAttempt };
 }
-const PRINTED: PropertyDescriptorMap = { toJSON: { value: withoutContent }, [inspect.custom]: { value: withoutContent } };
+const PRINTED: PropertyDescriptorMap = {
+  toJSON: { value: withoutContent },
+  [inspect.custom]: { value: withoutContent },
+};
 
 /** The second argument of onError. */
-export function failedAttempt(messages: readonly ReceivedMessage[], attempt: number, isLastAttempt: boolean): FailedAttempt {
-  return Object.defineProperties({ message: messages[0] as ReceivedMessage, messages, attempt, isLastAttempt }, PRINTED);
+export function failedAttempt(
+  messages: readonly ReceivedMessage[],
+  attempt: number,
+  isLastAttempt: boolean,
+): FailedAttempt {
+  return Object.defineProperties(
+    { message: messages[0] as ReceivedMessage, messages, attempt, isLastAttempt },
+    PRINTED,
+  );
 }
 
 /** Messages of one queue whose handler threw, or did not acknowledge them (ackIndex). */
@@ -58,8 +68,9 @@ export interface FailedMessages {
 }
 
 /**
- * Takes over failed messages. Those that it resolves with are stored elsewhere and count as processed here. The others, or all if it
- * rejects, are given to the handler again after a delay. Until then the queue's committed offset stays before them.
+ * Takes over failed messages. Those that it resolves with are stored elsewhere and count as processed here. The others,
+ * or all if it rejects, are given to the handler again after a delay. Until then the queue's committed offset stays
+ * before them.
  */
 export type TakeFailed = (failed: FailedMessages) => readonly ReceivedMessage[] | Promise<readonly ReceivedMessage[]>;
 

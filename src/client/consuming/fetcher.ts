@@ -18,16 +18,23 @@ const REDIRECT_BACKOFF = { baseMs: 10, factor: 2, capMs: 500, jitter: true } as 
 const REFUSED_DELAY_MS = 1_000;
 /** Maximum delay after an empty response that came without a long poll. */
 const NOT_PARKED_DELAY_MS = 500;
-/** An empty response counts as a long poll after half of pullWaitMs, within these bounds: a broker may wait for less than requested. */
+/**
+ * An empty response counts as a long poll after half of pullWaitMs, within these bounds: a broker may wait for less
+ * than requested.
+ */
 const PARKED_AT_LEAST_MS = 50;
 const PARKED_FOR_SURE_MS = 1_000;
 /**
- * The responses for all queues share one connection. If it is too slow for their total size, all pulls time out. So a queue's next
- * pull requests half as much if a response took this long, and twice as much if it took less than half of this time.
+ * The responses for all queues share one connection. If it is too slow for their total size, all pulls time out. So a
+ * queue's next pull requests half as much if a response took this long, and twice as much if it took less than half of
+ * this time.
  */
 const SLOW_ANSWER_MS = 2_000;
 const MIN_PULL_BYTES = 16 * 1024;
-/** A follower returns only messages that it has, without waiting. If it does not answer in this time, the leader is used. */
+/**
+ * A follower returns only messages that it has, without waiting. If it does not answer in this time, the leader is
+ * used.
+ */
 const FOLLOWER_TIMEOUT_MS = 3_000;
 
 export interface FetcherEvents {
@@ -52,13 +59,13 @@ interface Counted {
 }
 
 /**
- * Runs one long poll at a time for each queue, at the leader of its broker group. A leader that finds the queue far behind suggests a
- * follower. The next pulls go there, until the follower sends the queue back to the leader, refuses or is unreachable. An
- * orderly consumer always reads from the leader. Pulling stops at the prefetch limits and continues from `changed()`. Each queue may
- * exceed them by one response.
+ * Runs one long poll at a time for each queue, at the leader of its broker group. A leader that finds the queue far
+ * behind suggests a follower. The next pulls go there, until the follower sends the queue back to the leader, refuses
+ * or is unreachable. An orderly consumer always reads from the leader. Pulling stops at the prefetch limits and
+ * continues from `changed()`. Each queue may exceed them by one response.
  *
- * Half of the total prefetch limit is given out first come, first served. The other half is divided equally among the queues, so that a
- * topic with a large backlog cannot stop the others.
+ * Half of the total prefetch limit is given out first come, first served. The other half is divided equally among the
+ * queues, so that a topic with a large backlog cannot stop the others.
  */
 export class Fetcher {
   readonly #core: ClientCore;
@@ -208,7 +215,10 @@ export class Fetcher {
       queueId,
       offset: queue.nextOffset,
       maxBytes: Math.max(1, Math.min(settings.pullBatchBytes, queue.pullBytes, this.#capacityBytes(queue))),
-      maxMessages: Math.max(1, Math.min(settings.pullBatchSize, settings.prefetchMessagesPerQueue - queue.heldMessages)),
+      maxMessages: Math.max(
+        1,
+        Math.min(settings.pullBatchSize, settings.prefetchMessagesPerQueue - queue.heldMessages),
+      ),
       waitMs: fetch.atFollower ? 0 : settings.pullWaitMs,
       group: settings.group,
       member: this.#member,
@@ -230,8 +240,12 @@ export class Fetcher {
         const { nextOffset, batches, suggest = 0 } = body as PullResponse;
         if (suggest === 0 || settings.ordered) this.#suggested.delete(queue);
         else this.#suggested.set(queue, suggest);
-        // A broker with too many long polls, or asked not to wait, answers at once. Without a delay, all consumers would overload it.
-        const notParked = batches.length === 0 && nextOffset === request.offset && clock.monotonicMs() - askedMs < this.#shortestParkedMs;
+        // A broker with too many long polls, or asked not to wait, answers at once. Without a delay, all consumers
+        // would overload it.
+        const notParked =
+          batches.length === 0 &&
+          nextOffset === request.offset &&
+          clock.monotonicMs() - askedMs < this.#shortestParkedMs;
         if (notParked) this.#rest(queue, NOT_PARKED_DELAY_MS * (0.5 + random.unit() / 2));
         this.#took(queue, body as PullResponse, raw);
       }
@@ -269,9 +283,16 @@ export class Fetcher {
       let openedBytes = 0;
       const receivedMs = this.#core.io.clock.monotonicMs();
       for (const { baseOffset, logTimeMs, sizeBytes, reference } of body.batches) {
-        // The size limit of a pull applies to compressed data, which may grow a thousandfold. The remaining batches are pulled again.
+        // The size limit of a pull applies to compressed data, which may grow a thousandfold. The remaining batches are
+        // pulled again.
         if (openedBytes > 0 && this.#capacityBytes(queue) <= 0) break;
-        const batch = new ReceivedBatch(raw.subarray(at, at + sizeBytes), queue.queue, baseOffset, logTimeMs, reference);
+        const batch = new ReceivedBatch(
+          raw.subarray(at, at + sizeBytes),
+          queue.queue,
+          baseOffset,
+          logTimeMs,
+          reference,
+        );
         batch.receivedMs = receivedMs;
         batch.recipient = this.#recipient;
         added += queue.add(batch, arrival);
@@ -316,7 +337,10 @@ export class Fetcher {
     }
   }
 
-  /** Our offset is outside the queue: retention deleted the messages there, or the queue lost its end and new offsets are below ours. */
+  /**
+   * Our offset is outside the queue: retention deleted the messages there, or the queue lost its end and new offsets
+   * are below ours.
+   */
   async #reposition(queue: ProcessQueue): Promise<void> {
     this.#rest(queue, REFUSED_DELAY_MS);
     const { nextOffset } = queue;

@@ -16,12 +16,14 @@ interface OffsetFile {
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
-const keyOf = ({ topicId, topic, brokerName, queueId }: StoredQueue): string => `${brokerName}/${queueId}/${topicId}/${topic}`;
+const keyOf = ({ topicId, topic, brokerName, queueId }: StoredQueue): string =>
+  `${brokerName}/${queueId}/${topicId}/${topic}`;
 const checksumOf = (offsets: readonly StoredOffset[]): number => crc32(encoder.encode(JSON.stringify(offsets)));
 
 /**
- * Offsets of broadcasting members in files, `DIR/INSTANCE/GROUP/offsets.json`, as in RocketMQ's clients. A file is replaced
- * atomically (temporary file, sync, rename, sync of the directory): after a crash, either the old or the new version is there.
+ * Offsets of broadcasting members in files, `DIR/INSTANCE/GROUP/offsets.json`, as in RocketMQ's clients. A file is
+ * replaced atomically (temporary file, sync, rename, sync of the directory): after a crash, either the old or the new
+ * version is there.
  */
 export class FileOffsetStore implements OffsetStore {
   readonly #directory: string;
@@ -84,12 +86,16 @@ export class FileOffsetStore implements OffsetStore {
       const bytes = new Uint8Array(await file.sizeBytes());
       await file.read(bytes, 0);
       const { version, checksum, offsets } = parse(bytes);
-      if (version !== VERSION || checksum !== checksumOf(offsets)) throw new Error(`version ${version}, checksum ${checksum}`);
+      if (version !== VERSION || checksum !== checksumOf(offsets))
+        throw new Error(`version ${version}, checksum ${checksum}`);
       return offsets;
     } catch (error) {
-      throw new Error(`the offsets in ${path} cannot be read: mend the file, or remove it to start where consumeFromWhere says`, {
-        cause: error,
-      });
+      throw new Error(
+        `the offsets in ${path} cannot be read: mend the file, or remove it to start where consumeFromWhere says`,
+        {
+          cause: error,
+        },
+      );
     } finally {
       await file.close();
     }
@@ -102,6 +108,7 @@ export class FileOffsetStore implements OffsetStore {
 
 function parse(bytes: Uint8Array): OffsetFile {
   const value = JSON.parse(decoder.decode(bytes)) as OffsetFile | null;
-  if (typeof value !== 'object' || value === null || !Array.isArray(value.offsets)) throw new Error('not a file of offsets');
+  if (typeof value !== 'object' || value === null || !Array.isArray(value.offsets))
+    throw new Error('not a file of offsets');
   return value;
 }

@@ -20,12 +20,18 @@ export interface GroupSessionOptions {
   readonly isUnordered?: boolean;
   /** Whether the member receives the group's retries. */
   readonly retries: boolean;
-  /** Start position for a group without offsets; `again`: this member has joined before. null: members determine it themselves. */
+  /**
+   * Start position for a group without offsets; `again`: this member has joined before. null: members determine it
+   * themselves.
+   */
   readonly begin: ((again: boolean) => GroupBegin) | null;
 }
 
 /** Settings that all members of a group must agree on, and this member's own ones. */
-export type GroupShare = Pick<GroupJoinRequest, 'strategy' | 'queues' | 'brokerZones' | 'machineRooms' | 'filterHash' | 'address'>;
+export type GroupShare = Pick<
+  GroupJoinRequest,
+  'strategy' | 'queues' | 'brokerZones' | 'machineRooms' | 'filterHash' | 'address'
+>;
 
 export interface GroupSessionEvents {
   assigned(session: GroupSession, assignment: Assignment): void;
@@ -40,8 +46,9 @@ export interface GroupSessionEvents {
 const REJOIN_DELAY_MS = 1_000;
 
 /**
- * Membership at the leader of one broker group: join, heartbeats, assignments. A new leader restores the group from its log and
- * gives every member a full session. The member then joins again under the same name only to receive pushed assignments.
+ * Membership at the leader of one broker group: join, heartbeats, assignments. A new leader restores the group from its
+ * log and gives every member a full session. The member then joins again under the same name only to receive pushed
+ * assignments.
  */
 export class GroupSession {
   readonly brokerName: string;
@@ -51,14 +58,18 @@ export class GroupSession {
   readonly #forget: () => void;
   #epoch = 0;
   /** The last assignment that was applied while a join was in flight, and the connection to the leader at that time. */
-  #takenInJoin: { readonly assignment: Assignment; readonly link: Link | null; readonly generation: number } | null = null;
+  #takenInJoin: { readonly assignment: Assignment; readonly link: Link | null; readonly generation: number } | null =
+    null;
   #placed = false;
   #joinedAt: Link | null = null;
   #joinedGeneration = 0;
   #joining = false;
   #joinAgain = false;
   #heartbeatTimer: Timer | null = null;
-  /** Time without an answer of a leader, as a sum of heartbeat intervals: a pause of this process is no silence of the brokers. */
+  /**
+   * Time without an answer of a leader, as a sum of heartbeat intervals: a pause of this process is no silence of the
+   * brokers.
+   */
   #silentMs = 0;
   #isSilenceReported = false;
   #closed = false;
@@ -74,7 +85,9 @@ export class GroupSession {
     this.#forget = core.router.onChange(() => this.#routeChanged());
   }
 
-  /** The broker group sets the start offsets, so a queue without a committed offset was created after the first join. */
+  /**
+   * The broker group sets the start offsets, so a queue without a committed offset was created after the first join.
+   */
   get placed(): boolean {
     return this.#placed;
   }
@@ -91,7 +104,10 @@ export class GroupSession {
     this.#armHeartbeat();
   }
 
-  /** Joins or rejoins: after a change of leader, or when the member is unknown or a queue is fenced. One request at a time. */
+  /**
+   * Joins or rejoins: after a change of leader, or when the member is unknown or a queue is fenced. One request at a
+   * time.
+   */
   join(): void {
     if (this.#closed) return;
     if (this.#joining) {
@@ -142,7 +158,8 @@ export class GroupSession {
       const request = { group, member, topics, sessionTimeoutMs, ...share, retries, ...from };
       const { body } = await this.#core.askLeader(this.brokerName, Op.groupJoin, request, sessionTimeoutMs);
       this.#heard();
-      // Both requests were retried until there was a leader, and the leave came first: queues would be assigned to a closed member.
+      // Both requests were retried until there was a leader, and the leave came first: queues would be assigned to a
+      // closed member.
       if (this.#left) await this.#sayGoodbye(sessionTimeoutMs);
       this.#joinedAt = this.#core.router.leader(this.brokerName);
       this.#joinedGeneration = this.#joinedAt?.generation ?? 0;
@@ -167,18 +184,23 @@ export class GroupSession {
 
   /** A broker group that joins a topic may learn of it later than the clients. */
   async #mayExistElsewhere(): Promise<boolean> {
-    const known = await Promise.all(this.#options.topics.map((topic) => this.#core.router.mayExistBeside(topic, this.brokerName)));
+    const known = await Promise.all(
+      this.#options.topics.map((topic) => this.#core.router.mayExistBeside(topic, this.brokerName)),
+    );
     return known.every(Boolean);
   }
 
   /**
-   * A push that follows the response to a join in the same read of the socket is applied before that response, which waits for a promise.
-   * Epochs are compared only within one connection: a group that was created again may have lower ones.
+   * A push that follows the response to a join in the same read of the socket is applied before that response, which
+   * waits for a promise. Epochs are compared only within one connection: a group that was created again may have lower
+   * ones.
    */
   #newerThan(response: Assignment): Assignment | null {
     if (this.#takenInJoin === null) return null;
     const { assignment, link, generation } = this.#takenInJoin;
-    return link === this.#joinedAt && generation === this.#joinedGeneration && assignment.epoch > response.epoch ? assignment : null;
+    return link === this.#joinedAt && generation === this.#joinedGeneration && assignment.epoch > response.epoch
+      ? assignment
+      : null;
   }
 
   #routeChanged(): void {
@@ -240,7 +262,8 @@ export class GroupSession {
       if (error === null) {
         this.#events.controls?.(body?.controls);
         if (body !== null && body.assignment !== null) this.take(body.assignment);
-      } else if (error.code === 'UNKNOWN_MEMBER' || error.code === 'GROUP_NOT_FOUND' || error.code === 'FENCED') this.join();
+      } else if (error.code === 'UNKNOWN_MEMBER' || error.code === 'GROUP_NOT_FOUND' || error.code === 'FENCED')
+        this.join();
       else this.#core.router.suspect();
     });
   }

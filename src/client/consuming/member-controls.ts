@@ -2,8 +2,8 @@ import type { ControlsNotice, GroupSettings } from '../../protocol/operations/gr
 import type { ConsumerSettings, OverriddenSettings } from './consumer-settings.ts';
 
 /**
- * What a member knows of its group's controls. Each broker group has its own copy, and they differ while a change is on its way. The member
- * is paused while any of them says so, and takes each setting from the first one that has it.
+ * What a member knows of its group's controls. Each broker group has its own copy, and they differ while a change is on
+ * its way. The member is paused while any of them says so, and takes each setting from the first one that has it.
  */
 export class MemberControls {
   readonly #settings: ConsumerSettings;

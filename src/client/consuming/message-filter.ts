@@ -8,9 +8,9 @@ import { parseTagFilter, type TagFilter } from '../producing/selector.ts';
 import type { FilterFunction } from '../types.ts';
 
 /**
- * The filter of a subscription. Tags and the SQL expression are sent with each pull, and the broker omits batches without a match. The
- * client filters the remaining batches again: the broker knows only hashes of tags, and a batch may match in part. The function
- * runs only here, after both.
+ * The filter of a subscription. Tags and the SQL expression are sent with each pull, and the broker omits batches
+ * without a match. The client filters the remaining batches again: the broker knows only hashes of tags, and a batch
+ * may match in part. The function runs only here, after both.
  */
 export interface MessageFilter {
   readonly tags: TagFilter;
@@ -19,7 +19,10 @@ export interface MessageFilter {
 }
 
 /** @returns null when all messages match @throws LedgerError BAD_REQUEST (tags), BAD_FILTER (sql) */
-export function messageFilter(filter: string | FilterFunction | null | undefined, sql: string | null | undefined): MessageFilter | null {
+export function messageFilter(
+  filter: string | FilterFunction | null | undefined,
+  sql: string | null | undefined,
+): MessageFilter | null {
   const tags = typeof filter === 'function' ? null : parseTagFilter(filter);
   const accepts = typeof filter === 'function' ? atOnce(filter) : null;
   // JavaScript callers may pass null.
@@ -29,7 +32,10 @@ export function messageFilter(filter: string | FilterFunction | null | undefined
 }
 
 /** The filter fields of a pull request. */
-export function pullFilter(filter: MessageFilter | null): { readonly tagHashes: readonly number[]; readonly filter?: string } {
+export function pullFilter(filter: MessageFilter | null): {
+  readonly tagHashes: readonly number[];
+  readonly filter?: string;
+} {
   const tagHashes = filter?.tags?.hashes ?? [];
   return filter === null || filter.sql === null ? { tagHashes } : { tagHashes, filter: filter.sql.text };
 }
@@ -41,7 +47,10 @@ export function tagNames(filters: Iterable<MessageFilter | null>): { readonly ta
   return tags.length === 0 ? {} : { tags };
 }
 
-/** @returns the message at `offset` of the queue, or null when it does not match @throws any error of the user's function */
+/**
+ * @returns the message at `offset` of the queue, or null when it does not match
+ * @throws any error of the user's function
+ */
 export function wanted(batch: ReceivedBatch, offset: number, filter: MessageFilter | null): ReceivedMessage | null {
   if (filter === null) return batch.at(offset);
   const index = batch.indexAt(offset);
@@ -89,7 +98,10 @@ export function failingOpen(accepts: FilterFunction, onError: (error: unknown) =
   };
 }
 
-/** Hash of the filters that brokers apply, equal for equal subscriptions; 0 = none. Functions are not included: they run in the client. */
+/**
+ * Hash of the filters that brokers apply, equal for equal subscriptions; 0 = none. Functions are not included: they run
+ * in the client.
+ */
 export function filterHash(filters: ReadonlyMap<string, MessageFilter | null>): number {
   const said: string[] = [];
   for (const [topic, filter] of filters) {

@@ -33,8 +33,8 @@ interface Round {
 }
 
 /**
- * Commits changed offsets every interval, with one request for each leader and epoch, or several if one is too small. Each broker group has its own round in
- * flight: a group without a leader must not delay the commits of the others.
+ * Commits changed offsets every interval, with one request for each leader and epoch, or several if one is too small.
+ * Each broker group has its own round in flight: a group without a leader must not delay the commits of the others.
  */
 export class OffsetCommitter implements OffsetKeeper {
   readonly #core: ClientCore;
@@ -46,7 +46,12 @@ export class OffsetCommitter implements OffsetKeeper {
   readonly #busy = new Map<string, Promise<void>>();
   #closed = false;
 
-  constructor(core: ClientCore, options: OffsetCommitterOptions, queues: ReadonlyMap<string, ProcessQueue>, events: OffsetCommitterEvents) {
+  constructor(
+    core: ClientCore,
+    options: OffsetCommitterOptions,
+    queues: ReadonlyMap<string, ProcessQueue>,
+    events: OffsetCommitterEvents,
+  ) {
     this.#core = core;
     this.#options = options;
     this.#queues = queues;
@@ -58,7 +63,9 @@ export class OffsetCommitter implements OffsetKeeper {
     this.#timer = this.#core.io.clock.setTimer(this.#options.intervalMs, () => {
       for (const brokerName of this.#brokerNames()) {
         if (this.#busy.has(brokerName)) continue;
-        const round = this.#commit(brokerName, this.#core.requestTimeoutMs).finally(() => this.#busy.delete(brokerName));
+        const round = this.#commit(brokerName, this.#core.requestTimeoutMs).finally(() =>
+          this.#busy.delete(brokerName),
+        );
         this.#busy.set(brokerName, round);
       }
       this.start();
@@ -68,7 +75,12 @@ export class OffsetCommitter implements OffsetKeeper {
   /** Commits the offset of one queue now. Also resolves if that fails. */
   async commitNow(queue: ProcessQueue): Promise<void> {
     if (this.#closed || queue.released) return;
-    const round = { brokerName: queue.queue.brokerName, epoch: queue.epoch, queues: [queue], offsets: [queue.doneOffset] };
+    const round = {
+      brokerName: queue.queue.brokerName,
+      epoch: queue.epoch,
+      queues: [queue],
+      offsets: [queue.doneOffset],
+    };
     await this.#send(round, this.#core.requestTimeoutMs);
   }
 
@@ -125,12 +137,14 @@ export class OffsetCommitter implements OffsetKeeper {
     try {
       ({ body } = await this.#core.askLeader(brokerName, Op.offsetCommit, request, timeoutMs));
     } catch (error) {
-      // No leader, or the request was rejected: the next round commits these offsets, and a heartbeat triggers the rejoin.
+      // No leader, or the request was rejected: the next round commits these offsets, and a heartbeat triggers the
+      // rejoin.
       if (error instanceof LedgerError && isLasting(error) && !this.#closed) this.#events.failed(error);
       return;
     }
     const full = ERRORS.TOO_MANY.number;
-    if (body.errors.includes(full) && !this.#closed) this.#events.failed(itemError(body, full, `cannot commit the offsets of ${group}`));
+    if (body.errors.includes(full) && !this.#closed)
+      this.#events.failed(itemError(body, full, `cannot commit the offsets of ${group}`));
     queues.forEach((queue, i) => {
       const error = body.errors[i] ?? 0;
       if (error === 0) queue.committedOffset = Math.max(queue.committedOffset, offsets[i] as number);

@@ -40,7 +40,8 @@ export class Pauses {
     const isAll = topics === undefined || topics instanceof Error || topics instanceof Event;
     const named = isAll ? [...this.#topics] : TOPICS.read(isOne ? [topics] : topics, 'topics');
     for (const topic of named) {
-      if (!this.#topics.has(topic)) throw refused('topic', `one of this consumer's, ${[...this.#topics].join(', ')}`, topic);
+      if (!this.#topics.has(topic))
+        throw refused('topic', `one of this consumer's, ${[...this.#topics].join(', ')}`, topic);
     }
     for (const topic of named) {
       if (isPaused) this.#paused.add(topic);

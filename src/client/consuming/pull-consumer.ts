@@ -27,7 +27,9 @@ const PULL_OPTIONS = new Shape<PullOptions>('pull options', {
 const DEFAULT_MAX_MESSAGES = 1_024;
 const DEFAULT_MAX_BYTES = 1024 * 1024;
 
-/** Reads queues at offsets that the caller chooses. No queues are assigned, and offsets are committed only by commit(). */
+/**
+ * Reads queues at offsets that the caller chooses. No queues are assigned, and offsets are committed only by commit().
+ */
 export class PullConsumer {
   readonly #core: ClientCore;
   readonly #recipient: Recipient;
@@ -48,7 +50,12 @@ export class PullConsumer {
    * @throws LedgerError BAD_FILTER, OFFSET_OUT_OF_RANGE, TOPIC_NOT_FOUND, QUEUE_NOT_FOUND, NO_PERMISSION, NO_ROUTE
    */
   async pull(queue: MessageQueue, offset: number, options: PullOptions = {}): Promise<PullResult> {
-    const { maxMessages = DEFAULT_MAX_MESSAGES, maxBytes = DEFAULT_MAX_BYTES, waitMs = 0, ...wish } = PULL_OPTIONS.read(options);
+    const {
+      maxMessages = DEFAULT_MAX_MESSAGES,
+      maxBytes = DEFAULT_MAX_BYTES,
+      waitMs = 0,
+      ...wish
+    } = PULL_OPTIONS.read(options);
     const filter = messageFilter(wish.filter, wish.sql);
     const { topic, queueId, brokerName } = QUEUE.read(queue, 'queue');
     const plain = { group: '', member: '', epoch: 0, ...pullFilter(filter) };
@@ -68,7 +75,8 @@ export class PullConsumer {
       nextOffset = batch.endOffset;
       for (let i = Math.max(offset, baseOffset); i < batch.endOffset; i++) {
         const message = wanted(batch, i, filter);
-        if (message !== null && (wish.includeExpired === true || !isExpired(this.#core, message))) messages.push(message);
+        if (message !== null && (wish.includeExpired === true || !isExpired(this.#core, message)))
+          messages.push(message);
       }
     }
     detachFew(messages, memoryBytes);
@@ -76,7 +84,10 @@ export class PullConsumer {
     return { messages, nextOffset, minOffset: body.minOffset, maxOffset: body.maxOffset };
   }
 
-  /** Returns the range of offsets in a queue. @param time to look up `timeOffset`: a Date or ms since 1970 (log time) */
+  /**
+   * Returns the range of offsets in a queue.
+   * @param time to look up `timeOffset`: a Date or ms since 1970 (log time)
+   */
   async range(queue: MessageQueue, time: number | Date = 0): Promise<QueueRange> {
     const { topic, queueId, brokerName } = QUEUE.read(queue, 'queue');
     const timeMs = instant.read(time, 'time');

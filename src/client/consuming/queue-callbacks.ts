@@ -42,7 +42,10 @@ export class QueueCallbacks {
     return this.#plan('onAssigned', queue);
   }
 
-  /** Safe to repeat. @returns resolves when the program has let the queue go; null: it was never told about the queue */
+  /**
+   * Safe to repeat.
+   * @returns resolves when the program has let the queue go; null: it was never told about the queue
+   */
   revoked(queue: ProcessQueue): Promise<void> | null {
     if (this.#announced.get(queue) === null) this.#announced.set(queue, this.#plan('onRevoked', queue));
     return this.#announced.get(queue) ?? null;
@@ -72,7 +75,10 @@ export class QueueCallbacks {
   }
 }
 
-async function invoke({ onAssigned, onRevoked, onError }: ConsumerSettings, { name, queues }: PlannedCall): Promise<void> {
+async function invoke(
+  { onAssigned, onRevoked, onError }: ConsumerSettings,
+  { name, queues }: PlannedCall,
+): Promise<void> {
   // Decided only now, since the call may have waited. A handler that still runs has used up the time for a handover.
   const byLoss = Map.groupBy(queues, ({ state, busy }) => name === 'onRevoked' && (state === 'lost' || busy));
   for (const isLost of [false, true]) {

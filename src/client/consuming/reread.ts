@@ -23,19 +23,35 @@ export async function reread(
 ): Promise<Stored> {
   const first = messages[0] as ReceivedMessage;
   const last = messages.at(-1) as ReceivedMessage;
-  const range = { offset: first.offset, maxMessages: Math.min(last.offset - first.offset + 1, pullBatchSize), maxBytes: pullBatchBytes };
-  const request = { topic: queue.topic, queueId: queue.queueId, ...range, waitMs: 0, group, member, epoch, ...pullFilter(filter) };
+  const range = {
+    offset: first.offset,
+    maxMessages: Math.min(last.offset - first.offset + 1, pullBatchSize),
+    maxBytes: pullBatchBytes,
+  };
+  const request = {
+    topic: queue.topic,
+    queueId: queue.queueId,
+    ...range,
+    waitMs: 0,
+    group,
+    member,
+    epoch,
+    ...pullFilter(filter),
+  };
 
   try {
     const { body, raw } = await core.askLeader(queue.brokerName, Op.pull, request);
-    const stored: Stored = new Map(messages.filter(({ offset }) => offset < body.nextOffset).map((message) => [message, null]));
+    const stored: Stored = new Map(
+      messages.filter(({ offset }) => offset < body.nextOffset).map((message) => [message, null]),
+    );
 
     let at = 0;
     for (const { baseOffset, logTimeMs, sizeBytes, reference } of body.batches) {
       const batch = new ReceivedBatch(raw.subarray(at, at + sizeBytes), queue, baseOffset, logTimeMs, reference);
       at += sizeBytes;
       for (const message of messages) {
-        const found = message.offset >= baseOffset && message.offset < batch.endOffset ? batch.at(message.offset) : null;
+        const found =
+          message.offset >= baseOffset && message.offset < batch.endOffset ? batch.at(message.offset) : null;
         // After a log has lost its end, another message can have this offset.
         if (found?.msgId === message.msgId) stored.set(message, found);
       }

@@ -10,8 +10,9 @@ import type { ProcessQueue } from './process-queue.ts';
 const RETRY_MS = 1_000;
 
 /**
- * Determines where a group starts in a queue without a committed offset. Normally the broker group decides it when a member joins. This
- * class looks it up for broadcasting members, which have no offsets there, and for brokers of an older release, which do not decide it.
+ * Determines where a group starts in a queue without a committed offset. Normally the broker group decides it when a
+ * member joins. This class looks it up for broadcasting members, which have no offsets there, and for brokers of an
+ * older release, which do not decide it.
  */
 export class StartPlaces {
   readonly #core: ClientCore;
@@ -38,7 +39,10 @@ export class StartPlaces {
     this.#started = true;
   }
 
-  /** Start position for a join. Once the consumer has started, `last` becomes the start time: the current end would skip messages. */
+  /**
+   * Start position for a join. Once the consumer has started, `last` becomes the start time: the current end would skip
+   * messages.
+   */
   wanted(): GroupBegin {
     const { consumeFromWhere: from } = this.#settings;
     if (typeof from === 'object') return { from: 'time', timeMs: from.timeMs };
@@ -94,7 +98,10 @@ export class StartPlaces {
 }
 
 /** An older broker does not send youngOffset: the start offset is then chosen as that release did. */
-function placeIn({ minOffset, maxOffset, timeOffset, youngOffset }: ResponseBody<'queueRange'>, { from, timeMs }: GroupBegin): number {
+function placeIn(
+  { minOffset, maxOffset, timeOffset, youngOffset }: ResponseBody<'queueRange'>,
+  { from, timeMs }: GroupBegin,
+): number {
   switch (from) {
     case 'first':
       return minOffset;

@@ -5,9 +5,9 @@ import { type PostgresClient, sqlStateOf } from './postgres.ts';
 const UNIQUE_VIOLATION = '23505';
 
 /**
- * Runs `work` in an open transaction, and inserts a row before its first query. So the row shares the fate of that query, even if a library
- * commits the transaction early. The work's settings pass first, because PostgreSQL refuses SET TRANSACTION after the insert. But its role
- * and search path do not apply to the insert.
+ * Runs `work` in an open transaction, and inserts a row before its first query. So the row shares the fate of that
+ * query, even if a library commits the transaction early. The work's settings pass first, because PostgreSQL refuses
+ * SET TRANSACTION after the insert. But its role and search path do not apply to the insert.
  * @returns false if the row's key exists; the transaction has then failed
  * @throws another error of the insert, which also makes the queries of the work fail; else any error of the work
  */
@@ -32,7 +32,8 @@ export async function insertBeforeWork(client: PostgresClient, insert: string, w
     const given = args[0] as string | { readonly text?: string; readonly submit?: unknown } | undefined;
     const config = typeof given === 'string' ? { text: given } : given;
     if (!isInserted) prepareFor(config?.text ?? '');
-    // Also after a failure: the server then refuses the query, and the driver reports that in the way that its caller expects.
+    // Also after a failure: the server then refuses the query, and the driver reports that in the way that its caller
+    // expects.
     const run = (): unknown => query(...args);
     const result = ours.then(run, run);
     return config?.submit === undefined ? result : given;

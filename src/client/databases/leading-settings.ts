@@ -1,13 +1,19 @@
-/** Reads how the SQL texts of an application begin, to find the last place in a transaction at which no snapshot is taken yet. */
+/**
+ * Reads how the SQL texts of an application begin, to find the last place in a transaction at which no snapshot is
+ * taken yet.
+ */
 
 /** These take no snapshot, so PostgreSQL accepts SET TRANSACTION after them. */
 const SETTING = /^(set|reset|show|begin|start)\b/i;
 const SETS_MODES = /^(begin|start|set\s+((local|session)\s+)?transaction(_isolation)?)\b/i;
 const ISOLATION_LEVEL = /\b(serializable|repeatable\s+read|read\s+(un)?committed)\b/gi;
 const LOCK = /^lock\b/i;
-/** At these levels, the first query takes the snapshot for all. A table that is locked after it may have changed since. */
+/**
+ * At these levels, the first query takes the snapshot for all. A table that is locked after it may have changed since.
+ */
 const KEEPS_SNAPSHOT = /^(serializable|repeatable)/i;
-const QUOTED_OR_COMMENT = /(\be'[^'\\]*(?:\\.[^'\\]*)*'|'[^']*'|"[^"]*"|\$([a-z_]\w*|)\$.*?\$\2\$)|--[^\n]*|\/\*.*?(?:\*\/|$)/gis;
+const QUOTED_OR_COMMENT =
+  /(\be'[^'\\]*(?:\\.[^'\\]*)*'|'[^']*'|"[^"]*"|\$([a-z_]\w*|)\$.*?\$\2\$)|--[^\n]*|\/\*.*?(?:\*\/|$)/gis;
 
 /** The statements of a text that come before its first query. */
 export interface LeadingSettings {

@@ -4,12 +4,19 @@ type Query = (text: string) => Promise<unknown>;
 type Values = ReadonlyMap<string, string>;
 
 /**
- * The settings that decide which table a name means, and who may write it, with words of the statements that change them. They are set in
- * this order, because a session's user resets its role.
+ * The settings that decide which table a name means, and who may write it, with words of the statements that change
+ * them. They are set in this order, because a session's user resets its role.
  */
-const CHANGED_BY = { session_authorization: /authorization/i, role: /role|authorization/i, search_path: /search_path|schema|\ball\b/i };
+const CHANGED_BY = {
+  session_authorization: /authorization/i,
+  role: /role|authorization/i,
+  search_path: /search_path|schema|\ball\b/i,
+};
 
-/** Remembers the role and the search path with which a connection came from its pool, when the work is about to change them. */
+/**
+ * Remembers the role and the search path with which a connection came from its pool, when the work is about to change
+ * them.
+ */
 export class PoolSettings {
   readonly #query: Query;
   readonly #values = new Map<string, string>();
@@ -20,8 +27,11 @@ export class PoolSettings {
 
   /** Call it before the statements run. It takes no snapshot. */
   async rememberBefore(statements: readonly string[]): Promise<void> {
-    const names = Object.entries(CHANGED_BY).flatMap(([name, words]) => (statements.some((each) => words.test(each)) ? name : []));
-    for (const [name, value] of await this.#show(names.filter((each) => !this.#values.has(each)))) this.#values.set(name, value);
+    const names = Object.entries(CHANGED_BY).flatMap(([name, words]) =>
+      statements.some((each) => words.test(each)) ? name : [],
+    );
+    for (const [name, value] of await this.#show(names.filter((each) => !this.#values.has(each))))
+      this.#values.set(name, value);
   }
 
   /** Runs a statement with the pool's settings, and then restores those of the work. */
@@ -34,7 +44,9 @@ export class PoolSettings {
   async #show(names: readonly string[]): Promise<Values> {
     const values = new Map<string, string>();
     for (const name of names) {
-      const { rows } = (await this.#query(`SHOW ${name}`)) as { readonly rows?: readonly Readonly<Record<string, string>>[] };
+      const { rows } = (await this.#query(`SHOW ${name}`)) as {
+        readonly rows?: readonly Readonly<Record<string, string>>[];
+      };
       const [value] = Object.values(rows?.[0] ?? {});
       if (value !== undefined) values.set(name, value);
     }

@@ -24,11 +24,18 @@ export interface PostgresPool<C extends PostgresClient> {
 }
 
 export interface PostgresOptions {
-  /** Name of the store's table, with or without a schema. A schema of its own keeps it from migration tools, which drop unknown tables. */
+  /**
+   * Name of the store's table, with or without a schema. A schema of its own keeps it from migration tools, which drop
+   * unknown tables.
+   */
   readonly table?: string;
 }
 
-export const POSTGRES_OPTIONS = new Shape<PostgresOptions>('options of a PostgreSQL store', { table: textOrNone }, { known: TABLE_WORDS });
+export const POSTGRES_OPTIONS = new Shape<PostgresOptions>(
+  'options of a PostgreSQL store',
+  { table: textOrNone },
+  { known: TABLE_WORDS },
+);
 
 const INSUFFICIENT_PRIVILEGE = '42501';
 const IN_FAILED_TRANSACTION = '25P02';
@@ -39,7 +46,10 @@ const READ_ONLY = '25006';
 /** Bounds the time for which a hanging transaction occupies a second connection of the pool. */
 const KEY_WAIT_MS = 5_000;
 
-/** Listener for lost connections. The statement that uses the connection fails and is handled there; without a listener, Node.js exits. */
+/**
+ * Listener for lost connections. The statement that uses the connection fails and is handled there; without a listener,
+ * Node.js exits.
+ */
 const ignore = (): void => undefined;
 /** The pools that have this listener. Many stores may share one. */
 const LISTENED_TO = new WeakSet<object>();
@@ -48,12 +58,16 @@ const LISTENED_TO = new WeakSet<object>();
 const CREATION_LOCK = '7810759568219630961';
 
 /** The schema in which CREATE TABLE would put the table $1; null if it does not exist. */
-const SCHEMA = 'to_regnamespace(quote_ident(coalesce((parse_ident($1))[cardinality(parse_ident($1)) - 1], current_schema())))';
-/** Finds the table there, or one that the role could not have created. With IF NOT EXISTS, CREATE would check the privilege first. */
+const SCHEMA =
+  'to_regnamespace(quote_ident(coalesce((parse_ident($1))[cardinality(parse_ident($1)) - 1], current_schema())))';
+/**
+ * Finds the table there, or one that the role could not have created. With IF NOT EXISTS, CREATE would check the
+ * privilege first.
+ */
 const EXISTS = `SELECT FROM pg_class WHERE oid = to_regclass($1) AND (relnamespace = ${SCHEMA} OR NOT has_schema_privilege(${SCHEMA}, 'CREATE'))`;
 /**
- * Names pg_namespace, because the first lock on a table makes the connection refresh its cache of the catalog. An advisory lock does
- * not, so a schema that was created during the wait would seem to be missing, even to IF NOT EXISTS.
+ * Names pg_namespace, because the first lock on a table makes the connection refresh its cache of the catalog. An
+ * advisory lock does not, so a schema that was created during the wait would seem to be missing, even to IF NOT EXISTS.
  */
 const LACKS_SCHEMA = `SELECT FROM pg_namespace WHERE ${SCHEMA} IS NULL LIMIT 1`;
 
@@ -101,14 +115,16 @@ export class PostgresTransactions<C extends PostgresClient> {
   }
 
   /**
-   * Like run(), for a body that inserts a key. The insert waits for a transaction that has inserted the same key, whose process may be
-   * frozen. Later statements see that transaction's row.
+   * Like run(), for a body that inserts a key. The insert waits for a transaction that has inserted the same key, whose
+   * process may be frozen. Later statements see that transaction's row.
    * @param key in words, for the error @throws LedgerError IN_PROGRESS after `waitMs`
    */
   async runAfterOthers(key: string, body: (client: C) => Promise<boolean>, waitMs = KEY_WAIT_MS): Promise<void> {
     try {
       await this.run(async (client) => {
-        await client.query(`SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = ${Math.ceil(waitMs)}`);
+        await client.query(
+          `SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = ${Math.ceil(waitMs)}`,
+        );
         return body(client);
       });
     } catch (error) {
@@ -143,12 +159,14 @@ export class PostgresTransactions<C extends PostgresClient> {
 
   /**
    * Commits when `body` returns true, otherwise rolls back.
-   * @param signal ends the transaction by closing its connection, so that a body that runs on cannot write into another transaction
+   * @param signal ends the transaction by closing its connection, so that a body that runs on cannot write into another
+   * transaction
    */
   async run(body: (client: C) => Promise<boolean>, signal?: AbortSignal): Promise<boolean> {
     const client = await this.#connect();
     client.on?.('error', ignore);
-    const query = (text: string): ReturnType<PostgresClient['query']> => unlessAborted(signal, () => client.query(text));
+    const query = (text: string): ReturnType<PostgresClient['query']> =>
+      unlessAborted(signal, () => client.query(text));
     let broken = true;
     try {
       await query('BEGIN');
@@ -167,18 +185,23 @@ export class PostgresTransactions<C extends PostgresClient> {
   }
 }
 
-/** For the RETURNING clause that inserts a store's row: a flag for isRolledBack(), which lasts until the transaction ends. */
+/**
+ * For the RETURNING clause that inserts a store's row: a flag for isRolledBack(), which lasts until the transaction
+ * ends.
+ */
 export const FLAG_TRANSACTION = "set_config('ledgermq.transaction', 'open', true)";
 
 /**
  * Whether the work has run ROLLBACK, which has removed the store's row. A COMMIT would succeed all the same.
- * @param select finds that row. It is sent only if the work has ended the transaction: serializable ones that read the table would
- * conflict, and the work may have left a role or search path with which the table cannot be read
+ * @param select finds that row. It is sent only if the work has ended the transaction: serializable ones that read the
+ * table would conflict, and the work may have left a role or search path with which the table cannot be read
  */
 export async function isRolledBack(client: PostgresClient, select: string, values: unknown[]): Promise<boolean> {
-  const { rowCount } = await client.query("SELECT WHERE current_setting('ledgermq.transaction', true) = 'open'").catch((error: unknown) => {
-    throw sqlStateOf(error) === IN_FAILED_TRANSACTION ? failedStatement() : error;
-  });
+  const { rowCount } = await client
+    .query("SELECT WHERE current_setting('ledgermq.transaction', true) = 'open'")
+    .catch((error: unknown) => {
+      throw sqlStateOf(error) === IN_FAILED_TRANSACTION ? failedStatement() : error;
+    });
   return rowCount !== 1 && (await client.query(select, values)).rowCount !== 1;
 }
 

@@ -9,15 +9,24 @@ import { isPromiseLike } from '../promise-like.ts';
 import { thrownText } from '../thrown.ts';
 import { TABLE_WORDS } from './table-name.ts';
 
-/** The required methods of an SQLite connection. `DatabaseSync` of node:sqlite and `Database` of better-sqlite3 have them. */
+/**
+ * The required methods of an SQLite connection. `DatabaseSync` of node:sqlite and `Database` of better-sqlite3 have
+ * them.
+ */
 export interface SqliteDatabase {
   exec(sql: string): unknown;
-  prepare(sql: string): { run(...values: (string | number)[]): { readonly changes: number | bigint }; get?(...values: string[]): unknown };
+  prepare(sql: string): {
+    run(...values: (string | number)[]): { readonly changes: number | bigint };
+    get?(...values: string[]): unknown;
+  };
 }
 
 export interface SqliteOptions {
   readonly table?: string;
-  /** How long a transaction waits while other processes write to the file, ms. After that it fails with IN_PROGRESS. Default 30 s. */
+  /**
+   * How long a transaction waits while other processes write to the file, ms. After that it fails with IN_PROGRESS.
+   * Default 30 s.
+   */
   readonly waitMs?: number;
   readonly clock?: Clock;
 }
@@ -29,7 +38,10 @@ const OPTIONS = new Shape<SqliteOptions>(
 );
 
 const DEFAULT_WAIT_MS = 30_000;
-/** SQLite waits for locks synchronously, which blocks the whole process. Limits for creating or pruning the table, and for a transaction. */
+/**
+ * SQLite waits for locks synchronously, which blocks the whole process. Limits for creating or pruning the table, and
+ * for a transaction.
+ */
 const BLOCKED_OUTSIDE_HANDLERS_MS = 5_000;
 const BLOCKED_AT_COMMIT_MS = 1_000;
 const RETRY_MS = 20;
@@ -63,7 +75,9 @@ export function runSynchronously<D>(work: (database: D) => unknown, database: D)
   throw asynchronous();
 }
 
-/** Runs synchronous transactions on an application's connection. It waits for other processes without blocking this one. */
+/**
+ * Runs synchronous transactions on an application's connection. It waits for other processes without blocking this one.
+ */
 export class SqliteTransactions<D extends SqliteDatabase> {
   readonly #database: D;
   readonly #waitMs: number;
@@ -111,14 +125,16 @@ export class SqliteTransactions<D extends SqliteDatabase> {
   }
 
   /**
-   * Runs a SELECT in a transaction. That fails while the application has one open on this connection, whose rows may yet be rolled back.
+   * Runs a SELECT in a transaction. That fails while the application has one open on this connection, whose rows may
+   * yet be rolled back.
    * @returns whether it has a row
    */
   async finds(select: string, ...values: string[]): Promise<boolean> {
     let isFound = false;
     await this.run((database) => {
       const statement = database.prepare(select);
-      if (statement.get === undefined) throw refused('database', 'an SQLite connection whose statements have get()', database);
+      if (statement.get === undefined)
+        throw refused('database', 'an SQLite connection whose statements have get()', database);
       isFound = Boolean(statement.get(...values));
       return false;
     });

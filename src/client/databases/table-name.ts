@@ -16,7 +16,10 @@ export function quotedTableName(table: string): string {
   );
 }
 
-/** Each library has its own classes of errors. But their texts quote the failed statement or the violated key, and both name the table. */
+/**
+ * Each library has its own classes of errors. But their texts quote the failed statement or the violated key, and both
+ * name the table.
+ */
 export function mentionsTable(error: unknown, quotedTable: string): boolean {
   return new RegExp(`\\b${quotedTable.split('"').at(-2)}(_pkey)?\\b`).test(thrownText(error));
 }

@@ -20,7 +20,13 @@ export interface IdempotentInOwnTransactionOptions<M = ReceivedMessage> {
 const OPTIONS = new Shape<IdempotentInOwnTransactionOptions>(
   'options of idempotentInOwnTransaction()',
   {
-    store: withMethods<StatementMarkStore>('a store of marks in a database', 'statement', 'isErrorOfStatement', 'has', 'hasAfterOthers'),
+    store: withMethods<StatementMarkStore>(
+      'a store of marks in a database',
+      'statement',
+      'isErrorOfStatement',
+      'has',
+      'hasAfterOthers',
+    ),
     key: callable(),
     onDuplicate: callable(),
   },
@@ -28,10 +34,11 @@ const OPTIONS = new Shape<IdempotentInOwnTransactionOptions>(
 );
 
 /**
- * Handles each key once, in a transaction that the handler opens with any library. `mark()` returns an SQL statement, which the handler
- * runs first in that transaction. The statement fails if another attempt has committed it. A handler with nothing to do need not call mark().
- * If it calls mark() and returns without committing the statement, its message becomes a dead letter. While an attempt
- * hangs in its transaction, retries fail with IN_PROGRESS; PostgreSQL's idle_in_transaction_session_timeout ends it.
+ * Handles each key once, in a transaction that the handler opens with any library. `mark()` returns an SQL statement,
+ * which the handler runs first in that transaction. The statement fails if another attempt has committed it. A handler
+ * with nothing to do need not call mark(). If it calls mark() and returns without committing the statement, its message
+ * becomes a dead letter. While an attempt hangs in its transaction, retries fail with IN_PROGRESS; PostgreSQL's
+ * idle_in_transaction_session_timeout ends it.
  *
  *     const handler = idempotentInOwnTransaction({ store: new PostgresMarks(pool) }, (message, mark) =>
  *       db.transaction(async (tx) => { await tx.execute(mark()); … }));
@@ -45,7 +52,8 @@ export function idempotentInOwnTransaction<M extends ReceivedMessage = ReceivedM
   return async (message, context) => {
     const { group } = context;
     const key = checkedKey(keyOf(message));
-    // An earlier attempt may hang in its transaction. Each retry would wait behind it for ever, with a connection of the application.
+    // An earlier attempt may hang in its transaction. Each retry would wait behind it for ever, with a connection of
+    // the application.
     const isDone = await (message.reconsumeTimes > 0 ? store.hasAfterOthers(group, key) : store.has(group, key));
     if (isDone) return void onDuplicate?.(message);
     let isMarking = false;

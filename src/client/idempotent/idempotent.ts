@@ -17,24 +17,30 @@ export interface IdempotentOptions<M = ReceivedMessage> {
   /** Where the marks are stored: RedisMarks, MemoryMarks or a store of your own. */
   readonly store: MarkStore;
   /**
-   * Returns the key of a message. Default: the message id. A business key (an order number) also recognises messages that the producer sent
-   * twice.
+   * Returns the key of a message. Default: the message id. A business key (an order number) also recognises messages
+   * that the producer sent twice.
    */
   readonly key?: IdempotenceKey<M>;
   /**
-   * How long a claim outlives a crashed process, ms, from 100; default 30 s. The claim is renewed while the handler runs, so it need not be
-   * longer than the work. If a process pauses for longer than this, another attempt may start, and the work is done twice.
+   * How long a claim outlives a crashed process, ms, from 100; default 30 s. The claim is renewed while the handler
+   * runs, so it need not be longer than the work. If a process pauses for longer than this, another attempt may start,
+   * and the work is done twice.
    */
   readonly leaseMs?: number;
-  /** How long a mark is kept, ms; default 7 days. Must cover the topic's retention (72 h by default) and all retries. */
+  /**
+   * How long a mark is kept, ms; default 7 days. Must cover the topic's retention (72 h by default) and all retries.
+   */
   readonly retainMs?: number;
-  /** How long a duplicate waits for a running attempt, ms. After that it counts as a failed attempt (IN_PROGRESS). Default: leaseMs. */
+  /**
+   * How long a duplicate waits for a running attempt, ms. After that it counts as a failed attempt (IN_PROGRESS).
+   * Default: leaseMs.
+   */
   readonly waitMs?: number;
   /** Called for each message that was skipped because its key is already marked as done. */
   readonly onDuplicate?: (message: M) => void;
   /**
-   * Called when a mark cannot be set, renewed or released. A message whose work is done is acknowledged all the same. Default: warnings on
-   * the console.
+   * Called when a mark cannot be set, renewed or released. A message whose work is done is acknowledged all the same.
+   * Default: warnings on the console.
    */
   readonly onError?: (error: unknown) => void;
   /** Clock and random numbers. Default: those of Node.js. Replace them only in tests. */
@@ -66,9 +72,9 @@ const POLL_MIN_MS = 50;
 const POLL_MAX_MS = 1_000;
 
 /**
- * Handles each key once, as long as the store keeps its mark. The work is repeated after a crash between the work and its mark, and
- * after a mark expired or was lost. If that is not acceptable, write the mark in the work's own transaction
- * (idempotentInTransaction).
+ * Handles each key once, as long as the store keeps its mark. The work is repeated after a crash between the work and
+ * its mark, and after a mark expired or was lost. If that is not acceptable, write the mark in the work's own
+ * transaction (idempotentInTransaction).
  *
  *     const handler = idempotent({ store: new RedisMarks(redis) }, async (message) => { … });
  */
@@ -131,7 +137,10 @@ class Once {
     await (isRefused(message, context) ? store.release(mark, owner) : store.complete(mark, retainMs)).catch(onError);
   }
 
-  /** @returns false when the work is already done @throws LedgerError IN_PROGRESS; any error of the store, and then nothing is handled */
+  /**
+   * @returns false when the work is already done
+   * @throws LedgerError IN_PROGRESS; any error of the store, and then nothing is handled
+   */
   async #claim(mark: string, owner: string, context: ConsumeContext): Promise<boolean> {
     const { store, leaseMs, waitMs, io } = this.#options;
     const untilMs = io.clock.monotonicMs() + waitMs;

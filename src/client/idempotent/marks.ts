@@ -9,16 +9,22 @@ export const MAX_IDEMPOTENCE_KEY_LENGTH = 512;
 /** Returns the key of a message. Messages with the same key in the same group are duplicates. */
 export type IdempotenceKey<M = ReceivedMessage> = (message: M) => string;
 
-/** `claimed`: this attempt may do the work · `done`: the work is done · `busy`: another attempt holds the claim, perhaps a crashed one */
+/**
+ * `claimed`: this attempt may do the work · `done`: the work is done · `busy`: another attempt holds the claim, perhaps
+ * a crashed one
+ */
 export type Claim = 'claimed' | 'done' | 'busy';
 
 /**
- * Marks that are stored outside of the work's own transaction, in two phases: a claim with a lease before the work, and a lasting mark
- * after it. With a single mark before the work, a crash in between would lose the message: on redelivery it would count as done.
- * `owner` is unique for each attempt, so no attempt can renew or release another one's claim.
+ * Marks that are stored outside of the work's own transaction, in two phases: a claim with a lease before the work, and
+ * a lasting mark after it. With a single mark before the work, a crash in between would lose the message: on redelivery
+ * it would count as done. `owner` is unique for each attempt, so no attempt can renew or release another one's claim.
  */
 export interface MarkStore {
-  /** Claims the mark for `leaseMs`, unless it is taken. Safe to repeat by the same owner, for example after a lost response. */
+  /**
+   * Claims the mark for `leaseMs`, unless it is taken. Safe to repeat by the same owner, for example after a lost
+   * response.
+   */
   claim(mark: string, owner: string, leaseMs: number): Promise<Claim>;
   /** @returns false when the claim is no longer the owner's */
   renew(mark: string, owner: string, leaseMs: number): Promise<boolean>;
@@ -37,9 +43,10 @@ export interface TransactionalMarkStore<Tx, Done> {
   /** true: a transaction cannot span an `await`, so an async handler is refused. */
   readonly isSynchronous?: boolean;
   /**
-   * @param signal when it is aborted, the transaction is rolled back and its connection is released, without waiting for the work
-   * @returns false when the mark existed: the work was not run. @throws any error of the work, after a rollback; NonRetryableError if
-   * the work has ended the transaction itself
+   * @param signal when it is aborted, the transaction is rolled back and its connection is released, without waiting
+   * for the work
+   * @returns false when the mark existed: the work was not run.
+   * @throws any error of the work, after a rollback; NonRetryableError if the work has ended the transaction itself
    */
   once(group: string, key: string, work: (tx: Tx) => Done, signal?: AbortSignal): Promise<boolean>;
 }
@@ -52,7 +59,10 @@ export interface StatementMarkStore {
   isErrorOfStatement(error: unknown): boolean;
   /** Whether the mark is committed. */
   has(group: string, key: string): Promise<boolean>;
-  /** Like has(), but waits for a transaction that has inserted the mark. @throws LedgerError IN_PROGRESS if that takes too long */
+  /**
+   * Like has(), but waits for a transaction that has inserted the mark.
+   * @throws LedgerError IN_PROGRESS if that takes too long
+   */
   hasAfterOthers(group: string, key: string): Promise<boolean>;
 }
 
@@ -64,10 +74,16 @@ export const byMessageId: IdempotenceKey = (message) => message.msgId;
 export function checkedKey(key: unknown): string {
   if (typeof key === 'string' && key.length > 0 && key.length <= MAX_IDEMPOTENCE_KEY_LENGTH) return key;
   const found = typeof key === 'string' ? `${key.length} characters` : typeof key;
-  throw new LedgerError('BAD_REQUEST', `an idempotence key must have 1…${MAX_IDEMPOTENCE_KEY_LENGTH} characters; this one: ${found}`);
+  throw new LedgerError(
+    'BAD_REQUEST',
+    `an idempotence key must have 1…${MAX_IDEMPOTENCE_KEY_LENGTH} characters; this one: ${found}`,
+  );
 }
 
-/** A handler can also reject its message without throwing: by a negative ackIndex, or by giveBack() or deadLetter() of a popped one. */
+/**
+ * A handler can also reject its message without throwing: by a negative ackIndex, or by giveBack() or deadLetter() of a
+ * popped one.
+ */
 export function isRefused(message: ReceivedMessage, context: ConsumeContext): boolean {
   return (context.ackIndex !== null && context.ackIndex < 0) || (message instanceof PoppedMessage && message.isRefused);
 }

@@ -22,8 +22,9 @@ interface Mark {
 }
 
 /**
- * Marks in the memory of this process: for tests, and for a single consumer whose work may be repeated after a restart. Other members
- * of the group do not see them. Above `maxMarks`, the oldest done mark is dropped, and a duplicate of its message would be handled again.
+ * Marks in the memory of this process: for tests, and for a single consumer whose work may be repeated after a restart.
+ * Other members of the group do not see them. Above `maxMarks`, the oldest done mark is dropped, and a duplicate of its
+ * message would be handled again.
  */
 export class MemoryMarks implements MarkStore {
   readonly #clock: Clock;
@@ -85,6 +86,9 @@ export class MemoryMarks implements MarkStore {
     if (oldest !== undefined) this.#done.delete(oldest);
     else for (const mark of [...this.#claims.keys()]) this.#alive(this.#claims, mark);
     if (this.size >= this.#maxMarks)
-      throw new LedgerError('TOO_MANY', `${this.size} keys are being processed, and maxMarks leaves no room for another one`);
+      throw new LedgerError(
+        'TOO_MANY',
+        `${this.size} keys are being processed, and maxMarks leaves no room for another one`,
+      );
   }
 }

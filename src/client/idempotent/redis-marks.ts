@@ -24,13 +24,15 @@ const CLAIM = 'claim:';
 const MAX_CLAIM_LOOKS = 5;
 
 /** Scripts that compare and change atomically: between two commands, another attempt could take the claim. */
-const RENEW_WHEN_OURS = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('PEXPIRE', KEYS[1], ARGV[2]) else return 0 end";
-const DELETE_WHEN_OURS = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) else return 0 end";
+const RENEW_WHEN_OURS =
+  "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('PEXPIRE', KEYS[1], ARGV[2]) else return 0 end";
+const DELETE_WHEN_OURS =
+  "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) else return 0 end";
 const ANY_COMMAND = 'return redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))';
 
 /**
- * Marks in Redis: `SET NX` with an expiry. A mark is lost when its key expires or is evicted (configure maxmemory-policy noeviction), and
- * after a failover to a replica that had not received it.
+ * Marks in Redis: `SET NX` with an expiry. A mark is lost when its key expires or is evicted (configure
+ * maxmemory-policy noeviction), and after a failover to a replica that had not received it.
  */
 export class RedisMarks implements MarkStore {
   readonly #redis: RedisCommands;
@@ -45,7 +47,8 @@ export class RedisMarks implements MarkStore {
   async claim(mark: string, owner: string, leaseMs: number): Promise<Claim> {
     const key = this.#prefix + mark;
     for (let look = 0; look < MAX_CLAIM_LOOKS; look++) {
-      if ((await this.#redis.call('SET', key, CLAIM + owner, 'PX', Math.ceil(leaseMs), 'NX')) !== null) return 'claimed';
+      if ((await this.#redis.call('SET', key, CLAIM + owner, 'PX', Math.ceil(leaseMs), 'NX')) !== null)
+        return 'claimed';
       const found = await this.#redis.call('GET', key);
       if (found === null) continue;
       // Some clients are configured to return Buffers.
@@ -57,7 +60,14 @@ export class RedisMarks implements MarkStore {
   }
 
   async renew(mark: string, owner: string, leaseMs: number): Promise<boolean> {
-    const renewed = await this.#redis.call('EVAL', RENEW_WHEN_OURS, 1, this.#prefix + mark, CLAIM + owner, Math.ceil(leaseMs));
+    const renewed = await this.#redis.call(
+      'EVAL',
+      RENEW_WHEN_OURS,
+      1,
+      this.#prefix + mark,
+      CLAIM + owner,
+      Math.ceil(leaseMs),
+    );
     // ioredis returns the string '1' with the option `stringNumbers`.
     return Number(renewed) === 1;
   }
@@ -71,13 +81,17 @@ export class RedisMarks implements MarkStore {
   }
 }
 
-/** With node-redis, each command runs as a script: its eval() has one signature in all kinds of client, unlike sendCommand(). */
+/**
+ * With node-redis, each command runs as a script: its eval() has one signature in all kinds of client, unlike
+ * sendCommand().
+ */
 function commandsOf(redis: Partial<RedisCommands & RedisScripts> | undefined): RedisCommands {
   if (typeof redis?.call === 'function') return redis as RedisCommands;
   if (typeof redis?.eval !== 'function') throw refused('redis', 'a Redis client of ioredis or node-redis', redis);
   return {
     call(command, ...args) {
-      const [script, _keyCount, key, ...values] = command === 'EVAL' ? args : [ANY_COMMAND, 1, args[0], command, ...args.slice(1)];
+      const [script, _keyCount, key, ...values] =
+        command === 'EVAL' ? args : [ANY_COMMAND, 1, args[0], command, ...args.slice(1)];
       return (redis as RedisScripts).eval(String(script), { keys: [String(key)], arguments: values.map(String) });
     },
   };

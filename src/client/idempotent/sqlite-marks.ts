@@ -1,5 +1,11 @@
 import { sqliteText } from '../databases/literals.ts';
-import { NOW_S, runSynchronously, type SqliteDatabase, type SqliteOptions, SqliteTransactions } from '../databases/sqlite.ts';
+import {
+  NOW_S,
+  runSynchronously,
+  type SqliteDatabase,
+  type SqliteOptions,
+  SqliteTransactions,
+} from '../databases/sqlite.ts';
 import { mentionsTable, quotedTableName } from '../databases/table-name.ts';
 import { amount } from '../options/field.ts';
 import { MARKS_TABLE, type StatementMarkStore, type TransactionalMarkStore } from './marks.ts';
@@ -7,9 +13,10 @@ import { MARKS_TABLE, type StatementMarkStore, type TransactionalMarkStore } fro
 export type SqliteMarksOptions = SqliteOptions;
 
 /**
- * Marks in the SQLite file that the work changes, written in the work's own transaction. The handler must be synchronous: a connection has
- * one transaction at a time, so anything that ran during an await would become part of it. Use `PRAGMA synchronous = FULL` (the default
- * without WAL): with less, a power loss may undo the mark and the work of a message that is already acknowledged.
+ * Marks in the SQLite file that the work changes, written in the work's own transaction. The handler must be
+ * synchronous: a connection has one transaction at a time, so anything that ran during an await would become part of
+ * it. Use `PRAGMA synchronous = FULL` (the default without WAL): with less, a power loss may undo the mark and the work
+ * of a message that is already acknowledged.
  */
 export class SqliteMarks<D extends SqliteDatabase> implements TransactionalMarkStore<D, undefined>, StatementMarkStore {
   readonly isSynchronous = true;
@@ -32,7 +39,9 @@ export class SqliteMarks<D extends SqliteDatabase> implements TransactionalMarkS
 
   once(group: string, key: string, work: (database: D) => undefined, signal?: AbortSignal): Promise<boolean> {
     return this.#transactions.run((database) => {
-      const insert = database.prepare(`INSERT INTO ${this.#table} (consumer_group, message_key) VALUES (?, ?) ON CONFLICT DO NOTHING`);
+      const insert = database.prepare(
+        `INSERT INTO ${this.#table} (consumer_group, message_key) VALUES (?, ?) ON CONFLICT DO NOTHING`,
+      );
       if (Number(insert.run(group, key).changes) === 0) return false;
       runSynchronously(work, database);
       return true;
@@ -48,7 +57,11 @@ export class SqliteMarks<D extends SqliteDatabase> implements TransactionalMarkS
   }
 
   has(group: string, key: string): Promise<boolean> {
-    return this.#transactions.finds(`SELECT 1 FROM ${this.#table} WHERE consumer_group = ? AND message_key = ?`, group, key);
+    return this.#transactions.finds(
+      `SELECT 1 FROM ${this.#table} WHERE consumer_group = ? AND message_key = ?`,
+      group,
+      key,
+    );
   }
 
   /** The same as has(): every transaction waits for the others. */
@@ -56,7 +69,10 @@ export class SqliteMarks<D extends SqliteDatabase> implements TransactionalMarkS
     return this.has(group, key);
   }
 
-  /** Deletes old marks. They must outlive any duplicate: the topic's retention and all retries. @returns the number of deleted marks */
+  /**
+   * Deletes old marks. They must outlive any duplicate: the topic's retention and all retries.
+   * @returns the number of deleted marks
+   */
   prune(olderThanMs: number): number {
     const seconds = amount(0).read(olderThanMs, 'olderThanMs') / 1_000;
     return this.#transactions.changeNow(`DELETE FROM ${this.#table} WHERE done_at_s < ${NOW_S} - ?`, seconds);

@@ -26,7 +26,9 @@ export interface RetriedJobs {
 const RETRY_ALL_OPTIONS = new Shape<RetryAllOptions>(
   'options of retryAll()',
   { filter: callable() },
-  { known: { since: 'filter: (letter) => letter.deadTimeMs >= …', tag: 'filter: (letter) => letter.message.tag === …' } },
+  {
+    known: { since: 'filter: (letter) => letter.deadTimeMs >= …', tag: 'filter: (letter) => letter.message.tag === …' },
+  },
 );
 
 /** The dead letters of one job queue. Its group may also have some of other topics. */
@@ -55,7 +57,8 @@ export class DeadJobs {
     const { filter = () => true } = RETRY_ALL_OPTIONS.read(options);
     const refused: RetriedJobs['refused'][number][] = [];
     let retried = 0;
-    const isWanted = (letter: DeadLetter): boolean | Promise<boolean> => letter.origin.topic === this.#topic && filter(letter);
+    const isWanted = (letter: DeadLetter): boolean | Promise<boolean> =>
+      letter.origin.topic === this.#topic && filter(letter);
     for await (const [{ msgId }, outcome] of this.#letters.retryEach(isWanted)) {
       if (outcome instanceof LedgerError) refused.push({ msgId, error: outcome });
       else if (outcome !== null) retried++;
@@ -79,7 +82,10 @@ export class DeadJobs {
     return state?.letter === undefined ? null : this.#letters.get(state.letter).catch(nullIf('MESSAGE_NOT_FOUND'));
   }
 
-  /** A dead letter does not keep its key, so the letters are read. A retried one counts, or a repeated call would go on to an older job. */
+  /**
+   * A dead letter does not keep its key, so the letters are read. A retried one counts, or a repeated call would go on
+   * to an older job.
+   */
   #newestWith(key: string): Promise<DeadLetter | null> {
     return this.#letters.findNewest(
       ({ origin, message }) => origin.topic === this.#topic && message.hasSoundProperties && message.dedupKey === key,

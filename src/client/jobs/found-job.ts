@@ -17,7 +17,8 @@ const isNotFound = (error: unknown): boolean => error instanceof LedgerError && 
 /** A dead letter outlasts the job in its topic. And a job that moves to another broker group can escape one search. */
 async function searchAgain(admin: Admin, { group, letter }: JobState, msgId: string): Promise<ReceivedMessage> {
   try {
-    if (letter !== undefined) return (await admin.deadLetters(group).get({ brokerName: letter.brokerName, offset: letter.offset })).message;
+    if (letter !== undefined)
+      return (await admin.deadLetters(group).get({ brokerName: letter.brokerName, offset: letter.offset })).message;
   } catch (error) {
     // The permission for the topic is enough to ask.
     if (asLedgerError(error).code !== 'NO_PERMISSION') throw error;
@@ -26,7 +27,12 @@ async function searchAgain(admin: Admin, { group, letter }: JobState, msgId: str
 }
 
 /** @returns null if there is no such job, or no longer */
-export async function findJob(admin: Admin, group: string, topic: string | TypedTopic, job: JobId): Promise<FoundJob | null> {
+export async function findJob(
+  admin: Admin,
+  group: string,
+  topic: string | TypedTopic,
+  job: JobId,
+): Promise<FoundJob | null> {
   // A key is resolved once, so that state and body are those of one job.
   const msgId = typeof job === 'string' ? job : (await admin.jobStates(topic, job))?.msgId;
   const state = msgId === undefined ? null : await admin.jobState(group, nameOf(topic), msgId);

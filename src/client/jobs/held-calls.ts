@@ -54,7 +54,9 @@ export class HeldCalls {
     this.#timer?.clear();
     this.#timerMs = dueMs;
     const expire = (nowMs: number): void => this.#expire(Math.max(nowMs, dueMs));
-    this.#timer = Number.isFinite(dueMs) ? new DeadlineTimer(this.#clock, dueMs - this.#clock.monotonicMs(), expire) : null;
+    this.#timer = Number.isFinite(dueMs)
+      ? new DeadlineTimer(this.#clock, dueMs - this.#clock.monotonicMs(), expire)
+      : null;
   }
 
   #expire(nowMs: number): void {

@@ -6,11 +6,16 @@ import { poll } from '../results/waiting.ts';
 const INTERVAL = { shareOfAge: 0.1, minMs: 5, maxMs: 1_000 } as const;
 
 /**
- * Waits until no job waits, runs or waits for a retry. A count passes over one queue after the other, and could miss a job that a handler
- * adds meanwhile. So two counts in a row must find none.
+ * Waits until no job waits, runs or waits for a retry. A count passes over one queue after the other, and could miss a
+ * job that a handler adds meanwhile. So two counts in a row must find none.
  * @throws as poll()
  */
-export async function untilIdle(core: ClientCore, topic: string, count: () => Promise<JobCounts>, options: WaitOptions): Promise<void> {
+export async function untilIdle(
+  core: ClientCore,
+  topic: string,
+  count: () => Promise<JobCounts>,
+  options: WaitOptions,
+): Promise<void> {
   let last: JobCounts | null = null;
   const isIdle = async (): Promise<boolean> => {
     last = await count();

@@ -1,4 +1,7 @@
-/** The queue and the arguments decide a job's topic and body. Options with these names are only warned of, since released clients accept them. */
+/**
+ * The queue and the arguments decide a job's topic and body. Options with these names are only warned of, since
+ * released clients accept them.
+ */
 import type { Warnings } from '../warnings.ts';
 
 interface Ignored {
@@ -6,7 +9,8 @@ interface Ignored {
   readonly topic?: unknown;
 }
 
-const BODY_FIRST = "The first argument of add() is the body: for BullMQ's add(name, data), write add(data, { tag: name })";
+const BODY_FIRST =
+  "The first argument of add() is the body: for BullMQ's add(name, data), write add(data, { tag: name })";
 
 /** @param options of add() */
 export function warnOfIgnored(warnings: Warnings, queue: string, options: object | null): void {
@@ -28,5 +32,8 @@ export function warnOfTopic(warnings: Warnings, queue: string, options: object |
 }
 
 function warn(warnings: Warnings, queue: string, field: string, remedy: string): void {
-  warnings.warn(`${field} of ${queue}`, () => `job queue ${queue}: \`${field}\` among the options of a job is ignored. ${remedy}`);
+  warnings.warn(
+    `${field} of ${queue}`,
+    () => `job queue ${queue}: \`${field}\` among the options of a job is ignored. ${remedy}`,
+  );
 }

@@ -12,8 +12,8 @@ const UNTIL = word(DEDUP_UNTIL);
 /**
  * Sends a job that has a key. The result of a duplicate gets the id of the job that is stored.
  *
- * The answer lacks that id if the broker is of an earlier release, or if the first answer was lost and the key has become free since. Then
- * the key is looked up, and a free one is taken.
+ * The answer lacks that id if the broker is of an earlier release, or if the first answer was lost and the key has
+ * become free since. Then the key is looked up, and a free one is taken.
  */
 export async function addWithKey(
   core: ClientCore,
@@ -38,6 +38,9 @@ export function messageOf({ dedupUntil, ...message }: AnyMessage & AddOptions, g
   const until = UNTIL.read(dedupUntil, 'dedupUntil');
   if (message.dedupKey === undefined) throw new LedgerError('BAD_REQUEST', 'dedupUntil needs a dedupKey');
   if (message.dedupUntilFinishedBy !== undefined)
-    throw new LedgerError('BAD_REQUEST', 'dedupUntil cannot be combined with dedupUntilFinishedBy: it follows the group of its queue');
+    throw new LedgerError(
+      'BAD_REQUEST',
+      'dedupUntil cannot be combined with dedupUntilFinishedBy: it follows the group of its queue',
+    );
   return Object.assign(message, { [FOLLOWS_JOB]: { until, group } });
 }

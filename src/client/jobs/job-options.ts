@@ -1,6 +1,12 @@
 import type { DedupUntil } from '../../protocol/dedup.ts';
 import { LedgerError } from '../../protocol/errors.ts';
-import type { CronTimes, IntervalTimes, ScheduleDefinition, ScheduledMessage, ScheduleOptions } from '../admin/schedule-types.ts';
+import type {
+  CronTimes,
+  IntervalTimes,
+  ScheduleDefinition,
+  ScheduledMessage,
+  ScheduleOptions,
+} from '../admin/schedule-types.ts';
 import { FIRST_OR_LAST } from '../options/consumer-fields.ts';
 import { type Field, flag, list, refused, text } from '../options/field.ts';
 import { PRODUCER_OPTIONS } from '../options/producer-fields.ts';
@@ -16,8 +22,8 @@ export interface JobQueueOptions<Keep extends KeepResult = boolean> {
   /** The consumer group of the workers. Default: the name of the topic. */
   readonly group?: string;
   /**
-   * Where a new group begins: with the `first` stored job, or after the `last`. Required if the topic already has another group of
-   * workers. It never moves an existing group. Default: `first`.
+   * Where a new group begins: with the `first` stored job, or after the `last`. Required if the topic already has
+   * another group of workers. It never moves an existing group. Default: `first`.
    */
   readonly consumeFromWhere?: 'first' | 'last';
   /** `keepResult` for all jobs and schedules that this handle adds, unless a job says otherwise. Default false. */
@@ -39,19 +45,31 @@ export const JOB_QUEUE_OPTIONS = new Shape<JobQueueOptions<KeepResult>>(
 export type JobBody = string | Uint8Array | object;
 
 /** Options of add(): the fields of a message, those for results, and `dedupUntil`. */
-export interface AddOptions<Keep extends KeepResult = boolean> extends Omit<Message, 'topic' | 'body'>, ResultOptions<Keep> {
+export interface AddOptions<Keep extends KeepResult = boolean>
+  extends Omit<Message, 'topic' | 'body'>,
+    ResultOptions<Keep> {
   /**
-   * Makes the `dedupKey` follow its job, instead of having a window. The job is a duplicate while the last one with its key is delayed,
-   * waits or waits for a retry, and with `finished` also while that runs. The key is free 90 days after that job was due at the latest, or
-   * after its `dedupWindowMs`. A job has started once a worker has fetched it. Each group has its own keys, apart from
-   * those with a window. A reset of the offsets runs jobs again without regard to their keys.
+   * Makes the `dedupKey` follow its job, instead of having a window. The job is a duplicate while the last one with its
+   * key is delayed, waits or waits for a retry, and with `finished` also while that runs. The key is free 90 days after
+   * that job was due at the latest, or after its `dedupWindowMs`. A job has started once a worker has fetched it. Each
+   * group has its own keys, apart from those with a window. A reset of the offsets runs jobs again without regard to
+   * their keys.
    */
   readonly dedupUntil?: DedupUntil;
 }
 
-const JOB_FIELDS: ReadonlySet<string> = new Set([...Object.keys(MESSAGE.fields), 'dedupUntil', 'keepResult', 'after', 'afterFailures']);
+const JOB_FIELDS: ReadonlySet<string> = new Set([
+  ...Object.keys(MESSAGE.fields),
+  'dedupUntil',
+  'keepResult',
+  'after',
+  'afterFailures',
+]);
 
-/** The producer would refuse them too, but could suggest only the fields of a message. @throws LedgerError BAD_REQUEST */
+/**
+ * The producer would refuse them too, but could suggest only the fields of a message.
+ * @throws LedgerError BAD_REQUEST
+ */
 export function refuseUnknownOptions(job: AddOptions): void {
   const name = Object.keys(job).find((each) => !JOB_FIELDS.has(each) && job[each as keyof AddOptions] !== undefined);
   if (name === undefined) return;
@@ -68,7 +86,10 @@ const NEW_JOB: Field<NewJob> = {
   allowed: 'an object with a body, like { body, delayMs }',
   read(value, name) {
     if (isObject(value) && 'data' in value && !('body' in value))
-      throw new LedgerError('BAD_REQUEST', `${name} has data, but no body: write { name, data, opts } as { tag: name, body: data, …opts }`);
+      throw new LedgerError(
+        'BAD_REQUEST',
+        `${name} has data, but no body: write { name, data, opts } as { tag: name, body: data, …opts }`,
+      );
     if (!isObject(value) || !('body' in value)) throw refused(name, NEW_JOB.allowed, value);
     return value as NewJob;
   },
@@ -79,8 +100,12 @@ export const NEW_JOBS: Field<readonly NewJob[]> = list(NEW_JOB, 'jobs like { bod
 const DECIDED = ['group', 'topic', 'topics', 'subscriptions', 'consumeFromWhere', 'handler', 'handlers'] as const;
 
 /** Options of work(): those of a pop consumer. */
-export interface WorkOptions<Data = unknown> extends Omit<PopConsumerOptions, (typeof DECIDED)[number] | 'batchHandler' | 'onError'> {
-  /** Called with errors after which the worker continues. If an attempt has failed, the second argument describes it. Default: logs them. */
+export interface WorkOptions<Data = unknown>
+  extends Omit<PopConsumerOptions, (typeof DECIDED)[number] | 'batchHandler' | 'onError'> {
+  /**
+   * Called with errors after which the worker continues. If an attempt has failed, the second argument describes it.
+   * Default: logs them.
+   */
   readonly onError?: ErrorListener<Data> | ErrorReporter;
 }
 
@@ -92,7 +117,10 @@ export interface BatchWorkOptions<Data = unknown, Reply = unknown> extends WorkO
 /** The defaults of work() that differ from POP_CONSUMER_DEFAULTS. */
 export const WORK_DEFAULTS = { abortsAtClose: false, waitsForBrokers: true } as const;
 
-/** Converts the arguments of work() to options of a pop consumer, which checks their values. @throws LedgerError BAD_REQUEST */
+/**
+ * Converts the arguments of work() to options of a pop consumer, which checks their values.
+ * @throws LedgerError BAD_REQUEST
+ */
 export function workerOptions(work: unknown, options: unknown): object {
   if (typeof work !== 'function' && !isObject(work))
     throw refused('the handler', 'a function, functions by tag, or { batchHandler }', work);
@@ -104,7 +132,10 @@ export function workerOptions(work: unknown, options: unknown): object {
     const place = decided.startsWith('handler') ? 'the first argument of work()' : 'the arguments of client.jobs()';
     throw new LedgerError('BAD_REQUEST', `${decided}: options of work() have no such field; use ${place}`);
   }
-  return { ...withDefaults(WORK_DEFAULTS, given), ...(!isOptions && { [typeof work === 'function' ? 'handler' : 'handlers']: work }) };
+  return {
+    ...withDefaults(WORK_DEFAULTS, given),
+    ...(!isOptions && { [typeof work === 'function' ? 'handler' : 'handlers']: work }),
+  };
 }
 
 const isObject = (value: unknown): value is object => typeof value === 'object' && value !== null;
@@ -124,7 +155,9 @@ export type ScheduledJob<Body = JobBody, Keep extends KeepResult = boolean> = Om
   Pick<ResultOptions<Keep>, 'keepResult'> & { readonly body: Body };
 
 /** When to add which job. */
-export type JobSchedule<Body = JobBody, Keep extends KeepResult = boolean> = JobTimes & { readonly job: ScheduledJob<Body, Keep> };
+export type JobSchedule<Body = JobBody, Keep extends KeepResult = boolean> = JobTimes & {
+  readonly job: ScheduledJob<Body, Keep>;
+};
 
 /** @throws LedgerError BAD_REQUEST */
 export function scheduleDefinitionOf(

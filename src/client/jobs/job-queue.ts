@@ -30,7 +30,13 @@ import { JobFailedError } from '../results/job-failed-error.ts';
 import type { JobState } from '../results/job-state.ts';
 import { awaitOutcome, wantedJobOf } from '../results/outcome.ts';
 import { checkForTopic } from '../results/queue-mark.ts';
-import { addedJobOf, hasResultOptions, isNoted, type KeepResult, withNoteProperties } from '../results/result-options.ts';
+import {
+  addedJobOf,
+  hasResultOptions,
+  isNoted,
+  type KeepResult,
+  withNoteProperties,
+} from '../results/result-options.ts';
 import type { AddedJob, JobOutcome, WaitOptions } from '../results/types.ts';
 import { nameOf, TOPIC, type TypedTopic } from '../typed/typed-topic.ts';
 import type { AnyMessage, SendResult } from '../types.ts';
@@ -124,9 +130,10 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
   }
 
   /**
-   * Adds a job, and resolves when it is stored. Jobs are stored in the order of the calls. For a duplicate, `msgId` is that
-   * of the job that has the key.
-   * @param options the fields of a message, such as `tag` and `delayMs`; `keepResult`, `after` @throws LedgerError SECOND_GROUP, and as producer.send()
+   * Adds a job, and resolves when it is stored. Jobs are stored in the order of the calls. For a duplicate, `msgId` is
+   * that of the job that has the key.
+   * @param options the fields of a message, such as `tag` and `delayMs`; `keepResult`, `after`
+   * @throws LedgerError SECOND_GROUP, and as producer.send()
    */
   add(body: Body, options: AddOptions<KeepResult> = NO_OPTIONS): Promise<AddedJob> {
     if (typeof options !== 'object') return Promise.reject(refused('options of add()', 'an object', options));
@@ -138,8 +145,8 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
   }
 
   /**
-   * Adds any number of jobs like add(), each by itself, and waits for all of them. They are sent as fast as the brokers store them, so do
-   * not change them until the call has settled.
+   * Adds any number of jobs like add(), each by itself, and waits for all of them. They are sent as fast as the brokers
+   * store them, so do not change them until the call has settled.
    * @param jobs each with its `body` and its options @returns their results, in the same order @throws PartlyAddedError
    */
   async addMany(jobs: Iterable<NewJob<Body, KeepResult>>): Promise<AddedJob[]> {
@@ -154,8 +161,10 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
 
   /**
    * Starts a worker. It waits until a broker answers.
-   * @param handler a function, an object with a function or `{ handler, maxAttempts, … }` for each tag, or options with a `batchHandler`
-   * @returns the started worker, to pause or close it @throws LedgerError SECOND_GROUP, TOPIC_NOT_FOUND, AUTHENTICATION_FAILED, NO_PERMISSION
+   * @param handler a function, an object with a function or `{ handler, maxAttempts, … }` for each tag, or options with
+   * a `batchHandler`
+   * @returns the started worker, to pause or close it
+   * @throws LedgerError SECOND_GROUP, TOPIC_NOT_FOUND, AUTHENTICATION_FAILED, NO_PERMISSION
    */
   work(handler: JobHandler<Data, Reply>, options?: WorkOptions<Data>): Promise<PopConsumer<Data, Reply>>;
   work(options: BatchWorkOptions<Data, Reply>): Promise<PopConsumer<Data, Reply>>;
@@ -165,7 +174,10 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
   ): Promise<PopConsumer<Data, Reply>>;
   async work(handler: unknown, options: unknown = NO_OPTIONS): Promise<PopConsumer> {
     const place = { group: this.group, topic: this.#topic, consumeFromWhere: this.#from };
-    const worker = this.#ports.worker({ ...workerOptions(handler, options), ...place } as PopConsumerOptions<TypedTopic>);
+    const worker = this.#ports.worker({
+      ...workerOptions(handler, options),
+      ...place,
+    } as PopConsumerOptions<TypedTopic>);
     try {
       await worker.startAfter(() => this.#registration.ensureForWorker());
     } catch (error) {
@@ -194,7 +206,8 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
   /**
    * Registers the group of workers, as the first add() or work() does. Call it if other producers send the jobs,
    * and name its topic. Unlike create(), it makes a missing topic only in a development cluster. Safe to repeat.
-   * @throws LedgerError SECOND_GROUP, TOPIC_NOT_FOUND, NO_PERMISSION, FEATURE_LEVEL, or the error of a broker group that does not answer
+   * @throws LedgerError SECOND_GROUP, TOPIC_NOT_FOUND, NO_PERMISSION, FEATURE_LEVEL, or the error of a broker group
+   * that does not answer
    */
   async register(): Promise<void> {
     const [failed] = await this.#registration.attempt();
@@ -209,16 +222,21 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
     return this.#existing(this.#ports.admin.jobState(this.group, this.name, job));
   }
 
-  /** Returns a job with its whole body, as `message`, and its state. @returns null if there is no such job, or no longer */
+  /**
+   * Returns a job with its whole body, as `message`, and its state.
+   * @returns null if there is no such job, or no longer
+   */
   async get(job: JobRef): Promise<FoundJob<Data> | null> {
     const found = findJob(this.#ports.admin, this.group, this.#topic, jobIdOf(job, this.name));
     return this.#existing(found) as Promise<FoundJob<Data> | null>;
   }
 
   /**
-   * Waits until a job with `keepResult` has finished, and returns its handler's value; undefined with `keepResult: 'state'`.
+   * Waits until a job with `keepResult` has finished, and returns its handler's value; undefined with
+   * `keepResult: 'state'`.
    * @param job the result of add(), its `msgId`, or `{ dedupKey }` for the newest job with that key
-   * @param options `timeoutMs`, by default 30 s, and `signal` @throws JobFailedError for any other end, and as outcome()
+   * @param options `timeoutMs`, by default 30 s, and `signal`
+   * @throws JobFailedError for any other end, and as outcome()
    */
   async result(job: AddedJob | JobRef, options: WaitOptions = {}): Promise<Result> {
     const outcome = await this.outcome(job, options);
@@ -232,12 +250,18 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
    */
   async outcome(job: AddedJob | JobRef, options: WaitOptions = {}): Promise<JobOutcome<Result>> {
     const schema = typeof this.#topic === 'string' ? undefined : this.#topic.replySchema;
-    return (await awaitOutcome(this.#ports.core, wantedJobOf(job, this.name, this.group), options, schema)) as JobOutcome<Result>;
+    return (await awaitOutcome(
+      this.#ports.core,
+      wantedJobOf(job, this.name, this.group),
+      options,
+      schema,
+    )) as JobOutcome<Result>;
   }
 
   /**
    * Resolves when no job waits, runs or waits for a retry. Delayed jobs and dead letters do not count.
-   * @param options `timeoutMs`, by default 30 s, and `signal` @throws LedgerError DEADLINE_EXCEEDED, which names what is left
+   * @param options `timeoutMs`, by default 30 s, and `signal`
+   * @throws LedgerError DEADLINE_EXCEEDED, which names what is left
    */
   idle(options: WaitOptions = {}): Promise<void> {
     return untilIdle(this.#ports.core, this.name, () => this.#registered(() => this.counts()), options);
@@ -265,8 +289,8 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
   }
 
   /**
-   * Starts a retry, a postponed job or a delayed job before its time, and ends the back-off of its key. A delayed job enters its queue for
-   * all groups. Safe to repeat.
+   * Starts a retry, a postponed job or a delayed job before its time, and ends the back-off of its key. A delayed job
+   * enters its queue for all groups. Safe to repeat.
    * @returns false if the job is in another state, or there is none
    */
   runNow(job: JobRef): Promise<boolean> {
@@ -274,8 +298,8 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
   }
 
   /**
-   * Starts the retries that wait now: all, or those that match a `tag`, `key`, `orderingKey` or `error`. They keep their counts of
-   * attempts, and pauses and limits still apply. Safe to repeat.
+   * Starts the retries that wait now: all, or those that match a `tag`, `key`, `orderingKey` or `error`. They keep
+   * their counts of attempts, and pauses and limits still apply. Safe to repeat.
    */
   runRetries(filter?: JobFilter): Promise<StartedRetries> {
     return this.#existing(this.#ports.admin.runRetries(this.group, this.name, filter));
@@ -293,14 +317,16 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
 
   /**
    * Removes all jobs that match, as remove() does. Jobs in progress stay. Safe to repeat.
-   * @param options `state`, `tag`, `key`, `orderingKey` and `error`; `{ all: true }` empties the queue @returns `removed`, `running` and `failed`
+   * @param options `state`, `tag`, `key`, `orderingKey` and `error`; `{ all: true }` empties the queue
+   * @returns `removed`, `running` and `failed`
    */
   removeAll(options: RemoveAllOptions = {}): Promise<RemovedJobs> {
     return this.#existing(this.#ports.admin.removeJobs(this.group, this.name, options));
   }
 
   /**
-   * Runs a dead letter again, for this group alone. The job keeps its id, key and schedule, and gets all its attempts. Safe to repeat.
+   * Runs a dead letter again, for this group alone. The job keeps its id, key and schedule, and gets all its attempts.
+   * Safe to repeat.
    * @param job the result of add(), its `msgId`, or `{ dedupKey }` for the newest dead letter with that key
    * @returns false if the job is no dead letter now @throws LedgerError KEY_TAKEN if a newer job has its key
    */
@@ -308,15 +334,23 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
     return this.#existing(this.#dead.retry(jobIdOf(job, this.name)));
   }
 
-  /** Retries the jobs that are dead letters now, as retry() does. One that is refused does not stop the others. Safe to repeat. */
+  /**
+   * Retries the jobs that are dead letters now, as retry() does. One that is refused does not stop the others. Safe to
+   * repeat.
+   */
   retryAll(options: RetryAllOptions = {}): Promise<RetriedJobs> {
     return this.#dead.retryAll(options);
   }
 
-  /** Stops all workers of the group from getting jobs. Running handlers finish. @param options `forMs`; default: until resume() */
+  /**
+   * Stops all workers of the group from getting jobs. Running handlers finish.
+   * @param options `forMs`; default: until resume()
+   */
   pause(options: PauseOptions = {}): Promise<void> {
     return this.#registered(() =>
-      changePause(this.#ports.core, this.name, `pause(${this.group})`, (controls) => controls.pause(this.group, options)),
+      changePause(this.#ports.core, this.name, `pause(${this.group})`, (controls) =>
+        controls.pause(this.group, options),
+      ),
     );
   }
 
@@ -327,7 +361,10 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
     );
   }
 
-  /** Limits all workers together, and replaces an earlier limit. @param limit `{ messages, perMs, concurrency, fair, perKey }`; null removes it */
+  /**
+   * Limits all workers together, and replaces an earlier limit.
+   * @param limit `{ messages, perMs, concurrency, fair, perKey }`; null removes it
+   */
   limit(limit: GroupLimit | null): Promise<void> {
     const { admin } = this.#ports;
     return this.#registered(() =>
@@ -336,7 +373,8 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
   }
 
   /**
-   * Lets the ordering keys take turns, and changes nothing else. A later limit() keeps this, unless it has `fair` or `perKey`.
+   * Lets the ordering keys take turns, and changes nothing else. A later limit() keeps this, unless it has `fair` or
+   * `perKey`.
    * @param fairness the limits of each key to change: `{ concurrency, messages, perMs }`; false switches fairness off
    */
   fair(fairness: Fairness | boolean | null = true): Promise<void> {
@@ -344,19 +382,23 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
   }
 
   /**
-   * The 100 ordering keys with the most unfinished jobs, if the queue is fair or ordered by key. Keys are read when a worker asks for jobs;
-   * `unread` counts the jobs that are still missing in the list.
+   * The 100 ordering keys with the most unfinished jobs, if the queue is fair or ordered by key. Keys are read when a
+   * worker asks for jobs; `unread` counts the jobs that are still missing in the list.
    */
   busiestKeys(): Promise<BusyKeyList> {
     return this.#existing(this.#ports.admin.busiestKeys(this.group, this.name));
   }
 
   /**
-   * Makes the brokers add a job at the times of a cron pattern or an interval, exactly once for each. An equal schedule changes nothing,
-   * so every process may call this at its start. The job's default body is `{}`, and without a tag it goes to the handler with the
-   * schedule's name. @throws as admin.setSchedule()
+   * Makes the brokers add a job at the times of a cron pattern or an interval, exactly once for each. An equal schedule
+   * changes nothing, so every process may call this at its start. The job's default body is `{}`, and without a tag it
+   * goes to the handler with the schedule's name.
+   * @throws as admin.setSchedule()
    */
-  async setSchedule(name: string, schedule: JobTimes & { readonly job?: Partial<ScheduledJob<Body, KeepResult>> }): Promise<Schedule> {
+  async setSchedule(
+    name: string,
+    schedule: JobTimes & { readonly job?: Partial<ScheduledJob<Body, KeepResult>> },
+  ): Promise<Schedule> {
     const definition = scheduleDefinitionOf(schedule, this.#topic, this.group, this.#keepsResults);
     return this.#registered(() => this.#ports.admin.setSchedule(name, definition));
   }
@@ -389,12 +431,17 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
     this.#producer.check(withoutObject(messageOf(message, this.group)));
   }
 
-  /** @internal Gives a job to another producer, once the queue is registered. @throws LedgerError BAD_REQUEST, INVALID_BODY */
+  /**
+   * @internal Gives a job to another producer, once the queue is registered.
+   * @throws LedgerError BAD_REQUEST, INVALID_BODY
+   */
   sendWith<T>(job: object, timeoutMs: number, send: (message: AnyMessage) => Promise<T>): Promise<T> {
     const message = copyOf({ ...job, topic: this.#topic } as AnyMessage);
     const noted = this.#noted(message);
     const action = (): Promise<T> => send(noted);
-    return isNoted(noted) ? this.#registration.afterMark(timeoutMs, action) : this.#registration.after(timeoutMs, action);
+    return isNoted(noted)
+      ? this.#registration.afterMark(timeoutMs, action)
+      : this.#registration.after(timeoutMs, action);
   }
 
   async #storeLater(job: AnyMessage): Promise<AddedJob> {
@@ -416,7 +463,9 @@ export class JobQueue<Body = JobBody, Data = unknown, Reply = unknown, Result = 
       return Promise.reject(asLedgerError(error));
     }
     const hasKey = message.dedupKey !== undefined || 'dedupUntil' in message;
-    const sent = hasKey ? addWithKey(this.#ports.core, this.group, message, (keyed) => this.#send(keyed)) : this.#send(message);
+    const sent = hasKey
+      ? addWithKey(this.#ports.core, this.group, message, (keyed) => this.#send(keyed))
+      : this.#send(message);
     return isNoted(message) ? sent.then((result) => addedJobOf(result, message)) : sent;
   }
 

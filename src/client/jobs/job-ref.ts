@@ -3,16 +3,25 @@ import { refused, text } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { isPromiseLike } from '../promise-like.ts';
 
-/** Names a job: the `msgId` from send(), or a deduplication key that is taken. A free key names its newest dead letter. */
+/**
+ * Names a job: the `msgId` from send(), or a deduplication key that is taken. A free key names its newest dead letter.
+ */
 export type JobId = string | { readonly dedupKey: string };
 
 /** A JobId, or anything with the job's `msgId`: the result of add(), a listed job, or the job that a handler gets. */
 export type JobRef = JobId | { readonly msgId: string };
 
 const MESSAGE_ID = /^[0-9A-F]{32}$/i;
-const BY_KEY = new Shape<Exclude<JobId, string>>('job ids', { dedupKey: text }, { required: ['dedupKey'], known: { jobId: 'dedupKey' } });
+const BY_KEY = new Shape<Exclude<JobId, string>>(
+  'job ids',
+  { dedupKey: text },
+  { required: ['dedupKey'], known: { jobId: 'dedupKey' } },
+);
 
-/** A listed job has an id and a key. The id counts, since the key may belong to a newer job. @throws LedgerError BAD_REQUEST */
+/**
+ * A listed job has an id and a key. The id counts, since the key may belong to a newer job.
+ * @throws LedgerError BAD_REQUEST
+ */
 export function jobIdOf(job: JobRef, topic: string): JobId {
   if (typeof job !== 'object' || job === null) return checkedId(job);
   if (isPromiseLike(job)) throw refused('job', 'a result of add(), awaited', job);
@@ -21,10 +30,17 @@ export function jobIdOf(job: JobRef, topic: string): JobId {
 
   const msgId = checkedId(job.msgId);
   if (!('topic' in job) || job.topic === topic) return msgId;
-  throw new LedgerError('BAD_REQUEST', `job ${msgId} was added to ${String(job.topic)}, not to ${topic}: ask that queue`);
+  throw new LedgerError(
+    'BAD_REQUEST',
+    `job ${msgId} was added to ${String(job.topic)}, not to ${topic}: ask that queue`,
+  );
 }
 
 function checkedId(id: unknown): string {
   if (typeof id === 'string' && MESSAGE_ID.test(id.trim())) return id.trim().toUpperCase();
-  throw refused('job', 'a result of add(), a msgId of 32 hexadecimal digits, or { dedupKey } for an id of your own', id);
+  throw refused(
+    'job',
+    'a result of add(), a msgId of 32 hexadecimal digits, or { dedupKey } for an id of your own',
+    id,
+  );
 }

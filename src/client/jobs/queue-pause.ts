@@ -3,7 +3,8 @@ import { assertEverywhere, GroupControlAdmin } from '../admin/group-controls.ts'
 import type { ClientCore } from '../client-core.ts';
 
 /**
- * Pauses or resumes the workers of a job queue. Its own broker groups must apply that; a missed other one causes a warning.
+ * Pauses or resumes the workers of a job queue. Its own broker groups must apply that; a missed other one causes a
+ * warning.
  * @param call for the warning, like `pause(mails)` @throws LedgerError the error of a broker group of the topic
  */
 export async function changePause(

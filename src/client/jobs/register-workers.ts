@@ -24,12 +24,14 @@ export async function registerWorkers(
   const ask = (names: readonly string[], begin: QueueBegin, isTrial: boolean) =>
     askAll<ResponseBody<'jobQueueRegister'>>(
       names,
-      async (brokerName) => (await port.askLeader(brokerName, Op.jobQueueRegister, { topic, group, begin, isTrial }, timeoutMs)).body,
+      async (brokerName) =>
+        (await port.askLeader(brokerName, Op.jobQueueRegister, { topic, group, begin, isTrial }, timeoutMs)).body,
     );
   let begin: QueueBegin = consumeFromWhere ?? 'alone';
   let open = brokerNames;
   let failed: readonly FailedGroup[] = [];
-  // The broker groups must decide alike. A mistyped group that one of them accepted would keep a backlog there for ever.
+  // The broker groups must decide alike. A mistyped group that one of them accepted would keep a backlog there for
+  // ever.
   if (begin === 'alone' && brokerNames.length > 1) {
     const trial = await ask(brokerNames, begin, true);
     if (trial.answers.some(({ body }) => body.isKnown)) begin = 'first';

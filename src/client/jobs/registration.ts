@@ -12,12 +12,13 @@ import { creationRemedy } from './missing-queue.ts';
 import { type QueueNames, registerWorkers } from './register-workers.ts';
 
 /**
- * Time until a use of the queue repeats the registration. An outage ends sooner than a refusal. One that has succeeded is repeated, too:
- * nothing tells a sender that the group was deleted, and that its jobs are kept for no workers.
+ * Time until a use of the queue repeats the registration. An outage ends sooner than a refusal. One that has succeeded
+ * is repeated, too: nothing tells a sender that the group was deleted, and that its jobs are kept for no workers.
  */
 const AGAIN_MS = { unreached: 5_000, refused: 60_000, done: 10_000 } as const;
 
-const isMissing = (error: unknown): error is LedgerError => error instanceof LedgerError && error.code === 'TOPIC_NOT_FOUND';
+const isMissing = (error: unknown): error is LedgerError =>
+  error instanceof LedgerError && error.code === 'TOPIC_NOT_FOUND';
 
 /** A job that waits for the first mark of its queue. */
 interface Candidate {
@@ -28,8 +29,9 @@ interface Candidate {
 /**
  * Registers the workers' group of one queue, once for all handles of a client.
  *
- * The first calls wait for it: a refused group must add nothing, and a group that begins at the end must get them. So do the first calls
- * after the queue was deleted. Otherwise nothing waits, and a call repeats the registration in the background when that is due.
+ * The first calls wait for it: a refused group must add nothing, and a group that begins at the end must get them. So
+ * do the first calls after the queue was deleted. Otherwise nothing waits, and a call repeats the registration in the
+ * background when that is due.
  */
 export class Registration {
   readonly names: QueueNames;
@@ -38,7 +40,10 @@ export class Registration {
   #route: TopicRoute | null = null;
   /** Calls must wait for the next attempt. */
   #isNeeded = true;
-  /** The broker groups to which `consumeFromWhere` applies. Those that the topic gets later have only jobs for this group. */
+  /**
+   * The broker groups to which `consumeFromWhere` applies. Those that the topic gets later have only jobs for this
+   * group.
+   */
   #firstBrokers: ReadonlySet<string> | null = null;
   /** The broker groups that have confirmed the registration. It holds while they are away. */
   readonly #confirmedBy = new Set<string>();
@@ -63,7 +68,8 @@ export class Registration {
   constructor(core: ClientCore, names: QueueNames) {
     this.#core = core;
     this.names = names;
-    const late = (): unknown => this.#outage ?? core.router.unreachable(`no broker has registered job queue ${names.topic} in time`);
+    const late = (): unknown =>
+      this.#outage ?? core.router.unreachable(`no broker has registered job queue ${names.topic} in time`);
     this.#held = new HeldCalls(core.io.clock, late);
   }
 
@@ -84,8 +90,8 @@ export class Registration {
   }
 
   /**
-   * Runs actions in the order of the calls, once the queue is registered or cannot be. An action that finds the topic deleted runs once
-   * more, after a further registration.
+   * Runs actions in the order of the calls, once the queue is registered or cannot be. An action that finds the topic
+   * deleted runs once more, after a further registration.
    * @param timeoutMs for reaching a broker
    */
   after<T>(timeoutMs: number, action: () => Promise<T>): Promise<T> {
@@ -99,11 +105,13 @@ export class Registration {
   }
 
   /**
-   * Like after(), for a job with `keepResult` or `after`. The first one waits for the queue's mark, and all later calls behind it.
+   * Like after(), for a job with `keepResult` or `after`. The first one waits for the queue's mark, and all later calls
+   * behind it.
    * @param check throws if the job is invalid, which then marks nothing
    */
   afterMark<T>(timeoutMs: number, action: () => Promise<T>, check?: Candidate['check']): Promise<T> {
-    const ifMarked = (): Promise<T> => (this.#marking.refusal === null ? action() : Promise.reject(this.#marking.refusal));
+    const ifMarked = (): Promise<T> =>
+      this.#marking.refusal === null ? action() : Promise.reject(this.#marking.refusal);
     this.#isNeeded ||= !this.#needsMark || this.#mayLackMark();
     if (this.#needsMark) return this.after(timeoutMs, ifMarked);
 
@@ -128,7 +136,9 @@ export class Registration {
     return false;
   }
 
-  /** A job may go to a broker group that the topic has got since the last attempt, or that has missed it and is back. */
+  /**
+   * A job may go to a broker group that the topic has got since the last attempt, or that has missed it and is back.
+   */
   #mayLackMark(): boolean {
     const { router } = this.#core;
     const known = router.topic(this.names.topic)?.route;
@@ -136,7 +146,10 @@ export class Registration {
     return this.#marking.missed.some((name) => router.leader(name)?.ready === true);
   }
 
-  /** Makes sure of the queue before a worker starts. @throws LedgerError as attempt(); NO_PERMISSION if the user may not consume it */
+  /**
+   * Makes sure of the queue before a worker starts.
+   * @throws LedgerError as attempt(); NO_PERMISSION if the user may not consume it
+   */
   async ensureForWorker(): Promise<void> {
     try {
       this.#warn(await this.attempt());
@@ -152,7 +165,10 @@ export class Registration {
     this.#mayWork = true;
   }
 
-  /** @returns the broker groups that missed it @throws LedgerError SECOND_GROUP, TOPIC_NOT_FOUND; another one if no broker group answers */
+  /**
+   * @returns the broker groups that missed it
+   * @throws LedgerError SECOND_GROUP, TOPIC_NOT_FOUND; another one if no broker group answers
+   */
   attempt(): Promise<readonly FailedGroup[]> {
     this.#attempt ??= this.#createAndRegister().finally(() => {
       this.#attempt = null;
@@ -183,14 +199,18 @@ export class Registration {
         names,
         requestTimeoutMs,
       );
-    const outcomes = [await register(true, this.names), await register(false, { ...this.names, consumeFromWhere: 'first' })];
+    const outcomes = [
+      await register(true, this.names),
+      await register(false, { ...this.names, consumeFromWhere: 'first' }),
+    ];
     const failed = outcomes.flatMap((outcome) => outcome.failed);
     const unreached = failed.filter(({ error }) => isUnreached(error));
     if (unreached[0] !== undefined && unreached.length === brokerNames.length) throw unreached[0].error;
     // The router keeps the route of a deleted topic.
     if (failed.filter(({ error }) => isMissing(error)).length === brokerNames.length) throw topicNotFound(route.topic);
     this.#needsMark ||= this.#hasValidCandidate(route);
-    if (this.#needsMark) this.#marking = await markQueue(groupsOf(this.#core), brokerNames, this.names, requestTimeoutMs);
+    if (this.#needsMark)
+      this.#marking = await markQueue(groupsOf(this.#core), brokerNames, this.names, requestTimeoutMs);
     // An older worker is in the way. A repetition in the background would lock it out as soon as it restarts.
     if (this.#marking.refusal?.code === 'GROUP_MODE_CONFLICT') this.#needsMark = false;
     for (const brokerName of outcomes.flatMap(({ done }) => done)) this.#confirmedBy.add(brokerName);
@@ -199,8 +219,10 @@ export class Registration {
     this.#isNeeded = false;
     this.#isComplete = failed.length === 0;
     this.#refusal = failed.find(({ error }) => !isUnreached(error) && !isMissing(error))?.error;
-    const isRefused = this.#marking.refusal === null && unreached.length === 0 && !failed.every(({ error }) => isMissing(error));
-    this.#againMs = io.clock.monotonicMs() + (this.#isComplete ? AGAIN_MS.done : isRefused ? AGAIN_MS.refused : AGAIN_MS.unreached);
+    const isRefused =
+      this.#marking.refusal === null && unreached.length === 0 && !failed.every(({ error }) => isMissing(error));
+    this.#againMs =
+      io.clock.monotonicMs() + (this.#isComplete ? AGAIN_MS.done : isRefused ? AGAIN_MS.refused : AGAIN_MS.unreached);
     return failed;
   }
 
@@ -250,7 +272,9 @@ export class Registration {
       // A broker group learns of a new topic within moments.
       if (this.#warned.has(error.code) || error.code === 'TOPIC_NOT_FOUND') continue;
       this.#warned.add(error.code);
-      this.#core.warnings.warn(`registration of ${this.names.topic} ${error.code}`, () => unregisteredText(this.names, error));
+      this.#core.warnings.warn(`registration of ${this.names.topic} ${error.code}`, () =>
+        unregisteredText(this.names, error),
+      );
     }
   }
 }

@@ -44,7 +44,9 @@ export type KindHandlers<Kinds> = {
 /** A job may lack its body only if its data may be empty. */
 type MayBeEmpty<Kind> = Record<never, never> extends DataIn<Kind> ? true : false;
 type JobOfKind<Kind> =
-  MayBeEmpty<Kind> extends true ? Partial<ScheduledJob<DataIn<Kind>, KeepResult>> : ScheduledJob<DataIn<Kind>, KeepResult>;
+  MayBeEmpty<Kind> extends true
+    ? Partial<ScheduledJob<DataIn<Kind>, KeepResult>>
+    : ScheduledJob<DataIn<Kind>, KeepResult>;
 type WithTag<Kinds> = { [Tag in TagOf<Kinds>]: JobOfKind<Kinds[Tag]> & { readonly tag: Tag } }[TagOf<Kinds>];
 /** Without a tag, the job goes to the handler with the schedule's name. */
 type OfName<Kinds, Kind> = { readonly job: WithTag<Kinds> | (JobOfKind<Kind> & { readonly tag?: never }) };
@@ -55,15 +57,27 @@ type JobOfSchedule<Kinds, Name> = Name extends keyof Kinds
   : { readonly job: WithTag<Kinds> };
 
 /** A job queue whose tags have types. JobQueue describes the methods. */
-export interface TaggedJobQueue<Kinds> extends Omit<JobQueue, 'add' | 'addMany' | 'work' | 'result' | 'outcome' | 'get' | 'setSchedule'> {
+export interface TaggedJobQueue<Kinds>
+  extends Omit<JobQueue, 'add' | 'addMany' | 'work' | 'result' | 'outcome' | 'get' | 'setSchedule'> {
   add<Tag extends TagOf<Kinds>>(
     body: NoInfer<DataIn<Kinds[Tag]>>,
     options: AddOptions<KeepResult> & { readonly tag: Tag },
   ): Promise<TaggedJob<ResultIn<Kinds[Tag]>>>;
-  addMany<Job extends NewTaggedJob<Kinds, AddOptions<KeepResult>>>(jobs: Iterable<Job>): Promise<TaggedJob<ResultIn<Kinds[Job['tag']]>>[]>;
+  addMany<Job extends NewTaggedJob<Kinds, AddOptions<KeepResult>>>(
+    jobs: Iterable<Job>,
+  ): Promise<TaggedJob<ResultIn<Kinds[Job['tag']]>>[]>;
   work(handlers: KindHandlers<Kinds>, options?: WorkOptions<AnyData<Kinds>>): Promise<PopConsumer<AnyData<Kinds>>>;
-  result<Result = ResultIn<Kinds[keyof Kinds]>>(job: TaggedJob<Result> | JobRef, options?: WaitOptions): Promise<NoInfer<Result>>;
-  outcome<Result = ResultIn<Kinds[keyof Kinds]>>(job: TaggedJob<Result> | JobRef, options?: WaitOptions): Promise<JobOutcome<Result>>;
+  result<Result = ResultIn<Kinds[keyof Kinds]>>(
+    job: TaggedJob<Result> | JobRef,
+    options?: WaitOptions,
+  ): Promise<NoInfer<Result>>;
+  outcome<Result = ResultIn<Kinds[keyof Kinds]>>(
+    job: TaggedJob<Result> | JobRef,
+    options?: WaitOptions,
+  ): Promise<JobOutcome<Result>>;
   get(job: JobRef): Promise<FoundJob<AnyData<Kinds>> | null>;
-  setSchedule<Name extends string>(name: Name, schedule: JobTimes & NoInfer<JobOfSchedule<Kinds, Name>>): Promise<Schedule>;
+  setSchedule<Name extends string>(
+    name: Name,
+    schedule: JobTimes & NoInfer<JobOfSchedule<Kinds, Name>>,
+  ): Promise<Schedule>;
 }

@@ -25,7 +25,8 @@ export const CREDENTIALS = new Shape<ClientCredentials>(
 );
 const credentials: Field<NonNullable<ClientOptions['credentials']>> = {
   allowed: `${CREDENTIALS.allowed}, or a function that returns one`,
-  read: (value, name) => (typeof value === 'function' ? (value as () => ClientCredentials) : CREDENTIALS.read(value, name)),
+  read: (value, name) =>
+    typeof value === 'function' ? (value as () => ClientCredentials) : CREDENTIALS.read(value, name),
 };
 const pems = list(pem, 'PEM texts or paths');
 const ca: Field<NonNullable<ClientTlsOptions['ca']>> = {

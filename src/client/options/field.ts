@@ -1,8 +1,9 @@
 import { LedgerError } from '../../protocol/errors.ts';
 
 /**
- * Checks and converts one field of an options object. Programs without types can pass any value. A value with a clear meaning is accepted;
- * others are rejected with the field, the value and the allowed values, since a wrong guess would only show in production.
+ * Checks and converts one field of an options object. Programs without types can pass any value. A value with a clear
+ * meaning is accepted; others are rejected with the field, the value and the allowed values, since a wrong guess would
+ * only show in production.
  */
 export interface Field<T = unknown> {
   /** The allowed values in words, for errors and the reference: "a whole number of ms from 1 to 1000". */
@@ -24,7 +25,8 @@ export function refused(name: string, allowed: string, value: unknown): LedgerEr
 /** Describes a value for an error. Includes the type, because "5" and 5 are easily confused. */
 export function shown(value: unknown): string {
   if (value === null || value === undefined) return String(value);
-  if (typeof value === 'string') return `string ${JSON.stringify(value.length > MAX_SHOWN ? `${value.slice(0, MAX_SHOWN)}…` : value)}`;
+  if (typeof value === 'string')
+    return `string ${JSON.stringify(value.length > MAX_SHOWN ? `${value.slice(0, MAX_SHOWN)}…` : value)}`;
   if (typeof value === 'function') return 'a function';
   if (typeof value !== 'object') return `${typeof value} ${String(value)}`;
   if (value instanceof Date) return `Date ${Number.isNaN(value.getTime()) ? 'invalid' : value.toISOString()}`;
@@ -65,7 +67,9 @@ export function milliseconds(min: number, max = MAX_TIMER_MS): Field<number> {
 
 /** A number that may have a fraction. */
 export function amount(min: number, max = Number.POSITIVE_INFINITY): Field<number> {
-  return field(`a number, ${min} or more`, (value) => (typeof value === 'number' && inside(value, min, max) ? value : undefined));
+  return field(`a number, ${min} or more`, (value) =>
+    typeof value === 'number' && inside(value, min, max) ? value : undefined,
+  );
 }
 
 /** Also accepts 'true', 'false', 1 and 0: the string 'false' from an environment variable must not count as true. */
@@ -100,13 +104,17 @@ export function callable<T extends (...given: never[]) => unknown>(): Field<T> {
   return field('a function', (value) => (typeof value === 'function' ? (value as T) : undefined), true);
 }
 
-/** An array, a Set or another iterable object. A string is rejected, because iterating over it would yield its characters. */
+/**
+ * An array, a Set or another iterable object. A string is rejected, because iterating over it would yield its
+ * characters.
+ */
 export function list<T>(item: Field<T>, what: string): Field<readonly T[]> {
   const allowed = `a list of ${what}`;
   return {
     allowed,
     read(value, name) {
-      if (typeof value !== 'object' || value === null || !(Symbol.iterator in value)) throw refused(name, allowed, value);
+      if (typeof value !== 'object' || value === null || !(Symbol.iterator in value))
+        throw refused(name, allowed, value);
       return [...(value as Iterable<unknown>)].map((each, i) => item.read(each, `${name}[${i}]`));
     },
   };
@@ -119,7 +127,8 @@ export const instant: Field<number> = field('a Date, or ms since 1970', (value) 
 });
 
 /** An object, a function or false, which is not checked further. */
-export const asGiven = (allowed: string): Field => field(allowed, (value) => (isObject(value) || value === false ? value : undefined));
+export const asGiven = (allowed: string): Field =>
+  field(allowed, (value) => (isObject(value) || value === false ? value : undefined));
 
 /** An object that has these methods. It is not copied. */
 export function withMethods<T extends object>(what: string, ...methods: readonly (keyof T & string)[]): Field<T> {
@@ -162,4 +171,5 @@ function oneOf(choices: readonly string[]): string {
 }
 
 const inside = (value: number, min: number, max: number): boolean => value >= min && value <= max;
-const isObject = (value: unknown): value is object => (typeof value === 'object' && value !== null) || typeof value === 'function';
+const isObject = (value: unknown): value is object =>
+  (typeof value === 'object' && value !== null) || typeof value === 'function';

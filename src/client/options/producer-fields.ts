@@ -53,4 +53,6 @@ const PRODUCER_KNOWN = {
   group: 'client.transactionProducer({ group, … }); other producers need none',
 } as const;
 
-export const PRODUCER_OPTIONS = new Shape<ProducerOptions>('producer options', PRODUCER_FIELDS, { known: PRODUCER_KNOWN });
+export const PRODUCER_OPTIONS = new Shape<ProducerOptions>('producer options', PRODUCER_FIELDS, {
+  known: PRODUCER_KNOWN,
+});

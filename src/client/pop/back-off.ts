@@ -9,7 +9,10 @@ import { Shape } from '../options/shape.ts';
 
 /** Options of backOff(). */
 export interface BackOffOptions {
-  /** 'key': only the jobs with this ordering key wait. The group must be fair, or ordered by key. Default: the whole group waits. */
+  /**
+   * 'key': only the jobs with this ordering key wait. The group must be fair, or ordered by key. Default: the whole
+   * group waits.
+   */
   readonly only?: 'key';
 }
 
@@ -23,7 +26,10 @@ export interface BackOff {
   readonly others: () => Promise<void>;
 }
 
-/** The time often comes from a Retry-After header. It may have a fraction, be over already, or be longer than brokers allow. */
+/**
+ * The time often comes from a Retry-After header. It may have a fraction, be over already, or be longer than brokers
+ * allow.
+ */
 export function backOffMsOf(wantedMs: number): number {
   if (typeof wantedMs !== 'number' || Number.isNaN(wantedMs)) throw refused('forMs', 'a number of ms', wantedMs);
   return Math.min(Math.max(1, Math.ceil(wantedMs)), MAX_BACK_OFF_MS);
@@ -34,8 +40,11 @@ export function backOff(core: ClientCore, group: string, topic: string, ownBroke
   const request = { group, forMs };
   const routed = [ownBroker, ...(core.router.topic(topic)?.route.placement ?? []).map(({ brokerName }) => brokerName)];
   const port = briefBeyond(groupsOf(core), routed);
-  const ask = (brokerName: string) => port.askLeader(brokerName, Op.groupBackOff, request, ADMIN_TIMEOUT_MS).catch(throwAsFeatureLevel);
-  const otherNames = [...core.router.brokers].map(({ brokerName }) => brokerName).filter((brokerName) => brokerName !== ownBroker);
+  const ask = (brokerName: string) =>
+    port.askLeader(brokerName, Op.groupBackOff, request, ADMIN_TIMEOUT_MS).catch(throwAsFeatureLevel);
+  const otherNames = [...core.router.brokers]
+    .map(({ brokerName }) => brokerName)
+    .filter((brokerName) => brokerName !== ownBroker);
   const asked = askAll(otherNames, ask);
   const own = ask(ownBroker);
   const others = async (): Promise<void> => {
@@ -44,7 +53,10 @@ export function backOff(core: ClientCore, group: string, topic: string, ownBroke
     const all = await Promise.all([asked, askAll(forgotten, ask)]);
     const done = all.flatMap(({ answers }) => answers.map(({ brokerName }) => brokerName));
     const failed = all.flatMap((each) => each.failed);
-    assertEverywhere({ done: [ownBroker, ...done], failed: failed.filter(({ brokerName }) => routed.includes(brokerName)) });
+    assertEverywhere({
+      done: [ownBroker, ...done],
+      failed: failed.filter(({ brokerName }) => routed.includes(brokerName)),
+    });
     warnOfMissed(core.warnings, `backOff(${group})`, failed);
   };
   return { own, others };

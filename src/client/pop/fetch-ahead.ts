@@ -5,12 +5,15 @@ export const AHEAD_MS = 100;
 /** The same as a fraction of the invisible time, if that is short. */
 const AHEAD_OF_INVISIBLE = 0.25;
 const MAX_AHEAD = 4_096;
-/** The same in a fair group, for each handler. With one or more, a key with slow jobs could get all handlers while another key waits. */
+/**
+ * The same in a fair group, for each handler. With one or more, a key with slow jobs could get all handlers while
+ * another key waits.
+ */
 const FAIR_AHEAD = 0.75;
 
 /**
- * Decides how many messages to pop before handlers are free for them. Quick handlers would otherwise wait for each pop. Slow ones get
- * nothing ahead: idle consumers could handle these messages now.
+ * Decides how many messages to pop before handlers are free for them. Quick handlers would otherwise wait for each pop.
+ * Slow ones get nothing ahead: idle consumers could handle these messages now.
  *
  * A fair worker gets little ahead, so the round trip limits its quick jobs: with 20 handlers and 30 ms, to about 1,000
  * a second, or 650 with limits for each key. A higher `concurrency` raises that.
@@ -39,9 +42,11 @@ export class FetchAhead {
     this.#advance(nowMs);
     const ahead = Math.min(MAX_AHEAD, Math.max(this.#ended, this.#endedBefore));
     if (this.controls?.isLimited !== true) return ahead;
-    // Under a limit, waiting messages would take places from other consumers, or start closer together than its rate allows.
+    // Under a limit, waiting messages would take places from other consumers, or start closer together than its rate
+    // allows.
     if (this.controls.isOnlyFair !== true) return 0;
-    // The leader shares out waiting and running jobs alike. Slow ones would leave only the waiting places to the other keys.
+    // The leader shares out waiting and running jobs alike. Slow ones would leave only the waiting places to the other
+    // keys.
     return nowMs - oldestMs >= this.#windowMs ? 0 : Math.min(ahead, Math.floor(concurrency * FAIR_AHEAD));
   }
 

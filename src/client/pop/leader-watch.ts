@@ -4,7 +4,10 @@ import type { Link } from '../link.ts';
 
 /** Workers have no session. This is the default of a stream's consumer. */
 const SILENCE_MS = 10_000;
-/** The connection to a frozen leader is dropped only after a long silence. Then the client needs time to find its successor. */
+/**
+ * The connection to a frozen leader is dropped only after a long silence. Then the client needs time to find its
+ * successor.
+ */
 const SEARCH_MS = 2_000;
 
 interface Watched {
@@ -15,8 +18,8 @@ interface Watched {
 }
 
 /**
- * Notices broker groups whose leader a worker has lost. Its pops may show that only after minutes: they wait at the broker, and a busy
- * worker sends none.
+ * Notices broker groups whose leader a worker has lost. Its pops may show that only after minutes: they wait at the
+ * broker, and a busy worker sends none.
  */
 export class LeaderWatch {
   readonly #core: ClientCore;

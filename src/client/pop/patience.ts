@@ -2,8 +2,8 @@ import type { Clock } from '../../io/clock.ts';
 import type { LeaderRequestOptions } from '../client-core.ts';
 
 /**
- * How long a consumer repeats its requests about popped messages: for as long as their reservation can last. A request that gave up
- * sooner would let a finished job run again after a short outage.
+ * How long a consumer repeats its requests about popped messages: for as long as their reservation can last. A request
+ * that gave up sooner would let a finished job run again after a short outage.
  */
 export class Patience {
   readonly #clock: Pick<Clock, 'monotonicMs'>;

@@ -1,29 +1,39 @@
 import type { Clock } from '../../io/clock.ts';
 import { errorCodeOf, LedgerError } from '../../protocol/errors.ts';
-import { MAX_POP_RECEIPTS, type PopRangeFields, type PopReceiptFields, receiptExpiredText } from '../../protocol/operations/pops.ts';
+import {
+  MAX_POP_RECEIPTS,
+  type PopRangeFields,
+  type PopReceiptFields,
+  receiptExpiredText,
+} from '../../protocol/operations/pops.ts';
 import { Op, type RequestOp, type Requests } from '../../protocol/operations.ts';
 import type { Reply } from '../client-core.ts';
 
 /**
- * What an acknowledgement frees for other messages: a queue or a key in `order`, or a `place` under a limit. With it, the number of
- * unanswered requests from which on it waits. A place is unused for as long as that takes, whereas other keys go on meanwhile.
+ * What an acknowledgement frees for other messages: a queue or a key in `order`, or a `place` under a limit. With it,
+ * the number of unanswered requests from which on it waits. A place is unused for as long as that takes, whereas other
+ * keys go on meanwhile.
  */
 const MAX_REQUESTS = { nothing: 1, order: 4, place: 16 } as const;
 export type Freed = keyof typeof MAX_REQUESTS;
 /** The same for one that a program awaits. */
 const MAX_AWAITED_REQUESTS = 4;
 
-/** Called once for each message. The error is RECEIPT_EXPIRED, or that of the request: the message may be delivered again. */
+/**
+ * Called once for each message. The error is RECEIPT_EXPIRED, or that of the request: the message may be delivered
+ * again.
+ */
 export type AckListener = (error: LedgerError | null) => void;
 
 /** Sends a request to the leader of the broker group. */
 type Ask = <O extends RequestOp>(op: O, request: Requests[O]) => Promise<Reply<O>>;
 
 /**
- * Sends acknowledgements to one broker group. Those of one turn share a request, and so do those that wait for an earlier request.
+ * Sends acknowledgements to one broker group. Those of one turn share a request, and so do those that wait for an
+ * earlier request.
  *
- * Unless one of them is urgent, the leader lets their entry wait briefly for another write. They wait there and not here, so that a crash of
- * this process repeats few jobs.
+ * Unless one of them is urgent, the leader lets their entry wait briefly for another write. They wait there and not
+ * here, so that a crash of this process repeats few jobs.
  */
 export class PopAcks {
   /** The broker group serves popAckRanges. */
@@ -94,8 +104,8 @@ export class PopAcks {
   async #request(isUrgent: boolean): Promise<void> {
     const receipts = this.#receipts.splice(0, MAX_POP_RECEIPTS);
     const listeners = this.#listeners.splice(0, MAX_POP_RECEIPTS);
-    const errors = await (this.hasRanges ? this.#askRanges(receipts, isUrgent) : this.#askSingly(receipts)).catch((error: LedgerError) =>
-      receipts.map(() => error),
+    const errors = await (this.hasRanges ? this.#askRanges(receipts, isUrgent) : this.#askSingly(receipts)).catch(
+      (error: LedgerError) => receipts.map(() => error),
     );
     for (let i = 0; i < listeners.length; i++) listeners[i]?.(errors[i] ?? null);
   }
@@ -111,7 +121,9 @@ export class PopAcks {
 
   async #askSingly(receipts: readonly PopReceiptFields[]): Promise<(LedgerError | null)[]> {
     const { body } = await this.#ask(Op.popAck, { group: this.#group, topic: this.#topic, receipts });
-    return body.errors.map((error, at) => (error === 0 ? null : new LedgerError(errorCodeOf(error), this.#expiredText(receipts[at]))));
+    return body.errors.map((error, at) =>
+      error === 0 ? null : new LedgerError(errorCodeOf(error), this.#expiredText(receipts[at])),
+    );
   }
 
   #expiredText(receipt: PopReceiptFields | undefined): string {
@@ -124,7 +136,8 @@ function rangesOf(receipts: readonly PopReceiptFields[]): PopRangeFields[] {
   const ranges: (PopReceiptFields & { count: number })[] = [];
   for (const { queueId, checkpoint, offset } of receipts) {
     const last = ranges.at(-1);
-    if (last?.checkpoint === checkpoint && last.queueId === queueId && last.offset + last.count === offset) last.count++;
+    if (last?.checkpoint === checkpoint && last.queueId === queueId && last.offset + last.count === offset)
+      last.count++;
     else ranges.push({ queueId, checkpoint, offset, count: 1 });
   }
   return ranges;

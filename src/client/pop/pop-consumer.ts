@@ -33,14 +33,20 @@ import type { PoppedMessage } from './popped-message.ts';
 import { byTag } from './tag-handlers.ts';
 import { untilReached } from './waiting-start.ts';
 
-/** Time for brokers to answer the pops that close() has ended. After it, close() waits only for leaders that are connected. */
+/**
+ * Time for brokers to answer the pops that close() has ended. After it, close() waits only for leaders that are
+ * connected.
+ */
 const ENDED_MS = 200;
-/** A pop that is repeated, for example at another leader, waits there again. So close() ends the unanswered ones this often. */
+/**
+ * A pop that is repeated, for example at another leader, waits there again. So close() ends the unanswered ones this
+ * often.
+ */
 const END_AGAIN_MS = 1_000;
 
 /**
- * Pop consumption: any number of consumers share any number of queues, message by message. Queues have no owner, so there is no
- * rebalance. A message that is not acknowledged in time becomes visible to the other consumers again.
+ * Pop consumption: any number of consumers share any number of queues, message by message. Queues have no owner, so
+ * there is no rebalance. A message that is not acknowledged in time becomes visible to the other consumers again.
  */
 export class PopConsumer<Data = unknown, Reply = unknown> {
   readonly #core: ClientCore;
@@ -88,7 +94,12 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     const plain: Handler<readonly ReceivedMessage[]> = (messages, context) =>
       handler?.(messages[0] as PoppedMessage, context as JobContext);
     const traced = core.tracing?.traced(plain, group) ?? plain;
-    this.#handlers = new PopHandlers(core.io, this.#settings, waitedFor(core, this, waiting.around(traced)), this.#expiry);
+    this.#handlers = new PopHandlers(
+      core.io,
+      this.#settings,
+      waitedFor(core, this, waiting.around(traced)),
+      this.#expiry,
+    );
     this.#fetcher = new PopFetcher(core, this.#settings, this.#handlers, {
       pop: (source, maxMessages, waitMs) => this.#pop(source, maxMessages, waitMs, 'handler'),
       isPaused: (topic) => this.#pauses.has(topic),
@@ -96,7 +107,13 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     this.#rotation = new PopRotation(core, {
       pop: async (source, maxMessages, waitMs) => {
         const popped = await this.#pop(source, maxMessages, waitMs, 'manual');
-        return popped && waiting.runnable(settings.typedTopics === null ? popped : await this.#withoutInvalid(popped), settings.ordered);
+        return (
+          popped &&
+          waiting.runnable(
+            settings.typedTopics === null ? popped : await this.#withoutInvalid(popped),
+            settings.ordered,
+          )
+        );
       },
       isClosed: () => this.#closed,
       onError: this.#onError,
@@ -129,7 +146,10 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
   get concurrency(): number {
     return (this.#batches ?? this.#handlers).concurrency;
   }
-  /** Changes the concurrency of a running consumer. Running handlers are not interrupted. @throws LedgerError BAD_REQUEST */
+  /**
+   * Changes the concurrency of a running consumer. Running handlers are not interrupted.
+   * @throws LedgerError BAD_REQUEST
+   */
   setConcurrency(concurrency: number): void {
     POP_CONSUMER_OPTIONS.fields.concurrency.read(concurrency, 'concurrency');
     (this.#batches ?? this.#handlers).setConcurrency(concurrency);
@@ -140,7 +160,10 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     return this.#handlers.statistics();
   }
 
-  /** Starts to receive messages and to call the handler. @throws LedgerError TOPIC_NOT_FOUND, CLOSED, BAD_REQUEST without a handler */
+  /**
+   * Starts to receive messages and to call the handler.
+   * @throws LedgerError TOPIC_NOT_FOUND, CLOSED, BAD_REQUEST without a handler
+   */
   start(): Promise<void> {
     return this.startAfter(async () => {});
   }
@@ -162,8 +185,9 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
   /**
    * Returns messages of the next topic and broker group that have any. The caller must acknowledge them.
    * @param waitMs how long to wait if no message matches; topics and broker groups are asked in turn
-   * @throws LedgerError BAD_REQUEST if a number is out of range, CLOSED, and errors of the brokers. The error of a broker group that
-   * does not answer goes to onError if another one has messages, and is thrown otherwise: an empty result means that all have answered
+   * @throws LedgerError BAD_REQUEST if a number is out of range, CLOSED, and errors of the brokers. The error of a
+   * broker group that does not answer goes to onError if another one has messages, and is thrown otherwise: an empty
+   * result means that all have answered
    */
   async pop(
     maxMessages: number = this.#settings.maxMessages,
@@ -175,13 +199,16 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     wait.read(typeof waitMs === 'number' ? Math.ceil(Math.max(0, waitMs)) : waitMs, 'waitMs');
     if (this.#closed) throw new LedgerError('CLOSED');
     const known = await this.#find();
-    return this.#rotation.pop(known, maxMessages, this.#core.io.clock.monotonicMs() + waitMs) as Promise<PoppedMessage<Data, Reply>[]>;
+    return this.#rotation.pop(known, maxMessages, this.#core.io.clock.monotonicMs() + waitMs) as Promise<
+      PoppedMessage<Data, Reply>[]
+    >;
   }
 
   /**
-   * Stops receiving messages of these topics and calling the handler for them until resume(). Running handlers continue. Messages that no
-   * handler has started are returned, and no attempt is counted. pop() still works.
-   * @param topics default: all topics of this consumer @throws LedgerError BAD_REQUEST if it has not subscribed to a topic
+   * Stops receiving messages of these topics and calling the handler for them until resume(). Running handlers
+   * continue. Messages that no handler has started are returned, and no attempt is counted. pop() still works.
+   * @param topics default: all topics of this consumer
+   * @throws LedgerError BAD_REQUEST if it has not subscribed to a topic
    */
   pause(topics?: Topics): void {
     this.#pauses.set(topics, true);
@@ -198,9 +225,9 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
   }
 
   /**
-   * Stops receiving, aborts context.closing, waits for running handlers (up to releaseTimeoutMs) and sends their acknowledgements. All other
-   * messages go to other consumers at once, and no attempt is counted. Safe to repeat. If a handler of this consumer calls it, it resolves
-   * immediately and continues after the handler has returned.
+   * Stops receiving, aborts context.closing, waits for running handlers (up to releaseTimeoutMs) and sends their
+   * acknowledgements. All other messages go to other consumers at once, and no attempt is counted. Safe to repeat. If a
+   * handler of this consumer calls it, it resolves immediately and continues after the handler has returned.
    */
   close(): Promise<void> {
     this.#closing ??= this.#close();
@@ -214,7 +241,8 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     for (const source of this.#allSources()) source.receipts.acks.close();
     this.#handlers.close();
     this.#batches?.giveBack(() => true);
-    // If the client closed before these pops are answered, their messages would be invisible to all consumers for invisibleMs.
+    // If the client closed before these pops are answered, their messages would be invisible to all consumers for
+    // invisibleMs.
     await this.#endPops();
     const { clock } = this.#core.io;
     const releaseMs = clock.monotonicMs() + this.#settings.releaseTimeoutMs;
@@ -224,7 +252,9 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     this.#batches?.abandon();
     this.#handlers.abandon();
     await this.#handlers.idle();
-    await Promise.all(this.#allSources().flatMap(({ receipts }) => [receipts.acks.settled(), receipts.notes?.settled()]));
+    await Promise.all(
+      this.#allSources().flatMap(({ receipts }) => [receipts.acks.settled(), receipts.notes?.settled()]),
+    );
     this.#core.onClosed(this);
   }
 
@@ -232,7 +262,10 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     return this.close();
   }
 
-  /** @internal Called by the client when a broker pushes the controls of a group. Brokers deliver nothing after a pause, so it needs no state. */
+  /**
+   * @internal Called by the client when a broker pushes the controls of a group. Brokers deliver nothing after a pause,
+   * so it needs no state.
+   */
   controlsPushed(_brokerName: string, { group, controls }: ControlsPush): void {
     if (group !== this.#settings.group || controls?.isPaused !== true) return;
     const giveBack = (): void => this.#giveBackWaiting(() => true);
@@ -246,7 +279,10 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
     this.#batches?.giveBack(isReturned);
   }
 
-  /** Makes dead letters of the messages that do not match their schema. If that fails, they come again. @returns the others */
+  /**
+   * Makes dead letters of the messages that do not match their schema. If that fails, they come again.
+   * @returns the others
+   */
   async #withoutInvalid(popped: readonly PoppedMessage[]): Promise<PoppedMessage[]> {
     const given: Promise<void>[] = [];
     const valid = popped.filter((message) => {
@@ -292,7 +328,9 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
       // The route is unknown, so keep the existing sources.
       if (places === undefined) continue;
       const old = this.#sources.get(topic);
-      const sources = places.map(({ brokerName }) => old?.get(brokerName) ?? this.#newSource(topic, filter, brokerName));
+      const sources = places.map(
+        ({ brokerName }) => old?.get(brokerName) ?? this.#newSource(topic, filter, brokerName),
+      );
       this.#sources.set(topic, new Map(sources.map((source) => [source.brokerName, source])));
     }
     return this.#allSources();
@@ -303,13 +341,23 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
   }
 
   #newSource(topic: string, filter: MessageFilter | null, brokerName: string): PopSource {
-    const { group, maxBytes, invisibleMs, waitMs, consumeFromWhere, ordered, isByKey, ofTags, onError } = this.#settings;
+    const { group, maxBytes, invisibleMs, waitMs, consumeFromWhere, ordered, isByKey, ofTags, onError } =
+      this.#settings;
     // The brokers don't know the tags. The worker gives up a job whose tag has fewer attempts.
     const maxAttempts = Math.max(...[this.#settings, ...ofTags.values()].map((each) => each.maxAttempts));
-    // If the topic was extended to another broker group, start at the first message there: all of them were also sent to this consumer
-    // group.
+    // If the topic was extended to another broker group, start at the first message there: all of them were also sent
+    // to this consumer group.
     const from = this.#sources.has(topic) ? 'first' : (consumeFromWhere ?? 'last');
-    const bounds = { maxBytes, invisibleMs, waitMs, from, young: consumeFromWhere === undefined, ordered, isByKey, maxAttempts };
+    const bounds = {
+      maxBytes,
+      invisibleMs,
+      waitMs,
+      from,
+      young: consumeFromWhere === undefined,
+      ordered,
+      isByKey,
+      maxAttempts,
+    };
     const source = new PopSource(
       this.#core,
       brokerName,
@@ -325,7 +373,12 @@ export class PopConsumer<Data = unknown, Reply = unknown> {
   }
 
   /** Pops from one source. Messages that arrive after close() are given back. */
-  async #pop(source: PopSource, maxMessages: number, waitMs: number, kind: PopConsumerKind): Promise<PoppedMessage[] | null> {
+  async #pop(
+    source: PopSource,
+    maxMessages: number,
+    waitMs: number,
+    kind: PopConsumerKind,
+  ): Promise<PoppedMessage[] | null> {
     const invisibleMs = kind === 'handler' ? this.#settings.reservedMs : this.#settings.invisibleMs;
     const answer = source.pop(maxMessages, waitMs, { consumer: { kind }, invisibleMs }).then((popped) => {
       if (!this.#closed || popped === null) return popped;

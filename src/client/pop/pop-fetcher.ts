@@ -51,12 +51,12 @@ interface NextPop {
  * Pops messages for the handlers. The last answer of a source decides how it is asked:
  *
  *  - `idle`: one pop waits at the broker, for the free handlers.
- *  - `steady`: messages arrive. Several pops wait and share the free handlers, so that one is still there while the others are being
- *    served (pop-shares.ts). The leader can then take each message in the write group of its send.
+ *  - `steady`: messages arrive. Several pops wait and share the free handlers, so that one is still there while the
+ *    others are being served (pop-shares.ts). The leader can then take each message in the write group of its send.
  *  - `backlog`: the last pop was full at once, or many were full. Pops do not wait, and sources with a backlog rotate.
  *
- * Quick handlers also get messages ahead (fetch-ahead.ts). A pop that asks for those waits only briefly: messages that come later may be
- * slow ones, which idle consumers must get.
+ * Quick handlers also get messages ahead (fetch-ahead.ts). A pop that asks for those waits only briefly: messages that
+ * come later may be slow ones, which idle consumers must get.
  */
 export class PopFetcher {
   readonly #core: ClientCore;
@@ -147,15 +147,20 @@ export class PopFetcher {
     const room = wanted - asked - (this.#claimed - claimed);
     // Few large pops cost less than many small ones.
     const isSmall = pops > 0 && asked >= free && room < wanted / NEAR_POPS;
-    return { count: isSmall ? 0 : Math.min(Math.ceil(wanted / backlogs), room, this.#restOfShare(feed, backlogs)), waitMs: 0 };
+    return {
+      count: isSmall ? 0 : Math.min(Math.ceil(wanted / backlogs), room, this.#restOfShare(feed, backlogs)),
+      waitMs: 0,
+    };
   }
 
   /**
-   * A leader shares out handlers only among its own keys. In a fair group, the source with the slowest jobs would collect all handlers
-   * in rotation, so each backlog gets an equal share. A consumer cannot tell fairness from other limits, to which this does no harm.
+   * A leader shares out handlers only among its own keys. In a fair group, the source with the slowest jobs would
+   * collect all handlers in rotation, so each backlog gets an equal share. A consumer cannot tell fairness from other
+   * limits, to which this does no harm.
    */
   #restOfShare({ source, asked }: Feed, backlogs: number): number {
-    if (backlogs === 1 || source.receipts.acks.frees !== 'place' || this.#settings.ordered) return Number.POSITIVE_INFINITY;
+    if (backlogs === 1 || source.receipts.acks.frees !== 'place' || this.#settings.ordered)
+      return Number.POSITIVE_INFINITY;
     const handlers = this.#handlers;
     return Math.ceil((handlers.held() + handlers.wanted) / backlogs) - handlers.held(source) - asked;
   }
@@ -196,7 +201,12 @@ export class PopFetcher {
     let popped: PoppedMessage[] | null;
     // Expired and filtered messages do not move the rotation on: each of them would wait for a job of another source.
     do popped = await this.#ports.pop(source, count, 0);
-    while (popped?.length === 0 && this.#feeds.has(source) && !this.#ports.isPaused(source.topic) && this.#handlers.wanted > 0);
+    while (
+      popped?.length === 0 &&
+      this.#feeds.has(source) &&
+      !this.#ports.isPaused(source.topic) &&
+      this.#handlers.wanted > 0
+    );
     if (popped === null || (popped.length > 0 && !this.#isFull(popped, count))) {
       feed.flow = 'steady';
       feed.fullPops = 0;
@@ -224,7 +234,8 @@ export class PopFetcher {
     // Had there been a backlog, the pop would not have waited.
     const hasBacklog = isFull && (!hasWaited || feed.fullPops >= SLOW_FULL_POPS || this.#settings.ordered);
     feed.flow = isPassing || hasBacklog ? 'backlog' : 'steady';
-    // The consumer was paused while the pop was parked at the broker. Give the messages back, so that others can have them.
+    // The consumer was paused while the pop was parked at the broker. Give the messages back, so that others can have
+    // them.
     if (this.#ports.isPaused(feed.source.topic)) await PoppedMessage.giveBackAll(popped);
     else if (!this.#handlers.addAwaited(popped)) feed.flow = 'backlog';
   }
@@ -243,8 +254,11 @@ export class PopFetcher {
   }
 
   #reportSilence(brokerName: string, silentMs: number): void {
-    const hasFailedPop = [...this.#feeds.values()].some(({ source, failures }) => source.brokerName === brokerName && failures > 0);
-    if (!hasFailedPop) this.#settings.onError(silenceError(this.#core.router, this.#settings.group, brokerName, silentMs));
+    const hasFailedPop = [...this.#feeds.values()].some(
+      ({ source, failures }) => source.brokerName === brokerName && failures > 0,
+    );
+    if (!hasFailedPop)
+      this.#settings.onError(silenceError(this.#core.router, this.#settings.group, brokerName, silentMs));
   }
 
   #rest(feed: Feed, forMs: number): void {

@@ -1,6 +1,11 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import type { ControlsNotice } from '../../protocol/operations/group-controls.ts';
-import { type PopChangeRequest, type PopReceiptFields, type PopRenewRequest, receiptExpiredText } from '../../protocol/operations/pops.ts';
+import {
+  type PopChangeRequest,
+  type PopReceiptFields,
+  type PopRenewRequest,
+  receiptExpiredText,
+} from '../../protocol/operations/pops.ts';
 import { Op, type RequestOp, type Requests } from '../../protocol/operations.ts';
 import type { ClientCore, Reply } from '../client-core.ts';
 import { throwAsFeatureLevel } from '../older-brokers.ts';
@@ -32,7 +37,10 @@ export class PopReceipts {
     this.#isOrdered = isOrdered;
   }
 
-  /** Sends a request about popped messages, and repeats it for as long as their reservation can last. @throws LedgerError */
+  /**
+   * Sends a request about popped messages, and repeats it for as long as their reservation can last.
+   * @throws LedgerError
+   */
   ask<O extends RequestOp>(op: O, request: Requests[O]): Promise<Reply<O>> {
     return this.#core.askLeader(this.#brokerName, op, request, undefined, this.patience?.options());
   }
@@ -43,8 +51,10 @@ export class PopReceipts {
 
   /**
    * Keeps a checkpoint invisible for a worker.
-   * @returns those of the offsets that it does not have any more; undefined: the broker has an older release, and does not tell
-   * @throws LedgerError RECEIPT_EXPIRED if it has none of them; UNKNOWN_OPERATION or FEATURE_LEVEL below feature level 8
+   * @returns those of the offsets that it does not have any more; undefined: the broker has an older release, and does
+   * not tell
+   * @throws LedgerError RECEIPT_EXPIRED if it has none of them; UNKNOWN_OPERATION or FEATURE_LEVEL below feature level
+   * 8
    */
   async renew(
     renewal: Pick<PopRenewRequest, 'queueId' | 'checkpoint' | 'offsets' | 'invisibleMs' | 'worker' | 'httpWorker'>,
@@ -64,8 +74,15 @@ export class PopReceipts {
     return backOff(this.#core, this.#group, this.#topic, this.#brokerName, forMs);
   }
 
-  /** Returns the message without counting an attempt, and lets its key rest. @throws LedgerError RECEIPT_EXPIRED, FEATURE_LEVEL */
-  async backOffKey({ queueId, offset, checkpoint }: PopReceiptFields, forMs: number, controls?: ControlsNotice): Promise<void> {
+  /**
+   * Returns the message without counting an attempt, and lets its key rest.
+   * @throws LedgerError RECEIPT_EXPIRED, FEATURE_LEVEL
+   */
+  async backOffKey(
+    { queueId, offset, checkpoint }: PopReceiptFields,
+    forMs: number,
+    controls?: ControlsNotice,
+  ): Promise<void> {
     const [group, topic] = [this.#group, this.#topic];
     const request = { group, topic, queueId, checkpoint, offset, forMs };
     const { body } = await this.ask(Op.popBackOff, request).catch(throwAsFeatureLevel);
@@ -112,8 +129,15 @@ export class PopReceipts {
     await this.ask(Op.popChange, { ...place, invisibleMs, begun: false, isWaiting: true });
   }
 
-  /** Makes the message a dead letter of the group. Parameters as in PoppedDelivery. @throws LedgerError RECEIPT_EXPIRED */
-  async deadLetter({ queueId, offset, checkpoint }: PopReceiptFields, attempts?: number, reason?: string): Promise<void> {
+  /**
+   * Makes the message a dead letter of the group. Parameters as in PoppedDelivery.
+   * @throws LedgerError RECEIPT_EXPIRED
+   */
+  async deadLetter(
+    { queueId, offset, checkpoint }: PopReceiptFields,
+    attempts?: number,
+    reason?: string,
+  ): Promise<void> {
     const place = { group: this.#group, topic: this.#topic, queueId, checkpoint, offset };
     const why = reason !== undefined && { reason, member: this.#core.clientId };
     const request = { ...place, ...(attempts !== undefined && { attempts }), ...why };
@@ -121,12 +145,18 @@ export class PopReceipts {
   }
 
   /**
-   * Returns the messages of a delivery from this receipt up to `endOffset` that are not acknowledged, without counting an attempt.
+   * Returns the messages of a delivery from this receipt up to `endOffset` that are not acknowledged, without counting
+   * an attempt.
    * @param unstarted offsets whose deliveries are refunded to the rates of their keys
    * @returns end of the messages that were returned: brokers of older releases return only the first
    * @throws LedgerError RECEIPT_EXPIRED
    */
-  async giveBack(receipt: PopReceiptFields, endOffset: number, invisibleMs: number, unstarted: readonly number[] = []): Promise<number> {
+  async giveBack(
+    receipt: PopReceiptFields,
+    endOffset: number,
+    invisibleMs: number,
+    unstarted: readonly number[] = [],
+  ): Promise<number> {
     const { queueId, offset, checkpoint } = receipt;
     const named = { group: this.#group, topic: this.#topic, queueId, checkpoint, offset, invisibleMs, begun: false };
     const request = endOffset === offset + 1 ? named : { ...named, count: endOffset - offset };

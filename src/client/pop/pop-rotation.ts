@@ -4,9 +4,14 @@ import { IdlePause } from './idle-pause.ts';
 import type { PopSource } from './pop-source.ts';
 import type { PoppedMessage } from './popped-message.ts';
 
-/** With several sources, a pop() waits at each for this long at most. Messages that arrive at another one must wait for its visit. */
+/**
+ * With several sources, a pop() waits at each for this long at most. Messages that arrive at another one must wait for
+ * its visit.
+ */
 const VISIT_MS = 500;
-/** A broker group is asked last for this time after it did not answer, because each try costs the other groups seconds. */
+/**
+ * A broker group is asked last for this time after it did not answer, because each try costs the other groups seconds.
+ */
 const UNREACHABLE_MS = 15_000;
 
 export interface RotationPorts {
@@ -14,7 +19,9 @@ export interface RotationPorts {
   pop(source: PopSource, maxMessages: number, waitMs: number): Promise<PoppedMessage[] | null>;
   isClosed(): boolean;
   onError(error: unknown): void;
-  /** If given, an empty result needs the answer of only one broker group. It is called for each that has not answered. */
+  /**
+   * If given, an empty result needs the answer of only one broker group. It is called for each that has not answered.
+   */
   readonly onAbsent?: (brokerName: string) => void;
 }
 
@@ -25,7 +32,10 @@ export class RotationMemory {
   next = 0;
 }
 
-/** Serves direct calls of pop(): asks the sources in rotation until one has messages. An empty result means that all have answered. */
+/**
+ * Serves direct calls of pop(): asks the sources in rotation until one has messages. An empty result means that all
+ * have answered.
+ */
 export class PopRotation {
   readonly #core: ClientCore;
   readonly #ports: RotationPorts;
@@ -39,11 +49,13 @@ export class PopRotation {
 
   /**
    * @param endMs monotonic ms at which the wait ends
-   * @throws LedgerError a broker's refusal; or the error of a broker group that does not answer, if the others have no messages
+   * @throws LedgerError a broker's refusal; or the error of a broker group that does not answer, if the others have no
+   * messages
    */
   async pop(sources: readonly PopSource[], maxMessages: number, endMs: number): Promise<PoppedMessage[]> {
     const nowMs = this.#core.io.clock.monotonicMs();
-    const isReachable = ({ brokerName }: PopSource): boolean => (this.#memory.unreachable.get(brokerName) ?? nowMs) <= nowMs;
+    const isReachable = ({ brokerName }: PopSource): boolean =>
+      (this.#memory.unreachable.get(brokerName) ?? nowMs) <= nowMs;
     const failures = new Map<string, LedgerError>();
     for (const some of [sources.filter(isReachable), sources.filter((source) => !isReachable(source))]) {
       const popped = await this.#popInRotation(some, maxMessages, endMs, failures);
@@ -54,7 +66,8 @@ export class PopRotation {
     if (failures.size === 0) return [];
 
     const { onAbsent } = this.#ports;
-    if (onAbsent === undefined || sources.every(({ brokerName }) => failures.has(brokerName))) throw failures.values().next().value;
+    if (onAbsent === undefined || sources.every(({ brokerName }) => failures.has(brokerName)))
+      throw failures.values().next().value;
     for (const brokerName of failures.keys()) onAbsent(brokerName);
     return [];
   }

@@ -6,7 +6,12 @@ import type { BackoffOptions } from '../backoff.ts';
 import type { MessageFilter } from '../consuming/message-filter.ts';
 import { filtersByTopic, typedTopicsOf } from '../consuming/subscriptions.ts';
 import type { ReceivedMessage } from '../message.ts';
-import { COMMON_CONSUMER_FIELDS, COMMON_CONSUMER_NAMES, FIRST_OR_LAST, MAX_BATCH_WAIT_MS } from '../options/consumer-fields.ts';
+import {
+  COMMON_CONSUMER_FIELDS,
+  COMMON_CONSUMER_NAMES,
+  FIRST_OR_LAST,
+  MAX_BATCH_WAIT_MS,
+} from '../options/consumer-fields.ts';
 import { callable, type Field, flag, milliseconds, recordOf, refused, whole } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { COMMON_CONSUMER_DEFAULTS, type CommonConsumerOptions, withDefaults } from '../options.ts';
@@ -20,13 +25,16 @@ import { type AttemptSettings, POP_ATTEMPTS, TAG_HANDLER, type TagOptions } from
 const MAX_INVISIBLE_MS = 12 * 3_600_000;
 
 /**
- * A handler's message is renewed this often within invisibleMs. It is reserved for one such interval longer, so a whole invisibleMs is left
- * whenever an outage begins.
+ * A handler's message is renewed this often within invisibleMs. It is reserved for one such interval longer, so a whole
+ * invisibleMs is left whenever an outage begins.
  */
 const RENEWALS = 6;
 
 /** Handles one job. The attempt fails if it throws or rejects. */
-export type JobHandler<Data = unknown, Reply = unknown> = (job: PoppedMessage<Data, Reply>, context: JobContext) => HandlerResult;
+export type JobHandler<Data = unknown, Reply = unknown> = (
+  job: PoppedMessage<Data, Reply>,
+  context: JobContext,
+) => HandlerResult;
 /** A handler for each tag. */
 export type JobHandlers<Data = unknown, Reply = unknown> = Readonly<Record<string, JobHandler<Data, Reply>>>;
 /** A handler for each tag, alone or with options that replace those of the worker. */
@@ -34,8 +42,8 @@ export type TagHandlers<Data = unknown, Reply = unknown> = Readonly<
   Record<string, JobHandler<Data, Reply> | (TagOptions & { readonly handler: JobHandler<Data, Reply> })>
 >;
 /**
- * Handles several jobs. All succeed if it returns, and all fail if it throws. A returned list with one element for each job, such as that
- * of `Promise.all()` or `Promise.allSettled()`, gives each job its own result or error.
+ * Handles several jobs. All succeed if it returns, and all fail if it throws. A returned list with one element for each
+ * job, such as that of `Promise.all()` or `Promise.allSettled()`, gives each job its own result or error.
  */
 export type JobBatchHandler<Data = unknown, Reply = unknown> = (
   jobs: readonly PoppedMessage<Data, Reply>[],
@@ -45,34 +53,62 @@ export type JobBatchHandler<Data = unknown, Reply = unknown> = (
 /** Options of a pop consumer. Fields that end in `Ms` are in milliseconds, fields that end in `Bytes` in bytes. */
 export interface PopConsumerOptions<T extends TypedTopic = never> extends Omit<CommonConsumerOptions<T>, 'ordered'> {
   /**
-   * true: one handler at a time for each queue, in offset order. 'key': one at a time for each ordering key, so that a failing message holds
-   * up only its own key. Default false: any order.
+   * true: one handler at a time for each queue, in offset order. 'key': one at a time for each ordering key, so that a
+   * failing message holds up only its own key. Default false: any order.
    */
   readonly ordered?: boolean | 'key';
-  /** Called with each message, which is acknowledged if the handler returns and retried if it throws. Without a handler, use pop(). */
+  /**
+   * Called with each message, which is acknowledged if the handler returns and retried if it throws. Without a handler,
+   * use pop().
+   */
   readonly handler?: Handler<PoppedMessage<DataOf<T>, ReplyBodyOf<T>>>;
-  /** Instead of `handler`: one for each tag. A job with another tag is postponed without an attempt and reported; after an hour it fails. */
+  /**
+   * Instead of `handler`: one for each tag. A job with another tag is postponed without an attempt and reported; after
+   * an hour it fails.
+   */
   readonly handlers?: JobHandlers<DataOf<T>, ReplyBodyOf<T>>;
   /** Instead of `handler`: called with up to `batchSize` jobs. `concurrency` then counts batches. */
   readonly batchHandler?: JobBatchHandler<DataOf<T>, ReplyBodyOf<T>>;
-  /** Maximum number of jobs in one call of batchHandler, 1…1024. Default 100. With `ordered: true`, a batch has one job of each queue. */
+  /**
+   * Maximum number of jobs in one call of batchHandler, 1…1024. Default 100. With `ordered: true`, a batch has one job
+   * of each queue.
+   */
   readonly batchSize?: number;
   /** How long the first job of a batch waits for more, up to 1 min. Default 100 ms. */
   readonly batchWaitMs?: number;
-  /** true: close() aborts `context.signal` at once. false: only when releaseTimeoutMs has ended. Default: false for work(), otherwise true. */
+  /**
+   * true: close() aborts `context.signal` at once. false: only when releaseTimeoutMs has ended. Default: false for
+   * work(), otherwise true.
+   */
   readonly abortsAtClose?: boolean;
-  /** true: the start waits until a broker answers, and reports to onError meanwhile. Default: true for work(), otherwise false. */
+  /**
+   * true: the start waits until a broker answers, and reports to onError meanwhile. Default: true for work(), otherwise
+   * false.
+   */
   readonly waitsForBrokers?: boolean;
-  /** Maximum number of messages in one pop, 1…1024. Default 32, as in RocketMQ; 1024 with a handler, unless `ordered` is true. */
+  /**
+   * Maximum number of messages in one pop, 1…1024. Default 32, as in RocketMQ; 1024 with a handler, unless `ordered` is
+   * true.
+   */
   readonly maxMessages?: number;
-  /** Number of bytes requested by one pop. Default 4 MiB. While as many bytes wait for a handler, the consumer fetches none ahead. */
+  /**
+   * Number of bytes requested by one pop. Default 4 MiB. While as many bytes wait for a handler, the consumer fetches
+   * none ahead.
+   */
   readonly maxBytes?: number;
-  /** How long a message is invisible to other consumers, 10 ms…12 h. Default 1 min. A handler's message is renewed, so that at least this time is always left. */
+  /**
+   * How long a message is invisible to other consumers, 10 ms…12 h. Default 1 min. A handler's message is renewed, so
+   * that at least this time is always left.
+   */
   readonly invisibleMs?: number;
-  /** How long a pop waits at the broker for messages. Default 15 s. Below 50 ms, the consumer pauses for up to 1 s after an empty pop. */
+  /**
+   * How long a pop waits at the broker for messages. Default 15 s. Below 50 ms, the consumer pauses for up to 1 s after
+   * an empty pop.
+   */
   readonly waitMs?: number;
   /**
-   * Where a group starts in a queue that it has never consumed. Default: at the first message if the queue is young, otherwise at the end.
+   * Where a group starts in a queue that it has never consumed. Default: at the first message if the queue is young,
+   * otherwise at the end.
    */
   readonly consumeFromWhere?: 'first' | 'last';
 }
@@ -163,7 +199,10 @@ export interface PopSettings extends Required<Pick<PopConsumerOptions, keyof typ
   readonly onError: ErrorListener;
 }
 
-/** @param warn receives errors when the options have no onError @throws LedgerError BAD_NAME, BAD_REQUEST, BAD_FILTER */
+/**
+ * @param warn receives errors when the options have no onError
+ * @throws LedgerError BAD_NAME, BAD_REQUEST, BAD_FILTER
+ */
 export function popSettings(options: PopConsumerOptions, warn: ErrorListener): PopSettings {
   const { ordered: order, ...given } = POP_CONSUMER_OPTIONS.read(options);
   checkUserGroupName(given.group);
@@ -177,7 +216,8 @@ export function popSettings(options: PopConsumerOptions, warn: ErrorListener): P
     isByKey: order === 'key',
     filters: filtersByTopic(given, onError),
     typedTopics: typedTopicsOf(given),
-    maxMessagesForHandlers: given.maxMessages === undefined && !settings.ordered ? MAX_POP_MESSAGES : settings.maxMessages,
+    maxMessagesForHandlers:
+      given.maxMessages === undefined && !settings.ordered ? MAX_POP_MESSAGES : settings.maxMessages,
     reservedMs: Math.min(MAX_INVISIBLE_MS, settings.invisibleMs + renewEveryMs),
     renewEveryMs,
     retryBackoff: retryBackoffOf(given),
@@ -207,7 +247,8 @@ function tagSettings(
 
 function checkHandlers(given: PopConsumerOptions): void {
   const kinds = (['handler', 'handlers', 'batchHandler'] as const).filter((name) => given[name] !== undefined);
-  if (kinds.length > 1) throw new LedgerError('BAD_REQUEST', `${kinds.join(' and ')} cannot be combined: give one of them`);
+  if (kinds.length > 1)
+    throw new LedgerError('BAD_REQUEST', `${kinds.join(' and ')} cannot be combined: give one of them`);
   if (given.handlers !== undefined && Object.keys(given.handlers).length === 0)
     throw new LedgerError('BAD_REQUEST', 'handlers has no tag: give a plain object like { welcome: async (job) => … }');
   const batchOption = (['batchSize', 'batchWaitMs'] as const).find((name) => given[name] !== undefined);

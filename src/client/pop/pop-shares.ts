@@ -1,18 +1,30 @@
 import { AHEAD_MS } from './fetch-ahead.ts';
 
-/** Pops of a worker beside its leader: one for each write group that the leader has in flight, and one for its open group. */
+/**
+ * Pops of a worker beside its leader: one for each write group that the leader has in flight, and one for its open
+ * group.
+ */
 export const NEAR_POPS = 4;
-/** Pops and answers that are on their way serve no send. So a worker has one more pop for each such part of its round trip. */
+/**
+ * Pops and answers that are on their way serve no send. So a worker has one more pop for each such part of its round
+ * trip.
+ */
 const TRIP_MS_PER_POP = 2;
 export const MAX_POPS = 16;
 /** If pops wait this long at the leader, fewer are enough: other workers have theirs there, or messages are few. */
 const LONG_WAIT_MS = AHEAD_MS / 2;
 const MIN_POPS = 2;
 const STEP = 2;
-/** The round trip is the shortest of so many. A process that is busy at times is not distant, and more pops would only add to its work. */
+/**
+ * The round trip is the shortest of so many. A process that is busy at times is not distant, and more pops would only
+ * add to its work.
+ */
 const TRIPS = 32;
 
-/** Decides how many waiting pops of one source share the free handlers. It does not change how many messages they ask for together. */
+/**
+ * Decides how many waiting pops of one source share the free handlers. It does not change how many messages they ask
+ * for together.
+ */
 export class PopShares {
   count: number = NEAR_POPS;
   readonly #tripsMs: number[] = [];

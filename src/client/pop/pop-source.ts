@@ -15,8 +15,8 @@ import { PoppedDelivery } from './popped-delivery.ts';
 import { PoppedMessage } from './popped-message.ts';
 
 /**
- * An answer that arrives too late is of no use. So a pop requests half as many bytes after a timeout, and twice as many after an answer
- * within this time.
+ * An answer that arrives too late is of no use. So a pop requests half as many bytes after a timeout, and twice as many
+ * after an answer within this time.
  */
 const SOON_MS = 1_000;
 const MIN_POP_BYTES = 16 * 1024;
@@ -43,12 +43,14 @@ export class PopSource {
   readonly #onError: (error: LedgerError) => void;
   readonly #expiry: Expiry;
   /**
-   * Where the group starts in queues in which it has no offset. After the first answer, it has one in all existing queues. In queues that
-   * appear later, because the topic grew or was deleted and created again, all messages were also sent to this group, so it starts at the
-   * first.
+   * Where the group starts in queues in which it has no offset. After the first answer, it has one in all existing
+   * queues. In queues that appear later, because the topic grew or was deleted and created again, all messages were
+   * also sent to this group, so it starts at the first.
    */
   #from: PopRequest['from'];
-  /** Bytes that a pop requests: as many as the connection was seen to transfer in time, up to the configured maximum. */
+  /**
+   * Bytes that a pop requests: as many as the connection was seen to transfer in time, up to the configured maximum.
+   */
   #maxBytes: number;
   #isKnown = false;
   #wasRefused = false;
@@ -121,9 +123,11 @@ export class PopSource {
       const { code } = error as LedgerError;
       if (code === 'TOPIC_NOT_FOUND' || code === 'QUEUE_NOT_FOUND') this.#from = 'first';
       if (code === 'GROUP_MODE_CONFLICT') [this.#isKnown, this.#wasRefused] = [false, true];
-      if (code === 'DEADLINE_EXCEEDED') this.#maxBytes = Math.min(maxBytes, Math.max(MIN_POP_BYTES, Math.floor(maxBytes / 2)));
+      if (code === 'DEADLINE_EXCEEDED')
+        this.#maxBytes = Math.min(maxBytes, Math.max(MIN_POP_BYTES, Math.floor(maxBytes / 2)));
       // A broker group that joins a topic may learn of it later than the clients, and one that leaves it earlier.
-      if (code === 'TOPIC_NOT_FOUND' && (await this.#core.router.mayExistBeside(this.topic, this.brokerName))) return null;
+      if (code === 'TOPIC_NOT_FOUND' && (await this.#core.router.mayExistBeside(this.topic, this.brokerName)))
+        return null;
       throw error;
     });
     if (reply === null) return null;
@@ -148,23 +152,30 @@ export class PopSource {
       for (const { sizeBytes } of delivery.batches) at += sizeBytes;
     }
     if (body.isolate === true) for (const { delivery } of popped) delivery.mustIsolate = true;
-    if (body.rate !== undefined) for (const { delivery } of popped) [delivery.isCharged, delivery.rateCostMs] = [true, body.rate.costMs];
+    if (body.rate !== undefined)
+      for (const { delivery } of popped) [delivery.isCharged, delivery.rateCostMs] = [true, body.rate.costMs];
     // A handler may keep one of them for a long time.
     detachFew(popped, raw.length);
     return popped;
   }
 
   /**
-   * A pop that has failed may have reserved messages, which would wait for the end of that time and lose an attempt. So it is repeated in
-   * the background until the broker group tells them, and they are returned. If it had none, it may take one, which is returned, too.
+   * A pop that has failed may have reserved messages, which would wait for the end of that time and lose an attempt. So
+   * it is repeated in the background until the broker group tells them, and they are returned. If it had none, it may
+   * take one, which is returned, too.
    */
   async #returnLost(request: PopRequest, key: RequestKey, error: LedgerError): Promise<void> {
     const options = this.receipts.patience?.options();
     if (options?.goesOn?.() !== true || !isTransient(error) || CERTAINLY_EMPTY.has(error.code)) return;
     const least = { waitMs: 0, maxMessages: 1, maxBytes: 1, ...(request.byKey && { byKey: { maxMessages: 1 } }) };
     try {
-      const { body } = await this.#core.askLeader(this.brokerName, Op.pop, { ...request, ...least }, undefined, { ...options, key });
-      for (const { queueId, checkpoint, baseOffset: offset, count } of body.checkpoint === 0 ? [] : [body, ...(body.more ?? [])])
+      const { body } = await this.#core.askLeader(this.brokerName, Op.pop, { ...request, ...least }, undefined, {
+        ...options,
+        key,
+      });
+      for (const { queueId, checkpoint, baseOffset: offset, count } of body.checkpoint === 0
+        ? []
+        : [body, ...(body.more ?? [])])
         await this.receipts.giveBack({ queueId, checkpoint, offset }, offset + count, 0);
     } catch {
       // The program has got the pop's own error, and the messages come again at the end of their reservation.
@@ -172,7 +183,12 @@ export class PopSource {
   }
 
   /** Adds the messages of one queue to `popped`. @param batches in the order of their offsets */
-  #addMessages(popped: PoppedMessage[], { rate, controls }: PopResponse, delivery: PopDelivery, batches: readonly ReceivedBatch[]): void {
+  #addMessages(
+    popped: PoppedMessage[],
+    { rate, controls }: PopResponse,
+    delivery: PopDelivery,
+    batches: readonly ReceivedBatch[],
+  ): void {
     const { queueId, checkpoint, baseOffset, count, attempts } = delivery;
     const expired = rate && new Set(rate.expired);
     for (let offset = baseOffset, next = 0; offset < baseOffset + count; offset++) {
@@ -181,20 +197,27 @@ export class PopSource {
       const batch = batches[next];
       const receipt = { queueId, checkpoint, offset };
       const message =
-        this.#isWanted(batch, offset) && new PoppedMessage(batch, new PoppedDelivery(attempts, receipt, this.receipts, controls));
+        this.#isWanted(batch, offset) &&
+        new PoppedMessage(batch, new PoppedDelivery(attempts, receipt, this.receipts, controls));
       if (message !== false && !this.#expiry.skips(message, expired?.has(offset))) popped.push(message);
       // The filter rejects this message, or it has expired. Acknowledge it, or it would be delivered again and again.
       else this.receipts.acks.add(receipt, this.#skipped);
     }
   }
 
-  /** A message that the filter cannot decode is kept: it fails at its handler and becomes a dead letter, without affecting others. */
+  /**
+   * A message that the filter cannot decode is kept: it fails at its handler and becomes a dead letter, without
+   * affecting others.
+   */
   #isWanted(batch: ReceivedBatch | undefined, offset: number): batch is ReceivedBatch {
     if (batch === undefined || offset < batch.baseOffset || offset >= batch.endOffset) return false;
     return this.#filter === null || wanted(batch, offset, this.#filter) !== null;
   }
 
-  /** Reports once that the broker group cannot order by key. The order of each key holds, but the consumer is slower than it expects. */
+  /**
+   * Reports once that the broker group cannot order by key. The order of each key holds, but the consumer is slower
+   * than it expects.
+   */
   #noteOrder({ byKey, controls }: PopResponse): void {
     const wasFallback = this.#isFallback;
     this.#isFallback = byKey !== true && controls?.order !== 'queue';
@@ -204,12 +227,18 @@ export class PopSource {
     this.#onError(new LedgerError('FEATURE_LEVEL', `${cause}. ${effect}`));
   }
 
-  /** An expired receipt is no error here: the message was returned together with others, and its next consumer rejects it, too. */
+  /**
+   * An expired receipt is no error here: the message was returned together with others, and its next consumer rejects
+   * it, too.
+   */
   readonly #skipped: AckListener = (error) => {
     if (error !== null && error.code !== 'RECEIPT_EXPIRED') this.#onError(error);
   };
 
-  /** Ends the pops that the broker still holds, so that they are answered at once. The group is then free to use another filter. */
+  /**
+   * Ends the pops that the broker still holds, so that they are answered at once. The group is then free to use another
+   * filter.
+   */
   async end(timeoutMs: number): Promise<void> {
     const { group, topic } = this.#request;
     await this.#core.askLeader(this.brokerName, Op.popEnd, { group, topic }, timeoutMs);

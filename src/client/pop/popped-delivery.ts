@@ -22,7 +22,10 @@ export class PoppedDelivery {
   rateCostMs = 0;
   /** The broker has said that it counts towards the rates of the group and of its key. */
   isCharged = false;
-  /** Brokers take a shortened reservation for a failure. A handler that asks for this time or more shortens only its worker's margin. */
+  /**
+   * Brokers take a shortened reservation for a failure. A handler that asks for this time or more shortens only its
+   * worker's margin.
+   */
   extendsFromMs = Number.POSITIVE_INFINITY;
   /** The group's controls at the time of the delivery; undefined: it had none. */
   readonly controls: ControlsNotice | undefined;
@@ -33,7 +36,10 @@ export class PoppedDelivery {
   #receipt: PopReceiptFields;
   /** The message was given another invisible time, and with it a receipt of its own. */
   #isChanged = false;
-  /** The last pending change or note. Until a change is answered, the receipt is unknown. A note must arrive while its receipt is valid. */
+  /**
+   * The last pending change or note. Until a change is answered, the receipt is unknown. A note must arrive while its
+   * receipt is valid.
+   */
   #changing: Promise<unknown> = UNCHANGED;
 
   constructor(attempts: number, receipt: PopReceiptFields, receipts: PopReceipts, controls?: ControlsNotice) {
@@ -151,26 +157,40 @@ export class PoppedDelivery {
   ): Promise<readonly number[] | undefined> {
     const first = deliveries[0] as PoppedDelivery;
     const { queueId, checkpoint } = first.#receipt;
-    return first.#receipts.renew({ queueId, checkpoint, offsets: deliveries.map(({ receipt }) => receipt.offset), invisibleMs, worker });
+    return first.#receipts.renew({
+      queueId,
+      checkpoint,
+      offsets: deliveries.map(({ receipt }) => receipt.offset),
+      invisibleMs,
+      worker,
+    });
   }
 
   /**
-   * Returns messages of one pop, in their order, that no handler has started. One request for each queue returns all of them whose invisible
-   * time was not changed.
+   * Returns messages of one pop, in their order, that no handler has started. One request for each queue returns all of
+   * them whose invisible time was not changed.
    * @param isUnstarted true if that is certain, so that their keys may get the allowance back. A gateway cannot know it
    */
   static async giveBackAll(deliveries: readonly PoppedDelivery[], invisibleMs = 0, isUnstarted = false): Promise<void> {
     const byQueue = Map.groupBy(deliveries, ({ receipt }) => receipt.queueId);
-    await Promise.all(Array.from(byQueue.values(), (ofQueue) => PoppedDelivery.#giveBackOfQueue(ofQueue, invisibleMs, isUnstarted)));
+    await Promise.all(
+      Array.from(byQueue.values(), (ofQueue) => PoppedDelivery.#giveBackOfQueue(ofQueue, invisibleMs, isUnstarted)),
+    );
   }
 
-  static async #giveBackOfQueue(deliveries: readonly PoppedDelivery[], invisibleMs: number, isUnstarted: boolean): Promise<void> {
+  static async #giveBackOfQueue(
+    deliveries: readonly PoppedDelivery[],
+    invisibleMs: number,
+    isUnstarted: boolean,
+  ): Promise<void> {
     const own = deliveries.filter((popped) => popped.#isChanged);
     const shared = deliveries.filter((popped) => !popped.#isChanged);
     const [first] = shared;
     const last = shared.at(-1);
     if (first !== undefined && last !== undefined) {
-      const unstarted = isUnstarted ? shared.filter(({ isCharged }) => isCharged).map(({ receipt }) => receipt.offset) : [];
+      const unstarted = isUnstarted
+        ? shared.filter(({ isCharged }) => isCharged).map(({ receipt }) => receipt.offset)
+        : [];
       const end = await first.#receipts.giveBack(first.#receipt, last.#receipt.offset + 1, invisibleMs, unstarted);
       own.push(...shared.filter((popped) => popped.#receipt.offset >= end));
     }

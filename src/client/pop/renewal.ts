@@ -15,15 +15,22 @@ export interface RenewalPorts {
   onError(error: unknown): void;
 }
 
-/** Brokers do not say why a receipt has ended. But this one was renewed in time, so a longer reservation would not have helped. */
+/**
+ * Brokers do not say why a receipt has ended. But this one was renewed in time, so a longer reservation would not have
+ * helped.
+ */
 function removedError({ msgId, topic }: PoppedMessage): LedgerError {
   const cause = `job ${msgId} of ${topic} was taken from this worker while it was reserved, most likely because it was removed`;
-  return new LedgerError('RECEIPT_EXPIRED', `${cause}; its handler counts towards concurrency until it returns or times out`);
+  return new LedgerError(
+    'RECEIPT_EXPIRED',
+    `${cause}; its handler counts towards concurrency until it returns or times out`,
+  );
 }
 
 /**
- * Keeps the messages of one pop reserved for their worker. One request renews all that share a checkpoint, and their receipts stay valid.
- * So a request whose answer is lost does no harm, and a large batch needs no more checkpoints than its pop has made.
+ * Keeps the messages of one pop reserved for their worker. One request renews all that share a checkpoint, and their
+ * receipts stay valid. So a request whose answer is lost does no harm, and a large batch needs no more checkpoints than
+ * its pop has made.
  */
 export class Renewal {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
@@ -41,7 +48,10 @@ export class Renewal {
     this.#ports = ports;
   }
 
-  /** While an earlier renewal is unanswered, one more follows it: that may have been applied long before its answer arrives. */
+  /**
+   * While an earlier renewal is unanswered, one more follows it: that may have been applied long before its answer
+   * arrives.
+   */
   async renew(): Promise<void> {
     this.#isDue = true;
     if (this.#isAsking) return;
@@ -82,7 +92,9 @@ export class Renewal {
     // The broker group may have shifted its offsets since the delivery.
     const offsets = new Set(lost?.map((offset) => offset % SHIFT_STEP));
     // A message that has ended meanwhile, or got a receipt of its own, has also left the checkpoint.
-    this.#lose(messages.filter(({ receipt, delivery }) => offsets.has(receipt.offset % SHIFT_STEP) && !delivery.isChanged));
+    this.#lose(
+      messages.filter(({ receipt, delivery }) => offsets.has(receipt.offset % SHIFT_STEP) && !delivery.isChanged),
+    );
   }
 
   /** Each request gives its message a checkpoint of its own. */
@@ -98,7 +110,8 @@ export class Renewal {
   #lose(messages: readonly PoppedMessage[]): void {
     for (const popped of this.#stillHeld(messages)) {
       // A handler may have shortened a reservation of its own.
-      const error = this.#isOverdue || popped.delivery.isChanged ? popped.delivery.expiredError() : removedError(popped);
+      const error =
+        this.#isOverdue || popped.delivery.isChanged ? popped.delivery.expiredError() : removedError(popped);
       popped.lose();
       this.#ports.onLost(popped, error);
       this.#ports.onError(error);

@@ -8,14 +8,21 @@ import { handlerNameOf } from './tag-options.ts';
 
 /** Far longer than a deployment. After it, no release is expected that knows the tag. */
 const MAX_AGE_MS = 3_600_000;
-/** By this age, a job has been offered a dozen times. So probably no worker knows its tag, which the brokers should know. */
+/**
+ * By this age, a job has been offered a dozen times. So probably no worker knows its tag, which the brokers should
+ * know.
+ */
 const REPORTED_AGE_MS = 5_000;
-/** A job is postponed by a share of its age: it soon meets a new worker if there is one, and costs little if there is none. */
+/**
+ * A job is postponed by a share of its age: it soon meets a new worker if there is one, and costs little if there is
+ * none.
+ */
 const DELAY = { shareOfAge: 0.25, minMs: 100, maxMs: 30_000 } as const;
 
 /**
- * Chooses the handler by the tag of a job, or else by its schedule. During a deployment, old workers get jobs that only the new release knows. They postpone
- * those without using up an attempt, until the job has been in its queue for an hour.
+ * Chooses the handler by the tag of a job, or else by its schedule. During a deployment, old workers get jobs that only
+ * the new release knows. They postpone those without using up an attempt, until the job has been in its queue for an
+ * hour.
  */
 export function byTag(
   handlers: ReadonlyMap<string, JobHandler>,

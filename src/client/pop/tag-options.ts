@@ -26,8 +26,18 @@ const { consumeTimeoutMs, retryBackoffBaseMs, retryBackoffCapMs, retryJitter } =
 const OF_WORKER = 'the options of work(), which apply to all tags';
 const WITH_OPTIONS = new Shape<TagOptions & { readonly handler: unknown }>(
   'options of a tag',
-  { handler: callable(), maxAttempts: POP_ATTEMPTS, consumeTimeoutMs, retryBackoffBaseMs, retryBackoffCapMs, retryJitter },
-  { required: ['handler'], known: { ...COMMON_CONSUMER_NAMES, concurrency: OF_WORKER, invisibleMs: OF_WORKER, onError: OF_WORKER } },
+  {
+    handler: callable(),
+    maxAttempts: POP_ATTEMPTS,
+    consumeTimeoutMs,
+    retryBackoffBaseMs,
+    retryBackoffCapMs,
+    retryJitter,
+  },
+  {
+    required: ['handler'],
+    known: { ...COMMON_CONSUMER_NAMES, concurrency: OF_WORKER, invisibleMs: OF_WORKER, onError: OF_WORKER },
+  },
 );
 
 /** The handler of a tag, alone or with options. */

@@ -10,7 +10,11 @@ export function isUnreached(error: unknown): boolean {
 }
 
 /** Repeats `attempt` until a broker answers, and reports each failure. @throws the first error of another kind */
-export async function untilReached(core: ClientCore, attempt: () => Promise<void>, onError: (error: unknown) => void): Promise<void> {
+export async function untilReached(
+  core: ClientCore,
+  attempt: () => Promise<void>,
+  onError: (error: unknown) => void,
+): Promise<void> {
   for (;;) {
     try {
       return await attempt();

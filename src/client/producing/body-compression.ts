@@ -3,8 +3,8 @@ import { Codec } from '../../protocol/record-batch.ts';
 import type { CompressType } from '../types.ts';
 
 /**
- * If compression did not make a batch smaller, this many following batches of the topic are sent uncompressed: images and encrypted data
- * will not compress either.
+ * If compression did not make a batch smaller, this many following batches of the topic are sent uncompressed: images
+ * and encrypted data will not compress either.
  */
 const BATCHES_LEFT_ALONE = 31;
 

@@ -10,7 +10,10 @@ import type { Message } from '../types.ts';
 
 export const DEDUP_WINDOW = milliseconds(1, MAX_DEDUP_WINDOW_MS);
 
-/** Names the field by which `client.jobs()` gives a message a key that follows its job. It is no part of the API of send(). */
+/**
+ * Names the field by which `client.jobs()` gives a message a key that follows its job. It is no part of the API of
+ * send().
+ */
 export const FOLLOWS_JOB: unique symbol = Symbol('followsJob');
 /** Names the field with the reserved properties that `client.jobs()` gives a message. */
 export const JOB_PROPERTIES: unique symbol = Symbol('jobProperties');
@@ -24,7 +27,10 @@ export function withDedupProperties(message: JobMessage, reserved: PropertyList)
   const { dedupKey, dedupWindowMs, dedupUntilFinishedBy: group } = message;
   if (dedupKey === undefined) {
     if (dedupWindowMs === undefined && group === undefined) return reserved;
-    throw new LedgerError('BAD_REQUEST', `${group === undefined ? 'dedupWindowMs' : 'dedupUntilFinishedBy'} needs a dedupKey`);
+    throw new LedgerError(
+      'BAD_REQUEST',
+      `${group === undefined ? 'dedupWindowMs' : 'dedupUntilFinishedBy'} needs a dedupKey`,
+    );
   }
   checkDedupKey(text.read(dedupKey, 'dedupKey'), 'dedupKey');
   const windowMs = dedupWindowMs === undefined ? undefined : DEDUP_WINDOW.read(dedupWindowMs, 'dedupWindowMs');
@@ -35,7 +41,10 @@ export function withDedupProperties(message: JobMessage, reserved: PropertyList)
   checkUserGroupName(text.read(group, 'dedupUntilFinishedBy'));
   // No default fits: a short window ends while the job still waits, and a long one fills the table of keys.
   if (windowMs === undefined)
-    throw new LedgerError('BAD_REQUEST', 'dedupUntilFinishedBy needs a dedupWindowMs: the longest time that the job may stay unfinished');
+    throw new LedgerError(
+      'BAD_REQUEST',
+      'dedupUntilFinishedBy needs a dedupWindowMs: the longest time that the job may stay unfinished',
+    );
   return [...properties, [Property.dedupGroup, group]];
 }
 
@@ -55,7 +64,8 @@ const WITHOUT_KEYS = {
 
 /** For the ways of sending that cannot deduplicate. @throws LedgerError BAD_REQUEST */
 export function refuseDedupKey(message: Message, way: keyof typeof WITHOUT_KEYS): void {
-  if (message?.dedupKey !== undefined) throw new LedgerError('BAD_REQUEST', `dedupKey cannot be combined with ${WITHOUT_KEYS[way]}`);
+  if (message?.dedupKey !== undefined)
+    throw new LedgerError('BAD_REQUEST', `dedupKey cannot be combined with ${WITHOUT_KEYS[way]}`);
 }
 
 interface GroupQueues {
@@ -84,9 +94,9 @@ function mixed(value: number): number {
 }
 
 /**
- * The queue of a deduplication key; null if there is none. Each broker group knows only its own keys, so the choice of the group must be
- * the same in all clients and releases. It is a rendezvous hash: more queues move no key to another group, and a further group takes only
- * its share of the keys.
+ * The queue of a deduplication key; null if there is none. Each broker group knows only its own keys, so the choice of
+ * the group must be the same in all clients and releases. It is a rendezvous hash: more queues move no key to another
+ * group, and a further group takes only its share of the keys.
  */
 export function queueOfDedupKey(queues: readonly MessageQueue[], key: string): MessageQueue | null {
   const hash = tagHash(key);

@@ -22,22 +22,22 @@ import type { SendQueue } from './send-queue.ts';
 import { SendWindow } from './send-window.ts';
 
 /**
- * Small batches of a turn are copied into a shared frame of up to this size. A batch above MAX_COPIED_BATCH_BYTES gets a frame of its own
- * and is not copied.
+ * Small batches of a turn are copied into a shared frame of up to this size. A batch above MAX_COPIED_BATCH_BYTES gets
+ * a frame of its own and is not copied.
  */
 const MAX_SHARED_FRAME_BYTES = 512 * 1024;
 const MAX_COPIED_BATCH_BYTES = 32 * 1024;
 /** A broker handles a frame in one turn. The protocol allows 1,024 parts, which take a new leader 10 to 20 ms. */
 const MAX_FRAME_PARTS = 256;
 /**
- * Transactions that leave in one turn are answered together, and then take each further step together: client, leader, followers and disks
- * would work one after the other. With the rest in later turns, the leader works on some while the client and the disks work on others.
- * A lower limit costs more in write groups than it gains.
+ * Transactions that leave in one turn are answered together, and then take each further step together: client, leader,
+ * followers and disks would work one after the other. With the rest in later turns, the leader works on some while the
+ * client and the disks work on others. A lower limit costs more in write groups than it gains.
  */
 const MAX_HALF_MESSAGES_PER_TURN = 128;
 /**
- * One-way sends get no answers that could limit them. Above this, they wait in the producer's buffer; when that is full, sends fail with
- * BUSY.
+ * One-way sends get no answers that could limit them. Above this, they wait in the producer's buffer; when that is
+ * full, sends fail with BUSY.
  */
 const MAX_ONE_WAY_SOCKET_BYTES = 4 * 1024 * 1024;
 const ONE_WAY_RETRY_MS = 10;
@@ -105,7 +105,12 @@ export class GroupSender {
   #quotaError: LedgerError | null = null;
   #failures = 0;
   #closed = false;
-  #blocked: { readonly timer: Timer; readonly byRoute: boolean; readonly staleTerm: number; readonly until: number } | null = null;
+  #blocked: {
+    readonly timer: Timer;
+    readonly byRoute: boolean;
+    readonly staleTerm: number;
+    readonly until: number;
+  } | null = null;
 
   constructor(brokerName: string, context: GroupSenderContext) {
     this.brokerName = brokerName;
@@ -144,7 +149,8 @@ export class GroupSender {
    * @returns ms until the earliest lingering batch is due; infinity if there is none
    */
   flush(lingerMs: number): number {
-    if (this.#quotaError !== null && this.#blocked !== null) this.#refuseImpatient(this.#quotaError, this.#blocked.until);
+    if (this.#quotaError !== null && this.#blocked !== null)
+      this.#refuseImpatient(this.#quotaError, this.#blocked.until);
     if (this.#dirty.size === 0 || this.#blocked !== null || this.#closed) return Number.POSITIVE_INFINITY;
     const link = this.#context.router.leader(this.brokerName);
     if (link === null || !link.ready) {
@@ -174,7 +180,8 @@ export class GroupSender {
         const batch = queue.next() as OutBatch;
         if (isHalf(batch.deferral)) halfMessages++;
         const alone = batch.sizeBytes > MAX_COPIED_BATCH_BYTES;
-        const full = frame.sizeBytes + batch.sizeBytes > MAX_SHARED_FRAME_BYTES || frame.parts.length === MAX_FRAME_PARTS;
+        const full =
+          frame.sizeBytes + batch.sizeBytes > MAX_SHARED_FRAME_BYTES || frame.parts.length === MAX_FRAME_PARTS;
         if (frame.parts.length > 0 && (alone || full || batch.op !== opOf(frame))) {
           this.#send(frame);
           frame = this.#newFrame(link, now);
@@ -196,8 +203,8 @@ export class GroupSender {
       const open = queue.open();
       if (queue.oneWay.length > 0) continue;
       const leftMs = open === undefined ? 0 : open.createdAt + lingerMs - now;
-      // A batch that has lingered long enough waits for a place in the in-flight window, and the next answer continues with it. A timer for
-      // it would fire again and again without effect.
+      // A batch that has lingered long enough waits for a place in the in-flight window, and the next answer continues
+      // with it. A timer for it would fire again and again without effect.
       if (leftMs > 0) lingerLeftMs = Math.min(lingerLeftMs, leftMs);
       else this.#dirty.delete(queue);
     }
@@ -206,9 +213,9 @@ export class GroupSender {
   }
 
   /**
-   * No credit is left for `queue`. Moves the queues that were served to the end, so that a queue that always has more batches does not
-   * starve the others. A queue that was not served stays first: otherwise the others would use up all credit before there is enough for its
-   * large batch.
+   * No credit is left for `queue`. Moves the queues that were served to the end, so that a queue that always has more
+   * batches does not starve the others. A queue that was not served stays first: otherwise the others would use up all
+   * credit before there is enough for its large batch.
    */
   #putServedBehind(queue: SendQueue, isServed: boolean): void {
     for (const each of this.#dirty) {
@@ -221,7 +228,17 @@ export class GroupSender {
 
   #newFrame(link: Link, now: number): SendFrame {
     const term = this.#context.router.term(this.brokerName);
-    return { link, term, queues: [], batches: [], parts: [], sizeBytes: 0, memory: null, sentAt: now, unansweredBytes: 0 };
+    return {
+      link,
+      term,
+      queues: [],
+      batches: [],
+      parts: [],
+      sizeBytes: 0,
+      memory: null,
+      sentAt: now,
+      unansweredBytes: 0,
+    };
   }
 
   /** A batch that is larger than the whole window is sent alone; otherwise it would wait forever. */
@@ -240,7 +257,14 @@ export class GroupSender {
     const producerId = producerIdOfLane(this.#context.producerId, queue.lane);
     if (batch.idLow === -1) batch.idLow = this.#context.takeIds(batch.count);
     const { idLow, deferral } = batch;
-    const header = { producerId, producerEpoch: batch.epoch, firstSequence: batch.firstSequence, idHigh, idLow, deferral };
+    const header = {
+      producerId,
+      producerEpoch: batch.epoch,
+      firstSequence: batch.firstSequence,
+      idHigh,
+      idLow,
+      deferral,
+    };
     const headroomBytes = alone ? sendHeadroomBytes(1, queue.queue.topic.length) : 0;
     const encoded = this.#encoded(link, queue, batch, header, headroomBytes);
     if (!(encoded instanceof LedgerError)) {
@@ -254,10 +278,16 @@ export class GroupSender {
   }
 
   /**
-   * Bodies are not copied before this, so one may have become unreadable since send(), for example by a transfer to another thread. No
-   * caller could catch an exception here: it would end the process.
+   * Bodies are not copied before this, so one may have become unreadable since send(), for example by a transfer to
+   * another thread. No caller could catch an exception here: it would end the process.
    */
-  #encoded(link: Link, queue: SendQueue, batch: OutBatch, header: BatchHeader, headroomBytes: number): EncodedBatch | LedgerError {
+  #encoded(
+    link: Link,
+    queue: SendQueue,
+    batch: OutBatch,
+    header: BatchHeader,
+    headroomBytes: number,
+  ): EncodedBatch | LedgerError {
     const compress = this.#compression.of(queue.queue.topic, batch.largestBodyBytes, link.hello?.maxCodec ?? 0);
     // No answer tells when the memory of a one-way batch can return to the pool.
     const allocate = batch.oneWay ? undefined : this.#allocate;
@@ -265,7 +295,10 @@ export class GroupSender {
       return encodeBatch(batch.messages, header, headroomBytes, 0, batch.count, allocate, compress);
     } catch (error) {
       const cause = asLedgerError(error).detail;
-      return new LedgerError('BAD_REQUEST', `the message cannot be encoded (${cause}): keep its body unchanged until the send has settled`);
+      return new LedgerError(
+        'BAD_REQUEST',
+        `the message cannot be encoded (${cause}): keep its body unchanged until the send has settled`,
+      );
     }
   }
 
@@ -310,7 +343,14 @@ export class GroupSender {
       const idLow = this.#context.takeIds(batch.count);
       const headroom = sendHeadroomBytes(1, queue.queue.topic.length);
       const { deferral } = batch;
-      const header = { producerId: 0, producerEpoch: 0, firstSequence: 0, idHigh: this.#context.idHigh, idLow, deferral };
+      const header = {
+        producerId: 0,
+        producerEpoch: 0,
+        firstSequence: 0,
+        idHigh: this.#context.idHigh,
+        idLow,
+        deferral,
+      };
       const encoded = this.#encoded(link, queue, batch, header, headroom);
       if (encoded instanceof LedgerError) {
         const halves = batch.halves();
@@ -361,8 +401,8 @@ export class GroupSender {
   }
 
   /**
-   * Returns the memory of a stored batch to the pool. If the batch was sent twice, the socket of the first attempt may still use the
-   * memory, which is then left to the garbage collector.
+   * Returns the memory of a stored batch to the pool. If the batch was sent twice, the socket of the first attempt may
+   * still use the memory, which is then left to the garbage collector.
    */
   #recycle(batch: OutBatch): void {
     if (batch.sends === 1 && batch.encoded !== null) this.#pool.give(batch.encoded.memory);
@@ -389,7 +429,8 @@ export class GroupSender {
         tracker.failed(this.brokerName);
         if (error.retry !== 'elsewhere') router.suspect();
         else if (batch.movable && !batch.inDoubt) this.#context.elsewhere(queue, batch);
-        // Wait even if the batch has moved to another group. Otherwise two busy groups would pass it back and forth as fast as they answer.
+        // Wait even if the batch has moved to another group. Otherwise two busy groups would pass it back and forth as
+        // fast as they answer.
         if (this.#blocked !== null) return;
         if (error.code === 'NOT_LEADER') this.#awaitRoute(term);
         else this.#block(backoffMs(REDIRECT_BACKOFF, this.#failures++, io.random), error.retry !== 'elsewhere');
@@ -433,7 +474,10 @@ export class GroupSender {
     batch.refusals += 1;
     if (batch.refusals > settings.retryTimesWhenSendFailed) {
       const detail = `${batch.refusals} attempts failed; last error: ${error.message}`;
-      queue.drop(batch, new LedgerError(batch.inDoubt ? 'OUTCOME_UNKNOWN' : 'RETRIES_EXHAUSTED', detail, [...batch.causes]));
+      queue.drop(
+        batch,
+        new LedgerError(batch.inDoubt ? 'OUTCOME_UNKNOWN' : 'RETRIES_EXHAUSTED', detail, [...batch.causes]),
+      );
       return;
     }
     if (error.retry === 'redirect') router.suspect();
@@ -455,9 +499,9 @@ export class GroupSender {
   }
 
   /**
-   * Handles an unknown topic or queue. This group may not have learned of it yet, may have been removed from the topic, or the topic was
-   * deleted. The batch is rejected if the topic was deleted, or if the caller chose a queue that no longer exists. Otherwise it follows the
-   * current route or is retried until its deadline.
+   * Handles an unknown topic or queue. This group may not have learned of it yet, may have been removed from the topic,
+   * or the topic was deleted. The batch is rejected if the topic was deleted, or if the caller chose a queue that no
+   * longer exists. Otherwise it follows the current route or is retried until its deadline.
    */
   async #unplaced(queue: SendQueue, batch: OutBatch, error: LedgerError): Promise<void> {
     const { router } = this.#context;
@@ -467,7 +511,10 @@ export class GroupSender {
     else if (batch.movable && !batch.inDoubt) this.#context.elsewhere(queue, batch);
   }
 
-  /** Handles a queue that is drained, or sealed for keyed batches. Only this queue waits, since the group still serves other topics. */
+  /**
+   * Handles a queue that is drained, or sealed for keyed batches. Only this queue waits, since the group still serves
+   * other topics.
+   */
   #queueClosed(queue: SendQueue, batch: OutBatch, error: LedgerError): void {
     const { router, io } = this.#context;
     const { topic } = queue.queue;
@@ -476,7 +523,8 @@ export class GroupSender {
     router.suspect();
 
     if (error.code === 'ROUTE_CHANGED') {
-      // A movable batch names no route, so the broker may be the one that is behind. It would then open the queue to a late attempt.
+      // A movable batch names no route, so the broker may be the one that is behind. It would then open the queue to a
+      // late attempt.
       if (batch.keyed || !isWritable) batch.inDoubt = false;
       if (batch.keyed && !isOfCurrentRoute) this.#context.placeKeysAgain(topic);
     }
@@ -490,13 +538,15 @@ export class GroupSender {
   /** By the known route. */
   #isWritable({ queue: { topic, queueId } }: SendQueue): boolean {
     return (
-      this.#context.router.topic(topic)?.queues.some((each) => each.brokerName === this.brokerName && each.queueId === queueId) ?? true
+      this.#context.router
+        .topic(topic)
+        ?.queues.some((each) => each.brokerName === this.brokerName && each.queueId === queueId) ?? true
     );
   }
 
   /**
-   * Called when another replica has become the leader. Batches that the old one has not acknowledged may be stored or not, and are sent to
-   * the new leader at once.
+   * Called when another replica has become the leader. Batches that the old one has not acknowledged may be stored or
+   * not, and are sent to the new leader at once.
    */
   #abandon(): void {
     const error = new LedgerError('NOT_LEADER', 'another replica has become the leader');
@@ -515,7 +565,8 @@ export class GroupSender {
   }
 
   /**
-   * Waits because a quota of this client or of a namespace is exhausted. After the wait, only one batch at a time is sent for THROTTLED_MS.
+   * Waits because a quota of this client or of a namespace is exhausted. After the wait, only one batch at a time is
+   * sent for THROTTLED_MS.
    */
   #throttle(error: LedgerError): void {
     const { clock, random } = this.#context.io;
@@ -526,7 +577,10 @@ export class GroupSender {
     if (Number.isFinite(this.#context.settings.maxQuotaWaitMs)) this.#quotaError = error;
   }
 
-  /** Ends the batches that may not wait for a quota until then. One that may be stored already goes on, so that its outcome gets known. */
+  /**
+   * Ends the batches that may not wait for a quota until then. One that may be stored already goes on, so that its
+   * outcome gets known.
+   */
   #refuseImpatient(error: LedgerError, untilMs: number): void {
     const earliestMs = untilMs - this.#context.settings.maxQuotaWaitMs;
     let isAwaited = false;
@@ -581,7 +635,10 @@ function largestBatchBytes(link: Link): number {
   return (link.hello?.maxBatchBytes ?? 0) - BATCH_HEADER_BYTES;
 }
 
-/** Ends a batch with an error. If an earlier attempt may have been stored, the outcome is unknown whatever the last answer was. */
+/**
+ * Ends a batch with an error. If an earlier attempt may have been stored, the outcome is unknown whatever the last
+ * answer was.
+ */
 function refuse(queue: SendQueue, batch: OutBatch, error: LedgerError): void {
   queue.drop(batch, batch.inDoubt ? new LedgerError('OUTCOME_UNKNOWN', error.message, [...batch.causes]) : error);
 }
@@ -594,10 +651,16 @@ const NEEDS: { readonly [O in SendOp]?: string } = {
   [Op.sendJobs]: 'dedupUntil needs feature level 10',
 };
 
-/** The error of a request that was refused as a whole. Every broker knows `send`, so an unknown operation is a deduplicated one. */
+/**
+ * The error of a request that was refused as a whole. Every broker knows `send`, so an unknown operation is a
+ * deduplicated one.
+ */
 function frameErrorOf(error: LedgerError, frame: SendFrame): LedgerError {
   const need = NEEDS[opOf(frame)] ?? 'dedupKey needs feature level 8';
-  return asFeatureLevel(error, `${need}, which the release of this broker does not have: upgrade the brokers, or send without the key`);
+  return asFeatureLevel(
+    error,
+    `${need}, which the release of this broker does not have: upgrade the brokers, or send without the key`,
+  );
 }
 
 /** Creates the error of a rejected batch. A broker of an earlier release gives no cause. */
@@ -618,7 +681,17 @@ function refusalOf({ queue }: SendQueue, batch: OutBatch, result: SendResult | u
   );
 }
 
-type Decision = 'throttled' | 'stored' | 'sequence' | 'resend' | 'resendInDoubt' | 'count' | 'closed' | 'unplaced' | 'tooLarge' | 'reject';
+type Decision =
+  | 'throttled'
+  | 'stored'
+  | 'sequence'
+  | 'resend'
+  | 'resendInDoubt'
+  | 'count'
+  | 'closed'
+  | 'unplaced'
+  | 'tooLarge'
+  | 'reject';
 
 /** How a producer reacts to each error. Errors that are missing here reject the batch. */
 const DECISIONS: { readonly [C in ErrorCode]?: Decision } = {
@@ -646,8 +719,8 @@ const DECISIONS: { readonly [C in ErrorCode]?: Decision } = {
 };
 
 /**
- * Builds the raw region of a frame. A single batch that was encoded with headroom is used in place, but only once; everything else is
- * copied.
+ * Builds the raw region of a frame. A single batch that was encoded with headroom is used in place, but only once;
+ * everything else is copied.
  */
 function gather(frame: SendFrame, allocate: (sizeBytes: number) => Buffer): { raw: Uint8Array; headroomBytes: number } {
   const { parts, batches } = frame;

@@ -23,8 +23,8 @@ export class LatencyTracker {
     for (let i = LATENCY_MS.length - 1; i >= 0 && avoidMs === 0; i--) {
       if (latencyMs >= (LATENCY_MS[i] as number)) avoidMs = AVOID_MS[i] as number;
     }
-    // A fast answer ends the avoidance at once. Even while a broker is avoided, it gets keyed sends, and all sends if there is only one
-    // group.
+    // A fast answer ends the avoidance at once. Even while a broker is avoided, it gets keyed sends, and all sends if
+    // there is only one group.
     if (avoidMs === 0) this.#avoidUntil.delete(brokerName);
     else this.#avoidUntil.set(brokerName, this.#clock.monotonicMs() + avoidMs);
   }
@@ -34,8 +34,9 @@ export class LatencyTracker {
   }
 
   /**
-   * Whether the next unkeyed batch may go to this broker group. After an avoidance, one batch is admitted as a trial. The others go
-   * elsewhere until it is answered, so that a broker that is still slow does not get its full share meanwhile.
+   * Whether the next unkeyed batch may go to this broker group. After an avoidance, one batch is admitted as a trial.
+   * The others go elsewhere until it is answered, so that a broker that is still slow does not get its full share
+   * meanwhile.
    */
   admits(brokerName: string): boolean {
     const until = this.#avoidUntil.get(brokerName);

@@ -35,8 +35,8 @@ const orPast = (delay: Field<number>): Field<number> => ({
 });
 
 /**
- * Fields of a message, and the names that users of RocketMQ and other brokers may try. The functions below check the values without this
- * table, since they run for each send().
+ * Fields of a message, and the names that users of RocketMQ and other brokers may try. The functions below check the
+ * values without this table, since they run for each send().
  */
 const WITH_DATABASE = 'client.databaseProducer(), whose messages take a job queue as their topic';
 
@@ -142,17 +142,19 @@ function isField(name: string): boolean {
 }
 
 /**
- * Checks the types at run time, for callers without TypeScript. For example, a single string in place of a list of keys would be stored as
- * its letters.
+ * Checks the types at run time, for callers without TypeScript. For example, a single string in place of a list of keys
+ * would be stored as its letters.
  * @throws LedgerError BAD_REQUEST, BAD_NAME
  */
 export function checkFields(message: Message, tagCheck: (tag: string) => void = checkTag): void {
-  if (typeof message !== 'object' || message === null) throw refused('message', 'an object like { topic, body }', message);
+  if (typeof message !== 'object' || message === null)
+    throw refused('message', 'an object like { topic, body }', message);
   for (const name in message) if (!isField(name)) MESSAGE.refuseUnknown(message as unknown as Record<string, unknown>);
   const { topic, tag, keys, orderingKey, queue } = message;
   if (typeof topic !== 'string') TOPIC.read(topic, 'topic');
   if (orderingKey !== undefined) mustBeText('orderingKey', orderingKey);
-  if (queue !== undefined && (typeof queue?.brokerName !== 'string' || !Number.isInteger(queue.queueId))) QUEUE.read(queue, 'queue');
+  if (queue !== undefined && (typeof queue?.brokerName !== 'string' || !Number.isInteger(queue.queueId)))
+    QUEUE.read(queue, 'queue');
   if (tag !== undefined) {
     mustBeText('tag', tag);
     tagCheck(tag);
@@ -174,24 +176,32 @@ export function withoutObject(message: AnyMessage): Message {
   const topic = message?.topic;
   if (typeof topic !== 'string' && isTypedTopic(topic))
     return { ...message, topic: topic.name, body: checkedJsonOf(topic.schema, body, `the body for ${topic.name}`) };
-  if (typeof body !== 'object' || body === null || body instanceof Uint8Array || isUint8Array(body)) return message as Message;
+  if (typeof body !== 'object' || body === null || body instanceof Uint8Array || isUint8Array(body))
+    return message as Message;
   if (!saysItselfInJson(body)) throw refused('body', MESSAGE.fields.body.allowed, body);
   return { ...message, topic, body: JSON.stringify(body) };
 }
 
-/** Encodes a message that may have to wait, so that later changes of the caller's objects are not stored. @throws as producer.send() */
+/**
+ * Encodes a message that may have to wait, so that later changes of the caller's objects are not stored.
+ * @throws as producer.send()
+ */
 export function copyOf(given: AnyMessage): Message {
   const message = withoutObject(given);
   const { keys, properties } = message;
   if (keys === undefined && properties === undefined) return message;
   // The producer refuses values of another kind.
   const hasProperties = typeof properties === 'object' && properties !== null && isPlain(properties);
-  return { ...message, ...(Array.isArray(keys) && { keys: [...keys] }), ...(hasProperties && { properties: { ...properties } }) };
+  return {
+    ...message,
+    ...(Array.isArray(keys) && { keys: [...keys] }),
+    ...(hasProperties && { properties: { ...properties } }),
+  };
 }
 
 /**
- * Converts a body to bytes. Any other type must be rejected: a value with a length would be stored as zeros, and one without would break
- * the whole batch.
+ * Converts a body to bytes. Any other type must be rejected: a value with a length would be stored as zeros, and one
+ * without would break the whole batch.
  * @throws LedgerError BAD_REQUEST
  */
 export function bytesOf(body: string | Uint8Array): Uint8Array {
@@ -206,7 +216,8 @@ export function propertyList(properties: Readonly<Record<string, string>>): Prop
     throw refused('properties', 'an object of strings', properties);
   const list = Object.entries(properties);
   // Object.entries() finds nothing in a Map or in Headers, so their properties would be lost.
-  if (list.length === 0 && Symbol.iterator in properties) throw refused('properties', 'an object of strings', properties);
+  if (list.length === 0 && Symbol.iterator in properties)
+    throw refused('properties', 'an object of strings', properties);
   for (const [name, value] of list) mustBeText(`property ${name}`, value);
   checkUserProperties(list);
   return list;
@@ -221,7 +232,10 @@ export function checkTogether(accepted: readonly PendingMessage[], { maxBatchByt
   const sizeBytes = accepted.reduce((sum, message) => sum + message.sizeBytes, 0);
   if (sizeBytes <= capacityBytes && accepted.length <= maxCount) return;
   const limits = `the limits are ${maxCount} messages and ${capacityBytes} bytes`;
-  throw new LedgerError('MESSAGE_TOO_LARGE', `the batch has ${accepted.length} messages and ${sizeBytes} bytes; ${limits}`);
+  throw new LedgerError(
+    'MESSAGE_TOO_LARGE',
+    `the batch has ${accepted.length} messages and ${sizeBytes} bytes; ${limits}`,
+  );
 }
 
 function mustBeText(field: string, value: unknown): void {

@@ -13,9 +13,9 @@ export interface MovingProducer {
 }
 
 /**
- * Keeps the order of each key while a topic's writable queues change. The key's earlier messages wait in its old queue, and later ones join
- * its new queue. So all keyed batches of the topic are held, except that those in doubt are sent again. When it is known which ones are
- * stored, the others are placed again together.
+ * Keeps the order of each key while a topic's writable queues change. The key's earlier messages wait in its old queue,
+ * and later ones join its new queue. So all keyed batches of the topic are held, except that those in doubt are sent
+ * again. When it is known which ones are stored, the others are placed again together.
  */
 export class MovingKeys {
   readonly #producer: MovingProducer;
@@ -61,7 +61,8 @@ export class MovingKeys {
       }
     }
 
-    // A failure frees capacity and runs callbacks. The sends that follow from it must not get ahead of the batches above.
+    // A failure frees capacity and runs callbacks. The sends that follow from it must not get ahead of the batches
+    // above.
     for (const failure of failures) this.#producer.fail(...failure);
   }
 

@@ -33,7 +33,10 @@ export class PendingMessage implements BatchMessage {
   isText = false;
   /** Upper bound for the bytes that the message needs in a batch. */
   sizeBytes = 0;
-  /** Time of the send() call, monotonic ms. Only set if the message had to wait for capacity or for the route of its topic. */
+  /**
+   * Time of the send() call, monotonic ms. Only set if the message had to wait for capacity or for the route of its
+   * topic.
+   */
   calledAt: number | null = null;
   resolve: Resolve | null = null;
   reject: Reject | null = null;
@@ -116,7 +119,10 @@ export class OutBatch {
   get movable(): boolean {
     return this.routeVersion === ANY_QUEUE;
   }
-  /** Keys or the selector have selected its queue. Its messages are placed again if the topic's queues change: see MovingKeys. */
+  /**
+   * Keys or the selector have selected its queue. Its messages are placed again if the topic's queues change: see
+   * MovingKeys.
+   */
   get keyed(): boolean {
     return this.routeVersion !== undefined && this.routeVersion !== ANY_QUEUE;
   }
@@ -140,7 +146,9 @@ export class OutBatch {
     return this.closed || this.whole;
   }
 
-  /** Whether a message may join as far as deduplication is concerned: no message has a key, or each has a different one. */
+  /**
+   * Whether a message may join as far as deduplication is concerned: no message has a key, or each has a different one.
+   */
   acceptsKey(dedupKey: string | undefined): boolean {
     if (dedupKey === undefined) return !this.isDeduplicated;
     if (!this.isDeduplicated || this.count === MAX_DEDUP_BATCH_MESSAGES) return false;
@@ -158,7 +166,9 @@ export class OutBatch {
   /** Two parts, in order. null if the batch cannot be split: it has one message, or is stored all or none. */
   halves(): OutBatch[] | null {
     const middle = this.count >>> 1;
-    return middle === 0 || this.whole ? null : [this.part(this.messages.slice(0, middle)), this.part(this.messages.slice(middle))];
+    return middle === 0 || this.whole
+      ? null
+      : [this.part(this.messages.slice(0, middle)), this.part(this.messages.slice(middle))];
   }
 
   add(message: PendingMessage): void {
@@ -169,8 +179,9 @@ export class OutBatch {
   }
 
   /**
-   * Splits the batch because a broker rejected it as too large. Messages keep their order and ids. If the batch is larger than `maxBytes`,
-   * its parts fit into that size. Otherwise a single message must be too large, so each large message gets a batch of its own.
+   * Splits the batch because a broker rejected it as too large. Messages keep their order and ids. If the batch is
+   * larger than `maxBytes`, its parts fit into that size. Otherwise a single message must be too large, so each large
+   * message gets a batch of its own.
    * @param maxBytes maximum size of a batch at this broker
    */
   cut(maxBytes: number): OutBatch[] {
@@ -195,7 +206,10 @@ export class OutBatch {
     return parts;
   }
 
-  /** Drops the sequence and the encoded bytes, so that the batch is encoded again. Only for a batch that is certainly not stored. */
+  /**
+   * Drops the sequence and the encoded bytes, so that the batch is encoded again. Only for a batch that is certainly
+   * not stored.
+   */
   forgetSequence(): void {
     this.epoch = -1;
     this.encoded = null;
@@ -219,13 +233,19 @@ export class OutBatch {
    * @param baseOffset −1 = unknown; DROPPED = all messages are duplicates
    * @param thrown gets the errors of callbacks; the remaining callbacks are still called
    */
-  resolve({ topic, brokerName, queueId }: MessageQueue, baseOffset: number, ids: MessageIdTexts, thrown: (error: unknown) => void): void {
+  resolve(
+    { topic, brokerName, queueId }: MessageQueue,
+    baseOffset: number,
+    ids: MessageIdTexts,
+    thrown: (error: unknown) => void,
+  ): void {
     const messages = this.messages;
     for (let i = 0; i < messages.length; i++) {
       const message = messages[i] as PendingMessage;
       const msgId = ids.at(this.idLow + i);
       const place: SendResult = { msgId, topic, brokerName, queueId, offset: baseOffset < 0 ? null : baseOffset + i };
-      const result = message.dedupKey === undefined ? place : Object.assign(place, { duplicate: baseOffset === DROPPED });
+      const result =
+        message.dedupKey === undefined ? place : Object.assign(place, { duplicate: baseOffset === DROPPED });
       if (this.holders?.[i]) Object.assign(result, { duplicateOf: this.holders[i] });
       if (message.trace !== null) message.trace.stored(result);
       if (message.resolve !== null) message.resolve(result);
@@ -242,7 +262,12 @@ export class OutBatch {
   }
 }
 
-function callBack(callback: SendCallback, error: LedgerError | null, result: SendResult | null, thrown: (error: unknown) => void): void {
+function callBack(
+  callback: SendCallback,
+  error: LedgerError | null,
+  result: SendResult | null,
+  thrown: (error: unknown) => void,
+): void {
   try {
     callback(error, result);
   } catch (failure) {

@@ -6,7 +6,10 @@ import type { AnyMessage, Message, MessageQueueSelector } from '../types.ts';
 import { queueOfDedupKey } from './dedup.ts';
 import type { PendingMessage } from './out-batch.ts';
 
-/** Returns the queue that the message or the selector asks for; null if any queue will do. @throws LedgerError BAD_REQUEST */
+/**
+ * Returns the queue that the message or the selector asks for; null if any queue will do.
+ * @throws LedgerError BAD_REQUEST
+ */
 export function wantedQueue(
   select: MessageQueueSelector,
   queues: readonly MessageQueue[],
@@ -15,7 +18,8 @@ export function wantedQueue(
 ): MessageQueue | null {
   const queue = message.queue ?? select(queues, message, arg);
   if (queue) {
-    if (isPromise(queue)) throw new LedgerError('BAD_REQUEST', 'messageQueueSelector must return a queue, not a promise');
+    if (isPromise(queue))
+      throw new LedgerError('BAD_REQUEST', 'messageQueueSelector must return a queue, not a promise');
     return queue;
   }
   if (queues.length === 0) return null;
@@ -29,14 +33,21 @@ export function ignoredPlacement(batch: readonly AnyMessage[]): 'orderingKey' | 
   const { queue, orderingKey } = batch[0] ?? {};
   // The messages are not checked yet.
   for (const message of batch) {
-    if (message?.queue && (message.queue.brokerName !== queue?.brokerName || message.queue.queueId !== queue?.queueId)) return 'queue';
+    if (message?.queue && (message.queue.brokerName !== queue?.brokerName || message.queue.queueId !== queue?.queueId))
+      return 'queue';
     if (queue === undefined && (message?.orderingKey ?? orderingKey) !== orderingKey) return 'orderingKey';
   }
   return null;
 }
 
-/** Rebuilds a message for the selector when the topic's queues have changed, so that the selector gets the same input as before. */
-export function placedAgain(topic: string, { body, isText, tag, keys, properties, shardingKey, dedupKey }: PendingMessage): Message {
+/**
+ * Rebuilds a message for the selector when the topic's queues have changed, so that the selector gets the same input as
+ * before.
+ */
+export function placedAgain(
+  topic: string,
+  { body, isText, tag, keys, properties, shardingKey, dedupKey }: PendingMessage,
+): Message {
   const priority = properties?.find(([name]) => name === Property.priority)?.[1];
   return {
     topic,

@@ -32,7 +32,10 @@ export function checkPriority(
     );
   }
   if (wanted >= priorities) throw refusal(`${topic} has the priorities 0 to ${priorities - 1}, not ${wanted}`);
-  if (hasKey) throw refusal(`${topic} has priorities, which overtake earlier messages, so its messages cannot have an ordering key`);
+  if (hasKey)
+    throw refusal(
+      `${topic} has priorities, which overtake earlier messages, so its messages cannot have an ordering key`,
+    );
   if (queue !== undefined && queue.queueId !== wanted)
     throw refusal(`priority ${wanted} of ${topic} is queue ${wanted}, not ${queue.queueId}: leave out queue`);
 }

@@ -49,8 +49,8 @@ export interface SendDetails {
 }
 
 /**
- * Sends messages under its own producer id and sequences, by which brokers detect a resent batch. After all its sends have settled, another
- * `Producer` can continue with it.
+ * Sends messages under its own producer id and sequences, by which brokers detect a resent batch. After all its sends
+ * have settled, another `Producer` can continue with it.
  */
 export class ProducerCore {
   /** May be replaced while all sends are settled. */
@@ -97,7 +97,13 @@ export class ProducerCore {
   warnings: Warnings | undefined;
 
   /** @param buffers memory of batches; several cores can share it */
-  constructor(io: ClientIo, router: Router, settings: ProducerSettings, tracing: Tracing | null = null, buffers = new BufferPool()) {
+  constructor(
+    io: ClientIo,
+    router: Router,
+    settings: ProducerSettings,
+    tracing: Tracing | null = null,
+    buffers = new BufferPool(),
+  ) {
     this.#tracing = tracing;
     this.#io = io;
     this.#router = router;
@@ -189,12 +195,17 @@ export class ProducerCore {
     return promise;
   }
 
-  /** Sends a message with reserved properties, for transaction producers and for gateways. For a half message, `offset` is its number. */
+  /**
+   * Sends a message with reserved properties, for transaction producers and for gateways. For a half message, `offset`
+   * is its number.
+   */
   sendWith(given: AnyMessage, details: SendDetails): Promise<SendResult> {
     const { properties, bornTimeMs } = details;
     return new Promise((resolve, reject) => {
       const message = withoutObject(given);
-      const pending = details.isHalf ? this.#acceptHalf(message, properties, bornTimeMs) : this.#accept(message, properties, bornTimeMs);
+      const pending = details.isHalf
+        ? this.#acceptHalf(message, properties, bornTimeMs)
+        : this.#accept(message, properties, bornTimeMs);
       pending.resolve = resolve;
       pending.reject = reject;
       this.#submit(single(message, pending));
@@ -209,7 +220,11 @@ export class ProducerCore {
   }
 
   /** @param details for gateways: one for each message, of which none is a half message */
-  async sendBatch(given: readonly AnyMessage[], arg?: unknown, details: readonly SendDetails[] = []): Promise<SendResult[]> {
+  async sendBatch(
+    given: readonly AnyMessage[],
+    arg?: unknown,
+    details: readonly SendDetails[] = [],
+  ): Promise<SendResult[]> {
     if (typeof arg === 'function') throw new LedgerError('BAD_REQUEST', 'sendBatch() has no callback: use await');
     if (!Array.isArray(given)) throw refusedValue('messages', 'a list of messages', given);
     const messages = given.map(withoutObject);
@@ -218,11 +233,15 @@ export class ProducerCore {
     if (messages.some((message) => message?.topic !== first?.topic))
       throw new LedgerError('BAD_REQUEST', 'all messages of a batch must have the same topic');
     if (messages.some((message) => (message?.priority ?? 0) !== (first?.priority ?? 0)))
-      throw new LedgerError('BAD_REQUEST', 'all messages of a batch must have the same priority, because each priority is a queue');
+      throw new LedgerError(
+        'BAD_REQUEST',
+        'all messages of a batch must have the same priority, because each priority is a queue',
+      );
     for (const message of messages) refuseDedupKey(message, 'batch');
     const accepted: PendingMessage[] = [];
     try {
-      for (const [i, message] of messages.entries()) accepted.push(this.#accept(message, details[i]?.properties, details[i]?.bornTimeMs));
+      for (const [i, message] of messages.entries())
+        accepted.push(this.#accept(message, details[i]?.properties, details[i]?.bornTimeMs));
       checkTogether(accepted, this.#limits);
     } catch (error) {
       throw refused(accepted, asLedgerError(error));
@@ -234,11 +253,20 @@ export class ProducerCore {
       pending.reject = this.#reject;
       return promise;
     });
-    this.#submit({ message: first, pending: accepted[0] as PendingMessage, whole: accepted, sizeBytes, arg, oneWay: false });
+    this.#submit({
+      message: first,
+      pending: accepted[0] as PendingMessage,
+      whole: accepted,
+      sizeBytes,
+      arg,
+      oneWay: false,
+    });
     return Promise.all(results);
   }
 
-  /** Resolves when all sends have settled, including those that are made meanwhile. Until then, batches do not linger. */
+  /**
+   * Resolves when all sends have settled, including those that are made meanwhile. Until then, batches do not linger.
+   */
   async flush(): Promise<void> {
     this.#flushing += 1;
     this.#scheduleFlush();
@@ -277,7 +305,12 @@ export class ProducerCore {
   }
 
   /** Checks a message before anything is sent. @throws LedgerError */
-  #accept(message: Message, given: PropertyList = [], bornTimeMs = this.#io.clock.wallMs(), tracing = this.#tracing): PendingMessage {
+  #accept(
+    message: Message,
+    given: PropertyList = [],
+    bornTimeMs = this.#io.clock.wallMs(),
+    tracing = this.#tracing,
+  ): PendingMessage {
     if (this.#closed) throw new LedgerError('CLOSED');
     checkFields(message, this.tagCheck);
     if (!this.#topics.has(message.topic)) checkSendTopicName(message.topic);
@@ -295,7 +328,8 @@ export class ProducerCore {
     // The keys are encoded in a later turn, when the caller may have changed its list.
     const pending = new PendingMessage(bytes, bornTimeMs, tag, keys?.slice(), orderingKey, all);
     const refusal = checkMessage(pending, this.#limits);
-    if (refusal !== null) throw new LedgerError(refusal, refusal === 'MESSAGE_TOO_LARGE' ? tooLargeText(pending, this.#limits) : undefined);
+    if (refusal !== null)
+      throw new LedgerError(refusal, refusal === 'MESSAGE_TOO_LARGE' ? tooLargeText(pending, this.#limits) : undefined);
     pending.deferral = deferral;
     pending.expiry = expiry;
     pending.isText = typeof body === 'string';
@@ -306,7 +340,10 @@ export class ProducerCore {
     return pending;
   }
 
-  /** Adds the entries of the trace context for which the message has space, so that large baggage does not break the trace. */
+  /**
+   * Adds the entries of the trace context for which the message has space, so that large baggage does not break the
+   * trace.
+   */
   #trace(tracing: Tracing, message: Message, pending: PendingMessage, properties: (readonly [string, string])[]): void {
     pending.trace = tracing.send(message, pending.body.length);
     for (const property of pending.trace.properties) {
@@ -317,7 +354,10 @@ export class ProducerCore {
     }
   }
 
-  /** Puts the messages into a batch, lets them wait for their route or for capacity, or rejects them. @returns the error of a rejection */
+  /**
+   * Puts the messages into a batch, lets them wait for their route or for capacity, or rejects them.
+   * @returns the error of a rejection
+   */
   #submit(unplaced: Unplaced): LedgerError | null {
     const name = unplaced.message.topic;
     const topic = this.#topics.get(name) ?? this.#addTopic(name);
@@ -373,7 +413,8 @@ export class ProducerCore {
 
   #wanted(topic: ProducerTopic, message: Message, arg: unknown): MessageQueue | null {
     if (topic.priorities > 0 || message.priority !== undefined) {
-      const hasKey = message.orderingKey !== undefined || (arg !== undefined && this.selector === selectByOrderingKeyHash);
+      const hasKey =
+        message.orderingKey !== undefined || (arg !== undefined && this.selector === selectByOrderingKeyHash);
       checkPriority(message, topic.priorities, hasKey);
     }
     return wantedQueue(this.selector, topic.rotation(message.priority).choices, message, arg);
@@ -397,10 +438,19 @@ export class ProducerCore {
   }
 
   /** @param queue `placed` or one of its lanes */
-  #addToBatch(topic: ProducerTopic, placed: SendQueue, queue: SendQueue, routeVersion: number | undefined, unplaced: Unplaced): void {
+  #addToBatch(
+    topic: ProducerTopic,
+    placed: SendQueue,
+    queue: SendQueue,
+    routeVersion: number | undefined,
+    unplaced: Unplaced,
+  ): void {
     const { pending, oneWay } = unplaced;
     const { maxBatchBytes } = this.#settings;
-    const maxBatchMessages = Math.min(this.#settings.maxBatchMessages, pending.deferral === null ? Infinity : MAX_DELAYED_IN_BATCH);
+    const maxBatchMessages = Math.min(
+      this.#settings.maxBatchMessages,
+      pending.deferral === null ? Infinity : MAX_DELAYED_IN_BATCH,
+    );
     let batch = oneWay ? queue.oneWay[queue.oneWay.length - 1] : queue.open();
     const fits =
       batch !== undefined &&
@@ -463,7 +513,8 @@ export class ProducerCore {
     this.#movingKeys.release();
     const now = this.#io.clock.monotonicMs();
     const lingerMs = this.#flushing > 0 ? 0 : this.#settings.lingerMs;
-    for (const topic of this.#topics.values()) for (const rotation of topic.rotations) rotation.turnEnded(lingerMs, now);
+    for (const topic of this.#topics.values())
+      for (const rotation of topic.rotations) rotation.turnEnded(lingerMs, now);
     let leftMs = Number.POSITIVE_INFINITY;
     for (const group of this.#groups.values()) leftMs = Math.min(leftMs, group.flush(lingerMs));
     if (leftMs === Number.POSITIVE_INFINITY || this.#lingerTimer !== null) return;
@@ -510,7 +561,10 @@ export class ProducerCore {
     else batch.reject(error, this.#thrown);
   }
 
-  /** Rethrows an error of a user's callback asynchronously, as an uncaught exception, so that the client continues to process answers. */
+  /**
+   * Rethrows an error of a user's callback asynchronously, as an uncaught exception, so that the client continues to
+   * process answers.
+   */
   readonly #thrown = (error: unknown): void => {
     this.#io.clock.defer(() => {
       throw error;
@@ -540,8 +594,8 @@ export class ProducerCore {
   }
 
   /**
-   * Ends all batches that have reached their delivery deadline; one timer serves them all. One-way messages that found no leader until then
-   * are lost, which their contract permits.
+   * Ends all batches that have reached their delivery deadline; one timer serves them all. One-way messages that found
+   * no leader until then are lost, which their contract permits.
    */
   #expire(now: number): void {
     this.#expiryTimer = null;
@@ -558,7 +612,8 @@ export class ProducerCore {
         // The batches behind it were held back.
         this.#mark(queue);
       }
-      while ((queue.oneWay[0]?.deadlineAt ?? Number.POSITIVE_INFINITY) <= now) this.#release(queue, queue.oneWay.shift() as OutBatch);
+      while ((queue.oneWay[0]?.deadlineAt ?? Number.POSITIVE_INFINITY) <= now)
+        this.#release(queue, queue.oneWay.shift() as OutBatch);
       for (const batch of queue.pending) next = Math.min(next, batch.deadlineAt);
       next = Math.min(next, queue.oneWay[0]?.deadlineAt ?? Number.POSITIVE_INFINITY);
     }
@@ -573,7 +628,12 @@ function routeVersionOf({ known }: ProducerTopic, movable: boolean, { queue }: M
 }
 
 /** Messages whose batches are small, and that need no order, are spread over the lanes of their queue. */
-function laneOf({ known }: ProducerTopic, placed: SendQueue, movable: boolean, { message, pending, arg }: Unplaced): SendQueue {
+function laneOf(
+  { known }: ProducerTopic,
+  placed: SendQueue,
+  movable: boolean,
+  { message, pending, arg }: Unplaced,
+): SendQueue {
   // A topic with one queue keeps the order even of messages without a key.
   if (known?.queues.length === 1) return placed;
   if (pending.dedupKey === undefined) return movable && isHalf(pending.deferral) ? placed.laneForHalf() : placed;

@@ -14,9 +14,9 @@ const MAX_IDLE_MS = 60_000;
 const MAX_IDLE_CORES = 1_024;
 
 /**
- * The cores with which the producers of a client send. A producer has a core only while some of its sends are unsettled; then the next
- * producer can use it. So a producer that is created for one request and never closed leaves nothing behind, neither here nor at the
- * brokers, which remember each core.
+ * The cores with which the producers of a client send. A producer has a core only while some of its sends are
+ * unsettled; then the next producer can use it. So a producer that is created for one request and never closed leaves
+ * nothing behind, neither here nor at the brokers, which remember each core.
  */
 export class ProducerPool {
   readonly #io: ClientIo;
@@ -53,8 +53,8 @@ export class ProducerPool {
   }
 
   /**
-   * Returns the same object as an idle core with equal settings, if there is one: take() compares by identity. Selectors may differ,
-   * because a function that is written in the call is a new one each time.
+   * Returns the same object as an idle core with equal settings, if there is one: take() compares by identity.
+   * Selectors may differ, because a function that is written in the call is a new one each time.
    * @throws LedgerError BAD_REQUEST
    */
   settings(options: ProducerOptions): ProducerSettings {
@@ -110,7 +110,9 @@ function isSame(a: object, b: object): boolean {
   return names.every((name) => {
     const [one, other] = [a[name] as unknown, b[name] as unknown];
     return (
-      name === 'messageQueueSelector' || Object.is(one, other) || (typeof one === 'object' && one !== null && isSame(one, other as object))
+      name === 'messageQueueSelector' ||
+      Object.is(one, other) ||
+      (typeof one === 'object' && one !== null && isSame(one, other as object))
     );
   });
 }

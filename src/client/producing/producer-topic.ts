@@ -40,7 +40,9 @@ export class ProducerTopic {
     this.#owner = owner;
     this.#newRotation = () => new QueueRotation(io.random, (brokerName) => owner.admits(brokerName));
     this.rotations = [this.#newRotation()];
-    this.unrouted = new UnroutedSends(io.clock, router, name, deliveryTimeoutMs, (found) => (found ? this.refresh() : owner.notFound()));
+    this.unrouted = new UnroutedSends(io.clock, router, name, deliveryTimeoutMs, (found) =>
+      found ? this.refresh() : owner.notFound(),
+    );
     this.share = new BufferShare(`topic ${name}, whose route is not known yet,`);
   }
 
@@ -78,7 +80,8 @@ export class ProducerTopic {
 
   /** @param wanted null: the next queue of the priority's rotation @throws LedgerError if there is no such queue */
   place(wanted: MessageQueue | null, priority: number | undefined): SendQueue {
-    const queue = wanted === null ? this.rotation(priority).current() : this.#queues.get(wanted.brokerName)?.[wanted.queueId];
+    const queue =
+      wanted === null ? this.rotation(priority).current() : this.#queues.get(wanted.brokerName)?.[wanted.queueId];
     if (queue) return queue;
     const { name } = this;
     if (wanted === null)
@@ -86,7 +89,10 @@ export class ProducerTopic {
         'NO_PERMISSION',
         `${name} has no writable queue (perm); \`ledgermq topic update ${name} --perm rw\` allows writing`,
       );
-    throw new LedgerError('QUEUE_NOT_FOUND', `${name} has no queue ${wanted.queueId} in broker group ${wanted.brokerName}`);
+    throw new LedgerError(
+      'QUEUE_NOT_FOUND',
+      `${name} has no queue ${wanted.queueId} in broker group ${wanted.brokerName}`,
+    );
   }
 
   #queue(queue: MessageQueue): SendQueue {
@@ -99,5 +105,8 @@ export class ProducerTopic {
 }
 
 function sameQueues(a: readonly MessageQueue[], b: readonly MessageQueue[]): boolean {
-  return a.length === b.length && a.every(({ brokerName, queueId }, i) => brokerName === b[i]?.brokerName && queueId === b[i].queueId);
+  return (
+    a.length === b.length &&
+    a.every(({ brokerName, queueId }, i) => brokerName === b[i]?.brokerName && queueId === b[i].queueId)
+  );
 }

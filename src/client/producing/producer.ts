@@ -23,8 +23,8 @@ type Copies = [Message, ...Message[]];
  * LedgerError: OUTCOME_UNKNOWN if the message may have been stored, any other code if it was certainly not stored.
  * Do not change a body before its send has settled.
  *
- * Share one producer between requests: it puts their messages into one batch. A producer for each request also works and need not be
- * closed.
+ * Share one producer between requests: it puts their messages into one batch. A producer for each request also works
+ * and need not be closed.
  */
 export class Producer {
   readonly #pool: ProducerPool;
@@ -64,7 +64,8 @@ export class Producer {
   /** Sends a message and calls the callback once, when the message is stored or has failed. */
   send<T extends TypedTopic = never>(message: AnyMessage<T>, callback: SendCallback): undefined;
   /**
-   * Sends a message. Resolves when it is stored with the replication of the topic (default: synced to disk on a majority of the replicas).
+   * Sends a message. Resolves when it is stored with the replication of the topic (default: synced to disk on a
+   * majority of the replicas).
    * @param arg passed to the messageQueueSelector; the default selector uses it as an ordering key
    */
   send<T extends TypedTopic = never>(message: AnyMessage<T>, arg?: unknown): Promise<SendResult>;
@@ -79,7 +80,8 @@ export class Producer {
   }
 
   /**
-   * Sends without an acknowledgement and without retries. The message may be lost, but is never duplicated. The order is not guaranteed.
+   * Sends without an acknowledgement and without retries. The message may be lost, but is never duplicated. The order
+   * is not guaranteed.
    * @throws LedgerError if the message is not valid; BUSY if the send buffer is full
    */
   sendOneWay<T extends TypedTopic = never>(message: AnyMessage<T>): void {
@@ -94,8 +96,8 @@ export class Producer {
   }
 
   /**
-   * Sends any number of messages like send(), each to the queue of its own key, and waits for all of them. They are sent as fast as the
-   * brokers store them, so do not change them until the call has settled.
+   * Sends any number of messages like send(), each to the queue of its own key, and waits for all of them. They are
+   * sent as fast as the brokers store them, so do not change them until the call has settled.
    * @returns their results, in the same order @throws PartlySentError
    */
   async sendMany<T extends TypedTopic = never>(messages: Iterable<AnyMessage<T>>): Promise<SendResult[]> {
@@ -109,7 +111,8 @@ export class Producer {
   }
 
   /**
-   * Stores all messages or none of them, one after the other in one queue. For messages with several ordering keys, use sendMany().
+   * Stores all messages or none of them, one after the other in one queue. For messages with several ordering keys, use
+   * sendMany().
    * @param messages all with the same topic; the ordering key or queue of the first one determines the queue
    * @param arg passed to the messageQueueSelector
    */
@@ -117,7 +120,8 @@ export class Producer {
     if (Array.isArray(messages)) {
       this.#warnOfIgnored(messages);
       this.#warnOfUnread('sendBatch()', messages[0], arg);
-      if (this.#mustWait(messages[0], arg)) return this.#later(messages, arg, (core, copies) => core.sendBatch(copies, arg));
+      if (this.#mustWait(messages[0], arg))
+        return this.#later(messages, arg, (core, copies) => core.sendBatch(copies, arg));
     }
 
     const core = this.#use();
@@ -127,10 +131,10 @@ export class Producer {
   }
 
   /**
-   * Sends a message, and resolves with the first reply of a consumer (`message.reply()`). Replies travel through the topic with the suffix
-   * `-replies`, which must exist like any topic.
-   * @throws LedgerError DEADLINE_EXCEEDED, after which the work may or may not be done; REQUEST_FAILED with the error of the last attempt;
-   * CLOSED if the client closes; the errors of send()
+   * Sends a message, and resolves with the first reply of a consumer (`message.reply()`). Replies travel through the
+   * topic with the suffix `-replies`, which must exist like any topic.
+   * @throws LedgerError DEADLINE_EXCEEDED, after which the work may or may not be done; REQUEST_FAILED with the error
+   * of the last attempt; CLOSED if the client closes; the errors of send()
    */
   request<T extends TypedTopic = never>(
     message: AsRequest<AnyMessage<T>>,
@@ -153,7 +157,8 @@ export class Producer {
   /** @internal Sends a message with reserved properties. */
   sendWith(message: Message, properties: PropertyList): Promise<SendResult> {
     const details = { properties, isHalf: false };
-    if (this.#mustWait(message, undefined)) return this.#later([message], undefined, (core, [copy]) => core.sendWith(copy, details));
+    if (this.#mustWait(message, undefined))
+      return this.#later([message], undefined, (core, [copy]) => core.sendWith(copy, details));
 
     const core = this.#use();
     const sent = core.sendWith(message, details);
@@ -200,7 +205,11 @@ export class Producer {
 
   #sendLater(message: AnyMessage, argOrCallback: unknown): Promise<SendResult> | undefined {
     if (typeof argOrCallback !== 'function')
-      return this.#later([message], argOrCallback, (core, [copy]) => core.send(copy, argOrCallback) as Promise<SendResult>);
+      return this.#later(
+        [message],
+        argOrCallback,
+        (core, [copy]) => core.send(copy, argOrCallback) as Promise<SendResult>,
+      );
 
     const callback = argOrCallback as SendCallback;
     void this.#sendLater(message, undefined)?.then(
@@ -218,7 +227,9 @@ export class Producer {
   ): Promise<Result> {
     try {
       const copies = messages.map(copyOf) as Copies;
-      return this.#order.behind(this.#target, withKey(copies[0], arg), () => this.#continue((core) => send(core, copies)));
+      return this.#order.behind(this.#target, withKey(copies[0], arg), () =>
+        this.#continue((core) => send(core, copies)),
+      );
     } catch (error) {
       return Promise.reject(asLedgerError(error));
     }

@@ -5,8 +5,9 @@ import type { KnownTopic } from '../router.ts';
 import type { SendQueue } from './send-queue.ts';
 
 /**
- * Round robin for unkeyed messages, from a random queue on. It stays on a queue until the batch of that queue closes (full, or sent at the
- * end of the turn), so that a few queues get large batches. Groups that are slow or fail are skipped while others are available.
+ * Round robin for unkeyed messages, from a random queue on. It stays on a queue until the batch of that queue closes
+ * (full, or sent at the end of the turn), so that a few queues get large batches. Groups that are slow or fail are
+ * skipped while others are available.
  */
 export class QueueRotation {
   readonly #random: Random;
@@ -49,7 +50,8 @@ export class QueueRotation {
 
   /** Continues in this broker group, if it has a writable queue. */
   moveTo(brokerName: string): void {
-    for (let i = 0; i < this.#queues.length && this.#current?.queue.brokerName !== brokerName; i++) this.#current = this.#advance();
+    for (let i = 0; i < this.#queues.length && this.#current?.queue.brokerName !== brokerName; i++)
+      this.#current = this.#advance();
   }
 
   /** Called when the batch of a queue is full. */
@@ -58,8 +60,8 @@ export class QueueRotation {
   }
 
   /**
-   * Called at the end of a turn, when batches are sent. If the in-flight window of the current queue is full, or its batch lingers, the
-   * queue stays current and collects more messages.
+   * Called at the end of a turn, when batches are sent. If the in-flight window of the current queue is full, or its
+   * batch lingers, the queue stays current and collects more messages.
    * @param now monotonic, ms
    */
   turnEnded(lingerMs: number, now: number): void {

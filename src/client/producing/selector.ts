@@ -7,8 +7,8 @@ import { refused } from '../options/field.ts';
 import type { MessageQueueSelector } from '../types.ts';
 
 /**
- * The writable queues of a topic in all groups, sorted by brokerName, then queueId, so that all clients have the same list. It includes
- * queues of groups that are down, but not of drained groups.
+ * The writable queues of a topic in all groups, sorted by brokerName, then queueId, so that all clients have the same
+ * list. It includes queues of groups that are down, but not of drained groups.
  */
 export function configuredQueues(route: TopicRoute): MessageQueue[] {
   return queuesOf({ ...route, placement: openPlaces(route.placement) });
@@ -16,15 +16,17 @@ export function configuredQueues(route: TopicRoute): MessageQueue[] {
 
 /** All queues of a topic in the same order, including those of drained groups, which still have messages. */
 export function queuesOf(route: TopicRoute): MessageQueue[] {
-  const placement = [...route.placement].sort((a, b) => (a.brokerName < b.brokerName ? -1 : a.brokerName > b.brokerName ? 1 : 0));
+  const placement = [...route.placement].sort((a, b) =>
+    a.brokerName < b.brokerName ? -1 : a.brokerName > b.brokerName ? 1 : 0,
+  );
   return placement.flatMap(({ brokerName, queues }) =>
     Array.from({ length: queues }, (_, queueId) => ({ topic: route.topic, brokerName, queueId })),
   );
 }
 
 /**
- * RocketMQ's SelectMessageQueueByHash: |hashCode of the key mod queues|, over the configured queues. Without an ordering key, `arg` is the
- * key, as text; without both, any queue will do.
+ * RocketMQ's SelectMessageQueueByHash: |hashCode of the key mod queues|, over the configured queues. Without an
+ * ordering key, `arg` is the key, as text; without both, any queue will do.
  */
 export const selectByOrderingKeyHash: MessageQueueSelector = (queues, { orderingKey }, arg) => {
   if (orderingKey === undefined && arg === undefined) return undefined;
@@ -48,7 +50,8 @@ export type TagFilter = { readonly tags: ReadonlySet<string>; readonly hashes: r
  * @throws LedgerError BAD_REQUEST
  */
 export function parseTagFilter(expression: string | null | undefined, isAnyTag = false): TagFilter {
-  if (expression === undefined || expression === null || expression.trim() === '' || expression.trim() === '*') return null;
+  if (expression === undefined || expression === null || expression.trim() === '' || expression.trim() === '*')
+    return null;
   const tags = expression
     .split('||')
     .map((tag) => tag.trim())

@@ -39,7 +39,10 @@ export interface AdmittingProducer {
   refuse(unplaced: Unplaced, error: LedgerError): void;
 }
 
-/** Finds the destination of each call, and lets it enter that destination's share of the send buffer, at once or when there is capacity. */
+/**
+ * Finds the destination of each call, and lets it enter that destination's share of the send buffer, at once or when
+ * there is capacity.
+ */
 export class SendAdmission {
   readonly #clock: Clock;
   readonly #buffer: SendBuffer;
@@ -60,7 +63,8 @@ export class SendAdmission {
     const group = this.#producer.group(placed.queue.brokerName);
     if (this.#buffer.take(group.share, unplaced.sizeBytes, countOf(unplaced)))
       this.#producer.enqueue(topic, placed, group, wanted === null, unplaced);
-    else this.#findCapacity(topic, wanted, wanted === null ? this.#leastLoaded(topic, group) : group, unplaced, mayWait);
+    else
+      this.#findCapacity(topic, wanted, wanted === null ? this.#leastLoaded(topic, group) : group, unplaced, mayWait);
   }
 
   /** The route is known, so a broker has answered. @throws LedgerError FEATURE_LEVEL */
@@ -80,7 +84,13 @@ export class SendAdmission {
   }
 
   /** Lets the messages enter as soon as the broker group has capacity for them. @throws LedgerError BUSY */
-  #findCapacity(topic: ProducerTopic, selected: MessageQueue | null, first: GroupSender, unplaced: Unplaced, mayWait: boolean): void {
+  #findCapacity(
+    topic: ProducerTopic,
+    selected: MessageQueue | null,
+    first: GroupSender,
+    unplaced: Unplaced,
+    mayWait: boolean,
+  ): void {
     const { sizeBytes, pending, message, arg } = unplaced;
     const count = countOf(unplaced);
     let { known } = topic;
@@ -142,7 +152,10 @@ export class SendAdmission {
     const [sizeBytes, count] = hasCapacity ? [unplaced.sizeBytes, countOf(unplaced)] : [0, 0];
     const calledAt = this.#clock.monotonicMs();
     unplaced.pending.calledAt = calledAt;
-    topic.unrouted.add({ calledAt, settle: (error) => this.#buffer.handOver(share, sizeBytes, count, () => goOn(error)) });
+    topic.unrouted.add({
+      calledAt,
+      settle: (error) => this.#buffer.handOver(share, sizeBytes, count, () => goOn(error)),
+    });
   }
 
   #full(share: BufferShare): LedgerError {

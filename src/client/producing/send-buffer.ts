@@ -28,7 +28,10 @@ export interface WaitingSend {
   readonly expire: (error: LedgerError) => void;
 }
 
-/** The part of a send buffer that one destination uses: a broker group, or a topic whose route is not known yet. Only the buffer changes it. */
+/**
+ * The part of a send buffer that one destination uses: a broker group, or a topic whose route is not known yet. Only
+ * the buffer changes it.
+ */
 export class BufferShare {
   /** For errors, like `broker group broker-a`. */
   readonly destination: string;
@@ -48,9 +51,16 @@ export class BufferShare {
     return this.#line[this.#head];
   }
 
-  /** Keeps the line in the order of the calls, and so of their deadlines. A call that has waited for its route arrives late. */
+  /**
+   * Keeps the line in the order of the calls, and so of their deadlines. A call that has waited for its route arrives
+   * late.
+   */
   add(send: WaitingSend): void {
-    const place = firstWhere(this.#head, this.#line.length, (at) => (this.#line[at] as WaitingSend).calledAt > send.calledAt);
+    const place = firstWhere(
+      this.#head,
+      this.#line.length,
+      (at) => (this.#line[at] as WaitingSend).calledAt > send.calledAt,
+    );
     this.#line.splice(place, 0, send);
   }
 
@@ -64,7 +74,8 @@ export class BufferShare {
 
   shift(): void {
     this.#head++;
-    // Compact also while calls are waiting: under constant load the list is never empty, and would keep all entries forever.
+    // Compact also while calls are waiting: under constant load the list is never empty, and would keep all entries
+    // forever.
     if (this.#head === this.#line.length || (this.#head >= COMPACTED_AT && 2 * this.#head >= this.#line.length)) {
       this.#line = this.#line.slice(this.#head);
       this.#head = 0;
@@ -73,9 +84,9 @@ export class BufferShare {
 }
 
 /**
- * Limits the messages that a producer has accepted and that are not settled. No destination gets all of the bytes, the messages or the
- * places for waiting calls, so one that does not answer cannot stop the others. Calls that find no capacity wait in the order of their
- * destination, each until its deadline.
+ * Limits the messages that a producer has accepted and that are not settled. No destination gets all of the bytes, the
+ * messages or the places for waiting calls, so one that does not answer cannot stop the others. Calls that find no
+ * capacity wait in the order of their destination, each until its deadline.
  */
 export class SendBuffer {
   readonly #clock: Clock;
@@ -87,8 +98,8 @@ export class SendBuffer {
   /** The shares that have a line of waiting calls. */
   readonly #lines = new Set<BufferShare>();
   /**
-   * Ends the oldest waiting call at its deadline. It is not cleared when no call waits, since a full buffer would start and clear it for
-   * each answer.
+   * Ends the oldest waiting call at its deadline. It is not cleared when no call waits, since a full buffer would start
+   * and clear it for each answer.
    */
   #timer: DeadlineTimer | null = null;
   #timerAt = Number.POSITIVE_INFINITY;
@@ -110,7 +121,10 @@ export class SendBuffer {
     return this.#messages === 0 && this.#waiting === 0;
   }
 
-  /** Reserves capacity. @returns false, without reserving any, if there is none or earlier calls of this destination wait for it */
+  /**
+   * Reserves capacity.
+   * @returns false, without reserving any, if there is none or earlier calls of this destination wait for it
+   */
   take(share: BufferShare, sizeBytes: number, count: number): boolean {
     if (share.waiting > 0 || !this.#hasCapacity(share, sizeBytes, count)) return false;
     this.#add(share, sizeBytes, count);
@@ -125,7 +139,10 @@ export class SendBuffer {
     this.#expireBy(send);
   }
 
-  /** Moves each waiting call to the line of its current destination. Otherwise later calls with its key would overtake it there. */
+  /**
+   * Moves each waiting call to the line of its current destination. Otherwise later calls with its key would overtake
+   * it there.
+   */
   redirectWaiting(): void {
     const sends = [...this.#lines].flatMap((share) => share.takeLine()).sort((a, b) => a.calledAt - b.calledAt);
     this.#lines.clear();
@@ -163,8 +180,8 @@ export class SendBuffer {
   }
 
   /**
-   * Frees the capacity of a call, or its place among the waiting ones if `count` is 0, and lets it ask again at another destination. The
-   * buffer does not become idle in between.
+   * Frees the capacity of a call, or its place among the waiting ones if `count` is 0, and lets it ask again at another
+   * destination. The buffer does not become idle in between.
    */
   handOver(share: BufferShare, sizeBytes: number, count: number, askAgain: () => void): void {
     this.#add(share, -sizeBytes, -count);
@@ -197,7 +214,8 @@ export class SendBuffer {
     const { maxBufferedBytes, maxBufferedMessages } = this.#bounds;
     if (this.#bytes >= maxBufferedBytes || this.#messages >= maxBufferedMessages) return false;
     const isFair =
-      isWithinShare(bytes, sizeBytes, this.#bytes, maxBufferedBytes) && isWithinShare(messages, count, this.#messages, maxBufferedMessages);
+      isWithinShare(bytes, sizeBytes, this.#bytes, maxBufferedBytes) &&
+      isWithinShare(messages, count, this.#messages, maxBufferedMessages);
     return isFair || !this.#isShared();
   }
 
@@ -214,8 +232,8 @@ export class SendBuffer {
   }
 
   /**
-   * Lets waiting calls enter. A call that is rejected as it enters releases its capacity, which calls this method again: without the flag,
-   * a long queue would overflow the stack.
+   * Lets waiting calls enter. A call that is rejected as it enters releases its capacity, which calls this method
+   * again: without the flag, a long queue would overflow the stack.
    */
   #capacityFreed(): void {
     if (this.#admitting) return;
@@ -229,7 +247,11 @@ export class SendBuffer {
   }
 
   #admit(share: BufferShare): void {
-    for (let send = share.first; send !== undefined && this.#hasCapacity(share, send.sizeBytes, send.count); send = share.first) {
+    for (
+      let send = share.first;
+      send !== undefined && this.#hasCapacity(share, send.sizeBytes, send.count);
+      send = share.first
+    ) {
       this.#shift(share);
       this.#add(share, send.sizeBytes, send.count);
       send.enter();
@@ -247,7 +269,9 @@ export class SendBuffer {
     if (this.#timerAt <= deadlineAt) return;
     this.#timer?.clear();
     this.#timerAt = deadlineAt;
-    this.#timer = new DeadlineTimer(this.#clock, deadlineAt - this.#clock.monotonicMs(), (nowMs) => this.#expire(nowMs));
+    this.#timer = new DeadlineTimer(this.#clock, deadlineAt - this.#clock.monotonicMs(), (nowMs) =>
+      this.#expire(nowMs),
+    );
   }
 
   #expire(nowMs: number): void {
@@ -259,7 +283,10 @@ export class SendBuffer {
       for (; send !== undefined && send.calledAt + deliveryTimeoutMs <= nowMs; send = share.first) {
         this.#shift(share);
         send.expire(
-          new LedgerError('RETRIES_EXHAUSTED', `the send buffer was full until deliveryTimeoutMs ended: ${this.fullText(share)}`),
+          new LedgerError(
+            'RETRIES_EXHAUSTED',
+            `the send buffer was full until deliveryTimeoutMs ended: ${this.fullText(share)}`,
+          ),
         );
       }
       if (send !== undefined) this.#expireBy(send);

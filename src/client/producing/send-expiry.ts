@@ -16,13 +16,17 @@ export const EXPIRES_AT: Field<number> = {
   allowed: instant.allowed,
   read(value, name) {
     const timeMs = instant.read(value, name);
-    if (timeMs < MIN_EXPIRES_AT_MS) throw refused(name, `${instant.allowed} (not seconds; for a duration, use ttlMs)`, value);
+    if (timeMs < MIN_EXPIRES_AT_MS)
+      throw refused(name, `${instant.allowed} (not seconds; for a duration, use ttlMs)`, value);
     if (timeMs > MAX_EXPIRES_AT_MS) throw refused(name, instant.allowed, value);
     return timeMs;
   },
 };
 
-/** The expiry of a message that is being sent. It needs log time, which a client knows only when it has reached a broker. */
+/**
+ * The expiry of a message that is being sent. It needs log time, which a client knows only when it has reached a
+ * broker.
+ */
 export class SendExpiry {
   /** Among the properties of the message. Until resolve(), its value only reserves the space. */
   readonly property: [name: string, value: string] = [Property.expiresAtMs, String(MAX_EXPIRES_AT_MS)];
@@ -38,7 +42,8 @@ export class SendExpiry {
   static of({ ttlMs, expiresAt }: Message, deferral: Deferral | null, nowMs: number): SendExpiry | null {
     const dueAtMs = deferral?.flag === BatchFlag.deliverAt ? deferral.delay : 0;
     if (expiresAt !== undefined && expiresAt !== null) {
-      if (ttlMs !== undefined && ttlMs !== null) throw new LedgerError('BAD_REQUEST', 'set only one of ttlMs and expiresAt');
+      if (ttlMs !== undefined && ttlMs !== null)
+        throw new LedgerError('BAD_REQUEST', 'set only one of ttlMs and expiresAt');
       const timeMs = EXPIRES_AT.read(expiresAt, 'expiresAt');
       if (timeMs <= dueAtMs)
         throw new LedgerError('BAD_REQUEST', 'expiresAt must be later than deliverAt, or no consumer gets the message');
@@ -47,7 +52,10 @@ export class SendExpiry {
     if (ttlMs === undefined || ttlMs === null) return null;
     TTL_MS.read(ttlMs, 'ttlMs');
     if (deferral?.flag === BatchFlag.delayLevel)
-      throw new LedgerError('BAD_REQUEST', 'ttlMs cannot be combined with delayTimeLevel, whose time only brokers know: use delayMs');
+      throw new LedgerError(
+        'BAD_REQUEST',
+        'ttlMs cannot be combined with delayTimeLevel, whose time only brokers know: use delayMs',
+      );
     const delayMs = deferral?.flag === BatchFlag.delayMs ? deferral.delay : 0;
     return new SendExpiry(nowMs, (sentMs) => Math.max(sentMs + delayMs, dueAtMs) + ttlMs);
   }
@@ -59,7 +67,10 @@ export class SendExpiry {
    */
   resolve(logTimeMs: number | null, nowMs: number): void {
     if (logTimeMs === null)
-      throw new LedgerError('FEATURE_LEVEL', 'ttlMs and expiresAt need brokers that tell their time: upgrade the brokers to this release');
+      throw new LedgerError(
+        'FEATURE_LEVEL',
+        'ttlMs and expiresAt need brokers that tell their time: upgrade the brokers to this release',
+      );
     const sentMs = Math.ceil(logTimeMs - (nowMs - this.#calledMs));
     this.property[1] = String(Math.min(this.#expiresAtMs(sentMs), MAX_EXPIRES_AT_MS));
   }

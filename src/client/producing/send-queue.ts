@@ -9,8 +9,8 @@ const MAX_IN_FLIGHT = 8;
 /** Maximum number of lanes of a queue. Each one that is used costs the broker a producer state. */
 const MAX_LANES = 8;
 /**
- * Brokers forget a sequence that was unused for a day. A batch that continued it would be refused, and if that batch is in doubt, its outcome
- * would be unknown. So a sequence that has rested for half of that time is not continued.
+ * Brokers forget a sequence that was unused for a day. A batch that continued it would be refused, and if that batch is
+ * in doubt, its outcome would be unknown. So a sequence that has rested for half of that time is not continued.
  */
 const MAX_REST_MS = 12 * 3_600_000;
 
@@ -22,21 +22,25 @@ export interface SendQueueEvents {
 /**
  * One queue of one producer: its batches in order, and the sequence by which the broker stores each exactly once.
  *
- * A batch gets its sequence when it is first sent; up to `maxInFlight` batches are sent before the first is answered. A batch whose answer
- * was lost is *in doubt* and is sent again unchanged. A batch that ends without being stored leaves a gap in the sequence, so the epoch is
- * incremented and the remaining batches start again at 0. That is safe: behind a batch that is certainly not stored, nothing of that epoch
- * can be stored (the broker rejects gaps), and late attempts are fenced by the higher epoch. Behind a batch in doubt nothing is certain:
- * batches that are in doubt too share its OUTCOME_UNKNOWN, the others get new sequences.
+ * A batch gets its sequence when it is first sent; up to `maxInFlight` batches are sent before the first is answered. A
+ * batch whose answer was lost is *in doubt* and is sent again unchanged. A batch that ends without being stored leaves
+ * a gap in the sequence, so the epoch is incremented and the remaining batches start again at 0. That is safe: behind a
+ * batch that is certainly not stored, nothing of that epoch can be stored (the broker rejects gaps), and late attempts
+ * are fenced by the higher epoch. Behind a batch in doubt nothing is certain: batches that are in doubt too share its
+ * OUTCOME_UNKNOWN, the others get new sequences.
  *
- * Nothing is sent behind a batch with several deduplication keys until it is answered. Some of its messages may have to be sent again in
- * another batch, and later messages must not overtake them.
+ * Nothing is sent behind a batch with several deduplication keys until it is answered. Some of its messages may have to
+ * be sent again in another batch, and later messages must not overtake them.
  */
 export class SendQueue {
   readonly queue: MessageQueue;
   /** Oldest first; batches with a sequence come before those without. */
   readonly pending: OutBatch[] = [];
   readonly oneWay: OutBatch[] = [];
-  /** Selects the producer id under which the batches are sent. Ordinary messages use lane 0; for the others, see laneForHalf(). */
+  /**
+   * Selects the producer id under which the batches are sent. Ordinary messages use lane 0; for the others, see
+   * laneForHalf().
+   */
   readonly lane: number;
   /** Keyed batches are sent only if they are in doubt: see MovingKeys. */
   holdsKeyed = false;
@@ -65,20 +69,22 @@ export class SendQueue {
   }
 
   /**
-   * Selects the sequence for a half message that needs no order. Each half message is a batch, so one sequence would let only 8
-   * transactions of a queue begin in each round trip. Further ones use other lanes: sequences in the same queue under other producer ids.
-   * If `maxInFlightBatchesPerQueue` is below 8, only the first sequence is used, so that this option still limits the queue.
+   * Selects the sequence for a half message that needs no order. Each half message is a batch, so one sequence would
+   * let only 8 transactions of a queue begin in each round trip. Further ones use other lanes: sequences in the same
+   * queue under other producer ids. If `maxInFlightBatchesPerQueue` is below 8, only the first sequence is used, so
+   * that this option still limits the queue.
    * @returns the first lane with capacity in its window, or else the one with the fewest batches
    */
   laneForHalf(): SendQueue {
-    if (this.pending.length < MAX_IN_FLIGHT || this.#maxInFlight < MAX_IN_FLIGHT || this.lane === MAX_LANES - 1) return this;
+    if (this.pending.length < MAX_IN_FLIGHT || this.#maxInFlight < MAX_IN_FLIGHT || this.lane === MAX_LANES - 1)
+      return this;
     const other = this.#laneAfter(1).laneForHalf();
     return other.pending.length < this.pending.length ? other : this;
   }
 
   /**
-   * Like laneForHalf(), for a message with a deduplication key. Sends with one key share a lane, so that the first call is the one that is
-   * stored. Lane 0 is left to the ordinary messages, whose batches would otherwise be cut short.
+   * Like laneForHalf(), for a message with a deduplication key. Sends with one key share a lane, so that the first call
+   * is the one that is stored. Lane 0 is left to the ordinary messages, whose batches would otherwise be cut short.
    */
   laneForDedupKey(key: string): SendQueue {
     return this.#maxInFlight < MAX_IN_FLIGHT ? this : this.#laneAfter(1 + ((tagHash(key) >>> 0) % (MAX_LANES - 1)));
@@ -96,7 +102,10 @@ export class SendQueue {
     return last === undefined || last.sealed ? undefined : last;
   }
 
-  /** Returns the next batch to send and gives it its sequence: the first one in the in-flight window that is in no frame. */
+  /**
+   * Returns the next batch to send and gives it its sequence: the first one in the in-flight window that is in no
+   * frame.
+   */
   next(): OutBatch | null {
     const window = Math.min(this.pending.length, this.#maxInFlight);
     for (let i = 0; i < window; i++) {
@@ -118,8 +127,8 @@ export class SendQueue {
   }
 
   /**
-   * Whether next() would return a batch, without assigning a sequence. Nothing leaves from an overdue batch on, until that is settled: a
-   * batch that was sent behind it would share its unknown outcome.
+   * Whether next() would return a batch, without assigning a sequence. Nothing leaves from an overdue batch on, until
+   * that is settled: a batch that was sent behind it would share its unknown outcome.
    * @param lingerUntil ms that an open last batch waits for more messages
    */
   hasNext(lingerUntil: number, now: number): boolean {
@@ -141,8 +150,8 @@ export class SendQueue {
   }
 
   /**
-   * Called for a deduplicated batch of which nothing was stored, although it has used its sequence. The duplicates are settled, and the
-   * other messages take its place as another batch.
+   * Called for a deduplicated batch of which nothing was stored, although it has used its sequence. The duplicates are
+   * settled, and the other messages take its place as another batch.
    * @param bitmap bit i is set if message i is a duplicate
    * @param holders for each duplicate, the id of the message that has its key
    */
@@ -165,14 +174,15 @@ export class SendQueue {
   }
 
   /**
-   * Called for OUT_OF_SEQUENCE, UNKNOWN_PRODUCER and FENCED: this attempt was not stored. That is expected while an earlier batch is
-   * unsettled. For the first batch it means that the sequence is broken, so a new epoch starts.
+   * Called for OUT_OF_SEQUENCE, UNKNOWN_PRODUCER and FENCED: this attempt was not stored. That is expected while an
+   * earlier batch is unsettled. For the first batch it means that the sequence is broken, so a new epoch starts.
    */
   sequenceRefused(batch: OutBatch, error: LedgerError): void {
     batch.attempt = null;
     noteCause(batch, error);
     if (this.pending[0] !== batch) return;
-    // A gap proves that no earlier attempt was stored; a forgotten or fenced producer proves nothing of earlier attempts.
+    // A gap proves that no earlier attempt was stored; a forgotten or fenced producer proves nothing of earlier
+    // attempts.
     if (batch.inDoubt && error.code !== 'OUT_OF_SEQUENCE') {
       this.drop(batch, new LedgerError('OUTCOME_UNKNOWN', error.message, batch.causes));
       return;
@@ -251,14 +261,20 @@ export class SendQueue {
     return at;
   }
 
-  /** Starts a new epoch with the batch at `from`. Earlier batches keep their epoch, and the new one waits until they are settled. */
+  /**
+   * Starts a new epoch with the batch at `from`. Earlier batches keep their epoch, and the new one waits until they are
+   * settled.
+   */
   #raiseEpoch(from: number): void {
     this.#epoch += 1;
     this.#nextSequence = 0;
     for (let i = from; i < this.pending.length; i++) (this.pending[i] as OutBatch).forgetSequence();
   }
 
-  /** Whether the preceding batch must be settled first: it has several keys, or an older epoch, which this one would fence by overtaking. */
+  /**
+   * Whether the preceding batch must be settled first: it has several keys, or an older epoch, which this one would
+   * fence by overtaking.
+   */
   #mustWait(index: number): boolean {
     if (index === 0) return false;
     const before = this.pending[index - 1] as OutBatch;
@@ -266,8 +282,8 @@ export class SendQueue {
   }
 
   /**
-   * A batch with several keys holds up the batches behind it for a round trip. If it has fewer messages than the window has places, for
-   * example because a key repeats often, its messages are faster as one batch each.
+   * A batch with several keys holds up the batches behind it for a round trip. If it has fewer messages than the window
+   * has places, for example because a key repeats often, its messages are faster as one batch each.
    * @returns the batch that is at `index` afterwards
    */
   #splitIfSmall(index: number): OutBatch {

@@ -1,23 +1,26 @@
-/** Lower limit of the window, about one batch of many small messages. A smaller window would cost more than it saves. */
+/**
+ * Lower limit of the window, about one batch of many small messages. A smaller window would cost more than it saves.
+ */
 const MIN_WINDOW_BYTES = 256 * 1024;
 /** The window grows by this fraction of the answered bytes: it doubles after 8 times its size was answered. */
 const GROWTH = 1 / 8;
 
 /**
- * An answer may take this much longer than one at low load. That is enough to keep a broker and a line busy whose speed varies; more
- * unanswered bytes would only make all messages wait longer, also the small ones of other topics.
+ * An answer may take this much longer than one at low load. That is enough to keep a broker and a line busy whose speed
+ * varies; more unanswered bytes would only make all messages wait longer, also the small ones of other topics.
  */
 const MAX_QUEUEING_MS = 200;
 /** Weight of a new measurement of the time at low load, if it has grown. */
 const SMOOTHING = 1 / 8;
 
 /**
- * Limits the unanswered bytes of a connection to what the broker and the line handle in a short time. The broker's own window does not
- * consider their speed: if it was always filled, each message would wait behind 16 MiB, and on a slow line no answer would come in time.
+ * Limits the unanswered bytes of a connection to what the broker and the line handle in a short time. The broker's own
+ * window does not consider their speed: if it was always filled, each message would wait behind 16 MiB, and on a slow
+ * line no answer would come in time.
  *
- * Requests are served in their order, so an answer shows how long the unanswered bytes took at that time, and how many fit into the time
- * allowed. The window shrinks only if a frame is slow that was sent after another slow answer: a short pause of the broker slows all frames
- * in flight, but no later ones.
+ * Requests are served in their order, so an answer shows how long the unanswered bytes took at that time, and how many
+ * fit into the time allowed. The window shrinks only if a frame is slow that was sent after another slow answer: a
+ * short pause of the broker slows all frames in flight, but no later ones.
  */
 export class SendWindow {
   readonly #timeoutMs: number;
@@ -36,7 +39,10 @@ export class SendWindow {
     this.#timeoutMs = timeoutMs;
   }
 
-  /** Maximum number of unanswered bytes. @param socketBytes bytes that wait in the socket, including those of other senders */
+  /**
+   * Maximum number of unanswered bytes.
+   * @param socketBytes bytes that wait in the socket, including those of other senders
+   */
   capacity(socketBytes: number): number {
     return this.#bytes - Math.min(socketBytes, this.#lateBytes);
   }

@@ -12,7 +12,8 @@ export interface UnroutedSend {
 }
 
 /**
- * Sends that wait for the route of their topic, in order, each until its own delivery deadline. The producer's buffer limits their number.
+ * Sends that wait for the route of their topic, in order, each until its own delivery deadline. The producer's buffer
+ * limits their number.
  */
 export class UnroutedSends {
   readonly #clock: Clock;
@@ -23,7 +24,13 @@ export class UnroutedSends {
   readonly #ended: (found: boolean) => void;
   #waiting: UnroutedSend[] = [];
 
-  constructor(clock: Clock, router: Pick<Router, 'findToSend'>, topic: string, deliveryTimeoutMs: number, ended: (found: boolean) => void) {
+  constructor(
+    clock: Clock,
+    router: Pick<Router, 'findToSend'>,
+    topic: string,
+    deliveryTimeoutMs: number,
+    ended: (found: boolean) => void,
+  ) {
     this.#clock = clock;
     this.#router = router;
     this.#topic = topic;
@@ -42,16 +49,20 @@ export class UnroutedSends {
   /** Searches until the deadline of the oldest send, then again for the remaining ones. */
   #find(): void {
     const { calledAt } = this.#waiting[0] as UnroutedSend;
-    // Search for a minimum time, even if the next deadline is only a few ms away: searches follow each other without a pause.
+    // Search for a minimum time, even if the next deadline is only a few ms away: searches follow each other without a
+    // pause.
     const leastMs = Math.min(LEAST_SEARCH_MS, this.#deliveryTimeoutMs);
-    this.#router.findToSend(this.#topic, Math.max(leastMs, calledAt + this.#deliveryTimeoutMs - this.#clock.monotonicMs())).then(
-      () => this.#wake(null),
-      (error: unknown) => this.#wake(asLedgerError(error)),
-    );
+    this.#router
+      .findToSend(this.#topic, Math.max(leastMs, calledAt + this.#deliveryTimeoutMs - this.#clock.monotonicMs()))
+      .then(
+        () => this.#wake(null),
+        (error: unknown) => this.#wake(asLedgerError(error)),
+      );
   }
 
   #wake(error: LedgerError | null): void {
-    const latest = error?.code === 'NO_ROUTE' ? this.#clock.monotonicMs() - this.#deliveryTimeoutMs : Number.POSITIVE_INFINITY;
+    const latest =
+      error?.code === 'NO_ROUTE' ? this.#clock.monotonicMs() - this.#deliveryTimeoutMs : Number.POSITIVE_INFINITY;
     const settled = this.#waiting.filter(({ calledAt }) => calledAt <= latest);
     this.#waiting = this.#waiting.filter(({ calledAt }) => calledAt > latest);
     if (error !== null && this.#waiting.length > 0) this.#find();

@@ -5,8 +5,8 @@ const SUFFIX = '-replies';
 const ADDRESS = /^([0-9a-z]{1,32}) (\d{1,16}) (\d{1,5}) (.{1,255})$/;
 
 /**
- * Where a request wants its reply. It names no topic: a requester must not make workers write, with their permissions, to a topic of its
- * choice.
+ * Where a request wants its reply. It names no topic: a requester must not make workers write, with their permissions,
+ * to a topic of its choice.
  */
 export interface ReplyAddress {
   /** Tag of the reply, by which the broker selects the replies of one client. */
@@ -21,7 +21,10 @@ export interface ReplyAddress {
 export function replyTopicOf(topic: string): string {
   const maxCharacters = MAX_TOPIC_CHARACTERS - SUFFIX.length;
   if (topic.length <= maxCharacters) return topic + SUFFIX;
-  throw new LedgerError('BAD_NAME', `the topic name has ${topic.length} characters; with requests, at most ${maxCharacters} are allowed`);
+  throw new LedgerError(
+    'BAD_NAME',
+    `the topic name has ${topic.length} characters; with requests, at most ${maxCharacters} are allowed`,
+  );
 }
 
 export function formatReplyAddress({ tag, number, queueId, brokerName }: ReplyAddress): string {

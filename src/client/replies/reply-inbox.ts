@@ -8,7 +8,10 @@ import { formatReplyAddress } from './reply-address.ts';
 
 /** How long a pull waits for replies. An inbox ends when no request has used it for this time. */
 export const IDLE_MS = 10_000;
-/** Minimum duration of an attempt that makes no progress, so that a broker that refuses or cannot park pulls is not flooded. */
+/**
+ * Minimum duration of an attempt that makes no progress, so that a broker that refuses or cannot park pulls is not
+ * flooded.
+ */
 const MIN_ATTEMPT_MS = 100;
 
 /** A request that waits for its reply. */
@@ -20,8 +23,9 @@ export interface Waiter {
 }
 
 /**
- * Receives one client's replies from one queue of a reply topic. It notes the end of the queue before its first request is sent, and reads
- * on from there by offset. So no reply is too early, and a change of the leader loses none. The brokers keep no state for it.
+ * Receives one client's replies from one queue of a reply topic. It notes the end of the queue before its first request
+ * is sent, and reads on from there by offset. So no reply is too early, and a change of the leader loses none. The
+ * brokers keep no state for it.
  */
 export class ReplyInbox {
   readonly #core: ClientCore;
@@ -46,11 +50,16 @@ export class ReplyInbox {
     this.#onEnded = onEnded;
   }
 
-  /** Whether further requests should use another queue: this one is gone or drained, or has no leader while another has. */
+  /**
+   * Whether further requests should use another queue: this one is gone or drained, or has no leader while another has.
+   */
   get isOutdated(): boolean {
     const queue = this.#queue;
     return (
-      queue !== null && !this.#bestQueues().some(({ brokerName, queueId }) => queueId === queue.queueId && brokerName === queue.brokerName)
+      queue !== null &&
+      !this.#bestQueues().some(
+        ({ brokerName, queueId }) => queueId === queue.queueId && brokerName === queue.brokerName,
+      )
     );
   }
 
@@ -88,7 +97,8 @@ export class ReplyInbox {
     await router.findToSend(this.#topic, requestTimeoutMs);
     const queues = this.#bestQueues();
     const queue = queues[io.random.u32() % queues.length];
-    if (queue === undefined) throw new LedgerError('NO_PERMISSION', `${this.#topic} has no writable queue (perm) for replies`);
+    if (queue === undefined)
+      throw new LedgerError('NO_PERMISSION', `${this.#topic} has no writable queue (perm) for replies`);
     this.#offset = (await this.#reader.range(queue)).maxOffset;
     this.#queue = queue;
     for (const [number, waiter] of this.#waiters) this.#send(queue, number, waiter);
@@ -100,7 +110,8 @@ export class ReplyInbox {
     const from = this.#offset;
     const { messages, nextOffset } = await this.#reader.pull(queue, from, { filter: this.#tag, waitMs: IDLE_MS });
     this.#offset = nextOffset;
-    for (const reply of messages) if (reply.decodable) this.#waiters.get(reply.property(Property.replyNumber) ?? '')?.replied(reply);
+    for (const reply of messages)
+      if (reply.decodable) this.#waiters.get(reply.property(Property.replyNumber) ?? '')?.replied(reply);
     return nextOffset > from;
   }
 

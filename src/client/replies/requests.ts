@@ -28,14 +28,23 @@ export interface RequestOptions {
 export const REQUEST_DEFAULTS = { timeoutMs: 30_000 } as const;
 export const REQUEST_OPTIONS = new Shape<RequestOptions>(
   'request options',
-  { timeoutMs: milliseconds(1), signal: withMethods<AbortSignal>('an AbortSignal', 'throwIfAborted', 'addEventListener') },
+  {
+    timeoutMs: milliseconds(1),
+    signal: withMethods<AbortSignal>('an AbortSignal', 'throwIfAborted', 'addEventListener'),
+  },
   { known: { timeout: 'timeoutMs' } },
 );
 
 const NO_DELAY = 'its sender waits for the reply from the call on';
 const NO_EXPIRY = 'it expires with the option timeoutMs';
 /** Fields of a message that a request cannot have, each with the reason. */
-const EXCLUDED = { delayMs: NO_DELAY, deliverAt: NO_DELAY, delayTimeLevel: NO_DELAY, ttlMs: NO_EXPIRY, expiresAt: NO_EXPIRY } as const;
+const EXCLUDED = {
+  delayMs: NO_DELAY,
+  deliverAt: NO_DELAY,
+  delayTimeLevel: NO_DELAY,
+  ttlMs: NO_EXPIRY,
+  expiresAt: NO_EXPIRY,
+} as const;
 
 /** A message without the fields that a request cannot have. */
 export type AsRequest<M> = M & { readonly [Field in keyof typeof EXCLUDED]?: never };
@@ -78,18 +87,27 @@ export class Requests {
     signal?.throwIfAborted();
     if (this.#closed) throw new LedgerError('CLOSED');
     if (this.#waiting.size >= MAX_WAITING_REQUESTS)
-      throw new LedgerError('BUSY', `${MAX_WAITING_REQUESTS} requests of this client wait for replies; send more when some have settled`);
+      throw new LedgerError(
+        'BUSY',
+        `${MAX_WAITING_REQUESTS} requests of this client wait for replies; send more when some have settled`,
+      );
     const replySchema = isTypedTopic(given.topic) ? given.topic.replySchema : undefined;
     const reply = await this.#exchange({ message, timeoutMs, signal, send });
     if (reply.property(Property.replyFailed) !== undefined)
-      throw new LedgerError('REQUEST_FAILED', `a consumer of ${message.topic} has given the request up: ${reply.text()}`);
-    return replySchema === undefined ? reply : reply.withData(parseChecked(replySchema, reply.text(), `the reply to ${message.topic}`));
+      throw new LedgerError(
+        'REQUEST_FAILED',
+        `a consumer of ${message.topic} has given the request up: ${reply.text()}`,
+      );
+    return replySchema === undefined
+      ? reply
+      : reply.withData(parseChecked(replySchema, reply.text(), `the reply to ${message.topic}`));
   }
 
   /** Rejects the waiting requests and further ones. The inboxes end with the client's connections. */
   close(): void {
     this.#closed = true;
-    for (const fail of [...this.#waiting]) fail(new LedgerError('CLOSED', 'the client was closed before the reply came'));
+    for (const fail of [...this.#waiting])
+      fail(new LedgerError('CLOSED', 'the client was closed before the reply came'));
   }
 
   #exchange({ message, timeoutMs, signal, send }: Request): Promise<ReceivedMessage> {
@@ -147,7 +165,10 @@ export class Requests {
   }
 }
 
-/** Checks a request at the call, although it may be sent later. @throws LedgerError BAD_REQUEST, BAD_NAME, INVALID_BODY */
+/**
+ * Checks a request at the call, although it may be sent later.
+ * @throws LedgerError BAD_REQUEST, BAD_NAME, INVALID_BODY
+ */
 function checkedRequest(given: AnyMessage): Message {
   try {
     const message = withoutObject(given);
@@ -168,7 +189,8 @@ function timedOut(topic: string, timeoutMs: number, stage: Stage): LedgerError {
   const state = {
     unsent: `The request was not sent, because no leader of ${replyTopicOf(topic)} has answered`,
     sent: 'No broker has confirmed the request, but a consumer may have processed it',
-    stored: 'The request was stored, and a consumer may have processed it. Check that one runs, and that its handler calls reply()',
+    stored:
+      'The request was stored, and a consumer may have processed it. Check that one runs, and that its handler calls reply()',
   }[stage];
   return new LedgerError('DEADLINE_EXCEEDED', `no reply from ${topic} within ${timeoutMs} ms. ${state}`);
 }

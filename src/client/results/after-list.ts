@@ -22,7 +22,10 @@ export const ADDED_JOB: Field<Required<Pick<AddedJob, 'resultGroup'>> & AddedJob
 };
 
 export const withoutResult = (msgId: string): LedgerError =>
-  new LedgerError('BAD_REQUEST', `job ${msgId} was added without keepResult, so the brokers cannot tell whether it ran`);
+  new LedgerError(
+    'BAD_REQUEST',
+    `job ${msgId} was added without keepResult, so the brokers cannot tell whether it ran`,
+  );
 
 /** @throws LedgerError BAD_REQUEST, MESSAGE_TOO_LARGE */
 export function encodeAfter(
@@ -50,5 +53,8 @@ export function encodeAfter(
   }
   const value = packAfter(group, [runsAfterFailures, runs, runOfJob, distances]);
   if (value.length <= MAX_VALUE_BYTES) return value;
-  throw new LedgerError('MESSAGE_TOO_LARGE', `the ids of the ${jobs.length} jobs in after are too scattered to fit into a job: ${remedy}`);
+  throw new LedgerError(
+    'MESSAGE_TOO_LARGE',
+    `the ids of the ${jobs.length} jobs in after are too scattered to fit into a job: ${remedy}`,
+  );
 }

@@ -9,7 +9,10 @@ import type { JobOutcome } from './types.ts';
 
 /** An unchanged note is written again after this time, so that retention does not delete it. */
 const REWRITE_MS = 3_600_000;
-/** The reason of a job that has failed with its part. Workers of version 0.5.0 nest these, so the last match names the origin. */
+/**
+ * The reason of a job that has failed with its part. Workers of version 0.5.0 nest these, so the last match names the
+ * origin.
+ */
 const PASSED_ON = /^(?:.*: )?\d+ of the \d+ jobs before it did not finish\. The (?:first|cause), (?<origin>.+)$/s;
 
 /** The note of the waiting job. */
@@ -23,9 +26,9 @@ export interface WaitNotes {
 /**
  * The jobs that one job waits for.
  *
- * The job's note has two numbers: how many leading jobs have ended, and how many have finished. A look begins at the first, so most looks
- * cost one job. When it reaches the end, it goes over the jobs from the second number on once more: a dead letter may have been retried
- * since, and is then waited for again.
+ * The job's note has two numbers: how many leading jobs have ended, and how many have finished. A look begins at the
+ * first, so most looks cost one job. When it reaches the end, it goes over the jobs from the second number on once
+ * more: a dead letter may have been retried since, and is then waited for again.
  */
 export class EarlierJobs {
   readonly #core: ClientCore;
@@ -45,7 +48,10 @@ export class EarlierJobs {
     }
   }
 
-  /** @returns whether the handler may run @throws NonRetryableError if one has not finished; LedgerError as askForEnds() */
+  /**
+   * @returns whether the handler may run
+   * @throws NonRetryableError if one has not finished; LedgerError as askForEnds()
+   */
   async look(notes: WaitNotes): Promise<boolean> {
     const { jobs, runsAfterFailures } = this.#list;
     const last = waitNoteOf(await notes.read());
@@ -84,7 +90,9 @@ export class EarlierJobs {
     // A job that never had to wait needs no note.
     if (isCurrent || (last === null && ended === jobs.length)) return;
     const { topic, group, msgId } = (jobs[ended] ?? jobs[0]) as NamedJob;
-    await notes.write(JSON.stringify({ jobs: jobs.length, ended, finished, next: { topic, group, msgId }, atMs } satisfies WaitNote));
+    await notes.write(
+      JSON.stringify({ jobs: jobs.length, ended, finished, next: { topic, group, msgId }, atMs } satisfies WaitNote),
+    );
   }
 
   #failureText(): string {
@@ -99,12 +107,18 @@ export class EarlierJobs {
     return `${count}. The first, ${msgId} of ${topic}, ${FAILED_ENDS[state as keyof typeof FAILED_ENDS]}: ${reason}`;
   }
 
-  /** Call it after a look has allowed the run. The failures are those of that look, even if one was retried since. @throws as askForEnds() */
+  /**
+   * Call it after a look has allowed the run. The failures are those of that look, even if one was retried since.
+   * @throws as askForEnds()
+   */
   async outcomes(): Promise<JobOutcome[]> {
     return (await this.ends(Number.POSITIVE_INFINITY)).map(({ job, end }) => outcomeOf(job.msgId, end as EndOfJob));
   }
 
-  /** Like outcomes(), as the brokers report them. A job without an end has finished, but the results before it have `maxBytes`. */
+  /**
+   * Like outcomes(), as the brokers report them. A job without an end has finished, but the results before it have
+   * `maxBytes`.
+   */
   async ends(maxBytes: number): Promise<{ readonly job: NamedJob; readonly end: EndOfJob | undefined }[]> {
     const { jobs } = this.#list;
     const ends: EndOfJob[] = [];
@@ -125,7 +139,8 @@ export class EarlierJobs {
         at++;
         yield end;
       }
-      if (at < finished.length) yield { state: 'unknown', reason: 'its result is gone, and an operator has made it run again' };
+      if (at < finished.length)
+        yield { state: 'unknown', reason: 'its result is gone, and an operator has made it run again' };
     }
   }
 }

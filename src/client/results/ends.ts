@@ -15,7 +15,10 @@ const FIRST_WINDOW = 16;
 type Answer = ResponseBody<'jobOutcomes'>;
 
 const isMissing = ({ state }: EndOfJob): boolean => state === 'absent' || state === 'unknown';
-const allAbsent = (jobs: readonly NamedJob[]): Answer => ({ ends: jobs.map(() => ({ state: 'absent' })), isUnfinished: false });
+const allAbsent = (jobs: readonly NamedJob[]): Answer => ({
+  ends: jobs.map(() => ({ state: 'absent' })),
+  isUnfinished: false,
+});
 
 /**
  * Asks how jobs have ended: the broker group that stored them, and then those to which they may have moved.
@@ -23,11 +26,17 @@ const allAbsent = (jobs: readonly NamedJob[]): Answer => ({ ends: jobs.map(() =>
  * @param jobs of one topic, group and broker group; at least one
  * @throws LedgerError if the broker group does not answer: that says nothing about its jobs
  */
-export async function askForEnds(core: ClientCore, jobs: readonly NamedJob[], wantsResults: boolean, waitMs = 0): Promise<Answer> {
+export async function askForEnds(
+  core: ClientCore,
+  jobs: readonly NamedJob[],
+  wantsResults: boolean,
+  waitMs = 0,
+): Promise<Answer> {
   const { topic, brokerName: home } = jobs[0] as NamedJob;
   let failure: LedgerError | null = null;
   let answer = await askGroup(core, home, jobs, wantsResults, waitMs).catch((error: unknown) => {
-    if (!(error instanceof LedgerError && isTransient(error)) || laterHomes(core, topic, home).length === 0) throw error;
+    if (!(error instanceof LedgerError && isTransient(error)) || laterHomes(core, topic, home).length === 0)
+      throw error;
     failure = error;
     return allAbsent(jobs);
   });
@@ -41,7 +50,8 @@ export async function askForEnds(core: ClientCore, jobs: readonly NamedJob[], wa
     if (missing.length > 0) answer = completed(answer, await askGroup(core, brokerName, missing, wantsResults, waitMs));
   }
   if (failure !== null && answer.ends.some(isMissing)) throw failure;
-  const mayHaveMoved = others.length > 0 && answer.ends.some(isMissing) && (await currentVersion(core, topic)) !== version;
+  const mayHaveMoved =
+    others.length > 0 && answer.ends.some(isMissing) && (await currentVersion(core, topic)) !== version;
   return mayHaveMoved ? askForEnds(core, jobs, wantsResults, waitMs) : answer;
 }
 
@@ -55,7 +65,9 @@ function laterHomes({ router }: ClientCore, topic: string, home: string): string
   const placement = router.topic(topic)?.route.placement ?? [];
   const open = openPlaces(placement);
   if (open.length === placement.length && open.some(({ brokerName }) => brokerName === home)) return [];
-  return [...new Set([...open, ...placement])].map(({ brokerName }) => brokerName).filter((brokerName) => brokerName !== home);
+  return [...new Set([...open, ...placement])]
+    .map(({ brokerName }) => brokerName)
+    .filter((brokerName) => brokerName !== home);
 }
 
 /** @param further the answer of another broker group about the missing jobs */
@@ -80,7 +92,14 @@ async function askGroup(
   const { topic, group } = jobs[0] as NamedJob;
   const request = { topic, group, ids: jobs.map(({ msgId }) => msgId), wantsResults, waitMs };
   try {
-    return (await core.askLeader(brokerName, Op.jobOutcomes, request, waitMs + Math.max(core.requestTimeoutMs, ANSWER_GRACE_MS))).body;
+    return (
+      await core.askLeader(
+        brokerName,
+        Op.jobOutcomes,
+        request,
+        waitMs + Math.max(core.requestTimeoutMs, ANSWER_GRACE_MS),
+      )
+    ).body;
   } catch (error) {
     if (hasCode(error, 'TOPIC_NOT_FOUND') || (hasCode(error, 'NO_ROUTE') && (await hasLeft(core, brokerName, topic))))
       return allAbsent(jobs);
@@ -91,7 +110,9 @@ async function askGroup(
 /** The failed request has refreshed the routes. That of the topic also names broker groups that are down. */
 export async function hasLeft(core: ClientCore, brokerName: string, topic: string): Promise<boolean> {
   const placed = await brokerNamesOf(core, topic);
-  return !placed.includes(brokerName) && !(await core.router.findBrokerNames(core.requestTimeoutMs)).includes(brokerName);
+  return (
+    !placed.includes(brokerName) && !(await core.router.findBrokerNames(core.requestTimeoutMs)).includes(brokerName)
+  );
 }
 
 /** The broker groups that have queues of a topic; none if there is no such topic. */
@@ -107,7 +128,11 @@ export async function brokerNamesOf({ router, requestTimeoutMs }: ClientCore, to
 const hasCode = (error: unknown, code: ErrorCode): boolean => error instanceof LedgerError && error.code === code;
 
 /** Yields the ends of jobs in their order, up to the first job that has not ended. @throws as askForEnds() */
-export async function* endsOf(core: ClientCore, jobs: readonly NamedJob[], wantsResults: boolean): AsyncGenerator<EndOfJob> {
+export async function* endsOf(
+  core: ClientCore,
+  jobs: readonly NamedJob[],
+  wantsResults: boolean,
+): AsyncGenerator<EndOfJob> {
   const placeOf = ({ topic, group, brokerName }: NamedJob): string => `${topic} ${group} ${brokerName}`;
   for (let at = 0, size = FIRST_WINDOW; at < jobs.length; size = Math.min(8 * size, MAX_OUTCOMES)) {
     const window = jobs.slice(at, at + size);
@@ -130,7 +155,11 @@ export async function* endsOf(core: ClientCore, jobs: readonly NamedJob[], wants
 export function outcomeOf(msgId: string, { state, json, reason }: EndOfJob, parse?: ParseJson): JobOutcome {
   if (state === 'finished') return { msgId, state, result: valueOfNote(json, parse) };
   if (state === 'absent')
-    return { msgId, state: 'unknown', reason: `there is no such job, or ${reason ?? 'retention or a deletion has removed it'}` };
+    return {
+      msgId,
+      state: 'unknown',
+      reason: `there is no such job, or ${reason ?? 'retention or a deletion has removed it'}`,
+    };
   if (state === 'withoutResult') return { msgId, state: 'unknown', reason: 'it was added without keepResult' };
   return { msgId, state, reason: reason ?? 'no error was reported' };
 }

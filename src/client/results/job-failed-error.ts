@@ -1,7 +1,11 @@
 import { LedgerError } from '../../protocol/errors.ts';
 import type { JobOutcome } from './types.ts';
 
-export const FAILED_ENDS = { deadLetter: 'is a dead letter', skipped: 'was skipped', unknown: 'has an unknown outcome' } as const;
+export const FAILED_ENDS = {
+  deadLetter: 'is a dead letter',
+  skipped: 'was skipped',
+  unknown: 'has an unknown outcome',
+} as const;
 
 /** result() throws it for a job that has ended without a result. Its code is JOB_FAILED. */
 export class JobFailedError extends LedgerError {

@@ -7,7 +7,9 @@ export interface JobWait {
   readonly jobs: number;
   /** Number of leading jobs that have ended: the position of `next` in the list. */
   readonly ended: number;
-  /** Number of jobs that have not ended. Missing while the leader cannot tell, as when the broker group of one is down. */
+  /**
+   * Number of jobs that have not ended. Missing while the leader cannot tell, as when the broker group of one is down.
+   */
   readonly remaining?: number;
   /** The first job that has not ended. */
   readonly next: { readonly topic: string; readonly group: string; readonly msgId: string };

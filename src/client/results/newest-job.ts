@@ -14,10 +14,14 @@ export interface KeyedJob {
 type Answer = ResponseBody<'dedupKeyNewest'> & { readonly brokerName: string };
 
 /**
- * Finds the last job that has taken a key. An ordering key or an earlier placement may have chosen any broker group, so all must answer.
+ * Finds the last job that has taken a key. An ordering key or an earlier placement may have chosen any broker group, so
+ * all must answer.
  * @returns null if there is none, or retention may have deleted a newer one @throws LedgerError of any broker group
  */
-export async function findNewestJob(core: ClientCore, { topic, group, dedupKey: key }: KeyedJob): Promise<NamedJob | null> {
+export async function findNewestJob(
+  core: ClientCore,
+  { topic, group, dedupKey: key }: KeyedJob,
+): Promise<NamedJob | null> {
   const ask = async (brokerName: string): Promise<Answer> => {
     try {
       return { brokerName, ...(await core.askLeader(brokerName, Op.dedupKeyNewest, { topic, group, key })).body };

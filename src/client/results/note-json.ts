@@ -47,7 +47,8 @@ export function valueOfNote(json: string | undefined, parse: ParseJson = JSON.pa
 export function waitNoteOf(json: string | undefined): WaitNote | null {
   const note = valueOfNote(json) as Partial<WaitNote> | null | undefined;
   const { ended = -1, finished = -1, jobs = -1 } = note ?? {};
-  const isValid = Number.isInteger(ended) && Number.isInteger(finished) && finished >= 0 && finished <= ended && ended <= jobs;
+  const isValid =
+    Number.isInteger(ended) && Number.isInteger(finished) && finished >= 0 && finished <= ended && ended <= jobs;
   const hasNext = [note?.next?.topic, note?.next?.msgId].every((text) => typeof text === 'string');
   return isValid && hasNext ? (note as WaitNote) : null;
 }
@@ -59,7 +60,10 @@ const waitOf = ({ jobs, ended, remaining, next }: WaitNote): JobWait => ({
   next,
 });
 
-export function valuesOfNotes(notes: JobNotes = {}, parse?: ParseJson): Pick<JobState, 'progress' | 'result' | 'waitsFor'> {
+export function valuesOfNotes(
+  notes: JobNotes = {},
+  parse?: ParseJson,
+): Pick<JobState, 'progress' | 'result' | 'waitsFor'> {
   const wait = waitNoteOf(notes.wait);
   return {
     ...(notes.progress !== undefined && { progress: valueOfNote(notes.progress, parse) }),

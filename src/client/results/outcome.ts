@@ -26,7 +26,10 @@ export function wantedJobOf(job: JobRef, topic: string, group: string): WantedJo
   if (typeof job === 'object' && job !== null && 'resultGroup' in job) {
     const { topic: itsTopic, resultGroup, brokerName, msgId } = ADDED_JOB.read(job, 'job');
     if (itsTopic === topic && resultGroup === group) return { topic, group, brokerName, msgId };
-    throw new LedgerError('BAD_REQUEST', `job ${msgId} was added to ${itsTopic} for group ${resultGroup}: call outcome() of that queue`);
+    throw new LedgerError(
+      'BAD_REQUEST',
+      `job ${msgId} was added to ${itsTopic} for group ${resultGroup}: call outcome() of that queue`,
+    );
   }
 
   const id = jobIdOf(job, topic);
@@ -36,8 +39,10 @@ export function wantedJobOf(job: JobRef, topic: string, group: string): WantedJo
 }
 
 /**
- * Waits until a job has ended. A key is resolved once, or a steady stream of jobs with that key would never let the wait end.
- * @param schema converts the result @throws LedgerError BAD_REQUEST for a job without `keepResult`, INVALID_BODY, and as poll()
+ * Waits until a job has ended. A key is resolved once, or a steady stream of jobs with that key would never let the
+ * wait end.
+ * @param schema converts the result
+ * @throws LedgerError BAD_REQUEST for a job without `keepResult`, INVALID_BODY, and as poll()
  */
 export function awaitOutcome(
   core: ClientCore,
@@ -49,7 +54,11 @@ export function awaitOutcome(
 }
 
 /** Like awaitOutcome(), with the end as the brokers report it. */
-export function awaitEnd(core: ClientCore, wanted: WantedJob | KeyedJob, options: WaitOptions): Promise<{ msgId: string; end: EndOfJob }> {
+export function awaitEnd(
+  core: ClientCore,
+  wanted: WantedJob | KeyedJob,
+  options: WaitOptions,
+): Promise<{ msgId: string; end: EndOfJob }> {
   let job = wanted;
   const ask = async (placed: NamedJob): Promise<EndOfJob | undefined> => {
     const { ends } = await askForEnds(core, [placed], true, MAX_OUTCOME_WAIT_MS).catch((error: LedgerError) => {
@@ -68,7 +77,11 @@ export function awaitEnd(core: ClientCore, wanted: WantedJob | KeyedJob, options
     return firstPresent(brokerNames.map((brokerName) => ask({ ...named, brokerName })));
   };
 
-  const ended = poll(core, options, { look, intervalMs: () => INTERVAL_MS, missing: () => `${nameOf(job)} has not ended` });
+  const ended = poll(core, options, {
+    look,
+    intervalMs: () => INTERVAL_MS,
+    missing: () => `${nameOf(job)} has not ended`,
+  });
   return ended.then((end) => ({ msgId: 'msgId' in job ? job.msgId : '', end }));
 }
 
@@ -77,7 +90,9 @@ const nameOf = (job: WantedJob | KeyedJob): string =>
 
 async function whyNotFound(core: ClientCore, job: KeyedJob): Promise<string> {
   const hasQueue = (await brokerNamesOf(core, job.topic)).length > 0;
-  return hasQueue ? `there is no ${nameOf(job)}, or retention has deleted it` : `there is no job queue ${job.topic}: check its name`;
+  return hasQueue
+    ? `there is no ${nameOf(job)}, or retention has deleted it`
+    : `there is no job queue ${job.topic}: check its name`;
 }
 
 function checkedOutcome(msgId: string, end: EndOfJob, schema: StandardSchemaV1 | undefined): JobOutcome {
@@ -86,7 +101,10 @@ function checkedOutcome(msgId: string, end: EndOfJob, schema: StandardSchemaV1 |
   return { msgId, state: end.state, result: parseChecked(schema, end.json, `the result of ${msgId}`) };
 }
 
-/** The answer of the broker group that has the job. It does not wait for the others, but the job is absent only if all of them say so. */
+/**
+ * The answer of the broker group that has the job. It does not wait for the others, but the job is absent only if all
+ * of them say so.
+ */
 function firstPresent(answers: readonly Promise<EndOfJob | undefined>[]): Promise<EndOfJob | undefined> {
   return new Promise((resolve, reject) => {
     let absent = ABSENT;

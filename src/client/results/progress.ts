@@ -30,8 +30,8 @@ export class Progress {
   }
 
   /**
-   * Resolves when the value is stored, or at once if it has to wait. Otherwise a loop that awaits each call would make five steps a second.
-   * So the failure of a value that has waited rejects the next call.
+   * Resolves when the value is stored, or at once if it has to wait. Otherwise a loop that awaits each call would make
+   * five steps a second. So the failure of a value that has waited rejects the next call.
    */
   set(json: string): Promise<void> {
     this.#newest = json;

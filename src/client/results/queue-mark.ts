@@ -18,8 +18,8 @@ export interface Marking {
 }
 
 /**
- * Marks a job queue, which keeps workers of older releases away. They would finish a job with `keepResult` without its result, and start one
- * with `after` early. A broker group that is down does not stop the jobs for the others.
+ * Marks a job queue, which keeps workers of older releases away. They would finish a job with `keepResult` without its
+ * result, and start one with `after` early. A broker group that is down does not stop the jobs for the others.
  * @throws LedgerError if no broker group answers
  */
 export async function markQueue(
@@ -28,19 +28,28 @@ export async function markQueue(
   { topic, group }: QueueNames,
   timeoutMs: number,
 ): Promise<Marking> {
-  const { answers, failed } = await askAll(brokerNames, (name) => port.askLeader(name, Op.jobQueueMark, { topic, group }, timeoutMs));
+  const { answers, failed } = await askAll(brokerNames, (name) =>
+    port.askLeader(name, Op.jobQueueMark, { topic, group }, timeoutMs),
+  );
   // A broker group learns of a new topic within moments.
   const refusal = failed.find(({ error }) => !isUnreached(error) && error.code !== 'TOPIC_NOT_FOUND');
-  if (refusal !== undefined) return { refusal: ifTooOldTo('store results', refusal.brokerName, refusal.error), missed: [] };
+  if (refusal !== undefined)
+    return { refusal: ifTooOldTo('store results', refusal.brokerName, refusal.error), missed: [] };
   if (answers.length === 0 && failed[0] !== undefined) throw failed[0].error;
   return { refusal: null, missed: failed.map(({ brokerName }) => brokerName) };
 }
 
-/** Finds the faults of a job that only its topic or the brokers' time can show. @throws LedgerError BAD_REQUEST, BAD_DELAY */
+/**
+ * Finds the faults of a job that only its topic or the brokers' time can show.
+ * @throws LedgerError BAD_REQUEST, BAD_DELAY
+ */
 export function checkForTopic({ logTimes }: Router, job: Message, { priorities = 0, placement }: TopicRoute): void {
   checkPriority(job, priorities, job.orderingKey !== undefined);
 
   const nowMs = logTimes.nowMs(placement[0]?.brokerName ?? '');
   if (nowMs !== null && Number(job.deliverAt) > nowMs + MAX_SEND_DELAY_MS)
-    throw new LedgerError('BAD_DELAY', `deliverAt must be at most ten years after the brokers' time, ${new Date(nowMs).toISOString()}`);
+    throw new LedgerError(
+      'BAD_DELAY',
+      `deliverAt must be at most ten years after the brokers' time, ${new Date(nowMs).toISOString()}`,
+    );
 }

@@ -35,7 +35,8 @@ export class ReceiptNotes {
     this.#receipts = receipts;
     this.#onError = onError;
     const ports: NotePorts = {
-      ask: async (kind, notes) => (await receipts.ask(Op.popNotes, { group, topic, kind, notes }).catch(this.#explain)).body.expired,
+      ask: async (kind, notes) =>
+        (await receipts.ask(Op.popNotes, { group, topic, kind, notes }).catch(this.#explain)).body.expired,
       expiredError: (note) => receipts.expiredError(note),
     };
     const sender = (kind: NoteKind): NoteSender => new NoteSender(core.io.clock, group, kind, ports);

@@ -8,21 +8,26 @@ import { ADDED_JOB, encodeAfter } from './after-list.ts';
 import type { AddedJob } from './types.ts';
 
 /**
- * The values of `keepResult`. The types of options take it as a parameter, as in `AddOptions<KeepResult>`. Their default is `boolean`,
- * because programs read the field as one.
+ * The values of `keepResult`. The types of options take it as a parameter, as in `AddOptions<KeepResult>`. Their
+ * default is `boolean`, because programs read the field as one.
  */
 export type KeepResult = boolean | 'state';
 
 /** The options of add() for results, and for jobs that wait for jobs. */
 export interface ResultOptions<Keep extends KeepResult = boolean> {
   /**
-   * Lets result(), outcome() and `after` name the job. `true` stores the value that the handler returns, and `'state'` only how the job has
-   * ended. Default: as in the options of jobs().
+   * Lets result(), outcome() and `after` name the job. `true` stores the value that the handler returns, and `'state'`
+   * only how the job has ended. Default: as in the options of jobs().
    */
   readonly keepResult?: Keep;
-  /** The job starts when all of these have ended: up to 10,000 results of add(), of any queues, each added with `keepResult`. */
+  /**
+   * The job starts when all of these have ended: up to 10,000 results of add(), of any queues, each added with
+   * `keepResult`.
+   */
   readonly after?: Iterable<AddedJob>;
-  /** What happens if one of them has not finished: the job becomes a `deadLetter` (default), or its handler is `run`. */
+  /**
+   * What happens if one of them has not finished: the job becomes a `deadLetter` (default), or its handler is `run`.
+   */
   readonly afterFailures?: 'deadLetter' | 'run';
 }
 
@@ -39,7 +44,8 @@ export const KEEP_RESULT: Field<KeepResult> = {
 const AFTER = list(ADDED_JOB, 'results of add()');
 const AFTER_FAILURES = word(['deadLetter', 'run']);
 
-export const hasResultOptions = (job: object): boolean => 'keepResult' in job || 'after' in job || 'afterFailures' in job;
+export const hasResultOptions = (job: object): boolean =>
+  'keepResult' in job || 'after' in job || 'afterFailures' in job;
 
 /** A job looks at the results of its parts when it is due. With a longer delay, they could be gone by then. */
 function checkDelayAfterParts({ delayMs, deliverAt }: AnyMessage, nowMs: number): void {
@@ -61,7 +67,8 @@ export function withNoteProperties(
 ): AnyMessage {
   const { keepResult = keepsByDefault, after, afterFailures, ...message } = job;
   const properties = resultProperties(KEEP_RESULT.read(keepResult, 'keepResult'), group);
-  if (after === undefined && afterFailures !== undefined) throw new LedgerError('BAD_REQUEST', 'afterFailures needs after');
+  if (after === undefined && afterFailures !== undefined)
+    throw new LedgerError('BAD_REQUEST', 'afterFailures needs after');
   const runs = afterFailures !== undefined && AFTER_FAILURES.read(afterFailures, 'afterFailures') === 'run';
   const earlier = after === undefined ? [] : AFTER.read(after, 'after');
   const hasOwnKey = (each: AddedJob): boolean =>
@@ -76,12 +83,15 @@ export function withNoteProperties(
     properties.push([Property.after, encodeAfter(group, earlier, runs, hasOwnKey)]);
   }
   if (properties.length === 0) return message;
-  return Object.assign(message, { [JOB_PROPERTIES]: [...properties, ...((message as JobMessage)[JOB_PROPERTIES] ?? [])] });
+  return Object.assign(message, {
+    [JOB_PROPERTIES]: [...properties, ...((message as JobMessage)[JOB_PROPERTIES] ?? [])],
+  });
 }
 
 /** Whether a job needs workers that know notes. */
 export const isNoted = (message: AnyMessage): boolean =>
-  (message as JobMessage)[JOB_PROPERTIES]?.some(([name]) => name === Property.keepResult || name === Property.after) === true;
+  (message as JobMessage)[JOB_PROPERTIES]?.some(([name]) => name === Property.keepResult || name === Property.after) ===
+  true;
 
 /** Adds what outcome() and `after` need to know of a job. */
 export function addedJobOf(result: SendResult, message: AnyMessage): AddedJob {

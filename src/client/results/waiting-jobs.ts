@@ -13,7 +13,9 @@ import type { ErrorListener, Handler, HandlerResult, JobContext } from '../types
 import { EarlierJobs } from './earlier-jobs.ts';
 import { isLasting } from './waiting.ts';
 
-/** Below feature level 12, no leader wakes a job. It is returned for a share of its age, so a long wait costs few looks. */
+/**
+ * Below feature level 12, no leader wakes a job. It is returned for a share of its age, so a long wait costs few looks.
+ */
 const DELAY = { shareOfAge: 1 / 20, minMs: 100, maxMs: 30_000 } as const;
 
 /** A note saves so young a job little. Reading and updating it would take a sixth of the time of a quick chain. */
@@ -36,12 +38,17 @@ export class WaitingJobs {
     this.#onError = onError;
   }
 
-  /** Other jobs cost it a look at their properties. @param handler with its span, so that a job that must wait has none */
+  /**
+   * Other jobs cost it a look at their properties.
+   * @param handler with its span, so that a job that must wait has none
+   */
   around(handler: CallHandler): CallHandler {
     return (messages, context) => {
       const job = messages[0] as PoppedMessage;
       const waits = this.#afterOf(job) !== undefined;
-      return waits ? this.#run(() => handler(messages, context), job, context as JobContext) : handler(messages, context);
+      return waits
+        ? this.#run(() => handler(messages, context), job, context as JobContext)
+        : handler(messages, context);
     };
   }
 
@@ -55,7 +62,8 @@ export class WaitingJobs {
 
   /**
    * For pop(). Returns the jobs that must wait, and makes dead letters of those that can never run.
-   * @param isOrdered the pop has asked for the order of its queue, so the jobs behind those are returned, too @returns the others
+   * @param isOrdered the pop has asked for the order of its queue, so the jobs behind those are returned, too
+   * @returns the others
    */
   async runnable(jobs: readonly PoppedMessage[], isOrdered = false): Promise<PoppedMessage[]> {
     if (jobs.every((job) => this.#afterOf(job) === undefined)) return [...jobs];
@@ -81,14 +89,18 @@ export class WaitingJobs {
     return isAfterFor(after, this.#group) ? after : undefined;
   }
 
-  /** Returns the job to the brokers if it must wait. @throws NonRetryableError; LedgerError NO_PERMISSION, or that of the return */
+  /**
+   * Returns the job to the brokers if it must wait.
+   * @throws NonRetryableError; LedgerError NO_PERMISSION, or that of the return
+   */
   async #mayRun(job: PoppedMessage): Promise<boolean> {
     const after = this.#afterOf(job);
     if (after === undefined) return true;
     const { delivery, msgId } = job;
     const nowMs = (): number => this.#core.router.logTimes.nowMs(job.brokerName) ?? 0;
     const earlier = new EarlierJobs(this.#core, after);
-    const isYoung = Math.abs(nowMs() - job.storeTimeMs) < YOUNG_MS && job.property(Property.dlqOriginMessageId) === undefined;
+    const isYoung =
+      Math.abs(nowMs() - job.storeTimeMs) < YOUNG_MS && job.property(Property.dlqOriginMessageId) === undefined;
     const read = async (): Promise<string | undefined> => (isYoung ? undefined : delivery.readNote('wait', msgId));
     const write = (json: string): Promise<void> => delivery.writeNote('wait', msgId, json).catch(() => undefined);
     let mayRun = false;
@@ -101,13 +113,16 @@ export class WaitingJobs {
       this.#onError(error);
     }
     if (mayRun) job.earlierJobs = earlier;
-    else await job.waitFor(Math.round(Math.min(Math.max((nowMs() - job.storeTimeMs) * DELAY.shareOfAge, DELAY.minMs), DELAY.maxMs)));
+    else
+      await job.waitFor(
+        Math.round(Math.min(Math.max((nowMs() - job.storeTimeMs) * DELAY.shareOfAge, DELAY.minMs), DELAY.maxMs)),
+      );
     return mayRun;
   }
 
   /**
-   * With order by key, only the first unfinished job of a key is delivered. So an awaited job with the same key is behind this one, as a
-   * retried dead letter is, and each would wait for the other for ever.
+   * With order by key, only the first unfinished job of a key is delivered. So an awaited job with the same key is
+   * behind this one, as a retried dead letter is, and each would wait for the other for ever.
    * @throws NonRetryableError
    */
   #checkOrder({ delivery, queue }: PoppedMessage, awaited: EarlierJob | undefined): void {

@@ -24,7 +24,8 @@ const LASTING: ReadonlySet<string> = new Set([
   'TOPIC_NOT_FOUND',
 ]);
 
-export const isLasting = (error: unknown): boolean => !(error instanceof LedgerError) || LASTING.has(error.code) || needsUpgrade(error);
+export const isLasting = (error: unknown): boolean =>
+  !(error instanceof LedgerError) || LASTING.has(error.code) || needsUpgrade(error);
 
 export interface Polling<T> {
   /** @returns undefined to look again */
@@ -35,7 +36,10 @@ export interface Polling<T> {
   missing(): string;
 }
 
-/** Repeats a look until it has a value, also through outages. @throws LedgerError DEADLINE_EXCEEDED, a lasting refusal; the signal's reason */
+/**
+ * Repeats a look until it has a value, also through outages.
+ * @throws LedgerError DEADLINE_EXCEEDED, a lasting refusal; the signal's reason
+ */
 export async function poll<T>(core: ClientCore, options: WaitOptions, polling: Polling<T>): Promise<T> {
   const { timeoutMs = WAIT_DEFAULTS.timeoutMs, signal } = WAIT_OPTIONS.read(options);
   signal?.throwIfAborted();

@@ -1,11 +1,13 @@
 /**
  * # A client between two sites
  *
- * A site that was replaced goes on serving while it cannot read the archive. Its brokers know that they are in that danger, and say so in
- * their hello (`mayBeReplaced`). Their routes wait briefly for the other addresses. The routes of all other brokers are used at once.
+ * A site that was replaced goes on serving while it cannot read the archive. Its brokers know that they are in that
+ * danger, and say so in their hello (`mayBeReplaced`). Their routes wait briefly for the other addresses. The routes of
+ * all other brokers are used at once.
  *
- * If both sites name a leader for a broker group, the higher term wins, since a promotion raises it. The client also compares the two
- * leaders, which stops the replaced one. After `cluster resume --take-back`, that is the one with the higher term: it is then *overruled*.
+ * If both sites name a leader for a broker group, the higher term wins, since a promotion raises it. The client also
+ * compares the two leaders, which stops the replaced one. After `cluster resume --take-back`, that is the one with the
+ * higher term: it is then *overruled*.
  */
 import type { Clock } from '../../io/clock.ts';
 import type { BrokerRoute, RouteResponse } from '../../protocol/operations/routes.ts';
@@ -91,7 +93,8 @@ export class SiteChoice {
     const { clock, connections, seeds } = this.#ports;
     const answered = this.#answered;
     const awaitsSeed =
-      answered !== null && seeds.map((seed) => connections.to(seed)).some((link) => link.failedDials === 0 && !answered.has(link));
+      answered !== null &&
+      seeds.map((seed) => connections.to(seed)).some((link) => link.failedDials === 0 && !answered.has(link));
     if (awaitsSeed || [...this.#comparing.values()].includes(true))
       this.#holdTimer ??= new DeadlineTimer(clock, OTHER_SITE_MS, () => this.release());
     else this.release();
@@ -116,7 +119,9 @@ export class SiteChoice {
     if (endpoint === undefined || known.some((claim) => claim.site === site && claim.route.term >= route.term)) return;
 
     const others = known.filter((claim) => claim.site !== site).slice(0, 1);
-    const claims = [...others, { site, route, endpoint, isOverruled: false }].sort((a, b) => b.route.term - a.route.term);
+    const claims = [...others, { site, route, endpoint, isOverruled: false }].sort(
+      (a, b) => b.route.term - a.route.term,
+    );
     this.#claims.set(route.brokerName, claims);
     if (others.length > 0) void this.#resolve(route.brokerName, claims);
   }
@@ -124,7 +129,9 @@ export class SiteChoice {
   /** Tries until both leaders have answered, or a site names another one. */
   async #resolve(brokerName: string, claims: readonly Claim[]): Promise<void> {
     const isConnected = ({ site }: Claim): boolean =>
-      this.#ports.connections.all.some(({ ready, hello }) => ready && hello?.clusterId === site && hello.mayBeReplaced !== undefined);
+      this.#ports.connections.all.some(
+        ({ ready, hello }) => ready && hello?.clusterId === site && hello.mayBeReplaced !== undefined,
+      );
     for (let attempt = 0; this.#claims.get(brokerName) === claims; attempt++) {
       if (claims.every(isConnected)) {
         this.#comparing.set(claims, attempt === 0);

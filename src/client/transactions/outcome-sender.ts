@@ -9,7 +9,8 @@ import { endTransaction, finalError } from './transaction-end.ts';
 /** Errors that a repetition would not change, with their causes: the results of a list are numbers. */
 const FINAL: { readonly [Code in ErrorCode]?: string } = {
   TRANSACTION_CONFLICT: TRANSACTION_CONFLICT_CAUSE,
-  TRANSACTION_NOT_FOUND: 'is not open, and did not end recently enough to be remembered; `ledgermq transaction list` shows the open ones',
+  TRANSACTION_NOT_FOUND:
+    'is not open, and did not end recently enough to be remembered; `ledgermq transaction list` shows the open ones',
   TOPIC_NOT_FOUND: 'cannot be committed, because its topic was deleted',
 };
 
@@ -19,8 +20,8 @@ interface Waiting extends TransactionName, FinalOutcome {
 }
 
 /**
- * Sends the outcomes of one turn of the event loop together, in the order of the calls. Outcomes are safe to repeat. So one for which
- * the list gets no final result is sent again on its own, which also gets the full text of an error.
+ * Sends the outcomes of one turn of the event loop together, in the order of the calls. Outcomes are safe to repeat. So
+ * one for which the list gets no final result is sent again on its own, which also gets the full text of an error.
  */
 export class OutcomeSender {
   readonly #core: ClientCore;
@@ -72,10 +73,12 @@ export class OutcomeSender {
   }
 
   #sendList(brokerName: string, outcomes: readonly Waiting[], deadlineAt: number): void {
-    this.#core.askLeader(brokerName, Op.transactionOutcomes, { producerGroup: this.#producerGroup, outcomes }, this.#timeoutMs).then(
-      ({ body }) => this.#answered(outcomes, body.results, deadlineAt),
-      (error: LedgerError) => this.#failed(outcomes, error, deadlineAt),
-    );
+    this.#core
+      .askLeader(brokerName, Op.transactionOutcomes, { producerGroup: this.#producerGroup, outcomes }, this.#timeoutMs)
+      .then(
+        ({ body }) => this.#answered(outcomes, body.results, deadlineAt),
+        (error: LedgerError) => this.#failed(outcomes, error, deadlineAt),
+      );
   }
 
   #answered(outcomes: readonly Waiting[], results: readonly number[], deadlineAt: number): void {
@@ -83,7 +86,8 @@ export class OutcomeSender {
       const error = results[2 * i];
       const code = errorCodeOf(error ?? 0);
       if (error === 0) outcome.resolve(results[2 * i + 1] as number);
-      else if (code in FINAL) outcome.reject(new LedgerError(code, `transaction ${formatTransactionId(outcome)} ${FINAL[code]}`));
+      else if (code in FINAL)
+        outcome.reject(new LedgerError(code, `transaction ${formatTransactionId(outcome)} ${FINAL[code]}`));
       else this.#sendOne(outcome, deadlineAt);
     });
   }
@@ -97,7 +101,14 @@ export class OutcomeSender {
   }
 
   #sendOne(outcome: Waiting, deadlineAt: number): void {
-    const end = { producerGroup: this.#producerGroup, outcome: outcome.commit ? 'commit' : 'rollback', source: 'producer' } as const;
-    endTransaction(this.#core, outcome, end, deadlineAt - this.#core.io.clock.monotonicMs()).then(outcome.resolve, outcome.reject);
+    const end = {
+      producerGroup: this.#producerGroup,
+      outcome: outcome.commit ? 'commit' : 'rollback',
+      source: 'producer',
+    } as const;
+    endTransaction(this.#core, outcome, end, deadlineAt - this.#core.io.clock.monotonicMs()).then(
+      outcome.resolve,
+      outcome.reject,
+    );
   }
 }

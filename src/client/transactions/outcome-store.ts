@@ -1,13 +1,15 @@
 /**
- * The outcomes of transactional messages, in the database that their work changes. The transaction inserts "committed" for its message's
- * id, and a check inserts "rolled back". The id is a primary key, so the first of them decides for both the work and the message.
+ * The outcomes of transactional messages, in the database that their work changes. The transaction inserts "committed"
+ * for its message's id, and a check inserts "rolled back". The id is a primary key, so the first of them decides for
+ * both the work and the message.
  * @typeParam Tx the transaction or connection that the work uses
  */
 export interface OutcomeStore<Tx> {
   /** true: a transaction cannot span an `await`. */
   readonly isSynchronous: boolean;
   /**
-   * Records the message as committed, runs the work, and commits. In this order, work that commits early commits the record, too.
+   * Records the message as committed, runs the work, and commits. In this order, work that commits early commits the
+   * record, too.
    * @returns false, after a rollback, if the message already has an outcome
    * @throws any error of the work or of the database, after which the transaction may have been committed
    */
@@ -18,11 +20,17 @@ export interface OutcomeStore<Tx> {
    * @returns its outcome, which is final @throws LedgerError IN_PROGRESS while its transaction runs
    */
   decide(msgId: string, waitMs?: number): Promise<'commit' | 'rollback'>;
-  /** Whether the table was created after this time, in ms since 1970. An earlier table may have had the outcome of a message from then. */
+  /**
+   * Whether the table was created after this time, in ms since 1970. An earlier table may have had the outcome of a
+   * message from then.
+   */
   isCreatedAfter?(timeMs: number): Promise<boolean>;
   /** Deletes up to `limit` old outcomes. @returns their number */
   prune(olderThanMs: number, limit: number): Promise<number>;
-  /** For sendInOwnTransaction(): one SQL statement without parameters that records the message as committed, or fails if it has an outcome. */
+  /**
+   * For sendInOwnTransaction(): one SQL statement without parameters that records the message as committed, or fails if
+   * it has an outcome.
+   */
   statement?(msgId: string): string;
   /** For sendInOwnTransaction(): whether this outcome is recorded. */
   has?(msgId: string, outcome: 'commit' | 'rollback'): Promise<boolean>;
@@ -30,7 +38,10 @@ export interface OutcomeStore<Tx> {
 
 export const OUTCOMES_TABLE = 'ledgermq_outcomes';
 
-/** The id of the row whose time is that of the table's creation. It is pruned like an outcome, when no message from before is open. */
+/**
+ * The id of the row whose time is that of the table's creation. It is pruned like an outcome, when no message from
+ * before is open.
+ */
 export const CREATION_ID = 'table created';
 
 /** @param table quoted */

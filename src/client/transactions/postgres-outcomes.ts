@@ -40,7 +40,10 @@ export class PostgresOutcomes<C extends PostgresClient> implements OutcomeStore<
     this.#select = `SELECT FROM ${this.#table} WHERE msg_id = $1 AND outcome = $2`;
   }
 
-  /** Creates the table and its schema if they do not exist. An existing table needs no CREATE privilege. @throws LedgerError NO_PERMISSION */
+  /**
+   * Creates the table and its schema if they do not exist. An existing table needs no CREATE privilege.
+   * @throws LedgerError NO_PERMISSION
+   */
   createTable(): Promise<void> {
     const columns = [
       'msg_id text PRIMARY KEY',
@@ -59,7 +62,9 @@ export class PostgresOutcomes<C extends PostgresClient> implements OutcomeStore<
 
   commit(msgId: string, work: (client: C) => unknown): Promise<boolean> {
     return this.#transactions.run(async (client) => {
-      const isRecorded = await insertBeforeWork(client, `${this.statement(msgId)} RETURNING ${FLAG_TRANSACTION}`, () => work(client));
+      const isRecorded = await insertBeforeWork(client, `${this.statement(msgId)} RETURNING ${FLAG_TRANSACTION}`, () =>
+        work(client),
+      );
       if (isRecorded && (await isRolledBack(client, this.#select, [msgId, 'commit'])))
         throw new LedgerError('BAD_REQUEST', rolledBackText('sendInOwnTransaction()'));
       return isRecorded;
@@ -69,7 +74,10 @@ export class PostgresOutcomes<C extends PostgresClient> implements OutcomeStore<
   async decide(msgId: string, waitMs?: number): Promise<'commit' | 'rollback'> {
     let isCommitted = false;
     const record = async (client: C): Promise<boolean> => {
-      await client.query(`INSERT INTO ${this.#table} (msg_id, outcome) VALUES ($1, 'rollback') ON CONFLICT DO NOTHING`, [msgId]);
+      await client.query(
+        `INSERT INTO ${this.#table} (msg_id, outcome) VALUES ($1, 'rollback') ON CONFLICT DO NOTHING`,
+        [msgId],
+      );
       isCommitted = (await client.query(this.#select, [msgId, 'commit'])).rowCount === 1;
       return true;
     };
@@ -87,6 +95,9 @@ export class PostgresOutcomes<C extends PostgresClient> implements OutcomeStore<
 
   prune(olderThanMs: number, limit: number): Promise<number> {
     const old = `SELECT msg_id FROM ${this.#table} WHERE decided_at < now() - $1 * interval '1 millisecond' LIMIT $2 FOR UPDATE SKIP LOCKED`;
-    return this.#transactions.change(`DELETE FROM ${this.#table} WHERE msg_id = ANY (ARRAY(${old}))`, [olderThanMs, limit]);
+    return this.#transactions.change(`DELETE FROM ${this.#table} WHERE msg_id = ANY (ARRAY(${old}))`, [
+      olderThanMs,
+      limit,
+    ]);
   }
 }

@@ -8,8 +8,8 @@ const INTERVAL_MS = 10_000;
 const RETRY_MS = 250;
 
 /**
- * Registers this client as a member of a producer group at the leaders of all broker groups, since each of them may have a half message of
- * a member that is gone. New leaders and new connections are notified at once.
+ * Registers this client as a member of a producer group at the leaders of all broker groups, since each of them may
+ * have a half message of a member that is gone. New leaders and new connections are notified at once.
  */
 export class ProducerHeartbeats {
   readonly #core: ClientCore;
@@ -53,7 +53,12 @@ export class ProducerHeartbeats {
     if (this.#retry !== null) clock.clearTimer(this.#retry);
     for (const { link, generation } of this.#notified.values()) {
       if (!link.ready || link.generation !== generation) continue;
-      link.request(Op.producerHeartbeat, { group: this.#group, leave: true }, this.#core.requestTimeoutMs, () => undefined);
+      link.request(
+        Op.producerHeartbeat,
+        { group: this.#group, leave: true },
+        this.#core.requestTimeoutMs,
+        () => undefined,
+      );
     }
   }
 

@@ -1,5 +1,11 @@
 import { sqliteText } from '../databases/literals.ts';
-import { NOW_S, runSynchronously, type SqliteDatabase, type SqliteOptions, SqliteTransactions } from '../databases/sqlite.ts';
+import {
+  NOW_S,
+  runSynchronously,
+  type SqliteDatabase,
+  type SqliteOptions,
+  SqliteTransactions,
+} from '../databases/sqlite.ts';
 import { quotedTableName } from '../databases/table-name.ts';
 import { CREATION_ID, creationRow, OUTCOMES_TABLE, type OutcomeStore } from './outcome-store.ts';
 
@@ -37,7 +43,9 @@ export class SqliteOutcomes<D extends SqliteDatabase> implements OutcomeStore<D>
   commit(msgId: string, work: (database: D) => unknown): Promise<boolean> {
     return this.#transactions.run((database) => {
       // Before the work, so that a ROLLBACK of the work removes the row, too.
-      const insert = database.prepare(`INSERT INTO ${this.#table} (msg_id, outcome) VALUES (?, 'commit') ON CONFLICT DO NOTHING`);
+      const insert = database.prepare(
+        `INSERT INTO ${this.#table} (msg_id, outcome) VALUES (?, 'commit') ON CONFLICT DO NOTHING`,
+      );
       if (Number(insert.run(msgId).changes) === 0) return false;
       runSynchronously(work, database);
       return true;

@@ -15,14 +15,15 @@ export interface TransactionCheck {
 }
 
 /**
- * Looks up the outcome of the local transaction of a message, which any member of the producer group may have started. If the function
- * returns `unknown` or throws, the broker asks again later. The message has no offset yet (−1).
+ * Looks up the outcome of the local transaction of a message, which any member of the producer group may have started.
+ * If the function returns `unknown` or throws, the broker asks again later. The message has no offset yet (−1).
  */
 export type CheckLocalTransaction = (message: ReceivedMessage, check: TransactionCheck) => Promise<TransactionOutcome>;
 
 /**
- * A function that returns a TransactionOutcome without a promise; its result is checked when it has run. The second signature keeps the
- * compiler from using this type as the context of a function literal: it would then infer Promise<string> for `async () => 'commit'`.
+ * A function that returns a TransactionOutcome without a promise; its result is checked when it has run. The second
+ * signature keeps the compiler from using this type as the context of a function literal: it would then infer
+ * Promise<string> for `async () => 'commit'`.
  */
 export interface SynchronousOutcome<Args extends unknown[]> {
   (...args: Args): string;
@@ -41,8 +42,8 @@ export interface TransactionCheckerOptions {
 }
 
 /**
- * The values that a user's function may return. Others are rejected: a typing error that counted as a rollback would lose the message,
- * since the first outcome is final.
+ * The values that a user's function may return. Others are rejected: a typing error that counted as a rollback would
+ * lose the message, since the first outcome is final.
  */
 export const TRANSACTION_OUTCOME = word<TransactionOutcome>(['commit', 'rollback', 'unknown']);
 /** Maximum number of waiting checks. Further ones are dropped, and the broker asks again. */
@@ -92,7 +93,10 @@ export class TransactionChecker {
     }
   }
 
-  /** Resolves when the check has ended or has exceeded its time: a database that does not answer must not block the other checks. */
+  /**
+   * Resolves when the check has ended or has exceeded its time: a database that does not answer must not block the
+   * other checks.
+   */
   async #inPlace(id: string, check: Promise<void>): Promise<void> {
     let hasEnded = false;
     const ended = check.then(() => {
@@ -112,10 +116,19 @@ export class TransactionChecker {
     this.#next();
   }
 
-  async #check(brokerName: string, { transaction, messageId, check }: TransactionCheckPush, transactionId: string): Promise<void> {
+  async #check(
+    brokerName: string,
+    { transaction, messageId, check }: TransactionCheckPush,
+    transactionId: string,
+  ): Promise<void> {
     const { group, endTimeoutMs, onError } = this.#options;
     try {
-      const { body, raw } = await this.#core.askLeader(brokerName, Op.transactionGet, { transaction, messageId }, endTimeoutMs);
+      const { body, raw } = await this.#core.askLeader(
+        brokerName,
+        Op.transactionGet,
+        { transaction, messageId },
+        endTimeoutMs,
+      );
       const queue = { topic: body.topic, brokerName, queueId: body.queueId };
       const message = new ReceivedBatch(raw, queue, NO_OFFSET, body.storedMs).at(NO_OFFSET);
       const returned = await this.#options.check(message, { transactionId, check });

@@ -7,10 +7,11 @@ import { type ClientCore, isTransient } from '../client-core.ts';
 const AGAIN_MS = 100;
 
 /**
- * Sends the outcome of a transaction and retries until its leader has answered. Safe to repeat, since the broker group keeps the first
- * outcome.
+ * Sends the outcome of a transaction and retries until its leader has answered. Safe to repeat, since the broker group
+ * keeps the first outcome.
  * @returns the offset of a committed message; −1 for a rollback
- * @throws LedgerError TRANSACTION_CONFLICT, TRANSACTION_NOT_FOUND, TOPIC_NOT_FOUND; OUTCOME_UNKNOWN if no broker answered in time
+ * @throws LedgerError TRANSACTION_CONFLICT, TRANSACTION_NOT_FOUND, TOPIC_NOT_FOUND; OUTCOME_UNKNOWN if no broker
+ * answered in time
  */
 export async function endTransaction(
   core: ClientCore,
@@ -24,7 +25,8 @@ export async function endTransaction(
   for (;;) {
     try {
       const leftMs = Math.max(1, deadlineAt - clock.monotonicMs());
-      return (await core.askLeader(brokerName, Op.transactionEnd, { transaction, messageId, ...end }, leftMs)).body.offset;
+      return (await core.askLeader(brokerName, Op.transactionEnd, { transaction, messageId, ...end }, leftMs)).body
+        .offset;
     } catch (error) {
       const failure = error as LedgerError;
       const again = ERRORS[failure.code].retry === 'elsewhere' && clock.monotonicMs() + AGAIN_MS < deadlineAt;

@@ -18,7 +18,12 @@ import type { TypedTopic } from '../typed/typed-topic.ts';
 import type { AnyMessage, SendResult } from '../types.ts';
 import { OutcomeSender } from './outcome-sender.ts';
 import { ProducerHeartbeats } from './producer-heartbeats.ts';
-import { type CheckLocalTransaction, type SynchronousOutcome, TRANSACTION_OUTCOME, TransactionChecker } from './transaction-checker.ts';
+import {
+  type CheckLocalTransaction,
+  type SynchronousOutcome,
+  TRANSACTION_OUTCOME,
+  TransactionChecker,
+} from './transaction-checker.ts';
 
 /** Options of a transaction producer, in addition to those of a producer. */
 export interface TransactionProducerOptions extends ProducerOptions {
@@ -29,16 +34,19 @@ export interface TransactionProducerOptions extends ProducerOptions {
   /** Maximum number of simultaneous calls of checkLocalTransaction; default 20. */
   readonly checkConcurrency?: number;
   /**
-   * Time limit for a call of checkLocalTransaction; default 10 s. After it, onError is called and the next check can start. A late outcome
-   * still counts, and the broker asks again in the meantime.
+   * Time limit for a call of checkLocalTransaction; default 10 s. After it, onError is called and the next check can
+   * start. A late outcome still counts, and the broker asks again in the meantime.
    */
   readonly checkTimeoutMs?: number;
   /**
-   * true: brokers keep asking for an outcome for 7 days, and only then count the checks after which they roll back. Set it if your check
-   * answers `rollback` for work that was not committed. Default: checks count whenever a member is connected.
+   * true: brokers keep asking for an outcome for 7 days, and only then count the checks after which they roll back. Set
+   * it if your check answers `rollback` for work that was not committed. Default: checks count whenever a member is
+   * connected.
    */
   readonly waitForOutcome?: boolean;
-  /** Called with background errors: a check that threw, or an outcome that could not be sent. Default: they are logged. */
+  /**
+   * Called with background errors: a check that threw, or an outcome that could not be sent. Default: they are logged.
+   */
   readonly onError?: (error: unknown) => void;
 }
 
@@ -58,13 +66,20 @@ export const TRANSACTION_PRODUCER_OPTIONS = new Shape<TransactionProducerOptions
   },
   {
     required: ['group', 'checkLocalTransaction'],
-    known: { producerGroup: 'group', transactionListener: 'checkLocalTransaction', checkListener: 'checkLocalTransaction' },
+    known: {
+      producerGroup: 'group',
+      transactionListener: 'checkLocalTransaction',
+      checkListener: 'checkLocalTransaction',
+    },
   },
 );
 
 /** Options of a single transaction. */
 export interface TransactionOptions {
-  /** Time before the first check of this transaction, in whole seconds, 0…259200 (72 h). Default: the setting of the broker group (6 s). */
+  /**
+   * Time before the first check of this transaction, in whole seconds, 0…259200 (72 h). Default: the setting of the
+   * broker group (6 s).
+   */
   readonly checkImmunityTimeInSeconds?: number;
 }
 
@@ -73,14 +88,20 @@ const TRANSACTION_OPTIONS = new Shape<TransactionOptions>('transaction options',
 });
 const executor = callable();
 
-/** Result of a send with a local transaction. `offset` is null unless the transaction was committed and the message has no delay. */
+/**
+ * Result of a send with a local transaction. `offset` is null unless the transaction was committed and the message has
+ * no delay.
+ */
 export interface TransactionSendResult extends SendResult {
   readonly transactionId: string;
   /** Outcome of the local transaction; `unknown` if the broker will ask for it later. */
   readonly outcome: TransactionOutcome;
 }
 
-/** A stored message that is invisible until commit(). Without commit() or rollback(), the broker calls checkLocalTransaction. */
+/**
+ * A stored message that is invisible until commit(). Without commit() or rollback(), the broker calls
+ * checkLocalTransaction.
+ */
 export class Transaction {
   readonly transactionId: string;
   readonly msgId: string;
@@ -100,12 +121,12 @@ export class Transaction {
   }
 
   /**
-   * Makes the message visible to consumers, once, after all messages that were committed before. A message with a delay becomes
-   * visible when it is due. Safe to repeat.
+   * Makes the message visible to consumers, once, after all messages that were committed before. A message with a delay
+   * becomes visible when it is due. Safe to repeat.
    * @returns its offset; −1 for a message with a delay
-   * @throws LedgerError TRANSACTION_CONFLICT: already rolled back, by a check or after the last one; TRANSACTION_NOT_FOUND: ended too
-   * long ago to be remembered; TOPIC_NOT_FOUND: the topic was deleted; OUTCOME_UNKNOWN: no answer in time, the broker will ask for the
-   * outcome
+   * @throws LedgerError TRANSACTION_CONFLICT: already rolled back, by a check or after the last one;
+   * TRANSACTION_NOT_FOUND: ended too long ago to be remembered; TOPIC_NOT_FOUND: the topic was deleted;
+   * OUTCOME_UNKNOWN: no answer in time, the broker will ask for the outcome
    */
   commit(): Promise<number> {
     return this.#end('commit');
@@ -118,9 +139,10 @@ export class Transaction {
 }
 
 /**
- * Sends messages that become visible if, and only if, a local transaction is committed (RocketMQ's TransactionMQProducer). The message is
- * stored first, then the local transaction runs, then its outcome decides. If the outcome does not arrive, because this process ended or
- * was disconnected, the broker asks any running member of the producer group.
+ * Sends messages that become visible if, and only if, a local transaction is committed (RocketMQ's
+ * TransactionMQProducer). The message is stored first, then the local transaction runs, then its outcome decides. If
+ * the outcome does not arrive, because this process ended or was disconnected, the broker asks any running member of
+ * the producer group.
  */
 export class TransactionProducer {
   readonly #core: ClientCore;
@@ -139,7 +161,8 @@ export class TransactionProducer {
   /** @internal @throws LedgerError BAD_NAME */
   constructor(core: ClientCore, given: TransactionProducerOptions) {
     const options = TRANSACTION_PRODUCER_OPTIONS.read(given);
-    const { group, checkLocalTransaction, checkConcurrency, checkTimeoutMs, waitForOutcome, onError, ...producing } = options;
+    const { group, checkLocalTransaction, checkConcurrency, checkTimeoutMs, waitForOutcome, onError, ...producing } =
+      options;
     checkGroupName(group);
     this.#core = core;
     this.#options = options;
@@ -178,30 +201,42 @@ export class TransactionProducer {
 
   /**
    * Stores the message invisibly (half message). After that, run the local transaction and call commit() or rollback().
-   * @throws LedgerError as Producer.send(): after OUTCOME_UNKNOWN the message may be stored, and the broker asks for the outcome;
-   * FEATURE_LEVEL; TOO_MANY if the group has too many open transactions
+   * @throws LedgerError as Producer.send(): after OUTCOME_UNKNOWN the message may be stored, and the broker asks for
+   * the outcome; FEATURE_LEVEL; TOO_MANY if the group has too many open transactions
    */
-  async begin<T extends TypedTopic = never>(message: AnyMessage<T>, options?: TransactionOptions): Promise<Transaction> {
-    const half = await this.#producer.sendWith(message, options === undefined ? this.#plainHalf : this.#halfWith(options));
-    // The message was stored, but the broker has forgotten its number. This cannot happen with at most 8 batches in flight.
+  async begin<T extends TypedTopic = never>(
+    message: AnyMessage<T>,
+    options?: TransactionOptions,
+  ): Promise<Transaction> {
+    const half = await this.#producer.sendWith(
+      message,
+      options === undefined ? this.#plainHalf : this.#halfWith(options),
+    );
+    // The message was stored, but the broker has forgotten its number. This cannot happen with at most 8 batches in
+    // flight.
     if (half.offset === null)
       throw new LedgerError(
         'OUTCOME_UNKNOWN',
         `message ${half.msgId} is stored, but the broker no longer has the number of its transaction; it will ask for the outcome`,
       );
     const name: TransactionName = { brokerName: half.brokerName, transaction: half.offset, messageId: half.msgId };
-    return new Transaction(half, formatTransactionId(name), (outcome) => this.#outcomes.send(name, outcome === 'commit'));
+    return new Transaction(half, formatTransactionId(name), (outcome) =>
+      this.#outcomes.send(name, outcome === 'commit'),
+    );
   }
 
   /**
-   * Stores the half message, runs the local transaction, and commits or rolls back by its result. With `unknown`, the broker asks later.
-   * @param executeLocalTransaction if it throws, or returns anything else than an outcome, the outcome is unknown: the check decides, and
-   *   this method rejects with the thrown error, or with BAD_REQUEST
+   * Stores the half message, runs the local transaction, and commits or rolls back by its result. With `unknown`, the
+   * broker asks later.
+   * @param executeLocalTransaction if it throws, or returns anything else than an outcome, the outcome is unknown: the
+   *   check decides, and this method rejects with the thrown error, or with BAD_REQUEST
    * @throws LedgerError of begin() and of Transaction.commit()
    */
   sendInTransaction<T extends TypedTopic = never>(
     message: AnyMessage<T>,
-    executeLocalTransaction: ((transaction: Transaction) => Promise<TransactionOutcome>) | SynchronousOutcome<[Transaction]>,
+    executeLocalTransaction:
+      | ((transaction: Transaction) => Promise<TransactionOutcome>)
+      | SynchronousOutcome<[Transaction]>,
     options?: TransactionOptions,
   ): Promise<TransactionSendResult> {
     return this.beforeClose(() => this.#send(message, executeLocalTransaction, options));
@@ -216,7 +251,10 @@ export class TransactionProducer {
     executor.read(executeLocalTransaction, 'executeLocalTransaction');
     const transaction = await this.begin(message, options);
     const { transactionId, msgId, topic, brokerName, queueId } = transaction;
-    const outcome = TRANSACTION_OUTCOME.read(await executeLocalTransaction(transaction), 'the result of executeLocalTransaction');
+    const outcome = TRANSACTION_OUTCOME.read(
+      await executeLocalTransaction(transaction),
+      'the result of executeLocalTransaction',
+    );
     let offset: number | null = null;
     if (outcome === 'commit') offset = await transaction.commit();
     else if (outcome === 'rollback') await transaction.rollback();
@@ -238,8 +276,9 @@ export class TransactionProducer {
   }
 
   /**
-   * Other members are asked from now on. Waits for checks and half messages under way, and for running calls of sendInTransaction(), for
-   * deliveryTimeoutMs at most. If a local transaction calls it, it resolves immediately and continues after that send.
+   * Other members are asked from now on. Waits for checks and half messages under way, and for running calls of
+   * sendInTransaction(), for deliveryTimeoutMs at most. If a local transaction calls it, it resolves immediately and
+   * continues after that send.
    */
   close(): Promise<void> {
     this.#closing ??= this.#close();
@@ -274,6 +313,9 @@ export class TransactionProducer {
   #halfWith(options: TransactionOptions): SendDetails {
     const { checkImmunityTimeInSeconds: seconds } = TRANSACTION_OPTIONS.read(options);
     if (seconds === undefined) return this.#plainHalf;
-    return { properties: [...this.#plainHalf.properties, [Property.checkImmunitySeconds, String(seconds)]], isHalf: true };
+    return {
+      properties: [...this.#plainHalf.properties, [Property.checkImmunitySeconds, String(seconds)]],
+      isHalf: true,
+    };
   }
 }

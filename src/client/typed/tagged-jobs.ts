@@ -22,7 +22,8 @@ export interface TaggedJobs<Kinds = unknown> {
 }
 
 /**
- * Gives each tag of a job queue the types of its data and its result. Pass the result to client.jobs(). Only the compiler checks them.
+ * Gives each tag of a job queue the types of its data and its result. Pass the result to client.jobs(). Only the
+ * compiler checks them.
  *
  *     const Mails = defineJobs<{ welcome: { data: { to: string } }; receipt: { data: Order; result: string } }>('mails');
  *

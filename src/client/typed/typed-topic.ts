@@ -28,9 +28,13 @@ export type BodyOf<T extends TypedTopic> = StandardSchemaV1.InferInput<T['schema
 /** What consumers of a typed topic get as `message.data`: the output of its schema. */
 export type DataOf<T extends TypedTopic> = [T] extends [never] ? unknown : StandardSchemaV1.InferOutput<T['schema']>;
 /** What consumers of a typed topic pass to `message.reply()`. */
-export type ReplyBodyOf<T extends TypedTopic> = [T] extends [never] ? unknown : StandardSchemaV1.InferInput<NonNullable<T['replySchema']>>;
+export type ReplyBodyOf<T extends TypedTopic> = [T] extends [never]
+  ? unknown
+  : StandardSchemaV1.InferInput<NonNullable<T['replySchema']>>;
 /** What a request on a typed topic gets as `reply.data`. */
-export type ReplyDataOf<T extends TypedTopic> = [T] extends [never] ? unknown : StandardSchemaV1.InferOutput<NonNullable<T['replySchema']>>;
+export type ReplyDataOf<T extends TypedTopic> = [T] extends [never]
+  ? unknown
+  : StandardSchemaV1.InferOutput<NonNullable<T['replySchema']>>;
 
 const SCHEMA: Field<StandardSchemaV1> = {
   allowed: 'a Standard Schema, such as one of Zod, Valibot or ArkType',
@@ -42,11 +46,15 @@ const SCHEMA: Field<StandardSchemaV1> = {
     return value;
   },
 };
-const OPTIONS = new Shape<TypedTopicOptions>('options of defineTopic()', { reply: SCHEMA }, { known: { replySchema: 'reply' } });
+const OPTIONS = new Shape<TypedTopicOptions>(
+  'options of defineTopic()',
+  { reply: SCHEMA },
+  { known: { replySchema: 'reply' } },
+);
 
 /**
- * Gives a topic a schema. Use the result in place of the name: producers and consumers then check each body, and the compiler knows its
- * type. It does not create the topic.
+ * Gives a topic a schema. Use the result in place of the name: producers and consumers then check each body, and the
+ * compiler knows its type. It does not create the topic.
  *
  *     const orders = defineTopic('orders', z.object({ id: z.string(), total: z.number() }));
  *
@@ -93,4 +101,7 @@ export const TOPIC: Field<string | TypedTopic> = {
 };
 
 /** A name or a typed topic, converted to the name. */
-export const TOPIC_NAME: Field<string> = { allowed: TOPIC.allowed, read: (value, name) => nameOf(TOPIC.read(value, name)) };
+export const TOPIC_NAME: Field<string> = {
+  allowed: TOPIC.allowed,
+  read: (value, name) => nameOf(TOPIC.read(value, name)),
+};

@@ -26,7 +26,10 @@ const SEARCH_DEAD_LETTERS = 100;
 /** The user waits for the search. */
 const SEARCH_MS = 10_000;
 
-export async function previewReplay(sources: Sources, request: Actions['previewReplay']['request']): Promise<ReplayPreview> {
+export async function previewReplay(
+  sources: Sources,
+  request: Actions['previewReplay']['request'],
+): Promise<ReplayPreview> {
   const { cluster, lists, backlogs } = sources;
   const { group, letters, filter, topic: newTopic } = request;
   const dead = cluster.admin.deadLetters(group);
@@ -34,7 +37,8 @@ export async function previewReplay(sources: Sources, request: Actions['previewR
   let again = 0;
   const count = ({ origin, replays }: DeadLetter): void => {
     const topic = newTopic ?? origin.topic;
-    if (topic === '') throw new LedgerError('TOPIC_NOT_FOUND', 'Its topic was deleted: edit the letter and choose another topic.');
+    if (topic === '')
+      throw new LedgerError('TOPIC_NOT_FOUND', 'Its topic was deleted: edit the letter and choose another topic.');
     counts.set(topic, (counts.get(topic) ?? 0) + 1);
     if (replays > 0) again++;
   };
@@ -72,13 +76,17 @@ function matching(sources: Sources, group: string, filter: DeadLetterFilter | un
 }
 
 /**
- * Replays dead letters one after the other and oldest first, so that they keep their order. A retry puts parts before the job that waits
- * for them. A dead letter that fails does not stop the others.
+ * Replays dead letters one after the other and oldest first, so that they keep their order. A retry puts parts before
+ * the job that waits for them. A dead letter that fails does not stop the others.
  */
-export async function replay({ cluster, lists }: Sources, request: Actions['replay']['request']): Promise<ReplayResult> {
+export async function replay(
+  { cluster, lists }: Sources,
+  request: Actions['replay']['request'],
+): Promise<ReplayResult> {
   const { group, letters, changes = {}, ownGroupOnly = false, retry = false } = request;
   assertFew(letters);
-  if (Object.keys(changes).length > 0 && letters.length !== 1) throw badRequest('changes: only a single letter can be corrected');
+  if (Object.keys(changes).length > 0 && letters.length !== 1)
+    throw badRequest('changes: only a single letter can be corrected');
   if (Object.keys(changes).length > 0 && retry) throw badRequest('changes: a retry runs the letter as it is');
   const dead = cluster.admin.deadLetters(group);
   const replayed: (DeadLetterAddress & { readonly to: MessagePlace })[] = [];
@@ -88,7 +96,9 @@ export async function replay({ cluster, lists }: Sources, request: Actions['repl
   const refused = await withEach(ordered, async (choice) => {
     const { brokerName, offset } = choice;
     const letter = await unchanged(dead, choice);
-    const { topic, queueId, ...stored } = await (retry ? retried(dead, letter) : dead.replay(letter, { ...changes, ownGroupOnly }));
+    const { topic, queueId, ...stored } = await (retry
+      ? retried(dead, letter)
+      : dead.replay(letter, { ...changes, ownGroupOnly }));
     replayed.push({ brokerName, offset, to: { topic, brokerName: stored.brokerName, queueId, offset: stored.offset } });
   });
   lists.topics.forget();
@@ -113,7 +123,8 @@ async function partsFirst(
 /** @throws Refusal CHANGED if the letter is not dead any more; LedgerError KEY_TAKEN */
 async function retried(dead: DeadLetters, letter: DeadLetter): Promise<ReplayedLetter> {
   const outcome = await dead.retry(letter).catch((error: unknown) => {
-    if (error instanceof LedgerError && error.code === 'FEATURE_LEVEL') return dead.replay(letter, { ownGroupOnly: true });
+    if (error instanceof LedgerError && error.code === 'FEATURE_LEVEL')
+      return dead.replay(letter, { ownGroupOnly: true });
     throw error;
   });
   if (outcome instanceof LedgerError) throw outcome;
@@ -122,8 +133,8 @@ async function retried(dead: DeadLetters, letter: DeadLetter): Promise<ReplayedL
 }
 
 /**
- * Works on one dead letter after the other, and returns those that failed. Once a broker group has not answered in time, its other dead
- * letters are refused at once: each would wait as long again.
+ * Works on one dead letter after the other, and returns those that failed. Once a broker group has not answered in
+ * time, its other dead letters are refused at once: each would wait as long again.
  */
 async function withEach(
   letters: readonly DeadLetterChoice[],

@@ -14,7 +14,10 @@ const MOVES_AT_ONCE = 32;
 const NONE = -1;
 const PASSED = 'The group has passed this offset since the preview.';
 
-export async function previewReset({ cluster, lists }: Sources, request: Actions['previewReset']['request']): Promise<ResetPreview> {
+export async function previewReset(
+  { cluster, lists }: Sources,
+  request: Actions['previewReset']['request'],
+): Promise<ResetPreview> {
   const { group, topic, to, queue = {} } = request;
   const outcome = await resetOffsets(cluster, group, topic, to, { ...queue, dryRun: true }, ANSWER_MS);
   const members = (await lists.groups.get()).value.groups.get(group)?.members ?? 0;
@@ -46,7 +49,10 @@ const previewOf = ({
 });
 
 /** Moves the queues as the preview said, unless the group has moved on in a way that makes the plan wrong. */
-export async function reset({ cluster, lists }: Sources, { group, topic, queues }: Actions['reset']['request']): Promise<ResetResult> {
+export async function reset(
+  { cluster, lists }: Sources,
+  { group, topic, queues }: Actions['reset']['request'],
+): Promise<ResetResult> {
   const restore: QueueMove[] = [];
   const kept: ResetResult['kept'][number][] = [];
   let atPlace = 0;
@@ -67,11 +73,17 @@ export async function reset({ cluster, lists }: Sources, { group, topic, queues 
     for (let at = 0; at < moves.length; at += MOVES_AT_ONCE) {
       const moved = moves.slice(at, at + MOVES_AT_ONCE).map(async ({ queueId, to }) => {
         try {
-          const { body } = await cluster.askLeader(brokerName, Op.groupResetOffset, { group, topic, queueId, offset: to }, ACTION_MS);
+          const { body } = await cluster.askLeader(
+            brokerName,
+            Op.groupResetOffset,
+            { group, topic, queueId, offset: to },
+            ACTION_MS,
+          );
           restore.push({ brokerName, queueId, from: to, to: body.previous });
           atPlace++;
         } catch (error) {
-          // The queue may have moved, and only the answer was lost. Without this, its earlier offset would be lost, too.
+          // The queue may have moved, and only the answer was lost. Without this, its earlier offset would be lost,
+          // too.
           const isUnknown = error instanceof LedgerError && isTransient(error);
           if (isUnknown) restore.push({ brokerName, queueId, from: to, to: committed.get(queueId)?.offset ?? NONE });
           throw error;
@@ -82,7 +94,12 @@ export async function reset({ cluster, lists }: Sources, { group, topic, queues 
     }
   });
   lists.groups.forget();
-  return { moved: atPlace, restore: restore.filter(({ from, to }) => to > NONE && to !== from), kept, failed: failedGroups(failed) };
+  return {
+    moved: atPlace,
+    restore: restore.filter(({ from, to }) => to > NONE && to !== from),
+    kept,
+    failed: failedGroups(failed),
+  };
 }
 
 /** @returns why the queue must stay where it is; null if it can move */
@@ -100,11 +117,18 @@ interface Committed {
   readonly doneAhead: number;
 }
 
-async function committedIn(cluster: Cluster, brokerName: string, group: string, topic: string): Promise<ReadonlyMap<number, Committed>> {
+async function committedIn(
+  cluster: Cluster,
+  brokerName: string,
+  group: string,
+  topic: string,
+): Promise<ReadonlyMap<number, Committed>> {
   try {
     const { body } = await cluster.askLeader(brokerName, Op.groupLag, { group, topic }, ACTION_MS);
     return new Map(
-      body.queues.flatMap(({ queueId, committedOffset: offset, doneAhead = 0 }) => (offset < 0 ? [] : [[queueId, { offset, doneAhead }]])),
+      body.queues.flatMap(({ queueId, committedOffset: offset, doneAhead = 0 }) =>
+        offset < 0 ? [] : [[queueId, { offset, doneAhead }]],
+      ),
     );
   } catch (error) {
     if (error instanceof LedgerError && error.code === 'GROUP_NOT_FOUND') return new Map();

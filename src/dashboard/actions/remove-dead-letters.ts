@@ -12,10 +12,17 @@ type Request = Actions['removeDead']['request'];
 
 const PAGE_LETTERS = 256;
 /** The letters of one step fit into one request. */
-const STEP = { pageSize: PAGE_LETTERS, enough: MAX_SENT_BACK - PAGE_LETTERS + 1, searchTimeoutMs: 1_000, timeoutMs: ANSWER_MS } as const;
+const STEP = {
+  pageSize: PAGE_LETTERS,
+  enough: MAX_SENT_BACK - PAGE_LETTERS + 1,
+  searchTimeoutMs: 1_000,
+  timeoutMs: ANSWER_MS,
+} as const;
 
-export const previewRemoveDead = (sources: Sources, request: Request): Promise<RemovalResult> => removalStep(sources, request, true);
-export const removeDead = (sources: Sources, request: Request): Promise<RemovalResult> => removalStep(sources, request, false);
+export const previewRemoveDead = (sources: Sources, request: Request): Promise<RemovalResult> =>
+  removalStep(sources, request, true);
+export const removeDead = (sources: Sources, request: Request): Promise<RemovalResult> =>
+  removalStep(sources, request, false);
 
 async function removalStep(sources: Sources, request: Request, isPreview: boolean): Promise<RemovalResult> {
   const { letters, next, failed } = await chosenBy(sources, request);
@@ -29,7 +36,8 @@ async function removalStep(sources: Sources, request: Request, isPreview: boolea
     removed += errors.filter((error) => error === 0).length;
     const refusal = errors.find((error) => error !== 0 && errorCodeOf(error) !== 'MESSAGE_NOT_FOUND');
     const remedy = `\`ledgermq dlq purge ${request.group}\` deletes all of them`;
-    if (refusal !== undefined) throw new LedgerError(errorCodeOf(refusal), `it cannot mark more dead letters as removed: ${remedy}`);
+    if (refusal !== undefined)
+      throw new LedgerError(errorCodeOf(refusal), `it cannot mark more dead letters as removed: ${remedy}`);
   });
   sources.lists.groups.forget();
   return { ...step, removed, failed: [...failed, ...failedGroups(asked.failed)], next: without(next, asked.failed) };
@@ -51,7 +59,8 @@ async function chosenBy(
   { group, letters, filter, places = [] }: Request,
 ): Promise<Pick<RemovalResult, 'next' | 'failed'> & { readonly letters: readonly DeadLetterChoice[] }> {
   if (letters !== undefined && letters.length <= MAX_SENT_BACK) return { letters, next: [], failed: [] };
-  if (letters !== undefined || filter === undefined) throw badRequest(`letters: choose at most ${MAX_SENT_BACK}, or give a filter`);
+  if (letters !== undefined || filter === undefined)
+    throw badRequest(`letters: choose at most ${MAX_SENT_BACK}, or give a filter`);
   const before = places.map(({ brokerName, after: [offset = 0] }) => ({ brokerName, offset }));
   const found = await findDeadLetters(sources, group, filter, { ...STEP, before });
   const next = (found.next ?? []).map(({ brokerName, offset }) => ({ brokerName, after: [offset] }));
@@ -61,5 +70,7 @@ async function chosenBy(
 /** Further steps leave out the broker groups that have failed. Without a place, such a group would begin again. */
 function without(next: RemovalPlaces, failed: readonly FailedGroup[]): RemovalPlaces {
   const ended = failed.map(({ brokerName }) => ({ brokerName, after: [0] }));
-  return next.length === 0 ? next : [...next.filter((place) => !ended.some(({ brokerName }) => brokerName === place.brokerName)), ...ended];
+  return next.length === 0
+    ? next
+    : [...next.filter((place) => !ended.some(({ brokerName }) => brokerName === place.brokerName)), ...ended];
 }

@@ -9,7 +9,10 @@ const CHANGES = {
   run: ['scheduleRun', 'stores an extra message'],
 } as const;
 
-export async function changeSchedule(sources: Sources, { topic, name, change }: Actions['changeSchedule']['request']): Promise<Done> {
+export async function changeSchedule(
+  sources: Sources,
+  { topic, name, change }: Actions['changeSchedule']['request'],
+): Promise<Done> {
   const [operation, outcome] = CHANGES[change];
   await new ScheduleAdmin(sources.cluster, ACTION_MS).change(operation, topic, name);
   sources.lists.schedules.forget();

@@ -5,7 +5,10 @@ import { answerOf, type Sources } from '../sources.ts';
 
 export async function brokersPage(sources: Sources, query: Query): Promise<BrokersPage> {
   // The list of topics also names broker groups of which no replica is known any more.
-  const [views, topics] = await Promise.all([sources.lists.replicas.get(), sources.lists.topics.get().catch(() => null)]);
+  const [views, topics] = await Promise.all([
+    sources.lists.replicas.get(),
+    sources.lists.topics.get().catch(() => null),
+  ]);
   const rows = replicaStates(views.value);
   const sorts = {
     healthy: 'asc',

@@ -28,7 +28,15 @@ export async function deadLettersPage(sources: Sources, query: Query): Promise<D
     .slice(0, MAX_GROUPS)
     .map((each) => ({ group: each.group, deadLetters: each.deadLetters }));
   if (group === null)
-    return { ...answerOf(sources, [list], list.value.failed), group, groups, rows: [], total: 0, searched: 0, next: null };
+    return {
+      ...answerOf(sources, [list], list.value.failed),
+      group,
+      groups,
+      rows: [],
+      total: 0,
+      searched: 0,
+      next: null,
+    };
   const before = placesIn(query.text('cursor'));
   const bounds = { before, pageSize: PAGE_ROWS, enough: PAGE_ROWS, searchTimeoutMs: SEARCH_MS, timeoutMs: ANSWER_MS };
   const found = await findDeadLetters(sources, group, filterIn(query), bounds);
@@ -36,8 +44,18 @@ export async function deadLettersPage(sources: Sources, query: Query): Promise<D
   const readable = new ReadableTopics(sources);
   const rows: DeadLetterRow[] = [];
   for (const letter of found.letters)
-    rows.push((await readable.has(letter.origin.topic)) ? rowOf(letter) : { ...factsOf(letter), ...HIDDEN, bodyStart: null });
-  return { ...answerOf(sources, [], found.failed), group, groups, rows, total: found.total, searched: found.searched, next };
+    rows.push(
+      (await readable.has(letter.origin.topic)) ? rowOf(letter) : { ...factsOf(letter), ...HIDDEN, bodyStart: null },
+    );
+  return {
+    ...answerOf(sources, [], found.failed),
+    group,
+    groups,
+    rows,
+    total: found.total,
+    searched: found.searched,
+    next,
+  };
 }
 
 export async function deadLetterPage(sources: Sources, query: Query): Promise<DeadLetterPage> {
@@ -51,7 +69,11 @@ export async function deadLetterPage(sources: Sources, query: Query): Promise<De
 
 function filterIn(query: Query): DeadLetterFilter {
   const topic = query.text('topic');
-  return { text: query.text('filter') ?? '', notReplayed: query.text('notReplayed') === 'true', ...(topic !== null && { topic }) };
+  return {
+    text: query.text('filter') ?? '',
+    notReplayed: query.text('notReplayed') === 'true',
+    ...(topic !== null && { topic }),
+  };
 }
 
 /** The dead letters of a list as JSON lines. */
@@ -59,7 +81,9 @@ export async function* exportedDeadLetters(sources: Sources, query: Query): Asyn
   const [readable, filter] = [new ReadableTopics(sources), filterIn(query)];
   for await (const letter of sources.cluster.admin.deadLetters(query.needed('group'))) {
     if (!(await isListed(letter, filter, readable))) continue;
-    const line = (await readable.has(letter.origin.topic)) ? exported(letter) : { ...factsOf(letter), ...HIDDEN, properties: {} };
+    const line = (await readable.has(letter.origin.topic))
+      ? exported(letter)
+      : { ...factsOf(letter), ...HIDDEN, properties: {} };
     yield jsonLine(line);
   }
 }

@@ -1,5 +1,12 @@
 import { ACTION_SHAPES } from '../actions/action-shapes.ts';
-import { cancelDelayed, createTopic, deleteTopic, previewDeleteTopic, sendMessage, transferLeadership } from '../actions/cluster.ts';
+import {
+  cancelDelayed,
+  createTopic,
+  deleteTopic,
+  previewDeleteTopic,
+  sendMessage,
+  transferLeadership,
+} from '../actions/cluster.ts';
 import { previewReplay, replay } from '../actions/dead-letters.ts';
 import { limitGroup, pauseGroup, resumeGroup, setFairness, setGroupSettings } from '../actions/group-controls.ts';
 import { endJob, previewRemove, previewRun, removeJob, removeJobs, runJob, runRetries } from '../actions/jobs.ts';
@@ -45,7 +52,9 @@ const PAGES: { readonly [P in PageName]: (sources: Sources, query: Query) => Pro
 
 export const PAGE_NAMES = Object.keys(PAGES) as readonly PageName[];
 
-const ACTIONS: { readonly [A in ActionName]: (sources: Sources, request: Actions[A]['request']) => Promise<Actions[A]['answer']> } = {
+const ACTIONS: {
+  readonly [A in ActionName]: (sources: Sources, request: Actions[A]['request']) => Promise<Actions[A]['answer']>;
+} = {
   previewReset,
   reset,
   previewReplay,
@@ -80,18 +89,31 @@ export async function answerPage(sources: Sources, name: string, query: Query): 
   return PAGES[name as PageName](sources, query);
 }
 
-/** Whether an answer has keys, bodies or errors. A message that is found by its id only shows its place to read-only viewers. */
+/**
+ * Whether an answer has keys, bodies or errors. A message that is found by its id only shows its place to read-only
+ * viewers.
+ */
 function showsMessages(name: PageName, query: Query): boolean {
   if (name === 'messages')
-    return query.text('id') === null && (query.text('key') ?? query.text('topic')) !== null && !isAnyId(query.text('key') ?? '');
-  return ['failures', 'parts', 'message', 'deadLetter'].includes(name) || (name === 'deadLetters' && query.text('group') !== null);
+    return (
+      query.text('id') === null &&
+      (query.text('key') ?? query.text('topic')) !== null &&
+      !isAnyId(query.text('key') ?? '')
+    );
+  return (
+    ['failures', 'parts', 'message', 'deadLetter'].includes(name) ||
+    (name === 'deadLetters' && query.text('group') !== null)
+  );
 }
 
 /** @param given the parsed body of the request @throws Refusal BAD_REQUEST, CHANGED, READ_ONLY; LedgerError */
 export async function answerAction(sources: Sources, given: unknown): Promise<Actions[ActionName]['answer']> {
-  const { act, ...fields } = (typeof given === 'object' && given !== null ? given : {}) as Readonly<Record<string, unknown>>;
+  const { act, ...fields } = (typeof given === 'object' && given !== null ? given : {}) as Readonly<
+    Record<string, unknown>
+  >;
   if (sources.viewer.isReadOnly) throw new Refusal(403, 'READ_ONLY', 'Without a login, this port changes nothing.');
-  if (typeof act !== 'string' || !Object.hasOwn(ACTIONS, act)) throw badRequest(`act: use one of ${Object.keys(ACTIONS).join(', ')}`);
+  if (typeof act !== 'string' || !Object.hasOwn(ACTIONS, act))
+    throw badRequest(`act: use one of ${Object.keys(ACTIONS).join(', ')}`);
   return runAction(sources, act as ActionName, fields);
 }
 

@@ -22,22 +22,37 @@ export async function groupsPage(sources: Sources, query: Query): Promise<Groups
   const [groups, judged] = await Promise.all([lists.groups.get(), lists.jobQueues.get()]);
   await backlogs.refresh(groups.value.groups.values());
   const rows = groupRows(sources, groups, judged.value).map((row): ListedGroup => {
-    const health = judged.value.queues.get(row.group) ?? streamHealth(judged.value.streams.get(row.group), row.oldestMs);
+    const health =
+      judged.value.queues.get(row.group) ?? streamHealth(judged.value.streams.get(row.group), row.oldestMs);
     return { ...row, ...(health !== undefined && { health }), rank: health?.rank ?? null };
   });
   // A stream that fails has no old message. It still comes before the groups that have nothing to do.
   rows.sort((a, b) => Number(!a.trouble) - Number(!b.trouble));
-  const sorts = { oldestMs: 'desc', group: 'asc', rank: 'asc', lag: 'desc', trend: 'asc', members: 'desc', deadLetters: 'desc' } as const;
+  const sorts = {
+    oldestMs: 'desc',
+    group: 'asc',
+    rank: 'asc',
+    lag: 'desc',
+    trend: 'asc',
+    members: 'desc',
+    deadLetters: 'desc',
+  } as const;
   return {
     ...answerOf(sources, [groups], groups.value.failed),
     ...rowsOf(rows, query, sorts, ({ group }) => [group]),
   };
 }
 
-export function groupRows(sources: Sources, { value, atMs }: Dated<Groups>, { queues, streams, failed }: JobQueues): GroupRow[] {
+export function groupRows(
+  sources: Sources,
+  { value, atMs }: Dated<Groups>,
+  { queues, streams, failed }: JobQueues,
+): GroupRow[] {
   const isComplete = value.failed.length === 0;
-  // A leader that has only just begun is no reason to judge a queue by its oldest job. An older release or too many queues are.
-  const willBeJudged = failed.length === 0 && [...queues.values()].reduce((sum, { topics }) => sum + topics.length, 0) <= MAX_WATCHED;
+  // A leader that has only just begun is no reason to judge a queue by its oldest job. An older release or too many
+  // queues are.
+  const willBeJudged =
+    failed.length === 0 && [...queues.values()].reduce((sum, { topics }) => sum + topics.length, 0) <= MAX_WATCHED;
   return [...value.groups.values()].map((state) => {
     const { group, lag, retrying, deadLetters } = state;
     const oldestMs = lag === 0 ? 0 : sources.backlogs.oldestMs(group);
@@ -60,9 +75,15 @@ export function groupRows(sources: Sources, { value, atMs }: Dated<Groups>, { qu
 export async function groupPage(sources: Sources, query: Query): Promise<GroupPage> {
   const group = query.needed('group');
   const { backlogs, viewer } = sources;
-  const [found, diagnosis, known] = await Promise.all([groupNow(sources, group), diagnosisOf(sources), sources.lists.topics.get()]);
+  const [found, diagnosis, known] = await Promise.all([
+    groupNow(sources, group),
+    diagnosisOf(sources),
+    sources.lists.topics.get(),
+  ]);
   const { queues, members, pop, histories, failed, ...now } = found;
-  const topics = [...new Set(queues.map(({ topic }) => topic))].filter((topic) => !isReservedTopic(topic)).sort((a, b) => (a < b ? -1 : 1));
+  const topics = [...new Set(queues.map(({ topic }) => topic))]
+    .filter((topic) => !isReservedTopic(topic))
+    .sort((a, b) => (a < b ? -1 : 1));
   const sorts = {
     lag: 'desc',
     topic: 'asc',
@@ -76,16 +97,24 @@ export async function groupPage(sources: Sources, query: Query): Promise<GroupPa
   } as const;
   return {
     ...answerOf(sources, [], diagnosis.failed, failed),
-    ...evidenceAbout(diagnosis, (row) => row.group === group || (row.group === '' && queues.some(({ topic }) => topic === row.topic))),
+    ...evidenceAbout(
+      diagnosis,
+      (row) => row.group === group || (row.group === '' && queues.some(({ topic }) => topic === row.topic)),
+    ),
     ...now,
     ...pacePlots(histories, pop !== null, endLabel(endsUnfinished(now))),
     group,
     cause: withFindings(now.cause, diagnosis, { group, pop, queues: backlogs.of(group)?.queues ?? [] }, viewer),
     ...(now.cause?.remedy && { remedy: now.cause.remedy }),
-    filters: diagnosis.filters.flatMap((use) => (use.group === group ? [{ topic: use.topic, text: filterText(use, viewer) }] : [])),
+    filters: diagnosis.filters.flatMap((use) =>
+      use.group === group ? [{ topic: use.topic, text: filterText(use, viewer) }] : [],
+    ),
     members: members.slice(0, MAX_MEMBERS),
     memberCount: members.length,
-    pop: pop === null ? null : { ...pop, consumers: pop.consumers.slice(0, MAX_MEMBERS), consumerCount: pop.consumers.length },
+    pop:
+      pop === null
+        ? null
+        : { ...pop, consumers: pop.consumers.slice(0, MAX_MEMBERS), consumerCount: pop.consumers.length },
     topics,
     brokerGroups: brokerPlacesIn(known.value, topics),
     queues: rowsOf(queues, query, sorts, ({ topic, owner, address }) => [topic, owner, address]),

@@ -51,15 +51,27 @@ export async function jobsPage(sources: Sources, query: Query): Promise<JobsPage
 }
 
 /** The retries of a stream are counted, but have no list. */
-async function mostUrgent(cluster: Cluster, group: string, counts: Readonly<Record<ListedState, number>>): Promise<ListedState> {
+async function mostUrgent(
+  cluster: Cluster,
+  group: string,
+  counts: Readonly<Record<ListedState, number>>,
+): Promise<ListedState> {
   const [first = 'waiting', second = 'waiting'] = MOST_URGENT.filter((state) => counts[state] > 0);
   if (first !== 'retrying') return first;
   const { parts } = await inspectGroup(cluster, group, ANSWER_MS);
   return parts.some(({ pop }) => pop !== undefined) ? first : second;
 }
 
-/** The brokers list all jobs that have left the queue. The state of each tells whether it has died instead, and has its result. */
-async function finishedRows(cluster: Cluster, group: string, topic: string, jobs: readonly JobIn<AnyState>[]): Promise<JobRow[]> {
+/**
+ * The brokers list all jobs that have left the queue. The state of each tells whether it has died instead, and has its
+ * result.
+ */
+async function finishedRows(
+  cluster: Cluster,
+  group: string,
+  topic: string,
+  jobs: readonly JobIn<AnyState>[],
+): Promise<JobRow[]> {
   const admin = new JobAdmin(cluster, ANSWER_MS);
   const rows: JobRow[] = [];
   for (const job of jobs) {
@@ -72,7 +84,14 @@ async function finishedRows(cluster: Cluster, group: string, topic: string, jobs
 export async function failuresPage(sources: Sources, query: Query): Promise<FailuresPage> {
   const [group, topic, state] = [query.needed('group'), query.needed('topic'), stateIn(query) ?? 'retrying'];
   await new ReadableTopics(sources).check(topic);
-  const { jobs, next, failed } = await findJobs(sources.cluster, { group, topic, state, narrowing: {}, cursor: null, ...FAILURES });
+  const { jobs, next, failed } = await findJobs(sources.cluster, {
+    group,
+    topic,
+    state,
+    narrowing: {},
+    cursor: null,
+    ...FAILURES,
+  });
   return {
     ...answerOf(sources, [], failed),
     searched: jobs.length,

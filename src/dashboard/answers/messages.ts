@@ -76,7 +76,10 @@ async function asJob({ cluster, lists }: Sources, row: MessageRow, wanted: strin
   if (group === undefined) return undefined;
   if (dueMs !== null) return { group, failures: [] };
   try {
-    return { group, ...(await cluster.askLeader(brokerName, Op.jobFailures, { topic, group, queueId, offset }, ANSWER_MS)).body };
+    return {
+      group,
+      ...(await cluster.askLeader(brokerName, Op.jobFailures, { topic, group, queueId, offset }, ANSWER_MS)).body,
+    };
   } catch (error) {
     // It is then shown as a message, with its last error.
     if (error instanceof LedgerError) return undefined;
@@ -84,7 +87,10 @@ async function asJob({ cluster, lists }: Sources, row: MessageRow, wanted: strin
   }
 }
 
-/** The page works without: the release of the brokers may be older, and the topic of a retry may be deleted or hidden from the user. */
+/**
+ * The page works without: the release of the brokers may be older, and the topic of a retry may be deleted or hidden
+ * from the user.
+ */
 async function jobsOf({ cluster }: Sources, { topic, msgId }: ReceivedMessage): Promise<MessagePage['jobs']> {
   try {
     const found = await new JobAdmin(cluster, ANSWER_MS).states(topic, msgId);
@@ -102,12 +108,17 @@ export async function wantedMessage(sources: Sources, query: Query): Promise<See
   return seen;
 }
 
-const OLD_LETTER_HINT = 'If retention has left only its dead letter, `ledgermq message status ID --topic TOPIC` finds that';
+const OLD_LETTER_HINT =
+  'If retention has left only its dead letter, `ledgermq message status ID --topic TOPIC` finds that';
 
 function lookUp({ cluster }: Sources, query: Query): Promise<SeenMessage> {
   const id = query.text('id');
   if (id === null) {
-    const queue = { topic: query.needed('topic'), brokerName: query.needed('brokerName'), queueId: query.neededWhole('queueId') };
+    const queue = {
+      topic: query.needed('topic'),
+      brokerName: query.needed('brokerName'),
+      queueId: query.neededWhole('queueId'),
+    };
     return messageAt(cluster, { ...queue, offset: query.neededWhole('offset') });
   }
   return findByAnyId(cluster, null, anyIdOf(id), ANSWER_MS).catch((error: unknown) => {
@@ -137,7 +148,8 @@ async function rowOf(
   // A retry is in the retry topic of its group.
   const { topic } = dueMs === null ? message.queue : message;
   const jobOf = ({ group }: Reader): JobState | undefined => jobs?.find((job) => job.group === group);
-  const consumers = dueMs === null ? await Promise.all(readers.map((reader) => positions.of(reader, message, jobOf(reader)))) : [];
+  const consumers =
+    dueMs === null ? await Promise.all(readers.map((reader) => positions.of(reader, message, jobOf(reader)))) : [];
   const orderingKey = message.hasSoundProperties ? (message.orderingKey ?? null) : null;
   return {
     topic,

@@ -63,7 +63,11 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
     lists.jobQueues.get(),
   ]);
   const all = [...groups.value.groups.values()];
-  const [{ retries, deaths }, history] = await Promise.all([recentFailures(cluster, all), askHistory(cluster, {}), backlogs.refresh(all)]);
+  const [{ retries, deaths }, history] = await Promise.all([
+    recentFailures(cluster, all),
+    askHistory(cluster, {}),
+    backlogs.refresh(all),
+  ]);
   const sends = sendsOf(history.answers);
   const replicas = replicaStates(views.value);
   const unchecked = [...diagnosis.failed, ...overdue.value.failed, ...history.failed, ...judged.failed].filter(
@@ -76,7 +80,8 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
     // Retried and removed letters stay in their topic.
     newDeadLetters: Math.min(deaths.get(group.group) ?? 0, group.deadLetters),
   }));
-  const trendOf = (row: ReplicaRow): Trend | null => lists.history.trend(SERIES.behind + replicaKey(row), row.behind ?? 0, views.atMs);
+  const trendOf = (row: ReplicaRow): Trend | null =>
+    lists.history.trend(SERIES.behind + replicaKey(row), row.behind ?? 0, views.atMs);
   const listed = [
     ...replicaProblems(replicas, withoutSuperseded(silent, views.value.views), trendOf),
     ...[conflictProblems, archiveProblems, placementProblems].flatMap((find) => find(views.value.views)),
@@ -87,7 +92,9 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
     ...topicFindings(diagnosis).slice(0, MAX_LISTED),
     ...scheduleProblems(overdue.value.schedules).slice(0, MAX_LISTED),
     ...all
-      .flatMap(({ group, lag }) => (lag === 0 ? [] : retentionFindings(diagnosis, group, backlogs.of(group)?.queues ?? [])))
+      .flatMap(({ group, lag }) =>
+        lag === 0 ? [] : retentionFindings(diagnosis, group, backlogs.of(group)?.queues ?? []),
+      )
       .slice(0, MAX_LISTED),
     ...consumerFindings(diagnosis, sources.viewer),
   ];
@@ -96,10 +103,13 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
   const { problems: late, ...behind } = await groupsBehind(sources, rows, retries, diagnosis, listed);
   const found = [...listed, ...late, ...deadLetterProblems(known, diagnosis)];
   const answer = answerOf(sources, [topics, groups, views], unchecked, topics.value.failed, groups.value.failed);
-  const problems = problemAges.dated(found, answer.nowMs).sort((a, b) => Number(a.severity !== 'bad') - Number(b.severity !== 'bad'));
+  const problems = problemAges
+    .dated(found, answer.nowMs)
+    .sort((a, b) => Number(a.severity !== 'bad') - Number(b.severity !== 'bad'));
   const read = known.filter(({ oldestMs }) => oldestMs !== null).length;
   const brokerGroups = withArchiveLag(summaries(replicas, silent, sends), views.value.views);
-  const traffic = plotOf(history, TRAFFIC, topics.value.messagesPerS, answer.nowMs) ?? lists.history.plot(SERIES.stored, TRAFFIC);
+  const traffic =
+    plotOf(history, TRAFFIC, topics.value.messagesPerS, answer.nowMs) ?? lists.history.plot(SERIES.stored, TRAFFIC);
   return {
     ...answer,
     ...evidenceAbout(diagnosis, () => true),
@@ -166,7 +176,11 @@ function fullest(replicas: readonly ReplicaRow[]): Pick<ReplicaRow, 'diskUsed' |
 
 const count = (number: number, noun: string): string => `${number} ${noun}${number === 1 ? '' : 's'}`;
 
-function summaries(replicas: readonly ReplicaRow[], silent: readonly string[], sends: ReadonlyMap<string, Sends>): BrokerGroupSummary[] {
+function summaries(
+  replicas: readonly ReplicaRow[],
+  silent: readonly string[],
+  sends: ReadonlyMap<string, Sends>,
+): BrokerGroupSummary[] {
   const byGroup = Map.groupBy(replicas, ({ brokerName }) => brokerName);
   const names = [...new Set([...byGroup.keys(), ...silent])].sort((a, b) => (a < b ? -1 : 1));
   return names.map((brokerName) => {
@@ -184,7 +198,9 @@ function summaries(replicas: readonly ReplicaRow[], silent: readonly string[], s
   });
 }
 
-/** What producers have met at the leader of each broker group. Groups of a release that does not report it are left out. */
+/**
+ * What producers have met at the leader of each broker group. Groups of a release that does not report it are left out.
+ */
 export function sendsOf(answers: readonly GroupAnswer<HistoryResponse>[]): ReadonlyMap<string, Sends> {
   return new Map(
     answers.flatMap(({ brokerName, body: { sends } }): [string, Sends][] => {

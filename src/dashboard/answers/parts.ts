@@ -32,7 +32,8 @@ const RANKS: Readonly<Record<PartRow['state'], number>> = {
 
 type Part = NamedJob & Pick<PartRow, 'number' | 'state'>;
 
-const byUrgency = (a: Part | PartRow, b: Part | PartRow): number => RANKS[a.state] - RANKS[b.state] || a.number - b.number;
+const byUrgency = (a: Part | PartRow, b: Part | PartRow): number =>
+  RANKS[a.state] - RANKS[b.state] || a.number - b.number;
 
 /** A survey chooses the parts of the page. Only those are looked up. */
 export async function partsPage(sources: Sources, query: Query): Promise<PartsPage> {
@@ -47,7 +48,11 @@ export async function partsPage(sources: Sources, query: Query): Promise<PartsPa
   const finished = await finishedParts(cluster, { topic, group, brokerName, msgId });
   const { states, isComplete } = await surveyParts(cluster, readable, pages === 1 ? [] : named.slice(finished));
   const parts = named.map(
-    (job, at): Part => ({ ...job, number: at + 1, state: at < finished ? 'finished' : (states.get(job.msgId) ?? 'waiting') }),
+    (job, at): Part => ({
+      ...job,
+      number: at + 1,
+      state: at < finished ? 'finished' : (states.get(job.msgId) ?? 'waiting'),
+    }),
   );
 
   const page = Math.min(Math.max(1, query.whole('page') ?? 1), pages);
@@ -70,7 +75,10 @@ async function rowOf(cluster: Cluster, readable: ReadableTopics, part: Part): Pr
   }
 }
 
-async function labelsOfPart(home: Cluster, { topic, msgId }: Part): Promise<Pick<PartRow, 'keys' | 'bodyStart'> | null> {
+async function labelsOfPart(
+  home: Cluster,
+  { topic, msgId }: Part,
+): Promise<Pick<PartRow, 'keys' | 'bodyStart'> | null> {
   const message = (await messageWithId(home, msgId)).found?.message;
   // The sender has named the topic whose permission was checked.
   if (message?.topic !== topic) return null;
@@ -79,7 +87,9 @@ async function labelsOfPart(home: Cluster, { topic, msgId }: Part): Promise<Pick
   return { keys: dedupKey === undefined ? labelsOf(message).keys : [dedupKey], bodyStart: bodyStartOf(message) };
 }
 
-/** The end counts first, as it does for the waiting job: a state is also `finished` if the job was passed without a run. */
+/**
+ * The end counts first, as it does for the waiting job: a state is also `finished` if the job was passed without a run.
+ */
 async function stateOf(home: Cluster, part: Part): Promise<Pick<PartRow, 'state' | 'progress' | 'reason'>> {
   const { topic, group, msgId } = part;
   if (part.state === 'finished') return { state: 'finished', reason: null };
@@ -87,6 +97,10 @@ async function stateOf(home: Cluster, part: Part): Promise<Pick<PartRow, 'state'
   const [end] = (await askEnds(home, [part])).ends;
   if (end !== undefined) return { state: stateOfEnd(end), reason: outcomeOf(msgId, end).reason ?? null };
 
-  const { state = 'waiting', reason = null, progress } = (await new JobAdmin(home, ANSWER_MS).state(group, topic, msgId)) ?? {};
+  const {
+    state = 'waiting',
+    reason = null,
+    progress,
+  } = (await new JobAdmin(home, ANSWER_MS).state(group, topic, msgId)) ?? {};
   return { state, reason, ...(progress !== undefined && { progress: progressOf(progress) }) };
 }

@@ -19,8 +19,14 @@ const SORTS = {
 
 export async function queuesPage(sources: Sources, query: Query): Promise<QueuesPage> {
   const [list, known] = await Promise.all([sources.lists.countedJobQueues.get(), sources.lists.topics.get()]);
-  const rows = [...list.value.queues.values()].map((row) => ({ ...row, brokerGroups: brokerPlacesIn(known.value, row.topics) }));
-  const failed = list.value.failed.map((each) => ({ ...each, error: ifTooOldTo('list job queues', each.brokerName, each.error) }));
+  const rows = [...list.value.queues.values()].map((row) => ({
+    ...row,
+    brokerGroups: brokerPlacesIn(known.value, row.topics),
+  }));
+  const failed = list.value.failed.map((each) => ({
+    ...each,
+    error: ifTooOldTo('list job queues', each.brokerName, each.error),
+  }));
   return {
     ...answerOf(sources, [list], failed),
     ...rowsOf(rows, query, SORTS, ({ group, topics, brokerGroups }) => [

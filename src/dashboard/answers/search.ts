@@ -11,7 +11,9 @@ export async function searchPage(sources: Sources, query: Query): Promise<Search
   const wanted = text.toLowerCase();
   const named = [
     ...[...groups.value.groups.keys()].map((name) => ({ kind: 'group' as const, name })),
-    ...[...topics.value.topics.values()].filter(({ system }) => !system).map(({ topic }) => ({ kind: 'topic' as const, name: topic })),
+    ...[...topics.value.topics.values()]
+      .filter(({ system }) => !system)
+      .map(({ topic }) => ({ kind: 'topic' as const, name: topic })),
   ];
   const hits = named
     .map((hit) => ({ hit, at: hit.name.toLowerCase().indexOf(wanted) }))

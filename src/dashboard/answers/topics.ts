@@ -31,7 +31,10 @@ export async function topicsPage(sources: Sources, query: Query): Promise<Topics
   const readers = backlogs.readers();
   const isComplete = backlogs.knowsAll(all);
   const own = query.text('system') === 'true' ? all.flatMap(({ internal }) => internal) : [];
-  const shown = [...[...topics.value.topics.values()].filter(({ system }) => !system || query.text('system') === 'true'), ...own];
+  const shown = [
+    ...[...topics.value.topics.values()].filter(({ system }) => !system || query.text('system') === 'true'),
+    ...own,
+  ];
   const rows = shown.map((topic): TopicRow => {
     const { messagesPerS, messages, system, parts } = topic;
     const reading = readers.get(topic.topic);
@@ -59,7 +62,10 @@ export async function topicsPage(sources: Sources, query: Query): Promise<Topics
   const answer = answerOf(sources, [topics, groups], topics.value.failed, groups.value.failed);
   return {
     ...answer,
-    ...rowsOf(rows, query, sorts, ({ topic, brokerGroups }) => [topic, ...brokerGroups.map(({ brokerName }) => brokerName)]),
+    ...rowsOf(rows, query, sorts, ({ topic, brokerGroups }) => [
+      topic,
+      ...brokerGroups.map(({ brokerName }) => brokerName),
+    ]),
   };
 }
 
@@ -83,7 +89,14 @@ export async function topicPage(sources: Sources, query: Query): Promise<TopicPa
       }),
     ),
   );
-  const sorts = { messagesPerS: 'desc', brokerName: 'asc', queueId: 'asc', start: 'desc', end: 'desc', messages: 'desc' } as const;
+  const sorts = {
+    messagesPerS: 'desc',
+    brokerName: 'asc',
+    queueId: 'asc',
+    start: 'desc',
+    end: 'desc',
+    messages: 'desc',
+  } as const;
   const [first] = topic.parts;
   const count = first?.priorities;
   return {
@@ -105,7 +118,9 @@ export async function topicPage(sources: Sources, query: Query): Promise<TopicPa
     findings: findingsOf(diagnosis, topic),
     groups: readersOf(sources, name, groups.value.groups),
     queues: rowsOf(queues, query, sorts, ({ brokerName }) => [brokerName]),
-    history: (await recentPlot(cluster, { topic: name }, TRAFFIC, topic.messagesPerS)) ?? lists.history.plot(SERIES.topic + name, TRAFFIC),
+    history:
+      (await recentPlot(cluster, { topic: name }, TRAFFIC, topic.messagesPerS)) ??
+      lists.history.plot(SERIES.topic + name, TRAFFIC),
   };
 }
 
@@ -132,21 +147,31 @@ async function delayedOf(cluster: Cluster, { topic, parts }: TopicState): Promis
   };
 }
 
-/** The consumer groups that read a topic, largest lag first; null while that is not known of all groups and none was found. */
-export function readersOf({ backlogs }: Sources, topic: string, groups: ReadonlyMap<string, GroupState>): TopicGroupRow[] | null {
+/**
+ * The consumer groups that read a topic, largest lag first; null while that is not known of all groups and none was
+ * found.
+ */
+export function readersOf(
+  { backlogs }: Sources,
+  topic: string,
+  groups: ReadonlyMap<string, GroupState>,
+): TopicGroupRow[] | null {
   const readers = backlogs.readers().get(topic) ?? [];
   if (readers.length === 0 && !backlogs.knowsAll(groups.values())) return null;
   return readers.slice(0, MAX_READERS).map((reader) => rowOf(reader, groups));
 }
 
 function byPriority(readers: readonly Reader[]): PriorityRow[] {
-  return readers
-    .slice(0, MAX_PRIORITY_READERS)
-    .flatMap(({ group, queues }) =>
-      [...Map.groupBy(queues, ({ queueId }) => queueId)]
-        .map(([priority, own]) => ({ group, priority, lag: own.reduce((sum, { lag }) => sum + lag, 0), oldestMs: oldestOf(own) }))
-        .sort((a, b) => b.priority - a.priority),
-    );
+  return readers.slice(0, MAX_PRIORITY_READERS).flatMap(({ group, queues }) =>
+    [...Map.groupBy(queues, ({ queueId }) => queueId)]
+      .map(([priority, own]) => ({
+        group,
+        priority,
+        lag: own.reduce((sum, { lag }) => sum + lag, 0),
+        oldestMs: oldestOf(own),
+      }))
+      .sort((a, b) => b.priority - a.priority),
+  );
 }
 
 function rowOf({ group, lag, oldestMs }: Reader, groups: ReadonlyMap<string, GroupState>): TopicGroupRow {

@@ -51,7 +51,11 @@ interface JobQueue {
 }
 
 /** Where a removal goes on in each broker group. */
-export type RemovalPlaces = readonly { readonly brokerName: string; readonly after: readonly number[]; readonly isSecondWalk?: boolean }[];
+export type RemovalPlaces = readonly {
+  readonly brokerName: string;
+  readonly after: readonly number[];
+  readonly isSecondWalk?: boolean;
+}[];
 
 export interface RemovalResult {
   readonly removed: number;
@@ -63,7 +67,11 @@ export interface RemovalResult {
 
 /** One step through the jobs of a state. Pass `next` as `places` until it is empty. */
 interface RemovalStep {
-  readonly request: JobQueue & { readonly state: RemovableState; readonly narrowing: JobNarrowing; readonly places?: RemovalPlaces };
+  readonly request: JobQueue & {
+    readonly state: RemovableState;
+    readonly narrowing: JobNarrowing;
+    readonly places?: RemovalPlaces;
+  };
   readonly answer: RemovalResult;
 }
 
@@ -113,18 +121,23 @@ export interface ResetResult {
   /** Number of queues that are at their new offset now, also if they were there before. */
   readonly moved: number;
   /**
-   * Undoes the reset: send it as `queues` of another `reset`. Queues without an earlier offset are not in it. Those of a broker group in
-   * `failed` are in it if they may have moved.
+   * Undoes the reset: send it as `queues` of another `reset`. Queues without an earlier offset are not in it. Those of
+   * a broker group in `failed` are in it if they may have moved.
    */
   readonly restore: readonly QueueMove[];
-  /** Queues that stay where they are, because their offset changed since the preview in a way that makes the plan wrong. */
+  /**
+   * Queues that stay where they are, because their offset changed since the preview in a way that makes the plan wrong.
+   */
   readonly kept: readonly { readonly brokerName: string; readonly queueId: number; readonly reason: string }[];
   /** Some queues of these broker groups may have moved. Safe to repeat. */
   readonly failed: readonly FailedGroup[];
 }
 
 export interface DeadLetterChoice extends DeadLetterAddress {
-  /** As shown to the user. A dead letter that was replayed since is refused with CHANGED, so that two people don't replay it both. */
+  /**
+   * As shown to the user. A dead letter that was replayed since is refused with CHANGED, so that two people don't
+   * replay it both.
+   */
   readonly replays: number;
 }
 
@@ -148,7 +161,11 @@ export interface ReplayPreview {
   /** With a filter: whether there may be further, older ones. */
   readonly hasMore?: boolean;
   /** The topics that get the messages, and every consumer group that reads them. `groups` null = not known yet. */
-  readonly topics: readonly { readonly topic: string; readonly count: number; readonly groups: readonly string[] | null }[];
+  readonly topics: readonly {
+    readonly topic: string;
+    readonly count: number;
+    readonly groups: readonly string[] | null;
+  }[];
   /** Dead letters that cannot be replayed. */
   readonly refused: readonly RefusedDeadLetter[];
 }
@@ -199,7 +216,9 @@ export interface Actions {
     };
     readonly answer: ReplayPreview;
   };
-  /** At most 1,000 dead letters. They are sent oldest first in each broker group. `changes` need a single dead letter. */
+  /**
+   * At most 1,000 dead letters. They are sent oldest first in each broker group. `changes` need a single dead letter.
+   */
   readonly replay: {
     readonly request: {
       readonly group: string;
@@ -208,8 +227,8 @@ export interface Actions {
       /** The other groups of the topics skip the messages. Default: false. */
       readonly ownGroupOnly?: boolean;
       /**
-       * Retries the letters as `ledgermq dlq retry` does: once, for their own group, and with their keys. Not with `changes`. A broker group
-       * below feature level 10 replays them for their own group instead. Default: false.
+       * Retries the letters as `ledgermq dlq retry` does: once, for their own group, and with their keys. Not with
+       * `changes`. A broker group below feature level 10 replays them for their own group instead. Default: false.
        */
       readonly retry?: boolean;
     };
@@ -218,9 +237,16 @@ export interface Actions {
   /** Finds retries that match, for `runRetries`. Pass `next` as `cursor` until it is null. */
   readonly previewRun: {
     readonly request: JobQueue & { readonly narrowing: JobNarrowing; readonly cursor?: string };
-    readonly answer: { readonly places: readonly JobPlace[]; readonly next: string | null; readonly failed: readonly FailedGroup[] };
+    readonly answer: {
+      readonly places: readonly JobPlace[];
+      readonly next: string | null;
+      readonly failed: readonly FailedGroup[];
+    };
   };
-  /** Makes all retries due, or at most 1,000 chosen ones. Those of the broker groups in `failed` may still wait. Safe to repeat. */
+  /**
+   * Makes all retries due, or at most 1,000 chosen ones. Those of the broker groups in `failed` may still wait. Safe to
+   * repeat.
+   */
   readonly runRetries: {
     readonly request: JobQueue & { readonly only?: readonly JobPlace[] };
     readonly answer: { readonly started: number; readonly failed: readonly FailedGroup[] };
@@ -239,7 +265,10 @@ export interface Actions {
   /** Safe to repeat. */
   readonly removeDead: DeadRemovalStep;
   /** Replaces all settings of the group. */
-  readonly setGroupSettings: { readonly request: { readonly group: string; readonly settings: GroupSettings }; readonly answer: Done };
+  readonly setGroupSettings: {
+    readonly request: { readonly group: string; readonly settings: GroupSettings };
+    readonly answer: Done;
+  };
   readonly pauseGroup: { readonly request: { readonly group: string } & PauseOptions; readonly answer: Done };
   readonly resumeGroup: { readonly request: { readonly group: string }; readonly answer: Done };
   /** Without `limit`, removes it. */
@@ -248,7 +277,10 @@ export interface Actions {
     readonly answer: Done;
   };
   /** `fairness` as in fair() of a job queue. */
-  readonly setFairness: { readonly request: JobQueue & { readonly fairness: Fairness | boolean }; readonly answer: Done };
+  readonly setFairness: {
+    readonly request: JobQueue & { readonly fairness: Fairness | boolean };
+    readonly answer: Done;
+  };
   /** `run` stores one extra message. */
   readonly changeSchedule: {
     readonly request: { readonly topic: string; readonly name: string; readonly change: 'pause' | 'resume' | 'run' };
@@ -290,7 +322,10 @@ export interface Actions {
       readonly topic: string;
       /** The name as the user typed it. */
       readonly typed: string;
-      /** Groups with members that the user saw in the preview. Refused with CHANGED if another group reads the topic now. */
+      /**
+       * Groups with members that the user saw in the preview. Refused with CHANGED if another group reads the topic
+       * now.
+       */
       readonly readers: readonly string[];
     };
     readonly answer: Done;

@@ -186,7 +186,10 @@ export interface GroupPage extends PageBase, Evidence {
   readonly busiestKeys?: readonly TopicKeys[];
   /** Topics of the group's queues, without system topics: the choices for a reset. */
   readonly topics: readonly string[];
-  /** The query's list fields apply to this list. Sorted by `lag` by default. The filter matches topic, owner and address. */
+  /**
+   * The query's list fields apply to this list. Sorted by `lag` by default. The filter matches topic, owner and
+   * address.
+   */
   readonly queues: Rows<GroupQueueRow>;
   /** Lag in the last hour. */
   readonly history: Plot | null;

@@ -4,8 +4,8 @@ import type { MessagePlace } from './actions.ts';
 import type { PageBase } from './common.ts';
 
 /**
- * How far a group has read the queue of a message. waiting: `before` messages come first · committed: the group went past it, or has
- * ended its job; a retry may follow.
+ * How far a group has read the queue of a message. waiting: `before` messages come first · committed: the group went
+ * past it, or has ended its job; a retry may follow.
  */
 export interface ConsumedBy {
   readonly group: string;
@@ -35,11 +35,17 @@ export interface MessageRow extends MessagePlace {
   readonly attempts: number;
   /** Size of the body. */
   readonly size: number;
-  /** Time at which a delayed message is due; null if it is in its queue already. `queueId` and `offset` are not valid before. */
+  /**
+   * Time at which a delayed message is due; null if it is in its queue already. `queueId` and `offset` are not valid
+   * before.
+   */
   readonly dueMs: number | null;
   /** Groups that read the topic, at most 50. Empty for a delayed message. */
   readonly consumers: readonly ConsumedBy[];
-  /** What has become of it in each group, at most 50. Missing if its broker group cannot tell, as one of an earlier release. */
+  /**
+   * What has become of it in each group, at most 50. Missing if its broker group cannot tell, as one of an earlier
+   * release.
+   */
   readonly jobs?: readonly JobState[];
 }
 
@@ -59,7 +65,10 @@ export interface MessagesPage extends PageBase {
 
 /** The content of a message. Everything here is users' text: show it as text. */
 export interface MessageContent {
-  /** The first 64 KB of the body as text; null if it is not text in UTF-8. Never parse it: numbers may have more than 53 bits. */
+  /**
+   * The first 64 KB of the body as text; null if it is not text in UTF-8. Never parse it: numbers may have more than 53
+   * bits.
+   */
   readonly text: string | null;
   /** The first 4 KB of the body in base64, if it is not text. */
   readonly base64: string | null;
@@ -74,7 +83,10 @@ export interface MessagePage extends PageBase {
   readonly message: MessageRow;
   /** false: further consumer groups may read its topic. */
   readonly knowsGroups: boolean;
-  /** What has become of it in each consumer group. Missing if its broker group cannot tell, as one of an earlier release. */
+  /**
+   * What has become of it in each consumer group. Missing if its broker group cannot tell, as one of an earlier
+   * release.
+   */
   readonly jobs?: { readonly groups: readonly JobState[]; readonly hasMore: boolean };
   /** Set if it is a job: its queue, and its attempts that ended in a retry, newest first. */
   readonly job?: { readonly group: string; readonly failures: readonly JobFailure[] };

@@ -3,7 +3,10 @@ import type { GroupRow } from './groups.ts';
 import type { Remedy } from './queues.ts';
 
 export interface Problem {
-  /** `noLeader`, `replicaDown`, `replicaUnverified`, `replicaBehind`, `consumerLag`, `noMembers`, `deadLetters`, `diskReserve`, `noAnswer` and others; more may follow. */
+  /**
+   * `noLeader`, `replicaDown`, `replicaUnverified`, `replicaBehind`, `consumerLag`, `noMembers`, `deadLetters`,
+   * `diskReserve`, `noAnswer` and others; more may follow.
+   */
   readonly kind: string;
   readonly severity: 'bad' | 'warning';
   /** Such as “No leader”. */
@@ -11,7 +14,10 @@ export interface Problem {
   /** The name of the broker group, replica or consumer group. */
   readonly object: string;
   /** The page about it, and its name there; null if there is none. */
-  readonly link: { readonly page: 'queue' | 'group' | 'topic' | 'deadLetters' | 'brokers' | 'schedules'; readonly name: string } | null;
+  readonly link: {
+    readonly page: 'queue' | 'group' | 'topic' | 'deadLetters' | 'brokers' | 'schedules';
+    readonly name: string;
+  } | null;
   /** How long it has lasted, as far as the server knows. */
   readonly forMs: number | null;
   /** The brokers do not know when it began, so `forMs` counts from the first known sight of it. */

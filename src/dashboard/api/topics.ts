@@ -66,7 +66,9 @@ export interface TopicPage extends PageBase, Evidence {
   readonly messageType: 'normal' | 'fifo';
   /** Missing: it has none. `backlog`: of the 10 groups with the largest lag, each with its highest priority first. */
   readonly priorities?: { readonly count: number; readonly backlog: readonly PriorityRow[] };
-  /** RocketMQ's clients have used message groups in this normal topic within the last day. They consume it in any order. */
+  /**
+   * RocketMQ's clients have used message groups in this normal topic within the last day. They consume it in any order.
+   */
   readonly isUnordered: boolean;
   /** Minimum replication of its messages. */
   readonly replication: 'topicMinimum' | 'leader' | 'quorum' | 'all';
@@ -74,15 +76,24 @@ export interface TopicPage extends PageBase, Evidence {
   readonly messagesPerS: number | null;
   /** Messages that wait for the outcome of their transaction. They are not among `messages`. */
   readonly openTransactions: number;
-  /** Delayed sends that wait for their time. They are not among `messages`. Unless the count is complete, there may be more. */
+  /**
+   * Delayed sends that wait for their time. They are not among `messages`. Unless the count is complete, there may be
+   * more.
+   */
   readonly delayed: { readonly messages: number; readonly isComplete: boolean };
-  /** Open deduplication keys, their limit, and the messages dropped since the topic was created; null = it has had no key. */
+  /**
+   * Open deduplication keys, their limit, and the messages dropped since the topic was created; null = it has had no
+   * key.
+   */
   readonly dedup: { readonly keys: number; readonly maxKeys: number; readonly duplicates: number } | null;
   /** Why messages do not reach the topic. */
   readonly findings: readonly Pick<Problem, 'title' | 'remedy'>[];
   /** Consumer groups that read it, those with the largest lag first, at most 200; null = not known yet. */
   readonly groups: readonly TopicGroupRow[] | null;
-  /** The query's list fields apply to this list. Sorted by `messagesPerS` by default. The filter matches the broker group. */
+  /**
+   * The query's list fields apply to this list. Sorted by `messagesPerS` by default. The filter matches the broker
+   * group.
+   */
   readonly queues: Rows<TopicQueueRow>;
   readonly history: Plot | null;
 }

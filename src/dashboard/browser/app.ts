@@ -26,7 +26,10 @@ export function App(): JSX.Element {
     'div',
     null,
     route === null
-      ? [h(Header, { key: 'header', place, settings, changeSettings, feed: null }), h('main', { key: 'main' }, h(NoPage, null))]
+      ? [
+          h(Header, { key: 'header', place, settings, changeSettings, feed: null }),
+          h('main', { key: 'main' }, h(NoPage, null)),
+        ]
       : h(Page, { key: 'page', place, route, settings, changeSettings }),
   );
 }
@@ -51,7 +54,9 @@ function Page({ place, route, settings, changeSettings }: PageProps): JSX.Elemen
     if (shown.current === subject) return;
     shown.current = subject;
     setNotices((last) =>
-      last.filter(({ isForNextPage, next }) => isForNextPage || next !== undefined).map((notice) => ({ ...notice, isForNextPage: false })),
+      last
+        .filter(({ isForNextPage, next }) => isForNextPage || next !== undefined)
+        .map((notice) => ({ ...notice, isForNextPage: false })),
     );
     // The link that led here may be gone, and the next Tab belongs to the new page.
     content.current?.focus({ preventScroll: true });
@@ -86,9 +91,12 @@ function Page({ place, route, settings, changeSettings }: PageProps): JSX.Elemen
         notices.map((notice) => h(NoticeStrip, { notice, onNext: setStep, onClose: close(notice) })),
       ),
       step?.dialog(() => setStep(null), endStep),
-      error === null || error.code === 'READ_ONLY' ? null : h(ErrorReport, { error, isStale: answer !== null, onRetry: refresh }),
+      error === null || error.code === 'READ_ONLY'
+        ? null
+        : h(ErrorReport, { error, isStale: answer !== null, onRetry: refresh }),
       answer === null || answer.failed.length === 0 ? null : h(MissingGroups, { failed: answer.failed }),
-      // It is there before the answer, and stays: a search that the server refuses can be corrected, and typed text is not lost.
+      // It is there before the answer, and stays: a search that the server refuses can be corrected, and typed text is
+      // not lost.
       isSearch && !error?.login ? h(SearchForm, { key: `form ${subject}`, query: place.query }) : null,
       error?.code === 'READ_ONLY' ? h(ReadOnly, { text: error.message }) : null,
       answer !== null
@@ -125,7 +133,15 @@ function Header({ place, settings, changeSettings, feed }: HeaderProps): JSX.Ele
       'nav',
       { 'aria-label': 'Pages' },
       NAVIGATION.map(([title, path]) =>
-        h('a', { key: title, href: `#/${path.join('/')}`, 'aria-current': sectionOf(place) === path[0] ? 'page' : undefined }, title),
+        h(
+          'a',
+          {
+            key: title,
+            href: `#/${path.join('/')}`,
+            'aria-current': sectionOf(place) === path[0] ? 'page' : undefined,
+          },
+          title,
+        ),
       ),
     ),
     h(
@@ -181,7 +197,12 @@ function Age({ feed }: { readonly feed: Feed<PageName> | null }): JSX.Element {
 function User({ name }: { readonly name: string }): JSX.Element {
   // Everything that the page still shows and remembers belongs to this user.
   const leave = (): void => void logOut().finally(() => location.reload());
-  return h('span', { class: 'user' }, h(Name, { text: name }), h('button', { type: 'button', class: 'small', onClick: leave }, 'Log out'));
+  return h(
+    'span',
+    { class: 'user' },
+    h(Name, { text: name }),
+    h('button', { type: 'button', class: 'small', onClick: leave }, 'Log out'),
+  );
 }
 
 function NoticeStrip({
@@ -197,7 +218,9 @@ function NoticeStrip({
     'div',
     { class: `strip ${severity}`, tabIndex: -1 },
     h('span', null, h(Name, { text })),
-    next === undefined ? null : h('button', { type: 'button', class: 'small', onClick: () => onNext(next) }, next.label),
+    next === undefined
+      ? null
+      : h('button', { type: 'button', class: 'small', onClick: () => onNext(next) }, next.label),
     h('button', { type: 'button', class: 'small', onClick: onClose }, 'Close'),
   );
 }
@@ -215,7 +238,11 @@ function ErrorReport(props: ErrorStripProps): JSX.Element {
 }
 
 function ReadOnly({ text }: { readonly text: string }): JSX.Element {
-  return h('div', { class: 'panel' }, h(Empty, { title: 'This port shows no messages', text, command: 'ledgermq dashboard' }));
+  return h(
+    'div',
+    { class: 'panel' },
+    h(Empty, { title: 'This port shows no messages', text, command: 'ledgermq dashboard' }),
+  );
 }
 
 function ErrorStrip({ error: { code, message, tried }, isStale, onRetry }: ErrorStripProps): JSX.Element {
@@ -233,7 +260,11 @@ function MissingGroups({ failed }: { readonly failed: readonly FailedGroup[] }):
   return h(
     'div',
     { class: 'strip', role: 'alert' },
-    h('strong', null, failed.length === 1 ? 'A broker group does not answer' : `${failed.length} broker groups do not answer`),
+    h(
+      'strong',
+      null,
+      failed.length === 1 ? 'A broker group does not answer' : `${failed.length} broker groups do not answer`,
+    ),
     h(
       'span',
       null,

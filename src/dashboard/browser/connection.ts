@@ -25,8 +25,8 @@ export class RequestError extends Error {
 }
 
 /**
- * Takes the token out of the address that `ledgermq dashboard` printed, so that a copied address does not contain it. It is stored, because
- * links that are opened in another tab need it too.
+ * Takes the token out of the address that `ledgermq dashboard` printed, so that a copied address does not contain it.
+ * It is stored, because links that are opened in another tab need it too.
  */
 export function takeToken(): void {
   const token = /^#(?:token=)?([\w-]{16,})$/.exec(location.hash)?.[1];
@@ -53,8 +53,14 @@ export function askPage<N extends PageName>(page: N, query: Query, stop?: AbortS
   return answerOf(`ui/api/${page}${queryText(query)}`, {}, stop) as Promise<Pages[N]>;
 }
 
-/** Actions wait for as long as the cluster needs, such as for an election: a request that is given up may still take effect. */
-export async function postAction<A extends ActionName>(name: A, request: Actions[A]['request']): Promise<Actions[A]['answer']> {
+/**
+ * Actions wait for as long as the cluster needs, such as for an election: a request that is given up may still take
+ * effect.
+ */
+export async function postAction<A extends ActionName>(
+  name: A,
+  request: Actions[A]['request'],
+): Promise<Actions[A]['answer']> {
   const body = JSON.stringify({ ...request, act: name });
   const response = await send('ui/api/act', { method: 'POST', headers: JSON_TYPE, body });
   return (await response.json()) as Actions[A]['answer'];
@@ -76,7 +82,8 @@ async function answerOf(path: string, options: RequestInit, stop?: AbortSignal):
   try {
     return await (await send(path, { ...options, signal })).json();
   } catch (error) {
-    if (timeout.aborted) throw new RequestError({ code: 'DEADLINE_EXCEEDED', message: `No answer within ${TIMEOUT_MS / 1000} s.` });
+    if (timeout.aborted)
+      throw new RequestError({ code: 'DEADLINE_EXCEEDED', message: `No answer within ${TIMEOUT_MS / 1000} s.` });
     throw error;
   }
 }
@@ -102,7 +109,12 @@ async function send(path: string, options: RequestInit): Promise<Response> {
 /** A proxy in between answers with its own pages, which are not JSON. */
 async function failureOf(response: Response): Promise<Failure> {
   const failure = (await response.json().catch(() => null)) as Partial<Failure> | null;
-  const { code = `HTTP ${response.status}`, message = response.statusText || 'The request failed.', tried = [], login } = failure ?? {};
+  const {
+    code = `HTTP ${response.status}`,
+    message = response.statusText || 'The request failed.',
+    tried = [],
+    login,
+  } = failure ?? {};
   return { code, message, tried, login };
 }
 

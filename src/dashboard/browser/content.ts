@@ -9,7 +9,13 @@ import { indentJson } from './indent-json.ts';
 export type Facts = readonly (readonly [title: string, value: JSX.Element | string])[];
 
 /** The facts about a message beside its content. */
-export function FactsAndContent({ facts, content }: { readonly facts: Facts; readonly content: MessageContent }): JSX.Element {
+export function FactsAndContent({
+  facts,
+  content,
+}: {
+  readonly facts: Facts;
+  readonly content: MessageContent;
+}): JSX.Element {
   return h(
     'div',
     { class: 'beside' },
@@ -50,7 +56,10 @@ function Content({ content }: { readonly content: MessageContent }): JSX.Element
 function BodyPanel({ content }: { readonly content: MessageContent }): JSX.Element {
   const { text, cut, fault } = content;
   const [isExact, setIsExact] = useState(false);
-  const indented = useMemo(() => (text === null || cut || fault !== null ? null : indentJson(text)), [text, cut, fault]);
+  const indented = useMemo(
+    () => (text === null || cut || fault !== null ? null : indentJson(text)),
+    [text, cut, fault],
+  );
   if (indented === null || indented === text) return h(Panel, { title: 'Body' }, h(Body, { content }));
   const box = h('input', { type: 'checkbox', checked: isExact, onChange: () => setIsExact(!isExact) });
   return h(

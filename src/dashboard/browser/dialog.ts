@@ -65,14 +65,23 @@ export function CommandDialog({
 export function Failed({ error }: { readonly error: Pick<Failure, 'code' | 'message'> | null }): JSX.Element | null {
   return error === null
     ? null
-    : h('div', { class: 'strip bad', role: 'alert' }, h('strong', null, error.code), h('span', null, h(Name, { text: error.message })));
+    : h(
+        'div',
+        { class: 'strip bad', role: 'alert' },
+        h('strong', null, error.code),
+        h('span', null, h(Name, { text: error.message })),
+      );
 }
 
 /** The state of one action: it runs at most once at a time, and its failure is shown in the dialog. */
 export interface Running {
   readonly isRunning: boolean;
   readonly error: RequestError | null;
-  readonly run: <A extends ActionName>(name: A, request: Actions[A]['request'], done: (answer: Actions[A]['answer']) => void) => void;
+  readonly run: <A extends ActionName>(
+    name: A,
+    request: Actions[A]['request'],
+    done: (answer: Actions[A]['answer']) => void,
+  ) => void;
 }
 
 export function useAction(): Running {
@@ -96,7 +105,10 @@ export interface Preview<T> {
 }
 
 /** @param request null = the user has not chosen everything yet */
-export function usePreview<A extends ActionName>(name: A, request: Actions[A]['request'] | null): Preview<Actions[A]['answer']> {
+export function usePreview<A extends ActionName>(
+  name: A,
+  request: Actions[A]['request'] | null,
+): Preview<Actions[A]['answer']> {
   const key = JSON.stringify(request);
   const [state, setState] = useState<{ key: string; answer: Actions[A]['answer'] | null; error: RequestError | null }>({
     key,

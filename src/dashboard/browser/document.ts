@@ -1,6 +1,8 @@
 import { STYLES } from './styles.ts';
 
-/** The only document of the dashboard. All addresses are relative, so that it works behind a proxy with a path prefix. */
+/**
+ * The only document of the dashboard. All addresses are relative, so that it works behind a proxy with a path prefix.
+ */
 export const PAGE_HTML = `<!doctype html>
 <html lang="en">
 <head>

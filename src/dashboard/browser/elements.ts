@@ -9,7 +9,9 @@ import { useTimeFormat } from './settings.ts';
 /** Names up to this length stay in one line. */
 const SHORT = 24;
 
-/** Users' text in one line, isolated so that its direction does not change that of the text around it. Long names wrap. */
+/**
+ * Users' text in one line, isolated so that its direction does not change that of the text around it. Long names wrap.
+ */
 export function Name({ text }: { readonly text: string }): JSX.Element {
   return h('bdi', { class: text.length > SHORT ? 'long' : undefined }, visibleText(text));
 }
@@ -53,8 +55,19 @@ export type Severity = 'good' | 'warning' | 'bad';
 const SHAPES: Readonly<Record<Severity, string>> = { good: '✓', warning: '▲', bad: '●' };
 
 /** A word with a shape and a colour. */
-export function Status({ severity, children }: { readonly severity: Severity; readonly children?: ComponentChildren }): JSX.Element {
-  return h('span', { class: `status ${severity}` }, h('span', { 'aria-hidden': true }, SHAPES[severity]), h('span', null, children));
+export function Status({
+  severity,
+  children,
+}: {
+  readonly severity: Severity;
+  readonly children?: ComponentChildren;
+}): JSX.Element {
+  return h(
+    'span',
+    { class: `status ${severity}` },
+    h('span', { 'aria-hidden': true }, SHAPES[severity]),
+    h('span', null, children),
+  );
 }
 
 const ALMOST_FULL = 0.85;
@@ -73,9 +86,15 @@ export function Disk({
   return h(
     'span',
     { class: 'share' },
-    h('span', { class: `meter${severity}`, 'aria-hidden': true }, h('i', { style: { width: `${Math.min(1, value) * 100}%` } })),
+    h(
+      'span',
+      { class: `meter${severity}`, 'aria-hidden': true },
+      h('i', { style: { width: `${Math.min(1, value) * 100}%` } }),
+    ),
     h('span', { class: 'percent' }, formatPercent(value)),
-    diskSpace === null ? null : h('small', null, `${formatBytes(diskSpace.freeBytes)} free of ${formatBytes(diskSpace.totalBytes)}`),
+    diskSpace === null
+      ? null
+      : h('small', null, `${formatBytes(diskSpace.freeBytes)} free of ${formatBytes(diskSpace.totalBytes)}`),
   );
 }
 
@@ -100,7 +119,11 @@ export function Command({ text }: { readonly text: string }): JSX.Element {
     'div',
     { class: 'command' },
     h('code', null, text),
-    h('button', { type: 'button', class: 'small', onClick: (event: MouseEvent) => void copy(event), 'aria-live': 'polite' }, state),
+    h(
+      'button',
+      { type: 'button', class: 'small', onClick: (event: MouseEvent) => void copy(event), 'aria-live': 'polite' },
+      state,
+    ),
   );
 }
 
@@ -113,7 +136,12 @@ interface PanelProps {
 
 /** A titled part of a page. */
 export function Panel({ title, tools, children }: PanelProps): JSX.Element {
-  return h('section', { class: 'panel', 'aria-label': title }, h('div', { class: 'title' }, h('h2', null, title), tools), children);
+  return h(
+    'section',
+    { class: 'panel', 'aria-label': title },
+    h('div', { class: 'title' }, h('h2', null, title), tools),
+    children,
+  );
 }
 
 interface FoldedProps extends PanelProps {
@@ -125,7 +153,11 @@ interface FoldedProps extends PanelProps {
 export function Folded({ title, tools, children, isLinked = false }: FoldedProps): JSX.Element {
   const [isOpen, setIsOpen] = useState(isLinked);
   useEffect(() => setIsOpen((was) => was || isLinked), [isLinked]);
-  const toggle = h('button', { type: 'button', class: 'fold', 'aria-expanded': isOpen, onClick: () => setIsOpen(!isOpen) }, title);
+  const toggle = h(
+    'button',
+    { type: 'button', class: 'fold', 'aria-expanded': isOpen, onClick: () => setIsOpen(!isOpen) },
+    title,
+  );
   return h(
     'section',
     { class: 'panel', 'aria-label': title },
@@ -172,7 +204,12 @@ export function Head({ title, above, note, children }: HeadProps): JSX.Element {
   return h(
     'div',
     { class: 'head' },
-    h('h1', null, above === undefined ? null : h('span', { class: 'crumb' }, h(Link, { path: above.path }, above.title), ' / '), title),
+    h(
+      'h1',
+      null,
+      above === undefined ? null : h('span', { class: 'crumb' }, h(Link, { path: above.path }, above.title), ' / '),
+      title,
+    ),
     note,
     children === undefined ? null : h('div', { class: 'acts' }, children),
   );

@@ -34,8 +34,9 @@ interface State {
 }
 
 /**
- * Asks for a page again and again while it is visible, and at once when `occasion` changes. One request runs at a time. While filters
- * and sorting change, the earlier answer stays; with another `subject` it is dropped, so that one object never shows the figures of another.
+ * Asks for a page again and again while it is visible, and at once when `occasion` changes. One request runs at a time.
+ * While filters and sorting change, the earlier answer stays; with another `subject` it is dropped, so that one object
+ * never shows the figures of another.
  * @param occasion must change with the query
  */
 export function useFeed<N extends PageName>({ page, subject, query, everyMs }: Source<N>, occasion: unknown): Feed<N> {
@@ -73,6 +74,8 @@ async function outcomeOf(asked: Promise<Pages[PageName]>): Promise<Partial<State
   try {
     return { answer: await asked, answeredAt: performance.now(), error: null };
   } catch (error) {
-    return { error: error instanceof RequestError ? error : new RequestError({ code: 'BAD_ANSWER', message: String(error) }) };
+    return {
+      error: error instanceof RequestError ? error : new RequestError({ code: 'BAD_ANSWER', message: String(error) }),
+    };
   }
 }

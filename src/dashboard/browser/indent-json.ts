@@ -4,7 +4,8 @@ const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|[{[]\s*[}\]]|[{}[\],:]|[^\s"{}[\],:]+/g;
 const MAX_DEPTH = 32;
 
 /**
- * JSON with one value in a line. Only the white space between tokens changes, so numbers of 64 bits, escapes and repeated names stay.
+ * JSON with one value in a line. Only the white space between tokens changes, so numbers of 64 bits, escapes and
+ * repeated names stay.
  * @returns null if the text is not JSON, or is nested too deeply
  */
 export function indentJson(text: string): string | null {

@@ -46,7 +46,9 @@ export interface Selection<T> {
 /** The first column names the row. On a narrow screen, each row is a card in which each value has its title. */
 export function Table<T>({ caption, columns: all, rows, keyOf, sorted, selection }: TableProps<T>): JSX.Element {
   const isNarrow = useIsNarrow();
-  const columns = all.filter(({ hasValue, isMinor }) => !(isNarrow && isMinor) && (hasValue === undefined || rows.some(hasValue)));
+  const columns = all.filter(
+    ({ hasValue, isMinor }) => !(isNarrow && isMinor) && (hasValue === undefined || rows.some(hasValue)),
+  );
   const isCards = isNarrow && columns.length > 2;
   return h(
     'div',
@@ -87,7 +89,12 @@ function cellOf<T>({ id, title, isNumber, isText, cell }: Column<T>, row: T, isC
   const kind = isNumber ? 'number' : isText ? 'text' : undefined;
   if (!isCard) return h('td', { key: id, class: kind }, cell(row));
   // Screen readers have the title from the heading of the column.
-  return h('td', { key: id, class: kind }, h('span', { class: 'label', 'aria-hidden': true }, title), h('div', null, cell(row)));
+  return h(
+    'td',
+    { key: id, class: kind },
+    h('span', { class: 'label', 'aria-hidden': true }, title),
+    h('div', null, cell(row)),
+  );
 }
 
 export function useIsNarrow(): boolean {
@@ -114,7 +121,13 @@ function SelectOne<T>({ row, selection }: { readonly row: T; readonly selection:
   );
 }
 
-function SelectAll<T>({ rows, selection }: { readonly rows: readonly T[]; readonly selection: Selection<T> }): JSX.Element {
+function SelectAll<T>({
+  rows,
+  selection,
+}: {
+  readonly rows: readonly T[];
+  readonly selection: Selection<T>;
+}): JSX.Element {
   const isAll = rows.every(selection.has);
   return h(
     'td',
@@ -137,7 +150,8 @@ interface HeadingProps {
 
 function Heading({ column: { id, title, isNumber, sorts = true }, sorted }: HeadingProps): JSX.Element {
   const order = sorted?.sort === id ? sorted.order : null;
-  const sort = (): void => changeQuery({ sort: id, order: order === null ? null : order === 'asc' ? 'desc' : 'asc', page: null });
+  const sort = (): void =>
+    changeQuery({ sort: id, order: order === null ? null : order === 'asc' ? 'desc' : 'asc', page: null });
   return h(
     'th',
     {
@@ -234,11 +248,21 @@ export function Filter({ place, label, name = 'filter' }: FilterProps): JSX.Elem
   const onBlur = (): void => {
     if (text !== written.current) write(text);
   };
-  return h('input', { type: 'search', class: 'filter', placeholder: label, 'aria-label': label, value: text, onInput, onBlur });
+  return h('input', {
+    type: 'search',
+    class: 'filter',
+    placeholder: label,
+    'aria-label': label,
+    value: text,
+    onInput,
+    onBlur,
+  });
 }
 
 /** The fields of a list's query in the address. */
 export function listQuery({ query }: PageAddress): Query {
-  const { filter, sort, order, page } = query as Readonly<Record<'filter' | 'sort' | 'order' | 'page', string | undefined>>;
+  const { filter, sort, order, page } = query as Readonly<
+    Record<'filter' | 'sort' | 'order' | 'page', string | undefined>
+  >;
   return { filter, sort, order, page };
 }

@@ -46,7 +46,14 @@ export function LoginForm({ kind, onDone }: LoginProps): JSX.Element {
           'label',
           { class: 'field' },
           'User',
-          h('input', { name: 'user', value: user, autocomplete: 'username', spellcheck: false, required: true, onInput: into(setUser) }),
+          h('input', {
+            name: 'user',
+            value: user,
+            autocomplete: 'username',
+            spellcheck: false,
+            required: true,
+            onInput: into(setUser),
+          }),
         ),
     h(
       'label',
@@ -62,7 +69,11 @@ export function LoginForm({ kind, onDone }: LoginProps): JSX.Element {
       }),
     ),
     h(Failed, { error }),
-    h('button', { type: 'submit', class: 'main', disabled: isRunning }, isRunning ? 'Checking …' : isToken ? 'Continue' : 'Log in'),
+    h(
+      'button',
+      { type: 'submit', class: 'main', disabled: isRunning },
+      isRunning ? 'Checking …' : isToken ? 'Continue' : 'Log in',
+    ),
   );
 }
 

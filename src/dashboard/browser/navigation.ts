@@ -24,7 +24,9 @@ export function goTo(path: readonly string[], query: Query = {}): void {
   else location.hash = address;
 }
 
-/** Changes filters and sorting in the address, without an entry in the browser's history for each letter that is typed. */
+/**
+ * Changes filters and sorting in the address, without an entry in the browser's history for each letter that is typed.
+ */
 export function changeQuery(change: Query): void {
   const { path, query } = parsePlace(location.hash);
   history.replaceState(null, '', addressOf(path, { ...query, ...change }));

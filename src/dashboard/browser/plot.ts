@@ -23,7 +23,10 @@ interface PlotProps {
 /** Possible distances of the labels of the time axis. With less than a second, two would be the same. */
 const TIME_STEPS_S = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1_800, 3_600, 7_200, 21_600, 86_400];
 
-/** Lines over time, with a legend that names the newest values or those under the pointer, and the same figures as a table. */
+/**
+ * Lines over time, with a legend that names the newest values or those under the pointer, and the same figures as a
+ * table.
+ */
 export function Plot({ title, plot, format }: PlotProps): JSX.Element | null {
   const [pointed, setPointed] = useState<number | null>(null);
   const { isUtc, nowMs } = useTimeFormat();
@@ -156,7 +159,9 @@ function Figures({ title, plot, format }: PlotProps & { readonly plot: PlotData 
   const [isOpen, setIsOpen] = useState(false);
   const { isUtc, nowMs } = useTimeFormat();
   const every = Math.ceil(plot.timesMs.length / TABLE_ROWS);
-  const rows = plot.timesMs.flatMap((timeMs, at) => ((plot.timesMs.length - 1 - at) % every === 0 ? [{ timeMs, at }] : [])).reverse();
+  const rows = plot.timesMs
+    .flatMap((timeMs, at) => ((plot.timesMs.length - 1 - at) % every === 0 ? [{ timeMs, at }] : []))
+    .reverse();
   return h(
     'details',
     { onToggle: (event: Event) => setIsOpen((event.currentTarget as HTMLDetailsElement).open) },
@@ -186,7 +191,9 @@ function Figures({ title, plot, format }: PlotProps & { readonly plot: PlotData 
                   'tr',
                   { key: timeMs },
                   h('th', { scope: 'row' }, formatTime(timeMs, isUtc, nowMs)),
-                  plot.series.map(({ label, values }) => h('td', { key: label, class: 'number' }, format(values[at] ?? null))),
+                  plot.series.map(({ label, values }) =>
+                    h('td', { key: label, class: 'number' }, format(values[at] ?? null)),
+                  ),
                 ),
               ),
             ),

@@ -2,7 +2,13 @@ import { h, type JSX } from 'preact';
 import type { JobProgress } from '../api/jobs.ts';
 import { Name } from './elements.ts';
 
-export function Progress({ progress, label = 'Progress' }: { readonly progress: JobProgress; readonly label?: string }): JSX.Element {
+export function Progress({
+  progress,
+  label = 'Progress',
+}: {
+  readonly progress: JobProgress;
+  readonly label?: string;
+}): JSX.Element {
   if (typeof progress === 'string') return h(Name, { text: progress });
 
   const { done, total } = progress;

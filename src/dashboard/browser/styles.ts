@@ -1,4 +1,6 @@
-/** Colours are pairs for light and dark; `color-scheme` selects one, and the switch in the header sets `color-scheme`. */
+/**
+ * Colours are pairs for light and dark; `color-scheme` selects one, and the switch in the header sets `color-scheme`.
+ */
 const COLOURS = `
 :root {
   color-scheme: light dark;

@@ -44,8 +44,8 @@ interface ActionButtonProps {
 }
 
 /**
- * Opens the dialog of an action, or shows its command. The dialog keeps the data with which it was opened: a refresh must not change what
- * the user is about to confirm.
+ * Opens the dialog of an action, or shows its command. The dialog keeps the data with which it was opened: a refresh
+ * must not change what the user is about to confirm.
  */
 export function ActionButton({
   label,
@@ -62,8 +62,15 @@ export function ActionButton({
   const close = (): void => setOpened(null);
   const open = (): void =>
     setOpened(
-      answer.allowed.includes(action) ? dialog(close) : h(CommandDialog, { title: label.replace('…', ''), text: command, onClose: close }),
+      answer.allowed.includes(action)
+        ? dialog(close)
+        : h(CommandDialog, { title: label.replace('…', ''), text: command, onClose: close }),
     );
   const kind = [isDanger ? 'danger' : '', isSmall ? 'small' : ''].join(' ').trim();
-  return h('span', null, h('button', { type: 'button', class: kind, disabled: isDisabled, onClick: open }, label, children), opened);
+  return h(
+    'span',
+    null,
+    h('button', { type: 'button', class: kind, disabled: isDisabled, onClick: open }, label, children),
+    opened,
+  );
 }

@@ -1,5 +1,10 @@
 import { backlogText, dropText } from '../../protocol/backlog-texts.ts';
-import { ALL_TOPICS, type BacklogPolicy, type BacklogStatus, EXTENDED_RETENTION } from '../../protocol/operations/backlogs.ts';
+import {
+  ALL_TOPICS,
+  type BacklogPolicy,
+  type BacklogStatus,
+  EXTENDED_RETENTION,
+} from '../../protocol/operations/backlogs.ts';
 import type { UnreadTopic } from '../../protocol/operations/diagnosis.ts';
 import type { ClusterDiagnosis } from './diagnosis.ts';
 import type { Finding } from './finding.ts';
@@ -16,10 +21,15 @@ const statusesOf = ({ retention }: Diagnosed): (BacklogStatus & { readonly broke
 export const policyOf = (status: BacklogStatus | undefined, topic: string): BacklogPolicy =>
   status?.policies.find((each) => each.topic === topic)?.policy ?? status?.general ?? 'drop';
 
-/** Recent drops, and backlogs that are old or fill the disks. A consumer group has at most one finding of either sort. */
+/**
+ * Recent drops, and backlogs that are old or fill the disks. A consumer group has at most one finding of either sort.
+ */
 export function backlogFindings(diagnosis: Diagnosed): Finding[] {
   const statuses = statusesOf(diagnosis);
-  const about = (group: string): Pick<Finding, 'object' | 'link'> => ({ object: group, link: { page: 'group', name: group } });
+  const about = (group: string): Pick<Finding, 'object' | 'link'> => ({
+    object: group,
+    link: { page: 'group', name: group },
+  });
   const drops = statuses.flatMap((status) => status.drops);
   const dropped = [...Map.groupBy(drops, ({ group }) => group)].map(([group, own]): Finding => {
     const last = own.reduce((a, b) => (b.logTimeMs > a.logTimeMs ? b : a));
@@ -29,7 +39,9 @@ export function backlogFindings(diagnosis: Diagnosed): Finding[] {
       : '';
     const remedy = `The brokers' ${dropText({ ...last, messages })}.${others} \`ledgermq retention drops --clear ${group}\` ends this report.`;
     const subject =
-      group === EXTENDED_RETENTION ? { object: last.topic, link: { page: 'topic', name: last.topic } as const } : about(group);
+      group === EXTENDED_RETENTION
+        ? { object: last.topic, link: { page: 'topic', name: last.topic } as const }
+        : about(group);
     const seenAtMs = Math.min(...own.map(({ logTimeMs }) => logTimeMs));
     return { ...subject, severity: 'bad', kind: 'messagesDropped', title: 'Messages lost', remedy, seenAtMs };
   });
@@ -44,13 +56,21 @@ export function backlogFindings(diagnosis: Diagnosed): Finding[] {
     const remedy = `Broker group ${brokerName} has kept a backlog for ${Math.floor(ageMs / HOUR_MS)} h, longer than its retention: ${backlogText(worst)}.`;
     return { ...about(group), severity: 'warning', kind: 'backlogOld', title: 'Old backlog', remedy, forMs: ageMs };
   });
-  return [...old.filter(({ severity }) => severity === 'bad'), ...dropped, ...old.filter(({ severity }) => severity !== 'bad')];
+  return [
+    ...old.filter(({ severity }) => severity === 'bad'),
+    ...dropped,
+    ...old.filter(({ severity }) => severity !== 'bad'),
+  ];
 }
 
 /** Broker groups whose retention cannot free the disks. A backlog that is known by name has its own finding. */
 export function trimFindings({ retention }: Diagnosed): Finding[] {
   return [...retention].flatMap(([object, { retentionWait, backlog }]): Finding[] => {
-    if (retentionWait === undefined || (retentionWait.reason === 'backlog' && backlog?.old.some(({ pinsDisk }) => pinsDisk))) return [];
+    if (
+      retentionWait === undefined ||
+      (retentionWait.reason === 'backlog' && backlog?.old.some(({ pinsDisk }) => pinsDisk))
+    )
+      return [];
     const remedy = `Broker group ${object} cannot free its disks, and refuses sends when they are full: ${retentionWait.cause}. Larger disks help, too.`;
     return [
       {
@@ -69,7 +89,10 @@ export function trimFindings({ retention }: Diagnosed): Finding[] {
 export function policyFindings(diagnosis: Diagnosed): Finding[] {
   const { keep, drop } = Object.groupBy(statusesOf(diagnosis), (status) => policyOf(status, ALL_TOPICS));
   if (keep === undefined || drop === undefined) return [];
-  const [keeping, dropping] = [keep, drop].map((some) => some.map(({ brokerName }) => brokerName).sort()) as [string[], string[]];
+  const [keeping, dropping] = [keep, drop].map((some) => some.map(({ brokerName }) => brokerName).sort()) as [
+    string[],
+    string[],
+  ];
   const remedy = `Backlogs are kept at ${keeping.join(', ')}, but dropped at ${dropping.join(', ')}. Choose one policy for all: \`ledgermq retention backlog keep\` or \`drop\`.`;
   const object = dropping[0] as string;
   return [

@@ -9,8 +9,14 @@ const TIMEOUT_MS = 500;
 /** Ordering keys can have 32 KB. */
 const MAX_KEY_CHARACTERS = 200;
 
-/** Adds the keys themselves, which only the messages have. They may contain personal data, so a viewer who only reads gets none. */
-export async function withKeys({ cluster, viewer }: Sources, blocked: PopOverview['blocked']): Promise<GroupBlockedKeys | null> {
+/**
+ * Adds the keys themselves, which only the messages have. They may contain personal data, so a viewer who only reads
+ * gets none.
+ */
+export async function withKeys(
+  { cluster, viewer }: Sources,
+  blocked: PopOverview['blocked'],
+): Promise<GroupBlockedKeys | null> {
   if (blocked === null) return null;
   const longest = blocked.longest.map(async (row) => {
     return { ...row, key: viewer.isReadOnly ? null : await soon(cluster.clock, keyOf(cluster, row), TIMEOUT_MS, null) };
@@ -18,8 +24,14 @@ export async function withKeys({ cluster, viewer }: Sources, blocked: PopOvervie
   return { ...blocked, longest: await Promise.all(longest) };
 }
 
-async function keyOf(cluster: Cluster, { topic, brokerName, queueId, offset }: Omit<BlockedKeyRow, 'key'>): Promise<string | null> {
-  const { messages } = await cluster.messages.pull({ topic, brokerName, queueId }, offset, { maxMessages: 1, includeExpired: true });
+async function keyOf(
+  cluster: Cluster,
+  { topic, brokerName, queueId, offset }: Omit<BlockedKeyRow, 'key'>,
+): Promise<string | null> {
+  const { messages } = await cluster.messages.pull({ topic, brokerName, queueId }, offset, {
+    maxMessages: 1,
+    includeExpired: true,
+  });
   const key = messages.find((message) => message.offset === offset && message.hasSoundProperties)?.orderingKey;
   if (key === undefined) return null;
   return key.length > MAX_KEY_CHARACTERS ? `${key.slice(0, MAX_KEY_CHARACTERS)}…` : key;

@@ -16,8 +16,8 @@ const MAX_TOPICS = 5;
 const NOTABLE_UNREAD = 100;
 
 /**
- * The keys of the topics on which the group is fair. They may contain personal data: a viewer who only reads gets their counts alone, and
- * the brokers refuse a user who may not read the topic.
+ * The keys of the topics on which the group is fair. They may contain personal data: a viewer who only reads gets their
+ * counts alone, and the brokers refuse a user who may not read the topic.
  */
 export async function keysOfFairTopics(
   { cluster, viewer }: Sources,
@@ -41,7 +41,10 @@ export async function keysOfFairTopics(
 }
 
 /** @returns null unless one key has most of the lag, and is held back or has old jobs */
-export function busyKeyCause(topics: readonly TopicKeys[], { lag, oldestMs }: Pick<Workload, 'lag' | 'oldestMs'>): string | null {
+export function busyKeyCause(
+  topics: readonly TopicKeys[],
+  { lag, oldestMs }: Pick<Workload, 'lag' | 'oldestMs'>,
+): string | null {
   const { topic, keys: [busiest] = [], unread = 0 } = topics[0] ?? {};
   if (busiest === undefined || busiest.isKeyless || 2 * busiest.unfinished < lag) return null;
   const { key, unfinished, oldestAgeMs, heldBy } = busiest;

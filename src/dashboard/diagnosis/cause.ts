@@ -1,4 +1,7 @@
-/* Why a consumer group is behind. Ages and rates decide, not counts: ten slow jobs can be a backlog, and ten thousand quick ones none. */
+/*
+ * Why a consumer group is behind. Ages and rates decide, not counts: ten slow jobs can be a backlog, and ten thousand
+ * quick ones none.
+ */
 
 import { counted } from '../../base/counted.ts';
 import type { PopOverview } from '../../client/admin/group-merge.ts';
@@ -24,7 +27,10 @@ const UNUSUALLY_LONG = 3;
 
 /** Members commit every few seconds, unless a handler takes longer. */
 const IDLE_MS = 30_000;
-/** A program that acknowledges by itself is suspected of forgetting it when its first message has been in progress for this long. */
+/**
+ * A program that acknowledges by itself is suspected of forgetting it when its first message has been in progress for
+ * this long.
+ */
 const UNACKNOWLEDGED_MS = 5_000;
 
 const NOT_KNOWN: Cause = {
@@ -33,7 +39,8 @@ const NOT_KNOWN: Cause = {
 };
 
 /** The brokers cannot tell such a worker from a paused one. */
-const KEPT_SLOT = 'The handler of a removed job may also hang, and keep its slot until consumeTimeoutMs: then restart that worker.';
+const KEPT_SLOT =
+  'The handler of a removed job may also hang, and keep its slot until consumeTimeoutMs: then restart that worker.';
 
 /** Why jobs may wait although handlers are free. */
 const KEY_HOLDS = {
@@ -73,14 +80,21 @@ export interface Symptoms {
 
 export const known = (text: string | null): Cause | null => (text === null ? null : { text, kind: 'known' });
 
-/** Says in a few sentences why a consumer group is probably behind, or that messages fail; null if there is nothing to explain. */
+/**
+ * Says in a few sentences why a consumer group is probably behind, or that messages fail; null if there is nothing to
+ * explain.
+ */
 export function likelyCause(symptoms: Symptoms): Cause | null {
   const { recentRetries, pop } = symptoms;
   const cause = causeOfLag(symptoms);
   if (cause !== null) return cause;
   if (recentRetries === 0) return waitingRetries(symptoms);
-  if (pop !== null) return known(`Jobs were retried ${counted(recentRetries, 'time')} in the last ${LIMITS.recentMs / 60_000} minutes.`);
-  const failed = recentRetries === 1 ? 'A message has failed' : `Messages have failed ${formatCount(recentRetries)} times`;
+  if (pop !== null)
+    return known(
+      `Jobs were retried ${counted(recentRetries, 'time')} in the last ${LIMITS.recentMs / 60_000} minutes.`,
+    );
+  const failed =
+    recentRetries === 1 ? 'A message has failed' : `Messages have failed ${formatCount(recentRetries)} times`;
   return known(
     `${failed} in the last ${LIMITS.recentMs / 60_000} minutes, and the group tries them again. The other messages are not blocked.`,
   );
@@ -89,11 +103,14 @@ export function likelyCause(symptoms: Symptoms): Cause | null {
 function causeOfLag(symptoms: Symptoms): Cause | null {
   const { lag, members, idleMs, pop } = symptoms;
   if (lag === 0) return null;
-  if (members.length > 0) return known(leftTopic(symptoms, members, STREAM_BEHIND_MS)) ?? stuckStream(symptoms) ?? slowStream(symptoms);
+  if (members.length > 0)
+    return known(leftTopic(symptoms, members, STREAM_BEHIND_MS)) ?? stuckStream(symptoms) ?? slowStream(symptoms);
   if (pop === null) return known(withoutConsumers(idleMs));
   // A consumer that stays paused leaves the list.
   if (pop.consumers.length === 0)
-    return known(`${NO_WORKER}. Start one. If one is running, it is paused, hangs in removed jobs, or cannot reach the brokers.`);
+    return known(
+      `${NO_WORKER}. Start one. If one is running, it is paused, hangs in removed jobs, or cannot reach the brokers.`,
+    );
   const listsAllTopics = pop.consumers.every(({ topics }) => topics.length < MAX_LISTED_TOPICS);
   const left = listsAllTopics ? leftTopic(symptoms, pop.consumers, WATCHED_MS) : null;
   return (
@@ -110,9 +127,15 @@ function withoutConsumers(idleMs: number): string {
 }
 
 /** A topic that the group has consumed before, and for which it still has offsets. */
-function leftTopic({ group, queues, pop }: Symptoms, consumers: readonly Pick<GroupMember, 'topics'>[], behindMs: number): string | null {
+function leftTopic(
+  { group, queues, pop }: Symptoms,
+  consumers: readonly Pick<GroupMember, 'topics'>[],
+  behindMs: number,
+): string | null {
   const read = new Set(consumers.flatMap(({ topics }) => topics));
-  const left = queues.find(({ topic, oldestMs }) => (oldestMs ?? 0) >= behindMs && !read.has(topic) && !isReservedTopic(topic));
+  const left = queues.find(
+    ({ topic, oldestMs }) => (oldestMs ?? 0) >= behindMs && !read.has(topic) && !isReservedTopic(topic),
+  );
   if (left === undefined) return null;
   const forget = `\`ledgermq group forget ${group} --topic ${left.topic}\` removes its backlog there`;
   return `No ${pop === null ? 'consumer' : 'worker'} of the group reads ${left.topic}. Start one. If the group has left the topic for good, ${forget}.`;
@@ -123,8 +146,12 @@ function leftTopic({ group, queues, pop }: Symptoms, consumers: readonly Pick<Gr
 function waitingRetries({ retrying, members }: Symptoms): Cause | null {
   if (!retrying) return null;
   const waits =
-    retrying === 1 ? 'One failed message waits for its retry.' : `${formatCount(retrying)} failed messages wait for their retry.`;
-  return known(members.length > 0 ? waits : `${waits} Only a stream consumer runs these retries, and none is connected.`);
+    retrying === 1
+      ? 'One failed message waits for its retry.'
+      : `${formatCount(retrying)} failed messages wait for their retry.`;
+  return known(
+    members.length > 0 ? waits : `${waits} Only a stream consumer runs these retries, and none is connected.`,
+  );
 }
 
 function stuckStream(symptoms: Symptoms): Cause | null {
@@ -133,11 +160,17 @@ function stuckStream(symptoms: Symptoms): Cause | null {
     return known('No member owns the queues that have messages: look at the subscriptions of the members.');
   const first = blockingQueue(symptoms);
   if (first !== null) {
-    const others = blocked.length === 1 ? '' : ` ${blocked.length - 1} more ${blocked.length === 2 ? 'queue is' : 'queues are'} blocked.`;
+    const others =
+      blocked.length === 1
+        ? ''
+        : ` ${blocked.length - 1} more ${blocked.length === 2 ? 'queue is' : 'queues are'} blocked.`;
     const message = `The message at offset ${first.end - first.lag} blocks the queue ${placeOf(first)}`;
     return known(`${message}: the handler of ${first.owner} fails on it again and again, or hangs.${others}`);
   }
-  const idle = idleMs < IDLE_MS ? null : `No member has committed anything for ${duration(idleMs)}: the handlers hang, or take very long.`;
+  const idle =
+    idleMs < IDLE_MS
+      ? null
+      : `No member has committed anything for ${duration(idleMs)}: the handlers hang, or take very long.`;
   const place = mostOf(symptoms, idle === null);
   return idle === null ? known(place) : { text: place === null ? idle : `${place} ${idle}`, kind: 'guess' };
 }
@@ -149,16 +182,29 @@ function slowStream(symptoms: Symptoms): Cause | null {
   const own = queues.filter(({ topic }) => !isReservedTopic(topic));
   const behind = own.filter(isBehind).length;
   const where =
-    behind === own.length ? 'All queues are behind.' : `${behind} of ${own.length} queues ${behind === 1 ? 'is' : 'are'} behind.`;
-  const cause = paceCause(symptoms, own.length > 1 && behind > 0 ? [where] : [], 'Add members, or raise their concurrency.');
+    behind === own.length
+      ? 'All queues are behind.'
+      : `${behind} of ${own.length} queues ${behind === 1 ? 'is' : 'are'} behind.`;
+  const cause = paceCause(
+    symptoms,
+    own.length > 1 && behind > 0 ? [where] : [],
+    'Add members, or raise their concurrency.',
+  );
   return cause ?? lateMessage(queues) ?? NOT_KNOWN;
 }
 
 const isBehind = ({ oldestMs }: GroupQueueRow): boolean => (oldestMs ?? 0) >= STREAM_BEHIND_MS;
 
-/** The blocked queue with the oldest message. null also if several queues have messages and none moves: that is not one message's fault. */
+/**
+ * The blocked queue with the oldest message. null also if several queues have messages and none moves: that is not one
+ * message's fault.
+ */
 export function blockingQueue({ queues, blocked }: Pick<Symptoms, 'queues' | 'blocked'>): GroupQueueRow | null {
-  if (blocked.length > 1 && blocked.length === queues.filter(({ lag }) => lag > 0).length && blocked.length * 2 > queues.length)
+  if (
+    blocked.length > 1 &&
+    blocked.length === queues.filter(({ lag }) => lag > 0).length &&
+    blocked.length * 2 > queues.length
+  )
     return null;
   return oldestOf(blocked) ?? null;
 }
@@ -166,7 +212,9 @@ export function blockingQueue({ queues, blocked }: Pick<Symptoms, 'queues' | 'bl
 /** The queue that is behind and has most of the lag, among several. A few messages can be in one queue by chance. */
 export function hotQueue(lag: number, queues: readonly GroupQueueRow[]): GroupQueueRow | null {
   const own = queues.filter(({ topic }) => !isReservedTopic(topic));
-  return lag < MIN_MESSAGES || own.length < 2 ? null : (own.find((queue) => queue.lag >= lag * MOST && isBehind(queue)) ?? null);
+  return lag < MIN_MESSAGES || own.length < 2
+    ? null
+    : (own.find((queue) => queue.lag >= lag * MOST && isBehind(queue)) ?? null);
 }
 
 /** The queue or the member that has most of the lag; null if several share it. */
@@ -179,7 +227,11 @@ function mostOf({ lag, queues, members, keys, trend }: Symptoms, isMoving: boole
   const [slowest] = members;
   // With fewer queues than members, one member has all the work by design.
   if (slowest === undefined || members.filter((member) => member.queues > 0).length < 2) return null;
-  if (lag < MIN_MESSAGES || slowest.lag < lag * MOST || !queues.some((queue) => queue.owner === slowest.member && isBehind(queue)))
+  if (
+    lag < MIN_MESSAGES ||
+    slowest.lag < lag * MOST ||
+    !queues.some((queue) => queue.owner === slowest.member && isBehind(queue))
+  )
     return null;
   return `One member holds ${percent(slowest.lag, lag)} of the lag: ${slowest.member} at ${slowest.address}.`;
 }
@@ -198,7 +250,10 @@ function lateMessage(queues: readonly GroupQueueRow[]): Cause | null {
   const late = oldestOf(queues);
   const oldestMs = late?.oldestMs ?? 0;
   if (late === undefined || oldestMs < BLOCKED.oldestMs) return null;
-  return { text: `The next message of the queue ${placeOf(late)} has waited for ${duration(oldestMs)}.`, kind: 'guess' };
+  return {
+    text: `The next message of the queue ${placeOf(late)} has waited for ${duration(oldestMs)}.`,
+    kind: 'guess',
+  };
 }
 
 // Workers. They own no queues, so a cause is a consumer, a message, or the group as a whole.
@@ -236,10 +291,15 @@ function stalledJobs({ group, isStalled }: Symptoms, { messages: [oldest], consu
   };
 }
 
-const removal = (group: string, topic: string): string => `\`ledgermq message remove ID --topic ${topic} --group ${group} --force\``;
+const removal = (group: string, topic: string): string =>
+  `\`ledgermq message remove ID --topic ${topic} --group ${group} --force\``;
 
 function longJob({ group, pace }: Symptoms, { messages: [oldest] }: PopOverview): Cause | null {
-  if (oldest === undefined || (oldest.ageMs ?? 0) < Math.max(BLOCKED.oldestMs, UNUSUALLY_LONG * (pace?.handlingMs ?? 0))) return null;
+  if (
+    oldest === undefined ||
+    (oldest.ageMs ?? 0) < Math.max(BLOCKED.oldestMs, UNUSUALLY_LONG * (pace?.handlingMs ?? 0))
+  )
+    return null;
   const held = `has been with ${oldest.consumer || 'its worker'} for ${duration(oldest.ageMs ?? 0)}, in attempt ${oldest.attempt}`;
   const end = `To give the job up, press End in the dashboard's tab Running, or run ${removal(group, oldest.topic)}.`;
   return {
@@ -251,7 +311,8 @@ function longJob({ group, pace }: Symptoms, { messages: [oldest] }: PopOverview)
 function failedJobs({ lag, queues }: Symptoms, { retrying, postponed = 0 }: PopOverview): Cause | null {
   if (retrying === 0 || retrying < (lag - postponed) * MOST) return null;
   const { topic } = queues.reduce((a, b) => (b.lag > a.lag ? b : a));
-  const text = retrying === 1 ? 'One job waits for its next attempt.' : `${counted(retrying, 'job')} wait for their next attempt.`;
+  const text =
+    retrying === 1 ? 'One job waits for its next attempt.' : `${counted(retrying, 'job')} wait for their next attempt.`;
   return { text, kind: 'known', remedy: { act: 'retry', topic } };
 }
 
@@ -273,20 +334,35 @@ const backlogNow = (symptoms: Symptoms): number => symptoms.pace?.backlog ?? bac
 
 const COMPARISONS = { rising: 'faster than', steady: 'about as fast as' } as const;
 
-/** Compares arrivals and completions. @param state sentences that come first @returns null if neither rates nor a trend are known */
-function paceCause({ pace, trend, recentRetries, pop }: Symptoms, state: readonly string[], remedy: string): Cause | null {
+/**
+ * Compares arrivals and completions.
+ * @param state sentences that come first
+ * @returns null if neither rates nor a trend are known
+ */
+function paceCause(
+  { pace, trend, recentRetries, pop }: Symptoms,
+  state: readonly string[],
+  remedy: string,
+): Cause | null {
   // The trend follows a reversal of the lag sooner than the rates of a minute do.
   const direction = pace === null || trend === 'falling' ? trend : directionOf(pace);
   if (direction === null || (pace?.finishedPerS === 0 && direction !== 'falling')) return null;
   const failures = recentRetries + (pop?.retrying ?? 0);
   const kind = pace !== null && failures < (FAILING * pace.finishedPerS * pace.overMs) / 1_000 ? 'measured' : 'guess';
   if (direction === 'falling') {
-    const gone = pace?.goneInMs == null ? '' : `: at this rate, the backlog is gone in ${formatDuration(Math.max(pace.goneInMs, 1_000))}`;
+    const gone =
+      pace?.goneInMs == null
+        ? ''
+        : `: at this rate, the backlog is gone in ${formatDuration(Math.max(pace.goneInMs, 1_000))}`;
     return { text: [...state, `The ${pop === null ? 'group' : 'queue'} is catching up${gone}.`].join(' '), kind };
   }
   const rates = pace === null ? '' : ` (${rateTexts(pace).join(' against ')})`;
   return {
-    text: [...state, `${pop === null ? 'Messages' : 'Jobs'} arrive ${COMPARISONS[direction]} they are finished${rates}.`, remedy].join(' '),
+    text: [
+      ...state,
+      `${pop === null ? 'Messages' : 'Jobs'} arrive ${COMPARISONS[direction]} they are finished${rates}.`,
+      remedy,
+    ].join(' '),
     kind,
   };
 }
@@ -295,5 +371,6 @@ const oldestOf = (queues: readonly GroupQueueRow[]): GroupQueueRow | undefined =
   queues.toSorted((a, b) => (b.oldestMs ?? 0) - (a.oldestMs ?? 0))[0];
 const placeOf = ({ topic, brokerName, queueId }: Pick<GroupQueueRow, 'topic' | 'brokerName' | 'queueId'>): string =>
   `${topic} ${brokerName}/${queueId}`;
-const duration = (ms: number): string => (ms < 120_000 ? `${Math.floor(ms / 1_000)} s` : `${Math.floor(ms / 60_000)} min`);
+const duration = (ms: number): string =>
+  ms < 120_000 ? `${Math.floor(ms / 1_000)} s` : `${Math.floor(ms / 60_000)} min`;
 const percent = (part: number, whole: number): string => `${Math.floor((part / whole) * 100)}%`;

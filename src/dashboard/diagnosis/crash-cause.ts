@@ -12,7 +12,11 @@ const TIMEOUT_MS = 500;
 const EXPLAINED: ReadonlySet<Trouble> = new Set(['noWorker', 'stalled', 'blocked', 'skipping']);
 
 /** @param cause by the other symptoms */
-export async function withCrashes({ cluster, viewer }: Sources, queue: QueueRow | undefined, cause: Cause | null): Promise<Cause | null> {
+export async function withCrashes(
+  { cluster, viewer }: Sources,
+  queue: QueueRow | undefined,
+  cause: Cause | null,
+): Promise<Cause | null> {
   if (queue?.crashes === undefined) return cause;
   const { trouble, heldBy, crashes } = queue;
   // Messages are not read for a viewer without a login.
@@ -35,7 +39,8 @@ function crashText({ group, workers }: QueueRow, crashes: QueueCrashes, msgId: s
   const { topic, brokerName, queueId, offset, deaths, jobs } = crashes;
   const job = msgId === null ? `the job at offset ${offset} of ${topic} ${brokerName}/${queueId}` : `the job ${msgId}`;
   const died = `${deaths} workers in a row have died or frozen with ${job}${workers === 0 ? ', and none is connected now' : ''}`;
-  if (jobs > 1) return `${died}. Workers keep dying with ${jobs} jobs, so look at their logs for a fault that is not one job's.`;
+  if (jobs > 1)
+    return `${died}. Workers keep dying with ${jobs} jobs, so look at their logs for a fault that is not one job's.`;
 
   const remove = `\`ledgermq message remove ${msgId ?? 'ID'} --topic ${topic} --group ${group} --force\``;
   return `${died}. It probably crashes them: look at their logs, or give it up with ${remove}.`;

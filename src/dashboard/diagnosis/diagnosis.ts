@@ -17,7 +17,9 @@ import { ANSWER_MS, type Cluster } from '../cluster.ts';
 import { longestOf } from './finding.ts';
 
 /** The diagnoses of all broker groups together. */
-export interface ClusterDiagnosis extends Evidence, Pick<Diagnosis, 'filters' | 'transactions' | 'throttled' | 'unacknowledged'> {
+export interface ClusterDiagnosis
+  extends Evidence,
+    Pick<Diagnosis, 'filters' | 'transactions' | 'throttled' | 'unacknowledged'> {
   readonly failed: readonly FailedGroup[];
   readonly partlyRead: readonly PartlyRead[];
   readonly unlikeFilters: readonly UnlikeFilters[];
@@ -30,12 +32,16 @@ export interface ClusterDiagnosis extends Evidence, Pick<Diagnosis, 'filters' | 
   /** The refusals of each broker group, before they are merged. */
   readonly refusalsAt: ReadonlyMap<string, readonly Pick<Refused, 'code' | 'operation' | 'forMs'>[]>;
   /** By broker group. */
-  readonly retention: ReadonlyMap<string, Pick<Diagnosis, 'expiring' | 'extended' | 'backlog' | 'retentionWait' | 'results'>>;
+  readonly retention: ReadonlyMap<
+    string,
+    Pick<Diagnosis, 'expiring' | 'extended' | 'backlog' | 'retentionWait' | 'results'>
+  >;
 }
 
 /** Broker groups of a release without diagnoses are left out. */
 export async function readDiagnosis(cluster: Cluster): Promise<ClusterDiagnosis> {
-  const ask = async (brokerName: string): Promise<Diagnosis> => (await cluster.askLeader(brokerName, Op.diagnose, {}, ANSWER_MS)).body;
+  const ask = async (brokerName: string): Promise<Diagnosis> =>
+    (await cluster.askLeader(brokerName, Op.diagnose, {}, ANSWER_MS)).body;
   const { answers, failed } = await askAll(await cluster.brokerNames(), ask);
   const parts = answers.map(({ body }) => body);
   return {
@@ -68,7 +74,12 @@ export async function readDiagnosis(cluster: Cluster): Promise<ClusterDiagnosis>
     unacknowledged: merged(
       parts.flatMap(({ unacknowledged }) => unacknowledged),
       ({ group, consumer }) => `${group} ${consumer}`,
-      (a, b) => ({ ...a, expired: a.expired + b.expired, acknowledged: a.acknowledged + b.acknowledged, ...longestOf([a, b]) }),
+      (a, b) => ({
+        ...a,
+        expired: a.expired + b.expired,
+        acknowledged: a.acknowledged + b.acknowledged,
+        ...longestOf([a, b]),
+      }),
     ),
     partlyRead: merged(
       parts.flatMap(({ partlyRead = [] }) => partlyRead),

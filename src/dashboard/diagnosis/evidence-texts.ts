@@ -15,6 +15,11 @@ export function refusedText({ code, count, operation, user, client, agoMs, detai
   return sentence(`${last} (${code}${count === 1 ? '' : `, ${count.toLocaleString('en-US')} times`}): ${detail}`);
 }
 
-export function handlerErrorText({ client, topic, reason, agoMs }: HandlerError, noun: 'message' | 'job' = 'message'): string {
-  return sentence(`The handler of ${client} failed on a ${noun} of ${topic} ${ago(agoMs)}${reason === '' ? '' : `: ${reason}`}`);
+export function handlerErrorText(
+  { client, topic, reason, agoMs }: HandlerError,
+  noun: 'message' | 'job' = 'message',
+): string {
+  return sentence(
+    `The handler of ${client} failed on a ${noun} of ${topic} ${ago(agoMs)}${reason === '' ? '' : `: ${reason}`}`,
+  );
 }

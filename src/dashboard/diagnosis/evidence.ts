@@ -1,4 +1,7 @@
-/* What the brokers have refused and what handlers have thrown. Causes quote this before they guess, and have no rule for any one fault. */
+/*
+ * What the brokers have refused and what handlers have thrown. Causes quote this before they guess, and have no rule
+ * for any one fault.
+ */
 
 import { ERRORS, type ErrorCode } from '../../protocol/errors.ts';
 import type { HandlerError, Refused } from '../../protocol/operations/diagnosis.ts';
@@ -49,7 +52,10 @@ export function visibleEvidence(
 
 /** The latest rows for a page. */
 export function evidenceAbout({ refusals, handlerErrors }: Evidence, concerns: (row: Subject) => boolean): Evidence {
-  return { refusals: refusals.filter(concerns).slice(0, MAX_SHOWN), handlerErrors: handlerErrors.filter(concerns).slice(0, MAX_SHOWN) };
+  return {
+    refusals: refusals.filter(concerns).slice(0, MAX_SHOWN),
+    handlerErrors: handlerErrors.filter(concerns).slice(0, MAX_SHOWN),
+  };
 }
 
 /** Describes the newest refusal that holds up an application; null if there is none. */
@@ -61,31 +67,40 @@ export function refusalCause({ refusals }: Evidence, concerns: (row: Refused) =>
 }
 
 /** @param isBehind the failed message may still wait for its retry, so an older error counts, too */
-export function handlerCause({ handlerErrors }: Evidence, group: string, isBehind: boolean, noun: 'message' | 'job'): string | null {
+export function handlerCause(
+  { handlerErrors }: Evidence,
+  group: string,
+  isBehind: boolean,
+  noun: 'message' | 'job',
+): string | null {
   const row = handlerErrors.find((each) => each.group === group && (isBehind || each.agoMs < CURRENT_MS));
   return row === undefined ? null : handlerErrorText(row, noun);
 }
 
-/** Throttled sends have a finding of their own, and consumers that lock queues keep asking until the owner has finished. */
+/**
+ * Throttled sends have a finding of their own, and consumers that lock queues keep asking until the owner has finished.
+ */
 function isProblem({ isOngoing, isTraffic, code, topic }: Refused): boolean {
   return isOngoing && isTraffic && code !== 'NOT_OWNER' && !(code === 'QUOTA_EXCEEDED' && topic !== '');
 }
 
 /** One problem for each consumer group or topic whose clients are refused again and again. */
 export function refusalProblems({ refusals }: Evidence): Finding[] {
-  return [...Map.groupBy(refusals.filter(isProblem), ({ group, topic }) => group || topic || 'connections')].map(([object, rows]) => {
-    const row = rows[0] as Refused;
-    const page = row.group !== '' ? 'group' : row.topic !== '' && row.code !== 'TOPIC_NOT_FOUND' ? 'topic' : null;
-    return {
-      kind: 'refused',
-      severity: 'warning',
-      title: 'Requests refused',
-      object,
-      link: page && { page, name: object },
-      remedy: `${refusedText(row)}${otherUsersText(row, rows)}`,
-      ...longestOf(rows),
-    };
-  });
+  return [...Map.groupBy(refusals.filter(isProblem), ({ group, topic }) => group || topic || 'connections')].map(
+    ([object, rows]) => {
+      const row = rows[0] as Refused;
+      const page = row.group !== '' ? 'group' : row.topic !== '' && row.code !== 'TOPIC_NOT_FOUND' ? 'topic' : null;
+      return {
+        kind: 'refused',
+        severity: 'warning',
+        title: 'Requests refused',
+        object,
+        link: page && { page, name: object },
+        remedy: `${refusedText(row)}${otherUsersText(row, rows)}`,
+        ...longestOf(rows),
+      };
+    },
+  );
 }
 
 function otherUsersText(shown: Refused, rows: readonly Refused[]): string {

@@ -9,7 +9,10 @@ import type { ClusterDiagnosis } from './diagnosis.ts';
 import { handlerCause, refusalCause } from './evidence.ts';
 import { type Finding, longestOf } from './finding.ts';
 
-/* Faults in which no request fails. A finding is a problem on the overview, and a cause on the page of its topic or consumer group. */
+/*
+ * Faults in which no request fails. A finding is a problem on the overview, and a cause on the page of its topic or
+ * consumer group.
+ */
 
 /** A filter is a problem when it has passed over so many messages, and matched none. */
 const MIN_SKIPPED = 20;
@@ -31,7 +34,13 @@ export function topicFindings({ transactions, throttled, stranded }: ClusterDiag
     const worst = groups.reduce((a, b) => (b.unanswered + b.discarded > a.unanswered + a.discarded ? b : a));
     const age = worst.oldestMs !== undefined && { forMs: worst.oldestMs };
     const remedy = unansweredText(worst);
-    return { ...about('topic', topic), kind: 'transactionsUnanswered', title: 'Unanswered transactions', remedy, ...age };
+    return {
+      ...about('topic', topic),
+      kind: 'transactionsUnanswered',
+      title: 'Unanswered transactions',
+      remedy,
+      ...age,
+    };
   });
   const slowed = throttled.map(({ topic, refused, forMs, cause }): Finding => {
     const remedy = `Producers of ${topic} had to wait ${counted(refused, 'time')}: ${cause}.`;
@@ -39,7 +48,14 @@ export function topicFindings({ transactions, throttled, stranded }: ClusterDiag
   });
   const interrupted = stranded.map(({ topic, to, jobs, forMs }): Finding => {
     const remedy = `${counted(jobs, 'delayed job')} cannot run until you repeat the drain or \`ledgermq topic move ${topic} --to ${to}\`.`;
-    return { ...about('topic', topic), severity: 'bad', kind: 'moveInterrupted', title: 'Move interrupted', remedy, forMs };
+    return {
+      ...about('topic', topic),
+      severity: 'bad',
+      kind: 'moveInterrupted',
+      title: 'Move interrupted',
+      remedy,
+      forMs,
+    };
   });
   return [...interrupted, ...unanswered, ...slowed];
 }
@@ -53,15 +69,22 @@ function unansweredText({ topic, producerGroup, unanswered, discarded, hasProduc
     hasProducer
       ? 'Its producers answer checks with “unknown”, or not at all: look at their errors, and make the check return commit or rollback.'
       : 'No producer of that group is connected: start one, so that the brokers can ask it.',
-    unanswered > 0 && '`ledgermq transaction list` shows the open ones, which you can also commit or roll back by hand.',
+    unanswered > 0 &&
+      '`ledgermq transaction list` shows the open ones, which you can also commit or roll back by hand.',
   ];
   return sentences.filter((sentence) => sentence !== false).join(' ');
 }
 
-/** A filter as its consumer has it. Read-only viewers get only its kind, since tags and expressions may contain personal data. */
+/**
+ * A filter as its consumer has it. Read-only viewers get only its kind, since tags and expressions may contain personal
+ * data.
+ */
 export function filterText({ tagCount, tags, sql }: FilterUse, { isReadOnly }: Viewer): string {
   const ofTags = isReadOnly || tags.length === 0 ? counted(tagCount, 'tag') : `tags ${tags.join(' || ')}`;
-  return [...(tagCount > 0 ? [ofTags] : []), ...(sql === '' ? [] : [isReadOnly ? 'an SQL expression' : `SQL ${sql}`])].join(', and ');
+  return [
+    ...(tagCount > 0 ? [ofTags] : []),
+    ...(sql === '' ? [] : [isReadOnly ? 'an SQL expression' : `SQL ${sql}`]),
+  ].join(', and ');
 }
 
 /** @param minSkipped fewer messages that do not match are no finding */
@@ -71,11 +94,18 @@ export function filterFindings(filters: readonly FilterUse[], viewer: Viewer, mi
     const use = uses.reduce((a, b) => (b.skipped > a.skipped ? b : a));
     const cause = `The filter for ${use.topic} (${filterText(use, viewer)}) has skipped ${counted(use.skipped, 'message')} and matched none.`;
     const remedy = `${cause} Unless matches are rare, compare it with the tags and properties of the messages, letter case included. Then reset the offsets to get the skipped ones.`;
-    return { ...about('group', group), kind: 'filterMatchesNothing', title: 'Filter matches nothing', remedy, ...longestOf(uses) };
+    return {
+      ...about('group', group),
+      kind: 'filterMatchesNothing',
+      title: 'Filter matches nothing',
+      remedy,
+      ...longestOf(uses),
+    };
   });
 }
 
-export const ACK_REMEDY = 'the program must call ack() for each message that it has processed, before the invisible time ends';
+export const ACK_REMEDY =
+  'the program must call ack() for each message that it has processed, before the invisible time ends';
 
 /** Pop consumers whose messages return to their group. A group has at most one finding. */
 export function ackFindings(unacknowledged: ClusterDiagnosis['unacknowledged']): Finding[] {
@@ -85,12 +115,23 @@ export function ackFindings(unacknowledged: ClusterDiagnosis['unacknowledged']):
     const others = consumers.length === 1 ? '' : ` The group has ${consumers.length} such workers.`;
     const why = isManual ? ACK_REMEDY : 'its handler hangs or blocks the process, so look at its log and restart it';
     const remedy = `The worker ${consumer} has let ${counted(expired, 'message')} expire, and acknowledged ${acked}: ${why}.${others} Expired messages are delivered again, and end as dead letters.`;
-    return { ...about('group', group), kind: 'notAcknowledged', title: 'Messages not acknowledged', remedy, ...longestOf(consumers) };
+    return {
+      ...about('group', group),
+      kind: 'notAcknowledged',
+      title: 'Messages not acknowledged',
+      remedy,
+      ...longestOf(consumers),
+    };
   });
 }
 
-/** RocketMQ's classic consumers share out the queues of a topic among all members, whatever each of them subscribes to. */
-export function subscriptionFindings({ partlyRead, unlikeFilters }: Pick<ClusterDiagnosis, 'partlyRead' | 'unlikeFilters'>): Finding[] {
+/**
+ * RocketMQ's classic consumers share out the queues of a topic among all members, whatever each of them subscribes to.
+ */
+export function subscriptionFindings({
+  partlyRead,
+  unlikeFilters,
+}: Pick<ClusterDiagnosis, 'partlyRead' | 'unlikeFilters'>): Finding[] {
   const ofTopics = partlyRead.map(({ group, topic, members, subscribers, subscriber, other }): Finding => {
     const cause = `The member ${subscriber} subscribes to ${topic}, but ${other} does not (${subscribers} of ${members} members do).`;
     const remedy = `${cause} Queues that fall to the others are not read. Give all members the same topics, or each service a group of its own.`;
@@ -109,7 +150,13 @@ export function fairnessFindings({ outOfRoom, unfair }: Pick<ClusterDiagnosis, '
   const ignored = unfair.map((row): Finding => {
     const { group, topic } = row;
     const remedy = `Its workers read ${topic} in order by queue, so keys take no turns and their limits do not apply. \`ledgermq group set ${group} --order key\` keeps the order of each key, and allows both.`;
-    return { ...about('group', group), kind: 'fairnessIgnored', title: 'Fairness has no effect', remedy, ...longestOf([row]) };
+    return {
+      ...about('group', group),
+      kind: 'fairnessIgnored',
+      title: 'Fairness has no effect',
+      remedy,
+      ...longestOf([row]),
+    };
   });
   const full = outOfRoom.map(({ group, topic, queues }): Finding => {
     const cause = `The broker has no room for more waiting jobs or ordering keys in ${counted(queues, 'queue')} of ${topic}, so later jobs there get no turn until earlier ones are done.`;
@@ -140,7 +187,9 @@ export function retentionFindings(
     const [why, more] = NEAR[own === undefined ? expiring.limit : 'age'];
     const keep = `keep the topic for longer with \`ledgermq retention set\`${own === undefined ? `, or ${more}` : ''}`;
     const remedy = `Broker group ${brokerName} will soon delete messages of ${topic} that this group has not consumed: ${why}. Start or add consumers, or ${keep}.`;
-    return [{ ...about('group', group), severity: 'bad', kind: 'retentionNear', title: 'About to lose messages', remedy }];
+    return [
+      { ...about('group', group), severity: 'bad', kind: 'retentionNear', title: 'About to lose messages', remedy },
+    ];
   }
   return [];
 }
@@ -152,8 +201,8 @@ export const NO_WORKER = 'No worker is connected';
 export interface Cause {
   readonly text: string;
   /**
-   * `measured`: the figures show it, so only a current error of a handler is added. `unrelated`: no such error has a part in it.
-   * `guess`: any evidence is a better answer.
+   * `measured`: the figures show it, so only a current error of a handler is added. `unrelated`: no such error has a
+   * part in it. `guess`: any evidence is a better answer.
    */
   readonly kind: 'known' | 'measured' | 'unrelated' | 'guess';
   readonly remedy?: Remedy;
@@ -162,14 +211,19 @@ export interface Cause {
 }
 
 /**
- * The evidence and the findings about a consumer group, with the cause of its lag. If none says anything, the reader wants to know why no
- * messages come: then a few skipped messages count, and so do the findings about its topics.
- * @param listed the problems on the same page, which the cause names instead of repeating them; null: the page is about this group alone
+ * The evidence and the findings about a consumer group, with the cause of its lag. If none says anything, the reader
+ * wants to know why no messages come: then a few skipped messages count, and so do the findings about its topics.
+ * @param listed the problems on the same page, which the cause names instead of repeating them; null: the page is about
+ * this group alone
  */
 export function withFindings(
   cause: Cause | null,
   diagnosis: ClusterDiagnosis,
-  { group, queues, pop }: { readonly group: string; readonly queues: readonly QueueLag[]; readonly pop: PopCounts | null },
+  {
+    group,
+    queues,
+    pop,
+  }: { readonly group: string; readonly queues: readonly QueueLag[]; readonly pop: PopCounts | null },
   viewer: Viewer,
   listed: readonly Finding[] | null = null,
 ): string | null {
@@ -184,7 +238,9 @@ export function withFindings(
   // A consumer that is refused at its login or its route has not named its group yet.
   // Any group's consumer may have failed to log in, so a list of groups leaves that to loginAdvice().
   const early = isDeserted
-    ? refusalCause(diagnosis, ({ operation, topic }) => (operation === 'hello' ? listed === null : operation === 'route' && reads(topic)))
+    ? refusalCause(diagnosis, ({ operation, topic }) =>
+        operation === 'hello' ? listed === null : operation === 'route' && reads(topic),
+      )
     : null;
   const hint = early === null ? text : `${text} If one is running, this may be why. ${once(early)}`;
   const isMeasured = cause?.kind === 'measured';
@@ -199,7 +255,8 @@ export function withFindings(
     ...textsOf(filterFindings(diagnosis.filters.filter(isOwn), viewer, cause === null ? 1 : MIN_SKIPPED)),
     ...expiries,
   ].filter((each) => each !== null);
-  const isExplained = expiries.length > 0 || (isDeserted && refused !== null) || (cause?.kind === 'guess' && evidence.length > 0);
+  const isExplained =
+    expiries.length > 0 || (isDeserted && refused !== null) || (cause?.kind === 'guess' && evidence.length > 0);
   const own = isExplained || hint === null ? [] : [hint];
   const texts = [
     ...(isMeasured ? [...own, ...evidence] : [...evidence, ...own]),
@@ -225,7 +282,11 @@ function referenceTo(text: string, group: string, listed: readonly Finding[]): s
 }
 
 /** A refused connection that may explain groups without consumers, and is too rare to be a problem. */
-export function loginAdvice(diagnosis: ClusterDiagnosis, causes: readonly (string | null)[], listed: readonly Finding[]): string[] {
+export function loginAdvice(
+  diagnosis: ClusterDiagnosis,
+  causes: readonly (string | null)[],
+  listed: readonly Finding[],
+): string[] {
   const refused = refusalCause(diagnosis, ({ operation }) => operation === 'hello');
   if (refused === null || !causes.some(saysDeserted) || referenceTo(refused, '', listed) !== null) return [];
   return [`This may be why a group has no consumer. ${refused}`];

@@ -46,7 +46,8 @@ interface Candidates {
   readonly keys: Symptoms['keys'];
 }
 
-const UNUSED = 'The group has controls, but no consumer has used it yet, or it has expired. If consumers are running, check its name.';
+const UNUSED =
+  'The group has controls, but no consumer has used it yet, or it has expired. If consumers are running, check its name.';
 
 export const lagOfTopic = (queues: readonly GroupQueueRow[], topic: string): number =>
   queues.reduce((sum, queue) => sum + (queue.topic === topic ? queue.lag : 0), 0);
@@ -72,11 +73,16 @@ export async function explainGroup(sources: Sources, facts: GroupFacts): Promise
 }
 
 /** Tries the causes in order: those that the brokers know come before those that the figures suggest. */
-function firstCause({ backlogs }: Sources, facts: GroupFacts, { ofJobQueue, heldBack, keys }: Candidates): Cause | null {
+function firstCause(
+  { backlogs }: Sources,
+  facts: GroupFacts,
+  { ofJobQueue, heldBack, keys }: Candidates,
+): Cause | null {
   const { symptoms, queue, stream, blocked, blockedKeys } = facts;
 
   // It is harmless that jobs wait for other jobs, unless they block a key.
-  const isFlowBlocking = ofJobQueue?.kind === 'unrelated' && heldBack !== null && blockedKeys?.longest[0]?.isDependent === true;
+  const isFlowBlocking =
+    ofJobQueue?.kind === 'unrelated' && heldBack !== null && blockedKeys?.longest[0]?.isDependent === true;
   if (ofJobQueue !== null && !isFlowBlocking) return ofJobQueue;
 
   const ofStream = streamCause(stream);

@@ -72,7 +72,10 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
   const stream = streamHealth(judged.streams.get(group), backlog.ageMs);
   const failed = [...details.failed, ...backlog.failed];
   const state = groups.value.groups.get(group);
-  const [histories, failures] = await Promise.all([askHistory(cluster, { group }), recentFailures(cluster, state ? [state] : [])]);
+  const [histories, failures] = await Promise.all([
+    askHistory(cluster, { group }),
+    recentFailures(cluster, state ? [state] : []),
+  ]);
 
   const pop = mergePops(details.parts);
   const workload = { lag: backlog.lag, oldestMs: backlog.ageMs, pop };
@@ -124,9 +127,16 @@ export async function groupNow(sources: Sources, group: string): Promise<GroupNo
 }
 
 /** @param seen the trend in the dashboard's own readings @param noted the brokers' history of the lag */
-function trendWith(seen: Trend | null, noted: Plot | null, pace: GroupPace | null, lag: number, nowMs: number): Trend | null {
+function trendWith(
+  seen: Trend | null,
+  noted: Plot | null,
+  pace: GroupPace | null,
+  lag: number,
+  nowMs: number,
+): Trend | null {
   const [first] = noted?.series ?? [];
-  const ofLag = seen ?? (noted === null || first === undefined ? null : trendIn(noted.timesMs, first.values, lag, nowMs));
+  const ofLag =
+    seen ?? (noted === null || first === undefined ? null : trendIn(noted.timesMs, first.values, lag, nowMs));
   // A large backlog changes by a small part, which only the rates show.
   return ofLag === 'steady' && pace !== null && pace.backlog > 0 ? directionOf(pace) : ofLag;
 }
@@ -134,11 +144,16 @@ function trendWith(seen: Trend | null, noted: Plot | null, pace: GroupPace | nul
 /** Queues with old messages whose owner does not advance, unless it waits at a seal. */
 function blockedQueues({ backlogs }: Sources, group: string, details: GroupDetails, backlog: Backlog): GroupQueueRow[] {
   const isBlocked = (queue: QueueLag): boolean =>
-    queue.owner !== '' && (queue.ageMs ?? 0) >= BLOCKED.oldestMs && backlogs.unmovedMs(group, queue) >= BLOCKED.unmovedMs;
+    queue.owner !== '' &&
+    (queue.ageMs ?? 0) >= BLOCKED.oldestMs &&
+    backlogs.unmovedMs(group, queue) >= BLOCKED.unmovedMs;
   return queuesOf(details, backlog.queues.filter(isBlocked)).filter((row) => !waitsAtSeal(row, details.parts));
 }
 
-/** Controls can be set before the first consumer starts, and that one may be refused. Such a group is shown as an empty one. */
+/**
+ * Controls can be set before the first consumer starts, and that one may be refused. Such a group is shown as an empty
+ * one.
+ */
 async function readGroup(
   { cluster, backlogs, lists }: Sources,
   group: string,
@@ -152,12 +167,24 @@ async function readGroup(
   ]);
   const controls = controlled.groups[0] ?? null;
   if (!(found instanceof LedgerError)) return { details: found[0], backlog: found[1], controls };
-  if (controls === null && !(await lists.diagnosis.get()).value.refusals.some((row) => row.group === group && row.isTraffic)) throw found;
+  if (
+    controls === null &&
+    !(await lists.diagnosis.get()).value.refusals.some((row) => row.group === group && row.isTraffic)
+  )
+    throw found;
   return { details: { parts: [], failed: [] }, backlog: { lag: 0, ageMs: 0, queues: [], failed: [] }, controls };
 }
 
-/** Without a broker group, its part of the lag is missing, and the history has all of it: that would look like progress. */
-export function trendOf({ lists }: Sources, group: string, lag: number, isComplete: boolean, atMs: number): Trend | null {
+/**
+ * Without a broker group, its part of the lag is missing, and the history has all of it: that would look like progress.
+ */
+export function trendOf(
+  { lists }: Sources,
+  group: string,
+  lag: number,
+  isComplete: boolean,
+  atMs: number,
+): Trend | null {
   return isComplete ? lists.history.trend(SERIES.lag + group, lag, atMs) : null;
 }
 

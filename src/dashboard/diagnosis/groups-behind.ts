@@ -21,7 +21,8 @@ export interface GroupsBehind extends Pick<OverviewPage, 'toWatch' | 'watched'> 
 /** A group is behind while it is in trouble, and a stream also by the age of its oldest message. */
 const behindMs = ({ trouble, oldestMs }: GroupRow): number =>
   Math.max(trouble?.forMs ?? 0, trouble === undefined || trouble?.isStream ? (oldestMs ?? 0) : 0);
-const urgencyOf = ({ trouble, members }: GroupRow): number => rankOf(trouble?.kind ?? (members === 0 ? 'noWorker' : 'behind'));
+const urgencyOf = ({ trouble, members }: GroupRow): number =>
+  rankOf(trouble?.kind ?? (members === 0 ? 'noWorker' : 'behind'));
 
 /** The most urgent first. @param retries recent ones of each stream @param listed the other problems */
 export async function groupsBehind(
@@ -34,16 +35,36 @@ export async function groupsBehind(
   const behind = rows
     .filter((row) => behindMs(row) > WATCHED_MS || (retries.get(row.group) ?? 0) > 0)
     .sort((a, b) => urgencyOf(a) - urgencyOf(b) || behindMs(b) - behindMs(a));
-  const toWatch = await Promise.all(behind.slice(0, MAX_EXPLAINED).map((row) => withCause(sources, row, diagnosis, listed)));
-  const problems = behind.flatMap((row, at) => (behindMs(row) > LIMITS.oldestMs ? groupProblem(row, toWatch[at]?.cause ?? null) : []));
+  const toWatch = await Promise.all(
+    behind.slice(0, MAX_EXPLAINED).map((row) => withCause(sources, row, diagnosis, listed)),
+  );
+  const problems = behind.flatMap((row, at) =>
+    behindMs(row) > LIMITS.oldestMs ? groupProblem(row, toWatch[at]?.cause ?? null) : [],
+  );
   return { toWatch, watched: behind.length, problems: problems.slice(0, MAX_LISTED) };
 }
 
-async function withCause(sources: Sources, row: GroupRow, diagnosis: ClusterDiagnosis, listed: readonly Finding[]): Promise<GroupToWatch> {
+async function withCause(
+  sources: Sources,
+  row: GroupRow,
+  diagnosis: ClusterDiagnosis,
+  listed: readonly Finding[],
+): Promise<GroupToWatch> {
   const { group } = row;
   // The group may have been deleted since the list was read.
   const now = await groupNow(sources, group).catch(() => null);
   const queues = sources.backlogs.of(group)?.queues ?? [];
-  const cause = withFindings(now?.cause ?? null, diagnosis, { group, queues, pop: now?.pop ?? null }, sources.viewer, listed);
-  return { ...row, trend: row.trend ?? now?.trend ?? null, cause, ...(now?.cause?.remedy && { remedy: now.cause.remedy }) };
+  const cause = withFindings(
+    now?.cause ?? null,
+    diagnosis,
+    { group, queues, pop: now?.pop ?? null },
+    sources.viewer,
+    listed,
+  );
+  return {
+    ...row,
+    trend: row.trend ?? now?.trend ?? null,
+    cause,
+    ...(now?.cause?.remedy && { remedy: now.cause.remedy }),
+  };
 }

@@ -8,7 +8,9 @@ type Part = Pick<GroupDescription, 'group' | 'waits'> & { readonly brokerName: s
 export function withHandover(cause: Cause | null, parts: readonly Part[]): Cause | null {
   const text = sealText(parts) ?? loanText(parts);
   if (text === null) return cause;
-  return cause === null || cause.kind === 'guess' ? { text, kind: 'measured' } : { ...cause, text: `${text} ${cause.text}` };
+  return cause === null || cause.kind === 'guess'
+    ? { text, kind: 'measured' }
+    : { ...cause, text: `${text} ${cause.text}` };
 }
 
 /** Such a queue does not move, but its next message is not to blame. */

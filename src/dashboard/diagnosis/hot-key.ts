@@ -16,12 +16,18 @@ export interface KeySample {
   readonly messages: number;
 }
 
-/** Looks at the newest messages that wait in a queue. @returns null if they cannot be read soon, such as without the permission */
+/**
+ * Looks at the newest messages that wait in a queue.
+ * @returns null if they cannot be read soon, such as without the permission
+ */
 export function sampleKeys(cluster: Cluster, queue: GroupQueueRow): Promise<KeySample | null> {
   return soon(cluster.clock, read(cluster, queue), TIMEOUT_MS, null);
 }
 
-async function read(cluster: Cluster, { topic, brokerName, queueId, end, lag }: GroupQueueRow): Promise<KeySample | null> {
+async function read(
+  cluster: Cluster,
+  { topic, brokerName, queueId, end, lag }: GroupQueueRow,
+): Promise<KeySample | null> {
   const maxMessages = Math.min(lag, SAMPLE_MESSAGES);
   const { messages } = await cluster.messages.pull({ topic, brokerName, queueId }, end - maxMessages, {
     includeExpired: true,

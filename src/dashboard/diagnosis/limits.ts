@@ -1,6 +1,9 @@
 /** From here on something is a problem: the thresholds of k8s/monitoring/rules.yaml. A test compares them. */
 export const LIMITS = {
-  /** Age of the oldest message that a consumer group has not committed, or the time for which a job queue is in trouble: LedgerMQConsumerLag. */
+  /**
+   * Age of the oldest message that a consumer group has not committed, or the time for which a job queue is in trouble:
+   * LedgerMQConsumerLag.
+   */
   oldestMs: 300_000,
   /** Distance of a replica from its leader, in log entries: LedgerMQReplicaLagging. */
   behindEntries: 10_000,
@@ -18,7 +21,10 @@ export const LIMITS = {
   sendP99Ms: 1_000,
 } as const;
 
-/** A queue counts as blocked when its next message is this old, and its offset was the same for this time. Members commit more often. */
+/**
+ * A queue counts as blocked when its next message is this old, and its offset was the same for this time. Members
+ * commit more often.
+ */
 export const BLOCKED = { oldestMs: 30_000, unmovedMs: 10_000 } as const;
 
 /** A group with an older message is behind. Messages that are processed as they come are younger. */

@@ -1,17 +1,28 @@
 /* How fast a consumer group works, from the histories of its broker groups. */
 
-import { HISTORY_STEP_MS, HISTORY_VALUES, type HistoryResponse, type NotedPace } from '../../protocol/operations/history.ts';
+import {
+  HISTORY_STEP_MS,
+  HISTORY_VALUES,
+  type HistoryResponse,
+  type NotedPace,
+} from '../../protocol/operations/history.ts';
 import type { PopCounts } from '../../protocol/operations/pops.ts';
 import type { Plot, Trend } from '../api/common.ts';
 import type { GroupPace } from '../api/groups.ts';
 import { type Histories, sumAt } from '../readings/recent-plot.ts';
 import { STREAM_BEHIND_MS, WATCHED_MS } from './limits.ts';
 
-/** The figures cover a minute. For long jobs they cover this many of their durations, or the rates would jump with each job. */
+/**
+ * The figures cover a minute. For long jobs they cover this many of their durations, or the rates would jump with each
+ * job.
+ */
 const WINDOW = { minMs: 60_000, maxMs: 900_000, durations: 4 } as const;
 /** The present step may not be noted yet, and the clocks of broker groups differ. Older figures are not about now. */
 const MAX_MISSING_STEPS = 3;
-/** Arrivals are a burst if they exceed the completions of their step, and the arrivals of each later step, by this factor. */
+/**
+ * Arrivals are a burst if they exceed the completions of their step, and the arrivals of each later step, by this
+ * factor.
+ */
 const BURST = 4;
 /** Rates that differ by less than this part count as equal. */
 const TOLERANCE = 0.05;
@@ -76,7 +87,10 @@ export function pacePlots(
   const first = steps.findIndex((step) => step !== null);
   const shown = steps.slice(first, steps.findLastIndex((step) => step !== null) + 1);
   const plot = (lines: Readonly<Record<string, (steps: readonly Step[]) => number | null>>): Plot | null => {
-    const series = Object.entries(lines).map(([label, of]) => ({ label, values: shown.map((step) => step && of([step])) }));
+    const series = Object.entries(lines).map(([label, of]) => ({
+      label,
+      values: shown.map((step) => step && of([step])),
+    }));
     if (series.every(({ values }) => values.every((value) => value === null))) return null;
     return { timesMs: shown.map((_, at) => (shown[0] as Step).timeMs + at * HISTORY_STEP_MS), series };
   };
@@ -87,7 +101,8 @@ export function pacePlots(
 }
 
 /** Further attempts of popped messages in the last minutes, as far as the present leaders have served them. */
-export const popRetriesOf = ({ answers }: Histories): number => answers.reduce((sum, { body }) => sum + (body.pace?.retries ?? 0), 0);
+export const popRetriesOf = ({ answers }: Histories): number =>
+  answers.reduce((sum, { body }) => sum + (body.pace?.retries ?? 0), 0);
 
 /** Oldest first. A step is null unless all broker groups know its rates. */
 function stepsOf({ answers, failed }: Histories): (Step | null)[] {
@@ -107,11 +122,22 @@ function stepsOf({ answers, failed }: Histories): (Step | null)[] {
     const [started = 0, waitMs = 0, handled = 0, handlingMs = 0] = ofPops.map((lists) =>
       lists.reduce((sum, list) => sum + (sumAt([list], step) ?? 0), 0),
     );
-    return { timeMs: (step + 0.5) * HISTORY_STEP_MS, lag, arrivedPerS, finishedPerS, started, waitMs, handled, handlingMs };
+    return {
+      timeMs: (step + 0.5) * HISTORY_STEP_MS,
+      lag,
+      arrivedPerS,
+      finishedPerS,
+      started,
+      waitMs,
+      handled,
+      handlingMs,
+    };
   });
 }
 
-/** The latest steps. A burst that has ended is left out: it is in the backlog, and says nothing about further arrivals. */
+/**
+ * The latest steps. A burst that has ended is left out: it is in the backlog, and says nothing about further arrivals.
+ */
 function windowOf(steps: readonly (Step | null)[]): Step[] {
   const within = (ms: number): Step[] => steps.slice(-Math.ceil(ms / HISTORY_STEP_MS)).filter((step) => step !== null);
   const durationMs =
@@ -123,16 +149,22 @@ function windowOf(steps: readonly (Step | null)[]): Step[] {
   const window = within(Math.min(Math.max(WINDOW.minMs, WINDOW.durations * durationMs), WINDOW.maxMs));
   const burst = window.findLastIndex(({ arrivedPerS, finishedPerS }, at) => {
     const later = window.slice(at + 1);
-    const isWorkedOff = later.length > 0 && later.every((step) => step.lag > 0 && arrivedPerS > BURST * step.arrivedPerS);
+    const isWorkedOff =
+      later.length > 0 && later.every((step) => step.lag > 0 && arrivedPerS > BURST * step.arrivedPerS);
     return isWorkedOff && arrivedPerS > BURST * finishedPerS;
   });
   return window.slice(burst + 1);
 }
 
-const sumOf = (steps: readonly Step[], figure: keyof Step): number => steps.reduce((sum, step) => sum + step[figure], 0);
+const sumOf = (steps: readonly Step[], figure: keyof Step): number =>
+  steps.reduce((sum, step) => sum + step[figure], 0);
 const ratioOf = (sum: number, count: number): number | null => (count === 0 ? null : sum / count);
 
-const handlingOf = (steps: readonly Step[]): number | null => ratioOf(sumOf(steps, 'handlingMs'), sumOf(steps, 'handled'));
+const handlingOf = (steps: readonly Step[]): number | null =>
+  ratioOf(sumOf(steps, 'handlingMs'), sumOf(steps, 'handled'));
 const popWaitOf = (steps: readonly Step[]): number | null => ratioOf(sumOf(steps, 'waitMs'), sumOf(steps, 'started'));
-/** Members fetch far ahead, so brokers do not see when a handler begins. This is the time in which the lag is committed. */
-const streamWaitOf = (steps: readonly Step[]): number | null => ratioOf(sumOf(steps, 'lag') * 1_000, sumOf(steps, 'finishedPerS'));
+/**
+ * Members fetch far ahead, so brokers do not see when a handler begins. This is the time in which the lag is committed.
+ */
+const streamWaitOf = (steps: readonly Step[]): number | null =>
+  ratioOf(sumOf(steps, 'lag') * 1_000, sumOf(steps, 'finishedPerS'));

@@ -26,11 +26,17 @@ export class ProblemAges {
   dated(problems: readonly Finding[], nowMs: number): Problem[] {
     if (nowMs - this.#lookedMs > UNWATCHED_MS) this.#since.clear();
     this.#lookedMs = nowMs;
-    const since = new Map(problems.map(({ kind, object }) => [`${kind}/${object}`, this.#since.get(`${kind}/${object}`) ?? nowMs]));
+    const since = new Map(
+      problems.map(({ kind, object }) => [`${kind}/${object}`, this.#since.get(`${kind}/${object}`) ?? nowMs]),
+    );
     this.#since = since;
     return problems.map(({ seenAtMs = nowMs, ...problem }) => {
       const seenMs = nowMs - Math.min(seenAtMs, since.get(`${problem.kind}/${problem.object}`) ?? nowMs);
-      return { ...problem, forMs: Math.max(problem.forMs ?? 0, seenMs), ...(problem.forMs === undefined && { mayBeOlder: true }) };
+      return {
+        ...problem,
+        forMs: Math.max(problem.forMs ?? 0, seenMs),
+        ...(problem.forMs === undefined && { mayBeOlder: true }),
+      };
     });
   }
 }
@@ -39,18 +45,21 @@ const ON_RESERVE =
   'Only the reserve is left on this disk. Remove other files from it, or add space. Messages are refused when most replicas are full.';
 const STORES_NOTHING =
   'This replica stores no new messages, so they have one copy fewer. Remove other files from its disk, or add space. It also catches up when retention has made the log small enough.';
-const SLOW_DISK = 'Sends wait for it whenever the majority needs this replica. Stop other load on its disk, or move it to a faster one.';
+const SLOW_DISK =
+  'Sends wait for it whenever the majority needs this replica. Stop other load on its disk, or move it to a faster one.';
 const TOO_SLOW = 'Its disk or its network is too slow for the load: mend that, or move the replica to another machine.';
 /** For a replica that is behind, by the trend of its distance. */
 const CATCHING_UP: Readonly<Record<Trend | 'unknown', string>> = {
   falling: 'It is catching up: wait.',
   steady: `It is not catching up. ${TOO_SLOW}`,
   rising: `It falls further behind. ${TOO_SLOW}`,
-  unknown: 'Within half a minute, the dashboard shows whether it catches up. If not, its disk or its network is too slow.',
+  unknown:
+    'Within half a minute, the dashboard shows whether it catches up. If not, its disk or its network is too slow.',
 };
 
 function remedyOfLate({ behind, silentMs }: ReplicaRow, trend: Trend | null): string {
-  if ((silentMs ?? 0) > LIMITS.silentMs) return 'It runs, but its leader does not hear from it. Look at the network between them.';
+  if ((silentMs ?? 0) > LIMITS.silentMs)
+    return 'It runs, but its leader does not hear from it. Look at the network between them.';
   return `It lacks ${behind?.toLocaleString('en-US')} entries of the log. ${CATCHING_UP[trend ?? 'unknown']}`;
 }
 
@@ -99,13 +108,25 @@ export function replicaProblems(
         found.push({ ...about, severity, kind: 'diskHigh', title: 'Disk nearly full', remedy });
       } else if (role === 'down') {
         const remedy = 'Start the replica. Its log says why it ended.';
-        found.push({ ...about, kind: 'replicaDown', title: 'Replica down', remedy, ...(silentMs !== null && { forMs: silentMs }) });
+        found.push({
+          ...about,
+          kind: 'replicaDown',
+          title: 'Replica down',
+          remedy,
+          ...(silentMs !== null && { forMs: silentMs }),
+        });
       } else if (slowDisk !== undefined && !isSilent && (behind ?? 0) <= LIMITS.behindEntries) {
         const remedy = `A durable write takes ${formatDuration(slowDisk.writeMs)}. ${SLOW_DISK}`;
         found.push({ ...about, kind: 'diskSlow', title: 'Slow disk', remedy, forMs: slowDisk.forMs });
       } else if (fault !== null && replica.unverified === undefined) {
         const remedy = remedyOfLate(replica, trendOf(replica));
-        found.push({ ...about, kind: 'replicaBehind', title: 'Replica behind', remedy, ...(isSilent && { forMs: silentMs ?? 0 }) });
+        found.push({
+          ...about,
+          kind: 'replicaBehind',
+          title: 'Replica behind',
+          remedy,
+          ...(isSilent && { forMs: silentMs ?? 0 }),
+        });
       }
     }
     return found;
@@ -114,14 +135,25 @@ export function replicaProblems(
 
 /** Whether a broker group has replicas that run, but none that can be asked for its leader. */
 export function isLeaderUnknown(group: readonly ReplicaRow[]): boolean {
-  return group.some(({ role }) => role === 'unknown') && group.every(({ role }) => role === 'unknown' || role === 'down');
+  return (
+    group.some(({ role }) => role === 'unknown') && group.every(({ role }) => role === 'unknown' || role === 'down')
+  );
 }
 
 function unverifiedProblems({ brokerName, replicaId, unverified }: ReplicaRow): Finding[] {
   if (unverified === undefined) return [];
   const remedy = `It runs, but ${unverified}. For the dashboard of a broker, look at the settings caFile and clientTls of the brokers.`;
   const link = { page: 'brokers', name: brokerName } as const;
-  return [{ kind: 'replicaUnverified', severity: 'warning', title: 'Cannot verify', object: `${brokerName}-${replicaId}`, link, remedy }];
+  return [
+    {
+      kind: 'replicaUnverified',
+      severity: 'warning',
+      title: 'Cannot verify',
+      object: `${brokerName}-${replicaId}`,
+      link,
+      remedy,
+    },
+  ];
 }
 
 /** Names that several topics have. */
@@ -144,14 +176,19 @@ export function topicConflictProblems(topics: Iterable<TopicState>): Finding[] {
   });
 }
 
-/** Clones and recovered copies that replicas refuse. One problem for each broker group, because all its replicas report the same. */
+/**
+ * Clones and recovered copies that replicas refuse. One problem for each broker group, because all its replicas report
+ * the same.
+ */
 export function conflictProblems(views: readonly ReplicaView[]): Finding[] {
   return [...Map.groupBy(views, ({ brokerName }) => brokerName)].flatMap(([brokerName, own]): Finding[] => {
     const [conflict] = own.flatMap(({ status }) => status?.conflicts ?? []);
     if (conflict === undefined) return [];
     const link = { page: 'brokers', name: brokerName } as const;
     const remedy = `${conflict.charAt(0).toUpperCase()}${conflict.slice(1)}.`;
-    return [{ kind: 'replicaConflict', severity: 'warning', title: 'Copy of a replica', object: brokerName, link, remedy }];
+    return [
+      { kind: 'replicaConflict', severity: 'warning', title: 'Copy of a replica', object: brokerName, link, remedy },
+    ];
   });
 }
 
@@ -160,13 +197,17 @@ const PLACES = [
   { setting: 'zone', kind: 'sharedZone', title: 'Replicas share a zone' },
 ] as const;
 
-/** Broker groups that would lose their majority with one machine or one zone. Replicas that report no place count as being elsewhere. */
+/**
+ * Broker groups that would lose their majority with one machine or one zone. Replicas that report no place count as
+ * being elsewhere.
+ */
 export function placementProblems(views: readonly ReplicaView[]): Finding[] {
   // A cluster on a single machine is for development.
   if (new Set(views.flatMap(({ status }) => status?.machine ?? [])).size <= 1) return [];
   return [...Map.groupBy(views, ({ brokerName }) => brokerName)].flatMap(([brokerName, own]): Finding[] => {
     const statuses = own.flatMap(({ status }) => status ?? []);
-    const voters = (statuses.find(({ role }) => role === 'leader') ?? statuses[0])?.voters ?? own.map(({ replicaId }) => replicaId);
+    const voters =
+      (statuses.find(({ role }) => role === 'leader') ?? statuses[0])?.voters ?? own.map(({ replicaId }) => replicaId);
     // A smaller group survives no loss, wherever it runs.
     if (voters.length < 3) return [];
     const voting = statuses.filter(({ replicaId }) => voters.includes(replicaId));
@@ -175,27 +216,36 @@ export function placementProblems(views: readonly ReplicaView[]): Finding[] {
         if (place === '' || there.length * 2 < voters.length) continue;
         const ids = there.map(({ replicaId }) => replicaId).join(', ');
         const remedy = `Replicas ${ids} of its ${voters.length} voters share the ${setting} ${place}: if that fails, the group stops. Move replicas to other ${setting}s, or correct their setting ${setting}.`;
-        return [{ kind, severity: 'warning', title, object: brokerName, link: { page: 'brokers', name: brokerName }, remedy }];
+        return [
+          { kind, severity: 'warning', title, object: brokerName, link: { page: 'brokers', name: brokerName }, remedy },
+        ];
       }
     }
     return [];
   });
 }
 
-/** Clients wait or ask elsewhere after these, and the send succeeds. The alert LedgerMQSendErrors leaves them out, too. */
+/**
+ * Clients wait or ask elsewhere after these, and the send succeeds. The alert LedgerMQSendErrors leaves them out, too.
+ */
 export const HARMLESS: ReadonlySet<string> = new Set(['NOT_LEADER', 'NOT_READY', 'QUOTA_EXCEEDED', 'ROUTE_CHANGED']);
 
 const SENDS: ReadonlySet<string> = new Set(Object.entries(Op).flatMap(([name, op]) => (isSend(op) ? name : [])));
 
 /** Problems of producers. @param sends by broker group */
-export function sendProblems(sends: ReadonlyMap<string, Sends>, { refusalsAt }: Pick<ClusterDiagnosis, 'refusalsAt'>): Finding[] {
+export function sendProblems(
+  sends: ReadonlyMap<string, Sends>,
+  { refusalsAt }: Pick<ClusterDiagnosis, 'refusalsAt'>,
+): Finding[] {
   return [...sends].flatMap(([brokerName, { count, p99Ms, failed, refused }]) => {
     const about = { object: brokerName, link: { page: 'brokers', name: brokerName }, severity: 'warning' } as const;
     const found: Finding[] = [];
     if (failed > count * LIMITS.failedSends) {
       const codes = refused.map(({ code }) => code).join(', ');
       const remedy = `${failed} of ${count} sends failed in the last 5 minutes: ${codes}. The errors of the producers say more.`;
-      const failures = (refusalsAt.get(brokerName) ?? []).filter(({ operation, code }) => SENDS.has(operation) && !HARMLESS.has(code));
+      const failures = (refusalsAt.get(brokerName) ?? []).filter(
+        ({ operation, code }) => SENDS.has(operation) && !HARMLESS.has(code),
+      );
       found.push({ ...about, kind: 'sendErrors', title: 'Sends refused', remedy, ...longestOf(failures) });
     }
     if (p99Ms === null || p99Ms > LIMITS.sendP99Ms) {

@@ -21,20 +21,32 @@ const FEW_RETRIES = 5;
 /** The words of a control do not say why these are a trouble. */
 const BEYOND_CONTROLS: ReadonlySet<Trouble> = new Set(['noWorker', 'postponed', 'paused', 'limited']);
 /** The figures of a group show nothing of these. */
-const SELF_EXPLAINING: ReadonlySet<Trouble> = new Set(['unknownTag', 'failingWorker', 'postponed', 'expiring', 'skipping']);
+const SELF_EXPLAINING: ReadonlySet<Trouble> = new Set([
+  'unknownTag',
+  'failingWorker',
+  'postponed',
+  'expiring',
+  'skipping',
+]);
 
 const LONG_JOBS: Cause = { text: 'Long jobs are running, and report their progress.', kind: 'measured' };
 
 /** @returns null if the figures of the group say more */
-export async function queueCause(sources: Sources, queue: QueueRow, controls: GroupControls | null): Promise<Cause | null> {
+export async function queueCause(
+  sources: Sources,
+  queue: QueueRow,
+  controls: GroupControls | null,
+): Promise<Cause | null> {
   const { group, trouble, dependent, retrying, workers } = queue;
   if (trouble === null) {
-    if (queue.isProgressing && queue.heldBy === null && retrying + dependent === 0 && queue.finishedPerMin === 0) return LONG_JOBS;
+    if (queue.isProgressing && queue.heldBy === null && retrying + dependent === 0 && queue.finishedPerMin === 0)
+      return LONG_JOBS;
     const text = `${counted(dependent, 'job')} ${dependent === 1 ? 'waits' : 'wait'} for other jobs.`;
     return 2 * dependent > queue.waiting && retrying === 0 && workers > 0 ? { text, kind: 'unrelated' } : null;
   }
   const { kind, worker } = trouble;
-  if (kind === 'partlyFailing') return { text: troubleCause(trouble), kind: 'measured', remedy: { act: 'retry', topic: trouble.topic } };
+  if (kind === 'partlyFailing')
+    return { text: troubleCause(trouble), kind: 'measured', remedy: { act: 'retry', topic: trouble.topic } };
   if (SELF_EXPLAINING.has(kind) || (kind === 'failing' && retrying < FEW_RETRIES))
     return { text: troubleCause(trouble), kind: 'measured', ...(worker !== undefined && { worker }) };
   const isFair = controls?.limits.some(({ topic, fair }) => topic === trouble.topic && fair) === true;
@@ -51,14 +63,20 @@ export function streamCause(stream: QueueRow | undefined): Cause | null {
 
 /** For a group that keeps up, and so has no other cause. */
 export function deathsCause(health: QueueRow | undefined, oldestMs: number): Cause | null {
-  if (!health?.hasNewDeadLetters || health.trouble !== null || health.workers === 0 || oldestMs >= STREAM_BEHIND_MS) return null;
-  return { text: `There are new dead letters. \`ledgermq dlq list ${health.group}\` shows their errors.`, kind: 'measured' };
+  if (!health?.hasNewDeadLetters || health.trouble !== null || health.workers === 0 || oldestMs >= STREAM_BEHIND_MS)
+    return null;
+  return {
+    text: `There are new dead letters. \`ledgermq dlq list ${health.group}\` shows their errors.`,
+    kind: 'measured',
+  };
 }
 
 /** The cause of a group that a control holds back. */
 export function heldCause(held: Cause, queue: QueueRow | undefined): Cause {
   const trouble = queue?.trouble;
-  return trouble && BEYOND_CONTROLS.has(trouble.kind) ? { ...held, text: `${troubleCause(trouble)} ${held.text}` } : held;
+  return trouble && BEYOND_CONTROLS.has(trouble.kind)
+    ? { ...held, text: `${troubleCause(trouble)} ${held.text}` }
+    : held;
 }
 
 async function floodCause(sources: Sources, group: string, topic: string): Promise<Cause | null> {

@@ -15,7 +15,10 @@ export interface RecentFailures {
 }
 
 export async function recentFailures(cluster: Cluster, groups: readonly GroupState[]): Promise<RecentFailures> {
-  const [retries, deaths] = await Promise.all([recentRows(cluster, groups, retryTopicOf), recentRows(cluster, groups, dlqTopicOf)]);
+  const [retries, deaths] = await Promise.all([
+    recentRows(cluster, groups, retryTopicOf),
+    recentRows(cluster, groups, dlqTopicOf),
+  ]);
   return { retries, deaths };
 }
 
@@ -35,7 +38,10 @@ async function recentRows(
     .slice(0, MAX_GROUPS)
     .map(async ({ group, topic: { topic, parts } }): Promise<[string, number]> => {
       const recent = parts.map(async ({ describedBy }) => {
-        const { maxOffset, timeOffset } = await cluster.messages.range({ topic, brokerName: describedBy, queueId: 0 }, sinceMs);
+        const { maxOffset, timeOffset } = await cluster.messages.range(
+          { topic, brokerName: describedBy, queueId: 0 },
+          sinceMs,
+        );
         return maxOffset - timeOffset;
       });
       // A broker group that does not answer now is named by the list of groups.

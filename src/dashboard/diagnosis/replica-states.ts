@@ -21,7 +21,8 @@ export function replicaStates({ views, bytesPerS }: Replicas): ReplicaRow[] {
   const leaders = new Map<string, RaftStatus>();
   for (const { brokerName, status } of views) {
     // A leader that has not heard of its successor yet has a lower term.
-    if (status?.role === 'leader' && status.term > (leaders.get(brokerName)?.term ?? -1)) leaders.set(brokerName, status);
+    if (status?.role === 'leader' && status.term > (leaders.get(brokerName)?.term ?? -1))
+      leaders.set(brokerName, status);
   }
   const groups = Map.groupBy(views, ({ brokerName }) => brokerName);
   return views.map((view) => ({
@@ -38,20 +39,36 @@ function stateOf(
 ): Omit<ReplicaRow, 'bytesPerS'> {
   const isLeader = (leader?.replicaId ?? hidden) === replicaId;
   const peer = leader?.peers.find((each) => each.replicaId === replicaId);
-  const behind = isLeader ? 0 : leader === null || peer === undefined ? null : Math.max(0, leader.lastIndex - peer.matchIndex);
+  const behind = isLeader
+    ? 0
+    : leader === null || peer === undefined
+      ? null
+      : Math.max(0, leader.lastIndex - peer.matchIndex);
   const silentMs = isLeader ? 0 : peer === undefined || peer.silentMs < 0 ? null : peer.silentMs;
   const diskFull = status?.belowReserve === true;
-  const log = { logBytes: status === null ? null : status.endPosition - status.startPosition, logDiskBytes: status?.logDiskBytes ?? null };
+  const log = {
+    logBytes: status === null ? null : status.endPosition - status.startPosition,
+    logDiskBytes: status?.logDiskBytes ?? null,
+  };
   const space = status?.disk;
-  const diskSpace = space === undefined || space.totalBytes === 0 ? null : { freeBytes: space.freeBytes, totalBytes: space.totalBytes };
+  const diskSpace =
+    space === undefined || space.totalBytes === 0 ? null : { freeBytes: space.freeBytes, totalBytes: space.totalBytes };
   const diskUsed = diskSpace === null ? null : 1 - diskSpace.freeBytes / diskSpace.totalBytes;
   const slowDisk = status?.slowDisk;
   const disk = { diskUsed, diskSpace, diskFull, ...(slowDisk !== undefined && { slowDisk }) };
   const isVoter = status?.voters?.includes(replicaId) ?? true;
-  const role = isLeader ? 'leader' : status !== null ? roleOf(status.role, isVoter) : unverified === undefined ? 'down' : 'unknown';
+  const role = isLeader
+    ? 'leader'
+    : status !== null
+      ? roleOf(status.role, isVoter)
+      : unverified === undefined
+        ? 'down'
+        : 'unknown';
   const isLeaderless = leader === null && hidden === null && role !== 'down';
-  const fault = unverified !== undefined ? 'cannot verify' : isLeaderless ? 'no leader' : faultOf(role, disk, behind, silentMs);
-  const canLead = role === 'follower' && !diskFull && slowDisk === undefined && behind !== null && behind <= NEARLY_EQUAL_ENTRIES;
+  const fault =
+    unverified !== undefined ? 'cannot verify' : isLeaderless ? 'no leader' : faultOf(role, disk, behind, silentMs);
+  const canLead =
+    role === 'follower' && !diskFull && slowDisk === undefined && behind !== null && behind <= NEARLY_EQUAL_ENTRIES;
   const address = endpoint.replace(/^wss?:\/\//, '');
   const featureLevel = status?.featureLevel ?? null;
   const health = { healthy: fault === null, fault, ...(unverified === undefined ? {} : { unverified }) };

@@ -30,7 +30,9 @@ export function resultFindings({ retention }: Diagnosed): Finding[] {
   });
 }
 
-/** A busy cluster fills the default quota even if no job needs old results. So that is no problem, and fails no check. */
+/**
+ * A busy cluster fills the default quota even if no job needs old results. So that is no problem, and fails no check.
+ */
 export function resultAdvice({ retention }: Diagnosed): string[] {
   return [...retention].flatMap(([brokerName, { results }]) =>
     results?.lost !== undefined && results.isDefault ? lossText(brokerName, results.lost) : [],

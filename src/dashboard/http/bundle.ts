@@ -11,7 +11,9 @@ export interface PageBundle {
 
 const PACKAGE_DIRECTORY = /^.*[/\\]node_modules[/\\](@[^/\\]+[/\\])?[^/\\]+/;
 
-/** Bundles src/dashboard/browser with its libraries into one script. Needs the development dependencies of this project. */
+/**
+ * Bundles src/dashboard/browser with its libraries into one script. Needs the development dependencies of this project.
+ */
 export async function bundlePage(): Promise<PageBundle> {
   const bundle = await rolldown({
     input: join(import.meta.dirname, '../browser/main.ts'),
@@ -28,6 +30,9 @@ export async function bundlePage(): Promise<PageBundle> {
 }
 
 function licenceOf(directory: string): string {
-  const { name, version } = JSON.parse(readFileSync(join(directory, 'package.json'), 'utf8')) as { name: string; version: string };
+  const { name, version } = JSON.parse(readFileSync(join(directory, 'package.json'), 'utf8')) as {
+    name: string;
+    version: string;
+  };
   return `## ${name} ${version}\n\n${readFileSync(join(directory, 'LICENSE'), 'utf8').trim()}\n`;
 }

@@ -1,6 +1,9 @@
 import type { HttpAnswer, WithBody } from '../../gateway/requests/messages.ts';
 
-/** A request of the page, whichever way it comes: through the port of `ledgermq dashboard`, or through the admin port of a broker. */
+/**
+ * A request of the page, whichever way it comes: through the port of `ledgermq dashboard`, or through the admin port of
+ * a broker.
+ */
 export interface PageRequest extends WithBody {
   readonly method: string;
   /** Path and query. */

@@ -39,7 +39,11 @@ export async function serve(
 
 /** An answer without the service of the page. */
 export function refused(status: number, code: string, message: string, login?: Failure['login']): PageResponse {
-  const headers = { 'content-type': 'application/json; charset=utf-8', 'cache-control': 'no-store', 'x-content-type-options': 'nosniff' };
+  const headers = {
+    'content-type': 'application/json; charset=utf-8',
+    'cache-control': 'no-store',
+    'x-content-type-options': 'nosniff',
+  };
   return { status, headers, body: Buffer.from(JSON.stringify({ code, message, login } satisfies Failure)) };
 }
 

@@ -22,8 +22,8 @@ export class TrustedProxies {
   }
 
   /**
-   * Each proxy appends the address of its own client to X-Forwarded-For. So the list is read from its end, and only as long as a trusted
-   * proxy wrote the entry: the entries before it come from the browser.
+   * Each proxy appends the address of its own client to X-Forwarded-For. So the list is read from its end, and only as
+   * long as a trusted proxy wrote the entry: the entries before it come from the browser.
    * @param peer the connection that the request came through
    */
   browserOf(peer: Browser, headers: Headers): Browser {
@@ -35,7 +35,10 @@ export class TrustedProxies {
       address = hostPort(host, 0);
       if (!this.#networks.has(host)) break;
     }
-    return { address, isEncrypted: peer.isEncrypted || listOf(headers['x-forwarded-proto'])[0]?.toLowerCase() === 'https' };
+    return {
+      address,
+      isEncrypted: peer.isEncrypted || listOf(headers['x-forwarded-proto'])[0]?.toLowerCase() === 'https',
+    };
   }
 }
 

@@ -21,7 +21,10 @@ export interface Gate {
   readonly endpoints: readonly string[];
   /** @throws Refusal UNAUTHORIZED */
   admit(request: PageRequest): Sources;
-  /** Checks the login of an admitted request with the brokers, since pages are made from lists that were read earlier. @throws */
+  /**
+   * Checks the login of an admitted request with the brokers, since pages are made from lists that were read earlier.
+   * @throws
+   */
   confirm?(request: PageRequest): Promise<void>;
   /** Logs in with name and password. @returns the cookie of the session @throws Refusal */
   login?(request: PageRequest, fields: unknown): Promise<string>;
@@ -78,13 +81,18 @@ export class PageService {
     const query = new Query(fields);
     if (name !== 'body' && name !== 'export') {
       const page = await answerPage(sources, name, query);
-      if (await isLockedOut(sources, page)) throw new Refusal(401, 'UNAUTHORIZED', 'The brokers no longer accept this login.');
+      if (await isLockedOut(sources, page))
+        throw new Refusal(401, 'UNAUTHORIZED', 'The brokers no longer accept this login.');
       return json(page);
     }
     if (sources.viewer.isReadOnly) throw withoutMessages();
     return name === 'body'
       ? download('message.bin', 'application/octet-stream', (await wantedMessage(sources, query)).message.body)
-      : download('dead-letters.jsonl', 'application/x-ndjson; charset=utf-8', await begun(exportedDeadLetters(sources, query)));
+      : download(
+          'dead-letters.jsonl',
+          'application/x-ndjson; charset=utf-8',
+          await begun(exportedDeadLetters(sources, query)),
+        );
   }
 
   /** Any path works, so that the page can be reached through a proxy that adds a prefix. */
@@ -99,20 +107,23 @@ export class PageService {
 
   async #session(request: PageRequest, name: 'login' | 'logout'): Promise<PageResponse> {
     const gate = this.#gate;
-    if (gate.login === undefined || gate.logout === undefined) throw new Refusal(404, 'NOT_FOUND', 'This dashboard has no logins.');
+    if (gate.login === undefined || gate.logout === undefined)
+      throw new Refusal(404, 'NOT_FOUND', 'This dashboard has no logins.');
     const fields = await posted(request, MAX_LOGIN_BYTES);
     return json({}, 200, { 'set-cookie': name === 'login' ? await gate.login(request, fields) : gate.logout(request) });
   }
 }
 
 /**
- * Whether no broker group accepts the login any more, because the user was deleted, disabled or has another password. A single group may
- * lack the newest users for a moment.
+ * Whether no broker group accepts the login any more, because the user was deleted, disabled or has another password. A
+ * single group may lack the newest users for a moment.
  */
 async function isLockedOut({ cluster }: Sources, { failed }: PageBase): Promise<boolean> {
   if (!failed.some(({ code }) => code === 'AUTHENTICATION_FAILED')) return false;
   const names = await cluster.brokerNames();
-  return names.every((name) => failed.some(({ brokerName, code }) => brokerName === name && code === 'AUTHENTICATION_FAILED'));
+  return names.every((name) =>
+    failed.some(({ brokerName, code }) => brokerName === name && code === 'AUTHENTICATION_FAILED'),
+  );
 }
 
 /** The body of a request that changes something. @throws Refusal FORBIDDEN, BAD_REQUEST, MESSAGE_TOO_LARGE */
@@ -143,8 +154,17 @@ function json(value: object, status = 200, headers: Readonly<Record<string, stri
   return text(JSON.stringify(value), 'application/json', status, headers);
 }
 
-function text(content: string, type: string, status = 200, headers: Readonly<Record<string, string>> = {}): PageResponse {
-  return { status, headers: { ...HEADERS, ...headers, 'content-type': `${type}; charset=utf-8` }, body: Buffer.from(content) };
+function text(
+  content: string,
+  type: string,
+  status = 200,
+  headers: Readonly<Record<string, string>> = {},
+): PageResponse {
+  return {
+    status,
+    headers: { ...HEADERS, ...headers, 'content-type': `${type}; charset=utf-8` },
+    body: Buffer.from(content),
+  };
 }
 
 /** A browser must save users' content, and never show it as a page. */

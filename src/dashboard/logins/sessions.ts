@@ -48,8 +48,8 @@ export interface SessionSettings {
 }
 
 /**
- * People log in with the name and the password of a user. The brokers check them as for any client, and also whether the user may do what
- * the page asks for: each session is a client with this login.
+ * People log in with the name and the password of a user. The brokers check them as for any client, and also whether
+ * the user may do what the page asks for: each session is a client with this login.
  */
 export class Sessions implements Gate {
   readonly endpoints: readonly string[];
@@ -58,7 +58,9 @@ export class Sessions implements Gate {
   readonly #report: ReportLogin;
   readonly #connect: typeof connect;
   readonly #attempts: LoginAttempts;
-  /** By the digest of the token, so that the time of a search tells nothing about tokens. In the order of their logins. */
+  /**
+   * By the digest of the token, so that the time of a search tells nothing about tokens. In the order of their logins.
+   */
   readonly #sessions = new Map<string, Session>();
 
   constructor(settings: SessionSettings, io: Pick<Io, 'clock' | 'random'>, report: ReportLogin, connectAs = connect) {
@@ -84,7 +86,8 @@ export class Sessions implements Gate {
     try {
       await this.#sessions.get(key)?.confirm();
     } catch (error) {
-      if (!(error instanceof LedgerError && (error.code === 'AUTHENTICATION_FAILED' || !this.#sessions.has(key)))) throw error;
+      if (!(error instanceof LedgerError && (error.code === 'AUTHENTICATION_FAILED' || !this.#sessions.has(key))))
+        throw error;
       // Its client would repeat the failed login for an hour.
       this.#end(key);
       throw new Refusal(401, 'UNAUTHORIZED', 'The brokers no longer accept this login.');
@@ -100,7 +103,11 @@ export class Sessions implements Gate {
     // The brokers' logs name the client, and so the browser's address.
     const clientId = `${brokers.clientId}-${host}`;
     const origin = originKey === undefined ? undefined : originOf(originKey, request.address);
-    const connected = this.#connect({ ...brokers, clientId, credentials: { user, password } }, { user, isReadOnly: false }, origin);
+    const connected = this.#connect(
+      { ...brokers, clientId, credentials: { user, password } },
+      { user, isReadOnly: false },
+      origin,
+    );
     try {
       await connected.reach(LOGIN_MS);
     } catch (error) {
@@ -156,7 +163,8 @@ export class Sessions implements Gate {
 
   #endOld(): void {
     const now = this.#io.clock.monotonicMs();
-    for (const [key, { beganMs, usedMs }] of this.#sessions) if (now - beganMs >= MAX_AGE_MS || now - usedMs >= MAX_IDLE_MS) this.#end(key);
+    for (const [key, { beganMs, usedMs }] of this.#sessions)
+      if (now - beganMs >= MAX_AGE_MS || now - usedMs >= MAX_IDLE_MS) this.#end(key);
   }
 
   #freeCapacity(): void {

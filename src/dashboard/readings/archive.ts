@@ -9,13 +9,17 @@ export const BEHIND_MS = 5 * 60_000;
 
 /** By broker group. A leader that has not heard of its successor yet has a lower term. */
 export function leadersOf(views: readonly ReplicaView[]): Map<string, RaftStatus> {
-  const leaders = views.flatMap(({ status }) => (status?.role === 'leader' ? status : [])).sort((a, b) => a.term - b.term);
+  const leaders = views
+    .flatMap(({ status }) => (status?.role === 'leader' ? status : []))
+    .sort((a, b) => a.term - b.term);
   return new Map(leaders.map((status) => [status.brokerName, status]));
 }
 
 /** Whether a leader's first check for lost objects has not ended. Releases of feature level 8 make none. */
 export const isChecking = (leader: RaftStatus | undefined): boolean =>
-  leader?.archive?.error === '' && leader.archive.checkAgeMs === undefined && (leader.newestFeatureLevel ?? 0) >= LevelOf.immutableArchive;
+  leader?.archive?.error === '' &&
+  leader.archive.checkAgeMs === undefined &&
+  (leader.newestFeatureLevel ?? 0) >= LevelOf.immutableArchive;
 
 /** A broker group that has stopped for the other site refuses most requests, and has a finding of its own. */
 export function withoutSuperseded(brokerNames: readonly string[], views: readonly ReplicaView[]): string[] {
@@ -23,7 +27,10 @@ export function withoutSuperseded(brokerNames: readonly string[], views: readonl
   return brokerNames.filter((brokerName) => leaders.get(brokerName)?.isSuperseded !== true);
 }
 
-export function withArchiveLag(groups: readonly BrokerGroupSummary[], views: readonly ReplicaView[]): BrokerGroupSummary[] {
+export function withArchiveLag(
+  groups: readonly BrokerGroupSummary[],
+  views: readonly ReplicaView[],
+): BrokerGroupSummary[] {
   const leaders = leadersOf(views);
   return groups.map((group) => {
     const archive = leaders.get(group.brokerName)?.archive;
@@ -31,7 +38,10 @@ export function withArchiveLag(groups: readonly BrokerGroupSummary[], views: rea
   });
 }
 
-/** Broker groups that are held after a restore or replaced by a standby, or whose archive fails, is behind or is unchecked. */
+/**
+ * Broker groups that are held after a restore or replaced by a standby, or whose archive fails, is behind or is
+ * unchecked.
+ */
 export function archiveProblems(views: readonly ReplicaView[]): Finding[] {
   return [...leadersOf(views)].flatMap(([brokerName, leader]) => {
     const { archive, held } = leader;
@@ -50,10 +60,12 @@ export function archiveProblems(views: readonly ReplicaView[]): Finding[] {
       const age = archive.lagMs > 0 && { forMs: archive.lagMs };
       found.push({ ...about, kind: 'archiveFails', title: 'Archive fails', remedy, ...age });
     } else if (archive !== undefined && archive.lagMs > BEHIND_MS) {
-      const remedy = 'A restore would lose the newest messages. `ledgermq archive status` shows whether the upload catches up.';
+      const remedy =
+        'A restore would lose the newest messages. `ledgermq archive status` shows whether the upload catches up.';
       found.push({ ...about, kind: 'archiveBehind', title: 'Archive behind', remedy, forMs: archive.lagMs });
     } else if (isChecking(leader)) {
-      const remedy = 'The new leader is still looking for lost objects in the archive. `ledgermq archive sync` waits for the result.';
+      const remedy =
+        'The new leader is still looking for lost objects in the archive. `ledgermq archive sync` waits for the result.';
       found.push({ ...about, kind: 'archiveUnchecked', title: 'Archive not checked yet', remedy });
     }
     return found;

@@ -108,7 +108,12 @@ export class Backlogs {
     const readers = new Map<string, Reader[]>();
     for (const [group, { backlog: known }] of this.#known) {
       for (const [topic, queues] of Map.groupBy(known.queues, (queue) => queue.topic)) {
-        const reader = { group, lag: queues.reduce((sum, { lag }) => sum + lag, 0), oldestMs: oldestOf(queues), queues };
+        const reader = {
+          group,
+          lag: queues.reduce((sum, { lag }) => sum + lag, 0),
+          oldestMs: oldestOf(queues),
+          queues,
+        };
         const others = readers.get(topic);
         if (others === undefined) readers.set(topic, [reader]);
         else others.push(reader);
@@ -130,13 +135,18 @@ export class Backlogs {
     const due = groups
       .toSorted((a, b) => b.lag - a.lag)
       .slice(0, MAX_GROUPS)
-      .filter(({ group, lag }) => now - this.#readAt(group) > (lag > 0 || this.of(group)?.lag !== 0 ? FRESH_MS : FRESH_WITHOUT_LAG_MS));
+      .filter(
+        ({ group, lag }) =>
+          now - this.#readAt(group) > (lag > 0 || this.of(group)?.lag !== 0 ? FRESH_MS : FRESH_WITHOUT_LAG_MS),
+      );
     // Largest lag first: its age matters most.
     const next = due.values();
     const work = async (): Promise<void> => {
       for (const { group } of next) await this.fresh(group).catch((error: unknown) => this.#missed(group, error));
     };
-    const firstReads = due.filter(({ group, lag }) => (lag > 0 ? this.#isStale(group) : !this.#known.has(group))).length;
+    const firstReads = due.filter(({ group, lag }) =>
+      lag > 0 ? this.#isStale(group) : !this.#known.has(group),
+    ).length;
     this.#firstReads += firstReads;
     try {
       await Promise.all(Array.from({ length: AT_ONCE }, work));
@@ -160,10 +170,14 @@ export class Backlogs {
 }
 
 /** Names the next message of a queue. */
-const keyOf = (queue: QueueLag): string => `${queue.brokerName}/${queue.queueId}/${oldestOffsetOf(queue)}/${queue.topic}`;
+const keyOf = (queue: QueueLag): string =>
+  `${queue.brokerName}/${queue.queueId}/${oldestOffsetOf(queue)}/${queue.topic}`;
 
-/** Changes with each commit or acknowledgement, and not with new messages. Shifted offsets would make the sum inexact. */
-const positionOf = ({ queues }: Backlog): number => queues.reduce((sum, { maxOffset, lag }) => sum + ((maxOffset - lag) % SHIFT_STEP), 0);
+/**
+ * Changes with each commit or acknowledgement, and not with new messages. Shifted offsets would make the sum inexact.
+ */
+const positionOf = ({ queues }: Backlog): number =>
+  queues.reduce((sum, { maxOffset, lag }) => sum + ((maxOffset - lag) % SHIFT_STEP), 0);
 
 /** null if the age of no message could be read */
 export function oldestOf(queues: readonly QueueLag[]): number | null {

@@ -11,7 +11,9 @@ export interface Dated<T> {
 const FRESH_MS = 4_000;
 /** A value that is slow to read is read less often, so that reading takes a small part of the time. */
 const REST_FACTOR = 20;
-/** But not less often than this: waiting for a broker group is slow, too, and the page must soon show that it is back. */
+/**
+ * But not less often than this: waiting for a broker group is slow, too, and the page must soon show that it is back.
+ */
 const MAX_REST_MS = 10_000;
 /** How long a request waits for a new value when there is an old one, such as while a broker group is down. */
 const TIMEOUT_MS = 300;
@@ -49,7 +51,10 @@ export class Cached<T> {
     return reading;
   }
 
-  /** The next request reads a new value, because an action has changed it. A value that is being read now may be from before the action. */
+  /**
+   * The next request reads a new value, because an action has changed it. A value that is being read now may be from
+   * before the action.
+   */
   forget(): void {
     this.#last = null;
     this.#reading = null;

@@ -18,9 +18,14 @@ export class GroupPositions {
     this.#cluster = cluster;
   }
 
-  async of({ group, queues }: Reader, { brokerName, queueId, offset }: QueuePosition, job?: JobState): Promise<ConsumedBy> {
+  async of(
+    { group, queues }: Reader,
+    { brokerName, queueId, offset }: QueuePosition,
+    job?: JobState,
+  ): Promise<ConsumedBy> {
     // The offset of a group of workers stays at its oldest unfinished job, also when later ones have ended.
-    if (job !== undefined && job.state !== 'unknown' && !isUnfinished(job)) return { group, state: 'committed', before: 0 };
+    if (job !== undefined && job.state !== 'unknown' && !isUnfinished(job))
+      return { group, state: 'committed', before: 0 };
     const queue = queues.find((each) => each.brokerName === brokerName && each.queueId === queueId);
     if (queue === undefined) return { group, state: 'unknown', before: 0 };
     // Without a commit, the group begins with the first stored message.

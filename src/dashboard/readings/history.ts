@@ -20,7 +20,9 @@ interface Series {
   readonly values: number[];
 }
 
-/** Values that the dashboard has seen in the last hour. It reads them only while a page is open, so there may be gaps. */
+/**
+ * Values that the dashboard has seen in the last hour. It reads them only while a page is open, so there may be gaps.
+ */
 export class History {
   readonly #series = new Map<string, Series>();
 
@@ -49,7 +51,8 @@ export class History {
 
   /** Drops the series with this prefix that are not in `names`. */
   keep(prefix: string, names: ReadonlySet<string>): void {
-    for (const name of this.#series.keys()) if (name.startsWith(prefix) && !names.has(name.slice(prefix.length))) this.#series.delete(name);
+    for (const name of this.#series.keys())
+      if (name.startsWith(prefix) && !names.has(name.slice(prefix.length))) this.#series.delete(name);
   }
 
   trend(name: string, value: number, nowMs: number): Trend | null {
@@ -77,12 +80,18 @@ export class History {
 }
 
 /** @returns null if no value is old enough */
-export function trendIn(timesMs: readonly number[], values: readonly (number | null)[], value: number, nowMs: number): Trend | null {
+export function trendIn(
+  timesMs: readonly number[],
+  values: readonly (number | null)[],
+  value: number,
+  nowMs: number,
+): Trend | null {
   const at = timesMs.findIndex((timeMs, index) => nowMs - timeMs <= TREND_MS && values[index] !== null);
   const before = values[at] ?? null;
   if (before === null || nowMs - (timesMs[at] as number) < TREND_MIN_MS) return null;
   const overall = directionOf(before, value);
-  const recent = values.findLast((each, index) => each !== null && nowMs - (timesMs[index] as number) >= REVERSAL_MS) ?? before;
+  const recent =
+    values.findLast((each, index) => each !== null && nowMs - (timesMs[index] as number) >= REVERSAL_MS) ?? before;
   const lately = directionOf(recent, value);
   if (lately !== 'steady') return lately;
   // A slow change only shows over the longer time. It counts while it continues.

@@ -18,7 +18,10 @@ export interface JobQueues {
 type Part = QueueHealth & { readonly brokerName: string };
 
 /** The job queues of all broker groups. One that is in trouble anywhere is in trouble. */
-export async function readJobQueues(cluster: GroupPort, wanted: Omit<RequestBody<'jobQueueHealth'>, 'from'>): Promise<JobQueues> {
+export async function readJobQueues(
+  cluster: GroupPort,
+  wanted: Omit<RequestBody<'jobQueueHealth'>, 'from'>,
+): Promise<JobQueues> {
   const { answers, failed } = await askAll(await cluster.brokerNames(), async (brokerName) => {
     const parts: Part[] = [];
     for (let from: string | undefined = ''; from !== undefined; ) {
@@ -41,7 +44,9 @@ export async function readJobQueues(cluster: GroupPort, wanted: Omit<RequestBody
 function troubleOf({ trouble, topic, isStream }: Part): QueueTrouble[] {
   if (trouble === undefined) return [];
   const { exactKind, ...basic } = trouble;
-  return [{ ...basic, kind: TROUBLES.find((kind) => kind === exactKind) ?? basic.kind, topic, ...(isStream && { isStream }) }];
+  return [
+    { ...basic, kind: TROUBLES.find((kind) => kind === exactKind) ?? basic.kind, topic, ...(isStream && { isStream }) },
+  ];
 }
 
 function crashesOf(parts: readonly Part[]): QueueCrashes | undefined {

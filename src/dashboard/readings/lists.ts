@@ -62,19 +62,26 @@ export class Lists {
   readonly #cluster: Cluster;
   #endpoints: ReadonlyMap<string, string> = new Map();
   #logs: LogEnds = { ends: new Map(), at: Number.NEGATIVE_INFINITY };
-  #before: { readonly topics: readonly TopicPart[]; readonly at: number } = { topics: [], at: Number.NEGATIVE_INFINITY };
+  #before: { readonly topics: readonly TopicPart[]; readonly at: number } = {
+    topics: [],
+    at: Number.NEGATIVE_INFINITY,
+  };
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
     this.topics = new Cached(cluster.clock, () => this.#readTopics());
     this.groups = new Cached(cluster.clock, () => this.#readGroups());
-    this.jobQueues = new Cached(cluster.clock, () => readJobQueues(cluster, { countsDelayed: false, withStreams: true }));
+    this.jobQueues = new Cached(cluster.clock, () =>
+      readJobQueues(cluster, { countsDelayed: false, withStreams: true }),
+    );
     this.countedJobQueues = new Cached(cluster.clock, () => readJobQueues(cluster, { countsDelayed: true }));
     this.replicas = new Cached(cluster.clock, () => this.#readReplicas());
     this.diagnosis = new Cached(cluster.clock, () => readDiagnosis(cluster));
     const schedules = new ScheduleAdmin(cluster, ANSWER_MS);
     this.schedules = new Cached(cluster.clock, () => schedules.list({ isBrief: true }));
-    this.overdueSchedules = new Cached(cluster.clock, () => schedules.list({ isBrief: true, minOverdueMs: OVERDUE_MS }));
+    this.overdueSchedules = new Cached(cluster.clock, () =>
+      schedules.list({ isBrief: true, minOverdueMs: OVERDUE_MS }),
+    );
   }
 
   async #readTopics(): Promise<Topics> {
@@ -87,7 +94,8 @@ export class Lists {
     const nowMs = clock.wallMs();
     const messagesPerS = rates.ofTopic(parts);
     if (failed.length === 0) this.history.keep(SERIES.topic, new Set(topics.keys()));
-    for (const { topic, messagesPerS: rate } of topics.values()) if (rate !== null) this.history.add(SERIES.topic + topic, rate, nowMs);
+    for (const { topic, messagesPerS: rate } of topics.values())
+      if (rate !== null) this.history.add(SERIES.topic + topic, rate, nowMs);
     if (messagesPerS !== null) this.history.add(SERIES.stored, messagesPerS, nowMs);
     return { topics, rates, messagesPerS, failed };
   }
@@ -124,7 +132,10 @@ export class Lists {
       const dead = internal.get(dlqTopicOf(summary.group));
       const retries = internal.get(retryTopicOf(summary.group));
       const deadLetters = Math.max(0, (dead?.messages ?? 0) - (summary.settledLetters ?? 0));
-      return [summary.group, { ...summary, deadLetters, internal: [dead, retries].filter((topic) => topic !== undefined) }];
+      return [
+        summary.group,
+        { ...summary, deadLetters, internal: [dead, retries].filter((topic) => topic !== undefined) },
+      ];
     });
     return { groups: new Map(states), failed: [...failed, ...own.failed] };
   }
@@ -132,7 +143,9 @@ export class Lists {
 
 function topicsOf(parts: readonly TopicPart[], rates: Rates): Map<string, TopicState> {
   const byName = Map.groupBy(parts, ({ topic }) => topic);
-  return new Map([...byName].sort(([a], [b]) => (a < b ? -1 : 1)).map(([topic, own]) => [topic, topicOf(topic, own, rates)]));
+  return new Map(
+    [...byName].sort(([a], [b]) => (a < b ? -1 : 1)).map(([topic, own]) => [topic, topicOf(topic, own, rates)]),
+  );
 }
 
 function topicOf(topic: string, parts: readonly TopicPart[], rates: Rates): TopicState {

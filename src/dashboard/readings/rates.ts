@@ -28,7 +28,10 @@ export class Rates {
     return end === undefined || before === undefined ? null : ((end - before) * 1_000) / this.#overMs;
   }
 
-  /** Sum over the broker groups that are in both lists, so that a group that comes back is no burst. null if there is none. */
+  /**
+   * Sum over the broker groups that are in both lists, so that a group that comes back is no burst. null if there is
+   * none.
+   */
   ofTopic(parts: readonly Described[]): number | null {
     let messages: number | null = null;
     for (const part of parts) {
@@ -40,7 +43,8 @@ export class Rates {
 }
 
 /** A sum of shifted offsets would be too large to be exact. */
-const endOf = (part: Described): number => part.queues.reduce((sum, { maxOffset }) => sum + (maxOffset - shiftOf(part)), 0);
+const endOf = (part: Described): number =>
+  part.queues.reduce((sum, { maxOffset }) => sum + (maxOffset - shiftOf(part)), 0);
 
 /** Positions of the ends of the replicas' logs. */
 export interface LogEnds {

@@ -37,7 +37,8 @@ export function textOf(body: Uint8Array, maxBytes = body.length, charset?: strin
   const start = body.subarray(0, maxBytes);
   const isCut = body.length > maxBytes;
   try {
-    // A byte order mark belongs to the text: the body may be edited and sent again. In stream mode, a character cut at the end is left out.
+    // A byte order mark belongs to the text: the body may be edited and sent again. In stream mode, a character cut at
+    // the end is left out.
     const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
     return declaredText(start, charset, isCut) ?? decoder.decode(start, { stream: isCut });
   } catch {
@@ -52,5 +53,7 @@ export function labelsOf(message: ReceivedMessage): {
   readonly size: number;
 } {
   const size = message.hasBody ? message.body.length : message.sizeBytes;
-  return message.hasSoundProperties ? { tag: message.tag ?? null, keys: message.keys, size } : { tag: null, keys: [], size };
+  return message.hasSoundProperties
+    ? { tag: message.tag ?? null, keys: message.keys, size }
+    : { tag: null, keys: [], size };
 }

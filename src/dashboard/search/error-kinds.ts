@@ -9,8 +9,8 @@ const RARE = 0.01;
 const WORD = /[^\s/?&=,;'"()[\]{}<>]+/g;
 
 /**
- * Reduces errors to their kinds: the first line, with a gap for each rare word. So errors that differ in an id are one kind, but a host
- * that many of them name stays, even if its name is a number.
+ * Reduces errors to their kinds: the first line, with a gap for each rare word. So errors that differ in an id are one
+ * kind, but a host that many of them name stays, even if its name is a number.
  * @returns the kind of each error
  */
 export function errorKinds(errors: readonly string[]): string[] {
@@ -19,7 +19,9 @@ export function errorKinds(errors: readonly string[]): string[] {
   const counts = new Map<string, number>();
   for (const line of lines) for (const word of new Set(line.match(WORD))) counts.set(word, (counts.get(word) ?? 0) + 1);
   const least = Math.max(2, lines.length * RARE);
-  return lines.map((line) => line.replace(WORD, (word) => ((counts.get(word) as number) < least ? GAP : word)).replace(/…(\s*…)+/g, GAP));
+  return lines.map((line) =>
+    line.replace(WORD, (word) => ((counts.get(word) as number) < least ? GAP : word)).replace(/…(\s*…)+/g, GAP),
+  );
 }
 
 /** The texts between the gaps of a kind, or of what the user has typed, in lower case. */

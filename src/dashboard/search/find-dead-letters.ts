@@ -48,7 +48,8 @@ export async function findDeadLetters(
     searched += page.letters.length;
     for (const letter of page.letters) if (await isListed(letter, filter, readable)) letters.push(letter);
     const { total, next, failed } = page;
-    if (next === null || letters.length >= enough || clock.monotonicMs() >= until) return { letters, total, searched, next, failed };
+    if (next === null || letters.length >= enough || clock.monotonicMs() >= until)
+      return { letters, total, searched, next, failed };
     from = next;
   }
 }

@@ -23,10 +23,15 @@ export interface JobSearch {
 
 /** Without the spaces that come with pasted text, and without empty fields. A list and its acts must agree on this. */
 export function tidied(narrowing: JobNarrowing): JobNarrowing {
-  return Object.fromEntries(Object.entries(narrowing).flatMap(([name, text]) => (text.trim() === '' ? [] : [[name, text.trim()]])));
+  return Object.fromEntries(
+    Object.entries(narrowing).flatMap(([name, text]) => (text.trim() === '' ? [] : [[name, text.trim()]])),
+  );
 }
 
-/** Reads pages of a list until enough jobs match. The brokers narrow by tag, keys and one part of the error; the rest happens here. */
+/**
+ * Reads pages of a list until enough jobs match. The brokers narrow by tag, keys and one part of the error; the rest
+ * happens here.
+ */
 export async function findJobs(cluster: Cluster, search: JobSearch): Promise<PageOf<AnyState>> {
   const { group, topic, state, enough, searchTimeoutMs } = search;
   const { worker, error = '', ...exact } = tidied(search.narrowing);

@@ -17,13 +17,16 @@ export const isAnyId = (text: string): boolean => ANY_MESSAGE_ID.test(text.trim(
 /** @throws Refusal BAD_REQUEST */
 export function anyIdOf(text: string): string {
   if (isAnyId(text)) return text.trim();
-  throw badRequest(`${JSON.stringify(text)} is not a message id: it has 32 hexadecimal digits, or up to 56 from a RocketMQ client.`);
+  throw badRequest(
+    `${JSON.stringify(text)} is not a message id: it has 32 hexadecimal digits, or up to 56 from a RocketMQ client.`,
+  );
 }
 
 /** Reads an id as people paste it. @throws Refusal BAD_REQUEST */
 export function messageIdOf(text: string): string {
   const id = text.trim().toUpperCase();
-  if (!MESSAGE_ID.test(id)) throw badRequest(`${JSON.stringify(text)} is not a message id: it has 32 hexadecimal digits.`);
+  if (!MESSAGE_ID.test(id))
+    throw badRequest(`${JSON.stringify(text)} is not a message id: it has 32 hexadecimal digits.`);
   return id;
 }
 
@@ -31,14 +34,22 @@ export function messageIdOf(text: string): string {
 export async function messageWithId(
   cluster: Cluster,
   text: string,
-): Promise<{ readonly found: FoundMessage | null; readonly searched: readonly string[]; readonly failed: readonly FailedGroup[] }> {
+): Promise<{
+  readonly found: FoundMessage | null;
+  readonly searched: readonly string[];
+  readonly failed: readonly FailedGroup[];
+}> {
   const request = { id: messageIdOf(text), topic: '', queueId: 0, offset: 0 };
   const searched = await cluster.brokerNames();
   const { answers, failed } = await askAll(searched, async (brokerName) => {
     const { body, raw } = await cluster.askLeader(brokerName, Op.messageGet, request, ANSWER_MS);
     return foundMessage(brokerName, body, raw);
   });
-  return { found: answers[0]?.body ?? null, searched, failed: failed.filter(({ error }) => error.code !== 'MESSAGE_NOT_FOUND') };
+  return {
+    found: answers[0]?.body ?? null,
+    searched,
+    failed: failed.filter(({ error }) => error.code !== 'MESSAGE_NOT_FOUND'),
+  };
 }
 
 /**
@@ -68,7 +79,8 @@ export async function messagesNamed(
   for (const id of ids) {
     const { found, failed } = await messageWithId(cluster, id);
     if (found === null) failure ??= failed[0]?.error ?? null;
-    else if (topic === null || found.message.topic === topic || found.message.queue.topic === topic) messages.push(found);
+    else if (topic === null || found.message.topic === topic || found.message.queue.topic === topic)
+      messages.push(found);
   }
   return { messages, failure };
 }
@@ -78,12 +90,22 @@ async function topicsWithDedupKey(
   key: string,
 ): Promise<{ readonly topics: Iterable<string>; readonly failed: readonly FailedGroup[] }> {
   const wanted = { key, isDedupKey: true, fromTimeMs: 0, toTimeMs: 0 };
-  const { answers, failed } = await askAll(await cluster.brokerNames(), (name) => topicsWithKey(cluster, name, wanted, ANSWER_MS));
+  const { answers, failed } = await askAll(await cluster.brokerNames(), (name) =>
+    topicsWithKey(cluster, name, wanted, ANSWER_MS),
+  );
   return { topics: new Set(answers.flatMap(({ body }) => body)), failed };
 }
 
 /** @throws LedgerError MESSAGE_NOT_FOUND, TOPIC_NOT_FOUND, QUEUE_NOT_FOUND */
-export async function messageAt(cluster: Cluster, { topic, brokerName, queueId, offset }: MessagePlace): Promise<FoundMessage> {
-  const { body, raw } = await cluster.askLeader(brokerName, Op.messageGet, { id: '', topic, queueId, offset }, ANSWER_MS);
+export async function messageAt(
+  cluster: Cluster,
+  { topic, brokerName, queueId, offset }: MessagePlace,
+): Promise<FoundMessage> {
+  const { body, raw } = await cluster.askLeader(
+    brokerName,
+    Op.messageGet,
+    { id: '', topic, queueId, offset },
+    ANSWER_MS,
+  );
   return foundMessage(brokerName, body, raw);
 }

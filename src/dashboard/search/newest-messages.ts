@@ -9,7 +9,10 @@ import { PAGE_ROWS } from '../rows.ts';
 /** Each queue is read by itself. A topic with more queues is read in the first ones of each broker group. */
 const MAX_QUEUES = 64;
 const MAX_PULL_BYTES = 1024 * 1024;
-/** Once so much was read for a page, it shows what is known: the newest messages of each queue, and perhaps not the newest of all. */
+/**
+ * Once so much was read for a page, it shows what is known: the newest messages of each queue, and perhaps not the
+ * newest of all.
+ */
 const MAX_PAGE_BYTES = 64 * 1024 * 1024;
 /** How much more of a queue is read at a time. */
 const GROWTH = 4;
@@ -61,13 +64,15 @@ export async function newestMessages(
   });
   const isLast = rest.every(({ minOffset, end }) => end <= minOffset);
   // A broker group that does not answer now goes on from the same place later.
-  const next = isLast ? null : JSON.stringify({ ...ends, ...Object.fromEntries(rest.map(({ name, end }) => [name, end])) });
+  const next = isLast
+    ? null
+    : JSON.stringify({ ...ends, ...Object.fromEntries(rest.map(({ name, end }) => [name, end])) });
   return { messages, next, failed: [...failed, ...lost] };
 }
 
 /**
- * Reads the queues backwards in steps, and only those that may still have one of the newest messages: a message is read with its body, so
- * reading a whole page from each queue could fill the memory.
+ * Reads the queues backwards in steps, and only those that may still have one of the newest messages: a message is read
+ * with its body, so reading a whole page from each queue could fill the memory.
  * @returns the tails without those of the broker groups in `lost`, which stopped answering
  */
 async function readNewest(
@@ -125,9 +130,16 @@ class Tail {
     return this.messages.reduce((oldest, { storeTimeMs }) => Math.min(oldest, storeTimeMs), Number.POSITIVE_INFINITY);
   }
 
-  /** Retention can leave a few old jobs among millions of offsets. So steps grow over gaps, and shrink when they find too many messages. */
+  /**
+   * Retention can leave a few old jobs among millions of offsets. So steps grow over gaps, and shrink when they find
+   * too many messages.
+   */
   async extend(cluster: Cluster): Promise<void> {
-    const from = Math.max(this.minOffset, this.from - this.#width, this.from - Math.ceil((this.from - this.#tooFar) / 2));
+    const from = Math.max(
+      this.minOffset,
+      this.from - this.#width,
+      this.from - Math.ceil((this.from - this.#tooFar) / 2),
+    );
     const room = PAGE_ROWS - this.messages.length;
     const found = await this.#read(cluster, from, room + 1);
     if (found.length > room) {
@@ -148,7 +160,11 @@ class Tail {
     const found: ReceivedMessage[] = [];
     for (let offset = first; offset < this.from && found.length < max; ) {
       const maxMessages = Math.min(this.from - offset, max - found.length);
-      const pulled = await messages.pull(this.queue, offset, { maxMessages, maxBytes: MAX_PULL_BYTES, includeExpired: true });
+      const pulled = await messages.pull(this.queue, offset, {
+        maxMessages,
+        maxBytes: MAX_PULL_BYTES,
+        includeExpired: true,
+      });
       for (const message of pulled.messages) {
         if (message.offset >= this.from) break;
         found.push(message);
@@ -165,7 +181,8 @@ class Tail {
 function endsIn(cursor: string): Ends {
   try {
     const ends: unknown = JSON.parse(cursor);
-    if (typeof ends === 'object' && ends !== null && Object.values(ends).every(Number.isSafeInteger)) return ends as Ends;
+    if (typeof ends === 'object' && ends !== null && Object.values(ends).every(Number.isSafeInteger))
+      return ends as Ends;
   } catch {
     // The refusal below names the cause.
   }

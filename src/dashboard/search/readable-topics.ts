@@ -5,8 +5,9 @@ import { ANSWER_MS } from '../cluster.ts';
 import type { Sources } from '../sources.ts';
 
 /**
- * Knows, for one answer, whose bodies, keys and errors the viewer may see. The brokers alone don't protect all of them: retries and dead
- * letters belong to their consumer group, whatever their topic. A refusal would also be logged and listed at each refresh of a page.
+ * Knows, for one answer, whose bodies, keys and errors the viewer may see. The brokers alone don't protect all of them:
+ * retries and dead letters belong to their consumer group, whatever their topic. A refusal would also be logged and
+ * listed at each refresh of a page.
  */
 export class ReadableTopics {
   readonly #sources: Sources;
@@ -27,12 +28,15 @@ export class ReadableTopics {
 
   /** @throws LedgerError NO_PERMISSION */
   async check(topic: string): Promise<void> {
-    if (!(await this.has(topic))) throw new LedgerError('NO_PERMISSION', `the messages of ${topic} need the permission Sub on that topic`);
+    if (!(await this.has(topic)))
+      throw new LedgerError('NO_PERMISSION', `the messages of ${topic} need the permission Sub on that topic`);
   }
 
   async #ask(topic: string): Promise<boolean> {
     const { cluster } = this.#sources;
-    const asked = (await cluster.brokerNames()).map((name) => cluster.askLeader(name, Op.topicReadable, { topic }, ANSWER_MS));
+    const asked = (await cluster.brokerNames()).map((name) =>
+      cluster.askLeader(name, Op.topicReadable, { topic }, ANSWER_MS),
+    );
     try {
       return (await Promise.any(asked)).body.isReadable;
     } catch (failure) {

@@ -1,5 +1,11 @@
 import type { FailedGroup } from '../../client/admin/every-group.ts';
-import { findByAnyId, isOwnMessageId, type KeySearch, type SeenMessage, searchKey } from '../../client/admin/message-search.ts';
+import {
+  findByAnyId,
+  isOwnMessageId,
+  type KeySearch,
+  type SeenMessage,
+  searchKey,
+} from '../../client/admin/message-search.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { SearchedGroup } from '../api/messages.ts';
 import { ANSWER_MS, type Cluster } from '../cluster.ts';
@@ -28,12 +34,20 @@ export async function searchMessages(sources: Sources, query: Query): Promise<Fo
   // A read-only viewer may search by id only, so must not learn which keys exist.
   const id = query.text('id') ?? (viewer.isReadOnly ? key : null);
   if (id !== null) return withId(cluster, anyIdOf(id));
-  if (key === null) return topic === null ? { messages: [], searched: [], next: null, failed: [] } : newest(sources, topic, query);
+  if (key === null)
+    return topic === null ? { messages: [], searched: [], next: null, failed: [] } : newest(sources, topic, query);
   // The common case needs no look at the keys of every topic, which brokers of earlier releases cannot take.
   const own = topic === null && cursor === null && isOwnMessageId(key.trim()) ? await withOwnId(cluster, key) : null;
   if (own !== null && own.messages.length > 0) return own;
   const times = { ...(from !== null && { fromTimeMs: from }), ...(to !== null && { toTimeMs: to }) };
-  return withKeyOrName(cluster, { topic, key, delayed: true, max: PAGE_ROWS, ...times, ...(cursor !== null && { cursor }) });
+  return withKeyOrName(cluster, {
+    topic,
+    key,
+    delayed: true,
+    max: PAGE_ROWS,
+    ...times,
+    ...(cursor !== null && { cursor }),
+  });
 }
 
 async function withOwnId(cluster: Cluster, id: string): Promise<Found> {
@@ -57,7 +71,10 @@ async function withId(cluster: Cluster, id: string): Promise<Found> {
 /** The first page also has the messages with that id or deduplication key. */
 async function withKeyOrName(cluster: Cluster, wanted: KeySearch): Promise<Found> {
   const { topic, key, cursor, fromTimeMs = 0, toTimeMs = Infinity } = wanted;
-  const [keyed, named] = await Promise.all([withKey(cluster, wanted), cursor === undefined ? messagesNamed(cluster, topic, key) : null]);
+  const [keyed, named] = await Promise.all([
+    withKey(cluster, wanted),
+    cursor === undefined ? messagesNamed(cluster, topic, key) : null,
+  ]);
   // An incomplete search must not look complete. A broker group that is down is already named in `failed`.
   if (named?.failure && keyed.failed.length === 0) throw named.failure;
   const further = (named?.messages ?? []).filter(
@@ -66,7 +83,10 @@ async function withKeyOrName(cluster: Cluster, wanted: KeySearch): Promise<Found
       storeTimeMs <= Number(toTimeMs) &&
       keyed.messages.every(({ message }) => message.msgId !== msgId),
   );
-  return { ...keyed, messages: [...further, ...keyed.messages].sort((a, b) => b.message.storeTimeMs - a.message.storeTimeMs) };
+  return {
+    ...keyed,
+    messages: [...further, ...keyed.messages].sort((a, b) => b.message.storeTimeMs - a.message.storeTimeMs),
+  };
 }
 
 async function withKey(cluster: Cluster, wanted: KeySearch): Promise<Found> {
@@ -112,6 +132,7 @@ function onlyQueue(topic: TopicState, queue: string): TopicState {
     const queues = part.queues.filter(({ queueId }) => `${part.describedBy}/${queueId}` === queue);
     return queues.length === 0 ? [] : [{ ...part, queues }];
   });
-  if (parts.length === 0) throw badRequest(`${topic.topic} has no queue ${JSON.stringify(queue)}: write it as brokerName/queueId`);
+  if (parts.length === 0)
+    throw badRequest(`${topic.topic} has no queue ${JSON.stringify(queue)}: write it as brokerName/queueId`);
   return { ...topic, parts };
 }

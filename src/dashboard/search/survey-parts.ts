@@ -1,6 +1,6 @@
 /**
- * A job can have 10,000 parts, too many to look up one by one at each refresh. Two cheaper sources tell which deserve a look: the brokers
- * report the ends of many jobs at once, and their lists have the jobs that have failed or run.
+ * A job can have 10,000 parts, too many to look up one by one at each refresh. Two cheaper sources tell which deserve a
+ * look: the brokers report the ends of many jobs at once, and their lists have the jobs that have failed or run.
  */
 import { waitNoteOf } from '../../client/results/note-json.ts';
 import type { NamedJob } from '../../protocol/after-list.ts';
@@ -27,7 +27,8 @@ export interface Survey {
   readonly isComplete: boolean;
 }
 
-export const stateOfEnd = ({ state }: EndOfJob): PartRow['state'] => (state === 'absent' || state === 'withoutResult' ? 'unknown' : state);
+export const stateOfEnd = ({ state }: EndOfJob): PartRow['state'] =>
+  state === 'absent' || state === 'withoutResult' ? 'unknown' : state;
 
 /** @param jobs of one topic, group and broker group; at least one */
 export async function askEnds(cluster: Cluster, jobs: readonly NamedJob[]): Promise<ResponseBody<'jobOutcomes'>> {
@@ -36,13 +37,24 @@ export async function askEnds(cluster: Cluster, jobs: readonly NamedJob[]): Prom
   return (await cluster.askLeader(brokerName, Op.jobOutcomes, request, ANSWER_MS)).body;
 }
 
-/** The number of leading parts that the job's worker has seen finished. Retention may have deleted their results since. */
+/**
+ * The number of leading parts that the job's worker has seen finished. Retention may have deleted their results since.
+ */
 export async function finishedParts(cluster: Cluster, { topic, group, brokerName, msgId }: NamedJob): Promise<number> {
-  const { body } = await cluster.askLeader(brokerName, Op.jobNote, { topic, group, id: msgId, kind: 'wait' }, ANSWER_MS);
+  const { body } = await cluster.askLeader(
+    brokerName,
+    Op.jobNote,
+    { topic, group, id: msgId, kind: 'wait' },
+    ANSWER_MS,
+  );
   return waitNoteOf(body.json)?.finished ?? 0;
 }
 
-export async function surveyParts(cluster: Cluster, readable: ReadableTopics, parts: readonly NamedJob[]): Promise<Survey> {
+export async function surveyParts(
+  cluster: Cluster,
+  readable: ReadableTopics,
+  parts: readonly NamedJob[],
+): Promise<Survey> {
   const states: States = new Map();
   const queues = [...Map.groupBy(parts, ({ topic, group }) => `${topic} ${group}`).values()];
   const searches = queues.slice(0, MAX_QUEUES).map(async (own) => {
@@ -59,7 +71,9 @@ export async function surveyParts(cluster: Cluster, readable: ReadableTopics, pa
 
 /** A refused search only makes the survey incomplete. The rows of its parts show the error. */
 async function allSucceed(searches: readonly Promise<boolean>[]): Promise<boolean> {
-  const ends = searches.map((search) => search.catch((error: unknown) => (error instanceof LedgerError ? false : Promise.reject(error))));
+  const ends = searches.map((search) =>
+    search.catch((error: unknown) => (error instanceof LedgerError ? false : Promise.reject(error))),
+  );
   return (await Promise.all(ends)).every(Boolean);
 }
 
@@ -79,7 +93,12 @@ async function readEnds(cluster: Cluster, jobs: readonly NamedJob[], states: Sta
 }
 
 /** @returns whether the whole list was read */
-async function readList(cluster: Cluster, { topic, group }: NamedJob, state: (typeof NOTABLE)[number], states: States): Promise<boolean> {
+async function readList(
+  cluster: Cluster,
+  { topic, group }: NamedJob,
+  state: (typeof NOTABLE)[number],
+  states: States,
+): Promise<boolean> {
   const { jobs, next, failed } = await findJobs(cluster, { topic, group, state, ...LIST });
   for (const { msgId } of jobs) states.set(msgId, state);
   return next === null && failed.length === 0;

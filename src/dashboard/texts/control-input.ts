@@ -1,4 +1,7 @@
-/** Reads controls as people type them, on the command line and in the page. Each function returns null for text that it cannot read. */
+/**
+ * Reads controls as people type them, on the command line and in the page. Each function returns null for text that it
+ * cannot read.
+ */
 import { parseDurationMs } from '../../base/units.ts';
 
 export const DURATION_FORMS = 'a duration with its unit, like 30s, 10m or 2h';

@@ -1,6 +1,15 @@
-/** The controls of a consumer group in words, for the command line and the page. Durations are written as they can be typed. */
+/**
+ * The controls of a consumer group in words, for the command line and the page. Durations are written as they can be
+ * typed.
+ */
 
-import type { GroupControls, GroupLimit, GroupLimitUse, GroupPause, KeyLimit } from '../../client/admin/group-controls-types.ts';
+import type {
+  GroupControls,
+  GroupLimit,
+  GroupLimitUse,
+  GroupPause,
+  KeyLimit,
+} from '../../client/admin/group-controls-types.ts';
 import type { Remedy } from '../api/queues.ts';
 
 const UNITS: readonly (readonly [name: string, ms: number])[] = [
@@ -10,7 +19,8 @@ const UNITS: readonly (readonly [name: string, ms: number])[] = [
   ['s', 1_000],
 ];
 
-export const UNEVEN_TEXT = 'The broker groups differ, because one missed a change or was added later: set the controls again.';
+export const UNEVEN_TEXT =
+  'The broker groups differ, because one missed a change or was added later: set the controls again.';
 
 /** In the largest unit that divides it: 500ms, 90s, 2h. */
 export function durationText(ms: number): string {
@@ -56,7 +66,10 @@ export function controlRows({ settings, pause, limits }: GroupControls): [name: 
   return rows.filter((row): row is [string, string] => row[1] !== undefined);
 }
 
-/** Names a pause, or a limit that holds messages back. @param lagOf messages of a topic that the group has not finished */
+/**
+ * Names a pause, or a limit that holds messages back.
+ * @param lagOf messages of a topic that the group has not finished
+ */
 export function controlsCause(
   { pause, limits }: GroupControls,
   lagOf: (topic: string) => number,

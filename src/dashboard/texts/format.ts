@@ -83,8 +83,8 @@ export function shellWord(word: string): string {
 const CONTROL = /[\p{Cc}\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/gu;
 
 /**
- * Users' text in one line. Control characters are shown as symbols; characters that change the direction of the text are shown by their
- * number, so that a name cannot pretend to be another one.
+ * Users' text in one line. Control characters are shown as symbols; characters that change the direction of the text
+ * are shown by their number, so that a name cannot pretend to be another one.
  */
 export function visibleText(text: string): string {
   return text.replace(CONTROL, symbolOf);
@@ -92,7 +92,9 @@ export function visibleText(text: string): string {
 
 /** Users' text with its line breaks and tabs. */
 export function visibleLines(text: string): string {
-  return text.replace(CONTROL, (character) => (character === '\n' || character === '\t' ? character : symbolOf(character)));
+  return text.replace(CONTROL, (character) =>
+    character === '\n' || character === '\t' ? character : symbolOf(character),
+  );
 }
 
 function symbolOf(character: string): string {

@@ -12,10 +12,18 @@ export function groupProblem(
   if (trouble && (!trouble.isStream || TROUBLES_WITHOUT_LAG.has(trouble.kind))) {
     const kind = trouble.kind === 'noWorker' ? 'noMembers' : 'consumerLag';
     const link = { page: trouble.isStream ? 'group' : 'queue', name: group } as const;
-    return { ...about, kind, title: troubleTitle(trouble), link, forMs: trouble.forMs, remedy: cause ?? troubleCause(trouble) };
+    return {
+      ...about,
+      kind,
+      title: troubleTitle(trouble),
+      link,
+      forMs: trouble.forMs,
+      remedy: cause ?? troubleCause(trouble),
+    };
   }
   const stream = { ...about, link: { page: 'group', name: group }, forMs: oldestMs ?? 0 } as const;
-  if (members === 0) return { ...stream, kind: 'noMembers', title: 'No consumer', remedy: cause ?? 'Start a consumer of this group.' };
+  if (members === 0)
+    return { ...stream, kind: 'noMembers', title: 'No consumer', remedy: cause ?? 'Start a consumer of this group.' };
   const remedy = cause ?? 'The page of the group shows which queues and members are behind.';
   return { ...stream, kind: 'consumerLag', title: lag === 0 ? 'Messages fail' : 'Consumer lag', remedy };
 }

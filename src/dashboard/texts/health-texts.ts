@@ -8,30 +8,39 @@ interface Words {
   readonly cause: string;
 }
 
-const SKIPS = 'A schedule skips every occurrence, because its last job hangs or keeps failing. `ledgermq schedule list` names it.';
+const SKIPS =
+  'A schedule skips every occurrence, because its last job hangs or keeps failing. `ledgermq schedule list` names it.';
 
 const OF_JOBS: Readonly<Record<Trouble, Words>> = {
   noWorker: { title: 'No worker', cause: 'No worker is connected. Start one.' },
   failing: { title: 'Jobs fail', cause: 'Most jobs fail.' },
   stalled: {
     title: 'Stalled',
-    cause: 'Jobs could run, but no worker takes them. If the running jobs are long, let their handlers call setProgress().',
+    cause:
+      'Jobs could run, but no worker takes them. If the running jobs are long, let their handlers call setProgress().',
   },
   postponed: {
     title: 'All jobs postponed',
     cause: 'The workers postpone every job with giveBack() or backOff(), and finish none. Look at what they wait for.',
   },
   paused: { title: 'Paused for long', cause: 'Jobs have waited in a pause for over half an hour.' },
-  expiring: { title: 'Jobs expire', cause: 'Most jobs expire before a worker starts them. Add workers, or give the jobs a longer ttlMs.' },
+  expiring: {
+    title: 'Jobs expire',
+    cause: 'Most jobs expire before a worker starts them. Add workers, or give the jobs a longer ttlMs.',
+  },
   skipping: {
     title: 'Schedule skips',
     cause: `${SKIPS} Mend or remove that job, or let it call setProgress() if it is only long.`,
   },
   unknownTag: {
     title: 'Unknown tag',
-    cause: 'No worker knows the tag of some jobs. They are postponed, and fail after an hour. Deploy a worker with a handler for it.',
+    cause:
+      'No worker knows the tag of some jobs. They are postponed, and fail after an hour. Deploy a worker with a handler for it.',
   },
-  failingWorker: { title: 'A worker fails', cause: 'One worker fails every job, while others finish theirs. Restart it, or roll it back.' },
+  failingWorker: {
+    title: 'A worker fails',
+    cause: 'One worker fails every job, while others finish theirs. Restart it, or roll it back.',
+  },
   blocked: { title: 'Blocked key', cause: 'Jobs wait behind a failed, slow or waiting job of their ordering key.' },
   partlyFailing: {
     title: 'Retries pile up',
@@ -40,15 +49,22 @@ const OF_JOBS: Readonly<Record<Trouble, Words>> = {
   behind: { title: 'Behind', cause: 'New jobs wait behind a backlog that will not be gone soon.' },
   sealed: {
     title: 'Waits for older messages',
-    cause: 'Keys have moved, and newer messages have waited for older ones for over half an hour. `ledgermq group explain` says where.',
+    cause:
+      'Keys have moved, and newer messages have waited for older ones for over half an hour. `ledgermq group explain` says where.',
   },
-  limited: { title: 'Over its limit', cause: 'For over half an hour, more jobs have arrived than a limit or back-off lets through.' },
+  limited: {
+    title: 'Over its limit',
+    cause: 'For over half an hour, more jobs have arrived than a limit or back-off lets through.',
+  },
 };
 
 const OF_STREAMS: Readonly<Record<Trouble, Words>> = {
   ...OF_JOBS,
   noWorker: { title: 'No consumer', cause: 'No consumer is connected. Start one.' },
-  failing: { title: 'Messages fail', cause: 'Most messages fail. Their retries and dead letters are no part of the lag.' },
+  failing: {
+    title: 'Messages fail',
+    cause: 'Most messages fail. Their retries and dead letters are no part of the lag.',
+  },
   stalled: { title: 'Stalled', cause: 'Messages wait, but no member commits any.' },
   skipping: { title: 'Schedule skips', cause: `${SKIPS} Mend or remove that job.` },
   paused: { title: 'Paused for long', cause: 'Messages have waited in a pause for over half an hour.' },
@@ -68,7 +84,9 @@ const wordsOf = ({ kind, isStream }: QueueTrouble): Words => (isStream ? OF_STRE
 export const troubleTitle = (trouble: QueueTrouble): string => wordsOf(trouble).title;
 
 export const troubleCause = (trouble: QueueTrouble): string =>
-  wordsOf(trouble).cause.replace(/^One worker/, (anyone) => (trouble.worker === undefined ? anyone : `The worker ${trouble.worker}`));
+  wordsOf(trouble).cause.replace(/^One worker/, (anyone) =>
+    trouble.worker === undefined ? anyone : `The worker ${trouble.worker}`,
+  );
 
 const HOLDS = { pause: 'Paused', limit: 'At its limit', keyLimit: 'A key is at its limit' } as const;
 
@@ -83,7 +101,11 @@ export function healthText(queue: QueueRow, isPartial: boolean): string {
 }
 
 /** For the command line, which has no buttons. */
-export function causeWithCommand({ group, cause, remedy }: Pick<GroupPage, 'group' | 'cause' | 'remedy'>): string | null {
+export function causeWithCommand({
+  group,
+  cause,
+  remedy,
+}: Pick<GroupPage, 'group' | 'cause' | 'remedy'>): string | null {
   if (cause === null || remedy === undefined) return cause;
   const place = `${group} --topic ${remedy.topic}`;
   const commands = {

@@ -29,7 +29,9 @@ export function noteText(value: unknown): string {
 
 export function progressOf(value: unknown): JobProgress {
   const { done, total } = (value ?? {}) as Readonly<Record<string, unknown>>;
-  return typeof done === 'number' && typeof total === 'number' && done >= 0 && total > 0 ? { done, total } : noteText(value);
+  return typeof done === 'number' && typeof total === 'number' && done >= 0 && total > 0
+    ? { done, total }
+    : noteText(value);
 }
 
 /** For pages, which list the parts elsewhere. */
@@ -40,12 +42,19 @@ export const waitText = ({ ended, jobs, next, remaining = 1 }: JobWait): string 
   `job ${ended + 1} of ${jobs} (${next.msgId} in ${next.topic})${remaining > 1 ? ` and ${remaining - 1} more` : ''}`;
 
 /** What is known besides the state, for the page and the command line. It has users' text. */
-export function jobDetails(job: JobState, timeText: (ms: number) => string, noun: 'message' | 'job' = 'message'): string {
+export function jobDetails(
+  job: JobState,
+  timeText: (ms: number) => string,
+  noun: 'message' | 'job' = 'message',
+): string {
   const { state, attempts, consumer, dueAtMs, before, reason, letter, progress, result, waitsFor } = job;
-  if (state === 'finished') return result === undefined ? 'acknowledged, filtered or skipped' : `result ${noteText(result)}`;
-  if (state === 'unknown') return reason ?? 'its retry or dead letter may have been dropped, or its batch has too many retries to follow';
+  if (state === 'finished')
+    return result === undefined ? 'acknowledged, filtered or skipped' : `result ${noteText(result)}`;
+  if (state === 'unknown')
+    return reason ?? 'its retry or dead letter may have been dropped, or its batch has too many retries to follow';
   const parts = [
-    attempts !== undefined && (state === 'inProgress' ? `attempt ${attempts}` : `after ${counted(attempts, 'attempt')}`),
+    attempts !== undefined &&
+      (state === 'inProgress' ? `attempt ${attempts}` : `after ${counted(attempts, 'attempt')}`),
     consumer !== undefined && `at ${consumer}`,
     progress !== undefined && `progress ${noteText(progress)}`,
     waitsFor !== undefined && `waits for ${waitText(waitsFor)}`,

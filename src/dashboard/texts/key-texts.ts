@@ -15,7 +15,10 @@ export function holdOf({ heldBy, arePostponed }: BusyKey): Hold | null {
 }
 
 const HOLDS: Readonly<Record<NonNullable<BusyKey['heldBy']> | 'postponed', Hold>> = {
-  concurrency: { name: 'concurrency', cause: 'It has reached the concurrency of a key; `ledgermq group fair` changes that.' },
+  concurrency: {
+    name: 'concurrency',
+    cause: 'It has reached the concurrency of a key; `ledgermq group fair` changes that.',
+  },
   rate: { name: 'rate', cause: 'It has reached the rate of a key; `ledgermq group fair` changes that.' },
   backOff: {
     name: 'back-off',
@@ -27,7 +30,8 @@ const HOLDS: Readonly<Record<NonNullable<BusyKey['heldBy']> | 'postponed', Hold>
   },
   postponed: {
     name: 'postponed jobs',
-    cause: 'Its handlers have postponed so many with giveBack(ms) that it starts no new ones: add delayed jobs instead.',
+    cause:
+      'Its handlers have postponed so many with giveBack(ms) that it starts no new ones: add delayed jobs instead.',
   },
   order: { name: 'order', cause: 'They run in order, one at a time.' },
 };

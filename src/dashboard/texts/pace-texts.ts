@@ -3,16 +3,26 @@
 import type { GroupPace, GroupPage } from '../api/groups.ts';
 import { formatDuration, formatRate } from './format.ts';
 
-/** Arrivals and completions, in the same unit. Slow ones are given per minute, because "< 0.1/s" could not be compared. */
+/**
+ * Arrivals and completions, in the same unit. Slow ones are given per minute, because "< 0.1/s" could not be compared.
+ */
 export function rateTexts({ arrivedPerS, finishedPerS }: GroupPace): readonly [arrived: string, finished: string] {
   const fastest = Math.max(arrivedPerS, finishedPerS);
-  const text = (perS: number): string => (fastest > 0 && fastest < 0.5 ? `${formatRate(perS * 60)}/min` : `${formatRate(perS)}/s`);
+  const text = (perS: number): string =>
+    fastest > 0 && fastest < 0.5 ? `${formatRate(perS * 60)}/min` : `${formatRate(perS)}/s`;
   return [text(arrivedPerS), text(finishedPerS)];
 }
 
-/** Whether messages leave the backlog by dying or expiring, or for the retries of a stream. The pace counts those as finished. */
+/**
+ * Whether messages leave the backlog by dying or expiring, or for the retries of a stream. The pace counts those as
+ * finished.
+ */
 export function endsUnfinished({ queue, stream }: Pick<GroupPage, 'queue' | 'stream'>): boolean {
-  return (queue ?? stream)?.trouble?.kind === 'expiring' || queue?.hasNewDeadLetters === true || (stream?.failedPerMin ?? 0) > 0;
+  return (
+    (queue ?? stream)?.trouble?.kind === 'expiring' ||
+    queue?.hasNewDeadLetters === true ||
+    (stream?.failedPerMin ?? 0) > 0
+  );
 }
 
 /** The name for a pace's rate of finished messages. */
@@ -32,7 +42,11 @@ function goneText({ goneInMs }: GroupPace): string {
 }
 
 /** The rows of `group explain` and `group describe`. */
-export function paceRows(pace: GroupPace | null, isPopping: boolean, hasUnfinished = false): [name: string, value: string][] {
+export function paceRows(
+  pace: GroupPace | null,
+  isPopping: boolean,
+  hasUnfinished = false,
+): [name: string, value: string][] {
   if (pace === null) return [['pace', 'not known: the brokers need up to 30 s to measure it']];
   const [arrived, finished] = rateTexts(pace);
   const time = (ms: number | null, note: string): string => (ms === null ? '-' : `${formatDuration(ms)} ${note}`);

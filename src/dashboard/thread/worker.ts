@@ -14,7 +14,9 @@ const brokers = { ...ownBrokers(cluster), clientId };
 const gate =
   cookie === undefined
     ? new OpenGate(brokers, { user: null, isReadOnly: true })
-    : new Sessions({ brokers, cookie, originKey }, brokers.io, (outcome, user, address) => broker.notify({ outcome, user, address }));
+    : new Sessions({ brokers, cookie, originKey }, brokers.io, (outcome, user, address) =>
+        broker.notify({ outcome, user, address }),
+      );
 const service = new PageService(PAGE_FILES, gate);
 
 broker.serve((request) => service.answer(request));

@@ -22,7 +22,11 @@ export async function addBulk(queue: JobQueue, { headers }: JobHead, body: Uint8
   const key = header === undefined ? undefined : idempotencyKeyOf(header);
   const jobs = eachJob(listOf(body), (given, at) => {
     const own = jobOf(given, core.io.clock.wallMs());
-    const job = { ...(key !== undefined && { dedupKey: `${key}/${at}` }), ...addOptionsOf(own, traces, false), body: own.body };
+    const job = {
+      ...(key !== undefined && { dedupKey: `${key}/${at}` }),
+      ...addOptionsOf(own, traces, false),
+      body: own.body,
+    };
     queue.check(job);
     return job;
   });
@@ -33,10 +37,15 @@ export async function addBulk(queue: JobQueue, { headers }: JobHead, body: Uint8
   const added = await queue.addMany(jobs).catch((error: unknown) => {
     throw error instanceof PartlyAddedError ? refusalOf(error) : error;
   });
-  return json(200, { jobs: added.map(({ msgId, duplicate = false }) => ({ msgId, duplicate })) }, warningHeader(registration.warning));
+  return json(
+    200,
+    { jobs: added.map(({ msgId, duplicate = false }) => ({ msgId, duplicate })) },
+    warningHeader(registration.warning),
+  );
 }
 
-const isObject = (value: unknown): value is Record<string, unknown> => typeof value === 'object' && value !== null && !Array.isArray(value);
+const isObject = (value: unknown): value is Record<string, unknown> =>
+  typeof value === 'object' && value !== null && !Array.isArray(value);
 
 function listOf(body: Uint8Array): readonly unknown[] {
   const { value } = readJson(body, 'a bulk');
@@ -61,7 +70,9 @@ function eachJob<T, U>(jobs: readonly T[], read: (job: T, at: number) => U): U[]
 function jobOf(given: unknown, nowMs: number): Job {
   if (!isObject(given)) throw bad(`a job must be an object, as in ${FORM}`);
   // Many languages write null for a field that is not set.
-  const { body, base64, properties, ...rest } = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== null));
+  const { body, base64, properties, ...rest } = Object.fromEntries(
+    Object.entries(given).filter(([, value]) => value !== null),
+  );
   const content = contentOf(body, base64);
   const options = Object.fromEntries(Object.entries(rest).map(([name, value]) => [name, optionOf(name, value, nowMs)]));
   // PHP writes an empty map as a list.
@@ -98,5 +109,8 @@ function refusalOf({ results }: PartlyAddedError): LedgerError {
 
   const stored = `${results.length - errors.length} of the ${results.length} jobs are stored, and the others may not be`;
   const cause = (first.causes.at(-1) ?? first).message;
-  return new LedgerError('OUTCOME_UNKNOWN', `${stored} (${cause}). Only a request with an Idempotency-Key is safe to repeat.`);
+  return new LedgerError(
+    'OUTCOME_UNKNOWN',
+    `${stored} (${cause}). Only a request with an Idempotency-Key is safe to repeat.`,
+  );
 }

@@ -11,7 +11,8 @@ const JSON_TYPE = /^[^;]*[/+]json\s*(;|$)/i;
 /** Some libraries add a charset to every type, also to that of an image. */
 const TEXT_TYPE = /^text\/|^[^;]*(json|xml|yaml|csv|script|sql|graphql|urlencoded)\s*(;|$)/i;
 const ESCAPE = 0x1b;
-const UNREADABLE = 'the JSON is not UTF-8, so workers may read it wrongly: send UTF-8, or name its charset in Content-Type';
+const UNREADABLE =
+  'the JSON is not UTF-8, so workers may read it wrongly: send UTF-8, or name its charset in Content-Type';
 
 export interface BodyCharset {
   /** For add(). */
@@ -27,7 +28,8 @@ export function charsetOf(headers: JobHead['headers'], body: Uint8Array): BodyCh
   if (!isText) return {};
 
   const declared = markedCharsetOf(body) ?? (label === undefined ? null : decoderOf(label))?.encoding ?? 'utf-8';
-  if (declared !== 'utf-8' && !isMislabelledUtf8(body, declared)) return { options: { [JOB_PROPERTIES]: [[Property.charset, declared]] } };
+  if (declared !== 'utf-8' && !isMislabelledUtf8(body, declared))
+    return { options: { [JOB_PROPERTIES]: [[Property.charset, declared]] } };
   if (!JSON_TYPE.test(type) || isUtf8(body)) return {};
 
   // A worker may decode such bytes itself, so only the sender can ask for a refusal.
@@ -35,7 +37,10 @@ export function charsetOf(headers: JobHead['headers'], body: Uint8Array): BodyCh
   return { warning: UNREADABLE };
 }
 
-/** Some libraries declare Latin-1 whatever they send. Only in two kinds of charset is a text also valid UTF-8 with another meaning. */
+/**
+ * Some libraries declare Latin-1 whatever they send. Only in two kinds of charset is a text also valid UTF-8 with
+ * another meaning.
+ */
 function isMislabelledUtf8(body: Uint8Array, declared: string): boolean {
   if (declared.startsWith('utf-16') && body.includes(0)) return false;
   return !(declared === 'iso-2022-jp' && body.includes(ESCAPE)) && isUtf8(body);

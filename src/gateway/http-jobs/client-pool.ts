@@ -74,7 +74,10 @@ export class ClientPool {
     this.#loggingIn = new HostShares(Math.min(MAX_OPEN_LOGINS, Math.ceil(maxLogins / 4)));
   }
 
-  /** Returns a client that has logged in; release() must follow. @throws LedgerError TOO_MANY, and as LedgerClient.connect() */
+  /**
+   * Returns a client that has logged in; release() must follow.
+   * @throws LedgerError TOO_MANY, and as LedgerClient.connect()
+   */
   async acquire(login: HttpLogin | null): Promise<PooledClient> {
     const key = keyOf(login);
     const mayBeGuessed = login !== null && login.scope === undefined;
@@ -101,11 +104,17 @@ export class ClientPool {
     if (open.requests === 0) void open.client.close();
   }
 
-  /** Idle workers keep their clients for ever, so they get only half of them. @throws LedgerError TOO_MANY, and as `take` */
+  /**
+   * Idle workers keep their clients for ever, so they get only half of them.
+   * @throws LedgerError TOO_MANY, and as `take`
+   */
   async asWorker<T>(open: PooledClient, take: () => Promise<T>): Promise<T> {
     const most = Math.ceil(this.#maxLogins / 2);
     if (open.takes === 0 && this.#taking.size >= most)
-      throw new LedgerError('TOO_MANY', `workers with ${most} different logins wait at this broker already: let them share a user`);
+      throw new LedgerError(
+        'TOO_MANY',
+        `workers with ${most} different logins wait at this broker already: let them share a user`,
+      );
 
     open.takes++;
     this.#taking.add(open);
@@ -128,7 +137,8 @@ export class ClientPool {
 
   closeUnused(): void {
     const nowMs = this.#clock.monotonicMs();
-    for (const open of this.#open.values()) if (open.requests === 0 && nowMs - open.usedMs >= UNUSED_MS) this.retire(open);
+    for (const open of this.#open.values())
+      if (open.requests === 0 && nowMs - open.usedMs >= UNUSED_MS) this.retire(open);
   }
 
   #join(key: string): PooledClient | null {
@@ -170,9 +180,14 @@ export class ClientPool {
 
   #makeRoom(): void {
     if (this.#open.size < this.#maxLogins) return;
-    const [oldest] = [...this.#open.values()].filter(({ requests }) => requests === 0).sort((a, b) => a.usedMs - b.usedMs);
+    const [oldest] = [...this.#open.values()]
+      .filter(({ requests }) => requests === 0)
+      .sort((a, b) => a.usedMs - b.usedMs);
     if (oldest === undefined)
-      throw new LedgerError('TOO_MANY', `this broker serves ${this.#maxLogins} logins already: let programs share a user`);
+      throw new LedgerError(
+        'TOO_MANY',
+        `this broker serves ${this.#maxLogins} logins already: let programs share a user`,
+      );
     this.retire(oldest);
   }
 }

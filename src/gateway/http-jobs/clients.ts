@@ -13,11 +13,15 @@ import { textOf } from './request-options.ts';
 const REFUSAL_MS = 1_000;
 /** Characters of a user's name in the log. */
 const MAX_NAMED = 64;
-/** Hosts keep clients of their own while they need at most this share of all. Each line in the log then has its exact address. */
+/**
+ * Hosts keep clients of their own while they need at most this share of all. Each line in the log then has its exact
+ * address.
+ */
 const UNSHARED = 1 / 8;
 /** Further hosts log in with each request. */
 const MAX_ACCEPTED = 100_000;
-const NO_LOGIN = 'this broker requires a login: send the name and the password of a user with HTTP Basic, as in curl --user';
+const NO_LOGIN =
+  'this broker requires a login: send the name and the password of a user with HTTP Basic, as in curl --user';
 const NOT_ENCRYPTED =
   'the password has come without TLS, so others could read it: use https. A proxy must be named in trustedProxies, and send X-Forwarded-Proto';
 const NO_SECRET = 'logins over HTTP need the setting peerSecret, with the same value at all brokers';
@@ -31,11 +35,12 @@ interface Accepted {
 type Settings = Pick<HttpJobsData, 'access' | 'originKey' | 'maxLogins'>;
 
 /**
- * Chooses the client for a request. It has logged in as the request's user, so the brokers check passwords and permissions as for any other
- * client, and end the connections of a user that was changed or deleted.
+ * Chooses the client for a request. It has logged in as the request's user, so the brokers check passwords and
+ * permissions as for any other client, and end the connections of a user that was changed or deleted.
  *
- * Each host first logs in under its own address, and learns its scope. When there are many hosts, those of a scope then share one client.
- * The brokers refuse that client everything once its scope is outdated, so sharing never gives a host more rights than it has.
+ * Each host first logs in under its own address, and learns its scope. When there are many hosts, those of a scope then
+ * share one client. The brokers refuse that client everything once its scope is outdated, so sharing never gives a host
+ * more rights than it has.
  */
 export class HttpClients {
   readonly #settings: Settings;
@@ -59,7 +64,8 @@ export class HttpClients {
   }
 
   /**
-   * Calls `action` with a queue as the user of the request sees it. After NO_PERMISSION, it may be called again with another client.
+   * Calls `action` with a queue as the user of the request sees it. After NO_PERMISSION, it may be called again with
+   * another client.
    * @throws LedgerError AUTHENTICATION_FAILED, TOO_MANY, and as `action`
    */
   async withQueue<T>(head: JobHead, name: string, group: string, action: (queue: JobQueue) => Promise<T>): Promise<T> {
@@ -81,13 +87,18 @@ export class HttpClients {
   }
 
   /** @param refusedScope one whose client this request has tried */
-  async #withAnyClient<T>(login: HttpLogin, act: (open: PooledClient) => Promise<T>, refusedScope?: string): Promise<T> {
+  async #withAnyClient<T>(
+    login: HttpLogin,
+    act: (open: PooledClient) => Promise<T>,
+    refusedScope?: string,
+  ): Promise<T> {
     const key = keyOf(login);
     let scope = refusedScope === undefined && this.#isCrowded ? this.#acceptedScope(key) : undefined;
     if (scope === undefined) {
       const own = await this.#acquire(login);
       scope = own.client.scope;
-      if (scope !== undefined && this.#accepted.size < MAX_ACCEPTED) this.#accepted.set(key, { scope, usedMs: this.#clock.monotonicMs() });
+      if (scope !== undefined && this.#accepted.size < MAX_ACCEPTED)
+        this.#accepted.set(key, { scope, usedMs: this.#clock.monotonicMs() });
       if (scope === undefined || !this.#isCrowded) return this.#use(own, act);
       // Only a new login learns of a changed scope.
       if (scope === refusedScope) return this.#use(own, act).finally(() => this.#pool.retire(own));
@@ -100,7 +111,9 @@ export class HttpClients {
     } catch (error) {
       if (errorOf(error).code !== 'NO_PERMISSION') throw error;
       // Either the scope is outdated, or the refusal belongs in the log with the address of this host.
-      return refusedScope === undefined ? this.#withAnyClient(login, act, scope) : this.#use(await this.#acquire(login), act);
+      return refusedScope === undefined
+        ? this.#withAnyClient(login, act, scope)
+        : this.#use(await this.#acquire(login), act);
     }
   }
 
@@ -163,7 +176,10 @@ export class HttpClients {
     return { user, password, address };
   }
 
-  /** The password of an open login is accepted at once. So a quick and silent refusal of all others would let its host guess it. */
+  /**
+   * The password of an open login is accepted at once. So a quick and silent refusal of all others would let its host
+   * guess it.
+   */
   #refuseUnchecked({ user, address }: HttpLogin, reason: string): Promise<void> {
     this.#onUnchecked({ user: user.slice(0, MAX_NAMED), address: hostOf(address), reason });
     return sleep(this.#clock, REFUSAL_MS);

@@ -17,7 +17,10 @@ export class HostShares {
     return this.#total;
   }
 
-  /** The last amount may exceed the capacity. @returns false if there is no place for this host; otherwise give() must follow */
+  /**
+   * The last amount may exceed the capacity.
+   * @returns false if there is no place for this host; otherwise give() must follow
+   */
   take(host: string, amount = 1): boolean {
     const own = this.#byHost.get(host) ?? 0;
     if (!hasFairCapacity(this.#total, own, this.capacity)) return false;

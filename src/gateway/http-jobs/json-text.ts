@@ -12,7 +12,10 @@ function keepDigits(_name: string, value: unknown, { source = '' }: { source?: s
   return typeof value === 'number' && String(value) !== source ? rawJSON(source) : value;
 }
 
-/** For a value that is only passed on: JSON.stringify() writes its numbers as they were, also integers of 64 bits, and `1.0`. */
+/**
+ * For a value that is only passed on: JSON.stringify() writes its numbers as they were, also integers of 64 bits, and
+ * `1.0`.
+ */
 export const parseExactly: ParseJson = (json) => JSON.parse(json, keepDigits);
 
 /** @throws LedgerError BAD_REQUEST */

@@ -1,4 +1,7 @@
-/** Finds, awaits and removes single jobs. Unlike the methods of a job queue, these pass results on exactly, and their errors speak of HTTP. */
+/**
+ * Finds, awaits and removes single jobs. Unlike the methods of a job queue, these pass results on exactly, and their
+ * errors speak of HTTP.
+ */
 import { ADMIN_TIMEOUT_MS, groupsOf } from '../../client/admin/every-group.ts';
 import { JobAdmin } from '../../client/admin/jobs.ts';
 import type { JobQueue } from '../../client/jobs/job-queue.ts';
@@ -19,7 +22,9 @@ import { bad, shown } from './request-options.ts';
 export function namedJob(id: string, dedupKey: string | undefined): JobId {
   if (dedupKey === undefined) {
     if (/^[0-9A-F]{32}$/i.test(id)) return id.toUpperCase();
-    throw bad(`${shown(id)} is no msgId, which has 32 hexadecimal digits. For an Idempotency-Key or dedupKey, use …/jobs?dedupKey=KEY`);
+    throw bad(
+      `${shown(id)} is no msgId, which has 32 hexadecimal digits. For an Idempotency-Key or dedupKey, use …/jobs?dedupKey=KEY`,
+    );
   }
 
   if (id !== '') throw bad('the request names a job by its msgId and by a dedupKey: give one of them');
@@ -27,7 +32,10 @@ export function namedJob(id: string, dedupKey: string | undefined): JobId {
   return { dedupKey };
 }
 
-/** A key names its newest job. Without `Sub` on the topic, that job must still have the key. @throws LedgerError MESSAGE_NOT_FOUND */
+/**
+ * A key names its newest job. Without `Sub` on the topic, that job must still have the key.
+ * @throws LedgerError MESSAGE_NOT_FOUND
+ */
 export async function msgIdOf(queue: JobQueue, job: JobId): Promise<string> {
   if (typeof job === 'string') return job;
 
@@ -50,7 +58,11 @@ export async function stateOf(queue: JobQueue, msgId: string): Promise<object | 
 }
 
 /** As JobQueue.outcome(). */
-export async function awaitJob({ core, name, group }: JobQueue, job: AddedJob | string, options: WaitOptions): Promise<JobOutcome> {
+export async function awaitJob(
+  { core, name, group }: JobQueue,
+  job: AddedJob | string,
+  options: WaitOptions,
+): Promise<JobOutcome> {
   const { msgId, end } = await awaitEnd(core, wantedJobOf(job, name, group), options);
   if (end.state === 'withoutResult') throw withoutResult(msgId);
   return outcomeOf(msgId, end, parseExactly);
@@ -75,5 +87,6 @@ export async function removeJob(queue: JobQueue, job: JobId, force = false): Pro
 export const notFound = (queue: JobQueue, job: JobId): LedgerError =>
   new LedgerError('MESSAGE_NOT_FOUND', `queue ${queue.name} has no ${nameOf(job)}, or retention has deleted it`);
 
-const nameOf = (job: JobId): string => (typeof job === 'string' ? `job ${job}` : `job with the key ${shown(job.dedupKey)}`);
+const nameOf = (job: JobId): string =>
+  typeof job === 'string' ? `job ${job}` : `job with the key ${shown(job.dedupKey)}`;
 const adminOf = ({ core }: JobQueue): JobAdmin => new JobAdmin(groupsOf(core), ADMIN_TIMEOUT_MS, parseExactly);

@@ -1,4 +1,6 @@
-/** Reads the query and the headers of a request. Each function throws a LedgerError BAD_REQUEST that names the remedy. */
+/**
+ * Reads the query and the headers of a request. Each function throws a LedgerError BAD_REQUEST that names the remedy.
+ */
 
 import { parseDurationMs } from '../../base/units.ts';
 import { MAX_RETRY_BACKOFF_MS } from '../../client/attempts/retry-backoff.ts';
@@ -52,7 +54,8 @@ const flagOrState: Reader = (value, name) => {
 
 const duration: Reader = (value, name) => {
   const ms = parseDurationMs(value, 1);
-  if (Number.isNaN(ms)) throw bad(`${name} must be a number of ms, or a duration like 90s, 5m, 2h or 365d, not ${shown(value)}`);
+  if (Number.isNaN(ms))
+    throw bad(`${name} must be a number of ms, or a duration like 90s, 5m, 2h or 365d, not ${shown(value)}`);
   return Math.ceil(ms);
 };
 
@@ -66,7 +69,8 @@ const time: Reader = (value, name, nowMs) => {
   if (given.length > MAX_TIME_CHARACTERS) throw bad(`${name} is too long for a time; ${TIME_FORMS}`);
   const timeMs = timeMsOf(given, nowMs);
   if (timeMs === null) throw bad(`${name}=${shown(value)}: ${timeProblem(given)}; ${TIME_FORMS}`);
-  if (isLocalTime(given)) throw bad(`${name}=${shown(value)} has no time zone, and the broker does not know yours; ${TIME_FORMS}`);
+  if (isLocalTime(given))
+    throw bad(`${name}=${shown(value)} has no time zone, and the broker does not know yours; ${TIME_FORMS}`);
   return timeMs;
 };
 
@@ -162,7 +166,8 @@ export function queryOf(query: string, method: keyof typeof QUERIES, nowMs: numb
 export function readerOf(method: keyof typeof QUERIES, name: string, subject: string = method): Reader {
   const readers: Readers = QUERIES[method];
   if (Object.hasOwn(readers, name)) return readers[name] as Reader;
-  if (method === 'bulk' && Object.hasOwn(QUERIES.POST, name)) throw bad(`give ${name} to each job of a bulk, and not in the query`);
+  if (method === 'bulk' && Object.hasOwn(QUERIES.POST, name))
+    throw bad(`give ${name} to each job of a bulk, and not in the query`);
   if (method === 'POST' && (name === 'attempts' || name === 'maxAttempts'))
     throw bad(`${subject} has no option ${shown(name)}; use the option maxAttempts of the worker`);
 
@@ -204,7 +209,11 @@ export function isStrict({ prefer = '' }: JobHead['headers']): boolean {
 }
 
 /** Joins the options of the query with those of the headers. */
-export function addOptionsOf(options: AddOptions<KeepResult>, headers: JobHead['headers'], waits: boolean): AddOptions<KeepResult> {
+export function addOptionsOf(
+  options: AddOptions<KeepResult>,
+  headers: JobHead['headers'],
+  waits: boolean,
+): AddOptions<KeepResult> {
   const { 'idempotency-key': key, traceparent, tracestate } = headers;
   const dedupKey = key === undefined ? undefined : idempotencyKeyOf(key);
   if (dedupKey !== undefined && dedupKey !== (options.dedupKey ?? dedupKey))

@@ -4,7 +4,8 @@ import type { OwnCluster } from '../requests/own-brokers.ts';
 const PATH = /\/v1\/queues\/([^/]+)\/jobs(?:\/([^/]*)\/?)?$/;
 const VERB_PATH = /\/v1\/queues\/([^/]+)\/(?:(take|bulk)|attempts\/([^/]*)\/(renew|finish|fail|return))\/?$/;
 
-export const PATHS = '/v1/queues/QUEUE/ and then jobs, jobs/MSGID, bulk, take, or attempts/RECEIPT/ with renew, finish, fail or return';
+export const PATHS =
+  '/v1/queues/QUEUE/ and then jobs, jobs/MSGID, bulk, take, or attempts/RECEIPT/ with renew, finish, fail or return';
 
 /** A request waits for a leader for this long, as a producer's send does. */
 export const LEADER_WAIT_MS = 30_000;
@@ -34,7 +35,14 @@ export function routeOf(url: string): JobRoute | null {
 }
 
 /** The headers that the thread needs. */
-export const JOB_HEADERS = ['authorization', 'content-type', 'idempotency-key', 'prefer', 'traceparent', 'tracestate'] as const;
+export const JOB_HEADERS = [
+  'authorization',
+  'content-type',
+  'idempotency-key',
+  'prefer',
+  'traceparent',
+  'tracestate',
+] as const;
 
 /** A request without its body. */
 export interface JobHead extends JobRoute {

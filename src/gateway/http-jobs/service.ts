@@ -18,7 +18,10 @@ import { addOptionsOf, bad, type QUERIES, type Query, queryOf, unescaped, waitMs
 import { parseReceipt } from './workers/receipt.ts';
 import { WorkerService } from './workers/service.ts';
 
-/** Takes that may wait, for each request that may wait for a result. Together they leave an eighth of all places to other requests. */
+/**
+ * Takes that may wait, for each request that may wait for a result. Together they leave an eighth of all places to
+ * other requests.
+ */
 const TAKES_PER_WAITER = 3 / 4;
 
 type JobRequest = JobHead & WithBody;
@@ -41,7 +44,11 @@ export class JobService {
   readonly #waiting: HostShares;
   readonly #workers: WorkerService;
 
-  constructor({ maxBodyBytes, maxWaiting }: Pick<HttpJobsData, 'maxBodyBytes' | 'maxWaiting'>, clients: Clients, clock: Clock) {
+  constructor(
+    { maxBodyBytes, maxWaiting }: Pick<HttpJobsData, 'maxBodyBytes' | 'maxWaiting'>,
+    clients: Clients,
+    clock: Clock,
+  ) {
     this.#clients = clients;
     this.#clock = clock;
     this.#maxBodyBytes = maxBodyBytes;
@@ -51,7 +58,8 @@ export class JobService {
 
   /** Never rejects. */
   answer(request: JobRequest, wait: Wait): Promise<HttpAnswer> {
-    const answer = request.verb === undefined ? this.#answer(request, wait) : this.#answerVerb(request, request.verb, wait);
+    const answer =
+      request.verb === undefined ? this.#answer(request, wait) : this.#answerVerb(request, request.verb, wait);
     return answer.catch((error: unknown) => problem(withHttpRemedy(errorOf(error))));
   }
 
@@ -68,7 +76,8 @@ export class JobService {
       if (verb === 'bulk') return addBulk(queue, request, body);
 
       // Some libraries cannot post without a body. Options in it would be ignored, and a long job would then run twice.
-      if (!/^(|\{\}|null)$/.test(Buffer.from(body).toString().trim())) throw bad('take has no body: put its options into the query');
+      if (!/^(|\{\}|null)$/.test(Buffer.from(body).toString().trim()))
+        throw bad('take has no body: put its options into the query');
       return this.#workers.take(queue, request, options, wait);
     });
   }
@@ -86,7 +95,10 @@ export class JobService {
       const host = hostOf(request.address);
       // Before the job is added: a refusal must mean that nothing was stored.
       if (untilMs !== null && !this.#waiting.take(host))
-        throw new LedgerError('TOO_MANY', `too many requests wait for a result at this broker, which allows ${this.#waiting.capacity}`);
+        throw new LedgerError(
+          'TOO_MANY',
+          `too many requests wait for a result at this broker, which allows ${this.#waiting.capacity}`,
+        );
       try {
         return await (method === 'POST' ? this.#add(request, call) : this.#lookUp(call, job));
       } finally {
@@ -114,7 +126,11 @@ export class JobService {
     if (untilMs === null) return json(duplicate ? 200 : 201, { msgId, duplicate }, headers);
     try {
       const outcome = await this.#outcome(call, added, untilMs);
-      return json(outcome === null ? 202 : 200, { msgId, duplicate, ...(outcome ?? (await knownState(call, msgId))) }, headers);
+      return json(
+        outcome === null ? 202 : 200,
+        { msgId, duplicate, ...(outcome ?? (await knownState(call, msgId))) },
+        headers,
+      );
     } catch (thrown) {
       // The job is stored, so the status of an error would make the client add it again.
       const { code, detail } = errorOf(thrown);
@@ -156,7 +172,9 @@ function methodOf({ method, id = '', query }: JobHead): keyof typeof QUERIES {
   if (namesJob && (method === 'GET' || method === 'HEAD')) return 'GET';
   if (namesJob && method === 'DELETE') return method;
   const remedy = 'POST …/jobs adds a job, GET …/jobs/MSGID or …/jobs?dedupKey=KEY looks it up, and DELETE removes it';
-  throw new HttpRefusal(405, 'BAD_REQUEST', `this path has no ${method}: ${remedy}`, { allow: id === '' ? 'POST' : 'GET, HEAD, DELETE' });
+  throw new HttpRefusal(405, 'BAD_REQUEST', `this path has no ${method}: ${remedy}`, {
+    allow: id === '' ? 'POST' : 'GET, HEAD, DELETE',
+  });
 }
 
 /** The usual remedies name an option or a method of the Node client. */

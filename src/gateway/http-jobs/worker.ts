@@ -16,7 +16,12 @@ const AGENT = `ledgermq-http/${VERSION}`;
 
 const settings = workerData as HttpJobsData;
 const { io, ...brokers } = ownBrokers(settings);
-const options = { ...brokers, io: { ...io, deriveKey: sharedDerivation() }, logger: false, openTelemetry: false } as const;
+const options = {
+  ...brokers,
+  io: { ...io, deriveKey: sharedDerivation() },
+  logger: false,
+  openTelemetry: false,
+} as const;
 
 /** Quotas name a client by its id. */
 function connect(login: HttpLogin | null): LedgerClient {
@@ -28,7 +33,11 @@ function connect(login: HttpLogin | null): LedgerClient {
     originKey === null
       ? undefined
       : (data) => ({ address, proof: originProof(originKey, address, data), ...(scope !== undefined && { scope }) });
-  const client = new LedgerClient({ ...options, endpoints, clientId: `http-${user}`, credentials: { user, password } }, AGENT, origin);
+  const client = new LedgerClient(
+    { ...options, endpoints, clientId: `http-${user}`, credentials: { user, password } },
+    AGENT,
+    origin,
+  );
   return client.givingUpIfDenied();
 }
 

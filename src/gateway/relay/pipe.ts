@@ -6,8 +6,9 @@ import type { Scheduler } from '../../io/scheduler.ts';
 export const PIPE_BUFFER_BYTES = 1024 * 1024;
 
 /**
- * One direction of a relay. It forwards frames in their order and unchanged, within the budget of each turn. The sender is not read while
- * frames wait or the receiver is congested, so a pipe holds at most PIPE_BUFFER_BYTES, one frame, and the rest of one read.
+ * One direction of a relay. It forwards frames in their order and unchanged, within the budget of each turn. The sender
+ * is not read while frames wait or the receiver is congested, so a pipe holds at most PIPE_BUFFER_BYTES, one frame, and
+ * the rest of one read.
  */
 export class Pipe {
   readonly #scheduler: Scheduler;
@@ -44,7 +45,10 @@ export class Pipe {
     this.#proceed();
   }
 
-  /** The sender is gone. The receiver gets the waiting frames before it is closed: they may be one-way sends, or say why. */
+  /**
+   * The sender is gone. The receiver gets the waiting frames before it is closed: they may be one-way sends, or say
+   * why.
+   */
   end(): void {
     this.#isEnded = true;
     if (!this.#isForwarding) this.#to.close();
@@ -71,7 +75,8 @@ export class Pipe {
     for (let frame = this.#frames.shift(); frame !== undefined; frame = this.#frames.shift()) {
       this.#waitingBytes -= frame.length;
       this.#isCongested ||= this.#to.bufferedBytes + frame.length > PIPE_BUFFER_BYTES;
-      // While the receiver is congested, every frame reports when it was flushed. So the last one certainly finds the queue short.
+      // While the receiver is congested, every frame reports when it was flushed. So the last one certainly finds the
+      // queue short.
       this.#to.send(frame, this.#isCongested ? this.#onFlushed : undefined);
       if (this.#frames.length > 0 && this.#scheduler.shouldYield()) yield;
     }

@@ -16,8 +16,8 @@ const MAX_FRAME_BYTES = 64 * 1024 * 1024;
 const Step = { nonce: 1, proof: 2 } as const;
 
 /**
- * unknown: no route has the address. unreachable: the dial failed. refused: the replica did not accept the relay. limit: too many relays.
- * congested: all relays together held too many bytes.
+ * unknown: no route has the address. unreachable: the dial failed. refused: the replica did not accept the relay.
+ * limit: too many relays. congested: all relays together held too many bytes.
  */
 export type RelayFailure = 'unknown' | 'unreachable' | 'refused' | 'limit' | 'congested';
 
@@ -34,7 +34,10 @@ export interface RelayOwner {
   ended(relay: Relay): void;
 }
 
-/** A client's connection that is passed on to another replica. After the handshake with that replica, frames are not looked at. */
+/**
+ * A client's connection that is passed on to another replica. After the handshake with that replica, frames are not
+ * looked at.
+ */
 export class Relay {
   readonly origin: Origin;
   readonly #owner: RelayOwner;
@@ -102,8 +105,12 @@ export class Relay {
     if (answer.kind === 'push' && answer.push.kind === PushKind.goAway) {
       const { error, detail } = answer.push.body;
       // Earlier releases accept only a hello as the first frame.
-      this.#fail('refused', errorCodeOf(error) === 'BAD_REQUEST' ? 'it is of a release without relays: upgrade it' : detail);
-    } else if (answer.kind !== 'response') throw new LedgerError('BAD_REQUEST', 'the replica did not answer the handshake of the relay');
+      this.#fail(
+        'refused',
+        errorCodeOf(error) === 'BAD_REQUEST' ? 'it is of a release without relays: upgrade it' : detail,
+      );
+    } else if (answer.kind !== 'response')
+      throw new LedgerError('BAD_REQUEST', 'the replica did not answer the handshake of the relay');
     else if (answer.requestId === Step.nonce) {
       const client = vouch(this.origin, (answer.body as ResponseBody<'relay'>).nonce, this.#owner.secrets);
       this.#replica.send(encodeRequest(Op.relay, Step.proof, 0, { client }));

@@ -4,8 +4,9 @@
  *   client ── hello {relay: address}, login ──▶ this broker ── relay: nonce, proof of the client's origin ──▶ replica
  *   client ── hello, login, requests ─────────────────────── forwarded unchanged ─────────────────────────▶ replica
  *
- * The session exists only at the replica. So a relaying broker that dies is a lost connection like any other, and the client's sequence
- * numbers keep order and prevent duplicates. The first login keeps strangers from making a broker dial and buffer for them.
+ * The session exists only at the replica. So a relaying broker that dies is a lost connection like any other, and the
+ * client's sequence numbers keep order and prevent duplicates. The first login keeps strangers from making a broker
+ * dial and buffer for them.
  *
  * The second hop has TLS exactly if the first has. The client checks only the certificate at its endpoint.
  */
@@ -82,12 +83,17 @@ export class Relays {
 
   greeting(hello: RequestBody<'hello'>): Pick<ResponseBody<'hello'>, 'relays' | 'isRelayed' | 'knownBrokers'> {
     const { cluster, maxRelays } = this.#options;
-    return { relays: maxRelays > 0, knownBrokers: cluster.knownBrokers(), ...(this.isWanted(hello) ? { isRelayed: true } : {}) };
+    return {
+      relays: maxRelays > 0,
+      knownBrokers: cluster.knownBrokers(),
+      ...(this.isWanted(hello) ? { isRelayed: true } : {}),
+    };
   }
 
   /**
    * Passes a connection on. The caller answers the client's login in this turn.
-   * @returns null if no route has the address, which is usual while a replica is down: the client is then dismissed after that answer
+   * @returns null if no route has the address, which is usual while a replica is down: the client is then dismissed
+   * after that answer
    * @throws LedgerError TOO_MANY
    */
   open(client: FrameConnection, origin: Origin, endpoint: string): Relay | null {
@@ -99,7 +105,9 @@ export class Relays {
     const address = this.#options.cluster.find(withoutScheme(endpoint));
     if (address === null) {
       this.failures.unknown++;
-      this.#options.clock.defer(() => dismiss(client, 'the relaying broker knows no running replica with this address'));
+      this.#options.clock.defer(() =>
+        dismiss(client, 'the relaying broker knows no running replica with this address'),
+      );
       return null;
     }
     // The replica applies its own setting clientTls to the hop, and so to the client.
@@ -111,7 +119,9 @@ export class Relays {
 
   /** Destroys the relays that hold most, until all together hold at most `maxBytes`. */
   relieve(maxBytes: number): void {
-    const holding = [...this.#relays].map((relay) => ({ relay, heldBytes: relay.heldBytes })).filter(({ heldBytes }) => heldBytes > 0);
+    const holding = [...this.#relays]
+      .map((relay) => ({ relay, heldBytes: relay.heldBytes }))
+      .filter(({ heldBytes }) => heldBytes > 0);
     let totalBytes = holding.reduce((sum, { heldBytes }) => sum + heldBytes, 0);
     for (const { relay, heldBytes } of holding.sort((a, b) => b.heldBytes - a.heldBytes)) {
       if (totalBytes <= maxBytes) return;

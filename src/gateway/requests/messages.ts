@@ -12,7 +12,10 @@ export interface WithBody {
   body(maxBytes: number): Promise<Uint8Array | null>;
 }
 
-/** Its signal is aborted when the request must be answered at once. Reading the signal creates it, which costs microseconds. */
+/**
+ * Its signal is aborted when the request must be answered at once. Reading the signal creates it, which costs
+ * microseconds.
+ */
 export type Wait = Pick<AbortController, 'signal'>;
 
 /** `id` is the number of the request, and `Head` is a request without its body. */
@@ -30,7 +33,10 @@ export type ToThread<Head> =
 
 export type FromThread<Notice> =
   | { readonly kind: 'wantsBody'; readonly id: number; readonly maxBytes: number }
-  | ({ readonly kind: 'response'; readonly id: number; readonly bytes: Uint8Array | null } & Pick<HttpAnswer, 'status' | 'headers'>)
+  | ({ readonly kind: 'response'; readonly id: number; readonly bytes: Uint8Array | null } & Pick<
+      HttpAnswer,
+      'status' | 'headers'
+    >)
   /** A part of a response whose `bytes` were null. null: that was all. */
   | { readonly kind: 'part'; readonly id: number; readonly bytes: Uint8Array | null }
   /** The rest of the response cannot be made. */

@@ -4,7 +4,9 @@ import { realTimers } from '../../io/node/real-time.ts';
 /** Moving memory to another thread costs more than copying this much. */
 const MIN_MOVED_BYTES = 64 * 1024;
 
-/** Sends the messages of one turn of the event loop to another thread as one list: waking it costs more than a message. */
+/**
+ * Sends the messages of one turn of the event loop to another thread as one list: waking it costs more than a message.
+ */
 export class Outbox<Message> {
   readonly #port: Pick<MessagePort, 'postMessage'>;
   #messages: Message[] = [];
@@ -17,7 +19,8 @@ export class Outbox<Message> {
   /** @param bytes within the message, which the caller does not use afterwards */
   post(message: Message, bytes?: Uint8Array | null): void {
     // A buffer may share its memory with others.
-    if (bytes && bytes.length >= MIN_MOVED_BYTES && bytes.length === bytes.buffer.byteLength) this.#moved.push(bytes.buffer as ArrayBuffer);
+    if (bytes && bytes.length >= MIN_MOVED_BYTES && bytes.length === bytes.buffer.byteLength)
+      this.#moved.push(bytes.buffer as ArrayBuffer);
     if (this.#messages.push(message) === 1) realTimers.defer(() => this.#flush());
   }
 

@@ -18,7 +18,12 @@ export type OwnBrokers = ClientOptions & { readonly endpoints: readonly string[]
 
 /** The options of such a client. */
 export function ownBrokers({ endpoints, innerAddresses, trusted }: OwnCluster): OwnBrokers {
-  const tls = trusted && new DialTls({ ca: [...getCACertificates('default'), ...trusted], isPartialChainTrusted: true });
+  const tls =
+    trusted && new DialTls({ ca: [...getCACertificates('default'), ...trusted], isPartialChainTrusted: true });
   const io = nodeIo({ tls });
-  return { endpoints, relay: 'never', io: innerAddresses === undefined ? io : { ...io, net: new InnerNet(innerAddresses) } };
+  return {
+    endpoints,
+    relay: 'never',
+    io: innerAddresses === undefined ? io : { ...io, net: new InnerNet(innerAddresses) },
+  };
 }

@@ -30,7 +30,10 @@ interface Exchange<Head> {
   part: PromiseWithResolvers<Uint8Array | null> | null;
 }
 
-/** Answers HTTP requests in a thread, so that they never delay the broker. The first request starts it, and it ends after an idle hour. */
+/**
+ * Answers HTTP requests in a thread, so that they never delay the broker. The first request starts it, and it ends
+ * after an idle hour.
+ */
 export class RequestThread<Head, Notice = never> {
   readonly #options: RequestThreadOptions<Head, Notice>;
   readonly #exchanges = new Map<number, Exchange<Head>>();
@@ -87,10 +90,12 @@ export class RequestThread<Head, Notice = never> {
   }
 
   #start(): Worker {
-    // Variables such as LEDGERMQ_USER are for commands on this machine. With them, unauthenticated clients would act as that user.
+    // Variables such as LEDGERMQ_USER are for commands on this machine. With them, unauthenticated clients would act as
+    // that user.
     const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('LEDGERMQ_')));
     const { name, program, data, onEnded } = this.#options;
-    // A test broker runs in a program whose options for Node, such as --import and --input-type, are not meant for this thread.
+    // A test broker runs in a program whose options for Node, such as --import and --input-type, are not meant for this
+    // thread.
     const worker = new Worker(program, { workerData: data(), name, env, execArgv: [], resourceLimits: MEMORY });
     this.#outbox = new Outbox(worker);
     if (this.#isDraining) this.drain();

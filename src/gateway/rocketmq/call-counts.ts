@@ -17,7 +17,9 @@ export class CallCounts {
   }
 
   read(): CallTimes[] {
-    return [...this.#byMethod].flatMap(([method, byCode]) => [...byCode].map(([code, times]) => ({ method, code, times })));
+    return [...this.#byMethod].flatMap(([method, byCode]) =>
+      [...byCode].map(([code, times]) => ({ method, code, times })),
+    );
   }
 
   count(method: string, code: string, startedMs: number): void {

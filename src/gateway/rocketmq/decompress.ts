@@ -6,7 +6,8 @@ import { LedgerError } from '../../protocol/errors.ts';
 const CODECS = { zlib: promisify(unzip), zstd: promisify(zstdDecompress) };
 
 /**
- * Clients compress large bodies. The cluster stores them as they were, so that every client can read them, and compresses batches itself.
+ * Clients compress large bodies. The cluster stores them as they were, so that every client can read them, and
+ * compresses batches itself.
  * @throws LedgerError MESSAGE_TOO_LARGE, CORRUPT_BATCH
  */
 export async function decompressed(body: Uint8Array, codec: keyof typeof CODECS, maxBytes: number): Promise<Buffer> {

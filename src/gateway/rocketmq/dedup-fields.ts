@@ -2,7 +2,10 @@ import type { Message } from '../../client/types.ts';
 import { checkDedupKey, MAX_DEDUP_WINDOW_MS } from '../../protocol/dedup.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 
-/** RocketMQ's clients have no fields for deduplication, so they set these user properties. Consumers see them like any other. */
+/**
+ * RocketMQ's clients have no fields for deduplication, so they set these user properties. Consumers see them like any
+ * other.
+ */
 const KEY = 'LEDGERMQ_DEDUP_KEY';
 const WINDOW = 'LEDGERMQ_DEDUP_WINDOW_MS';
 const GROUP = 'LEDGERMQ_DEDUP_UNTIL_FINISHED_BY';
@@ -12,7 +15,8 @@ export function dedupOf(
   properties: Readonly<Record<string, string>>,
 ): Pick<Message, 'dedupKey' | 'dedupWindowMs' | 'dedupUntilFinishedBy'> {
   const { [KEY]: dedupKey, [WINDOW]: text, [GROUP]: group } = properties;
-  if (group !== undefined && text === undefined) throw new LedgerError('BAD_REQUEST', `the property ${GROUP} needs the property ${WINDOW}`);
+  if (group !== undefined && text === undefined)
+    throw new LedgerError('BAD_REQUEST', `the property ${GROUP} needs the property ${WINDOW}`);
   if (dedupKey === undefined) {
     if (text !== undefined) throw new LedgerError('BAD_REQUEST', `the property ${WINDOW} needs the property ${KEY}`);
     return {};

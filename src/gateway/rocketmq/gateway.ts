@@ -63,7 +63,10 @@ const FIELDS_BYTES = 1024 * 1024;
 const IDLE_MS = 120_000;
 const LOOK_FOR_CLIENTS_MS = 100;
 
-/** Serves RocketMQ's own clients, with a port for each protocol. Both share the logins, and with them the connections to the cluster. */
+/**
+ * Serves RocketMQ's own clients, with a port for each protocol. Both share the logins, and with them the connections to
+ * the cluster.
+ */
 export class RocketMqGateway {
   readonly #settings: GatewaySettings;
   readonly #service: RocketMqService;
@@ -81,8 +84,23 @@ export class RocketMqGateway {
   #isStopping = false;
 
   /** @param onError called with errors that are bugs @param users default: no client can log in */
-  constructor(settings: GatewaySettings, io: Io, onError: (error: unknown) => void, tls?: PortTls, users: SigningUsers = NO_USERS) {
-    const { port, advertisedHost, endpoints, innerAddresses, clientId, maxBodyBytes, access = 'open', originKey = '' } = settings;
+  constructor(
+    settings: GatewaySettings,
+    io: Io,
+    onError: (error: unknown) => void,
+    tls?: PortTls,
+    users: SigningUsers = NO_USERS,
+  ) {
+    const {
+      port,
+      advertisedHost,
+      endpoints,
+      innerAddresses,
+      clientId,
+      maxBodyBytes,
+      access = 'open',
+      originKey = '',
+    } = settings;
     const common = {
       clientId,
       maxBodyBytes,
@@ -95,11 +113,19 @@ export class RocketMqGateway {
       users,
       connect: (login) => {
         // A gateway that outlasts its own broker must find the cluster through another one.
-        const options = { ...common, endpoints: this.#isStopping ? [...new Set([...endpoints, ...this.#replicas()])] : endpoints };
+        const options = {
+          ...common,
+          endpoints: this.#isStopping ? [...new Set([...endpoints, ...this.#replicas()])] : endpoints,
+        };
         if (login === null) return new GatewayCluster(options, GATEWAY_AGENT);
         const { user, password, address } = login;
         const origin = (data: string) => ({ address, proof: originProof(originKey, address, data) });
-        return new GatewayCluster({ ...options, credentials: { user, password } }, GATEWAY_AGENT, `${user} ${hostOf(address)}`, origin);
+        return new GatewayCluster(
+          { ...options, credentials: { user, password } },
+          GATEWAY_AGENT,
+          `${user} ${hostOf(address)}`,
+          origin,
+        );
       },
     });
     const clusterOf = (call: GrpcCall): Promise<GatewayCluster> => clusterOfCall(logins, call);
@@ -116,9 +142,17 @@ export class RocketMqGateway {
       onError,
       onRefused: (host, reason) => tls?.refused(host, reason),
     });
-    const bounds = { maxUnauthenticated, maxCalls: MAX_CALLS, maxRequestBytes: maxBodyBytes + FIELDS_BYTES, idleMs: IDLE_MS };
+    const bounds = {
+      maxUnauthenticated,
+      maxCalls: MAX_CALLS,
+      maxRequestBytes: maxBodyBytes + FIELDS_BYTES,
+      idleMs: IDLE_MS,
+    };
     this.#grpc = grpcServer(new Map([...this.#service.methods, ...this.#health.methods]), bounds, onError, tls);
-    this.#servers = { grpc: this.#grpc.accept, remoting: byteServer((stream) => this.#remoting.accept(stream), IDLE_MS, tls) };
+    this.#servers = {
+      grpc: this.#grpc.accept,
+      remoting: byteServer((stream) => this.#remoting.accept(stream), IDLE_MS, tls),
+    };
     this.#settings = settings;
     this.#logins = logins;
     this.#clock = io.clock;
@@ -152,7 +186,10 @@ export class RocketMqGateway {
 
   counts(): GatewayCounts {
     const { clients, calls } = this.#remoting.counts();
-    return { clients: [...this.#service.clients.counts(), ...clients], calls: [...this.#service.calls.read(), ...calls] };
+    return {
+      clients: [...this.#service.clients.counts(), ...clients],
+      calls: [...this.#service.calls.read(), ...calls],
+    };
   }
 
   /** Sends the clients of these protocols to other brokers, and waits for their open calls. */
@@ -162,14 +199,19 @@ export class RocketMqGateway {
     await Promise.all(protocols.map((protocol) => (protocol === 'grpc' ? this.#drainGrpc() : this.#remoting.drain())));
   }
 
-  /** Resolves when no classic client is connected, or when the whole broker group has stopped, so that they have nowhere to go. */
+  /**
+   * Resolves when no classic client is connected, or when the whole broker group has stopped, so that they have nowhere
+   * to go.
+   */
   async untilUnneeded(): Promise<void> {
     while (this.#remoting.hasClients && this.#replicas().length > 0) await sleep(this.#clock, LOOK_FOR_CLIENTS_MS);
   }
 
   async close(): Promise<void> {
     for (const port of this.#ports.values()) port.close();
-    const closed = [...this.#sockets].map((socket) => new Promise((resolve) => socket.destroy().once('close', resolve)));
+    const closed = [...this.#sockets].map(
+      (socket) => new Promise((resolve) => socket.destroy().once('close', resolve)),
+    );
     this.#grpc.close();
     await Promise.all(closed);
     await this.#remoting.close();
@@ -179,7 +221,10 @@ export class RocketMqGateway {
     this.#logins.close();
   }
 
-  /** Closes the oldest connection that has sent nothing, so that these cannot keep clients out. @returns false if there is none */
+  /**
+   * Closes the oldest connection that has sent nothing, so that these cannot keep clients out.
+   * @returns false if there is none
+   */
   #closeSilent(): boolean {
     for (const socket of this.#sockets) if (socket.bytesRead === 0) return this.#sockets.delete(socket.destroy());
     return false;

@@ -48,7 +48,10 @@ export const refused = (user: string, reason: string, message = reason): Refused
 
 /** What the broker reports about a user, so that the gateway can check signatures. */
 export interface SigningUser {
-  /** Passwords with which the user can sign; none: the user does not exist, is disabled, or may not use RocketMQ's clients. */
+  /**
+   * Passwords with which the user can sign; none: the user does not exist, is disabled, or may not use RocketMQ's
+   * clients.
+   */
   readonly passwords: readonly string[];
   /** Why another signature is refused. For the log only: unauthenticated clients must not find out names. */
   readonly reason: string;
@@ -99,7 +102,8 @@ const NO_LOGIN =
   'this broker requires a login: give the client an access key, which is the name of a user, and a secret, which is its password';
 const WRONG =
   'the access key must be the name of a user that was created with the option --rocketmq-clients, and the secret its password; the log of the broker says which one is wrong';
-const NOT_ENCRYPTED = 'the connection is not encrypted, so others could read the signature and use it again: switch TLS on in the client';
+const NOT_ENCRYPTED =
+  'the connection is not encrypted, so others could read the signature and use it again: switch TLS on in the client';
 
 interface Open {
   /** null: for all clients without a login. */
@@ -109,8 +113,8 @@ interface Open {
 }
 
 /**
- * Logs in to the cluster as the users of RocketMQ's clients, with the same password. So the brokers check their permissions, as for any
- * other client, and this gateway cannot forget a check.
+ * Logs in to the cluster as the users of RocketMQ's clients, with the same password. So the brokers check their
+ * permissions, as for any other client, and this gateway cannot forget a check.
  */
 export class GatewayLogins {
   readonly #ports: LoginPorts;
@@ -134,7 +138,8 @@ export class GatewayLogins {
     try {
       const signature = form.signatureOf(request, clock.wallMs());
       if (signature !== null) return this.#clusterOf(await this.#check(signature, caller, form.tlsOption));
-      if (access === 'enforce') throw new RefusedLogin('', 'the client did not log in', `${NO_LOGIN} (${form.credentialsOption})`);
+      if (access === 'enforce')
+        throw new RefusedLogin('', 'the client did not log in', `${NO_LOGIN} (${form.credentialsOption})`);
     } catch (error) {
       if (!(error instanceof RefusedLogin)) throw error;
       if (error.kind !== 'early') users.failed(error.user, caller.remoteAddress, error.reason);
@@ -150,7 +155,11 @@ export class GatewayLogins {
     this.#open.clear();
   }
 
-  async #check(signature: Signature, { remoteAddress: address, isEncrypted }: Caller, tlsOption: string): Promise<GatewayLogin> {
+  async #check(
+    signature: Signature,
+    { remoteAddress: address, isEncrypted }: Caller,
+    tlsOption: string,
+  ): Promise<GatewayLogin> {
     const { user: name } = signature;
     if (name.length > MAX_NAME_CHARACTERS)
       throw refused(
@@ -162,7 +171,8 @@ export class GatewayLogins {
       (await this.#user(name, fresh)).passwords.find((password) => signature.fits(password));
     // The password may be newer than what is known here.
     const password = (await found(false)) ?? (await found(true));
-    if (password !== undefined && (isEncrypted || isLoopback(hostOf(address)))) return { user: name, password, address };
+    if (password !== undefined && (isEncrypted || isLoopback(hostOf(address))))
+      return { user: name, password, address };
     const { reason, isCertain } = await this.#user(name, false);
     if (!isCertain) throw new RefusedLogin(name, EARLY, EARLY, 'early');
     if (access === 'enforce') await sleep(clock, REFUSED_MS);
@@ -178,7 +188,9 @@ export class GatewayLogins {
     const user = this.#ports.users.find(name);
     this.#users.set(name, { sinceMs: nowMs, user });
     user
-      .then(({ passwords }) => this.#closeUnless(({ login }) => login?.user !== name || passwords.includes(login.password)))
+      .then(({ passwords }) =>
+        this.#closeUnless(({ login }) => login?.user !== name || passwords.includes(login.password)),
+      )
       .catch(() => this.#users.delete(name));
     return user;
   }
@@ -189,7 +201,8 @@ export class GatewayLogins {
     const key = login === null ? '' : JSON.stringify([login.user, login.password, hostOf(login.address)]);
     let open = this.#open.get(key);
     if (open === undefined) {
-      if (this.#open.size >= MAX_LOGINS) throw new RefusedLogin(login?.user ?? '', FULL, `${FULL}: use another one`, 'full');
+      if (this.#open.size >= MAX_LOGINS)
+        throw new RefusedLogin(login?.user ?? '', FULL, `${FULL}: use another one`, 'full');
       open = { login, cluster: connect(login), usedMs: 0 };
       this.#open.set(key, open);
     }

@@ -1,8 +1,8 @@
 import { DLQ_TOPIC_PREFIX, RETRY_TOPIC_PREFIX } from '../../protocol/names.ts';
 
 /**
- * The name of a topic or group: RocketMQ's clients send a namespace apart, the cluster has it in front of the name. In the topics of a
- * group it belongs to the group: `%DLQ%billing` in the namespace `shop` is `%DLQ%shop%billing`.
+ * The name of a topic or group: RocketMQ's clients send a namespace apart, the cluster has it in front of the name. In
+ * the topics of a group it belongs to the group: `%DLQ%billing` in the namespace `shop` is `%DLQ%shop%billing`.
  */
 interface Resource {
   readonly resourceNamespace: string;

@@ -22,7 +22,10 @@ export interface Producers {
   ask(transaction: OpenTransaction, cluster: GatewayCluster): void | Promise<void>;
 }
 
-/** Makes this gateway a member of its clients' producer groups, and passes the brokers' questions about transactions on to them. */
+/**
+ * Makes this gateway a member of its clients' producer groups, and passes the brokers' questions about transactions on
+ * to them.
+ */
 export class ProducerGroups {
   readonly #protocols: Producers[] = [];
   /** By cluster and name. */
@@ -47,7 +50,8 @@ export class ProducerGroups {
       groups = new Map();
       this.#groups.set(cluster, groups);
       cluster.onClose(() => this.#forget(cluster));
-      cluster.onTransactionCheck = (brokerName, push) => void this.#check(cluster, brokerName, push).catch(() => undefined);
+      cluster.onTransactionCheck = (brokerName, push) =>
+        void this.#check(cluster, brokerName, push).catch(() => undefined);
     }
     if (!groups.has(group)) groups.set(group, new ProducerHeartbeats(cluster.core, group));
   }
@@ -68,7 +72,8 @@ export class ProducerGroups {
   /** Without this, each group that has ever had a producer here would cost requests for ever. */
   #arm(): Timer {
     return this.#clock.setTimer(LOOK_MS, () => {
-      for (const [cluster, groups] of this.#groups) for (const group of [...groups.keys()]) this.leaveIfEmpty(cluster, group);
+      for (const [cluster, groups] of this.#groups)
+        for (const group of [...groups.keys()]) this.leaveIfEmpty(cluster, group);
       this.#timer = this.#arm();
     });
   }
@@ -85,7 +90,12 @@ export class ProducerGroups {
       this.leaveIfEmpty(cluster, producerGroup);
       return;
     }
-    const { body, raw } = await cluster.core.askLeader(brokerName, Op.transactionGet, { transaction, messageId }, GET_TIMEOUT_MS);
+    const { body, raw } = await cluster.core.askLeader(
+      brokerName,
+      Op.transactionGet,
+      { transaction, messageId },
+      GET_TIMEOUT_MS,
+    );
     const queue = { topic: body.topic, brokerName, queueId: body.queueId };
     const message = new ReceivedBatch(raw, queue, NO_OFFSET, body.storedMs).at(NO_OFFSET);
     for (const producers of protocols) await producers.ask({ ...push, brokerName, message }, cluster);

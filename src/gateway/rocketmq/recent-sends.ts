@@ -9,8 +9,9 @@ interface Sent {
 }
 
 /**
- * Sends by client, and by the id that it gave to the message. A client that got no answer in time sends the message again, under the same id, and
- * then gets the result of its first attempt. So the message is stored once, as long as the client uses the same broker.
+ * Sends by client, and by the id that it gave to the message. A client that got no answer in time sends the message
+ * again, under the same id, and then gets the result of its first attempt. So the message is stored once, as long as
+ * the client uses the same broker.
  */
 export class RecentSends {
   readonly #monotonicMs: () => number;

@@ -4,7 +4,10 @@ import { NodeNet } from '../../io/node/net.ts';
 
 export type UnverifiedListener = (endpoint: string, reason: string) => void;
 
-/** A network that reports brokers whose certificates it rejects. RocketMQ's clients see only a timeout, so the operator must be told. */
+/**
+ * A network that reports brokers whose certificates it rejects. RocketMQ's clients see only a timeout, so the operator
+ * must be told.
+ */
 export class ReportingNet extends NodeNet {
   readonly #onUnverified: UnverifiedListener;
 

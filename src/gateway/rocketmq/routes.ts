@@ -11,7 +11,10 @@ export type ClientRoute = Pick<TopicRoute, 'placement' | 'perm' | 'messageType' 
 /** Clients give up after 3 s. */
 const WAIT_MS = 2_500;
 
-/** Also finds the topics of retries and dead letters. Creates a missing topic if the brokers allow it. @throws LedgerError */
+/**
+ * Also finds the topics of retries and dead letters. Creates a missing topic if the brokers allow it.
+ * @throws LedgerError
+ */
 export async function routeOf(cluster: GatewayCluster, topic: string): Promise<ClientRoute> {
   const { core } = cluster;
   if (!isRetryTopic(topic) && !isDlqTopic(topic)) return (await core.router.findToSend(topic, WAIT_MS)).route;
@@ -23,7 +26,10 @@ export async function routeOf(cluster: GatewayCluster, topic: string): Promise<C
   // Each broker group has its own part of it, which no record of the cluster names.
   const asked = (await core.router.findBrokerNames(WAIT_MS)).map(async (brokerName) => {
     const { body } = await core.askLeader(brokerName, Op.topicList, { topics: [topic] }, WAIT_MS);
-    return body.topics.map((described) => ({ ...described, placement: [{ brokerName, queues: described.queues.length }] }));
+    return body.topics.map((described) => ({
+      ...described,
+      placement: [{ brokerName, queues: described.queues.length }],
+    }));
   });
   const parts = (await Promise.all(asked)).flat();
   const [first] = parts;
@@ -31,7 +37,10 @@ export async function routeOf(cluster: GatewayCluster, topic: string): Promise<C
   return { ...first, placement: parts.flatMap(({ placement }) => placement) };
 }
 
-/** The route of a topic that need not exist yet, with so many queues in each broker group. @throws LedgerError NO_ROUTE */
+/**
+ * The route of a topic that need not exist yet, with so many queues in each broker group.
+ * @throws LedgerError NO_ROUTE
+ */
 export async function routeToAllGroups({ core }: GatewayCluster, queues: number, perm: number): Promise<ClientRoute> {
   const names = await core.router.findBrokerNames(WAIT_MS);
   return { placement: names.map((brokerName) => ({ brokerName, queues })), perm, messageType: 'normal' };

@@ -8,7 +8,10 @@ import type { GatewayCluster } from './cluster.ts';
 import type { OutgoingMessage } from './message-fields.ts';
 import { RecentSends } from './recent-sends.ts';
 
-/** Bytes of messages that wait for the brokers, of one topic and of all. The topics of one broker group get only a share of all. */
+/**
+ * Bytes of messages that wait for the brokers, of one topic and of all. The topics of one broker group get only a share
+ * of all.
+ */
 const TOPIC_BYTES = 16 * 1024 * 1024;
 const MAX_BYTES = 256 * 1024 * 1024;
 /** A client has sent its message again and given up by then. */
@@ -27,8 +30,8 @@ interface Login {
 }
 
 /**
- * Sends with one producer for each login and topic. The messages of all clients share batches, and a topic whose broker group is down or
- * whose namespace has used up its quota does not hold up the others.
+ * Sends with one producer for each login and topic. The messages of all clients share batches, and a topic whose broker
+ * group is down or whose namespace has used up its quota does not hold up the others.
  */
 export class Senders {
   readonly #logins = new Map<GatewayCluster, Login>();
@@ -44,7 +47,9 @@ export class Senders {
   /** Messages for one queue are stored in the order of these calls. */
   send(cluster: GatewayCluster, outgoing: OutgoingMessage): Promise<SendResult> {
     const { message } = outgoing;
-    return this.#withProducer(cluster, message.topic, message.body.length, (producer) => producer.sendWith(message, outgoing));
+    return this.#withProducer(cluster, message.topic, message.body.length, (producer) =>
+      producer.sendWith(message, outgoing),
+    );
   }
 
   /** Stores all messages or none, one after the other in one queue. */
@@ -95,7 +100,11 @@ export class Senders {
     let sender = byTopic.get(topic);
     if (sender === undefined) {
       closeIdle(byTopic, nowMs - IDLE_MS);
-      const settings = producerSettings({ maxBufferedBytes: TOPIC_BYTES, maxWaitingSends: 0, deliveryTimeoutMs: DELIVERY_MS });
+      const settings = producerSettings({
+        maxBufferedBytes: TOPIC_BYTES,
+        maxWaitingSends: 0,
+        deliveryTimeoutMs: DELIVERY_MS,
+      });
       sender = { producer: new ProducerCore(io, router, settings, tracing), usedMs: nowMs };
       sender.producer.tagCheck = checkForeignTag;
       byTopic.set(topic, sender);

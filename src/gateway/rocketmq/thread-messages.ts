@@ -18,7 +18,10 @@ export type ToGateway =
   | { readonly kind: 'close' };
 
 export interface GatewayThreadData extends GatewaySettings {
-  /** Files with certificates of brokers or their CAs, if brokers are reached with TLS. They are read again at each connect. */
+  /**
+   * Files with certificates of brokers or their CAs, if brokers are reached with TLS. They are read again at each
+   * connect.
+   */
   readonly trusted?: readonly string[];
   readonly tls: 'optional' | 'required';
   readonly keys: TlsKeys;

@@ -70,8 +70,8 @@ export class GatewayThread {
 
   constructor({ program, settings, keys, clock, events, users }: GatewayThreadOptions) {
     const data: GatewayThreadData = { ...settings, keys: keys() };
-    // With the broker's environment, the thread would take the login that is there for the command line, and all RocketMQ clients would have
-    // its permissions.
+    // With the broker's environment, the thread would take the login that is there for the command line, and all
+    // RocketMQ clients would have its permissions.
     const env: Record<string, string> = {};
     // Threads use the process's cache of compiled code only if this variable names it.
     const cache = getCompileCacheDir();

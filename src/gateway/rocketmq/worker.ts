@@ -1,6 +1,6 @@
 /**
- * The thread of the gateway: clients of other systems never delay the broker's heartbeats. An error that is not caught here ends the thread.
- * The broker starts it again with the next client.
+ * The thread of the gateway: clients of other systems never delay the broker's heartbeats. An error that is not caught
+ * here ends the thread. The broker starts it again with the next client.
  */
 import { getCACertificates } from 'node:tls';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
@@ -25,8 +25,12 @@ const tls: PortTls = {
   acceptedPlain: () => () => undefined,
   refused: (address, reason) => notify({ kind: 'refused', address, reason }),
 };
-const dialTls = trusted && new DialTls({ ca: [...getCACertificates('default'), ...trusted], isPartialChainTrusted: true });
-const io = { ...nodeIo(), net: new ReportingNet(dialTls, (endpoint, reason) => notify({ kind: 'unverified', endpoint, reason })) };
+const dialTls =
+  trusted && new DialTls({ ca: [...getCACertificates('default'), ...trusted], isPartialChainTrusted: true });
+const io = {
+  ...nodeIo(),
+  net: new ReportingNet(dialTls, (endpoint, reason) => notify({ kind: 'unverified', endpoint, reason })),
+};
 /** Questions about users that the broker has not answered yet. One answer serves all questions about a name. */
 const asked = new Map<string, PromiseWithResolvers<SigningUser>>();
 const users: SigningUsers = {

@@ -8,11 +8,15 @@ import { behindTls } from './tls-port.ts';
 
 /**
  * Serves TCP connections, with or without TLS.
- * @param idleMs a connection is closed after this time without traffic, also before its first byte: RocketMQ's client for Java 5 connects
- * to its name servers long before it asks them
+ * @param idleMs a connection is closed after this time without traffic, also before its first byte: RocketMQ's client
+ * for Java 5 connects to its name servers long before it asks them
  * @returns the function that takes an accepted socket
  */
-export function byteServer(accept: (stream: ByteStream) => ByteStreamHandlers, idleMs: number, tls?: PortTls): (socket: Socket) => void {
+export function byteServer(
+  accept: (stream: ByteStream) => ByteStreamHandlers,
+  idleMs: number,
+  tls?: PortTls,
+): (socket: Socket) => void {
   const serve = (socket: Socket): void => {
     const handlers = accept(streamOf(socket));
     socket.setTimeout(idleMs, () => socket.destroy());

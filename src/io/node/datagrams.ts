@@ -11,15 +11,20 @@ const MAX_WAITING = 1_024;
 const WILDCARDS: Readonly<Record<string, string>> = { '0.0.0.0': '127.0.0.1', '::': '::1' };
 
 /**
- * Whether an address is invalid, so that Node would throw instead of dropping the datagram. Such addresses come from outside: a replayed
- * datagram may have the source port 0, and a seed at port 65535 would have its gossip port one higher.
+ * Whether an address is invalid, so that Node would throw instead of dropping the datagram. Such addresses come from
+ * outside: a replayed datagram may have the source port 0, and a seed at port 65535 would have its gossip port one
+ * higher.
  */
 function isNone(host: string, port: number): boolean {
   return port < 1 || port > 65_535 || host.includes('\0');
 }
 
 /** Opens a UDP socket. If `host` is a name, its first address is bound. */
-export async function listenDatagrams(host: string, port: number, onDatagram: DatagramHandler): Promise<DatagramSocket> {
+export async function listenDatagrams(
+  host: string,
+  port: number,
+  onDatagram: DatagramHandler,
+): Promise<DatagramSocket> {
   const address = isIP(host) === 0 ? (await lookupAddress(host)).address : host;
   return bindTo(address, (own) => listen(own, port, onDatagram));
 }

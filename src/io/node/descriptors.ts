@@ -1,6 +1,8 @@
 import { readFileSync } from 'node:fs';
 
-/** Maximum number of open files and sockets of this process. Node raises the soft limit to the hard one when it starts. */
+/**
+ * Maximum number of open files and sockets of this process. Node raises the soft limit to the hard one when it starts.
+ */
 export function descriptorLimit(): number | undefined {
   if (process.platform === 'win32') return undefined;
   try {
@@ -13,7 +15,9 @@ export function descriptorLimit(): number | undefined {
 
 /** For systems without /proc: reads the limit from Node's diagnostic report, which takes some milliseconds. */
 function reportedLimit(): number | undefined {
-  const report = process.report?.getReport() as { userLimits?: { open_files?: { soft?: number | string } } } | undefined;
+  const report = process.report?.getReport() as
+    | { userLimits?: { open_files?: { soft?: number | string } } }
+    | undefined;
   const soft = Number(report?.userLimits?.open_files?.soft);
   return Number.isSafeInteger(soft) && soft > 0 ? soft : undefined;
 }

@@ -6,15 +6,23 @@ import { realTimers } from './real-time.ts';
 
 /** Time after which a dial that has no answer gets another one beside it. */
 const NEXT_DIAL_MS = 500;
-/** All begin within the 3 s that commands and requests wait. With one of three brokers silent, one race in 243 meets it each time. */
+/**
+ * All begin within the 3 s that commands and requests wait. With one of three brokers silent, one race in 243 meets it
+ * each time.
+ */
 const MAX_DIALS = 5;
 
 /**
- * Dials an address again while the first dial has no answer. A load balancer may have given that one to a broker that is frozen, and gives
- * the next one to another. The first dial that is answered wins. If none is, the first one's failure ends the race.
+ * Dials an address again while the first dial has no answer. A load balancer may have given that one to a broker that
+ * is frozen, and gives the next one to another. The first dial that is answered wins. If none is, the first one's
+ * failure ends the race.
  * @param won called if a later dial wins, before its 'open' event. The first one has lost its listeners by then
  */
-export function raceDials(first: WebSocket, dial: () => WebSocket, won: (ws: WebSocket, response: IncomingMessage) => void): void {
+export function raceDials(
+  first: WebSocket,
+  dial: () => WebSocket,
+  won: (ws: WebSocket, response: IncomingMessage) => void,
+): void {
   const dials = [first];
   const dialAgain = (): void => {
     const ws = dial().on('error', () => {});
@@ -45,7 +53,8 @@ export function raceDials(first: WebSocket, dial: () => WebSocket, won: (ws: Web
 /** One lookup for all dials of a race. Each lookup that hangs takes a thread from the whole program. */
 export function sharedLookup(): LookupFunction {
   // An import would miss a function that the program has put in its place, such as a cache. Sockets use that one.
-  const dns: typeof import('node:dns') = process.getBuiltinModule?.('node:dns') ?? createRequire(process.execPath)('node:dns');
+  const dns: typeof import('node:dns') =
+    process.getBuiltinModule?.('node:dns') ?? createRequire(process.execPath)('node:dns');
   let answer: Promise<Parameters<Parameters<LookupFunction>[2]>> | undefined;
   return (host, options, callback) => {
     answer ??= new Promise((resolve) => dns.lookup(host, options, (...result) => resolve(result)));

@@ -14,7 +14,11 @@ const REASONS: readonly (readonly [pattern: RegExp, reason: string, kind?: DialF
     'its certificate has expired, or the clock of this machine is wrong: the broker needs a new certificate',
     'unverified',
   ],
-  [/CERT_NOT_YET_VALID/, 'its certificate is not valid yet: the clock of this machine or of the CA is wrong', 'unverified'],
+  [
+    /CERT_NOT_YET_VALID/,
+    'its certificate is not valid yet: the clock of this machine or of the CA is wrong',
+    'unverified',
+  ],
   // A signature fails if the file has another CA of the same name, for example the former one.
   [/SELF_SIGNED_CERT|UNABLE_TO_VERIFY_LEAF|UNABLE_TO_GET_ISSUER|CERT_SIGNATURE_FAILURE/, UNKNOWN_CA, 'unverified'],
   [
@@ -34,7 +38,10 @@ const REASONS: readonly (readonly [pattern: RegExp, reason: string, kind?: DialF
   ],
   [/Expected HTTP|HPE_/, 'it does not speak HTTP: it may be a TLS port (wss://), or the port of the other brokers'],
   [/wrong version number|packet length too long|before secure TLS connection/, NO_TLS, 'unverified'],
-  [/socket hang up|ECONNRESET/, 'it ended the connection without an answer: it may be the port of the other brokers, not the client port'],
+  [
+    /socket hang up|ECONNRESET/,
+    'it ended the connection without an answer: it may be the port of the other brokers, not the client port',
+  ],
   [/handshake has timed out|ETIMEDOUT/, 'it did not answer in time'],
 ];
 

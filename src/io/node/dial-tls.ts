@@ -22,7 +22,10 @@ interface Texts {
   readonly key: NamedPem | null;
 }
 
-/** TLS of a process that dials: whom it trusts, and its own certificate. Files are read again at each dial, since they may be renewed. */
+/**
+ * TLS of a process that dials: whom it trusts, and its own certificate. Files are read again at each dial, since they
+ * may be renewed.
+ */
 export class DialTls {
   readonly #options: DialTlsOptions;
   readonly #caName: string;
@@ -41,7 +44,10 @@ export class DialTls {
   options(): ConnectionOptions {
     this.#reread();
     const { servername } = this.#options;
-    return { ...(this.#context === null ? {} : { secureContext: this.#context }), ...(servername === undefined ? {} : { servername }) };
+    return {
+      ...(this.#context === null ? {} : { secureContext: this.#context }),
+      ...(servername === undefined ? {} : { servername }),
+    };
   }
 
   #reread(): void {
@@ -73,7 +79,8 @@ export class DialTls {
   #contextOf({ ca, cert, key }: Texts): SecureContext | null {
     const { passphrase, isPartialChainTrusted = false } = this.#options;
     for (const each of ca) readCertificates(each);
-    if ((cert === null) !== (key === null)) throw new Error('tls.cert and tls.key belong together: give both or neither');
+    if ((cert === null) !== (key === null))
+      throw new Error('tls.cert and tls.key belong together: give both or neither');
     if (cert !== null && key !== null) readKeyPair(cert, key, passphrase);
     if (ca.length === 0 && cert === null) return null;
     return createSecureContext({
@@ -91,6 +98,8 @@ function readPem(name: string, source: PemSource): NamedPem {
   try {
     return { name: `${name} ${source}`, text: decodePem(readFileSync(source)) };
   } catch (error) {
-    throw new Error(`${name} ${JSON.stringify(source)} is neither a PEM text nor a file that can be read: ${(error as Error).message}`);
+    throw new Error(
+      `${name} ${JSON.stringify(source)} is neither a PEM text nor a file that can be read: ${(error as Error).message}`,
+    );
   }
 }

@@ -5,7 +5,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { FILE_MODE } from './file-modes.ts';
 import { makeDirectory } from './make-directory.ts';
 
-/** How long a replica waits for its directory: after a supervisor was killed, its replicas still drain while new ones start. */
+/**
+ * How long a replica waits for its directory: after a supervisor was killed, its replicas still drain while new ones
+ * start.
+ */
 export const FORMER_PROCESS_MS = 5_000;
 const ASK_AGAIN_MS = 100;
 const SQLITE_BUSY = 5;
@@ -25,8 +28,9 @@ function sqlite(): typeof import('node:sqlite') {
 const held = new Set<DatabaseSync>();
 
 /**
- * Locks a directory for this process, and creates it if it is missing: two replicas that write to one log destroy it. It is a
- * lock of the operating system, released when the process ends for any reason. The empty file stays, and its existence means nothing.
+ * Locks a directory for this process, and creates it if it is missing: two replicas that write to one log destroy it.
+ * It is a lock of the operating system, released when the process ends for any reason. The empty file stays, and its
+ * existence means nothing.
  * @param name of the file in it that has the lock
  * @param waitMs how long to wait for a process that is shutting down
  * @returns releases the lock before the process ends
@@ -39,16 +43,20 @@ export async function lockDirectory(path: string, name: string, waitMs: number):
     const hold = lock(join(path, name));
     if (hold !== null) return hold;
     if (performance.now() >= endMs)
-      throw new Error(`${path} is in use by another ledgermq process; stop that process first, or choose another directory`);
+      throw new Error(
+        `${path} is in use by another ledgermq process; stop that process first, or choose another directory`,
+      );
     await sleep(ASK_AGAIN_MS);
   }
 }
 
 /**
- * Uses SQLite, because Node has no other way to lock a file. The lock is valid for all processes of the machine, in any container, and on
- * network file systems with locks also for other machines. The name of a socket would be valid in one pod only, or outlive a killed
- * process. No other code of this process may open the file: closing it would release the lock.
- * @returns null when another process holds the lock, or when the file system has no locks: SQLite reports both in the same way
+ * Uses SQLite, because Node has no other way to lock a file. The lock is valid for all processes of the machine, in any
+ * container, and on network file systems with locks also for other machines. The name of a socket would be valid in one
+ * pod only, or outlive a killed process. No other code of this process may open the file: closing it would release the
+ * lock.
+ * @returns null when another process holds the lock, or when the file system has no locks: SQLite reports both in the
+ * same way
  */
 function lock(file: string): Disposable | null {
   // Check access first, because SQLite does not report why it cannot open a file.

@@ -15,8 +15,8 @@ const REMEDIES: Readonly<Record<string, string>> = {
 };
 
 /**
- * Objects as files. Its calls block the thread, so a broker makes them in a thread of its own. Asynchronous calls would share Node's four
- * threads with the log's writes, and a network file system that hangs would occupy them all.
+ * Objects as files. Its calls block the thread, so a broker makes them in a thread of its own. Asynchronous calls would
+ * share Node's four threads with the log's writes, and a network file system that hangs would occupy them all.
  */
 export class DirectoryStore implements ObjectStore {
   readonly url: string;
@@ -55,8 +55,8 @@ export class DirectoryStore implements ObjectStore {
   close(): void {}
 
   /**
-   * A client of NFS caches for up to a minute that a name is missing, so a site would notice its promotion that late. Opening a directory
-   * makes the client ask the server whether it has changed.
+   * A client of NFS caches for up to a minute that a name is missing, so a site would notice its promotion that late.
+   * Opening a directory makes the client ask the server whether it has changed.
    */
   #find<T>(name: string, read: () => T): T | null {
     const readAfresh = (): T => {
@@ -128,7 +128,8 @@ function unlessMissing<T>(read: () => T): T | null {
 function hasObjects(folder: string): boolean {
   const entries = unlessMissing(() => fs.opendirSync(folder));
   try {
-    for (let entry = entries?.readSync(); entry; entry = entries?.readSync()) if (!entry.name.endsWith('.tmp')) return true;
+    for (let entry = entries?.readSync(); entry; entry = entries?.readSync())
+      if (!entry.name.endsWith('.tmp')) return true;
     return false;
   } finally {
     entries?.closeSync();

@@ -5,8 +5,8 @@ import type { DiskSpace } from '../disk.ts';
 type Blocks = Pick<StatsFs, 'bsize' | 'blocks' | 'bfree' | 'bavail'> & Partial<Pick<StatsFs, 'frsize'>>;
 
 /**
- * Blocks are counted in units of `frsize`. `bsize` is the preferred size of a transfer: mostly the same, but 256 times as much on the
- * shared folders of Docker for Mac.
+ * Blocks are counted in units of `frsize`. `bsize` is the preferred size of a transfer: mostly the same, but 256 times
+ * as much on the shared folders of Docker for Mac.
  */
 export function spaceOf({ frsize, bsize, blocks, bfree, bavail }: Blocks): DiskSpace {
   const blockBytes = frsize || bsize;

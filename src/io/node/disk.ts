@@ -14,7 +14,10 @@ import { SmallFileReader } from './small-files.ts';
 
 /** Alignment of direct writes. Every file system with direct writes accepts it. */
 const ALIGNMENT_BYTES = 4096;
-/** Each WebAssembly.Memory reserves gigabytes of address space (not of memory). So there are few of them, each for many allocations. */
+/**
+ * Each WebAssembly.Memory reserves gigabytes of address space (not of memory). So there are few of them, each for many
+ * allocations.
+ */
 const POOL_CHUNK_BYTES = 128 * 1024 * 1024;
 const WASM_PAGE_BYTES = 65536;
 
@@ -23,7 +26,11 @@ const REFUSALS_TAKEN = 10;
 const FIRST_PAUSE_MS = 2;
 
 const { O_CREAT, O_DIRECT, O_DSYNC, O_RDONLY, O_RDWR } = fs.constants;
-const FLAGS: Record<DurableMode, number> = { direct: (O_DIRECT ?? 0) | (O_DSYNC ?? 0), dsync: O_DSYNC ?? 0, fdatasync: 0 };
+const FLAGS: Record<DurableMode, number> = {
+  direct: (O_DIRECT ?? 0) | (O_DSYNC ?? 0),
+  dsync: O_DSYNC ?? 0,
+  fdatasync: 0,
+};
 
 function diskError(error: NodeJS.ErrnoException, operation: string, path: string): DiskError {
   return new DiskError(error.code ?? 'EUNKNOWN', operation, path, { cause: error });
@@ -34,8 +41,9 @@ const DESCRIPTOR_RETRY_MS = 20;
 const DESCRIPTOR_TIMEOUT_MS = 10_000;
 
 /**
- * Turns one callback call into a promise, whose cost is negligible beside the file operation. An operation that finds no free descriptor
- * (removing, listing and syncing a directory need one, too) has changed nothing, so it is retried after a pause.
+ * Turns one callback call into a promise, whose cost is negligible beside the file operation. An operation that finds
+ * no free descriptor (removing, listing and syncing a directory need one, too) has changed nothing, so it is retried
+ * after a pause.
  */
 function call<T>(
   operation: string,
@@ -57,7 +65,11 @@ function call<T>(
   });
 }
 
-function callVoid(operation: string, path: string, start: (done: (error: NodeJS.ErrnoException | null) => void) => void): Promise<void> {
+function callVoid(
+  operation: string,
+  path: string,
+  start: (done: (error: NodeJS.ErrnoException | null) => void) => void,
+): Promise<void> {
   return call<undefined>(operation, path, (done) => start((error) => done(error, undefined)));
 }
 
@@ -86,7 +98,13 @@ class NodeDiskFile implements DiskFile {
     return new Promise((resolve, reject) => this.#writeFrom(bytes, 0, position, resolve, reject));
   }
 
-  #writeFrom(bytes: Uint8Array, done: number, position: number, resolve: () => void, reject: (error: DiskError) => void): void {
+  #writeFrom(
+    bytes: Uint8Array,
+    done: number,
+    position: number,
+    resolve: () => void,
+    reject: (error: DiskError) => void,
+  ): void {
     fs.write(this.#fd, bytes, done, bytes.length - done, position + done, (error, written) => {
       if (error !== null) {
         reject(diskError(error, 'write', this.path));
@@ -94,7 +112,8 @@ class NodeDiskFile implements DiskFile {
       }
       const total = done + written;
       if (total < bytes.length) {
-        // A full disk causes a short write without an error; the next attempt returns the error. Direct writes continue at a whole block.
+        // A full disk causes a short write without an error; the next attempt returns the error. Direct writes continue
+        // at a whole block.
         const next = total - (total % this.alignmentBytes);
         if (next === done) reject(new DiskError('EIO', 'short write', this.path));
         else this.#writeFrom(bytes, next, position, resolve, reject);
@@ -147,7 +166,10 @@ class NodeDiskFile implements DiskFile {
 
 /** The only part of WebAssembly that is used here. TypeScript declares it only in the DOM library. */
 declare const WebAssembly: {
-  readonly Memory: new (pages: { readonly initial: number; readonly maximum: number }) => { readonly buffer: ArrayBuffer };
+  readonly Memory: new (pages: {
+    readonly initial: number;
+    readonly maximum: number;
+  }) => { readonly buffer: ArrayBuffer };
 };
 
 let pool: { bytes: Uint8Array; usedBytes: number } | null = null;
@@ -208,7 +230,10 @@ export class NodeDisk implements Disk {
     }
   }
 
-  /** Detects the mode once per directory, with an open and an aligned write: file systems refuse a mode at one or the other. */
+  /**
+   * Detects the mode once per directory, with an open and an aligned write: file systems refuse a mode at one or the
+   * other.
+   */
   durableMode(directory: string): Promise<DurableMode> {
     if (this.#forcedMode !== undefined) return Promise.resolve(this.#forcedMode);
     const full = this.#resolve(directory);
@@ -222,7 +247,8 @@ export class NodeDisk implements Disk {
   }
 
   async #detect(directory: string): Promise<DurableMode> {
-    for (const mode of this.#platform.durableModes) if (mode === 'fdatasync' || (await this.#probe(directory, mode))) return mode;
+    for (const mode of this.#platform.durableModes)
+      if (mode === 'fdatasync' || (await this.#probe(directory, mode))) return mode;
     return 'fdatasync';
   }
 
@@ -230,7 +256,9 @@ export class NodeDisk implements Disk {
     const path = `${directory}/.probe-${process.pid}-${this.#probes++}`;
     const block = allocateFromPool(ALIGNMENT_BYTES);
     try {
-      const fd = await call<number>('open', path, (done) => fs.open(path, O_RDWR | O_CREAT | FLAGS[mode], FILE_MODE, done));
+      const fd = await call<number>('open', path, (done) =>
+        fs.open(path, O_RDWR | O_CREAT | FLAGS[mode], FILE_MODE, done),
+      );
       try {
         await call<number>('write', path, (done) => fs.write(fd, block, 0, block.length, 0, done));
       } finally {
@@ -238,8 +266,13 @@ export class NodeDisk implements Disk {
       }
       return true;
     } catch (error) {
-      if (error instanceof DiskError && (error.code === 'EINVAL' || error.code === 'EOPNOTSUPP' || error.code === 'ENOTSUP')) return false;
-      // A full disk says nothing about the mode. The open succeeded, and the caller's write will fail with ENOSPC itself.
+      if (
+        error instanceof DiskError &&
+        (error.code === 'EINVAL' || error.code === 'EOPNOTSUPP' || error.code === 'ENOTSUP')
+      )
+        return false;
+      // A full disk says nothing about the mode. The open succeeded, and the caller's write will fail with ENOSPC
+      // itself.
       if (error instanceof DiskError && error.code === 'ENOSPC' && error.operation === 'write') return true;
       throw error;
     } finally {
@@ -260,15 +293,18 @@ export class NodeDisk implements Disk {
     }
   }
 
-  /** Syncs the parent of an existing directory, whose creator may have been killed before the sync. Once for each parent. */
+  /**
+   * Syncs the parent of an existing directory, whose creator may have been killed before the sync. Once for each
+   * parent.
+   */
   async #syncParent(parent: string): Promise<void> {
     if (this.#syncedParents.has(parent)) return;
     this.#syncedParents.add(parent);
     try {
       await this.syncDirectory(parent);
     } catch (error) {
-      // An operator created the directory where this process may not open the parent, or mounted it below an automounter's root, which
-      // cannot be synced.
+      // An operator created the directory where this process may not open the parent, or mounted it below an
+      // automounter's root, which cannot be synced.
       if (!(error instanceof DiskError && ['EACCES', 'EPERM', 'EINVAL'].includes(error.code))) throw error;
     }
   }
@@ -306,7 +342,11 @@ export class NodeDisk implements Disk {
   remove(path: string): Promise<void> {
     const full = this.#resolve(path);
     return callVoid('rm', full, (done) =>
-      fs.rm(full, { recursive: true, force: true, maxRetries: this.#platform.refusesForMoments ? REFUSALS_TAKEN : 0 }, done),
+      fs.rm(
+        full,
+        { recursive: true, force: true, maxRetries: this.#platform.refusesForMoments ? REFUSALS_TAKEN : 0 },
+        done,
+      ),
     );
   }
 

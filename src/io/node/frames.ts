@@ -24,16 +24,22 @@ const HANDSHAKE_TIMEOUT_MS = 5_000;
 /** Timeout for the other end's answer to a close frame. */
 const CLOSE_TIMEOUT_MS = 1_000;
 const KEEP_ALIVE_MS = 10_000;
-/** While a frame is incomplete, its sender gets a pong at most this often. The sender's own pings wait behind that frame. */
+/**
+ * While a frame is incomplete, its sender gets a pong at most this often. The sender's own pings wait behind that
+ * frame.
+ */
 const SLOW_FRAME_MS = 250;
-/** Bytes that may arrive in addition to a frame's payload: headers of its fragments, pings in between, the end of the previous frame. */
+/**
+ * Bytes that may arrive in addition to a frame's payload: headers of its fragments, pings in between, the end of the
+ * previous frame.
+ */
 const MAX_FRAME_OVERHEAD_BYTES = 1024 * 1024;
 const PAGE_REFUSED_ANSWER =
   'HTTP/1.1 403 Forbidden\r\nconnection: close\r\ncontent-type: text/plain\r\n\r\nLedgerMQ takes no connections from web pages.\n';
 
 /**
- * Uses a mask of four zero bytes, which is valid and lets ws skip the pass over the payload: 2.6 times the rate at 64 KB. Masks
- * protect proxies from scripts in browsers, and this client does not run in one.
+ * Uses a mask of four zero bytes, which is valid and lets ws skip the pass over the payload: 2.6 times the rate at 64
+ * KB. Masks protect proxies from scripts in browsers, and this client does not run in one.
  */
 function zeroMask(mask: Buffer): void {
   mask.fill(0);
@@ -116,8 +122,9 @@ class NodeFrames implements FrameConnection {
   }
 
   /**
-   * Limits the memory of an unfinished frame. Each of its fragments keeps the whole chunk in memory with which it arrived, up to 64 KiB.
-   * With pings or pongs around them, 16,384 fragments of one byte take 1 GiB. So the limit is for all received bytes, not for the frame.
+   * Limits the memory of an unfinished frame. Each of its fragments keeps the whole chunk in memory with which it
+   * arrived, up to 64 KiB. With pings or pongs around them, 16,384 fragments of one byte take 1 GiB. So the limit is
+   * for all received bytes, not for the frame.
    */
   boundUnfinished(socket: Socket, maxUnauthenticatedFrameBytes: number | undefined, maxFrameBytes: number): void {
     this.#maxAdmittedBytes = maxFrameBytes + MAX_FRAME_OVERHEAD_BYTES;
@@ -134,7 +141,12 @@ class NodeFrames implements FrameConnection {
   #showLife(): void {
     const nowMs = performance.now();
     this.#unansweredSinceMs ??= nowMs;
-    if (nowMs - this.#unansweredSinceMs < SLOW_FRAME_MS || this.#ws.readyState !== WebSocket.OPEN || this.bufferedBytes > 0) return;
+    if (
+      nowMs - this.#unansweredSinceMs < SLOW_FRAME_MS ||
+      this.#ws.readyState !== WebSocket.OPEN ||
+      this.bufferedBytes > 0
+    )
+      return;
     this.#unansweredSinceMs = nowMs;
     this.#ws.pong();
   }
@@ -187,8 +199,9 @@ function boundSockets(server: Server, { maxSockets, onRefused }: SocketBounds): 
 }
 
 /**
- * Closes further sockets of a host that has more than half of them when only a tenth is left. Otherwise one host could keep all others away
- * with sockets that never finish their handshake. Call it after all other listeners for connections were added.
+ * Closes further sockets of a host that has more than half of them when only a tenth is left. Otherwise one host could
+ * keep all others away with sockets that never finish their handshake. Call it after all other listeners for
+ * connections were added.
  */
 function shareSockets(server: Server, maxSockets: number, refused: (socket: Socket) => void): void {
   const handlers = server.listeners('connection') as ((socket: Socket) => void)[];
@@ -215,16 +228,25 @@ function shareSockets(server: Server, maxSockets: number, refused: (socket: Sock
   });
 }
 
-/** Answers a request without an upgrade. Load balancers check the port to which they forward, at a path of their own choice. */
-function answerHttp({ method, headers }: IncomingMessage, response: ServerResponse, isReady = (): boolean => true): void {
+/**
+ * Answers a request without an upgrade. Load balancers check the port to which they forward, at a path of their own
+ * choice.
+ */
+function answerHttp(
+  { method, headers }: IncomingMessage,
+  response: ServerResponse,
+  isReady = (): boolean => true,
+): void {
   const send = (status: number, text: string): void => {
     response.writeHead(status, { 'content-type': 'text/plain', 'cache-control': 'no-store', connection: 'close' });
     response.end(`${text}\n`);
   };
-  if (headers['sec-websocket-key'] !== undefined) send(400, 'A proxy has removed the headers Upgrade and Connection: let it pass them on.');
+  if (headers['sec-websocket-key'] !== undefined)
+    send(400, 'A proxy has removed the headers Upgrade and Connection: let it pass them on.');
   else if (method !== 'GET' && method !== 'HEAD' && method !== 'OPTIONS')
     send(400, 'LedgerMQ native protocol: WebSocket only. To add a job, POST it to /v1/queues/QUEUE/jobs.');
-  else if (isReady()) send(200, 'LedgerMQ is ready. Clients connect to this port with WebSocket; metrics are on the admin port.');
+  else if (isReady())
+    send(200, 'LedgerMQ is ready. Clients connect to this port with WebSocket; metrics are on the admin port.');
   else send(503, 'LedgerMQ is not ready. /readyz on the admin port says why.');
 }
 
@@ -251,7 +273,8 @@ export async function listenFrames(
     if (bounds?.httpRoutes?.(request, response) !== true) answerHttp(request, response, bounds?.isReady);
   };
   const server = createHttpServer(options, serve, (socket) => bounds?.onRefused('silent', remoteAddressOf(socket)));
-  if (tls !== undefined) addTls(server, tls, { plainAnswer: TLS_REQUIRED_ANSWER, asksForCertificate: true, handshakeMs });
+  if (tls !== undefined)
+    addTls(server, tls, { plainAnswer: TLS_REQUIRED_ANSWER, asksForCertificate: true, handshakeMs });
   if (bounds !== undefined) boundSockets(server, bounds);
   const upgrades = new WebSocketServer({
     noServer: true,
@@ -262,8 +285,8 @@ export async function listenFrames(
   });
   const corking = new PacedCorking(scheduler);
   server.on('upgrade', (request, socket, head) => {
-    // Browsers let any page open a WebSocket, and send the page's origin. Without this check a page that a developer visits could use the
-    // broker on the same machine.
+    // Browsers let any page open a WebSocket, and send the page's origin. Without this check a page that a developer
+    // visits could use the broker on the same machine.
     if (request.headers.origin !== undefined) {
       bounds?.onRefused('page', remoteAddressOf(request.socket));
       // No timeout applies after an upgrade, so a peer that does not close its side would keep the socket.
@@ -299,11 +322,19 @@ export function dialFrames(
   return connection;
 }
 
-function openSocket(url: string, maxFrameBytes: number, tls: DialTls, hints?: AddressHints, lookup?: LookupFunction): WebSocket {
+function openSocket(
+  url: string,
+  maxFrameBytes: number,
+  tls: DialTls,
+  hints?: AddressHints,
+  lookup?: LookupFunction,
+): WebSocket {
   const options = {
     ...(/^wss:/i.test(url) ? tls.options() : {}),
     ...(lookup === undefined ? {} : { lookup }),
-    ...(hints === undefined ? {} : { lookup: brokerLookup(Number(URL.parse(url)?.port), hints), autoSelectFamily: true }),
+    ...(hints === undefined
+      ? {}
+      : { lookup: brokerLookup(Number(URL.parse(url)?.port), hints), autoSelectFamily: true }),
     perMessageDeflate: false,
     maxPayload: maxFrameBytes,
     skipUTF8Validation: true,
@@ -314,7 +345,8 @@ function openSocket(url: string, maxFrameBytes: number, tls: DialTls, hints?: Ad
   try {
     return new WebSocket(url, options);
   } catch (error) {
-    // The URL is invalid, but dialFrames() must not throw. Port 1 of this machine refuses the connection, so that onClose follows.
+    // The URL is invalid, but dialFrames() must not throw. Port 1 of this machine refuses the connection, so that
+    // onClose follows.
     if (error instanceof SyntaxError) return new WebSocket('ws://127.0.0.1:1', options);
     throw error;
   }

@@ -23,7 +23,12 @@ export class Http2Call implements GrpcCall {
   #isExpired = false;
   #ended: AbortController | null = null;
 
-  constructor(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, maxRequestBytes: number, connection: GrpcConnection) {
+  constructor(
+    stream: ServerHttp2Stream,
+    headers: IncomingHttpHeaders,
+    maxRequestBytes: number,
+    connection: GrpcConnection,
+  ) {
     this.#connection = connection;
     this.#stream = stream;
     this.#headers = headers;
@@ -70,7 +75,10 @@ export class Http2Call implements GrpcCall {
     this.#connection.unauthenticated = null;
   }
 
-  /** Counts the call of an unauthenticated connection until its stream closes. @returns false if there is no capacity for it */
+  /**
+   * Counts the call of an unauthenticated connection until its stream closes.
+   * @returns false if there is no capacity for it
+   */
   open(): boolean {
     const { unauthenticated } = this.#connection;
     if (unauthenticated === null) return true;
@@ -126,9 +134,12 @@ export class Http2Call implements GrpcCall {
     // A status would wait behind an answer that the client does not read.
     if (stream.writableEnded || stream.writableLength > 0) stream.close(constants.NGHTTP2_CANCEL);
     else {
-      this.fail(new GrpcError(GrpcStatus.deadlineExceeded, `the call has not ended within its grpc-timeout of ${timeoutMs} ms`));
+      this.fail(
+        new GrpcError(GrpcStatus.deadlineExceeded, `the call has not ended within its grpc-timeout of ${timeoutMs} ms`),
+      );
       // Node sends trailers in a later turn, and a reset would overtake them.
-      if (stream.sentHeaders['grpc-status'] === undefined) stream.once('wantTrailers', () => setImmediate(() => stream.close()));
+      if (stream.sentHeaders['grpc-status'] === undefined)
+        stream.once('wantTrailers', () => setImmediate(() => stream.close()));
       else stream.close();
     }
     this.#isExpired = true;
@@ -144,7 +155,10 @@ export class Http2Call implements GrpcCall {
   /** @throws GrpcError */
   #counted(chunk: Buffer): Buffer {
     if (this.#take(chunk.length)) return chunk;
-    throw new GrpcError(GrpcStatus.resourceExhausted, 'clients that have not logged in yet have too many unfinished requests; try again');
+    throw new GrpcError(
+      GrpcStatus.resourceExhausted,
+      'clients that have not logged in yet have too many unfinished requests; try again',
+    );
   }
 
   /** Sends the headers of the answer before its first message. @returns false if the client has gone */
@@ -171,7 +185,8 @@ export class Http2Call implements GrpcCall {
       stream.on('data', (chunk: Buffer) => {
         try {
           requests.push(...reader.push(this.#counted(chunk)));
-          if (requests.length > 1) throw new GrpcError(GrpcStatus.invalidArgument, 'the call has more than one request');
+          if (requests.length > 1)
+            throw new GrpcError(GrpcStatus.invalidArgument, 'the call has more than one request');
         } catch (error) {
           stream.removeAllListeners('data');
           reject(error);
@@ -194,7 +209,8 @@ export class Http2Call implements GrpcCall {
   async *#requests(): AsyncGenerator<Uint8Array> {
     const reader = new GrpcFrameReader(this.#maxRequestBytes);
     // The answer may still be sent after the last request was read.
-    for await (const chunk of this.#stream.iterator({ destroyOnReturn: false })) yield* reader.push(this.#counted(chunk as Buffer));
+    for await (const chunk of this.#stream.iterator({ destroyOnReturn: false }))
+      yield* reader.push(this.#counted(chunk as Buffer));
     if (reader.isInside) throw incomplete();
   }
 }

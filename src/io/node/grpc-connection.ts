@@ -20,7 +20,12 @@ export class GrpcConnection {
   /** Callers that need a later ping than the one on its way. */
   #waiting: ((isAnswered: boolean) => void)[] = [];
 
-  constructor(session: ServerHttp2Session, remoteAddress: string, unauthenticated: UnauthenticatedConnection, idleMs: number) {
+  constructor(
+    session: ServerHttp2Session,
+    remoteAddress: string,
+    unauthenticated: UnauthenticatedConnection,
+    idleMs: number,
+  ) {
     this.remoteAddress = remoteAddress;
     this.unauthenticated = unauthenticated;
     this.#session = session;
@@ -43,19 +48,25 @@ export class GrpcConnection {
   }
 
   /**
-   * Resolves with false if the connection breaks before the other side has read all that was sent so far. Call it when a call has closed.
+   * Resolves with false if the connection breaks before the other side has read all that was sent so far. Call it when
+   * a call has closed.
    *
-   * A proxy may close a connection as soon as its last call is complete, without answering a ping. That is no loss, and nothing tells it
-   * from one. So only a connection that ends with open calls counts as broken. One from a client has its telemetry stream open.
+   * A proxy may close a connection as soon as its last call is complete, without answering a ping. That is no loss, and
+   * nothing tells it from one. So only a connection that ends with open calls counts as broken. One from a client has
+   * its telemetry stream open.
    */
   async wasRead(): Promise<boolean> {
     if (this.#openCalls > 0 && (await this.#ping())) return true;
-    // The streams of a lost connection close after its pings have failed. A retired one refuses pings, but is not broken.
+    // The streams of a lost connection close after its pings have failed. A retired one refuses pings, but is not
+    // broken.
     if (this.#session.destroyed) await this.closed;
     return !this.#isBroken;
   }
 
-  /** Asks the other side to make further calls on another connection. Open calls continue for any time, and then the connection closes. */
+  /**
+   * Asks the other side to make further calls on another connection. Open calls continue for any time, and then the
+   * connection closes.
+   */
   retire(): void {
     this.#session.close();
   }
@@ -65,8 +76,9 @@ export class GrpcConnection {
   }
 
   /**
-   * Nothing was sent or received for the idle time. An open stream may be silent for ever, since its client's other calls take other
-   * connections after retire() and behind a proxy. So its connection stays as long as the other side answers.
+   * Nothing was sent or received for the idle time. An open stream may be silent for ever, since its client's other
+   * calls take other connections after retire() and behind a proxy. So its connection stays as long as the other side
+   * answers.
    */
   #silent(): void {
     if (this.#openCalls === 0 || this.unauthenticated !== null || this.#isProbed || this.#session.destroyed) {

@@ -53,10 +53,16 @@ export class GrpcFrameReader {
 
   #sizeOf(bytes: Buffer): number {
     if (bytes[0] !== 0)
-      throw new GrpcError(GrpcStatus.unimplemented, 'the request is compressed as a whole, which this server does not support');
+      throw new GrpcError(
+        GrpcStatus.unimplemented,
+        'the request is compressed as a whole, which this server does not support',
+      );
     const size = bytes.readUInt32BE(1);
     if (size > this.#maxBytes)
-      throw new GrpcError(GrpcStatus.resourceExhausted, `the request has ${size} bytes; the limit is ${this.#maxBytes}`);
+      throw new GrpcError(
+        GrpcStatus.resourceExhausted,
+        `the request has ${size} bytes; the limit is ${this.#maxBytes}`,
+      );
     return size;
   }
 }

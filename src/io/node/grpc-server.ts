@@ -1,4 +1,10 @@
-import { constants, type IncomingHttpHeaders, performServerHandshake, type ServerHttp2Stream, type ServerOptions } from 'node:http2';
+import {
+  constants,
+  type IncomingHttpHeaders,
+  performServerHandshake,
+  type ServerHttp2Stream,
+  type ServerOptions,
+} from 'node:http2';
 import type { Socket } from 'node:net';
 import { Admission } from '../admission.ts';
 import { type GrpcBounds, GrpcError, type GrpcMethod, GrpcStatus } from '../grpc.ts';
@@ -8,17 +14,25 @@ import { GrpcConnection } from './grpc-connection.ts';
 import { containErrors, remoteAddressOf } from './sockets.ts';
 import { behindTls } from './tls-port.ts';
 
-/** Bytes that a client may send before it must wait for this server to read them: for each call, and for all of a connection. */
+/**
+ * Bytes that a client may send before it must wait for this server to read them: for each call, and for all of a
+ * connection.
+ */
 const CALL_WINDOW_BYTES = 1024 * 1024;
 const CONNECTION_WINDOW_BYTES = 8 * CALL_WINDOW_BYTES;
-/** Memory of one connection for headers and unread data, in MB. Node refuses further calls above it; its default is 10. */
+/**
+ * Memory of one connection for headers and unread data, in MB. Node refuses further calls above it; its default is 10.
+ */
 const MAX_CONNECTION_MEMORY_MB = 64;
 /**
- * Cancelled calls above this rate end their connection. With Node's default of 1,000 and then 33 a second, a client whose calls time out
- * during an election would lose all its other calls, too.
+ * Cancelled calls above this rate end their connection. With Node's default of 1,000 and then 33 a second, a client
+ * whose calls time out during an election would lose all its other calls, too.
  */
 const CANCELS = { burst: 100_000, perSecond: 10_000 };
-/** Running methods of a connection, in multiples of its open calls. Otherwise a client could pile up work by cancelling its calls. */
+/**
+ * Running methods of a connection, in multiples of its open calls. Otherwise a client could pile up work by cancelling
+ * its calls.
+ */
 const METHODS_PER_CALL = 2;
 
 export interface GrpcServer {
@@ -77,7 +91,12 @@ interface Service {
 }
 
 /** Runs the method that a new stream names, or refuses the call. */
-function serveCall(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, connection: GrpcConnection, service: Service): void {
+function serveCall(
+  stream: ServerHttp2Stream,
+  headers: IncomingHttpHeaders,
+  connection: GrpcConnection,
+  service: Service,
+): void {
   const { methods, bounds, onError } = service;
   containErrors(stream);
   connection.opened(stream);
@@ -95,7 +114,11 @@ function serveCall(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, conn
   }
   const failed = (error: unknown): void => {
     if (!(error instanceof GrpcError) && !stream.destroyed) onError(error);
-    call.fail(error instanceof GrpcError ? error : new GrpcError(GrpcStatus.internal, 'the server failed; its log has the reason'));
+    call.fail(
+      error instanceof GrpcError
+        ? error
+        : new GrpcError(GrpcStatus.internal, 'the server failed; its log has the reason'),
+    );
   };
   connection.runningMethods++;
   void call

@@ -1,6 +1,6 @@
 /**
- * HTTP servers that answer every request, also one that they cannot read. A proxy takes a server for dead if it closes a connection without
- * an answer, and then refuses all its clients for a while.
+ * HTTP servers that answer every request, also one that they cannot read. A proxy takes a server for dead if it closes
+ * a connection without an answer, and then refuses all its clients for a while.
  */
 
 import type { IncomingMessage, RequestListener, Server, ServerOptions, ServerResponse } from 'node:http';
@@ -9,7 +9,10 @@ import { httpModule } from './http-module.ts';
 import { realTimers } from './real-time.ts';
 import { TLS_RECORD } from './tls-port.ts';
 
-/** Time for the rest of a refused request. Closing before its end resets the connection, and many clients would then miss the answer. */
+/**
+ * Time for the rest of a refused request. Closing before its end resets the connection, and many clients would then
+ * miss the answer.
+ */
 const LINGER_MS = 2_000;
 const HEADERS = {
   'content-type': 'application/problem+json',
@@ -23,9 +26,15 @@ interface Fault {
   readonly detail: string;
 }
 
-const BAD_URL: Fault = { status: 400, detail: 'the URL has a character that must be escaped: write %20 for a space, and %C3%BC for ü' };
+const BAD_URL: Fault = {
+  status: 400,
+  detail: 'the URL has a character that must be escaped: write %20 for a space, and %C3%BC for ü',
+};
 const NO_HOST: Fault = { status: 400, detail: 'the request needs the header Host' };
-const LONG_BODY: Fault = { status: 400, detail: 'the body is longer than its Content-Length: count bytes, not characters' };
+const LONG_BODY: Fault = {
+  status: 400,
+  detail: 'the body is longer than its Content-Length: count bytes, not characters',
+};
 const NO_PROXY: Fault = { status: 400, detail: 'this port is no proxy, and takes no CONNECT' };
 const TOO_SLOW: Fault = {
   status: 408,
@@ -40,7 +49,11 @@ interface ClientError extends NodeJS.ErrnoException {
 }
 
 /** @param onTimeout called with a socket that is closed because its request has not arrived in time */
-export function createHttpServer(options: ServerOptions, serve: RequestListener, onTimeout?: (socket: Socket) => void): Server {
+export function createHttpServer(
+  options: ServerOptions,
+  serve: RequestListener,
+  onTimeout?: (socket: Socket) => void,
+): Server {
   const { createServer, maxHeaderSize } = httpModule();
   /** The last response of each connection, until it is sent. */
   const pending = new WeakMap<Socket, ServerResponse>();
@@ -76,11 +89,16 @@ function faultOf({ code = '', reason, rawPacket }: ClientError, maxHeaderBytes: 
   // After a space in the URL, the parser expects the constant `HTTP/`.
   if (code === 'HPE_INVALID_URL' || code === 'HPE_INVALID_CONSTANT') return BAD_URL;
   if (code === 'HPE_HEADER_OVERFLOW')
-    return { status: 431, detail: `the URL and the headers have more than ${maxHeaderBytes} bytes: leave out large ones, such as cookies` };
+    return {
+      status: 431,
+      detail: `the URL and the headers have more than ${maxHeaderBytes} bytes: leave out large ones, such as cookies`,
+    };
   return { status: 400, detail: `the request is not valid HTTP/1.1: ${reason ?? code}` };
 }
 
-/** A refusal means that nothing was done, so it must not take the place of the answer to a request that is being served. */
+/**
+ * A refusal means that nothing was done, so it must not take the place of the answer to a request that is being served.
+ */
 function refuse(socket: Socket, fault: Fault, pending: ServerResponse | undefined): void {
   if (pending === undefined) {
     // After a timeout the parser still works, and would pass the rest of the request on.
@@ -98,7 +116,8 @@ function refuse(socket: Socket, fault: Fault, pending: ServerResponse | undefine
   else socket.destroy();
 }
 
-const hasUnreadBody = (request: IncomingMessage): boolean => request.readableFlowing === null && request.readableLength > 0;
+const hasUnreadBody = (request: IncomingMessage): boolean =>
+  request.readableFlowing === null && request.readableLength > 0;
 
 function endWith(socket: Socket, fault: Fault): void {
   if (!socket.writable) return;
@@ -118,7 +137,9 @@ function respond(response: ServerResponse, fault: Fault): void {
 
 function answerOf(fault: Fault): string {
   const body = bodyOf(fault);
-  const headers = Object.entries({ ...HEADERS, 'content-length': Buffer.byteLength(body) }).map(([name, value]) => `${name}: ${value}`);
+  const headers = Object.entries({ ...HEADERS, 'content-length': Buffer.byteLength(body) }).map(
+    ([name, value]) => `${name}: ${value}`,
+  );
   return [`HTTP/1.1 ${fault.status} ${httpModule().STATUS_CODES[fault.status]}`, ...headers, '', body].join('\r\n');
 }
 

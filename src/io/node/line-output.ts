@@ -19,9 +19,9 @@ export interface LineOutputOptions {
 }
 
 /**
- * Writes lines to a descriptor that may be full, broken or stuck: a full log volume, a closed terminal, a pipe whose reader has stopped.
- * One write runs at a time, in a thread of libuv's pool. The descriptor is non-blocking, so neither the event loop nor that thread waits
- * for a reader. Only a disk that hangs can block the thread.
+ * Writes lines to a descriptor that may be full, broken or stuck: a full log volume, a closed terminal, a pipe whose
+ * reader has stopped. One write runs at a time, in a thread of libuv's pool. The descriptor is non-blocking, so neither
+ * the event loop nor that thread waits for a reader. Only a disk that hangs can block the thread.
  */
 export class NodeLineOutput implements LineOutput {
   readonly #fd: number;
@@ -109,7 +109,10 @@ export class NodeLineOutput implements LineOutput {
   #take(): Buffer {
     let count = 0;
     let sizeBytes = 0;
-    while (count < this.#queue.length && (count === 0 || sizeBytes + (this.#queue[count] as Buffer).length <= MAX_WRITE_BYTES)) {
+    while (
+      count < this.#queue.length &&
+      (count === 0 || sizeBytes + (this.#queue[count] as Buffer).length <= MAX_WRITE_BYTES)
+    ) {
       sizeBytes += (this.#queue[count] as Buffer).length;
       count++;
     }
@@ -127,7 +130,10 @@ export class NodeLineOutput implements LineOutput {
 
 const outputs = new Map<number, NodeLineOutput>();
 
-/** Standard output (1) or standard error (2) of this process. Lines that are still queued are written when the process exits. */
+/**
+ * Standard output (1) or standard error (2) of this process. Lines that are still queued are written when the process
+ * exits.
+ */
 export function standardOutput(fd: 1 | 2): NodeLineOutput {
   let output = outputs.get(fd);
   if (output === undefined) {
@@ -141,15 +147,18 @@ export function standardOutput(fd: 1 | 2): NodeLineOutput {
 const HANGING_WRITE_MS = 1_000;
 
 /**
- * Ends this process, even while a write of its output hangs (a network file system whose server is down). process.exit() would then wait
- * forever for the writing thread, so the process kills itself and has no exit code.
+ * Ends this process, even while a write of its output hangs (a network file system whose server is down).
+ * process.exit() would then wait forever for the writing thread, so the process kills itself and has no exit code.
  */
 export function endProcess(code: number): never {
   for (const output of outputs.values()) if (output.stuckMs > HANGING_WRITE_MS) process.kill(process.pid, 'SIGKILL');
   process.exit(code);
 }
 
-/** @returns a descriptor for the same file whose writes fail with EAGAIN instead of blocking, if the system supports that */
+/**
+ * @returns a descriptor for the same file whose writes fail with EAGAIN instead of blocking, if the system supports
+ * that
+ */
 function withoutBlocking(fd: 1 | 2): number {
   if (!isatty(fd)) {
     // Node makes pipes and sockets non-blocking when it opens the stream.
@@ -157,7 +166,8 @@ function withoutBlocking(fd: 1 | 2): number {
     return fd;
   }
   try {
-    // Node's terminal streams block, so Ctrl-S would stop the process. A new descriptor for the terminal has its own blocking mode.
+    // Node's terminal streams block, so Ctrl-S would stop the process. A new descriptor for the terminal has its own
+    // blocking mode.
     return fs.openSync(`/proc/self/fd/${fd}`, fs.constants.O_WRONLY | fs.constants.O_NONBLOCK | fs.constants.O_NOCTTY);
   } catch {
     return fd;

@@ -4,8 +4,9 @@ import { DIRECTORY_MODE } from './file-modes.ts';
 import { platformOf } from './platform.ts';
 
 /**
- * Creates a directory and its missing parents, and syncs them so that they survive a power loss. Does not use the `recursive` option of
- * mkdir: it loops forever if a parent exists but accepts no entries (/proc, the root of an automounter).
+ * Creates a directory and its missing parents, and syncs them so that they survive a power loss. Does not use the
+ * `recursive` option of mkdir: it loops forever if a parent exists but accepts no entries (/proc, the root of an
+ * automounter).
  * @throws Error of the file system
  */
 export function makeDirectory(path: string, mode = DIRECTORY_MODE): void {

@@ -26,7 +26,12 @@ export class NodeNet implements Net {
   readonly #hints: AddressHints | undefined;
 
   /** @param dialTls for addresses that begin with wss:// */
-  constructor(tls: NetTls = {}, dialTls: DialTls = new DialTls(), scheduler: Scheduler = new NodeScheduler(), hints?: AddressHints) {
+  constructor(
+    tls: NetTls = {},
+    dialTls: DialTls = new DialTls(),
+    scheduler: Scheduler = new NodeScheduler(),
+    hints?: AddressHints,
+  ) {
     this.#tls = tls;
     this.#dialTls = dialTls;
     this.#scheduler = scheduler;
@@ -34,7 +39,10 @@ export class NodeNet implements Net {
   }
 
   withTls(tls: NetTls): Net {
-    const dialTls = tls.trusted === undefined ? this.#dialTls : new DialTls({ ca: tls.trusted, isPartialChainTrusted: true }, 'caFile');
+    const dialTls =
+      tls.trusted === undefined
+        ? this.#dialTls
+        : new DialTls({ ca: tls.trusted, isPartialChainTrusted: true }, 'caFile');
     return new NodeNet(tls, dialTls, this.#scheduler, this.#hints);
   }
 
@@ -46,7 +54,11 @@ export class NodeNet implements Net {
     return listenDatagrams(host, port, onDatagram);
   }
 
-  listenStream(host: string, port: number, accept: (connection: StreamConnection) => StreamHandlers): Promise<Listener> {
+  listenStream(
+    host: string,
+    port: number,
+    accept: (connection: StreamConnection) => StreamHandlers,
+  ): Promise<Listener> {
     return listenStream(host, port, accept, this.#tls.peers);
   }
 

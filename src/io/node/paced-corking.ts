@@ -6,8 +6,9 @@ import { nextTick } from './real-time.ts';
 export type CorkedSocket = Pick<Socket, 'cork' | 'uncork'>;
 
 /**
- * Like Corking, for all sockets of a listener. Each socket needs a system call of its own, which takes 10 to 50 µs, and one entry can answer
- * thousands of clients. When the budget is used up, the other sockets stay corked, and follow in their order.
+ * Like Corking, for all sockets of a listener. Each socket needs a system call of its own, which takes 10 to 50 µs, and
+ * one entry can answer thousands of clients. When the budget is used up, the other sockets stay corked, and follow in
+ * their order.
  */
 export class PacedCorking {
   readonly #scheduler: Scheduler;

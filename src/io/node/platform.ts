@@ -9,11 +9,15 @@ export type DurableMode = 'direct' | 'dsync' | 'fdatasync';
 
 /** Differences between operating systems. Only Linux is for production; tests simulate the others. */
 export interface Platform {
-  /** Methods that reach stable storage, best first. A file system may not support the first ones, so they are probed. */
+  /**
+   * Methods that reach stable storage, best first. A file system may not support the first ones, so they are probed.
+   */
   readonly durableModes: readonly DurableMode[];
   /** Whether a directory must be synced to make the names in it durable. */
   readonly syncsDirectories: boolean;
-  /** Whether a rename or a removal may be refused for a moment, because a virus scanner or an indexer has the file open. */
+  /**
+   * Whether a rename or a removal may be refused for a moment, because a virus scanner or an indexer has the file open.
+   */
   readonly refusesForMoments: boolean;
   /** Whether a signal can ask a process to end. On other systems each signal ends it at once, like SIGKILL. */
   readonly asksBySignal: boolean;
@@ -39,20 +43,27 @@ export interface PlatformSources {
 
 const SYSTEM: PlatformSources = {
   readFile: (path) => readFile(path, 'utf8'),
-  run: async (program, args) => (await promisify(execFile)(program, args, { timeout: 10_000, windowsHide: true })).stdout,
+  run: async (program, args) =>
+    (await promisify(execFile)(program, args, { timeout: 10_000, windowsHide: true })).stdout,
 };
 
 /**
- * Boot id for systems that have none; it differs for each process. A replica that flushes asynchronously then assumes after each restart
- * that it lost its last writes, which is safe.
+ * Boot id for systems that have none; it differs for each process. A replica that flushes asynchronously then assumes
+ * after each restart that it lost its last writes, which is safe.
  */
 const UNKNOWN_BOOT = `unknown-${randomUUID()}`;
 
-const WINDOWS_BOOTS = 'HKLM\\SYSTEM\\CurrentControlSet\\Control\\Session Manager\\Memory Management\\PrefetchParameters';
+const WINDOWS_BOOTS =
+  'HKLM\\SYSTEM\\CurrentControlSet\\Control\\Session Manager\\Memory Management\\PrefetchParameters';
 
 /** @param system a value of process.platform; an unknown one is treated as a plain POSIX system */
 export function platformOf(system: string = process.platform, sources: PlatformSources = SYSTEM): Platform {
-  const unix = { syncsDirectories: true, refusesForMoments: false, asksBySignal: true, configDirectory: unixConfigDirectory };
+  const unix = {
+    syncsDirectories: true,
+    refusesForMoments: false,
+    asksBySignal: true,
+    configDirectory: unixConfigDirectory,
+  };
   switch (system) {
     case 'linux':
       return {
@@ -67,9 +78,13 @@ export function platformOf(system: string = process.platform, sources: PlatformS
         ...unix,
         // On macOS, O_DSYNC does not flush the drive's cache. Node's fdatasync uses F_FULLFSYNC, which does.
         durableModes: ['fdatasync'],
-        bootId: () => bootIdOf(() => sources.run('/usr/sbin/sysctl', ['-n', 'kern.bootsessionuuid']), /^[0-9A-Fa-f-]{36}$/),
+        bootId: () =>
+          bootIdOf(() => sources.run('/usr/sbin/sysctl', ['-n', 'kern.bootsessionuuid']), /^[0-9A-Fa-f-]{36}$/),
         parentOf: (pid) =>
-          parentIn(() => sources.run('ps', ['-o', 'ppid=,comm=', '-p', String(pid)]), /(?<parent>\d+) +(?:.*\/)?-?(?<name>.+)/),
+          parentIn(
+            () => sources.run('ps', ['-o', 'ppid=,comm=', '-p', String(pid)]),
+            /(?<parent>\d+) +(?:.*\/)?-?(?<name>.+)/,
+          ),
       };
     case 'win32':
       return {
@@ -80,11 +95,20 @@ export function platformOf(system: string = process.platform, sources: PlatformS
         refusesForMoments: true,
         asksBySignal: false,
         configDirectory: (env) => env['APPDATA'] || null,
-        bootId: () => bootIdOf(() => sources.run('reg', ['query', WINDOWS_BOOTS, '/v', 'BootId']), /BootId\s+REG_DWORD\s+(0x[0-9a-f]+)/i),
+        bootId: () =>
+          bootIdOf(
+            () => sources.run('reg', ['query', WINDOWS_BOOTS, '/v', 'BootId']),
+            /BootId\s+REG_DWORD\s+(0x[0-9a-f]+)/i,
+          ),
         parentOf: () => Promise.resolve(null),
       };
     default:
-      return { ...unix, durableModes: ['fdatasync'], bootId: () => Promise.resolve(UNKNOWN_BOOT), parentOf: () => Promise.resolve(null) };
+      return {
+        ...unix,
+        durableModes: ['fdatasync'],
+        bootId: () => Promise.resolve(UNKNOWN_BOOT),
+        parentOf: () => Promise.resolve(null),
+      };
   }
 }
 
@@ -103,8 +127,8 @@ async function bootIdOf(ask: () => Promise<string>, pattern: RegExp): Promise<st
 }
 
 /**
- * Returns '' when the system has no boot id: there is no /proc, program or registry entry. Any other failure may be temporary and is
- * thrown, because it must not look like a new boot.
+ * Returns '' when the system has no boot id: there is no /proc, program or registry entry. Any other failure may be
+ * temporary and is thrown, because it must not look like a new boot.
  */
 function emptyWhereMissing(error: { readonly code?: string | number | null }): string {
   if (typeof error.code === 'number' || ['ENOENT', 'EACCES', 'EPERM'].includes(error.code ?? '')) return '';

@@ -1,6 +1,9 @@
 import { extname, join } from 'node:path';
 
-/** The modules that are started as a process or a thread. No module imports them, so the build takes them from this table. */
+/**
+ * The modules that are started as a process or a thread. No module imports them, so the build takes them from this
+ * table.
+ */
 export const PROGRAMS = {
   commandLine: 'cli/main',
   broker: 'server/process/worker',

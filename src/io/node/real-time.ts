@@ -1,8 +1,9 @@
 /**
- * Node's timers, even while a test of the application fakes them. A client or a test broker would otherwise wait for ever.
+ * Node's timers, even while a test of the application fakes them. A client or a test broker would otherwise wait for
+ * ever.
  *
- * Test runners replace the globals and the exports of `node:timers`, so this module keeps what it finds when it is loaded. If the fakes are
- * installed by then, it uses parts of Node that they leave alone.
+ * Test runners replace the globals and the exports of `node:timers`, so this module keeps what it finds when it is
+ * loaded. If the fakes are installed by then, it uses parts of Node that they leave alone.
  */
 import timers from 'node:timers';
 import { scheduler } from 'node:timers/promises';

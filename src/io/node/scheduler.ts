@@ -26,7 +26,10 @@ export class ClockStopwatch implements Stopwatch {
   }
 }
 
-/** Connections that this thread has accepted. Counted from the first waiting task on, so a client's process pays nothing for it. */
+/**
+ * Connections that this thread has accepted. Counted from the first waiting task on, so a client's process pays nothing
+ * for it.
+ */
 let accepted: number | null = null;
 
 function acceptedConnections(): number {
@@ -40,8 +43,8 @@ function acceptedConnections(): number {
 }
 
 /**
- * Measures work by the clock, and lets tasks wait while connections arrive. Node accepts only one connection of a port in each turn: with
- * turns of 8 ms, the last of 1,000 clients would wait for longer than its handshake may take.
+ * Measures work by the clock, and lets tasks wait while connections arrive. Node accepts only one connection of a port
+ * in each turn: with turns of 8 ms, the last of 1,000 clients would wait for longer than its handshake may take.
  */
 export class NodeScheduler extends TurnScheduler {
   #seenAccepted = accepted ?? 0;

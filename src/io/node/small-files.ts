@@ -11,8 +11,8 @@ const SLOW_IN_A_ROW = 3;
 const SKIPPED_WHEN_SLOW = 256;
 
 /**
- * Reads directories of small files on the main thread. From the kernel's cache, that takes a third of the processor time of five calls
- * through the thread pool.
+ * Reads directories of small files on the main thread. From the kernel's cache, that takes a third of the processor
+ * time of five calls through the thread pool.
  */
 export class SmallFileReader {
   readonly #clock: Pick<Clock, 'monotonicMs'>;

@@ -63,7 +63,10 @@ export class SocketPort {
 /** The transfer list of a message that has this socket. Node's types do not list sockets as transferable. */
 export const transferListOf = (socket: AcceptedSocket): Transferable[] => [socket as unknown as Transferable];
 
-/** Whether a socket can move to another thread. Early releases of Node 24 cannot do that, and on Windows a socket belongs to one event loop. */
+/**
+ * Whether a socket can move to another thread. Early releases of Node 24 cannot do that, and on Windows a socket
+ * belongs to one event loop.
+ */
 export function canMoveSockets(): boolean {
   const socket = new Socket();
   try {
@@ -71,6 +74,8 @@ export function canMoveSockets(): boolean {
     return false;
   } catch (error) {
     // Only a Node that can move sockets objects that this one is not connected.
-    return (error as NodeJS.ErrnoException).code === 'ERR_WORKER_HANDLE_NOT_TRANSFERABLE' && process.platform !== 'win32';
+    return (
+      (error as NodeJS.ErrnoException).code === 'ERR_WORKER_HANDLE_NOT_TRANSFERABLE' && process.platform !== 'win32'
+    );
   }
 }

@@ -11,8 +11,9 @@ const BACKLOG = 4_096;
 const MAX_CLOSING_TURNS = 100;
 
 /**
- * Makes an error end only this socket or stream: Node ends the process for an 'error' event without a listener. The owner sees 'close'.
- * The listener stays for good, because Node's servers remove theirs when they hand a socket on, as at an HTTP upgrade.
+ * Makes an error end only this socket or stream: Node ends the process for an 'error' event without a listener. The
+ * owner sees 'close'. The listener stays for good, because Node's servers remove theirs when they hand a socket on, as
+ * at an HTTP upgrade.
  */
 export function containErrors(stream: Duplex): void {
   // An error in a TLS record does not close the socket by itself.
@@ -34,11 +35,17 @@ function listening(server: Server, host: string, port: number): Promise<number> 
 }
 
 /**
- * Starts a server. Every port is opened here, so that each accepted socket passes containErrors() before other code sees it.
+ * Starts a server. Every port is opened here, so that each accepted socket passes containErrors() before other code
+ * sees it.
  * The listener's close() destroys all accepted connections; otherwise it would wait until the peers close them.
  * @param closing called by close() after that, to close what uses the connections
  */
-export async function listenerOf(server: Server, host: string, port: number, closing: () => void = () => {}): Promise<Listener> {
+export async function listenerOf(
+  server: Server,
+  host: string,
+  port: number,
+  closing: () => void = () => {},
+): Promise<Listener> {
   const sockets = new Set<Socket>();
   server.prependListener('connection', (socket: Socket) => {
     containErrors(socket);
@@ -59,7 +66,10 @@ export async function listenerOf(server: Server, host: string, port: number, clo
   };
 }
 
-/** The kernel resets the connections that wait to be accepted. So the port closes right after a turn that has found none. */
+/**
+ * The kernel resets the connections that wait to be accepted. So the port closes right after a turn that has found
+ * none.
+ */
 async function stopAccepting(server: Server): Promise<void> {
   const turnEnd = (): Promise<void> => new Promise((resolve) => realTimers.defer(resolve));
   let hasAccepted = true;

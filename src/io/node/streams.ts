@@ -12,8 +12,9 @@ const KEEP_ALIVE_MS = 10_000;
 const DIAL_TIMEOUT_MS = 2_000;
 
 /**
- * Size of a dialling socket's read buffer. It is reused, while other sockets allocate 64 KB for each read. Measured over loopback, this
- * receives 2 to 3 times as many bytes per second. Node offers it only for sockets that dial, so the side that receives more should dial.
+ * Size of a dialling socket's read buffer. It is reused, while other sockets allocate 64 KB for each read. Measured
+ * over loopback, this receives 2 to 3 times as many bytes per second. Node offers it only for sockets that dial, so the
+ * side that receives more should dial.
  */
 const READ_BUFFER_BYTES = 256 * 1024;
 
@@ -78,7 +79,8 @@ class NodeStream implements StreamConnection {
   opened(handlers: StreamHandlers): void {
     const socket = this.#socket;
     this.#open = true;
-    if (socket instanceof TLSSocket) this.binding = socket.exportKeyingMaterial(BINDING_BYTES, BINDING_LABEL, Buffer.alloc(0));
+    if (socket instanceof TLSSocket)
+      this.binding = socket.exportKeyingMaterial(BINDING_BYTES, BINDING_LABEL, Buffer.alloc(0));
     handlers.onOpen?.(this);
   }
 

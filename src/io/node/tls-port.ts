@@ -26,19 +26,22 @@ export interface TlsPortOptions {
   /** For clients that connect in advance: the timeout for the first byte, whose end is then not reported. */
   readonly idleMs?: number;
   /**
-   * Further connections are closed while this many have not finished their handshake. A host with more than half of them cannot use the last
-   * tenth. Default: only the server's own limits.
+   * Further connections are closed while this many have not finished their handshake. A host with more than half of
+   * them cannot use the last tenth. Default: only the server's own limits.
    */
   readonly maxHandshakes?: number;
 }
 
-/** Answer to a plaintext HTTP request on a port that requires TLS. No other answer of a broker to a WebSocket client has this status. */
+/**
+ * Answer to a plaintext HTTP request on a port that requires TLS. No other answer of a broker to a WebSocket client has
+ * this status.
+ */
 export const TLS_REQUIRED_ANSWER =
   'HTTP/1.1 426 Upgrade Required\r\nupgrade: TLS/1.2\r\nconnection: close, upgrade\r\ncontent-type: text/plain\r\n\r\nThis port requires TLS: use wss:// or https://.\n';
 
 /**
- * Puts TLS before the connection listener of a server, which then gets decrypted connections. Call it before the server listens. The
- * server itself still accepts the sockets, so its limits and timeouts stay in force.
+ * Puts TLS before the connection listener of a server, which then gets decrypted connections. Call it before the server
+ * listens. The server itself still accepts the sockets, so its limits and timeouts stay in force.
  */
 export function addTls(server: Server, tls: PortTls, options: TlsPortOptions = {}): void {
   const handlers = server.listeners('connection') as ((socket: Socket) => void)[];
@@ -49,8 +52,15 @@ export function addTls(server: Server, tls: PortTls, options: TlsPortOptions = {
   server.on('connection', (socket: Socket) => entrance.accept(socket));
 }
 
-/** As addTls(), for sockets that were accepted elsewhere. @returns the function that takes them; without `tls` that is `serve` */
-export function behindTls(serve: (socket: Socket) => void, tls?: PortTls, options: TlsPortOptions = {}): (socket: Socket) => void {
+/**
+ * As addTls(), for sockets that were accepted elsewhere.
+ * @returns the function that takes them; without `tls` that is `serve`
+ */
+export function behindTls(
+  serve: (socket: Socket) => void,
+  tls?: PortTls,
+  options: TlsPortOptions = {},
+): (socket: Socket) => void {
   if (tls === undefined) return serve;
   const entrance = new TlsEntrance(tls, options, serve);
   return (socket) => entrance.accept(socket);
@@ -107,7 +117,10 @@ class TlsEntrance {
     let usesTls = false;
     socket.once('close', () => {
       if (this.#waiting.delete(remote) && usesTls)
-        this.#tls.refused(address, 'the client ended the TLS handshake, perhaps because it does not trust the certificate');
+        this.#tls.refused(
+          address,
+          'the client ended the TLS handshake, perhaps because it does not trust the certificate',
+        );
     });
     firstByte(socket, idleMs ?? this.#handshakeMs, (byte) => {
       usesTls = byte === TLS_RECORD;
@@ -131,7 +144,8 @@ class TlsEntrance {
     const newest = this.#tls.keys();
     if (newest !== this.#keys) this.#decrypting.setSecureContext(contextOf(newest));
     this.#keys = newest;
-    // HTTP servers accept half-open sockets. With one, a client that gave up its handshake would only be noticed after the timeout.
+    // HTTP servers accept half-open sockets. With one, a client that gave up its handshake would only be noticed after
+    // the timeout.
     socket.allowHalfOpen = false;
     this.#decrypting.emit('connection', socket);
   }
@@ -169,7 +183,10 @@ function contextOf({ cert, key, clientCa }: TlsKeys): TlsOptions {
   return clientCa === undefined ? { cert, key, secureOptions } : { cert, key, ca: clientCa, secureOptions };
 }
 
-/** Calls back with the first byte of a connection, which stays to be read, or with null after the timeout. Not called if it ends first. */
+/**
+ * Calls back with the first byte of a connection, which stays to be read, or with null after the timeout. Not called if
+ * it ends first.
+ */
 function firstByte(socket: Socket, timeoutMs: number, callback: (byte: number | null) => void): void {
   const late = (): void => {
     socket.off('readable', arrived);
@@ -197,8 +214,8 @@ function addressOf({ remoteAddress }: Socket): string {
 }
 
 /**
- * The other end of an accepted connection. A change of a user asks all its connections in one turn, and each check by OpenSSL takes
- * microseconds. So the first call, at the login, reads the names of the certificate for all later ones.
+ * The other end of an accepted connection. A change of a user asks all its connections in one turn, and each check by
+ * OpenSSL takes microseconds. So the first call, at the login, reads the names of the certificate for all later ones.
  */
 export function peerOf(socket: TLSSocket): TlsPeer {
   let own: readonly string[] | null | undefined;
@@ -215,9 +232,13 @@ export function peerOf(socket: TLSSocket): TlsPeer {
   };
 }
 
-const certificateOf = (socket: TLSSocket): X509Certificate | undefined => (socket.authorized ? socket.getPeerX509Certificate() : undefined);
+const certificateOf = (socket: TLSSocket): X509Certificate | undefined =>
+  socket.authorized ? socket.getPeerX509Certificate() : undefined;
 
-/** The DNS names for which the peer's certificate is valid, in lower case; null if it lists more than MAX_REMEMBERED_NAMES. */
+/**
+ * The DNS names for which the peer's certificate is valid, in lower case; null if it lists more than
+ * MAX_REMEMBERED_NAMES.
+ */
 function allNamesOf(socket: TLSSocket): string[] | null {
   const certificate = certificateOf(socket);
   const listed = listedNames(certificate);
@@ -232,5 +253,7 @@ function listedNames(certificate: X509Certificate | undefined): string[] {
 function validNames(certificate: X509Certificate | undefined, names: readonly string[]): string[] {
   // A name that begins with a dot would match every subdomain.
   const exact = names.filter((name) => /^[^.]/.test(name));
-  return exact.flatMap((name) => certificate?.checkHost(name, { subject: 'never', wildcards: false })?.toLowerCase() ?? []);
+  return exact.flatMap(
+    (name) => certificate?.checkHost(name, { subject: 'never', wildcards: false })?.toLowerCase() ?? [],
+  );
 }

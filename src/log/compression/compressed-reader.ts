@@ -6,8 +6,8 @@ import { FRAME_BYTES, type FrameRow, ROW_BYTES, readRow, rowAt, unpackFrame } fr
 /** Frames that are read at once, and so are decompressed in one turn of the event loop. */
 const FRAMES_PER_READ = 16;
 /**
- * Reads give up only the sectors that fail, so the lost frames do not depend on where a read begins. Otherwise a repair could leave out a
- * frame that it can read, while the expansion of the segment replaces it with zeros.
+ * Reads give up only the sectors that fail, so the lost frames do not depend on where a read begins. Otherwise a repair
+ * could leave out a frame that it can read, while the expansion of the segment replaces it with zeros.
  */
 const SECTOR_BYTES = 512;
 
@@ -29,8 +29,8 @@ export async function openSegment(disk: Disk, path: string, base: number): Promi
 const MISSING_FILE: SegmentReader = { read: async () => 0, close: async () => undefined };
 
 /**
- * A frame that is damaged, unreadable or missing reads as zeros, like a lost write in a raw file. All readers of the log verify its bytes,
- * so they find that damage and have it repaired in the same way.
+ * A frame that is damaged, unreadable or missing reads as zeros, like a lost write in a raw file. All readers of the
+ * log verify its bytes, so they find that damage and have it repaired in the same way.
  */
 export class CompressedReader implements SegmentReader {
   readonly #file: SegmentReader;

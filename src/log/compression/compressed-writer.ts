@@ -48,7 +48,11 @@ export class CompressedWriter {
     const from = this.#takenBytes - sizeBytes;
     const packed = packFrame(this.#frame.subarray(0, sizeBytes));
     const checksum = frameChecksum(packed, this.#base + from);
-    writeRow(this.#table, rowAt(from / FRAME_BYTES), { offset: this.#fileBytes + this.#packedBytes, sizeBytes: packed.length, checksum });
+    writeRow(this.#table, rowAt(from / FRAME_BYTES), {
+      offset: this.#fileBytes + this.#packedBytes,
+      sizeBytes: packed.length,
+      checksum,
+    });
     this.#packed.set(packed, this.#packedBytes);
     this.#packedBytes += packed.length;
   }

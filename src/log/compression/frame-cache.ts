@@ -22,8 +22,9 @@ interface Frame {
 }
 
 /**
- * Decompressed frames for consumers, the oldest of which are dropped first. The queues of a topic share their frames but are read one by one,
- * so each message would otherwise cost two reads and a decompression. Verification must not use this cache: it hides damage of the file.
+ * Decompressed frames for consumers, the oldest of which are dropped first. The queues of a topic share their frames
+ * but are read one by one, so each message would otherwise cost two reads and a decompression. Verification must not
+ * use this cache: it hides damage of the file.
  */
 export class FrameCache {
   readonly #clock: Pick<Clock, 'defer'>;
@@ -43,7 +44,8 @@ export class FrameCache {
     for (let from = offset; from < end; ) {
       const number = Math.floor(from / FRAME_BYTES);
       const part = into.subarray(from - offset, (number + 1) * FRAME_BYTES - offset);
-      if (this.#get(reader, number) === null) await this.#load(reader, number, this.#isScan(reader, number) ? segmentBytes : end);
+      if (this.#get(reader, number) === null)
+        await this.#load(reader, number, this.#isScan(reader, number) ? segmentBytes : end);
       const frame = this.#get(reader, number);
       // The frame is damaged, or other reads have displaced it already.
       if (frame === null) await reader.read(part, from);
@@ -122,6 +124,9 @@ function copyPadded({ bytes, ends }: Frame, offset: number, into: Uint8Array): v
   for (let block = Math.floor(offset / BLOCK_BYTES); block * BLOCK_BYTES < offset + into.length; block++) {
     const at = block * BLOCK_BYTES - offset;
     const start = ends[block - 1] ?? 0;
-    into.set(bytes.subarray(start + Math.max(0, -at), Math.min(ends[block] as number, start + into.length - at)), Math.max(0, at));
+    into.set(
+      bytes.subarray(start + Math.max(0, -at), Math.min(ends[block] as number, start + into.length - at)),
+      Math.max(0, at),
+    );
   }
 }

@@ -1,8 +1,10 @@
 /**
- * The file of a compressed segment: a table, and one zstd frame for each FRAME_BYTES of the segment. docs/internals/formats.md has the layout.
+ * The file of a compressed segment: a table, and one zstd frame for each FRAME_BYTES of the segment.
+ * docs/internals/formats.md has the layout.
  *
- * A row of the table has the checksum of its frame, which also covers the frame's position in the log. So rows are read singly, and damage
- * to a row or to a frame costs only that frame. The table lies in a frame that zstd skips: `zstd -d` turns the file into the raw segment.
+ * A row of the table has the checksum of its frame, which also covers the frame's position in the log. So rows are read
+ * singly, and damage to a row or to a frame costs only that frame. The table lies in a frame that zstd skips: `zstd -d`
+ * turns the file into the raw segment.
  */
 import * as zlib from 'node:zlib';
 import { readU32, readU53, writeU32, writeU53 } from '../../base/bytes.ts';
@@ -58,7 +60,10 @@ export function frameChecksum(packed: Uint8Array, position: number): number {
 
 /** Synchronous, because asynchronous zstd would share the threads that write the log. */
 export function packFrame(bytes: Uint8Array): Uint8Array {
-  return zlib.zstdCompressSync(bytes, { params: { [zlib.constants.ZSTD_c_compressionLevel]: 1 }, pledgedSrcSize: bytes.length });
+  return zlib.zstdCompressSync(bytes, {
+    params: { [zlib.constants.ZSTD_c_compressionLevel]: 1 },
+    pledgedSrcSize: bytes.length,
+  });
 }
 
 /** @returns null when the frame or its row is damaged */

@@ -15,10 +15,16 @@ const READ_BYTES = 256 * 1024;
 function samplesOf(base: number, segmentBytes: number): number[] {
   const blocks = segmentBytes / BLOCK_BYTES - 1;
   const length = Math.min(SAMPLES, Math.ceil(blocks / 8));
-  return Array.from({ length }, (_, at) => base + BLOCK_BYTES * (1 + Math.floor((((at + 1) * GOLDEN_RATIO) % 1) * blocks)));
+  return Array.from(
+    { length },
+    (_, at) => base + BLOCK_BYTES * (1 + Math.floor((((at + 1) * GOLDEN_RATIO) % 1) * blocks)),
+  );
 }
 
-/** Whether at least half of a segment is padding, judged by some of its blocks. All replicas pick the same ones, and so decide alike. */
+/**
+ * Whether at least half of a segment is padding, judged by some of its blocks. All replicas pick the same ones, and so
+ * decide alike.
+ */
 export async function isMostlyPadding(source: ByteSource, base: number, segmentBytes: number): Promise<boolean> {
   const samples = samplesOf(base, segmentBytes);
   let paddingBytes = 0;
@@ -36,20 +42,26 @@ export async function compressedShare(source: ByteSource, base: number, segmentB
   for (const [at, position] of samples.entries())
     await readWhatCan(source, bytes.subarray(at * BLOCK_BYTES, (at + 1) * BLOCK_BYTES), position);
   let packedBytes = 0;
-  for (let at = 0; at < bytes.length; at += FRAME_BYTES) packedBytes += packFrame(bytes.subarray(at, at + FRAME_BYTES)).length;
+  for (let at = 0; at < bytes.length; at += FRAME_BYTES)
+    packedBytes += packFrame(bytes.subarray(at, at + FRAME_BYTES)).length;
   return packedBytes / bytes.length;
 }
 
 /**
- * All bytes of a sealed segment behind its header: the verified groups, then zeros. The first group of the next segment proves that no group
- * is missing at the end. Each part is valid until the next one is taken.
+ * All bytes of a sealed segment behind its header: the verified groups, then zeros. The first group of the next segment
+ * proves that no group is missing at the end. Each part is valid until the next one is taken.
  * @throws LogCorrupt
  */
-export async function* verifiedBytes(source: ByteSource, base: number, segmentBytes: number): AsyncGenerator<Uint8Array> {
+export async function* verifiedBytes(
+  source: ByteSource,
+  base: number,
+  segmentBytes: number,
+): AsyncGenerator<Uint8Array> {
   const end = base + segmentBytes;
   const first = await headerAt(source, base + BLOCK_BYTES);
   const next = await headerAt(source, end + BLOCK_BYTES);
-  if (first === null || next === null) throw new LogCorrupt((first === null ? base : end) + BLOCK_BYTES, 'no group begins the segment');
+  if (first === null || next === null)
+    throw new LogCorrupt((first === null ? base : end) + BLOCK_BYTES, 'no group begins the segment');
   const buffer = Buffer.allocUnsafe(Math.min(LARGEST_GROUP_BYTES, segmentBytes));
   const { firstIndex, position, previousChecksum } = first;
   let cursor: LogCursor = { index: firstIndex - 1, endPosition: position, previousChecksum, term: 0, logTimeMs: 0 };
@@ -65,7 +77,8 @@ export async function* verifiedBytes(source: ByteSource, base: number, segmentBy
     cursor = run.end;
   }
   if (cursor.previousChecksum !== next.previousChecksum) throw new LogCorrupt(cursor.endPosition, 'chain');
-  for (let at = cursor.endPosition; at < end; at += READ_BYTES) yield buffer.subarray(0, Math.min(READ_BYTES, end - at)).fill(0);
+  for (let at = cursor.endPosition; at < end; at += READ_BYTES)
+    yield buffer.subarray(0, Math.min(READ_BYTES, end - at)).fill(0);
 }
 
 async function headerAt(source: ByteSource, position: number): Promise<GroupHeader | null> {

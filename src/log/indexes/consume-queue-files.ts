@@ -71,12 +71,17 @@ function inMemory(bytes: Uint8Array): Readable {
 }
 
 /**
- * Checks a file's header, and its units up to the first one that is damaged or whose entry is at or after `beforePosition`. A small file
- * takes a single read, because a start may have to check 100,000 of them.
+ * Checks a file's header, and its units up to the first one that is damaged or whose entry is at or after
+ * `beforePosition`. A small file takes a single read, because a start may have to check 100,000 of them.
  * @param beforePosition null: reads only the header, and keeps all units
  * @returns null when the header is damaged
  */
-async function scanFile(file: Readable, queueId: number, start: number, beforePosition: number | null): Promise<FileScan | null> {
+async function scanFile(
+  file: Readable,
+  queueId: number,
+  start: number,
+  beforePosition: number | null,
+): Promise<FileScan | null> {
   const units = Math.floor((await file.sizeBytes()) / UNIT) - 1;
   if (units < 0) return null;
   const checked = beforePosition === null ? 0 : units;
@@ -87,12 +92,19 @@ async function scanFile(file: Readable, queueId: number, start: number, beforePo
   for (let from = -1; from < checked; from += LOAD_UNITS) {
     const block = new Uint8Array(Math.min(LOAD_UNITS, checked - from) * UNIT);
     // Bytes that cannot be read count as damaged.
-    const read = await file.read(block, (1 + from) * UNIT).catch((error: unknown) => (isUnreadable(error) ? 0 : Promise.reject(error)));
+    const read = await file
+      .read(block, (1 + from) * UNIT)
+      .catch((error: unknown) => (isUnreadable(error) ? 0 : Promise.reject(error)));
     if (from < 0 && (read < UNIT || !headerIsValid(block, queueId, start))) return null;
     if (from < 0) topicId = readU32(block, FileHeader.topicId);
     const begin = from < 0 ? UNIT : 0;
     let at = begin;
-    while (at + UNIT <= read && unitIsValid(block, at) && readU53(block, at + QueueUnit.position) < (beforePosition ?? 0)) at += UNIT;
+    while (
+      at + UNIT <= read &&
+      unitIsValid(block, at) &&
+      readU53(block, at + QueueUnit.position) < (beforePosition ?? 0)
+    )
+      at += UNIT;
     if (at > begin) {
       first ??= block.slice(begin, begin + UNIT);
       last = block.slice(at - UNIT, at);
@@ -128,7 +140,15 @@ export class QueueFiles {
   #sealed = -1;
   end: number;
 
-  constructor(disk: Disk, files: OpenFiles, directory: string, unitsPerFile: number, topicId: number, queueId: number, end = 0) {
+  constructor(
+    disk: Disk,
+    files: OpenFiles,
+    directory: string,
+    unitsPerFile: number,
+    topicId: number,
+    queueId: number,
+    end = 0,
+  ) {
     this.#disk = disk;
     this.#files = files;
     this.#directory = directory;
@@ -165,9 +185,9 @@ export class QueueFiles {
   }
 
   /**
-   * Loads the files in `directory`. The newest one ends before its first unit that is damaged, or at or after `beforePosition`. After a crash
-   * of the machine, units that were flushed but not synced may be lost or damaged. If a synced unit is damaged, too, the queue becomes too
-   * short, and restore() returns false.
+   * Loads the files in `directory`. The newest one ends before its first unit that is damaged, or at or after
+   * `beforePosition`. After a crash of the machine, units that were flushed but not synced may be lost or damaged. If a
+   * synced unit is damaged, too, the queue becomes too short, and restore() returns false.
    * @returns null when there are no files or they are damaged; the queue must then be rebuilt
    */
   static async load(
@@ -188,13 +208,23 @@ export class QueueFiles {
       const check = (file: Readable): Promise<FileScan | null> =>
         scanFile(file, queueId, start, next === undefined ? beforePosition : null);
       const bytes = small?.get(fileName(start));
-      const scan = await (bytes === undefined ? files.use(`${directory}/${fileName(start)}`, false, check) : check(inMemory(bytes)));
+      const scan = await (bytes === undefined
+        ? files.use(`${directory}/${fileName(start)}`, false, check)
+        : check(inMemory(bytes)));
       if (scan === null || (newest !== null && newest.topicId !== scan.topicId)) return null;
       if (next !== undefined && next !== start + scan.units) return null;
       newest = scan;
     }
     if (newest === null) return null;
-    const loaded = new QueueFiles(disk, files, directory, unitsPerFile, newest.topicId, queueId, (starts.at(-1) as number) + newest.kept);
+    const loaded = new QueueFiles(
+      disk,
+      files,
+      directory,
+      unitsPerFile,
+      newest.topicId,
+      queueId,
+      (starts.at(-1) as number) + newest.kept,
+    );
     loaded.#starts.push(...starts);
     loaded.#directoryMade = true;
     loaded.#hasSurplus = newest.kept < newest.units;
@@ -209,7 +239,9 @@ export class QueueFiles {
   async trim(): Promise<void> {
     const last = this.#starts.at(-1);
     if (this.#hasSurplus && last !== undefined) {
-      await this.#files.use(`${this.#directory}/${fileName(last)}`, false, (file) => file.truncate((1 + this.end - last) * UNIT));
+      await this.#files.use(`${this.#directory}/${fileName(last)}`, false, (file) =>
+        file.truncate((1 + this.end - last) * UNIT),
+      );
     }
     this.#hasSurplus = false;
   }
@@ -276,14 +308,15 @@ export class QueueFiles {
     assert(end <= this.end, 'truncating forwards');
     this.end = Math.max(end, this.first);
     this.#sealed = -1;
-    while (this.#starts.length > 0 && (this.#starts.at(-1) as number) >= end) await this.#removeFile(this.#starts.pop() as number);
+    while (this.#starts.length > 0 && (this.#starts.at(-1) as number) >= end)
+      await this.#removeFile(this.#starts.pop() as number);
     this.#hasSurplus = true;
     await this.trim();
   }
 
   /**
-   * Makes the next start rebuild the queue. It would not find damage in older files itself, because it verifies only the newest one. Until
-   * then the undamaged units can be used.
+   * Makes the next start rebuild the queue. It would not find damage in older files itself, because it verifies only
+   * the newest one. Until then the undamaged units can be used.
    */
   async markDamaged(): Promise<void> {
     if (this.#directoryMade) await markDamaged(this.#disk, this.#directory);
@@ -299,7 +332,10 @@ export class QueueFiles {
     await this.#removeFile(this.#starts.shift() as number);
   }
 
-  /** The caller is about to remove the directory. Another queue may get its name, so this one must not use its paths again. */
+  /**
+   * The caller is about to remove the directory. Another queue may get its name, so this one must not use its paths
+   * again.
+   */
   forget(): void {
     this.#starts.length = 0;
     this.#unsynced = null;

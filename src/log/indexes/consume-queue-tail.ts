@@ -32,9 +32,10 @@ export const endOffsetOf = (bytes: Uint8Array, at: number): number =>
   readU53(bytes, at + QueueUnit.baseOffset) + readU32(bytes, at + QueueUnit.count);
 
 /**
- * The newest units of one queue in memory, encoded as on disk, so that a flush copies a slice and a read creates no objects.
- * Units are numbered from the queue's creation on, and this has units [first, end). Beyond `hotUnits` flushed units are dropped;
- * unflushed ones never are.
+ * The newest units of one queue in memory, encoded as on disk, so that a flush copies a slice and a read creates no
+ * objects.
+ * Units are numbered from the queue's creation on, and this has units [first, end). Beyond `hotUnits` flushed units are
+ * dropped; unflushed ones never are.
  */
 export class UnitTail {
   first: number;
@@ -73,7 +74,10 @@ export class UnitTail {
   #ensureCapacity(flushedEnd: number): void {
     const units = this.end - this.first;
     // Drops half of hotUnits at once, so that the rest is moved only rarely.
-    const first = units >= this.#hotUnits ? Math.max(this.first, Math.min(flushedEnd, this.end - (this.#hotUnits >> 1))) : this.first;
+    const first =
+      units >= this.#hotUnits
+        ? Math.max(this.first, Math.min(flushedEnd, this.end - (this.#hotUnits >> 1)))
+        : this.first;
     if (first > this.first) {
       this.#bytes.copyWithin(0, (first - this.first) * UNIT, units * UNIT);
       this.first = first;
@@ -91,7 +95,10 @@ export class UnitTail {
     this.first = Math.min(this.first, end);
   }
 
-  /** A copy of units [from, to). A view would not do for a flush, because appends may move the units while the copy is written. */
+  /**
+   * A copy of units [from, to). A view would not do for a flush, because appends may move the units while the copy is
+   * written.
+   */
   copy(from: number, to: number): Uint8Array {
     assert(from >= this.first && to <= this.end, 'units to flush are in memory');
     return this.#bytes.slice((from - this.first) * UNIT, (to - this.first) * UNIT);

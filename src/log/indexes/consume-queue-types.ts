@@ -1,6 +1,14 @@
 /** One unit per record batch, 40 bytes (docs/internals/formats.md). Offsets of its fields. */
 export const CONSUME_QUEUE_UNIT_BYTES = 40;
-export const QueueUnit = { baseOffset: 0, position: 8, logTimeMs: 16, sizeBytes: 24, count: 28, tagBloom: 32, checksum: 36 } as const;
+export const QueueUnit = {
+  baseOffset: 0,
+  position: 8,
+  logTimeMs: 16,
+  sizeBytes: 24,
+  count: 28,
+  tagBloom: 32,
+  checksum: 36,
+} as const;
 
 /** Result of a read: units as columns. The caller reuses the object, so that reading allocates nothing. */
 export class UnitBatch {
@@ -41,15 +49,22 @@ export interface ConsumeQueue {
   readonly nextOffset: number;
 
   /**
-   * Adds a unit. Called when an entry is applied, in log order. `baseOffset` must be nextOffset unless the queue has no units. `sizeBytes`
-   * is the entry's size with its header.
+   * Adds a unit. Called when an entry is applied, in log order. `baseOffset` must be nextOffset unless the queue has no
+   * units. `sizeBytes` is the entry's size with its header.
    */
-  append(baseOffset: number, position: number, logTimeMs: number, sizeBytes: number, count: number, tagBloom: number): void;
+  append(
+    baseOffset: number,
+    position: number,
+    logTimeMs: number,
+    sizeBytes: number,
+    count: number,
+    tagBloom: number,
+  ): void;
 
   /**
    * Sets the queue's offsets from the restored state. Call it after ConsumeQueues.truncateFrom().
-   * @returns false when the units do not cover [minOffset, nextOffset). Then restore an older snapshot (at worst the one at the
-   *   log's start), call truncateFrom() with its position and replay from there
+   * @returns false when the units do not cover [minOffset, nextOffset). Then restore an older snapshot (at worst the
+   *   one at the log's start), call truncateFrom() with its position and replay from there
    */
   restore(minOffset: number, nextOffset: number): boolean;
 
@@ -57,13 +72,16 @@ export interface ConsumeQueue {
    * Reads units from the one that holds `fromOffset` (or the first after it) on, at most `maxUnits` and into.capacity.
    * Recent units are read synchronously, older ones from the files. May return fewer units than there are.
    * @param readsAhead for consumers: further units of the files stay in memory, so that the next reads are synchronous
-   * @returns the number of units; 0 at the end. Rejects with LedgerError INTERNAL when the files are damaged, after calling onDamage().
+   * @returns the number of units; 0 at the end. Rejects with LedgerError INTERNAL when the files are damaged, after
+   * calling onDamage().
    */
   readUnits(fromOffset: number, maxUnits: number, into: UnitBatch, readsAhead?: boolean): number | Promise<number>;
 
   /** First offset whose batch has a log time >= logTimeMs, at least minOffset; nextOffset when there is none. */
   offsetAtTime(logTimeMs: number): number | Promise<number>;
 
-  /** First offset whose batch is at or after a position in the log, even below minOffset; nextOffset when there is none. */
+  /**
+   * First offset whose batch is at or after a position in the log, even below minOffset; nextOffset when there is none.
+   */
   offsetAtPosition(position: number): number | Promise<number>;
 }

@@ -3,14 +3,25 @@ import { readU53 } from '../../base/bytes.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { LoadedFiles, QueueFiles } from './consume-queue-files.ts';
 import { endOffsetOf, UnitTail } from './consume-queue-tail.ts';
-import { type ConsumeQueue, QueueUnit, CONSUME_QUEUE_UNIT_BYTES as UNIT, type UnitBatch } from './consume-queue-types.ts';
+import {
+  type ConsumeQueue,
+  QueueUnit,
+  CONSUME_QUEUE_UNIT_BYTES as UNIT,
+  type UnitBatch,
+} from './consume-queue-types.ts';
 import { UnitWindow, type UnitWindows, WINDOW_UNITS } from './unit-windows.ts';
 
 /** A binary search in the files ends by reading the last units at once, when there are at most this many: one block. */
 const SCAN_UNITS = 100;
-/** Number of concurrent readers of old units whose next position is cached, so that they need no new search for each block. */
+/**
+ * Number of concurrent readers of old units whose next position is cached, so that they need no new search for each
+ * block.
+ */
 const MAX_CURSORS = 8;
-/** A newest file with at most this many units is neither sealed nor removed: it takes one block, and a new one would, too. */
+/**
+ * A newest file with at most this many units is neither sealed nor removed: it takes one block, and a new one would,
+ * too.
+ */
 const SMALL_FILE_UNITS = 100;
 
 /** Callbacks and settings from the ConsumeQueues that owns the queue. */
@@ -37,9 +48,15 @@ export class StoredConsumeQueue implements ConsumeQueue {
   #lastPosition = -1;
   /** First offset that the units cover. Only restore() uses it. */
   #firstOffset = 0;
-  /** Position of a unit in the first half of the newest file. While the log begins before it, a trim need not read that file. */
+  /**
+   * Position of a unit in the first half of the newest file. While the log begins before it, a trim need not read that
+   * file.
+   */
   #halfPosition = -1;
-  /** For readers of old units: the offset that they read next → its unit. Made at the first need: most queues have no such reader. */
+  /**
+   * For readers of old units: the offset that they read next → its unit. Made at the first need: most queues have no
+   * such reader.
+   */
   #cursors: Map<number, number> | null = null;
   /** The units that were read ahead, oldest first. Also made at the first need. */
   #windows: UnitWindow[] | null = null;
@@ -58,7 +75,12 @@ export class StoredConsumeQueue implements ConsumeQueue {
   }
 
   /** @throws DamagedQueueError */
-  static async load(owner: QueueOwner, topic: string, queueId: number, { files, first, last }: LoadedFiles): Promise<StoredConsumeQueue> {
+  static async load(
+    owner: QueueOwner,
+    topic: string,
+    queueId: number,
+    { files, first, last }: LoadedFiles,
+  ): Promise<StoredConsumeQueue> {
     const queue = new StoredConsumeQueue(owner, topic, queueId, files);
     await queue.#readEnds(first, last);
     return queue;
@@ -100,12 +122,20 @@ export class StoredConsumeQueue implements ConsumeQueue {
     return this.files.first === this.#tail.end;
   }
 
-  append(baseOffset: number, position: number, logTimeMs: number, sizeBytes: number, count: number, tagBloom: number): void {
+  append(
+    baseOffset: number,
+    position: number,
+    logTimeMs: number,
+    sizeBytes: number,
+    count: number,
+    tagBloom: number,
+  ): void {
     // The messages are built only on failure, because they would cost more than the unit.
     if (this.#isEmpty) this.#firstOffset = baseOffset;
     else if (baseOffset !== this.nextOffset)
       assert(false, `${this.topic}/${this.queueId}: unit at offset ${baseOffset}, not ${this.nextOffset}`);
-    if (!(position > this.#lastPosition && count > 0)) assert(false, `${this.topic}/${this.queueId}: units follow the log`);
+    if (!(position > this.#lastPosition && count > 0))
+      assert(false, `${this.topic}/${this.queueId}: units follow the log`);
     this.#tail.append(this.files.end, baseOffset, position, logTimeMs, sizeBytes, count, tagBloom);
     this.#lastPosition = position;
     this.nextOffset = baseOffset + count;
@@ -115,7 +145,8 @@ export class StoredConsumeQueue implements ConsumeQueue {
   restore(minOffset: number, nextOffset: number): boolean {
     this.minOffset = minOffset;
     if (minOffset === nextOffset || this.#isEmpty) {
-      // An empty range needs no units; units that end at another offset are dropped. Without units the next offset is that of the state.
+      // An empty range needs no units; units that end at another offset are dropped. Without units the next offset is
+      // that of the state.
       if (!this.#isEmpty && this.nextOffset !== nextOffset) this.#owner.clear(this);
       this.nextOffset = nextOffset;
       return minOffset === nextOffset;
@@ -195,8 +226,9 @@ export class StoredConsumeQueue implements ConsumeQueue {
   }
 
   /**
-   * Removes files whose units are all before `position`. A slow queue would take months to fill its newest file, and each start reads that
-   * file. So it is sealed when half of its units are before `position`, as after a relocation of its timers.
+   * Removes files whose units are all before `position`. A slow queue would take months to fill its newest file, and
+   * each start reads that file. So it is sealed when half of its units are before `position`, as after a relocation of
+   * its timers.
    */
   async trimBefore(position: number): Promise<void> {
     for (let second = this.files.secondFileStart; second !== undefined; second = this.files.secondFileStart) {
@@ -229,7 +261,9 @@ export class StoredConsumeQueue implements ConsumeQueue {
   }
 
   async #fieldAt(unit: number, field: number): Promise<number> {
-    return unit >= this.#tail.first && unit < this.#tail.end ? this.#tail.field(unit, field) : readU53(await this.#unitBytes(unit), field);
+    return unit >= this.#tail.first && unit < this.#tail.end
+      ? this.#tail.field(unit, field)
+      : readU53(await this.#unitBytes(unit), field);
   }
 
   async #unitBytes(unit: number): Promise<Uint8Array> {
@@ -259,7 +293,10 @@ export class StoredConsumeQueue implements ConsumeQueue {
     return low;
   }
 
-  /** A window serves a read only if it has as many units as the files would give. A short answer looks like the end of a backlog. */
+  /**
+   * A window serves a read only if it has as many units as the files would give. A short answer looks like the end of a
+   * backlog.
+   */
   #readAhead(fromOffset: number, maxUnits: number, into: UnitBatch): number | Promise<number> {
     this.#windows ??= [];
     const window = this.#windows.findLast((each) => each.reaches(fromOffset));
@@ -269,11 +306,24 @@ export class StoredConsumeQueue implements ConsumeQueue {
       if (unit >= this.files.first && count > 0 && unit + count <= window.end) return window.read(unit, count, into);
       this.#remember(fromOffset, fromOffset, unit);
     }
-    return this.#readCold(fromOffset, maxUnits, into, window !== undefined || this.#owner.windows.admits() ? this.#windows : null);
+    return this.#readCold(
+      fromOffset,
+      maxUnits,
+      into,
+      window !== undefined || this.#owner.windows.admits() ? this.#windows : null,
+    );
   }
 
-  /** @param windows gets a window from this offset on. If units are dropped during the read, the queue no longer uses that list */
-  async #readCold(fromOffset: number, maxUnits: number, into: UnitBatch, windows: UnitWindow[] | null): Promise<number> {
+  /**
+   * @param windows gets a window from this offset on. If units are dropped during the read, the queue no longer uses
+   * that list
+   */
+  async #readCold(
+    fromOffset: number,
+    maxUnits: number,
+    into: UnitBatch,
+    windows: UnitWindow[] | null,
+  ): Promise<number> {
     return this.#guard(async () => {
       // Before a repetition, a trim may have removed all files.
       if (this.files.first >= this.#tail.first) return await this.readUnits(fromOffset, maxUnits, into);
@@ -282,7 +332,9 @@ export class StoredConsumeQueue implements ConsumeQueue {
         cursor !== undefined && cursor >= this.files.first
           ? cursor
           : Math.max((await this.#searchFiles(QueueUnit.baseOffset, fromOffset + 1)) - 1, this.files.first);
-      const block = new Uint8Array(Math.min(windows === null ? maxUnits : WINDOW_UNITS, Math.max(this.files.end - unit, 1)) * UNIT);
+      const block = new Uint8Array(
+        Math.min(windows === null ? maxUnits : WINDOW_UNITS, Math.max(this.files.end - unit, 1)) * UNIT,
+      );
       const window = new UnitWindow(unit, block.subarray(0, (await this.files.read(unit, block)) * UNIT));
       if (windows !== null) this.#owner.windows.add(window, windows);
       const units = window.read(unit, maxUnits, into);
@@ -315,7 +367,10 @@ export class StoredConsumeQueue implements ConsumeQueue {
     return Math.max(offset, this.minOffset);
   }
 
-  /** Runs a cold read. If it fails because a concurrent trim removed its file, it is repeated; if the queue was removed, returns `gone`. */
+  /**
+   * Runs a cold read. If it fails because a concurrent trim removed its file, it is repeated; if the queue was removed,
+   * returns `gone`.
+   */
   async #guard(read: () => Promise<number>, gone: number): Promise<number> {
     for (;;) {
       const first = this.files.first;
@@ -325,7 +380,10 @@ export class StoredConsumeQueue implements ConsumeQueue {
         if (this.removed) return gone;
         if (this.files.first !== first) continue;
         this.#owner.onDamage(this, error as Error);
-        throw new LedgerError('INTERNAL', `cannot read the index of queue ${this.topic}/${this.queueId}: ${(error as Error).message}`);
+        throw new LedgerError(
+          'INTERNAL',
+          `cannot read the index of queue ${this.topic}/${this.queueId}: ${(error as Error).message}`,
+        );
       }
     }
   }

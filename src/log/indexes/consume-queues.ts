@@ -20,7 +20,10 @@ export interface ConsumeQueuesOptions {
   readonly hotUnits?: number;
   /** Maximum number of idle file handles. */
   readonly maxOpenFiles?: number;
-  /** Lets a flush or a removal pause between queues that need no disk. Without it, they pass over them in one turn of the event loop. */
+  /**
+   * Lets a flush or a removal pause between queues that need no disk. Without it, they pass over them in one turn of
+   * the event loop.
+   */
   readonly scheduler?: Scheduler;
 }
 
@@ -31,7 +34,10 @@ const HOT_UNITS = 512;
 const MAX_OPEN_FILES = 256;
 /** Number of queues that are written at the same time. More would make the log's writes wait for a thread. */
 const PARALLEL = 8;
-/** Number of queues that are loaded at the same time. With many, the threads and the event loop rarely have to wake each other. */
+/**
+ * Number of queues that are loaded at the same time. With many, the threads and the event loop rarely have to wake each
+ * other.
+ */
 const PARALLEL_LOADS = 64;
 
 /** The owner of one topic's queues. */
@@ -42,13 +48,15 @@ interface StoredTopic extends QueueOwner {
 }
 
 /**
- * All ConsumeQueues of a replica. They are derived from the CommitLog: units are added when entries are applied, flushed after the log is
- * durable, and rebuilt by replaying the log.
+ * All ConsumeQueues of a replica. They are derived from the CommitLog: units are added when entries are applied,
+ * flushed after the log is durable, and rebuilt by replaying the log.
  *
- * Start: unread() → restore a state snapshot → truncateFrom(its position) → queue().restore() for each queue of the state →
- * dropUnclaimed() → replay from the snapshot's position. If a restore() returns false, do the same with an older snapshot. The
- * one at the log's start always works (pass minOffset = nextOffset there, because nothing before it is retained).
- * Before a snapshot at position P is saved, call flush(P) and then sync(). Otherwise a crash could leave a snapshot without its units.
+ * Start: unread() → restore a state snapshot → truncateFrom(its position) → queue().restore() for each queue of the
+ * state → dropUnclaimed() → replay from the snapshot's position. If a restore() returns false, do the same with an
+ * older snapshot. The one at the log's start always works (pass minOffset = nextOffset there, because nothing before it
+ * is retained).
+ * Before a snapshot at position P is saved, call flush(P) and then sync(). Otherwise a crash could leave a snapshot
+ * without its units.
  */
 export class ConsumeQueues {
   readonly #options: ConsumeQueuesOptions;
@@ -81,22 +89,28 @@ export class ConsumeQueues {
   }
 
   /**
-   * Opens the queues without reading their files. The first truncateFrom() reads them: only then is it known how much of each is needed.
-   * Rejects with a DiskError.
+   * Opens the queues without reading their files. The first truncateFrom() reads them: only then is it known how much
+   * of each is needed. Rejects with a DiskError.
    */
   static async unread(options: ConsumeQueuesOptions): Promise<ConsumeQueues> {
     await options.disk.mkdir(options.directory);
     return new ConsumeQueues(options);
   }
 
-  /** Loads the queues on disk. Missing and damaged ones are empty, for which restore() returns false. Rejects with a DiskError. */
+  /**
+   * Loads the queues on disk. Missing and damaged ones are empty, for which restore() returns false. Rejects with a
+   * DiskError.
+   */
   static async open(options: ConsumeQueuesOptions): Promise<ConsumeQueues> {
     const queues = await ConsumeQueues.unread(options);
     await queues.truncateFrom(Number.POSITIVE_INFINITY);
     return queues;
   }
 
-  /** Returns the queue, and creates it if needed. Discards one with another topic id, whose topic was deleted and created again. */
+  /**
+   * Returns the queue, and creates it if needed. Discards one with another topic id, whose topic was deleted and
+   * created again.
+   */
   queue(topic: string, topicId: number, queueId: number): ConsumeQueue {
     assert(!this.#isUnread, 'truncateFrom() comes before the first use of a queue');
     const known = this.#topics.get(topic)?.queues.get(queueId);
@@ -105,7 +119,12 @@ export class ConsumeQueues {
       return known;
     }
     if (known !== undefined) this.#remove(known);
-    const made = StoredConsumeQueue.empty(this.#topicNamed(topic), topic, queueId, this.#newFiles(topic, topicId, queueId));
+    const made = StoredConsumeQueue.empty(
+      this.#topicNamed(topic),
+      topic,
+      queueId,
+      this.#newFiles(topic, topicId, queueId),
+    );
     this.#add(made);
     return made;
   }
@@ -130,8 +149,8 @@ export class ConsumeQueues {
   }
 
   /**
-   * Removes queues found on disk that the restored state does not have. The queues can be used before this resolves, because later flushes
-   * wait for it. A failure rejects those, too.
+   * Removes queues found on disk that the restored state does not have. The queues can be used before this resolves,
+   * because later flushes wait for it. A failure rejects those, too.
    */
   dropUnclaimed(): Promise<void> {
     for (const [topic, { queues }] of this.#topics) {
@@ -146,9 +165,10 @@ export class ConsumeQueues {
   /**
    * Drops the units at and after a log position in all queues. Rejects with a DiskError.
    *
-   * The first call leaves most changes of files to the background and the next flush(), so that a start does not wait for thousands of them.
-   * After a crash in between, the next start restores the same snapshot or an older one, and drops those units again. Before any other
-   * snapshot may be used, call truncateFrom() again: later calls change the files before they resolve.
+   * The first call leaves most changes of files to the background and the next flush(), so that a start does not wait
+   * for thousands of them. After a crash in between, the next start restores the same snapshot or an older one, and
+   * drops those units again. Before any other snapshot may be used, call truncateFrom() again: later calls change the
+   * files before they resolve.
    */
   truncateFrom(position: number): Promise<void> {
     if (this.#isUnread && position === 0) {
@@ -177,7 +197,9 @@ export class ConsumeQueues {
     });
   }
 
-  /** Number of unflushed units, which are in memory only. The owner flushes after some time, or when this number grows. */
+  /**
+   * Number of unflushed units, which are in memory only. The owner flushes after some time, or when this number grows.
+   */
   get unflushedUnits(): number {
     let units = 0;
     for (const queue of this.#dirty) if (!queue.removed) units += queue.unflushedUnits;
@@ -185,10 +207,12 @@ export class ConsumeQueues {
   }
 
   /**
-   * Writes the units of entries that end at or before `durablePosition`, the durable end of the local log. So the files never refer to an
-   * entry that the log could lose in a crash. Writes only to the page cache; sync() makes the units durable.
-   * After a failed write, this and all later calls reject with its DiskError. A full disk is an exception: the units stay in memory and the
-   * next flush writes them. Their number stays bounded, because the log cannot grow on a full disk either.
+   * Writes the units of entries that end at or before `durablePosition`, the durable end of the local log. So the files
+   * never refer to an entry that the log could lose in a crash. Writes only to the page cache; sync() makes the units
+   * durable.
+   * After a failed write, this and all later calls reject with its DiskError. A full disk is an exception: the units
+   * stay in memory and the next flush writes them. Their number stays bounded, because the log cannot grow on a full
+   * disk either.
    */
   flush(durablePosition: number): Promise<void> {
     const { scheduler } = this.#options;
@@ -222,7 +246,10 @@ export class ConsumeQueues {
     });
   }
 
-  /** The log's start moved to `position`: removes whole files before it. The owner must set minOffset itself. Rejects with a DiskError. */
+  /**
+   * The log's start moved to `position`: removes whole files before it. The owner must set minOffset itself. Rejects
+   * with a DiskError.
+   */
   trimBefore(position: number): Promise<void> {
     return this.#work.run(() =>
       inParallel(
@@ -258,7 +285,9 @@ export class ConsumeQueues {
       lanes,
     );
     const found = topics.flatMap((topic) =>
-      (names.get(topic) ?? []).filter((name) => /^\d{1,5}$/.test(name)).map((name) => ({ topic, queueId: Number(name) })),
+      (names.get(topic) ?? [])
+        .filter((name) => /^\d{1,5}$/.test(name))
+        .map((name) => ({ topic, queueId: Number(name) })),
     );
     await inParallel(found, ({ topic, queueId }) => this.#load(topic, queueId, beforePosition), lanes);
     this.#isUnread = false;
@@ -267,7 +296,14 @@ export class ConsumeQueues {
   async #load(topic: string, queueId: number, beforePosition: number): Promise<void> {
     const directory = this.#directoryOf(topic, queueId);
     try {
-      const loaded = await QueueFiles.load(this.#options.disk, this.#files, directory, this.#unitsPerFile, queueId, beforePosition);
+      const loaded = await QueueFiles.load(
+        this.#options.disk,
+        this.#files,
+        directory,
+        this.#unitsPerFile,
+        queueId,
+        beforePosition,
+      );
       if (loaded !== null) {
         const queue = await StoredConsumeQueue.load(this.#topicNamed(topic), topic, queueId, loaded);
         this.#add(queue);
@@ -288,7 +324,8 @@ export class ConsumeQueues {
 
   async #removeTopicsExcept(topics: ReadonlySet<string>): Promise<void> {
     const { disk, directory } = this.#options;
-    for (const name of await disk.list(directory)) if (!topics.has(name)) await this.#removeDirectory(`${directory}/${name}`);
+    for (const name of await disk.list(directory))
+      if (!topics.has(name)) await this.#removeDirectory(`${directory}/${name}`);
   }
 
   /** Adds the topic if it is missing. */
@@ -306,15 +343,26 @@ export class ConsumeQueues {
     this.#topicNamed(queue.topic).queues.set(queue.queueId, queue);
   }
 
-  /** Work on all queues must select first: awaiting 100,000 calls that need no disk would be one long turn of the event loop. */
+  /**
+   * Work on all queues must select first: awaiting 100,000 calls that need no disk would be one long turn of the event
+   * loop.
+   */
   #queuesWhere(isWanted: (queue: StoredConsumeQueue) => boolean): StoredConsumeQueue[] {
     const wanted: StoredConsumeQueue[] = [];
-    for (const { queues } of this.#topics.values()) for (const queue of queues.values()) if (isWanted(queue)) wanted.push(queue);
+    for (const { queues } of this.#topics.values())
+      for (const queue of queues.values()) if (isWanted(queue)) wanted.push(queue);
     return wanted;
   }
 
   #newFiles(topic: string, topicId: number, queueId: number): QueueFiles {
-    return new QueueFiles(this.#options.disk, this.#files, this.#directoryOf(topic, queueId), this.#unitsPerFile, topicId, queueId);
+    return new QueueFiles(
+      this.#options.disk,
+      this.#files,
+      this.#directoryOf(topic, queueId),
+      this.#unitsPerFile,
+      topicId,
+      queueId,
+    );
   }
 
   #directoryOf(topic: string, queueId: number): string {
@@ -334,7 +382,10 @@ export class ConsumeQueues {
     this.#inBackground(() => old.removeAll());
   }
 
-  /** Runs `work` between earlier and later changes, so that a queue that is created again under the same name finds an empty directory. */
+  /**
+   * Runs `work` between earlier and later changes, so that a queue that is created again under the same name finds an
+   * empty directory.
+   */
   #inBackground(work: () => Promise<void>): void {
     // A failure is not lost: the next flush() rejects with the same error.
     this.#work.runPoisoning(work).catch(() => undefined);
@@ -342,10 +393,15 @@ export class ConsumeQueues {
 }
 
 /**
- * Runs `work` for all items, a few at a time. After a failure no further item is started; the first failure is thrown at the end.
+ * Runs `work` for all items, a few at a time. After a failure no further item is started; the first failure is thrown
+ * at the end.
  * @param work returns null for an item that needs no disk, which costs much less than a resolved promise
  */
-async function inParallel<T>(items: readonly T[], work: (item: T) => Promise<void> | null, lanes = PARALLEL): Promise<void> {
+async function inParallel<T>(
+  items: readonly T[],
+  work: (item: T) => Promise<void> | null,
+  lanes = PARALLEL,
+): Promise<void> {
   let next = 0;
   const failures: Error[] = [];
   const lane = async (): Promise<void> => {

@@ -13,8 +13,9 @@ export class FileWork {
   }
 
   /**
-   * Like run(), for work that changes files. After a failed write or removal the files' content is unknown, so every later call rejects
-   * with the same error (the owner ends the process). A full disk does not count: the write can be retried.
+   * Like run(), for work that changes files. After a failed write or removal the files' content is unknown, so every
+   * later call rejects with the same error (the owner ends the process). A full disk does not count: the write can be
+   * retried.
    */
   runPoisoning(work: () => Promise<void>): Promise<void> {
     return this.run(async () => {

@@ -50,10 +50,17 @@ function itemIsWhole(bytes: Uint8Array, at: number): boolean {
   return readU32(bytes, at + Item.checksum) === shortCrc32(bytes, at, at + Item.checksum);
 }
 
-/** Position of the entry of the newest item in an index file; 0 if it has none, or is damaged. @param read reads from the file */
-export async function newestIndexed(read: (position: number, sizeBytes: number) => Promise<Uint8Array>): Promise<number> {
+/**
+ * Position of the entry of the newest item in an index file; 0 if it has none, or is damaged.
+ * @param read reads from the file
+ */
+export async function newestIndexed(
+  read: (position: number, sizeBytes: number) => Promise<Uint8Array>,
+): Promise<number> {
   const header = await read(0, HEADER_BYTES);
-  const isIntact = readU32(header, Header.magic) === MAGIC && readU32(header, Header.checksum) === shortCrc32(header, 0, Header.checksum);
+  const isIntact =
+    readU32(header, Header.magic) === MAGIC &&
+    readU32(header, Header.checksum) === shortCrc32(header, 0, Header.checksum);
   const itemCount = isIntact && readU32(header, Header.version) === VERSION ? readU32(header, Header.itemCount) : 0;
   if (itemCount === 0) return 0;
   const item = await read(HEADER_BYTES + (itemCount - 1) * ITEM_BYTES, ITEM_BYTES);
@@ -87,15 +94,19 @@ export interface Found {
 
 export interface Walked {
   readonly steps: number;
-  /** Set when maxSteps was reached: the remaining items belong to entries before this position. null: the chain ended or `take` stopped. */
+  /**
+   * Set when maxSteps was reached: the remaining items belong to entries before this position. null: the chain ended or
+   * `take` stopped.
+   */
   readonly restBefore: number | null;
 }
 
 /**
- * One file of the index, a hash table with chains as in RocketMQ: a slot has the number of the newest item of its chain, and each item that
- * of the previous one.
+ * One file of the index, a hash table with chains as in RocketMQ: a slot has the number of the newest item of its
+ * chain, and each item that of the previous one.
  * Layout: header 72 B │ items 24 B each, in log order │ slots 4 B each (written once, when the file is full).
- * Until the file is full its slots are in memory, and a start rebuilds them from the items. Only unflushed items are in memory.
+ * Until the file is full its slots are in memory, and a start rebuilds them from the items. Only unflushed items are in
+ * memory.
  */
 export class IndexFile {
   readonly path: string;
@@ -122,7 +133,13 @@ export class IndexFile {
   #isFilterComplete = false;
   #isRemoved = false;
 
-  private constructor(caches: IndexCaches, path: string, sizes: IndexFileSizes, startPosition: number, slots: Uint32Array | null) {
+  private constructor(
+    caches: IndexCaches,
+    path: string,
+    sizes: IndexFileSizes,
+    startPosition: number,
+    slots: Uint32Array | null,
+  ) {
     this.#files = caches.files;
     this.#blocks = caches.blocks;
     this.path = path;
@@ -219,7 +236,8 @@ export class IndexFile {
       if (part.length > 0) await file.write(part, HEADER_BYTES + this.#flushedItems * ITEM_BYTES);
       if (seal !== null) {
         await file.write(new Uint8Array(seal.buffer), HEADER_BYTES + this.sizes.capacity * ITEM_BYTES);
-        // A lost slot looks like an empty one, so the slots must be on stable storage before the header says that the file is sealed.
+        // A lost slot looks like an empty one, so the slots must be on stable storage before the header says that the
+        // file is sealed.
         await file.sync();
         this.#syncedPosition = coveredPosition;
         this.#syncedItems = flushedItems;
@@ -300,7 +318,10 @@ export class IndexFile {
     this.#isFilterComplete = false;
   }
 
-  /** Call it before the file is removed. A later read would open it again, and a new file of this name would get that handle. */
+  /**
+   * Call it before the file is removed. A later read would open it again, and a new file of this name would get that
+   * handle.
+   */
   endReads(): void {
     this.#isRemoved = true;
     this.dropFilter();
@@ -308,14 +329,21 @@ export class IndexFile {
   }
 
   /**
-   * Follows the chain of `hash`, newest first, from the newest item of an entry before `beforePosition`. Calls `take` for each item with
-   * this hash until it returns false.
+   * Follows the chain of `hash`, newest first, from the newest item of an entry before `beforePosition`. Calls `take`
+   * for each item with this hash until it returns false.
    * @param maxSteps limit for the items read, including those of other hashes in the same chain
    * @throws DamagedIndexError
    */
-  async walk(hash: number, maxSteps: number, take: (found: Found) => boolean, beforePosition = Number.MAX_SAFE_INTEGER): Promise<Walked> {
+  async walk(
+    hash: number,
+    maxSteps: number,
+    take: (found: Found) => boolean,
+    beforePosition = Number.MAX_SAFE_INTEGER,
+  ): Promise<Walked> {
     const slot = hash % this.sizes.slots;
-    let number = await (beforePosition === Number.MAX_SAFE_INTEGER ? this.#slot(slot) : this.#newestBefore(slot, beforePosition));
+    let number = await (beforePosition === Number.MAX_SAFE_INTEGER
+      ? this.#slot(slot)
+      : this.#newestBefore(slot, beforePosition));
     let steps = 0;
     let position = Number.MAX_SAFE_INTEGER;
     let block: Block | undefined;
@@ -356,7 +384,8 @@ export class IndexFile {
       if ((await this.#positionOf(middle + 1)) >= position) high = middle;
       else low = middle + 1;
     }
-    // A chain can be entered only at its head, so this scans backwards for one of its items. The chain is long, so that is usually near.
+    // A chain can be entered only at its head, so this scans backwards for one of its items. The chain is long, so that
+    // is usually near.
     for (let end = low; end > 0; ) {
       const first = Math.max(0, end - SCAN_ITEMS);
       const items = await this.#items(first, end - first);
@@ -422,7 +451,8 @@ export class IndexFile {
   async #read(at: number, sizeBytes: number): Promise<Uint8Array> {
     if (this.#isRemoved) throw new Error(`${this.path}: the file was removed`);
     const bytes = new Uint8Array(sizeBytes);
-    if ((await this.#files.read(this.path, bytes, at)) !== sizeBytes) throw new DamagedIndexError(`${this.path}: the file is truncated`);
+    if ((await this.#files.read(this.path, bytes, at)) !== sizeBytes)
+      throw new DamagedIndexError(`${this.path}: the file is truncated`);
     return bytes;
   }
 
@@ -434,7 +464,10 @@ export class IndexFile {
     return bytes;
   }
 
-  /** Loads the items of a file that is not sealed. Drops unsynced items that a crash of the machine damaged. Synced ones must be intact. */
+  /**
+   * Loads the items of a file that is not sealed. Drops unsynced items that a crash of the machine damaged. Synced ones
+   * must be intact.
+   */
   async #loadItems(): Promise<void> {
     const whole = await this.#rebuildSlots(this.itemCount);
     if (whole === this.itemCount) return;
@@ -444,7 +477,10 @@ export class IndexFile {
     this.coveredPosition = this.#syncedPosition;
   }
 
-  /** Rebuilds slots and end time from the first `items` items. @returns the number of intact items before the first bad one */
+  /**
+   * Rebuilds slots and end time from the first `items` items.
+   * @returns the number of intact items before the first bad one
+   */
   async #rebuildSlots(items: number): Promise<number> {
     const slots = new Uint32Array(this.sizes.slots);
     this.#slots = slots;
@@ -463,7 +499,10 @@ export class IndexFile {
     return items;
   }
 
-  /** Drops the items of entries at and after `position`; the file then takes new ones again. Only at start, when all items are flushed. */
+  /**
+   * Drops the items of entries at and after `position`; the file then takes new ones again. Only at start, when all
+   * items are flushed.
+   */
   async truncateFrom(position: number): Promise<void> {
     assert(this.unflushedItems === 0, 'truncated at start only');
     let low = 0;

@@ -43,16 +43,16 @@ export interface IndexHits {
 const DEFAULT_SIZES: IndexFileSizes = { slots: 262_144, capacity: 1_048_576 };
 const MAX_OPEN_FILES = 16;
 /**
- * Limit for the items that one search reads, so that a chain of millions of equal keys does not keep the disk busy. It is higher than the
- * number of items that one entry can have (protocol/batch-keys.ts).
+ * Limit for the items that one search reads, so that a chain of millions of equal keys does not keep the disk busy. It
+ * is higher than the number of items that one entry can have (protocol/batch-keys.ts).
  */
 const MAX_STEPS = 100_000;
 /** Number of consecutive message ids of one client that share an item. */
 export const ID_BLOCK = 64;
 
 /**
- * A file is deleted only with its last entry, so most of the oldest one can be garbage. It takes at most a quarter of a segment, because
- * the rule for sizing the disks counts in segments. It still has room for the items of any entry.
+ * A file is deleted only with its last entry, so most of the oldest one can be garbage. It takes at most a quarter of a
+ * segment, because the rule for sizing the disks counts in segments. It still has room for the items of any entry.
  */
 export function indexFileSizesFor(segmentBytes: number): IndexFileSizes {
   const capacity = Math.min(DEFAULT_SIZES.capacity, Math.max(MAX_STEPS, Math.floor(segmentBytes / 128)));
@@ -83,7 +83,8 @@ function mix(value: number): number {
 }
 
 /**
- * The message index of a replica: 32-bit hash → positions of entries. Hashes can collide, so the caller must check the entry.
+ * The message index of a replica: 32-bit hash → positions of entries. Hashes can collide, so the caller must check the
+ * entry.
  * It is derived from the CommitLog like the ConsumeQueues, with the same order of calls at start and before a snapshot.
  */
 export class IndexFiles {
@@ -104,11 +105,16 @@ export class IndexFiles {
     this.#options = options;
     this.#sizes = options.sizes ?? DEFAULT_SIZES;
     this.#maxSteps = options.maxSteps ?? MAX_STEPS;
-    this.#caches = { files: new OpenFiles(options.disk, options.maxOpenFiles ?? MAX_OPEN_FILES), blocks: new IndexBlocks() };
+    this.#caches = {
+      files: new OpenFiles(options.disk, options.maxOpenFiles ?? MAX_OPEN_FILES),
+      blocks: new IndexBlocks(),
+    };
     this.#filters = options.filters && new IndexFilters(options.filters, this.#list, (cause) => this.#damaged(cause));
   }
 
-  /** Opens the index. Removes damaged files and those after them; covers() then returns false. Rejects with a DiskError. */
+  /**
+   * Opens the index. Removes damaged files and those after them; covers() then returns false. Rejects with a DiskError.
+   */
   static async open(options: IndexFilesOptions): Promise<IndexFiles> {
     const index = new IndexFiles(options);
     await options.disk.mkdir(options.directory);
@@ -121,7 +127,9 @@ export class IndexFiles {
       const previous: IndexFile | undefined = index.#list.at(-1);
       // There is a gap if the previous file covers less than up to the start of this one.
       isWhole =
-        file !== null && file.startPosition === Number(name) && (previous === undefined || previous.coveredPosition >= file.startPosition);
+        file !== null &&
+        file.startPosition === Number(name) &&
+        (previous === undefined || previous.coveredPosition >= file.startPosition);
       if (file !== null && isWhole) index.#list.push(file);
       else await index.#removeFile(path);
     }
@@ -140,8 +148,8 @@ export class IndexFiles {
   }
 
   /**
-   * Whether every entry of [logStart, position) is indexed; ask before truncateFrom(). If not, call truncateFrom() with an older snapshot's
-   * position, at worst the log's start, and replay from there.
+   * Whether every entry of [logStart, position) is indexed; ask before truncateFrom(). If not, call truncateFrom() with
+   * an older snapshot's position, at worst the log's start, and replay from there.
    */
   covers(logStart: number, position: number): boolean {
     return logStart >= position || (this.startPosition <= logStart && this.coveredPosition >= position);
@@ -158,7 +166,8 @@ export class IndexFiles {
   put(hash: number, position: number, logTimeMs: number): void {
     let file: IndexFile | undefined = this.#list.at(-1);
     if (file?.accepts(logTimeMs) !== true) {
-      // An entry's first items may be in the previous file. The new file's start must then be after that entry's position.
+      // An entry's first items may be in the previous file. The new file's start must then be after that entry's
+      // position.
       const startPosition: number =
         file === undefined ? Math.min(this.#startPosition, position) : Math.max(position, this.#lastPosition + 1);
       assert(file === undefined || startPosition > file.startPosition, 'one entry fits into an index file');
@@ -176,8 +185,8 @@ export class IndexFiles {
   }
 
   /**
-   * Positions of entries with this hash within the range, newest first. Hashes can collide, and one call reads at most MAX_STEPS items.
-   * Rejects with LedgerError INTERNAL when a file is damaged, after calling onDamage().
+   * Positions of entries with this hash within the range, newest first. Hashes can collide, and one call reads at most
+   * MAX_STEPS items. Rejects with LedgerError INTERNAL when a file is damaged, after calling onDamage().
    */
   async search(hash: number, range: IndexRange): Promise<IndexHits> {
     const { fromTimeMs, toTimeMs, beforePosition, max } = range;
@@ -192,7 +201,10 @@ export class IndexFiles {
       return positions.length < max;
     };
     // If the last entry found has further items, they need not be read: the next search continues before that entry.
-    const cutAt = (position: number): IndexHits => ({ positions, restBefore: Math.min(position, positions.at(-1) ?? position) });
+    const cutAt = (position: number): IndexHits => ({
+      positions,
+      restBefore: Math.min(position, positions.at(-1) ?? position),
+    });
 
     for (const file of this.#list.toReversed()) {
       if (positions.length >= max) break;
@@ -232,9 +244,9 @@ export class IndexFiles {
   }
 
   /**
-   * Writes the items of entries before `position`, and records that the log is indexed up to there. The log must be durable and applied up
-   * to `position`. After a failed write, this and all later calls reject with its DiskError. A full disk is an exception: the items stay in
-   * memory and the next flush writes them.
+   * Writes the items of entries before `position`, and records that the log is indexed up to there. The log must be
+   * durable and applied up to `position`. After a failed write, this and all later calls reject with its DiskError. A
+   * full disk is an exception: the items stay in memory and the next flush writes them.
    */
   flush(position: number): Promise<void> {
     return this.#work.runPoisoning(() => this.#flush(position));
@@ -250,7 +262,8 @@ export class IndexFiles {
       const covered = Math.max(file.coveredPosition, Math.min(position, next?.startPosition ?? position));
       if (file.unflushedItems === 0 && covered === file.coveredPosition && next === undefined) continue;
       await file.flush(position, covered, next !== undefined);
-      // Only after a successful flush: on a full disk the file may not exist. The next flush writes again what a failed one left.
+      // Only after a successful flush: on a full disk the file may not exist. The next flush writes again what a failed
+      // one left.
       this.#unsynced.add(file);
     }
   }
@@ -265,7 +278,10 @@ export class IndexFiles {
     });
   }
 
-  /** Makes the next start rebuild the index from the log. It would not find the damage itself, because it does not read sealed files. */
+  /**
+   * Makes the next start rebuild the index from the log. It would not find the damage itself, because it does not read
+   * sealed files.
+   */
   #damaged(cause: Error): void {
     this.#options.onDamage(cause);
     // The next flush() rejects with the same error.
@@ -273,7 +289,8 @@ export class IndexFiles {
   }
 
   /**
-   * At start, after a snapshot was restored: drops the items of entries at and after `position`. Rejects with a DiskError.
+   * At start, after a snapshot was restored: drops the items of entries at and after `position`. Rejects with a
+   * DiskError.
    * @returns false when a file was damaged. The index is then empty, and an earlier result of covers() is void
    */
   async truncateFrom(position: number): Promise<boolean> {
@@ -281,7 +298,11 @@ export class IndexFiles {
     await this.#work.run(async () => {
       // If entries before `position` are missing, the whole index is dropped and starts at `position`.
       const keepBefore = this.coveredPosition < position ? 0 : position;
-      for (let file = this.#list.at(-1); file !== undefined && file.startPosition >= keepBefore; file = this.#list.at(-1)) {
+      for (
+        let file = this.#list.at(-1);
+        file !== undefined && file.startPosition >= keepBefore;
+        file = this.#list.at(-1)
+      ) {
         this.#list.pop();
         await this.#remove(file);
       }

@@ -12,9 +12,10 @@ export interface FilterOptions {
 }
 
 /**
- * Decides which files of an index have a Bloom filter, with which a search skips a file that lacks its hash. Filters are only in memory.
- * A file gets its filter after the first search in it, so a replica without searches builds none. They are built one at a time, as
- * background work, and no search waits for that. Beyond the limit the oldest files have none, and each costs a search about five reads.
+ * Decides which files of an index have a Bloom filter, with which a search skips a file that lacks its hash. Filters
+ * are only in memory. A file gets its filter after the first search in it, so a replica without searches builds none.
+ * They are built one at a time, as background work, and no search waits for that. Beyond the limit the oldest files
+ * have none, and each costs a search about five reads.
  */
 export class IndexFilters {
   readonly #options: FilterOptions;

@@ -8,8 +8,8 @@ interface Slot {
 }
 
 /**
- * Cache of open file handles for derived files, because one handle for each of 1,000 queues would be too many. Beyond `maxOpenFiles` the
- * least recently used idle handles are closed. Handles in use stay open, even beyond the limit.
+ * Cache of open file handles for derived files, because one handle for each of 1,000 queues would be too many. Beyond
+ * `maxOpenFiles` the least recently used idle handles are closed. Handles in use stay open, even beyond the limit.
  */
 export class OpenFiles {
   readonly #disk: Disk;
@@ -24,7 +24,11 @@ export class OpenFiles {
 
   /** Runs `work` with the file open. Rejects with a DiskError, ENOENT when it is missing and `create` is false. */
   async use<T>(path: string, create: boolean, work: (file: DiskFile) => Promise<T>): Promise<T> {
-    const slot = this.#slots.get(path) ?? { file: this.#disk.open(path, { access: 'readwrite', create }), users: 0, doomed: false };
+    const slot = this.#slots.get(path) ?? {
+      file: this.#disk.open(path, { access: 'readwrite', create }),
+      users: 0,
+      doomed: false,
+    };
     this.#slots.delete(path);
     this.#slots.set(path, slot);
     slot.users++;
@@ -43,8 +47,8 @@ export class OpenFiles {
   }
 
   /**
-   * @returns bytes read: fewer at the end of the file, 0 when a sector cannot be read. The caller then treats the derived file as damaged
-   * and rebuilds it from the log. Rejects with any other DiskError.
+   * @returns bytes read: fewer at the end of the file, 0 when a sector cannot be read. The caller then treats the
+   * derived file as damaged and rebuilds it from the log. Rejects with any other DiskError.
    */
   async read(path: string, into: Uint8Array, position: number): Promise<number> {
     try {
@@ -55,9 +59,12 @@ export class OpenFiles {
     }
   }
 
-  /** Closes all handles at or under `path`, those in use after their last use. Must be called before files are removed. */
+  /**
+   * Closes all handles at or under `path`, those in use after their last use. Must be called before files are removed.
+   */
   async closeUnder(path: string): Promise<void> {
-    // Iterates over the map itself and not a copy: #evict() may remove and close other handles meanwhile, which must not be closed twice.
+    // Iterates over the map itself and not a copy: #evict() may remove and close other handles meanwhile, which must
+    // not be closed twice.
     for (const [name, slot] of this.#slots) {
       if (name !== path && !name.startsWith(`${path}/`)) continue;
       this.#slots.delete(name);

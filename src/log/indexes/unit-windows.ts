@@ -42,14 +42,15 @@ export class UnitWindow {
   /** @param into has capacity for `maxUnits` */
   read(from: number, maxUnits: number, into: UnitBatch): number {
     into.length = 0;
-    for (let unit = from; unit < Math.min(this.end, from + maxUnits); unit++) takeUnit(this.#bytes, (unit - this.first) * UNIT, into);
+    for (let unit = from; unit < Math.min(this.end, from + maxUnits); unit++)
+      takeUnit(this.#bytes, (unit - this.first) * UNIT, into);
     return into.length;
   }
 }
 
 /**
- * Bounds the windows that the queues of a replica keep for the consumers of backlogs. Without a window, each pop would search the files
- * for its first unit. Consumers move forwards, so the oldest window is dropped first.
+ * Bounds the windows that the queues of a replica keep for the consumers of backlogs. Without a window, each pop would
+ * search the files for its first unit. Consumers move forwards, so the oldest window is dropped first.
  */
 export class UnitWindows {
   /** Each with the list of its queue. Map and lists have the oldest first. */
@@ -57,8 +58,8 @@ export class UnitWindows {
   #asked = 0;
 
   /**
-   * Whether a reader without a window should read one. With more backlogs than windows, each window would be dropped before its second use,
-   * and every read would verify eight times the units that it needs.
+   * Whether a reader without a window should read one. With more backlogs than windows, each window would be dropped
+   * before its second use, and every read would verify eight times the units that it needs.
    */
   admits(): boolean {
     return this.#all.size < MAX_WINDOWS || this.#asked++ % ADMITTED_EVERY === 0;

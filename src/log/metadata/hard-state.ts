@@ -13,8 +13,8 @@ const VERSION = 1;
 const MAX_HARD_STATE_OPAQUE_BYTES = 2048;
 
 /**
- * Term and vote are in the slot's first sector, which has its own checksum. Disks write a sector completely or not at all. So a bad first
- * sector is always damage and never a torn write, and an older vote cannot be taken for the newest.
+ * Term and vote are in the slot's first sector, which has its own checksum. Disks write a sector completely or not at
+ * all. So a bad first sector is always damage and never a torn write, and an older vote cannot be taken for the newest.
  */
 const At = {
   magic: 0,
@@ -36,13 +36,18 @@ const At = {
 
 /** State that must be on stable storage before any message that depends on it is sent. */
 export interface StoredHardState extends HardState {
-  /** The log was durable up to this position, so a shorter log has lost data. Lowered before a truncation. 0 = unknown. */
+  /**
+   * The log was durable up to this position, so a shorter log has lost data. Lowered before a truncation. 0 = unknown.
+   */
   readonly durableEndPosition: number;
   /** No vote for a log that ends before this index. 0 = none. */
   readonly voteFloor: number;
   /** Term of the entry at voteFloor; missing: unknown. */
   readonly voteFloorTerm?: number;
-  /** The run that saved this state records each write of the log (WriteRecorder). An older release drops this flag with its first save. */
+  /**
+   * The run that saved this state records each write of the log (WriteRecorder). An older release drops this flag with
+   * its first save.
+   */
   readonly recordsWrites?: boolean;
   /** Bytes of the caller: formation, incarnation. At most MAX_HARD_STATE_OPAQUE_BYTES. */
   readonly opaque: Uint8Array;
@@ -50,7 +55,10 @@ export interface StoredHardState extends HardState {
 
 export function encodeHardState(state: StoredHardState, sequence: number, into: Uint8Array): void {
   assertU53(state.term, 'term');
-  assert(state.opaque.length <= MAX_HARD_STATE_OPAQUE_BYTES, `opaque part of the hard state too long: ${state.opaque.length}`);
+  assert(
+    state.opaque.length <= MAX_HARD_STATE_OPAQUE_BYTES,
+    `opaque part of the hard state too long: ${state.opaque.length}`,
+  );
   into.fill(0, 0, SLOT_BYTES);
   writeU32(into, At.magic, MAGIC);
   writeU32(into, At.version, VERSION);
@@ -78,7 +86,8 @@ export interface HardStateSlot {
 export function decodeHardState(slot: Uint8Array): HardStateSlot | 'empty' | 'bad' {
   const head = slot.subarray(0, SECTOR_BYTES);
   if (head.every((byte) => byte === 0)) return 'empty';
-  if (slot.length < SLOT_BYTES || readU32(slot, At.magic) !== MAGIC || readU32(slot, At.version) !== VERSION) return 'bad';
+  if (slot.length < SLOT_BYTES || readU32(slot, At.magic) !== MAGIC || readU32(slot, At.version) !== VERSION)
+    return 'bad';
   if (readU32(slot, At.checksum) !== crc32(head.subarray(0, At.checksum))) return 'bad';
   const opaqueBytes = readU32(slot, At.opaqueBytes);
   if (opaqueBytes > MAX_HARD_STATE_OPAQUE_BYTES) return 'bad';
@@ -101,7 +110,8 @@ export function decodeHardState(slot: Uint8Array): HardStateSlot | 'empty' | 'ba
 
 /** Version of an intact slot that another release wrote; null if the slot is damaged. */
 function otherVersionOf(slot: Uint8Array): number | null {
-  const isIntact = readU32(slot, At.magic) === MAGIC && readU32(slot, At.checksum) === crc32(slot.subarray(0, At.checksum));
+  const isIntact =
+    readU32(slot, At.magic) === MAGIC && readU32(slot, At.checksum) === crc32(slot.subarray(0, At.checksum));
   const version = readU32(slot, At.version);
   return isIntact && version !== VERSION ? version : null;
 }
@@ -123,7 +133,8 @@ function newestOf(bytes: Uint8Array, path: string): HardStateSlot | null {
     [newest, other] = newest === null || slot.sequence > newest.sequence ? [slot, newest] : [newest, slot];
   }
   if (newest === null) return null;
-  // The slots are written alternately, so the other slot has the previous sequence number. It is empty only beside number 1.
+  // The slots are written alternately, so the other slot has the previous sequence number. It is empty only beside
+  // number 1.
   if (newest.sequence - (other?.sequence ?? 0) !== 1) throw new HardStateCorrupt(`${path} is missing its second copy`);
   if (newest.opaqueIsWhole) return newest;
   if (other === null) return { ...newest, state: { ...newest.state, opaque: new Uint8Array(0) } };
@@ -137,8 +148,9 @@ interface Waiter {
 }
 
 /**
- * DIR/hard-state: term, vote and the rest of StoredHardState. Two slots are written alternately, so that a torn write leaves the older one.
- * One write runs at a time. Saves that arrive meanwhile share the next write, which has the newest state.
+ * DIR/hard-state: term, vote and the rest of StoredHardState. Two slots are written alternately, so that a torn write
+ * leaves the older one. One write runs at a time. Saves that arrive meanwhile share the next write, which has the
+ * newest state.
  */
 export class HardStateFile {
   readonly #file: DiskFile;
@@ -180,7 +192,8 @@ export class HardStateFile {
       const newest = newestOf(bytes, path);
       if (newest === null) await disk.syncDirectory(directory);
       else {
-        // The state may come from a cache and not be on disk, if its write was interrupted. So it is written again before it is used.
+        // The state may come from a cache and not be on disk, if its write was interrupted. So it is written again
+        // before it is used.
         const at = (newest.sequence % 2) * SLOT_BYTES;
         // A torn slot gets the opaque part of the other one, which the next save overwrites and may tear as well.
         if (newest.opaqueIsWhole) buffer.set(bytes.subarray(at, at + SLOT_BYTES));

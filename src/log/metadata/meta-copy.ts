@@ -1,7 +1,16 @@
 import { crc32 } from '../../base/crc.ts';
 import { type Disk, isOutOfSpace, isUnreadable } from '../../io/disk.ts';
 import { LogRefused } from '../errors.ts';
-import { META_COPY_NAME, type Meta, type MetaIdentity, NOT_DATA, parseMeta, readText, replaceMeta, writeText } from './meta.ts';
+import {
+  META_COPY_NAME,
+  type Meta,
+  type MetaIdentity,
+  NOT_DATA,
+  parseMeta,
+  readText,
+  replaceMeta,
+  writeText,
+} from './meta.ts';
 
 const IDENTITY = ['clusterId', 'brokerName', 'replicaId'] as const;
 /** The copy is padded to this size, so that a full disk has space for its next version. */
@@ -15,11 +24,15 @@ interface Copy {
   readonly aheadOf: number | null;
 }
 
-/** Restores meta.json from its copy when it is missing, cannot be read, or names another replica. @returns whether it did */
+/**
+ * Restores meta.json from its copy when it is missing, cannot be read, or names another replica.
+ * @returns whether it did
+ */
 export async function repairMeta(disk: Disk, directory: string, identity: MetaIdentity): Promise<boolean> {
   const names = await disk.list(directory);
   // A directory without data was emptied, so meta.json is not restored there.
-  if (!names.includes(META_COPY_NAME) || names.every((name) => name === 'meta.json' || NOT_DATA.has(name))) return false;
+  if (!names.includes(META_COPY_NAME) || names.every((name) => name === 'meta.json' || NOT_DATA.has(name)))
+    return false;
   const copy = (await orDamaged(() => readCopy(disk, directory)))?.meta;
   if (copy === undefined || !isOf(copy, identity)) return false;
   const meta = names.includes('meta.json')
@@ -31,8 +44,8 @@ export async function repairMeta(disk: Disk, directory: string, identity: MetaId
 }
 
 /**
- * Writes DIR/meta.copy after each change of meta.json: a line with a CRC-32, then the same text. If the disk is full, it overwrites the
- * older copy. Rejects with a DiskError.
+ * Writes DIR/meta.copy after each change of meta.json: a line with a CRC-32, then the same text. If the disk is full,
+ * it overwrites the older copy. Rejects with a DiskError.
  */
 export async function copyMeta(disk: Disk, directory: string, meta: Meta): Promise<void> {
   try {
@@ -52,9 +65,10 @@ export function copyAhead(disk: Disk, directory: string, meta: Meta, aheadOf: nu
 }
 
 /**
- * Takes no space, except on file systems that copy on write. A torn write destroys the copy, and the next start has only meta.json.
- * If this fails on a full disk, only the log has the new voters. If that part is then damaged, the replica knows only
- * the former ones, and as the last of those it refuses to start. It needs an empty directory, not `raft recover`.
+ * Takes no space, except on file systems that copy on write. A torn write destroys the copy, and the next start has
+ * only meta.json. If this fails on a full disk, only the log has the new voters. If that part is then damaged, the
+ * replica knows only the former ones, and as the last of those it refuses to start. It needs an empty directory, not
+ * `raft recover`.
  * @returns false if there is no copy or no space
  */
 async function overwriteCopy(disk: Disk, directory: string, contents: CopyText): Promise<boolean> {
@@ -72,7 +86,10 @@ async function overwriteCopy(disk: Disk, directory: string, contents: CopyText):
   }
 }
 
-/** @param meta the contents of meta.json @returns them with the voters of copyAhead(); null if the copy has no newer ones */
+/**
+ * @param meta the contents of meta.json
+ * @returns them with the voters of copyAhead(); null if the copy has no newer ones
+ */
 export async function loadAhead(disk: Disk, directory: string, meta: Meta): Promise<Meta | null> {
   if (!(await disk.list(directory)).includes(META_COPY_NAME)) return null;
   const copy = await orDamaged(() => readCopy(disk, directory));
@@ -87,9 +104,13 @@ function encodeCopy(contents: CopyText): Buffer {
   return Buffer.concat([lines, Buffer.alloc(Math.max(0, COPY_BYTES - lines.length), ' ')]);
 }
 
-const isOf = (meta: Meta, identity: MetaIdentity): boolean => IDENTITY.every((field) => meta[field] === identity[field]);
+const isOf = (meta: Meta, identity: MetaIdentity): boolean =>
+  IDENTITY.every((field) => meta[field] === identity[field]);
 
-/** Whether both belong to the same incarnation and formation, which never change. During a move to quarantine the copy is not compared. */
+/**
+ * Whether both belong to the same incarnation and formation, which never change. During a move to quarantine the copy
+ * is not compared.
+ */
 function isOfSameLife(meta: Meta, copy: Meta): boolean {
   if (meta.setAside !== undefined) return true;
   const isFormedAlike = copy.formedWith === null || JSON.stringify(meta.formedWith) === JSON.stringify(copy.formedWith);

@@ -62,13 +62,17 @@ export function encodeSnapshotHeader(meta: SnapshotMeta): Uint8Array {
   return bytes;
 }
 
-/** @throws SnapshotDamagedError, or LogForeign for an intact header of another release: it must not be replaced as if it were damaged */
+/**
+ * @throws SnapshotDamagedError, or LogForeign for an intact header of another release: it must not be replaced as if it
+ * were damaged
+ */
 export function decodeSnapshotHeader(bytes: Uint8Array, name: string): SnapshotMeta {
   if (bytes.length < SNAPSHOT_HEADER_BYTES) throw new SnapshotDamagedError(`${name}: the header is incomplete`);
   if (readU32(bytes, At.checksum) !== crc32(bytes.subarray(0, At.checksum)))
     throw new SnapshotDamagedError(`${name}: the checksum of the header is wrong`);
   if (readU32(bytes, At.magic) !== MAGIC) throw new SnapshotDamagedError(`${name}: the file is not a snapshot`);
-  if (readU32(bytes, At.version) !== VERSION) throw ofOtherRelease(`${name}: format ${readU32(bytes, At.version)} of the snapshot`);
+  if (readU32(bytes, At.version) !== VERSION)
+    throw ofOtherRelease(`${name}: format ${readU32(bytes, At.version)} of the snapshot`);
   return {
     index: readU53(bytes, At.index),
     term: readU32(bytes, At.term),

@@ -17,7 +17,10 @@ import {
 const NAME = /^\d{20}-\d+$/;
 const SAVING = 'saving.tmp';
 const RECEIVING = 'receiving.tmp';
-/** For a lost snapshot that is received again. It has its own name, because one that replaces the log may be received at the same time. */
+/**
+ * For a lost snapshot that is received again. It has its own name, because one that replaces the log may be received at
+ * the same time.
+ */
 const REPAIRING = 'mending.tmp';
 /** A state is written in slices of this size, so that no single write delays the log for long. */
 const SLICE_BYTES = 1024 * 1024;
@@ -25,8 +28,9 @@ const SLICE_BYTES = 1024 * 1024;
 const MAX_STATE_BYTES = 2 ** 31;
 
 /**
- * State snapshots, DIR/snapshot/<20-digit position>-<index>: header and state with checksums. Each is written to a temporary file, synced
- * and renamed, and then the directory is synced. There are few: one at each place at which the log may begin, and the newest.
+ * State snapshots, DIR/snapshot/<20-digit position>-<index>: header and state with checksums. Each is written to a
+ * temporary file, synced and renamed, and then the directory is synced. There are few: one at each place at which the
+ * log may begin, and the newest.
  */
 export class SnapshotStore {
   /** Number of snapshots that save() wrote since the store was opened. */
@@ -46,11 +50,15 @@ export class SnapshotStore {
     this.#directory = directory;
   }
 
-  /** Opens the store and reads the headers, but not the states. Rejects with a DiskError. @param directory DIR/snapshot */
+  /**
+   * Opens the store and reads the headers, but not the states. Rejects with a DiskError.
+   * @param directory DIR/snapshot
+   */
   static async open(disk: Disk, directory: string): Promise<SnapshotStore> {
     const store = new SnapshotStore(disk, directory);
     await disk.mkdir(directory);
-    // The log is trimmed before a listed snapshot, so a power loss must not remove its name. A killed process may not have synced it.
+    // The log is trimmed before a listed snapshot, so a power loss must not remove its name. A killed process may not
+    // have synced it.
     await disk.syncDirectory(directory);
     const names = await disk.list(directory);
     store.#announced = announcedTrims(names);
@@ -76,7 +84,10 @@ export class SnapshotStore {
     return this.#snapshots.findLast((meta) => meta.position <= maxPosition);
   }
 
-  /** Saves a snapshot durably. `state` must not change until it resolves. Rejects with a DiskError; after a full disk it may be retried. */
+  /**
+   * Saves a snapshot durably. `state` must not change until it resolves. Rejects with a DiskError; after a full disk it
+   * may be retried.
+   */
   save(place: SnapshotPlace, state: Uint8Array): Promise<SnapshotMeta> {
     const meta: SnapshotMeta = { ...place, sizeBytes: state.length, stateChecksum: crc32(state) };
     return this.#run(async () => {
@@ -95,8 +106,8 @@ export class SnapshotStore {
   }
 
   /**
-   * Reads a state. Rejects with SnapshotDamagedError, after moving the snapshot from list() to damaged(), or with a DiskError. If that was
-   * caused by a lack of descriptors, the call may be retried.
+   * Reads a state. Rejects with SnapshotDamagedError, after moving the snapshot from list() to damaged(), or with a
+   * DiskError. If that was caused by a lack of descriptors, the call may be retried.
    */
   async load(meta: SnapshotMeta): Promise<Uint8Array> {
     const name = snapshotName(meta);
@@ -113,7 +124,8 @@ export class SnapshotStore {
       // A lack of descriptors says nothing about the file, which may be intact.
       if (!isOutOfSpace(error)) this.#exclude(name);
       // A sector that cannot be read counts as damage, so that the caller tries an older snapshot.
-      if (error instanceof DiskError && error.code === 'EIO') throw new SnapshotDamagedError(`${name}: ${error.message}`);
+      if (error instanceof DiskError && error.code === 'EIO')
+        throw new SnapshotDamagedError(`${name}: ${error.message}`);
       throw error;
     }
   }
@@ -136,8 +148,9 @@ export class SnapshotStore {
   }
 
   /**
-   * Reads a part of the file for sending. The receiver verifies the whole file. Rejects with a DiskError; a snapshot that cannot be read is
-   * moved to damaged(). @returns bytes read
+   * Reads a part of the file for sending. The receiver verifies the whole file. Rejects with a DiskError; a snapshot
+   * that cannot be read is moved to damaged().
+   * @returns bytes read
    */
   async readSlice(meta: SnapshotMeta, into: Uint8Array, offset: number): Promise<number> {
     const name = snapshotName(meta);
@@ -149,7 +162,10 @@ export class SnapshotStore {
     }
   }
 
-  /** Verifies a snapshot. @returns false when it is damaged. A file that was removed meanwhile, or cannot be opened now, is not damaged */
+  /**
+   * Verifies a snapshot.
+   * @returns false when it is damaged. A file that was removed meanwhile, or cannot be opened now, is not damaged
+   */
   async isWhole(meta: SnapshotMeta): Promise<boolean> {
     try {
       await this.load(meta);
@@ -160,7 +176,8 @@ export class SnapshotStore {
   }
 
   /**
-   * Begins to receive a file from a peer. Drops an earlier one that was not finished. One at a time for each value of `isRepair`.
+   * Begins to receive a file from a peer. Drops an earlier one that was not finished. One at a time for each value of
+   * `isRepair`.
    * @param isRepair true: replaces a lost snapshot; false: a snapshot that will replace the log
    */
   async receive(isRepair = false): Promise<SnapshotReceiver> {
@@ -176,16 +193,18 @@ export class SnapshotStore {
   }
 
   /**
-   * Removes snapshots before `position`, also damaged ones. Keeps the newest one and those at positions for which `keeps` returns true
-   * (segment heads). Rejects with a DiskError.
+   * Removes snapshots before `position`, also damaged ones. Keeps the newest one and those at positions for which
+   * `keeps` returns true (segment heads). Rejects with a DiskError.
    */
   removeBefore(position: number, keeps: (position: number) => boolean = () => false): Promise<void> {
-    return this.#remove((name, newest) => snapshotPosition(name) < position && !keeps(snapshotPosition(name)) && name !== newest);
+    return this.#remove(
+      (name, newest) => snapshotPosition(name) < position && !keeps(snapshotPosition(name)) && name !== newest,
+    );
   }
 
   /**
-   * Notes durably that the segments from the snapshot at `fromPosition` up to the one at `position` are about to be deleted. Rejects with a
-   * DiskError; after a full disk it may be retried.
+   * Notes durably that the segments from the snapshot at `fromPosition` up to the one at `position` are about to be
+   * deleted. Rejects with a DiskError; after a full disk it may be retried.
    */
   async announceTrim(fromPosition: number, position: number): Promise<void> {
     // Frees space for the note.
@@ -197,21 +216,29 @@ export class SnapshotStore {
     });
   }
 
-  /** The snapshot at which the log begins, if a crash interrupted an announced trim and left the segment at `oldestBase`. */
+  /**
+   * The snapshot at which the log begins, if a crash interrupted an announced trim and left the segment at
+   * `oldestBase`.
+   */
   interruptedTrim(oldestBase: number): SnapshotMeta | undefined {
     return this.#snapshots.find(({ position }) => position > oldestBase && this.#announced.includes(position));
   }
 
-  /** Removes the notes of trims. One that a crash brings back names no position after the log's start, and so does no harm. */
+  /**
+   * Removes the notes of trims. One that a crash brings back names no position after the log's start, and so does no
+   * harm.
+   */
   endTrim(): Promise<void> {
     return this.#run(async () => {
-      for (const position of this.#announced.splice(0)) await this.#disk.remove(`${this.#directory}/${trimNoteName(position)}`);
+      for (const position of this.#announced.splice(0))
+        await this.#disk.remove(`${this.#directory}/${trimNoteName(position)}`);
     });
   }
 
   /**
-   * Durably removes snapshots, also damaged ones, that include entries after `index` or belong to a place after `position`. Call it when
-   * the log has lost what came after this end: other entries will take the lost ones' places. Rejects with a DiskError.
+   * Durably removes snapshots, also damaged ones, that include entries after `index` or belong to a place after
+   * `position`. Call it when the log has lost what came after this end: other entries will take the lost ones' places.
+   * Rejects with a DiskError.
    */
   removeAfter(index: number, position = Number.MAX_SAFE_INTEGER): Promise<void> {
     return this.#remove((name) => snapshotIndex(name) > index || snapshotPosition(name) > position);
@@ -253,7 +280,9 @@ export class SnapshotStore {
 
   #add(meta: SnapshotMeta): void {
     const name = snapshotName(meta);
-    this.#snapshots = [...this.#snapshots.filter((one) => snapshotName(one) !== name), meta].sort((a, b) => a.index - b.index);
+    this.#snapshots = [...this.#snapshots.filter((one) => snapshotName(one) !== name), meta].sort(
+      (a, b) => a.index - b.index,
+    );
     this.#damaged = this.#damaged.filter((one) => one !== name);
   }
 
@@ -295,7 +324,9 @@ async function writeSnapshot(file: DiskFile, meta: SnapshotMeta, state: Uint8Arr
   await file.sync();
 }
 
-/** Receives a snapshot file from a peer, slice by slice in order. The snapshot is not used before finish() has resolved. */
+/**
+ * Receives a snapshot file from a peer, slice by slice in order. The snapshot is not used before finish() has resolved.
+ */
 export class SnapshotReceiver {
   readonly #file: DiskFile;
   readonly #install: (meta: SnapshotMeta) => Promise<void>;
@@ -320,7 +351,10 @@ export class SnapshotReceiver {
     return this.#meta;
   }
 
-  /** Writes the next slice; await it before the next call. Rejects with SnapshotDamagedError or a DiskError; then call abort(). */
+  /**
+   * Writes the next slice; await it before the next call. Rejects with SnapshotDamagedError or a DiskError; then call
+   * abort().
+   */
   async write(slice: Uint8Array): Promise<void> {
     const at = this.#receivedBytes;
     this.#receivedBytes += slice.length;
@@ -343,7 +377,8 @@ export class SnapshotReceiver {
     try {
       if (meta === null || this.#receivedBytes !== SNAPSHOT_HEADER_BYTES + meta.sizeBytes)
         throw new SnapshotDamagedError('the received snapshot is incomplete');
-      if (this.#checksum !== meta.stateChecksum) throw new SnapshotDamagedError('the checksum of the received snapshot is wrong');
+      if (this.#checksum !== meta.stateChecksum)
+        throw new SnapshotDamagedError('the checksum of the received snapshot is wrong');
       await this.#file.sync();
     } finally {
       await this.abort();
@@ -353,7 +388,9 @@ export class SnapshotReceiver {
     return meta;
   }
 
-  /** Stops receiving. The next receive() or open() removes the file. Does nothing after an earlier abort() or finish(). */
+  /**
+   * Stops receiving. The next receive() or open() removes the file. Does nothing after an earlier abort() or finish().
+   */
   async abort(): Promise<void> {
     // A second close would fail, or close another file that got the same descriptor number.
     if (this.#closed) return;
@@ -364,7 +401,9 @@ export class SnapshotReceiver {
   #checkedHeader(): SnapshotMeta {
     const meta = decodeSnapshotHeader(this.#header, 'received snapshot');
     if (!(meta.sizeBytes <= MAX_STATE_BYTES))
-      throw new SnapshotDamagedError(`the snapshot claims ${meta.sizeBytes} bytes, more than the limit of ${MAX_STATE_BYTES}`);
+      throw new SnapshotDamagedError(
+        `the snapshot claims ${meta.sizeBytes} bytes, more than the limit of ${MAX_STATE_BYTES}`,
+      );
     return meta;
   }
 }

@@ -14,12 +14,22 @@ export function placesBehind(endPosition: number, segmentBytes: number): readonl
  * Verifies the groups from bytes[0] on that continue `cursor`, up to `lastIndex` or the first bad one.
  * @returns the fault of the first group if that one is bad
  */
-export function verifyRun(bytes: Uint8Array, position: number, cursor: LogCursor, lastIndex: number): VerifiedRun | GroupFault {
+export function verifyRun(
+  bytes: Uint8Array,
+  position: number,
+  cursor: LogCursor,
+  lastIndex: number,
+): VerifiedRun | GroupFault {
   let end = cursor;
   let at = 0;
   while (end.index < lastIndex) {
     const { index, previousChecksum, logTimeMs, term } = end;
-    const result = verifyGroup(bytes.subarray(at), { position: position + at, index: index + 1, previousChecksum, logTimeMs });
+    const result = verifyGroup(bytes.subarray(at), {
+      position: position + at,
+      index: index + 1,
+      previousChecksum,
+      logTimeMs,
+    });
     const fault = !result.ok ? result.reason : result.header.term < term ? 'term' : null;
     if (fault !== null && at === 0) return fault;
     if (!result.ok || fault !== null) break;
@@ -37,8 +47,9 @@ export function verifyRun(bytes: Uint8Array, position: number, cursor: LogCursor
 }
 
 /**
- * Reads the groups after `cursor` into `buffer` (the largest group must fit) and verifies them. A sector that cannot be read counts as
- * damage. @returns the fault if the next group is missing or damaged
+ * Reads the groups after `cursor` into `buffer` (the largest group must fit) and verifies them. A sector that cannot be
+ * read counts as damage.
+ * @returns the fault if the next group is missing or damaged
  */
 export async function readRun(
   source: ByteSource,
@@ -58,9 +69,16 @@ export async function readRun(
   return fault;
 }
 
-/** Reads from `position` on. If a sector cannot be read, retries with half the size until it can. @returns bytes read */
+/**
+ * Reads from `position` on. If a sector cannot be read, retries with half the size until it can.
+ * @returns bytes read
+ */
 export async function readWhatCan(source: ByteSource, into: Uint8Array, position: number): Promise<number> {
-  for (let sizeBytes = into.length; sizeBytes >= BLOCK_BYTES; sizeBytes = BLOCK_BYTES * Math.floor(sizeBytes / 2 / BLOCK_BYTES)) {
+  for (
+    let sizeBytes = into.length;
+    sizeBytes >= BLOCK_BYTES;
+    sizeBytes = BLOCK_BYTES * Math.floor(sizeBytes / 2 / BLOCK_BYTES)
+  ) {
     try {
       return await source.read(into.subarray(0, sizeBytes), position);
     } catch (error) {
@@ -71,11 +89,16 @@ export async function readWhatCan(source: ByteSource, into: Uint8Array, position
 }
 
 /**
- * Reads all readable blocks of the range. Unreadable blocks, and bytes after the end of the file, become zeros. Groups after an unreadable
- * sector are needed, because they can prove that a peer's copy of that sector is right.
+ * Reads all readable blocks of the range. Unreadable blocks, and bytes after the end of the file, become zeros. Groups
+ * after an unreadable sector are needed, because they can prove that a peer's copy of that sector is right.
  * @param blockBytes blocks begin at its multiples in the source
  */
-export async function readAround(source: ByteSource, into: Uint8Array, position: number, blockBytes = BLOCK_BYTES): Promise<void> {
+export async function readAround(
+  source: ByteSource,
+  into: Uint8Array,
+  position: number,
+  blockBytes = BLOCK_BYTES,
+): Promise<void> {
   into.fill(0);
   try {
     await source.read(into, position);

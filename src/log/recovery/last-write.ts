@@ -4,22 +4,39 @@ import type { Disk, DiskFile } from '../../io/disk.ts';
 import { readGroupHeader, verifyGroup } from '../group-codec.ts';
 import { BLOCK_BYTES } from '../layout.ts';
 import { readAround } from './group-walk.ts';
-import { MAX_COPY_BYTES, type OpenedRecords, type Recorded, type RecordFile, type WriteRecord } from './write-record.ts';
+import {
+  MAX_COPY_BYTES,
+  type OpenedRecords,
+  type Recorded,
+  type RecordFile,
+  type WriteRecord,
+} from './write-record.ts';
 
 export const LAST_WRITE_NAME = 'last-write';
 const MAGIC = 0x57514d4c;
 const VERSION = 1;
 const SLOT_BYTES = BLOCK_BYTES + MAX_COPY_BYTES;
 export const LAST_WRITE_FILE_BYTES = 2 * SLOT_BYTES;
-const At = { magic: 0, version: 4, sequence: 8, position: 16, endPosition: 24, index: 32, term: 40, copyBytes: 44, checksum: 60 } as const;
+const At = {
+  magic: 0,
+  version: 4,
+  sequence: 8,
+  position: 16,
+  endPosition: 24,
+  index: 32,
+  term: 40,
+  copyBytes: 44,
+  checksum: 60,
+} as const;
 
 interface Slot extends WriteRecord {
   readonly sequence: number;
 }
 
 /**
- * DIR/raft/last-write has the record of the last write, below feature level 10. Two slots are written alternately, so that a torn write
- * leaves the previous record intact. Only the newest copy counts, so the segment must get each write at the same time.
+ * DIR/raft/last-write has the record of the last write, below feature level 10. Two slots are written alternately, so
+ * that a torn write leaves the previous record intact. Only the newest copy counts, so the segment must get each write
+ * at the same time.
  */
 export class LastWriteFile implements RecordFile {
   readonly #file: DiskFile;
@@ -89,7 +106,10 @@ function encode(write: WriteRecord, sequence: number, into: Uint8Array): number 
 /** The newest intact record in the bytes of the file; null if there is none. */
 function newestSlot(bytes: Uint8Array): Slot | null {
   const slots = [bytes.subarray(0, SLOT_BYTES), bytes.subarray(SLOT_BYTES)].map(decode).filter((slot) => slot !== null);
-  return slots.reduce<Slot | null>((best, slot) => (best === null || slot.sequence > best.sequence ? slot : best), null);
+  return slots.reduce<Slot | null>(
+    (best, slot) => (best === null || slot.sequence > best.sequence ? slot : best),
+    null,
+  );
 }
 
 /** @returns null when the slot was never written, or is torn or damaged */
@@ -110,8 +130,8 @@ function decode(slot: Uint8Array): Slot | null {
 }
 
 /**
- * Whether the copy is intact and belongs to the record. A torn slot may have a new header with the copy of an earlier write, whose
- * checksums are valid.
+ * Whether the copy is intact and belongs to the record. A torn slot may have a new header with the copy of an earlier
+ * write, whose checksums are valid.
  */
 function isWhole({ copy, position, endPosition, index }: WriteRecord): boolean {
   let lastIndex = index;

@@ -4,7 +4,9 @@ import { GROUP_HEADER_BYTES } from '../layout.ts';
 import type { ByteSource, LogCursor } from '../types.ts';
 import { placesBehind, readAround, readRun, readWhatCan, verifyRun } from './group-walk.ts';
 
-/** Limit for groups from a peer that are not proven yet. Beyond it only a peer that knows them to be committed can help. */
+/**
+ * Limit for groups from a peer that are not proven yet. Beyond it only a peer that knows them to be committed can help.
+ */
 const MAX_UNPROVEN_BYTES = 32 * 1024 * 1024;
 
 export interface PatchStore extends ByteSource {
@@ -36,8 +38,16 @@ export interface PatchInput {
 
 export type PatchResult =
   | { readonly ok: true; readonly end: LogCursor; readonly repairedBytes: number }
-  /** `mismatch`: the peer's groups do not continue this log. Either the damage begins earlier, or the peer's copy is damaged. */
-  | { readonly ok: false; readonly reason: 'missing' | 'mismatch' | 'unproven'; readonly at: LogCursor; readonly repairedBytes: number };
+  /**
+   * `mismatch`: the peer's groups do not continue this log. Either the damage begins earlier, or the peer's copy is
+   * damaged.
+   */
+  | {
+      readonly ok: false;
+      readonly reason: 'missing' | 'mismatch' | 'unproven';
+      readonly at: LogCursor;
+      readonly repairedBytes: number;
+    };
 
 interface Range {
   readonly position: number;
@@ -46,8 +56,9 @@ interface Range {
 }
 
 /**
- * Replaces a damaged range with a peer's bytes. The new groups must continue the chain of the intact log before them. They must also be
- * committed at the peer, or be proven to be the original ones by a later intact group of this log that continues their chain.
+ * Replaces a damaged range with a peer's bytes. The new groups must continue the chain of the intact log before them.
+ * They must also be committed at the peer, or be proven to be the original ones by a later intact group of this log
+ * that continues their chain.
  */
 export async function patchLog(input: PatchInput): Promise<PatchResult> {
   const { store, segmentBytes, lastIndex, buffer } = input;
@@ -77,7 +88,9 @@ export async function patchLog(input: PatchInput): Promise<PatchResult> {
     const local = buffer.subarray(0, run.bytes.length);
     await readAround(store, local, run.position);
     const different = differing(run.bytes, local, run.position);
-    const proven = different.ranges.filter((range) => range.lastIndex <= known || range.lastIndex < different.lastSameIndex);
+    const proven = different.ranges.filter(
+      (range) => range.lastIndex <= known || range.lastIndex < different.lastSameIndex,
+    );
     ahead = null;
     if (different.lastSameIndex < run.end.index && run.end.index < lastIndex) {
       // The damage probably continues, so the next groups are fetched while these are written.
@@ -91,7 +104,8 @@ export async function patchLog(input: PatchInput): Promise<PatchResult> {
     }
     await write(proven);
     const firstUnproven = different.ranges.find((range) => !proven.includes(range));
-    const wholeBytes = unproven.length > 0 ? 0 : firstUnproven === undefined ? run.bytes.length : firstUnproven.position - run.position;
+    const wholeBytes =
+      unproven.length > 0 ? 0 : firstUnproven === undefined ? run.bytes.length : firstUnproven.position - run.position;
     // The patch may end before the log does. The caller's scan continues from here and checks the rest.
     if (wholeBytes > 0) {
       const whole = verifyRun(run.bytes.subarray(0, wholeBytes), run.position, cursor, lastIndex);
@@ -102,10 +116,12 @@ export async function patchLog(input: PatchInput): Promise<PatchResult> {
       if (!proven.includes(range)) unproven.push({ ...range, bytes: range.bytes.slice() });
     }
     cursor = run.end;
-    const next = cursor.index >= lastIndex ? null : await readRun(store, segmentBytes, cursor, cursor.index + 1, buffer);
+    const next =
+      cursor.index >= lastIndex ? null : await readRun(store, segmentBytes, cursor, cursor.index + 1, buffer);
     // The next group of this log continues the peer's groups, which proves them.
     if (next !== null && typeof next !== 'string') await write(unproven);
-    else if (next === null && unproven.length > 0) return { ok: false, reason: 'unproven', at: input.from, repairedBytes };
+    else if (next === null && unproven.length > 0)
+      return { ok: false, reason: 'unproven', at: input.from, repairedBytes };
     if (next === null || typeof next !== 'string') return { ok: true, end: cursor, repairedBytes };
     if (unproven.reduce((sum, range) => sum + range.bytes.length, 0) > MAX_UNPROVEN_BYTES) {
       return { ok: false, reason: 'unproven', at: input.from, repairedBytes };
@@ -116,12 +132,16 @@ export async function patchLog(input: PatchInput): Promise<PatchResult> {
 /** @returns the groups in a peer's `bytes` that continue `cursor`; null: none */
 export function verifyPeerRun(bytes: Uint8Array, cursor: LogCursor, segmentBytes: number, lastIndex: number) {
   const header = readGroupHeader(bytes);
-  if (typeof header === 'string' || !placesBehind(cursor.endPosition, segmentBytes).includes(header.position)) return null;
+  if (typeof header === 'string' || !placesBehind(cursor.endPosition, segmentBytes).includes(header.position))
+    return null;
   const run = verifyRun(bytes, header.position, cursor, lastIndex);
   return typeof run === 'string' ? null : run;
 }
 
-/** Compares verified groups with the local bytes. @returns the groups that differ, and the last index of the last group that is equal */
+/**
+ * Compares verified groups with the local bytes.
+ * @returns the groups that differ, and the last index of the last group that is equal
+ */
 function differing(good: Uint8Array, local: Uint8Array, position: number): { ranges: Range[]; lastSameIndex: number } {
   const ranges: Range[] = [];
   let lastSameIndex = 0;

@@ -24,8 +24,8 @@ export interface LogVerifierOptions {
 }
 
 /**
- * The log as stored in its files, independent of the hot tail in memory. Verifies every byte group by group, and rewrites damaged ranges
- * with their original bytes.
+ * The log as stored in its files, independent of the hot tail in memory. Verifies every byte group by group, and
+ * rewrites damaged ranges with their original bytes.
  */
 export class LogVerifier implements LogFiles {
   readonly #options: LogVerifierOptions;
@@ -45,8 +45,9 @@ export class LogVerifier implements LogFiles {
   }
 
   /**
-   * A cursor at or before the group that covers `position`. Takes the nearest group start in the index that has an intact header in the
-   * files, or goes `stepsBack` such starts further back. The log before it is not verified; only startCursor() is certain.
+   * A cursor at or before the group that covers `position`. Takes the nearest group start in the index that has an
+   * intact header in the files, or goes `stepsBack` such starts further back. The log before it is not verified; only
+   * startCursor() is certain.
    */
   async cursorBefore(position: number, stepsBack = 0): Promise<LogCursor> {
     const { index: groups, store } = this.#options;
@@ -57,7 +58,8 @@ export class LogVerifier implements LogFiles {
       if (mark.index <= groups.firstIndex) break;
       const got = await readWhatCan(store, bytes, mark.position);
       const header = readGroupHeader(bytes.subarray(0, Math.min(got, GROUP_HEADER_BYTES)));
-      const isHere = typeof header !== 'string' && header.position === mark.position && header.firstIndex === mark.index;
+      const isHere =
+        typeof header !== 'string' && header.position === mark.position && header.firstIndex === mark.index;
       if (isHere && steps-- <= 0) {
         const { previousChecksum } = header;
         return {
@@ -74,14 +76,19 @@ export class LogVerifier implements LogFiles {
   }
 
   repairEnd(position: number): number {
-    return this.#options.store.isCompressed(position) ? baseOf(position, this.segmentBytes) + this.segmentBytes - 1 : position;
+    return this.#options.store.isCompressed(position)
+      ? baseOf(position, this.segmentBytes) + this.segmentBytes - 1
+      : position;
   }
 
   allocateRun(): Uint8Array {
     return this.#options.disk.allocateAligned(PEER_RUN_BYTES);
   }
 
-  /** Reads and verifies the groups after `cursor`, up to `lastIndex`, as many as fit into `buffer` (at least LARGEST_GROUP_BYTES). */
+  /**
+   * Reads and verifies the groups after `cursor`, up to `lastIndex`, as many as fit into `buffer` (at least
+   * LARGEST_GROUP_BYTES).
+   */
   readRun(cursor: LogCursor, lastIndex: number, buffer: Uint8Array): Promise<VerifiedRun | GroupFault> {
     return readRun(this.#options.store, this.segmentBytes, cursor, lastIndex, buffer);
   }
@@ -123,8 +130,9 @@ export class LogVerifier implements LogFiles {
 }
 
 /**
- * Reads whole groups from `index` on for a peer that repairs its log. Positions are the same on all replicas, so the group is found without
- * an index. @returns null when the group is not intact here
+ * Reads whole groups from `index` on for a peer that repairs its log. Positions are the same on all replicas, so the
+ * group is found without an index.
+ * @returns null when the group is not intact here
  */
 export async function readForPeer(
   source: ByteSource,
@@ -136,7 +144,13 @@ export async function readForPeer(
   const got = await readWhatCan(source, buffer, place);
   const header = readGroupHeader(buffer.subarray(0, got));
   if (typeof header === 'string' || header.position !== place || header.firstIndex !== index) return null;
-  const before = { index: index - 1, endPosition: place, previousChecksum: header.previousChecksum, term: 0, logTimeMs: 0 };
+  const before = {
+    index: index - 1,
+    endPosition: place,
+    previousChecksum: header.previousChecksum,
+    term: 0,
+    logTimeMs: 0,
+  };
   const run = verifyRun(buffer.subarray(0, got), place, before, lastIndex);
   return typeof run === 'string' ? null : run;
 }

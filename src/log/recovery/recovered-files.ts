@@ -60,7 +60,8 @@ export async function recoverFiles(
     // They are no part of the log, and a repair may need their space.
     await store.space.spares.clear();
     await store.findOldBytes(recorder === null ? null : wholeEndOf(recorder));
-    // Without segment files the log is complete only if it ended where it starts, as after a snapshot from a peer and a clean stop.
+    // Without segment files the log is complete only if it ended where it starts, as after a snapshot from a peer and a
+    // clean stop.
     const isEndKnown = recorded.end !== null && recorded.end.endPosition >= durableEndPosition;
     if (store.bases.length === 0 && !isEndKnown && durableEndPosition > 0 && durableEndPosition !== start.position)
       throw new LogShortened('the segment files are missing');
@@ -73,15 +74,42 @@ export async function recoverFiles(
       running.onError(error);
     };
     const freeBytes = async (): Promise<number> => (await disk.space(options.directory)).freeBytes;
-    const compressor = new Compressor({ clock, store, segmentBytes, endPosition: () => index.endPosition, freeBytes, onError });
-    const verifier = new LogVerifier({ disk, store, compressor, index, segmentBytes, start: () => running.start() ?? start, onError });
-    const found = (from: LogCursor, damage: LogCorrupt) => ({ verifier, from, damage, committedIndex: verifyFrom.index });
+    const compressor = new Compressor({
+      clock,
+      store,
+      segmentBytes,
+      endPosition: () => index.endPosition,
+      freeBytes,
+      onError,
+    });
+    const verifier = new LogVerifier({
+      disk,
+      store,
+      compressor,
+      index,
+      segmentBytes,
+      start: () => running.start() ?? start,
+      onError,
+    });
+    const found = (from: LogCursor, damage: LogCorrupt) => ({
+      verifier,
+      from,
+      damage,
+      committedIndex: verifyFrom.index,
+    });
     const repairFrom = async (from: LogCursor, damage: LogCorrupt): Promise<void> => {
-      if (options.mayCompress === true) await compressRepaired(compressor, Math.min(from.endPosition, verifyFrom.position));
+      if (options.mayCompress === true)
+        await compressRepaired(compressor, Math.min(from.endPosition, verifyFrom.position));
       if (failure !== null) throw failure;
       await repair?.(found(from, damage));
     };
-    const summaries = await SegmentSummaries.open({ disk, directory: options.summaryDirectory, store, index, segmentBytes });
+    const summaries = await SegmentSummaries.open({
+      disk,
+      directory: options.summaryDirectory,
+      store,
+      index,
+      segmentBytes,
+    });
     const end = await recover({
       store,
       summaries,
@@ -98,7 +126,9 @@ export async function recoverFiles(
       unsyncedTailLost: options.unsyncedTailLost ?? false,
       endAccepted: options.endAccepted ?? false,
       ...(repair === undefined ? {} : { repair: repairFrom }),
-      ...(bridge === undefined ? {} : { bridge: (from, damage, laterIndex) => bridge(found(from, damage), laterIndex) }),
+      ...(bridge === undefined
+        ? {}
+        : { bridge: (from, damage, laterIndex) => bridge(found(from, damage), laterIndex) }),
       onGroup: (group, previousChecksum, previousLogTimeMs, lone) => {
         index.append(group);
         chain.push(group.firstIndex, previousChecksum, previousLogTimeMs);
@@ -119,14 +149,22 @@ export async function recoverFiles(
   }
 }
 
-/** Repairs leave raw files, and the disk may not hold one for each damaged segment. @param position the log is committed up to here */
+/**
+ * Repairs leave raw files, and the disk may not hold one for each damaged segment.
+ * @param position the log is committed up to here
+ */
 async function compressRepaired(compressor: Compressor, position: number): Promise<void> {
   compressor.sealBefore(position - 1);
   await compressor.settled();
   await compressor.stop();
 }
 
-function createStore(options: CommitLogOptions, segmentBytes: number, recorder: WriteRecorder | null, running: RunningLog): SegmentStore {
+function createStore(
+  options: CommitLogOptions,
+  segmentBytes: number,
+  recorder: WriteRecorder | null,
+  running: RunningLog,
+): SegmentStore {
   return new SegmentStore({
     disk: options.disk,
     clock: options.clock,
@@ -157,10 +195,17 @@ async function settleEnd(
   for (const base of store.bases) if (base + segmentBytes > end.endPosition) await store.expand(base);
   const hasTear = end.voteFloor === 0 && end.dirtyEnd > end.endPosition;
   if (hasTear) await store.zero(end.endPosition, end.dirtyEnd);
-  // A synced write starts only after the previous one is durable, so only the last one is uncertain. Buffered writes are all uncertain.
+  // A synced write starts only after the previous one is durable, so only the last one is uncertain. Buffered writes
+  // are all uncertain.
   const buffered = options.flush === 'async' || options.lastRunWasBuffered === true;
   const from = buffered ? verifyFrom.position : end.unprovenPosition;
-  const rewrittenBytes = await rewriteTail(store, options.disk, segmentBytes, Math.min(from, end.endPosition), end.endPosition);
+  const rewrittenBytes = await rewriteTail(
+    store,
+    options.disk,
+    segmentBytes,
+    Math.min(from, end.endPosition),
+    end.endPosition,
+  );
   // After the rewrite: until then, a power loss could still show old bytes within the last write.
   await store.truncateOldBytes();
   const { verifiedBytes, voteFloor, voteFloorTerm, laterIndex } = end;

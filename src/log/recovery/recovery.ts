@@ -2,7 +2,13 @@ import { alignUp, isZero } from '../../base/bytes.ts';
 import { isUnreadable } from '../../io/disk.ts';
 import type { GroupMeta } from '../../raft/types.ts';
 import { LogCorrupt, LogShortened, ofOtherRelease } from '../errors.ts';
-import { type GroupHeader, LARGEST_GROUP_BYTES, readGroupHeader, type VerifiedGroup, verifyGroup } from '../group-codec.ts';
+import {
+  type GroupHeader,
+  LARGEST_GROUP_BYTES,
+  readGroupHeader,
+  type VerifiedGroup,
+  verifyGroup,
+} from '../group-codec.ts';
 import { LAST_WRITE_BYTES } from '../group-commit.ts';
 import { BLOCK_BYTES, GROUP_HEADER_BYTES } from '../layout.ts';
 import type { SegmentStore } from '../segments/segment-store.ts';
@@ -14,7 +20,10 @@ const SECTOR_BYTES = 512;
 const SCAN_BYTES = 2 * LARGEST_GROUP_BYTES;
 /** Read-ahead where only group headers are needed and groups are large, so that their bodies are skipped. */
 const HEADER_SCAN_BYTES = 64 * 1024;
-/** After a group of at most this size, headers are read in large blocks: the bodies in between cost less than many small reads. */
+/**
+ * After a group of at most this size, headers are read in large blocks: the bodies in between cost less than many small
+ * reads.
+ */
 const SMALL_GROUP_BYTES = 32 * 1024;
 
 export interface RecoveryInput {
@@ -37,7 +46,8 @@ export interface RecoveryInput {
   bridge?(from: LogCursor, damage: LogCorrupt, laterIndex: number): Promise<boolean>;
   /**
    * Called for each group. The checksum and log time are those of the log before the group.
-   * @param lone header and body of the entry, if the group is after the checkpoint and has only one; valid during the call
+   * @param lone header and body of the entry, if the group is after the checkpoint and has only one; valid during the
+   * call
    */
   onGroup(group: GroupMeta, previousChecksum: number, previousLogTimeMs: number, lone: Uint8Array | null): void;
   /** Called instead of onGroup() for a segment whose headers need not be read. */
@@ -64,7 +74,10 @@ export interface RecoveredEnd {
   readonly laterIndex: number;
 }
 
-/** Reads bytes of the log by position, with read-ahead in one buffer. Bytes after the zeroed part of a file read as zeros. */
+/**
+ * Reads bytes of the log by position, with read-ahead in one buffer. Bytes after the zeroed part of a file read as
+ * zeros.
+ */
 class Window {
   readonly #store: SegmentStore;
   readonly #segmentBytes: number;
@@ -113,8 +126,8 @@ class Window {
 }
 
 /**
- * Finds the end of the log and decides whether the log may be used. When it throws, the directory is unchanged, except that copies may
- * have been written into the segments and damage repaired, both with the original bytes.
+ * Finds the end of the log and decides whether the log may be used. When it throws, the directory is unchanged, except
+ * that copies may have been written into the segments and damage repaired, both with the original bytes.
  */
 export async function recover(input: RecoveryInput): Promise<RecoveredEnd> {
   return new Recovery(input).run();
@@ -193,14 +206,22 @@ class Recovery {
       logTimeMs: this.#logTimeMs,
     });
     if (!result.ok) return (await this.#completed()) ? null : this.#badTail(place, result, bytes);
-    if (result.header.term < this.#term) throw new LogCorrupt(place, 'the term is lower than that of the previous entries');
+    if (result.header.term < this.#term)
+      throw new LogCorrupt(place, 'the term is lower than that of the previous entries');
     const { entryCount, dataBytes } = result.header;
-    this.#accept(result.header, result.lastChecksum, entryCount === 1 ? bytes.subarray(GROUP_HEADER_BYTES, dataBytes) : null);
+    this.#accept(
+      result.header,
+      result.lastChecksum,
+      entryCount === 1 ? bytes.subarray(GROUP_HEADER_BYTES, dataBytes) : null,
+    );
     this.#verifiedBytes += result.header.sizeBytes;
     return null;
   }
 
-  /** Writes a copy into the log, each at most once, if it continues the log or lies behind a gap. @returns whether it did */
+  /**
+   * Writes a copy into the log, each at most once, if it continues the log or lies behind a gap.
+   * @returns whether it did
+   */
   async #completed(): Promise<boolean> {
     const copy = [...this.#copies].find((one) => this.#isContinuedBy(one)) ?? this.#copyBehindGap();
     if (copy === undefined) return false;
@@ -211,8 +232,9 @@ class Recovery {
   }
 
   /**
-   * If the log stops at a damaged record between two copies, the later ones may be the last good copies of their groups. Once the segment
-   * has them, the gap is repaired from a peer like any damage. With an unknown end they may be truncated groups.
+   * If the log stops at a damaged record between two copies, the later ones may be the last good copies of their
+   * groups. Once the segment has them, the gap is repaired from a peer like any damage. With an unknown end they may be
+   * truncated groups.
    */
   #copyBehindGap(): Copy | undefined {
     const { end, copies } = this.#input.recorded;
@@ -220,7 +242,10 @@ class Recovery {
     return [...this.#copies].find(({ position }) => position > this.#position);
   }
 
-  /** The chain must fit, because a damaged ring may hide a truncation. Before the checkpoint it is not known, but nothing is truncated. */
+  /**
+   * The chain must fit, because a damaged ring may hide a truncation. Before the checkpoint it is not known, but
+   * nothing is truncated.
+   */
   #isContinuedBy({ bytes, position }: Copy): boolean {
     const next = readGroupHeader(bytes, Math.max(0, this.#position - position));
     if (typeof next === 'string' || next.firstIndex !== this.#index + 1) return false;
@@ -240,7 +265,8 @@ class Recovery {
     }
     if (place % this.#input.segmentBytes === BLOCK_BYTES && (await this.#leap(place))) return;
     const header = await this.#headerAt(place);
-    if (header === 'version') throw ofOtherRelease(`the format of the write group at position ${place} of the CommitLog`);
+    if (header === 'version')
+      throw ofOtherRelease(`the format of the write group at position ${place} of the CommitLog`);
     if (typeof header === 'string') throw new LogCorrupt(place, `group header: ${header}`);
     if (header.position !== place || header.firstIndex !== this.#index + 1 || header.term < this.#term) {
       throw new LogCorrupt(place, 'the group does not continue the log');
@@ -254,8 +280,9 @@ class Recovery {
   }
 
   /**
-   * Skips a sealed segment before the checkpoint if its summary is stored. The first groups of this and the next segment must have the
-   * chain checksums in the summary, which proves that the summary describes this log. Damage inside is found when it is read.
+   * Skips a sealed segment before the checkpoint if its summary is stored. The first groups of this and the next
+   * segment must have the chain checksums in the summary, which proves that the summary describes this log. Damage
+   * inside is found when it is read.
    * @returns false when the segment's headers must be read
    */
   async #leap(place: number): Promise<boolean> {
@@ -272,8 +299,10 @@ class Recovery {
     if (typeof first === 'string' || typeof next === 'string') return false;
     const { index, term } = { index: summary.lastIndex, term: summary.terms.at(-1)?.term ?? 0 };
     if (first.position !== place || first.firstIndex !== this.#index + 1 || first.term < this.#term) return false;
-    if (summary.marks[0]?.firstIndex !== first.firstIndex || summary.previousChecksum !== first.previousChecksum) return false;
-    if (next.position !== nextHead || next.firstIndex !== index + 1 || next.previousChecksum !== summary.lastChecksum) return false;
+    if (summary.marks[0]?.firstIndex !== first.firstIndex || summary.previousChecksum !== first.previousChecksum)
+      return false;
+    if (next.position !== nextHead || next.firstIndex !== index + 1 || next.previousChecksum !== summary.lastChecksum)
+      return false;
     const endPosition = base + segmentBytes;
     summaries.confirm(base);
     onSummary(summary, endPosition);
@@ -303,17 +332,27 @@ class Recovery {
     this.#checksum = lastChecksum;
     this.#logTimeMs = header.logTimeMs;
     this.#recent.push(header.position);
-    if (this.#recent.length > 2 * (LAST_WRITE_BYTES / BLOCK_BYTES)) this.#recent = this.#recent.slice(-(LAST_WRITE_BYTES / BLOCK_BYTES));
+    if (this.#recent.length > 2 * (LAST_WRITE_BYTES / BLOCK_BYTES))
+      this.#recent = this.#recent.slice(-(LAST_WRITE_BYTES / BLOCK_BYTES));
     const { firstIndex, lastIndex, term, position, sizeBytes, previousChecksum } = header;
-    this.#input.onGroup({ firstIndex, lastIndex, term, position, sizeBytes }, previousChecksum, previousLogTimeMs, lone);
+    this.#input.onGroup(
+      { firstIndex, lastIndex, term, position, sizeBytes },
+      previousChecksum,
+      previousLogTimeMs,
+      lone,
+    );
   }
 
-  /** Position of the next group: the current position, or the head of the next segment if only zeros follow here; null at the log's end. */
+  /**
+   * Position of the next group: the current position, or the head of the next segment if only zeros follow here; null
+   * at the log's end.
+   */
   async #place(): Promise<number | null> {
     const { segmentBytes } = this.#input;
     const used = this.#position % segmentBytes;
     const base = this.#position - used;
-    if (used > 0 && (await this.#firstNonZero(this.#position, this.#position + BLOCK_BYTES)) !== null) return this.#position;
+    if (used > 0 && (await this.#firstNonZero(this.#position, this.#position + BLOCK_BYTES)) !== null)
+      return this.#position;
     const head = used === 0 ? this.#position + BLOCK_BYTES : base + segmentBytes + BLOCK_BYTES;
     if ((await this.#firstNonZero(head, head + BLOCK_BYTES)) !== null) return head;
     // Both possible places are zero. Bytes after them belong to a torn write that lost its beginning, or are damage.
@@ -324,7 +363,8 @@ class Recovery {
   }
 
   async #hasGroupsBehind(position: number): Promise<boolean> {
-    for (const base of this.#input.store.bases) if (base > position && (await this.#lastNonZeroIn(base)) >= 0) return true;
+    for (const base of this.#input.store.bases)
+      if (base > position && (await this.#lastNonZeroIn(base)) >= 0) return true;
     return false;
   }
 
@@ -334,7 +374,10 @@ class Recovery {
     return null;
   }
 
-  /** Position of the last byte of the segment's last non-zero word, without the segment header; -1 = none. Searches backwards. */
+  /**
+   * Position of the last byte of the segment's last non-zero word, without the segment header; -1 = none. Searches
+   * backwards.
+   */
   async #lastNonZeroIn(base: number): Promise<number> {
     const { store } = this.#input;
     const first = Math.max(base + BLOCK_BYTES, base <= this.#position ? this.#position : 0);
@@ -354,7 +397,8 @@ class Recovery {
   }
 
   /**
-   * Handles bytes at `place` that are not the next group: a torn write ends the log, possibly with a vote floor; other damage is thrown.
+   * Handles bytes at `place` that are not the next group: a torn write ends the log, possibly with a vote floor; other
+   * damage is thrown.
    * @returns null when the damage was repaired and the scan can continue
    */
   async #badTail(place: number, bad: VerifiedGroup & { ok: false }, bytes: Uint8Array): Promise<RecoveredEnd | null> {
@@ -367,23 +411,27 @@ class Recovery {
     const damaged = new LogCorrupt(place, bad.reason);
     const isShort = this.#position < durableEndPosition;
     if (unsyncedTailLost && !isShort) return this.#end(everything, 0);
-    if (bad.reason === 'version') throw ofOtherRelease(`the format of the write group at position ${place} of the CommitLog`);
-    // A crash cannot leave an intact header that does not continue the log. It comes from a misdirected write or from an older log.
+    if (bad.reason === 'version')
+      throw ofOtherRelease(`the format of the write group at position ${place} of the CommitLog`);
+    // A crash cannot leave an intact header that does not continue the log. It comes from a misdirected write or from
+    // an older log.
     if (bad.reason === 'index' || bad.reason === 'position' || bad.reason === 'logTime') throw damaged;
     if (bad.reason === 'chain' && bad.at === 0) throw damaged;
-    // One write stays within one segment and has a maximum size. Bytes beyond it were written after this place was durable.
+    // One write stays within one segment and has a maximum size. Bytes beyond it were written after this place was
+    // durable.
     if (lastBase !== base || dirtyEnd - place > LAST_WRITE_BYTES) throw damaged;
     const torn = hasMissingSector(bytes, bad);
     const { whole, last } = await this.#laterGroups(place, dirtyEnd);
     if (!torn && whole > 0) throw damaged;
-    // The log was durable beyond this place, so this is not a torn write. Without intact groups after it, the log was cut short and ends
-    // here. Otherwise the damage must be repaired, because the groups after it may be the last good copies.
+    // The log was durable beyond this place, so this is not a torn write. Without intact groups after it, the log was
+    // cut short and ends here. Otherwise the damage must be repaired, because the groups after it may be the last good
+    // copies.
     if (isShort && torn && whole === 0 && this.#recordedEnd !== null) return this.#end(dirtyEnd, 0);
     if (isShort && torn) throw damaged;
     if (torn && last === null) return this.#end(dirtyEnd, 0);
-    // An intact group after a torn one may belong to a later write, and then the torn one was acknowledged. This replica cannot tell, so it
-    // first tries to get the torn groups from a peer. With a vote floor instead, a leader may overwrite the later groups, which may be the
-    // last good copy.
+    // An intact group after a torn one may belong to a later write, and then the torn one was acknowledged. This
+    // replica cannot tell, so it first tries to get the torn groups from a peer. With a vote floor instead, a leader
+    // may overwrite the later groups, which may be the last good copy.
     if (whole > 0 && (await this.#bridged(damaged, whole))) return null;
     const floor = last ?? bad.header;
     // The log was durable beyond the last group that is still visible, so the floor is above that group.
@@ -408,11 +456,15 @@ class Recovery {
   }
 
   /**
-   * Searches for groups between `place` and `end`. A damaged group that is not torn counts, too: it may have been acknowledged, and with a
-   * vote floor below it a leader without it could be elected.
-   * @returns `whole`: last index of the last intact group, 0 = none; `last`: header of the last group, intact or damaged
+   * Searches for groups between `place` and `end`. A damaged group that is not torn counts, too: it may have been
+   * acknowledged, and with a vote floor below it a leader without it could be elected.
+   * @returns `whole`: last index of the last intact group, 0 = none; `last`: header of the last group, intact or
+   * damaged
    */
-  async #laterGroups(place: number, end: number): Promise<{ readonly whole: number; readonly last: GroupHeader | null }> {
+  async #laterGroups(
+    place: number,
+    end: number,
+  ): Promise<{ readonly whole: number; readonly last: GroupHeader | null }> {
     let whole = 0;
     let last: GroupHeader | null = null;
     for (let at = place + BLOCK_BYTES; at < end; at += BLOCK_BYTES) {
@@ -433,7 +485,9 @@ class Recovery {
     const lost = isShort ? this.#recordedEnd : null;
     // With a vote floor the log may end before its durable end: a leader will replicate the missing entries again.
     if (voteFloor === 0 && lost === null && isShort) {
-      throw new LogShortened(`the log ends at position ${this.#position}, but it was synced to disk up to ${durableEndPosition}`);
+      throw new LogShortened(
+        `the log ends at position ${this.#position}, but it was synced to disk up to ${durableEndPosition}`,
+      );
     }
     const lastWrite = this.#recent.find((position) => position >= this.#position - LAST_WRITE_BYTES) ?? this.#position;
     // A write of deferred groups may have run beside the last write.
@@ -470,7 +524,10 @@ async function readOrNull(store: SegmentStore, into: Uint8Array, position: numbe
   }
 }
 
-/** Whether the bad header or body covers a sector that was never written. The disk writes each sector completely or not at all. */
+/**
+ * Whether the bad header or body covers a sector that was never written. The disk writes each sector completely or not
+ * at all.
+ */
 function hasMissingSector(bytes: Uint8Array, bad: VerifiedGroup & { ok: false }): boolean {
   const first = bad.at - (bad.at % SECTOR_BYTES);
   // Ignores the padding after the group's data: it is always zero.

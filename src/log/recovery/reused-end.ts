@@ -1,12 +1,12 @@
 /**
- * Finds where the log ends in a reused file, after a crash. Such a file has the groups of a deleted segment behind the log's end, so a torn
- * write shows old bytes where it would show zeros otherwise. The rule:
+ * Finds where the log ends in a reused file, after a crash. Such a file has the groups of a deleted segment behind the
+ * log's end, so a torn write shows old bytes where it would show zeros otherwise. The rule:
  *
  *   The log ends at its recorded end, or after the intact groups that continue it from there.
  *
- * No write is acknowledged before it is recorded (write-recorder.ts), so bad bytes behind the record were never relied on. Intact groups there
- * are kept, because the newest record may be the damaged part. Recovery sees only the bytes before that end, and judges them like those of
- * any segment: old bytes among them are damage.
+ * No write is acknowledged before it is recorded (write-recorder.ts), so bad bytes behind the record were never relied
+ * on. Intact groups there are kept, because the newest record may be the damaged part. Recovery sees only the bytes
+ * before that end, and judges them like those of any segment: old bytes among them are damage.
  */
 import { LARGEST_GROUP_BYTES, readGroupHeader, verifyGroup } from '../group-codec.ts';
 import { BLOCK_BYTES } from '../layout.ts';
@@ -17,7 +17,10 @@ import type { WriteRecorder } from './write-recorder.ts';
 
 export type WholeEnd = Pick<RecordedEnd, 'endPosition' | 'index'>;
 
-/** The end up to which the log must be whole. If recovery ignores the recorded end, that is before the copies: their writes may be torn. */
+/**
+ * The end up to which the log must be whole. If recovery ignores the recorded end, that is before the copies: their
+ * writes may be torn.
+ */
 export function wholeEndOf({ found, stored }: Pick<WriteRecorder, 'found' | 'stored'>): WholeEnd | null {
   const [copy] = stored.copies;
   if (found.end !== null || stored.end === null || copy === undefined) return stored.end;
@@ -31,16 +34,23 @@ export function wholeEndOf({ found, stored }: Pick<WriteRecorder, 'found' | 'sto
  * @param recorded null: the record is lost
  * @returns the position behind the last byte of the segment that may belong to the log
  */
-export async function reusedEnd(source: ByteSource, base: number, fileEnd: number, recorded: WholeEnd | null): Promise<number> {
+export async function reusedEnd(
+  source: ByteSource,
+  base: number,
+  fileEnd: number,
+  recorded: WholeEnd | null,
+): Promise<number> {
   const head = base + BLOCK_BYTES;
   const buffer = new Uint8Array(Math.min(LARGEST_GROUP_BYTES, fileEnd - base));
   if (recorded === null) return Math.min(fileEnd, await endOfLastHeader(source, head, fileEnd, buffer));
   let end = Math.max(head, recorded.endPosition);
-  // An old message may contain bytes that look like a group of this place. It can't know the index, and can't be at the segment's head.
+  // An old message may contain bytes that look like a group of this place. It can't know the index, and can't be at the
+  // segment's head.
   let index = end === head ? null : recorded.index;
   while (end < fileEnd) {
     const header = readGroupHeader(buffer.subarray(0, await readWhatCan(source, buffer.subarray(0, BLOCK_BYTES), end)));
-    if (typeof header === 'string' || header.position !== end || (index !== null && header.firstIndex !== index + 1)) break;
+    if (typeof header === 'string' || header.position !== end || (index !== null && header.firstIndex !== index + 1))
+      break;
     const group = buffer.subarray(0, header.sizeBytes);
     if (!verifyGroup(group.subarray(0, await readWhatCan(source, group, end))).ok) break;
     end += header.sizeBytes;
@@ -49,7 +59,10 @@ export async function reusedEnd(source: ByteSource, base: number, fileEnd: numbe
   return Math.min(fileEnd, end);
 }
 
-/** Without a record, any group with a header of its own place may have been acknowledged. Old groups name an earlier position. */
+/**
+ * Without a record, any group with a header of its own place may have been acknowledged. Old groups name an earlier
+ * position.
+ */
 async function endOfLastHeader(source: ByteSource, head: number, fileEnd: number, buffer: Uint8Array): Promise<number> {
   for (let end = fileEnd; end > head; end -= buffer.length) {
     const from = Math.max(head, end - buffer.length);

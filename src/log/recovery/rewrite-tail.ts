@@ -8,11 +8,18 @@ import { readWhatCan } from './group-walk.ts';
 const REWRITE_BYTES = 1024 * 1024;
 
 /**
- * Writes a range again with the same bytes and syncs it. Only then it is certain that the bytes are on disk and not only in a cache. Blocks
- * that cannot be read are skipped: they are in no cache, and a later read finds and repairs them.
+ * Writes a range again with the same bytes and syncs it. Only then it is certain that the bytes are on disk and not
+ * only in a cache. Blocks that cannot be read are skipped: they are in no cache, and a later read finds and repairs
+ * them.
  * @returns bytes written
  */
-export async function rewriteTail(store: SegmentStore, disk: Disk, segmentBytes: number, from: number, end: number): Promise<number> {
+export async function rewriteTail(
+  store: SegmentStore,
+  disk: Disk,
+  segmentBytes: number,
+  from: number,
+  end: number,
+): Promise<number> {
   if (from >= end) return 0;
   const buffer = disk.allocateAligned(REWRITE_BYTES);
   let total = 0;
@@ -20,7 +27,8 @@ export async function rewriteTail(store: SegmentStore, disk: Disk, segmentBytes:
     const base = baseOf(position, segmentBytes);
     const sizeBytes = Math.min(buffer.length, end - position, base + store.filledBytes(base) - position);
     if (position === base || sizeBytes <= 0 || store.isCompressed(base)) {
-      // Skips the segment's header, the unused rest of a segment, or a compressed file, which was synced before it got its name.
+      // Skips the segment's header, the unused rest of a segment, or a compressed file, which was synced before it got
+      // its name.
       position = position === base ? position + BLOCK_BYTES : base + segmentBytes;
       continue;
     }

@@ -1,16 +1,25 @@
 /**
- * DIR/raft/ring has the records of the newest writes, from feature level 10 on. A small write is durable when its record is, because the
- * record has a copy of it. docs/internals/decisions/0038-the-ring.md has the cases of recovery, docs/internals/formats.md the bytes.
+ * DIR/raft/ring has the records of the newest writes, from feature level 10 on. A small write is durable when its
+ * record is, because the record has a copy of it. docs/internals/decisions/0038-the-ring.md has the cases of recovery,
+ * docs/internals/formats.md the bytes.
  *
- * A record takes whole blocks and follows the one before it. Every sector of the file has a checksum, and the sequence number of the record
- * that wrote it. Disks write a sector completely or not at all. So a torn record is a mix of valid sectors, and a bad sector is damage.
+ * A record takes whole blocks and follows the one before it. Every sector of the file has a checksum, and the sequence
+ * number of the record that wrote it. Disks write a sector completely or not at all. So a torn record is a mix of valid
+ * sectors, and a bad sector is damage.
  */
 import { alignUp, readU32, readU53, writeU32, writeU53 } from '../../base/bytes.ts';
 import { crc32 } from '../../base/crc.ts';
 import type { Disk, DiskFile } from '../../io/disk.ts';
 import { BLOCK_BYTES } from '../layout.ts';
 import { readAround } from './group-walk.ts';
-import { type Copy, MAX_COPY_BYTES, type OpenedRecords, type Recorded, type RecordFile, type WriteRecord } from './write-record.ts';
+import {
+  type Copy,
+  MAX_COPY_BYTES,
+  type OpenedRecords,
+  type Recorded,
+  type RecordFile,
+  type WriteRecord,
+} from './write-record.ts';
 
 export const RING_NAME = 'ring';
 export const RING_BYTES = 1024 * 1024;
@@ -22,7 +31,16 @@ const PAYLOAD_BYTES = 496;
 /** `part` counts the sectors of a record. Without it, a message in a later sector could pass for a record's header. */
 const Sector = { sequence: 496, part: 504, checksum: 508 } as const;
 const HEADER_BYTES = 48;
-const At = { magic: 0, version: 4, firstSequence: 8, position: 16, endPosition: 24, index: 32, term: 40, storedBytes: 44 } as const;
+const At = {
+  magic: 0,
+  version: 4,
+  firstSequence: 8,
+  position: 16,
+  endPosition: 24,
+  index: 32,
+  term: 40,
+  storedBytes: 44,
+} as const;
 const MAX_RECORD_BYTES = recordBytes(MAX_COPY_BYTES);
 /** Sequence number of a sector that no record has used. */
 const BLANK = 0;
@@ -55,7 +73,9 @@ export class Ring implements RecordFile {
     this.#buffer = disk.allocateAligned(MAX_RECORD_BYTES);
   }
 
-  /** Reads an existing ring. Damage stays until the first write, so that a start which is interrupted finds it again. */
+  /**
+   * Reads an existing ring. Damage stays until the first write, so that a start which is interrupted finds it again.
+   */
   static async open(disk: Disk, file: DiskFile): Promise<OpenedRecords> {
     const bytes = new Uint8Array(RING_BYTES);
     await readAround(file, bytes, 0);
@@ -74,12 +94,16 @@ export class Ring implements RecordFile {
   /** Fills a file with blank sectors, so that no later write needs space. */
   static async create(disk: Disk, file: DiskFile): Promise<Ring> {
     const ring = new Ring(disk, file);
-    for (let offset = 0; offset < RING_BYTES; offset += MAX_COPY_BYTES) await ring.#writeSectors(BLANK, offset, MAX_COPY_BYTES);
+    for (let offset = 0; offset < RING_BYTES; offset += MAX_COPY_BYTES)
+      await ring.#writeSectors(BLANK, offset, MAX_COPY_BYTES);
     await file.sync();
     return ring;
   }
 
-  /** Gives a file that was cut its length back, so that no later write needs space. The added zeros still count as damage. */
+  /**
+   * Gives a file that was cut its length back, so that no later write needs space. The added zeros still count as
+   * damage.
+   */
   async restoreLength(): Promise<void> {
     if (this.#damaged.at(-1) !== RING_BYTES - BLOCK_BYTES) return;
     const sizeBytes = await this.#file.sizeBytes();
@@ -146,21 +170,24 @@ export function ringRecords(bytes: Uint8Array, sequences: readonly number[] = se
   const records: RingRecord[] = [];
   for (const offset of blockOffsets()) {
     const record = decodeRecord(bytes.subarray(offset), offset);
-    if (record !== null && sectorsOf(sequences, offset, record.sizeBytes).every((one) => one === record.sequence)) records.push(record);
+    if (record !== null && sectorsOf(sequences, offset, record.sizeBytes).every((one) => one === record.sequence))
+      records.push(record);
   }
   return records.sort((a, b) => a.sequence - b.sequence);
 }
 
 /** Decodes the record at bytes[0], which is at `offset` of the file, without checking its sectors. */
 export function decodeRecord(bytes: Uint8Array, offset: number): RingRecord | null {
-  if (readU32(bytes, Sector.part) !== 0 || readU32(bytes, At.magic) !== MAGIC || readU32(bytes, At.version) !== VERSION) return null;
+  if (readU32(bytes, Sector.part) !== 0 || readU32(bytes, At.magic) !== MAGIC || readU32(bytes, At.version) !== VERSION)
+    return null;
   const [position, endPosition] = [readU53(bytes, At.position), readU53(bytes, At.endPosition)];
   const storedBytes = readU32(bytes, At.storedBytes);
   const sizeBytes = recordBytes(storedBytes);
   const copyBytes = endPosition - position;
   if (!(storedBytes <= copyBytes && copyBytes <= MAX_COPY_BYTES && sizeBytes <= bytes.length)) return null;
   const payload = new Uint8Array(sizeBytes + copyBytes);
-  for (let at = 0, to = 0; at < sizeBytes; at += SECTOR_BYTES, to += PAYLOAD_BYTES) payload.set(bytes.subarray(at, at + PAYLOAD_BYTES), to);
+  for (let at = 0, to = 0; at < sizeBytes; at += SECTOR_BYTES, to += PAYLOAD_BYTES)
+    payload.set(bytes.subarray(at, at + PAYLOAD_BYTES), to);
   return {
     sequence: readU53(bytes, Sector.sequence),
     firstSequence: readU53(bytes, At.firstSequence),
@@ -181,7 +208,10 @@ function recordedIn(records: readonly RingRecord[], sequences: readonly number[]
   return { end: mayHaveLostNext(newest, sequences) ? null : newest, copies };
 }
 
-/** Whether the record after `newest` may have been whole, and so acknowledged, before it was damaged. An older sector proves that it was not. */
+/**
+ * Whether the record after `newest` may have been whole, and so acknowledged, before it was damaged. An older sector
+ * proves that it was not.
+ */
 function mayHaveLostNext(newest: RingRecord, sequences: readonly number[]): boolean {
   const next = sectorsOf(sequences, offsetAfter(newest), MAX_RECORD_BYTES);
   const older = next.findIndex((sequence) => sequence !== DAMAGED && sequence <= newest.sequence);
@@ -197,7 +227,10 @@ function joined(records: readonly RingRecord[]): Copy[] {
     if (run?.at(-1)?.endPosition === record.position) run.push(record);
     else runs.push([record]);
   }
-  return runs.map((run) => ({ position: (run[0] as RingRecord).position, bytes: Buffer.concat(run.map(({ copy }) => copy)) }));
+  return runs.map((run) => ({
+    position: (run[0] as RingRecord).position,
+    bytes: Buffer.concat(run.map(({ copy }) => copy)),
+  }));
 }
 
 /** Place of the next record. It does not depend on that record's size, so that recovery knows where to look for it. */
@@ -220,7 +253,9 @@ function withoutPadding(copy: Uint8Array): Uint8Array {
 function sequencesOf(bytes: Uint8Array): number[] {
   return Array.from({ length: RING_BYTES / SECTOR_BYTES }, (_, sector) => {
     const at = sector * SECTOR_BYTES;
-    return readU32(bytes, at + Sector.checksum) === checksumOf(bytes, at, at) ? readU53(bytes, at + Sector.sequence) : DAMAGED;
+    return readU32(bytes, at + Sector.checksum) === checksumOf(bytes, at, at)
+      ? readU53(bytes, at + Sector.sequence)
+      : DAMAGED;
   });
 }
 

@@ -9,7 +9,10 @@ import { segmentBase, segmentName } from '../segments/segment.ts';
 import type { SegmentStore } from '../segments/segment-store.ts';
 import { readWhatCan } from './group-walk.ts';
 
-/** Summary of one sealed segment whose entries are all committed. With it a start need not read the segment's group headers. */
+/**
+ * Summary of one sealed segment whose entries are all committed. With it a start need not read the segment's group
+ * headers.
+ */
 export interface SegmentSummary extends GroupSummary {
   readonly base: number;
   /** Chain checksum before its first group. */
@@ -42,9 +45,9 @@ export interface SegmentSummariesOptions {
 }
 
 /**
- * Summaries of segments, one file each, with the segment's name. They are derived from the log and never synced. If one is missing, torn or
- * of another version, the start reads that segment's headers. Recovery compares the chain checksums at both ends and ignores a summary
- * that does not match the log.
+ * Summaries of segments, one file each, with the segment's name. They are derived from the log and never synced. If one
+ * is missing, torn or of another version, the start reads that segment's headers. Recovery compares the chain checksums
+ * at both ends and ignores a summary that does not match the log.
  */
 export class SegmentSummaries {
   readonly #disk: Disk;
@@ -74,7 +77,10 @@ export class SegmentSummaries {
     return new SegmentSummaries({ ...options, directory }, new Set(bases));
   }
 
-  /** Loads a stored summary. The caller compares it with the log and then calls confirm(). @returns null when there is no intact one */
+  /**
+   * Loads a stored summary. The caller compares it with the log and then calls confirm().
+   * @returns null when there is no intact one
+   */
   async load(base: number): Promise<SegmentSummary | null> {
     if (!this.#bases.has(base)) return null;
     this.#unconfirmed.add(base);
@@ -85,7 +91,10 @@ export class SegmentSummaries {
     this.#unconfirmed.delete(base);
   }
 
-  /** Writes the missing summaries of the segments before `position`, which must all be committed. Rejects with a DiskError. */
+  /**
+   * Writes the missing summaries of the segments before `position`, which must all be committed. Rejects with a
+   * DiskError.
+   */
   async keep(position: number): Promise<void> {
     for (const base of this.#unconfirmed) await this.#forget(base);
     this.#unconfirmed.clear();
@@ -103,7 +112,10 @@ export class SegmentSummaries {
     }
   }
 
-  /** Durably removes the summaries before `base`. Call it before those segments are deleted, or a start would take them for lost. */
+  /**
+   * Durably removes the summaries before `base`. Call it before those segments are deleted, or a start would take them
+   * for lost.
+   */
   async removeBefore(base: number): Promise<void> {
     for (const known of [...this.#bases]) if (known < base) await this.#forget(known);
     await this.#disk.syncDirectory(this.#directory);
@@ -113,13 +125,18 @@ export class SegmentSummaries {
     await this.removeBefore(Number.POSITIVE_INFINITY);
   }
 
-  /** @returns null when the first group of this or of the next segment is damaged, or retention removed the segment meanwhile */
+  /**
+   * @returns null when the first group of this or of the next segment is damaged, or retention removed the segment
+   * meanwhile
+   */
   async #make(base: number): Promise<SegmentSummary | null> {
     const first = await this.#headerAt(base + BLOCK_BYTES);
     const next = await this.#headerAt(base + this.#segmentBytes + BLOCK_BYTES);
     if (first === null || next === null || first.firstIndex < this.#index.firstIndex) return null;
     const summary = this.#index.summary(first.firstIndex, next.firstIndex - 1);
-    return summary && { ...summary, base, previousChecksum: first.previousChecksum, lastChecksum: next.previousChecksum };
+    return (
+      summary && { ...summary, base, previousChecksum: first.previousChecksum, lastChecksum: next.previousChecksum }
+    );
   }
 
   async #headerAt(position: number): Promise<GroupHeader | null> {

@@ -30,13 +30,16 @@ export interface WriteRecorderOptions {
   readonly directory: string;
   readonly flush: FlushMode;
   /**
-   * What still holds of the stored records. 'nothing': another release or another log has used the directory since. 'copies': an operator
-   * has accepted the end of the log, wherever it is.
+   * What still holds of the stored records. 'nothing': another release or another log has used the directory since.
+   * 'copies': an operator has accepted the end of the log, wherever it is.
    */
   readonly trusts: 'all' | 'copies' | 'nothing';
   /** Default: no ring is created, and no write relies on an existing one alone. */
   readonly ring?: RingOptions | undefined;
-  /** A ring that `last-write` hides stays as it is. Only for a log that is closed again before it takes entries; see hiddenRingEnd(). */
+  /**
+   * A ring that `last-write` hides stays as it is. Only for a log that is closed again before it takes entries; see
+   * hiddenRingEnd().
+   */
   readonly keepsHiddenRing?: boolean;
 }
 
@@ -46,16 +49,19 @@ interface Waiter {
 }
 
 /**
- * Records the end of the log, so that a start can tell whether the log lost its end. A write is acknowledged only after it is recorded.
- * The record of a small write has a copy of it, with which a start completes the segment. A large write is recorded after it has ended,
- * while the next one runs.
+ * Records the end of the log, so that a start can tell whether the log lost its end. A write is acknowledged only after
+ * it is recorded. The record of a small write has a copy of it, with which a start completes the segment. A large write
+ * is recorded after it has ended, while the next one runs.
  *
  * The records go to `last-write` until the ring is allowed. The removal of `last-write` completes that change.
  */
 export class WriteRecorder {
   /** The records of the last run, as far as they are trusted. */
   readonly found: Recorded;
-  /** The records in the file, trusted or not. They are current for reused segments, because only a run that records leaves any. */
+  /**
+   * The records in the file, trusted or not. They are current for reused segments, because only a run that records
+   * leaves any.
+   */
   readonly stored: Recorded;
   /** Bytes written by this run. */
   writtenBytes = 0;
@@ -86,7 +92,8 @@ export class WriteRecorder {
     const hasRing = names.includes(RING_NAME);
     let opened: OpenedRecords | null = null;
     try {
-      if (!hasRing || names.includes(LAST_WRITE_NAME)) opened = await openWith(options, LAST_WRITE_NAME, LastWriteFile.open);
+      if (!hasRing || names.includes(LAST_WRITE_NAME))
+        opened = await openWith(options, LAST_WRITE_NAME, LastWriteFile.open);
       // Both exist if a crash interrupted the change to the ring, or if an older release was started.
       if (opened === null || (hasRing && opened.recorded.end === null)) {
         await opened?.file.close();
@@ -117,8 +124,8 @@ export class WriteRecorder {
   }
 
   /**
-   * Resolves when this record, or a newer one, is durable. After a record with a copy, the caller must wait for that before it passes the
-   * next, and must not change the copy. The first failure is final.
+   * Resolves when this record, or a newer one, is durable. After a record with a copy, the caller must wait for that
+   * before it passes the next, and must not change the copy. The first failure is final.
    */
   keep(record: WriteRecord): Promise<void> {
     if (this.#failed !== null) return Promise.reject(this.#failed);
@@ -131,14 +138,17 @@ export class WriteRecorder {
     return kept;
   }
 
-  /** Replaces the record of the last run by the given end of the log. Does nothing if this run has recorded a write already. */
+  /**
+   * Replaces the record of the last run by the given end of the log. Does nothing if this run has recorded a write
+   * already.
+   */
   async accept(endPosition: number, index: number, term: number): Promise<void> {
     if (this.#newest === null) await this.keep({ position: endPosition, endPosition, index, term, copy: NO_COPY });
   }
 
   /**
-   * Lowers the recorded end, and gives up all copies. Must run before the log is shortened to `endPosition`, or the next start reports
-   * lost data.
+   * Lowers the recorded end, and gives up all copies. Must run before the log is shortened to `endPosition`, or the
+   * next start reports lost data.
    */
   async lower(endPosition: number, index: number, term: number): Promise<void> {
     const newest = this.#newest ?? this.found.end;
@@ -146,7 +156,9 @@ export class WriteRecorder {
     await this.keep({ position: endPosition, endPosition, index, term, copy: NO_COPY });
   }
 
-  /** Syncs and closes the file. The sync is for asynchronous flush, because the machine may go down after a clean stop. */
+  /**
+   * Syncs and closes the file. The sync is for asynchronous flush, because the machine may go down after a clean stop.
+   */
   async close(): Promise<void> {
     await this.#writing;
     try {
@@ -177,7 +189,12 @@ export class WriteRecorder {
 
   #isRingDue(): boolean {
     const { ring, keepsHiddenRing } = this.#options;
-    return !(this.#file instanceof Ring) && keepsHiddenRing !== true && ring?.isAllowed() === true && this.#recordsUntilRing-- <= 0;
+    return (
+      !(this.#file instanceof Ring) &&
+      keepsHiddenRing !== true &&
+      ring?.isAllowed() === true &&
+      this.#recordsUntilRing-- <= 0
+    );
   }
 
   /** @returns null when the disk has no space for it */
@@ -208,7 +225,10 @@ export class WriteRecorder {
   }
 }
 
-/** The end of the log according to a ring that has `last-write` beside it. @returns null if there is no such ring, or its end is unknown */
+/**
+ * The end of the log according to a ring that has `last-write` beside it.
+ * @returns null if there is no such ring, or its end is unknown
+ */
 export async function hiddenRingEnd(disk: Disk, directory: string): Promise<RecordedEnd | null> {
   const names = await disk.list(directory);
   if (!names.includes(RING_NAME) || !names.includes(LAST_WRITE_NAME)) return null;
@@ -227,9 +247,17 @@ export async function uncoverRing(disk: Disk, directory: string): Promise<void> 
 }
 
 /** Opens or creates a file and passes it to `read`. Closes it if that fails. */
-async function openWith<T>(options: WriteRecorderOptions, name: string, read: (disk: Disk, file: DiskFile) => Promise<T>): Promise<T> {
+async function openWith<T>(
+  options: WriteRecorderOptions,
+  name: string,
+  read: (disk: Disk, file: DiskFile) => Promise<T>,
+): Promise<T> {
   const { disk, directory, flush } = options;
-  const file = await disk.open(`${directory}/${name}`, { access: 'readwrite', create: true, durable: flush === 'sync' });
+  const file = await disk.open(`${directory}/${name}`, {
+    access: 'readwrite',
+    create: true,
+    durable: flush === 'sync',
+  });
   try {
     return await read(disk, file);
   } catch (error) {

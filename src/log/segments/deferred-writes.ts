@@ -6,8 +6,8 @@ const DELAY_MS = 100;
 /** From this size on they are written at once. */
 const FLUSH_BYTES = 256 * 1024;
 /**
- * The ring must not overwrite a copy that still waits here. A record takes at most twice the size of its copy. So these bytes, one more
- * record, and the unused rest of a lap fit into the ring.
+ * The ring must not overwrite a copy that still waits here. A record takes at most twice the size of its copy. So these
+ * bytes, one more record, and the unused rest of a lap fit into the ring.
  */
 export const MAX_DEFERRED_BYTES = 384 * 1024;
 
@@ -19,7 +19,10 @@ export interface DeferredWritesOptions {
   onError(error: Error): void;
 }
 
-/** The end of the log that is durable in the ring, and not yet in its segment. It is one range, which is written in large steps. */
+/**
+ * The end of the log that is durable in the ring, and not yet in its segment. It is one range, which is written in
+ * large steps.
+ */
 export class DeferredWrites {
   readonly #options: DeferredWritesOptions;
   #buffer: Uint8Array | null = null;
@@ -61,7 +64,9 @@ export class DeferredWrites {
     return { position: from, bytes: this.#buffer.subarray(from - this.#position, to - this.#position) };
   }
 
-  /** Resolves when the segment has all bytes, or after stop(). Nothing may be added meanwhile. Rejects with a DiskError. */
+  /**
+   * Resolves when the segment has all bytes, or after stop(). Nothing may be added meanwhile. Rejects with a DiskError.
+   */
   async flush(): Promise<void> {
     while (this.#sizeBytes > 0 && !this.#isStopped) await this.#write();
   }

@@ -11,7 +11,10 @@ const HIGHEST_BYTES = 128 * 1024;
 export const MEASURE_MS = 60_000;
 /** Pairs of writes in a measurement. */
 const PAIRS = 15;
-/** A measurement counts only if the middle half of its pairs agree within this factor. Under heavy load they differ by far more. */
+/**
+ * A measurement counts only if the middle half of its pairs agree within this factor. Under heavy load they differ by
+ * far more.
+ */
 const MAX_SPREAD = 2;
 const ZEROINGS = 3;
 const STRIDE_BYTES = 64 * 1024;
@@ -27,10 +30,10 @@ export interface HoleThresholdOptions {
 }
 
 /**
- * The size of a write from which a hole ahead of the log is cheaper than zeros. A write into a hole takes longer by the time of an
- * allocation, whatever its size. Zeros cost the time to write as many bytes again. So the threshold is the number of bytes that the disk
- * can zero during one allocation. Both are measured in a temporary file: once after a start, and again while the log's writes have a
- * size at which it matters.
+ * The size of a write from which a hole ahead of the log is cheaper than zeros. A write into a hole takes longer by the
+ * time of an allocation, whatever its size. Zeros cost the time to write as many bytes again. So the threshold is the
+ * number of bytes that the disk can zero during one allocation. Both are measured in a temporary file: once after a
+ * start, and again while the log's writes have a size at which it matters.
  */
 export class HoleThreshold {
   bytes: number;
@@ -48,7 +51,10 @@ export class HoleThreshold {
     this.bytes = options.holeWriteBytes ?? HOLE_WRITE_BYTES;
   }
 
-  /** The log has prepared enough space, for writes of this average size. Starts a measurement in the background if one is due. */
+  /**
+   * The log has prepared enough space, for writes of this average size. Starts a measurement in the background if one
+   * is due.
+   */
   consider(averageWriteBytes: number): void {
     const { clock, spareDirectory, holeWriteBytes, onError } = this.#options;
     if (holeWriteBytes !== null || spareDirectory === null) return;

@@ -1,6 +1,7 @@
 /**
- * Deletes large files in steps. A file system that is mounted with `discard` stops all writes while it frees a file: about half a second
- * for each GiB. All replicas compress or trim the same segment at about the same time, so no quorum would hide that.
+ * Deletes large files in steps. A file system that is mounted with `discard` stops all writes while it frees a file:
+ * about half a second for each GiB. All replicas compress or trim the same segment at about the same time, so no quorum
+ * would hide that.
  *
  * The file loses its name first, and is then shortened through a descriptor. So a crash never leaves a part of it.
  */
@@ -35,7 +36,11 @@ export async function freeSpace(file: DiskFile, pace: Pace): Promise<void> {
   try {
     // An operator's copy of the directory may consist of hard links.
     if (await file.hasName?.()) return;
-    for (let leftBytes = (await file.sizeBytes()) - STEP_BYTES; leftBytes > 0 && (await pace()); leftBytes -= STEP_BYTES)
+    for (
+      let leftBytes = (await file.sizeBytes()) - STEP_BYTES;
+      leftBytes > 0 && (await pace());
+      leftBytes -= STEP_BYTES
+    )
       await file.truncate(leftBytes);
   } catch (error) {
     // A full copy-on-write file system cannot shorten a file. Closing frees it nevertheless.

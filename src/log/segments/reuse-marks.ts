@@ -4,8 +4,9 @@ import { segmentBase, segmentName } from './segment.ts';
 export const REUSE_MARK_PREFIX = 'reused-';
 
 /**
- * Empty files that name the segments which may have old bytes. The segment's own header can't say so: it is the same on all replicas.
- * A mark that stays too long loses nothing, because the rule of reused-end.ts is right for every segment whose writes were recorded.
+ * Empty files that name the segments which may have old bytes. The segment's own header can't say so: it is the same on
+ * all replicas. A mark that stays too long loses nothing, because the rule of reused-end.ts is right for every segment
+ * whose writes were recorded.
  */
 export class ReuseMarks {
   readonly #disk: Disk;
@@ -34,7 +35,10 @@ export class ReuseMarks {
     await this.#disk.syncDirectory(this.#directory);
   }
 
-  /** Removes all marks. One that a killed process has removed may not be gone from the disk, and this run may not record its writes. */
+  /**
+   * Removes all marks. One that a killed process has removed may not be gone from the disk, and this run may not record
+   * its writes.
+   */
   async clear(): Promise<void> {
     for (const base of await this.list()) await this.#disk.remove(this.#pathOf(base));
     await this.#disk.syncDirectory(this.#directory);

@@ -23,10 +23,15 @@ export interface Segment {
   /** Writes by this process. A copy of the file is current if no more have begun than had ended before the copy. */
   writesBegun: number;
   writesEnded: number;
-  /** There may be holes between these offsets, where a write fails if the disk is full. All other filled space is allocated. */
+  /**
+   * There may be holes between these offsets, where a write fails if the disk is full. All other filled space is
+   * allocated.
+   */
   holeStart: number;
   holeEnd: number;
-  /** A reused file has the bytes of a deleted segment from this offset on. They are never read. null: the file has none. */
+  /**
+   * A reused file has the bytes of a deleted segment from this offset on. They are never read. null: the file has none.
+   */
   oldFrom: number | null;
   /** Number of running operations. The descriptors stay open until it is 0. */
   users: number;
@@ -87,7 +92,10 @@ export class SegmentFiles {
   /** Takes the segment's descriptor for writes; done() gives it back. */
   async use(segment: Segment): Promise<DiskFile> {
     assert(segment.compressedBytes === null, 'write to a compressed segment');
-    segment.writer ??= this.#options.disk.open(segment.path, { access: 'readwrite', durable: this.#options.flush === 'sync' });
+    segment.writer ??= this.#options.disk.open(segment.path, {
+      access: 'readwrite',
+      durable: this.#options.flush === 'sync',
+    });
     return this.#take(segment, segment.writer);
   }
 
@@ -96,7 +104,8 @@ export class SegmentFiles {
     if (segment.writer === null) segment.reader ??= openSegment(this.#options.disk, segment.path, segment.base);
     const file = await this.#take(segment, segment.writer ?? (segment.reader as Promise<SegmentReader>));
     try {
-      if (mayCache && file instanceof CompressedReader) return await this.#cache.read(file, into, offset, this.#options.segmentBytes);
+      if (mayCache && file instanceof CompressedReader)
+        return await this.#cache.read(file, into, offset, this.#options.segmentBytes);
       return await file.read(into, offset);
     } finally {
       await this.done(segment);
@@ -116,8 +125,9 @@ export class SegmentFiles {
   }
 
   /**
-   * The segment has left the store's list, and its file may be deleted when this resolves. A running read keeps its descriptor until it is
-   * done. @returns whether there is no such read
+   * The segment has left the store's list, and its file may be deleted when this resolves. A running read keeps its
+   * descriptor until it is done.
+   * @returns whether there is no such read
    */
   async retire(segment: Segment): Promise<boolean> {
     segment.removed = true;
@@ -128,7 +138,9 @@ export class SegmentFiles {
 
   async closeIdle(): Promise<void> {
     if (this.#open.size <= MAX_OPEN_SEGMENTS) return;
-    const idle = [...this.#open].filter((segment) => segment.users === 0 && !segment.dirty && this.#isComplete(segment));
+    const idle = [...this.#open].filter(
+      (segment) => segment.users === 0 && !segment.dirty && this.#isComplete(segment),
+    );
     idle.sort((a, b) => a.lastUse - b.lastUse);
     if (idle[0] !== undefined) await this.close(idle[0]);
   }

@@ -13,10 +13,12 @@ const SYNC_BYTES = 8 * COPY_BYTES;
 type Fill = (file: DiskFile, isCurrent: () => boolean) => Promise<boolean>;
 
 /**
- * Exchanges the raw file of a segment for a compressed one, or the reverse. The new file is written under a temporary name, synced and
- * renamed. The old one is deleted only when that name is durable. So a crash leaves one whole file or both, and then the raw one counts.
+ * Exchanges the raw file of a segment for a compressed one, or the reverse. The new file is written under a temporary
+ * name, synced and renamed. The old one is deleted only when that name is durable. So a crash leaves one whole file or
+ * both, and then the raw one counts.
  *
- * The new file gets a new Segment in the store's list. Reads that are under way finish with the old one, as they do after a trim.
+ * The new file gets a new Segment in the store's list. Reads that are under way finish with the old one, as they do
+ * after a trim.
  */
 export class SegmentForms {
   readonly #options: SegmentSpaceOptions;
@@ -38,7 +40,10 @@ export class SegmentForms {
     return header;
   }
 
-  /** Runs work that creates or deletes files of sealed segments, while no files are exchanged. It does not wait for a file to be filled. */
+  /**
+   * Runs work that creates or deletes files of sealed segments, while no files are exchanged. It does not wait for a
+   * file to be filled.
+   */
   exclusive<T>(work: () => Promise<T>): Promise<T> {
     const done = this.#renaming.then(work);
     this.#renaming = done.catch(() => undefined);
@@ -69,7 +74,9 @@ export class SegmentForms {
       });
       await disk.syncDirectory(directory);
       if (!mayReplace()) return unlink(disk, path, 0).then(() => null);
-      this.#segments[this.#segments.indexOf(segment)] = isRaw ? { ...next, compressedBytes: sizeBytes } : { ...next, isExpanded: true };
+      this.#segments[this.#segments.indexOf(segment)] = isRaw
+        ? { ...next, compressedBytes: sizeBytes }
+        : { ...next, isExpanded: true };
       const isIdle = await this.#files.retire(segment);
       return { file: await unlink(disk, segment.path, isRaw && isIdle ? segmentBytes : 0) };
     });
@@ -78,11 +85,15 @@ export class SegmentForms {
     return replaced !== null;
   }
 
-  /** Makes a compressed segment raw, so that it can be written. Damaged frames become zeros. Rejects like exchange(). */
+  /**
+   * Makes a compressed segment raw, so that it can be written. Damaged frames become zeros. Rejects like exchange().
+   */
   async expand(segment: Segment): Promise<void> {
     const running =
       this.#expanding.get(segment) ??
-      this.exchange(segment, (file, isCurrent) => this.#copyRaw(segment, file, isCurrent)).finally(() => this.#expanding.delete(segment));
+      this.exchange(segment, (file, isCurrent) => this.#copyRaw(segment, file, isCurrent)).finally(() =>
+        this.#expanding.delete(segment),
+      );
     this.#expanding.set(segment, running);
     await running;
   }
@@ -123,8 +134,10 @@ export class SegmentForms {
       sizeBytes = await write(file).finally(() => file.close());
       return sizeBytes;
     } catch (error) {
-      // Buffered writes may find the disk full only in their sync. That is no failure of the log, because this file is discarded.
-      if (error instanceof DiskError && ['ENOSPC', 'EDQUOT'].includes(error.code)) throw new DiskError(error.code, 'write', path);
+      // Buffered writes may find the disk full only in their sync. That is no failure of the log, because this file is
+      // discarded.
+      if (error instanceof DiskError && ['ENOSPC', 'EDQUOT'].includes(error.code))
+        throw new DiskError(error.code, 'write', path);
       throw error;
     } finally {
       if (sizeBytes === null) await disk.remove(path);

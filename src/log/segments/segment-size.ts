@@ -1,6 +1,7 @@
 /**
- * Positions in a log depend on the size of its segments. So all replicas of a broker group, its archive and its standby have one size, for
- * as long as the group exists. The replicas agree on it when they form the group (src/replica/membership/formation.ts).
+ * Positions in a log depend on the size of its segments. So all replicas of a broker group, its archive and its standby
+ * have one size, for as long as the group exists. The replicas agree on it when they form the group
+ * (src/replica/membership/formation.ts).
  */
 import type { Disk } from '../../io/disk.ts';
 import { openSegment } from '../compression/compressed-reader.ts';
@@ -12,8 +13,9 @@ const MIB = 1024 * 1024;
 /** The least that the setting `segmentBytes` allows. It holds the largest write group three times. */
 const MIN_SEGMENT_BYTES = 16 * MIB;
 /**
- * Backlogs may fill half of a volume of 20 segments or more. But each segment also keeps a snapshot, and millions of deduplication keys
- * make that a hundredth of the chart's volume. With twice as many segments, those snapshots would take the other half.
+ * Backlogs may fill half of a volume of 20 segments or more. But each segment also keeps a snapshot, and millions of
+ * deduplication keys make that a hundredth of the chart's volume. With twice as many segments, those snapshots would
+ * take the other half.
  * The rule allows for snapshots of a third of a segment. A snapshot takes about 40 bytes for each deduplication key and
  * each job that waits for a retry or for other jobs, 64 for a job with `dedupUntil`, and 120 for an open transaction.
  */

@@ -20,7 +20,10 @@ export function segmentBase(name: string): number | null {
   return /^\d{20}$/.test(name) ? Number(name) : null;
 }
 
-/** The file of each segment among the sorted `names` of a directory, by base. If a crash left both forms, the raw one counts. */
+/**
+ * The file of each segment among the sorted `names` of a directory, by base. If a crash left both forms, the raw one
+ * counts.
+ */
 export function segmentFilesIn(names: readonly string[]): Map<number, string> {
   const files = new Map<number, string>();
   for (const name of names) {
@@ -35,8 +38,9 @@ export function baseOf(position: number, segmentBytes: number): number {
 }
 
 /**
- * Position of a group of `sizeBytes` that follows `endPosition`: `endPosition` if the group fits into the rest of the segment, else the
- * head of the next segment. It depends only on these values, so that leader, follower and recovery agree without a marker in the file.
+ * Position of a group of `sizeBytes` that follows `endPosition`: `endPosition` if the group fits into the rest of the
+ * segment, else the head of the next segment. It depends only on these values, so that leader, follower and recovery
+ * agree without a marker in the file.
  */
 export function placeOf(endPosition: number, sizeBytes: number, segmentBytes: number): number {
   const used = endPosition % segmentBytes;
@@ -44,7 +48,10 @@ export function placeOf(endPosition: number, sizeBytes: number, segmentBytes: nu
   return used + sizeBytes <= segmentBytes ? endPosition : endPosition - used + segmentBytes + BLOCK_BYTES;
 }
 
-/** Whether a group may follow `endPosition`: it starts there, or at the head of the next segment, even if it would have fitted before. */
+/**
+ * Whether a group may follow `endPosition`: it starts there, or at the head of the next segment, even if it would have
+ * fitted before.
+ */
 export function mayFollow(
   endPosition: number,
   group: { readonly position: number; readonly sizeBytes: number },
@@ -58,7 +65,12 @@ export function mayFollow(
 }
 
 /** Fills the first block of a segment; the rest of the block is left as it is (zero). */
-export function encodeSegmentHeader(into: Uint8Array, basePosition: number, segmentBytes: number, clusterHash: number): void {
+export function encodeSegmentHeader(
+  into: Uint8Array,
+  basePosition: number,
+  segmentBytes: number,
+  clusterHash: number,
+): void {
   writeU32(into, Header.magic, SEGMENT_MAGIC);
   writeU32(into, Header.version, FORMAT_VERSION);
   writeU53(into, Header.basePosition, basePosition);
@@ -67,7 +79,9 @@ export function encodeSegmentHeader(into: Uint8Array, basePosition: number, segm
   writeU32(into, Header.checksum, crc32(into.subarray(0, Header.checksum)));
 }
 
-/** Whether the block is not an intact segment header. Then it does not tell to which cluster and log the file belongs. */
+/**
+ * Whether the block is not an intact segment header. Then it does not tell to which cluster and log the file belongs.
+ */
 export function isDamagedHeader(block: Uint8Array): boolean {
   if (readU32(block, Header.magic) !== SEGMENT_MAGIC) return true;
   if (readU32(block, Header.checksum) !== crc32(block.subarray(0, Header.checksum))) return true;
@@ -80,12 +94,19 @@ export function segmentBytesIn(block: Uint8Array): number | null {
 }
 
 /** @throws LogForeign when the header does not match the file's name, the cluster or the configured segment size. */
-export function checkSegmentHeader(block: Uint8Array, path: string, basePosition: number, segmentBytes: number, clusterHash: number): void {
+export function checkSegmentHeader(
+  block: Uint8Array,
+  path: string,
+  basePosition: number,
+  segmentBytes: number,
+  clusterHash: number,
+): void {
   const refuse = (what: string): never => {
     throw new LogForeign(`${path}: ${what}`);
   };
   if (readU32(block, Header.magic) !== SEGMENT_MAGIC) refuse('the file is not a CommitLog segment');
-  if (readU32(block, Header.checksum) !== crc32(block.subarray(0, Header.checksum))) refuse('the segment header is damaged');
+  if (readU32(block, Header.checksum) !== crc32(block.subarray(0, Header.checksum)))
+    refuse('the segment header is damaged');
   if (readU32(block, Header.version) !== FORMAT_VERSION)
     throw ofOtherRelease(`${path}: format ${readU32(block, Header.version)} of the file`);
   if (readU32(block, Header.clusterHash) !== clusterHash) refuse('the file belongs to another cluster');

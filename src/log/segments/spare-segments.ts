@@ -2,13 +2,19 @@ import type { Clock, Timer } from '../../io/clock.ts';
 import { type Disk, DiskError, type DiskSpace, isOutOfSpace } from '../../io/disk.ts';
 import { deleteFile } from './large-files.ts';
 
-/** The log keeps as many spares as it began segments in this time. So a slow log keeps none, and frees its space at once. */
+/**
+ * The log keeps as many spares as it began segments in this time. So a slow log keeps none, and frees its space at
+ * once.
+ */
 export const SPARE_MS = 60_000;
 
 export interface SegmentReuse {
   /** Whether files may be reused now. A release that does not know reuse would take their old bytes for damage. */
   isAllowed(): boolean;
-  /** No spares are kept on a disk that is fuller. It must be below the use at which retention deletes messages to free space. */
+  /**
+   * No spares are kept on a disk that is fuller. It must be below the use at which retention deletes messages to free
+   * space.
+   */
   readonly maxUsedPercent: number;
 }
 
@@ -26,7 +32,10 @@ export interface SpareSegmentsOptions {
   onError(error: Error): void;
 }
 
-/** Files of deleted segments that wait to be written again. A write into blocks that the file already has needs no allocation. */
+/**
+ * Files of deleted segments that wait to be written again. A write into blocks that the file already has needs no
+ * allocation.
+ */
 export class SpareSegments {
   readonly #options: SpareSegmentsOptions;
   readonly #paths: string[] = [];
@@ -45,12 +54,17 @@ export class SpareSegments {
     this.#beganMs.push(this.#options.clock.monotonicMs());
   }
 
-  /** Deletes the spares if the disk needs their space. It does so at once, because writes may be waiting for this call. */
+  /**
+   * Deletes the spares if the disk needs their space. It does so at once, because writes may be waiting for this call.
+   */
   async spaceIs({ freeBytes, totalBytes }: DiskSpace): Promise<void> {
     const { reuse, segmentBytes, reserveBytes } = this.#options;
     // A reused file takes its whole size from the start, while a growing one does not.
     const leftBytes = freeBytes - segmentBytes;
-    this.#hasCapacity = reuse !== null && leftBytes >= reserveBytes && totalBytes - leftBytes <= (totalBytes * reuse.maxUsedPercent) / 100;
+    this.#hasCapacity =
+      reuse !== null &&
+      leftBytes >= reserveBytes &&
+      totalBytes - leftBytes <= (totalBytes * reuse.maxUsedPercent) / 100;
     while (!this.#hasCapacity && this.#paths.length > 0) await this.#options.disk.remove(this.#paths.shift() as string);
   }
 
@@ -133,7 +147,10 @@ export class SpareSegments {
   }
 }
 
-/** The log does without a spare if the disk is full, if it is on another file system, or if an operator has deleted the spare. */
+/**
+ * The log does without a spare if the disk is full, if it is on another file system, or if an operator has deleted the
+ * spare.
+ */
 function cannotMove(error: unknown): boolean {
   return isOutOfSpace(error) || (error instanceof DiskError && ['EXDEV', 'ENOENT'].includes(error.code));
 }

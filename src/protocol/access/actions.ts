@@ -34,7 +34,8 @@ type Actions = Action | readonly Action[];
  * - `login`: any user; the response leaves out topics and groups on which the user has no permission
  * - `super`: a super user
  * - `handler`: any user; the handler checks the permission, because it depends on stored data
- * - an object: one of these actions on the topic, on each topic and on the group that the request names, and on the cluster
+ * - an object: one of these actions on the topic, on each topic and on the group that the request names, and on the
+ *   cluster
  * - a function: all permissions that it returns
  */
 export type Needs<Q> = 'nothing' | 'login' | 'super' | 'handler' | FieldNeeds | ((request: Q) => readonly Need[]);
@@ -62,7 +63,8 @@ export function needsOf(needs: Needs<never>, request: unknown): readonly Need[] 
   const found: Need[] = [];
   if (topic !== undefined) found.push(onTopic(named.topic as string, topic));
   if (topics !== undefined) for (const each of named.topics as readonly string[]) found.push(onTopic(each, topics));
-  if (group !== undefined && named.group !== '') found.push({ kind: 'Group', name: named.group as string, actions: bitsOf(group) });
+  if (group !== undefined && named.group !== '')
+    found.push({ kind: 'Group', name: named.group as string, actions: bitsOf(group) });
   if (cluster !== undefined) found.push({ kind: 'Cluster', name: '*', actions: bitsOf(cluster) });
   return found;
 }

@@ -6,8 +6,9 @@ import { list, map, oneOf, textUpTo, type Value } from '../schema.ts';
 import { ACTIONS, type ResourceKind } from './actions.ts';
 
 /**
- * Permissions by the model of RocketMQ 5 (ACL 2.0). The most specific matching entry decides: a full name, then the longest prefix, then
- * `Topic:*`, then `*`. On equal resources `Deny` wins. Without a matching entry a request is refused.
+ * Permissions by the model of RocketMQ 5 (ACL 2.0). The most specific matching entry decides: a full name, then the
+ * longest prefix, then `Topic:*`, then `*`. On equal resources `Deny` wins. Without a matching entry a request is
+ * refused.
  */
 
 const ACTION_WORDS = [...ACTIONS, 'All'] as const;
@@ -51,9 +52,13 @@ export function actionsOf(typed: string): Permission['actions'] {
     if (found !== undefined) return found;
     const near = nearestName(word, ACTION_WORDS);
     const hint = near === null ? '' : `; did you mean ${near}?`;
-    throw new LedgerError('BAD_REQUEST', `${JSON.stringify(word)} is not an action; use ${ACTION_WORDS.join(', ')}${hint}`);
+    throw new LedgerError(
+      'BAD_REQUEST',
+      `${JSON.stringify(word)} is not an action; use ${ACTION_WORDS.join(', ')}${hint}`,
+    );
   });
-  if (actions.length === 0) throw new LedgerError('BAD_REQUEST', `an action is missing; use ${ACTION_WORDS.join(', ')}`);
+  if (actions.length === 0)
+    throw new LedgerError('BAD_REQUEST', `an action is missing; use ${ACTION_WORDS.join(', ')}`);
   return ACTION_WORDS.filter((action) => actions.includes(action));
 }
 
@@ -86,7 +91,9 @@ export function permissionWarning({ resource, actions }: Pick<Permission, 'resou
   if (kind === 'Group' && actions.includes('Pub'))
     return `no request needs Pub on ${resource}: a consumer needs Sub on its group, a producer Pub on its topics`;
   const idle = kind === 'Cluster' ? actions.filter((action) => !['Get', 'Update', 'All'].includes(action)) : [];
-  return idle.length === 0 ? null : `no request needs ${idle.join(',')} on ${resource}: the actions on the cluster are Get and Update`;
+  return idle.length === 0
+    ? null
+    : `no request needs ${idle.join(',')} on ${resource}: the actions on the cluster are Get and Update`;
 }
 
 export function showPermission({ resource, actions, sources, effect }: Permission): string {

@@ -4,8 +4,8 @@ import type { DeriveKey } from '../../io/io.ts';
 import { LedgerError } from '../errors.ts';
 
 /**
- * SCRAM-SHA-256 (RFC 5802, RFC 7677) without channel binding. Client and broker prove to each other that they know the password or what was
- * derived from it; the password itself is never sent. Keys, salts and nonces are base64 text.
+ * SCRAM-SHA-256 (RFC 5802, RFC 7677) without channel binding. Client and broker prove to each other that they know the
+ * password or what was derived from it; the password itself is never sent. Keys, salts and nonces are base64 text.
  */
 export const SCRAM = 'SCRAM-SHA-256';
 
@@ -27,14 +27,17 @@ export interface ScramVerifier {
   readonly serverKey: string;
 }
 
-/** What a client derives from a password: enough to log in, and costly to compute, so clients keep it for reconnects. */
+/**
+ * What a client derives from a password: enough to log in, and costly to compute, so clients keep it for reconnects.
+ */
 export interface ScramKeys {
   readonly clientKey: Buffer;
   readonly serverKey: Buffer;
 }
 
 const pbkdf2Async = promisify(pbkdf2);
-const inThread: DeriveKey = (password, salt, iterations) => pbkdf2Async(password, salt, iterations, KEY_BYTES, 'sha256');
+const inThread: DeriveKey = (password, salt, iterations) =>
+  pbkdf2Async(password, salt, iterations, KEY_BYTES, 'sha256');
 const hmac = (key: Uint8Array, text: string): Buffer => createHmac('sha256', key).update(text).digest();
 const hash = (bytes: Uint8Array): Buffer => createHash('sha256').update(bytes).digest();
 const xor = (a: Uint8Array, b: Uint8Array): Buffer => Buffer.from(a.map((byte, at) => byte ^ (b[at] as number)));
@@ -50,7 +53,12 @@ export function checkPassword(password: string): void {
 }
 
 /** @throws LedgerError BAD_REQUEST */
-export async function scramKeys(password: string, salt: string, iterations: number, derive: DeriveKey = inThread): Promise<ScramKeys> {
+export async function scramKeys(
+  password: string,
+  salt: string,
+  iterations: number,
+  derive: DeriveKey = inThread,
+): Promise<ScramKeys> {
   checkPassword(password);
   const salted = await derive(password, base64(salt), iterations);
   return { clientKey: hmac(salted, 'Client Key'), serverKey: hmac(salted, 'Server Key') };
@@ -111,25 +119,39 @@ export class ScramClient {
     return `${withoutProof},p=${xor(clientKey, hmac(hash(clientKey), transcript)).toString('base64')}`;
   }
 
-  /** Checks that the broker knows the user's record, and is not another program. @throws LedgerError AUTHENTICATION_FAILED */
+  /**
+   * Checks that the broker knows the user's record, and is not another program.
+   * @throws LedgerError AUTHENTICATION_FAILED
+   */
   finish(serverFinal: string): void {
     const [signature = ''] = attributes(serverFinal, 'v');
     const given = base64(signature);
     if (this.#signature === null || given.length !== KEY_BYTES || !timingSafeEqual(given, this.#signature))
-      throw new LedgerError('AUTHENTICATION_FAILED', 'the broker could not prove that it knows this user; check the address');
+      throw new LedgerError(
+        'AUTHENTICATION_FAILED',
+        'the broker could not prove that it knows this user; check the address',
+      );
   }
 }
 
 /** The user's name, and the part of the client's first message that both sides sign. @throws LedgerError BAD_REQUEST */
-export function readClientFirst(message: string): { readonly user: string; readonly nonce: string; readonly bare: string } {
-  if (!message.startsWith(NO_BINDING)) throw new LedgerError('BAD_REQUEST', 'the login asks for channel binding, which is not supported');
+export function readClientFirst(message: string): {
+  readonly user: string;
+  readonly nonce: string;
+  readonly bare: string;
+} {
+  if (!message.startsWith(NO_BINDING))
+    throw new LedgerError('BAD_REQUEST', 'the login asks for channel binding, which is not supported');
   const bare = message.slice(NO_BINDING.length);
   const [user = '', nonce = ''] = attributes(bare, 'nr');
   if (!NONCE.test(nonce)) throw new LedgerError('BAD_REQUEST', 'the login message is malformed');
   return { user, nonce, bare };
 }
 
-/** The broker's side of one login. It answers a login of an unknown user in the same way, so that names cannot be found out. */
+/**
+ * The broker's side of one login. It answers a login of an unknown user in the same way, so that names cannot be found
+ * out.
+ */
 export class ScramServer {
   readonly #verifiers: readonly ScramVerifier[];
   readonly #clientFirstBare: string;

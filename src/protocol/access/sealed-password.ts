@@ -1,11 +1,20 @@
-import { createCipheriv, createDecipheriv, createPrivateKey, createPublicKey, diffieHellman, hkdfSync, type KeyObject } from 'node:crypto';
+import {
+  createCipheriv,
+  createDecipheriv,
+  createPrivateKey,
+  createPublicKey,
+  diffieHellman,
+  hkdfSync,
+  type KeyObject,
+} from 'node:crypto';
 import type { Random } from '../../io/random.ts';
 import { LedgerError } from '../errors.ts';
 
 /**
- * Passwords that brokers can read. RocketMQ's clients sign their calls with the password, so a broker needs the password itself to check
- * them. The administrator's client encrypts it with a public key (X25519, HKDF-SHA-256, AES-256-GCM), so that it neither travels nor is
- * stored in readable form. All brokers derive the private key from the same file.
+ * Passwords that brokers can read. RocketMQ's clients sign their calls with the password, so a broker needs the
+ * password itself to check them. The administrator's client encrypts it with a public key (X25519, HKDF-SHA-256,
+ * AES-256-GCM), so that it neither travels nor is stored in readable form. All brokers derive the private key from the
+ * same file.
  */
 const KEY_BYTES = 32;
 const TAG_BYTES = 16;
@@ -21,7 +30,8 @@ const privateKey = (bytes: Uint8Array): KeyObject =>
   createPrivateKey({ key: Buffer.concat([PRIVATE_PREFIX, bytes]), format: 'der', type: 'pkcs8' });
 const publicKey = (bytes: Uint8Array): KeyObject =>
   createPublicKey({ key: Buffer.concat([PUBLIC_PREFIX, bytes]), format: 'der', type: 'spki' });
-const bytesOf = (key: KeyObject): Buffer => createPublicKey(key).export({ format: 'der', type: 'spki' }).subarray(PUBLIC_PREFIX.length);
+const bytesOf = (key: KeyObject): Buffer =>
+  createPublicKey(key).export({ format: 'der', type: 'spki' }).subarray(PUBLIC_PREFIX.length);
 
 /** The user's name is part of the key: the text is useless in the record of another user. */
 function passwordKey(own: KeyObject, other: KeyObject, sender: Uint8Array, user: string): Buffer {
@@ -36,7 +46,8 @@ export function isSealed(text: string): boolean {
 /** @param key base64 text of SigningKey.publicKey @throws LedgerError BAD_REQUEST */
 export function sealPassword(key: string, user: string, password: string, random: Random): string {
   const receiver = Buffer.from(key, 'base64');
-  if (receiver.length !== KEY_BYTES) throw new LedgerError('BAD_REQUEST', 'the key for passwords of RocketMQ clients is malformed');
+  if (receiver.length !== KEY_BYTES)
+    throw new LedgerError('BAD_REQUEST', 'the key for passwords of RocketMQ clients is malformed');
   const seed = Buffer.alloc(KEY_BYTES);
   random.fill(seed);
   const own = privateKey(seed);
@@ -56,7 +67,8 @@ export class SigningKey {
 
   /** @param secret the same text at all brokers */
   constructor(secret: string) {
-    const derived = (purpose: string): Buffer => Buffer.from(hkdfSync('sha256', secret, '', `ledgermq ${purpose}`, KEY_BYTES));
+    const derived = (purpose: string): Buffer =>
+      Buffer.from(hkdfSync('sha256', secret, '', `ledgermq ${purpose}`, KEY_BYTES));
     this.#key = privateKey(derived('passwords'));
     this.originKey = derived('origins').toString('base64');
     this.publicKey = bytesOf(this.#key).toString('base64');

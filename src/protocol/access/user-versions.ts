@@ -3,8 +3,9 @@ import { LedgerError } from '../errors.ts';
 import { MAX_USER_BYTES, packUser, type UserRecord } from './user.ts';
 
 /**
- * Which of two records of a user counts, when broker groups meet that were changed apart from each other. The higher version wins, and on
- * equal versions the higher hash, so every group keeps the same record, whichever way it heard of it.
+ * Which of two records of a user counts, when broker groups meet that were changed apart from each other. The higher
+ * version wins, and on equal versions the higher hash, so every group keeps the same record, whichever way it heard of
+ * it.
  */
 export function winsOver(user: UserRecord, old: UserRecord): boolean {
   if (user.version !== old.version) return user.version > old.version;

@@ -7,7 +7,10 @@ import { isSealed } from './sealed-password.ts';
 /** The super user that exists at a broker while its setting `adminPasswordFile` is set. */
 export const ADMIN = 'admin';
 
-/** Two passwords, so that a password can be changed without an outage: add the second, change the programs, remove the first. */
+/**
+ * Two passwords, so that a password can be changed without an outage: add the second, change the programs, remove the
+ * first.
+ */
 export const MAX_PASSWORDS = 2;
 const MAX_DNS_NAMES = 32;
 /** Maximum size of a record, so that it fits into a few datagrams of gossip. */
@@ -63,13 +66,15 @@ export function checkedUser(given: UserRecord): UserRecord {
   const { version, salt, iterations, passwords } = given;
   if (version < 1) throw new LedgerError('BAD_REQUEST', 'the version of a user must be at least 1');
   const areKeys = passwords.every(
-    ({ storedKey, serverKey, sealed }) => KEY.test(storedKey) && KEY.test(serverKey) && (sealed === undefined || isSealed(sealed)),
+    ({ storedKey, serverKey, sealed }) =>
+      KEY.test(storedKey) && KEY.test(serverKey) && (sealed === undefined || isSealed(sealed)),
   );
   if (passwords.length > 0 && (!areKeys || !SALT.test(salt) || iterations < MIN_ITERATIONS))
     throw new LedgerError('BAD_REQUEST', 'the password of the user is not in the form that brokers store');
   const dnsNames = given.dnsNames.map((name) => name.trim().toLowerCase().replace(/\.$/, ''));
   const wrong = dnsNames.find((name) => !DNS_NAME.test(name));
-  if (wrong !== undefined) throw new LedgerError('BAD_REQUEST', `${JSON.stringify(wrong)} is not a DNS name; wildcards are not allowed`);
+  if (wrong !== undefined)
+    throw new LedgerError('BAD_REQUEST', `${JSON.stringify(wrong)} is not a DNS name; wildcards are not allowed`);
   return { ...given, dnsNames, permissions: checkedPermissions(given.permissions) };
 }
 
@@ -100,7 +105,12 @@ export function packUser(user: UserRecord): PackedUser {
       sealed === undefined ? ([storedKey, serverKey] as const) : ([storedKey, serverKey, sealed] as const),
     ),
     user.dnsNames,
-    user.permissions.map(({ resource, actions, sources, effect }) => [resource, actions.join(','), sources, effect === 'Deny']),
+    user.permissions.map(({ resource, actions, sources, effect }) => [
+      resource,
+      actions.join(','),
+      sources,
+      effect === 'Deny',
+    ]),
     user.deleted,
   ];
 }
@@ -122,7 +132,11 @@ export function recordOf(packed: PackedUser): UserRecord {
     enabled,
     salt,
     iterations,
-    passwords: passwords.map(([storedKey, serverKey, sealed]) => ({ storedKey, serverKey, ...(sealed === undefined ? {} : { sealed }) })),
+    passwords: passwords.map(([storedKey, serverKey, sealed]) => ({
+      storedKey,
+      serverKey,
+      ...(sealed === undefined ? {} : { sealed }),
+    })),
     dnsNames,
     permissions: entries.map(([resource, actions, sources, deny]) => ({
       resource,

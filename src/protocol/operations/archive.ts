@@ -12,12 +12,17 @@ export const archiveProgress = map({
   gaps: u53,
   /** Why uploads or pruning fail, or that objects are lost; '': all is well. */
   error: text,
-  /** Time since the leader found all objects that a restore of the present needs. Missing: it has not checked that yet. */
+  /**
+   * Time since the leader found all objects that a restore of the present needs. Missing: it has not checked that yet.
+   */
   checkAgeMs: optional(u53),
 });
 export type ArchiveProgress = Value<typeof archiveProgress>;
 
-/** Asks for an upload of everything that was acknowledged until `logTimeMs`; 0: until now. Repeat it with the answer's time until `isDone`. */
+/**
+ * Asks for an upload of everything that was acknowledged until `logTimeMs`; 0: until now. Repeat it with the answer's
+ * time until `isDone`.
+ */
 export const archiveSync = operation(210, {
   needs: { cluster: 'Update' },
   answeredBy: 'currentLeader',
@@ -25,13 +30,16 @@ export const archiveSync = operation(210, {
   response: map({ logTimeMs: u53, isDone: bool, progress: nullable(archiveProgress) }),
 });
 
-/** A group was restored to this log time, and waits for `cluster resume`. `missing`: its replicas that do not vote yet. */
+/**
+ * A group was restored to this log time, and waits for `cluster resume`. `missing`: its replicas that do not vote yet.
+ */
 export const hold = map({ restoredToMs: u53, missing: list(u16, 64) });
 export type Hold = Value<typeof hold>;
 
 /**
- * Ends the hold of a restored broker group, unless `isCheck`. The answer has the hold as it was; null: there was none. A group that has
- * stopped for another site resumes only with `takesBack`, and then shifts its offsets, unless `keepsOffsets`.
+ * Ends the hold of a restored broker group, unless `isCheck`. The answer has the hold as it was; null: there was none.
+ * A group that has stopped for another site resumes only with `takesBack`, and then shifts its offsets, unless
+ * `keepsOffsets`.
  */
 export const clusterResume = operation(211, {
   needs: { cluster: 'Update' },
@@ -52,8 +60,8 @@ const siteProof = map({ generation: u53, signatures: list(name, MAX_SIGNATURES) 
 export type SiteProof = Value<typeof siteProof>;
 
 /**
- * For a client that finds a leader of one broker group at each of two sites. It gives the `challenge` of the lower generation to the
- * higher one, and carries the `proof` back. Only a leader answers, also one that is barred.
+ * For a client that finds a leader of one broker group at each of two sites. It gives the `challenge` of the lower
+ * generation to the higher one, and carries the `proof` back. Only a leader answers, also one that is barred.
  */
 export const siteStanding = operation(215, {
   needs: 'login',

@@ -13,7 +13,12 @@ const clusterStatusResponse = map({
   self: raftStatusBody,
 });
 export type ClusterStatus = Value<typeof clusterStatusResponse>;
-export const clusterStatus = operation(40, { needs: 'login', answeredBy: 'any', request: empty, response: clusterStatusResponse });
+export const clusterStatus = operation(40, {
+  needs: 'login',
+  answeredBy: 'any',
+  request: empty,
+  response: clusterStatusResponse,
+});
 
 /** Marks a broker group as open, drained or removed. */
 export const groupMark = operation(46, {
@@ -28,7 +33,10 @@ export const groupMark = operation(46, {
   response: empty,
 });
 
-/** Takes a lost broker group out of the routes of one replica, until a member of it returns. The group cannot mark itself as removed. */
+/**
+ * Takes a lost broker group out of the routes of one replica, until a member of it returns. The group cannot mark
+ * itself as removed.
+ */
 export const routeDrop = operation(55, {
   needs: { cluster: 'Update' },
   answeredBy: 'any',

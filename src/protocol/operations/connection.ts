@@ -39,13 +39,15 @@ export const hello = operation(2, {
         mechanism: name,
         data: loginText,
         /**
-         * The client is a broker that logs in for a client of its own, which has this address (access/origin-proof.ts). With `scope`, it
-         * serves all hosts of that scope, and has no permissions while the address has another one.
+         * The client is a broker that logs in for a client of its own, which has this address (access/origin-proof.ts).
+         * With `scope`, it serves all hosts of that scope, and has no permissions while the address has another one.
          */
         origin: optional(map({ address: name, proof: name, scope: optional(name) })),
       }),
     ),
-    /** The address of a replica, from the routes. After the login, the broker passes the connection on to that replica. */
+    /**
+     * The address of a replica, from the routes. After the login, the broker passes the connection on to that replica.
+     */
     relay: optional(name),
   }),
   response: map({
@@ -65,23 +67,34 @@ export const hello = operation(2, {
     series: optional(bool),
     /** The broker knows `routeVersion` in sends. */
     routeVersions: optional(bool),
-    /** The broker's part of the login. Missing although the client sent `auth`: the broker is of a release without users. */
+    /**
+     * The broker's part of the login. Missing although the client sent `auth`: the broker is of a release without
+     * users.
+     */
     auth: optional(map({ data: loginText })),
     /** The broker relays connections. */
     relays: optional(bool),
-    /** The answer to `relay`: the client must greet the named replica after this login. Missing: this broker is that replica. */
+    /**
+     * The answer to `relay`: the client must greet the named replica after this login. Missing: this broker is that
+     * replica.
+     */
     isRelayed: optional(bool),
-    /** Checksums of the incarnations of some brokers of the cluster. Lists from two clusters have none in common, whatever their names. */
+    /**
+     * Checksums of the incarnations of some brokers of the cluster. Lists from two clusters have none in common,
+     * whatever their names.
+     */
     knownBrokers: optional(list(u32, MAX_KNOWN_BROKERS)),
-    /** Only with `standbyOf`. true: the broker has stopped for the other site, or would not know if that was promoted. */
+    /**
+     * Only with `standbyOf`. true: the broker has stopped for the other site, or would not know if that was promoted.
+     */
     mayBeReplaced: optional(bool),
     ...timeFields,
   }),
 });
 
 /**
- * Completes a login by SCRAM-SHA-256 (access/scram.ts), whose first two messages are in the request and the response of `hello`. A login by
- * certificate (EXTERNAL) ends with the hello.
+ * Completes a login by SCRAM-SHA-256 (access/scram.ts), whose first two messages are in the request and the response of
+ * `hello`. A login by certificate (EXTERNAL) ends with the hello.
  */
 export const authenticate = operation(6, {
   needs: 'nothing',
@@ -104,8 +117,8 @@ const relayedClient = map({
 export type RelayedClient = Value<typeof relayedClient>;
 
 /**
- * A broker that relays a connection sends this twice before the client's hello: without `client` to get a nonce, then with the proof for
- * that nonce.
+ * A broker that relays a connection sends this twice before the client's hello: without `client` to get a nonce, then
+ * with the proof for that nonce.
  */
 export const relay = operation(7, {
   needs: 'nothing',

@@ -4,8 +4,8 @@ import { name, operation } from './operation.ts';
 import { send } from './send.ts';
 
 /**
- * Like `send`, but each message has a deduplication key. It is an operation of its own so that older brokers refuse it: they
- * would store the duplicates.
+ * Like `send`, but each message has a deduplication key. It is an operation of its own so that older brokers refuse it:
+ * they would store the duplicates.
  */
 export const sendDeduplicated = operation(200, {
   needs: 'handler',
@@ -15,7 +15,10 @@ export const sendDeduplicated = operation(200, {
   response: send.response,
 });
 
-/** The same, and each message names a consumer group: a key is also free if that group has finished the message that has it. */
+/**
+ * The same, and each message names a consumer group: a key is also free if that group has finished the message that has
+ * it.
+ */
 export const sendUnique = operation(165, {
   needs: 'handler',
   answeredBy: 'any',
@@ -58,7 +61,10 @@ const newestJob = map({
 });
 export type NewestJob = Value<typeof newestJob>;
 
-/** Finds the last job that has taken a key, for `group` or with a window, even if the key is free again. From feature level 12 on. */
+/**
+ * Finds the last job that has taken a key, for `group` or with a window, even if the key is free again. From feature
+ * level 12 on.
+ */
 export const dedupKeyNewest = operation(207, {
   needs: { topic: 'Sub' },
   answeredBy: 'currentLeader',

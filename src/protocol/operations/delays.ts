@@ -29,7 +29,10 @@ const delayListResponse = map({
       nextDueMs: u53OrNone,
     }),
   ),
-  /** Number of batches and single messages with a delivery time of their own. Retries that share a timer count once in `buckets`. */
+  /**
+   * Number of batches and single messages with a delivery time of their own. Retries that share a timer count once in
+   * `buckets`.
+   */
   timers: u53,
   /** −1: none, or not read yet. */
   nextDueMs: u53OrNone,

@@ -71,7 +71,10 @@ export type Refused = Value<typeof refused>;
 const handlerError = map({ group: name, topic: name, client: text, reason: textUpTo(MAX_REASON), agoMs: u53 });
 export type HandlerError = Value<typeof handlerError>;
 
-/** A topic to which only some members of a self-assigned group subscribe. The names are those of one member of each kind. */
+/**
+ * A topic to which only some members of a self-assigned group subscribe. The names are those of one member of each
+ * kind.
+ */
 const partlyRead = map({ group: name, topic: name, members: u32, subscribers: u32, subscriber: name, other: name });
 export type PartlyRead = Value<typeof partlyRead>;
 
@@ -79,7 +82,10 @@ export type PartlyRead = Value<typeof partlyRead>;
 const unlikeFilters = map({ group: name, topic: name, member: name, other: name });
 export type UnlikeFilters = Value<typeof unlikeFilters>;
 
-/** A fair group whose later messages are not served fairly in some queues, because the leader has no room to read their keys. */
+/**
+ * A fair group whose later messages are not served fairly in some queues, because the leader has no room to read their
+ * keys.
+ */
 const outOfRoom = map({ group: name, topic: name, queues: u32 });
 export type OutOfRoom = Value<typeof outOfRoom>;
 
@@ -131,9 +137,18 @@ const diagnosis = map({
 export type Diagnosis = Value<typeof diagnosis>;
 
 /** Why messages may not arrive, as far as this leader has seen. It has only topics and groups that the user sees. */
-export const diagnose = operation(49, { needs: 'login', answeredBy: 'currentLeader', isList: true, request: empty, response: diagnosis });
+export const diagnose = operation(49, {
+  needs: 'login',
+  answeredBy: 'currentLeader',
+  isList: true,
+  request: empty,
+  response: diagnosis,
+});
 
-/** A consumer reports the error of its handler. The leader keeps the last one of each group and topic, only for diagnoses. */
+/**
+ * A consumer reports the error of its handler. The leader keeps the last one of each group and topic, only for
+ * diagnoses.
+ */
 export const groupHandlerError = operation(170, {
   needs: { topic: 'Sub', group: 'Sub' },
   answeredBy: 'leader',

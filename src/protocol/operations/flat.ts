@@ -3,8 +3,8 @@ import type { PulledBatch } from '../pulled-batch.ts';
 import { badField, u32, u53 } from '../schema.ts';
 
 /**
- * Bodies of frequent operations are flat arrays of numbers and strings: field names would double the size of a header and cost a property
- * look-up each. Repeated groups of fields follow the fixed ones.
+ * Bodies of frequent operations are flat arrays of numbers and strings: field names would double the size of a header
+ * and cost a property look-up each. Repeated groups of fields follow the fixed ones.
  * @returns the array, with `fixed` elements and at most `maxGroups` whole groups of `group` elements
  */
 export function flat(wire: unknown, fixed: number, group: number, maxGroups: number): unknown[] {

@@ -1,4 +1,7 @@
-/** What operators decide for a whole consumer group: its settings, a pause, and limits. All changes need feature level 8, and fairness level 10. */
+/**
+ * What operators decide for a whole consumer group: its settings, a pause, and limits. All changes need feature level
+ * 8, and fairness level 10.
+ */
 import { messageOffset } from '../offset-fields.ts';
 import { bool, int, list, map, oneOf, optional, text, u16, u32, u53, type Value } from '../schema.ts';
 import { name, operation } from './operation.ts';
@@ -13,7 +16,10 @@ export const MAX_BACK_OFF_MS = 3_600_000;
 export const MAX_LIMIT_MESSAGES = 10_000_000;
 export const MAX_LIMIT_PERIOD_MS = 24 * 3_600_000;
 export const MAX_LIMIT_CONCURRENCY = 100_000;
-/** The slowest rate for a key is one delivery in this time. A new leader knows no key's last delivery, so it first waits for one interval. */
+/**
+ * The slowest rate for a key is one delivery in this time. A new leader knows no key's last delivery, so it first waits
+ * for one interval.
+ */
 export const MAX_KEY_INTERVAL_MS = 60_000;
 export const MAX_LISTED_KEYS = 100;
 /** A topic is in at most this many broker groups. */
@@ -22,15 +28,18 @@ const MAX_PARTS = 1_024;
 export const GROUP_ORDERS = ['queue', 'key'] as const;
 export type GroupOrder = (typeof GROUP_ORDERS)[number];
 
-/** Settings of a consumer group. Each replaces the options of the group's consumers; where one is missing, their options apply. */
+/**
+ * Settings of a consumer group. Each replaces the options of the group's consumers; where one is missing, their options
+ * apply.
+ */
 export interface GroupSettings {
   /** Attempts at a message, the first one included, after which it becomes a dead letter. 1…65535. */
   readonly maxAttempts?: number;
   /** Delay before the first retry, the second, and so on; the last one repeats. At most 32, each up to 12 h. */
   readonly retryDelaysMs?: readonly number[];
   /**
-   * 'queue': the messages of a queue are handled one after the other, and a failed one holds up those behind it. 'key': the same for the
-   * messages of an ordering key. Consumers that own queues treat 'key' like 'queue'.
+   * 'queue': the messages of a queue are handled one after the other, and a failed one holds up those behind it. 'key':
+   * the same for the messages of an ordering key. Consumers that own queues treat 'key' like 'queue'.
    */
   readonly order?: GroupOrder;
 }
@@ -61,9 +70,15 @@ export type ControlsNotice = Value<typeof controlsNotice>;
 export const controlsPush = map({ group: name, controls: optional(controlsNotice) });
 export type ControlsPush = Value<typeof controlsPush>;
 
-/** The other broker groups that share a topic with this one. Gossip forgets a group that is down, but topics still name it. */
+/**
+ * The other broker groups that share a topic with this one. Gossip forgets a group that is down, but topics still name
+ * it.
+ */
 const others = optional(list(name));
-/** `isKnown`: consumers have used the group in this broker group. Controls may be set earlier, so a mistyped name is no error. */
+/**
+ * `isKnown`: consumers have used the group in this broker group. Controls may be set earlier, so a mistyped name is no
+ * error.
+ */
 const changed = map({ isKnown: bool, others });
 
 /** Replaces all settings of the group. */
@@ -117,7 +132,11 @@ const limitFields = {
 };
 
 /** The limits for each ordering key; 0: none. A key lives in one queue, so broker groups do not share them. */
-const keyLimit = map({ concurrency: limitFields.concurrency, messages: limitFields.messages, perMs: limitFields.perMs });
+const keyLimit = map({
+  concurrency: limitFields.concurrency,
+  messages: limitFields.messages,
+  perMs: limitFields.perMs,
+});
 export type KeyLimit = Value<typeof keyLimit>;
 
 /** With `perKey`, the group is fair on the topic: its ordering keys are served in rotation. */
@@ -156,8 +175,8 @@ const keyChange = map({
 export type KeyChange = Value<typeof keyChange>;
 
 /**
- * Makes the group fair on the topic until this request or groupFairLimit changes that, and keeps its rate and concurrency. It needs
- * feature level 11. `parts` is that of a limit.
+ * Makes the group fair on the topic until this request or groupFairLimit changes that, and keeps its rate and
+ * concurrency. It needs feature level 11. `parts` is that of a limit.
  */
 export const groupFair = operation(188, {
   needs: { group: 'Update' },
@@ -188,7 +207,10 @@ const listedControls = map({
 });
 export type ListedControls = Value<typeof listedControls>;
 
-/** The controls of one group. With an empty name, those of all groups that the user may see, in parts: `after` is the last name so far. */
+/**
+ * The controls of one group. With an empty name, those of all groups that the user may see, in parts: `after` is the
+ * last name so far.
+ */
 export const groupControls = operation(185, {
   needs: { group: ['Sub', 'Get', 'Update'] },
   answeredBy: 'currentLeader',
@@ -220,8 +242,8 @@ const listedKey = map({
 export type ListedKey = Value<typeof listedKey>;
 
 /**
- * The keys with the most unfinished messages, most first. The leader reads keys only for fair groups and for order by key. `unread` counts
- * the unfinished messages whose keys it has not read.
+ * The keys with the most unfinished messages, most first. The leader reads keys only for fair groups and for order by
+ * key. `unread` counts the unfinished messages whose keys it has not read.
  */
 export const groupKeys = operation(187, {
   needs: { topic: 'Sub', group: ['Sub', 'Get', 'Update'] },

@@ -1,7 +1,21 @@
 import { needsOf } from '../access/actions.ts';
 import { ALLOCATE_STRATEGIES, type GroupStrategy } from '../allocate-strategies.ts';
 import { boundaryOffset, boundaryOffsetOrNone, messageOffset } from '../offset-fields.ts';
-import { bool, list, longList, map, nullable, oneOf, optional, text, u16, u32, u53, u53OrNone, type Value } from '../schema.ts';
+import {
+  bool,
+  list,
+  longList,
+  map,
+  nullable,
+  oneOf,
+  optional,
+  text,
+  u16,
+  u32,
+  u53,
+  u53OrNone,
+  type Value,
+} from '../schema.ts';
 import { empty } from './connection.ts';
 import { namedTags } from './diagnosis.ts';
 import { controlsNotice } from './group-controls.ts';
@@ -13,9 +27,9 @@ const queue = map({ topic: name, queueId: u16 });
 const strategy = oneOf(...ALLOCATE_STRATEGIES);
 
 /**
- * Where a group begins in a queue without a committed offset. `last`: at the end. `time`: at the first message stored at `timeMs` or later.
- * `young`: at the first message while the queue is young (RocketMQ's rule; src/broker/offsets/group-starts.ts), otherwise by `timeMs`, or at the end
- * when that is 0.
+ * Where a group begins in a queue without a committed offset. `last`: at the end. `time`: at the first message stored
+ * at `timeMs` or later. `young`: at the first message while the queue is young (RocketMQ's rule;
+ * src/broker/offsets/group-starts.ts), otherwise by `timeMs`, or at the end when that is 0.
  */
 const groupBegin = map({
   from: oneOf('young', 'first', 'last', 'time'),
@@ -31,7 +45,10 @@ const assignedQueue = map({
   committedOffset: boundaryOffsetOrNone,
   /** Epoch at which this member became the owner: sent with pulls and commits. */
   epoch: u53,
-  /** Number of consecutive owners that stopped responding before they had processed the message at committedOffset; missing: none. */
+  /**
+   * Number of consecutive owners that stopped responding before they had processed the message at committedOffset;
+   * missing: none.
+   */
   silentOwners: optional(u32),
   /** The same for owners that died, from feature level 8 on. */
   deadOwners: optional(u32),
@@ -50,28 +67,42 @@ export const assignment = map({
   epoch: u53,
   /** All queues that the member currently owns, those in `revoking` included. */
   queues: longList(assignedQueue),
-  /** Queues that another member is to get: this member finishes its messages, then sends groupRelease with the final offset. */
+  /**
+   * Queues that another member is to get: this member finishes its messages, then sends groupRelease with the final
+   * offset.
+   */
   revoking: longList(queue),
   /** In the response to a join with `begin`: every queue of the group has a committed offset. */
   placed: optional(bool),
-  /** The first epoch since a recovery, restore or promotion. Offsets that were read under a lower one may have other messages now. */
+  /**
+   * The first epoch since a recovery, restore or promotion. Offsets that were read under a lower one may have other
+   * messages now.
+   */
   epochFloor: optional(u53),
 });
 export type Assignment = Value<typeof assignment>;
 
 const groupJoinRequest = map({
   group: name,
-  /** Unique name chosen by the client: `<clientId>@<number>`. Joining again with the same name renews the membership. */
+  /**
+   * Unique name chosen by the client: `<clientId>@<number>`. Joining again with the same name renews the membership.
+   */
   member: name,
   topics: list(name),
   /** The same for all members. `byClients` needs feature level 8. */
   strategy: oneOf(...ALLOCATE_STRATEGIES, 'byClients'),
-  /** A gateway joins for its client at this address. Only for `byClients` and `broadcasting`; such members may differ in their topics. */
+  /**
+   * A gateway joins for its client at this address. Only for `byClients` and `broadcasting`; such members may differ in
+   * their topics.
+   */
   address: optional(name),
   sessionTimeoutMs: u32,
   /** byConfig: the queues that this member wants. */
   queues: optional(list(map({ topic: name, brokerName: name, queueId: u16 }))),
-  /** For strategies by zone: the zones of broker groups, the same for all members. The member's own zone is in its hello. */
+  /**
+   * For strategies by zone: the zones of broker groups, the same for all members. The member's own zone is in its
+   * hello.
+   */
   brokerZones: optional(list(map({ brokerName: name, zone: name }))),
   /** byMachineRoom: zones whose queues are consumed, the same for all members. */
   machineRooms: optional(list(name)),
@@ -80,8 +111,8 @@ const groupJoinRequest = map({
   /** Hash of the filters that the broker applies for the member; 0 = none. The same for all members that send it. */
   filterHash: optional(u32),
   /**
-   * Where the group begins in queues without an offset; the broker commits it before it responds. Missing: the member determines the
-   * offset itself.
+   * Where the group begins in queues without an offset; the broker commits it before it responds. Missing: the member
+   * determines the offset itself.
    */
   begin: optional(groupBegin),
 });
@@ -137,13 +168,22 @@ export const groupLeave = operation(17, {
 });
 
 /**
- * The owner is about to run nothing but the message at the committed offset. From feature level 8 on. FENCED: `offset` is not the
- * committed one. With `isOver`, from level 12 on, the message no longer runs alone, although the offset has not moved.
+ * The owner is about to run nothing but the message at the committed offset. From feature level 8 on. FENCED: `offset`
+ * is not the committed one. With `isOver`, from level 12 on, the message no longer runs alone, although the offset has
+ * not moved.
  */
 export const groupIsolate = operation(19, {
   needs: { group: 'Sub' },
   answeredBy: 'leader',
-  request: map({ group: name, member: name, topic: name, queueId: u16, epoch: u53, offset: messageOffset, isOver: optional(bool) }),
+  request: map({
+    group: name,
+    member: name,
+    topic: name,
+    queueId: u16,
+    epoch: u53,
+    offset: messageOffset,
+    isOver: optional(bool),
+  }),
   response: empty,
 });
 
@@ -165,7 +205,9 @@ export const groupMembers = operation(235, {
 
 const lockFields = { group: name, member: name, queues: list(queue) };
 const lockRequest = map(lockFields);
-/** Takes or renews locks for 60 s, in a group whose members share out the queues themselves. From feature level 8 on. */
+/**
+ * Takes or renews locks for 60 s, in a group whose members share out the queues themselves. From feature level 8 on.
+ */
 export const groupLock = operation(236, {
   needs: ({ group, queues }: Value<typeof lockRequest>) =>
     needsOf({ group: 'Sub', topics: 'Sub' }, { group, topics: queues.map(({ topic }) => topic) }),
@@ -179,7 +221,10 @@ export const groupLock = operation(236, {
   }),
 });
 
-/** `upToIndex` is from the last answer to groupLock. Locks that were taken or renewed later stay, so a late request does no harm. */
+/**
+ * `upToIndex` is from the last answer to groupLock. Locks that were taken or renewed later stay, so a late request does
+ * no harm.
+ */
 export const groupUnlock = operation(237, {
   needs: { group: 'Sub' },
   answeredBy: 'leader',
@@ -187,7 +232,10 @@ export const groupUnlock = operation(237, {
   response: empty,
 });
 
-/** Failed messages of a stream that wait for their retry. They are no part of the lag. Missing: none; null: they are being counted. */
+/**
+ * Failed messages of a stream that wait for their retry. They are no part of the lag. Missing: none; null: they are
+ * being counted.
+ */
 const retrying = optional(nullable(u53));
 
 export const groupList = operation(34, {
@@ -200,7 +248,15 @@ export const groupList = operation(34, {
   }),
   response: map({
     groups: list(
-      map({ group: name, epoch: u53, members: u32, lag: u53, popConsumers: optional(u32), settledLetters: optional(u53), retrying }),
+      map({
+        group: name,
+        epoch: u53,
+        members: u32,
+        lag: u53,
+        popConsumers: optional(u32),
+        settledLetters: optional(u53),
+        retrying,
+      }),
     ),
     /** Where the next part begins. Missing: this was the last one. */
     next: optional(name),
@@ -228,7 +284,10 @@ const groupDescription = map({
   epoch: u53,
   /** How queues are assigned; `broadcasting`: every member reads all of them. */
   strategy: optional(strategy),
-  /** In place of `strategy`, whose values clients of earlier releases check: the members share out the queues themselves. */
+  /**
+   * In place of `strategy`, whose values clients of earlier releases check: the members share out the queues
+   * themselves.
+   */
   isByClients: optional(bool),
   members: list(map({ member: name, address: text, topics: list(name) })),
   queues: longList(groupQueue),
@@ -266,8 +325,8 @@ const groupLagResponse = map({
     map({
       ...groupQueueFields,
       /**
-       * Log time of the oldest message that is neither committed nor postponed; −1 = there is no lag, or it could not be read. If all are
-       * postponed, it is the current log time.
+       * Log time of the oldest message that is neither committed nor postponed; −1 = there is no lag, or it could not
+       * be read. If all are postponed, it is the current log time.
        */
       oldestTimeMs: u53OrNone,
       /** The part of `lag` that consumers have returned with a delay, and that is not due yet; missing: none. */

@@ -6,14 +6,17 @@ export const HISTORY_STEP_MS = 15_000;
 export const HISTORY_VALUES = 240;
 
 /** −1: unknown, such as before the replica started. */
-const measured: Schema<number> = (value, field) => (typeof value === 'number' && value >= -1 ? value : u53(value, field));
+const measured: Schema<number> = (value, field) =>
+  typeof value === 'number' && value >= -1 ? value : u53(value, field);
 
 export const SENDS_WINDOW_MS = 300_000;
 
 /** Send requests that the replica has answered in the last SENDS_WINDOW_MS. A request may have many messages. */
 const sendFigures = map({
   count: u53,
-  /** 99% were answered within this time: a bound of the latency histogram. −1: above its last one. 0: there were none. */
+  /**
+   * 99% were answered within this time: a bound of the latency histogram. −1: above its last one. 0: there were none.
+   */
   p99Ms: u53OrNone,
   refused: list(map({ code: text, count: u53 })),
 });
@@ -23,7 +26,10 @@ export const RETRIES_WINDOW_MS = 600_000;
 
 const steps = list(measured, HISTORY_VALUES);
 
-/** The pace of a consumer group, in the steps of `values`. The lists about pops are empty if the replica has served none. */
+/**
+ * The pace of a consumer group, in the steps of `values`. The lists about pops are empty if the replica has served
+ * none.
+ */
 const notedPace = map({
   /** Messages that entered the backlog, and messages that left it. */
   arrivedPerS: steps,
@@ -40,7 +46,10 @@ const notedPace = map({
 export type NotedPace = Value<typeof notedPace>;
 
 const historyResponse = map({
-  /** Number of the last step since 1970, by the wall clock: steps of different brokers with the same number are at the same time. */
+  /**
+   * Number of the last step since 1970, by the wall clock: steps of different brokers with the same number are at the
+   * same time.
+   */
   step: u53,
   /** Oldest first; the last one belongs to `step`. */
   values: steps,
@@ -52,8 +61,8 @@ const historyResponse = map({
 export type HistoryResponse = Value<typeof historyResponse>;
 
 /**
- * What the replica has seen in the last hour: the lag of `group` in messages, or the messages that were stored per second in `topic`. With
- * neither, it is the rate of all topics together.
+ * What the replica has seen in the last hour: the lag of `group` in messages, or the messages that were stored per
+ * second in `topic`. With neither, it is the rate of all topics together.
  */
 export const history = operation(48, {
   needs: 'login',

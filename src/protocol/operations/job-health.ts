@@ -2,7 +2,9 @@ import { messageOffset } from '../offset-fields.ts';
 import { bool, list, map, oneOf, optional, text, u16, u32, u53, type Value } from '../schema.ts';
 import { name, operation } from './operation.ts';
 
-/** What can be wrong with a job queue or a stream, the most urgent first. src/broker/jobs/health/rule.ts defines them. */
+/**
+ * What can be wrong with a job queue or a stream, the most urgent first. src/broker/jobs/health/rule.ts defines them.
+ */
 export const TROUBLES = [
   'noWorker',
   'failing',
@@ -31,13 +33,19 @@ const STAND_INS: Readonly<Partial<Record<Trouble, Trouble>>> = {
 /** The nearest trouble that release 0.5.0 knows. It rejects an answer with any other `kind`. */
 export const basicKindOf = (kind: Trouble): Trouble => STAND_INS[kind] ?? kind;
 
-/** A stream commits failed and expired messages, so it can have these troubles without lag. The others show in its oldest message. */
+/**
+ * A stream commits failed and expired messages, so it can have these troubles without lag. The others show in its
+ * oldest message.
+ */
 export const TROUBLES_WITHOUT_LAG: ReadonlySet<Trouble> = new Set(['failing', 'partlyFailing', 'expiring', 'skipping']);
 
 /** A leader reads each job queue and stream at this interval, and remembers this many steps. */
 export const HEALTH_STEP_MS = 10_000;
 export const HEALTH_STEPS = 30;
-/** Of job queues, and again of streams. A leader needs about 4 KB for each. Further ones are judged by their oldest message. */
+/**
+ * Of job queues, and again of streams. A leader needs about 4 KB for each. Further ones are judged by their oldest
+ * message.
+ */
 export const MAX_WATCHED = 10_000;
 
 /** The job with which most workers have died in a row. `jobs` counts all with which three or more have. */
@@ -68,8 +76,8 @@ const queueHealth = map({
   /** false: the leader has not read the queue yet, or watches too many. */
   isJudged: bool,
   /**
-   * Without `isJudged`, what an earlier leader has found. `exactKind` replaces `kind` for a client that knows it. `worker`: with
-   * failingWorker, if the user may inspect the group.
+   * Without `isJudged`, what an earlier leader has found. `exactKind` replaces `kind` for a client that knows it.
+   * `worker`: with failingWorker, if the user may inspect the group.
    */
   trouble: optional(map({ kind: oneOf(...TROUBLES), exactKind: optional(text), forMs: u53, worker: optional(text) })),
   /** Finished jobs and failed attempts in each step, oldest first. An expired job is neither. */
@@ -83,7 +91,9 @@ export const jobQueueHealth = operation(225, {
   needs: 'login',
   answeredBy: 'currentLeader',
   isList: true,
-  /** `from`: '', then `next` of each response. `group`: only this one. To count delayed jobs, the leader reads the log. */
+  /**
+   * `from`: '', then `next` of each response. `group`: only this one. To count delayed jobs, the leader reads the log.
+   */
   request: map({ from: name, group: optional(name), countsDelayed: bool, withStreams: optional(bool) }),
   response: map({ queues: list(queueHealth), next: optional(name) }),
 });

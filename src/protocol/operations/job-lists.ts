@@ -17,12 +17,17 @@ const MAX_ERROR_PARTS = 256;
 export const LISTED_BODY_BYTES = 256;
 
 export const listPlace = list(int(-Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER), 8);
-/** A place in the order of a list. Its numbers depend on the state. Places of different broker groups can be compared. */
+/**
+ * A place in the order of a list. Its numbers depend on the state. Places of different broker groups can be compared.
+ */
 export type ListPlace = Value<typeof listPlace>;
 
-/** Compares number by number. A place lies before the longer ones that begin with it, so `[]` lies before all others. */
+/**
+ * Compares number by number. A place lies before the longer ones that begin with it, so `[]` lies before all others.
+ */
 export function comparePlaces(one: ListPlace, other: ListPlace): number {
-  for (let i = 0; i < one.length && i < other.length; i++) if (one[i] !== other[i]) return (one[i] as number) - (other[i] as number);
+  for (let i = 0; i < one.length && i < other.length; i++)
+    if (one[i] !== other[i]) return (one[i] as number) - (other[i] as number);
   return one.length - other.length;
 }
 
@@ -51,13 +56,22 @@ export type JobRow = Value<typeof jobRow>;
 
 const filters = { tag: optional(text), key: optional(text), orderingKey: optional(text), error: optional(text) };
 
-/** Retries that the filters have passed over only because retention has deleted their error. Missing: none, or an older broker. */
+/**
+ * Retries that the filters have passed over only because retention has deleted their error. Missing: none, or an older
+ * broker.
+ */
 const lostErrors = optional(u53);
 
-/** Another broker group knows the group, so its name is right. If it has not begun here, all jobs wait for it. Older brokers ignore it. */
+/**
+ * Another broker group knows the group, so its name is right. If it has not begun here, all jobs wait for it. Older
+ * brokers ignore it.
+ */
 const isReadElsewhere = optional(bool);
 
-/** Raw region of the response: the first LISTED_BODY_BYTES of each body, back to back. `delayed` also allows an empty `group`. */
+/**
+ * Raw region of the response: the first LISTED_BODY_BYTES of each body, back to back. `delayed` also allows an empty
+ * `group`.
+ */
 export const jobList = operation(175, {
   needs: { topic: 'Sub', group: ['Sub', 'Get'] },
   answeredBy: 'currentLeader',
@@ -99,8 +113,8 @@ export const jobCount = operation(176, {
 const removalPlace = list(int(-Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER), 10);
 
 /**
- * Removes the jobs that match, for about a second. Safe to repeat. It needs feature level 11. A filter tells about the contents of
- * jobs, so it also needs Sub on the topic.
+ * Removes the jobs that match, for about a second. Safe to repeat. It needs feature level 11. A filter tells about the
+ * contents of jobs, so it also needs Sub on the topic.
  */
 export const jobRemoveAll = operation(179, {
   needs: { topic: 'Pub', group: 'Sub' },

@@ -6,7 +6,15 @@ import { name, operation } from './operation.ts';
 /** The states in which a job may still run, most advanced first. */
 const UNFINISHED_STATES = ['inProgress', 'retrying', 'waiting', 'delayed'] as const;
 /** If a message is stored several times, as after a replay, the first state of this list counts. */
-export const JOB_STATES = [...UNFINISHED_STATES, 'unknown', 'deadLetter', 'expired', 'removed', 'finished', 'notRetained'] as const;
+export const JOB_STATES = [
+  ...UNFINISHED_STATES,
+  'unknown',
+  'deadLetter',
+  'expired',
+  'removed',
+  'finished',
+  'notRetained',
+] as const;
 export const MAX_JOB_GROUPS = 1_000;
 export const MAX_CHOSEN_RETRIES = 1_000;
 
@@ -24,7 +32,10 @@ const stateFields = {
   consumer: optional(text),
   /** waiting: the messages before it in its queue that the group has not reached. */
   before: optional(u53),
-  /** retrying, deadLetter: the error of the last attempt, if it is known. unknown: set if the job lies before its group's beginning. */
+  /**
+   * retrying, deadLetter: the error of the last attempt, if it is known. unknown: set if the job lies before its
+   * group's beginning.
+   */
   reason: optional(text),
   /** deadLetter: its place, and how often it was replayed. Missing once it has been deleted. */
   letter: optional(map({ brokerName: name, offset: messageOffset, replays: u53 })),
@@ -32,7 +43,8 @@ const stateFields = {
 /** What has become of a message in one consumer group. */
 export type JobState = MapOf<typeof stateFields>;
 
-export const isUnfinished = ({ state }: Pick<JobState, 'state'>): boolean => UNFINISHED_STATES.some((each) => each === state);
+export const isUnfinished = ({ state }: Pick<JobState, 'state'>): boolean =>
+  UNFINISHED_STATES.some((each) => each === state);
 
 const notedState = map({ ...stateFields, notes: optional(jobNotes) });
 export type NotedState = Value<typeof notedState>;
@@ -58,7 +70,10 @@ export const MAX_LISTED_FAILURES = 50;
 const jobFailure = map({ timeMs: u53, worker: text, reason: text });
 export type JobFailure = Value<typeof jobFailure>;
 
-/** The attempts of a job that ended in a retry, newest first, as far as the log has them. They are indexed from feature level 11 on. */
+/**
+ * The attempts of a job that ended in a retry, newest first, as far as the log has them. They are indexed from feature
+ * level 11 on.
+ */
 export const jobFailures = operation(226, {
   needs: { topic: 'Sub', group: ['Sub', 'Get'] },
   answeredBy: 'currentLeader',
@@ -77,8 +92,8 @@ export const jobRemove = operation(164, {
 });
 
 /**
- * Makes a retry or a postponed job due for its group and ends the rest of its key, or puts a delayed job into its queue for all groups.
- * `isStarted` false: the job does not wait for a time.
+ * Makes a retry or a postponed job due for its group and ends the rest of its key, or puts a delayed job into its queue
+ * for all groups. `isStarted` false: the job does not wait for a time.
  */
 export const jobRun = operation(177, {
   needs: { topic: 'Pub', group: 'Sub' },
@@ -91,8 +106,9 @@ export const jobRun = operation(177, {
 });
 
 /**
- * Makes the waiting retries of a group due, for about a second. Without `upTo` it changes nothing, and only tells that number, which
- * covers the retries that wait now. So every request is safe to repeat: a job that has failed again since lies beyond `upTo`.
+ * Makes the waiting retries of a group due, for about a second. Without `upTo` it changes nothing, and only tells that
+ * number, which covers the retries that wait now. So every request is safe to repeat: a job that has failed again since
+ * lies beyond `upTo`.
  */
 export const jobRetriesRun = operation(178, {
   needs: { topic: 'Pub', group: 'Sub' },
@@ -108,10 +124,16 @@ export const jobRetriesRun = operation(178, {
 });
 
 const queueBegin = oneOf('first', 'last', 'alone');
-/** Where a new group of workers begins. `alone`: at the first message, but only if the topic has no other group of workers. */
+/**
+ * Where a new group of workers begins. `alone`: at the first message, but only if the topic has no other group of
+ * workers.
+ */
 export type QueueBegin = Value<typeof queueBegin>;
 
-/** Safe to repeat: it never moves an offset. Unless the group is registered already, it also needs Sub or Create on the group. */
+/**
+ * Safe to repeat: it never moves an offset. Unless the group is registered already, it also needs Sub or Create on the
+ * group.
+ */
 export const jobQueueRegister = operation(172, {
   needs: { topic: ['Pub', 'Sub', 'Create'] },
   answeredBy: 'currentLeader',

@@ -12,7 +12,13 @@ const pulledReference: Schema<PulledReference> = map({
 });
 
 export const namedBatches: Schema<readonly PulledBatch[]> = list(
-  map({ baseOffset: messageOffset, logTimeMs: u53, position: u53, sizeBytes: u32, reference: optional(pulledReference) }),
+  map({
+    baseOffset: messageOffset,
+    logTimeMs: u53,
+    position: u53,
+    sizeBytes: u32,
+    reference: optional(pulledReference),
+  }),
 );
 
 const messageGetResponse = map({
@@ -38,7 +44,10 @@ export const messageGet = operation(37, {
   response: messageGetResponse,
 });
 
-/** Where a search continues: entries before `position`, and in the entry at `position` the messages before `messageIndex`. */
+/**
+ * Where a search continues: entries before `position`, and in the entry at `position` the messages before
+ * `messageIndex`.
+ */
 const queryCursor = map({ position: u53, messageIndex: u16 });
 export type QueryCursor = Value<typeof queryCursor>;
 
@@ -61,7 +70,9 @@ const queriedBatch = map({
 });
 export type QueriedBatch = Value<typeof queriedBatch>;
 
-/** Finds messages of a topic by a key, newest first. Raw region of the response: the batches, back to back, each once. */
+/**
+ * Finds messages of a topic by a key, newest first. Raw region of the response: the batches, back to back, each once.
+ */
 export const messageQuery = operation(90, {
   needs: { topic: 'Sub' },
   answeredBy: 'currentLeader',

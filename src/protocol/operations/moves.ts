@@ -1,4 +1,7 @@
-/** The steps by which a job queue moves to another broker group (docs/internals/decisions/0045). All need feature level 12, and are safe to repeat. */
+/**
+ * The steps by which a job queue moves to another broker group (docs/internals/decisions/0045). All need feature level
+ * 12, and are safe to repeat.
+ */
 import { onTopic } from '../access/actions.ts';
 import { bool, list, map, optional, textUpTo, u16, u32, u53, type Value } from '../schema.ts';
 import { empty } from './connection.ts';
@@ -38,7 +41,10 @@ export const moveExpect = operation(241, {
   response: empty,
 });
 
-/** A place in a walk over all timers: a delay level or a bucket of the wheel, and a unit there. A walk begins with zeros. */
+/**
+ * A place in a walk over all timers: a delay level or a bucket of the wheel, and a unit there. A walk begins with
+ * zeros.
+ */
 const timerCursor = map({ list: u53, unit: u53 });
 export type TimerCursor = Value<typeof timerCursor>;
 
@@ -52,7 +58,10 @@ const jobsOutRequest = map({
   pack: optional(map({ to: name, above: u53, cursor: timerCursor, takesLongDelays: optional(bool) })),
 });
 
-/** Forgets the parcel with the number `stored`. Answers with the unconfirmed parcel; if there is none, `pack` makes the next. */
+/**
+ * Forgets the parcel with the number `stored`. Answers with the unconfirmed parcel; if there is none, `pack` makes the
+ * next.
+ */
 export const moveJobsOut = operation(242, {
   needs: ({ topic }: Value<typeof jobsOutRequest>) => [onTopic(topic, 'Update'), onTopic(topic, 'Sub')],
   answeredBy: 'currentLeader',

@@ -5,12 +5,16 @@ import { name, operation } from './operation.ts';
 
 const noteKind = oneOf('result', 'progress', 'wait');
 /**
- * A note is JSON that a worker writes to the log under the id of its job. A `result` also acknowledges the job. `progress` is the handler's
- * own. `wait` tells how far the jobs have come that it waits for. The names are stored.
+ * A note is JSON that a worker writes to the log under the id of its job. A `result` also acknowledges the job.
+ * `progress` is the handler's own. `wait` tells how far the jobs have come that it waits for. The names are stored.
  */
 export type NoteKind = Value<typeof noteKind>;
 
-export const MAX_NOTE_BYTES: Readonly<Record<NoteKind, number>> = { result: 64 * 1024, progress: 4 * 1024, wait: 4 * 1024 };
+export const MAX_NOTE_BYTES: Readonly<Record<NoteKind, number>> = {
+  result: 64 * 1024,
+  progress: 4 * 1024,
+  wait: 4 * 1024,
+};
 /** The notes of a request share an entry, which is read whole for each of them. So a request is small. */
 export const MAX_NOTES = { count: 256, bytes: 128 * 1024 } as const;
 export const MAX_OUTCOMES = 1_000;
@@ -33,7 +37,10 @@ const note = map({
 });
 export type Note = Value<typeof note>;
 
-/** From feature level 11 on. No two notes of a request may have the same hash (../note-hash.ts). `expired` has the positions of those that failed. */
+/**
+ * From feature level 11 on. No two notes of a request may have the same hash (../note-hash.ts). `expired` has the
+ * positions of those that failed.
+ */
 export const popNotes = operation(250, {
   needs: { topic: 'Sub', group: 'Sub' },
   answeredBy: 'leader',
@@ -51,18 +58,24 @@ export const jobNote = operation(251, {
 });
 
 const endOfJob = map({
-  /** `withoutResult`: the job was not added with `keepResult` for this group. `absent`: this broker group does not have it. */
+  /**
+   * `withoutResult`: the job was not added with `keepResult` for this group. `absent`: this broker group does not have
+   * it.
+   */
   state: oneOf('finished', 'deadLetter', 'skipped', 'unknown', 'withoutResult', 'absent'),
   /** finished: the result, if there is one and the request wants it. */
   json: optional(json),
-  /** deadLetter: the error of the last attempt. skipped, unknown: the cause. absent: why results have gone early, if any have. */
+  /**
+   * deadLetter: the error of the last attempt. skipped, unknown: the cause. absent: why results have gone early, if any
+   * have.
+   */
   reason: optional(text),
 });
 export type EndOfJob = Value<typeof endOfJob>;
 
 /**
- * The ends of jobs, in the order of `ids`. With `isUnfinished`, the next job has not ended. Otherwise a short answer has reached its limit of
- * size or time, and has at least one end.
+ * The ends of jobs, in the order of `ids`. With `isUnfinished`, the next job has not ended. Otherwise a short answer
+ * has reached its limit of size or time, and has at least one end.
  */
 export const jobOutcomes = operation(252, {
   needs: { topic: 'Sub' },
@@ -79,8 +92,8 @@ export const jobOutcomes = operation(252, {
 });
 
 /**
- * From then on, the group's pops of the topic are refused unless they have `knowsNotes`. The mark itself is refused while the leader knows a
- * worker that it would stop. From feature level 11 on. Safe to repeat.
+ * From then on, the group's pops of the topic are refused unless they have `knowsNotes`. The mark itself is refused
+ * while the leader knows a worker that it would stop. From feature level 11 on. Safe to repeat.
  */
 export const jobQueueMark = operation(253, {
   needs: { topic: ['Pub', 'Sub', 'Update'] },

@@ -51,7 +51,10 @@ export const queueRange = operation(18, {
     minOffset: boundaryOffset,
     maxOffset: boundaryOffset,
     timeOffset: boundaryOffset,
-    /** Offsets from `deletedFrom` on whose finished jobs retention has deleted, although it keeps earlier ones; missing: none. */
+    /**
+     * Offsets from `deletedFrom` on whose finished jobs retention has deleted, although it keeps earlier ones; missing:
+     * none.
+     */
     deleted: optional(u53),
     /** Offset at which a new group begins by default (GroupBegin `young`). */
     youngOffset: optional(boundaryOffset),

@@ -1,5 +1,20 @@
 import { messageOffset } from '../offset-fields.ts';
-import { bool, int, list, MAX_LIST, map, oneOf, optional, text, textUpTo, u16, u32, u53, type Value, withOffsets } from '../schema.ts';
+import {
+  bool,
+  int,
+  list,
+  MAX_LIST,
+  map,
+  oneOf,
+  optional,
+  text,
+  textUpTo,
+  u16,
+  u32,
+  u53,
+  type Value,
+  withOffsets,
+} from '../schema.ts';
 import { empty } from './connection.ts';
 import { namedTags } from './diagnosis.ts';
 import { BATCH_FIELDS, batchesOfFlat, flat, flattenBatches } from './flat.ts';
@@ -19,8 +34,8 @@ const MAX_TAG_HASHES = 256;
 const MAX_FILTER_CHARACTERS = 4_096;
 
 /**
- * `handler`: LedgerMQ's client with a handler. `manual`: a program that calls pop() itself, or a client of an earlier release. `push` and
- * `simple`: RocketMQ's PushConsumer and SimpleConsumer.
+ * `handler`: LedgerMQ's client with a handler. `manual`: a program that calls pop() itself, or a client of an earlier
+ * release. `push` and `simple`: RocketMQ's PushConsumer and SimpleConsumer.
  */
 const consumerKind = oneOf('handler', 'manual', 'push', 'simple');
 export type PopConsumerKind = Value<typeof consumerKind>;
@@ -41,11 +56,15 @@ const popRequest = map({
   waitMs: u32,
   /** Where a group begins in a queue that it has never consumed. */
   from: oneOf('first', 'last'),
-  /** Only one delivery per queue at a time: the next one follows when all its messages are acknowledged or visible again. */
+  /**
+   * Only one delivery per queue at a time: the next one follows when all its messages are acknowledged or visible
+   * again.
+   */
   ordered: bool,
   /**
-   * Order by key: a message is delivered when all earlier ones with its ordering key are finished. Older brokers ignore this field, and so do
-   * all below feature level 8. The client therefore also sets `ordered`, and 1 for the other `maxMessages`, which gives the same order.
+   * Order by key: a message is delivered when all earlier ones with its ordering key are finished. Older brokers ignore
+   * this field, and so do all below feature level 8. The client therefore also sets `ordered`, and 1 for the other
+   * `maxMessages`, which gives the same order.
    */
   byKey: optional(map({ maxMessages: int(1, MAX_POP_MESSAGES) })),
   /** Maximum number of deliveries of a message; after them it becomes a dead letter of the group. */
@@ -55,27 +74,39 @@ const popRequest = map({
   tags: optional(namedTags),
   /** With `last`: a new group begins by the default rule instead (GroupBegin `young`). */
   young: optional(bool),
-  /** SQL92 over the messages' properties, as for a pull. The client evaluates it too, because a broker of an earlier release ignores it. */
+  /**
+   * SQL92 over the messages' properties, as for a pull. The client evaluates it too, because a broker of an earlier
+   * release ignores it.
+   */
   filter: optional(textUpTo(MAX_FILTER_CHARACTERS)),
   /**
-   * For a gateway that pops for a consumer. If the consumer's last answer from this queue had the same id, it has not got that answer, and
-   * the leader returns its messages. Older brokers ignore it.
+   * For a gateway that pops for a consumer. If the consumer's last answer from this queue had the same id, it has not
+   * got that answer, and the leader returns its messages. Older brokers ignore it.
    */
   attempt: optional(map({ consumer: u53, id: u53 })),
   /**
-   * Missing: `manual`. A gateway adds the id and the address of its client. Older brokers ignore it. A worker over HTTP is a `push` consumer
-   * with `isHttp`, because released programs cannot decode a further kind.
+   * Missing: `manual`. A gateway adds the id and the address of its client. Older brokers ignore it. A worker over HTTP
+   * is a `push` consumer with `isHttp`, because released programs cannot decode a further kind.
    */
   consumer: optional(map({ kind: consumerKind, id: optional(name), address: optional(name), isHttp: optional(bool) })),
   /** The client obeys `rate` in the answer, so expired messages need not count towards its group's rate. */
   skipsExpired: optional(bool),
   /** The consumer's last pop got GROUP_MODE_CONFLICT, so a new leader lets the group's other consumers go first. */
   wasRefused: optional(bool),
-  /** The answer may have messages of this many queues, in `more`. Missing: 1. Ignored below feature level 10, and with `ordered`. */
+  /**
+   * The answer may have messages of this many queues, in `more`. Missing: 1. Ignored below feature level 10, and with
+   * `ordered`.
+   */
   maxQueues: optional(int(1, MAX_POP_QUEUES)),
-  /** The client stores results, and holds back jobs that wait for others. A marked job queue refuses other pops (notes.ts). */
+  /**
+   * The client stores results, and holds back jobs that wait for others. A marked job queue refuses other pops
+   * (notes.ts).
+   */
   knowsNotes: optional(bool),
-  /** Counts as `knowsNotes` from feature level 12 on. The gateway puts ids of jobs into receipt handles, which older gateways refuse. */
+  /**
+   * Counts as `knowsNotes` from feature level 12 on. The gateway puts ids of jobs into receipt handles, which older
+   * gateways refuse.
+   */
   relaysNotes: optional(bool),
   /** The client reads an answer with `isFlat`. Older brokers ignore it. */
   knowsFlat: optional(bool),
@@ -97,8 +128,8 @@ const deliveryFields = {
   /** Identifies this delivery in receipts; 0: there were no messages. */
   checkpoint: u53,
   /**
-   * The delivery has the messages [baseOffset, baseOffset + count), except those whose bit is set in `acked` (32 bits per number, lowest
-   * first).
+   * The delivery has the messages [baseOffset, baseOffset + count), except those whose bit is set in `acked` (32 bits
+   * per number, lowest first).
    */
   baseOffset: messageOffset,
   count: u32,
@@ -118,34 +149,41 @@ const popResponse = map({
   /** With messages, if the pop has `maxQueues` and all replicas serve popAckRanges. */
   hasRanges: optional(bool),
   /**
-   * Only for a `handler`. Consumers have died with this message, and this is its last attempt: the consumer must let its other handlers end,
-   * and report the state `isolated` before it begins.
+   * Only for a `handler`. Consumers have died with this message, and this is its last attempt: the consumer must let
+   * its other handlers end, and report the state `isolated` before it begins.
    */
   isolate: optional(bool),
   /** With messages, if the broker has ordered them by key. */
   byKey: optional(bool),
   /**
-   * With `skipsExpired`, if the group or its keys have a rate. The delivery has used `costMs` of the group's. The offsets in `expired`
-   * count neither for that nor for `maxMessages`: the client must skip them, whatever its own clock says.
+   * With `skipsExpired`, if the group or its keys have a rate. The delivery has used `costMs` of the group's. The
+   * offsets in `expired` count neither for that nor for `maxMessages`: the client must skip them, whatever its own
+   * clock says.
    */
   rate: optional(map({ costMs: u53, expired: list(messageOffset) })),
   /** With messages, if the group has controls. */
   controls: optional(controlsNotice),
   /** On the wire, each list of batches without a reference is flat, as in the answer to a pull. */
   isFlat: optional(bool),
-  /** With messages: the time from the pop's arrival to this answer, rounded up. The rest of the client's wait is its round trip. */
+  /**
+   * With messages: the time from the pop's arrival to this answer, rounded up. The rest of the client's wait is its
+   * round trip.
+   */
   servedInMs: optional(u53),
 });
 export type PopResponse = Value<typeof popResponse>;
 
 function flattened(delivery: PopDelivery): object {
   const { batches } = delivery;
-  return batches.some(({ reference }) => reference !== undefined) ? delivery : { ...delivery, batches: flattenBatches(batches, []) };
+  return batches.some(({ reference }) => reference !== undefined)
+    ? delivery
+    : { ...delivery, batches: flattenBatches(batches, []) };
 }
 
 const popAnswer: BodyCodec<PopResponse> = {
   ...codecOf(popResponse),
-  encode: (body) => (body.isFlat === true ? { ...flattened(body), ...(body.more && { more: body.more.map(flattened) }) } : body),
+  encode: (body) =>
+    body.isFlat === true ? { ...flattened(body), ...(body.more && { more: body.more.map(flattened) }) } : body,
 };
 
 /** Raw region of the response: the batches, back to back. */
@@ -176,7 +214,10 @@ const popRange = map({ ...receiptFields, count: int(1, MAX_POP_RECEIPTS) });
 /** The receipts of the messages [offset, offset + count) of one delivery. */
 export type PopRangeFields = Value<typeof popRange>;
 
-/** Like popAck, from feature level 10 on. `expired` has the positions of the messages that failed, counted from 0 through all ranges. */
+/**
+ * Like popAck, from feature level 10 on. `expired` has the positions of the messages that failed, counted from 0
+ * through all ranges.
+ */
 export const popAckRanges = operation(101, {
   needs: { topic: 'Sub', group: 'Sub' },
   answeredBy: 'leader',
@@ -199,15 +240,24 @@ const popChangeRequest = map({
   invisibleMs: u32,
   /** False: no handler started to process the message, so the delivery does not count as an attempt. Missing: true. */
   begun: optional(bool),
-  /** With `begun` false: returns [offset, offset + count), except acknowledged messages. Missing: one message. Older brokers ignore it. */
+  /**
+   * With `begun` false: returns [offset, offset + count), except acknowledged messages. Missing: one message. Older
+   * brokers ignore it.
+   */
   count: optional(u32),
-  /** With `begun` false: the job waits for others, so its delivery is refunded to the rate. Only in a marked job queue. */
+  /**
+   * With `begun` false: the job waits for others, so its delivery is refunded to the rate. Only in a marked job queue.
+   */
   isWaiting: optional(bool),
-  /** With `begun` false: offsets that counted towards a rate, but that no handler has seen. Their keys get the allowance back. */
+  /**
+   * With `begun` false: offsets that counted towards a rate, but that no handler has seen. Their keys get the allowance
+   * back.
+   */
   unstarted: optional(list(messageOffset, MAX_POP_MESSAGES)),
   /**
-   * `working`: the consumer still has the message. `failed`: the message waits for its retry. `isolated`: the consumer now runs nothing but
-   * this message. Missing: `failed` if the change shortens the invisible time, else `working`. Ignored below feature level 8.
+   * `working`: the consumer still has the message. `failed`: the message waits for its retry. `isolated`: the consumer
+   * now runs nothing but this message. Missing: `failed` if the change shortens the invisible time, else `working`.
+   * Ignored below feature level 8.
    */
   state: optional(oneOf('working', 'failed', 'isolated')),
   /** With `failed`: why the attempt failed, and in which client. Kept from feature level 10 on. */
@@ -217,8 +267,8 @@ const popChangeRequest = map({
 export type PopChangeRequest = Value<typeof popChangeRequest>;
 
 /**
- * The response has the message's new receipt; 0 = none, because the message was returned unprocessed. `count`: as in the request, if the
- * broker returned that many.
+ * The response has the message's new receipt; 0 = none, because the message was returned unprocessed. `count`: as in
+ * the request, if the broker returned that many.
  */
 export const popChange = operation(82, {
   needs: { topic: 'Sub', group: 'Sub' },
@@ -229,8 +279,9 @@ export const popChange = operation(82, {
 });
 
 /**
- * Returns a message for `forMs` without counting an attempt. In a fair group, no message of its ordering key is delivered meanwhile.
- * `isFair` false: the group is not fair on the topic, so only this message waits. From feature level 10 on.
+ * Returns a message for `forMs` without counting an attempt. In a fair group, no message of its ordering key is
+ * delivered meanwhile. `isFair` false: the group is not fair on the topic, so only this message waits. From feature
+ * level 10 on.
  */
 export const popBackOff = operation(102, {
   needs: { topic: 'Sub', group: 'Sub' },
@@ -250,8 +301,8 @@ export const popEnd = operation(83, {
 });
 
 /**
- * The consumer gives up a message: it becomes a dead letter of the group, without further attempts. RECEIPT_EXPIRED: as for popAck. Below
- * feature level 11, after a change of leader the message may be delivered again instead.
+ * The consumer gives up a message: it becomes a dead letter of the group, without further attempts. RECEIPT_EXPIRED: as
+ * for popAck. Below feature level 11, after a change of leader the message may be delivered again instead.
  */
 export const popDeadLetter = operation(84, {
   needs: { topic: 'Sub', group: 'Sub' },
@@ -261,7 +312,10 @@ export const popDeadLetter = operation(84, {
     ...receiptFields,
     group: name,
     topic: name,
-    /** Number of attempts, if the consumer repeated some itself. The dead letter has this number if it is above that of the deliveries. */
+    /**
+     * Number of attempts, if the consumer repeated some itself. The dead letter has this number if it is above that of
+     * the deliveries.
+     */
     attempts: optional(u16),
     /** Why the last attempt failed, and in which client. Kept from feature level 7 on. */
     reason: optional(textUpTo(MAX_REASON)),
@@ -285,7 +339,10 @@ const popRenewRequest = map({
   isHeard: bool,
   /** Time since the delivery. */
   ageMs: u32,
-  /** A `handler` renews its own delivery. While it is `open`, the leader counts it among the group's consumers. Older brokers ignore it. */
+  /**
+   * A `handler` renews its own delivery. While it is `open`, the leader counts it among the group's consumers. Older
+   * brokers ignore it.
+   */
   worker: optional(oneOf('open', 'closing')),
   /** The same for a worker over HTTP, which has no connection of its own. */
   httpWorker: optional(map({ id: name, address: name })),
@@ -293,8 +350,9 @@ const popRenewRequest = map({
 export type PopRenewRequest = Value<typeof popRenewRequest>;
 
 /**
- * A worker, or a gateway for its consumer, keeps a delivery invisible. Unlike popChange, this keeps the receipts valid. From feature level 8 on.
- * `isRenewed` false: the consumer is silent. RECEIPT_EXPIRED: none of the messages is left, or the consumer may never have got them.
+ * A worker, or a gateway for its consumer, keeps a delivery invisible. Unlike popChange, this keeps the receipts valid.
+ * From feature level 8 on. `isRenewed` false: the consumer is silent. RECEIPT_EXPIRED: none of the messages is left, or
+ * the consumer may never have got them.
  */
 export const popRenew = operation(85, {
   needs: { topic: 'Sub', group: 'Sub' },
@@ -307,7 +365,10 @@ export const popRenew = operation(85, {
   }),
 });
 
-/** A gateway has heard from a consumer, or with `isBroken` has lost its connection. All gateways derive the same number for a consumer. */
+/**
+ * A gateway has heard from a consumer, or with `isBroken` has lost its connection. All gateways derive the same number
+ * for a consumer.
+ */
 export const popHeartbeat = operation(86, {
   needs: { group: 'Sub' },
   answeredBy: 'leader',
@@ -348,7 +409,10 @@ const listedConsumer = map({
   inProgress: u53,
   delivered: u53,
   acknowledged: u53,
-  /** Messages whose invisible time ended while the consumer had them. They count when they are delivered again or given up. */
+  /**
+   * Messages whose invisible time ended while the consumer had them. They count when they are delivered again or given
+   * up.
+   */
   expired: u53,
 });
 export type ListedPopConsumer = Value<typeof listedConsumer>;
@@ -387,7 +451,10 @@ export type BlockedKey = Value<typeof blockedKey>;
 
 export const MAX_LISTED_BLOCKED_KEYS = 20;
 
-/** With order by key: the keys whose messages wait behind one that has failed, or that is in progress or waits for other jobs for 30 s. */
+/**
+ * With order by key: the keys whose messages wait behind one that has failed, or that is in progress or waits for other
+ * jobs for 30 s.
+ */
 const blockedKeys = map({
   keys: u53,
   /** The messages behind them. They count as waiting, too. */
@@ -413,7 +480,16 @@ export const popDescription = map({
 export type PopDescription = Value<typeof popDescription>;
 
 /** The cause of RECEIPT_EXPIRED. Results of acknowledgements are numbers, so clients need it, too. */
-export function receiptExpiredText({ topic, queueId, offset }: { topic?: string; queueId?: number; offset?: number }): string {
-  const message = offset === undefined ? 'the message' : `the message at offset ${offset} in queue ${queueId} of ${topic}`;
+export function receiptExpiredText({
+  topic,
+  queueId,
+  offset,
+}: {
+  topic?: string;
+  queueId?: number;
+  offset?: number;
+}): string {
+  const message =
+    offset === undefined ? 'the message' : `the message at offset ${offset} in queue ${queueId} of ${topic}`;
   return `${message} is already acknowledged, was removed, or was delivered again after its invisible time; in the last case raise invisibleMs, or call changeInvisibleTime() while it is handled`;
 }

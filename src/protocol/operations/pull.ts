@@ -20,11 +20,14 @@ export interface PullRequest {
   readonly tagHashes: readonly number[];
   /** SQL92 over the messages' properties (docs/reference/rules.md); missing = all. */
   readonly filter?: string;
-  /** The leader suggested this replica (PullResponse.suggest). A follower serves what it has applied, or responds with NOT_LEADER. */
+  /**
+   * The leader suggested this replica (PullResponse.suggest). A follower serves what it has applied, or responds with
+   * NOT_LEADER.
+   */
   readonly suggested?: boolean;
   /**
-   * The client reads references with a count (PulledReference). Only for a broker whose hello has `series`: others would not see
-   * `suggested` beside it.
+   * The client reads references with a count (PulledReference). Only for a broker whose hello has `series`: others
+   * would not see `suggested` beside it.
    */
   readonly series?: boolean;
 }
@@ -96,4 +99,10 @@ const response: BodyCodec<PullResponse> = {
 };
 
 /** The leader serves every client, a follower only those that the leader sent to it, or that pull without a group. */
-export const pull = operation(11, { needs: { topic: 'Sub', group: 'Sub' }, answeredBy: 'any', needsItsClient: true, request, response });
+export const pull = operation(11, {
+  needs: { topic: 'Sub', group: 'Sub' },
+  answeredBy: 'any',
+  needsItsClient: true,
+  request,
+  response,
+});

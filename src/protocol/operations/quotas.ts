@@ -25,7 +25,10 @@ const quotaUse = map({
   ...quotaFields,
   /** Number of connections, or topics, at the broker that responds. */
   used: u53,
-  /** Number of sends, connections and topics that this broker rejected since it became leader, or since its process started. */
+  /**
+   * Number of sends, connections and topics that this broker rejected since it became leader, or since its process
+   * started.
+   */
   refused: u53,
 });
 export type QuotaUse = Value<typeof quotaUse>;

@@ -4,7 +4,8 @@ import { empty } from './connection.ts';
 import { name, operation } from './operation.ts';
 
 /** Time since a peer was heard. It may have a fraction, and is −1 before the first contact. */
-const silence: Schema<number> = (value, field) => (typeof value === 'number' && value >= -1 ? value : u53(value, field));
+const silence: Schema<number> = (value, field) =>
+  typeof value === 'number' && value >= -1 ? value : u53(value, field);
 
 export const raftStatusBody = map({
   brokerName: name,
@@ -29,9 +30,14 @@ export const raftStatusBody = map({
   /** Feature level of the group, and the newest one that this replica's release supports. */
   featureLevel: optional(u16),
   newestFeatureLevel: optional(u16),
-  /** Set when the replica may have lost the end of its log: it then votes only for candidates whose log reaches this index. */
+  /**
+   * Set when the replica may have lost the end of its log: it then votes only for candidates whose log reaches this
+   * index.
+   */
   voteFloor: optional(u53),
-  /** For balancing leaders: the replica's machine, its priority, and whether its free disk space is below the reserve. */
+  /**
+   * For balancing leaders: the replica's machine, its priority, and whether its free disk space is below the reserve.
+   */
   machine: optional(text),
   priority: optional(u16),
   belowReserve: optional(bool),
@@ -61,7 +67,12 @@ export const raftStatusBody = map({
 });
 export type RaftStatus = Value<typeof raftStatusBody>;
 
-export const raftStatus = operation(41, { needs: { cluster: 'Get' }, answeredBy: 'any', request: empty, response: raftStatusBody });
+export const raftStatus = operation(41, {
+  needs: { cluster: 'Get' },
+  answeredBy: 'any',
+  request: empty,
+  response: raftStatusBody,
+});
 
 /** Transfers leadership to the replica `target`; 0 = to the best one. */
 export const raftTransfer = operation(42, {
@@ -84,7 +95,10 @@ export type VerifyChainRequest = Value<typeof verifyChainRequest>;
 const verifyChainResponse = map({
   fromIndex: u53,
   toIndex: u53,
-  /** The range in slices, each with the CRC-32 of its bytes, to locate the first difference. `position`: start of the slice. */
+  /**
+   * The range in slices, each with the CRC-32 of its bytes, to locate the first difference. `position`: start of the
+   * slice.
+   */
   slices: list(map({ firstIndex: u53, lastIndex: u53, position: u53, hash: u32 })),
   stateDigest: u53,
   digestIndex: u53,
@@ -103,7 +117,10 @@ export const verifyChain = operation(43, {
   response: verifyChainResponse,
 });
 
-/** Adds a replica. The response comes when it votes, which takes minutes with a long log; at once if it is a voter already. */
+/**
+ * Adds a replica. The response comes when it votes, which takes minutes with a long log; at once if it is a voter
+ * already.
+ */
 export const raftAdd = operation(44, {
   needs: { cluster: 'Update' },
   answeredBy: 'leader',
@@ -126,7 +143,9 @@ export const raftRemove = operation(45, {
   response: empty,
 });
 
-/** Raises the group's feature level; 0 = to the highest that all members support. The response has the resulting level. */
+/**
+ * Raises the group's feature level; 0 = to the highest that all members support. The response has the resulting level.
+ */
 export const featureLevelRaise = operation(47, {
   needs: { cluster: 'Update' },
   answeredBy: 'leader',

@@ -3,11 +3,17 @@ import { empty } from './connection.ts';
 import { name, operation } from './operation.ts';
 
 const retentionFields = {
-  /** A topic; `%DLQ%group` for the dead letters of a group; `%DLQ%*` for those of all groups without a setting of their own. */
+  /**
+   * A topic; `%DLQ%group` for the dead letters of a group; `%DLQ%*` for those of all groups without a setting of their
+   * own.
+   */
   name,
   /** How long each message is retained after it was stored, ms. */
   retentionMs: u53,
-  /** Maximum size of the messages that are retained longer than the log, at each broker group; above it the oldest are deleted. */
+  /**
+   * Maximum size of the messages that are retained longer than the log, at each broker group; above it the oldest are
+   * deleted.
+   */
   maxBytes: u53,
 };
 /** A setting to retain messages of a topic, or dead letters, longer than the log. */
@@ -16,13 +22,19 @@ export type LongerRetention = Value<typeof longerRetention>;
 
 const retentionUse = map({
   ...retentionFields,
-  /** Currently retained as copies at the end of the log. Messages that the log still has in their original place are not included. */
+  /**
+   * Currently retained as copies at the end of the log. Messages that the log still has in their original place are not
+   * included.
+   */
   keptBytes: u53,
   keptMessages: u53,
 });
 export type RetentionUse = Value<typeof retentionUse>;
 
-/** Results of jobs that were deleted before their time. All but `total` describes the last loss, and the retention at that time. */
+/**
+ * Results of jobs that were deleted before their time. All but `total` describes the last loss, and the retention at
+ * that time.
+ */
 const lostResults = map({
   total: u53,
   logTimeMs: u53,

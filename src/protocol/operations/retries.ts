@@ -22,7 +22,10 @@ const sentBackMessage = map({
   delayLevel: int(-1, 0xffff),
   /** Delay in ms, used instead of a level; 0 = by level. */
   delayMs: int(0, MAX_RETRY_DELAY_MS),
-  /** Failed attempts as counted by the member, this one included. The higher of this number and the broker's own is used. */
+  /**
+   * Failed attempts as counted by the member, this one included. The higher of this number and the broker's own is
+   * used.
+   */
   attempts: u16,
 });
 export type SentBackMessage = Value<typeof sentBackMessage>;
@@ -39,14 +42,16 @@ const sendBackRequest = map({
   messages: list(sentBackMessage, MAX_SENT_BACK),
   /** Error of the attempt. It is stored with dead letters from feature level 7 on. */
   reason: optional(textUpTo(MAX_REASON)),
-  /** The member may have committed past the messages, and still wants them again. Otherwise such messages count as done. */
+  /**
+   * The member may have committed past the messages, and still wants them again. Otherwise such messages count as done.
+   */
   mayBeLate: optional(bool),
 });
 export type SendBackRequest = Value<typeof sendBackRequest>;
 
 /**
- * Sends back messages that the member could not process, by their offsets in a queue that it owns. They are delivered to the group again
- * after a delay, or become dead letters. Safe to repeat: an offset is sent back only once.
+ * Sends back messages that the member could not process, by their offsets in a queue that it owns. They are delivered
+ * to the group again after a delay, or become dead letters. Safe to repeat: an offset is sent back only once.
  */
 export const sendBack = operation(70, {
   needs: { topic: 'Sub', group: 'Sub' },
@@ -66,7 +71,10 @@ export const deadLetterMark = operation(71, {
   response: errors,
 });
 
-/** Like `send`, but each part is the copy of a dead letter, which is stored only if that is still dead. It also needs Sub on the group. */
+/**
+ * Like `send`, but each part is the copy of a dead letter, which is stored only if that is still dead. It also needs
+ * Sub on the group.
+ */
 export const sendRetries = operation(203, {
   needs: 'handler',
   answeredBy: 'any',
@@ -75,7 +83,10 @@ export const sendRetries = operation(203, {
   response: send.response,
 });
 
-/** Removes single dead letters. One that was sent again gets MESSAGE_NOT_FOUND; one that was removed before counts as removed. */
+/**
+ * Removes single dead letters. One that was sent again gets MESSAGE_NOT_FOUND; one that was removed before counts as
+ * removed.
+ */
 export const deadLetterRemove = operation(204, {
   needs: { group: 'Sub' },
   answeredBy: 'leader',
@@ -91,7 +102,9 @@ export const deadLetterMarks = operation(72, {
   response: map({
     /** By offset, without those that are still dead. A letter with 0 replays was removed. */
     marks: list(map({ offset: messageOffset, replays: u53, lastReplayMs: u53 })),
-    /** By offset: error and member of the last attempt, if they were reported. Only for a user with Sub on the group. */
+    /**
+     * By offset: error and member of the last attempt, if they were reported. Only for a user with Sub on the group.
+     */
     reasons: optional(list(map({ offset: messageOffset, member: name, reason: textUpTo(MAX_REASON) }))),
     /** The letters before this offset are deleted, with their marks and reasons. Missing if none from `from` on is. */
     deletedBefore: optional(boundaryOffset),

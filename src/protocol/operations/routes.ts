@@ -16,20 +16,28 @@ export type BrokerRoute = Value<typeof brokerRoute>;
 const place = map({
   brokerName: name,
   queues: u16,
-  /** Permissions of these queues, at most those of the topic: read 4 while the group is drained. Missing: the topic's. */
+  /**
+   * Permissions of these queues, at most those of the topic: read 4 while the group is drained. Missing: the topic's.
+   */
   perm: optional(int(0, 7)),
 });
 export type TopicShare = Value<typeof place>;
 
 export const topicRouteFields = {
   topic: name,
-  /** Incarnation of the topic (`TopicRecord.incarnation`). Entries of the log have another id, which belongs to the broker group. */
+  /**
+   * Incarnation of the topic (`TopicRecord.incarnation`). Entries of the log have another id, which belongs to the
+   * broker group.
+   */
   topicId: u53,
   version: u53,
   /** read 4 | write 2, RocketMQ's perm bits. */
   perm: int(0, 7),
   messageType: oneOf('normal', 'fifo'),
-  /** Configured queues of each broker group, without drained groups. Messages with a key are assigned to a queue by a hash over them. */
+  /**
+   * Configured queues of each broker group, without drained groups. Messages with a key are assigned to a queue by a
+   * hash over them.
+   */
   placement: list(place),
   /** Number of priorities, which is that of the queues in each broker group. Missing: none. */
   priorities: optional(int(MIN_PRIORITIES, MAX_PRIORITIES)),
@@ -44,13 +52,21 @@ export const routeResponse = map({
   topics: list(topicRoute),
   /** Requested topics on which the user has no permission, whether they exist or not. */
   refused: optional(list(refusedTopic)),
-  /** Broker groups that have queues of some topic, but are not in `brokers`: this broker knows none of their replicas. Not in pushes. */
+  /**
+   * Broker groups that have queues of some topic, but are not in `brokers`: this broker knows none of their replicas.
+   * Not in pushes.
+   */
   absent: optional(list(name)),
 });
 export type RouteResponse = Value<typeof routeResponse>;
 
 /**
- * Returns the brokers, and the routes of the named topics; an empty list requests only the brokers. When one of these records changes,
- * the new one is pushed to the connection.
+ * Returns the brokers, and the routes of the named topics; an empty list requests only the brokers. When one of these
+ * records changes, the new one is pushed to the connection.
  */
-export const route = operation(4, { needs: 'login', answeredBy: 'any', request: map({ topics: list(name) }), response: routeResponse });
+export const route = operation(4, {
+  needs: 'login',
+  answeredBy: 'any',
+  request: map({ topics: list(name) }),
+  response: routeResponse,
+});

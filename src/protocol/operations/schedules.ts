@@ -1,4 +1,7 @@
-/** Schedules: a broker group stores a message at the times of a cron pattern or an interval. All changes need feature level 8. */
+/**
+ * Schedules: a broker group stores a message at the times of a cron pattern or an interval. All changes need feature
+ * level 8.
+ */
 import { bool, int, list, map, oneOf, optional, text, textUpTo, u53, type Value } from '../schema.ts';
 import { empty } from './connection.ts';
 import { name, operation } from './operation.ts';
@@ -15,8 +18,9 @@ export const MAX_SCHEDULED_MESSAGE_BYTES = 16 * 1024;
 
 export const MISSED_POLICIES = ['once', 'all', 'skip'] as const;
 /**
- * What happens to occurrences that were due while the broker group could not store messages. 'once': one message, for the latest.
- * 'all': one for each of the latest 1,000, oldest first. 'skip': none for those that are more than a minute late.
+ * What happens to occurrences that were due while the broker group could not store messages. 'once': one message, for
+ * the latest. 'all': one for each of the latest 1,000, oldest first. 'skip': none for those that are more than a minute
+ * late.
  */
 export type MissedPolicy = (typeof MISSED_POLICIES)[number];
 
@@ -76,7 +80,10 @@ export type ListedSchedule = Value<typeof listedSchedule>;
 const named = { topic: name, name };
 const change = { needs: { topic: 'Pub' }, answeredBy: 'leader', isRemembered: true, response: empty } as const;
 
-/** Creates a schedule or replaces its definition. `moved`: it comes from another broker group, and replaces only a stopped one. */
+/**
+ * Creates a schedule or replaces its definition. `moved`: it comes from another broker group, and replaces only a
+ * stopped one.
+ */
 export const scheduleSet = operation(190, {
   isCreation: true,
   ...change,
@@ -96,7 +103,10 @@ export const scheduleStop = operation(194, { ...change, request: map(named) });
 /** `isMoved`: the last step of a move, which removes only a stopped schedule. */
 export const scheduleRemove = operation(195, { ...change, request: map({ ...named, isMoved: bool }) });
 
-/** The schedules that the user may see, in parts. Empty texts match all. `after`: topic and name of the last one so far, with a space. */
+/**
+ * The schedules that the user may see, in parts. Empty texts match all. `after`: topic and name of the last one so far,
+ * with a space.
+ */
 export const scheduleList = operation(196, {
   needs: 'login',
   answeredBy: 'currentLeader',

@@ -4,16 +4,25 @@ import { name, operation } from './operation.ts';
 /** The first broker group of a sealed topic reopens the old placement if no other has come within this time. */
 export const SEAL_MS = 5_000;
 
-/** `move` and `drain` take a job queue to another broker group. `order` is any other change that keeps the order of keys. */
+/**
+ * `move` and `drain` take a job queue to another broker group. `order` is any other change that keeps the order of
+ * keys.
+ */
 const sealPurpose = oneOf('order', 'move', 'drain');
 export type SealPurpose = Value<typeof sealPurpose>;
 
-/** The broker group refuses keyed batches until it has the topic's next record. TOPIC_CONFLICT: it has another one than that named. */
+/**
+ * The broker group refuses keyed batches until it has the topic's next record. TOPIC_CONFLICT: it has another one than
+ * that named.
+ */
 export const topicSeal = operation(216, {
   needs: { topic: 'Update' },
   answeredBy: 'leader',
   isCreation: true,
-  /** `isLenient`: consumer groups wait only briefly for their older messages; at feature level 12, only those with the setting `order: 'key'`. */
+  /**
+   * `isLenient`: consumer groups wait only briefly for their older messages; at feature level 12, only those with the
+   * setting `order: 'key'`.
+   */
   request: map({ topic: name, topicId: u53, version: u53, purpose: sealPurpose, isLenient: optional(bool) }),
   response: map({
     /** Producers that a seal does not stop: their batches name no route, or their transactions stay open. */

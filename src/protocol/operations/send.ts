@@ -7,9 +7,9 @@ import { type BodyCodec, name, operation } from './operation.ts';
 export const ReplicationMode = { topicMinimum: 0, leader: 1, quorum: 2, all: 3 } as const;
 
 /**
- * A batch may have no error and still not be stored: its guard has dropped some of its messages, for example as duplicates, and has not
- * decided about the others. Its base offset is then DROPPED or lower, and names the dropped messages. So it is remembered for a resend like
- * any offset. DROPPED itself names the first message alone.
+ * A batch may have no error and still not be stored: its guard has dropped some of its messages, for example as
+ * duplicates, and has not decided about the others. Its base offset is then DROPPED or lower, and names the dropped
+ * messages. So it is remembered for a resend like any offset. DROPPED itself names the first message alone.
  */
 export const DROPPED = -2;
 /** @param bitmap 32 bits, not 0; bit i is set if message i is dropped */
@@ -29,8 +29,8 @@ export interface SendPart {
   readonly queueId: number;
   readonly sizeBytes: number;
   /**
-   * The version of the topic's route by which a key has selected the queue, or ANY_QUEUE. Missing: the sender cannot place the batch again.
-   * Only for a broker whose hello has `routeVersions`.
+   * The version of the topic's route by which a key has selected the queue, or ANY_QUEUE. Missing: the sender cannot
+   * place the batch again. Only for a broker whose hello has `routeVersions`.
    */
   readonly routeVersion?: number | undefined;
 }
@@ -50,7 +50,10 @@ export interface SendResult {
   readonly logTimeMs: number;
   /** The text of the error. Brokers of earlier releases send none. */
   readonly cause?: string;
-  /** For each dropped message, the id of the one that has its key; empty if that is not known. Earlier releases send none. */
+  /**
+   * For each dropped message, the id of the one that has its key; empty if that is not known. Earlier releases send
+   * none.
+   */
   readonly holders?: readonly string[];
 }
 
@@ -62,11 +65,17 @@ const SendFlag = { oneWay: 1, routeVersions: 2 } as const;
 const flag = int(0, 2);
 const replication = int(0, 3);
 
-/** [flag, replication, (topic, queueId, sizeBytes)…]. With the flag `routeVersions`, each part ends with its route version or nil. */
+/**
+ * [flag, replication, (topic, queueId, sizeBytes)…]. With the flag `routeVersions`, each part ends with its route
+ * version or nil.
+ */
 const request: BodyCodec<SendRequest> = {
   encode(body) {
     const hasVersions = !body.oneWay && body.parts.some(({ routeVersion }) => routeVersion !== undefined);
-    const wire: (number | string | null)[] = [hasVersions ? SendFlag.routeVersions : Number(body.oneWay), body.replication];
+    const wire: (number | string | null)[] = [
+      hasVersions ? SendFlag.routeVersions : Number(body.oneWay),
+      body.replication,
+    ];
     for (const part of body.parts) {
       wire.push(part.topic, part.queueId, part.sizeBytes);
       if (hasVersions) wire.push(part.routeVersion ?? null);
@@ -84,10 +93,15 @@ const request: BodyCodec<SendRequest> = {
       const topic = name(wire[at], 'topic');
       const queueId = u16(wire[at + 1], 'queueId');
       const sizeBytes = u32(wire[at + 2], 'sizeBytes');
-      if (hasVersions && wire[at + 3] !== null) parts.push({ topic, queueId, sizeBytes, routeVersion: u53(wire[at + 3], 'routeVersion') });
+      if (hasVersions && wire[at + 3] !== null)
+        parts.push({ topic, queueId, sizeBytes, routeVersion: u53(wire[at + 3], 'routeVersion') });
       else parts.push({ topic, queueId, sizeBytes });
     }
-    return { oneWay: flag(wire[0], 'oneWay') === SendFlag.oneWay, replication: replication(wire[1], 'replication'), parts };
+    return {
+      oneWay: flag(wire[0], 'oneWay') === SendFlag.oneWay,
+      replication: replication(wire[1], 'replication'),
+      parts,
+    };
   },
 };
 

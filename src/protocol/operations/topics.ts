@@ -100,7 +100,9 @@ export const topicList = operation(33, {
     /** For all topics in parts: 0, then `next` of each response. Older brokers return all topics at once. */
     from: optional(u53),
     numbered: optional(bool),
-    /** In place of `topics`: those whose number has this remainder by TOPIC_NUMBERS, including retries and dead letters. */
+    /**
+     * In place of `topics`: those whose number has this remainder by TOPIC_NUMBERS, including retries and dead letters.
+     */
     number: optional(int(0, TOPIC_NUMBERS - 1)),
     /** Names a broker group, for `confined`. Older brokers ignore it. */
     confinedTo: optional(name),
@@ -125,8 +127,8 @@ export const topicList = operation(33, {
 });
 
 /**
- * The complete cluster-wide record of a topic, sent to the leader of each group that has queues of it or loses them. A lower or equal
- * version of the same incarnation counts as done; another incarnation causes TOPIC_CONFLICT.
+ * The complete cluster-wide record of a topic, sent to the leader of each group that has queues of it or loses them. A
+ * lower or equal version of the same incarnation counts as done; another incarnation causes TOPIC_CONFLICT.
  */
 export const topicPut = operation(38, {
   needs: 'handler',
@@ -139,14 +141,19 @@ export const topicPut = operation(38, {
     /** The topic is deleted, with all its messages. */
     deleted: bool,
     /**
-     * The sender changes an incarnation that this group described to it. Then a lower version, or an equal one with different content,
-     * causes TOPIC_CONFLICT, and a topic that no longer exists causes TOPIC_NOT_FOUND.
+     * The sender changes an incarnation that this group described to it. Then a lower version, or an equal one with
+     * different content, causes TOPIC_CONFLICT, and a topic that no longer exists causes TOPIC_NOT_FOUND.
      */
     known: optional(bool),
-    /** The id of another topic of this name, whose queues in this group become part of this one. Older brokers answer TOPIC_CONFLICT. */
+    /**
+     * The id of another topic of this name, whose queues in this group become part of this one. Older brokers answer
+     * TOPIC_CONFLICT.
+     */
     replaces: optional(u53),
   }),
-  /** The replication as applied: if the record leaves it to the broker, the sender passes the same value to all groups. */
+  /**
+   * The replication as applied: if the record leaves it to the broker, the sender passes the same value to all groups.
+   */
   response: map({ replication: int(0, 3) }),
 });
 
@@ -158,7 +165,10 @@ export const topicUnordered = operation(39, {
   response: empty,
 });
 
-/** Whether the user has Sub on a topic, which need not exist. Unlike a refused read, a “no” is neither logged nor counted. */
+/**
+ * Whether the user has Sub on a topic, which need not exist. Unlike a refused read, a “no” is neither logged nor
+ * counted.
+ */
 export const topicReadable = operation(206, {
   needs: 'login',
   answeredBy: 'any',

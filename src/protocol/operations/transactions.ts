@@ -21,7 +21,10 @@ import { type BodyCodec, name, operation } from './operation.ts';
 /** Maximum number of half messages in one response. */
 export const MAX_LISTED_HALF_MESSAGES = 1_000;
 
-/** Age up to which a transaction is not rolled back for want of an answer that may still come. Database producers keep outcomes as long. */
+/**
+ * Age up to which a transaction is not rolled back for want of an answer that may still come. Database producers keep
+ * outcomes as long.
+ */
 export const TRANSACTION_WAIT_MS = 7 * 24 * 3_600_000;
 
 const messageId = textUpTo(32);
@@ -108,7 +111,9 @@ export const producerHeartbeat = operation(66, {
     group: name,
     /** The producer was closed: no more checks. */
     leave: optional(bool),
-    /** The producer finds every outcome sooner or later, so its unanswered checks do not count for TRANSACTION_WAIT_MS. */
+    /**
+     * The producer finds every outcome sooner or later, so its unanswered checks do not count for TRANSACTION_WAIT_MS.
+     */
     waitForOutcome: optional(bool),
   }),
   response: map({

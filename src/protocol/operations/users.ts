@@ -26,7 +26,10 @@ export const userPut = operation(125, {
   request: map({
     /** Its passwords are the new ones. */
     user: userRecord,
-    /** Passwords of the stored record that stay, by their index. So an administrator who changes a permission never sees their keys. */
+    /**
+     * Passwords of the stored record that stay, by their index. So an administrator who changes a permission never sees
+     * their keys.
+     */
     kept: list(int(0, MAX_PASSWORDS - 1), MAX_PASSWORDS),
     /** Hash of the record from which they are kept; empty if there are none. */
     keptFrom: hash,
@@ -53,7 +56,10 @@ export const userList = operation(126, {
     more: bool,
     /** The configuration of the broker has the super user `admin`. A stored user of this name does not count there. */
     admin: bool,
-    /** Key for passwords with which RocketMQ's clients can log in (access/sealed-password.ts); empty: the broker has none. */
+    /**
+     * Key for passwords with which RocketMQ's clients can log in (access/sealed-password.ts); empty: the broker has
+     * none.
+     */
     passwordKey: textUpTo(64),
   }),
 });

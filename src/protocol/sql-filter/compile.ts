@@ -18,7 +18,9 @@ export interface Program {
 
 type Test = () => Truth;
 
-/** Compiles each node to a closure once. Evaluation then allocates nothing, decodes no text and parses numbers in place. */
+/**
+ * Compiles each node to a closure once. Evaluation then allocates nothing, decodes no text and parses numbers in place.
+ */
 export function compile(condition: Condition): Program {
   const names = [...new Set(namesOf(condition))];
   const compiler = new Compiler(names);
@@ -91,7 +93,8 @@ class Compiler {
   }
 
   #compare(sign: Comparison, left: Value, right: Value): Test {
-    if (sign !== '=' || isNumeric(left) || isNumeric(right)) return COMPARE[sign](this.#number(left), this.#number(right));
+    if (sign !== '=' || isNumeric(left) || isNumeric(right))
+      return COMPARE[sign](this.#number(left), this.#number(right));
     // Both sides are compared as texts; each is a constant or a property.
     if (left.kind === 'text' && right.kind === 'text') {
       const truth = truthOf(left.text === right.text);

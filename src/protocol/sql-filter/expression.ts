@@ -1,6 +1,6 @@
 /**
- * A parsed filter expression. Equivalent forms of the grammar have one representation: BETWEEN becomes two comparisons, and each form
- * with NOT becomes a `not` around the rest, which is equivalent in three-valued logic.
+ * A parsed filter expression. Equivalent forms of the grammar have one representation: BETWEEN becomes two comparisons,
+ * and each form with NOT becomes a `not` around the rest, which is equivalent in three-valued logic.
  */
 export type Condition =
   | { readonly kind: 'and' | 'or'; readonly left: Condition; readonly right: Condition }
@@ -25,7 +25,18 @@ export type Value =
   | { readonly kind: 'number'; readonly value: number }
   | { readonly kind: 'text'; readonly text: string };
 
-const CONDITIONS: ReadonlySet<string> = new Set(['and', 'or', 'not', 'constant', 'flag', 'isNull', 'compare', 'same', 'in', 'search']);
+const CONDITIONS: ReadonlySet<string> = new Set([
+  'and',
+  'or',
+  'not',
+  'constant',
+  'flag',
+  'isNull',
+  'compare',
+  'same',
+  'in',
+  'search',
+]);
 
 export function isCondition(of: Value | Condition): of is Condition {
   return CONDITIONS.has(of.kind);

@@ -1,10 +1,23 @@
 import { badFilter } from './errors.ts';
 
 /**
- * Tokens of a filter expression in RocketMQ's SQL92 (docs/reference/rules.md). Keywords are case-insensitive. Identifiers,
- * `[A-Za-z_$][A-Za-z0-9_$]*`, are property names and case-sensitive.
+ * Tokens of a filter expression in RocketMQ's SQL92 (docs/reference/rules.md). Keywords are case-insensitive.
+ * Identifiers, `[A-Za-z_$][A-Za-z0-9_$]*`, are property names and case-sensitive.
  */
-const KEYWORDS = ['AND', 'OR', 'NOT', 'IS', 'NULL', 'TRUE', 'FALSE', 'BETWEEN', 'IN', 'CONTAINS', 'STARTSWITH', 'ENDSWITH'] as const;
+const KEYWORDS = [
+  'AND',
+  'OR',
+  'NOT',
+  'IS',
+  'NULL',
+  'TRUE',
+  'FALSE',
+  'BETWEEN',
+  'IN',
+  'CONTAINS',
+  'STARTSWITH',
+  'ENDSWITH',
+] as const;
 export type Keyword = (typeof KEYWORDS)[number];
 export type Sign = '=' | '<>' | '<' | '<=' | '>' | '>=' | '(' | ')' | ',' | '+' | '-';
 
@@ -79,5 +92,9 @@ function numberOf(text: string, digits: string, start: number, end: number): num
 function unknown(text: string, at: number): Error {
   if (text[at] === "'") return badFilter(text, at, 'the text that begins here has no end');
   if (text.startsWith('/*', at)) return badFilter(text, at, 'the comment that begins here has no end');
-  return badFilter(text, at, `${JSON.stringify(String.fromCodePoint(text.codePointAt(at) as number))} has no meaning here`);
+  return badFilter(
+    text,
+    at,
+    `${JSON.stringify(String.fromCodePoint(text.codePointAt(at) as number))} has no meaning here`,
+  );
 }

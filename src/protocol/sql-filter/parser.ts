@@ -4,7 +4,9 @@ import { type Keyword, type Sign, type Token, tokens } from './lexer.ts';
 
 /** Maximum length of an expression in UTF-16 units. */
 export const MAX_FILTER_CHARACTERS = 4_096;
-/** Maximum nesting of parentheses, NOTs and signs. It limits the recursion of the parser and of the compiled expression. */
+/**
+ * Maximum nesting of parentheses, NOTs and signs. It limits the recursion of the parser and of the compiled expression.
+ */
 export const MAX_FILTER_DEPTH = 64;
 /** Maximum number of different properties in an expression: each property of a message is compared with all of them. */
 export const MAX_FILTER_PROPERTIES = 32;
@@ -13,22 +15,30 @@ type Part = Value | Condition;
 type Placed = { readonly part: Part; readonly at: number };
 
 const ORDERS: ReadonlySet<string> = new Set(['<', '<=', '>', '>=']);
-const SEARCHES: Readonly<Record<string, Search>> = { CONTAINS: 'contains', STARTSWITH: 'startsWith', ENDSWITH: 'endsWith' };
+const SEARCHES: Readonly<Record<string, Search>> = {
+  CONTAINS: 'contains',
+  STARTSWITH: 'startsWith',
+  ENDSWITH: 'endsWith',
+};
 
 /** @throws LedgerError BAD_FILTER, with the position */
 export function parseExpression(text: string): Condition {
   if (text.length > MAX_FILTER_CHARACTERS) {
-    throw badFilter(text, MAX_FILTER_CHARACTERS, `the expression is longer than ${MAX_FILTER_CHARACTERS} characters, the maximum`);
+    throw badFilter(
+      text,
+      MAX_FILTER_CHARACTERS,
+      `the expression is longer than ${MAX_FILTER_CHARACTERS} characters, the maximum`,
+    );
   }
   return new Parser(text).parse();
 }
 
 /**
- * A recursive-descent parser with one method per level of the grammar, lowest precedence first: OR; AND; = <> IS; < <= > >= BETWEEN IN
- * CONTAINS STARTSWITH ENDSWITH; + − NOT; literals, properties, parentheses.
+ * A recursive-descent parser with one method per level of the grammar, lowest precedence first: OR; AND; = <> IS; < <=
+ * > >= BETWEEN IN CONTAINS STARTSWITH ENDSWITH; + − NOT; literals, properties, parentheses.
  *
- * As in RocketMQ, NOT binds closest: `NOT a = 1` means `(NOT a) = 1`, which is rejected because a condition cannot be compared with a
- * number. Users must write `NOT (a = 1)`.
+ * As in RocketMQ, NOT binds closest: `NOT a = 1` means `(NOT a) = 1`, which is rejected because a condition cannot be
+ * compared with a number. Users must write `NOT (a = 1)`.
  */
 class Parser {
   readonly #text: string;
@@ -91,7 +101,8 @@ class Parser {
       // After a value, NOT can only begin a negated form such as `a NOT IN (…)`.
       const negated = kind === 'keyword' && this.#keyword('NOT');
       const form = this.#form(left);
-      if (form === null && negated) throw this.#bad(this.#peek().at, 'BETWEEN, IN, CONTAINS, STARTSWITH or ENDSWITH was expected');
+      if (form === null && negated)
+        throw this.#bad(this.#peek().at, 'BETWEEN, IN, CONTAINS, STARTSWITH or ENDSWITH was expected');
       if (form === null) return left;
       left = negated ? negate(form) : form;
     }
@@ -163,7 +174,8 @@ class Parser {
       case 'string':
         return { part: { kind: 'text', text: token.text }, at };
       case 'keyword':
-        if (token.text === 'TRUE' || token.text === 'FALSE') return { part: { kind: 'constant', value: token.text === 'TRUE' }, at };
+        if (token.text === 'TRUE' || token.text === 'FALSE')
+          return { part: { kind: 'constant', value: token.text === 'TRUE' }, at };
         if (token.text === 'NULL') return { part: { kind: 'constant', value: null }, at };
         break;
       case 'sign':
@@ -194,7 +206,8 @@ class Parser {
 
   #equal(left: Placed, right: Placed): Placed {
     for (const { part, at } of [left, right]) {
-      if (part.kind === 'constant' && part.value === null) throw this.#bad(at, 'a comparison with NULL is never true: use IS NULL');
+      if (part.kind === 'constant' && part.value === null)
+        throw this.#bad(at, 'a comparison with NULL is never true: use IS NULL');
     }
     if (!isCondition(left.part) && !isCondition(right.part)) {
       return { part: { kind: 'compare', sign: '=', left: left.part, right: right.part }, at: left.at };

@@ -12,8 +12,9 @@ const MINUS = 0x2d;
 const ZERO = 0x30;
 
 /**
- * The properties of one message that an expression uses, as ranges of the message's bytes. One pass over the names finds them, and a
- * value is decoded only if a comparison needs it. Each expression has one object, which is reused for every message.
+ * The properties of one message that an expression uses, as ranges of the message's bytes. One pass over the names
+ * finds them, and a value is decoded only if a comparison needs it. Each expression has one object, which is reused for
+ * every message.
  */
 export class PropertySlots {
   readonly #names: readonly Buffer[];
@@ -39,8 +40,8 @@ export class PropertySlots {
   }
 
   /**
-   * Finds the properties of one message. If a name occurs twice, the first one counts. Malformed bytes end the list; properties before
-   * them are found.
+   * Finds the properties of one message. If a name occurs twice, the first one counts. Malformed bytes end the list;
+   * properties before them are found.
    */
   load(from: number, to: number): void {
     const bytes = this.#bytes;
@@ -145,7 +146,10 @@ function slowNumber(bytes: Buffer, from: number, to: number): number {
   return to - from > MAX_NUMBER_CHARACTERS ? Number.NaN : numberOf(bytes.toString('latin1', from, to));
 }
 
-/** Parses a decimal number with optional sign, point and exponent, and nothing around it. Returns NaN for any other text. */
+/**
+ * Parses a decimal number with optional sign, point and exponent, and nothing around it. Returns NaN for any other
+ * text.
+ */
 export function numberOf(text: string): number {
   return DECIMAL.test(text) ? Number(text) : Number.NaN;
 }

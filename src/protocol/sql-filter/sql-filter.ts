@@ -3,12 +3,15 @@ import { batchCount, batchPropertiesBytes, INDEX_UNIT_BYTES, Unit, unitAt } from
 import { compile, type Program } from './compile.ts';
 import { parseExpression } from './parser.ts';
 
-/** Cost of one test of a message, relative to reading one byte of its properties. Used to limit the work of one pull (work()). */
+/**
+ * Cost of one test of a message, relative to reading one byte of its properties. Used to limit the work of one pull
+ * (work()).
+ */
 const BYTES_PER_TEST = 4;
 
 /**
- * A filter expression over properties, compiled once. Broker and client both use this class, so that they select the same messages. Only
- * the index units and properties of a batch are read, never the bodies.
+ * A filter expression over properties, compiled once. Broker and client both use this class, so that they select the
+ * same messages. Only the index units and properties of a batch are read, never the bodies.
  */
 export class SqlFilter {
   readonly text: string;
@@ -26,7 +29,13 @@ export class SqlFilter {
    * @param wanted is called first, with the position of each message's index unit; null: all messages are tested
    * @returns the first wanted message for which the expression is true; −1: there is none
    */
-  firstMatch(bytes: Uint8Array, at: number, from: number, to: number, wanted: ((unit: number) => boolean) | null = null): number {
+  firstMatch(
+    bytes: Uint8Array,
+    at: number,
+    from: number,
+    to: number,
+    wanted: ((unit: number) => boolean) | null = null,
+  ): number {
     const { slots } = this.#program;
     const propertiesAt = unitAt(at, batchCount(bytes, at));
     slots.bind(bytes);

@@ -1,8 +1,8 @@
 import type { Log } from '../../log/types.ts';
 
 /**
- * Measures how long closed groups wait for the own disk. A leader's disk that syncs nothing for an election timeout delays the
- * whole broker group.
+ * Measures how long closed groups wait for the own disk. A leader's disk that syncs nothing for an election timeout
+ * delays the whole broker group.
  */
 export class DiskWatch {
   readonly #log: Pick<Log, 'durableIndex' | 'lastIndex'>;
@@ -37,7 +37,10 @@ export class DiskWatch {
     this.#sinceMs = this.#waits ? nowMs : 0;
   }
 
-  /** @returns the waiting time in ms, once when it has become too long; 0, once when the disk syncs again; null: nothing changed */
+  /**
+   * @returns the waiting time in ms, once when it has become too long; 0, once when the disk syncs again; null: nothing
+   * changed
+   */
   changed(nowMs: number): number | null {
     // The groups that waited may have been truncated, and then no write reports them.
     if (!this.#waits) this.#sinceMs = 0;

@@ -23,7 +23,10 @@ export interface HandOversPorts {
   health(): PeerHealth;
 }
 
-/** How long an operator's choice of leader overrides priorities and balance. An election or another command ends it earlier. */
+/**
+ * How long an operator's choice of leader overrides priorities and balance. An election or another command ends it
+ * earlier.
+ */
 const STEP_ASIDE_MS = 3_600_000;
 
 /** Decides whether a leader should hand over, and which replicas may take over. The replica carries it out. */
@@ -42,9 +45,10 @@ export class HandOvers {
   }
 
   /**
-   * Waits until a transfer that a command requested is done. This replica then steps aside, because it may be about to stop:
-   * until it leads or restarts, it reports to its peers that it prefers not to lead. Otherwise they would hand leadership back
-   * to it within seconds.
+   * Waits until a transfer that a command requested is done. This replica then steps aside, because it may be about to
+   * stop:
+   * until it leads or restarts, it reports to its peers that it prefers not to lead. Otherwise they would hand
+   * leadership back to it within seconds.
    */
   async commanded(to: ReplicaId, tickMs: number): Promise<void> {
     const { raft, clock, electionTimeoutMs } = this.#ports;
@@ -78,7 +82,10 @@ export class HandOvers {
     return this.#ports.raft.role === 'leader' ? this.#watch.dueMs : Number.POSITIVE_INFINITY;
   }
 
-  /** @returns a transfer to a better leader, because of a full disk, a wrong clock or a higher priority; null: none is due */
+  /**
+   * @returns a transfer to a better leader, because of a full disk, a wrong clock or a higher priority; null: none is
+   * due
+   */
   due(nowMs: number): HandOver | null {
     const { raft, logClock, health } = this.#ports;
     if (raft.role !== 'leader' || !this.#watch.isDue(nowMs)) return null;
@@ -119,7 +126,10 @@ export class HandOvers {
       .map(({ replicaId }) => replicaId);
   }
 
-  /** The most advanced voter among those heard from recently; 0 = none. One that is behind in applying gives way to a fit one. */
+  /**
+   * The most advanced voter among those heard from recently; 0 = none. One that is behind in applying gives way to a
+   * fit one.
+   */
   best(): ReplicaId {
     const { raft, clock, electionTimeoutMs } = this.#ports;
     const nowMs = clock.monotonicMs();
@@ -143,7 +153,8 @@ export class HandOvers {
       .filter((peer) => !peer.learner)
       .map(({ id, lastContactMs, matchIndex, state }) => ({
         replicaId: id,
-        inSync: state === 'replicate' && nowMs - lastContactMs <= electionTimeoutMs && matchIndex >= this.#committedBefore,
+        inSync:
+          state === 'replicate' && nowMs - lastContactMs <= electionTimeoutMs && matchIndex >= this.#committedBefore,
         health: this.#watch.health(id, nowMs),
         skewMs: logClock.peerSkewMs(id),
       }));

@@ -7,7 +7,10 @@ export const MAX_CLOCK_SKEW_MS = 500;
 const CHECK_INTERVAL_MS = 250;
 /** How long a peer's last health report is valid: three keep-alives. */
 const HEALTH_MAX_AGE_MS = 3_000;
-/** How long a reason must persist. A clock may be in the middle of being set, and a replica that has just returned may leave again. */
+/**
+ * How long a reason must persist. A clock may be in the middle of being set, and a replica that has just returned may
+ * leave again.
+ */
 const HOLD_MS = { disk: 500, clock: 1_000, priority: 5_000 } as const satisfies Record<HandOverReason, number>;
 /** Minimum time between two hand-overs: the last one may have failed, or leadership may have come back. */
 const RETRY_MS = 5_000;
@@ -24,7 +27,10 @@ export interface PeerHealth {
   readonly disk?: DiskSpace;
   /** End of its log when `disk` was measured. Missing: an older release, or the log was not recovered yet. */
   readonly diskPosition?: number;
-  /** It is behind in applying its log, and would serve no client until that is done. Missing: it is not, or an older release. */
+  /**
+   * It is behind in applying its log, and would serve no client until that is done. Missing: it is not, or an older
+   * release.
+   */
   readonly isApplying?: boolean;
   /** Start of the log after the trims that it has applied. Missing: an older release. */
   readonly logStart?: number;
@@ -65,8 +71,9 @@ export function isFitWithRoom(candidate: Candidate): boolean {
 }
 
 /**
- * Chooses the replica that should take over from this leader; null: none. For each reason, the other replica must be better in
- * that respect and not worse in the more serious ones. So two equally bad replicas never pass leadership back and forth.
+ * Chooses the replica that should take over from this leader; null: none. For each reason, the other replica must be
+ * better in that respect and not worse in the more serious ones. So two equally bad replicas never pass leadership back
+ * and forth.
  */
 export function decideHandOver(own: LeaderState, candidates: readonly Candidate[]): HandOver | null {
   const fit = candidates.filter(isFit).sort((a, b) => priorityOf(b) - priorityOf(a) || a.replicaId - b.replicaId);
@@ -122,7 +129,8 @@ export class LeadershipWatch {
       this.#wanted = wanted;
       this.#wantedSinceMs = nowMs;
     }
-    if (wanted === null || nowMs < this.#notBeforeMs || nowMs - this.#wantedSinceMs < HOLD_MS[wanted.reason]) return null;
+    if (wanted === null || nowMs < this.#notBeforeMs || nowMs - this.#wantedSinceMs < HOLD_MS[wanted.reason])
+      return null;
     this.#notBeforeMs = nowMs + RETRY_MS;
     return wanted;
   }

@@ -7,8 +7,8 @@ export const RECOVER_NOTE = 'raft/recover';
 const MAX_NOTE_BYTES = 4096;
 
 /**
- * An operator's decision that a majority is lost for good and this replica continues alone. Written offline, carried out at the
- * next start.
+ * An operator's decision that a majority is lost for good and this replica continues alone. Written offline, carried
+ * out at the next start.
  */
 export interface RecoverNote {
   /** Who decided, and why. Logged at the start that carries it out. */
@@ -56,11 +56,15 @@ export async function removeRecoverNote(disk: Disk, dataDirectory: string): Prom
 }
 
 /**
- * Lets the group's setting decide instead of an operator (docs/internals/decisions/0017-on-majority-loss.md): writes the same note and
- * ends the process.
+ * Lets the group's setting decide instead of an operator (docs/internals/decisions/0017-on-majority-loss.md): writes
+ * the same note and ends the process.
  */
 export function majorityLossOf(
-  { onMajorityLoss, majorityLossGraceMs, dataDir }: { onMajorityLoss: string; majorityLossGraceMs: number; dataDir: string },
+  {
+    onMajorityLoss,
+    majorityLossGraceMs,
+    dataDir,
+  }: { onMajorityLoss: string; majorityLossGraceMs: number; dataDir: string },
   disk: Disk,
   failed: (error: unknown) => void,
 ): { readonly majorityLoss?: { readonly graceMs: number; lost(reason: string): void } } {
@@ -75,13 +79,15 @@ export function majorityLossOf(
 }
 
 /**
- * The membership after the decision: this replica alone, in a new epoch, which shows that the others were left behind when they
- * come back. Replicas that come back with empty directories are added again, and so are those that were about to join.
+ * The membership after the decision: this replica alone, in a new epoch, which shows that the others were left behind
+ * when they come back. Replicas that come back with empty directories are added again, and so are those that were about
+ * to join.
  */
 function recoveredMembership(before: GroupMembership, own: Member): GroupMembership {
   const { voters, learners, replacing } = before;
   const others = before.members.filter(
-    ({ replicaId }) => replicaId !== own.replicaId && [voters, learners, replacing].some((ids) => ids.includes(replicaId)),
+    ({ replicaId }) =>
+      replicaId !== own.replicaId && [voters, learners, replacing].some((ids) => ids.includes(replicaId)),
   );
   return {
     voters: [own.replicaId],
@@ -94,8 +100,21 @@ function recoveredMembership(before: GroupMembership, own: Member): GroupMembers
 }
 
 /** The membership that Raft starts with after an operator's decision. */
-export function forcedMembership(note: RecoverNote, own: Member, lastIndex: number, known: Memberships, onEvent: ReportEvent): Memberships {
-  const membership = recoveredMembership((known.laterMemberships?.at(-1)?.membership ?? known.membership) as GroupMembership, own);
-  onEvent('membership forced', { reason: note.reason, epoch: membership.epoch, leftBehind: membership.replacing.join(',') });
+export function forcedMembership(
+  note: RecoverNote,
+  own: Member,
+  lastIndex: number,
+  known: Memberships,
+  onEvent: ReportEvent,
+): Memberships {
+  const membership = recoveredMembership(
+    (known.laterMemberships?.at(-1)?.membership ?? known.membership) as GroupMembership,
+    own,
+  );
+  onEvent('membership forced', {
+    reason: note.reason,
+    epoch: membership.epoch,
+    leftBehind: membership.replacing.join(','),
+  });
   return { membership, membershipIndex: lastIndex, laterMemberships: [] };
 }

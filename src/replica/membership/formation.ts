@@ -11,18 +11,23 @@ export type FormationVerdict =
   | 'formed'
   /** This replica or that peer does not know yet that the group is formed: keep the link, but send no Raft messages. */
   | 'waiting'
-  /** The group was formed without this replica, which is new or lost its directory. It takes part after the leader has added it. */
+  /**
+   * The group was formed without this replica, which is new or lost its directory. It takes part after the leader has
+   * added it.
+   */
   | 'joining';
 
 /**
  * A group is formed once: when every configured replica has been heard from and all are empty.
  *
- * Each replica records the incarnations of all replicas, until the log names the members. A replica whose directory was emptied
- * returns with a new incarnation. It is no longer the voter of that id, because it may have lost entries that it acknowledged.
- * It learns that the group is formed, and waits to be added. Two emptied replicas out of three can never form a second group:
- * formation needs every configured replica, and the third one is already formed.
+ * Each replica records the incarnations of all replicas, until the log names the members. A replica whose directory was
+ * emptied returns with a new incarnation. It is no longer the voter of that id, because it may have lost entries that
+ * it acknowledged.
+ * It learns that the group is formed, and waits to be added. Two emptied replicas out of three can never form a second
+ * group: formation needs every configured replica, and the third one is already formed.
  *
- * The formation also decides the size of the segments. Each replica works it out from the same hellos, or hears it with the formation.
+ * The formation also decides the size of the segments. Each replica works it out from the same hellos, or hears it with
+ * the formation.
  */
 export class Formation {
   readonly #own: PeerIdentity;
@@ -53,8 +58,8 @@ export class Formation {
     if (this.#formedWith !== null) return peer.formedWith === null ? 'waiting' : 'formed';
     if (peer.formedWith !== null) {
       const own = peer.formedWith[this.#own.replicaId] === this.#own.incarnation;
-      // The group includes this replica, but is not the one configured here: a peer was configured with only a part of the
-      // group, and met this replica while it was empty. Joining it would create a second group with the same name.
+      // The group includes this replica, but is not the one configured here: a peer was configured with only a part of
+      // the group, and met this replica while it was empty. Joining it would create a second group with the same name.
       if (own && !this.#isConfigured(peer.formedWith)) return 'waiting';
       this.#formedWith = peer.formedWith;
       this.#segmentBytes = agreedSegmentBytes([peer]);
@@ -65,7 +70,9 @@ export class Formation {
     return this.#formedWith === null ? 'waiting' : 'formed';
   }
 
-  /** The link to a peer closed before the group was formed. The peer may return emptied, so it must be heard from again. */
+  /**
+   * The link to a peer closed before the group was formed. The peer may return emptied, so it must be heard from again.
+   */
   lost(peer: ReplicaId): void {
     if (this.#formedWith === null) this.#heard.delete(peer);
   }
@@ -83,7 +90,9 @@ export class Formation {
   #formWhenComplete(): void {
     if (this.#formedWith !== null || !this.#configured.every((id) => this.#heard.has(id))) return;
     const founders = this.#configured.map((id) => this.#heard.get(id) as PeerIdentity);
-    this.#formedWith = Object.fromEntries(founders.map(({ replicaId, incarnation }) => [String(replicaId), incarnation]));
+    this.#formedWith = Object.fromEntries(
+      founders.map(({ replicaId, incarnation }) => [String(replicaId), incarnation]),
+    );
     this.#segmentBytes = agreedSegmentBytes(founders);
   }
 }

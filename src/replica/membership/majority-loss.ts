@@ -3,8 +3,8 @@ import type { PeerIdentity } from './formation.ts';
 import { type GroupMembership, memberOf } from './membership.ts';
 
 /**
- * Feature level of an empty state. A replacement that joined while this replica was down has a higher one: membership entries
- * need it.
+ * Feature level of an empty state. A replacement that joined while this replica was down has a higher one: membership
+ * entries need it.
  */
 const EMPTY_STATE_LEVEL = 1;
 
@@ -19,11 +19,11 @@ export interface MajorityLossPorts {
 }
 
 /**
- * Implements the group's setting `onMajorityLoss=recover`. When every other voter answers under a new incarnation, because its
- * directory was emptied or quarantined, the entries that only they had are lost, and an operator could not restore them either. A
- * voter that does not answer is no evidence: it may be cut off from this replica and continue with the majority. This replica
- * also waits while another voter still has its directory, because each of the two may have acknowledged entries that the other
- * lacks.
+ * Implements the group's setting `onMajorityLoss=recover`. When every other voter answers under a new incarnation,
+ * because its directory was emptied or quarantined, the entries that only they had are lost, and an operator could not
+ * restore them either. A voter that does not answer is no evidence: it may be cut off from this replica and continue
+ * with the majority. This replica also waits while another voter still has its directory, because each of the two may
+ * have acknowledged entries that the other lacks.
  */
 export class MajorityLoss {
   readonly #ports: MajorityLossPorts;

@@ -5,9 +5,20 @@ import { LedgerError } from '../../protocol/errors.ts';
 import type { RaftCore, ReplicaId } from '../../raft/types.ts';
 import type { PeerLinks } from '../peers/peer-links.ts';
 import type { PeerIdentity } from './formation.ts';
-import { type GroupMembership, leaving, type Member, memberOf, promoting, removing, withLearner } from './membership.ts';
+import {
+  type GroupMembership,
+  leaving,
+  type Member,
+  memberOf,
+  promoting,
+  removing,
+  withLearner,
+} from './membership.ts';
 
-/** A voter is removed after another data directory has answered under its id for this long: the original may be about to come back. */
+/**
+ * A voter is removed after another data directory has answered under its id for this long: the original may be about to
+ * come back.
+ */
 const REPLACE_AFTER_MS = 3_000;
 /** Operators' changes that may wait at the same time; further ones are rejected with TOO_MANY. */
 const MAX_WAITING = 16;
@@ -58,9 +69,10 @@ interface Wish {
 }
 
 /**
- * Changes the group's membership on the leader, one step at a time. Each step starts from the membership in the log, so that
- * another leader can continue where this one stopped. The steps are: leave a joint membership; carry out operators' requests;
- * promote a learner that has caught up; remove a voter whose data directory was lost, and add its successor.
+ * Changes the group's membership on the leader, one step at a time. Each step starts from the membership in the log, so
+ * that another leader can continue where this one stopped. The steps are: leave a joint membership; carry out
+ * operators' requests; promote a learner that has caught up; remove a voter whose data directory was lost, and add its
+ * successor.
  */
 export class MembershipChanges {
   readonly #ports: MembershipChangesPorts;
@@ -70,7 +82,10 @@ export class MembershipChanges {
   /** When another data directory first answered under an id, monotonic ms. */
   readonly #strangeSince = new Map<ReplicaId, number>();
 
-  /** true: the forced membership must be appended; a number: the index of its entry, until that is committed; null: nothing to do. */
+  /**
+   * true: the forced membership must be appended; a number: the index of its entry, until that is committed; null:
+   * nothing to do.
+   */
   #forced: true | number | null;
 
   constructor(ports: MembershipChangesPorts) {
@@ -94,7 +109,9 @@ export class MembershipChanges {
     if (this.#wishes.length > 0) return true;
     if (raft.role !== 'leader') return false;
     const { outgoing, learners, replacing } = raft.membership as GroupMembership;
-    return this.#forced !== null || outgoing !== null || learners.length + replacing.length + this.#strangeSince.size > 0;
+    return (
+      this.#forced !== null || outgoing !== null || learners.length + replacing.length + this.#strangeSince.size > 0
+    );
   }
 
   /** Call it on every tick, in any role. */
@@ -117,11 +134,15 @@ export class MembershipChanges {
     this.#committedBefore = raft.commitIndex;
   }
 
-  /** Appends the forced membership before any other change: until it is in the log, a restart would find the former membership there. */
+  /**
+   * Appends the forced membership before any other change: until it is in the log, a restart would find the former
+   * membership there.
+   */
   #keepForced(): void {
     const { raft, mayChange, propose, forcedIsKept } = this.#ports;
     if (this.#forced === true) {
-      if (raft.mayChangeMembership && mayChange() && propose(raft.membership as GroupMembership)) this.#forced = raft.membershipIndex;
+      if (raft.mayChangeMembership && mayChange() && propose(raft.membership as GroupMembership))
+        this.#forced = raft.membershipIndex;
     } else if (this.#forced !== null && raft.commitIndex >= this.#forced) {
       this.#forced = null;
       forcedIsKept();
@@ -131,7 +152,9 @@ export class MembershipChanges {
   #wish(replicaId: ReplicaId, added: Wish['added']): Promise<void> {
     const { raft, mayChange } = this.#ports;
     if (raft.role !== 'leader')
-      return Promise.reject(new LedgerError('NOT_LEADER', 'this replica is not the leader; `ledgermq raft status` shows which one is'));
+      return Promise.reject(
+        new LedgerError('NOT_LEADER', 'this replica is not the leader; `ledgermq raft status` shows which one is'),
+      );
     if (!mayChange())
       return Promise.reject(
         new LedgerError(
@@ -146,7 +169,9 @@ export class MembershipChanges {
     // If the earlier request kept waiting, it would undo the later one as soon as that is done.
     if (before !== undefined) this.#refuse(before, `a later request for replica ${replicaId} has replaced this one`);
     if (this.#wishes.length >= MAX_WAITING)
-      return Promise.reject(new LedgerError('TOO_MANY', `${MAX_WAITING} membership changes are waiting, the maximum; try again`));
+      return Promise.reject(
+        new LedgerError('TOO_MANY', `${MAX_WAITING} membership changes are waiting, the maximum; try again`),
+      );
     const outcome = Promise.withResolvers<void>();
     this.#wishes.push({ replicaId, added, outcome });
     this.#settle();
@@ -168,8 +193,8 @@ export class MembershipChanges {
   }
 
   /**
-   * Why this voter cannot be removed; null: it can. A majority of the remaining voters must commit the removal, which cannot be
-   * undone.
+   * Why this voter cannot be removed; null: it can. A majority of the remaining voters must commit the removal, which
+   * cannot be undone.
    */
   #neededVoter(now: GroupMembership, id: ReplicaId): string | null {
     const { raft, clock, electionTimeoutMs } = this.#ports;
@@ -185,7 +210,9 @@ export class MembershipChanges {
     const now = this.#ports.raft.membership as GroupMembership;
     if (now.outgoing !== null || this.#ports.raft.membershipIndex > this.#ports.raft.commitIndex) return;
     const isFulfilled = ({ replicaId, added }: Wish): boolean =>
-      added !== null ? now.voters.includes(replicaId) : ![now.voters, now.learners, now.replacing].some((ids) => ids.includes(replicaId));
+      added !== null
+        ? now.voters.includes(replicaId)
+        : ![now.voters, now.learners, now.replacing].some((ids) => ids.includes(replicaId));
     const fulfilled = this.#wishes.filter(isFulfilled);
     this.#wishes = this.#wishes.filter((wish) => !isFulfilled(wish));
     for (const wish of fulfilled) wish.outcome.resolve();
@@ -212,7 +239,10 @@ export class MembershipChanges {
     return null;
   }
 
-  /** Promotes a learner that has stored everything committed at the last tick: the group need not wait for it when it votes. */
+  /**
+   * Promotes a learner that has stored everything committed at the last tick: the group need not wait for it when it
+   * votes.
+   */
   #promoted(now: GroupMembership): GroupMembership | null {
     const ready = this.#ports.raft
       .progress()
@@ -229,8 +259,8 @@ export class MembershipChanges {
   }
 
   /**
-   * Removes a member when another data directory answers under its id: the original was emptied or shortened, and may lack
-   * acknowledged entries.
+   * Removes a member when another data directory answers under its id: the original was emptied or shortened, and may
+   * lack acknowledged entries.
    */
   #replaced(now: GroupMembership, nowMs: number): GroupMembership | null {
     const ids = [...now.voters, ...now.learners];
@@ -260,7 +290,11 @@ export class MembershipChanges {
 
   #notify({ voters, learners, outgoing }: GroupMembership): void {
     const list = (ids: readonly number[]): string => ids.join(',');
-    this.#ports.onEvent('membership', { voters: list(voters), learners: list(learners), outgoing: list(outgoing ?? []) });
+    this.#ports.onEvent('membership', {
+      voters: list(voters),
+      learners: list(learners),
+      outgoing: list(outgoing ?? []),
+    });
   }
 }
 

@@ -19,13 +19,15 @@ export interface Member {
 }
 
 /**
- * A membership as its log entry stores it: the voters and learners that Raft counts, and their identities. The Raft core
- * returns the same object that it was given.
+ * A membership as its log entry stores it: the voters and learners that Raft counts, and their identities. The Raft
+ * core returns the same object that it was given.
  */
 export interface GroupMembership extends Membership {
   /** All replicas named in voters, learners, outgoing and replacing, by id. */
   readonly members: readonly Member[];
-  /** Ids that were removed because their directory was lost. They are added again automatically, with the new directory. */
+  /**
+   * Ids that were removed because their directory was lost. They are added again automatically, with the new directory.
+   */
   readonly replacing: readonly ReplicaId[];
   /** Raised only by `raft recover`: a replica with a lower epoch was left behind and must not vote any more. */
   readonly epoch: number;
@@ -38,7 +40,10 @@ const wire = map({
   voters: ids,
   learners: ids,
   outgoing: nullable(ids),
-  members: list(map({ replicaId, incarnation: textUpTo(256), host: textUpTo(256), port: int(1, 0xffff) }), MAX_REPLICAS),
+  members: list(
+    map({ replicaId, incarnation: textUpTo(256), host: textUpTo(256), port: int(1, 0xffff) }),
+    MAX_REPLICAS,
+  ),
   replacing: ids,
   epoch: int(0, Number.MAX_SAFE_INTEGER),
 });
@@ -60,7 +65,8 @@ export function decodeMembership(body: Uint8Array): GroupMembership {
   const fields = unpack(body.subarray(4));
   // Checked first: the other fields may have another form in another version.
   const { version } = versionAlone(fields, 'membership');
-  if (version !== MEMBERSHIP_VERSION) throw ofOtherRelease(`format ${version} of a membership in the log of the broker group`);
+  if (version !== MEMBERSHIP_VERSION)
+    throw ofOtherRelease(`format ${version} of a membership in the log of the broker group`);
   const { version: _, ...membership } = wire(fields, 'membership');
   return membership;
 }
@@ -72,13 +78,23 @@ export function memberOf({ members }: GroupMembership, id: ReplicaId): Member | 
 }
 
 /** The membership of a replica that has not been added to a group yet. */
-export const NOBODY: GroupMembership = { voters: [], learners: [], outgoing: null, members: [], replacing: [], epoch: 0 };
+export const NOBODY: GroupMembership = {
+  voters: [],
+  learners: [],
+  outgoing: null,
+  members: [],
+  replacing: [],
+  epoch: 0,
+};
 
 /** Keeps only the members that the membership names, sorted by id. Replicas in `replacing` keep their address. */
 function named(membership: GroupMembership, members: readonly Member[]): GroupMembership {
   const { voters, learners, outgoing, replacing } = membership;
   const all = new Set([...voters, ...learners, ...(outgoing ?? []), ...replacing]);
-  return { ...membership, members: members.filter((member) => all.has(member.replicaId)).sort((a, b) => a.replicaId - b.replicaId) };
+  return {
+    ...membership,
+    members: members.filter((member) => all.has(member.replicaId)).sort((a, b) => a.replicaId - b.replicaId),
+  };
 }
 
 export function withLearner(now: GroupMembership, member: Member): GroupMembership {
@@ -90,14 +106,23 @@ export function withLearner(now: GroupMembership, member: Member): GroupMembersh
 /** Makes a learner vote, in a joint membership: both majorities must agree until leaving() follows. */
 export function promoting(now: GroupMembership, id: ReplicaId): GroupMembership {
   const voters = [...now.voters, id].sort((a, b) => a - b);
-  return named({ ...now, voters, learners: now.learners.filter((one) => one !== id), outgoing: now.voters }, now.members);
+  return named(
+    { ...now, voters, learners: now.learners.filter((one) => one !== id), outgoing: now.voters },
+    now.members,
+  );
 }
 
 /** @param replaced its directory was lost: it will be added again under the same id, as another replica */
 export function removing(now: GroupMembership, id: ReplicaId, replaced: boolean): GroupMembership {
-  const replacing = replaced ? [...new Set([...now.replacing, id])].sort((a, b) => a - b) : now.replacing.filter((one) => one !== id);
-  if (!now.voters.includes(id)) return named({ ...now, learners: now.learners.filter((one) => one !== id), replacing }, now.members);
-  return named({ ...now, voters: now.voters.filter((one) => one !== id), outgoing: now.voters, replacing }, now.members);
+  const replacing = replaced
+    ? [...new Set([...now.replacing, id])].sort((a, b) => a - b)
+    : now.replacing.filter((one) => one !== id);
+  if (!now.voters.includes(id))
+    return named({ ...now, learners: now.learners.filter((one) => one !== id), replacing }, now.members);
+  return named(
+    { ...now, voters: now.voters.filter((one) => one !== id), outgoing: now.voters, replacing },
+    now.members,
+  );
 }
 
 /** Ends a joint membership. */
@@ -106,8 +131,8 @@ export function leaving(now: GroupMembership): GroupMembership {
 }
 
 /**
- * The membership before the first membership entry: all replicas that formed the group. It is empty for a replica that took no
- * part in the formation, which must not vote before the log names it.
+ * The membership before the first membership entry: all replicas that formed the group. It is empty for a replica that
+ * took no part in the formation, which must not vote before the log names it.
  */
 export function formedMembership(
   own: { readonly replicaId: ReplicaId; readonly replicas: readonly Omit<Member, 'incarnation'>[] },
@@ -135,7 +160,10 @@ export function membershipsOf(
   },
   formed: GroupMembership,
 ): Memberships {
-  const base = recovered.memberships.filter(({ index }) => index <= recovered.applied.index).at(-1) ?? { index: 0, membership: formed };
+  const base = recovered.memberships.filter(({ index }) => index <= recovered.applied.index).at(-1) ?? {
+    index: 0,
+    membership: formed,
+  };
   const later = recovered.memberships.filter(({ index }) => index > base.index);
   return { membership: base.membership, membershipIndex: base.index, laterMemberships: later };
 }

@@ -22,10 +22,11 @@ export interface AppendStreamPorts {
 const MAX_QUEUED_MESSAGES = 4096;
 
 /**
- * Adds the bytes to Raft's append messages: from the hot tail's memory, or from the files for a follower that is behind.
- * Messages to one follower keep their order, even when one of them must wait for the disk: a follower rejects a pipelined
- * append that overtakes its predecessor. Heartbeats may overtake: they refer only to what the follower has confirmed, and a
- * leader that cannot send them while its disk is slow or under repair would lose its followers.
+ * Adds the bytes to Raft's append messages: from the hot tail's memory, or from the files for a follower that is
+ * behind.
+ * Messages to one follower keep their order, even when one of them must wait for the disk: a follower rejects a
+ * pipelined append that overtakes its predecessor. Heartbeats may overtake: they refer only to what the follower has
+ * confirmed, and a leader that cannot send them while its disk is slow or under repair would lose its followers.
  */
 export class AppendStreams {
   readonly #ports: AppendStreamPorts;
@@ -48,9 +49,10 @@ export class AppendStreams {
   #pass(message: Message): void {
     const queue = this.#queues.get(message.to);
     if (queue !== undefined && message.type !== 'heartbeatRequest') {
-      // When a heartbeat overtakes an append, Raft takes the answer as a sign that the append was lost, and repeats it. Such
-      // repeats are dropped.
-      if (queue.length < MAX_QUEUED_MESSAGES && !queue.some((waiting) => isRepeated(waiting, message))) queue.push(message);
+      // When a heartbeat overtakes an append, Raft takes the answer as a sign that the append was lost, and repeats it.
+      // Such repeats are dropped.
+      if (queue.length < MAX_QUEUED_MESSAGES && !queue.some((waiting) => isRepeated(waiting, message)))
+        queue.push(message);
       return;
     }
     if (this.#sendNow(message)) return;
@@ -78,11 +80,13 @@ export class AppendStreams {
       return true;
     }
     const { log } = this.#ports;
-    // The log was truncated after the core created this message (for example by a new leader's first append): drop the message.
+    // The log was truncated after the core created this message (for example by a new leader's first append): drop the
+    // message.
     if (log.lastIndex < message.lastIndex || message.term !== this.#ports.term()) return true;
     const runs = log.hotGroups(message.firstIndex, message.lastIndex, Number.MAX_SAFE_INTEGER);
     if (runs === null) return false;
-    // A chunk that is held may outlive newer ones, so the groups after it may be only in the files. Then read the whole range from there.
+    // A chunk that is held may outlive newer ones, so the groups after it may be only in the files. Then read the whole
+    // range from there.
     if (runs.at(-1)?.lastIndex !== message.lastIndex) {
       for (const run of runs) run.hold.release();
       return false;
@@ -116,7 +120,8 @@ export class AppendStreams {
       await this.#onTheWay.get(message.to);
       // Retention deleted the range, or the link closed. Raft notices that by itself and retries from the right index.
       if (queue[0] !== message || rest.firstIndex < log.firstIndex || !this.#isCurrent(message)) return;
-      // The remaining entries may be newer than the own disk, and thus only in memory. After a truncation, all of them may be.
+      // The remaining entries may be newer than the own disk, and thus only in memory. After a truncation, all of them
+      // may be.
       if (this.#sendNow(rest)) return;
       const run = await this.#readCold(message, rest.firstIndex);
       if (run === null) return;
@@ -172,6 +177,11 @@ export class AppendStreams {
 }
 
 function isRepeated(waiting: Message, message: Message): boolean {
-  if (waiting.type !== 'appendRequest' || message.type !== 'appendRequest' || message.lastIndex < message.firstIndex) return false;
-  return waiting.term === message.term && waiting.firstIndex === message.firstIndex && waiting.lastIndex === message.lastIndex;
+  if (waiting.type !== 'appendRequest' || message.type !== 'appendRequest' || message.lastIndex < message.firstIndex)
+    return false;
+  return (
+    waiting.term === message.term &&
+    waiting.firstIndex === message.firstIndex &&
+    waiting.lastIndex === message.lastIndex
+  );
 }

@@ -12,11 +12,12 @@ interface PeerNotices {
 }
 
 /**
- * Saves the empty appends by which a leader tells its followers a new commit index. Senders that wait for each answer cause one after
- * each write group. It wakes the follower, although the next append has the commit index too.
+ * Saves the empty appends by which a leader tells its followers a new commit index. Senders that wait for each answer
+ * cause one after each write group. It wakes the follower, although the next append has the commit index too.
  *
- * So in a streak of commits a notice is held back for 10 ms, and dropped if another append follows. For Raft that is a late or lost
- * message. On a quiet leader notices go at once, so that followers apply an operator's change without delay.
+ * So in a streak of commits a notice is held back for 10 ms, and dropped if another append follows. For Raft that is a
+ * late or lost message. On a quiet leader notices go at once, so that followers apply an operator's change without
+ * delay.
  */
 export class CommitNotices {
   readonly #clock: Clock;

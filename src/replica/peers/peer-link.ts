@@ -28,7 +28,9 @@ const wireHealth = map({
   isDuplicate: optional(bool),
 });
 
-/** `isDuplicate`: the sender refuses the receiver, because another process answers at the address of the receiver's id. */
+/**
+ * `isDuplicate`: the sender refuses the receiver, because another process answers at the address of the receiver's id.
+ */
 export type KeepAlive = PeerHealth & { readonly isDuplicate?: boolean };
 
 export interface PeerLinkEvents {
@@ -96,7 +98,8 @@ export class PeerLink {
         events.ready(this, peer);
       },
       allocate: (_type, _head, sizeBytes) => {
-        if (this.#receiveBuffer.length < sizeBytes) this.#receiveBuffer = new Uint8Array(Math.max(FIRST_RECEIVE_BYTES, sizeBytes));
+        if (this.#receiveBuffer.length < sizeBytes)
+          this.#receiveBuffer = new Uint8Array(Math.max(FIRST_RECEIVE_BYTES, sizeBytes));
         return this.#receiveBuffer.subarray(0, sizeBytes);
       },
       frame: (type, head, payload) => this.#onFrame(type, head, payload),
@@ -167,7 +170,10 @@ export class PeerLink {
     if (this.#ended) this.#releaseAll();
   }
 
-  /** @param onFlushed called when the socket has taken the bytes, and the next slice may follow; not called when the link closes */
+  /**
+   * @param onFlushed called when the socket has taken the bytes, and the next slice may follow; not called when the
+   * link closes
+   */
   sendSnapshotSlice(head: Uint8Array, bytes: Uint8Array, onFlushed: () => void): void {
     if (this.#ended || this.#connection === null || !this.#channel.ready) return;
     this.#connection.write(this.#channel.writer.encodeFrame(PeerFrameType.snapshotSlice, head, bytes.length));

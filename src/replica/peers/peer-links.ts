@@ -24,9 +24,15 @@ const LINK_SILENCE_MS = 4000;
 const MAX_HANDSHAKES = 16;
 /** Accepted links that may be on standby. Further ones are closed. */
 const MAX_STANDBY = 16;
-/** LINK_SILENCE_MS for a dialled link while another process claims its peer's id: the peer has probably restarted or moved. */
+/**
+ * LINK_SILENCE_MS for a dialled link while another process claims its peer's id: the peer has probably restarted or
+ * moved.
+ */
 const CONTESTED_SILENCE_MS = 1500;
-/** Two processes run under one id if both are heard this long after the second one connected. Earlier bytes may be those of a dead one. */
+/**
+ * Two processes run under one id if both are heard this long after the second one connected. Earlier bytes may be those
+ * of a dead one.
+ */
 const DUPLICATE_AFTER_MS = 2000;
 
 /** Responses. They count towards a majority or report a peer's progress. */
@@ -83,14 +89,14 @@ export interface PeerLinksOptions {
   /** Called every second while a peer takes this process for a duplicate. */
   refusedAsDuplicate?(by: ReplicaId): void;
   /**
-   * Whether Raft may exchange messages with this peer: it is the member that the log names under its id. Checked for each
-   * message, because memberships change while links are open. Default: true for every peer that met() accepted.
+   * Whether Raft may exchange messages with this peer: it is the member that the log names under its id. Checked for
+   * each message, because memberships change while links are open. Default: true for every peer that met() accepted.
    */
   trusts?(peer: PeerIdentity): boolean;
   /**
-   * Whether requests of this peer are processed and answered even if it is not trusted. A replica that is behind has old
-   * memberships, in which the leader's id may belong to another replica, and only that leader can send newer ones. Responses
-   * count only from trusted peers.
+   * Whether requests of this peer are processed and answered even if it is not trusted. A replica that is behind has
+   * old memberships, in which the leader's id may belong to another replica, and only that leader can send newer ones.
+   * Responses count only from trusted peers.
    */
   hears?(peer: PeerIdentity): boolean;
   /** The link to a peer that met() accepted has closed, and no newer link had replaced it. */
@@ -106,14 +112,17 @@ export interface PeerHandlers {
   onClock(peer: ReplicaId, wallMs: number): void;
   onHealth?(peer: ReplicaId, health: PeerHealth): void;
   /**
-   * A slice of the snapshot at the leader's log start; `head` is an encoded SnapshotSlice. Without bytes: a follower's progress
-   * report.
+   * A slice of the snapshot at the leader's log start; `head` is an encoded SnapshotSlice. Without bytes: a follower's
+   * progress report.
    */
   onSnapshotSlice?(peer: ReplicaId, head: Uint8Array, bytes: Uint8Array): void;
   onLost(peer: ReplicaId, reset: boolean): void;
 }
 
-/** Handlers for questions and answers about the log's bytes. They also work before the group is formed, when Raft does not run. */
+/**
+ * Handlers for questions and answers about the log's bytes. They also work before the group is formed, when Raft does
+ * not run.
+ */
 export interface RepairFrameHandlers {
   /** `head` and `bytes` are valid during the call only. Throws PeerFrameError: the link is closed. */
   onFrame(peer: ReplicaId, type: PeerFrameType, head: Uint8Array, bytes: Uint8Array): void;
@@ -121,13 +130,14 @@ export interface RepairFrameHandlers {
 }
 
 /**
- * Links to the other replicas: two TCP connections per pair, one for each direction, dialled by the side that receives. Only a
- * dialled socket can read into a buffer of its own (src/io/node/streams.ts). With a single connection, followers that their
- * leader had dialled allocated 64 KB for each read, and garbage collection took a third of the machine.
+ * Links to the other replicas: two TCP connections per pair, one for each direction, dialled by the side that receives.
+ * Only a dialled socket can read into a buffer of its own (src/io/node/streams.ts). With a single connection, followers
+ * that their leader had dialled allocated 64 KB for each read, and garbage collection took a third of the machine.
  *
- * A member is the process that answers at the member's address. A new connection from that process replaces its old one. A
- * connection from another process is kept on standby and gets no messages, until that process answers at the address: a restarted
- * or moved replica soon does, a clone beside its original does not. Closing it would make the clone dial again and again.
+ * A member is the process that answers at the member's address. A new connection from that process replaces its old
+ * one. A connection from another process is kept on standby and gets no messages, until that process answers at the
+ * address: a restarted or moved replica soon does, a clone beside its original does not. Closing it would make the
+ * clone dial again and again.
  */
 export class PeerLinks {
   readonly #options: PeerLinksOptions;
@@ -203,7 +213,9 @@ export class PeerLinks {
     }
   }
 
-  /** The peer has announced a new address. Gives up a dial that may wait for the former one, and skips the redial delay. */
+  /**
+   * The peer has announced a new address. Gives up a dial that may wait for the former one, and skips the redial delay.
+   */
   moved(peer: ReplicaId): void {
     this.#redialMs.delete(peer);
     this.#dialling.get(peer)?.destroy();
@@ -219,9 +231,9 @@ export class PeerLinks {
   }
 
   /**
-   * Identity of the replica that answers at exactly this address, over links in both directions; null: none so far. A link that
-   * leads to the peer at another address is closed, and this address is dialled: the address that a peer claims for itself does
-   * not prove that the one typed by an operator is right.
+   * Identity of the replica that answers at exactly this address, over links in both directions; null: none so far. A
+   * link that leads to the peer at another address is closed, and this address is dialled: the address that a peer
+   * claims for itself does not prove that the one typed by an operator is right.
    */
   reach(address: PeerAddress): PeerIdentity | null {
     const { replicaId, host, port } = address;
@@ -242,7 +254,9 @@ export class PeerLinks {
   }
 
   #accepts(link: PeerLink, type: Message['type']): boolean {
-    return this.#trusted(link) || (link.peer !== null && !ANSWERS.has(type) && (this.#options.hears?.(link.peer) ?? false));
+    return (
+      this.#trusted(link) || (link.peer !== null && !ANSWERS.has(type) && (this.#options.hears?.(link.peer) ?? false))
+    );
   }
 
   /** The link for Raft messages to a peer, if it is trusted. */
@@ -286,7 +300,13 @@ export class PeerLinks {
   }
 
   /** @returns false: no open link */
-  sendRepair(to: ReplicaId, type: PeerFrameType, head: Uint8Array, bytes: Uint8Array | null, onFlushed?: () => void): boolean {
+  sendRepair(
+    to: ReplicaId,
+    type: PeerFrameType,
+    head: Uint8Array,
+    bytes: Uint8Array | null,
+    onFlushed?: () => void,
+  ): boolean {
     return this.#outbound.get(to)?.sendRepair(type, head, bytes, onFlushed) ?? false;
   }
 
@@ -296,8 +316,8 @@ export class PeerLinks {
   }
 
   /**
-   * The hot tail is full because a peer reads too slowly. Closes the link that holds the most bytes; the peer then catches up
-   * from the files.
+   * The hot tail is full because a peer reads too slowly. Closes the link that holds the most bytes; the peer then
+   * catches up from the files.
    */
   destroySlowest(): void {
     let slowest: PeerLink | null = null;
@@ -306,16 +326,16 @@ export class PeerLinks {
   }
 
   /**
-   * This replica has just learned that the group is formed. Closes links to peers that did not know it, so that a new handshake
-   * tells them.
+   * This replica has just learned that the group is formed. Closes links to peers that did not know it, so that a new
+   * handshake tells them.
    */
   reintroduce(): void {
     for (const link of this.#established()) if (!link.peerWasFormed) link.destroy();
   }
 
   /**
-   * The log has entered a newer epoch. Closes links that announced an older one: peers in the newer epoch ignore this replica
-   * on them.
+   * The log has entered a newer epoch. Closes links that announced an older one: peers in the newer epoch ignore this
+   * replica on them.
    */
   enterEpoch(epoch: number): void {
     for (const link of this.#established()) if (link.saidEpoch < epoch) link.destroy();
@@ -366,7 +386,8 @@ export class PeerLinks {
       message: (message) => {
         if (this.#accepts(link, message.type)) this.handlers?.onMessage(message);
       },
-      append: (message, bytes) => !this.#accepts(link, message.type) || (this.handlers?.onAppend(message, bytes) ?? true),
+      append: (message, bytes) =>
+        !this.#accepts(link, message.type) || (this.handlers?.onAppend(message, bytes) ?? true),
       clock: (peer, wallMs) => this.handlers?.onClock(peer, wallMs),
       health: (peer, health) => {
         if (health.isDuplicate) this.#options.refusedAsDuplicate?.(peer);
@@ -379,7 +400,12 @@ export class PeerLinks {
       refused: (reason) => {
         // The remote port of an accepted connection is arbitrary, so it is left out.
         const address = dialled === null ? link.remoteHost : `${dialled.host}:${dialled.port}`;
-        this.#options.onEvent('peer link refused', { reason, peer: dialled?.replicaId ?? 0, address, own: `${host}:${port}` });
+        this.#options.onEvent('peer link refused', {
+          reason,
+          peer: dialled?.replicaId ?? 0,
+          address,
+          own: `${host}:${port}`,
+        });
       },
       closed: (link, reset) => {
         handshakeEnds();
@@ -393,7 +419,9 @@ export class PeerLinks {
       ...(secretAlso === undefined ? {} : { secretAlso }),
       random,
       clock,
-      ...(dialled === null ? {} : { expected: dialled.replicaId, screen: (peer) => this.#options.screen?.(peer) ?? null }),
+      ...(dialled === null
+        ? {}
+        : { expected: dialled.replicaId, screen: (peer) => this.#options.screen?.(peer) ?? null }),
       events,
     });
     const timer = this.#after(HANDSHAKE_TIMEOUT_MS, () => link.destroy());
@@ -416,7 +444,8 @@ export class PeerLinks {
     } else if (this.#isOfMember(link)) this.#use(this.#outbound, link);
     else this.#putOnStandby(link);
     this.#redialMs.delete(peer.replicaId);
-    // A peer that dials is up. Dial it back at once instead of waiting for the redial delay: its answers arrive over that link.
+    // A peer that dials is up. Dial it back at once instead of waiting for the redial delay: its answers arrive over
+    // that link.
     const redial = this.#redials.get(peer.replicaId);
     if (dialled === null && redial !== undefined) this.#redial(peer.replicaId, redial);
   }

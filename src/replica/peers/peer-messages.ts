@@ -3,8 +3,9 @@ import { PeerFrameError, PeerFrameType } from '../../protocol/peer-frame.ts';
 import type { Message, ReplicaId } from '../../raft/types.ts';
 
 /**
- * Raft messages as heads of peer frames: term, the sender's wall clock, then the fields of the type in this order, each as 64
- * bits; booleans are 0 or 1. The link identifies sender and receiver. The groups of an appendRequest are its payload.
+ * Raft messages as heads of peer frames: term, the sender's wall clock, then the fields of the type in this order, each
+ * as 64 bits; booleans are 0 or 1. The link identifies sender and receiver. The groups of an appendRequest are its
+ * payload.
  */
 type FieldsOf<M> = M extends unknown ? Exclude<keyof M, 'type' | 'from' | 'to' | 'term' | 'groups'> : never;
 const NUMBERS: { readonly [M in Message as M['type']]: readonly FieldsOf<M>[] } = {
@@ -28,7 +29,9 @@ const FIELDS_AT = 16;
 /** Maximum size of the head of a Raft message. */
 export const MAX_MESSAGE_HEAD_BYTES = 64;
 
-const TYPE_NAMES = new Map<number, Message['type']>((Object.keys(NUMBERS) as Message['type'][]).map((type) => [PeerFrameType[type], type]));
+const TYPE_NAMES = new Map<number, Message['type']>(
+  (Object.keys(NUMBERS) as Message['type'][]).map((type) => [PeerFrameType[type], type]),
+);
 
 /** Whether a frame of this type is a Raft message. */
 export function isRaftMessage(type: PeerFrameType): boolean {
@@ -61,7 +64,8 @@ export function decodeMessage(frameType: PeerFrameType, head: Uint8Array, from: 
   const type = TYPE_NAMES.get(frameType);
   if (type === undefined) throw new PeerFrameError('badType', `type ${frameType} is no Raft message`);
   const fields = NUMBERS[type];
-  if (head.length !== FIELDS_AT + fields.length * 8) throw new PeerFrameError('badHead', `${type}: ${head.length} bytes`);
+  if (head.length !== FIELDS_AT + fields.length * 8)
+    throw new PeerFrameError('badHead', `${type}: ${head.length} bytes`);
   const message: Record<string, unknown> = { type, from, to, term: field(head, TERM_AT, type) };
   field(head, WALL_AT, type);
   let at = FIELDS_AT;
@@ -114,7 +118,8 @@ export function encodeSnapshotSlice(slice: SnapshotSlice, into: Uint8Array, at: 
 
 /** @throws PeerFrameError badHead */
 export function decodeSnapshotSlice(head: Uint8Array): SnapshotSlice {
-  if (head.length !== SNAPSHOT_SLICE_HEAD_BYTES) throw new PeerFrameError('badHead', `snapshotSlice: ${head.length} bytes`);
+  if (head.length !== SNAPSHOT_SLICE_HEAD_BYTES)
+    throw new PeerFrameError('badHead', `snapshotSlice: ${head.length} bytes`);
   const value = (i: number): number => field(head, i * 8, 'snapshotSlice');
   return {
     term: value(0),

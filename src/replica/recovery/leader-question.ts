@@ -15,10 +15,10 @@ export interface LeaderQuestionPorts {
 }
 
 /**
- * Waits until another replica leads the group and a majority has just confirmed it. This replica has sent no Raft message since
- * its start, so that majority does not include it: the others have everything that the group acknowledged, and the data here is
- * not needed. Two replicas that have both lost their data wait for each other for ever. That is intended, because a majority is
- * lost then. Rejects with RepairStopped.
+ * Waits until another replica leads the group and a majority has just confirmed it. This replica has sent no Raft
+ * message since its start, so that majority does not include it: the others have everything that the group
+ * acknowledged, and the data here is not needed. Two replicas that have both lost their data wait for each other for
+ * ever. That is intended, because a majority is lost then. Rejects with RepairStopped.
  */
 export async function untilOthersLead({ clock, peers, onEvent }: LeaderQuestionPorts): Promise<ReplicaId> {
   for (let waits = false; !peers.isStopped; waits = true) {

@@ -9,8 +9,8 @@ import type { RepairPeers } from '../repair/repair-peers.ts';
 /** Pause between two rounds over the peers. */
 const RETRY_MS = 500;
 /**
- * After it has found a peer with the missing groups, this replica waits this long for a leader, then restarts. Each replica
- * adds up to STAGGERS - 1 times STAGGER_MS.
+ * After it has found a peer with the missing groups, this replica waits this long for a leader, then restarts. Each
+ * replica adds up to STAGGERS - 1 times STAGGER_MS.
  */
 const TIMEOUT_MS = 8_000;
 const STAGGERS = 5;
@@ -18,7 +18,10 @@ const STAGGER_MS = 3_000;
 
 export interface LogRemainderPorts {
   readonly clock: Clock;
-  readonly log: Pick<Log, 'lastIndex' | 'lastTerm' | 'lastChecksum' | 'lastLogTimeMs' | 'endPosition' | 'recovery' | 'verifier'>;
+  readonly log: Pick<
+    Log,
+    'lastIndex' | 'lastTerm' | 'lastChecksum' | 'lastLogTimeMs' | 'endPosition' | 'recovery' | 'verifier'
+  >;
   readonly peers: Pick<RepairPeers, 'ask' | 'reachable'>;
   /** All other voters. */
   others(): readonly ReplicaId[];
@@ -27,9 +30,9 @@ export interface LogRemainderPorts {
 }
 
 /**
- * Whole groups behind the damage at which this log ends (under a vote floor). They may be the last good copy of acknowledged
- * entries. During recovery, no reachable peer had the missing groups that connect them to the log. Until every other voter has
- * been asked, this replica must not report that it lacks these entries.
+ * Whole groups behind the damage at which this log ends (under a vote floor). They may be the last good copy of
+ * acknowledged entries. During recovery, no reachable peer had the missing groups that connect them to the log. Until
+ * every other voter has been asked, this replica must not report that it lacks these entries.
  */
 export class LogRemainder {
   readonly #ports: LogRemainderPorts;
@@ -51,12 +54,13 @@ export class LogRemainder {
   }
 
   /**
-   * Runs until no other voter can have the missing groups. A running log is repaired only up to its end, so only a restart can
-   * fetch them: rejects when this replica should restart.
+   * Runs until no other voter can have the missing groups. A running log is repaired only up to its end, so only a
+   * restart can fetch them: rejects when this replica should restart.
    */
   async watch(): Promise<void> {
     const { clock, others } = this.#ports;
-    // A peer that has them may soon lead, or may be under repair. Different delays keep two waiting replicas from stopping together.
+    // A peer that has them may soon lead, or may be under repair. Different delays keep two waiting replicas from
+    // stopping together.
     const timeoutMs = TIMEOUT_MS + (others().reduce((sum, id) => sum + id, 0) % STAGGERS) * STAGGER_MS;
     let sinceMs = Number.POSITIVE_INFINITY;
     while (this.isOpen && !this.#stopped) {
@@ -80,7 +84,13 @@ export class LogRemainder {
     for (const peer of peers.reachable) {
       if (!this.isOpen) return null;
       if (this.#without.has(peer)) continue;
-      const { lastIndex: index, endPosition, lastChecksum: previousChecksum, lastTerm: term, lastLogTimeMs: logTimeMs } = log;
+      const {
+        lastIndex: index,
+        endPosition,
+        lastChecksum: previousChecksum,
+        lastTerm: term,
+        lastLogTimeMs: logTimeMs,
+      } = log;
       const answer = await peers.ask(peer, RepairKind.groups, index + 1, endPosition);
       if (answer === null || answer.status === RepairStatus.busy || !this.isOpen) continue;
       const cursor = { index, endPosition, previousChecksum, term, logTimeMs };

@@ -3,8 +3,8 @@ import type { ReportEvent } from '../../metrics/events.ts';
 import type { RepairCounts } from '../repair/repair.ts';
 
 /**
- * Logs that the disk has lost the synced end of the log, and what became of it. It only reports: the vote floor protects the
- * missing entries, and a leader replicates them like any others.
+ * Logs that the disk has lost the synced end of the log, and what became of it. It only reports: the vote floor
+ * protects the missing entries, and a leader replicates them like any others.
  */
 export class LostEnd {
   readonly #counts: RepairCounts;
@@ -22,7 +22,10 @@ export class LostEnd {
     if (!isShortened) return;
     this.#lost = { index: lastIndex + 1, toIndex: voteFloor };
     this.#counts.damages++;
-    this.#onEvent('log end lost', { ...this.#lost, reason: 'entries that were synced to this disk are gone; check the disk' });
+    this.#onEvent('log end lost', {
+      ...this.#lost,
+      reason: 'entries that were synced to this disk are gone; check the disk',
+    });
   }
 
   /** The log has reached its former end again. */
@@ -36,7 +39,8 @@ export class LostEnd {
   /** All other voters have answered, and none of their logs reaches the former end. */
   givenUp(): void {
     if (this.#lost === null) return;
-    const reason = 'no other replica has the last of these entries; a majority never stored it, unless other disks have lost data, too';
+    const reason =
+      'no other replica has the last of these entries; a majority never stored it, unless other disks have lost data, too';
     this.#onEvent('log end not restored', { ...this.#lost, reason });
     this.#lost = null;
   }

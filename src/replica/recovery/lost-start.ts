@@ -8,19 +8,28 @@ import type { ReplicaId } from '../../raft/types.ts';
 import { RepairKind, RepairStatus } from '../repair/repair-frames.ts';
 import type { RepairPeers } from '../repair/repair-peers.ts';
 
-/** How long a start waits for a peer that has the lost segments. Then the log begins behind them, and the next start asks again. */
+/**
+ * How long a start waits for a peer that has the lost segments. Then the log begins behind them, and the next start
+ * asks again.
+ */
 const TIMEOUT_MS = 5_000;
 const RETRY_MS = 100;
 
 /**
- * The heads of segments that are missing before the oldest file, oldest first. A trim deletes the summary of a segment before its file, so a
- * summary without a file shows a loss.
+ * The heads of segments that are missing before the oldest file, oldest first. A trim deletes the summary of a segment
+ * before its file, so a summary without a file shows a loss.
  * @param summaries names of the summary files
  * @param heads the snapshots at heads of segments: a log can begin only there, or with its very first entry
  */
-export function lostHeads(summaries: readonly string[], heads: readonly LogBoundary[], oldestBase: number): LogBoundary[] {
+export function lostHeads(
+  summaries: readonly string[],
+  heads: readonly LogBoundary[],
+  oldestBase: number,
+): LogBoundary[] {
   const bases = new Set(summaries.map(segmentBase));
-  return [EMPTY_LOG_START, ...heads].filter(({ position }) => position < oldestBase && bases.has(position - BLOCK_BYTES));
+  return [EMPTY_LOG_START, ...heads].filter(
+    ({ position }) => position < oldestBase && bases.has(position - BLOCK_BYTES),
+  );
 }
 
 /** @returns the first of `heads` at which a peer still has the log; null: none */
@@ -33,7 +42,8 @@ export async function firstHeadAtPeer(
   while (others().length > 0 && clock.monotonicMs() < untilMs) {
     for (const head of heads) {
       for (const peer of peers.reachable) {
-        if ((await peers.ask(peer, RepairKind.groups, head.index + 1, head.position))?.status === RepairStatus.ok) return head;
+        if ((await peers.ask(peer, RepairKind.groups, head.index + 1, head.position))?.status === RepairStatus.ok)
+          return head;
       }
     }
     await sleep(clock, RETRY_MS);

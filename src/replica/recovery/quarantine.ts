@@ -5,13 +5,23 @@ import { LOCK_NAME, type Meta, replaceMeta } from '../../log/metadata/meta.ts';
 const DIRECTORY = 'set-aside';
 const REASON = 'reason.json';
 /**
- * Maximum number of quarantined directories that one replica keeps. They are deleted only by an operator, or when the disk runs
- * short of space. A replica that would need a third place stops instead: something is wrong with its machine that rejoining
- * does not repair.
+ * Maximum number of quarantined directories that one replica keeps. They are deleted only by an operator, or when the
+ * disk runs short of space. A replica that would need a third place stops instead: something is wrong with its machine
+ * that rejoining does not repair.
  */
 export const MAX_QUARANTINED = 2;
-/** Names that are not moved: the replica's identity, its process lock, its gossip generation, and what was quarantined before. */
-export const STAYS: ReadonlySet<string> = new Set(['meta.json', 'meta.json.tmp', LOCK_NAME, 'gossip-generation', 'lost+found', DIRECTORY]);
+/**
+ * Names that are not moved: the replica's identity, its process lock, its gossip generation, and what was quarantined
+ * before.
+ */
+export const STAYS: ReadonlySet<string> = new Set([
+  'meta.json',
+  'meta.json.tmp',
+  LOCK_NAME,
+  'gossip-generation',
+  'lost+found',
+  DIRECTORY,
+]);
 
 export interface QuarantineNote {
   /** Why the contents are no longer relied upon. */
@@ -25,12 +35,19 @@ export function listQuarantined(disk: Disk, dataDirectory: string): Promise<stri
 }
 
 /**
- * Moves the directory's contents to DIR/set-aside/<its incarnation>, next to a note with the reason. The directory then belongs
- * to a replica with a new incarnation, which took no part in forming the group. The new meta.json comes first, in one rename:
- * from then on the old contents are not this replica's any more, and a start after a crash finishes the move. Rejects with
- * LogRefused at MAX_QUARANTINED, or with a DiskError.
+ * Moves the directory's contents to DIR/set-aside/<its incarnation>, next to a note with the reason. The directory then
+ * belongs to a replica with a new incarnation, which took no part in forming the group. The new meta.json comes first,
+ * in one rename:
+ * from then on the old contents are not this replica's any more, and a start after a crash finishes the move. Rejects
+ * with LogRefused at MAX_QUARANTINED, or with a DiskError.
  */
-export async function quarantine(disk: Disk, dataDirectory: string, meta: Meta, incarnation: string, why: QuarantineNote): Promise<Meta> {
+export async function quarantine(
+  disk: Disk,
+  dataDirectory: string,
+  meta: Meta,
+  incarnation: string,
+  why: QuarantineNote,
+): Promise<Meta> {
   const kept = await listQuarantined(disk, dataDirectory);
   if (kept.length >= MAX_QUARANTINED && !kept.includes(meta.incarnation)) {
     throw new LogRefused(

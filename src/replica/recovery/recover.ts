@@ -10,7 +10,14 @@ import { SnapshotStore } from '../../log/metadata/snapshot-store.ts';
 import { type RingOptions, WriteRecorder, type WriteRecorderOptions } from '../../log/recovery/write-recorder.ts';
 import { segmentFilesIn } from '../../log/segments/segment.ts';
 import type { SegmentReuse } from '../../log/segments/spare-segments.ts';
-import type { CommitLogHandlers, CommitLogOptions, FlushMode, HotTailOptions, LogBoundary, RecoveryDamage } from '../../log/types.ts';
+import type {
+  CommitLogHandlers,
+  CommitLogOptions,
+  FlushMode,
+  HotTailOptions,
+  LogBoundary,
+  RecoveryDamage,
+} from '../../log/types.ts';
 import { GroupIndex } from '../../raft/group-index.ts';
 import type { DerivedFiles } from '../derived.ts';
 import { withMembership } from '../driver.ts';
@@ -44,14 +51,19 @@ export interface RecoverOptions {
   readonly distrusted?: string | undefined;
   /** This incarnation has stored entries or formed the group, so its term and vote must exist. */
   readonly hasVoted?: boolean;
-  /** Index of the newest membership recorded outside the log (meta.json). A log that ends before it has lost its end. Default: none. */
+  /**
+   * Index of the newest membership recorded outside the log (meta.json). A log that ends before it has lost its end.
+   * Default: none.
+   */
   readonly newestMembershipIndex?: number;
   readonly stateMachine: StateMachine;
   readonly derived: DerivedFiles;
   readonly logHandlers: CommitLogHandlers;
   /** Fetches damaged data from the peers before this replica relies on it. Without it, recovery fails on damage. */
   readonly repair?: RecoveryRepair;
-  /** A membership was found in the restored state or in the log, newer than the one before. It tells which peers to ask. */
+  /**
+   * A membership was found in the restored state or in the log, newer than the one before. It tells which peers to ask.
+   */
   onMembership?(index: number, membership: GroupMembership): void;
 }
 
@@ -76,8 +88,8 @@ export interface Recovered {
   /** The last entry that the restored state includes; it is known to be committed. */
   readonly applied: { readonly index: number; readonly position: number };
   /**
-   * The membership in the restored state, then those in the log after it. Empty: the group still has the membership that it was
-   * formed with.
+   * The membership in the restored state, then those in the log after it. Empty: the group still has the membership
+   * that it was formed with.
    */
   readonly memberships: readonly { readonly index: number; readonly membership: GroupMembership }[];
   /** See RecoverOptions.forced. */
@@ -85,9 +97,9 @@ export interface Recovered {
 }
 
 /**
- * Recovers a replica at every start. It restores the newest whole snapshot, truncates the derived files to it, and replays the
- * log from there. If the derived files do not cover what the snapshot's state retains, it uses an older snapshot and a longer
- * replay. At the log's start, the log alone is enough.
+ * Recovers a replica at every start. It restores the newest whole snapshot, truncates the derived files to it, and
+ * replays the log from there. If the derived files do not cover what the snapshot's state retains, it uses an older
+ * snapshot and a longer replay. At the log's start, the log alone is enough.
  */
 export async function recoverReplica(options: RecoverOptions): Promise<Recovered> {
   const { disk, directory, distrusted } = options;
@@ -103,11 +115,17 @@ export async function recoverReplica(options: RecoverOptions): Promise<Recovered
   }
 }
 
-async function recoverBehind(options: RecoverOptions, hardState: HardStateFile, halfInstalled: boolean): Promise<Recovered> {
+async function recoverBehind(
+  options: RecoverOptions,
+  hardState: HardStateFile,
+  halfInstalled: boolean,
+): Promise<Recovered> {
   const { disk, directory, derived } = options;
   const before = hardState.load();
   // A hard state is always saved before an entry is stored or a snapshot installed.
-  const gone = new HardStateCorrupt(`${directory}: the file with the votes of this replica is missing, but the log has entries`);
+  const gone = new HardStateCorrupt(
+    `${directory}: the file with the votes of this replica is missing, but the log has entries`,
+  );
   if (before === null && (halfInstalled || options.hasVoted === true)) throw gone;
   const stored = before ?? NOTHING_STORED;
   const bootId = await disk.bootId();
@@ -142,26 +160,34 @@ async function recoverBehind(options: RecoverOptions, hardState: HardStateFile, 
     await undoOlderRun({ disk, directory: `${directory}/raft`, hardState, open });
     durableEndPosition = (hardState.load() ?? stored).durableEndPosition;
   }
-  const { log, recorder, restored, groupIndex, memberships } = await openNewest(options, { ...findings, durableEndPosition });
+  const { log, recorder, restored, groupIndex, memberships } = await openNewest(options, {
+    ...findings,
+    durableEndPosition,
+  });
   if (before === null && log.lastIndex > 0) {
     await log.close();
     throw gone;
   }
   const hasLostEnd = log.recovery.voteFloor > 0 || isForced;
-  // Other entries will take the places of the lost ones. A snapshot that includes lost entries would then not belong to the log: the next
-  // start would verify the log from there, and replicas behind the log's start would get a wrong state. A snapshot at the head of the next
-  // segment includes nothing that is lost, but after a loss, more entries may come before that head.
+  // Other entries will take the places of the lost ones. A snapshot that includes lost entries would then not belong to
+  // the log: the next start would verify the log from there, and replicas behind the log's start would get a wrong
+  // state. A snapshot at the head of the next segment includes nothing that is lost, but after a loss, more entries may
+  // come before that head.
   await snapshots.removeAfter(log.lastIndex, hasLostEnd ? log.endPosition : undefined);
   // Under a vote floor, the log ends before its recorded durable end, and a leader will overwrite the damage there.
   if (hasLostEnd) durableEndPosition = Math.min(durableEndPosition, log.endPosition);
   const isEndKnown = !isRecorded || (recorder !== null && recorder.found.end !== null);
-  const floor = isEndKnown ? floorOf(log, isForced ? 0 : (options.newestMembershipIndex ?? 0), isRecorded) : UNKNOWN_END;
-  // Save the record of the log's end before the hard state says that there is one. A record that shows missing entries stays as it is.
+  const floor = isEndKnown
+    ? floorOf(log, isForced ? 0 : (options.newestMembershipIndex ?? 0), isRecorded)
+    : UNKNOWN_END;
+  // Save the record of the log's end before the hard state says that there is one. A record that shows missing entries
+  // stays as it is.
   const isWhole = isEndKnown && !log.recovery.isShortened;
   if (isWhole) await log.acceptEnd();
   const run = { ...stored, durableEndPosition, recordsWrites: recorder !== null && (isWhole || isRecorded) };
   await markRun(hardState, run, options.flush === 'async' ? bootId : null, floor);
-  const applied = restored === null ? { index: 0, position: BLOCK_BYTES } : { index: restored.index, position: restored.position };
+  const applied =
+    restored === null ? { index: 0, position: BLOCK_BYTES } : { index: restored.index, position: restored.position };
   return { log, hardState, snapshots, groupIndex, applied, memberships, isForced };
 }
 
@@ -188,8 +214,10 @@ interface OpenedLog extends Pick<Recovered, 'log' | 'groupIndex' | 'memberships'
 
 function openNewest(options: RecoverOptions, findings: Findings): Promise<OpenedLog> {
   return restoreAndOpen(options, findings, Number.MAX_SAFE_INTEGER).catch((error: unknown) => {
-    // The newest snapshots include entries that the log has lost. Use an older one; a leader sends the missing entries again.
-    if (error instanceof LogShortened && error.endPosition !== null) return restoreAndOpen(options, findings, error.endPosition);
+    // The newest snapshots include entries that the log has lost. Use an older one; a leader sends the missing entries
+    // again.
+    if (error instanceof LogShortened && error.endPosition !== null)
+      return restoreAndOpen(options, findings, error.endPosition);
     throw error;
   });
 }
@@ -197,7 +225,16 @@ function openNewest(options: RecoverOptions, findings: Findings): Promise<Opened
 /** Restores the newest usable snapshot at or before `maxPosition`, then opens the log and verifies it from there. */
 async function restoreAndOpen(options: RecoverOptions, findings: Findings, maxPosition: number): Promise<OpenedLog> {
   const { disk, clock, directory, stateMachine, derived } = options;
-  const { snapshots, start, durableEndPosition, isForced, trusts, lastRunWasBuffered, tailLost, keepsHiddenRing = false } = findings;
+  const {
+    snapshots,
+    start,
+    durableEndPosition,
+    isForced,
+    trusts,
+    lastRunWasBuffered,
+    tailLost,
+    keepsHiddenRing = false,
+  } = findings;
   const restored = await restoreState(snapshots, options, start, options.repair, maxPosition);
   await derived.dropUnclaimed();
   const groupIndex = new GroupIndex(
@@ -275,14 +312,20 @@ const repairOf = (repair: RecoveryRepair): Pick<CommitLogOptions, 'repair' | 'br
 });
 
 /**
- * Saves, before this replica sends anything, whether this run flushes asynchronously, and its vote floor: a leader's first
- * append overwrites the damage that the floor stands for. The first start always saves. So entries without a hard state mean
- * that it was lost, and that this replica could vote twice in a term.
+ * Saves, before this replica sends anything, whether this run flushes asynchronously, and its vote floor: a leader's
+ * first append overwrites the damage that the floor stands for. The first start always saves. So entries without a hard
+ * state mean that it was lost, and that this replica could vote twice in a term.
  */
-async function markRun(hardState: HardStateFile, stored: StoredHardState, bufferedBoot: string | null, found: VoteFloor): Promise<void> {
+async function markRun(
+  hardState: HardStateFile,
+  stored: StoredHardState,
+  bufferedBoot: string | null,
+  found: VoteFloor,
+): Promise<void> {
   const floor = higherFloor(stored, found);
   const known = hardState.load();
-  const same = known !== null && floor.voteFloor === known.voteFloor && stored.durableEndPosition === known.durableEndPosition;
+  const same =
+    known !== null && floor.voteFloor === known.voteFloor && stored.durableEndPosition === known.durableEndPosition;
   const isMarked = known?.recordsWrites === stored.recordsWrites;
   if (same && isMarked && bufferedBootOf(stored) === bufferedBoot) return;
   await hardState.save({ ...withBufferedBoot(stored, bufferedBoot), ...floor });
@@ -304,11 +347,15 @@ async function restoreState(
     if (found === null || found.meta.position < startPosition) break;
     const { position } = found.meta;
     await derived.truncateFrom(position);
-    // The log may start behind the start in the state: it was trimmed, or replaced by a peer's snapshot, after the state was saved.
-    const whole = stateMachine.restore(found.state) && derived.covers(Math.max(stateMachine.startPosition(), startPosition), position);
+    // The log may start behind the start in the state: it was trimmed, or replaced by a peer's snapshot, after the
+    // state was saved.
+    const whole =
+      stateMachine.restore(found.state) &&
+      derived.covers(Math.max(stateMachine.startPosition(), startPosition), position);
     if (whole) return found.meta;
     if (position === startPosition) {
-      // Entries before the log's start can neither be replayed nor are they needed. Remove what the derived files still have of them.
+      // Entries before the log's start can neither be replayed nor are they needed. Remove what the derived files still
+      // have of them.
       await derived.truncateFrom(0);
       stateMachine.restore(found.state);
       return found.meta;
@@ -326,9 +373,10 @@ async function restoreState(
 }
 
 /**
- * Finds the log's start: its oldest segment. The files decide and not the state, which may be older than the last trim. Segments
- * are deleted only up to a snapshot that is safe. So the oldest one has a snapshot, or an interrupted trim has announced a later start. If
- * the oldest files were lost and a peer has them, the log starts with those, and recovery repairs them.
+ * Finds the log's start: its oldest segment. The files decide and not the state, which may be older than the last trim.
+ * Segments are deleted only up to a snapshot that is safe. So the oldest one has a snapshot, or an interrupted trim has
+ * announced a later start. If the oldest files were lost and a peer has them, the log starts with those, and recovery
+ * repairs them.
  */
 async function startOf(
   disk: Disk,
@@ -345,11 +393,18 @@ async function startOf(
   if (earlier !== null) return earlier.index === 0 ? null : earlier;
   // No segments: the log is new, or was replaced by a peer's snapshot.
   const head =
-    oldest === null ? heads.at(-1) : (heads.find((meta) => meta.position === oldest + BLOCK_BYTES) ?? snapshots.interruptedTrim(oldest));
-  if (head === undefined && oldest !== null && (await repair?.recoverSnapshot(snapshots, oldest + BLOCK_BYTES)) === true) {
+    oldest === null
+      ? heads.at(-1)
+      : (heads.find((meta) => meta.position === oldest + BLOCK_BYTES) ?? snapshots.interruptedTrim(oldest));
+  if (
+    head === undefined &&
+    oldest !== null &&
+    (await repair?.recoverSnapshot(snapshots, oldest + BLOCK_BYTES)) === true
+  ) {
     return startOf(disk, directory, snapshots, segmentBytes, undefined);
   }
-  if (head === undefined && oldest !== null) throw new LogCorrupt(oldest, 'the snapshot at the head of the oldest segment is gone');
+  if (head === undefined && oldest !== null)
+    throw new LogCorrupt(oldest, 'the snapshot at the head of the oldest segment is gone');
   return head === undefined ? null : boundaryOf(head);
 }
 

@@ -2,14 +2,15 @@ import type { RaftCore } from '../../raft/types.ts';
 import type { VoteFloor } from '../durable-state.ts';
 
 /**
- * The floor of a replica that has lost the record of its log's end, and so cannot tell whether its log is whole. No log reaches it. It ends
- * by the answers of all other voters (VoteFloorQuestion), or by a leader (CatchUp).
+ * The floor of a replica that has lost the record of its log's end, and so cannot tell whether its log is whole. No log
+ * reaches it. It ends by the answers of all other voters (VoteFloorQuestion), or by a leader (CatchUp).
  */
 export const UNKNOWN_END: VoteFloor = { voteFloor: Number.MAX_SAFE_INTEGER, voteFloorTerm: Number.MAX_SAFE_INTEGER };
 
 /**
- * Tells when a replica has stored every entry that was committed with an acknowledgement from before its start. A leader stops counting
- * those acknowledgements before it sends anything to the restarted process. So the first commit index that it confirms covers them all.
+ * Tells when a replica has stored every entry that was committed with an acknowledgement from before its start. A
+ * leader stops counting those acknowledgements before it sends anything to the restarted process. So the first commit
+ * index that it confirms covers them all.
  */
 export class CatchUp {
   /** Stays the same, because under load the commit index may always be ahead of a slow disk. */

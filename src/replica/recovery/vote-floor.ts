@@ -7,7 +7,10 @@ import type { RepairPeers } from '../repair/repair-peers.ts';
 
 const ASK_INTERVAL_MS = 500;
 
-/** End of a log, or a floor for votes. Compared like candidates' logs: by term, then by index (Raft paper, section 5.4.1). */
+/**
+ * End of a log, or a floor for votes. Compared like candidates' logs: by term, then by index (Raft paper, section
+ * 5.4.1).
+ */
 export interface LogEnd {
   /** 0 = empty log, or no floor. */
   readonly index: number;
@@ -39,10 +42,10 @@ export interface FloorHolder {
 }
 
 /**
- * Lowers the vote floor that damage in the last write has left. When every other voter has answered and no log reaches the
- * floor, no majority ever had the entries up to it: the floor drops to the best of those logs, and is lifted when none has more
- * than this replica. A leader that overwrites the damage lifts it, too. So a group of one, or one whose other replicas are
- * behind, does not wait for entries that cannot come.
+ * Lowers the vote floor that damage in the last write has left. When every other voter has answered and no log reaches
+ * the floor, no majority ever had the entries up to it: the floor drops to the best of those logs, and is lifted when
+ * none has more than this replica. A leader that overwrites the damage lifts it, too. So a group of one, or one whose
+ * other replicas are behind, does not wait for entries that cannot come.
  */
 export class VoteFloorQuestion {
   readonly #ports: VoteFloorPorts;
@@ -62,8 +65,8 @@ export class VoteFloorQuestion {
       if (this.#stopped || current().index !== floor.index) continue;
       if (others().every((id) => below.has(id))) {
         const best = [...below.values()].reduce((highest, one) => (reaches(one, highest) ? one : highest), NOTHING);
-        // While another log has more, the floor must stay: this replica may have lost acknowledged entries that are in that
-        // log, and without a floor it could vote for a replica that lacks them.
+        // While another log has more, the floor must stay: this replica may have lost acknowledged entries that are in
+        // that log, and without a floor it could vote for a replica that lacks them.
         const next = reaches(end(), best) ? NOTHING : best;
         onEvent(next.index === 0 ? 'vote floor lifted' : 'vote floor lowered', { index: floor.index, to: next.index });
         lower(next);

@@ -3,20 +3,26 @@ import { PeerFrameError } from '../../protocol/peer-frame.ts';
 
 /** Questions to another replica about its log. The numbers are on the wire. */
 export const RepairKind = {
-  /** a: index, b: position where the log before it ends. Answer: payload: whole groups from that index on; a: committed index. */
+  /**
+   * a: index, b: position where the log before it ends. Answer: payload: whole groups from that index on; a: committed
+   * index.
+   */
   groups: 1,
   /** a: first index, b: last index. Answer: a: CRC-32 of the whole groups in that range, b: their size. */
   hash: 2,
-  /** a: position of a segment's head, b: offset in its snapshot file. Answer: payload: a slice of that file; a: size of the file. */
+  /**
+   * a: position of a segment's head, b: offset in its snapshot file. Answer: payload: a slice of that file; a: size of
+   * the file.
+   */
   snapshot: 3,
   /**
-   * a: index of a vote floor, b: its term. Answer: `ok` if the peer's log reaches it, else `missing`; a, b: index and term of
-   * the log's end.
+   * a: index of a vote floor, b: its term. Answer: `ok` if the peer's log reaches it, else `missing`; a, b: index and
+   * term of the log's end.
    */
   floor: 4,
   /**
-   * Answer: `ok` when the peer leads the group and a majority has just confirmed it. That majority does not include the asking
-   * replica, whose Raft does not run yet.
+   * Answer: `ok` when the peer leads the group and a majority has just confirmed it. That majority does not include the
+   * asking replica, whose Raft does not run yet.
    */
   leads: 5,
 } as const;

@@ -78,7 +78,9 @@ export class RepairPeers {
       };
       const timer = clock.setTimer(ANSWER_TIMEOUT_MS, () => done(null));
       this.#waiting.set(id, { peer, timer, done });
-      const sent = !this.#stopped && links.sendRepair(peer, PeerFrameType.repairQuestion, encodeQuestion({ id, kind, a, b }), null);
+      const sent =
+        !this.#stopped &&
+        links.sendRepair(peer, PeerFrameType.repairQuestion, encodeQuestion({ id, kind, a, b }), null);
       if (!sent) done(null);
     });
   }

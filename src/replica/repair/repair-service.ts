@@ -22,11 +22,16 @@ import { answerSnapshot, askForSnapshot, repairSnapshot } from './snapshot-repai
 
 /** A read fails when it still finds the same position damaged after this many searches that repaired nothing. */
 const MAX_TRIES = 8;
-/** How long a starting replica waits for a peer that has the groups missing from its last write. Then it starts under a vote floor. */
+/**
+ * How long a starting replica waits for a peer that has the groups missing from its last write. Then it starts under a
+ * vote floor.
+ */
 const BRIDGE_TIMEOUT_MS = 2_000;
 /** Pause before damage is looked at again that is not known to be committed yet. */
 const UNCOMMITTED_RETRY_MS = 100;
-/** While this many damages are under repair, further reports from reads are dropped: the next read reports them again. */
+/**
+ * While this many damages are under repair, further reports from reads are dropped: the next read reports them again.
+ */
 const MAX_REPORTED = 64;
 const NO_READ = { position: -1, tries: 0 };
 
@@ -54,8 +59,8 @@ export interface RunningLog {
 }
 
 /**
- * Repairs the log of one replica, while it recovers and while it runs: finds damaged bytes, fetches good copies, answers peers,
- * and compares logs.
+ * Repairs the log of one replica, while it recovers and while it runs: finds damaged bytes, fetches good copies,
+ * answers peers, and compares logs.
  *
  * A replica that waits to rejoin does not serve its old log, although others may need it. Repair waits for an operator
  * if the only healthy peer has deleted the damaged part, and the third replica has lost its directory.
@@ -116,23 +121,38 @@ export class RepairService {
   /** For CommitLog.open(): repairs the log before this replica relies on it. */
   async recovering({ verifier, from, damage, committedIndex }: RecoveryDamage): Promise<void> {
     const all = (): number => Number.MAX_SAFE_INTEGER;
-    this.#view = { verifier, committedIndex: () => committedIndex, lastIndex: all, givenIndex: all, isNeeded: () => true };
+    this.#view = {
+      verifier,
+      committedIndex: () => committedIndex,
+      lastIndex: all,
+      givenIndex: all,
+      isNeeded: () => true,
+    };
     await this.#ports.linkUp();
     await this.#watched(damage, () => this.#repair.repairRange(this.#view as RepairView, from, damage.position));
   }
 
   /**
-   * For CommitLog.open(): replaces an apparently torn last write by a peer's groups, if the groups behind it in this log
-   * continue them.
+   * For CommitLog.open(): replaces an apparently torn last write by a peer's groups, if the groups behind it in this
+   * log continue them.
    */
   async bridging({ verifier, from, committedIndex }: RecoveryDamage, laterIndex: number): Promise<boolean> {
     const all = (): number => Number.MAX_SAFE_INTEGER;
-    this.#view = { verifier, committedIndex: () => committedIndex, lastIndex: () => laterIndex, givenIndex: all, isNeeded: () => true };
+    this.#view = {
+      verifier,
+      committedIndex: () => committedIndex,
+      lastIndex: () => laterIndex,
+      givenIndex: all,
+      isNeeded: () => true,
+    };
     await this.#ports.linkUp();
     return this.#repair.bridge(this.#view, from, BRIDGE_TIMEOUT_MS);
   }
 
-  /** The data here cannot be relied upon: waits until another replica leads with a majority of the others. Rejects with RepairStopped. */
+  /**
+   * The data here cannot be relied upon: waits until another replica leads with a majority of the others. Rejects with
+   * RepairStopped.
+   */
   async untilOthersLead(): Promise<ReplicaId> {
     await this.#ports.linkUp();
     return untilOthersLead({ clock: this.#ports.clock, peers: this.#peers, onEvent: this.#ports.onEvent });
@@ -168,15 +188,15 @@ export class RepairService {
     this.#running = running;
     this.#snapshots = running.snapshots;
     const lastIndex = (): number => Math.min(running.commitIndex(), log.durableIndex);
-    // Only committed groups are repaired, because others may be truncated and rewritten in place. Peers may fetch more: under a
-    // vote floor, whole groups behind the log's end may be the last good copy.
+    // Only committed groups are repaired, because others may be truncated and rewritten in place. Peers may fetch more:
+    // under a vote floor, whole groups behind the log's end may be the last good copy.
     const givenIndex = (): number => Math.max(log.durableIndex, log.recovery.voteFloor);
     const isNeeded = (index: number): boolean => {
       const next = running.appliedIndex() + 1;
       return index >= (log.groupAt(next)?.firstIndex ?? next);
     };
-    // A leader's first append moves the commit index at once, but truncates the files a moment later. Until then they still
-    // have the old tail.
+    // A leader's first append moves the commit index at once, but truncates the files a moment later. Until then they
+    // still have the old tail.
     this.#view = { verifier: log.verifier, committedIndex: lastIndex, lastIndex, givenIndex, isNeeded };
     log.onDamage = (damage) => this.#onDamage(damage);
     log.compressor.onDamage = (fromPosition, toPosition) => this.#repairSealed(fromPosition, toPosition);
@@ -247,15 +267,15 @@ export class RepairService {
   }
 
   /**
-   * A cold read waits for this repair. If it reports the same position again at once, the damage may begin earlier: search from
-   * further back.
+   * A cold read waits for this repair. If it reports the same position again at once, the damage may begin earlier:
+   * search from further back.
    */
   async #onDamage(damage: LogCorrupt): Promise<void> {
     const view = this.#view as RepairView;
     const { index } = await view.verifier.cursorBefore(damage.position);
     if (index >= view.lastIndex()) {
-      // A leader may read groups for a follower before it knows that they are committed. Only committed groups may be repaired,
-      // so wait for that.
+      // A leader may read groups for a follower before it knows that they are committed. Only committed groups may be
+      // repaired, so wait for that.
       if (this.#stopped) throw new RepairStopped('stopped');
       await sleep(this.#ports.clock, UNCOMMITTED_RETRY_MS);
       return;
@@ -279,7 +299,10 @@ export class RepairService {
     }
   }
 
-  /** Without a good copy the segment only stays raw: no reader needs its bytes yet. @returns whether anything was repaired */
+  /**
+   * Without a good copy the segment only stays raw: no reader needs its bytes yet.
+   * @returns whether anything was repaired
+   */
   async #repairSealed(fromPosition: number, toPosition: number): Promise<boolean> {
     if (this.#stopped) return false;
     const before = this.#repair.counts.repairs;
@@ -329,11 +352,16 @@ export class RepairService {
   async #answer({ kind, a, b }: Omit<RepairQuestion, 'id'>): Promise<OwnAnswer> {
     const view = this.#view;
     if (kind === RepairKind.floor) {
-      // The end of this log is unknown while it recovers, and while whole groups behind its end may still become a part of it.
+      // The end of this log is unknown while it recovers, and while whole groups behind its end may still become a part
+      // of it.
       if (this.#running === null || this.#remainder?.isOpen === true) return { status: RepairStatus.busy };
       const { log } = this.#running;
       const end = { index: log.durableIndex, term: log.termAt(log.durableIndex) };
-      return { status: reaches(end, { index: a, term: b }) ? RepairStatus.ok : RepairStatus.missing, a: end.index, b: end.term };
+      return {
+        status: reaches(end, { index: a, term: b }) ? RepairStatus.ok : RepairStatus.missing,
+        a: end.index,
+        b: end.term,
+      };
     }
     if (kind === RepairKind.leads) {
       const running = this.#running;
@@ -345,7 +373,8 @@ export class RepairService {
       return this.#snapshots === null ? { status: RepairStatus.busy } : answerSnapshot(this.#snapshots, a, b);
     if (view === null) return { status: RepairStatus.busy };
     if (kind === RepairKind.groups) return answerGroups(view, a, b, (position) => this.reportDamage(position));
-    if (kind === RepairKind.hash && this.#running !== null) return answerHash(this.#running.log, a, b, view.committedIndex());
+    if (kind === RepairKind.hash && this.#running !== null)
+      return answerHash(this.#running.log, a, b, view.committedIndex());
     return { status: RepairStatus.missing };
   }
 

@@ -21,13 +21,18 @@ export interface RepairView {
   readonly verifier: LogFiles;
   /** Last index that is known here to be committed. */
   committedIndex(): number;
-  /** Last index to repair: the files should hold whole groups up to it. Number.MAX_SAFE_INTEGER while that is unknown. */
+  /**
+   * Last index to repair: the files should hold whole groups up to it. Number.MAX_SAFE_INTEGER while that is unknown.
+   */
   lastIndex(): number;
-  /** Last index that a peer may fetch, committed or not: damaged replicas need help even while their broker group has no leader. */
+  /**
+   * Last index that a peer may fetch, committed or not: damaged replicas need help even while their broker group has no
+   * leader.
+   */
   givenIndex(): number;
   /**
-   * Whether recovery or apply cannot continue without the group at `index`. Other groups that the peers have deleted need no
-   * repair: this replica deletes them too, when apply reaches the entry that moves the log's start.
+   * Whether recovery or apply cannot continue without the group at `index`. Other groups that the peers have deleted
+   * need no repair: this replica deletes them too, when apply reaches the entry that moves the log's start.
    */
   isNeeded(index: number): boolean;
 }
@@ -57,9 +62,9 @@ export class RepairStopped extends Error {
 }
 
 /**
- * Replaces damaged groups of the log with a peer's copy. It verifies the log from a cursor on to find the damage, fetches whole
- * groups from any peer that has them, checks them against the checksum chain, writes the same bytes and reads them back. One
- * repair runs at a time.
+ * Replaces damaged groups of the log with a peer's copy. It verifies the log from a cursor on to find the damage,
+ * fetches whole groups from any peer that has them, checks them against the checksum chain, writes the same bytes and
+ * reads them back. One repair runs at a time.
  */
 export class LogRepair {
   readonly counts: RepairCounts = { damages: 0, repairs: 0, repairedBytes: 0, repairMs: 0 };
@@ -84,8 +89,8 @@ export class LogRepair {
   }
 
   /**
-   * Verifies the log from `from` to behind `position` and repairs the damage in between. Rejects with LogCorrupt when all other
-   * voters have answered and none has a good copy, and with RepairStopped.
+   * Verifies the log from `from` to behind `position` and repairs the damage in between. Rejects with LogCorrupt when
+   * all other voters have answered and none has a good copy, and with RepairStopped.
    * @returns the cursor behind `position`
    */
   repairRange(view: RepairView, from: LogCursor, position: number): Promise<LogCursor> {
@@ -95,8 +100,8 @@ export class LogRepair {
   }
 
   /**
-   * Fetches the groups behind `from`, up to view.lastIndex(), from the reachable peers. A peer's groups are accepted only if a
-   * whole group in this log continues them, even if the peer has committed them.
+   * Fetches the groups behind `from`, up to view.lastIndex(), from the reachable peers. A peer's groups are accepted
+   * only if a whole group in this log continues them, even if the peer has committed them.
    * @returns false when no peer provided such groups in time: then nothing has changed
    */
   async bridge(view: RepairView, from: LogCursor, timeoutMs: number): Promise<boolean> {
@@ -111,7 +116,12 @@ export class LogRepair {
           this.counts.damages++;
           this.counts.repairs++;
           this.found = [...this.found.slice(1 - MAX_FOUND), where];
-          this.#ports.onEvent('log repaired', { ...where, toIndex: result.end.index, bytes: result.repairedBytes, ms: 0 });
+          this.#ports.onEvent('log repaired', {
+            ...where,
+            toIndex: result.end.index,
+            bytes: result.repairedBytes,
+            ms: 0,
+          });
           return true;
         }
         if (refusal !== 'unheard') without.add(peer);
@@ -157,12 +167,17 @@ export class LogRepair {
         this.counts.repairs++;
         const ms = Math.round(this.#ports.clock.monotonicMs() - startedMs);
         this.counts.repairMs += ms;
-        this.#ports.onEvent('log repaired', { ...where, toIndex: result.end.index, bytes: this.counts.repairedBytes - bytesBefore, ms });
+        this.#ports.onEvent('log repaired', {
+          ...where,
+          toIndex: result.end.index,
+          bytes: this.counts.repairedBytes - bytesBefore,
+          ms,
+        });
         cursor = result.end;
         continue;
       }
-      // The groups before the damage are whole, but the peers' groups do not continue them: the damage (a stale write) begins
-      // further back.
+      // The groups before the damage are whole, but the peers' groups do not continue them: the damage (a stale write)
+      // begins further back.
       if (fromStart) throw new LogCorrupt(cursor.endPosition, `${run}, and no replica has a good copy`);
       anchor = await verifier.cursorBefore(anchor.endPosition - 1, 2 ** stepsBack++ - 1);
       cursor = anchor;
@@ -198,14 +213,16 @@ export class LogRepair {
         if (result.reason === 'unproven') refusals.set(peer, 'later');
       }
       const isHopeless = !moved && this.#ports.others().every((id) => refusals.get(id) === 'never');
-      // A peer that was damaged when asked may have been repaired while the next one became damaged: ask all of them once more.
+      // A peer that was damaged when asked may have been repaired while the next one became damaged: ask all of them
+      // once more.
       const isCertain = isHopeless && wasHopeless;
       wasHopeless = isHopeless;
       // Nothing precedes the log's start: only a peer that has not answered yet can help.
       if (mismatch !== null && (isCertain || !fromStart)) return mismatch;
       if (isCertain) throw new LogCorrupt(at.endPosition, `${fault}, and no replica has a good copy`);
       if (moved) continue;
-      if (!waits && !isHopeless) this.#ports.onEvent('repair waits for a good copy', { index: at.index + 1, position: at.endPosition });
+      if (!waits && !isHopeless)
+        this.#ports.onEvent('repair waits for a good copy', { index: at.index + 1, position: at.endPosition });
       waits ||= !isHopeless;
       await sleep(this.#ports.clock, RETRY_MS);
       if (this.#stopped) throw new RepairStopped('stopped');
@@ -215,7 +232,10 @@ export class LogRepair {
     }
   }
 
-  /** @param provenHere a whole group in this log must continue the peer's groups; that the peer has committed them is not enough */
+  /**
+   * @param provenHere a whole group in this log must continue the peer's groups; that the peer has committed them is
+   * not enough
+   */
   async #patchFrom(
     view: RepairView,
     peer: ReplicaId,
@@ -232,7 +252,8 @@ export class LogRepair {
         return { bytes: answer.bytes, committedIndex: provenHere ? 0 : answer.a };
       }
       // The peer had committed this group and has deleted it: it will never be available there again.
-      const gone = answer?.status === RepairStatus.missing && answer.a > cursor.index && view.isNeeded(cursor.index + 1);
+      const gone =
+        answer?.status === RepairStatus.missing && answer.a > cursor.index && view.isNeeded(cursor.index + 1);
       if (answer === null || answer.status === RepairStatus.busy) refusal = 'unheard';
       else refusal = gone || answer.status === RepairStatus.damaged ? 'never' : 'later';
       return null;
@@ -256,7 +277,8 @@ export class LogRepair {
     const start = verifier.startCursor();
     // Retention deleted the range during the repair: continue where the log begins now.
     if (result.ok && result.end.index < start.index) return { result: { ...result, end: start }, refusal: null };
-    // patchLog() fetches ahead, so a refusal may concern a position that it did not reach. It counts only when groups were missing.
+    // patchLog() fetches ahead, so a refusal may concern a position that it did not reach. It counts only when groups
+    // were missing.
     return { result, refusal: !result.ok && result.reason === 'missing' ? refusal : null };
   }
 

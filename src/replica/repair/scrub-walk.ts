@@ -23,7 +23,10 @@ interface Slice {
   readonly sizeBytes: number;
 }
 
-/** Moves forward through the stored log. It verifies each group, has damage repaired, and compares the bytes with a peer's by hash. */
+/**
+ * Moves forward through the stored log. It verifies each group, has damage repaired, and compares the bytes with a
+ * peer's by hash.
+ */
 export class ScrubWalk {
   readonly #ports: WalkPorts;
   readonly #isStopped: () => boolean;
@@ -71,7 +74,12 @@ export class ScrubWalk {
     await this.#ports.comparer.compare(from, this.#cursor.index, crc, sizeBytes);
   }
 
-  async #read(cursor: LogCursor, lastIndex: number, buffer: Uint8Array, sizeBytes: number): Promise<VerifiedRun | GroupFault> {
+  async #read(
+    cursor: LogCursor,
+    lastIndex: number,
+    buffer: Uint8Array,
+    sizeBytes: number,
+  ): Promise<VerifiedRun | GroupFault> {
     const run = await this.#ports.log.verifier.readRun(cursor, lastIndex, buffer.subarray(0, sizeBytes));
     // After a fault, the next group is damaged or larger than the read.
     if (typeof run !== 'string' || sizeBytes >= buffer.length) return run;

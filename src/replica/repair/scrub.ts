@@ -8,13 +8,18 @@ const IDLE_PAUSE_MS = 5_000;
 /** With more unwritten bytes than this, the disk is busy with work that cannot wait. */
 const BUSY_BYTES = 1024 * 1024;
 const BUSY_PAUSE_MS = 50;
-/** Bytes that are verified in one turn of the event loop. A request waits about 0.5 ms for that much of a compressed segment. */
+/**
+ * Bytes that are verified in one turn of the event loop. A request waits about 0.5 ms for that much of a compressed
+ * segment.
+ */
 const STEP_BYTES = 256 * 1024;
 /** Timers would be the limit above this rate, so the steps are larger there. */
 const FAST = { bytesPerSecond: 32 * 1024 * 1024, stepBytes: 1024 * 1024 } as const;
 /** The share of the rate at which sealed segments are verified while there is time. All replicas do that at once. */
 const UNHURRIED_SHARE = 1 / 4;
-/** There is time while their walk is at most this many segments behind the end of the log. It begins one segment behind. */
+/**
+ * There is time while their walk is at most this many segments behind the end of the log. It begins one segment behind.
+ */
 const UNHURRIED_SEGMENTS = 1.5;
 
 export interface ScrubPace {
@@ -44,14 +49,15 @@ interface Pass {
 }
 
 /**
- * Verifies the committed log in the background, so that bit rot is found while there are good copies. Two walks share the rate:
+ * Verifies the committed log in the background, so that bit rot is found while there are good copies. Two walks share
+ * the rate:
  *
  * - Passes over the whole log follow each other, each spread over `passMs`. They go first.
- * - Each segment is verified after it is sealed, which finds a write that the disk has lost. While there is time, this walk is slow, and
- *   waits for the compressor: it is the first to read the compressed file.
+ * - Each segment is verified after it is sealed, which finds a write that the disk has lost. While there is time, this
+ *   walk is slow, and waits for the compressor: it is the first to read the compressed file.
  *
- * No progress is saved. The first pass begins at the share of the log that the wall clock has of `passMs`, so a replica that is restarted
- * often still reaches all of its log.
+ * No progress is saved. The first pass begins at the share of the log that the wall clock has of `passMs`, so a replica
+ * that is restarted often still reaches all of its log.
  */
 export class Scrub {
   readonly #ports: ScrubPorts;
@@ -145,7 +151,8 @@ export class Scrub {
     const sizeBytes = log.durablePosition - log.start.position;
     const share = this.#isFirstPass && passMs > 0 ? (clock.wallMs() % passMs) / passMs : 0;
     const lastIndex = this.#ports.lastIndex();
-    const walk = (await this.#walkFrom(log.start.position + share * sizeBytes)) ?? this.#walk(log.verifier.startCursor());
+    const walk =
+      (await this.#walkFrom(log.start.position + share * sizeBytes)) ?? this.#walk(log.verifier.startCursor());
     return { walk, lastIndex, sizeBytes, isWhole: walk.cursor.index <= log.start.index };
   }
 
@@ -155,7 +162,8 @@ export class Scrub {
     const openBase = baseOf(log.durablePosition, log.verifier.segmentBytes);
     this.#sealed ??= await this.#walkFrom(openBase);
     const walk = this.#sealed;
-    if (walk === null || walk.cursor.endPosition >= openBase || walk.cursor.index >= this.#ports.lastIndex()) return null;
+    if (walk === null || walk.cursor.endPosition >= openBase || walk.cursor.index >= this.#ports.lastIndex())
+      return null;
     if (this.#hasTime() && log.compressor.isWaiting(walk.cursor.endPosition)) return null;
 
     const bytes = await this.#verify(walk);

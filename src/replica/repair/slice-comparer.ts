@@ -14,8 +14,8 @@ export interface SliceComparerPorts {
 const MAX_HASH_ENTRIES = 1_000_000;
 
 /**
- * Compares verified slices of the log with the peers by hash, with one peer after the other. When both copies are whole but
- * differ, it finds and reports the first group that differs: checksums cannot tell which copy is right.
+ * Compares verified slices of the log with the peers by hash, with one peer after the other. When both copies are whole
+ * but differ, it finds and reports the first group that differs: checksums cannot tell which copy is right.
  */
 export class SliceComparer {
   readonly #ports: SliceComparerPorts;
@@ -68,8 +68,14 @@ export class SliceComparer {
 }
 
 /** Answers a peer's question: hash of the whole groups of a committed range. */
-export async function answerHash(log: Log, firstIndex: number, lastIndex: number, committedIndex: number): Promise<OwnAnswer> {
-  const isHere = firstIndex >= log.firstIndex && lastIndex <= Math.min(committedIndex, log.durableIndex) && firstIndex <= lastIndex;
+export async function answerHash(
+  log: Log,
+  firstIndex: number,
+  lastIndex: number,
+  committedIndex: number,
+): Promise<OwnAnswer> {
+  const isHere =
+    firstIndex >= log.firstIndex && lastIndex <= Math.min(committedIndex, log.durableIndex) && firstIndex <= lastIndex;
   if (!isHere || lastIndex - firstIndex > MAX_HASH_ENTRIES) return { status: RepairStatus.missing };
   try {
     const { crc, sizeBytes } = await log.hashRange(firstIndex, lastIndex);

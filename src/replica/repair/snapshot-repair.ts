@@ -21,8 +21,8 @@ export interface SnapshotRepairPorts {
 }
 
 /**
- * Fetches the snapshot at a segment's head from a peer; all replicas have the same one at that position. Asks until a peer has
- * provided it or every other replica has answered.
+ * Fetches the snapshot at a segment's head from a peer; all replicas have the same one at that position. Asks until a
+ * peer has provided it or every other replica has answered.
  * @returns false when none has it. Rejects with RepairStopped.
  */
 export async function repairSnapshot(
@@ -39,8 +39,8 @@ export async function repairSnapshot(
 }
 
 /**
- * Asks each reachable replica once. @returns `missing` when every other replica has answered and none has it. Rejects with
- * RepairStopped.
+ * Asks each reachable replica once.
+ * @returns `missing` when every other replica has answered and none has it. Rejects with RepairStopped.
  */
 export async function askForSnapshot(
   ports: Omit<SnapshotRepairPorts, 'clock'>,
@@ -61,7 +61,12 @@ export async function askForSnapshot(
   return ports.others().every((id) => without.has(id)) ? 'missing' : 'later';
 }
 
-async function fetchFrom(peers: Pick<RepairPeers, 'ask'>, peer: ReplicaId, store: SnapshotStore, position: number): Promise<Given> {
+async function fetchFrom(
+  peers: Pick<RepairPeers, 'ask'>,
+  peer: ReplicaId,
+  store: SnapshotStore,
+  position: number,
+): Promise<Given> {
   let receiver: SnapshotReceiver | null = null;
   try {
     for (;;) {

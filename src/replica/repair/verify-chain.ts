@@ -55,7 +55,8 @@ async function hashSlices(
     first = last + 1;
   }
   const digestIndex = appliedIndex();
-  // A read that finds damage waits for its repair. So the hash covers the repaired bytes, and the damage is reported separately.
+  // A read that finds damage waits for its repair. So the hash covers the repaired bytes, and the damage is reported
+  // separately.
   const met = damages().filter((damage) => !known.has(damage) && damage.index >= fromIndex && damage.index < first);
   const checkpoint = stateMachine.digestCheckpoint;
   const answer = {

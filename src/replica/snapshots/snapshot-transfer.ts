@@ -9,15 +9,20 @@ import type { Effects, RaftCore, ReplicaId, SnapshotRequest, SnapshotResponse } 
 import type { DerivedFiles } from '../derived.ts';
 import { decodeMembership } from '../membership/membership.ts';
 import type { PeerLinks } from '../peers/peer-links.ts';
-import { decodeSnapshotSlice, encodeSnapshotSlice, SNAPSHOT_SLICE_HEAD_BYTES, type SnapshotSlice } from '../peers/peer-messages.ts';
+import {
+  decodeSnapshotSlice,
+  encodeSnapshotSlice,
+  SNAPSHOT_SLICE_HEAD_BYTES,
+  type SnapshotSlice,
+} from '../peers/peer-messages.ts';
 import type { StateMachine } from '../types.ts';
 
 const SLICE_BYTES = 256 * 1024;
 /** Maximum number of bytes sent ahead of what the follower's disk has written. */
 const WINDOW_BYTES = 16 * 1024 * 1024;
 /**
- * Maximum number of bytes received but not written yet. Only a leader of a release without a window sends more; its transfer is
- * aborted and starts again.
+ * Maximum number of bytes received but not written yet. Only a leader of a release without a window sends more; its
+ * transfer is aborted and starts again.
  */
 const MAX_UNWRITTEN_BYTES = 64 * 1024 * 1024;
 /** A transfer without progress for this long is given up. A dead link ends it sooner. */
@@ -32,8 +37,8 @@ interface Sending {
 }
 
 /**
- * Leader: sends the snapshot at the log's start to a follower that is behind that start. The follower then gets every retained
- * group, so that its log becomes byte-identical and its queues complete.
+ * Leader: sends the snapshot at the log's start to a follower that is behind that start. The follower then gets every
+ * retained group, so that its log becomes byte-identical and its queues complete.
  */
 export class SnapshotSender {
   readonly #clock: Clock;
@@ -66,7 +71,11 @@ export class SnapshotSender {
         if (slice.length === 0 || this.#sending.get(request.to) !== transfer) return;
         const head = new Uint8Array(SNAPSHOT_SLICE_HEAD_BYTES);
         const { index, term: lastTerm, position } = meta;
-        encodeSnapshotSlice({ term: request.term, index, lastTerm, position, offset, totalBytes, checksum: crc32(slice) }, head, 0);
+        encodeSnapshotSlice(
+          { term: request.term, index, lastTerm, position, offset, totalBytes, checksum: crc32(slice) },
+          head,
+          0,
+        );
         if (!(await this.#flushed(request.to, head, slice))) return;
         offset += slice.length;
       }
@@ -88,7 +97,10 @@ export class SnapshotSender {
     transfer.resume();
   }
 
-  /** Stops the transfer when the follower has given up on the snapshot, for example for lack of space. The rest would be sent in vain. */
+  /**
+   * Stops the transfer when the follower has given up on the snapshot, for example for lack of space. The rest would be
+   * sent in vain.
+   */
   answered({ from, success }: SnapshotResponse): void {
     if (!success) this.lost(from);
   }
@@ -101,8 +113,8 @@ export class SnapshotSender {
   }
 
   /**
-   * Waits for the follower's disk, which may be slower than its socket. @returns false: no progress for so long that the
-   * follower gives up, too
+   * Waits for the follower's disk, which may be slower than its socket.
+   * @returns false: no progress for so long that the follower gives up, too
    */
   async #hasCapacity(transfer: Sending, offset: number): Promise<boolean> {
     while (transfer.writtenBytes !== null && offset - transfer.writtenBytes > WINDOW_BYTES) {
@@ -174,7 +186,10 @@ export class SnapshotInstaller {
     this.#ports = ports;
   }
 
-  /** A transfer or an installation is under way. It needs ticks, which also carry out the effects that it leaves in Raft. */
+  /**
+   * A transfer or an installation is under way. It needs ticks, which also carry out the effects that it leaves in
+   * Raft.
+   */
   get isBusy(): boolean {
     return this.#steps > 0 || this.#receiving !== null;
   }
@@ -216,8 +231,8 @@ export class SnapshotInstaller {
     const receiving = this.#receiving;
     this.#unwrittenBytes -= bytes.length;
     if (receiving === null || slice.term < receiving.term) return;
-    // A slice of another snapshot means that the leader trimmed its log further, or that another replica leads: the old one will
-    // never be complete.
+    // A slice of another snapshot means that the leader trimmed its log further, or that another replica leads: the old
+    // one will never be complete.
     const other = receiving.from !== from || receiving.index !== slice.index;
     if (other || crc32(bytes) !== slice.checksum || slice.offset !== receiving.receiver.receivedBytes) {
       await this.#abandon(receiving);
@@ -243,9 +258,9 @@ export class SnapshotInstaller {
   }
 
   /**
-   * Gives up a transfer without progress. Transfers may end silently, when retention deletes the snapshot at the sender. The
-   * sender sends the next snapshot if it still leads, but another leader may not need to, and this replica accepts no entries
-   * before the installation ends.
+   * Gives up a transfer without progress. Transfers may end silently, when retention deletes the snapshot at the
+   * sender. The sender sends the next snapshot if it still leads, but another leader may not need to, and this replica
+   * accepts no entries before the installation ends.
    */
   tick(nowMs: number): void {
     const receiving = this.#receiving;
@@ -276,8 +291,8 @@ export class SnapshotInstaller {
   async #install(receiver: SnapshotReceiver): Promise<void> {
     const { disk, directory } = this.#ports;
     await this.#ports.exclusive(async () => {
-      // A crash from here on leaves a log that is neither the old nor the new one. The note makes the next start discard it. It
-      // is written before the store lists the snapshot, which is useless without its log.
+      // A crash from here on leaves a log that is neither the old nor the new one. The note makes the next start
+      // discard it. It is written before the store lists the snapshot, which is useless without its log.
       const meta = await receiver.finish(async (whole) => {
         try {
           await writeInstallNote(disk, directory, whole);
@@ -295,18 +310,26 @@ export class SnapshotInstaller {
 
   async #replaceLog(meta: SnapshotMeta): Promise<void> {
     const { disk, directory, store, log, raft, stateMachine, derived } = this.#ports;
-    const boundary = { index: meta.index, term: meta.term, position: meta.position, previousChecksum: meta.previousChecksum };
+    const boundary = {
+      index: meta.index,
+      term: meta.term,
+      position: meta.position,
+      previousChecksum: meta.previousChecksum,
+    };
     await this.#ports.lowerDurableEnd(0);
     await log.reset(boundary);
     await store.removeOthers(meta);
     await derived.truncateFrom(0);
     const state = await store.load(meta);
     await removeInstallNote(disk, directory);
-    // Restore the state in the same step as its index. A request in between would get the digest of one with the index of the other.
+    // Restore the state in the same step as its index. A request in between would get the digest of one with the index
+    // of the other.
     stateMachine.restore(state);
     const restoredMembership = stateMachine.membership?.() ?? null;
     const membership =
-      restoredMembership === null ? undefined : { index: restoredMembership.index, membership: decodeMembership(restoredMembership.body) };
+      restoredMembership === null
+        ? undefined
+        : { index: restoredMembership.index, membership: decodeMembership(restoredMembership.body) };
     raft.installed(meta.index, meta.term, meta.position, membership);
     this.#ports.installed(boundary);
   }
@@ -349,14 +372,14 @@ export async function removeInstallNote(disk: Disk, directory: string): Promise<
 }
 
 /**
- * Cleans up after an installation that was cut short: deletes the old log and every snapshot but the received one, which may be
- * missing too. Entries committed here are safe without this replica: its leader's log begins behind them. The note stays until
- * the caller has removed what was derived from the old log, and its recorded durable end.
+ * Cleans up after an installation that was cut short: deletes the old log and every snapshot but the received one,
+ * which may be missing too. Entries committed here are safe without this replica: its leader's log begins behind them.
+ * The note stays until the caller has removed what was derived from the old log, and its recorded durable end.
  * @returns whether there was such an installation
  */
 export async function discardHalfInstalled(disk: Disk, dataDirectory: string): Promise<boolean> {
-  // A process may have removed the note and been killed before that was synced. If a power loss restored the note, a good log
-  // would be deleted.
+  // A process may have removed the note and been killed before that was synced. If a power loss restored the note, a
+  // good log would be deleted.
   await disk.syncDirectory(`${dataDirectory}/raft`);
   const path = `${dataDirectory}/raft/${NOTE}`;
   if (!(await disk.exists(path))) return false;

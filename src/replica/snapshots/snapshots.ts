@@ -10,22 +10,31 @@ import type { ReportEvent } from '../../metrics/events.ts';
 import type { DerivedFiles } from '../derived.ts';
 import type { StateMachine } from '../types.ts';
 
-/** Time between two writes of the derived files. With thousands of queues one can take longer, and half of this remains as a pause. */
+/**
+ * Time between two writes of the derived files. With thousands of queues one can take longer, and half of this remains
+ * as a pause.
+ */
 const FLUSH_INTERVAL_MS = 500;
 /** Interval at which a snapshot checks whether the log has become durable up to it. */
 const DURABLE_POLL_MS = 20;
 /** Delay before the next try when a snapshot found no space on the disk. */
 const NO_SPACE_RETRY_MS = 5_000;
 /**
- * A snapshot is also due when applying the entries since the last one took this long. Their size does not bound the time of a restart:
- * the joins of 1,000 members are a few hundred KB, and take seconds.
+ * A snapshot is also due when applying the entries since the last one took this long. Their size does not bound the
+ * time of a restart: the joins of 1,000 members are a few hundred KB, and take seconds.
  */
 const MAX_REPLAY_MS = 1_000;
 /** A larger interval between snapshots raises that time in proportion. */
 const USUAL_INTERVAL_BYTES = 256 * 1024 * 1024;
-/** Applying must also have taken this many times as long as the last snapshot, so that a large state is not saved constantly. */
+/**
+ * Applying must also have taken this many times as long as the last snapshot, so that a large state is not saved
+ * constantly.
+ */
 const MIN_GAIN = 10;
-/** Snapshots that may wait to be saved. Each holds a state in memory, and trims and restarts need them. Beyond, no new segment is applied. */
+/**
+ * Snapshots that may wait to be saved. Each holds a state in memory, and trims and restarts need them. Beyond, no new
+ * segment is applied.
+ */
 const MAX_PENDING = 3;
 
 export interface SnapshotsPorts {
@@ -62,12 +71,13 @@ interface Taken {
 }
 
 /**
- * State snapshots of one replica, and the work that depends on them: derived files are flushed behind the log, and segments are
- * deleted when the replicated start has moved and the state at the new start is safe.
+ * State snapshots of one replica, and the work that depends on them: derived files are flushed behind the log, and
+ * segments are deleted when the replicated start has moved and the state at the new start is safe.
  *
- * A snapshot is taken at the head of each segment, because the log may begin there one day, and a replica behind that start needs it.
- * It is deleted when a saved state rules that out. The newest snapshot bounds recovery. A snapshot is saved only when the log is
- * durable and the derived files are synced up to it: after a crash it never claims more than what is on disk.
+ * A snapshot is taken at the head of each segment, because the log may begin there one day, and a replica behind that
+ * start needs it. It is deleted when a saved state rules that out. The newest snapshot bounds recovery. A snapshot is
+ * saved only when the log is durable and the derived files are synced up to it: after a crash it never claims more than
+ * what is on disk.
  */
 export class Snapshots {
   readonly #ports: SnapshotsPorts;
@@ -98,8 +108,12 @@ export class Snapshots {
   #leaderStart = 0;
   /** No new snapshot before this time, because the last one found no space. */
   #notBeforeMs = 0;
-  /** The last advanced() that left the log's new start unsaved. isOld: one flush has passed without a further entry, so the group is idle. */
-  #unsaved: { readonly index: number; readonly logTimeMs: number; readonly position: number; isOld: boolean } | null = null;
+  /**
+   * The last advanced() that left the log's new start unsaved. isOld: one flush has passed without a further entry, so
+   * the group is idle.
+   */
+  #unsaved: { readonly index: number; readonly logTimeMs: number; readonly position: number; isOld: boolean } | null =
+    null;
   /** Callers of saveNext(). */
   #askers: { readonly position: number; resolve(isSaved: boolean): void }[] = [];
 
@@ -112,30 +126,42 @@ export class Snapshots {
   }
 
   /**
-   * Start of the part of the log whose files still take space. It moves when a trim has deleted all of them. If the snapshot at the state's
-   * start is lost, no deletion is to come before a later trim, and retention must not wait for one: the files before it do not count then.
+   * Start of the part of the log whose files still take space. It moves when a trim has deleted all of them. If the
+   * snapshot at the state's start is lost, no deletion is to come before a later trim, and retention must not wait for
+   * one: the files before it do not count then.
    */
   get filesBegin(): number {
     const { log, stateMachine, store } = this.#ports;
     const head = stateMachine.startPosition() + BLOCK_BYTES;
-    const isLost = head > log.start.position && !this.#unsavedHeads.has(head) && !store.list().some(({ position }) => position === head);
+    const isLost =
+      head > log.start.position &&
+      !this.#unsavedHeads.has(head) &&
+      !store.list().some(({ position }) => position === head);
     return this.#trimmingFrom ?? (isLost ? head : log.start.position);
   }
 
-  /** @returns null if the next segment may be applied; else it has to wait for the result, because too many snapshots are not saved */
+  /**
+   * @returns null if the next segment may be applied; else it has to wait for the result, because too many snapshots
+   * are not saved
+   */
   lag(): Promise<void> | null {
     if (this.#pending < MAX_PENDING) return null;
     this.#caughtUp ??= Promise.withResolvers<void>();
     return this.#caughtUp.promise;
   }
 
-  /** The state machine has applied `appliedIndex`, the last entry of a group. The next group begins, or will begin, at `position`. */
+  /**
+   * The state machine has applied `appliedIndex`, the last entry of a group. The next group begins, or will begin, at
+   * `position`.
+   */
   advanced(appliedIndex: number, logTimeMs: number, position: number): void {
     const start = this.#ports.stateMachine.startPosition();
-    const due = position - this.#lastPosition >= this.#ports.intervalBytes || start > this.#savedStart || this.#isReplayLong();
+    const due =
+      position - this.#lastPosition >= this.#ports.intervalBytes || start > this.#savedStart || this.#isReplayLong();
     this.#unsaved = start > this.#savedStart ? { index: appliedIndex, logTimeMs, position, isOld: false } : null;
     const isWanted = due || this.#askers.length > 0;
-    if (isWanted && this.#pending === 0 && this.#ports.clock.monotonicMs() >= this.#notBeforeMs) this.#take(appliedIndex, logTimeMs, null);
+    if (isWanted && this.#pending === 0 && this.#ports.clock.monotonicMs() >= this.#notBeforeMs)
+      this.#take(appliedIndex, logTimeMs, null);
     if (start > this.#trimAsked) {
       this.#trimAsked = start;
       // If the snapshot that the trim needs is saved only later, #flush() tries again.
@@ -146,7 +172,8 @@ export class Snapshots {
   /** Like advanced(), when the next entry is the first of the segment at `basePosition`. */
   segmentStarts(appliedIndex: number, logTimeMs: number, basePosition: number): void {
     const position = basePosition + BLOCK_BYTES;
-    if (!this.#ports.store.list().some((meta) => meta.position === position)) this.#take(appliedIndex, logTimeMs, position);
+    if (!this.#ports.store.list().some((meta) => meta.position === position))
+      this.#take(appliedIndex, logTimeMs, position);
   }
 
   /** Makes a snapshot due. @returns true when the present state or a later one is saved, and false after stop() */
@@ -165,9 +192,9 @@ export class Snapshots {
   }
 
   /**
-   * Runs `work` while no snapshot is taken and no derived file is written. Rejects as `work` does; does nothing after stop(). A
-   * snapshot that waits for the log to become durable is given up: on a full disk, the log may wait for space that only `work`
-   * frees.
+   * Runs `work` while no snapshot is taken and no derived file is written. Rejects as `work` does; does nothing after
+   * stop(). A snapshot that waits for the log to become durable is given up: on a full disk, the log may wait for space
+   * that only `work` frees.
    */
   exclusive(work: () => Promise<void>): Promise<void> {
     this.#givesWay = true;
@@ -221,8 +248,8 @@ export class Snapshots {
         this.#savedStart = Math.max(this.#savedStart, start);
         this.#last = { applyMs, tookMs: clock.monotonicMs() - beganMs };
       } catch (error) {
-        // A later snapshot makes up for this one. One at a segment's head cannot be taken again, so it is kept and retried
-        // without blocking others.
+        // A later snapshot makes up for this one. One at a segment's head cannot be taken again, so it is kept and
+        // retried without blocking others.
         if (!isOutOfSpace(error)) throw error;
         this.#notBeforeMs = this.#ports.clock.monotonicMs() + NO_SPACE_RETRY_MS;
         if (headPosition !== null) this.#saveLater(taken);
@@ -266,7 +293,8 @@ export class Snapshots {
       await this.#makeRoom();
       await sleep(this.#ports.clock, DURABLE_POLL_MS);
     }
-    // Durable entries may be only in the ring, or unsynced with asynchronous flush. The segments must have all that the state includes.
+    // Durable entries may be only in the ring, or unsynced with asynchronous flush. The segments must have all that the
+    // state includes.
     const writtenEnd = log.durablePosition;
     while (log.syncedPosition < Math.min(writtenEnd, log.durablePosition)) {
       if (this.#stopped || this.#givesWay || log.poisoned !== null) return false;
@@ -274,24 +302,31 @@ export class Snapshots {
     }
     const boundary = await log.boundaryAt(index);
     if (boundary === null || boundary.index !== index) return false;
-    // The group at the next segment's head may still be truncated, and its successor may begin earlier. Only segmentStarts()
-    // saves a state there.
+    // The group at the next segment's head may still be truncated, and its successor may begin earlier. Only
+    // segmentStarts() saves a state there.
     if (headPosition === null && this.#isHead(boundary.position)) return false;
     const position = headPosition ?? boundary.position;
     await this.#syncDerived(position);
-    await store.save({ index, term: boundary.term, position, logTimeMs, previousChecksum: boundary.previousChecksum, stateDigest }, state);
+    await store.save(
+      { index, term: boundary.term, position, logTimeMs, previousChecksum: boundary.previousChecksum, stateDigest },
+      state,
+    );
     this.#lastPosition = Math.max(this.#lastPosition, position);
     for (const asker of this.#askers) if (asker.position <= position) asker.resolve(true);
     this.#askers = this.#askers.filter((asker) => asker.position > position);
     if (headPosition !== null) await log.summarizeSegments(headPosition);
     // The files can begin behind the state's start, and at a place that is merged later.
-    await store.removeBefore(position, (one) => this.#isHead(one) && (one <= log.start.position || mayBeginAt(one - BLOCK_BYTES)));
+    await store.removeBefore(
+      position,
+      (one) => this.#isHead(one) && (one <= log.start.position || mayBeginAt(one - BLOCK_BYTES)),
+    );
     return true;
   }
 
   /**
-   * Syncs the derived files at least up to `position`. It goes as far as it can, so that the snapshots that wait behind this one need no
-   * sync of their own. With thousands of queues, they would otherwise fall further and further behind the log.
+   * Syncs the derived files at least up to `position`. It goes as far as it can, so that the snapshots that wait behind
+   * this one need no sync of their own. With thousands of queues, they would otherwise fall further and further behind
+   * the log.
    */
   async #syncDerived(position: number): Promise<void> {
     if (position <= this.#derivedSynced) return;
@@ -311,8 +346,8 @@ export class Snapshots {
   }
 
   /**
-   * Trims the log only when the snapshot at the new start exists, because a replica behind that start needs it. A saved state
-   * must also name the new start: after a restart, an older state would look for deleted segments.
+   * Trims the log only when the snapshot at the new start exists, because a replica behind that start needs it. A saved
+   * state must also name the new start: after a restart, an older state would look for deleted segments.
    */
   async #trim(startPosition: number): Promise<void> {
     const head = this.#ports.store.list().find((meta) => meta.position === startPosition + BLOCK_BYTES);
@@ -320,8 +355,9 @@ export class Snapshots {
   }
 
   /**
-   * A follower on a full disk can store neither the entry of a trim nor the leader's snapshot. So it deletes what the leader has trimmed.
-   * Its state then refers to deleted segments, as after an installed snapshot. It cannot serve as a leader before it has applied that trim.
+   * A follower on a full disk can store neither the entry of a trim nor the leader's snapshot. So it deletes what the
+   * leader has trimmed. Its state then refers to deleted segments, as after an installed snapshot. It cannot serve as a
+   * leader before it has applied that trim.
    */
   async #makeRoom(): Promise<void> {
     const { log, store, appliedPosition } = this.#ports;
@@ -335,7 +371,9 @@ export class Snapshots {
   async #deleteBefore(head: SnapshotMeta): Promise<void> {
     const { log, store, derived, segmentBytes } = this.#ports;
     const from = log.start.position;
-    const between = store.list().filter(({ position }) => this.#isHead(position) && position > from && position < head.position);
+    const between = store
+      .list()
+      .filter(({ position }) => this.#isHead(position) && position > from && position < head.position);
     this.#trimmingFrom = from;
     try {
       // Segments are deleted one by one, so a crash could leave an oldest one without a snapshot.
@@ -360,11 +398,13 @@ export class Snapshots {
 
   async #flush(): Promise<void> {
     const { derived, log, stateMachine, onEvent } = this.#ports;
-    // Trims come first, because on a full disk the write fails. This one is retried if its head snapshot did not exist yet.
+    // Trims come first, because on a full disk the write fails. This one is retried if its head snapshot did not exist
+    // yet.
     const start = stateMachine.startPosition();
     if (start > log.start.position) await this.#trim(start);
     await this.#makeRoom();
-    // A waiting snapshot writes the derived files anyway. With thousands of queues, a write before it would delay it by seconds.
+    // A waiting snapshot writes the derived files anyway. With thousands of queues, a write before it would delay it by
+    // seconds.
     if (this.#pending > 0 && !this.#noSpace) return;
     await derived.flush(this.#flushableEnd);
     if (this.#noSpace) onEvent('derived files written again', {});
@@ -372,11 +412,15 @@ export class Snapshots {
     this.#saveStartWhenIdle();
   }
 
-  /** The snapshot for a trim may have found the disk full, or another one under way. In an idle group, no later entry causes a retry. */
+  /**
+   * The snapshot for a trim may have found the disk full, or another one under way. In an idle group, no later entry
+   * causes a retry.
+   */
   #saveStartWhenIdle(): void {
     const unsaved = this.#unsaved;
     if (unsaved === null || this.#ports.stateMachine.startPosition() <= this.#savedStart) return;
-    if (unsaved.isOld && this.#ports.restsAt(unsaved.index)) this.advanced(unsaved.index, unsaved.logTimeMs, unsaved.position);
+    if (unsaved.isOld && this.#ports.restsAt(unsaved.index))
+      this.advanced(unsaved.index, unsaved.logTimeMs, unsaved.position);
     else unsaved.isOld = true;
   }
 

@@ -4,13 +4,17 @@ import type { DatagramSocket } from '../../io/net.ts';
 
 /** A broker announces its IP address for this long after its start. By then name servers have it. */
 export const ANNOUNCE_MS = 120_000;
-/** Announcements are frequent at first. The interval then is a tenth of the time since the start, which makes about 60 in all. */
+/**
+ * Announcements are frequent at first. The interval then is a tenth of the time since the start, which makes about 60
+ * in all.
+ */
 const MIN_INTERVAL_MS = 100;
 const INTERVAL_SHARE = 0.1;
 
 /**
- * Sends the announcements of a starting broker to the discovery address. When all brokers have moved at once, no name leads to any of them,
- * but a load balancer does. It binds each source port to one broker, possibly the sender itself, so each announcement has a new socket.
+ * Sends the announcements of a starting broker to the discovery address. When all brokers have moved at once, no name
+ * leads to any of them, but a load balancer does. It binds each source port to one broker, possibly the sender itself,
+ * so each announcement has a new socket.
  */
 export class Discovery {
   readonly #io: Pick<Io, 'clock' | 'net'>;

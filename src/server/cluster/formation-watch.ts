@@ -8,13 +8,21 @@ const WARNING_INTERVAL_MS = 30_000;
 
 type Addresses = Pick<BrokerConfig, 'replicas' | 'replicaId' | 'port'>;
 
-/** Warns while a new broker group waits for replicas. A wrong address causes no other event: the dials fail silently and are repeated. */
+/**
+ * Warns while a new broker group waits for replicas. A wrong address causes no other event: the dials fail silently and
+ * are repeated.
+ */
 export class FormationWatch {
   readonly #clock: Pick<Clock, 'setTimer' | 'clearTimer'>;
   #timer: Timer;
 
   /** @param missing ids of the replicas that were not heard from; none once the group is formed */
-  constructor(config: Addresses, clock: Pick<Clock, 'setTimer' | 'clearTimer'>, missing: () => readonly number[], event: ReportEvent) {
+  constructor(
+    config: Addresses,
+    clock: Pick<Clock, 'setTimer' | 'clearTimer'>,
+    missing: () => readonly number[],
+    event: ReportEvent,
+  ) {
     this.#clock = clock;
     const check = (): void => {
       const ids = missing();

@@ -26,14 +26,18 @@ export function isOlderMember({ startedMs, formedWith, replicaId, incarnation, f
 }
 
 /**
- * Runs before a start carries out `raft recover`. Rejects with LogRefused if the directory's former group still works and this replica
- * would interfere with it. A copy with addresses of its own may start beside that group.
+ * Runs before a start carries out `raft recover`. Rejects with LogRefused if the directory's former group still works
+ * and this replica would interfere with it. A copy with addresses of its own may start beside that group.
  */
 export async function refuseBesideFormerGroup(config: BrokerConfig, io: ProbeIo, meta: Meta): Promise<void> {
-  const [configured, former] = await Promise.all([workingAt(config, io, config.replicas), workingAt(config, io, meta.others ?? [])]);
+  const [configured, former] = await Promise.all([
+    workingAt(config, io, config.replicas),
+    workingAt(config, io, meta.others ?? []),
+  ]);
   const [working] = [...configured, ...former];
   if (working === undefined) return;
-  const overlap = configured.length > 0 ? 'the setting replicas names that address' : await otherOverlap(config, io, former);
+  const overlap =
+    configured.length > 0 ? 'the setting replicas names that address' : await otherOverlap(config, io, former);
   if (overlap === null) return;
   throw new LogRefused(
     `'raft recover' was run on ${config.dataDir}, but its broker group still runs: replica ${working.peer.replicaId} answers at ${working.address}, and ${overlap}. To try out a copy, give it addresses of its own and no seeds. To replace the group, stop all its replicas first. To cancel the recovery, delete ${config.dataDir}/${RECOVER_NOTE}.`,
@@ -51,7 +55,11 @@ async function workingAt(config: BrokerConfig, io: ProbeIo, addresses: readonly 
 }
 
 /** What the replicas of this group at these addresses say about themselves. They have not proved it. */
-export async function peersAt(config: BrokerConfig, io: ProbeIo, addresses: readonly MetaPeer[]): Promise<ProbeResult[]> {
+export async function peersAt(
+  config: BrokerConfig,
+  io: ProbeIo,
+  addresses: readonly MetaPeer[],
+): Promise<ProbeResult[]> {
   const answers = addresses.map(async ({ host, port }): Promise<ProbeResult[]> => {
     const { promise, resolve } = Promise.withResolvers<PeerIdentity | null>();
     const link = probe(config, io, 'dialer', resolve);
@@ -64,13 +72,18 @@ export async function peersAt(config: BrokerConfig, io: ProbeIo, addresses: read
 }
 
 /** How this replica would meet the working group although it does not dial it; null: it would not. */
-async function otherOverlap(config: BrokerConfig, io: ProbeIo, working: readonly ProbeResult[]): Promise<string | null> {
+async function otherOverlap(
+  config: BrokerConfig,
+  io: ProbeIo,
+  working: readonly ProbeResult[],
+): Promise<string | null> {
   if (config.seeds !== '' && working.some(({ peer }) => isOlderMember(peer)))
     return "its release would accept this replica's routes through the setting seeds";
   const { promise, resolve } = Promise.withResolvers<string | null>();
   const listener = await io.net.listenStream(config.host, config.port + 1, (connection) => {
     const link = probe(config, io, 'acceptor', (dialer) => {
-      if (working.some(({ peer }) => peer.incarnation === dialer?.incarnation)) resolve('this replica has the address of a member');
+      if (working.some(({ peer }) => peer.incarnation === dialer?.incarnation))
+        resolve('this replica has the address of a member');
     });
     link.attach(connection);
     void promise.then(() => link.destroy());
@@ -87,11 +100,22 @@ async function otherOverlap(config: BrokerConfig, io: ProbeIo, working: readonly
  * A link that reads the peer's hello and ends without proving itself, so that no release acts on it.
  * @param heard called with the hello, and with null when the link has closed
  */
-function probe(config: BrokerConfig, io: ProbeIo, role: 'dialer' | 'acceptor', heard: (peer: PeerIdentity | null) => void): PeerLink {
+function probe(
+  config: BrokerConfig,
+  io: ProbeIo,
+  role: 'dialer' | 'acceptor',
+  heard: (peer: PeerIdentity | null) => void,
+): PeerLink {
   const ignore = (): void => undefined;
   return new PeerLink({
     role,
-    own: { clusterId: config.clusterId, brokerName: config.brokerName, replicaId: PROBE_ID, incarnation: '', formedWith: null },
+    own: {
+      clusterId: config.clusterId,
+      brokerName: config.brokerName,
+      replicaId: PROBE_ID,
+      incarnation: '',
+      formedWith: null,
+    },
     ...peerSecretsOf(config),
     random: io.random,
     clock: io.clock,

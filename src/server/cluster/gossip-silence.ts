@@ -16,8 +16,8 @@ export interface SilencePorts {
 }
 
 /**
- * Detects that this broker is cut off from gossip, which nothing else shows: its seeds are wrong or gone, or UDP is blocked while TCP
- * works. Each problem is reported once, until it has ended.
+ * Detects that this broker is cut off from gossip, which nothing else shows: its seeds are wrong or gone, or UDP is
+ * blocked while TCP works. Each problem is reported once, until it has ended.
  */
 export class GossipSilence {
   readonly #clock: Clock;
@@ -28,7 +28,13 @@ export class GossipSilence {
   /** Current problems, by kind or replica. */
   readonly #silent = new Map<string, { readonly sinceMs: number; said: boolean }>();
 
-  constructor(clock: Clock, routing: GossipRouting, brokerName: string, seeds: readonly HostPort[], ports: SilencePorts) {
+  constructor(
+    clock: Clock,
+    routing: GossipRouting,
+    brokerName: string,
+    seeds: readonly HostPort[],
+    ports: SilencePorts,
+  ) {
     this.#clock = clock;
     this.#routing = routing;
     this.#brokerName = brokerName;
@@ -44,7 +50,14 @@ export class GossipSilence {
     // One seed that answers is enough to find the cluster.
     const isAlone = this.#seeds.length > 0 && !this.#seeds.some((seed) => contacts.hasAnswered(seed));
     const seeds = this.#seeds.map(({ host, port }) => hostPort(host, port)).join(',');
-    if (this.#lasts('seeds', isAlone, 'no seed answers', { seeds, own: from, check: 'addresses, UDP, clusterId and peerSecret' })) silent++;
+    if (
+      this.#lasts('seeds', isAlone, 'no seed answers', {
+        seeds,
+        own: from,
+        check: 'addresses, UDP, clusterId and peerSecret',
+      })
+    )
+      silent++;
     for (const { replicaId, host, port } of this.#ports.replicas()) {
       const member = members.find({ brokerName: this.#brokerName, replicaId });
       const isDeaf = this.#ports.linked(replicaId) && (member === undefined || member.state === 'dead');

@@ -34,9 +34,14 @@ const STATE_INTERVAL_MS = 500;
 const MAX_LAG_ENTRIES = 10_000;
 
 /** The group's members according to the log, with peer ports. @param index of the membership's entry */
-export function gossipedGroup({ voters, learners, members }: GroupMembership, index: number): ReturnType<GossipPorts['group']> {
+export function gossipedGroup(
+  { voters, learners, members }: GroupMembership,
+  index: number,
+): ReturnType<GossipPorts['group']> {
   const named = (ids: readonly number[]): GroupReplica[] =>
-    members.filter((one) => ids.includes(one.replicaId)).map(({ replicaId, host, port }) => ({ replicaId, host, port: port + 1 }));
+    members
+      .filter((one) => ids.includes(one.replicaId))
+      .map(({ replicaId, host, port }) => ({ replicaId, host, port: port + 1 }));
   return { configVersion: index, voters: named(voters), learners: named(learners) };
 }
 
@@ -47,7 +52,11 @@ export interface GossipPorts {
   /** Whether a command recently moved leadership away from this replica. */
   steppedAside(): boolean;
   /** The group's members according to Raft, with peer addresses. */
-  group(): { readonly configVersion: number; readonly voters: readonly GroupReplica[]; readonly learners: readonly GroupReplica[] };
+  group(): {
+    readonly configVersion: number;
+    readonly voters: readonly GroupReplica[];
+    readonly learners: readonly GroupReplica[];
+  };
   /** Whether an operator has removed the group (`cluster remove`). */
   isRemoved(): boolean;
   /** The group's level; undefined unless this replica leads and has applied its log. */
@@ -128,7 +137,8 @@ export class ServerGossip implements OwnRoutes {
       event: ports.event,
     });
     this.routing.onMember(({ broker, state, self }) => {
-      if (!self && broker.brokerName === brokerName) this.#noteAddress(broker.replicaId, state === 'dead' ? undefined : broker.ip);
+      if (!self && broker.brokerName === brokerName)
+        this.#noteAddress(broker.replicaId, state === 'dead' ? undefined : broker.ip);
     });
   }
 
@@ -142,7 +152,8 @@ export class ServerGossip implements OwnRoutes {
     gossip.#socket = socket;
     gossip.routing.start({
       port: socket.port,
-      // A clone is silent. Its records have the original's name and address, so they would replace those of a leader in the routes.
+      // A clone is silent. Its records have the original's name and address, so they would replace those of a leader in
+      // the routes.
       send: (bytes, host, port) => {
         if (!ports.isDuplicate()) socket.send(bytes, host, port);
       },
@@ -165,10 +176,10 @@ export class ServerGossip implements OwnRoutes {
   }
 
   /**
-   * Call it when this run has formed the group. If an earlier group of the same name lost all its directories, the cluster still knows that
-   * group with higher terms, and would ignore the new leader's lower one.
-   * @param onFormerTerm called with the higher term, while this replica leads. It is called only once, because two groups with the same
-   * name would otherwise raise each other's terms for ever
+   * Call it when this run has formed the group. If an earlier group of the same name lost all its directories, the
+   * cluster still knows that group with higher terms, and would ignore the new leader's lower one.
+   * @param onFormerTerm called with the higher term, while this replica leads. It is called only once, because two
+   * groups with the same name would otherwise raise each other's terms for ever
    */
   newlyFormed(onFormerTerm: (term: number) => void): void {
     this.#onFormerTerm = onFormerTerm;
@@ -179,7 +190,9 @@ export class ServerGossip implements OwnRoutes {
     this.#starting = new StartingLevel();
   }
 
-  /** The feature level at which the group joins the cluster. It is the first one unless this run has founded the group. */
+  /**
+   * The feature level at which the group joins the cluster. It is the first one unless this run has founded the group.
+   */
   startingLevel(): number {
     return this.#starting?.level ?? FIRST_FEATURE_LEVEL;
   }
@@ -201,7 +214,7 @@ export class ServerGossip implements OwnRoutes {
     this.routing.gossip.counts.conflicts++;
   }
 
-  // ---- OwnRoutes -------------------------------------------------------------------------------------------------------
+  // ---- OwnRoutes ----------------------------------------------------------------------------------------------------
 
   route(topics: readonly string[]): RouteResponse {
     return this.routing.route(topics);
@@ -253,7 +266,10 @@ export class ServerGossip implements OwnRoutes {
     }
   }
 
-  /** Withdraws the IP address for good, so that a clone that keeps running never takes the place of an original that fails later. */
+  /**
+   * Withdraws the IP address for good, so that a clone that keeps running never takes the place of an original that
+   * fails later.
+   */
   #endAnnouncement(): void {
     if (this.routing.gossip.own.record.ip === undefined) return;
     if (this.#io.clock.monotonicMs() - this.#startedMs < ANNOUNCE_MS && !this.#ports.isDuplicate()) return;
@@ -274,7 +290,9 @@ export class ServerGossip implements OwnRoutes {
   }
 
   #otherGroups(): GroupRecord[] {
-    return this.routing.groups().filter(({ brokerName }) => brokerName !== this.#config.brokerName && !this.routing.isGivenUp(brokerName));
+    return this.routing
+      .groups()
+      .filter(({ brokerName }) => brokerName !== this.#config.brokerName && !this.routing.isGivenUp(brokerName));
   }
 
   #publishState(): void {
@@ -290,8 +308,8 @@ export class ServerGossip implements OwnRoutes {
   }
 
   /**
-   * Publishes the group's record once per term, and once per change of its members, level or removal. The log index orders records within a
-   * term; a higher index alone is no reason to publish.
+   * Publishes the group's record once per term, and once per change of its members, level or removal. The log index
+   * orders records within a term; a higher index alone is no reason to publish.
    */
   #publishGroup(term: number): void {
     const { brokerName, replicaId } = this.#config;
@@ -334,8 +352,8 @@ function contactsOf(config: BrokerConfig): readonly HostPort[] {
 }
 
 /**
- * Returns a generation above all earlier ones of this directory. After the loss of a directory it is also above the lost ones, if clocks
- * are right.
+ * Returns a generation above all earlier ones of this directory. After the loss of a directory it is also above the
+ * lost ones, if clocks are right.
  */
 async function nextGeneration({ disk, clock }: Io, directory: string, ports: GossipPorts): Promise<number> {
   const kept = await readGeneration(disk, directory);
@@ -344,16 +362,16 @@ async function nextGeneration({ disk, clock }: Io, directory: string, ports: Gos
   try {
     await writeGeneration(disk, directory, generation);
   } catch (error) {
-    // Without a stored generation, the next boot may start too low. Other brokers then send the newer record that they know, and this one
-    // continues above it. So a full disk must not prevent gossip.
+    // Without a stored generation, the next boot may start too low. Other brokers then send the newer record that they
+    // know, and this one continues above it. So a full disk must not prevent gossip.
     ports.event('gossip generation not kept', { error: String(error) });
   }
   return generation;
 }
 
 /**
- * Returns 0 if the file is missing or unreadable. The generation can be recovered from other brokers, so damage costs only one round of
- * refutation.
+ * Returns 0 if the file is missing or unreadable. The generation can be recovered from other brokers, so damage costs
+ * only one round of refutation.
  */
 async function readGeneration(disk: Disk, directory: string): Promise<number> {
   const path = `${directory}/${GENERATION_FILE}`;

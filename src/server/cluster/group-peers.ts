@@ -44,7 +44,10 @@ export interface GroupPeersPorts {
 const LEFT_BEHIND =
   "the peer belongs to the broker group as it was before 'raft recover'. To add it, start it with an empty data directory; if this replica is only a copy, remove the peer's address from the setting replicas";
 
-/** The other replicas of the group: manages the links to them, and checks that each one is the replica that the log names under its id. */
+/**
+ * The other replicas of the group: manages the links to them, and checks that each one is the replica that the log
+ * names under its id.
+ */
 export class GroupPeers {
   readonly links: PeerLinks;
   readonly formation: Formation;
@@ -96,14 +99,18 @@ export class GroupPeers {
   }
 
   /**
-   * The group's members according to the newest known membership. A replica that knows none combines the voters noted in meta.json with the
-   * configured replicas: its configuration may still be that of a group of one to which others were added.
+   * The group's members according to the newest known membership. A replica that knows none combines the voters noted
+   * in meta.json with the configured replicas: its configuration may still be that of a group of one to which others
+   * were added.
    */
   members(): readonly Omit<Member, 'incarnation'>[] {
     const members = this.#newestMembership()?.members ?? [];
     if (members.length > 0) return members;
     const known = this.#ports.meta().others ?? [];
-    return [...known, ...this.#config.replicas.filter(({ replicaId }) => !known.some((one) => one.replicaId === replicaId))];
+    return [
+      ...known,
+      ...this.#config.replicas.filter(({ replicaId }) => !known.some((one) => one.replicaId === replicaId)),
+    ];
   }
 
   /** Ids of the other voters, as far as they are known here. */
@@ -126,8 +133,8 @@ export class GroupPeers {
   }
 
   /**
-   * Used during recovery. Damage hides later entries of the log, so the voters noted in meta.json may be newer than the membership found;
-   * then null.
+   * Used during recovery. Damage hides later entries of the log, so the voters noted in meta.json may be newer than the
+   * membership found; then null.
    */
   #foundMembership(): GroupMembership | null {
     const found = this.#ports.recoveredMembership();
@@ -147,15 +154,18 @@ export class GroupPeers {
     const addresses = new Map(this.#introduced);
     for (const member of this.members()) {
       const id = member.replicaId;
-      const address = this.#mayPredateRecovery(id) ? (addresses.get(id) ?? replicas.find(({ replicaId }) => replicaId === id)) : member;
+      const address = this.#mayPredateRecovery(id)
+        ? (addresses.get(id) ?? replicas.find(({ replicaId }) => replicaId === id))
+        : member;
       if (address !== undefined) addresses.set(id, address);
     }
     return peerAddresses([...addresses.values()], ownId);
   }
 
   /**
-   * Whether the log's address for this id may have been written before a `raft recover`, as all may be while a new replica reads the log.
-   * Such an address is not used: if the recovered directory is a copy, the original group may still run there.
+   * Whether the log's address for this id may have been written before a `raft recover`, as all may be while a new
+   * replica reads the log. Such an address is not used: if the recovered directory is a copy, the original group may
+   * still run there.
    */
   #mayPredateRecovery(id: number): boolean {
     if (this.#ports.isForced() && this.#ports.membership() === null) return true;
@@ -182,13 +192,15 @@ export class GroupPeers {
       startedMs: this.#startedMs,
       ...announcedSizeOf(this.#config, this.#ports.meta()),
       ...(own !== null &&
-        this.#isMember(own) && { hasLeader: own.voters.includes(this.#config.replicaId) && this.#ports.leader().isKnown }),
+        this.#isMember(own) && {
+          hasLeader: own.voters.includes(this.#config.replicaId) && this.#ports.leader().isKnown,
+        }),
     };
   }
 
   /**
-   * If the log predates the entry that added this replica again, it does not contain its address. Peers whose logs don't contain it either
-   * still need an address to dial back.
+   * If the log predates the entry that added this replica again, it does not contain its address. Peers whose logs
+   * don't contain it either still need an address to dial back.
    */
   #address(): { host: string; port: number } {
     const { replicaId, advertisedHost, port, replicas } = this.#config;
@@ -197,15 +209,17 @@ export class GroupPeers {
   }
 
   /**
-   * Dials a peer that has connected, because each replica receives only on links that it dialled itself. If a peer was added while this
-   * replica was offline, its log does not contain it. It must hear that peer all the same: the peer may be the leader that brings the
-   * missing entries.
+   * Dials a peer that has connected, because each replica receives only on links that it dialled itself. If a peer was
+   * added while this replica was offline, its log does not contain it. It must hear that peer all the same: the peer
+   * may be the leader that brings the missing entries.
    */
   #dialBack({ replicaId, host, port }: PeerIdentity): void {
     if (host === undefined || port === undefined || replicaId > MAX_REPLICAS) return;
     this.#introduced.set(replicaId, { replicaId, host, port });
     const known = new Set(this.members().map((member) => member.replicaId));
-    this.links.dialAlso(this.#addresses().filter(({ replicaId: id }) => !known.has(id) || this.#mayPredateRecovery(id)));
+    this.links.dialAlso(
+      this.#addresses().filter(({ replicaId: id }) => !known.has(id) || this.#mayPredateRecovery(id)),
+    );
   }
 
   /** @returns whether the link is kept */
@@ -231,7 +245,8 @@ export class GroupPeers {
       return false;
     }
     if (level < featureLevel) {
-      // The peer could not read entries written since the feature level was raised. Its own directory may date from before.
+      // The peer could not read entries written since the feature level was raised. Its own directory may date from
+      // before.
       const reason = `its release supports feature level ${level}, but the broker group has ${featureLevel}`;
       this.#ports.event('peer refused', { peer: peer.replicaId, reason });
       return false;
@@ -239,7 +254,8 @@ export class GroupPeers {
     if (!this.#checkSegments(peer)) return false;
     const before = this.formation.formedWith;
     const verdict = this.formation.hear(peer);
-    if (verdict === 'joining') this.#ports.event('joining', { peer: peer.replicaId, incarnation: this.#ports.meta().incarnation });
+    if (verdict === 'joining')
+      this.#ports.event('joining', { peer: peer.replicaId, incarnation: this.#ports.meta().incarnation });
     if (!this.#trusts(peer)) {
       const own = this.#ports.membership();
       if (own !== null && memberOf(own, peer.replicaId) === undefined)
@@ -257,8 +273,8 @@ export class GroupPeers {
   }
 
   /**
-   * Replicas with different sizes cannot follow each other beyond the first segment, so an empty one does not join such a group. Members
-   * only warn: their group works until then, and needs its majority to replace one of them.
+   * Replicas with different sizes cannot follow each other beyond the first segment, so an empty one does not join such
+   * a group. Members only warn: their group works until then, and needs its majority to replace one of them.
    * @returns whether the link is kept
    */
   #checkSegments({ replicaId: peer, segmentBytes, formedWith }: PeerIdentity): boolean {
@@ -268,24 +284,33 @@ export class GroupPeers {
     const problem = `replica ${peer} has segments of ${showNumber(segmentBytes, 'bytes')}, but this replica of ${showNumber(own.segmentBytes, 'bytes')}`;
     const wouldJoin = own.formedWith === null && formedWith !== null && formedWith[own.replicaId] !== own.incarnation;
     if (wouldJoin) {
-      this.#ports.event('peer refused', { peer, reason: `${problem}; start this one without the setting segmentBytes` });
+      this.#ports.event('peer refused', {
+        peer,
+        reason: `${problem}; start this one without the setting segmentBytes`,
+      });
       return false;
     }
 
-    const remedy = 'start the one that differs from its broker group with an empty directory, and without the setting segmentBytes';
-    this.#ports.event('doubtful configuration', { warning: `${problem}, so they cannot share more than one segment; ${remedy}` });
+    const remedy =
+      'start the one that differs from its broker group with an empty directory, and without the setting segmentBytes';
+    this.#ports.event('doubtful configuration', {
+      warning: `${problem}, so they cannot share more than one segment; ${remedy}`,
+    });
     return true;
   }
 
-  /** Whether the peer belongs to a group that `raft recover` made without this replica. The two logs have nothing to exchange. */
+  /**
+   * Whether the peer belongs to a group that `raft recover` made without this replica. The two logs have nothing to
+   * exchange.
+   */
   #isLeftBehindBy(peer: PeerIdentity): boolean {
     const own = this.#ports.membership();
     return own !== null && (peer.epoch ?? 0) > own.epoch && this.#isMember(own);
   }
 
   /**
-   * Whether the membership names this replica. While a new replica applies the log, it passes memberships of former epochs, in which its id
-   * is unused or belongs to a former replica.
+   * Whether the membership names this replica. While a new replica applies the log, it passes memberships of former
+   * epochs, in which its id is unused or belongs to a former replica.
    */
   #isMember(own: GroupMembership): boolean {
     return memberOf(own, this.#config.replicaId)?.incarnation === this.#ports.meta().incarnation;
@@ -313,8 +338,8 @@ export class GroupPeers {
   }
 
   /**
-   * Whether to exchange Raft messages with the peer: it is the replica that the log names under its id, or this log may not be recent
-   * enough to name it.
+   * Whether to exchange Raft messages with the peer: it is the replica that the log names under its id, or this log may
+   * not be recent enough to name it.
    */
   #trusts(peer: PeerIdentity): boolean {
     const own = this.#ports.membership();
@@ -326,8 +351,8 @@ export class GroupPeers {
   }
 
   /**
-   * Whether to handle the peer's Raft requests: an operator's recovery has not excluded it. That it sends Raft messages at all shows that
-   * it has met the group since its hello.
+   * Whether to handle the peer's Raft requests: an operator's recovery has not excluded it. That it sends Raft messages
+   * at all shows that it has met the group since its hello.
    */
   #hears(peer: PeerIdentity): boolean {
     return (peer.epoch ?? 0) >= (this.#ports.membership()?.epoch ?? 0);
@@ -341,5 +366,7 @@ export class GroupPeers {
 }
 
 function peerAddresses(members: readonly Omit<Member, 'incarnation'>[], ownId: number): PeerAddress[] {
-  return members.filter(({ replicaId }) => replicaId !== ownId).map(({ replicaId, host, port }) => ({ replicaId, host, port: port + 1 }));
+  return members
+    .filter(({ replicaId }) => replicaId !== ownId)
+    .map(({ replicaId, host, port }) => ({ replicaId, host, port: port + 1 }));
 }

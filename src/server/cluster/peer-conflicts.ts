@@ -21,7 +21,10 @@ export class PeerConflicts {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   readonly #ports: PeerConflictPorts;
   /** The last conflict of each replica id. */
-  readonly #conflicts = new Map<number, { readonly reason: string; readonly seenMs: number; readonly reportedMs: number }>();
+  readonly #conflicts = new Map<
+    number,
+    { readonly reason: string; readonly seenMs: number; readonly reportedMs: number }
+  >();
   #refusedMs = Number.NEGATIVE_INFINITY;
 
   constructor(clock: Pick<Clock, 'monotonicMs'>, ports: PeerConflictPorts) {

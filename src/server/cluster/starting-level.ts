@@ -2,8 +2,8 @@ import { FIRST_FEATURE_LEVEL } from '../../broker/settings/state/feature-level.t
 import type { GroupRecord } from '../../routing/records.ts';
 
 /**
- * Finds the feature level at which a new broker group joins its cluster: the lowest one of the older groups. So the new group can go back
- * to every release to which all of them can.
+ * Finds the feature level at which a new broker group joins its cluster: the lowest one of the older groups. So the new
+ * group can go back to every release to which all of them can.
  */
 export class StartingLevel {
   /** Groups that were seen at the first level. An operator who raises one of them has not decided for this group. */
@@ -15,7 +15,8 @@ export class StartingLevel {
   }
 
   observe(others: readonly Pick<GroupRecord, 'brokerName' | 'featureLevel'>[]): void {
-    for (const { brokerName, featureLevel } of others) if (featureLevel === FIRST_FEATURE_LEVEL) this.#unraised.add(brokerName);
+    for (const { brokerName, featureLevel } of others)
+      if (featureLevel === FIRST_FEATURE_LEVEL) this.#unraised.add(brokerName);
 
     const older = others.filter(({ brokerName }) => !this.#unraised.has(brokerName));
     // A group that does not name its level may have any.

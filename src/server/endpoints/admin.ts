@@ -22,7 +22,9 @@ function unlessStandby(server: ServerView, { standbyOf }: BrokerConfig, pages: P
     if (server.state !== 'following') return await pages(request, response);
     request.resume();
     response.writeHead(503, { 'content-type': 'text/plain', 'cache-control': 'no-store' });
-    response.end(`This replica is a standby of site ${standbyOf}, so it has no dashboard. \`ledgermq standby status\` shows its state.\n`);
+    response.end(
+      `This replica is a standby of site ${standbyOf}, so it has no dashboard. \`ledgermq standby status\` shows its state.\n`,
+    );
   };
 }
 
@@ -54,7 +56,13 @@ export async function openAdmin(
     pages: dashboard?.pages && unlessStandby(server, config, dashboard.pages),
   };
   const { adminConnections } = descriptorShares(io.descriptorLimit, config.maxConnections);
-  const listener = await startAdminHttp(config.host, config.port + 2, sources, adminConnections, server.tls?.port('admin'));
+  const listener = await startAdminHttp(
+    config.host,
+    config.port + 2,
+    sources,
+    adminConnections,
+    server.tls?.port('admin'),
+  );
   return {
     port: listener.port,
     close: async () => {

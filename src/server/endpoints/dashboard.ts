@@ -44,7 +44,8 @@ export function dashboardOf(
     onNotice: ({ outcome, user, address }) => {
       event(outcome === 'succeeded' ? 'dashboard login' : 'dashboard login failed', { user, address });
       // The broker that checks a password logs its failure itself.
-      if (outcome === 'limited') event('login failed', { user, address, reason: 'too many logins to the dashboard have failed' });
+      if (outcome === 'limited')
+        event('login failed', { user, address, reason: 'too many logins to the dashboard have failed' });
     },
     onEnded: (error) => event('dashboard ended', { error }),
     unanswered: () => refused(503, 'BUSY', 'The dashboard of this broker has ended, and starts again. Try again.'),
@@ -58,9 +59,13 @@ export function dashboardOf(
         // The page learns from this answer that it must ask for the token.
         if (request.headers.authorization !== undefined)
           reportRefusedToken(remoteAddressOf(request.socket), request.headers, proxies, event);
-        return send(response, refused(401, 'UNAUTHORIZED', 'These pages need the token of the setting adminTokenFile.', 'token'));
+        return send(
+          response,
+          refused(401, 'UNAUTHORIZED', 'These pages need the token of the setting adminTokenFile.', 'token'),
+        );
       }
-      if (open >= MAX_REQUESTS) return send(response, refused(503, 'BUSY', 'Too many pages of this dashboard are open. Try again.'));
+      if (open >= MAX_REQUESTS)
+        return send(response, refused(503, 'BUSY', 'Too many pages of this dashboard are open. Try again.'));
       open++;
       response.once('close', () => {
         open--;

@@ -12,7 +12,9 @@ function trustedFiles({ caFile, tlsCertFile }: BrokerConfig): string[] {
   return [caFile, tlsCertFile].filter((file) => file !== '');
 }
 
-/** The address under which a broker reaches its own client port. With TLS, it is one for which the certificate is valid. */
+/**
+ * The address under which a broker reaches its own client port. With TLS, it is one for which the certificate is valid.
+ */
 export function ownEndpoint({ host, port, advertisedHost, clientTls }: BrokerConfig): string {
   if (clientTls !== 'off') return `wss://${hostPort(advertisedHost, port)}`;
   return `ws://${hostPort(host === '0.0.0.0' ? '127.0.0.1' : host === '::' ? '::1' : host, port)}`;
@@ -25,12 +27,18 @@ export function otherEndpoints({ replicas, replicaId, clientTls }: BrokerConfig)
 }
 
 /**
- * Replicas in containers may tell their clients an address of the host machine, like `localhost`. From here, that address would lead back to
- * this container.
+ * Replicas in containers may tell their clients an address of the host machine, like `localhost`. From here, that
+ * address would lead back to this container.
  */
-export function innerAddressesOf({ replicas, advertisedHost, clientTls }: BrokerConfig): Pick<OwnCluster, 'innerAddresses'> {
+export function innerAddressesOf({
+  replicas,
+  advertisedHost,
+  clientTls,
+}: BrokerConfig): Pick<OwnCluster, 'innerAddresses'> {
   const others = replicas.filter(({ host }) => !isLoopback(host));
   if (clientTls !== 'off' || !isLoopback(advertisedHost) || others.length === 0) return {};
   const url = (host: string, port: number): string => `ws://${hostPort(host, port)}`;
-  return { innerAddresses: Object.fromEntries(others.map(({ host, port }) => [url(advertisedHost, port), url(host, port)])) };
+  return {
+    innerAddresses: Object.fromEntries(others.map(({ host, port }) => [url(advertisedHost, port), url(host, port)])),
+  };
 }

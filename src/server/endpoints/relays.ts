@@ -8,7 +8,9 @@ import { MAX_KNOWN_BROKERS } from '../../protocol/operations/connection.ts';
 import type { GossipRouting } from '../../routing/gossip-routing.ts';
 import { innerAddressesOf } from './own-cluster.ts';
 
-/** @param formedWith incarnations with which the group was formed. Its replicas know them even if no datagram arrives */
+/**
+ * @param formedWith incarnations with which the group was formed. Its replicas know them even if no datagram arrives
+ */
 export function relaysOf(
   config: BrokerConfig,
   { clock, scheduler, random, net }: Pick<Io, 'clock' | 'scheduler' | 'random' | 'net'>,
@@ -27,7 +29,15 @@ export function relaysOf(
     return [...new Set([...formedWith.map(checksumOf), ...gossiped.sort((a, b) => a - b)])].slice(0, MAX_KNOWN_BROKERS);
   };
   const cluster = { own: hostPort(config.advertisedHost, config.port), find, knownBrokers };
-  return new Relays({ clock, scheduler, random, net, cluster, secrets: peerSecretsOf(config), maxRelays: config.maxRelays });
+  return new Relays({
+    clock,
+    scheduler,
+    random,
+    net,
+    cluster,
+    secrets: peerSecretsOf(config),
+    maxRelays: config.maxRelays,
+  });
 }
 
 const checksumOf = (incarnation: string): number => crc32(Buffer.from(incarnation));

@@ -39,12 +39,13 @@ const TRUST_REMEDY =
   "RocketMQ's clients of this broker time out while that one leads: set caFile here to the CA of the brokers, and give that broker clientTls and a valid certificate for this address";
 
 /**
- * The ports for RocketMQ's own clients: P + 3 for remoting, P + 4 for gRPC. Their gateway needs tens of MB of memory, so it starts with the
- * first client that any broker has. Clients may move to this broker at any time, for example when theirs restarts, and give up after a few
- * seconds.
+ * The ports for RocketMQ's own clients: P + 3 for remoting, P + 4 for gRPC. Their gateway needs tens of MB of memory,
+ * so it starts with the first client that any broker has. Clients may move to this broker at any time, for example when
+ * theirs restarts, and give up after a few seconds.
  *
- * The ports never change their owner, which would refuse clients for a moment. This thread accepts each connection and moves it to the
- * gateway's thread. Where Node cannot do that, the gateway runs from the start and has the ports itself.
+ * The ports never change their owner, which would refuse clients for a moment. This thread accepts each connection and
+ * moves it to the gateway's thread. Where Node cannot do that, the gateway runs from the start and has the ports
+ * itself.
  */
 export class RocketMqPort {
   readonly #event: ReportEvent;
@@ -67,7 +68,8 @@ export class RocketMqPort {
     { clock, descriptorLimit }: PortIo,
     event: ReportEvent,
   ) {
-    const { host, advertisedHost, brokerName, replicaId, clientTls, clientAccess, maxMessageBytes, maxConnections } = config;
+    const { host, advertisedHost, brokerName, replicaId, clientTls, clientAccess, maxMessageBytes, maxConnections } =
+      config;
     this.#event = event;
     this.#config = config;
     this.#hasGateways = hasGateways;
@@ -90,13 +92,19 @@ export class RocketMqPort {
       keys: tls.anyKeys(),
       clock,
       users: {
-        find: (name) => logins()?.signingPasswords(name) ?? { passwords: [], reason: 'the broker has no users yet', isCertain: false },
+        find: (name) =>
+          logins()?.signingPasswords(name) ?? {
+            passwords: [],
+            reason: 'the broker has no users yet',
+            isCertain: false,
+          },
         failed: (...login) => logins()?.refused(...login),
       },
       events: {
         onFailed: (error) => event('rocketmq gateway failed', { error }),
         onRefused: (address, reason) => event('connection refused', { port: 'rocketmq', address, reason }),
-        onUnverified: (endpoint, reason) => event('rocketmq gateway cannot verify a broker', { endpoint, reason, remedy: TRUST_REMEDY }),
+        onUnverified: (endpoint, reason) =>
+          event('rocketmq gateway cannot verify a broker', { endpoint, reason, remedy: TRUST_REMEDY }),
         onBlocked: (port, reason) => event('rocketmq port closed', { port, reason, remedy: PORT_REMEDY }),
         onEnded: (error) => event('rocketmq gateway ended', { error }),
       },
@@ -104,7 +112,12 @@ export class RocketMqPort {
   }
 
   /** Call it before the replica starts, so that open() takes no time. @returns null if the ports are switched off */
-  static async prepare(config: BrokerConfig, ports: RocketMqPorts, io: PortIo, event: ReportEvent): Promise<RocketMqPort | null> {
+  static async prepare(
+    config: BrokerConfig,
+    ports: RocketMqPorts,
+    io: PortIo,
+    event: ReportEvent,
+  ): Promise<RocketMqPort | null> {
     if (config.rocketmqClients === 'off') return null;
     const prepared = new RocketMqPort(config, ports, io, event);
     if (!prepared.#movesSockets) prepared.#start();
@@ -124,20 +137,26 @@ export class RocketMqPort {
     return (await this.#thread?.counts().catch(() => null)) ?? null;
   }
 
-  /** Whether drain() has left the classic clients to close(), which must then be called after the replica has stopped. */
+  /**
+   * Whether drain() has left the classic clients to close(), which must then be called after the replica has stopped.
+   */
   get lingers(): boolean {
     return this.#lingers;
   }
 
   /**
-   * Sends the clients to other brokers, and waits until their open calls have ended. Classic clients know only one address of the group, and
-   * ask for another every 30 s. If that is the address of this replica, they stay: the gateway serves them through the other replicas.
+   * Sends the clients to other brokers, and waits until their open calls have ended. Classic clients know only one
+   * address of the group, and ask for another every 30 s. If that is the address of this replica, they stay: the
+   * gateway serves them through the other replicas.
    * @param othersServe whether the broker group works without this replica
    */
   async drain(othersServe: boolean): Promise<void> {
     const { remotingAddresses, brokerName } = this.#config;
     this.#stopWatching();
-    this.#lingers = othersServe && this.#thread !== null && remotingAddressOf(remotingAddresses, brokerName, brokerName) === undefined;
+    this.#lingers =
+      othersServe &&
+      this.#thread !== null &&
+      remotingAddressOf(remotingAddresses, brokerName, brokerName) === undefined;
     await Promise.all([this.#drain('grpc'), this.#lingers || this.#drain('remoting')]);
   }
 
@@ -145,7 +164,10 @@ export class RocketMqPort {
     this.#stopWatching();
     if (this.#lingers) {
       const { remotingLingerMs } = this.#config;
-      this.#event('rocketmq gateway lingers', { remotingLingerMs, reason: 'any classic clients here need a route to another replica' });
+      this.#event('rocketmq gateway lingers', {
+        remotingLingerMs,
+        reason: 'any classic clients here need a route to another replica',
+      });
       await this.#thread?.linger(remotingLingerMs);
       await this.#drain('remoting');
     }
@@ -171,7 +193,10 @@ export class RocketMqPort {
     } else if (this.#movesSockets) {
       const accept = (socket: AcceptedSocket): void => this.#accept(protocol, port, socket);
       const onBlocked = ({ message }: Error): void => events.onBlocked(port, message);
-      this.#ports.set(protocol, await SocketPort.open({ host: this.#config.host, port, clock, isForOtherThread: true, accept, onBlocked }));
+      this.#ports.set(
+        protocol,
+        await SocketPort.open({ host: this.#config.host, port, clock, isForOtherThread: true, accept, onBlocked }),
+      );
     } else {
       this.#threadPorts.set(protocol, port);
       await this.#thread?.listen(protocol, port);
@@ -187,7 +212,8 @@ export class RocketMqPort {
   #watch(): void {
     const { clock } = this.#options;
     this.#timer = clock.setTimer(untilBeat(clock, LOOK_FOR_GATEWAYS_MS), () => {
-      if (clock.monotonicMs() - this.#startedMs >= START_AGAIN_MS && (!this.#movesSockets || this.#hasGateways())) this.#start();
+      if (clock.monotonicMs() - this.#startedMs >= START_AGAIN_MS && (!this.#movesSockets || this.#hasGateways()))
+        this.#start();
       this.#watch();
     });
   }
@@ -213,6 +239,8 @@ export class RocketMqPort {
 /** A replica of the group that has this port among its own ones, on the same host: ports may lie close together. */
 function replicaWithPort({ replicas, replicaId }: BrokerConfig, port: number): number | null {
   const own = replicas.find((replica) => replica.replicaId === replicaId);
-  const found = replicas.find((each) => each !== own && each.host === own?.host && each.port <= port && port <= each.port + 2);
+  const found = replicas.find(
+    (each) => each !== own && each.host === own?.host && each.port <= port && port <= each.port + 2,
+  );
   return found?.replicaId ?? null;
 }

@@ -110,7 +110,8 @@ export class BrokerCounters implements BrokerMetrics {
       groups = new Map();
       this.topicsOut.set(topic, groups);
     }
-    // A pull may name any group. Only existing groups become label values, or a client could create series without limit.
+    // A pull may name any group. Only existing groups become label values, or a client could create series without
+    // limit.
     const label = this.#known.hasGroup(group) ? group : '';
     let counts = groups.get(label);
     if (counts === undefined) {

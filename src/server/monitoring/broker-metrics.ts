@@ -23,7 +23,10 @@ type OutMetric =
   | 'ledgermq_messages_filtered_total'
   | 'ledgermq_filtered_out_bytes_total'
   | 'ledgermq_messages_expired_total';
-type PopMetric = 'rocketmq_consumer_ready_messages' | 'rocketmq_consumer_inflight_messages' | 'ledgermq_consumer_postponed_messages';
+type PopMetric =
+  | 'rocketmq_consumer_ready_messages'
+  | 'rocketmq_consumer_inflight_messages'
+  | 'ledgermq_consumer_postponed_messages';
 type AgentLabels = readonly [language: string, version: string];
 
 const isSystem = (topic: string, group = ''): string => String(isReservedTopic(topic) || isSystemGroup(group));
@@ -143,7 +146,10 @@ function bindDedup(registry: MetricsRegistry, view: ServerView): void {
       const { stateMachine, replica, broker } = view;
       if (broker?.ready !== true || stateMachine === null || replica === null) return;
       for (const topicId of new Set([...stateMachine.dedupKeys.topicIds(), ...stateMachine.jobKeys.topicIds()])) {
-        const [topic, use] = [stateMachine.topics.withId(topicId), dedupUseOf(stateMachine, topicId, replica.logTimeMs())];
+        const [topic, use] = [
+          stateMachine.topics.withId(topicId),
+          dedupUseOf(stateMachine, topicId, replica.logTimeMs()),
+        ];
         if (topic !== undefined && use !== null) yield emit(use[field], topic.name);
       }
     });
@@ -161,17 +167,20 @@ function bindBacklogs(registry: MetricsRegistry, view: ServerView): void {
   });
   registry.source('ledgermq_consumer_loss_age_seconds', function* (emit) {
     const nowMs = view.replica?.logTimeMs() ?? 0;
-    for (const { group, topic, cause, logTimeMs } of drops()?.all() ?? []) yield emit((nowMs - logTimeMs) / 1_000, group, topic, cause);
+    for (const { group, topic, cause, logTimeMs } of drops()?.all() ?? [])
+      yield emit((nowMs - logTimeMs) / 1_000, group, topic, cause);
   });
   registry.source('ledgermq_retention_waiting', function* (emit) {
     const reason = view.broker?.gauges.retentionWait ?? null;
     if (reason !== null) yield emit(1, reason);
   });
   registry.source('ledgermq_backlog_old_seconds', function* (emit) {
-    for (const { group, topic, ageMs } of view.broker?.gauges.oldBacklogs ?? []) yield emit(ageMs / 1_000, group, topic);
+    for (const { group, topic, ageMs } of view.broker?.gauges.oldBacklogs ?? [])
+      yield emit(ageMs / 1_000, group, topic);
   });
   registry.source('ledgermq_backlog_pins_disk', function* (emit) {
-    for (const { group, topic, pinsDisk } of view.broker?.gauges.oldBacklogs ?? []) yield emit(Number(pinsDisk), group, topic);
+    for (const { group, topic, pinsDisk } of view.broker?.gauges.oldBacklogs ?? [])
+      yield emit(Number(pinsDisk), group, topic);
   });
 }
 
@@ -225,12 +234,14 @@ function bindTopics(registry: MetricsRegistry, view: ServerView, counters: Broke
     for (const [topic, { bytes }] of counters.topicsIn) yield emit(bytes, topic, typeOf(topic), isSystem(topic));
   });
   registry.histogram('rocketmq_message_size', function* (emit) {
-    for (const [topic, { messageBytes }] of counters.topicsIn) yield emit(messageBytes, topic, typeOf(topic), isSystem(topic));
+    for (const [topic, { messageBytes }] of counters.topicsIn)
+      yield emit(messageBytes, topic, typeOf(topic), isSystem(topic));
   });
   const out = (name: OutMetric, value: keyof TopicOut): void => {
     registry.source(name, function* (emit) {
       for (const [topic, groups] of counters.topicsOut) {
-        for (const [group, counts] of groups) yield emit(counts[value], topic, group, isSystem(topic, group), String(isRetryTopic(topic)));
+        for (const [group, counts] of groups)
+          yield emit(counts[value], topic, group, isSystem(topic, group), String(isRetryTopic(topic)));
       }
     });
   };
@@ -249,25 +260,36 @@ function bindTopics(registry: MetricsRegistry, view: ServerView, counters: Broke
 function bindLatencies(registry: MetricsRegistry, counters: BrokerCounters): void {
   registry.histogram('rocketmq_rpc_latency_milliseconds', (emit) => {
     for (const [error, counts] of counters.sendMs) {
-      emit(counts, PROTOCOL, 'send', error === 0 ? 'OK' : errorCodeOf(error), 'false', error === 0 ? 'success' : 'failed');
+      emit(
+        counts,
+        PROTOCOL,
+        'send',
+        error === 0 ? 'OK' : errorCodeOf(error),
+        'false',
+        error === 0 ? 'success' : 'failed',
+      );
     }
     const pulls: readonly (readonly [BucketCounts, string])[] = [
       [counters.pullMs, 'false'],
       [counters.longPullMs, 'true'],
     ];
-    for (const [counts, isLongPolling] of pulls) if (counts.count > 0) emit(counts, PROTOCOL, 'pull', 'OK', isLongPolling, 'success');
+    for (const [counts, isLongPolling] of pulls)
+      if (counts.count > 0) emit(counts, PROTOCOL, 'pull', 'OK', isLongPolling, 'success');
   });
   registry.histogram('rocketmq_delay_message_latency_seconds', (emit) => {
     for (const [topic, { delaySeconds }] of counters.timers) if (delaySeconds.count > 0) emit(delaySeconds, topic);
   });
   registry.histogram('ledgermq_delayed_late_milliseconds', (emit) => emit(counters.delayedLateMs));
   registry.histogram('rocketmq_topic_create_execution_time_milliseconds', (emit) => emit(counters.topicCreateMs));
-  registry.histogram('rocketmq_consumer_group_create_execution_time_milliseconds', (emit) => emit(counters.groupCreateMs));
+  registry.histogram('rocketmq_consumer_group_create_execution_time_milliseconds', (emit) =>
+    emit(counters.groupCreateMs),
+  );
 }
 
 function bindConnections(registry: MetricsRegistry, view: ServerView): void {
   registry.source('rocketmq_producer_connections', (emit) => {
-    for (const [labels, count] of new Agents().count(view.gateway?.producerAgents() ?? [])) emit(count, ...labels, PROTOCOL);
+    for (const [labels, count] of new Agents().count(view.gateway?.producerAgents() ?? []))
+      emit(count, ...labels, PROTOCOL);
   });
   registry.source('rocketmq_consumer_connections', function* (emit) {
     const agents = new Agents();
@@ -279,7 +301,9 @@ function bindConnections(registry: MetricsRegistry, view: ServerView): void {
     }
     const pops = view.broker?.popConsumers;
     for (const group of pops?.groups() ?? []) {
-      for (const [protocol, consumers] of Map.groupBy(pops?.of(group) ?? [], ({ session }) => (session === null ? 'grpc_v2' : PROTOCOL))) {
+      for (const [protocol, consumers] of Map.groupBy(pops?.of(group) ?? [], ({ session }) =>
+        session === null ? 'grpc_v2' : PROTOCOL,
+      )) {
         for (const [[language, version], count] of agents.count(consumers.map(({ session }) => session?.agent ?? '')))
           emit(count, group, language, version, 'pop', protocol, isSystem('', group));
       }
@@ -288,7 +312,10 @@ function bindConnections(registry: MetricsRegistry, view: ServerView): void {
   });
 }
 
-/** Splits `name/version` of client libraries into label values. Their number is bounded, because clients can send any name. */
+/**
+ * Splits `name/version` of client libraries into label values. Their number is bounded, because clients can send any
+ * name.
+ */
 class Agents {
   /** Equal labels are the same object. */
   readonly #known = new Map<string, AgentLabels>();
@@ -313,30 +340,43 @@ class Agents {
 }
 
 /** A stream gets its series with its first retry. */
-const hasRetried = (view: ServerView, group: string): boolean => view.stateMachine?.topics.named(retryTopicOf(group)) !== undefined;
+const hasRetried = (view: ServerView, group: string): boolean =>
+  view.stateMachine?.topics.named(retryTopicOf(group)) !== undefined;
 
 function bindPops(registry: MetricsRegistry, view: ServerView, sampled: Sampled): void {
   const part = (name: PopMetric, count: (invisible: Invisible, lag: number) => number): void => {
     registry.source(name, function* (emit) {
       for (const { group, topic, messages, invisible } of sampled.lags) {
-        if (invisible !== null) yield emit(count(invisible, messages), group, topic, String(isRetryTopic(topic)), isSystem(topic, group));
+        if (invisible !== null)
+          yield emit(count(invisible, messages), group, topic, String(isRetryTopic(topic)), isSystem(topic, group));
       }
     });
   };
-  part('rocketmq_consumer_ready_messages', ({ inProgress, retrying, postponed }, lag) => lag - inProgress - retrying - postponed);
+  part(
+    'rocketmq_consumer_ready_messages',
+    ({ inProgress, retrying, postponed }, lag) => lag - inProgress - retrying - postponed,
+  );
   part('rocketmq_consumer_inflight_messages', ({ inProgress }) => inProgress);
   registry.source('ledgermq_consumer_retrying_messages', function* (emit) {
     for (const { group, topic, invisible } of sampled.lags) {
       const ofStream = view.broker?.retryCounts.of(group, topic) ?? null;
       if (invisible === null && (ofStream === null || !hasRetried(view, group) || isRetryTopic(topic))) yield;
-      else yield emit((invisible?.retrying ?? 0) + (ofStream ?? 0), group, topic, String(isRetryTopic(topic)), isSystem(topic, group));
+      else
+        yield emit(
+          (invisible?.retrying ?? 0) + (ofStream ?? 0),
+          group,
+          topic,
+          String(isRetryTopic(topic)),
+          isSystem(topic, group),
+        );
     }
   });
   part('ledgermq_consumer_postponed_messages', ({ postponed }) => postponed);
   for (const count of ['keys', 'messages'] as const) {
     registry.source(`ledgermq_consumer_blocked_${count}`, function* (emit) {
       for (const { group, topic, blocked } of sampled.lags)
-        if (blocked !== undefined) yield emit(blocked[count], group, topic, String(isRetryTopic(topic)), isSystem(topic, group));
+        if (blocked !== undefined)
+          yield emit(blocked[count], group, topic, String(isRetryTopic(topic)), isSystem(topic, group));
     });
   }
   registry.source('ledgermq_consumer_dead_letters', function* (emit) {
@@ -389,7 +429,13 @@ function bindLags(registry: MetricsRegistry, view: ServerView, sampled: Sampled)
     const nowMs = view.replica?.logTimeMs() ?? 0;
     for (const { group, topic, oldestTimeMs } of sampled.lags) {
       if (Number.isNaN(oldestTimeMs)) continue;
-      yield emit(Math.max(0, nowMs - Math.min(oldestTimeMs, nowMs)), group, topic, String(isRetryTopic(topic)), isSystem(topic, group));
+      yield emit(
+        Math.max(0, nowMs - Math.min(oldestTimeMs, nowMs)),
+        group,
+        topic,
+        String(isRetryTopic(topic)),
+        isSystem(topic, group),
+      );
     }
   });
 }

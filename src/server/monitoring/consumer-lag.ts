@@ -30,7 +30,11 @@ export interface TopicLag {
 }
 
 /** The backlog of each group, by topic. Call it on the leader: the state of other replicas may be behind. */
-export async function consumerLags(state: BrokerStateMachine, scheduler: Scheduler, logTimeMs: number): Promise<TopicLag[]> {
+export async function consumerLags(
+  state: BrokerStateMachine,
+  scheduler: Scheduler,
+  logTimeMs: number,
+): Promise<TopicLag[]> {
   const units = new UnitBatch(1);
   const lags: TopicLag[] = [];
   let lookups = 0;
@@ -40,7 +44,8 @@ export async function consumerLags(state: BrokerStateMachine, scheduler: Schedul
     let sum = null as TopicLag | null;
     for (let at = 0; at < keys.length; at++) {
       const key = keys[at] as number;
-      if (scheduler.shouldYield(lagCostOf(state.pop.queuesOf(group.name)?.get(key)))) await scheduler.pause('background');
+      if (scheduler.shouldYield(lagCostOf(state.pop.queuesOf(group.name)?.get(key))))
+        await scheduler.pause('background');
       const queue = state.topics.queue(topicIdOf(key), queueIdOf(key));
       if (queue === undefined) continue;
       if (sum?.topic !== queue.topic.name) {

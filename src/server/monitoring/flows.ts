@@ -1,6 +1,6 @@
 /*
- * The messages that enter and leave the backlog of a consumer group. Both follow from two readings of its queues, so they cost nothing for
- * each message, and mean the same for every kind of consumer.
+ * The messages that enter and leave the backlog of a consumer group. Both follow from two readings of its queues, so
+ * they cost nothing for each message, and mean the same for every kind of consumer.
  */
 
 import type { Budget, Task } from '../../base/task.ts';
@@ -17,7 +17,10 @@ export interface Flow {
 export class Progress {
   #stored = 0;
   #done = 0;
-  /** Changes with the set of queues, and when the group begins in one. The sums then jump, although no message has moved. */
+  /**
+   * Changes with the set of queues, and when the group begins in one. The sums then jump, although no message has
+   * moved.
+   */
   #layout = 0;
 
   add({ offsets }: GroupState, { topic, queueId, nextOffset }: QueueState, lag: number): void {
@@ -40,7 +43,9 @@ interface Reading {
   readonly progress: Progress;
 }
 
-/** The flow since the first of an unbroken series of readings. It never falls: Prometheus would take that for a restart. */
+/**
+ * The flow since the first of an unbroken series of readings. It never falls: Prometheus would take that for a restart.
+ */
 export interface FlowTotal extends Flow, Reading {}
 
 /** @returns by group and topic, only for those that are in `readings` */

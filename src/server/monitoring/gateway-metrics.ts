@@ -54,7 +54,9 @@ export function bindGateway(
     const missing = missingProtection(config);
     for (const what of ['logins', 'encryption'] as const) emit(Number(missing.includes(what)), what);
   });
-  gauge('ledgermq_certificate_expiry_timestamp_seconds', () => (view.tls?.certificate ? view.tls.certificate.expiresMs / 1000 : undefined));
+  gauge('ledgermq_certificate_expiry_timestamp_seconds', () =>
+    view.tls?.certificate ? view.tls.certificate.expiresMs / 1000 : undefined,
+  );
   registry.source('ledgermq_plaintext_connections', (emit) => {
     for (const [port, { open }] of view.tls?.plainCounts ?? []) emit(open, port);
   });
@@ -66,10 +68,14 @@ export function bindGateway(
 /** Clients choose the names of missing topics, and each series raises an alert. */
 const MAX_REFUSAL_SERIES = 20;
 
-/** One row for each code, topic and consumer group. Refused connections name neither, and have a metric of their own. */
+/**
+ * One row for each code, topic and consumer group. Refused connections name neither, and have a metric of their own.
+ */
 function ongoingRefusals({ broker }: ServerView): Iterable<Refused> {
   const rows = broker?.refusals.rows() ?? [];
-  const ongoing = rows.filter(({ isOngoing, isTraffic, topic, group }) => isOngoing && isTraffic && topic + group !== '');
+  const ongoing = rows.filter(
+    ({ isOngoing, isTraffic, topic, group }) => isOngoing && isTraffic && topic + group !== '',
+  );
   const oldestFirst = ongoing.toSorted((a, b) => (b.forMs ?? 0) - (a.forMs ?? 0));
   const distinct = new Map(oldestFirst.map((row) => [JSON.stringify([row.code, row.topic, row.group]), row]));
   return [...distinct.values()].slice(0, MAX_REFUSAL_SERIES);

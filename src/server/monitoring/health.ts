@@ -10,9 +10,9 @@ const check = (name: string, ok: () => boolean, detail: () => string): HealthChe
 });
 
 /**
- * The checks of each probe. Liveness: the event loop runs and the store has not failed. It never depends on other replicas, or a lost
- * quorum would restart them all. Startup: the log is recovered. Readiness: this replica serves, and the group can do without another one.
- * A standby replica is ready when it could be promoted.
+ * The checks of each probe. Liveness: the event loop runs and the store has not failed. It never depends on other
+ * replicas, or a lost quorum would restart them all. Startup: the log is recovered. Readiness: this replica serves, and
+ * the group can do without another one. A standby replica is ready when it could be promoted.
  */
 export function healthOf(server: ServerView): HealthChecks {
   const store = check(
@@ -28,15 +28,18 @@ export function healthOf(server: ServerView): HealthChecks {
   const formed = check(
     'group-formed',
     () => server.replica !== null,
-    () => (server.missing.length === 0 ? 'this replica is still starting' : `waiting for replica ${server.missing.join(', ')}`),
+    () =>
+      server.missing.length === 0
+        ? 'this replica is still starting'
+        : `waiting for replica ${server.missing.join(', ')}`,
   );
   const leader = check(
     'leader-known',
     () => (server.replica?.role().leader ?? 0) !== 0,
     () => 'no leader is known',
   );
-  // Whether it has caught up since its start, not how far it is behind at the moment: that changes with the load. A rollout or a disruption
-  // budget must not count on this replica before it has caught up.
+  // Whether it has caught up since its start, not how far it is behind at the moment: that changes with the load. A
+  // rollout or a disruption budget must not count on this replica before it has caught up.
   const inStep = check(
     'in-step',
     () => server.replica?.caughtUp === true,
@@ -44,7 +47,8 @@ export function healthOf(server: ServerView): HealthChecks {
   );
   const serving = check(
     'serving',
-    () => server.state === 'running' && (server.replica?.role().role !== 'leader' || server.broker?.isEstablished === true),
+    () =>
+      server.state === 'running' && (server.replica?.role().role !== 'leader' || server.broker?.isEstablished === true),
     () => (server.state === 'running' ? 'the new leader has not applied all earlier entries yet' : server.state),
   );
   const users = check(
@@ -57,7 +61,11 @@ export function healthOf(server: ServerView): HealthChecks {
     () => server.standby?.isReady === true,
     () => server.standby?.report().problem || 'loading the log of the other site',
   );
-  const ofMember = { livez: [store], startupz: [recovered], readyz: [store, recovered, formed, leader, inStep, serving, users] };
+  const ofMember = {
+    livez: [store],
+    startupz: [recovered],
+    readyz: [store, recovered, formed, leader, inStep, serving, users],
+  };
   // Loading can take hours, for which no startup probe waits.
   const ofStandby = { livez: [store], startupz: [store], readyz: [store, following] };
   const checks = (): HealthChecks => (server.state === 'following' ? ofStandby : ofMember);
@@ -96,7 +104,11 @@ export function statusOf(server: ServerView, config: BrokerConfig, uptimeMs: num
     stateDigest: 0,
   };
   const state = server.stateMachine;
-  const levels = state === null ? {} : { featureLevel: state.featureLevel, newestFeatureLevel: state.newestFeatureLevel };
-  const standby = config.standbyOf === '' ? {} : { standby: reportOf(config, (server.standby ?? server.siteWatch)?.report() ?? null) };
+  const levels =
+    state === null ? {} : { featureLevel: state.featureLevel, newestFeatureLevel: state.newestFeatureLevel };
+  const standby =
+    config.standbyOf === ''
+      ? {}
+      : { standby: reportOf(config, (server.standby ?? server.siteWatch)?.report() ?? null) };
   return { ...raft, ...levels, ...standby, clusterId: config.clusterId, version: VERSION, uptimeMs };
 }

@@ -4,7 +4,13 @@ import type { ServerView } from '../server-view.ts';
 import type { BrokerCounters } from './broker-counters.ts';
 import type { BindGauge, Sampled } from './sampled.ts';
 
-export function bindLog(registry: MetricsRegistry, gauge: BindGauge, view: ServerView, counters: BrokerCounters, sampled: Sampled): void {
+export function bindLog(
+  registry: MetricsRegistry,
+  gauge: BindGauge,
+  view: ServerView,
+  counters: BrokerCounters,
+  sampled: Sampled,
+): void {
   const log = () => view.recovered?.log;
   const counts = () => view.recovered?.log.counts;
   gauge('ledgermq_log_start_position_bytes', () => log()?.start.position);
@@ -27,7 +33,10 @@ export function bindLog(registry: MetricsRegistry, gauge: BindGauge, view: Serve
   gauge('ledgermq_log_hot_reads_total', () => (counts()?.hotReads ?? 0) + (answers()?.hotAnswers ?? 0));
   gauge('ledgermq_log_cold_reads_total', () => (counts()?.coldReads ?? 0) + (answers()?.coldAnswers ?? 0));
   gauge('ledgermq_log_cold_read_bytes_total', () => (counts()?.coldReadBytes ?? 0) + counters.coldBytes);
-  gauge('ledgermq_log_corruptions_total', () => (counts()?.corruptions ?? 0) + counters.damagedReads + sampled.damagedFiles);
+  gauge(
+    'ledgermq_log_corruptions_total',
+    () => (counts()?.corruptions ?? 0) + counters.damagedReads + sampled.damagedFiles,
+  );
   const repairs = () => view.repair?.counts;
   gauge('ledgermq_log_damages_total', () => repairs()?.damages);
   gauge('ledgermq_log_damaged', () => repairs()?.damagedNow);

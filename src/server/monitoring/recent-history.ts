@@ -20,9 +20,9 @@ const MAX_SERIES = 5_000;
 const MAX_PACES = 2_000;
 
 /**
- * The last hour of this replica, for the dashboard: it shows since when a group is behind, also when nobody was looking. Every replica notes
- * what it has applied, so that the history survives a change of the leader. Only the times of jobs and their retries are those that it
- * has seen as the leader.
+ * The last hour of this replica, for the dashboard: it shows since when a group is behind, also when nobody was
+ * looking. Every replica notes what it has applied, so that the history survives a change of the leader. Only the times
+ * of jobs and their retries are those that it has seen as the leader.
  */
 export class RecentHistory implements HistorySource {
   readonly #clock: Clock;
@@ -37,7 +37,10 @@ export class RecentHistory implements HistorySource {
   #timer: Timer | null = null;
   #isClosed = false;
 
-  constructor({ clock, scheduler }: Pick<Io, 'clock' | 'scheduler'>, { sendMs, jobs }: Pick<BrokerCounters, 'sendMs' | 'jobs'>) {
+  constructor(
+    { clock, scheduler }: Pick<Io, 'clock' | 'scheduler'>,
+    { sendMs, jobs }: Pick<BrokerCounters, 'sendMs' | 'jobs'>,
+  ) {
     this.#clock = clock;
     this.#scheduler = scheduler;
     this.#sends = new RecentSends(sendMs);
@@ -49,7 +52,8 @@ export class RecentHistory implements HistorySource {
     // The middle of the next step: a timer that is early or late by a moment must not hit the step before or behind it.
     const delayMs = 1.5 * HISTORY_STEP_MS - (this.#clock.wallMs() % HISTORY_STEP_MS);
     this.#timer = this.#clock.setTimer(delayMs, () => {
-      const noted = view.state === 'running' && view.stateMachine !== null ? this.note(view.stateMachine) : Promise.resolve();
+      const noted =
+        view.state === 'running' && view.stateMachine !== null ? this.note(view.stateMachine) : Promise.resolve();
       void noted.then(() => this.start(view));
     });
   }
@@ -59,7 +63,13 @@ export class RecentHistory implements HistorySource {
     if (this.#timer !== null) this.#clock.clearTimer(this.#timer);
   }
 
-  read({ group, topic }: { readonly group?: string | undefined; readonly topic?: string | undefined }): HistoryResponse {
+  read({
+    group,
+    topic,
+  }: {
+    readonly group?: string | undefined;
+    readonly topic?: string | undefined;
+  }): HistoryResponse {
     const name = group !== undefined ? `group ${group}` : topic !== undefined ? `topic ${topic}` : 'all';
     const step = Math.floor(this.#clock.wallMs() / HISTORY_STEP_MS);
     const values = this.#series.get(name)?.upTo(step) ?? [];
@@ -104,7 +114,11 @@ export class RecentHistory implements HistorySource {
   *#noteGroup(step: number, group: GroupState, state: BrokerStateMachine, paces: Map<string, RecentPace>): Task {
     const { name } = group;
     const progress = new Progress();
-    this.#add(`group ${name}`, step, yield* groupLag(group, state, this.#scheduler, (queue, lag) => progress.add(group, queue, lag)));
+    this.#add(
+      `group ${name}`,
+      step,
+      yield* groupLag(group, state, this.#scheduler, (queue, lag) => progress.add(group, queue, lag)),
+    );
     if (paces.size >= MAX_PACES) return;
     const pace = this.#paces.get(name) ?? new RecentPace();
     pace.note(step, this.#clock.monotonicMs(), progress, this.#jobs.get(name));

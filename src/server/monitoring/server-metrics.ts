@@ -31,13 +31,24 @@ export class ServerMetrics {
   readonly #registry: MetricsRegistry;
   readonly #config: BrokerConfig;
   readonly #io: Pick<Io, 'clock' | 'scheduler' | 'disk' | 'output'>;
-  readonly #sampled: Sampled = { lags: [], flows: new Map(), space: null, rocketmq: null, recoverySeconds: null, damagedFiles: 0 };
+  readonly #sampled: Sampled = {
+    lags: [],
+    flows: new Map(),
+    space: null,
+    rocketmq: null,
+    recoverySeconds: null,
+    damagedFiles: 0,
+  };
   #view: ServerView | null = null;
   /** Running queries; at most one of each kind. */
   readonly #asked = new Map<'space' | 'lags' | 'rocketmq', Promise<void>>();
 
   /** @param onEvent receives the events that the broker logs */
-  constructor(config: BrokerConfig, io: Pick<Io, 'clock' | 'scheduler' | 'disk' | 'output'>, onEvent: BrokerMetrics['event']) {
+  constructor(
+    config: BrokerConfig,
+    io: Pick<Io, 'clock' | 'scheduler' | 'disk' | 'output'>,
+    onEvent: BrokerMetrics['event'],
+  ) {
     this.#config = config;
     this.#io = io;
     const { clusterId: cluster, brokerName, replicaId } = config;
@@ -69,9 +80,12 @@ export class ServerMetrics {
     await this.#ask('lags', LAGS_WAIT_MS, () => this.#askLags());
     // The query may have been started while this replica was still the leader.
     if (this.#view?.broker?.ready !== true) this.#sampled.lags = [];
-    this.#sampled.flows = await this.#io.scheduler.run(addFlows(this.#sampled.flows, this.#sampled.lags, this.#io.scheduler), {
-      priority: 'background',
-    });
+    this.#sampled.flows = await this.#io.scheduler.run(
+      addFlows(this.#sampled.flows, this.#sampled.lags, this.#io.scheduler),
+      {
+        priority: 'background',
+      },
+    );
     await this.#ask('space', DISK_SPACE_WAIT_MS, () => this.#askSpace());
     await this.#ask('rocketmq', ROCKETMQ_WAIT_MS, () => this.#askRocketMq());
     return this.#registry.scrape();
@@ -106,7 +120,9 @@ export class ServerMetrics {
     const view = this.#view;
     const leads = view?.broker?.ready === true && view.stateMachine !== null;
     if (leads) await view.broker.retryCounts.whenCounted(() => {});
-    this.#sampled.lags = leads ? await consumerLags(view.stateMachine, this.#io.scheduler, view.replica?.logTimeMs() ?? 0) : [];
+    this.#sampled.lags = leads
+      ? await consumerLags(view.stateMachine, this.#io.scheduler, view.replica?.logTimeMs() ?? 0)
+      : [];
   }
 
   async #askSpace(): Promise<void> {
@@ -118,7 +134,10 @@ export class ServerMetrics {
     this.#sampled.rocketmq = (await this.#view?.rocketmq?.counts()) ?? null;
   }
 
-  /** Starts a query unless one is running, and waits for it for at most `waitMs`. Until it is answered, the previous values remain. */
+  /**
+   * Starts a query unless one is running, and waits for it for at most `waitMs`. Until it is answered, the previous
+   * values remain.
+   */
   async #ask(kind: 'space' | 'lags' | 'rocketmq', waitMs: number, question: () => Promise<void>): Promise<void> {
     const { clock } = this.#io;
     const asked = this.#asked.get(kind) ?? question().finally(() => this.#asked.delete(kind));

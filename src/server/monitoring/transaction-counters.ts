@@ -48,7 +48,8 @@ export class TransactionCounters {
       for (const [topic, { ms }] of this.#byTopic) emit(ms, topic);
     });
     registry.histogram('rocketmq_finish_message_latency_milliseconds', (emit) => {
-      for (const [topic, { committedSeconds }] of this.#byTopic) if (committedSeconds.count > 0) emit(committedSeconds, topic);
+      for (const [topic, { committedSeconds }] of this.#byTopic)
+        if (committedSeconds.count > 0) emit(committedSeconds, topic);
     });
   }
 }

@@ -1,6 +1,14 @@
 import type { ConfigFile } from '../../config/file.ts';
 import { dialsOwnCluster } from '../../config/security-settings.ts';
-import { CONFIG_KEYS, ConfigError, type ConfigKey, type ConfigSources, type Configuration, readConfig, settingOf } from '../../config.ts';
+import {
+  CONFIG_KEYS,
+  ConfigError,
+  type ConfigKey,
+  type ConfigSources,
+  type Configuration,
+  readConfig,
+  settingOf,
+} from '../../config.ts';
 import { expandedPath } from './expanded-path.ts';
 import { exposedFiles, exposedSecret } from './exposed-files.ts';
 
@@ -19,7 +27,10 @@ export interface NamedConfigFile extends ConfigFile {
  * Reads the settings of a replica on this machine: expands their paths, and warns of secrets that other users can read.
  * @throws ConfigError with every problem
  */
-export function localConfiguration(sources: Omit<ConfigSources, 'file' | 'place'>, file: NamedConfigFile | null = null): Configuration {
+export function localConfiguration(
+  sources: Omit<ConfigSources, 'file' | 'place'>,
+  file: NamedConfigFile | null = null,
+): Configuration {
   const read = readConfig({ ...sources, ...(file && { file: file.values, place: file.place }) });
   // LEDGERMQ_CA_FILE may be meant for other programs.
   const used = PATHS.filter((key) => key !== 'caFile' || dialsOwnCluster(read.config));

@@ -1,7 +1,7 @@
 /**
- * Runs a replica inside an application. It gets a thread of its own: a handler that blocks the application's event loop does not stop
- * Raft's heartbeats, and an exception in the broker ends only that thread. Nothing here touches signals, the umask or the exit of the
- * process.
+ * Runs a replica inside an application. It gets a thread of its own: a handler that blocks the application's event loop
+ * does not stop Raft's heartbeats, and an exception in the broker ends only that thread. Nothing here touches signals,
+ * the umask or the exit of the process.
  */
 import { existsSync } from 'node:fs';
 import { resolve as absolutePath } from 'node:path';
@@ -34,7 +34,10 @@ export type BrokerSettings = { readonly [K in ConfigKey]?: Given<(typeof SETTING
 export interface RunningBroker extends AsyncDisposable {
   /** Address for the option `endpoints` of a client. */
   readonly endpoint: string;
-  /** Resolves with the reason if the broker ends without stop(), for example after a failed write. It can then be started again. Never rejects. */
+  /**
+   * Resolves with the reason if the broker ends without stop(), for example after a failed write. It can then be
+   * started again. Never rejects.
+   */
   readonly ended: Promise<Error>;
   /** Completes pending answers, closes the ports and releases the directory. The data stays. Safe to repeat. */
   stop(): Promise<void>;
@@ -46,10 +49,12 @@ export type FromBroker =
   | { readonly kind: 'failed'; readonly error: Error; readonly problems: readonly string[] | null };
 
 /**
- * Starts a durable broker in this process, with the settings and checks of `ledgermq broker`. A broker group of one replica serves clients
- * when this resolves. A replica of a larger group has recovered its log, and may still wait for its peers.
+ * Starts a durable broker in this process, with the settings and checks of `ledgermq broker`. A broker group of one
+ * replica serves clients when this resolves. A replica of a larger group has recovered its log, and may still wait for
+ * its peers.
  * @param settings take precedence over the variables LEDGERMQ_…
- * @throws ConfigError for a setting, file or directory that cannot be used; Error for a fault that may pass, such as a port in use
+ * @throws ConfigError for a setting, file or directory that cannot be used; Error for a fault that may pass, such as a
+ * port in use
  */
 export async function startBroker(settings: BrokerSettings = {}): Promise<RunningBroker> {
   const refusal = refusalOf(process.versions.node, OLDEST_BROKER_NODE);
@@ -60,7 +65,9 @@ export async function startBroker(settings: BrokerSettings = {}): Promise<Runnin
     throw new ConfigError(["startBroker() takes an object of settings, like { dataDir: './data/broker' }"]);
   const configuration = localConfiguration({ options: settings, env: process.env });
   if (configuration.config.standbyOf !== '')
-    throw new ConfigError(['standbyOf: a site must be able to stop serving and start again, so run its replicas with `ledgermq broker`']);
+    throw new ConfigError([
+      'standbyOf: a site must be able to stop serving and start again, so run its replicas with `ledgermq broker`',
+    ]);
   // The thread shares the application's working directory, which may change.
   const config = { ...configuration.config, dataDir: absolutePath(configuration.config.dataDir) };
   const lock = await lockDirectory(config.dataDir, LOCK_NAME, FORMER_PROCESS_MS).catch((error: unknown) => {
@@ -95,11 +102,14 @@ function runThread(configuration: Configuration, onStarted: (worker: Worker) => 
     worker.on('message', (message: FromBroker) => {
       if (message.kind === 'started') onStarted(worker);
       // Node posts messages of its own, for example under --watch.
-      else if (message.kind === 'failed') failure ??= message.problems === null ? message.error : new ConfigError(message.problems);
+      else if (message.kind === 'failed')
+        failure ??= message.problems === null ? message.error : new ConfigError(message.problems);
     });
     worker.on('error', (error: Error) => {
       failure ??= error;
     });
-    worker.once('exit', (code) => resolve(failure ?? (code === 0 ? null : new Error(`the broker's thread ended with code ${code}`))));
+    worker.once('exit', (code) =>
+      resolve(failure ?? (code === 0 ? null : new Error(`the broker's thread ended with code ${code}`))),
+    );
   });
 }

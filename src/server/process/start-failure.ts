@@ -8,22 +8,25 @@ const NOT_A_DIRECTORY = 'it is not a directory; correct the path';
 const DIRECTORY_FAULTS: Readonly<Record<string, string>> = {
   EACCES: FORBIDDEN,
   EPERM: FORBIDDEN,
-  EROFS: 'its file system is read-only for this process; mount it for writing, or allow it in the unit of systemd (ReadWritePaths)',
+  EROFS:
+    'its file system is read-only for this process; mount it for writing, or allow it in the unit of systemd (ReadWritePaths)',
   ENOTDIR: NOT_A_DIRECTORY,
   ELOOP: NOT_A_DIRECTORY,
   ENAMETOOLONG: NOT_A_DIRECTORY,
 };
 
 /**
- * Adds cause and remedy to the error of a start. A fault that stays until somebody acts becomes a ConfigError. Others may pass by
- * themselves: a port or directory that is in use, an address that the machine does not have yet, a full disk.
+ * Adds cause and remedy to the error of a start. A fault that stays until somebody acts becomes a ConfigError. Others
+ * may pass by themselves: a port or directory that is in use, an address that the machine does not have yet, a full
+ * disk.
  */
 export function explainStart(error: unknown, config: Pick<BrokerConfig, 'host' | 'port' | 'dataDir'>): unknown {
   if (error instanceof LogForeign) return new ConfigError([error.message], { cause: error });
   if (!(error instanceof Error)) return error;
   const { code = '', path, syscall } = error as NodeJS.ErrnoException;
   if (path === undefined) return explainListening(error, config);
-  const remedy = code === 'ENOENT' && syscall === 'mkdir' ? 'it cannot be created there; correct the path' : DIRECTORY_FAULTS[code];
+  const remedy =
+    code === 'ENOENT' && syscall === 'mkdir' ? 'it cannot be created there; correct the path' : DIRECTORY_FAULTS[code];
   if (remedy === undefined) return error;
   return new ConfigError([`dataDir ${config.dataDir} cannot be used (${error.message}): ${remedy}`], { cause: error });
 }

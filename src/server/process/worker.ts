@@ -23,7 +23,10 @@ function fail(error: unknown): never {
   process.exit(1);
 }
 
-/** The only voter of a group elects itself at once. Others are not waited for: their peers may start only after this application has. */
+/**
+ * The only voter of a group elects itself at once. Others are not waited for: their peers may start only after this
+ * application has.
+ */
 async function untilServing(server: Server, { replicas, replicaId }: BrokerConfig, clock: Clock): Promise<void> {
   const voters = (): readonly number[] => server.replica?.membership().voters ?? replicas.map((each) => each.replicaId);
   while (server.broker?.ready !== true && voters().every((id) => id === replicaId)) await sleep(clock, READY_POLL_MS);
@@ -31,7 +34,9 @@ async function untilServing(server: Server, { replicas, replicaId }: BrokerConfi
 
 async function run({ config, settings, warnings }: Configuration): Promise<void> {
   const io = nodeIo();
-  const server = await startServer(config, io, { settings, warnings }).catch((error: unknown) => fail(explainStart(error, config)));
+  const server = await startServer(config, io, { settings, warnings }).catch((error: unknown) =>
+    fail(explainStart(error, config)),
+  );
   void directoryLost(config.dataDir).then(fail);
   void server.ended.then((error) => fail(explainStart(error, config)));
   await untilServing(server, config, io.clock);

@@ -19,9 +19,15 @@ const KEY_BYTES = 32;
 const MIN_KEY_CHARACTERS = 32;
 const derive = promisify(pbkdf2);
 
-type Settings = Pick<BrokerConfig, 'clientAccess' | 'adminPasswordFile' | 'adminTokenFile' | 'signingKeyFile' | 'clusterId' | 'peerSecret'>;
+type Settings = Pick<
+  BrokerConfig,
+  'clientAccess' | 'adminPasswordFile' | 'adminTokenFile' | 'signingKeyFile' | 'clusterId' | 'peerSecret'
+>;
 
-/** Logins at one broker, as its configuration says. The administrator's password and the token can change while the broker runs. */
+/**
+ * Logins at one broker, as its configuration says. The administrator's password and the token can change while the
+ * broker runs.
+ */
 export class BrokerAccess {
   readonly options: AccessOptions;
   /** For the metrics and the status of this broker. undefined: they need none. */
@@ -47,17 +53,30 @@ export class BrokerAccess {
   }
 
   /** @throws Error that names the setting, the file and the remedy */
-  static async open(config: Settings, io: Pick<Io, 'clock' | 'disk' | 'random'>, event: ReportEvent): Promise<BrokerAccess> {
+  static async open(
+    config: Settings,
+    io: Pick<Io, 'clock' | 'disk' | 'random'>,
+    event: ReportEvent,
+  ): Promise<BrokerAccess> {
     const { clientAccess, adminPasswordFile, adminTokenFile, signingKeyFile, clusterId, peerSecret } = config;
-    const watched = <T>(setting: string, path: string, parse: (text: string) => T | Promise<T>): Promise<WatchedSecret<T>> | null =>
+    const watched = <T>(
+      setting: string,
+      path: string,
+      parse: (text: string) => T | Promise<T>,
+    ): Promise<WatchedSecret<T>> | null =>
       path === '' ? null : WatchedSecret.open({ setting, path, parse }, io, event);
     // All brokers of the cluster use the same salt, so that a client derives its keys only once.
-    const salt = createHash('sha256').update(`${ADMIN} ${clusterId}`).digest().subarray(0, SALT_BYTES).toString('base64');
+    const salt = createHash('sha256')
+      .update(`${ADMIN} ${clusterId}`)
+      .digest()
+      .subarray(0, SALT_BYTES)
+      .toString('base64');
     const password = await watched('adminPasswordFile', adminPasswordFile, async (text) =>
       verifierOf(await scramKeys(text, salt, DEFAULT_ITERATIONS)),
     );
     const token = await watched('adminTokenFile', adminTokenFile, checkedToken);
-    // The client port shows salts to unauthenticated clients. Guessing the peer secret from them costs as much as guessing a password.
+    // The client port shows salts to unauthenticated clients. Guessing the peer secret from them costs as much as
+    // guessing a password.
     const decoyKey = await derive(peerSecret, `decoy ${clusterId}`, DEFAULT_ITERATIONS, KEY_BYTES, 'sha256');
     // Read once: passwords that are stored with the former key would be lost.
     const signingSecret = await readSecret(io.disk, 'signingKeyFile', signingKeyFile);
@@ -69,7 +88,10 @@ export class BrokerAccess {
     return new BrokerAccess({ mode: clientAccess, random: io.random, decoyKey, signingKey }, salt, password, token);
   }
 
-  /** Begins to read the files again every 30 s. @param adminChanged called when the administrator's passwords have changed */
+  /**
+   * Begins to read the files again every 30 s.
+   * @param adminChanged called when the administrator's passwords have changed
+   */
   watch(adminChanged: () => void): void {
     this.#password?.watch(() => {
       this.#admin = this.#adminNow();
@@ -101,6 +123,7 @@ export class BrokerAccess {
 }
 
 function checkedToken(text: string): string {
-  if (!TOKEN.test(text)) throw new Error('a token must have letters, digits and . _ ~ + / = - only; create one with openssl rand -hex 32');
+  if (!TOKEN.test(text))
+    throw new Error('a token must have letters, digits and . _ ~ + / = - only; create one with openssl rand -hex 32');
   return text;
 }

@@ -15,7 +15,10 @@ export interface PlainCounts {
   accepted: number;
 }
 
-type TlsSettings = Pick<BrokerConfig, 'tlsCertFile' | 'tlsKeyFile' | 'tlsClientCaFile' | 'clientTls' | 'peerTls' | 'adminTls'>;
+type TlsSettings = Pick<
+  BrokerConfig,
+  'tlsCertFile' | 'tlsKeyFile' | 'tlsClientCaFile' | 'clientTls' | 'peerTls' | 'adminTls'
+>;
 
 /** TLS of one replica: its keys, and counts of the connections without TLS. */
 export class BrokerTls {
@@ -34,7 +37,11 @@ export class BrokerTls {
 
   /** @throws Error that names the file and the remedy */
   static async open(settings: TlsSettings, io: Pick<Io, 'clock' | 'disk'>, event: ReportEvent): Promise<BrokerTls> {
-    return new BrokerTls(settings, event, settings.tlsCertFile === '' ? null : await CertificateFiles.open(settings, io, event));
+    return new BrokerTls(
+      settings,
+      event,
+      settings.tlsCertFile === '' ? null : await CertificateFiles.open(settings, io, event),
+    );
   }
 
   /** TLS for one port; call it once for each. @returns undefined if the port has none */
@@ -57,7 +64,10 @@ export class BrokerTls {
     };
   }
 
-  /** Keys for a port whose clients do not check certificates: the broker's own ones or, without a certificate, ones made for this purpose. */
+  /**
+   * Keys for a port whose clients do not check certificates: the broker's own ones or, without a certificate, ones made
+   * for this purpose.
+   */
   anyKeys(): () => TlsKeys {
     return this.#keysOf('client');
   }
@@ -81,6 +91,14 @@ export class BrokerTls {
 function ownKeys(): TlsKeys {
   const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const [from, to] = [new Date('2000-01-01'), new Date('2049-12-31')];
-  const cert = createCertificate({ subject: 'ledgermq', publicKey, issuer: 'ledgermq', issuerKey: privateKey, from, to, serial: 1 });
+  const cert = createCertificate({
+    subject: 'ledgermq',
+    publicKey,
+    issuer: 'ledgermq',
+    issuerKey: privateKey,
+    from,
+    to,
+    serial: 1,
+  });
   return { cert, key: privateKey.export({ type: 'pkcs8', format: 'pem' }) as string };
 }

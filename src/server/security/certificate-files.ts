@@ -25,8 +25,8 @@ interface Loaded {
 }
 
 /**
- * The certificate of one replica. Its files are read again every 30 s. A pair that does not match is reported, and the former one stays in
- * use. Open connections keep the certificate with which they began.
+ * The certificate of one replica. Its files are read again every 30 s. A pair that does not match is reported, and the
+ * former one stays in use. Open connections keep the certificate with which they began.
  */
 export class CertificateFiles {
   readonly #files: Files;
@@ -87,7 +87,11 @@ export class CertificateFiles {
   }
 
   #report({ expiresMs, names }: Loaded): void {
-    this.#event('certificate loaded', { file: this.#files.tlsCertFile, names, expires: new Date(expiresMs).toISOString() });
+    this.#event('certificate loaded', {
+      file: this.#files.tlsCertFile,
+      names,
+      expires: new Date(expiresMs).toISOString(),
+    });
     this.#reportedMs = Number.NEGATIVE_INFINITY;
     this.#watchExpiry();
   }
@@ -98,7 +102,11 @@ export class CertificateFiles {
     if (expiresMs - nowMs > EXPIRES_SOON_MS || nowMs - this.#reportedMs < DAY_MS) return;
     this.#reportedMs = nowMs;
     const days = Math.floor((expiresMs - nowMs) / DAY_MS);
-    this.#event('certificate expires', { file: this.#files.tlsCertFile, expires: new Date(expiresMs).toISOString(), days });
+    this.#event('certificate expires', {
+      file: this.#files.tlsCertFile,
+      expires: new Date(expiresMs).toISOString(),
+      days,
+    });
   }
 }
 

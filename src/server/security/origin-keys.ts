@@ -4,7 +4,10 @@ import type { Random } from '../../io/random.ts';
 const KEY_BYTES = 32;
 
 export interface OriginKeys {
-  /** With it, this broker proves the address of an HTTP client for which it logs in. null: no other broker would accept a proof. */
+  /**
+   * With it, this broker proves the address of an HTTP client for which it logs in. null: no other broker would accept
+   * a proof.
+   */
   readonly own: string | null;
   readonly accepted: readonly string[];
 }

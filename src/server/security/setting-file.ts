@@ -24,7 +24,12 @@ export class ReadFailed extends Error {
  * Reads the file that a setting names, up to `maxBytes`.
  * @throws Error that names the setting, the file and the remedy; ReadFailed
  */
-export async function readSettingFile(disk: Disk, setting: string, path: string, maxBytes: number): Promise<Uint8Array> {
+export async function readSettingFile(
+  disk: Disk,
+  setting: string,
+  path: string,
+  maxBytes: number,
+): Promise<Uint8Array> {
   try {
     const file = await disk.open(path, { access: 'read' });
     try {

@@ -5,7 +5,10 @@ import { readSecret } from './secret-file.ts';
 
 /** Time between two reads of the file. */
 const REREAD_MS = 30_000;
-/** How long the former secret still works after a change. Kubernetes needs up to two minutes to change the file in all pods. */
+/**
+ * How long the former secret still works after a change. Kubernetes needs up to two minutes to change the file in all
+ * pods.
+ */
 const FORMER_MS = 600_000;
 
 export interface SecretSource<T> {
@@ -23,8 +26,9 @@ interface Secret<T> {
 }
 
 /**
- * A secret whose file can change while the broker runs. After a change, the former secret works for another 10 minutes, so that programs
- * and other machines have time to get the new one. If the file cannot be used, this is reported, and nothing changes.
+ * A secret whose file can change while the broker runs. After a change, the former secret works for another 10 minutes,
+ * so that programs and other machines have time to get the new one. If the file cannot be used, this is reported, and
+ * nothing changes.
  */
 export class WatchedSecret<T> {
   readonly #source: SecretSource<T>;
@@ -45,7 +49,11 @@ export class WatchedSecret<T> {
   }
 
   /** Reads the file once; watch() reads it again. @throws Error that names the setting, the file and the remedy */
-  static async open<T>(source: SecretSource<T>, io: Pick<Io, 'clock' | 'disk'>, event: ReportEvent): Promise<WatchedSecret<T>> {
+  static async open<T>(
+    source: SecretSource<T>,
+    io: Pick<Io, 'clock' | 'disk'>,
+    event: ReportEvent,
+  ): Promise<WatchedSecret<T>> {
     return new WatchedSecret(source, io, event, await load(source, io, null));
   }
 
@@ -95,7 +103,11 @@ export class WatchedSecret<T> {
       this.#changed();
     });
     const { setting, path } = this.#source;
-    this.#event('secret changed', { setting, file: path, formerWorksUntil: new Date(clock.wallMs() + FORMER_MS).toISOString() });
+    this.#event('secret changed', {
+      setting,
+      file: path,
+      formerWorksUntil: new Date(clock.wallMs() + FORMER_MS).toISOString(),
+    });
     this.#changed();
   }
 }

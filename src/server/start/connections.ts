@@ -31,11 +31,17 @@ export function makePeers(host: Host, { stateMachine, isForced }: Storage, forme
     recoveredMembership: () => parts().recoveredMembership ?? null,
     isNoteNewer: () => hasLostMembership(host),
     isForced: () => isForced,
-    leader: () => ({ isKnown: (parts().replica?.role().leader ?? 0) !== 0, wasKnown: (parts().replica?.counts.leaderChanges ?? 0) > 0 }),
+    leader: () => ({
+      isKnown: (parts().replica?.role().leader ?? 0) !== 0,
+      wasKnown: (parts().replica?.counts.leaderChanges ?? 0) > 0,
+    }),
     conflict: () => parts().gossip?.countConflict(),
     featureLevels: () => stateMachine,
     health: () => ({
-      ...(parts().replica?.health() ?? { belowReserve: parts().recovered?.log.diskFull ?? false, priority: config.leaderPriority }),
+      ...(parts().replica?.health() ?? {
+        belowReserve: parts().recovered?.log.diskFull ?? false,
+        priority: config.leaderPriority,
+      }),
       ...diskUse.report(),
       logStart: stateMachine.startPosition(),
     }),
@@ -48,8 +54,8 @@ export function makePeers(host: Host, { stateMachine, isForced }: Storage, forme
 }
 
 /**
- * Whether the log lost its end and with it the newest membership. Until a leader has restored the log, the membership noted in meta.json
- * decides which replicas vote, so it must not be replaced by an older one.
+ * Whether the log lost its end and with it the newest membership. Until a leader has restored the log, the membership
+ * noted in meta.json decides which replicas vote, so it must not be replaced by an older one.
  */
 export function hasLostMembership({ directory, parts }: Host): boolean {
   const { replica } = parts();

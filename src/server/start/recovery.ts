@@ -16,9 +16,17 @@ import type { Host, Storage } from './parts.ts';
 
 export async function openState(host: Host): Promise<Pick<Storage, 'derived' | 'stateMachine'>> {
   const { config, io, options, descriptors } = host;
-  const damaged = (what: string, cause: Error): void => host.event('derived file damaged', { what, cause: cause.message });
+  const damaged = (what: string, cause: Error): void =>
+    host.event('derived file damaged', { what, cause: cause.message });
   const sizes = options.indexFileSizes ?? indexFileSizesFor(host.directory.segmentBytes);
-  const derived = await DerivedStores.open(io.disk, config.dataDir, damaged, sizes, descriptors.queueFiles, io.scheduler);
+  const derived = await DerivedStores.open(
+    io.disk,
+    config.dataDir,
+    damaged,
+    sizes,
+    descriptors.queueFiles,
+    io.scheduler,
+  );
   const stateMachine = new BrokerStateMachine({
     brokerName: config.brokerName,
     queues: derived,
@@ -30,7 +38,11 @@ export async function openState(host: Host): Promise<Pick<Storage, 'derived' | '
 }
 
 /** @param linkUp connects to the peers, when a repair needs them */
-export async function openStorage(host: Host, isForced: boolean, linkUp: (storage: Storage) => Promise<GroupPeers>): Promise<Storage> {
+export async function openStorage(
+  host: Host,
+  isForced: boolean,
+  linkUp: (storage: Storage) => Promise<GroupPeers>,
+): Promise<Storage> {
   const { config, io } = host;
   const { derived, stateMachine } = await openState(host);
   const repair = new RepairService({

@@ -13,7 +13,10 @@ import { mayCompress } from './recovery.ts';
 
 const SPACE_RETRY_MS = 1_000;
 
-/** Tries again while the disk is full and `isWanted` holds: a full disk delays the formation of the group, but does not stop the replica. */
+/**
+ * Tries again while the disk is full and `isWanted` holds: a full disk delays the formation of the group, but does not
+ * stop the replica.
+ */
 export async function storeFormation(
   host: Host,
   formedWith: Readonly<Record<string, string>>,
@@ -86,7 +89,10 @@ export function makeReplica(
   return replica;
 }
 
-/** Searches the log for damage and repairs it. Also lowers the vote floor as soon as the other replicas confirm that it can be lower. */
+/**
+ * Searches the log for damage and repairs it. Also lowers the vote floor as soon as the other replicas confirm that it
+ * can be lower.
+ */
 export function watchLog({ repair, recovered }: Connected, replica: Replica): void {
   const { log, snapshots } = recovered;
   repair.run({

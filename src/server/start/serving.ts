@@ -144,7 +144,8 @@ export function listen(
     host: config.host,
     port: config.port,
     limits: gatewayLimitsOf(config, descriptors.clientConnections),
-    onRefused: (code: ErrorCode, address: string, detail: string) => host.event('client refused', { code, address, detail }),
+    onRefused: (code: ErrorCode, address: string, detail: string) =>
+      host.event('client refused', { code, address, detail }),
   });
 }
 

@@ -1,4 +1,7 @@
-/** The parts of a server with `standbyOf`: the standby replica that takes the place of all others, or the watch of a member. */
+/**
+ * The parts of a server with `standbyOf`: the standby replica that takes the place of all others, or the watch of a
+ * member.
+ */
 import { LevelOf } from '../../broker/settings/state/feature-level.ts';
 import { ConfigError } from '../../config.ts';
 import type { ObjectStore } from '../../io/object-store.ts';
@@ -20,7 +23,10 @@ export class Retired extends Error {
   override name = 'Retired';
 }
 
-/** Whether the directory is a standby replica's, or is empty at a site that must not form a group by itself. @throws ConfigError */
+/**
+ * Whether the directory is a standby replica's, or is empty at a site that must not form a group by itself.
+ * @throws ConfigError
+ */
 export function mustFollow({ config, directory }: Host): boolean {
   const { following, formedWith } = directory.meta;
   if (following === undefined || following.of === config.standbyOf)
@@ -44,7 +50,10 @@ export function makeStandbyReplica(host: Host): StandbyReplica {
   });
 }
 
-/** Releases without standbys refuse a standby replica's directory, so it may have the files of all levels up to LevelOf.standby. */
+/**
+ * Releases without standbys refuse a standby replica's directory, so it may have the files of all levels up to
+ * LevelOf.standby.
+ */
 async function openFiles(host: Host): Promise<OpenFiles> {
   const { derived, stateMachine } = await openState(host);
   try {

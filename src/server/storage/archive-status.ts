@@ -5,7 +5,10 @@ import type { DiskSpace } from '../../io/disk.ts';
 import type { RaftStatus } from '../../protocol/operations/replicas.ts';
 import type { Replica } from '../../replica/replica.ts';
 
-/** Whether retention must stop waiting for the archive. This holds also in a group whose settings have no limit for disk use. */
+/**
+ * Whether retention must stop waiting for the archive. This holds also in a group whose settings have no limit for disk
+ * use.
+ */
 export function isDiskShort(disks: readonly (DiskSpace | undefined)[]): boolean {
   return disks.some((disk) => disk !== undefined && usedPercent(disk) >= DISK_THRESHOLDS.forced);
 }

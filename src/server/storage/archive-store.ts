@@ -6,8 +6,8 @@ import type { ObjectStore } from '../../io/object-store.ts';
 import { readSettingFile } from '../security/setting-file.ts';
 
 /**
- * The store of the settings; undefined if there is none. Rejects if the key file cannot be used. The store itself is not asked: one that is
- * down must not keep a replica from starting.
+ * The store of the settings; undefined if there is none. Rejects if the key file cannot be used. The store itself is
+ * not asked: one that is down must not keep a replica from starting.
  */
 export async function openArchiveStore(
   config: BrokerConfig,

@@ -28,14 +28,17 @@ const INCARNATION_BYTES = 16;
 const NOTE_AGAIN_MS = 1_000;
 
 /**
- * Whether recovery failed because the directory's contents cannot be trusted or repaired: entries acknowledged here may be lost, or no
- * replica has them intact.
+ * Whether recovery failed because the directory's contents cannot be trusted or repaired: entries acknowledged here may
+ * be lost, or no replica has them intact.
  */
 export function isUnreliable(error: unknown): error is IdentityLost | LogCorrupt {
   return error instanceof IdentityLost || error instanceof LogCorrupt;
 }
 
-/** Refuses to start a group of one whose log has lost its end: no other replica could restore it. @throws LogShortened */
+/**
+ * Refuses to start a group of one whose log has lost its end: no other replica could restore it.
+ * @throws LogShortened
+ */
 export function refuseShortened(dataDir: string, { recovery, lastIndex }: Pick<Log, 'recovery' | 'lastIndex'>): void {
   if (!recovery.isShortened) return;
   throw new LogShortened(
@@ -71,8 +74,8 @@ export class DataDirectory implements RoleDirectory {
   }
 
   /**
-   * Reads meta.json, or creates it in an empty directory. Rejects with LogForeign or LogRefused, and then leaves the directory unchanged,
-   * or with a DiskError.
+   * Reads meta.json, or creates it in an empty directory. Rejects with LogForeign or LogRefused, and then leaves the
+   * directory unchanged, or with a DiskError.
    */
   async identify(): Promise<void> {
     const { disk } = this.#io;
@@ -115,8 +118,8 @@ export class DataDirectory implements RoleDirectory {
   }
 
   /**
-   * Stops the replica after a failure. If its log diverged from the group's, notes that first, so that the next start quarantines this log
-   * instead of failing again.
+   * Stops the replica after a failure. If its log diverged from the group's, notes that first, so that the next start
+   * quarantines this log instead of failing again.
    */
   afterFailure(error: unknown, end: () => void): void {
     if (!(error instanceof LogDiverged)) {
@@ -137,12 +140,15 @@ export class DataDirectory implements RoleDirectory {
   }
 
   /**
-   * Makes a feature level the directory's format, and waits for space if the disk is full. Rejects with any other DiskError.
+   * Makes a feature level the directory's format, and waits for space if the disk is full. Rejects with any other
+   * DiskError.
    * @returns false if the directory was closed before that
    */
   async markLevel(level: number): Promise<boolean> {
     while (!this.#isClosed) {
-      const marked = this.#work.then(() => (this.meta.formatVersion < level ? this.#change({ formatVersion: level }) : undefined));
+      const marked = this.#work.then(() =>
+        this.meta.formatVersion < level ? this.#change({ formatVersion: level }) : undefined,
+      );
       this.#work = marked.catch(() => undefined);
       try {
         await marked;
@@ -161,8 +167,9 @@ export class DataDirectory implements RoleDirectory {
   }
 
   /**
-   * Records the other voters in meta.json, so that the next start asks them even if damage hides the membership in the log. On a full disk
-   * they go to its copy until there is space: a replica that waited for space could not free any. Rejects with any other DiskError.
+   * Records the other voters in meta.json, so that the next start asks them even if damage hides the membership in the
+   * log. On a full disk they go to its copy until there is space: a replica that waited for space could not free any.
+   * Rejects with any other DiskError.
    */
   noteOthers(membership: GroupMembership, index: number): Promise<void> {
     this.#wanted = { others: votersBesides(membership, this.#config.replicaId), othersAsOf: index };
@@ -210,11 +217,11 @@ export class DataDirectory implements RoleDirectory {
     this.#meta = await quarantine(disk, this.#config.dataDir, this.meta, this.#newIncarnation(), why);
   }
 
-  // ---- RoleDirectory ---------------------------------------------------------------------------------------------------
+  // ---- RoleDirectory ------------------------------------------------------------------------------------------------
 
   /**
-   * A member becomes a standby replica that follows this site, with its log. It gets another incarnation, because that log will lose its
-   * end.
+   * A member becomes a standby replica that follows this site, with its log. It gets another incarnation, because that
+   * log will lose its end.
    */
   retire(of: string): Promise<void> {
     const retired = this.#work.then(() => this.#takeRole({ following: { of }, incarnation: this.#newIncarnation() }));
@@ -231,7 +238,8 @@ export class DataDirectory implements RoleDirectory {
     const { dataDir, standbyOf } = this.#config;
     const of = this.meta.following?.of ?? standbyOf;
     await this.#takeRole({ following: { of, isEmptying: true }, incarnation: this.#newIncarnation() });
-    for (const name of await disk.list(dataDir)) if (!STAYS.has(name) && name !== META_COPY_NAME) await disk.remove(`${dataDir}/${name}`);
+    for (const name of await disk.list(dataDir))
+      if (!STAYS.has(name) && name !== META_COPY_NAME) await disk.remove(`${dataDir}/${name}`);
     await disk.syncDirectory(dataDir);
     await this.follow({ of });
   }
@@ -240,11 +248,19 @@ export class DataDirectory implements RoleDirectory {
     if (this.meta.following !== undefined) await this.#takeRole({ formedWith });
   }
 
-  /** Drops all that concerns the former role. The format keeps older releases out, which would take a standby replica for a member. */
+  /**
+   * Drops all that concerns the former role. The format keeps older releases out, which would take a standby replica
+   * for a member.
+   */
   #takeRole(role: Partial<Meta>): Promise<void> {
     const { formatVersion, clusterId, brokerName, replicaId, incarnation } = this.meta;
     const identity = { clusterId, brokerName, replicaId, incarnation, segmentBytes: this.segmentBytes };
-    return this.#replace({ formatVersion: Math.max(formatVersion, FIRST_LEVEL_FORMAT), ...identity, formedWith: null, ...role });
+    return this.#replace({
+      formatVersion: Math.max(formatVersion, FIRST_LEVEL_FORMAT),
+      ...identity,
+      formedWith: null,
+      ...role,
+    });
   }
 
   #change(news: Partial<Meta>): Promise<void> {
@@ -274,7 +290,9 @@ export class DataDirectory implements RoleDirectory {
 
 /** The voters other than `ownId`, with their addresses. */
 function votersBesides(membership: GroupMembership, ownId: number): MetaPeer[] {
-  const ids = [...new Set([...membership.voters, ...(membership.outgoing ?? [])])].filter((id) => id !== ownId).sort((a, b) => a - b);
+  const ids = [...new Set([...membership.voters, ...(membership.outgoing ?? [])])]
+    .filter((id) => id !== ownId)
+    .sort((a, b) => a - b);
   return ids.flatMap((id) => {
     const member = memberOf(membership, id);
     return member === undefined ? [] : [{ replicaId: id, host: member.host, port: member.port }];

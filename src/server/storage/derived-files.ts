@@ -4,23 +4,33 @@ import type { Scheduler } from '../../io/scheduler.ts';
 import type { ConsumeQueue } from '../../log/indexes/consume-queue-types.ts';
 import { ConsumeQueues } from '../../log/indexes/consume-queues.ts';
 import type { IndexFileSizes } from '../../log/indexes/index-file.ts';
-import { ID_BLOCK, IndexFiles, type IndexRange, keyIndexHash, messageIdHash, referenceHash } from '../../log/indexes/index-files.ts';
+import {
+  ID_BLOCK,
+  IndexFiles,
+  type IndexRange,
+  keyIndexHash,
+  messageIdHash,
+  referenceHash,
+} from '../../log/indexes/index-files.ts';
 import type { DerivedFiles } from '../../replica/derived.ts';
 
 /**
- * Candidates that are examined for one message id. ID_BLOCK ids share an index item. Each id may have a batch of its own, which may have
- * been sent twice, and copied within the log several times. So the log holds a few batches per id; further candidates are hash collisions.
+ * Candidates that are examined for one message id. ID_BLOCK ids share an index item. Each id may have a batch of its
+ * own, which may have been sent twice, and copied within the log several times. So the log holds a few batches per id;
+ * further candidates are hash collisions.
  */
 const MAX_ID_CANDIDATES = 64 * ID_BLOCK;
 
-/** ConsumeQueues and indexes of one replica. The replica maintains them as files, the state machine adds their entries. */
+/**
+ * ConsumeQueues and indexes of one replica. The replica maintains them as files, the state machine adds their entries.
+ */
 export class DerivedStores implements DerivedFiles, QueueStore, MessageIdIndex {
   readonly #queues: ConsumeQueues;
   /** Index of message ids. */
   readonly #index: IndexFiles;
   /**
-   * Index of message keys. It has its own files, so that a directory from a release without it is recognised, and the index is rebuilt from
-   * the log.
+   * Index of message keys. It has its own files, so that a directory from a release without it is recognised, and the
+   * index is rebuilt from the log.
    */
   readonly #keys: IndexFiles;
   /** Range of the log that both indexes covered after their last truncation. */
@@ -58,7 +68,7 @@ export class DerivedStores implements DerivedFiles, QueueStore, MessageIdIndex {
     return new DerivedStores(queues, await openIndex('index'), await openIndex('keyindex'));
   }
 
-  // ---- QueueStore, MessageIdIndex: used by the state machine ---------------------------------------------------------------
+  // ---- QueueStore, MessageIdIndex: used by the state machine --------------------------------------------------------
 
   queue(topic: string, topicId: number, queueId: number): ConsumeQueue {
     return this.#queues.queue(topic, topicId, queueId);
@@ -96,7 +106,7 @@ export class DerivedStores implements DerivedFiles, QueueStore, MessageIdIndex {
     return (await this.#index.search(referenceHash(position), range)).positions.toReversed();
   }
 
-  // ---- DerivedFiles: used by the replica -----------------------------------------------------------------------------------
+  // ---- DerivedFiles: used by the replica ----------------------------------------------------------------------------
 
   async truncateFrom(position: number): Promise<void> {
     const indexes = [this.#index, this.#keys];
@@ -105,7 +115,8 @@ export class DerivedStores implements DerivedFiles, QueueStore, MessageIdIndex {
       end: Math.min(position, ...indexes.map(({ coveredPosition }) => coveredPosition)),
     };
     await this.#queues.truncateFrom(position);
-    for (const index of indexes) if (!(await index.truncateFrom(position))) this.#indexed = { start: Number.POSITIVE_INFINITY, end: 0 };
+    for (const index of indexes)
+      if (!(await index.truncateFrom(position))) this.#indexed = { start: Number.POSITIVE_INFINITY, end: 0 };
   }
 
   covers(startPosition: number, position: number): boolean {
@@ -113,7 +124,8 @@ export class DerivedStores implements DerivedFiles, QueueStore, MessageIdIndex {
   }
 
   async dropUnclaimed(): Promise<void> {
-    // The start does not wait for the removal of thousands of directories. The next flush() does, and reports a failure.
+    // The start does not wait for the removal of thousands of directories. The next flush() does, and reports a
+    // failure.
     this.#queues.dropUnclaimed().catch(() => undefined);
   }
 

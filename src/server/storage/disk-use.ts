@@ -5,8 +5,8 @@ import type { PeerHealth } from '../../replica/leadership/leadership.ts';
 
 const INTERVAL_MS = 1_000;
 /**
- * A crowded disk is measured again shortly before its next report. One measurement makes a follower compress, and only the next shows the
- * gain. With reports that are a second old, the leader refuses sends meanwhile.
+ * A crowded disk is measured again shortly before its next report. One measurement makes a follower compress, and only
+ * the next shows the gain. With reports that are a second old, the leader refuses sends meanwhile.
  */
 const CROWDED = { freeShare: 1 / 3, againMs: 800 } as const;
 
@@ -14,7 +14,10 @@ type DiskReport = Pick<PeerHealth, 'disk' | 'diskPosition'>;
 /** Returns undefined until the log is recovered. */
 type LogOf = () => Pick<Log, 'endPosition' | 'noteFreeSpace'> | undefined;
 
-/** Disk use of this replica. Each keep-alive reports it to the peers, so that the leader knows the disks of the whole group. */
+/**
+ * Disk use of this replica. Each keep-alive reports it to the peers, so that the leader knows the disks of the whole
+ * group.
+ */
 export class DiskUse {
   readonly #clock: Clock;
   readonly #disk: Pick<Disk, 'space'>;
@@ -34,7 +37,9 @@ export class DiskUse {
     this.#directory = directory;
   }
 
-  /** Returns the last known values and refreshes them in the background, so a disk that hangs never blocks the caller. */
+  /**
+   * Returns the last known values and refreshes them in the background, so a disk that hangs never blocks the caller.
+   */
   report(): DiskReport {
     if (this.#clock.monotonicMs() - this.#askedMs < INTERVAL_MS) return this.#known;
 
@@ -51,7 +56,9 @@ export class DiskUse {
     return disk === undefined ? {} : { disk };
   }
 
-  /** Also tells the log, so that a leader hands over whenever it has seen that its disk is full. Rejects with DiskError. */
+  /**
+   * Also tells the log, so that a leader hands over whenever it has seen that its disk is full. Rejects with DiskError.
+   */
   async measure(): Promise<DiskSpace> {
     const space = await this.#disk.space(this.#directory);
     this.#log()?.noteFreeSpace(space, this.#isLeader());

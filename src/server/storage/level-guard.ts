@@ -11,12 +11,13 @@ export interface LevelGuardPorts {
 }
 
 /**
- * Keeps older releases out of a data directory whose feature level was raised. Otherwise they would notice the raise only when they apply
- * its entry. By then they have recovered the log without the files that they do not know, and have written to it.
+ * Keeps older releases out of a data directory whose feature level was raised. Otherwise they would notice the raise
+ * only when they apply its entry. By then they have recovered the log without the files that they do not know, and have
+ * written to it.
  *
- * Every release checks the format in meta.json before it changes anything, so that format is the level. The releases up to level 10 read
- * only format 1, and must be able to open a directory of their own level. A raise to one of those levels is followed by a snapshot instead,
- * which a release that is too old refuses before it opens the log.
+ * Every release checks the format in meta.json before it changes anything, so that format is the level. The releases up
+ * to level 10 read only format 1, and must be able to open a directory of their own level. A raise to one of those
+ * levels is followed by a snapshot instead, which a release that is too old refuses before it opens the log.
  */
 export class LevelGuard {
   readonly #state: { readonly featureLevel: number };
@@ -28,7 +29,10 @@ export class LevelGuard {
     this.#state = state;
   }
 
-  /** The level whose files may be written: no release below it opens the log. Until start(), the state is that of a snapshot. */
+  /**
+   * The level whose files may be written: no release below it opens the log. Until start(), the state is that of a
+   * snapshot.
+   */
   get level(): number {
     return this.#ports === null ? this.#state.featureLevel : this.#level;
   }

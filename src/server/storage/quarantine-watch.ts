@@ -21,9 +21,9 @@ export interface QuarantineWatchPorts {
 }
 
 /**
- * Keeps quarantined directories while there is space. Below the reserve, each check removes one of them. Otherwise a replica
- * that has rejoined could fill its disk with two copies of its log, and a follower with a full disk does not receive the entries that
- * would delete old segments.
+ * Keeps quarantined directories while there is space. Below the reserve, each check removes one of them. Otherwise a
+ * replica that has rejoined could fill its disk with two copies of its log, and a follower with a full disk does not
+ * receive the entries that would delete old segments.
  */
 export class QuarantineWatch {
   readonly #ports: QuarantineWatchPorts;

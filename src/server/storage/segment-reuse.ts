@@ -6,7 +6,10 @@ import type { SegmentReuse } from '../../log/segments/spare-segments.ts';
 /** Spares are gone this many points of disk use before retention would delete messages to free space. */
 const MARGIN_PERCENT = 5;
 
-/** When a replica writes the files of deleted segments again: not while a downgrade is possible, and not on a disk that needs the space. */
+/**
+ * When a replica writes the files of deleted segments again: not while a downgrade is possible, and not on a disk that
+ * needs the space.
+ */
 export function segmentReuseOf(
   { retentionDiskPercent }: Pick<BrokerConfig, 'retentionDiskPercent'>,
   guard: { readonly level: number },

@@ -3,8 +3,9 @@ import { type Disk, DiskError } from '../../io/disk.ts';
 const FILE = 'raft/clean-stop';
 
 /**
- * An empty file that a clean stop leaves, and the next start removes. It tells planned restarts from crashes for the alerts, and nothing
- * else depends on it. So it is not synced, and a disk that refuses it only makes a stop count as a crash.
+ * An empty file that a clean stop leaves, and the next start removes. It tells planned restarts from crashes for the
+ * alerts, and nothing else depends on it. So it is not synced, and a disk that refuses it only makes a stop count as a
+ * crash.
  */
 export class StopMark {
   /** The last process had stopped cleanly. false until take(). */

@@ -50,16 +50,23 @@ export class ArchiveTail {
     this.history = history;
   }
 
-  /** Whether a read is due. Behind a lasting obstruction, the listings grow long, so the pauses between them do, too. */
+  /**
+   * Whether a read is due. Behind a lasting obstruction, the listings grow long, so the pauses between them do, too.
+   */
   get isDue(): boolean {
     return this.obstruction === null || this.#clock.monotonicMs() >= this.#obstructed.retryAtMs;
   }
 
   /**
-   * Passes on what follows the log's end, up to the archive's end or an obstruction. Rejects like `append`, or with a StoreError.
+   * Passes on what follows the log's end, up to the archive's end or an obstruction. Rejects like `append`, or with a
+   * StoreError.
    * @param isThorough also looks where the next chunk rarely is
    */
-  async read(end: () => LogEnd, append: (groups: readonly ArchivedGroup[]) => Promise<void>, isThorough: boolean): Promise<void> {
+  async read(
+    end: () => LogEnd,
+    append: (groups: readonly ArchivedGroup[]) => Promise<void>,
+    isThorough: boolean,
+  ): Promise<void> {
     await this.#lookAround();
     try {
       const segment = await this.#chunksAt(end().position);
@@ -71,13 +78,17 @@ export class ArchiveTail {
         for await (const groups of this.#groupsIn(this.history.segments(end().position), end())) await append(groups);
       this.obstruction = null;
     } catch (error) {
-      if (!(error instanceof ArchiveGap || error instanceof ArchiveMismatch || error instanceof UnreadableObject)) throw error;
+      if (!(error instanceof ArchiveGap || error instanceof ArchiveMismatch || error instanceof UnreadableObject))
+        throw error;
       this.#obstructedAt(end().index, error);
     }
   }
 
   /** Like readLog(), up to the first chunk that is too new. */
-  async *#groupsIn(segments: Iterable<ArchivedSegment> | AsyncIterable<ArchivedSegment>, end: LogEnd): ReturnType<typeof readLog> {
+  async *#groupsIn(
+    segments: Iterable<ArchivedSegment> | AsyncIterable<ArchivedSegment>,
+    end: LogEnd,
+  ): ReturnType<typeof readLog> {
     let newer: Chunk | undefined;
     async function* known(): AsyncGenerator<ArchivedSegment, void, void> {
       for await (const segment of segments) {

@@ -45,8 +45,8 @@ export type Promotion = Pick<Takeover, 'term' | 'epoch' | 'isComplete' | 'isSusp
 };
 
 /**
- * The log and the state of a standby replica. Everything in the archive is committed, so it is applied at once. Snapshots and trims happen
- * as on a member. All methods reject with LogCorrupt or a DiskError.
+ * The log and the state of a standby replica. Everything in the archive is committed, so it is applied at once.
+ * Snapshots and trims happen as on a member. All methods reject with LogCorrupt or a DiskError.
  */
 export class FollowedLog {
   readonly files: OpenFiles;
@@ -98,7 +98,8 @@ export class FollowedLog {
         advanced: (index) => {
           const start = stateMachine.startPosition();
           if (start > (this.#trims.at(-1)?.start ?? 0)) this.#trims.push({ index, start });
-          if (index === log.lastIndex) this.#snapshots.advanced(index, this.#applier.logTimeMs, this.#applier.endPosition);
+          if (index === log.lastIndex)
+            this.#snapshots.advanced(index, this.#applier.logTimeMs, this.#applier.endPosition);
           this.#wake();
         },
       },
@@ -118,7 +119,10 @@ export class FollowedLog {
     return { lastIndex, lastChecksum, endPosition, logTimeMs: lastLogTimeMs };
   }
 
-  /** Whether the log has all messages that the state refers to. One that began at a snapshot has them only after a later trim. */
+  /**
+   * Whether the log has all messages that the state refers to. One that began at a snapshot has them only after a later
+   * trim.
+   */
   get isWhole(): boolean {
     const { log, state } = this.files;
     return log.lastIndex > log.start.index && state.startPosition() + BLOCK_BYTES >= log.start.position;
@@ -131,8 +135,8 @@ export class FollowedLog {
   }
 
   /**
-   * The other site has deleted and compressed its files before it wrote on, and its disks are no larger. So this one takes the log in small
-   * steps, and waits for that space between them.
+   * The other site has deleted and compressed its files before it wrote on, and its disks are no larger. So this one
+   * takes the log in small steps, and waits for that space between them.
    */
   async append(groups: readonly ArchivedGroup[]): Promise<void> {
     for (const step of runsOf(groups, STEP_SHARE * this.files.log.verifier.segmentBytes)) {
@@ -143,7 +147,10 @@ export class FollowedLog {
     }
   }
 
-  /** Gives up if no space comes, as when a deletion hangs on a snapshot. The writer then finds the disk full, and reports that. */
+  /**
+   * Gives up if no space comes, as when a deletion hangs on a snapshot. The writer then finds the disk full, and
+   * reports that.
+   */
   async #untilFreed(): Promise<void> {
     const { io, config } = this.#ports;
     for (; this.#failure === null; await sleep(io.clock, FREEING_POLL_MS)) {
@@ -163,7 +170,10 @@ export class FollowedLog {
     }
   }
 
-  /** A full disk deletes without the snapshot of a trim, as that of a follower does. But a crash must not take the trim's copies back. */
+  /**
+   * A full disk deletes without the snapshot of a trim, as that of a follower does. But a crash must not take the
+   * trim's copies back.
+   */
   #allowDeletion(): void {
     const { durableIndex } = this.files.log;
     while ((this.#trims[1]?.index ?? Number.POSITIVE_INFINITY) <= durableIndex) this.#trims.shift();
@@ -177,8 +187,8 @@ export class FollowedLog {
   }
 
   /**
-   * Each replica writes the same bytes, so the group begins with equal logs. The term is far above the former site's: clients follow it,
-   * and its first entry raises the tokens and ends the history.
+   * Each replica writes the same bytes, so the group begins with equal logs. The term is far above the former site's:
+   * clients follow it, and its first entry raises the tokens and ends the history.
    * @param afterIndex the last entry of the former site. Entries after it are those of an interrupted call
    */
   async promote(afterIndex: number, promotion: Promotion): Promise<void> {
@@ -192,9 +202,13 @@ export class FollowedLog {
       [EntryType.command, encodeCommand({ type: 'featureLevelRaise', level: LevelOf.standby })],
       [EntryType.command, encodeCommand({ type: 'promoted', generation, isSuspended })],
       ...(mayShift && keepsOffsets ? [[EntryType.command, encodeCommand({ type: 'offsetsKept', term })] as const] : []),
-      [EntryType.membership, encodeMembership({ voters: ids(true), learners: [], outgoing: null, members, replacing: ids(false), epoch })],
+      [
+        EntryType.membership,
+        encodeMembership({ voters: ids(true), learners: [], outgoing: null, members, replacing: ids(false), epoch }),
+      ],
     ] as const;
-    for (const [type, body] of entries.slice(log.lastIndex - afterIndex)) await this.#writer.appendEntry(type, body, term);
+    for (const [type, body] of entries.slice(log.lastIndex - afterIndex))
+      await this.#writer.appendEntry(type, body, term);
     const recordsWrites = hardState.load()?.recordsWrites === true;
     await hardState.save({ ...NOTHING_STORED, term, durableEndPosition: log.syncedPosition, recordsWrites });
   }
@@ -220,14 +234,15 @@ export class FollowedLog {
   async #applyAll(): Promise<void> {
     const { log } = this.files;
     this.#applier.commit(log.lastIndex);
-    while (this.#failure === null && this.#applier.appliedIndex < log.lastIndex) await new Promise<void>((wake) => (this.#wake = wake));
+    while (this.#failure === null && this.#applier.appliedIndex < log.lastIndex)
+      await new Promise<void>((wake) => (this.#wake = wake));
     if (this.#failure !== null) throw this.#failure.error;
   }
 }
 
 /**
- * Removes the entries after a point from the log of a directory that is not open. A shorter log stays as it is: the next chunk shows
- * whether it belongs to the same line.
+ * Removes the entries after a point from the log of a directory that is not open. A shorter log stays as it is: the
+ * next chunk shows whether it belongs to the same line.
  * @returns false if the log has another entry there, or cannot be truncated that far
  */
 export async function rewind({ openFiles }: FollowedLogPorts, { lastIndex, lastChecksum }: LogPoint): Promise<boolean> {

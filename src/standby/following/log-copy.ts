@@ -61,7 +61,10 @@ export class LogCopy {
     const log = this.#log?.files.log;
     const usedBytes = totalBytes - freeBytes;
     const logBytes = Math.min(usedBytes, log?.diskBytes(log.start.position, log.endPosition) ?? 0);
-    const use = log === undefined ? '' : `: the log takes ${formatSize(logBytes)}, and other files ${formatSize(usedBytes - logBytes)}`;
+    const use =
+      log === undefined
+        ? ''
+        : `: the log takes ${formatSize(logBytes)}, and other files ${formatSize(usedBytes - logBytes)}`;
     return `its disk of ${formatSize(totalBytes)} is full${use}. Remove files that are not LedgerMQ's, or enlarge it: it needs at least the size of the disks of site ${config.standbyOf}`;
   }
 
@@ -84,7 +87,8 @@ export class LogCopy {
   }
 
   /**
-   * Begins a copy where a restore would. A former one is discarded only when the snapshot has arrived, which also proves the key.
+   * Begins a copy where a restore would. A former one is discarded only when the snapshot has arrived, which also
+   * proves the key.
    * @param start base of the first segment
    */
   async begin(history: History, start: number, following: Following, reason: string): Promise<FollowedLog> {
@@ -100,7 +104,8 @@ export class LogCopy {
     // Recovery refuses a log that begins at a snapshot, but has no hard state.
     const hardState = await HardStateFile.open(io.disk, `${config.dataDir}/raft`);
     await hardState.save(NOTHING_STORED).finally(() => hardState.close());
-    if (head !== null) await (await SnapshotStore.open(io.disk, `${config.dataDir}/snapshot`)).save(head.meta, head.state);
+    if (head !== null)
+      await (await SnapshotStore.open(io.disk, `${config.dataDir}/snapshot`)).save(head.meta, head.state);
     return await this.open();
   }
 
@@ -111,8 +116,8 @@ export class LogCopy {
   }
 
   /**
-   * Makes the log end where the former site's part of the promoted log does. Rejects with a StoreError if the archive is needed for that,
-   * and fails.
+   * Makes the log end where the former site's part of the promoted log does. Rejects with a StoreError if the archive
+   * is needed for that, and fails.
    * @returns `short` if the archive ends before; `other` if this copy cannot be used
    */
   async reach({ point, term }: Takeover, history: () => Promise<History>): Promise<'reached' | 'short' | 'other'> {

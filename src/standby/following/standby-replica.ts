@@ -13,7 +13,14 @@ import { RECOVER_NOTE, readRecoverNote } from '../../replica/membership/forced-r
 import type { PeerIdentity } from '../../replica/membership/formation.ts';
 import { decodeMembership } from '../../replica/membership/membership.ts';
 import { Caller } from '../echo.ts';
-import { ABANDONED_MS, type GroupRecord, type Handovers, PROMOTION_TERMS, recordOf, type Takeover } from '../handover.ts';
+import {
+  ABANDONED_MS,
+  type GroupRecord,
+  type Handovers,
+  PROMOTION_TERMS,
+  recordOf,
+  type Takeover,
+} from '../handover.ts';
 import { historyToFollow, isAddedGroup } from '../histories.ts';
 import { Register } from '../register.ts';
 import type { CopyReport, RoleReport } from '../report.ts';
@@ -28,7 +35,9 @@ const POLL_MS = 1_000;
 const HANDOVER_POLL_MS = 100;
 /** A standby replica whose read brings entries and has lasted this long is far from the archive's end. */
 const LOADING_MS = 5_000;
-/** Planning a load lists a whole history. After a failure, the next attempt waits this many times as long as that took. */
+/**
+ * Planning a load lists a whole history. After a failure, the next attempt waits this many times as long as that took.
+ */
 const REPLAN_FACTOR = 10;
 const MAX_REPLAN_MS = 60_000;
 
@@ -41,8 +50,8 @@ export interface StandbyReplicaPorts extends LogCopyPorts {
 const isDamage = (error: unknown): error is Error => error instanceof LogCorrupt || error instanceof IdentityLost;
 
 /**
- * A replica of the standby, or an empty one that does not know yet which site serves. Each step derives its work from the directory and the
- * store, so a crash at any point only repeats some.
+ * A replica of the standby, or an empty one that does not know yet which site serves. Each step derives its work from
+ * the directory and the store, so a crash at any point only repeats some.
  */
 export class StandbyReplica {
   readonly #ports: StandbyReplicaPorts;
@@ -118,7 +127,12 @@ export class StandbyReplica {
     const isFar = isInLongRead && point.lastIndex > reading.afterIndex;
     const { isHeard, error } = this.#caller;
     const copy = {
-      state: log !== null && log === this.#caughtUp && this.#isUsable(log) && !isFar ? 'following' : history ? 'loading' : 'waiting',
+      state:
+        log !== null && log === this.#caughtUp && this.#isUsable(log) && !isFar
+          ? 'following'
+          : history
+            ? 'loading'
+            : 'waiting',
       incarnation: directory.meta.incarnation,
       history,
       point,
@@ -185,9 +199,12 @@ export class StandbyReplica {
     return log.isWhole && log.files.log.lastTerm >= (this.#record?.takeover?.term ?? 0);
   }
 
-  // ---- following -------------------------------------------------------------------------------------------------------
+  // ---- following ----------------------------------------------------------------------------------------------------
 
-  /** The directory keeps its history until the next `standby rejoin`. A later one may be empty, or that of a mistaken restore. */
+  /**
+   * The directory keeps its history until the next `standby rejoin`. A later one may be empty, or that of a mistaken
+   * restore.
+   */
   async #chooseTail(record: GroupRecord | undefined): Promise<ArchiveTail | null> {
     const { io, config, store, directory, onEvent } = this.#ports;
     const { following } = directory.meta;
@@ -205,11 +222,17 @@ export class StandbyReplica {
     return this.#tail;
   }
 
-  /** Only warns. An empty replica may replace one of a site that is in use, and following needs no conditional write. */
+  /**
+   * Only warns. An empty replica may replace one of a site that is in use, and following needs no conditional write.
+   */
   async #probeStore(): Promise<void> {
     const { io, config, store, onEvent } = this.#ports;
     this.#hasProbed = true;
-    const reason = await storeWarning(store, config, `${config.brokerName}-${config.replicaId}-${Math.round(io.clock.wallMs())}`);
+    const reason = await storeWarning(
+      store,
+      config,
+      `${config.brokerName}-${config.replicaId}-${Math.round(io.clock.wallMs())}`,
+    );
     if (reason !== null && !this.#isStopped) onEvent('store probe failed', { store: store.url, reason });
   }
 
@@ -262,12 +285,14 @@ export class StandbyReplica {
     const { obstruction, successor } = tail;
     if (obstruction === null || obstruction.isLasting) this.#caughtUp = log;
     const replaced =
-      successor && `site ${tail.history.place.clusterId} has begun another history, ${successor}; \`ledgermq standby rejoin\` loads it`;
+      successor &&
+      `site ${tail.history.place.clusterId} has begun another history, ${successor}; \`ledgermq standby rejoin\` loads it`;
     // A forced promotion cannot wait for an obstruction to last.
     const cause = obstruction?.isLasting || isForced ? obstruction?.error.message : undefined;
     this.#setProblem([replaced, cause].filter((text) => text).join('; '));
     if (stop === null) await this.#reloadIfStuck(tail, log);
-    else if (this.#isUsable(log) && (isForced || log.files.state.archive.supersededBy === stop.handover)) this.#finalFor = stop.handover;
+    else if (this.#isUsable(log) && (isForced || log.files.state.archive.supersededBy === stop.handover))
+      this.#finalFor = stop.handover;
   }
 
   /** After a gap, the copy is kept until the archive has a restore point behind it. */
@@ -289,7 +314,7 @@ export class StandbyReplica {
     );
   }
 
-  // ---- becoming a member -----------------------------------------------------------------------------------------------
+  // ---- becoming a member --------------------------------------------------------------------------------------------
 
   async #withoutHistory(now: Handovers): Promise<boolean> {
     const { store, config, directory } = this.#ports;
@@ -308,11 +333,16 @@ export class StandbyReplica {
         return await this.#promote(takeover.point.lastIndex, { ...takeover, generation });
       await this.#discard('its log is not that of the promoted group');
     }
-    this.#setProblem(`this site serves broker group ${config.brokerName}, but no other replica answers that this empty one could join`);
+    this.#setProblem(
+      `this site serves broker group ${config.brokerName}, but no other replica answers that this empty one could join`,
+    );
     return await this.#joinPeers();
   }
 
-  /** @returns false if the copy is of no use. Rejects with a StoreError while the group may need it for its first election */
+  /**
+   * @returns false if the copy is of no use. Rejects with a StoreError while the group may need it for its first
+   * election
+   */
   async #reach(takeover: Takeover): Promise<boolean> {
     try {
       const outcome = await this.#copy.reach(takeover, () => this.#history(takeover.history));
@@ -322,21 +352,29 @@ export class StandbyReplica {
       );
     } catch (error) {
       if (!(error instanceof StoreError) || this.#isStopped) throw error;
-      if (error instanceof ArchiveMismatch || (await this.#ports.askPeers()).some(({ hasLeader }) => hasLeader)) return false;
+      if (error instanceof ArchiveMismatch || (await this.#ports.askPeers()).some(({ hasLeader }) => hasLeader))
+        return false;
       throw error;
     }
   }
 
-  /** `raft recover`, for a site whose store is lost. The higher generation makes the leader claim the group if the store returns. */
+  /**
+   * `raft recover`, for a site whose store is lost. The higher generation makes the leader claim the group if the store
+   * returns.
+   */
   async #continueAlone(): Promise<true> {
     const { config, directory } = this.#ports;
     const refuse = (why: string): never => {
-      throw new LogRefused(`${config.dataDir} cannot be recovered: ${why}. To cancel the recovery, delete its file ${RECOVER_NOTE}`);
+      throw new LogRefused(
+        `${config.dataDir} cannot be recovered: ${why}. To cancel the recovery, delete its file ${RECOVER_NOTE}`,
+      );
     };
     // A member's start refuses this, too, but then the log would have the higher generation already.
-    if ((await this.#ports.askPeers()).some(({ hasLeader }) => hasLeader)) refuse('its broker group has a leader at this site');
+    if ((await this.#ports.askPeers()).some(({ hasLeader }) => hasLeader))
+      refuse('its broker group has a leader at this site');
     // The archive may be lost, so damage must not make it load again.
-    const unlessDamaged = (error: unknown): Promise<never> => (isDamage(error) ? refuse(error.message) : Promise.reject(error));
+    const unlessDamaged = (error: unknown): Promise<never> =>
+      isDamage(error) ? refuse(error.message) : Promise.reject(error);
     const log = (await this.#copy.exists()) ? await this.#copy.open().catch(unlessDamaged) : null;
     if (log?.isWhole !== true) return refuse('it has no complete log');
     const { state } = log.files;
@@ -365,7 +403,9 @@ export class StandbyReplica {
     return true;
   }
 
-  /** An empty replica may start as a member once another one is. It can then never take part in forming the group again. */
+  /**
+   * An empty replica may start as a member once another one is. It can then never take part in forming the group again.
+   */
   async #joinPeers(): Promise<boolean> {
     if (!(await this.#ports.askPeers()).some(({ formedWith }) => formedWith !== null)) return false;
     await this.#ports.directory.join(null);

@@ -6,7 +6,8 @@ import { doubtOf, type GroupSurvey, obstacleOf, type Site, surveySite } from './
 /** The leader looks for a first call every 5 s, and a standby replica reads the status every 10 s. */
 const FIRST_ECHO_MS = 20_000;
 const POLL_MS = 1_000;
-const SAME_BUCKET = 'Both sites need the same bucket, not a copy of it, with the same keys and the right to read and write';
+const SAME_BUCKET =
+  'Both sites need the same bucket, not a copy of it, with the same keys and the right to read and write';
 
 function isUnheard({ isOwn, reports }: GroupSurvey): boolean {
   const answers = reports.flatMap(({ copy }) => copy?.isHeard ?? []);
@@ -25,8 +26,8 @@ export async function surveyWithEcho(site: Site, onWait?: (text: string) => void
 }
 
 /**
- * A warning for the site that serves. It cannot tell a standby that has yet to start from one with a copied bucket; the standby can.
- * Rejects with a StoreError.
+ * A warning for the site that serves. It cannot tell a standby that has yet to start from one with a copied bucket; the
+ * standby can. Rejects with a StoreError.
  */
 export async function unseenStandbyOf(site: Site, groups: readonly GroupSurvey[]): Promise<string | null> {
   const { store, standbyOf } = site;
@@ -38,7 +39,9 @@ export async function unseenStandbyOf(site: Site, groups: readonly GroupSurvey[]
 /** Why the site that serves would not learn of this one's promotion. */
 export function deafnessOf({ standbyOf }: Site, groups: readonly GroupSurvey[]): string[] {
   return groups.filter(isUnheard).map(({ brokerName, reports }) => {
-    const cause = reports.find(({ copy }) => copy?.callError)?.copy?.callError ?? `${SAME_BUCKET}. Their clocks must agree within an hour`;
+    const cause =
+      reports.find(({ copy }) => copy?.callError)?.copy?.callError ??
+      `${SAME_BUCKET}. Their clocks must agree within an hour`;
     return `broker group ${brokerName} of site ${standbyOf} has not confirmed that it reads what this site writes, so it may not stop for a promotion. ${cause}`;
   });
 }

@@ -1,7 +1,10 @@
 import { type GroupRecord, type LogPoint, PROMOTION_TERMS, recordOf, type Takeover } from '../handover.ts';
 import type { Site } from './survey.ts';
 
-/** The log of a broker group has continued at both sites, and one branch was given up: by a forced promotion, or by a take-back. */
+/**
+ * The log of a broker group has continued at both sites, and one branch was given up: by a forced promotion, or by a
+ * take-back.
+ */
 export interface Fork {
   readonly brokerName: string;
   /** The generation that began with it. */
@@ -37,7 +40,8 @@ export async function lastFork(site: Site, brokerName: string, fromGeneration = 
     const record = recordOf(value, brokerName);
     if (record === undefined) break;
     const { takeover, generation, rejoin } = record;
-    if (claim !== null && claim.site !== record.site) return forkOf(claim, takeover && rejoin < generation ? promotedBy(takeover) : null);
+    if (claim !== null && claim.site !== record.site)
+      return forkOf(claim, takeover && rejoin < generation ? promotedBy(takeover) : null);
     if (generation < fromGeneration) return null;
     if (takeover?.isComplete === false) return forkOf(record, replacedBy(takeover));
     claim = takeover === null ? record : null;
@@ -45,6 +49,16 @@ export async function lastFork(site: Site, brokerName: string, fromGeneration = 
   return claim && forkOf(claim, null);
 }
 
-const replacedBy = ({ point, history, term }: Takeover): Branch => ({ point, firstHistory: history, fromTerm: 0, beforeTerm: term });
+const replacedBy = ({ point, history, term }: Takeover): Branch => ({
+  point,
+  firstHistory: history,
+  fromTerm: 0,
+  beforeTerm: term,
+});
 
-const promotedBy = ({ point, term }: Takeover): Branch => ({ point, firstHistory: '', fromTerm: term, beforeTerm: term + PROMOTION_TERMS });
+const promotedBy = ({ point, term }: Takeover): Branch => ({
+  point,
+  firstHistory: '',
+  fromTerm: term,
+  beforeTerm: term + PROMOTION_TERMS,
+});

@@ -27,8 +27,8 @@ export interface LostTail {
 }
 
 /**
- * Counts what the replaced site has archived of it so far. After `raft recover`, that site continues its log in another history, which may
- * have more of it or less. Rejects with a StoreError or a SourceError.
+ * Counts what the replaced site has archived of it so far. After `raft recover`, that site continues its log in another
+ * history, which may have more of it or less. Rejects with a StoreError or a SourceError.
  * @returns null if the archive has none of it
  */
 export async function lostTail(store: ObjectStore, { clusterId, brokerName, branch }: Fork): Promise<LostTail | null> {
@@ -52,7 +52,8 @@ export async function replayOf({ source, point }: Pick<LostTail, 'source' | 'poi
   return new LogReplay(source, { from: await newestSnapshot(source, point.lastIndex) });
 }
 
-const sizeOf = (tail: LostTail | null): number => tail?.topics.reduce((sum, { messages, delayed }) => sum + messages + delayed, 0) ?? 0;
+const sizeOf = (tail: LostTail | null): number =>
+  tail?.topics.reduce((sum, { messages, delayed }) => sum + messages + delayed, 0) ?? 0;
 
 async function tailIn(history: History, point: LogPoint): Promise<LostTail | null> {
   const { lastIndex, endPosition } = point;
@@ -78,5 +79,13 @@ async function tailIn(history: History, point: LogPoint): Promise<LostTail | nul
     }
   }
   const topics = [...counts.values()].sort((a, b) => (a.topic < b.topic ? -1 : 1));
-  return { history: history.place.name, source, point, state: replay.state, isCut: firstIndex > lastIndex + 1, sinceMs, topics };
+  return {
+    history: history.place.name,
+    source,
+    point,
+    state: replay.state,
+    isCut: firstIndex > lastIndex + 1,
+    sinceMs,
+    topics,
+  };
 }

@@ -7,8 +7,8 @@ export const PATIENCE_MS = ABANDONED_MS / 2;
 const CALLS_BEFORE_READ = 20;
 
 /**
- * How long a promotion waits for the last entries. A planned one has a fixed time, because the other site could serve instead. A forced
- * one has no such choice, so it waits while a replica makes progress.
+ * How long a promotion waits for the last entries. A planned one has a fixed time, because the other site could serve
+ * instead. A forced one has no such choice, so it waits while a replica makes progress.
  */
 export class Patience {
   readonly #clock: Clock;
@@ -31,7 +31,8 @@ export class Patience {
   async timing<T>(call: Promise<T>): Promise<T> {
     const beganMs = this.#clock.monotonicMs();
     const result = await call;
-    if (this.#isForced) this.#limitMs = Math.max(this.#limitMs, CALLS_BEFORE_READ * (this.#clock.monotonicMs() - beganMs));
+    if (this.#isForced)
+      this.#limitMs = Math.max(this.#limitMs, CALLS_BEFORE_READ * (this.#clock.monotonicMs() - beganMs));
     return result;
   }
 

@@ -32,7 +32,9 @@ import { lastArchivedIndex, unreadBy } from './unread.ts';
 const POLL_MS = 100;
 /** A forced stop is written again at this age, so that the other site does not take it for abandoned. */
 const RENEW_MS = ABANDONED_MS / 3;
-/** Once a majority of each group is final, the other standby replicas get this long, so that they vote from the start. */
+/**
+ * Once a majority of each group is final, the other standby replicas get this long, so that they vote from the start.
+ */
 const STRAGGLER_MS = 1_500;
 const START_MS = 120_000;
 const WOULD_LOSE_ARCHIVED =
@@ -52,7 +54,11 @@ export interface PromoteOptions {
 
 export interface Promoted {
   /** All groups that this site has now. `takeover` null: it had the group before. */
-  readonly groups: readonly { readonly brokerName: string; readonly takeover: Takeover | null; readonly isServing: boolean }[];
+  readonly groups: readonly {
+    readonly brokerName: string;
+    readonly takeover: Takeover | null;
+    readonly isServing: boolean;
+  }[];
   /** Why other groups were left out. */
   readonly skipped: readonly string[];
   /** What the archive has, and the promoted groups lack. */
@@ -62,7 +68,10 @@ export interface Promoted {
 /** The terms and epochs that a broker group has used at either site. */
 type Used = Pick<Takeover, 'term' | 'epoch'>;
 
-/** Safe to repeat, also at the same time. Rejects with a Refusal, or with a StoreError after which the outcome is unknown. */
+/**
+ * Safe to repeat, also at the same time. Rejects with a Refusal, or with a StoreError after which the outcome is
+ * unknown.
+ */
 export async function promote(site: Site, options: PromoteOptions): Promise<Promoted> {
   const survey = await surveySite(site);
   const foreign = survey.filter(({ isOwn }) => !isOwn);
@@ -77,10 +86,15 @@ export async function promote(site: Site, options: PromoteOptions): Promise<Prom
       ...((await ignoresCondition(site.store, site)) ? [IGNORES_CONDITION] : []),
     ];
     if (doubts.length > 0)
-      throw new Refusal(`nothing was promoted. If site ${site.standbyOf} is lost, add --force:`, [...doubts, ...problems]);
+      throw new Refusal(`nothing was promoted. If site ${site.standbyOf} is lost, add --force:`, [
+        ...doubts,
+        ...problems,
+      ]);
   }
 
-  const ends = (options.isForced ? ready : []).map(async (group) => [group.brokerName, await lastArchivedIndex(site, group)] as const);
+  const ends = (options.isForced ? ready : []).map(
+    async (group) => [group.brokerName, await lastArchivedIndex(site, group)] as const,
+  );
   const archived = new Map(await Promise.all(ends));
   const now = ready.length === 0 ? null : await handOver(site, ready, archived, options);
 
@@ -94,7 +108,11 @@ export async function promote(site: Site, options: PromoteOptions): Promise<Prom
   return { groups, skipped, givenUp };
 }
 
-function givenUpIn(now: Handovers, { brokerName, history }: GroupSurvey, archived: ReadonlyMap<string, number>): string[] {
+function givenUpIn(
+  now: Handovers,
+  { brokerName, history }: GroupSurvey,
+  archived: ReadonlyMap<string, number>,
+): string[] {
   const takeover = recordOf(now, brokerName)?.takeover;
   if (!takeover) return [];
   const hasSuccessor = history !== null && history.place.name > takeover.history;
@@ -126,28 +144,43 @@ async function handOver(
     // Another command may have replaced the stop. Then both work for that one.
     const handover = recordOf(now, names[0] as string)?.stop?.handover;
     if (handover === undefined)
-      throw refusal ?? new Refusal(`the promotion was cancelled by site ${standbyOf} or another command; repeat it`, [], true);
+      throw (
+        refusal ??
+        new Refusal(`the promotion was cancelled by site ${standbyOf} or another command; repeat it`, [], true)
+      );
 
     const reports = await unlessAborted(site.reports(), options.signal);
     const byGroup = Map.groupBy(reports, ({ brokerName }) => brokerName);
     const finals = names.map((name) => finalOf(byGroup.get(name) ?? [], handover, options.isForced));
     const late = names.filter((_, at) => finals[at]?.length === 0);
-    for (const report of reports) if (late.includes(report.brokerName)) patience.observe(report, archived.get(report.brokerName));
+    for (const report of reports)
+      if (late.includes(report.brokerName)) patience.observe(report, archived.get(report.brokerName));
     if (late.length === 0) {
       const following = names.flatMap((name) => majorityOf(byGroup.get(name) ?? [], isFollowing));
-      decideAtMs = Math.min(decideAtMs, clock.monotonicMs() + (finals.flat().length >= following.length ? 0 : STRAGGLER_MS));
+      decideAtMs = Math.min(
+        decideAtMs,
+        clock.monotonicMs() + (finals.flat().length >= following.length ? 0 : STRAGGLER_MS),
+      );
     }
 
-    if (options.signal?.aborted) refusal = new Refusal(`the promotion was cancelled, and site ${standbyOf} keeps its broker groups`, []);
+    if (options.signal?.aborted)
+      refusal = new Refusal(`the promotion was cancelled, and site ${standbyOf} keeps its broker groups`, []);
     else if (late.length > 0 && patience.isOver) refusal = tooLate(site, late, reports, options);
     else if (late.length > 0) options.onWait?.(`waiting for the last entries of broker group ${late.join(', ')}`);
     else if (clock.monotonicMs() >= decideAtMs) {
       const takeovers = new Map(
-        names.map((name, at) => [name, takeoverOf(finals[at] ?? [], byGroup.get(name) ?? [], used.get(name) as Used, options)]),
+        names.map((name, at) => [
+          name,
+          takeoverOf(finals[at] ?? [], byGroup.get(name) ?? [], used.get(name) as Used, options),
+        ]),
       );
       const unread = [...takeovers].flatMap(([name, takeover]) => unreadBy(takeover, name, archived.get(name)) ?? []);
-      if (unread.length > 0 && !options.losesArchived) refusal = new Refusal(WOULD_LOSE_ARCHIVED, [...unread, ...problemsOf(reports)]);
-      else await register.change((before) => (options.signal?.aborted ? null : withTakeovers(before, clusterId, handover, takeovers)));
+      if (unread.length > 0 && !options.losesArchived)
+        refusal = new Refusal(WOULD_LOSE_ARCHIVED, [...unread, ...problemsOf(reports)]);
+      else
+        await register.change((before) =>
+          options.signal?.aborted ? null : withTakeovers(before, clusterId, handover, takeovers),
+        );
     }
 
     if (refusal !== null) await register.change((before) => withoutStop(before, handover));
@@ -158,7 +191,10 @@ async function handOver(
 }
 
 /** A replica that hangs must not delay a cancellation. */
-function unlessAborted(asking: Promise<readonly ReplicaReport[]>, signal?: AbortSignal): Promise<readonly ReplicaReport[]> {
+function unlessAborted(
+  asking: Promise<readonly ReplicaReport[]>,
+  signal?: AbortSignal,
+): Promise<readonly ReplicaReport[]> {
   return new Promise((resolve, reject) => {
     const abort = (): void => resolve([]);
     if (signal?.aborted) abort();
@@ -199,25 +235,42 @@ function takeoverOf(
 /** Clients may know the term of a history that the standby has not followed. */
 async function usedBy({ store, clusterId, standbyOf }: Site, brokerName: string): Promise<Used> {
   const ignore = (): void => undefined;
-  const histories = await Promise.all([clusterId, standbyOf].map((each) => History.find(store, { clusterId: each, brokerName }, ignore)));
+  const histories = await Promise.all(
+    [clusterId, standbyOf].map((each) => History.find(store, { clusterId: each, brokerName }, ignore)),
+  );
   const infos = histories.flat().map(({ info }) => info);
-  return { term: Math.max(0, ...infos.map(({ term }) => term)), epoch: Math.max(0, ...infos.map(({ epoch }) => epoch)) };
+  return {
+    term: Math.max(0, ...infos.map(({ term }) => term)),
+    epoch: Math.max(0, ...infos.map(({ epoch }) => epoch)),
+  };
 }
 
-function tooLate({ standbyOf }: Site, late: readonly string[], reports: readonly ReplicaReport[], { isForced }: PromoteOptions): Refusal {
+function tooLate(
+  { standbyOf }: Site,
+  late: readonly string[],
+  reports: readonly ReplicaReport[],
+  { isForced }: PromoteOptions,
+): Refusal {
   const how = isForced ? ', which made no progress for' : ' within';
   const reasons = late.map(
-    (name) => `the last entries of broker group ${name} did not reach a majority of this site${how} ${PATIENCE_MS / 1_000} s`,
+    (name) =>
+      `the last entries of broker group ${name} did not reach a majority of this site${how} ${PATIENCE_MS / 1_000} s`,
   );
   const outcome = isForced ? ':' : `, and site ${standbyOf} serves again. If it is lost, add --force.`;
   return new Refusal(`the promotion was cancelled${outcome}`, [...reasons, ...problemsOf(reports)], true);
 }
 
 /** @returns the groups that have a ready leader */
-async function untilServing(site: Site, groups: readonly GroupSurvey[], { onWait, signal }: PromoteOptions): Promise<ReadonlySet<string>> {
+async function untilServing(
+  site: Site,
+  groups: readonly GroupSurvey[],
+  { onWait, signal }: PromoteOptions,
+): Promise<ReadonlySet<string>> {
   const { clock } = site;
   for (const deadlineMs = clock.monotonicMs() + START_MS; ; await sleep(clock, POLL_MS)) {
-    const serving = new Set((await site.reports()).filter(({ member }) => member?.role === 'serving').map(({ brokerName }) => brokerName));
+    const serving = new Set(
+      (await site.reports()).filter(({ member }) => member?.role === 'serving').map(({ brokerName }) => brokerName),
+    );
     const missing = groups.map(({ brokerName }) => brokerName).filter((name) => !serving.has(name));
     if (missing.length === 0 || signal?.aborted || clock.monotonicMs() >= deadlineMs) return serving;
     onWait?.(`waiting for a leader of broker group ${missing.join(', ')}`);

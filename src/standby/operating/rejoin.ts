@@ -41,7 +41,9 @@ export async function rejoin(site: Site, options: RejoinOptions): Promise<Rejoin
   });
   if (!isWritten) throw new Refusal('nothing was changed, because this site has just been promoted', []);
   for (const deadlineMs = clock.monotonicMs() + OBEY_MS; ; await sleep(clock, POLL_MS)) {
-    const members = (await site.reports()).filter(({ brokerName, member }) => member !== null && formations.has(brokerName));
+    const members = (await site.reports()).filter(
+      ({ brokerName, member }) => member !== null && formations.has(brokerName),
+    );
     const late = members.map(({ brokerName, replicaId }) => `${brokerName}-${replicaId}`);
     if (late.length === 0 || clock.monotonicMs() >= deadlineMs) return { groups, late, missing };
   }
@@ -52,7 +54,8 @@ async function untilArchived(site: Site, { isForced, timeoutMs, onWait }: Rejoin
   const { clock, clusterId, standbyOf } = site;
   for (const deadlineMs = clock.monotonicMs() + timeoutMs; ; await sleep(clock, POLL_MS)) {
     const groups = (await surveySite(site)).filter(({ isOwn }) => !isOwn);
-    if (groups.length === 0) throw new Refusal(`site ${clusterId} serves all its broker groups; run this command at site ${standbyOf}`, []);
+    if (groups.length === 0)
+      throw new Refusal(`site ${clusterId} serves all its broker groups; run this command at site ${standbyOf}`, []);
     const waits = groups.flatMap((group) => waitOf(site, group, isForced) ?? []);
     if (waits.length === 0) return groups;
     if (clock.monotonicMs() >= deadlineMs) throw new Refusal('nothing was changed:', waits, true);
@@ -67,7 +70,8 @@ function waitOf({ standbyOf }: Site, { brokerName, reports, status }: GroupSurve
   // Until then, the members here have the only other copy of the log.
   if (status === null) return `site ${standbyOf} has not finished its first upload of broker group ${brokerName}`;
   const members = reports.flatMap(({ member }) => member ?? []);
-  if (isForced || members.length === 0 || members.some(({ isSuperseded, isArchived }) => isSuperseded && isArchived)) return null;
+  if (isForced || members.length === 0 || members.some(({ isSuperseded, isArchived }) => isSuperseded && isArchived))
+    return null;
   const leader = reports.find(({ member }) => member !== null && member.role !== 'other');
   const why = leader === undefined ? 'it has no leader' : leader.problem || 'its leader is still uploading';
   return `broker group ${brokerName} may have messages here that the archive lacks, because ${why}; --force gives them up`;

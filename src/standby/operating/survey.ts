@@ -67,19 +67,22 @@ export async function surveySite(site: Site): Promise<GroupSurvey[]> {
 }
 
 /**
- * A group's replicas, by id: those that answer, and those that all of them list. `raft add` and `raft remove` change no settings, so an
- * added replica may be the only one to list itself, and some lists may still have a removed one.
+ * A group's replicas, by id: those that answer, and those that all of them list. `raft add` and `raft remove` change no
+ * settings, so an added replica may be the only one to list itself, and some lists may still have a removed one.
  */
 export function replicasOf(reports: readonly ReplicaReport[]): ReplicaReport['replicas'] {
   const listed = new Map(reports.flatMap(({ replicas }) => replicas.map((one) => [one.replicaId, one] as const)));
   const answers = (id: number): boolean => reports.some(({ replicaId }) => replicaId === id);
-  const isListedByAll = (id: number): boolean => reports.every(({ replicas }) => replicas.some(({ replicaId }) => replicaId === id));
+  const isListedByAll = (id: number): boolean =>
+    reports.every(({ replicas }) => replicas.some(({ replicaId }) => replicaId === id));
   return [...listed.values()]
     .filter(({ replicaId }) => answers(replicaId) || isListedByAll(replicaId))
     .sort((a, b) => a.replicaId - b.replicaId);
 }
 
-/** The standby replicas of one history that pass the test, if they are a majority of the group's replicas; else none. */
+/**
+ * The standby replicas of one history that pass the test, if they are a majority of the group's replicas; else none.
+ */
 export function majorityOf(reports: readonly ReplicaReport[], passes: (copy: CopyReport) => boolean): StandbyReport[] {
   const passing = reports.filter((report): report is StandbyReport => report.copy !== null && passes(report.copy));
   const alike = [...Map.groupBy(passing, ({ copy }) => copy.history).values()];
@@ -108,12 +111,16 @@ export function obstacleOf({ brokerName, reports, replicas }: GroupSurvey): stri
 }
 
 /** Why the other site may not stop for a promotion of this group, which then needs --force; null: it should. */
-export function doubtOf({ clusterId, standbyOf }: Site, { brokerName, reports, history, status }: GroupSurvey): string | null {
+export function doubtOf(
+  { clusterId, standbyOf }: Site,
+  { brokerName, reports, history, status }: GroupSurvey,
+): string | null {
   const copies = majorityOf(reports, isFollowing).map(({ copy }) => copy);
   const [first] = copies;
   if (first === undefined) return null;
   const group = `broker group ${brokerName} of site ${standbyOf}`;
-  if (history?.place.name !== first.history) return `${group} has begun another history; \`ledgermq standby rejoin\` loads it`;
+  if (history?.place.name !== first.history)
+    return `${group} has begun another history; \`ledgermq standby rejoin\` loads it`;
   if (status?.standbyOf !== clusterId)
     return `${group} would not notice a promotion; upgrade it, and give all its replicas the setting standbyOf=${clusterId}`;
   if (first.featureLevel < LevelOf.standby)
@@ -121,14 +128,19 @@ export function doubtOf({ clusterId, standbyOf }: Site, { brokerName, reports, h
   if (majorityOf(reports, (copy) => isFollowing(copy) && copy.isDiskFull !== true).length === 0)
     return `the last entries of ${group} would find no room at this site`;
   const lagMs = Math.min(...copies.map((copy) => copy.lagMs));
-  return lagMs > BEHIND_MS ? `the newest moment of ${group} that this site has is ${Math.round(lagMs / 1_000)} s old` : null;
+  return lagMs > BEHIND_MS
+    ? `the newest moment of ${group} that this site has is ${Math.round(lagMs / 1_000)} s old`
+    : null;
 }
 
 /**
  * Without a record, nothing stops either of two sites that have each formed the group. Rejects with a StoreError.
  * @returns null unless the other site archives a log of this group, too
  */
-export async function rivalOf({ store, clock, standbyOf }: Site, { brokerName, isOwn, record }: GroupSurvey): Promise<string | null> {
+export async function rivalOf(
+  { store, clock, standbyOf }: Site,
+  { brokerName, isOwn, record }: GroupSurvey,
+): Promise<string | null> {
   if (!isOwn || record !== undefined) return null;
   const other = await newestHistory(store, standbyOf, brokerName);
   if (other === null || (await lastSeenMs(other)) < clock.wallMs()) return null;

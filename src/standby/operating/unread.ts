@@ -5,10 +5,14 @@ import type { Takeover } from '../handover.ts';
 import { type GroupSurvey, isFollowing, majorityOf, type Site } from './survey.ts';
 
 /**
- * The last entry that the archive has for a group, by names and status, which need no key. Chunks are uploaded side by side, so a hole
- * behind the status is the end. Call it before the stop: the other site may go on uploading. Rejects with a StoreError.
+ * The last entry that the archive has for a group, by names and status, which need no key. Chunks are uploaded side by
+ * side, so a hole behind the status is the end. Call it before the stop: the other site may go on uploading. Rejects
+ * with a StoreError.
  */
-export async function lastArchivedIndex({ store, standbyOf }: Site, { brokerName, reports }: GroupSurvey): Promise<number> {
+export async function lastArchivedIndex(
+  { store, standbyOf }: Site,
+  { brokerName, reports }: GroupSurvey,
+): Promise<number> {
   const copy = majorityOf(reports, isFollowing)[0]?.copy;
   const history = copy && (await History.open(store, { clusterId: standbyOf, brokerName, name: copy.history }));
   if (!copy || !history) return 0;

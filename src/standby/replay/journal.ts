@@ -14,9 +14,9 @@ const NUMBER_DIGITS = 10;
 const page = map({ run: text, isLast: bool, keys: list(text, 2 * KEYS_PER_PAGE) });
 
 /**
- * What the replays of one lost tail have dealt with. It is in the store, because the site that serves forgets a finished job, and because
- * the next run may be on another machine. Its pages are numbered, and created only if their name is free, so one run writes at a time. All
- * methods reject with a StoreError.
+ * What the replays of one lost tail have dealt with. It is in the store, because the site that serves forgets a
+ * finished job, and because the next run may be on another machine. Its pages are numbered, and created only if their
+ * name is free, so one run writes at a time. All methods reject with a StoreError.
  */
 export class ReplayJournal {
   readonly #site: Site;
@@ -66,7 +66,8 @@ export class ReplayJournal {
   /** Call it before each send. Rejects with a Refusal if another run has taken over. */
   async keep(): Promise<void> {
     const isDue = this.#unsaved.length >= KEYS_PER_PAGE || this.#site.clock.monotonicMs() - this.#changedMs >= SAVE_MS;
-    if (isDue && !(await this.#write(false))) throw new Refusal('another `standby replay` has taken over, and sends the rest', []);
+    if (isDue && !(await this.#write(false)))
+      throw new Refusal('another `standby replay` has taken over, and sends the rest', []);
   }
 
   async end(): Promise<void> {
@@ -76,7 +77,8 @@ export class ReplayJournal {
   async #write(isLast: boolean): Promise<boolean> {
     const bytes = Buffer.from(JSON.stringify({ run: this.#run, isLast, keys: this.#unsaved }));
     // An attempt whose answer was lost may have taken the name.
-    if (!(await this.#site.store.create(this.#nextName, bytes)) && (await this.#nextPage())?.run !== this.#run) return false;
+    if (!(await this.#site.store.create(this.#nextName, bytes)) && (await this.#nextPage())?.run !== this.#run)
+      return false;
     this.#unsaved = [];
     this.#turn(isLast);
     return true;

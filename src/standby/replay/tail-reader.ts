@@ -17,7 +17,11 @@ export const EVERY_GROUP = '';
 /** Messages of a lost tail, or the number of those that need no replay. */
 export type TailPart =
   /** `older`: sent before the fork, with a delay or in a transaction. `deleted`: with their topic. */
-  | { readonly kind: 'older' | 'deleted' | 'unreadable' | 'uncommitted'; readonly topic: string; readonly count: number }
+  | {
+      readonly kind: 'older' | 'deleted' | 'unreadable' | 'uncommitted';
+      readonly topic: string;
+      readonly count: number;
+    }
   | { readonly kind: 'batch'; readonly topic: string; readonly found: FoundBatch };
 
 /** Reads the messages of a lost tail, and finds in its last state the consumer groups that have not finished them. */
@@ -71,8 +75,8 @@ export class TailReader {
   }
 
   /**
-   * The consumer groups that must get a message again: all, except for workers that have finished it. A stream is a record that further
-   * readers may need, so it gets all its messages.
+   * The consumer groups that must get a message again: all, except for workers that have finished it. A stream is a
+   * record that further readers may need, so it gets all its messages.
    * @param offset null: the message is delayed
    * @param addressee the only group for which it was meant
    */
@@ -94,7 +98,8 @@ export class TailReader {
     const { dedupKeys, jobKeys, logTimeMs, topics } = this.#tail.state;
     const topicId = topics.named(name)?.id ?? 0;
     const bytes = Buffer.from(key);
-    const holder = group === null ? dedupKeys.find(topicId, bytes, logTimeMs) : jobKeys.find(topicId, bytes, group, logTimeMs);
+    const holder =
+      group === null ? dedupKeys.find(topicId, bytes, logTimeMs) : jobKeys.find(topicId, bytes, group, logTimeMs);
     return holder?.msgId === msgId;
   }
 
@@ -103,7 +108,9 @@ export class TailReader {
     if (this.#isOlder(unit, group)) return { kind: 'older', topic, count };
     if (this.#tail.state.topics.withId(topicId) === undefined) return { kind: 'deleted', topic, count };
     const batch = await this.#batches.ofUnit(unit, group, state);
-    return batch === null ? { kind: 'unreadable', topic, count } : { kind: 'batch', topic, found: { batch, cursor: [] } };
+    return batch === null
+      ? { kind: 'unreadable', topic, count }
+      : { kind: 'batch', topic, found: { batch, cursor: [] } };
   }
 
   #isOlder(unit: Unit, group: SourceGroup): boolean {
@@ -126,7 +133,8 @@ export class TailReader {
     const key = queueKey(queue.topic.id, queue.queueId);
     if (state.pop.removed.of(placeOf(group, queue))?.has(offset) === true) return true;
     const popped = state.pop.queuesOf(group)?.get(key);
-    if (offset >= reachedIn(state, group, queue) || popped?.waiting.has(offset) || popped?.checkpointWith(offset)) return false;
+    if (offset >= reachedIn(state, group, queue) || popped?.waiting.has(offset) || popped?.checkpointWith(offset))
+      return false;
 
     const letter = this.#letters.get(letterKey(dlqTopicOf(group), key, offset));
     if (letter === undefined) return true;
@@ -135,4 +143,5 @@ export class TailReader {
   }
 }
 
-const letterKey = (letterTopic: string, originKey: number, offset: number): string => `${letterTopic} ${originKey} ${offset}`;
+const letterKey = (letterTopic: string, originKey: number, offset: number): string =>
+  `${letterTopic} ${originKey} ${offset}`;

@@ -12,7 +12,11 @@ export const backlogs: Feature = {
     await stage.operate((queue) => queue.pause());
     const waiting = await stage.addMany(20, {});
     return async () => {
-      assert.equal(await stage.operate((queue) => queue.state(finished.msgId as string)), null, `${describeJob(finished)} is still stored`);
+      assert.equal(
+        await stage.operate((queue) => queue.state(finished.msgId as string)),
+        null,
+        `${describeJob(finished)} is still stored`,
+      );
       assert.equal(runsOf(waiting).length, 0, 'jobs began during the pause');
       assert.equal((await stage.operate((queue) => queue.counts())).waiting, waiting.length);
       for (const job of waiting) await stage.untilState(job, 'waiting');

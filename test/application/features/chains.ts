@@ -16,7 +16,9 @@ export const chains: Feature<{ readonly service: string }> = {
     const error = new RegExp(`${service} is down`);
     const steps: SentJob[] = [];
     while (steps.length < STEPS)
-      steps.push(await stage.add({ service }, { keepResult: 'state', after: steps.slice(-1).map(({ added }) => added) }));
+      steps.push(
+        await stage.add({ service }, { keepResult: 'state', after: steps.slice(-1).map(({ added }) => added) }),
+      );
     const { added: last } = steps.at(-1) as SentJob;
     await assert.rejects(stage.resultOf(last), { code: 'JOB_FAILED', state: 'deadLetter', reason: error });
 

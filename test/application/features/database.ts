@@ -25,7 +25,8 @@ export const database: Feature = {
         }),
       );
       await sent.catch((error: Error) => {
-        // During an outage, the broker's check can come before the answer to the send. The transaction then must not commit.
+        // During an outage, the broker's check can come before the answer to the send. The transaction then must not
+        // commit.
         const isLate = /DEADLINE_EXCEEDED/.test(error.message) && stage.application.wasDisturbedSince(job.addedMs);
         if (!isLate) assert.match(error.message, /declined/);
         job.fate = 'unstored';
@@ -38,6 +39,9 @@ export const database: Feature = {
     await stage.untilRun('finished', ...jobs);
   },
   audit(jobs) {
-    assert.deepEqual(new Set(jobs.filter(({ tag }) => tag === this.name).map(({ fate }) => fate)), new Set(['finished', 'unstored']));
+    assert.deepEqual(
+      new Set(jobs.filter(({ tag }) => tag === this.name).map(({ fate }) => fate)),
+      new Set(['finished', 'unstored']),
+    );
   },
 };

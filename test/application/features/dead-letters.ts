@@ -28,10 +28,16 @@ async function makeLetters(stage: Stage<Booking>): Promise<() => Promise<void>> 
 
     stage.application.setup.flags.add(account);
     removed.fate = 'removed';
-    assert.ok(await stage.operate(async (queue, isRepeated) => (await queue.remove(removed.msgId as string)) || isRepeated));
-    assert.ok(await stage.operate(async (queue, isRepeated) => (await queue.retry(single.msgId as string)) || isRepeated));
+    assert.ok(
+      await stage.operate(async (queue, isRepeated) => (await queue.remove(removed.msgId as string)) || isRepeated),
+    );
+    assert.ok(
+      await stage.operate(async (queue, isRepeated) => (await queue.retry(single.msgId as string)) || isRepeated),
+    );
     await stage.operate(async (queue, isRepeated) => {
-      const { retried, refused } = await queue.retryAll({ filter: (letter) => letter.reason?.includes(reason) === true });
+      const { retried, refused } = await queue.retryAll({
+        filter: (letter) => letter.reason?.includes(reason) === true,
+      });
       if (refused[0] !== undefined) throw refused[0].error;
       if (!isRepeated) assert.equal(retried, others.length);
     });

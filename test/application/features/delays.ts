@@ -17,7 +17,9 @@ async function delay(stage: Stage, delayMs: number): Promise<() => Promise<void>
     assert.deepEqual(later.runs, []);
 
     await stage.untilState(later, 'delayed');
-    assert.ok(await stage.operate(async (queue, isRepeated) => (await queue.runNow(later.msgId as string)) || isRepeated));
+    assert.ok(
+      await stage.operate(async (queue, isRepeated) => (await queue.runNow(later.msgId as string)) || isRepeated),
+    );
     await stage.untilRun('finished', later);
   };
 }

@@ -17,7 +17,9 @@ export const expiry: Feature<{ readonly isPostponed: boolean }> = {
     await stage.untilRun('finished', lasting);
     await stage.untilState(expiring, 'expired', 'finished');
     stage.application.account.update();
-    assertNone([expiring], 'began after their time to live', ({ runs }) => runs.some(({ beganMs }) => beganMs > expiredMs));
+    assertNone([expiring], 'began after their time to live', ({ runs }) =>
+      runs.some(({ beganMs }) => beganMs > expiredMs),
+    );
   },
   async handle(job, { noteReturn }) {
     if (!job.data.isPostponed) return;

@@ -9,7 +9,9 @@ const MEASURED_JOBS = 18;
 /** Of both workers. They may all have begun jobs of the flood just before the other tenant's arrive. */
 const HANDLERS = 12;
 
-/** In a spread queue, it is in another broker group than the flood, so that the workers have to share their handlers. */
+/**
+ * In a spread queue, it is in another broker group than the flood, so that the workers have to share their handlers.
+ */
 async function keyOfOtherTenant(stage: Stage, { brokerName }: Job): Promise<string> {
   for (;;) {
     const orderingKey = stage.unique();
@@ -40,10 +42,16 @@ async function removeFlood(stage: Stage, flood: readonly Job[], orderingKey: str
   application.account.update();
 
   const late = flood.filter(({ runs }) => runs.some(({ beganMs }) => beganMs > removedMs));
-  assert.ok(late.length <= running, `${late.length} jobs began after their removal, which reported ${running} in progress`);
+  assert.ok(
+    late.length <= running,
+    `${late.length} jobs began after their removal, which reported ${running} in progress`,
+  );
   const gone = flood.filter((job) => countOf(job, 'finished') === 0);
   for (const job of gone) job.fate = 'removed';
-  assert.ok(isExact ? removed === gone.length : removed <= gone.length, `${removed} jobs were removed, and ${gone.length} have not run`);
+  assert.ok(
+    isExact ? removed === gone.length : removed <= gone.length,
+    `${removed} jobs were removed, and ${gone.length} have not run`,
+  );
 }
 
 export const floods: Feature = {
@@ -62,7 +70,10 @@ export const floods: Feature = {
       flood.push(...(await stage.addMany(FLOOD_JOBS, {}, { orderingKey })));
       return shareOfFlood(stage, flood, otherKey);
     });
-    assert.ok(share <= MEASURED_JOBS + HANDLERS, `the flood began ${share} jobs for ${MEASURED_JOBS} of another tenant`);
+    assert.ok(
+      share <= MEASURED_JOBS + HANDLERS,
+      `the flood began ${share} jobs for ${MEASURED_JOBS} of another tenant`,
+    );
 
     await removeFlood(stage, flood, orderingKey);
     await stage.operate((queue) => queue.fair(false));

@@ -11,7 +11,8 @@ interface Step {
   readonly needs?: string;
 }
 
-const add = (stage: Stage<Step>, step: Step, after: readonly AddedJob[] = []) => stage.add(step, { keepResult: true, after });
+const add = (stage: Stage<Step>, step: Step, after: readonly AddedJob[] = []) =>
+  stage.add(step, { keepResult: true, after });
 
 export const flows: Feature<Step> = {
   name: 'flow',
@@ -47,7 +48,8 @@ export const flows: Feature<Step> = {
   },
   async handle(job, { flags }) {
     const { amount, needs } = job.data;
-    if (amount === undefined) return (await job.earlier<number>()).reduce((sum, { result = Number.NaN }) => sum + result, 0);
+    if (amount === undefined)
+      return (await job.earlier<number>()).reduce((sum, { result = Number.NaN }) => sum + result, 0);
     if (needs !== undefined && !flags.has(needs)) throw new NonRetryableError('the source is missing');
     // Each part fails once, and then returns the progress of that attempt.
     const progress = await job.lastProgress<number>();

@@ -24,7 +24,10 @@ export const httpWorkers: Feature<Data> = {
   },
 };
 
-/** The routes run in the worker's process, because the simulator has no HTTP. Its jobs are reserved for as long as a Node worker's. */
+/**
+ * The routes run in the worker's process, because the simulator has no HTTP. Its jobs are reserved for as long as a
+ * Node worker's.
+ */
 export function workOverHttp({ client, name, journal, setup }: Worker, queue: string): HttpWorker {
   return new HttpWorker(
     new SocketlessHttp(client),
@@ -32,7 +35,13 @@ export function workOverHttp({ client, name, journal, setup }: Worker, queue: st
     `worker=${name}&invisibleMs=70s`,
     async ({ receipt, body, attempt, earlier }) => {
       const { id, failures, words } = JSON.parse(body);
-      const end = journal.begin({ id, queue, tag: httpWorkers.name, brokerName: parseReceipt(receipt, queue).brokerName, attempt });
+      const end = journal.begin({
+        id,
+        queue,
+        tag: httpWorkers.name,
+        brokerName: parseReceipt(receipt, queue).brokerName,
+        attempt,
+      });
       await sleep(setup.clock, WORK_MS);
 
       end(attempt <= failures ? 'failed' : 'finished');

@@ -13,7 +13,9 @@ export const keyRates: Feature = {
   promise: 'each key keeps its rate, also when busy workers return its jobs',
   queues: ['texts'],
   async round(stage) {
-    const jobs = await stage.addMany(KEYS.length * JOBS_PER_KEY, {}, (at) => ({ orderingKey: KEYS[at % KEYS.length] as string }));
+    const jobs = await stage.addMany(KEYS.length * JOBS_PER_KEY, {}, (at) => ({
+      orderingKey: KEYS[at % KEYS.length] as string,
+    }));
     assert.ok(!stage.queue.isSpread || new Set(jobs.map(({ brokerName }) => brokerName)).size > 1);
     await stage.untilRun('finished', ...jobs);
     for (const [key, ofKey] of Map.groupBy(jobs, ({ key }) => key)) {

@@ -10,7 +10,8 @@ const BURST_MS = 100;
 
 export const limits: Feature<{ readonly workMs: number }> = {
   name: 'limit',
-  promise: "all workers together keep the queue's rate and concurrency, also when an operator changes the rate or makes it fair",
+  promise:
+    "all workers together keep the queue's rate and concurrency, also when an operator changes the rate or makes it fair",
   queues: ['invoices'],
   pauseMs: 60_000,
   async round(stage) {
@@ -22,7 +23,8 @@ export const limits: Feature<{ readonly workMs: number }> = {
     await stage.untilRun('finished', ...quick);
     const perMs = messages / INVOICE_LIMIT.perMs;
     const burst = Math.max(BURST_MS * perMs, stage.queue.isSpread ? BROKER_GROUPS.length : 1);
-    // A busy worker begins its jobs late and close together. So the rate is judged from before the jobs were added, never between two.
+    // A busy worker begins its jobs late and close together. So the rate is judged from before the jobs were added,
+    // never between two.
     for (const [before, { beganMs }] of runsOf(quick).entries()) {
       const allowed = burst + (beganMs + CLOCKS_MS - (quick[0]?.addedMs as number)) * perMs;
       assert.ok(before + 1 <= allowed, `${before + 1} jobs had begun when the rate allowed ${allowed}`);

@@ -51,10 +51,14 @@ const followUp: Flow = async (stage, early) => {
 const behindDelayedPart: Flow = async (stage, early) => {
   const parts = [await stage.twin().add({}, { keepResult: true, delayMs: WEEKS_MS }), ...early];
   const last = await addLast(stage, parts);
-  return async () => assert.ok((await assertFinishedAfter(stage, last, parts)) < PATIENCE_MS, `${describeJob(last)} was late`);
+  return async () =>
+    assert.ok((await assertFinishedAfter(stage, last, parts)) < PATIENCE_MS, `${describeJob(last)} was late`);
 };
 
-/** Each morning has a safety look. This part ends hours before the next one, so only a leader of the promoted site can wake the job. */
+/**
+ * Each morning has a safety look. This part ends hours before the next one, so only a leader of the promoted site can
+ * wake the job.
+ */
 const behindApproval: Flow = async (stage, early) => {
   const twin = stage.twin();
   const dedupKey = twin.unique();
@@ -65,7 +69,10 @@ const behindApproval: Flow = async (stage, early) => {
     await stage.untilState(last, 'waiting');
     const approving = stage.application.sleep(1_000).then(() => twin.operate((queue) => queue.runNow(approval.added)));
     assert.deepEqual(await Promise.all([twin.resultOf({ dedupKey }), approving]), [approval.id, true]);
-    assert.ok((await assertFinishedAfter(stage, last, parts)) < WAKING_MS, `${describeJob(last)} was late after ${describeJob(approval)}`);
+    assert.ok(
+      (await assertFinishedAfter(stage, last, parts)) < WAKING_MS,
+      `${describeJob(last)} was late after ${describeJob(approval)}`,
+    );
   };
 };
 
@@ -76,7 +83,9 @@ const lateRetry: Flow = async (stage, early) => {
   await stage.untilState(last, 'deadLetter');
   return async () => {
     stage.application.setup.flags.add(needs);
-    await stage.operate((queue) => queue.retryAll({ filter: ({ reason }) => reason?.includes(`${needs} is missing`) === true }));
+    await stage.operate((queue) =>
+      queue.retryAll({ filter: ({ reason }) => reason?.includes(`${needs} is missing`) === true }),
+    );
     assert.ok((await assertFinishedAfter(stage, last, parts)) < WAKING_MS, `${describeJob(last)} was late`);
   };
 };
@@ -87,7 +96,8 @@ export const longFlows: Feature<Step> = {
   queues: ['reports'],
   async throughout(stage) {
     const spread = stage.queue.isSpread ? stage : stage.twin();
-    const addIn = (brokerName: string) => spread.add({}, { keepResult: true, queue: { topic: spread.queue.name, brokerName, queueId: 0 } });
+    const addIn = (brokerName: string) =>
+      spread.add({}, { keepResult: true, queue: { topic: spread.queue.name, brokerName, queueId: 0 } });
     const early = await Promise.all(BROKER_GROUPS.map(addIn));
     assert.deepEqual(
       early.map(({ brokerName }) => brokerName),
@@ -95,7 +105,9 @@ export const longFlows: Feature<Step> = {
     );
     await stage.untilRun('finished', ...early);
 
-    const ends = await Promise.all([followUp, behindDelayedPart, behindApproval, lateRetry].map((flow) => flow(stage, early)));
+    const ends = await Promise.all(
+      [followUp, behindDelayedPart, behindApproval, lateRetry].map((flow) => flow(stage, early)),
+    );
     return async () => void (await Promise.all(ends.map((end) => end())));
   },
   async handle(job, { flags }) {

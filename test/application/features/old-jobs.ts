@@ -24,7 +24,11 @@ export const oldJobs: Feature<{ readonly service?: string }> = {
     return async () => {
       for (const job of waiting) await stage.untilState(job, 'retrying');
       for (const job of finished)
-        assert.equal(await stage.operate((queue) => queue.state(job.msgId as string)), null, `${describeJob(job)} is still stored`);
+        assert.equal(
+          await stage.operate((queue) => queue.state(job.msgId as string)),
+          null,
+          `${describeJob(job)} is still stored`,
+        );
 
       stage.application.setup.flags.add(service);
       await stage.operate((queue) => queue.runRetries({ error: `${service} is down` }));

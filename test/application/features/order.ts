@@ -8,10 +8,14 @@ export const order: Feature<{ readonly failsOnce: boolean }> = {
   promise: 'with order by key, the jobs of a key run one at a time, in the order of the calls, and with rising tokens',
   queues: ['tracking'],
   async round(stage) {
-    const add = (_: unknown, at: number) => stage.add({ failsOnce: stage.random.chance(0.1) }, { orderingKey: `parcel-${at % 3}` });
+    const add = (_: unknown, at: number) =>
+      stage.add({ failsOnce: stage.random.chance(0.1) }, { orderingKey: `parcel-${at % 3}` });
     const jobs: Job[] = await Promise.all(Array.from({ length: 15 }, add));
     await stage.untilRun('finished', ...jobs);
-    for (const ofKey of Map.groupBy(withinDeadline(jobs, stage.application.account.hurriedChanges), ({ key }) => key).values()) {
+    for (const ofKey of Map.groupBy(
+      withinDeadline(jobs, stage.application.account.hurriedChanges),
+      ({ key }) => key,
+    ).values()) {
       const places = runsOf(ofKey).map(({ job }) => ofKey.indexOf(job));
       assert.deepEqual(
         places,

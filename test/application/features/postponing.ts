@@ -14,7 +14,10 @@ export const postponing: Feature<{ readonly restsKey: boolean }> = {
     const job = await stage.add({ restsKey: stage.queue.kind === 'hooks' && stage.random.chance(0.5) });
     await stage.untilRun('finished', job);
     const [first, second] = job.runs;
-    assert.ok(first && second && second.beganMs >= first.endedMs + WAIT_MS - CLOCKS_MS, `${describeJob(job)} did not wait`);
+    assert.ok(
+      first && second && second.beganMs >= first.endedMs + WAIT_MS - CLOCKS_MS,
+      `${describeJob(job)} did not wait`,
+    );
   },
   async handle(job, { flags, noteReturn }) {
     if (flags.has(job.data.id)) return;

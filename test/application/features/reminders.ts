@@ -12,9 +12,15 @@ export const reminders: Feature = {
   queues: SHARED,
   async throughout(stage) {
     const keys = [stage.unique(), stage.unique(), stage.unique()];
-    const jobs = await stage.addMany(3, {}, (at) => ({ delayMs: YEAR_MS, dedupKey: keys[at] as string, dedupUntil: 'finished' }));
+    const jobs = await stage.addMany(3, {}, (at) => ({
+      delayMs: YEAR_MS,
+      dedupKey: keys[at] as string,
+      dedupUntil: 'finished',
+    }));
     const [removed, ...waiting] = jobs as [Job, ...Job[]];
-    assert.ok(await stage.operate(async (queue, isRepeated) => (await queue.remove(removed.msgId as string)) || isRepeated));
+    assert.ok(
+      await stage.operate(async (queue, isRepeated) => (await queue.remove(removed.msgId as string)) || isRepeated),
+    );
     removed.fate = 'removed';
 
     const dueOf = async (job: Job): Promise<number | undefined> => (await stage.untilState(job, 'delayed')).dueAtMs;

@@ -13,7 +13,8 @@ function occurrenceOf(id: string): { readonly name: string; readonly everyMs: nu
 
 /** Tells a schedule that stores nothing from jobs that no worker gets. */
 async function describe(stage: Stage, name: string): Promise<string> {
-  const { message: _, ...schedule } = (await stage.operate((queue) => queue.schedules())).find((each) => each.name === name) ?? {};
+  const { message: _, ...schedule } =
+    (await stage.operate((queue) => queue.schedules())).find((each) => each.name === name) ?? {};
   return JSON.stringify({ schedule, counts: await stage.operate((queue) => queue.counts()) });
 }
 
@@ -35,7 +36,9 @@ async function setSchedule(stage: Stage, everyMs: number, jobs: number): Promise
 
     const { setup } = stage.application;
     const offsetMs = setup.nowMs() - setup.clock.wallMs() - CLOCKS_MS;
-    assertNone(begun(), 'were early', ({ id, runs }) => runs.some(({ beganMs }) => beganMs < occurrenceOf(id).dueMs + offsetMs));
+    assertNone(begun(), 'were early', ({ id, runs }) =>
+      runs.some(({ beganMs }) => beganMs < occurrenceOf(id).dueMs + offsetMs),
+    );
   };
 }
 

@@ -16,7 +16,8 @@ export const tenants: Feature = {
       jobs.filter(({ key }) => key !== undefined),
       ({ key }) => key,
     );
-    const [key, most] = [...byKey].map(([key, ofKey]) => [key, mostAtOnce(ofKey)] as const).sort((a, b) => b[1] - a[1])[0] ?? [];
+    const [key, most] =
+      [...byKey].map(([key, ofKey]) => [key, mostAtOnce(ofKey)] as const).sort((a, b) => b[1] - a[1])[0] ?? [];
     assert.equal(most, TENANT_CONCURRENCY, `${key} had ${most} jobs at once`);
   },
 };

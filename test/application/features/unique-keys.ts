@@ -10,7 +10,11 @@ export const uniqueKeys: Feature<{ readonly flag?: string }> = {
   async round(stage) {
     const dedupKey = stage.unique();
     const dedupUntil = stage.random.pick(['finished', 'started', undefined] as const);
-    const options = { dedupKey, orderingKey: dedupKey, ...(dedupUntil === undefined ? { dedupWindowMs: HOUR_MS } : { dedupUntil }) };
+    const options = {
+      dedupKey,
+      orderingKey: dedupKey,
+      ...(dedupUntil === undefined ? { dedupWindowMs: HOUR_MS } : { dedupUntil }),
+    };
     const first = await stage.add({ flag: dedupKey }, { ...options, delayMs: HOUR_MS });
     const duplicate = await stage.add({}, options);
     assert.deepEqual([first.fate, duplicate.fate], ['finished', 'unstored']);
@@ -25,7 +29,8 @@ export const uniqueKeys: Feature<{ readonly flag?: string }> = {
     stage.application.account.update();
     const hasWaited = first.runs.some((run) => run.outcome !== null);
     stage.application.setup.flags.add(dedupKey);
-    if (dedupUntil !== 'started' || !hasWaited) assert.equal(during.fate, dedupUntil === 'started' ? 'finished' : 'unstored');
+    if (dedupUntil !== 'started' || !hasWaited)
+      assert.equal(during.fate, dedupUntil === 'started' ? 'finished' : 'unstored');
 
     for (const job of [first, during]) if (job.fate === 'finished') await stage.untilState(job, 'finished');
     const after = await stage.add({}, options);

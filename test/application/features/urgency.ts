@@ -22,8 +22,13 @@ export const urgency: Feature = {
 
       // Those of its own broker group pass it only while a worker that is cut off has it.
       const elsewhere = runsOf(bulk).filter(({ brokerName }) => brokerName !== urgent.brokerName);
-      const overtakers = elsewhere.filter(({ beganMs }) => beganMs > storedMs && beganMs < (urgent.runs[0]?.beganMs as number));
-      assert.ok(overtakers.length <= MAX_OVERTAKERS, `${describeJob(urgent)} has waited for ${overtakers.length} newsletters`);
+      const overtakers = elsewhere.filter(
+        ({ beganMs }) => beganMs > storedMs && beganMs < (urgent.runs[0]?.beganMs as number),
+      );
+      assert.ok(
+        overtakers.length <= MAX_OVERTAKERS,
+        `${describeJob(urgent)} has waited for ${overtakers.length} newsletters`,
+      );
       await stage.application.sleep(5_000);
     }
   },

@@ -37,7 +37,8 @@ export class Administrator implements AsyncDisposable {
     const admin = this.#client.admin();
     for (const { name, queues, priorities } of DEFINITIONS.topics) {
       const ranks = priorities === undefined ? {} : { priorities };
-      if (queues !== undefined) await admin.createTopic(name, { ...ranks, queues: queues['a'] as number }, BROKER_GROUPS);
+      if (queues !== undefined)
+        await admin.createTopic(name, { ...ranks, queues: queues['a'] as number }, BROKER_GROUPS);
       // Twice at once, as by two processes that start together. A spread queue has its topic already.
       if (DEFINITIONS.jobQueues.some(({ topic }) => topic === name))
         await Promise.all([this.#client.jobs(name).create(ranks), this.#client.jobs(name).create(ranks)]);
@@ -47,12 +48,16 @@ export class Administrator implements AsyncDisposable {
     // users().create() derives its keys in a thread, whose answer would come at another event in each run.
     for (const { name, permissions } of DEFINITIONS.users) {
       const user = { ...SUPER_USER, name, type: 'normal', permissions: permissions.map(entryOf) } as const;
-      for (const brokerName of BROKER_GROUPS) await this.#core.askLeader(brokerName, Op.userPut, { user, kept: [], keptFrom: '' });
+      for (const brokerName of BROKER_GROUPS)
+        await this.#core.askLeader(brokerName, Op.userPut, { user, kept: [], keptFrom: '' });
     }
     await this.#client.jobs(DESERTED).add('x');
   }
 
-  /** Topics, limits and users as the cluster has them. The operator changes fairness and the size of the stream, so they are left out. */
+  /**
+   * Topics, limits and users as the cluster has them. The operator changes fairness and the size of the stream, so they
+   * are left out.
+   */
   async definitions(): Promise<string[]> {
     const admin = this.#client.admin();
     const topics = (await admin.topics()).map(({ topic, placement }) => [
@@ -69,7 +74,9 @@ export class Administrator implements AsyncDisposable {
     );
   }
 
-  /** The definitions are still these, no message was dropped, and the only queue in trouble is the one without a worker. */
+  /**
+   * The definitions are still these, no message was dropped, and the only queue in trouble is the one without a worker.
+   */
   async check(definitions: readonly string[], application: Application): Promise<void> {
     assert.deepEqual(await this.definitions(), definitions);
     assert.deepEqual((await this.#client.admin().drops()).drops, []);
@@ -89,7 +96,8 @@ export class Administrator implements AsyncDisposable {
     await sources.backlogs.complete((await sources.lists.groups.get()).value.groups.values());
     const { toWatch } = (await answerPage(sources, 'overview', new Query(new URLSearchParams()))) as Pages['overview'];
     const troubles = toWatch.flatMap(({ group, trouble }) => (trouble ? `${group} ${trouble.kind}` : []));
-    // All its messages fail on purpose. The present leaders know that only if one that saw it has led for another minute.
+    // All its messages fail on purpose. The present leaders know that only if one that saw it has led for another
+    // minute.
     return troubles.filter((trouble) => trouble !== `${REMINDERS} failing`);
   }
 }

@@ -21,7 +21,10 @@ export function untilIdle({ application, production }: Scene): Promise<void> {
   );
 }
 
-/** Each morning, retention and the due jobs have their turn. All machines sleep through the rest, so no job may be in progress. */
+/**
+ * Each morning, retention and the due jobs have their turn. All machines sleep through the rest, so no job may be in
+ * progress.
+ */
 export async function passDays(scene: Scene): Promise<void> {
   const { production, application, log } = scene;
   let day = 0;

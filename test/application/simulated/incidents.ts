@@ -12,7 +12,10 @@ import { type Scene, untilWhole } from './scene.ts';
 const AWAY_MS = 16_000;
 /** Longer than the timeout of a request, and shorter than a stream's session. */
 const FREEZE_MS = 4_500;
-/** A worker keeps its jobs unless it is cut off for a whole reservation. That includes the time to elect a leader and to connect again. */
+/**
+ * A worker keeps its jobs unless it is cut off for a whole reservation. That includes the time to elect a leader and to
+ * connect again.
+ */
 const LONGEST_OUTAGE_MS = POP_CONSUMER_DEFAULTS.invisibleMs - 3_000;
 
 /** The incidents before the days, and those after them. */
@@ -30,7 +33,10 @@ export function outages(scene: Scene): Halves {
   return [incidents.slice(0, 4), incidents.slice(4)];
 }
 
-export const deployment = ({ workers }: Scene): Incident => ({ title: 'a worker is deployed', happen: () => workers.deploy() });
+export const deployment = ({ workers }: Scene): Incident => ({
+  title: 'a worker is deployed',
+  happen: () => workers.deploy(),
+});
 
 export const killedLeader = (scene: Scene, brokerName: string): Incident => ({
   title: `the leader of ${brokerName} is killed`,
@@ -44,12 +50,17 @@ export const killedLeader = (scene: Scene, brokerName: string): Incident => ({
 export const absentGroup = (scene: Scene, brokerName: string): Incident => ({
   title: `broker group ${brokerName} is away`,
   happen: () =>
-    killGroupDuring(scene, brokerName, () => Promise.all([scene.application.sleep(AWAY_MS), scene.director.whileGroupIsAway(brokerName)])),
+    killGroupDuring(scene, brokerName, () =>
+      Promise.all([scene.application.sleep(AWAY_MS), scene.director.whileGroupIsAway(brokerName)]),
+    ),
 });
 
 export const maintenance = (scene: Scene, brokerName: string): Incident => ({
   title: `broker group ${brokerName} is away for almost a reservation`,
-  happen: () => scene.application.withoutSends(() => killGroupDuring(scene, brokerName, () => scene.application.sleep(LONGEST_OUTAGE_MS))),
+  happen: () =>
+    scene.application.withoutSends(() =>
+      killGroupDuring(scene, brokerName, () => scene.application.sleep(LONGEST_OUTAGE_MS)),
+    ),
 });
 
 export const cutOffWorkers = (scene: Scene): Incident => ({
@@ -110,10 +121,16 @@ function killGroupDuring(scene: Scene, brokerName: string, meanwhile: () => Prom
 }
 
 function atStandby<T>({ production }: Scene, command: (site: Site) => Promise<T>): Promise<T> {
-  return new Promise((resolve, reject) => production.sites.launch(production.standby, (site) => command(site).then(resolve, reject)));
+  return new Promise((resolve, reject) =>
+    production.sites.launch(production.standby, (site) => command(site).then(resolve, reject)),
+  );
 }
 
-async function rewinding<T>({ production, rewinds }: Scene, outage: Promise<T>, concerns: Rewind['concerns']): Promise<T> {
+async function rewinding<T>(
+  { production, rewinds }: Scene,
+  outage: Promise<T>,
+  concerns: Rewind['concerns'],
+): Promise<T> {
   const beganMs = production.nowMs;
   const result = await outage;
   rewinds.push({ beganMs, endedMs: production.nowMs, concerns });

@@ -22,8 +22,8 @@ const CARRYING: readonly RequestOp[] = [Op.moveExpect, Op.moveJobsOut, Op.moveKe
 export type Command = (topics: TopicAdmin, groups: GroupPort) => Promise<void>;
 
 /**
- * Repeats commands until they succeed. A *step* is a kind of request that changes something, after another such kind. The first time that
- * a command reaches a step, the command or the leader that it asks is killed.
+ * Repeats commands until they succeed. A *step* is a kind of request that changes something, after another such kind.
+ * The first time that a command reaches a step, the command or the leader that it asks is killed.
  */
 export class Interruptions {
   readonly #scene: Scene;
@@ -89,7 +89,10 @@ export class Interruptions {
   }
 }
 
-function watched(groups: GroupPort, atStep: <T>(step: string, brokerName: string, ask: () => Promise<T>) => Promise<T>): GroupPort {
+function watched(
+  groups: GroupPort,
+  atStep: <T>(step: string, brokerName: string, ask: () => Promise<T>) => Promise<T>,
+): GroupPort {
   let last: RequestOp = Op.hello;
   return {
     ...groups,

@@ -10,10 +10,14 @@ import { BROKER_GROUPS } from '../queues.ts';
 import type { Setup } from '../setup.ts';
 
 /**
- * The settings that the manual gives for logins and for a standby. TwoSites also makes segments and caches small, so that a few jobs fill
- * them. Everything else has its default.
+ * The settings that the manual gives for logins and for a standby. TwoSites also makes segments and caches small, so
+ * that a few jobs fill them. Everything else has its default.
  */
-const SETTINGS = { clientAccess: 'enforce', peerSecret: 'the secret of all simulated brokers', archiveIntervalMs: 1_000 } as const;
+const SETTINGS = {
+  clientAccess: 'enforce',
+  peerSecret: 'the secret of all simulated brokers',
+  archiveIntervalMs: 1_000,
+} as const;
 
 /** Three broker groups of three replicas with logins, and a standby that is built alike. */
 export class Production implements Disposable {
@@ -43,17 +47,26 @@ export class Production implements Disposable {
 
   leaderOf(brokerName: string): { readonly host: string; readonly server: Server } {
     const leader = this.sites.leader(this.serving, brokerName);
-    const [host, server] = [...this.sites.servers].find(([, each]) => each === leader) ?? assert.fail(`${brokerName} has no leader`);
+    const [host, server] =
+      [...this.sites.servers].find(([, each]) => each === leader) ?? assert.fail(`${brokerName} has no leader`);
     return { host, server };
   }
 
   /**
-   * Clients know one replica of each broker group at both sites. With one seed in three they reach no others, as behind a proxy. An
-   * incident then also takes away brokers that relay connections to other groups.
+   * Clients know one replica of each broker group at both sites. With one seed in three they reach no others, as behind
+   * a proxy. An incident then also takes away brokers that relay connections to other groups.
    */
   clientOptions(io: Io, user: string): ClientOptions {
-    const endpoints = SITES.flatMap((site) => BROKER_GROUPS.map((brokerName, at) => `ws://${site}-${brokerName}${at + 1}:7460`));
-    return { endpoints, credentials: { ...CREDENTIALS, user }, logger: false, io, ...(this.#isRelayed && { relay: 'always' }) };
+    const endpoints = SITES.flatMap((site) =>
+      BROKER_GROUPS.map((brokerName, at) => `ws://${site}-${brokerName}${at + 1}:7460`),
+    );
+    return {
+      endpoints,
+      credentials: { ...CREDENTIALS, user },
+      logger: false,
+      io,
+      ...(this.#isRelayed && { relay: 'always' }),
+    };
   }
 
   setupOf(io: Io): Setup {

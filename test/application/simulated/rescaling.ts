@@ -19,17 +19,26 @@ import type { Scene } from './scene.ts';
 
 export const RESCALING: RunOptions = {
   // Each broker group of a spread queue knows only its own deduplication keys, and a drain does not carry them over.
-  features: FEATURES.map((feature) => ({ ...feature, avoidsSpread: feature.avoidsSpread === true || feature === uniqueKeys })),
+  features: FEATURES.map((feature) => ({
+    ...feature,
+    avoidsSpread: feature.avoidsSpread === true || feature === uniqueKeys,
+  })),
   async story(scene) {
     await administer(scene, retainOrders);
     await wholeStory(scene, rescalings(scene));
   },
 };
 
-/** Each job queue leaves a broker group before the days, and returns after them. Half of the commands that have `--keep-order` go without it. */
+/**
+ * Each job queue leaves a broker group before the days, and returns after them. Half of the commands that have
+ * `--keep-order` go without it.
+ */
 function rescalings(scene: Scene): Halves {
   const [drained, ...others] = scene.random.shuffle(BROKER_GROUPS) as [string, ...string[]];
-  const homes = QUEUES.filter(({ isSpread }) => !isSpread).map(({ name }) => ({ name, home: homeOf(name, BROKER_GROUPS) }));
+  const homes = QUEUES.filter(({ isSpread }) => !isSpread).map(({ name }) => ({
+    name,
+    home: homeOf(name, BROKER_GROUPS),
+  }));
   const moved = homes.filter(({ home }) => home !== drained);
   const away = moved.map(({ name, home }) => move(name, others.find((other) => other !== home) as string));
   const back = moved.map(({ name, home }) => move(name, home));
@@ -42,7 +51,9 @@ function rescalings(scene: Scene): Halves {
     },
   });
   const change = (title: string, keepsOrder: boolean, commandOf: (keepsOrder: boolean) => Command): Incident =>
-    keepsOrder ? incident(`${title} with --keep-order`, commandOf(true)) : incident(title, hurried(scene, commandOf(false)));
+    keepsOrder
+      ? incident(`${title} with --keep-order`, commandOf(true))
+      : incident(title, hurried(scene, commandOf(false)));
   const growsInOrder = scene.random.chance(0.5);
   const drainsInOrder = scene.random.chance(0.5);
   const undoing = change('the drain is undone', !drainsInOrder, (keepsOrder) => undo(drained, keepsOrder));
@@ -78,7 +89,8 @@ function hurried({ application: { account, setup } }: Scene, command: Command): 
 
 const retainOrders: Command = async (_, groups) => {
   const retention = { name: ORDERS, retentionMs: 2 * DAYS * DAY_MS, maxBytes: 2 ** 30 };
-  for (const brokerName of BROKER_GROUPS) await groups.askLeader(brokerName, Op.retentionSet, retention, ADMIN_TIMEOUT_MS);
+  for (const brokerName of BROKER_GROUPS)
+    await groups.askLeader(brokerName, Op.retentionSet, retention, ADMIN_TIMEOUT_MS);
 };
 
 /** The days have deleted no order, and neither may a removal. */
@@ -89,7 +101,10 @@ function refusedRemoval({ application }: Scene, brokerName: string): Command {
     assert.ok(messagesIn(described.flatMap(({ queues }) => queues)) >= consumed.length, 'retention has deleted orders');
 
     const kept = messagesIn(described.find(({ describedBy }) => describedBy === brokerName)?.queues ?? []);
-    await assert.rejects(topics.remove(brokerName, false), new RegExp(`the retention of ${ORDERS} keeps ${kept} message`));
+    await assert.rejects(
+      topics.remove(brokerName, false),
+      new RegExp(`the retention of ${ORDERS} keeps ${kept} message`),
+    );
   };
 }
 

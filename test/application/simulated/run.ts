@@ -100,8 +100,19 @@ async function begin(production: Production, io: Io, features: readonly Feature[
   const random = production.sites.prng.fork();
   const application = new Application(production.setupOf(io));
   const rewinds: Rewind[] = [];
-  const workloads = [...(await workloadsOf(application, features, random)), ...streamWorkloads(application, rewinds, random)];
-  return { production, workers, application, director: new Director(application, workloads, random.fork(), log), rewinds, random, log };
+  const workloads = [
+    ...(await workloadsOf(application, features, random)),
+    ...streamWorkloads(application, rewinds, random),
+  ];
+  return {
+    production,
+    workers,
+    application,
+    director: new Director(application, workloads, random.fork(), log),
+    rewinds,
+    random,
+    log,
+  };
 }
 
 async function untilSettled(scene: Scene): Promise<void> {

@@ -44,14 +44,22 @@ const OPTIONS = {
   atomicBatches: { batchSize: 8, batchWaitMs: 2_000, ordered: true },
 } as const satisfies Record<Reader['kind'], Partial<ConsumerOptions>>;
 
-export const batchWaitOf = (kind: Reader['kind']): number => (OPTIONS[kind] as Partial<ConsumerOptions>).batchWaitMs ?? 0;
+export const batchWaitOf = (kind: Reader['kind']): number =>
+  (OPTIONS[kind] as Partial<ConsumerOptions>).batchWaitMs ?? 0;
 
 export async function startReaders(worker: Worker): Promise<void> {
-  await Promise.all(READERS.filter(({ workers }) => worker.name.startsWith(workers)).map((reader) => start(worker, reader)));
+  await Promise.all(
+    READERS.filter(({ workers }) => worker.name.startsWith(workers)).map((reader) => start(worker, reader)),
+  );
 }
 
 async function start(worker: Worker, reader: Reader): Promise<void> {
-  const options = { ...OPTIONS[reader.kind], topic: ORDERS, group: reader.group, onError: worker.journal.errorsOf(reader.name) };
+  const options = {
+    ...OPTIONS[reader.kind],
+    topic: ORDERS,
+    group: reader.group,
+    onError: worker.journal.errorsOf(reader.name),
+  };
   const consumer = worker.client.consumer({ ...options, ...programOf(worker, reader) });
   if (reader.kind !== 'loop') return consumer.start();
 
@@ -108,10 +116,22 @@ function withStateOfQueues(
   };
 }
 
-function begin({ journal }: Worker, { name }: Reader, message: ReceivedMessage, token?: number): (outcome: Outcome) => void {
+function begin(
+  { journal }: Worker,
+  { name }: Reader,
+  message: ReceivedMessage,
+  token?: number,
+): (outcome: Outcome) => void {
   const { data, brokerName, reconsumeTimes } = message;
   spoil(message, journal.errorsOf(name));
-  return journal.begin({ id: (data as OrderEvent).id, queue: name, tag: '', brokerName, attempt: reconsumeTimes + 1, token });
+  return journal.begin({
+    id: (data as OrderEvent).id,
+    queue: name,
+    tag: '',
+    brokerName,
+    attempt: reconsumeTimes + 1,
+    token,
+  });
 }
 
 async function handle(worker: Worker, reader: Reader, message: ReceivedMessage, token?: number): Promise<void> {
@@ -129,7 +149,12 @@ async function handle(worker: Worker, reader: Reader, message: ReceivedMessage, 
 }
 
 /** One statement stores all rows or none. So this reader gets on only if failed batches are split. */
-async function insertAll(worker: Worker, reader: Reader, messages: readonly ReceivedMessage[], token: number): Promise<void> {
+async function insertAll(
+  worker: Worker,
+  reader: Reader,
+  messages: readonly ReceivedMessage[],
+  token: number,
+): Promise<void> {
   await worker.takeAMoment();
   const isRefused = messages.length > 1 && messages.some(({ data }) => (data as OrderEvent).failsOnce);
   for (const message of messages) begin(worker, reader, message, token)(isRefused ? 'failed' : 'finished');

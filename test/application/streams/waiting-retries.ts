@@ -42,7 +42,9 @@ export function waitingRetries(application: Application): Workload {
 /** @param delayLevel 0: they wait for longer than the days, so retention must move their timers */
 async function sendAndFail(application: Application, delayLevel: number): Promise<void> {
   await using producer = application.web.producer();
-  await Promise.all(Array.from({ length: MESSAGES }, (_, i) => producer.send({ topic: REMINDERS, orderingKey: `${i}`, body: 'hello' })));
+  await Promise.all(
+    Array.from({ length: MESSAGES }, (_, i) => producer.send({ topic: REMINDERS, orderingKey: `${i}`, body: 'hello' })),
+  );
 
   await using client = application.setup.connect('worker');
   let failures = 0;

@@ -6,7 +6,13 @@ import type { Application } from '../application.ts';
 import { eachJobMeetsItsFate } from '../audits.ts';
 import { fencingLosesNoWrite, withinDeadline } from '../fencing.ts';
 import type { Workload } from '../workload.ts';
-import { keysKeepTheirOrder, noAttemptIsLost, onlyUncommittedAreRepeated, type Rewind, withoutFailedRuns } from './audits.ts';
+import {
+  keysKeepTheirOrder,
+  noAttemptIsLost,
+  onlyUncommittedAreRepeated,
+  type Rewind,
+  withoutFailedRuns,
+} from './audits.ts';
 import { ACCOUNTING, batchWaitOf, ORDERS, type OrderEvent, READERS } from './readers.ts';
 import { waitingRetries } from './waiting-retries.ts';
 
@@ -25,13 +31,17 @@ export const streamWorkloads = (application: Application, rewinds: readonly Rewi
 function prepare(application: Application, key: string, failsOnce = false) {
   const { account, setup } = application;
   const body: OrderEvent = { id: application.unique(ORDERS), failsOnce };
-  const copies = READERS.map(({ name }) => account.open({ id: body.id, queue: name, tag: '', key, addedMs: setup.nowMs() }));
+  const copies = READERS.map(({ name }) =>
+    account.open({ id: body.id, queue: name, tag: '', key, addedMs: setup.nowMs() }),
+  );
   return { copies, message: { topic: ORDERS, orderingKey: key, body } };
 }
 
 /** Waits until these readers have finished all stored events. */
 export function untilRead(application: Application, readers = READERS): Promise<void> {
-  const stored = readers.flatMap(({ name }) => application.account.jobsOf(name)).filter(({ fate }) => fate === 'finished');
+  const stored = readers
+    .flatMap(({ name }) => application.account.jobsOf(name))
+    .filter(({ fate }) => fate === 'finished');
   return application.untilRun('finished', stored);
 }
 
@@ -47,13 +57,15 @@ function events(application: Application, rewinds: readonly Rewind[], random: Pr
       const anyKey = (): string => `customer-${random.between(1, CUSTOMERS)}`;
       const eventOf = (key: string) => prepare(application, key, random.chance(0.05)).message;
       const key = anyKey();
-      const sendEach = () => Promise.all(Array.from({ length: random.between(1, 3) }, () => producer.send(eventOf(key))));
+      const sendEach = () =>
+        Promise.all(Array.from({ length: random.between(1, 3) }, () => producer.send(eventOf(key))));
       const sendMany = () => producer.sendMany([key, anyKey(), key].map(eventOf));
       await application.send(random.chance(0.3) ? sendMany : sendEach);
     },
     async beforeDays() {
       // Retention deletes these, so the readers must continue in queues that have lost their beginning.
-      for (let customer = 1; customer <= CUSTOMERS; customer++) await producer.send(prepare(application, `customer-${customer}`).message);
+      for (let customer = 1; customer <= CUSTOMERS; customer++)
+        await producer.send(prepare(application, `customer-${customer}`).message);
       await untilRead(application);
       await operator.admin().pauseGroup(ACCOUNTING.group);
       return async () => {

@@ -33,13 +33,17 @@ async function run(directory: string): Promise<void> {
   await using python = new PythonWorkers(application, onCrash);
   const random = new Prng(1);
   const workloads = [...(await workloadsOf(application, REAL_FEATURES, random)), ...python.workloads];
-  const director = new Director(application, workloads, random, (text) => console.log(`${Math.round(setup.nowMs())}: ${text}`));
+  const director = new Director(application, workloads, random, (text) =>
+    console.log(`${Math.round(setup.nowMs())}: ${text}`),
+  );
   const story = async (): Promise<void> => {
     await Promise.all([workers.start(), python.start()]);
     await director.workThrough(incidentsOf(cluster, workers));
     await director.untilQueuesAreEmpty();
     await director.lookUpJobs();
-    await expect.poll(() => queuesInTrouble(production), { timeout: PATIENCE_MS, interval: 3_000 }).toEqual([`${DESERTED} noWorker`]);
+    await expect
+      .poll(() => queuesInTrouble(production), { timeout: PATIENCE_MS, interval: 3_000 })
+      .toEqual([`${DESERTED} noWorker`]);
     await Promise.all([workers.stop(), python.stop()]);
     await director.audit();
     expect((await production.applyDefinitions()).stdout).toBe('no changes\n');
@@ -47,7 +51,9 @@ async function run(directory: string): Promise<void> {
   await Promise.race([story(), crash.promise]);
 }
 
-test('the whole application keeps its promises with TLS, users, HTTP and a database, behind nginx', { timeout: 20 * 60_000 }, async () => {
+test('the whole application keeps its promises with TLS, users, HTTP and a database, behind nginx', {
+  timeout: 20 * 60_000,
+}, async () => {
   const directory = mkdtempSync(join(tmpdir(), 'ledgermq-application-'));
   console.log(`After a fault, the journal and the brokers' logs stay in ${directory}`);
   await run(directory);

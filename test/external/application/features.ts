@@ -10,6 +10,14 @@ import { schedules } from '../../application/features/schedules.ts';
 import { http } from './http.ts';
 
 /** None of these judges a rate or a share, which crowded cores would distort. */
-export const REAL_FEATURES: readonly Feature[] = [bulks, database, deadLetters, earlyRetries, flows, http, order, replies, schedules].map(
-  (feature) => ({ ...feature, pauseMs: 5_000 }),
-);
+export const REAL_FEATURES: readonly Feature[] = [
+  bulks,
+  database,
+  deadLetters,
+  earlyRetries,
+  flows,
+  http,
+  order,
+  replies,
+  schedules,
+].map((feature) => ({ ...feature, pauseMs: 5_000 }));

@@ -14,8 +14,16 @@ const MAY_BE_REPEATED = [429, 502, 503, 504];
 /** @returns the id of the job; null if the request must be repeated */
 async function post(setup: RealSetup, path: string, key: string, body: unknown): Promise<string | null> {
   const auth = `webhook:${readFileSync(setup.path('webhook.password'), 'utf8')}`;
-  const options = { method: 'POST', auth, ca: readFileSync(setup.path('ca.crt')), headers: { 'idempotency-key': key }, agent: false };
-  const sent = request(`${setup.endpoint.replace(/^wss/, 'https')}/v1/queues/${path}`, options).end(JSON.stringify(body));
+  const options = {
+    method: 'POST',
+    auth,
+    ca: readFileSync(setup.path('ca.crt')),
+    headers: { 'idempotency-key': key },
+    agent: false,
+  };
+  const sent = request(`${setup.endpoint.replace(/^wss/, 'https')}/v1/queues/${path}`, options).end(
+    JSON.stringify(body),
+  );
   const [response] = (await once(sent, 'response')) as [IncomingMessage];
   const answer = await text(response);
   if (MAY_BE_REPEATED.includes(response.statusCode as number)) return null;
@@ -29,12 +37,21 @@ export const http: Feature = {
   queues: SHARED,
   async round(stage) {
     const { job, message } = stage.prepare({});
-    const query = new URLSearchParams({ tag: stage.tag, orderingKey: message.orderingKey as string, dedupWindowMs: '1h' });
+    const query = new URLSearchParams({
+      tag: stage.tag,
+      orderingKey: message.orderingKey as string,
+      dedupWindowMs: '1h',
+    });
     const ids: string[] = [];
     await stage.application.until(
       () => `two answers for ${job.id}`,
       async () => {
-        const msgId = await post(stage.application.setup as RealSetup, `${stage.queue.name}/jobs?${query}`, job.id, message.body);
+        const msgId = await post(
+          stage.application.setup as RealSetup,
+          `${stage.queue.name}/jobs?${query}`,
+          job.id,
+          message.body,
+        );
         return msgId !== null && ids.push(msgId) === 2;
       },
       500,

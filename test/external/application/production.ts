@@ -40,7 +40,8 @@ export class Production implements AsyncDisposable {
       readyTimeoutMs: PATIENCE_MS,
       settings: { trustedProxies: LOCAL_HOST },
       onEvent: (event) => {
-        if (event.event === 'exited' && !event.expected) onCrash(`a broker has ended by itself: ${JSON.stringify(event)}`);
+        if (event.event === 'exited' && !event.expected)
+          onCrash(`a broker has ended by itself: ${JSON.stringify(event)}`);
       },
     });
     resources.defer(() => cluster.kill());
@@ -74,7 +75,10 @@ export class Production implements AsyncDisposable {
   }
 }
 
-/** Writes secrets and definitions, and puts the settings of docs/operations/security.md into the environment that brokers inherit. */
+/**
+ * Writes secrets and definitions, and puts the settings of docs/operations/security.md into the environment that
+ * brokers inherit.
+ */
 function writeFiles(directory: string): void {
   const file = (name: string, text: string): string => {
     writeFileSync(join(directory, name), text, { mode: 0o600 });

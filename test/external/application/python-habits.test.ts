@@ -1,4 +1,6 @@
-/** The guide's Python worker with the habits of python_habits.py. Only the handler's own journal says what has happened. */
+/**
+ * The guide's Python worker with the habits of python_habits.py. Only the handler's own journal says what has happened.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
@@ -64,9 +66,18 @@ test('no habit of a handler loses a job or repeats its work', { timeout: 2 * PAT
     expect(new Set(bodies), body).toEqual(new Set([body]));
     expect(journal.filter(({ done }) => done === job.name).length, body).toBe(isLazy ? 0 : 1);
 
-    if (isLazy) expect(outcome, body).toMatchObject({ state: 'deadLetter', reason: expect.stringContaining('before it returns') });
+    if (isLazy)
+      expect(outcome, body).toMatchObject({
+        state: 'deadLetter',
+        reason: expect.stringContaining('before it returns'),
+      });
     else if (job.keepResult !== true) expect(outcome, body).toMatchObject({ state: 'finished' });
-    else if (returned !== undefined) expect(outcome, body).toMatchObject({ state: 'finished', result: returned['result'] });
-    else expect(outcome, body).toMatchObject({ state: 'deadLetter', reason: expect.stringMatching(/^the work was done.*Error/s) });
+    else if (returned !== undefined)
+      expect(outcome, body).toMatchObject({ state: 'finished', result: returned['result'] });
+    else
+      expect(outcome, body).toMatchObject({
+        state: 'deadLetter',
+        reason: expect.stringMatching(/^the work was done.*Error/s),
+      });
   }
 });

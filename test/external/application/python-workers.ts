@@ -22,8 +22,8 @@ interface Result {
 }
 
 /**
- * The guide's Python worker, beside a Node worker. Its jobs are not in the account: a killed broker can lose the answer to a take, which
- * uses an attempt.
+ * The guide's Python worker, beside a Node worker. Its jobs are not in the account: a killed broker can lose the answer
+ * to a take, which uses an attempt.
  */
 export class PythonWorkers implements AsyncDisposable {
   readonly #application: Application;
@@ -46,14 +46,21 @@ export class PythonWorkers implements AsyncDisposable {
 
   get workloads(): Workload[] {
     const promise = 'a job of a Python worker has one result, and each 204 is true';
-    return QUEUES.map((where) => ({ promise, where, pauseMs: 2_000, round: () => this.#round(where), audit: () => this.#audit() }));
+    return QUEUES.map((where) => ({
+      promise,
+      where,
+      pauseMs: 2_000,
+      round: () => this.#round(where),
+      audit: () => this.#audit(),
+    }));
   }
 
   async start(): Promise<void> {
     const startIn = async (name: string): Promise<void> => {
       this.#start(name);
       await this.#checkAlone(name);
-      const handler = ({ msgId }: { msgId: string }) => this.#application.sleep(300).then(() => ({ msgId, run: 'node' }));
+      const handler = ({ msgId }: { msgId: string }) =>
+        this.#application.sleep(300).then(() => ({ msgId, run: 'node' }));
       await this.#node.jobs(name).work(handler, { concurrency: 1 });
     };
     await Promise.all(QUEUES.map(startIn));
@@ -93,14 +100,19 @@ export class PythonWorkers implements AsyncDisposable {
     await application.until(
       () => `the error of ${broken.msgId}`,
       async () =>
-        /^KeyError: 'no sound'.Traceback.*KeyError: 'no sound'$/s.test((await application.repeat(() => queue.state(broken)))?.reason ?? ''),
+        /^KeyError: 'no sound'.Traceback.*KeyError: 'no sound'$/s.test(
+          (await application.repeat(() => queue.state(broken)))?.reason ?? '',
+        ),
     );
     await application.repeat(() => queue.remove(broken, { force: true }));
   }
 
   async #round(name: string): Promise<void> {
     const queue = this.#queue(name);
-    const jobs = Array.from({ length: 12 }, (_, at) => ({ body: { minutes: Number(at % 4 === 0) }, orderingKey: `video-${at}` }));
+    const jobs = Array.from({ length: 12 }, (_, at) => ({
+      body: { minutes: Number(at % 4 === 0) },
+      orderingKey: `video-${at}`,
+    }));
     for (const job of await this.#application.send(() => queue.addMany(jobs))) await this.#resultOf(queue, job);
   }
 
@@ -148,6 +160,10 @@ export class PythonWorkers implements AsyncDisposable {
   async #stop(name: string): Promise<void> {
     const worker = this.#running.get(name) as ChildProcess;
     worker.kill('SIGTERM');
-    assert.deepEqual(await once(worker, 'close', { signal: AbortSignal.timeout(PATIENCE_MS) }), [0, null], 'the end of a Python worker');
+    assert.deepEqual(
+      await once(worker, 'close', { signal: AbortSignal.timeout(PATIENCE_MS) }),
+      [0, null],
+      'the end of a Python worker',
+    );
   }
 }

@@ -42,6 +42,12 @@ export class RealSetup implements Setup {
   /** The client uses only the address of nginx, as if the brokers were in another network. */
   connect(user: User): LedgerClient {
     const credentials = { user, password: readFileSync(this.path(`${user}.password`), 'utf8') };
-    return new LedgerClient({ endpoints: this.endpoint, relay: 'always', tls: { ca: this.path('ca.crt') }, credentials, logger: false });
+    return new LedgerClient({
+      endpoints: this.endpoint,
+      relay: 'always',
+      tls: { ca: this.path('ca.crt') },
+      credentials,
+      logger: false,
+    });
   }
 }

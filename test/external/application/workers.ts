@@ -58,6 +58,10 @@ export class Workers implements Disposable {
 
   async #stop(worker: ChildProcess): Promise<void> {
     worker.kill('SIGTERM');
-    assert.deepEqual(await once(worker, 'exit', { signal: AbortSignal.timeout(PATIENCE_MS) }), [0, null], 'the end of a worker');
+    assert.deepEqual(
+      await once(worker, 'exit', { signal: AbortSignal.timeout(PATIENCE_MS) }),
+      [0, null],
+      'the end of a worker',
+    );
   }
 }

@@ -54,7 +54,11 @@ async function ok(args: readonly string[], endpoints?: readonly string[]): Promi
 const fromS3 = (more: object = {}): string[] => ['--from', s3.url(PREFIX), ...flagsOf({ ...access, ...more })];
 
 /** Restores the first replica of each group, and starts all replicas. @returns their endpoints */
-async function restore(clusterId: string, sizes: Readonly<Record<string, number>>, args: readonly string[]): Promise<string[]> {
+async function restore(
+  clusterId: string,
+  sizes: Readonly<Record<string, number>>,
+  args: readonly string[],
+): Promise<string[]> {
   const places = Object.entries(sizes).flatMap(([brokerName, size]) =>
     Array.from({ length: size }, (_, i) => ({ brokerName, replicaId: i + 1 })),
   );
@@ -76,7 +80,9 @@ async function restore(clusterId: string, sizes: Readonly<Record<string, number>
   const endpoints = replicas.filter(({ replicaId }) => replicaId === 1).map(({ endpoint }) => endpoint);
   for (const endpoint of endpoints) {
     const isHeld = async (): Promise<boolean> =>
-      (await cli(['cluster', 'status', '--endpoint', endpoint], ENV)).stderr.includes('suspended until `ledgermq cluster resume`: a, b');
+      (await cli(['cluster', 'status', '--endpoint', endpoint], ENV)).stderr.includes(
+        'suspended until `ledgermq cluster resume`: a, b',
+      );
     await until(`${endpoint} knows both groups`, isHeld, 90_000);
   }
   return endpoints;
@@ -92,12 +98,19 @@ async function bodiesOf(reader: LedgerClient, topic: string): Promise<Map<string
 
 beforeAll(async () => {
   s3 = await S3Server.start(join(dir, 's3'));
-  access = { archiveEndpoint: s3.endpoint, archiveCredentials: s3.credentials, archiveKeyFile: file('key', 'k'.repeat(44)) };
+  access = {
+    archiveEndpoint: s3.endpoint,
+    archiveCredentials: s3.credentials,
+    archiveKeyFile: file('key', 'k'.repeat(44)),
+  };
   const settings = { ...COMMON, ...access, archiveUrl: s3.url(PREFIX), archiveIntervalMs: 500 };
   original = await LocalCluster.start({ dir: join(dir, 'original'), groups: 2, settings });
   client = new LedgerClient({ endpoints: original.endpoints, credentials: ADMIN, logger: false });
   for (const topic of ['orders', 'mistake', 'later']) await client.admin().createTopic(topic, { queues: 1 });
-  await ok(['user', 'create', 'shop', '--type', 'super', '--password-file', file('shop', SHOP.password)], original.endpoints);
+  await ok(
+    ['user', 'create', 'shop', '--type', 'super', '--password-file', file('shop', SHOP.password)],
+    original.endpoints,
+  );
   await client.producer().send({ topic: 'mistake', body: 'valuable' });
 }, TIMEOUT_MS);
 
@@ -114,7 +127,10 @@ async function load(): Promise<void> {
   for (let round = 0; round < 25; round++) {
     if (round === 12) await original.kill(await original.waitLeader('a'), 'a');
     const send = async (body: string): Promise<void> =>
-      void acknowledged.set(body, await producer.send({ topic: 'orders', orderingKey: body, body: body.padEnd(50_000) }));
+      void acknowledged.set(
+        body,
+        await producer.send({ topic: 'orders', orderingKey: body, body: body.padEnd(50_000) }),
+      );
     await Promise.all(Array.from({ length: 40 }, (_, i) => send(`m${round}-${i}`)));
   }
 }
@@ -132,20 +148,39 @@ async function addJobs(): Promise<void> {
 /** What addJobs() began continues in a restored cluster. */
 async function expectJobs(restored: LedgerClient): Promise<void> {
   const [admin, resumedMs] = [restored.admin(), Date.now()];
-  expect(await restored.producer().send({ topic: 'ticks', body: 'again', dedupKey: 'once' })).toMatchObject({ duplicate: true });
+  expect(await restored.producer().send({ topic: 'ticks', body: 'again', dedupKey: 'once' })).toMatchObject({
+    duplicate: true,
+  });
 
-  await until('the schedule has caught up', async () => ((await admin.schedule('ticks', 'tick'))?.lastDueAtMs ?? 0) > resumedMs, 60_000);
+  await until(
+    'the schedule has caught up',
+    async () => ((await admin.schedule('ticks', 'tick'))?.lastDueAtMs ?? 0) > resumedMs,
+    60_000,
+  );
   const { brokerName } = await admin.pauseSchedule('ticks', 'tick');
-  const duesMs = (await drain(restored, { topic: 'ticks', brokerName, queueId: 0 })).flatMap(({ schedule }) => schedule?.dueAtMs ?? []);
+  const duesMs = (await drain(restored, { topic: 'ticks', brokerName, queueId: 0 })).flatMap(
+    ({ schedule }) => schedule?.dueAtMs ?? [],
+  );
   expect(duesMs[0]).toBeLessThan(beforeDeletionMs);
   expect(duesMs).toEqual(duesMs.map((_, i) => (duesMs[0] as number) + 1_000 * i));
 
-  const consumer = restored.popConsumer({ group: 'ranked', topic: 'ranked', consumeFromWhere: 'first', invisibleMs: TIMEOUT_MS });
+  const consumer = restored.popConsumer({
+    group: 'ranked',
+    topic: 'ranked',
+    consumeFromWhere: 'first',
+    invisibleMs: TIMEOUT_MS,
+  });
   const popped: { readonly brokerName: string; readonly priority?: number | undefined }[] = [];
-  await until('all priorities are popped', async () => popped.push(...(await consumer.pop(1, 0))) === PRIORITIES.length, 60_000);
+  await until(
+    'all priorities are popped',
+    async () => popped.push(...(await consumer.pop(1, 0))) === PRIORITIES.length,
+    60_000,
+  );
   expect(popped.map(({ priority = 0 }) => priority).sort((a, b) => a - b)).toEqual(PRIORITIES);
   for (const ofGroup of Map.groupBy(popped, (message) => message.brokerName).values())
-    expect(ofGroup.map(({ priority = 0 }) => priority)).toEqual(ofGroup.map(({ priority = 0 }) => priority).sort((a, b) => b - a));
+    expect(ofGroup.map(({ priority = 0 }) => priority)).toEqual(
+      ofGroup.map(({ priority = 0 }) => priority).sort((a, b) => b - a),
+    );
 }
 
 // The tests build on each other.
@@ -167,7 +202,9 @@ describe('a cluster of two broker groups with its archive in S3', { timeout: TIM
       { gaps: 0, error: '' },
     ]);
     expect((await ok(['archive', 'verify', ...fromS3()])).stdout.match(/intact/g)).toHaveLength(2);
-    await expect.poll(async () => (await ok(['archive', 'status', ...fromS3()])).stdout).toMatch(/local +a +\S+ +active.*\n.*local +b/);
+    await expect
+      .poll(async () => (await ok(['archive', 'status', ...fromS3()])).stdout)
+      .toMatch(/local +a +\S+ +active.*\n.*local +b/);
   });
 
   test('a drill from a copy brings back a deleted topic and the jobs, and changes nothing in the running cluster', async () => {
@@ -209,13 +246,18 @@ describe('a cluster of two broker groups with its archive in S3', { timeout: TIM
     ];
     expect(await cli(args)).toMatchObject({ exit: 1, stderr: expect.stringContaining('another clusterId') });
     await ok(['archive', 'sync'], original.endpoints);
-    expect(await cli([...args, '--replace'])).toMatchObject({ exit: 1, stderr: expect.stringContaining('may still run') });
+    expect(await cli([...args, '--replace'])).toMatchObject({
+      exit: 1,
+      stderr: expect.stringContaining('may still run'),
+    });
   });
 
   test('after its destruction, all that was acknowledged before `archive sync` continues in other replicas', async () => {
     const transactions = client.transactionProducer({ group: 'pay', checkLocalTransaction: () => 'unknown' });
     await transactions.begin({ topic: 'later', body: 'half' });
-    await client.producer().send({ topic: 'later', body: 'timer', delayMs: 4_000, dedupKey: 'timer', dedupWindowMs: 3_600_000 });
+    await client
+      .producer()
+      .send({ topic: 'later', body: 'timer', delayMs: 4_000, dedupKey: 'timer', dedupWindowMs: 3_600_000 });
     await ok(['archive', 'sync'], original.endpoints);
     await original.kill();
     rmSync(original.dir, { recursive: true });
@@ -225,17 +267,27 @@ describe('a cluster of two broker groups with its archive in S3', { timeout: TIM
     const { groups } = JSON.parse((await ok(['cluster', 'status', '--json'], endpoints)).stdout);
     expect(groups[0].replicas).toHaveLength(3);
     await using restored = new LedgerClient({ endpoints, credentials: SHOP, logger: false });
-    const places = [...acknowledged].map(([body, { brokerName, offset, msgId }]) => [body, `${brokerName}@${offset} ${msgId}`] as const);
+    const places = [...acknowledged].map(
+      ([body, { brokerName, offset, msgId }]) => [body, `${brokerName}@${offset} ${msgId}`] as const,
+    );
     expect(await bodiesOf(restored, 'orders')).toEqual(new Map(places));
     expect(await restored.admin().topics(['mistake'])).toEqual([]);
 
-    expect(await restored.producer().send({ topic: 'later', body: 'again', dedupKey: 'timer' })).toMatchObject({ duplicate: true });
+    expect(await restored.producer().send({ topic: 'later', body: 'again', dedupKey: 'timer' })).toMatchObject({
+      duplicate: true,
+    });
     restored.transactionProducer({ group: 'pay', checkLocalTransaction: () => 'commit' });
-    await until('timer and transaction are delivered', async () => (await bodiesOf(restored, 'later')).size === 2, 60_000);
+    await until(
+      'timer and transaction are delivered',
+      async () => (await bodiesOf(restored, 'later')).size === 2,
+      60_000,
+    );
     const firstOffsets = new Map<string, number>();
     const handler = ({ brokerName, offset }: { brokerName: string; offset: number }): void =>
       void firstOffsets.set(brokerName, Math.min(offset, firstOffsets.get(brokerName) ?? offset));
-    await restored.consumer({ group: 'billing', topics: ['orders'], consumeFromWhere: 'first', ordered: true, handler }).start();
+    await restored
+      .consumer({ group: 'billing', topics: ['orders'], consumeFromWhere: 'first', ordered: true, handler })
+      .start();
     await until('both queues are consumed', () => firstOffsets.size === 2, 60_000);
     expect(Object.fromEntries(firstOffsets)).toEqual({ a: 7, b: 0 });
     await restored.close();
@@ -245,7 +297,12 @@ describe('a cluster of two broker groups with its archive in S3', { timeout: TIM
   test('wrong credentials, a wrong key and a damaged or missing object are refused by name', async () => {
     const attempt = async (more: object = {}): Promise<string> => {
       const dataDir = join(dir, 'refused');
-      const ran = await cli(['archive', 'restore', ...fromS3(more), ...flagsOf({ clusterId: 'third', segmentBytes: '16MiB', dataDir })]);
+      const ran = await cli([
+        'archive',
+        'restore',
+        ...fromS3(more),
+        ...flagsOf({ clusterId: 'third', segmentBytes: '16MiB', dataDir }),
+      ]);
       expect(ran.exit).toBe(1);
       expect(readdirSync(dir).includes('refused') ? readdirSync(dataDir) : []).not.toContain('meta.json');
       return ran.stderr;
@@ -254,7 +311,9 @@ describe('a cluster of two broker groups with its archive in S3', { timeout: TIM
     expect(await attempt({ archiveCredentials })).toMatch(
       /cannot list s3:\/\/backups\/shop.*403 SignatureDoesNotMatch ".+"; correct the credentials/,
     );
-    expect(await attempt({ archiveKeyFile: file('other', 'o'.repeat(44)) })).toMatch(/\/local\/a\/\S+ is encrypted with another key/);
+    expect(await attempt({ archiveKeyFile: file('other', 'o'.repeat(44)) })).toMatch(
+      /\/local\/a\/\S+ is encrypted with another key/,
+    );
 
     const store = s3.store(PREFIX);
     onTestFinished(() => store.close());
@@ -263,7 +322,10 @@ describe('a cluster of two broker groups with its archive in S3', { timeout: TIM
     const name = url.slice(store.url.length + 1);
     await store.put(name, ((await store.get(name)) as Uint8Array).subarray(0, -1));
     expect(await attempt()).toContain(`${url} is damaged or incomplete`);
-    expect(await cli(['archive', 'verify', ...fromS3()])).toMatchObject({ exit: 1, stderr: expect.stringContaining(url) });
+    expect(await cli(['archive', 'verify', ...fromS3()])).toMatchObject({
+      exit: 1,
+      stderr: expect.stringContaining(url),
+    });
     for (const chunk of (await history.segment(16 * 1024 * 1024)).chunks)
       await store.delete(history.urlOf(chunk).slice(store.url.length + 1));
     expect(await attempt()).toMatch(/are missing or incomplete\. Put them back, or give --time/);

@@ -28,13 +28,31 @@ export class S3Server {
     const weed = execFileSync(join(import.meta.dirname, 'tools.sh'), { encoding: 'utf8' }).trim();
     mkdirSync(dir);
     const [identities, credentials, log] = [join(dir, 's3.json'), join(dir, 'credentials'), join(dir, 'log')];
-    writeFileSync(identities, JSON.stringify({ identities: [{ name: 'test', credentials: [KEYS], actions: ['Admin'] }] }));
-    writeFileSync(credentials, `[default]\naws_access_key_id = ${KEYS.accessKey}\naws_secret_access_key = ${KEYS.secretKey}\n`);
+    writeFileSync(
+      identities,
+      JSON.stringify({ identities: [{ name: 'test', credentials: [KEYS], actions: ['Admin'] }] }),
+    );
+    writeFileSync(
+      credentials,
+      `[default]\naws_access_key_id = ${KEYS.accessKey}\naws_secret_access_key = ${KEYS.secretKey}\n`,
+    );
     const base = await freeBasePort(host, PORT_FLAGS.length);
     const portOf = (flag: string): number => base + 10 * PORT_FLAGS.indexOf(flag);
     const args = [
-      ...['server', `-dir=${dir}`, `-ip=${host}`, `-ip.bind=${host}`, '-master.telemetry=false', '-master.electionTimeout=1s'],
-      ...['-master.volumeSizeLimitMB=1024', '-volume.max=32', '-volume.minFreeSpace=0', `-filer.localSocket=${join(dir, 'filer.sock')}`],
+      ...[
+        'server',
+        `-dir=${dir}`,
+        `-ip=${host}`,
+        `-ip.bind=${host}`,
+        '-master.telemetry=false',
+        '-master.electionTimeout=1s',
+      ],
+      ...[
+        '-master.volumeSizeLimitMB=1024',
+        '-volume.max=32',
+        '-volume.minFreeSpace=0',
+        `-filer.localSocket=${join(dir, 'filer.sock')}`,
+      ],
       ...['-s3', `-s3.config=${identities}`, '-s3.port.iceberg=0', `-s3.localSocket=${join(dir, 's3.sock')}`],
       ...PORT_FLAGS.map((flag) => `-${flag}=${portOf(flag)}`),
     ];
@@ -67,7 +85,10 @@ export class S3Server {
 
   /** The objects as they are stored. */
   store(prefix: string): S3Store {
-    return new S3Store({ url: this.url(prefix), endpoint: this.endpoint, region: '', credentials: this.credentials }, {});
+    return new S3Store(
+      { url: this.url(prefix), endpoint: this.endpoint, region: '', credentials: this.credentials },
+      {},
+    );
   }
 
   async stop(): Promise<void> {

@@ -21,7 +21,10 @@ let client: LedgerClient;
 
 async function start(clusterId: string, more: object, basePort = 0): Promise<LocalCluster> {
   const options = { dir: join(dir, clusterId), clusterId, groups: 2, replicas: 1, basePort, readyTimeoutMs: 90_000 };
-  sites[clusterId] = await LocalCluster.start({ ...options, settings: { ...settings, segmentBytes: '16MiB', ...more } });
+  sites[clusterId] = await LocalCluster.start({
+    ...options,
+    settings: { ...settings, segmentBytes: '16MiB', ...more },
+  });
   return sites[clusterId];
 }
 
@@ -30,7 +33,8 @@ function standby(site: 'east' | 'west', ...args: string[]): Promise<Ran> {
   return cli(['standby', ...args, '--cluster-id', site, '--standby-of', site === 'east' ? 'west' : 'east', ...flags]);
 }
 
-const untilFollowing = (site: 'east' | 'west') => until(`${site} follows`, async () => (await standby(site, 'status')).exit === 0, 90_000);
+const untilFollowing = (site: 'east' | 'west') =>
+  until(`${site} follows`, async () => (await standby(site, 'status')).exit === 0, 90_000);
 
 async function send(...bodies: string[]): Promise<void> {
   await using producer = client.producer();
@@ -67,7 +71,9 @@ afterAll(async () => {
 
 test('only one of the writers that race for a name succeeds', async () => {
   const store = s3.store('races');
-  expect(await probeStore(store, { clusterId: 'west', standbyOf: 'east' }, 'id').finally(() => store.close())).toBeNull();
+  expect(
+    await probeStore(store, { clusterId: 'west', standbyOf: 'east' }, 'id').finally(() => store.close()),
+  ).toBeNull();
 });
 
 describe('two sites of two broker groups with their archive in S3', { timeout: TIMEOUT_MS }, () => {
@@ -97,7 +103,10 @@ describe('two sites of two broker groups with their archive in S3', { timeout: T
       expect(await standby(from, 'status')).toMatchObject({ exit: 1, stdout: expect.stringContaining('superseded') });
       const resumed = await cli(['cluster', 'resume', '--force', '--endpoint', sites[from]?.endpoints.join(',') ?? '']);
       expect(resumed).toMatchObject({ exit: 1, stderr: expect.stringContaining('nothing was resumed') });
-      expect(await standby(from, 'rejoin')).toMatchObject({ exit: 0, stdout: `group a follows site ${to}\ngroup b follows site ${to}\n` });
+      expect(await standby(from, 'rejoin')).toMatchObject({
+        exit: 0,
+        stdout: `group a follows site ${to}\ngroup b follows site ${to}\n`,
+      });
     }
     expect(await stored()).toEqual(['1', '2', '3', '4', '5', '6']);
   });
@@ -113,14 +122,20 @@ describe('two sites of two broker groups with their archive in S3', { timeout: T
     await send('7', '8', '9');
     await producer.send({ topic: 'orders', body: 'lost with its delay', delayMs: 3_600_000 });
     await east.kill();
-    expect(await standby('west', 'promote', '--force')).toMatchObject({ exit: 0, stdout: expect.stringContaining('stored later is lost') });
+    expect(await standby('west', 'promote', '--force')).toMatchObject({
+      exit: 0,
+      stdout: expect.stringContaining('stored later is lost'),
+    });
     expect(await stored()).toHaveLength(6);
 
     await start('east', { standbyOf: 'west' }, basePort);
     const { lost } = JSON.parse((await standby('east', 'rejoin', '--json')).stdout) as {
       lost: { messages: number; delayed: number; replay: string }[];
     };
-    expect([lost.reduce((sum, { messages }) => sum + messages, 0), lost.reduce((sum, { delayed }) => sum + delayed, 0)]).toEqual([3, 1]);
+    expect([
+      lost.reduce((sum, { messages }) => sum + messages, 0),
+      lost.reduce((sum, { delayed }) => sum + delayed, 0),
+    ]).toEqual([3, 1]);
     const endpoint = ['--endpoint', sites['west']?.endpoints.join(',') ?? ''];
     const env = {
       LEDGERMQ_ARCHIVE_ENDPOINT: s3.endpoint,
@@ -128,12 +143,17 @@ describe('two sites of two broker groups with their archive in S3', { timeout: T
       LEDGERMQ_ARCHIVE_KEY_FILE: keyFile,
     };
     for (const { replay } of lost) {
-      const words = [...replay.slice(replay.indexOf('archive replay')).matchAll(/'([^']*)'|\S+/g)].map(([word, quoted]) => quoted ?? word);
+      const words = [...replay.slice(replay.indexOf('archive replay')).matchAll(/'([^']*)'|\S+/g)].map(
+        ([word, quoted]) => quoted ?? word,
+      );
       const replayed = await cli([...words, ...endpoint, '--progress-file', join(dir, 'progress')], env);
       expect(replayed, replayed.stderr).toMatchObject({ exit: 0 });
     }
     const again = await standby('east', 'replay', ...endpoint);
-    expect(again, again.stderr).toMatchObject({ exit: 0, stdout: expect.stringMatching(/: 0 sent\n {2}\d left out: dealt with/) });
+    expect(again, again.stderr).toMatchObject({
+      exit: 0,
+      stdout: expect.stringMatching(/: 0 sent\n {2}\d left out: dealt with/),
+    });
     expect(await stored()).toEqual(['1', '2', '3', '4', '5', '6', '7', '8', '9']);
     expect((await client.admin().delayed()).reduce((sum, { timers }) => sum + timers, 0)).toBe(2);
   });

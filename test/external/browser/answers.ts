@@ -69,7 +69,13 @@ const SCHEDULES: readonly ScheduleRow[] = [
     overdueMs: 6 * MINUTE,
     problem: 'the disks of broker group a are full',
   },
-  { ...ON_TIME, name: 'nightly', times: '0 5 * * * (Europe/Berlin)', lastMs: NOW - 1_392 * MINUTE, nextMs: NOW + 48 * MINUTE },
+  {
+    ...ON_TIME,
+    name: 'nightly',
+    times: '0 5 * * * (Europe/Berlin)',
+    lastMs: NOW - 1_392 * MINUTE,
+    nextMs: NOW + 48 * MINUTE,
+  },
   { ...ON_TIME, name: LONG, times: '@weekly (UTC)', state: 'paused', lastMs: null, nextMs: null },
 ];
 
@@ -142,7 +148,11 @@ export const MESSAGE: MessageRow = {
   orderingKey: 'customer-7',
   attempts: 0,
   size: 2_048,
-  bodyStart: { text: `{"order": 4711,\n"note": "${HOSTILE}", "items": [{"sku": "A-100", "count": 2}`, isBinary: false, cut: true },
+  bodyStart: {
+    text: `{"order": 4711,\n"note": "${HOSTILE}", "items": [{"sku": "A-100", "count": 2}`,
+    isBinary: false,
+    cut: true,
+  },
   dueMs: null,
   consumers: [
     { group: 'billing', state: 'committed', before: 0 },
@@ -154,13 +164,25 @@ export const MESSAGE: MessageRow = {
 
 const JOBS: readonly JobState[] = [
   { group: 'audit', state: 'inProgress', attempts: 2, consumer: 'web-2@1' },
-  { group: 'billing', state: 'deadLetter', attempts: 16, reason: HOSTILE, letter: { brokerName: 'a', offset: 101, replays: 0 } },
+  {
+    group: 'billing',
+    state: 'deadLetter',
+    attempts: 16,
+    reason: HOSTILE,
+    letter: { brokerName: 'a', offset: 101, replays: 0 },
+  },
   { group: 'mail', state: 'waiting', before: 40 },
   { group: 'shipping', state: 'finished' },
   { group: 'webhooks', state: 'retrying', attempts: 3, dueAtMs: NOW + MINUTE },
 ];
 
-const CONTENT: MessageContent = { text: BODY, base64: null, cut: false, fault: null, properties: { origin: 'web', remark: HOSTILE } };
+const CONTENT: MessageContent = {
+  text: BODY,
+  base64: null,
+  cut: false,
+  fault: null,
+  properties: { origin: 'web', remark: HOSTILE },
+};
 
 function letter(at: number): DeadLetterRow {
   return {
@@ -176,14 +198,21 @@ function letter(at: number): DeadLetterRow {
     attempts: 17,
     replays: at === 2 ? 1 : 0,
     lastReplayMs: at === 2 ? NOW - 2 * MINUTE : null,
-    reason: at === 4 ? null : `TypeError: Cannot read properties of undefined (reading 'price')${at === 1 ? HOSTILE : ''}`,
+    reason:
+      at === 4 ? null : `TypeError: Cannot read properties of undefined (reading 'price')${at === 1 ? HOSTILE : ''}`,
     member: at === 4 ? null : 'web-2@1',
   };
 }
 
 function retry(at: number): JobRow {
   const { msgId, keys, bodyStart, reason, member: worker } = letter(at);
-  const labels = { keys: at === 3 ? [] : keys, tag: 'paid', orderingKey: at === 5 ? 'customer-7' : null, priority: null, bodyStart };
+  const labels = {
+    keys: at === 3 ? [] : keys,
+    tag: 'paid',
+    orderingKey: at === 5 ? 'customer-7' : null,
+    priority: null,
+    bodyStart,
+  };
   return {
     msgId,
     brokerName: 'a',
@@ -280,7 +309,10 @@ export const ANSWERS: Pages = {
     advice: ['4 workers in a row have died or frozen with one job. `ledgermq group explain <b>mails</b>` names it.'],
     refusals: [],
     handlerErrors: [],
-    toWatch: GROUPS.slice(0, 2).map((row, at) => ({ ...row, cause: at === 0 ? 'One queue holds 98% of the lag: orders a/3.' : null })),
+    toWatch: GROUPS.slice(0, 2).map((row, at) => ({
+      ...row,
+      cause: at === 0 ? 'One queue holds 98% of the lag: orders a/3.' : null,
+    })),
     watched: 7,
     brokerGroups: [
       {
@@ -336,7 +368,12 @@ export const ANSWERS: Pages = {
     filters: [{ topic: 'orders', text: `tags paid || ${HOSTILE}, and SQL amount > 100` }],
     blockedAt: { topic: 'orders', brokerName: 'a', queueId: 3, offset: 812 },
     busiestKeys: [
-      { topic: 'orders', keys: [HOSTILE, LONG, 'c', 'd', 'e', null].map((key) => ({ ...BUSY_KEY, key })), keyCount: 300, unread: 0 },
+      {
+        topic: 'orders',
+        keys: [HOSTILE, LONG, 'c', 'd', 'e', null].map((key) => ({ ...BUSY_KEY, key })),
+        keyCount: 300,
+        unread: 0,
+      },
     ],
     members: [
       { member: 'web-2@1', address: '10.0.0.7:51044', topics: ['orders'], queues: 8, lag: 12_210 },
@@ -371,7 +408,17 @@ export const ANSWERS: Pages = {
           lag: 190,
           oldestMs: 4_200,
         },
-        { topic: 'orders', brokerName: 'b', queueId: 0, owner: null, address: null, committed: null, end: 9, lag: 9, oldestMs: null },
+        {
+          topic: 'orders',
+          brokerName: 'b',
+          queueId: 0,
+          owner: null,
+          address: null,
+          committed: null,
+          end: 9,
+          lag: 9,
+          oldestMs: null,
+        },
         {
           topic: 'orders',
           brokerName: 'a',
@@ -387,8 +434,19 @@ export const ANSWERS: Pages = {
       'lag',
     ),
     history: plot(['lag', (part) => 400 + 12_000 * part * part]),
-    pace: { overMs: 60_000, arrivedPerS: 1_240, finishedPerS: 1_233, handlingMs: null, waitMs: 10_100, backlog: 12_400, goneInMs: null },
-    rates: plot(['arrived', (part) => 1_200 + 300 * Math.sin(9 * part)], ['finished', (part) => 1_250 - 400 * part * part]),
+    pace: {
+      overMs: 60_000,
+      arrivedPerS: 1_240,
+      finishedPerS: 1_233,
+      handlingMs: null,
+      waitMs: 10_100,
+      backlog: 12_400,
+      goneInMs: null,
+    },
+    rates: plot(
+      ['arrived', (part) => 1_200 + 300 * Math.sin(9 * part)],
+      ['finished', (part) => 1_250 - 400 * part * part],
+    ),
     times: plot(['wait', (part) => 300 + 9_800 * part * part]),
   },
   jobs: {
@@ -444,7 +502,9 @@ export const ANSWERS: Pages = {
     ],
     handlerErrors: [{ group: 'invoices', topic: 'orders', client: 'web-9', reason: HOSTILE, agoMs: 2_000 }],
     dedup: { keys: 48_210, maxKeys: 800_000, duplicates: 1_734 },
-    findings: [{ title: 'Unanswered transactions', remedy: `The producer group ${HOSTILE} has not ended 12 transactions.` }],
+    findings: [
+      { title: 'Unanswered transactions', remedy: `The producer group ${HOSTILE} has not ended 12 transactions.` },
+    ],
     replication: 'topicMinimum',
     messages: 5_310_022,
     messagesPerS: 1_250,
@@ -600,12 +660,21 @@ export const ACTION_ANSWERS: { readonly [A in keyof Actions]: Actions[A]['answer
     failed: [],
   },
   reset: { moved: 2, restore: [{ brokerName: 'a', queueId: 3, from: 13_022, to: 812 }], kept: [], failed: [] },
-  previewReplay: { count: 2, again: 0, topics: [{ topic: 'orders', count: 2, groups: ['billing', 'mail', HOSTILE] }], refused: [] },
+  previewReplay: {
+    count: 2,
+    again: 0,
+    topics: [{ topic: 'orders', count: 2, groups: ['billing', 'mail', HOSTILE] }],
+    refused: [],
+  },
   replay: {
     replayed: [{ brokerName: 'a', offset: 100, to: { topic: 'orders', brokerName: 'a', queueId: 3, offset: 13_100 } }],
     refused: [],
   },
-  previewRun: { places: Array.from({ length: 2_250 }, (_, offset) => ({ brokerName: 'a', queueId: 0, offset })), next: null, failed: [] },
+  previewRun: {
+    places: Array.from({ length: 2_250 }, (_, offset) => ({ brokerName: 'a', queueId: 0, offset })),
+    next: null,
+    failed: [],
+  },
   runJob: { message: 'The job can run now.' },
   runRetries: { started: 54, failed: [] },
   removeJob: { message: 'The job is removed.' },
@@ -624,6 +693,9 @@ export const ACTION_ANSWERS: { readonly [A in keyof Actions]: Actions[A]['answer
   transferLeadership: { message: 'Replica 2 leads a.' },
   sendMessage: { message: 'The message is stored in orders.', msgId: '0'.repeat(32) },
   createTopic: { message: 'Created orders.' },
-  previewDeleteTopic: { messages: 5_310_022, groups: [{ group: 'billing', lag: 12_400, oldestMs: 6 * MINUTE, members: 3 }] },
+  previewDeleteTopic: {
+    messages: 5_310_022,
+    groups: [{ group: 'billing', lag: 12_400, oldestMs: 6 * MINUTE, members: 3 }],
+  },
   deleteTopic: { message: 'Deleted orders.' },
 };

@@ -26,7 +26,8 @@ beforeAll(async () => {
   );
   origin = `http://127.0.0.1:${broker.port + 2}`;
   const credentials = { user: 'admin', password: PASSWORD };
-  connect = (clientId) => stack.use(new LedgerClient({ endpoints: broker.endpoint, credentials, clientId, logger: false }));
+  connect = (clientId) =>
+    stack.use(new LedgerClient({ endpoints: broker.endpoint, credentials, clientId, logger: false }));
   client = connect('web');
   page = await stack.adopt(await launchChromium(), (browser) => browser.close()).newPage();
   page.setDefaultTimeout(PATIENT.timeout);
@@ -41,7 +42,8 @@ afterAll(() => stack.disposeAsync());
 const press = (name: string): Promise<void> => page.getByRole('button', { name, exact: true }).click();
 
 async function expectRows(...keys: string[]): Promise<void> {
-  const shown = async (): Promise<unknown> => ((await page.locator('main tbody').allInnerTexts()).join().match(/job-\d/g) ?? []).sort();
+  const shown = async (): Promise<unknown> =>
+    ((await page.locator('main tbody').allInnerTexts()).join().match(/job-\d/g) ?? []).sort();
   await expect.poll(shown, PATIENT).toEqual(keys);
 }
 
@@ -56,7 +58,12 @@ async function run(
 ): Promise<void> {
   await client.jobs(topic, { group }).addMany(jobs.map(([key, tag, body]) => ({ keys: [key], tag, body })));
   const ended = new Set<string>();
-  const retries = { retryBackoffBaseMs: HOUR_MS, retryBackoffCapMs: HOUR_MS, retryJitter: false, onError: () => undefined };
+  const retries = {
+    retryBackoffBaseMs: HOUR_MS,
+    retryBackoffCapMs: HOUR_MS,
+    retryJitter: false,
+    onError: () => undefined,
+  };
   const consumer = await connect(worker)
     .jobs(topic, { group })
     .work((job) => {
@@ -121,26 +128,32 @@ test('a replayed dead letter is listed, and the dialog says that it stays', PATI
   await expectRows('job-1');
 });
 
-test('retries are removed by a kind of error, by worker, and by a key that was pasted with a space', PATIENT, async () => {
-  await run('hooks', 'hooks', 'pod-1', false, [
-    ['job-1', 'a', 'POST /orders/1: 503'],
-    ['job-2', 'a', 'POST /orders/2: 400'],
-    ['job-3', 'a', '503 after POST /orders/3'],
-  ]);
-  await run('hooks', 'hooks', 'pod-2', false, [['job-4', 'a', 'timeout']]);
-  for (const [narrowing, key] of [
-    ['error=post /orders/…503', 'job-1'],
-    ['worker=pod-2', 'job-4'],
-    ['key=job-2%20', 'job-2'],
-  ] as const) {
-    await page.goto(`${origin}/#/jobs/hooks?state=retrying&${narrowing}`);
-    await expectRows(key);
-    await press('Remove all that match…');
-    await press('Remove 1 job');
-    await expectRows();
-  }
-  expect((await client.jobs('hooks').list({ state: 'retrying' })).jobs.flatMap(({ keys }) => keys)).toEqual(['job-3']);
-});
+test(
+  'retries are removed by a kind of error, by worker, and by a key that was pasted with a space',
+  PATIENT,
+  async () => {
+    await run('hooks', 'hooks', 'pod-1', false, [
+      ['job-1', 'a', 'POST /orders/1: 503'],
+      ['job-2', 'a', 'POST /orders/2: 400'],
+      ['job-3', 'a', '503 after POST /orders/3'],
+    ]);
+    await run('hooks', 'hooks', 'pod-2', false, [['job-4', 'a', 'timeout']]);
+    for (const [narrowing, key] of [
+      ['error=post /orders/…503', 'job-1'],
+      ['worker=pod-2', 'job-4'],
+      ['key=job-2%20', 'job-2'],
+    ] as const) {
+      await page.goto(`${origin}/#/jobs/hooks?state=retrying&${narrowing}`);
+      await expectRows(key);
+      await press('Remove all that match…');
+      await press('Remove 1 job');
+      await expectRows();
+    }
+    expect((await client.jobs('hooks').list({ state: 'retrying' })).jobs.flatMap(({ keys }) => keys)).toEqual([
+      'job-3',
+    ]);
+  },
+);
 
 test('a filter that was typed a moment ago applies to the act', PATIENT, async () => {
   await client.jobs('codes').addMany(['job-1', 'job-2'].map((key) => ({ keys: [key], body: 'x' })));
@@ -152,27 +165,31 @@ test('a filter that was typed a moment ago applies to the act', PATIENT, async (
   await page.getByText('Removed 1 job.').waitFor();
 });
 
-test('skipping and rewinding count jobs, also those that were finished after an older retry, and speak of jobs', PATIENT, async () => {
-  await client.admin().createTopic('reports', { queues: 1 });
-  await run('reports', 'reports', 'pod', false, [
-    ['job-1', 'a', 'timeout'],
-    ['job-2', 'a', ''],
-    ['job-3', 'a', ''],
-  ]);
-  await page.goto(`${origin}/#/jobs/reports`);
-  const dialog = page.getByRole('dialog');
-  for (const [button, confirm, waiting] of [
-    ['Skip all jobs…', 'Skip 1 job', 0],
-    ['Undo…', 'Run 3 jobs again', 3],
-    ['Rewind…', 'Run 2 jobs again', 3],
-  ] as const) {
-    if (button === 'Rewind…') await run('reports', 'reports', 'pod', false, [], 3);
-    await press(button);
-    await dialog.getByRole('button', { name: confirm }).waitFor();
-    expect(await dialog.textContent()).not.toMatch(/member|consumer|offset|message|commit/i);
-    await takePictures(page, `dialog-jobs-${button.slice(0, 4)}`, false);
-    await press(confirm);
-    await dialog.waitFor({ state: 'detached' });
-    expect(await client.jobs('reports').counts()).toMatchObject({ waiting, retrying: 0 });
-  }
-});
+test(
+  'skipping and rewinding count jobs, also those that were finished after an older retry, and speak of jobs',
+  PATIENT,
+  async () => {
+    await client.admin().createTopic('reports', { queues: 1 });
+    await run('reports', 'reports', 'pod', false, [
+      ['job-1', 'a', 'timeout'],
+      ['job-2', 'a', ''],
+      ['job-3', 'a', ''],
+    ]);
+    await page.goto(`${origin}/#/jobs/reports`);
+    const dialog = page.getByRole('dialog');
+    for (const [button, confirm, waiting] of [
+      ['Skip all jobs…', 'Skip 1 job', 0],
+      ['Undo…', 'Run 3 jobs again', 3],
+      ['Rewind…', 'Run 2 jobs again', 3],
+    ] as const) {
+      if (button === 'Rewind…') await run('reports', 'reports', 'pod', false, [], 3);
+      await press(button);
+      await dialog.getByRole('button', { name: confirm }).waitFor();
+      expect(await dialog.textContent()).not.toMatch(/member|consumer|offset|message|commit/i);
+      await takePictures(page, `dialog-jobs-${button.slice(0, 4)}`, false);
+      await press(confirm);
+      await dialog.waitFor({ state: 'detached' });
+      expect(await client.jobs('reports').counts()).toMatchObject({ waiting, retrying: 0 });
+    }
+  },
+);

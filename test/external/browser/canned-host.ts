@@ -39,7 +39,9 @@ export async function startCannedHost(): Promise<CannedHost> {
   const server = createServer(async (request, response) => {
     const { pathname, searchParams } = new URL(request.url as string, 'http://host');
     const reply = (status: number, type: string, content: string): void => {
-      response.writeHead(status, { 'content-type': `${type}; charset=utf-8`, 'content-security-policy': POLICY }).end(content);
+      response
+        .writeHead(status, { 'content-type': `${type}; charset=utf-8`, 'content-security-policy': POLICY })
+        .end(content);
     };
     const file = files[pathname];
     if (file !== undefined) return reply(200, ...file);
@@ -53,10 +55,16 @@ export async function startCannedHost(): Promise<CannedHost> {
       host.actions.push(act);
       return reply(200, 'application/json', JSON.stringify(host.actionAnswers[act.act]));
     }
-    host.queries.push({ page: name, query: Object.fromEntries(searchParams), authorization: request.headers.authorization });
+    host.queries.push({
+      page: name,
+      query: Object.fromEntries(searchParams),
+      authorization: request.headers.authorization,
+    });
     if (host.failure !== null) return reply(503, 'application/json', JSON.stringify(host.failure));
     const answer = host.answers[name as PageName];
-    return answer === undefined ? reply(404, 'text/plain', 'no such file') : reply(200, 'application/json', JSON.stringify(answer));
+    return answer === undefined
+      ? reply(404, 'text/plain', 'no such file')
+      : reply(200, 'application/json', JSON.stringify(answer));
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   const host: CannedHost = {

@@ -20,7 +20,8 @@ export function troubleOf(page: Page): string[] {
 
 /** Looks for what people cannot read, or cannot use with a keyboard or a screen reader. */
 const AXE = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
-const VIOLATIONS = 'axe.run().then(({ violations }) => violations.map(({ id, nodes }) => [id, ...nodes.map(({ html }) => html)]))';
+const VIOLATIONS =
+  'axe.run().then(({ violations }) => violations.map(({ id, nodes }) => [id, ...nodes.map(({ html }) => html)]))';
 
 export async function violations(page: Page): Promise<unknown> {
   await page.evaluate(AXE);
@@ -38,5 +39,6 @@ export async function takePictures(page: Page, name: string, fullPage = true): P
 /** Saves a picture to be looked at, if LEDGERMQ_PICTURES names a folder. */
 export async function takePicture(page: Page, name: string, fullPage = true): Promise<void> {
   const folder = process.env['LEDGERMQ_PICTURES'];
-  if (folder !== undefined) await page.screenshot({ path: join(folder, `${name}.png`), fullPage, animations: 'disabled' });
+  if (folder !== undefined)
+    await page.screenshot({ path: join(folder, `${name}.png`), fullPage, animations: 'disabled' });
 }

@@ -23,7 +23,8 @@ afterEach(() => page.close());
 
 const shown = (text: string | RegExp): Promise<void> => page.locator('main').getByText(text).first().waitFor(TIMEOUT);
 const press = (name: string): Promise<void> => page.getByRole('button', { name, exact: true }).first().click();
-const follow = (name: string | RegExp): Promise<void> => page.locator('main').getByRole('link', { name, exact: true }).first().click();
+const follow = (name: string | RegExp): Promise<void> =>
+  page.locator('main').getByRole('link', { name, exact: true }).first().click();
 
 async function downloaded(button: string): Promise<string> {
   const [download] = await Promise.all([page.waitForEvent('download'), press(button)]);
@@ -41,7 +42,8 @@ describe('a real cluster with faults', TIMEOUT, () => {
     await page.goto(troubled.url);
     await page.locator('main[aria-busy=false]').waitFor();
   });
-  const open = async (address: string): Promise<void> => void (await page.goto(`${troubled.url.split('#')[0]}#/${address}`));
+  const open = async (address: string): Promise<void> =>
+    void (await page.goto(`${troubled.url.split('#')[0]}#/${address}`));
 
   test('the overview names each fault and its cause', async () => {
     await shown('Replica down');
@@ -83,8 +85,14 @@ describe('a real cluster with faults', TIMEOUT, () => {
       cli(['cluster', 'check', ...endpoint]),
       cli(['group', 'explain', 'accounting', ...endpoint]),
     ]);
-    expect(check).toMatchObject({ exit: 1, stdout: expect.stringMatching(/Replica down: a-\d.*New dead letters: mailer.*northpost/s) });
-    expect(explained).toMatchObject({ exit: 0, stdout: expect.stringContaining('The message at offset 1 blocks the queue payments') });
+    expect(check).toMatchObject({
+      exit: 1,
+      stdout: expect.stringMatching(/Replica down: a-\d.*New dead letters: mailer.*northpost/s),
+    });
+    expect(explained).toMatchObject({
+      exit: 0,
+      stdout: expect.stringContaining('The message at offset 1 blocks the queue payments'),
+    });
   });
 
   test('the message that blocks a queue is shown, downloaded and skipped, and no other one', async () => {
@@ -152,7 +160,9 @@ describe('a real cluster with faults', TIMEOUT, () => {
     await page.getByRole('dialog').getByLabel('Priorities').fill('3');
     await press('Create topic');
     await page.getByRole('dialog').waitFor({ state: 'detached' });
-    const { msgId } = await troubled.client.producer().send({ topic: 'reminders', body: 'later', priority: 2, delayMs: 3_600_000 });
+    const { msgId } = await troubled.client
+      .producer()
+      .send({ topic: 'reminders', body: 'later', priority: 2, delayMs: 3_600_000 });
     await open(`message?id=${msgId}`);
     await press('Cancel message…');
     await press('Cancel message');

@@ -12,7 +12,13 @@ import { launchChromium, takePictures, violations } from './chromium.ts';
 
 const HOUR_MS = 3_600_000;
 const PATIENT = { timeout: 120_000 };
-const WORKER = { retryBackoffBaseMs: HOUR_MS, retryBackoffCapMs: HOUR_MS, retryJitter: false, concurrency: 4, onError: () => {} };
+const WORKER = {
+  retryBackoffBaseMs: HOUR_MS,
+  retryBackoffCapMs: HOUR_MS,
+  retryJitter: false,
+  concurrency: 4,
+  onError: () => {},
+};
 
 const stack = new AsyncDisposableStack();
 const aborted = Promise.withResolvers<void>();
@@ -31,8 +37,10 @@ async function report(job: PoppedMessage, { signal }: { readonly signal: AbortSi
   aborted.resolve();
 }
 
-const run = async (command: string): Promise<string> => (await cli([...command.split(' '), '--endpoint', cluster.endpoints.join()])).stdout;
-const row = (name: string): Locator => page.getByRole('row').filter({ has: page.getByRole('link', { name, exact: true }) });
+const run = async (command: string): Promise<string> =>
+  (await cli([...command.split(' '), '--endpoint', cluster.endpoints.join()])).stdout;
+const row = (name: string): Locator =>
+  page.getByRole('row').filter({ has: page.getByRole('link', { name, exact: true }) });
 
 beforeAll(async () => {
   const dir = mkdtempSync(join(tmpdir(), 'ledgermq-flows-'));
@@ -42,13 +50,20 @@ beforeAll(async () => {
   await run('topic create reports --workers --spread');
   await run('topic create mails --workers --group a');
 
-  const reports = Array.from({ length: 40 }, (_, at) => ({ body: { customer: at + 1 }, keys: [`report-${at + 1}`], keepResult: true }));
+  const reports = Array.from({ length: 40 }, (_, at) => ({
+    body: { customer: at + 1 },
+    keys: [`report-${at + 1}`],
+    keepResult: true,
+  }));
   const after = await client.jobs('reports').addMany(reports);
   mailId = (await client.jobs('mails').add({ to: 'ann@example.com' }, { after, dedupKey: 'digest-may' })).msgId;
   await client.jobs('reports').work(report, WORKER);
   await client.jobs('mails').work(() => {});
   const settled = { waiting: 0, inProgress: 1, retrying: 1, deadLetter: 1 };
-  await vi.waitFor(async () => expect(await client.admin().countJobs('reports', 'reports')).toMatchObject(settled), PATIENT);
+  await vi.waitFor(
+    async () => expect(await client.admin().countJobs('reports', 'reports')).toMatchObject(settled),
+    PATIENT,
+  );
   await run('cluster drain b');
 
   const { url } = stack.adopt(await openDashboard(cluster.brokers, 0), (dashboard) => dashboard.close());
@@ -101,7 +116,13 @@ test('a waiting job shows its key, and its parts with the failed ones first', PA
 test('a hanging job has a bar, and a button that ends it', PATIENT, async () => {
   await page.goto(`${origin}/#/jobs/reports?state=inProgress`);
   await row('report-7').getByRole('button', { name: 'End…' }).waitFor();
-  expect(await page.locator('.tile dt').allInnerTexts()).toEqual(['Arrived', 'Oldest job', 'A job waits', 'A job takes', 'Backlog gone']);
+  expect(await page.locator('.tile dt').allInnerTexts()).toEqual([
+    'Arrived',
+    'Oldest job',
+    'A job waits',
+    'A job takes',
+    'Backlog gone',
+  ]);
   await look('queue');
 
   await page.getByRole('link', { name: 'report-7' }).click();

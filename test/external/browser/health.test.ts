@@ -23,7 +23,9 @@ let page: Page;
 
 /** The alerts about consumers wait for ten minutes. The tests of the rules check that in simulated time. */
 const hastened = (rules: string): string =>
-  rules.replace(/alert: LedgerMQConsumer.*?labels:/gs, (rule) => rule.replaceAll('> 300', '> 15').replace(/for: \w+/, 'for: 0s'));
+  rules.replace(/alert: LedgerMQConsumer.*?labels:/gs, (rule) =>
+    rule.replaceAll('> 300', '> 15').replace(/for: \w+/, 'for: 0s'),
+  );
 
 beforeAll(async () => {
   broker = stack.use(
@@ -35,8 +37,9 @@ beforeAll(async () => {
   await openShop({ endpoints: broker.endpoint, credentials: { user: 'admin', password: PASSWORD } }, stack);
   const rules = join(broker.directory, 'rules.yaml');
   writeFileSync(rules, hastened(readFileSync(RULES_FILE, 'utf8')));
-  prometheus = stack.adopt(await PrometheusServer.start([`127.0.0.1:${broker.port + 2}`], HAS_REAL_WAITS ? RULES_FILE : rules), (server) =>
-    server.stop(),
+  prometheus = stack.adopt(
+    await PrometheusServer.start([`127.0.0.1:${broker.port + 2}`], HAS_REAL_WAITS ? RULES_FILE : rules),
+    (server) => server.stop(),
   );
   page = await stack.adopt(await launchChromium(), (browser) => browser.close()).newPage({ viewport: WIDE });
   page.setDefaultTimeout(60_000);
@@ -67,7 +70,9 @@ async function look(name: string): Promise<void> {
 
 test('each incident raises an alert, and no healthy queue ever does', PATIENT, async () => {
   const groupsOf = async (alerts: string): Promise<unknown[]> =>
-    (await prometheus.query(`count by (consumer_group) (${alerts})`)).map(({ metric }) => metric['consumer_group']).sort();
+    (await prometheus.query(`count by (consumer_group) (${alerts})`))
+      .map(({ metric }) => metric['consumer_group'])
+      .sort();
   await expect.poll(() => groupsOf('ALERTS{alertstate="firing",consumer_group!=""}'), PATIENT).toEqual(SICK);
   expect(await groupsOf('max_over_time(ALERTS{kind="jobs"}[1h])')).toEqual(SICK);
 });
@@ -77,19 +82,27 @@ test('cluster check lists the incidents, and group explain names their causes', 
   const groups = check.groupsBehind.map(({ group }) => group);
   expect([groups[0], new Set(groups), check.groupsBehindCount]).toEqual(['payouts', new Set(SICK), SICK.length]);
   for (const [group, { cause }] of Object.entries(INCIDENTS))
-    await expect.poll(() => json('group', 'explain', group), PATIENT).toMatchObject({ cause: expect.stringMatching(cause) });
-  for (const group of Object.keys(HEALTHY)) expect(await json('group', 'explain', group)).toMatchObject({ group, trouble: null });
-  await expect.poll(() => json('group', 'explain', 'albums'), PATIENT).toMatchObject({ cause: '8 jobs wait for other jobs.' });
+    await expect
+      .poll(() => json('group', 'explain', group), PATIENT)
+      .toMatchObject({ cause: expect.stringMatching(cause) });
+  for (const group of Object.keys(HEALTHY))
+    expect(await json('group', 'explain', group)).toMatchObject({ group, trouble: null });
+  await expect
+    .poll(() => json('group', 'explain', 'albums'), PATIENT)
+    .toMatchObject({ cause: '8 jobs wait for other jobs.' });
 });
 
 test('the overview and the page of jobs begin with the incidents', PATIENT, async () => {
   await open('');
-  await expect.poll(() => textsOf('.problems a[href^="#/jobs/"], .problems a[href^="#/groups/"]'), PATIENT).toEqual(SICK);
+  await expect
+    .poll(() => textsOf('.problems a[href^="#/jobs/"], .problems a[href^="#/groups/"]'), PATIENT)
+    .toEqual(SICK);
   await look('overview');
   await open('jobs');
   await page.getByText('30 queues, 10 in trouble').waitFor();
   expect(await textsOf('tbody tr:nth-child(-n + 10) th')).toEqual(SICK);
-  for (const [group, { title }] of Object.entries(INCIDENTS)) await page.getByRole('row', { name: `${group} ${title}` }).waitFor();
+  for (const [group, { title }] of Object.entries(INCIDENTS))
+    await page.getByRole('row', { name: `${group} ${title}` }).waitFor();
   await look('jobs');
 });
 

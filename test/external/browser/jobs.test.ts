@@ -34,7 +34,12 @@ function deliver(job: ReceivedMessage): void {
 }
 
 function hook(order: number, host: string): { topic: string; keys: string[]; tag: string; body: string } {
-  return { topic: 'hooks', keys: [`order-${order}`], tag: EVENTS[order % 3] as string, body: JSON.stringify({ order, host }) };
+  return {
+    topic: 'hooks',
+    keys: [`order-${order}`],
+    tag: EVENTS[order % 3] as string,
+    body: JSON.stringify({ order, host }),
+  };
 }
 
 const counts = (): Promise<object> => client.admin().countJobs('sender', 'hooks');
@@ -47,19 +52,36 @@ beforeAll(async () => {
     }),
   );
   origin = `http://127.0.0.1:${broker.port + 2}`;
-  const login = { endpoints: broker.endpoint, credentials: { user: 'admin', password: PASSWORD }, logger: false } as const;
+  const login = {
+    endpoints: broker.endpoint,
+    credentials: { user: 'admin', password: PASSWORD },
+    logger: false,
+  } as const;
   client = stack.use(new LedgerClient(login));
   await client.admin().createTopic('hooks', { queues: 4 });
-  const retries = { retryBackoffBaseMs: HOUR_MS, retryBackoffCapMs: HOUR_MS, retryJitter: false, onError: () => undefined };
+  const retries = {
+    retryBackoffBaseMs: HOUR_MS,
+    retryBackoffCapMs: HOUR_MS,
+    retryJitter: false,
+    onError: () => undefined,
+  };
   for (const clientId of ['web-1', 'web-2']) {
     const worker = stack.use(new LedgerClient({ ...login, clientId }));
-    await worker.popConsumer({ group: 'sender', topic: 'hooks', concurrency: 256, handler: deliver, ...retries }).start();
+    await worker
+      .popConsumer({ group: 'sender', topic: 'hooks', concurrency: 256, handler: deliver, ...retries })
+      .start();
   }
   const producer = client.producer();
-  const hooks = Array.from({ length: RETRIES }, (_, i) => hook(4_000 + i, i % 10 === 1 ? 'hooks.acme.example' : `shop${i}.example`));
+  const hooks = Array.from({ length: RETRIES }, (_, i) =>
+    hook(4_000 + i, i % 10 === 1 ? 'hooks.acme.example' : `shop${i}.example`),
+  );
   await Promise.all([...hooks, hook(1, 'gone.example')].map((message) => producer.send(message)));
-  for (const order of [2, 3, 4]) await producer.send({ ...hook(order, 'hooks.acme.example'), delayMs: order * HOUR_MS });
-  await vi.waitFor(async () => expect(await counts()).toMatchObject({ retrying: RETRIES, delayed: 3, deadLetter: 1 }), PATIENT);
+  for (const order of [2, 3, 4])
+    await producer.send({ ...hook(order, 'hooks.acme.example'), delayMs: order * HOUR_MS });
+  await vi.waitFor(
+    async () => expect(await counts()).toMatchObject({ retrying: RETRIES, delayed: 3, deadLetter: 1 }),
+    PATIENT,
+  );
   browser = stack.adopt(await launchChromium(), (started) => started.close());
   page = await browser.newPage({ viewport: WIDE });
   page.setDefaultTimeout(PATIENT.timeout);
@@ -73,7 +95,8 @@ afterAll(() => stack.disposeAsync());
 const press = (name: string | RegExp, within: Page | Locator = page): Promise<void> =>
   within.getByRole('button', { name, exact: true }).first().click();
 const tab = (name: string): Locator => page.getByRole('navigation', { name: 'States' }).getByRole('link', { name });
-const row = (key: string): Locator => page.getByRole('row').filter({ has: page.getByRole('link', { name: key, exact: true }) });
+const row = (key: string): Locator =>
+  page.getByRole('row').filter({ has: page.getByRole('link', { name: key, exact: true }) });
 const jobKeys = (): Promise<string[]> => page.locator('.jobs tbody th').allInnerTexts();
 
 test('a group of workers opens with its retries, their errors and their workers', PATIENT, async () => {
@@ -84,7 +107,9 @@ test('a group of workers opens with its retries, their errors and their workers'
   expect(await page.getByRole('navigation', { name: 'States' }).textContent()).toMatch(
     /^Waiting 0Running 0Retrying 10,000Delayed 3Dead letters 1Finished/,
   );
-  expect(await page.locator('.jobs tbody tr').first().innerText()).toMatch(/order-\d+.*\{"order":.*Error: .*web-[12].*in \d+ (min|h)/s);
+  expect(await page.locator('.jobs tbody tr').first().innerText()).toMatch(
+    /order-\d+.*\{"order":.*Error: .*web-[12].*in \d+ (min|h)/s,
+  );
   expect(await page.getByRole('table', { name: 'Queues' }).count()).toBe(0);
   expect({ trouble, violations: await violations(page) }).toEqual({ trouble: [], violations: [] });
   await page.mouse.move(0, 0);
@@ -97,7 +122,9 @@ test('a group of workers opens with its retries, their errors and their workers'
   await page.setViewportSize(WIDE);
   const first = await jobKeys();
   await page.getByRole('link', { name: 'Next' }).click();
-  await expect.poll(async () => (await jobKeys()).filter((key) => !first.includes(key)).length, PATIENT).toBe(first.length);
+  await expect
+    .poll(async () => (await jobKeys()).filter((key) => !first.includes(key)).length, PATIENT)
+    .toBe(first.length);
 });
 
 test('one retry is found by its key and removed, and the list of messages says so', PATIENT, async () => {
@@ -164,12 +191,16 @@ test('the finished jobs come newest first over all queues, and a dead letter is 
   expect(delivered).toEqual(expect.arrayContaining([...first, ...(await jobKeys())]));
 });
 
-test('the messages of a topic begin with its delayed ones, and a finished job is not called waiting', PATIENT, async () => {
-  await page.goto(`${origin}/#/messages?topic=hooks`);
-  const delayed = page.getByRole('table', { name: 'Delayed messages' }).getByRole('rowheader');
-  await expect.poll(() => delayed.allInnerTexts(), PATIENT).toEqual(['order-2', 'order-4']);
-  await takePictures(page, 'jobs-messages', false);
-  // The group's offset is still far before it, at the first retry.
-  await page.goto(`${origin}/#/messages?key=order-13991`);
-  await page.getByRole('row', { name: /order-13991.*sender:.*finished/ }).waitFor();
-});
+test(
+  'the messages of a topic begin with its delayed ones, and a finished job is not called waiting',
+  PATIENT,
+  async () => {
+    await page.goto(`${origin}/#/messages?topic=hooks`);
+    const delayed = page.getByRole('table', { name: 'Delayed messages' }).getByRole('rowheader');
+    await expect.poll(() => delayed.allInnerTexts(), PATIENT).toEqual(['order-2', 'order-4']);
+    await takePictures(page, 'jobs-messages', false);
+    // The group's offset is still far before it, at the first retry.
+    await page.goto(`${origin}/#/messages?key=order-13991`);
+    await page.getByRole('row', { name: /order-13991.*sender:.*finished/ }).waitFor();
+  },
+);

@@ -25,7 +25,9 @@ beforeAll(async () => {
   const handler = (): Promise<void> => Promise.reject(new NonRetryableError('no address'));
   await client.popConsumer({ group: 'mailer', topic: 'mails', handler, onError: () => undefined }).start();
   ({ url } = stack.adopt(await openDashboard(cluster.brokers, 0), (dashboard) => dashboard.close()));
-  page = await stack.adopt(await launchChromium(), (browser) => browser.close()).newPage({ viewport: { width: 1_280, height: 500 } });
+  page = await stack
+    .adopt(await launchChromium(), (browser) => browser.close())
+    .newPage({ viewport: { width: 1_280, height: 500 } });
   await page.goto(url);
   await page.locator('main[aria-busy=false]').waitFor();
 });
@@ -38,7 +40,12 @@ async function find(wanted: string, topic: string): Promise<string> {
   await page.getByRole('textbox', { name: 'Message id, or key' }).fill(wanted);
   await page.getByRole('textbox', { name: 'Topic (optional)' }).fill(topic);
   await page.getByRole('button', { name: 'Find', exact: true }).click();
-  await page.getByRole('table').or(page.getByText('No such message found')).or(page.getByRole('alert')).first().waitFor();
+  await page
+    .getByRole('table')
+    .or(page.getByText('No such message found'))
+    .or(page.getByRole('alert'))
+    .first()
+    .waitFor();
   return page.locator('main').innerText();
 }
 
@@ -89,5 +96,7 @@ test('a search for the id of a duplicate names that cause and the remedy', async
   const { msgId } = await client.producer().send(message);
   for (const topic of ['', 'orders']) expect(await find(msgId, topic)).toMatch(/duplicate.*dedupKey/);
   for (const flags of [[], ['--topic', 'orders']])
-    expect((await cli(['message', 'status', msgId, ...flags, '--endpoint', endpoint])).stderr).toMatch(/duplicate.*--dedup-key/);
+    expect((await cli(['message', 'status', msgId, ...flags, '--endpoint', endpoint])).stderr).toMatch(
+      /duplicate.*--dedup-key/,
+    );
 });

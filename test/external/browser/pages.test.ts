@@ -11,7 +11,8 @@ const ROOM_IN_SEARCH = `{
   const pen = Object.assign(document.createElement('canvas').getContext('2d'), { font: fontSize + ' ' + fontFamily });
   input.clientWidth - 2 * parseFloat(paddingLeft) - pen.measureText(input.placeholder).width;
 }`;
-const WIDE_TABLES = '[...document.querySelectorAll(".scroll")].filter((each) => each.scrollWidth > each.clientWidth).length';
+const WIDE_TABLES =
+  '[...document.querySelectorAll(".scroll")].filter((each) => each.scrollWidth > each.clientWidth).length';
 
 /** The address of each page, and a figure or name that only its answer has. */
 const PAGES = {
@@ -61,7 +62,9 @@ afterAll(async () => {
 });
 
 test('the document, its styles and its script have at most 250 KB', async () => {
-  const files = await Promise.all(['', 'page.css', 'page.js'].map(async (name) => (await fetch(`${host.url}${name}`)).text()));
+  const files = await Promise.all(
+    ['', 'page.css', 'page.js'].map(async (name) => (await fetch(`${host.url}${name}`)).text()),
+  );
   expect(files.every((text) => text.length > 100)).toBe(true);
   expect(Buffer.byteLength(files.join(''))).toBeLessThanOrEqual(250_000);
 });
@@ -71,20 +74,27 @@ test.each([
   [1_280, 'dark'],
   [390, 'light'],
   [390, 'dark'],
-] as const)('%i wide, %s: each page shows its data, markup stays text, nothing hangs out', async (width, colorScheme) => {
-  const page = await browser.newPage({ viewport: { width, height: 800 }, colorScheme });
-  const trouble = troubleOf(page);
-  for (const [name, [address, content]] of Object.entries(PAGES)) {
-    await page.goto(`${host.url}#/${address}`);
-    await page.locator('main').getByText(content).first().waitFor();
-    expect({ name, trouble, overhang: await page.evaluate<number>(OVERHANG) }).toEqual({ name, trouble: [], overhang: 0 });
-    expect({ name, wideTables: await page.evaluate<number>(WIDE_TABLES) }).toEqual({ name, wideTables: 0 });
-    expect(await page.locator('main :is(img, b)').count()).toBe(0);
-    expect({ name, violations: await violations(page) }).toEqual({ name, violations: [] });
-    await takePicture(page, `${name}-${width}-${colorScheme}`);
-  }
-  await page.close();
-});
+] as const)(
+  '%i wide, %s: each page shows its data, markup stays text, nothing hangs out',
+  async (width, colorScheme) => {
+    const page = await browser.newPage({ viewport: { width, height: 800 }, colorScheme });
+    const trouble = troubleOf(page);
+    for (const [name, [address, content]] of Object.entries(PAGES)) {
+      await page.goto(`${host.url}#/${address}`);
+      await page.locator('main').getByText(content).first().waitFor();
+      expect({ name, trouble, overhang: await page.evaluate<number>(OVERHANG) }).toEqual({
+        name,
+        trouble: [],
+        overhang: 0,
+      });
+      expect({ name, wideTables: await page.evaluate<number>(WIDE_TABLES) }).toEqual({ name, wideTables: 0 });
+      expect(await page.locator('main :is(img, b)').count()).toBe(0);
+      expect({ name, violations: await violations(page) }).toEqual({ name, violations: [] });
+      await takePicture(page, `${name}-${width}-${colorScheme}`);
+    }
+    await page.close();
+  },
+);
 
 test('the overview shows its notes, and no age that only says when it was opened', async () => {
   const page = await browser.newPage();

@@ -1,7 +1,13 @@
 /** The job queues of a shop: ten incidents among twenty healthy queues that use every feature. */
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type AddOptions, type JobContext, type JobQueue, LedgerClient, type PoppedMessage } from '../../../src/index.ts';
+import {
+  type AddOptions,
+  type JobContext,
+  type JobQueue,
+  LedgerClient,
+  type PoppedMessage,
+} from '../../../src/index.ts';
 
 const HOUR_MS = 3_600_000;
 const QUIET = { onError: (): void => undefined, onSlowHandler: (): void => undefined, consumeTimeoutMs: HOUR_MS };
@@ -31,8 +37,16 @@ const plain = (queue: JobQueue): Promise<unknown> => queue.work(finish);
 export const INCIDENTS: Readonly<Record<string, Incident>> = {
   payouts: { title: 'No worker', cause: /^No worker is connected/, start: (queue) => bulk(queue, 300) },
   receipts: { title: 'Jobs fail', cause: /SMTP 421/, start: (queue) => queue.work(() => fail('SMTP 421'), PATIENT) },
-  exports: { title: 'Stalled', cause: /hangs|are busy/, start: (queue) => queue.work(hang, { ...QUIET, concurrency: 2 }) },
-  parcels: { title: 'All jobs postponed', cause: /postpone every job/, start: (queue) => queue.work((job) => job.giveBack(HOUR_MS)) },
+  exports: {
+    title: 'Stalled',
+    cause: /hangs|are busy/,
+    start: (queue) => queue.work(hang, { ...QUIET, concurrency: 2 }),
+  },
+  parcels: {
+    title: 'All jobs postponed',
+    cause: /postpone every job/,
+    start: (queue) => queue.work((job) => job.giveBack(HOUR_MS)),
+  },
   rates: { title: 'All jobs postponed', cause: /backOff/, start: (queue) => queue.work((job) => job.backOff(HOUR_MS)) },
   images: {
     title: 'Unknown tag',
@@ -47,7 +61,11 @@ export const INCIDENTS: Readonly<Record<string, Incident>> = {
       for (const pod of ['pod-1', 'pod-2', 'pod-3'])
         await connect(pod)
           .jobs('invoices')
-          .work(() => (pod === 'pod-2' ? fail('ENOSPC') : sleep(1_000)), { ...HASTY, maxAttempts: 100, concurrency: 2 });
+          .work(() => (pod === 'pod-2' ? fail('ENOSPC') : sleep(1_000)), {
+            ...HASTY,
+            maxAttempts: 100,
+            concurrency: 2,
+          });
     },
   },
   ledger: {
@@ -55,14 +73,18 @@ export const INCIDENTS: Readonly<Record<string, Incident>> = {
     cause: /"account-7" is blocked/,
     async start(queue) {
       await bulk(queue, 100, { orderingKey: 'account-7' });
-      await queue.work((job) => (job.orderingKey === 'account-7' ? fail('no such account') : undefined), { ...PATIENT, ordered: 'key' });
+      await queue.work((job) => (job.orderingKey === 'account-7' ? fail('no such account') : undefined), {
+        ...PATIENT,
+        ordered: 'key',
+      });
     },
     job: tenant,
   },
   index: {
     title: 'Behind',
     cause: /"megashop" floods.*ledgermq group fair index/,
-    start: (queue) => bulk(queue, 9_000, { orderingKey: 'megashop' }).then(() => queue.work(() => sleep(300), { concurrency: 2 })),
+    start: (queue) =>
+      bulk(queue, 9_000, { orderingKey: 'megashop' }).then(() => queue.work(() => sleep(300), { concurrency: 2 })),
     job: tenant,
   },
   labels: {
@@ -76,9 +98,12 @@ export const HEALTHY: Readonly<Record<string, Plan>> = {
   mails: { start: plain },
   refunds: { start: plain, job: null },
   nightly: { start: (queue) => queue.add('later', { delayMs: HOUR_MS }), job: null },
-  hooks: { start: (queue) => queue.add('odd').then(() => queue.work((job) => (isOdd(job) ? fail('503') : undefined), PATIENT)) },
+  hooks: {
+    start: (queue) => queue.add('odd').then(() => queue.work((job) => (isOdd(job) ? fail('503') : undefined), PATIENT)),
+  },
   videos: {
-    start: (queue) => queue.add('odd').then(() => queue.work((job, context) => (isOdd(job) ? hang(job, context) : undefined), QUIET)),
+    start: (queue) =>
+      queue.add('odd').then(() => queue.work((job, context) => (isOdd(job) ? hang(job, context) : undefined), QUIET)),
   },
   polls: { start: (queue) => queue.add('odd').then(() => queue.work((job) => job.giveBack(1_000))), job: null },
   crawls: {
@@ -104,7 +129,10 @@ export const HEALTHY: Readonly<Record<string, Plan>> = {
         .then(() => queue.work(() => sleep(300))),
   },
   newsletters: { start: (queue) => queue.pause({ forMs: HOUR_MS }) },
-  imports: { start: (queue) => bulk(queue, 9_000).then(() => queue.work(() => sleep(300), { concurrency: 2 })), job: null },
+  imports: {
+    start: (queue) => bulk(queue, 9_000).then(() => queue.work(() => sleep(300), { concurrency: 2 })),
+    job: null,
+  },
   albums: {
     async start(queue) {
       await queue.add('odd');
@@ -134,8 +162,12 @@ export const HEALTHY: Readonly<Record<string, Plan>> = {
 };
 
 /** Starts all workers, and adds two jobs a second to each queue. */
-export async function openShop(login: ConstructorParameters<typeof LedgerClient>[0], stack: AsyncDisposableStack): Promise<void> {
-  const connect = (clientId: string): LedgerClient => stack.use(new LedgerClient({ ...login, clientId, logger: false }));
+export async function openShop(
+  login: ConstructorParameters<typeof LedgerClient>[0],
+  stack: AsyncDisposableStack,
+): Promise<void> {
+  const connect = (clientId: string): LedgerClient =>
+    stack.use(new LedgerClient({ ...login, clientId, logger: false }));
   const client = connect('shop');
   await client.admin().createTopic('notices', { priorities: 4 });
   for (const [name, { start, job = (): AddOptions => ({}) }] of Object.entries({ ...INCIDENTS, ...HEALTHY })) {

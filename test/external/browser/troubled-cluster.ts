@@ -24,18 +24,25 @@ export const POISON = '{"amount":"12,50 EUR"}';
 const SCAN_MS = 500;
 const TRAFFIC_MS = 250;
 
-/** Also: a follower is dead, the group `invoices` has no members, and one ordering key fills a queue of the group `tracking`. */
+/**
+ * Also: a follower is dead, the group `invoices` has no members, and one ordering key fills a queue of the group
+ * `tracking`.
+ */
 export async function startTroubledCluster(): Promise<TroubledCluster> {
   await using stack = new AsyncDisposableStack();
   const dir = mkdtempSync(join(tmpdir(), 'ledgermq-pages-'));
   stack.defer(() => rmSync(dir, { recursive: true, force: true }));
   const cluster = stack.use(await LocalCluster.start({ dir, settings: { segmentBytes: '16MiB' } }));
   const client = stack.use(new LedgerClient({ endpoints: cluster.endpoints, clientId: 'shop', logger: false }));
-  for (const topic of ['orders', 'payments', 'shipments', 'signups']) await client.admin().createTopic(topic, { queues: 4 });
+  for (const topic of ['orders', 'payments', 'shipments', 'signups'])
+    await client.admin().createTopic(topic, { queues: 4 });
   const [booked, mailed] = await startConsumers(client);
   await send(client);
   const producer = client.producer();
-  const traffic = setInterval(() => void producer.send({ topic: 'orders', body: '{}' }).catch(() => undefined), TRAFFIC_MS);
+  const traffic = setInterval(
+    () => void producer.send({ topic: 'orders', body: '{}' }).catch(() => undefined),
+    TRAFFIC_MS,
+  );
   stack.defer(() => clearInterval(traffic));
   await cluster.kill(((await cluster.waitLeader()) % 3) + 1);
   const { url } = stack.adopt(await openDashboard(cluster.brokers, 0), (dashboard) => dashboard.close());
@@ -79,8 +86,15 @@ async function startConsumers(client: LedgerClient): Promise<[booked: string[], 
 
 async function send(client: LedgerClient): Promise<void> {
   const producer = client.producer();
-  for (const body of ['{"amount":1}', POISON, '{"amount":3}']) await producer.send({ topic: 'payments', body, orderingKey: 'account-7' });
-  for (const key of ['user-1', 'user-2', HOSTILE.replaceAll(/\s/g, '_')]) await producer.send({ topic: 'signups', body: key, keys: [key] });
-  const parcels = Array.from({ length: 900 }, (_, at) => ({ topic: 'shipments', body: '{}', keys: [`s-${at}`], orderingKey: 'northpost' }));
+  for (const body of ['{"amount":1}', POISON, '{"amount":3}'])
+    await producer.send({ topic: 'payments', body, orderingKey: 'account-7' });
+  for (const key of ['user-1', 'user-2', HOSTILE.replaceAll(/\s/g, '_')])
+    await producer.send({ topic: 'signups', body: key, keys: [key] });
+  const parcels = Array.from({ length: 900 }, (_, at) => ({
+    topic: 'shipments',
+    body: '{}',
+    keys: [`s-${at}`],
+    orderingKey: 'northpost',
+  }));
   await Promise.all(parcels.map((parcel) => producer.send(parcel)));
 }

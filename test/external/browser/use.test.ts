@@ -94,7 +94,9 @@ test('a schedule is paused and run from its row', async () => {
     await dialog.getByRole('button', { name: `${verb} schedule` }).click();
     await dialog.waitFor({ state: 'detached' });
   }
-  expect(host.actions).toEqual(['pause', 'run'].map((change) => ({ act: 'changeSchedule', topic: 'orders', name: 'nightly', change })));
+  expect(host.actions).toEqual(
+    ['pause', 'run'].map((change) => ({ act: 'changeSchedule', topic: 'orders', name: 'nightly', change })),
+  );
 });
 
 test('a plot names the value under the pointer', async () => {
@@ -216,7 +218,10 @@ describe('failures', () => {
   });
 
   test('a broker group that does not answer is named, and the rest stays', async () => {
-    host.answers.topics = { ...ANSWERS.topics, failed: [{ brokerName: 'b', code: 'NO_LEADER', message: 'b has no leader' }] };
+    host.answers.topics = {
+      ...ANSWERS.topics,
+      failed: [{ brokerName: 'b', code: 'NO_LEADER', message: 'b has no leader' }],
+    };
     await open('topics');
     expect(await page.getByRole('alert').textContent()).toContain('b (NO_LEADER)');
     expect(await page.getByRole('link', { name: 'orders' }).isVisible()).toBe(true);
@@ -224,7 +229,15 @@ describe('failures', () => {
 
   test('unknown values are not shown as 0', async () => {
     await open('topics');
-    expect(await page.locator('tbody tr').nth(2).locator('td').allTextContents()).toEqual(['–', '0', '–', '–', '8', 'ab', 'read, write']);
+    expect(await page.locator('tbody tr').nth(2).locator('td').allTextContents()).toEqual([
+      '–',
+      '0',
+      '–',
+      '–',
+      '8',
+      'ab',
+      'read, write',
+    ]);
   });
 });
 
@@ -279,7 +292,10 @@ describe('actions', () => {
     ['brokers', 'Make leader…'],
     ['message?id=1', 'Cancel message…'],
   ])('%s, %s: a stray Enter changes nothing', async (address, button) => {
-    host.answers.message = { ...ANSWERS.message, message: { ...ANSWERS.message.message, dueMs: ANSWERS.message.nowMs + 60_000 } };
+    host.answers.message = {
+      ...ANSWERS.message,
+      message: { ...ANSWERS.message.message, dueMs: ANSWERS.message.nowMs + 60_000 },
+    };
     await open(address);
     await page.getByRole('button', { name: button, exact: true }).focus();
     await page.keyboard.press('Enter');
@@ -314,7 +330,12 @@ describe('actions', () => {
         ],
       },
       { act: 'previewReset', group: 'billing', topic: 'orders', to: 'last' },
-      { act: 'reset', group: 'billing', topic: 'orders', queues: [{ brokerName: 'a', queueId: 3, from: 13_100, to: 812 }] },
+      {
+        act: 'reset',
+        group: 'billing',
+        topic: 'orders',
+        queues: [{ brokerName: 'a', queueId: 3, from: 13_100, to: 812 }],
+      },
     ]);
   });
 
@@ -357,11 +378,18 @@ describe('actions', () => {
     await dialog.getByRole('button', { name: 'Reset 2 queues' }).click();
     await dialog.waitFor({ state: 'detached' });
     const previews = host.actions.filter(({ act }) => act === 'previewReset');
-    expect(previews.map((preview) => ('queue' in preview ? preview.queue : 'all'))).toEqual(['all', { brokerName: 'a', queueId: 3 }]);
+    expect(previews.map((preview) => ('queue' in preview ? preview.queue : 'all'))).toEqual([
+      'all',
+      { brokerName: 'a', queueId: 3 },
+    ]);
   });
 
   test('a reset offers all queues of the topic, also those that the page does not show', async () => {
-    host.answers.group = { ...ANSWERS.group, topics: ['mails', 'orders'], queues: { ...ANSWERS.group.queues, rows: [] } };
+    host.answers.group = {
+      ...ANSWERS.group,
+      topics: ['mails', 'orders'],
+      queues: { ...ANSWERS.group.queues, rows: [] },
+    };
     await open('groups/billing');
     await page.getByRole('button', { name: 'Reset offsets…' }).click();
     const dialog = page.getByRole('dialog');
@@ -370,7 +398,10 @@ describe('actions', () => {
     expect(await queues.allTextContents()).toEqual(['all', 'a/3', 'a/1']);
     // An offset is a place in one queue, so there is nothing to preview yet.
     await dialog.getByRole('combobox', { name: 'Continue at' }).selectOption('an offset');
-    host.actionAnswers.previewReset = { ...ACTION_ANSWERS.previewReset, queues: ACTION_ANSWERS.previewReset.queues.slice(0, 1) };
+    host.actionAnswers.previewReset = {
+      ...ACTION_ANSWERS.previewReset,
+      queues: ACTION_ANSWERS.previewReset.queues.slice(0, 1),
+    };
     await dialog.getByRole('combobox', { name: 'Topic' }).selectOption('orders');
     await expect.poll(() => queues.allTextContents()).toEqual(['all', 'a/3']);
     expect(await dialog.getByRole('button', { name: 'Reset', exact: true }).isDisabled()).toBe(true);
@@ -392,7 +423,12 @@ describe('actions', () => {
     await restore.click();
     await confirm.click();
     await page.getByText('0 queues restored. No answer from a.').waitFor();
-    host.actionAnswers.reset = { moved: 0, restore: [], kept: [{ brokerName: 'a', queueId: 3, reason: 'it has moved' }], failed: [] };
+    host.actionAnswers.reset = {
+      moved: 0,
+      restore: [],
+      kept: [{ brokerName: 'a', queueId: 3, reason: 'it has moved' }],
+      failed: [],
+    };
     await restore.click();
     await confirm.click();
     await page.getByText('0 queues restored. 1 queue stayed').waitFor();
@@ -435,7 +471,10 @@ describe('actions', () => {
   });
 
   test('a cancelled message is gone: its topic is shown instead', async () => {
-    host.answers.message = { ...ANSWERS.message, message: { ...ANSWERS.message.message, dueMs: ANSWERS.message.nowMs + 60_000 } };
+    host.answers.message = {
+      ...ANSWERS.message,
+      message: { ...ANSWERS.message.message, dueMs: ANSWERS.message.nowMs + 60_000 },
+    };
     await open('message?id=1');
     await page.getByRole('button', { name: 'Cancel message…' }).click();
     await page.getByRole('button', { name: 'Cancel message', exact: true }).click();
@@ -461,7 +500,10 @@ describe('actions', () => {
   });
 
   test('a correction that is refused comes back with its text and the reason', async () => {
-    host.actionAnswers.replay = { replayed: [], refused: [{ brokerName: 'a', offset: 101, code: 'BAD_NAME', message: 'key "a b"' }] };
+    host.actionAnswers.replay = {
+      replayed: [],
+      refused: [{ brokerName: 'a', offset: 101, code: 'BAD_NAME', message: 'key "a b"' }],
+    };
     await open('dead-letters/billing/a/101');
     await page.getByRole('button', { name: 'Edit and replay…' }).click();
     const body = page.getByRole('textbox', { name: 'Body' });
@@ -514,7 +556,9 @@ describe('actions', () => {
     host.answers.group = { ...ANSWERS.group, allowed: [] };
     await open('groups/billing');
     await page.getByRole('button', { name: 'Skip all messages…' }).click();
-    expect(await page.getByRole('dialog').locator('code').textContent()).toBe('ledgermq group skip billing --topic orders --dry-run');
+    expect(await page.getByRole('dialog').locator('code').textContent()).toBe(
+      'ledgermq group skip billing --topic orders --dry-run',
+    );
     expect(host.actions).toEqual([]);
   });
 });
@@ -531,16 +575,27 @@ test('a viewer without the action gets the command that ends a running job', asy
 
 test('a group that pops shows its jobs first, then its workers and blocked keys, and its queues on request', async () => {
   const counts = { inProgress: 1, delivered: 9, acknowledged: 0, expired: 8 };
-  const consumers = [{ consumer: HOSTILE, address: '10.0.0.7:4', kind: 'push', topics: ['orders'], idleMs: 2_000, ...counts }] as const;
+  const consumers = [
+    { consumer: HOSTILE, address: '10.0.0.7:4', kind: 'push', topics: ['orders'], idleMs: 2_000, ...counts },
+  ] as const;
   const place = { topic: 'orders', brokerName: 'a', queueId: 3, offset: 812 };
   const messages = [{ ...place, consumer: HOSTILE, ageMs: 45_000, attempt: 9, visibleInMs: 15_000 }];
   const pop = { waiting: 12_345, inProgress: 1, retrying: 54, consumers, consumerCount: 1, messages };
-  const blockedKeys = { keys: 1, messages: 70, fullQueues: 0, longest: [{ ...place, key: HOSTILE, attempts: 9, behind: 70 }] };
+  const blockedKeys = {
+    keys: 1,
+    messages: 70,
+    fullQueues: 0,
+    longest: [{ ...place, key: HOSTILE, attempts: 9, behind: 70 }],
+  };
   host.answers.group = { ...ANSWERS.group, members: [], memberCount: 0, pop, blockedKeys };
   await open('groups/billing');
-  expect(await page.getByRole('table', { name: 'Blocked keys' }).textContent()).toMatch(/<img src=x.*orders a\/3 at 812970/);
+  expect(await page.getByRole('table', { name: 'Blocked keys' }).textContent()).toMatch(
+    /<img src=x.*orders a\/3 at 812970/,
+  );
   expect(await page.getByRole('table', { name: 'Workers' }).textContent()).toMatch(/<img src=x.*gRPC push/);
-  expect(await page.getByRole('navigation', { name: 'States' }).textContent()).toMatch(/Waiting 12,345.*Retrying 54Delayed 40,200\+/);
+  expect(await page.getByRole('navigation', { name: 'States' }).textContent()).toMatch(
+    /Waiting 12,345.*Retrying 54Delayed 40,200\+/,
+  );
   expect(await page.locator('section h2').first().textContent()).toBe('Jobs');
   expect(await page.getByRole('table', { name: 'Queues' }).count()).toBe(0);
   await page.getByRole('button', { name: 'Where the jobs are stored' }).click();
@@ -558,8 +613,15 @@ test('matching retries are run in pieces, and a piece that fails is sent again w
   await page.getByRole('dialog').getByRole('alert').waitFor();
   await page.getByRole('button', { name: 'Run 1,250 jobs' }).click();
   await page.getByText('162 jobs can run now.').waitFor();
-  expect(host.actions[0]).toEqual({ act: 'previewRun', group: 'billing', topic: 'orders', narrowing: { worker: 'web-2' } });
-  expect(host.actions.flatMap((act) => (act.act === 'runRetries' ? act.only : []))).toEqual(ACTION_ANSWERS.previewRun.places);
+  expect(host.actions[0]).toEqual({
+    act: 'previewRun',
+    group: 'billing',
+    topic: 'orders',
+    narrowing: { worker: 'web-2' },
+  });
+  expect(host.actions.flatMap((act) => (act.act === 'runRetries' ? act.only : []))).toEqual(
+    ACTION_ANSWERS.previewRun.places,
+  );
 });
 
 test('the jobs of a narrowed list are counted, and then removed in steps', async () => {
@@ -595,8 +657,20 @@ test('a fair group shows its five busiest keys as text, and the others on reques
 });
 
 test('fairness is set apart from the limit, and an emptied field removes that limit of the keys', async () => {
-  const limits = [{ topic: 'orders', messages: 9, fair: true, perKey: { messages: 100, perMs: 60_000 }, inProgress: 2, reached: null }];
-  host.answers.group = { ...ANSWERS.group, controls: { group: 'billing', settings: {}, pause: null, limits, isUneven: false } };
+  const limits = [
+    {
+      topic: 'orders',
+      messages: 9,
+      fair: true,
+      perKey: { messages: 100, perMs: 60_000 },
+      inProgress: 2,
+      reached: null,
+    },
+  ];
+  host.answers.group = {
+    ...ANSWERS.group,
+    controls: { group: 'billing', settings: {}, pause: null, limits, isUneven: false },
+  };
   await open('groups/billing');
   await page.getByRole('button', { name: 'Fairness…' }).click();
   await page.getByLabel('Rate of each key').fill('');
@@ -610,7 +684,10 @@ test('fairness is set apart from the limit, and an emptied field removes that li
 test('a change of the limit keeps the limits of the keys', async () => {
   const limit = { fair: true, perKey: { messages: 100, perMs: 60_000, concurrency: 5 } };
   const limits = [{ topic: 'orders', ...limit, inProgress: 2, reached: null }];
-  host.answers.group = { ...ANSWERS.group, controls: { group: 'billing', settings: {}, pause: null, limits, isUneven: false } };
+  host.answers.group = {
+    ...ANSWERS.group,
+    controls: { group: 'billing', settings: {}, pause: null, limits, isUneven: false },
+  };
   await open('groups/billing');
   await page.getByRole('button', { name: 'Limit…' }).click();
   await page.getByLabel('Jobs running at once').fill('40');

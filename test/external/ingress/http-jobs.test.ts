@@ -30,7 +30,11 @@ beforeAll(async () => {
   const ca = authority();
   for (const [file, text] of Object.entries({ ...ca.issue({ names: [HOST] }), ca: ca.cert, password: PASSWORD }))
     writeFileSync(path(file), text);
-  cluster = await TestCluster.start({ trustedProxies: HOST, clientAccess: 'enforce', adminPasswordFile: path('password') });
+  cluster = await TestCluster.start({
+    trustedProxies: HOST,
+    clientAccess: 'enforce',
+    adminPasswordFile: path('password'),
+  });
   client = cluster.client({ credentials: { user: 'admin', password: PASSWORD }, logger: false });
   const permissions = [{ resource: 'Topic:*', actions: ['Pub', 'Sub'], sources: [HOST, '203.0.113.0/24'] }];
   await client.admin().users().create('shop', { password: PASSWORD, permissions });
@@ -75,7 +79,12 @@ describe.each(['directly', 'behind nginx'])('%s', (way) => {
     async (_, command) => {
       const base = way === 'directly' ? `http://${HOST}:${portOf(cluster.local.endpoints[0] as string)}` : ingress;
       const [program = '', ...args] = command(`${base}/v1/queues/greetings/jobs`);
-      const env = { PATH: process.env['PATH'], CURL_CA_BUNDLE: path('ca'), NODE_EXTRA_CA_CERTS: path('ca'), SSL_CERT_FILE: path('ca') };
+      const env = {
+        PATH: process.env['PATH'],
+        CURL_CA_BUNDLE: path('ca'),
+        NODE_EXTRA_CA_CERTS: path('ca'),
+        SSL_CERT_FILE: path('ca'),
+      };
       const { stdout } = await promisify(execFile)(program, args, { env });
       expect(JSON.parse(stdout)).toMatchObject({ state: 'finished', result: 'hello Zoë' });
     },
@@ -95,7 +104,11 @@ test('requests with keys store each job once while the leader and the answering 
       const key = `order ${number}`;
       for (let attempt = number; !answered.has(key); attempt++) {
         const options = { auth: LOGIN, body: key, headers: { 'idempotency-key': key } };
-        const answer = await call(ports[attempt % ports.length] as number, 'POST orders/jobs?dedupWindowMs=1h', options).catch((error) => {
+        const answer = await call(
+          ports[attempt % ports.length] as number,
+          'POST orders/jobs?dedupWindowMs=1h',
+          options,
+        ).catch((error) => {
           if (!/^E(CONN|PIPE)/.test(error.code)) throw error;
         });
         if (answer !== undefined) expect([200, 201, 503, 504]).toContain(answer.status);

@@ -25,7 +25,8 @@ beforeAll(async () => {
   const ca = authority();
   const port = await freeBasePort(HOST, 1);
   nginx = await NginxProcess.start(port, (path) => {
-    for (const [file, text] of Object.entries({ ...ca.issue({ names: [HOST] }), ca: ca.cert })) writeFileSync(path(file), text);
+    for (const [file, text] of Object.entries({ ...ca.issue({ names: [HOST] }), ca: ca.cert }))
+      writeFileSync(path(file), text);
     vi.stubEnv('LEDGERMQ_CA_FILE', path('ca'));
     return siteIn(readFileSync(PAGE, 'utf8'), {
       ...Object.fromEntries(cluster.local.endpoints.map((url, at) => [`10.0.0.${at + 1}:7460`, new URL(url).host])),
@@ -54,7 +55,9 @@ async function run(...args: string[]): Promise<Ran> {
 test('commands work through an ingress with TLS and a path prefix, and each says once that it is relayed', async () => {
   await run('topic', 'create', 'orders');
   await run('send', 'orders', '--body', 'hello');
-  expect((await run('consume', 'orders', '--group', 'billing', '--from', 'first', '--max', '1')).stdout).toContain('hello');
+  expect((await run('consume', 'orders', '--group', 'billing', '--from', 'first', '--max', '1')).stdout).toContain(
+    'hello',
+  );
   for (const command of ['cluster', 'raft']) {
     const { stdout } = await run(command, 'status');
     expect([stdout.match(/ leader /g)?.length, stdout.match(/ follower /g)?.length], stdout).toEqual([1, 2]);
@@ -79,7 +82,9 @@ test('the dashboard shows all replicas, and sends go on when a broker dies', asy
   onTestFinished(() => dashboard.close());
   const { origin, hash } = new URL(dashboard.url);
   const faults = async (): Promise<unknown> => {
-    const answer = await fetch(`${origin}/ui/api/brokers`, { headers: { authorization: `Bearer ${hash.replace('#token=', '')}` } });
+    const answer = await fetch(`${origin}/ui/api/brokers`, {
+      headers: { authorization: `Bearer ${hash.replace('#token=', '')}` },
+    });
     return ((await answer.json()) as Partial<BrokersPage>).rows?.map(({ fault }) => fault);
   };
   await expect.poll(faults, WAIT).toEqual([null, null, null]);

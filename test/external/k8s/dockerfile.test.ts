@@ -9,7 +9,9 @@ describe('k8s/Dockerfile', () => {
   const last = stages.at(-1);
 
   test('the image runs the Node that the tests run, in an exact version', () => {
-    const { devDependencies } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { devDependencies: { node: string } };
+    const { devDependencies } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as {
+      devDependencies: { node: string };
+    };
     for (const { image } of stages) expect(image).toBe(`node:${devDependencies.node}-bookworm-slim`);
   });
 
@@ -17,7 +19,8 @@ describe('k8s/Dockerfile', () => {
     const copies = stages.flatMap(({ instructions }) => instructions).filter(({ name }) => name === 'COPY');
     expect(copies.length).toBeGreaterThan(3);
     for (const { from, sources } of copies.map(({ text }) => parseCopy(text))) {
-      if (from === null) for (const source of sources) expect([source, existsSync(join(CONTEXT, source))]).toEqual([source, true]);
+      if (from === null)
+        for (const source of sources) expect([source, existsSync(join(CONTEXT, source))]).toEqual([source, true]);
       else expect(stages.slice(0, -1).map(({ name }) => name)).toContain(from);
     }
     const own = last?.instructions.filter(({ name, text }) => name === 'COPY' && parseCopy(text).from === null);
@@ -34,15 +37,21 @@ describe('k8s/Dockerfile', () => {
   });
 
   test('the image has LICENSE and NOTICE', () => {
-    const copied = last?.instructions.filter(({ name }) => name === 'COPY').flatMap(({ text }) => parseCopy(text).sources);
+    const copied = last?.instructions
+      .filter(({ name }) => name === 'COPY')
+      .flatMap(({ text }) => parseCopy(text).sources);
     expect(copied).toEqual(expect.arrayContaining(['/src/LICENSE', '/src/NOTICE']));
   });
 
   test('it does not run as root, and its program is the one that the manifests call', () => {
     const users = last?.instructions.filter(({ name }) => name === 'USER').map(({ text }) => text);
     expect(users).toEqual(['10001:10001']);
-    const wrapper = last?.instructions.find(({ name, text }) => name === 'RUN' && text.includes('/usr/local/bin/ledgermq'))?.text;
+    const wrapper = last?.instructions.find(
+      ({ name, text }) => name === 'RUN' && text.includes('/usr/local/bin/ledgermq'),
+    )?.text;
     // Like RUNTIME_FLAGS in src/cli/local/local-replica.ts, which has the reasons.
-    expect(wrapper).toContain('exec node --initial-old-space-size=128 --max-semi-space-size=1 /app/dist/cli/main.js "$@"');
+    expect(wrapper).toContain(
+      'exec node --initial-old-space-size=128 --max-semi-space-size=1 /app/dist/cli/main.js "$@"',
+    );
   });
 });

@@ -37,7 +37,11 @@ export interface LabelSelector {
   readonly matchLabels: Labels;
 }
 export interface PodDisruptionBudget extends KubeObject {
-  readonly spec: { readonly maxUnavailable: number; readonly unhealthyPodEvictionPolicy?: string; readonly selector: LabelSelector };
+  readonly spec: {
+    readonly maxUnavailable: number;
+    readonly unhealthyPodEvictionPolicy?: string;
+    readonly selector: LabelSelector;
+  };
 }
 
 export interface PolicyPeer {
@@ -126,7 +130,11 @@ export interface PodSpec {
     readonly nodeTaintsPolicy?: 'Honor' | 'Ignore';
     readonly labelSelector: LabelSelector;
   }[];
-  readonly volumes?: readonly { readonly name: string; readonly emptyDir?: unknown; readonly projected?: ProjectedVolume }[];
+  readonly volumes?: readonly {
+    readonly name: string;
+    readonly emptyDir?: unknown;
+    readonly projected?: ProjectedVolume;
+  }[];
 }
 
 /** Files from several secrets in one directory. */
@@ -158,7 +166,10 @@ export interface StatefulSet extends KubeObject {
     readonly persistentVolumeClaimRetentionPolicy?: { readonly whenDeleted: string; readonly whenScaled: string };
     readonly selector: LabelSelector;
     readonly template: { readonly metadata: { readonly labels: Labels }; readonly spec: PodSpec };
-    readonly volumeClaimTemplates?: readonly { readonly metadata: { readonly name: string }; readonly spec: VolumeClaimSpec }[];
+    readonly volumeClaimTemplates?: readonly {
+      readonly metadata: { readonly name: string };
+      readonly spec: VolumeClaimSpec;
+    }[];
   };
 }
 

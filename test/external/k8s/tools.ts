@@ -22,12 +22,25 @@ export function parseObjects(text: string): KubeObject[] {
   });
 }
 
-/** @returns the objects that `kubectl apply -k` would send. @param kustomization directory, relative to the repository */
+/**
+ * @returns the objects that `kubectl apply -k` would send.
+ * @param kustomization directory, relative to the repository
+ */
 export function objectsOf(kustomization: string): Promise<KubeObject[]> {
   return rendered('kubectl', ['kustomize', kustomization]);
 }
 
-/** @returns the objects of a release of the chart, in the namespace `ledgermq`. @param flags of `helm template`, separated by spaces */
+/**
+ * @returns the objects of a release of the chart, in the namespace `ledgermq`.
+ * @param flags of `helm template`, separated by spaces
+ */
 export function chartObjects(flags = '', release = 'ledgermq', chart = './k8s'): Promise<KubeObject[]> {
-  return rendered('helm', ['template', release, chart, '--namespace', 'ledgermq', ...flags.split(' ').filter((word) => word !== '')]);
+  return rendered('helm', [
+    'template',
+    release,
+    chart,
+    '--namespace',
+    'ledgermq',
+    ...flags.split(' ').filter((word) => word !== ''),
+  ]);
 }

@@ -34,10 +34,12 @@ export function compile(files: readonly string[]): CompilerError[] {
   const program = ts.createProgram(files, STRICT, { ...host, getSourceFile });
   return files.flatMap((file) => {
     const source = program.getSourceFile(file) as ts.SourceFile;
-    return [...program.getSyntacticDiagnostics(source), ...program.getSemanticDiagnostics(source)].map(({ start = 0, messageText }) => ({
-      file,
-      line: source.getLineAndCharacterOfPosition(start).line + 1,
-      text: ts.flattenDiagnosticMessageText(messageText, '\n'),
-    }));
+    return [...program.getSyntacticDiagnostics(source), ...program.getSemanticDiagnostics(source)].map(
+      ({ start = 0, messageText }) => ({
+        file,
+        line: source.getLineAndCharacterOfPosition(start).line + 1,
+        text: ts.flattenDiagnosticMessageText(messageText, '\n'),
+      }),
+    );
   });
 }

@@ -44,7 +44,9 @@ function statementsOf(snippet: string): string {
 /** A later snippet continues the first program in a block, so that it may declare the same names. */
 function continuing(first: string, snippet: string): string {
   const typeImports = /^import (type |\w+ from).*$/gm;
-  const block = snippet.replace(typeImports, '').replace(/^import (\{.*\}) from ('.*');/gm, 'const $1 = await import($2);');
+  const block = snippet
+    .replace(typeImports, '')
+    .replace(/^import (\{.*\}) from ('.*');/gm, 'const $1 = await import($2);');
   return [...(snippet.match(typeImports) ?? []), first, '{', statementsOf(block), '}'].join('\n');
 }
 
@@ -65,11 +67,15 @@ export function compileGuide(dir: string): { readonly snippets: number; readonly
     fragments.push(...later.map((snippet, at) => written(`${page}.${at + 2}.ts`, continuing(first, snippet))));
   }
   const libraries = written('libraries.d.ts', LIBRARIES);
-  const errors = [...compile([libraries, ...programs]), ...compile([libraries, written('application.ts', APPLICATION), ...fragments])];
+  const errors = [
+    ...compile([libraries, ...programs]),
+    ...compile([libraries, written('application.ts', APPLICATION), ...fragments]),
+  ];
   return {
     snippets: programs.length + fragments.length,
     errors: errors.map(
-      ({ file, line, text }) => `${file.slice(dir.length + 1)}: ${readFileSync(file, 'utf8').split('\n')[line - 1]}\n${text}`,
+      ({ file, line, text }) =>
+        `${file.slice(dir.length + 1)}: ${readFileSync(file, 'utf8').split('\n')[line - 1]}\n${text}`,
     ),
   };
 }

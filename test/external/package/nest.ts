@@ -10,7 +10,9 @@ import { ROOT } from './ten-lines.ts';
 const { devDependencies } = manifest;
 const EXAMPLE = readFileSync(join(ROOT, 'examples', 'nestjs', 'main.ts'), 'utf8');
 /** The guide's module has no main(), so it is only compiled. */
-const GUIDE = /^```ts\n([\s\S]*?)^```/m.exec(readFileSync(join(ROOT, 'docs', 'guide', 'integrations.md'), 'utf8'))?.[1] as string;
+const GUIDE = /^```ts\n([\s\S]*?)^```/m.exec(
+  readFileSync(join(ROOT, 'docs', 'guide', 'integrations.md'), 'utf8'),
+)?.[1] as string;
 
 /** Each supported major version, with the kinds of module that are run with it. */
 export const NEST_VERSIONS = [
@@ -22,8 +24,15 @@ export const NEST_VERSIONS = [
 /** Ends the names of the example's topics and groups. */
 export const suffixOf = (version: string, kind: string): string => `-${version.split('.')[0]}-${kind}`;
 
-/** Installs the package beside a version of Nest, and compiles the example as `main.cjs` and `main.mjs`. Each has topics of its own. */
-export async function nestProject(dir: string, tarball: string, { common, core, kinds }: (typeof NEST_VERSIONS)[number]): Promise<Project> {
+/**
+ * Installs the package beside a version of Nest, and compiles the example as `main.cjs` and `main.mjs`. Each has topics
+ * of its own.
+ */
+export async function nestProject(
+  dir: string,
+  tarball: string,
+  { common, core, kinds }: (typeof NEST_VERSIONS)[number],
+): Promise<Project> {
   const { rxjs, zod, 'reflect-metadata': reflect } = devDependencies;
   const dependencies = { '@nestjs/common': common, '@nestjs/core': core, 'reflect-metadata': reflect, rxjs, zod };
   const project = new Project(dir, { dependencies });
@@ -36,7 +45,12 @@ export async function nestProject(dir: string, tarball: string, { common, core, 
   project.write('guide.cts', GUIDE);
   // As in a project that Nest's command line creates.
   const decorators = { experimentalDecorators: true, emitDecoratorMetadata: true, isolatedModules: true };
-  const types = { types: ['node'], typeRoots: [join(ROOT, 'node_modules', '@types')], strict: true, skipLibCheck: true };
+  const types = {
+    types: ['node'],
+    typeRoots: [join(ROOT, 'node_modules', '@types')],
+    strict: true,
+    skipLibCheck: true,
+  };
   const compilerOptions = { module: 'nodenext', target: 'es2023', ...decorators, ...types };
   project.write('tsconfig.json', JSON.stringify({ compilerOptions, files: [...files, 'guide.cts'] }));
   await project.run(process.execPath, [join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc'), '-p', '.']);
@@ -53,7 +67,10 @@ export interface Instance extends Disposable {
 }
 
 export function startInstance(project: Project, endpoint: string, args: readonly string[]): Instance {
-  const child = spawn(process.execPath, args, { cwd: project.dir, env: { ...process.env, LEDGERMQ_ENDPOINT: endpoint } });
+  const child = spawn(process.execPath, args, {
+    cwd: project.dir,
+    env: { ...process.env, LEDGERMQ_ENDPOINT: endpoint },
+  });
   const ended = once(child, 'close').then(([, signal]) => signal as string | null);
   const lines: string[] = [];
   let stopsWhenBusy = false;

@@ -1,4 +1,7 @@
-/** The package as users install, bundle and run it. All tests are in this file, so that they share one tarball and one set of tools. */
+/**
+ * The package as users install, bundle and run it. All tests are in this file, so that they share one tarball and one
+ * set of tools.
+ */
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -20,7 +23,15 @@ import { COMPILERS, KINDS, ROOT, tenLines } from './ten-lines.ts';
 /** The client's oldest supported Node, as its makers' package without an install script. */
 const NODE_22 = `node-${process.platform === 'win32' ? 'win' : process.platform}-${process.arch}`;
 /** docs/guide/integrations.md names these versions. */
-const TOOLS = { [NODE_22]: '22', bun: '1.5.0', deno: '2.9.6', esbuild: '0.28.2', jest: '30.5.2', pnpm: '12.30.1', webpack: '5.114.4' };
+const TOOLS = {
+  [NODE_22]: '22',
+  bun: '1.5.0',
+  deno: '2.9.6',
+  esbuild: '0.28.2',
+  jest: '30.5.2',
+  pnpm: '12.30.1',
+  webpack: '5.114.4',
+};
 const MAX_INSTALLED_BYTES = 26 * 2 ** 20;
 const BLOCK_BYTES = 4096;
 const WAIT = { timeout: 120_000 };
@@ -48,14 +59,26 @@ const bundles = (): string[] =>
     .filter((name) => name.endsWith('.js'))
     .map((name) => installed('dist', name));
 /** In a bundle, a comment names the source of each module. */
-const sourcesOf = (bundle: string): string[] => readFileSync(bundle, 'utf8').match(/(?<=^\/\/ )\S+\.[cm]?[jt]s$/gm) ?? [];
+const sourcesOf = (bundle: string): string[] =>
+  readFileSync(bundle, 'utf8').match(/(?<=^\/\/ )\S+\.[cm]?[jt]s$/gm) ?? [];
 
 /** Installs from a repository of the working tree, so that uncommitted changes are tested, too. */
 async function installFromGit(): Promise<Project> {
   const project = new Project(join(dir, 'git'));
   const repository = join(dir, 'repository.git');
   await project.run('git', ['init', '--quiet', '--bare', repository]);
-  const git = ['-C', ROOT, '--git-dir', repository, '--work-tree', ROOT, '-c', 'user.name=test', '-c', 'user.email=test'];
+  const git = [
+    '-C',
+    ROOT,
+    '--git-dir',
+    repository,
+    '--work-tree',
+    ROOT,
+    '-c',
+    'user.name=test',
+    '-c',
+    'user.email=test',
+  ];
   await project.run('git', [...git, 'add', '--all']);
   await project.run('git', [...git, 'commit', '--quiet', '--no-gpg-sign', '--message', 'Working tree']);
   await project.install(`git+file://${repository}`);
@@ -73,7 +96,10 @@ async function installTarball(): Promise<void> {
   const tls = { LEDGERMQ_CLIENT_TLS: 'optional', LEDGERMQ_TLS_CERT_FILE: app.path('tls.pem') };
   mkdirSync(join(dir, 'archive'));
   const archive = { LEDGERMQ_ARCHIVE_URL: join(dir, 'archive'), LEDGERMQ_ARCHIVE_KEY_FILE: 'none' };
-  cluster = await app.start(app.bin('ledgermq'), [...DEV, '--json', '--dir', join(dir, 'shared')], { ...tls, ...archive });
+  cluster = await app.start(app.bin('ledgermq'), [...DEV, '--json', '--dir', join(dir, 'shared')], {
+    ...tls,
+    ...archive,
+  });
   endpoint = (JSON.parse(cluster.line) as { endpoints: [string] }).endpoints[0];
 }
 
@@ -102,7 +128,10 @@ beforeAll(async () => {
   dir = mkdtempSync(join(tmpdir(), 'ledgermq-package-'));
   tarball = join(dir, `ledgermq-${VERSION}.tgz`);
   app = new Project(join(dir, 'app'));
-  tools = new Project(join(dir, 'tools'), { dependencies: TOOLS, allowScripts: { bun: true, deno: true, esbuild: true, pnpm: true } });
+  tools = new Project(join(dir, 'tools'), {
+    dependencies: TOOLS,
+    allowScripts: { bun: true, deno: true, esbuild: true, pnpm: true },
+  });
   fromGit = installFromGit();
   // Its own test reports a failure.
   fromGit.catch(() => undefined);
@@ -117,7 +146,14 @@ afterAll(async () => {
 
 describe('the installed package', () => {
   test('has no sources or tests, and takes less than 26 MiB of disk with its dependencies', () => {
-    expect(readdirSync(installed()).sort()).toEqual(['LICENSE', 'NOTICE', 'README.md', 'dist', 'package.json', 'setup.mjs']);
+    expect(readdirSync(installed()).sort()).toEqual([
+      'LICENSE',
+      'NOTICE',
+      'README.md',
+      'dist',
+      'package.json',
+      'setup.mjs',
+    ]);
     const modules = app.path('node_modules');
     // As `du` counts on the usual file systems. Most files are small, so this is far more than the sum of their sizes.
     const blocks = readdirSync(modules, { recursive: true, encoding: 'utf8' }).map((name) =>
@@ -161,9 +197,13 @@ describe('the installed package', () => {
 
   test("the client loads few files, and neither the broker nor the broker's libraries", async () => {
     app.write('loaded.cjs', LOADED_FILES);
-    const files = JSON.parse((await app.run(process.execPath, ['loaded.cjs'], { ENDPOINT: endpoint })).stdout) as string[];
+    const files = JSON.parse(
+      (await app.run(process.execPath, ['loaded.cjs'], { ENDPOINT: endpoint })).stdout,
+    ) as string[];
     expect(files).toContain(installed('dist', 'index.js'));
-    expect(files.filter((file) => /node_modules\/(pino|@nestjs|@bufbuild|@opentelemetry|commander)\//.test(file))).toEqual([]);
+    expect(
+      files.filter((file) => /node_modules\/(pino|@nestjs|@bufbuild|@opentelemetry|commander)\//.test(file)),
+    ).toEqual([]);
     const own = files.filter((file) => file.startsWith(installed('dist')));
     expect(own.length).toBeLessThan(25);
     const sources = own.flatMap(sourcesOf);
@@ -186,12 +226,16 @@ describe('the installed package', () => {
 
   test("README's ten lines run in each kind of file, on Node 22 and 24, and TypeScript finds the types", async () => {
     for (const kind of KINDS) app.write(kind.file, tenLines(kind).replace('ws://127.0.0.1:7460', endpoint));
-    for (const { files, ...options } of COMPILERS) await checkTypes(files, { ...options, noEmit: options.module !== 'nodenext' });
+    for (const { files, ...options } of COMPILERS)
+      await checkTypes(files, { ...options, noEmit: options.module !== 'nodenext' });
     for (const [at, node] of nodes().entries()) {
       for (const { kind, compiled } of KINDS) {
         // Each run has a topic and a group of its own.
         const name = `${at}-${compiled}`;
-        app.write(name, readFileSync(app.path(compiled), 'utf8').replace(/'(mails|mailer)'/g, `'${name.replace('.', '-')}'`));
+        app.write(
+          name,
+          readFileSync(app.path(compiled), 'utf8').replace(/'(mails|mailer)'/g, `'${name.replace('.', '-')}'`),
+        );
         using program = await app.start(node, [name]);
         expect(program.line, `${kind}, ${node}`).toBe('mailing ann@example.com');
       }
@@ -203,16 +247,22 @@ describe('the installed package', () => {
     app.write('typed-required.cts', "export * from 'ledgermq/server';\nexport * from 'ledgermq/testing';\n");
     await checkTypes(['typed.mts', 'typed-required.cts'], { module: 'node16' });
     for (const node of nodes())
-      expect(JSON.parse((await app.run(node, ['typed.mjs'])).stdout)).toEqual({ offset: 0, text: 'packed', server: 'function' });
+      expect(JSON.parse((await app.run(node, ['typed.mjs'])).stdout)).toEqual({
+        offset: 0,
+        text: 'packed',
+        server: 'function',
+      });
   });
 
   test("the manual's broker inside an application keeps its messages from one run to the next, and needs Node 24", async () => {
     const page = readFileSync(join(ROOT, 'docs', 'guide', 'integrations.md'), 'utf8');
     const [, recipe] = /## A broker inside your application.*?```ts\n(.*?)```/s.exec(page) ?? [];
-    const count = "(await client.admin().topics(['mails']))[0].queues.reduce((sum, { maxOffset }) => sum + maxOffset, 0)";
+    const count =
+      "(await client.admin().topics(['mails']))[0].queues.reduce((sum, { maxOffset }) => sum + maxOffset, 0)";
     app.write('inside.mjs', `${recipe}console.error('stored', ${count});\nprocess.kill(process.pid, 'SIGTERM');\n`);
     const env = { LEDGERMQ_PORT: String(await freeBasePort('127.0.0.1', 1)) };
-    for (const stored of [1, 2]) expect((await app.run(process.execPath, ['inside.mjs'], env)).stderr).toBe(`stored ${stored}\n`);
+    for (const stored of [1, 2])
+      expect((await app.run(process.execPath, ['inside.mjs'], env)).stderr).toBe(`stored ${stored}\n`);
     await expect(app.run(nodes()[0] as string, ['inside.mjs'], env)).rejects.toThrow('needs Node 24');
   });
 });
@@ -228,19 +278,30 @@ describe('the installed command line', () => {
     using dev = await app.start(bin, [...DEV, '--json', '--dir', join(dir, 'data')]);
     const { endpoints } = JSON.parse(dev.line) as { endpoints: [string] };
     expect(endpoints).toHaveLength(1);
-    const ask = async (...args: string[]): Promise<string> => (await app.run(bin, [...args, '--endpoint', endpoints[0], '--json'])).stdout;
-    expect(JSON.parse(await ask('cluster', 'status'))).toMatchObject({ groups: [{ replicas: [{ version: VERSION }] }] });
+    const ask = async (...args: string[]): Promise<string> =>
+      (await app.run(bin, [...args, '--endpoint', endpoints[0], '--json'])).stdout;
+    expect(JSON.parse(await ask('cluster', 'status'))).toMatchObject({
+      groups: [{ replicas: [{ version: VERSION }] }],
+    });
     await ask('topic', 'create', 'orders', '--queues', '1');
     expect(JSON.parse(await ask('send', 'orders', '--body', 'hello'))).toMatchObject({ offset: 0 });
     await sendWithRocketMq(`127.0.0.1:${Number(new URL(endpoints[0]).port) + 4}`, 'orders', 'from RocketMQ');
-    const lines = (await ask('consume', 'orders', '--group', 'billing', '--from', 'first', '--max', '2', '--timeout', '30')).trim();
-    expect(lines.split('\n').map((each) => JSON.parse(each))).toMatchObject([{ body: 'hello' }, { body: 'from RocketMQ' }]);
+    const lines = (
+      await ask('consume', 'orders', '--group', 'billing', '--from', 'first', '--max', '2', '--timeout', '30')
+    ).trim();
+    expect(lines.split('\n').map((each) => JSON.parse(each))).toMatchObject([
+      { body: 'hello' },
+      { body: 'from RocketMQ' },
+    ]);
     dev.child.kill('SIGTERM');
     expect(await once(dev.child, 'exit')).toEqual([0, null]);
   });
 
   test('npx ledgermq dev names commands that work where it was started, and ends with npx, however that ends', async () => {
-    const npx = spawn('npx', ['ledgermq', ...DEV, '--dir', join(dir, 'npx')], { cwd: app.dir, stdio: ['ignore', 'pipe', 'inherit'] });
+    const npx = spawn('npx', ['ledgermq', ...DEV, '--dir', join(dir, 'npx')], {
+      cwd: app.dir,
+      stdio: ['ignore', 'pipe', 'inherit'],
+    });
     const output: string[] = [];
     const lines = createInterface({ input: npx.stdout });
     // The pipe is closed when the last process behind npx has ended.
@@ -258,9 +319,17 @@ describe('the installed command line', () => {
   });
 
   test('npx ledgermq demo fetches its data set by npm, and runs', { timeout: TIMEOUT_MS }, async () => {
-    const { stdout, stderr } = await app.run('npx', ['ledgermq', 'demo', '--json'], { XDG_CACHE_HOME: join(dir, 'cache') });
+    const { stdout, stderr } = await app.run('npx', ['ledgermq', 'demo', '--json'], {
+      XDG_CACHE_HOME: join(dir, 'cache'),
+    });
     expect(stderr).toContain('downloading the flight data');
-    expect(JSON.parse(stdout)).toMatchObject({ sent: 200_000, consumed: 200_000, lost: 0, duplicated: 0, outOfOrder: 0 });
+    expect(JSON.parse(stdout)).toMatchObject({
+      sent: 200_000,
+      consumed: 200_000,
+      lost: 0,
+      duplicated: 0,
+      outOfOrder: 0,
+    });
   });
 });
 
@@ -309,7 +378,8 @@ describe('other tools', () => {
   test.each(['cjs', 'esm'])('a broker in a bundle of the format %s says how to leave it out', async (format) => {
     const out = new Project(join(dir, `broker-${format}`));
     const main = out.path(format === 'esm' ? 'main.mjs' : 'main.cjs');
-    const banner = "--banner:js=import { createRequire } from 'node:module'; const require = createRequire(import.meta.url);";
+    const banner =
+      "--banner:js=import { createRequire } from 'node:module'; const require = createRequire(import.meta.url);";
     app.write('embedded.mjs', "import { startBroker } from 'ledgermq/server';\nstartBroker();\n");
     const args = ['embedded.mjs', '--bundle', '--platform=node', `--format=${format}`, `--outfile=${main}`];
     await app.run(tools.bin('esbuild'), format === 'esm' ? [...args, banner] : args);
@@ -347,7 +417,13 @@ describe('other tools', () => {
 
   test('pnpm, which links only declared dependencies, installs the client and the broker', async () => {
     const project = new Project(join(dir, 'pnpm'));
-    await project.run(tools.bin('pnpm'), ['add', '--allow-build=msgpackr-extract', '--store-dir', join(dir, 'store'), tarball]);
+    await project.run(tools.bin('pnpm'), [
+      'add',
+      '--allow-build=msgpackr-extract',
+      '--store-dir',
+      join(dir, 'store'),
+      tarball,
+    ]);
     cpSync(app.path('trip.mjs'), project.path('trip.mjs'));
     using dev = await project.start(project.bin('ledgermq'), [...DEV, '--json', '--dir', 'data']);
     const { endpoints } = JSON.parse(dev.line) as { endpoints: [string] };
@@ -358,7 +434,8 @@ describe('other tools', () => {
 
   test('an installation from git has the files of the tarball, and works', { timeout: TIMEOUT_MS }, async () => {
     const project = await fromGit;
-    const contents = (root: string): string[][] => filesIn(root).map((name) => [name, readFileSync(join(root, name), 'utf8')]);
+    const contents = (root: string): string[][] =>
+      filesIn(root).map((name) => [name, readFileSync(join(root, name), 'utf8')]);
     expect(contents(project.path('node_modules', 'ledgermq'))).toEqual(contents(installed()));
     cpSync(app.path('trip.mjs'), project.path('trip.mjs'));
     await expectRoundTrip(project, process.execPath, ['trip.mjs']);

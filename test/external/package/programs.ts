@@ -1,6 +1,9 @@
 /** Programs that users write. The tests put them into projects that have installed the package. */
 
-/** Sends a large message plainly and compressed, and receives both. It prints `2 intact` or why it refuses a certificate, and ends. */
+/**
+ * Sends a large message plainly and compressed, and receives both. It prints `2 intact` or why it refuses a
+ * certificate, and ends.
+ */
 export const ROUND_TRIP = `
 import { FileOffsetStore, LedgerClient } from 'ledgermq';
 
@@ -85,7 +88,10 @@ test('a delayed job runs and is retried', async () => {
 }, 60_000);
 `;
 
-/** Prints, for each entry point, the names that `require` and `import` both give with the same value, and all names of each. */
+/**
+ * Prints, for each entry point, the names that `require` and `import` both give with the same value, and all names of
+ * each.
+ */
 export const BOTH_WAYS = `
 import { createRequire } from 'node:module';
 

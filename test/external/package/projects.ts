@@ -36,7 +36,12 @@ export class Project {
 
   /** Rejects with both outputs, because compilers and package managers report errors on either. */
   async run(command: string, args: readonly string[], env: Readonly<Record<string, string>> = {}): Promise<Output> {
-    const options = { cwd: this.dir, env: { ...process.env, ...env }, timeout: TIMEOUT_MS, maxBuffer: 64 * 1024 * 1024 };
+    const options = {
+      cwd: this.dir,
+      env: { ...process.env, ...env },
+      timeout: TIMEOUT_MS,
+      maxBuffer: 64 * 1024 * 1024,
+    };
     try {
       return await promisify(execFile)(command, args, options);
     } catch (error) {
@@ -50,10 +55,17 @@ export class Project {
 
   /** Starts a program that keeps running, and waits for its first line. Disposing kills it. */
   async start(command: string, args: readonly string[], env: Readonly<Record<string, string>> = {}): Promise<Started> {
-    const child = spawn(command, args, { cwd: this.dir, env: { ...process.env, ...env }, stdio: ['ignore', 'pipe', 'inherit'] });
+    const child = spawn(command, args, {
+      cwd: this.dir,
+      env: { ...process.env, ...env },
+      stdio: ['ignore', 'pipe', 'inherit'],
+    });
     const line = await new Promise<string>((resolve, reject) => {
       createInterface({ input: child.stdout }).once('line', resolve);
-      once(child, 'close').then(([code]) => reject(new Error(`${command} ${args.join(' ')} ended with ${code}`)), reject);
+      once(child, 'close').then(
+        ([code]) => reject(new Error(`${command} ${args.join(' ')} ended with ${code}`)),
+        reject,
+      );
     });
     return { child, line, [Symbol.dispose]: () => void child.kill('SIGKILL') };
   }

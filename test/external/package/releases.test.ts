@@ -1,4 +1,7 @@
-/** Programs that users have written or will copy from the guide, against a build of today's package. releases/README.md says what is pinned. */
+/**
+ * Programs that users have written or will copy from the guide, against a build of today's package. releases/README.md
+ * says what is pinned.
+ */
 import { execFileSync } from 'node:child_process';
 import { cpSync, globSync, mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -13,7 +16,10 @@ import { Project, TIMEOUT_MS } from './projects.ts';
 import { brokenUses } from './releases/public-types.ts';
 import { ROOT } from './ten-lines.ts';
 
-/** Changes that a later release has published, so that undoing them would break its programs. The upgrade page lists them. */
+/**
+ * Changes that a later release has published, so that undoing them would break its programs. The upgrade page lists
+ * them.
+ */
 const SINCE_LEVEL_8 = [
   'write ConsumeContext',
   ...['topic', 'handler', 'ordered', 'filter'].map((option) => `read PopConsumerOptions.${option}`),
@@ -92,7 +98,10 @@ describe.each(RELEASES)('the release $name', ({ name, changed }) => {
     const lines: string[] = [];
     const run = async (rest: Iterable<string>): Promise<void> => {
       for (const file of rest) {
-        const { stdout } = await built.run(process.execPath, [file], { LEDGERMQ_ENDPOINT: broker.endpoint, REDIS_URL: redis.path });
+        const { stdout } = await built.run(process.execPath, [file], {
+          LEDGERMQ_ENDPOINT: broker.endpoint,
+          REDIS_URL: redis.path,
+        });
         const text = VARYING.test(basename(file)) ? stdout.replace(/((?<= )-)?\d+(\.\d+)?/g, 'N') : stdout;
         for (const line of text.trimEnd().split('\n')) lines.push(`${basename(file, '.ts')}: ${line}\n`);
       }

@@ -4,7 +4,9 @@ import { join, resolve } from 'node:path';
 export const ROOT = resolve(import.meta.dirname, '../../..');
 
 /** The program of README.md, "A first job". */
-const TEN_LINES = /## A first job[\s\S]*?```js\n([\s\S]*?)```/.exec(readFileSync(join(ROOT, 'README.md'), 'utf8'))?.[1] as string;
+const TEN_LINES = /## A first job[\s\S]*?```js\n([\s\S]*?)```/.exec(
+  readFileSync(join(ROOT, 'README.md'), 'utf8'),
+)?.[1] as string;
 const [IMPORT, ...REST] = TEN_LINES.split('\n') as [string, ...string[]];
 
 /** Each way in which a project may be written. `compiled`: the file that a compiler makes of it, for Node. */
@@ -15,7 +17,10 @@ export const KINDS = [
   { kind: 'TypeScript, CommonJS', file: 'typed-common.cts', compiled: 'typed-common.cjs', isModule: false },
 ] as const;
 
-/** The ten lines as they stand, or as the kind of file asks: CommonJS has no `await` outside of functions, and JavaScript there no `import`. */
+/**
+ * The ten lines as they stand, or as the kind of file asks: CommonJS has no `await` outside of functions, and
+ * JavaScript there no `import`.
+ */
 export function tenLines({ file, isModule }: (typeof KINDS)[number]): string {
   if (isModule) return TEN_LINES;
   const first = file.endsWith('.cjs') ? "const { LedgerClient } = require('ledgermq');" : IMPORT;

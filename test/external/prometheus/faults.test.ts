@@ -12,14 +12,18 @@ import { alerts } from '../../unit/k8s/monitoring/rule-files.ts';
 import { PrometheusServer, type Sample } from './prometheus-server.ts';
 
 /**
- * Faults on real replicas, seen by the expressions of the alerts in a real Prometheus, and ended by the steps of the runbooks
- * (docs/operations/alerts.md). How long an expression must hold is tried in rules.test.yaml.
+ * Faults on real replicas, seen by the expressions of the alerts in a real Prometheus, and ended by the steps of the
+ * runbooks (docs/operations/alerts.md). How long an expression must hold is tried in rules.test.yaml.
  */
 let cluster: TestCluster;
 let prometheus: PrometheusServer;
 let client: LedgerClient;
 beforeAll(async () => {
-  cluster = await TestCluster.start({ transactionTimeoutMs: 500, transactionCheckIntervalMs: 500, transactionCheckMax: 1 });
+  cluster = await TestCluster.start({
+    transactionTimeoutMs: 500,
+    transactionCheckIntervalMs: 500,
+    transactionCheckMax: 1,
+  });
   prometheus = await PrometheusServer.start(cluster.local.admin.map((url) => new URL(url).host));
   client = cluster.client();
   await until('feature level 3', async () => Number((await cluster.status(1))['featureLevel']) >= 3);
@@ -27,7 +31,10 @@ beforeAll(async () => {
 }, 90_000);
 afterAll(() => Promise.all([prometheus.stop(), cluster.stop()]));
 
-/** @param shorter another threshold than that of operation, so that a test need not wait for it: [what it says, what it says here] */
+/**
+ * @param shorter another threshold than that of operation, so that a test need not wait for it: [what it says, what it
+ * says here]
+ */
 function expressionOf(alert: string, shorter?: readonly [string, string]): string {
   const found = alerts().find((each) => each.alert === alert);
   if (found === undefined) throw new Error(`no alert ${alert}`);
@@ -50,7 +57,11 @@ async function holds(alert: string, shorter?: readonly [string, string]): Promis
 }
 
 const clears = (alert: string, shorter?: readonly [string, string]): Promise<void> =>
-  until(`${alert} holds no more`, async () => (await prometheus.query(expressionOf(alert, shorter))).length === 0, 40_000);
+  until(
+    `${alert} holds no more`,
+    async () => (await prometheus.query(expressionOf(alert, shorter))).length === 0,
+    40_000,
+  );
 
 const quiet = async (...names: string[]): Promise<void> => {
   for (const alert of names) expect(await prometheus.query(expressionOf(alert)), alert).toEqual([]);
@@ -65,7 +76,13 @@ async function works(topic: string): Promise<void> {
 describe('faults, alerts and what to do', () => {
   test('a replica is down: said by its target, its leader and gossip; the group goes on, and all is well when it is started', async () => {
     const down = ((await cluster.local.waitLeader()) % 3) + 1;
-    await quiet('LedgerMQReplicaDown', 'LedgerMQReplicaSilent', 'LedgerMQBrokerDead', 'LedgerMQMajorityDown', 'LedgerMQNoLeader');
+    await quiet(
+      'LedgerMQReplicaDown',
+      'LedgerMQReplicaSilent',
+      'LedgerMQBrokerDead',
+      'LedgerMQMajorityDown',
+      'LedgerMQNoLeader',
+    );
     await cluster.local.kill(down);
     expect((await holds('LedgerMQReplicaDown')).map(({ metric }) => metric['instance'])).toEqual([
       new URL(cluster.local.replica(down).adminUrl).host,
@@ -97,7 +114,10 @@ describe('faults, alerts and what to do', () => {
 
   test('all are down: nobody is left to say so, and it is said all the same', async () => {
     for (const id of [1, 2, 3]) await cluster.local.kill(id);
-    await until('no series of a replica is left', async () => (await prometheus.query('ledgermq_server_state')).length === 0);
+    await until(
+      'no series of a replica is left',
+      async () => (await prometheus.query('ledgermq_server_state')).length === 0,
+    );
     await holds('LedgerMQMajorityDown');
     await cluster.local.restartGroup('a');
     await clears('LedgerMQMajorityDown');
@@ -136,13 +156,21 @@ describe('faults, alerts and what to do', () => {
     await cluster.createTopic('lagging');
     await works('lagging');
     let handled = 0;
-    const consumer = client.consumer({ group: 'sleepers', topics: ['lagging'], consumeFromWhere: 'first', handler: () => void handled++ });
+    const consumer = client.consumer({
+      group: 'sleepers',
+      topics: ['lagging'],
+      consumeFromWhere: 'first',
+      handler: () => void handled++,
+    });
     await consumer.start();
     await until('its members have been there', () => handled === 1);
     await consumer.close();
     await works('lagging');
     const soon = ['> 300', '> 1'] as const;
-    expect((await holds('LedgerMQConsumerLag', soon))[0]?.metric).toMatchObject({ consumer_group: 'sleepers', topic: 'lagging' });
+    expect((await holds('LedgerMQConsumerLag', soon))[0]?.metric).toMatchObject({
+      consumer_group: 'sleepers',
+      topic: 'lagging',
+    });
     const lately = ['[2m]', '[5s]'] as const;
     expect((await holds('LedgerMQConsumersGone', lately))[0]?.metric).toMatchObject({ consumer_group: 'sleepers' });
     expect(await cluster.json('group', 'lag', 'sleepers')).toBeDefined();
@@ -174,8 +202,13 @@ describe('faults, alerts and what to do', () => {
     });
     await consumer.start();
     await works('failing');
-    expect((await holds('LedgerMQDeadLetters'))[0]?.metric).toMatchObject({ consumer_group: 'unlucky', topic: 'failing' });
-    const { letters } = (await cluster.json('dlq', 'list', 'unlucky', '--not-replayed')) as unknown as { letters: unknown[] };
+    expect((await holds('LedgerMQDeadLetters'))[0]?.metric).toMatchObject({
+      consumer_group: 'unlucky',
+      topic: 'failing',
+    });
+    const { letters } = (await cluster.json('dlq', 'list', 'unlucky', '--not-replayed')) as unknown as {
+      letters: unknown[];
+    };
     expect(letters).toHaveLength(1);
     broken = false;
     expect((await cluster.cli('dlq', 'replay', 'unlucky', '--not-replayed', '--all')).exit).toBe(0);
@@ -221,7 +254,14 @@ describe('faults, alerts and what to do', () => {
     await Promise.allSettled([1, 2, 3].map((id) => local.restart(id, 1_000)));
     await holds('LedgerMQNeedsRecover');
     await local.stopReplica(1);
-    const recovered = await cli(['raft', 'recover', '--data-dir', local.replica(1).dataDir, '--reason', 'two directories are lost']);
+    const recovered = await cli([
+      'raft',
+      'recover',
+      '--data-dir',
+      local.replica(1).dataDir,
+      '--reason',
+      'two directories are lost',
+    ]);
     expect(recovered.exit, recovered.stderr).toBe(0);
     await local.restart(1);
     await clears('LedgerMQNeedsRecover');

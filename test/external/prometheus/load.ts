@@ -8,8 +8,8 @@ const ROUND_MS = 100;
 const FAST = { reconsumeBackoff: 'exponential', reconsumeBackoffBaseMs: 50, reconsumeBackoffJitter: false } as const;
 
 /**
- * Uses everything that has a metric, a little, all the time: sends, filters, failures, dead letters, lag, delays, transactions,
- * jobs, quotas, refused connections.
+ * Uses everything that has a metric, a little, all the time: sends, filters, failures, dead letters, lag, delays,
+ * transactions, jobs, quotas, refused connections.
  */
 export class Load {
   readonly #cluster: TestCluster;
@@ -42,7 +42,9 @@ export class Load {
           producer.send({ topic: 'slow', body: 'x' }),
           producer.send({ topic: 'later', body: 'x', delayMs: 300 }),
         ]);
-        await paid.sendInTransaction({ topic: 'payments', body: 'x' }, async () => (round % 2 === 0 ? 'commit' : 'rollback'));
+        await paid.sendInTransaction({ topic: 'payments', body: 'x' }, async () =>
+          round % 2 === 0 ? 'commit' : 'rollback',
+        );
         if (round % 20 === 1) await paid.begin({ topic: 'payments', body: 'nobody knows' });
       }),
       this.#repeat(async () => {
@@ -63,7 +65,14 @@ export class Load {
     const client = this.#client;
     const start = (group: string, topic: string, handler: MessageHandler, more: object = {}): Promise<void> =>
       client
-        .consumer({ ...FAST, group, subscriptions: [{ topic, ...more }], consumeFromWhere: 'first', maxReconsumeTimes: 1, handler })
+        .consumer({
+          ...FAST,
+          group,
+          subscriptions: [{ topic, ...more }],
+          consumeFromWhere: 'first',
+          maxReconsumeTimes: 1,
+          handler,
+        })
         .start();
     await start('billing', 'orders', () => undefined);
     await start('choosers', 'mixed', () => undefined, { filter: 'wanted' });
@@ -73,7 +82,8 @@ export class Load {
     await start('slow', 'slow', () => sleep(1_000).then(() => undefined));
     await start('later', 'later', () => undefined);
     await start('payers', 'payments', () => undefined);
-    // A backlog that shrinks for as long as the test runs. It is stored before its group exists, so no scrape sees it arrive.
+    // A backlog that shrinks for as long as the test runs. It is stored before its group exists, so no scrape sees it
+    // arrive.
     await client.producer().sendBatch(Array.from({ length: 2_000 }, () => ({ topic: 'chores', body: 'x' })));
     await client.jobs('chores').work(() => sleep(ROUND_MS), { concurrency: 1 });
   }

@@ -31,7 +31,10 @@ export interface Target {
   readonly labels: Readonly<Record<string, string>>;
 }
 
-/** Debian's Prometheus with the project's rules, on a free port and a directory of its own. It scrapes and evaluates every second. */
+/**
+ * Debian's Prometheus with the project's rules, on a free port and a directory of its own. It scrapes and evaluates
+ * every second.
+ */
 export class PrometheusServer {
   readonly url: string;
   readonly #dir: string;
@@ -54,9 +57,15 @@ export class PrometheusServer {
     writeFileSync(join(dir, 'prometheus.yml'), stringify(config));
     for (let tries = 1; ; tries++) {
       const address = `${HOST}:${await freePort()}`;
-      const args = [`--config.file=${dir}/prometheus.yml`, `--storage.tsdb.path=${dir}/data`, `--web.listen-address=${address}`];
+      const args = [
+        `--config.file=${dir}/prometheus.yml`,
+        `--storage.tsdb.path=${dir}/data`,
+        `--web.listen-address=${address}`,
+      ];
       // It ends with whoever runs the test, however that ends.
-      const child = spawn('setpriv', ['--pdeathsig', 'KILL', 'prometheus', ...args], { stdio: ['ignore', 'ignore', 'pipe'] });
+      const child = spawn('setpriv', ['--pdeathsig', 'KILL', 'prometheus', ...args], {
+        stdio: ['ignore', 'ignore', 'pipe'],
+      });
       let log = '';
       child.stderr.on('data', (bytes: Buffer) => (log += bytes.toString()));
       const server = new PrometheusServer(`http://${address}`, dir, child);
@@ -80,7 +89,9 @@ export class PrometheusServer {
 
   /** An instant query. @throws Error with what Prometheus says against it */
   async query(expr: string): Promise<readonly Sample[]> {
-    const data = await this.#get<{ readonly resultType: string; readonly result: readonly Sample[] }>('query', { query: expr });
+    const data = await this.#get<{ readonly resultType: string; readonly result: readonly Sample[] }>('query', {
+      query: expr,
+    });
     return data.result;
   }
 

@@ -11,8 +11,13 @@ afterAll(() => rmSync(scratch, { recursive: true, force: true }));
 
 describe('promtool', () => {
   test('the rules load, for Prometheus and as the tests have them', async () => {
-    expect(await promtool(['check', 'rules', RULES_FILE])).toMatchObject({ exit: 0, output: expect.stringContaining('SUCCESS') });
-    expect((await promtool(['check', 'rules'], readFileSync(RULES_FILE, 'utf8').replace('max by (', 'max by ((')))?.exit).not.toBe(0);
+    expect(await promtool(['check', 'rules', RULES_FILE])).toMatchObject({
+      exit: 0,
+      output: expect.stringContaining('SUCCESS'),
+    });
+    expect(
+      (await promtool(['check', 'rules'], readFileSync(RULES_FILE, 'utf8').replace('max by (', 'max by ((')))?.exit,
+    ).not.toBe(0);
   });
 
   test('every alert fires, and does not', async () => {
@@ -44,14 +49,22 @@ describe('promtool', () => {
         values: '5',
       },
     ];
-    const query = { expr: example.spec.triggers[0].metadata.query, eval_time: '0m', exp_samples: [{ labels: '{}', value: 347 }] };
+    const query = {
+      expr: example.spec.triggers[0].metadata.query,
+      eval_time: '0m',
+      exp_samples: [{ labels: '{}', value: 347 }],
+    };
     const file = join(scratch, 'keda.test.yaml');
     // A target's label `cluster` replaces that of the brokers, which Prometheus then renames.
     const relabelled = input_series.map(({ series, values }) => ({
       series: series.replace('cluster=', 'cluster="eks-prod",exported_cluster='),
       values,
     }));
-    const tests = [input_series, relabelled].map((input) => ({ interval: '1m', input_series: input, promql_expr_test: [query] }));
+    const tests = [input_series, relabelled].map((input) => ({
+      interval: '1m',
+      input_series: input,
+      promql_expr_test: [query],
+    }));
     writeFileSync(file, stringify({ tests }));
     expect((await promtool(['test', 'rules', file])).output).toContain('SUCCESS');
   });

@@ -12,7 +12,11 @@ let cluster: TestCluster;
 let prometheus: PrometheusServer;
 let load: Load;
 beforeAll(async () => {
-  cluster = await TestCluster.start({ transactionTimeoutMs: 1_000, transactionCheckIntervalMs: 500, transactionCheckMax: 1 });
+  cluster = await TestCluster.start({
+    transactionTimeoutMs: 1_000,
+    transactionCheckIntervalMs: 500,
+    transactionCheckMax: 1,
+  });
   prometheus = await PrometheusServer.start(cluster.local.admin.map((url) => new URL(url).host));
   load = new Load(cluster);
   await until('feature level 3', async () => Number((await cluster.status(1))['featureLevel']) >= 3);
@@ -49,7 +53,9 @@ describe('a real Prometheus', () => {
       },
       90_000,
     ).catch((error: unknown) => {
-      throw new Error(`no data:\n${[...waiting].map(([name, expr]) => `${name}\n  ${expr}`).join('\n')}`, { cause: error });
+      throw new Error(`no data:\n${[...waiting].map(([name, expr]) => `${name}\n  ${expr}`).join('\n')}`, {
+        cause: error,
+      });
     });
   });
 
@@ -59,12 +65,17 @@ describe('a real Prometheus', () => {
     await cluster.local.stopReplica(follower);
     await cluster.local.restart(follower);
 
-    await until('every rule was evaluated', async () => (await prometheus.rules()).every(({ health }) => health !== 'unknown'));
+    await until('every rule was evaluated', async () =>
+      (await prometheus.rules()).every(({ health }) => health !== 'unknown'),
+    );
     const loaded = await prometheus.rules();
-    expect(new Set(loaded.map(({ name }) => name))).toEqual(new Set(allRules().map(({ alert, record }) => alert ?? record)));
+    expect(new Set(loaded.map(({ name }) => name))).toEqual(
+      new Set(allRules().map(({ alert, record }) => alert ?? record)),
+    );
     expect(loaded.filter(({ health }) => health !== 'ok')).toEqual([]);
     for (const { record } of allRules()) {
-      if (record !== undefined) await until(`${record} has values`, async () => (await prometheus.query(record)).length > 0);
+      if (record !== undefined)
+        await until(`${record} has values`, async () => (await prometheus.query(record)).length > 0);
     }
     // How full and how fast this machine's disk is says nothing of the cluster.
     const ofTheMachine = new Set(
@@ -72,8 +83,12 @@ describe('a real Prometheus', () => {
         .groups.find(({ name }) => name === 'ledgermq-disks')
         ?.rules.map(({ alert }) => alert),
     );
-    const critical = new Set(alerts().flatMap(({ alert, labels }) => (labels?.['severity'] === 'critical' ? [alert] : [])));
-    const woken = loaded.filter(({ name, state }) => critical.has(name) && !ofTheMachine.has(name) && state === 'firing');
+    const critical = new Set(
+      alerts().flatMap(({ alert, labels }) => (labels?.['severity'] === 'critical' ? [alert] : [])),
+    );
+    const woken = loaded.filter(
+      ({ name, state }) => critical.has(name) && !ofTheMachine.has(name) && state === 'firing',
+    );
     expect(woken.map(({ name }) => name)).toEqual([]);
   });
 
@@ -81,7 +96,8 @@ describe('a real Prometheus', () => {
     for (const url of cluster.local.admin) {
       const page = (await httpGet(`${url}/metrics`, 5_000))?.text ?? '';
       expect(page).toContain('# TYPE rocketmq_rpc_latency_milliseconds histogram');
-      // RocketMQ's names say milliseconds, which promtool advises against. Metrics that stand beside them have the same unit.
+      // RocketMQ's names say milliseconds, which promtool advises against. Metrics that stand beside them have the same
+      // unit.
       const { output } = await promtool(['check', 'metrics'], page);
       const complaints = output
         .split('\n')

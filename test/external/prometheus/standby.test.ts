@@ -10,7 +10,10 @@ import { allQueries, filledIn } from '../../unit/k8s/monitoring/dashboard-files.
 import { alerts, readRules } from '../../unit/k8s/monitoring/rule-files.ts';
 import { PrometheusServer } from './prometheus-server.ts';
 
-/** Two sites of one replica change their roles, seen by the expressions of all alerts. Each test continues where the previous one ended. */
+/**
+ * Two sites of one replica change their roles, seen by the expressions of all alerts. Each test continues where the
+ * previous one ended.
+ */
 const PATIENCE_MS = 60_000;
 const OTHER = { east: 'west', west: 'east' } as const;
 type SiteName = keyof typeof OTHER;
@@ -21,7 +24,12 @@ const sites: LocalCluster[] = [];
 let prometheus: PrometheusServer;
 
 function start(clusterId: SiteName, settings: object): Promise<LocalCluster> {
-  return LocalCluster.start({ dir: join(root, clusterId), clusterId, replicas: 1, settings: { ...archive, ...settings } });
+  return LocalCluster.start({
+    dir: join(root, clusterId),
+    clusterId,
+    replicas: 1,
+    settings: { ...archive, ...settings },
+  });
 }
 
 function standby(command: string, site: SiteName) {
@@ -77,7 +85,8 @@ async function expectAlerts(site: SiteName, expected: readonly string[]): Promis
   await expect.poll(() => holdingAt(site), { timeout: PATIENCE_MS, interval: 250 }).toEqual(expected);
 }
 
-const seen = (expr: string): Promise<void> => until(expr, async () => (await prometheus.query(expr)).length > 0, PATIENCE_MS);
+const seen = (expr: string): Promise<void> =>
+  until(expr, async () => (await prometheus.query(expr)).length > 0, PATIENCE_MS);
 
 test('a site that serves and its standby raise no alert, and the panels show the standby', async () => {
   await seen('ledgermq_standby_state{cluster="west",state="following"} == 1');

@@ -98,8 +98,8 @@ const END_MS = 10_000;
 const LOG_CHARACTERS = 4_000;
 
 /**
- * A program with one of RocketMQ's clients. It reads commands as JSON, one a line, each with an `id`, and answers with a line that has
- * this `id`. Between the answers it prints what its consumers receive and what its producers are asked.
+ * A program with one of RocketMQ's clients. It reads commands as JSON, one a line, each with an `id`, and answers with
+ * a line that has this `id`. Between the answers it prints what its consumers receive and what its producers are asked.
  */
 export class Driver<C extends { readonly do: string; readonly client: string } = Command, S = Sent, R = Received> {
   readonly #process: ChildProcess;
@@ -123,7 +123,8 @@ export class Driver<C extends { readonly do: string; readonly client: string } =
     });
     createInterface({ input: this.#process.stdout as NodeJS.ReadableStream }).on('line', (line) => this.#read(line));
     this.#ended = once(this.#process, 'close').then(([code]) => {
-      for (const answer of this.#answers.values()) answer({ error: `the program ended with exit code ${code}:\n${this.#log}` });
+      for (const answer of this.#answers.values())
+        answer({ error: `the program ended with exit code ${code}:\n${this.#log}` });
     });
   }
 

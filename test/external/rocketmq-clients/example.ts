@@ -28,7 +28,12 @@ export async function runExample({ fence, file, beside = [], run }: Example, add
     for (const path of beside) symlinkSync(path, join(directory, basename(path)));
     const [command, ...args] = run as [string, ...string[]];
     // The clients write log files into the home directory.
-    const env = { ...process.env, HOME: directory, 'user.home': directory, JAVA_TOOL_OPTIONS: `-Duser.home=${directory}` };
+    const env = {
+      ...process.env,
+      HOME: directory,
+      'user.home': directory,
+      JAVA_TOOL_OPTIONS: `-Duser.home=${directory}`,
+    };
     return (await promisify(execFile)(command, [...args, file], { cwd: directory, env })).stdout;
   } finally {
     rmSync(directory, { recursive: true, force: true, maxRetries: 5 });

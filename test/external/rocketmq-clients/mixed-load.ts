@@ -39,8 +39,8 @@ const ARRIVING: readonly Kind[] = ['delayed', 'committed', 'committed when asked
 const NOT_ARRIVING: readonly Kind[] = ['rolled back', 'rolled back when asked', 'hopeless'];
 
 /**
- * Uses every feature, round after round, while brokers fail. A call may fail and a message may come twice, so only acknowledged calls are
- * judged, and only the first arrival of a message.
+ * Uses every feature, round after round, while brokers fail. A call may fail and a message may come twice, so only
+ * acknowledged calls are judged, and only the first arrival of a message.
  */
 export class MixedLoad {
   readonly #clients: Clients;
@@ -55,7 +55,11 @@ export class MixedLoad {
   readonly #ordered: string[] = [];
   #rounds = 0;
 
-  private constructor(clients: Clients, canRecall: boolean, [byTag = [], bySql = [], inOrder = []]: readonly (readonly Received[])[]) {
+  private constructor(
+    clients: Clients,
+    canRecall: boolean,
+    [byTag = [], bySql = [], inOrder = []]: readonly (readonly Received[])[],
+  ) {
     this.#clients = clients;
     this.#canRecall = canRecall;
     this.#byTag = byTag;
@@ -66,9 +70,20 @@ export class MixedLoad {
   static async start(clients: Clients, canRecall: boolean): Promise<MixedLoad> {
     const received = await Promise.all([
       clients.consume(MIXED_TOPIC, { client: 'mixed-tag', filter: 'wanted' }),
-      clients.consume(MIXED_TOPIC, { client: 'mixed-sql', kind: 'simple', filter: 'amount > 10', sql: true, failures: 1 }),
+      clients.consume(MIXED_TOPIC, {
+        client: 'mixed-sql',
+        kind: 'simple',
+        filter: 'amount > 10',
+        sql: true,
+        failures: 1,
+      }),
       clients.consume(MIXED_ORDER_TOPIC),
-      clients.consume(MIXED_TOPIC, { client: 'mixed-dead', kind: 'simple', filter: 'hopeless', failures: MAX_DELIVERIES }),
+      clients.consume(MIXED_TOPIC, {
+        client: 'mixed-dead',
+        kind: 'simple',
+        filter: 'hopeless',
+        failures: MAX_DELIVERIES,
+      }),
     ]);
     return new MixedLoad(clients, canRecall, received);
   }
@@ -98,7 +113,9 @@ export class MixedLoad {
     await untilNone('all with the tag arrive', () => missing(arriving, this.#byTag));
     await untilNone('all that match come again after a failure', () => missing(arriving, retried()));
     await untilNone('all in order arrive', () => missing(this.#ordered, this.#inOrder));
-    await untilNone('all that fail become dead letters', () => missing(ofKinds(this.#acknowledged, ['hopeless']), letters));
+    await untilNone('all that fail become dead letters', () =>
+      missing(ofKinds(this.#acknowledged, ['hopeless']), letters),
+    );
     const arrived = [...this.#byTag, ...this.#bySql].map(({ body }) => body);
     expect(ofKinds(arrived, NOT_ARRIVING)).toEqual([]);
     expect(arrived.filter((body) => this.#recalled.includes(body))).toEqual([]);

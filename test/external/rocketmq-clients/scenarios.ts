@@ -7,7 +7,10 @@ import { type Example, runExample } from './example.ts';
 import { MAX_DELIVERIES, MIXED_ORDER_TOPIC, MIXED_TOPIC, MixedLoad } from './mixed-load.ts';
 import { Nginx } from './nginx.ts';
 
-/** The scenarios run at the same time, since most of them wait. More clients that start at once may time out on two cores. */
+/**
+ * The scenarios run at the same time, since most of them wait. More clients that start at once may time out on two
+ * cores.
+ */
 const MAX_SCENARIOS = 30;
 /** On a busy machine, sends and deliveries take many times as long. */
 const WAIT_MS = 300_000;
@@ -43,13 +46,16 @@ export interface Client {
   /** Its driver uses TLS. */
   readonly isEncrypted?: boolean;
   /**
-   * What it cannot do: recall messages, take several addresses, answer checks of transactions soon after a restart of its broker, or tell
-   * a handler the attempt of an ordered message, which the client repeats by itself.
+   * What it cannot do: recall messages, take several addresses, answer checks of transactions soon after a restart of
+   * its broker, or tell a handler the attempt of an ordered message, which the client repeats by itself.
    */
   readonly without?: readonly ('recall' | 'addresses' | 'checks after restart' | 'fifo attempts')[];
 }
 
-/** In place of a broker's id: nginx in front of all three, as in the guide, and one that sends each call to the next broker. */
+/**
+ * In place of a broker's id: nginx in front of all three, as in the guide, and one that sends each call to the next
+ * broker.
+ */
 const NGINX = 4;
 const SPREADING_NGINX = 5;
 const isProxy = (broker: number): boolean => broker >= NGINX;
@@ -118,7 +124,11 @@ export function describeClient({ driver: command, example, isEncrypted, without 
 
   /** What clients of this broker do. */
   const through = (broker: number) => {
-    const trySend = (topic: string, outgoing: readonly Omit<Outgoing, 'topic'>[], concurrency = 1): Promise<readonly Sent[]> => {
+    const trySend = (
+      topic: string,
+      outgoing: readonly Omit<Outgoing, 'topic'>[],
+      concurrency = 1,
+    ): Promise<readonly Sent[]> => {
       const list = outgoing.map((message) => ({ topic: named(topic, broker), ...message }));
       return driver.ask({ do: 'send', client: named('producer', broker), concurrency, messages: list });
     };
@@ -135,7 +145,12 @@ export function describeClient({ driver: command, example, isEncrypted, without 
     };
     const stop = (client: string) => driver.ask({ do: 'stop', client: named(client, broker) });
     const recall = (topic: string, sent: Sent | undefined) =>
-      driver.ask({ do: 'recall', client: named('producer', broker), topic: named(topic, broker), handle: sent?.recallHandle ?? '' });
+      driver.ask({
+        do: 'recall',
+        client: named('producer', broker),
+        topic: named(topic, broker),
+        handle: sent?.recallHandle ?? '',
+      });
     const consumeLetters = async (name: string): Promise<readonly Received[]> => {
       const group = named(name, broker);
       const letters = cluster.client().admin().deadLetters(group);
@@ -144,7 +159,8 @@ export function describeClient({ driver: command, example, isEncrypted, without 
     };
     return { trySend, send, consume, stop, recall, consumeLetters };
   };
-  const arrived = (received: readonly Received[], body: string) => until(`${body} arrives`, () => bodies(received).includes(body), WAIT_MS);
+  const arrived = (received: readonly Received[], body: string) =>
+    until(`${body} arrives`, () => bodies(received).includes(body), WAIT_MS);
 
   // The first test, because the cluster remembers the faults that others cause.
   const isQuiet = async (): Promise<void> => {
@@ -154,10 +170,15 @@ export function describeClient({ driver: command, example, isEncrypted, without 
       ['healthy', 'simple'],
       ['healthy-order', 'push'],
     ] as const;
-    const received = await Promise.all(consumers.map(([topic, kind]) => consume(topic, { client: `${topic}-${kind}`, kind })));
+    const received = await Promise.all(
+      consumers.map(([topic, kind]) => consume(topic, { client: `${topic}-${kind}`, kind })),
+    );
     const last = { body: 'last' };
     await keepBusy(async () => {
-      await send('healthy', [{ body: 'plain' }, { body: 'committed', transaction: 'commit', properties: { outcome: 'commit' } }]);
+      await send('healthy', [
+        { body: 'plain' },
+        { body: 'committed', transaction: 'commit', properties: { outcome: 'commit' } },
+      ]);
       await send('healthy-order', [{ body: 'ordered', group: 'customer' }]);
     });
     await Promise.all([send('healthy', [last]), send('healthy-order', [{ ...last, group: 'customer' }])]);
@@ -187,138 +208,145 @@ export function describeClient({ driver: command, example, isEncrypted, without 
     expect(await runExample(example, endpointOf(1))).toBe('hello\n');
   });
 
-  describe.concurrent.each(BROKERS.map((broker) => [titleOf(broker), broker] as const))('through %s', (_title, broker) => {
-    const { send, consume, stop, recall, consumeLetters } = through(broker);
+  describe.concurrent.each(BROKERS.map((broker) => [titleOf(broker), broker] as const))(
+    'through %s',
+    (_title, broker) => {
+      const { send, consume, stop, recall, consumeLetters } = through(broker);
 
-    test('a message arrives with all its fields', async () => {
-      const message = { body: 'größer', tag: 'paid', keys: ['order-7'], properties: { region: 'eu' } };
-      const received = await consume('fields', { kind: 'simple' });
-      const [sent] = await send('fields', [message]);
-      await arrived(received, 'größer');
-      await stop('fields');
-      expect(received).toMatchObject([{ ...message, messageId: sent?.messageId, attempt: 1 }]);
-    });
+      test('a message arrives with all its fields', async () => {
+        const message = { body: 'größer', tag: 'paid', keys: ['order-7'], properties: { region: 'eu' } };
+        const received = await consume('fields', { kind: 'simple' });
+        const [sent] = await send('fields', [message]);
+        await arrived(received, 'größer');
+        await stop('fields');
+        expect(received).toMatchObject([{ ...message, messageId: sent?.messageId, attempt: 1 }]);
+      });
 
-    test('messages of a group arrive in their order', async () => {
-      const received = await consume('order');
-      const list = numbers(100).map((body) => ({ body, group: `customer-${Number(body) % 10}` }));
-      await send('order', list);
-      await until('all arrive', () => received.length >= list.length, WAIT_MS);
-      const byGroup = (of: readonly { readonly group?: string }[]) => Object.groupBy(of, ({ group }) => group ?? '');
-      const arrivedByGroup = byGroup(received.map(({ body, group = '' }) => ({ body, group })));
-      expect(arrivedByGroup).toEqual(byGroup(list));
-    });
+      test('messages of a group arrive in their order', async () => {
+        const received = await consume('order');
+        const list = numbers(100).map((body) => ({ body, group: `customer-${Number(body) % 10}` }));
+        await send('order', list);
+        await until('all arrive', () => received.length >= list.length, WAIT_MS);
+        const byGroup = (of: readonly { readonly group?: string }[]) => Object.groupBy(of, ({ group }) => group ?? '');
+        const arrivedByGroup = byGroup(received.map(({ body, group = '' }) => ({ body, group })));
+        expect(arrivedByGroup).toEqual(byGroup(list));
+      });
 
-    test('a delayed message arrives when it is due', async () => {
-      const received = await consume('delay');
-      const beginMs = Date.now();
-      await send('delay', [{ body: 'later', delayMs: 3_000 }]);
-      await arrived(received, 'later');
-      expect(Date.now() - beginMs).toBeGreaterThanOrEqual(3_000);
-    });
-
-    const recalls = async (): Promise<void> => {
-      const received = await consume('recall');
-      // On a busy machine, a message may be due before its recall arrives. The next one gets twice the time.
-      const tooLate: string[] = [];
-      let delayMs = 4_000;
-      for (; ; delayMs *= 2) {
-        const body = `recalled within ${delayMs} ms`;
+      test('a delayed message arrives when it is due', async () => {
+        const received = await consume('delay');
         const beginMs = Date.now();
-        const [recalled] = await send('recall', [{ body, delayMs }]);
-        try {
-          await recall('recall', recalled);
-          break;
-        } catch (error) {
-          if (!String(error).includes('already') || Date.now() - beginMs < delayMs) throw error;
-          tooLate.push(body);
+        await send('delay', [{ body: 'later', delayMs: 3_000 }]);
+        await arrived(received, 'later');
+        expect(Date.now() - beginMs).toBeGreaterThanOrEqual(3_000);
+      });
+
+      const recalls = async (): Promise<void> => {
+        const received = await consume('recall');
+        // On a busy machine, a message may be due before its recall arrives. The next one gets twice the time.
+        const tooLate: string[] = [];
+        let delayMs = 4_000;
+        for (; ; delayMs *= 2) {
+          const body = `recalled within ${delayMs} ms`;
+          const beginMs = Date.now();
+          const [recalled] = await send('recall', [{ body, delayMs }]);
+          try {
+            await recall('recall', recalled);
+            break;
+          } catch (error) {
+            if (!String(error).includes('already') || Date.now() - beginMs < delayMs) throw error;
+            tooLate.push(body);
+          }
         }
-      }
-      const [kept] = await send('recall', [{ body: 'kept', delayMs: delayMs + 1_000 }]);
-      await arrived(received, 'kept');
-      expect(bodies(received).filter((body) => !tooLate.includes(body))).toEqual(['kept']);
-      await expect(recall('recall', kept)).rejects.toThrow('already');
-    };
-    if (!without.includes('recall')) test('a recalled message does not arrive', recalls);
+        const [kept] = await send('recall', [{ body: 'kept', delayMs: delayMs + 1_000 }]);
+        await arrived(received, 'kept');
+        expect(bodies(received).filter((body) => !tooLate.includes(body))).toEqual(['kept']);
+        await expect(recall('recall', kept)).rejects.toThrow('already');
+      };
+      if (!without.includes('recall')) test('a recalled message does not arrive', recalls);
 
-    test('tags filter', async () => {
-      const received = await consume('tags', { filter: 'a || b' });
-      await send(
-        'tags',
-        ['a', 'b', 'c', 'a'].map((tag, at) => ({ body: `${tag}${at}`, tag })),
+      test('tags filter', async () => {
+        const received = await consume('tags', { filter: 'a || b' });
+        await send(
+          'tags',
+          ['a', 'b', 'c', 'a'].map((tag, at) => ({ body: `${tag}${at}`, tag })),
+        );
+        // Handlers run concurrently, so the last message may arrive first.
+        await until('three messages', () => new Set(bodies(received)).size >= 3, WAIT_MS);
+        expect(new Set(bodies(received))).toEqual(new Set(['a0', 'b1', 'a3']));
+      });
+
+      test('SQL92 filters', async () => {
+        const received = await consume('sql', { filter: "amount > 10 AND region = 'eu'", sql: true });
+        const of = (body: string, amount: string, region: string) => ({ body, properties: { amount, region } });
+        await send('sql', [of('too little', '10', 'eu'), of('elsewhere', '11', 'us'), of('matches', '11', 'eu')]);
+        await arrived(received, 'matches');
+        expect(bodies(received)).toEqual(['matches']);
+      });
+
+      test('a message of a transaction arrives if it was committed, by the client or when the broker asks', async () => {
+        const received = await consume('transactions');
+        const sent = await send('transactions', [
+          { body: 'committed', transaction: 'commit', properties: { outcome: 'commit' } },
+          { body: 'rolled back', transaction: 'rollback', properties: { outcome: 'rollback' } },
+          { body: 'committed when asked', transaction: 'none', properties: { outcome: 'commit' } },
+          { body: 'rolled back when asked', transaction: 'none', properties: { outcome: 'rollback' } },
+        ]);
+        await arrived(received, 'committed');
+        await arrived(received, 'committed when asked');
+        await until('the other one was asked about', () => driver.checked.includes(sent[3]?.messageId ?? ''), WAIT_MS);
+        await send('transactions', [{ body: 'last' }]);
+        await arrived(received, 'last');
+        expect(new Set(bodies(received))).toEqual(new Set(['committed', 'committed when asked', 'last']));
+      });
+
+      test('a message comes again after a failure', async () => {
+        const received = await consume('retries', { failures: 1 });
+        await send('retries', [{ body: 'difficult' }]);
+        await until('it comes again', () => received.length >= 2, WAIT_MS);
+        expect(received).toMatchObject([
+          { body: 'difficult', attempt: 1 },
+          { body: 'difficult', attempt: 2 },
+        ]);
+      });
+
+      test('a message that always fails becomes a dead letter', async () => {
+        const received = await consume('dead', { kind: 'simple', failures: MAX_DELIVERIES });
+        await send('dead', [{ body: 'hopeless', keys: ['order-8'] }]);
+        await until('all deliveries', () => received.length >= MAX_DELIVERIES, WAIT_MS);
+        const letters = await consumeLetters('dead');
+        await arrived(letters, 'hopeless');
+        expect(received).toHaveLength(MAX_DELIVERIES);
+        expect(letters).toMatchObject([{ body: 'hopeless', keys: ['order-8'] }]);
+      });
+
+      test.each([
+        ['normal', 'settings', {}],
+        ['fifo', 'settings-order', { group: 'customer-1' }],
+      ])(
+        "a group's settings make a dead letter of a %s topic, and its reader starts before the first one",
+        async (type, name, fields) => {
+          const group = named(name, broker);
+          await cluster
+            .client()
+            .admin()
+            .setGroupSettings(group, { maxAttempts: 4, retryDelaysMs: [1_000] });
+          const letters = await consume(name, { client: `${name}-letters`, topic: `%DLQ%${group}` });
+          const received = await consume(name, { failures: MAX_DELIVERIES });
+          await send(name, [{ body: 'hopeless', ...fields }]);
+          await arrived(letters, 'hopeless');
+          await Promise.all([stop(name), stop(`${name}-letters`)]);
+          const isCounted = type !== 'fifo' || !without.includes('fifo attempts');
+          expect(received.map(({ attempt }) => attempt)).toEqual(isCounted ? [1, 2, 3, 4] : [1, 1, 1, 1]);
+        },
       );
-      // Handlers run concurrently, so the last message may arrive first.
-      await until('three messages', () => new Set(bodies(received)).size >= 3, WAIT_MS);
-      expect(new Set(bodies(received))).toEqual(new Set(['a0', 'b1', 'a3']));
-    });
-
-    test('SQL92 filters', async () => {
-      const received = await consume('sql', { filter: "amount > 10 AND region = 'eu'", sql: true });
-      const of = (body: string, amount: string, region: string) => ({ body, properties: { amount, region } });
-      await send('sql', [of('too little', '10', 'eu'), of('elsewhere', '11', 'us'), of('matches', '11', 'eu')]);
-      await arrived(received, 'matches');
-      expect(bodies(received)).toEqual(['matches']);
-    });
-
-    test('a message of a transaction arrives if it was committed, by the client or when the broker asks', async () => {
-      const received = await consume('transactions');
-      const sent = await send('transactions', [
-        { body: 'committed', transaction: 'commit', properties: { outcome: 'commit' } },
-        { body: 'rolled back', transaction: 'rollback', properties: { outcome: 'rollback' } },
-        { body: 'committed when asked', transaction: 'none', properties: { outcome: 'commit' } },
-        { body: 'rolled back when asked', transaction: 'none', properties: { outcome: 'rollback' } },
-      ]);
-      await arrived(received, 'committed');
-      await arrived(received, 'committed when asked');
-      await until('the other one was asked about', () => driver.checked.includes(sent[3]?.messageId ?? ''), WAIT_MS);
-      await send('transactions', [{ body: 'last' }]);
-      await arrived(received, 'last');
-      expect(new Set(bodies(received))).toEqual(new Set(['committed', 'committed when asked', 'last']));
-    });
-
-    test('a message comes again after a failure', async () => {
-      const received = await consume('retries', { failures: 1 });
-      await send('retries', [{ body: 'difficult' }]);
-      await until('it comes again', () => received.length >= 2, WAIT_MS);
-      expect(received).toMatchObject([
-        { body: 'difficult', attempt: 1 },
-        { body: 'difficult', attempt: 2 },
-      ]);
-    });
-
-    test('a message that always fails becomes a dead letter', async () => {
-      const received = await consume('dead', { kind: 'simple', failures: MAX_DELIVERIES });
-      await send('dead', [{ body: 'hopeless', keys: ['order-8'] }]);
-      await until('all deliveries', () => received.length >= MAX_DELIVERIES, WAIT_MS);
-      const letters = await consumeLetters('dead');
-      await arrived(letters, 'hopeless');
-      expect(received).toHaveLength(MAX_DELIVERIES);
-      expect(letters).toMatchObject([{ body: 'hopeless', keys: ['order-8'] }]);
-    });
-
-    test.each([
-      ['normal', 'settings', {}],
-      ['fifo', 'settings-order', { group: 'customer-1' }],
-    ])("a group's settings make a dead letter of a %s topic, and its reader starts before the first one", async (type, name, fields) => {
-      const group = named(name, broker);
-      await cluster
-        .client()
-        .admin()
-        .setGroupSettings(group, { maxAttempts: 4, retryDelaysMs: [1_000] });
-      const letters = await consume(name, { client: `${name}-letters`, topic: `%DLQ%${group}` });
-      const received = await consume(name, { failures: MAX_DELIVERIES });
-      await send(name, [{ body: 'hopeless', ...fields }]);
-      await arrived(letters, 'hopeless');
-      await Promise.all([stop(name), stop(`${name}-letters`)]);
-      const isCounted = type !== 'fifo' || !without.includes('fifo attempts');
-      expect(received.map(({ attempt }) => attempt)).toEqual(isCounted ? [1, 2, 3, 4] : [1, 1, 1, 1]);
-    });
-  });
+    },
+  );
 
   test(`the leader is killed: none of ${MESSAGES} acknowledged messages is lost, and every feature keeps its promise`, async () => {
     await cluster.lead(LEADER);
     let isOver = false;
-    // A send that is repeated after the kill of its broker may be stored twice, and a recall removes only one of the copies.
+    // A send that is repeated after the kill of its broker may be stored twice, and a recall removes only one of the
+    // copies.
     const usesLeader = (broker: number): boolean => broker === LEADER || isProxy(broker);
     const canRecall = (broker: number): boolean => !usesLeader(broker) && !without.includes('recall');
     const loads = await Promise.all(BROKERS.map((broker) => MixedLoad.start(through(broker), canRecall(broker))));
@@ -338,7 +366,11 @@ export function describeClient({ driver: command, example, isEncrypted, without 
       }
       return { broker, received, acknowledged, errors };
     });
-    await until('messages arrive', () => BROKERS.every((broker) => driver.received(named('kill', broker)).length > 100), WAIT_MS);
+    await until(
+      'messages arrive',
+      () => BROKERS.every((broker) => driver.received(named('kill', broker)).length > 100),
+      WAIT_MS,
+    );
     await until('every feature is in use', () => loads.every((load) => load.rounds > 0), WAIT_MS);
     await cluster.local.kill(LEADER);
     await cluster.local.waitLeader();

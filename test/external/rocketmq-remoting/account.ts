@@ -19,7 +19,11 @@ const KINDS: Readonly<Record<Language, readonly Subscription['kind'][]>> = {
   cpp: ['push', 'orderly'],
 };
 
-const waysOf = (language: Language): How[] => ['sync', 'oneway', ...(language === 'cpp' ? [] : ['transaction' as const])];
+const waysOf = (language: Language): How[] => [
+  'sync',
+  'oneway',
+  ...(language === 'cpp' ? [] : ['transaction' as const]),
+];
 
 /** Must be the first test: the cluster remembers the faults that others cause. */
 export function describeHealthy(stageOf: () => Stage, clientsOf: () => readonly Client[]): void {
@@ -27,12 +31,16 @@ export function describeHealthy(stageOf: () => Stage, clientsOf: () => readonly 
     const topic = await stage.topic(`${language}-healthy`);
     const nameOf = (kind: string): string => `${topic}-${kind}`;
     const kinds = KINDS[language];
-    const received = await Promise.all(kinds.map((kind) => consume(driver, nameOf(kind), { ...stage.there.access, topic, kind })));
+    const received = await Promise.all(
+      kinds.map((kind) => consume(driver, nameOf(kind), { ...stage.there.access, topic, kind })),
+    );
     const sent: string[] = [];
     await keepBusy(async (n) => {
       for (const how of waysOf(language)) {
         sent.push(`${how} ${n}`);
-        await send(driver, language, how, [{ topic, body: `${how} ${n}`, properties: { local: 'commit', checked: 'commit' } }]);
+        await send(driver, language, how, [
+          { topic, body: `${how} ${n}`, properties: { local: 'commit', checked: 'commit' } },
+        ]);
       }
     });
     for (const each of received) await untilAll(each, sent);
@@ -75,17 +83,22 @@ class FailingGroups {
   }
 
   untilHandledAfter(timeMs: number): Promise<void> {
-    const hasHandled = (): boolean => [this.#retrying, this.#hopeless].every((all) => all.some(({ startMs }) => startMs > timeMs));
+    const hasHandled = (): boolean =>
+      [this.#retrying, this.#hopeless].every((all) => all.some(({ startMs }) => startMs > timeMs));
     return until('both groups handle a message', hasHandled, WAIT_MS);
   }
 
   async check(): Promise<void> {
     const { stage, driver } = this.#client;
     const all = numbers(OUTAGE.messages);
-    const dead = await consume(driver, `${this.#topic}-dead`, { ...stage.here.access, topic: `%DLQ%${this.#topic}-hopeless` });
+    const dead = await consume(driver, `${this.#topic}-dead`, {
+      ...stage.here.access,
+      topic: `%DLQ%${this.#topic}-hopeless`,
+    });
     await untilAll(dead, all);
     await untilAll(() => this.#retrying.filter(({ retries }) => retries > 0), all);
-    for (const name of ['retrying', 'hopeless', 'dead']) await driver.ask({ do: 'stop', client: `${this.#topic}-${name}` });
+    for (const name of ['retrying', 'hopeless', 'dead'])
+      await driver.ask({ do: 'stop', client: `${this.#topic}-${name}` });
   }
 }
 

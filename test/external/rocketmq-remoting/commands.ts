@@ -15,7 +15,10 @@ export interface Outgoing {
   readonly body: string;
   readonly tag?: string;
   readonly keys?: readonly string[];
-  /** In a transaction, `local` is the outcome that the producer reports, and `checked` its answer to a check. Missing: unknown. */
+  /**
+   * In a transaction, `local` is the outcome that the producer reports, and `checked` its answer to a check. Missing:
+   * unknown.
+   */
   readonly properties?: Readonly<Record<string, string>>;
   readonly delayLevel?: number;
   /** Messages with the same number go to the same queue. */

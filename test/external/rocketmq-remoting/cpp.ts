@@ -8,22 +8,31 @@ import { bodies, numbers, type Stage, untilAll, WAIT_MS } from './stage.ts';
 
 /** The client for C++ has scenarios of its own, because its package for Python offers only a part of it. */
 export function describeCpp(clientOf: () => Client): void {
-  scenario('synchronous, one-way, batched and compressed messages arrive, by their tags', 'sends', clientOf, async (scene) => {
-    const fields = { tag: 'paid', keys: ['k-1', 'k-2'] };
-    const sent = { sync: [...numbers(8, 'sync'), numbers(20_000).join()], oneway: numbers(8, 'oneway'), batch: numbers(8, 'batch') };
-    await scene.send('sync', [{ body: 'unwanted', tag: 'other' }]);
-    for (const how of ['sync', 'oneway', 'batch'] as const)
-      await scene.send(
-        how,
-        sent[how].map((body) => ({ body, ...fields })),
-      );
-    const received = await scene.consume({ filter: 'paid' });
-    const all = Object.values(sent).flat();
-    await untilAll(received, all);
-    expect(received).toMatchObject(all.map(() => ({ tag: 'paid', keys: 'k-1 k-2' })));
-    await scene.untilCommitted();
-    await scene.stop();
-  });
+  scenario(
+    'synchronous, one-way, batched and compressed messages arrive, by their tags',
+    'sends',
+    clientOf,
+    async (scene) => {
+      const fields = { tag: 'paid', keys: ['k-1', 'k-2'] };
+      const sent = {
+        sync: [...numbers(8, 'sync'), numbers(20_000).join()],
+        oneway: numbers(8, 'oneway'),
+        batch: numbers(8, 'batch'),
+      };
+      await scene.send('sync', [{ body: 'unwanted', tag: 'other' }]);
+      for (const how of ['sync', 'oneway', 'batch'] as const)
+        await scene.send(
+          how,
+          sent[how].map((body) => ({ body, ...fields })),
+        );
+      const received = await scene.consume({ filter: 'paid' });
+      const all = Object.values(sent).flat();
+      await untilAll(received, all);
+      expect(received).toMatchObject(all.map(() => ({ tag: 'paid', keys: 'k-1 k-2' })));
+      await scene.untilCommitted();
+      await scene.stop();
+    },
+  );
 
   scenario('an orderly consumer gets the messages of a selector in order', 'order', clientOf, async (scene) => {
     await scene.send(
@@ -57,8 +66,9 @@ export function describeCpp(clientOf: () => Client): void {
 }
 
 /**
- * The requests with which a client for C++ 1.x gives a message back during an outage: it asks once, gives up, and commits past the message.
- * They are sent by hand, because the real client also drops some of them before they reach a broker.
+ * The requests with which a client for C++ 1.x gives a message back during an outage: it asks once, gives up, and
+ * commits past the message. They are sent by hand, because the real client also drops some of them before they reach a
+ * broker.
  */
 export class FailureInCpp {
   static readonly #NAME = 'cpp-outage';
@@ -78,13 +88,23 @@ export class FailureInCpp {
     const { endpoint } = stage.cluster.local.replica(stage.here.replicas.get('a') as number, 'a');
     const client = new TestClient(Number(remotingAddress(endpoint).split(':')[1]), { language: 'CPP' });
     const place = { ...queue, consumerGroup: FailureInCpp.#NAME };
-    const { body } = await client.ask('pullMessage', { ...place, queueOffset: 0, maxMsgNums: 1, sysFlag: 4, subscription: '*' });
+    const { body } = await client.ask('pullMessage', {
+      ...place,
+      queueOffset: 0,
+      maxMsgNums: 1,
+      sysFlag: 4,
+      subscription: '*',
+    });
     expect(await client.ask('updateConsumerOffset', { ...place, commitOffset: 1 })).toMatchObject({ code: 0 });
     return new FailureInCpp(stage, client, decodeMessages(body)[0]?.commitLogOffset as bigint);
   }
 
   async sendBack(): Promise<void> {
-    this.#client.tell('consumerSendMsgBack', { group: FailureInCpp.#NAME, offset: this.#commitLogOffset, delayLevel: -1 });
+    this.#client.tell('consumerSendMsgBack', {
+      group: FailureInCpp.#NAME,
+      offset: this.#commitLogOffset,
+      delayLevel: -1,
+    });
     await once(this.#client.socket.end(), 'finish');
   }
 

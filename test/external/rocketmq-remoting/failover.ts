@@ -32,14 +32,22 @@ export class Load {
   async #send(driver: RemotingDriver, client: string, topic: string): Promise<void> {
     for (let n = 0; !this.#isStopped; n++) {
       const body = `${client} ${n}`;
-      const [result] = await driver.ask({ do: 'send', client, how: 'selector', messages: [{ topic, body, selector: n, properties: {} }] });
+      const [result] = await driver.ask({
+        do: 'send',
+        client,
+        how: 'selector',
+        messages: [{ topic, body, selector: n, properties: {} }],
+      });
       if (result?.error === undefined) this.acknowledged.push(body);
       await sleep(PAUSE_MS);
     }
   }
 }
 
-/** Two orderly consumers of one group, on different brokers. The process of one is stopped until the other has taken its locks. */
+/**
+ * Two orderly consumers of one group, on different brokers. The process of one is stopped until the other has taken its
+ * locks.
+ */
 export class OrderlyPair {
   readonly #stopped: RemotingDriver;
   readonly #load: Load;
@@ -55,8 +63,18 @@ export class OrderlyPair {
   }
 
   /** Resolves when each has two queues. @param running also has the producer `producer` */
-  static async start(stage: Stage, stopped: RemotingDriver, running: RemotingDriver, producer: string): Promise<OrderlyPair> {
-    const options = { kind: 'orderly', topic: await stage.topic('locked'), group: 'locked', handleMs: HANDLE_MS } as const;
+  static async start(
+    stage: Stage,
+    stopped: RemotingDriver,
+    running: RemotingDriver,
+    producer: string,
+  ): Promise<OrderlyPair> {
+    const options = {
+      kind: 'orderly',
+      topic: await stage.topic('locked'),
+      group: 'locked',
+      handleMs: HANDLE_MS,
+    } as const;
     const first = await consume(stopped, 'locked-1', { ...options, ...stage.here.access });
     const second = await consume(running, 'locked-2', { ...options, ...stage.there.access });
     const pair = new OrderlyPair(stopped, new Load(running, producer, options.topic), first, second);
@@ -77,7 +95,9 @@ export class OrderlyPair {
     await this.#untilShared(resumedMs + 2 * HANDLE_MS);
     await this.#load.stop();
     for (const queue of queuesOf(this.#second)) {
-      const [first = [], second = []] = [this.#first, this.#second].map((all) => all.filter((message) => message.queue === queue));
+      const [first = [], second = []] = [this.#first, this.#second].map((all) =>
+        all.filter((message) => message.queue === queue),
+      );
       // No lock can recall the handler that was running when its process was stopped.
       const frozen = first.find(({ endMs }) => endMs >= resumedMs);
       const runs = [...first.filter((run) => run !== frozen), ...second].sort((a, b) => a.startMs - b.startMs);
@@ -88,7 +108,9 @@ export class OrderlyPair {
   /** Waits until the latest messages of two queues went to each consumer. */
   async #untilShared(sinceMs: number): Promise<void> {
     const isShared = (): boolean => {
-      const runs = [...this.#first, ...this.#second].filter(({ startMs }) => startMs >= sinceMs).sort((a, b) => a.startMs - b.startMs);
+      const runs = [...this.#first, ...this.#second]
+        .filter(({ startMs }) => startMs >= sinceMs)
+        .sort((a, b) => a.startMs - b.startMs);
       const latest = [...new Map(runs.map((run) => [run.queue, run])).values()];
       return latest.length === QUEUES && latest.filter((run) => this.#first.includes(run)).length === QUEUES / 2;
     };

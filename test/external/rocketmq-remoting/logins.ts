@@ -27,7 +27,10 @@ function startBroker(): Promise<OneBroker> {
     };
     const { cert, key } = authority().issue({ names: ['127.0.0.1'] });
     const tls = { clientTls: 'optional', tlsCertFile: file('tls.crt', cert), tlsKeyFile: file('tls.key', key) };
-    const secrets = { adminPasswordFile: file('admin', 'of admin'), signingKeyFile: file('signing', randomBytes(32).toString('hex')) };
+    const secrets = {
+      adminPasswordFile: file('admin', 'of admin'),
+      signingKeyFile: file('signing', randomBytes(32).toString('hex')),
+    };
     return { clusterId: 'secured', clientAccess: 'enforce', ...tls, ...secrets };
   });
 }
@@ -36,7 +39,10 @@ function startBroker(): Promise<OneBroker> {
 export function describeLogins(languages: readonly Language[], driverOf: (language: Language) => RemotingDriver): void {
   let broker: OneBroker;
   let native: LedgerClient;
-  const as = (user: string, password = `of ${user}`): Access => ({ nameServer: `127.0.0.1:${broker.port + 3}`, login: { user, password } });
+  const as = (user: string, password = `of ${user}`): Access => ({
+    nameServer: `127.0.0.1:${broker.port + 3}`,
+    login: { user, password },
+  });
 
   beforeAll(async () => {
     broker = await startBroker();
@@ -52,29 +58,37 @@ export function describeLogins(languages: readonly Language[], driverOf: (langua
     await broker[Symbol.asyncDispose]();
   });
 
-  test.concurrent.each(languages)('%s logs in, and is refused without the secret or the permission', async (language) => {
-    const driver = driverOf(language);
-    const topic = `orders-${language}`;
-    await native.admin().createTopic(topic, { queues: 1 });
-    const refused = { wrong: as('shop', 'a guess'), anonymous: { nameServer: as('').nameServer }, reader: as('reader') };
-    for (const [client, access] of Object.entries(refused)) {
-      await driver.ask({ do: 'produce', client, ...access });
-      expect(await driver.ask({ do: 'send', client, how: 'sync', messages: [{ topic, body: client }] })).toEqual([
-        { error: expect.any(String) },
-      ]);
-      await driver.ask({ do: 'stop', client });
-    }
-    // These releases for Go and C++ have no TLS.
-    const access = { ...as('shop'), tls: language.startsWith('java') };
-    await driver.ask({ do: 'produce', client: 'shop', ...access });
-    await send(driver, 'shop', 'sync', [{ topic, body: 'signed' }]);
-    const received = await consume(driver, `billing-${language}`, { ...access, topic, failures: 1 });
-    await until('the message and its retry are received', () => received.length === 2, WAIT_MS);
-    expect(await native.admin().topics([topic])).toMatchObject([{ queues: [{ maxOffset: 1 }] }]);
-    for (const client of ['shop', `billing-${language}`]) await driver.ask({ do: 'stop', client });
-  });
+  test.concurrent.each(languages)(
+    '%s logs in, and is refused without the secret or the permission',
+    async (language) => {
+      const driver = driverOf(language);
+      const topic = `orders-${language}`;
+      await native.admin().createTopic(topic, { queues: 1 });
+      const refused = {
+        wrong: as('shop', 'a guess'),
+        anonymous: { nameServer: as('').nameServer },
+        reader: as('reader'),
+      };
+      for (const [client, access] of Object.entries(refused)) {
+        await driver.ask({ do: 'produce', client, ...access });
+        expect(await driver.ask({ do: 'send', client, how: 'sync', messages: [{ topic, body: client }] })).toEqual([
+          { error: expect.any(String) },
+        ]);
+        await driver.ask({ do: 'stop', client });
+      }
+      // These releases for Go and C++ have no TLS.
+      const access = { ...as('shop'), tls: language.startsWith('java') };
+      await driver.ask({ do: 'produce', client: 'shop', ...access });
+      await send(driver, 'shop', 'sync', [{ topic, body: 'signed' }]);
+      const received = await consume(driver, `billing-${language}`, { ...access, topic, failures: 1 });
+      await until('the message and its retry are received', () => received.length === 2, WAIT_MS);
+      expect(await native.admin().topics([topic])).toMatchObject([{ queues: [{ maxOffset: 1 }] }]);
+      for (const client of ['shop', `billing-${language}`]) await driver.ask({ do: 'stop', client });
+    },
+  );
 
-  // After the others: mqadmin waits only 5 s, in which the gateway would also have to start and to refuse their guesses.
+  // After the others: mqadmin waits only 5 s, in which the gateway would also have to start and to refuse their
+  // guesses.
   test('mqadmin has the permissions of its user', { concurrent: false }, async () => {
     const run = (user: string, line: string): Promise<string> => mqadmin(driverOf('java5'), as(user), line);
     expect(await run('shop', 'updateTopic -c secured -t orders-new')).toMatch(/CODE: 16 .*Create/);

@@ -29,7 +29,9 @@ export function describeMqadmin(clientOf: () => Client): void {
     await run(client, 'updateTopic -c local -t managed -r 4 -w 4 -p 4');
     const described = { perm: 4, messageType: 'fifo', queues: { length: 4 } };
     expect(await admin.topics(['managed'])).toMatchObject([described, described]);
-    expect(await mqadmin(client.driver, there.access, 'updateTopic -c local -t managed -r 8 -w 4')).toContain('give -r and -w one value');
+    expect(await mqadmin(client.driver, there.access, 'updateTopic -c local -t managed -r 8 -w 4')).toContain(
+      'give -r and -w one value',
+    );
     expect(await run(client, 'topicList')).toMatch(/^managed$/m);
     expect(await run(client, 'topicRoute -t managed')).toContain('"readQueueNums":4');
     expect((await run(client, 'topicStatus -t managed')).match(/^[ab] +\d +0 +0/gm)).toHaveLength(8);
@@ -47,7 +49,9 @@ export function describeMqadmin(clientOf: () => Client): void {
       'updateSubGroup -c local -g watchers -r 3 -s false -p {"type":"EXPONENTIAL","exponentialRetryPolicy":{"initial":1000,"max":3000}}',
     );
     const settings = { maxAttempts: 4, retryDelaysMs: [1_000, 2_000, 3_000] };
-    expect((await stage.admin.groupControls('watchers')).groups).toMatchObject([{ settings, pause: {}, isUneven: false }]);
+    expect((await stage.admin.groupControls('watchers')).groups).toMatchObject([
+      { settings, pause: {}, isUneven: false },
+    ]);
     await run(client, 'updateSubGroup -c local -g watchers');
     expect((await stage.admin.groupControls('watchers')).groups).toEqual([]);
 
@@ -79,7 +83,9 @@ export function describeMqadmin(clientOf: () => Client): void {
     await admin.createTopic('exported', { queues: 2, messageType: 'fifo' });
     await admin.setGroupSettings('exported', { maxAttempts: 4 });
     await run(client, `exportMetadata -c local -f ${folder.path}`);
-    const { topicConfigTable, subscriptionGroupTable } = JSON.parse(readFileSync(join(folder.path, 'metadata.json'), 'utf8'));
+    const { topicConfigTable, subscriptionGroupTable } = JSON.parse(
+      readFileSync(join(folder.path, 'metadata.json'), 'utf8'),
+    );
     const list = join(folder.path, 'list.json');
     writeFileSync(list, JSON.stringify([{ ...topicConfigTable.exported, topicName: 'imported' }]));
     await run(client, `updateTopicList -c local -f ${list}`);
@@ -88,7 +94,9 @@ export function describeMqadmin(clientOf: () => Client): void {
     // The export adds up the queues of all broker groups.
     const described = { messageType: 'fifo', queues: { length: 4 } };
     expect(await admin.topics(['imported'])).toMatchObject([described, described]);
-    expect((await admin.groupControls('imported')).groups).toMatchObject([{ settings: { maxAttempts: 4 }, isUneven: false }]);
+    expect((await admin.groupControls('imported')).groups).toMatchObject([
+      { settings: { maxAttempts: 4 }, isUneven: false },
+    ]);
   });
 
   test.concurrent('mqadmin finds the messages of both broker groups by their ids and keys', async () => {
@@ -103,7 +111,10 @@ export function describeMqadmin(clientOf: () => Client): void {
     const byKey = await run(client, 'queryMsgByKey -t searched -k order-1');
     for (const [at, { messageId, offsetMessageId }] of sent.entries()) {
       expect(byKey).toContain(messageId);
-      for (const line of [`queryMsgById -t searched -i ${offsetMessageId}`, `queryMsgByUniqueKey -t searched -i ${messageId}`]) {
+      for (const line of [
+        `queryMsgById -t searched -i ${offsetMessageId}`,
+        `queryMsgByUniqueKey -t searched -i ${messageId}`,
+      ]) {
         const [, file = ''] = /Message Body Path: +(\S+)/.exec(await run(client, line)) ?? [];
         expect(readFileSync(file, 'utf8')).toBe(String(at));
         rmSync(file);

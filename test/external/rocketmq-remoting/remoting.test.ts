@@ -30,7 +30,9 @@ beforeAll(async () => {
   stage = await Stage.start();
   for (const language of ALL_LANGUAGES) drivers.set(language, startDriver(programs[language]));
   drivers.set('spring', await startSpring(programs.spring, stage));
-  await Promise.all(ALL_LANGUAGES.map((language) => driverOf(language).ask({ do: 'produce', client: language, ...stage.here.access })));
+  await Promise.all(
+    ALL_LANGUAGES.map((language) => driverOf(language).ask({ do: 'produce', client: language, ...stage.here.access })),
+  );
 });
 
 afterAll(async () => {
@@ -83,11 +85,14 @@ describe('while the leaders are killed', () => {
     await Promise.all([...loads.values()].flat().map((load) => load.stop()));
   });
 
-  test.concurrent.each([...LANGUAGES, 'spring'] as const)('%s goes on, and loses no acknowledged message', async (name) => {
-    const acknowledged = (loads.get(name) as Load[]).flatMap((load) => load.acknowledged);
-    for (const client of name === 'spring' ? ['spring-kill'] : [`${name}-kill`, `${name}-kill-there`])
-      await untilAll(driverOf(name).received(client), acknowledged);
-  });
+  test.concurrent.each([...LANGUAGES, 'spring'] as const)(
+    '%s goes on, and loses no acknowledged message',
+    async (name) => {
+      const acknowledged = (loads.get(name) as Load[]).flatMap((load) => load.acknowledged);
+      for (const client of name === 'spring' ? ['spring-kill'] : [`${name}-kill`, `${name}-kill-there`])
+        await untilAll(driverOf(name).received(client), acknowledged);
+    },
+  );
 
   test.concurrent('two orderly consumers never handle one queue at once, although one is stopped until its locks have expired', () =>
     pair.resumeAndCheck());

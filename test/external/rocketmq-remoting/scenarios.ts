@@ -17,10 +17,15 @@ const SILENT = { debug: () => undefined, info: () => undefined, warn: () => unde
 const FIELDS = { tag: 'paid', keys: ['k-1', 'k-2'], properties: { region: 'Zürich 北京' } };
 
 /**
- * Declares a test with a topic of its own, whose name is also free for a group and a client. It has its own producer too: the client for
- * Java looks up one route at a time, and a send that waits 3 s for its lookup fails.
+ * Declares a test with a topic of its own, whose name is also free for a group and a client. It has its own producer
+ * too: the client for Java looks up one route at a time, and a send that waits 3 s for its lookup fails.
  */
-export function scenario(title: string, name: string, clientOf: () => Client, run: (scene: Scene) => Promise<void>): void {
+export function scenario(
+  title: string,
+  name: string,
+  clientOf: () => Client,
+  run: (scene: Scene) => Promise<void>,
+): void {
   test.concurrent(title, async () => {
     const client = clientOf();
     const topic = await client.stage.topic(`${client.language}-${name}`);
@@ -45,7 +50,11 @@ export class Scene {
   }
 
   consume(options: Partial<Parameters<typeof consume>[2]> = {}, suffix = '') {
-    return consume(this.client.driver, this.topic + suffix, { ...this.client.stage.there.access, topic: this.topic, ...options });
+    return consume(this.client.driver, this.topic + suffix, {
+      ...this.client.stage.there.access,
+      topic: this.topic,
+      ...options,
+    });
   }
 
   stop(suffix = '') {
@@ -65,19 +74,24 @@ export class Scene {
 export const plain = (texts: readonly string[]): { body: string }[] => texts.map((body) => ({ body }));
 
 export function describeSends(clientOf: () => Client): void {
-  scenario('synchronous, asynchronous, one-way, batched and compressed messages arrive', 'sends', clientOf, async (scene) => {
-    const large = numbers(20_000).join();
-    const results = await scene.send('sync', plain([...numbers(8, 'sync'), large]));
-    expect(new Set(results.map(({ queue }) => queue))).toEqual(new Set(['a/0', 'a/1', 'b/0', 'b/1']));
-    const others = ['async', 'oneway', 'batch'] as const;
-    for (const how of others) await scene.send(how, plain(numbers(50, how)));
-    const received = await scene.consume();
-    const all = [...numbers(8, 'sync'), large, ...others.flatMap((how) => numbers(50, how))];
-    await untilAll(received, all);
-    await scene.untilCommitted();
-    expect(received).toHaveLength(all.length);
-    await scene.stop();
-  });
+  scenario(
+    'synchronous, asynchronous, one-way, batched and compressed messages arrive',
+    'sends',
+    clientOf,
+    async (scene) => {
+      const large = numbers(20_000).join();
+      const results = await scene.send('sync', plain([...numbers(8, 'sync'), large]));
+      expect(new Set(results.map(({ queue }) => queue))).toEqual(new Set(['a/0', 'a/1', 'b/0', 'b/1']));
+      const others = ['async', 'oneway', 'batch'] as const;
+      for (const how of others) await scene.send(how, plain(numbers(50, how)));
+      const received = await scene.consume();
+      const all = [...numbers(8, 'sync'), large, ...others.flatMap((how) => numbers(50, how))];
+      await untilAll(received, all);
+      await scene.untilCommitted();
+      expect(received).toHaveLength(all.length);
+      await scene.stop();
+    },
+  );
 
   scenario('a delayed message comes after the time of its level', 'delay', clientOf, async (scene) => {
     const received = await scene.consume();
@@ -88,21 +102,26 @@ export function describeSends(clientOf: () => Client): void {
     await scene.stop();
   });
 
-  scenario('only committed transactions are delivered, also those that are checked', 'transactions', clientOf, async (scene) => {
-    const outcomes = [{ local: 'rollback' }, { checked: 'rollback' }, { local: 'commit' }, { checked: 'commit' }];
-    await scene.send(
-      'transaction',
-      outcomes.map((properties) => ({ body: Object.entries(properties).join(), properties })),
-    );
-    const isOpen = async (): Promise<boolean> =>
-      (await scene.client.stage.admin.pendingTransactions()).some(({ topic }) => topic === scene.topic);
-    await until('all transactions have ended', async () => !(await isOpen()), WAIT_MS);
-    const received = await scene.consume();
-    await untilAll(received, ['local,commit', 'checked,commit']);
-    await scene.untilCommitted();
-    expect(received).toHaveLength(2);
-    await scene.stop();
-  });
+  scenario(
+    'only committed transactions are delivered, also those that are checked',
+    'transactions',
+    clientOf,
+    async (scene) => {
+      const outcomes = [{ local: 'rollback' }, { checked: 'rollback' }, { local: 'commit' }, { checked: 'commit' }];
+      await scene.send(
+        'transaction',
+        outcomes.map((properties) => ({ body: Object.entries(properties).join(), properties })),
+      );
+      const isOpen = async (): Promise<boolean> =>
+        (await scene.client.stage.admin.pendingTransactions()).some(({ topic }) => topic === scene.topic);
+      await until('all transactions have ended', async () => !(await isOpen()), WAIT_MS);
+      const received = await scene.consume();
+      await untilAll(received, ['local,commit', 'checked,commit']);
+      await scene.untilCommitted();
+      expect(received).toHaveLength(2);
+      await scene.stop();
+    },
+  );
 }
 
 export function describeConsumers(language: Language, clientOf: () => Client): void {
@@ -143,13 +162,18 @@ export function describeConsumers(language: Language, clientOf: () => Client): v
     const received = await scene.consume({ failures: 99, maxRetries: 2 });
     const dead = await scene.consume({ ...client.stage.here.access, topic: `%DLQ%${topic}` }, '-dead');
     await untilAll(dead, ['poison']);
-    expect(received).toMatchObject([0, 1, 2].map((retries) => ({ retries, topic, messageId: sent?.messageId, tag: 'paid' })));
+    expect(received).toMatchObject(
+      [0, 1, 2].map((retries) => ({ retries, topic, messageId: sent?.messageId, tag: 'paid' })),
+    );
     await Promise.all([scene.stop(), scene.stop('-dead')]);
   });
 
   scenario('each broadcasting consumer gets every message', 'broadcasting', clientOf, async (scene) => {
     const options = { kind: 'broadcasting', group: scene.topic } as const;
-    const both = await Promise.all([scene.consume(options), scene.consume({ ...options, ...scene.client.stage.here.access }, '-2')]);
+    const both = await Promise.all([
+      scene.consume(options),
+      scene.consume({ ...options, ...scene.client.stage.here.access }, '-2'),
+    ]);
     await scene.send('sync', plain(numbers(8)));
     for (const received of both) await untilAll(received, numbers(8));
     await Promise.all([scene.stop(), scene.stop('-2')]);
@@ -171,8 +195,14 @@ export function describeConsumers(language: Language, clientOf: () => Client): v
           'selector',
           round.map((body, selector) => ({ body, selector })),
         );
-        await until('the round is received', () => round.every((body) => bodies([...first, ...second]).includes(body)), WAIT_MS);
-        return [first, second].every((received) => round.filter((body) => bodies(received).includes(body)).length === 2);
+        await until(
+          'the round is received',
+          () => round.every((body) => bodies([...first, ...second]).includes(body)),
+          WAIT_MS,
+        );
+        return [first, second].every(
+          (received) => round.filter((body) => bodies(received).includes(body)).length === 2,
+        );
       };
       await until('each consumer has two queues', isShared, WAIT_MS);
       const hasBoth = async (): Promise<boolean> =>
@@ -198,48 +228,69 @@ export function describeConsumers(language: Language, clientOf: () => Client): v
 }
 
 export function describeOtherProtocols(clientOf: () => Client): void {
-  scenario("it reads the messages of LedgerMQ's and of gRPC clients, and they read its own", 'mixed', clientOf, async (scene) => {
-    const { topic } = scene;
-    const { native, cluster } = scene.client.stage;
-    const { hostname, port } = new URL(cluster.local.replica(1).endpoint);
-    const grpc = { endpoints: `${hostname}:${Number(port) + GRPC_PORT_OFFSET}`, namespace: '', logger: SILENT, requestTimeout: WAIT_MS };
-    const producer = new Producer({ ...grpc, topics: [topic] });
-    await producer.startup();
-    const properties = new Map(Object.entries(FIELDS.properties));
-    const ids = {
-      grpc: (await producer.send({ ...FIELDS, topic, properties, body: Buffer.from('grpc') })).messageId,
-      native: (await native.producer().send({ ...FIELDS, topic, body: 'native' })).msgId,
-      remoting: (await scene.send('sync', [{ ...FIELDS, body: 'remoting' }]))[0]?.messageId,
-    };
-    await producer.shutdown();
+  scenario(
+    "it reads the messages of LedgerMQ's and of gRPC clients, and they read its own",
+    'mixed',
+    clientOf,
+    async (scene) => {
+      const { topic } = scene;
+      const { native, cluster } = scene.client.stage;
+      const { hostname, port } = new URL(cluster.local.replica(1).endpoint);
+      const grpc = {
+        endpoints: `${hostname}:${Number(port) + GRPC_PORT_OFFSET}`,
+        namespace: '',
+        logger: SILENT,
+        requestTimeout: WAIT_MS,
+      };
+      const producer = new Producer({ ...grpc, topics: [topic] });
+      await producer.startup();
+      const properties = new Map(Object.entries(FIELDS.properties));
+      const ids = {
+        grpc: (await producer.send({ ...FIELDS, topic, properties, body: Buffer.from('grpc') })).messageId,
+        native: (await native.producer().send({ ...FIELDS, topic, body: 'native' })).msgId,
+        remoting: (await scene.send('sync', [{ ...FIELDS, body: 'remoting' }]))[0]?.messageId,
+      };
+      await producer.shutdown();
 
-    const received = await scene.consume();
-    await untilAll(received, Object.keys(ids));
-    for (const [body, messageId] of Object.entries(ids))
-      expect(received.find((message) => message.body === body)).toMatchObject({ ...FIELDS, keys: 'k-1 k-2', topic, messageId });
-    await scene.stop();
+      const received = await scene.consume();
+      await untilAll(received, Object.keys(ids));
+      for (const [body, messageId] of Object.entries(ids))
+        expect(received.find((message) => message.body === body)).toMatchObject({
+          ...FIELDS,
+          keys: 'k-1 k-2',
+          topic,
+          messageId,
+        });
+      await scene.stop();
 
-    const natively: ReceivedMessage[] = [];
-    const handler = (message: ReceivedMessage): void => void (message.text() === 'remoting' && natively.push(message));
-    await using consumer = native.consumer({ group: `${topic}-native`, subscriptions: [{ topic }], consumeFromWhere: 'first', handler });
-    await consumer.start();
-    await until('the native consumer has the message', () => natively.length > 0, WAIT_MS);
-    expect(natively.map(({ tag, keys, properties: all }) => ({ tag, keys, properties: all }))).toEqual([FIELDS]);
+      const natively: ReceivedMessage[] = [];
+      const handler = (message: ReceivedMessage): void =>
+        void (message.text() === 'remoting' && natively.push(message));
+      await using consumer = native.consumer({
+        group: `${topic}-native`,
+        subscriptions: [{ topic }],
+        consumeFromWhere: 'first',
+        handler,
+      });
+      await consumer.start();
+      await until('the native consumer has the message', () => natively.length > 0, WAIT_MS);
+      expect(natively.map(({ tag, keys, properties: all }) => ({ tag, keys, properties: all }))).toEqual([FIELDS]);
 
-    const simple = new SimpleConsumer({
-      ...grpc,
-      consumerGroup: `${topic}-grpc`,
-      subscriptions: new Map([[topic, '*']]),
-      awaitDuration: 1_000,
-    });
-    await simple.startup();
-    let found: object | undefined;
-    const isFound = async (): Promise<boolean> => {
-      found = (await simple.receive(3)).find(({ body }) => body.toString() === 'remoting');
-      return found !== undefined;
-    };
-    await until('the gRPC consumer has the message', isFound, WAIT_MS);
-    await simple.shutdown();
-    expect(found).toMatchObject({ ...FIELDS, properties, messageId: ids.remoting });
-  });
+      const simple = new SimpleConsumer({
+        ...grpc,
+        consumerGroup: `${topic}-grpc`,
+        subscriptions: new Map([[topic, '*']]),
+        awaitDuration: 1_000,
+      });
+      await simple.startup();
+      let found: object | undefined;
+      const isFound = async (): Promise<boolean> => {
+        found = (await simple.receive(3)).find(({ body }) => body.toString() === 'remoting');
+        return found !== undefined;
+      };
+      await until('the gRPC consumer has the message', isFound, WAIT_MS);
+      await simple.shutdown();
+      expect(found).toMatchObject({ ...FIELDS, properties, messageId: ids.remoting });
+    },
+  );
 }

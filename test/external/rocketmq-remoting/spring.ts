@@ -46,7 +46,15 @@ export function describeSpring(driverOf: () => RemotingDriver): void {
         how,
         numbers(2, how).map((body) => ({ body })),
       );
-    const all = ['committed', 'checked', 'tagged', 'large', 'delayed', 'failing', ...others.flatMap((how) => numbers(2, how))];
+    const all = [
+      'committed',
+      'checked',
+      'tagged',
+      'large',
+      'delayed',
+      'failing',
+      ...others.flatMap((how) => numbers(2, how)),
+    ];
     await untilAll(driver.received('spring-broadcasting'), all);
     await untilAll(driver.received('spring-tags'), ['tagged']);
     await untilAll(driver.received('spring-sql'), ['large']);

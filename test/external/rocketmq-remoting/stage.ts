@@ -24,7 +24,8 @@ const SETTINGS = { transactionTimeoutMs: 1_000, transactionCheckIntervalMs: 1_00
 
 export const bodies = (received: readonly { readonly body: string }[]): string[] => received.map(({ body }) => body);
 export const sorted = (texts: readonly string[]): string[] => texts.toSorted((a, b) => (a < b ? -1 : 1));
-export const numbers = (count: number, prefix = ''): string[] => Array.from({ length: count }, (_, i) => `${prefix}${i}`);
+export const numbers = (count: number, prefix = ''): string[] =>
+  Array.from({ length: count }, (_, i) => `${prefix}${i}`);
 const portOf = (address: string): number => Number(address.split(':')[1]);
 
 type Bodies = readonly { readonly body: string }[];
@@ -40,13 +41,21 @@ export async function untilAll(received: Bodies | (() => Bodies), wanted: readon
 }
 
 /** Expects every send to succeed. */
-export async function send(driver: RemotingDriver, client: string, how: How, messages: readonly Outgoing[]): Promise<readonly Result[]> {
+export async function send(
+  driver: RemotingDriver,
+  client: string,
+  how: How,
+  messages: readonly Outgoing[],
+): Promise<readonly Result[]> {
   const results = await driver.ask({ do: 'send', client, how, messages });
   expect(results.flatMap(({ error }) => error ?? [])).toEqual([]);
   return results;
 }
 
-/** Starts a consumer. By default it is a push consumer, and its group has its name. @returns what it has received, and will receive */
+/**
+ * Starts a consumer. By default it is a push consumer, and its group has its name.
+ * @returns what it has received, and will receive
+ */
 export async function consume(
   driver: RemotingDriver,
   client: string,
@@ -64,8 +73,9 @@ export interface Machine {
 }
 
 /**
- * Two broker groups of three replicas, and two machines with clients that use different brokers in both. The host that asks for a route
- * decides the brokers in it. So a machine is a relay for the name service, which connects from another address of loopback.
+ * Two broker groups of three replicas, and two machines with clients that use different brokers in both. The host that
+ * asks for a route decides the brokers in it. So a machine is a relay for the name service, which connects from another
+ * address of loopback.
  */
 export class Stage {
   readonly cluster: TestCluster;
@@ -99,7 +109,10 @@ export class Stage {
     return name;
   }
 
-  /** In each broker group, makes the broker of the clients `here` the leader and kills it. So the others lose only the leader. */
+  /**
+   * In each broker group, makes the broker of the clients `here` the leader and kills it. So the others lose only the
+   * leader.
+   */
   async killLeaders(): Promise<void> {
     const { local } = this.cluster;
     for (const [name, replicaId] of this.here.replicas) {
@@ -113,7 +126,9 @@ export class Stage {
   }
 
   async restartKilled(): Promise<void> {
-    await Promise.all([...this.here.replicas].map(([name, replicaId]) => this.cluster.local.restart(replicaId, WAIT_MS, name)));
+    await Promise.all(
+      [...this.here.replicas].map(([name, replicaId]) => this.cluster.local.restart(replicaId, WAIT_MS, name)),
+    );
   }
 
   async stop(): Promise<void> {

@@ -5,7 +5,13 @@ import { createInterface } from 'node:readline';
 import { Redis } from 'ioredis';
 import pg from 'pg';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
-import { idempotent, idempotentInTransaction, type LedgerClient, PostgresMarks, RedisMarks } from '../../../src/index.ts';
+import {
+  idempotent,
+  idempotentInTransaction,
+  type LedgerClient,
+  PostgresMarks,
+  RedisMarks,
+} from '../../../src/index.ts';
 import { TestCluster, until } from '../../integration/e2e/test-cluster.ts';
 import { PostgresServer } from './postgres-server.ts';
 import { RedisServer } from './redis-server.ts';
@@ -20,7 +26,11 @@ let pool: pg.Pool;
 let children: ChildProcess[] = [];
 
 beforeAll(async () => {
-  [cluster, redisServer, postgres] = await Promise.all([TestCluster.start(), RedisServer.start(), PostgresServer.start()]);
+  [cluster, redisServer, postgres] = await Promise.all([
+    TestCluster.start(),
+    RedisServer.start(),
+    PostgresServer.start(),
+  ]);
   client = cluster.client();
   redis = new Redis(redisServer.path);
   pool = new pg.Pool({ host: postgres.host, user: 'postgres' });
@@ -38,7 +48,9 @@ afterAll(async () => {
 });
 
 async function effects(group: string): Promise<number> {
-  const { rows } = await pool.query<{ count: string }>('SELECT count(*) FROM effects WHERE consumer_group = $1', [group]);
+  const { rows } = await pool.query<{ count: string }>('SELECT count(*) FROM effects WHERE consumer_group = $1', [
+    group,
+  ]);
   return Number(rows[0]?.count);
 }
 
@@ -48,12 +60,17 @@ async function sendOne(topic: string): Promise<string> {
 }
 
 /** Processes one after another on the same message: the first one dies at a step, the next one does what is left. */
-async function crash(kind: 'redis' | 'postgres', dieAt: string): Promise<{ effects: number; said: string; msgId: string }> {
+async function crash(
+  kind: 'redis' | 'postgres',
+  dieAt: string,
+): Promise<{ effects: number; said: string; msgId: string }> {
   const name = `once-${kind}-${dieAt}`;
   const msgId = await sendOne(name);
   const start = (step: string): ChildProcess => {
     const args = [cluster.local.endpoints.join(','), name, name, postgres.host, kind, step, redisServer.path];
-    const child = spawn(process.execPath, [join(import.meta.dirname, 'member.ts'), ...args], { stdio: ['ignore', 'pipe', 'inherit'] });
+    const child = spawn(process.execPath, [join(import.meta.dirname, 'member.ts'), ...args], {
+      stdio: ['ignore', 'pipe', 'inherit'],
+    });
     children.push(child);
     return child;
   };
@@ -135,7 +152,11 @@ describe('Redis: SET NX with an expiry', () => {
   });
 
   test('kill -9 before the work: done once, by the next; after the work and before the mark: done twice; after the mark: once', async () => {
-    const [claimed, worked, marked] = await Promise.all([crash('redis', 'claimed'), crash('redis', 'worked'), crash('redis', 'marked')]);
+    const [claimed, worked, marked] = await Promise.all([
+      crash('redis', 'claimed'),
+      crash('redis', 'worked'),
+      crash('redis', 'marked'),
+    ]);
     expect([claimed.effects, worked.effects, marked.effects]).toEqual([1, 2, 1]);
     expect([claimed.said, worked.said, marked.said]).toEqual([claimed.msgId, worked.msgId, `=${marked.msgId}`]);
   });
@@ -176,7 +197,9 @@ describe('PostgreSQL: a unique key in the transaction of the work', () => {
       }),
     );
     await until('they wait', async () => {
-      const { rows } = await pool.query<{ count: string }>("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'");
+      const { rows } = await pool.query<{ count: string }>(
+        "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'",
+      );
       return Number(rows[0]?.count) === 3;
     });
     expect(ran).toBe(0);
@@ -216,7 +239,9 @@ describe('PostgreSQL: a unique key in the transaction of the work', () => {
   test('marks are kept until they are pruned, by their age', async () => {
     const store = new PostgresMarks(() => pool.connect(), { table: 'public.other_marks' });
     await store.createTable();
-    await store.once('cg', 'old', (tx) => tx.query("UPDATE other_marks SET done_at = now() - interval '100 s'").then(() => undefined));
+    await store.once('cg', 'old', (tx) =>
+      tx.query("UPDATE other_marks SET done_at = now() - interval '100 s'").then(() => undefined),
+    );
     await store.once('cg', 'new', () => Promise.resolve());
     expect(await store.prune(101_000)).toBe(0);
     expect(await store.prune(99_000)).toBe(1);

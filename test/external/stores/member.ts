@@ -1,11 +1,19 @@
 /**
  * A consumer in a process of its own that ends itself by SIGKILL at a step of its work:
- * `node member.ts ENDPOINTS GROUP TOPIC HOST redis|postgres claimed|worked|marked|never [REDIS_SOCKET]`. The work is a row of the table `effects`.
- * Prints the message ids that it was done with, duplicates with a leading `=`.
+ * `node member.ts ENDPOINTS GROUP TOPIC HOST redis|postgres claimed|worked|marked|never
+ * [REDIS_SOCKET]`. The work is a row of the table `effects`. Prints the message ids that it was done with, duplicates
+ * with a leading `=`.
  */
 import { Redis } from 'ioredis';
 import pg from 'pg';
-import { idempotent, idempotentInTransaction, LedgerClient, type MessageHandler, PostgresMarks, RedisMarks } from '../../../src/index.ts';
+import {
+  idempotent,
+  idempotentInTransaction,
+  LedgerClient,
+  type MessageHandler,
+  PostgresMarks,
+  RedisMarks,
+} from '../../../src/index.ts';
 
 const [endpoints, group, topic, host, kind, dieAt, socket] = process.argv.slice(2) as [
   string,

@@ -1,4 +1,7 @@
-/** The guide's recipes with real libraries and PostgreSQL. Install the libraries with `npm ci --prefix test/external/stores/orms`. */
+/**
+ * The guide's recipes with real libraries and PostgreSQL. Install the libraries with
+ * `npm ci --prefix test/external/stores/orms`.
+ */
 import { execFile, execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -37,15 +40,27 @@ let marks: PostgresMarks<pg.PoolClient>;
 let topics = 0;
 
 beforeAll(async () => {
-  // Prisma would report its version to its makers, and download the engine for migrations, which `generate` does not run.
+  // Prisma would report its version to its makers, and download the engine for migrations, which `generate` does not
+  // run.
   const env = { ...process.env, CHECKPOINT_DISABLE: '1', PRISMA_SCHEMA_ENGINE_BINARY: process.execPath };
-  execFileSync(process.execPath, [join(FOLDER, 'node_modules/prisma/build/index.js'), 'generate'], { cwd: FOLDER, env, stdio: 'pipe' });
+  execFileSync(process.execPath, [join(FOLDER, 'node_modules/prisma/build/index.js'), 'generate'], {
+    cwd: FOLDER,
+    env,
+    stdio: 'pipe',
+  });
   postgres = await PostgresServer.start();
   broker = await startTestBroker();
   client = new LedgerClient({ endpoints: broker.endpoint, logger: false });
   pool = new pg.Pool({ host: postgres.host, user: 'postgres' });
-  [store, marks] = [new PostgresOutcomes(pool, { table: 'ledgermq.outcomes' }), new PostgresMarks(pool, { table: 'ledgermq.done' })];
-  await Promise.all([pool.query('CREATE TABLE orders (id text PRIMARY KEY, total int)'), store.createTable(), marks.createTable()]);
+  [store, marks] = [
+    new PostgresOutcomes(pool, { table: 'ledgermq.outcomes' }),
+    new PostgresMarks(pool, { table: 'ledgermq.done' }),
+  ];
+  await Promise.all([
+    pool.query('CREATE TABLE orders (id text PRIMARY KEY, total int)'),
+    store.createTable(),
+    marks.createTable(),
+  ]);
 }, 120_000);
 afterAll(async () => {
   await client.close();
@@ -83,7 +98,10 @@ test("drizzle-kit push drops an unknown table of the default schema, but not the
   for (const table of [...tables, 'unknown']) await new PostgresOutcomes(pushed, { table }).createTable();
   const env = { ...process.env, PGHOST: postgres.host, PGUSER: 'postgres' };
   const flags = ['--force', '--dialect=postgresql', '--schema=drizzle-schema.mjs', '--url=postgresql:///pushed'];
-  await promisify(execFile)(process.execPath, [join(FOLDER, 'node_modules/drizzle-kit/bin.cjs'), 'push', ...flags], { cwd: FOLDER, env });
+  await promisify(execFile)(process.execPath, [join(FOLDER, 'node_modules/drizzle-kit/bin.cjs'), 'push', ...flags], {
+    cwd: FOLDER,
+    env,
+  });
   const { rows } = await pushed.query('SELECT relid::regclass::text AS name FROM pg_stat_user_tables');
   expect(new Set(rows.map(({ name }) => name))).toEqual(new Set(['orders', ...tables]));
 }, 120_000);
@@ -114,32 +132,40 @@ describe.each(['Drizzle', 'Knex', 'Kysely', 'TypeORM', 'Prisma'])('%s', (name) =
 
   test('sends it although a step after the commit fails', async () => {
     const topic = await newTopic();
-    await expect(order(topic, 5, () => expect.fail('later step'))).rejects.toThrow(/OUTCOME_UNKNOWN.*has committed.*later step/);
+    await expect(order(topic, 5, () => expect.fail('later step'))).rejects.toThrow(
+      /OUTCOME_UNKNOWN.*has committed.*later step/,
+    );
     await expectInBoth(topic, [5]);
   });
 
-  test.each(name === 'Prisma' ? [] : ['sendInTransaction()'])('sends it although the library commits the transaction of %s', async () => {
-    const topic = await newTopic();
-    const work = (tx: pg.PoolClient): Promise<unknown> => library.saveOn(tx, { id: topic, total: 5 });
-    await client.databaseProducer({ group: topic, store }).sendInTransaction({ topic, body: '5' }, work);
-    await expectInBoth(topic, [5]);
-  });
+  test.each(name === 'Prisma' ? [] : ['sendInTransaction()'])(
+    'sends it although the library commits the transaction of %s',
+    async () => {
+      const topic = await newTopic();
+      const work = (tx: pg.PoolClient): Promise<unknown> => library.saveOn(tx, { id: topic, total: 5 });
+      await client.databaseProducer({ group: topic, store }).sendInTransaction({ topic, body: '5' }, work);
+      await expectInBoth(topic, [5]);
+    },
+  );
 
   test('handles a key once, through a failure, a race and a later duplicate', async () => {
     const topic = await newTopic();
     const bothBegun = Promise.withResolvers<void>();
     const [onDuplicate, onError] = [vi.fn(), vi.fn()];
     let calls = 0;
-    const handler = idempotentInOwnTransaction({ store: marks, key: () => AWKWARD, onDuplicate }, async (_message, mark) => {
-      const call = ++calls;
-      if (call === 3) bothBegun.resolve();
-      if (call > 1) await bothBegun.promise;
-      await library.transaction(async (tx) => {
-        await library.run(tx, mark());
-        await library.save(tx, { id: `${topic}${call}`, total: 5 });
-        if (call === 1) throw new Error('first attempt');
-      });
-    });
+    const handler = idempotentInOwnTransaction(
+      { store: marks, key: () => AWKWARD, onDuplicate },
+      async (_message, mark) => {
+        const call = ++calls;
+        if (call === 3) bothBegun.resolve();
+        if (call > 1) await bothBegun.promise;
+        await library.transaction(async (tx) => {
+          await library.run(tx, mark());
+          await library.save(tx, { id: `${topic}${call}`, total: 5 });
+          if (call === 1) throw new Error('first attempt');
+        });
+      },
+    );
     const send = (): Promise<unknown> => client.producer().send({ topic, body: '' });
     await using consumer = client.popConsumer({ group: topic, topic, handler, onError, retryBackoffBaseMs: 1 });
     await send();
@@ -149,6 +175,10 @@ describe.each(['Drizzle', 'Knex', 'Kysely', 'TypeORM', 'Prisma'])('%s', (name) =
     await expect.poll(() => onDuplicate).toHaveBeenCalledTimes(1);
     await send();
     await expect.poll(() => onDuplicate).toHaveBeenCalledTimes(2);
-    expect({ calls, errors: onError.mock.calls.length, saved: await totals(topic) }).toEqual({ calls: 3, errors: 1, saved: [5] });
+    expect({ calls, errors: onError.mock.calls.length, saved: await totals(topic) }).toEqual({
+      calls: 3,
+      errors: 1,
+      saved: [5],
+    });
   });
 });

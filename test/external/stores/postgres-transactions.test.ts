@@ -52,7 +52,10 @@ const save = (tx: Pick<PostgresClient, 'query'>, id: string, total: number): Pro
 const totals = async (id: string): Promise<number[]> =>
   (await pool.query('SELECT total FROM orders WHERE id = $1', [id])).rows.map(({ total }) => total);
 const decided = (group: string): Promise<unknown> =>
-  until('no transaction is open', async () => (await client.admin().pendingTransactions({ producerGroup: group })).length === 0);
+  until(
+    'no transaction is open',
+    async () => (await client.admin().pendingTransactions({ producerGroup: group })).length === 0,
+  );
 
 async function expectInBoth(topic: string, expected: readonly number[]): Promise<void> {
   await decided(topic);
@@ -65,13 +68,22 @@ describe.concurrent('a database producer', () => {
   test('publishes nothing for a repeated order number', async () => {
     const topic = await newTopic();
     const producer = client.databaseProducer({ group: topic, store });
-    const order = (total: number) => producer.sendInTransaction({ topic, body: `${total}` }, (tx) => save(tx, topic, total));
+    const order = (total: number) =>
+      producer.sendInTransaction({ topic, body: `${total}` }, (tx) => save(tx, topic, total));
     expect(await order(5)).toMatchObject({ offset: 0, result: { rowCount: 1 } });
     await expect(order(500)).rejects.toMatchObject({ code: '23505' });
     await expectInBoth(topic, [5]);
   });
 
-  const STEPS = ['the half message', 'BEGIN', 'the record', 'the work', 'the verification', 'COMMIT', "the message's commit"];
+  const STEPS = [
+    'the half message',
+    'BEGIN',
+    'the record',
+    'the work',
+    'the verification',
+    'COMMIT',
+    "the message's commit",
+  ];
   test.each(STEPS)('that is killed after %s leaves both or neither', async (name) => {
     const topic = await newTopic();
     const step = STEPS.indexOf(name);
@@ -93,11 +105,13 @@ describe.concurrent('a database producer', () => {
 
   test('lets the work choose its isolation level', async () => {
     const topic = await newTopic();
-    const { result } = await client.databaseProducer({ group: topic, store }).sendInTransaction({ topic, body: '5' }, async (tx) => {
-      await tx.query('SET TRANSACTION ISOLATION LEVEL SERIALIZABLE');
-      await save(tx, topic, 5);
-      return (await tx.query('SHOW transaction_isolation')).rows;
-    });
+    const { result } = await client
+      .databaseProducer({ group: topic, store })
+      .sendInTransaction({ topic, body: '5' }, async (tx) => {
+        await tx.query('SET TRANSACTION ISOLATION LEVEL SERIALIZABLE');
+        await save(tx, topic, 5);
+        return (await tx.query('SHOW transaction_isolation')).rows;
+      });
     expect(result).toEqual([{ transaction_isolation: 'serializable' }]);
     await expectInBoth(topic, [5]);
   });
@@ -109,7 +123,11 @@ describe.concurrent('a database producer', () => {
     [['SET search_path = nowhere'], 'RESET search_path', 'postgres read committed'],
     [[SERIALIZABLE, 'SET LOCAL ROLE tenant'], 'RESET ROLE', 'tenant serializable'],
     [['SET LOCAL ROLE tenant', SERIALIZABLE], 'RESET ROLE', 'tenant serializable'],
-    [['SET LOCAL ROLE tenant', "SET LOCAL transaction_isolation = 'serializable'"], 'RESET ROLE', 'tenant serializable'],
+    [
+      ['SET LOCAL ROLE tenant', "SET LOCAL transaction_isolation = 'serializable'"],
+      'RESET ROLE',
+      'tenant serializable',
+    ],
     [[`/* route: orders; */ ${SERIALIZABLE}; -- it's traced`], 'SELECT', 'postgres serializable'],
     [["SET LOCAL app.tenant = 'a;--b'", SERIALIZABLE], 'SELECT', 'postgres serializable'],
     [['BEGIN ISOLATION LEVEL REPEATABLE READ; SET LOCAL ROLE tenant;'], 'COMMIT', 'tenant repeatable read'],
@@ -118,20 +136,34 @@ describe.concurrent('a database producer', () => {
     [['SET LOCAL ROLE tenant', `${SERIALIZABLE}, DEFERRABLE`], 'RESET ROLE', 'tenant serializable deferrable'],
     [['SET LOCAL ROLE tenant; SET TRANSACTION DEFERRABLE'], 'RESET ROLE', 'tenant read committed deferrable'],
     [['SET TRANSACTION DEFERRABLE', 'SET LOCAL ROLE tenant', SERIALIZABLE], 'SELECT', 'tenant serializable deferrable'],
-    [["SET SCHEMA 'nowhere'", 'SET transaction_deferrable = on'], 'RESET search_path', 'postgres read committed deferrable'],
-    [['SET TRANSACTION READ ONLY', 'SET LOCAL ROLE tenant', 'SET TRANSACTION READ WRITE'], 'SELECT', 'tenant read committed'],
+    [
+      ["SET SCHEMA 'nowhere'", 'SET transaction_deferrable = on'],
+      'RESET search_path',
+      'postgres read committed deferrable',
+    ],
+    [
+      ['SET TRANSACTION READ ONLY', 'SET LOCAL ROLE tenant', 'SET TRANSACTION READ WRITE'],
+      'SELECT',
+      'tenant read committed',
+    ],
     [['SET LOCAL SESSION AUTHORIZATION tenant', 'BEGIN DEFERRABLE'], 'SELECT', 'tenant read committed deferrable'],
-    [["SET LOCAL app.a = $$;--$$; SET LOCAL app.b = E'\\';'", 'RESET app.a', 'SHOW role', SERIALIZABLE], 'SELECT', 'postgres serializable'],
+    [
+      ["SET LOCAL app.a = $$;--$$; SET LOCAL app.b = E'\\';'", 'RESET app.a', 'SHOW role', SERIALIZABLE],
+      'SELECT',
+      'postgres serializable',
+    ],
   ])('commits work that begins with %j and ends with %s', async (first, last, expected) => {
     const topic = await newTopic();
-    const { result } = await client.databaseProducer({ group: topic, store }).sendInTransaction({ topic, body: '5' }, async (tx) => {
-      for (const text of first) await tx.query(text);
-      await tx.query('INSERT INTO public.orders VALUES ($1, 5)', [topic]);
-      const { rows } = await tx.query(`SELECT concat_ws(' ', current_user, current_setting('transaction_isolation'),
+    const { result } = await client
+      .databaseProducer({ group: topic, store })
+      .sendInTransaction({ topic, body: '5' }, async (tx) => {
+        for (const text of first) await tx.query(text);
+        await tx.query('INSERT INTO public.orders VALUES ($1, 5)', [topic]);
+        const { rows } = await tx.query(`SELECT concat_ws(' ', current_user, current_setting('transaction_isolation'),
         CASE WHEN current_setting('transaction_deferrable')::bool THEN 'deferrable' END) AS modes`);
-      await tx.query(last);
-      return rows[0].modes;
-    });
+        await tx.query(last);
+        return rows[0].modes;
+      });
     expect(result).toBe(expected);
     await expectInBoth(topic, [5]);
   });
@@ -144,11 +176,13 @@ describe.concurrent('a database producer', () => {
     await exporter.query('BEGIN');
     const { id } = (await exporter.query('SELECT pg_export_snapshot() AS id')).rows[0];
     await save(pool, topic, 5);
-    const { result } = await client.databaseProducer({ group: topic, store }).sendInTransaction({ topic, body: '5' }, async (tx) => {
-      await tx.query("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SET LOCAL lock_timeout = '5s'");
-      await tx.query(`SET TRANSACTION SNAPSHOT '${id}'`);
-      return (await tx.query('SELECT FROM orders WHERE id = $1', [topic])).rowCount;
-    });
+    const { result } = await client
+      .databaseProducer({ group: topic, store })
+      .sendInTransaction({ topic, body: '5' }, async (tx) => {
+        await tx.query("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SET LOCAL lock_timeout = '5s'");
+        await tx.query(`SET TRANSACTION SNAPSHOT '${id}'`);
+        return (await tx.query('SELECT FROM orders WHERE id = $1', [topic])).rowCount;
+      });
     expect(result).toBe(0);
     await expectInBoth(topic, [5]);
   });
@@ -163,7 +197,11 @@ describe.concurrent('a database producer', () => {
     await using producer = client.databaseProducer({ group: topic, store: outcomes });
     const { msgId, result } = await producer.sendInTransaction({ topic, body: '5' }, async (tx) => {
       // Queries that are not awaited one by one keep their order.
-      const texts = [`SET LOCAL search_path = "Ann's", public`, `INSERT INTO orders VALUES ('${topic}', 5)`, 'SHOW search_path'];
+      const texts = [
+        `SET LOCAL search_path = "Ann's", public`,
+        `INSERT INTO orders VALUES ('${topic}', 5)`,
+        'SHOW search_path',
+      ];
       return (await Promise.all(texts.map((text) => tx.query(text)))).at(-1)?.rows;
     });
     expect(result).toEqual([{ search_path: `"Ann's", public` }]);
@@ -174,20 +212,23 @@ describe.concurrent('a database producer', () => {
   test('lets work lock a table before its snapshot is taken', async () => {
     const topic = await newTopic();
     await pool.query('CREATE TABLE seats (id int)');
-    const { result } = await client.databaseProducer({ group: topic, store }).sendInTransaction({ topic, body: '5' }, async (tx) => {
-      await tx.query('SET TRANSACTION ISOLATION LEVEL REPEATABLE READ');
-      await tx.query("SET LOCAL lock_timeout = '5s'");
-      await tx.query('LOCK TABLE seats IN ACCESS SHARE MODE');
-      // Stands for a writer that commits while the lock is awaited.
-      await pool.query('INSERT INTO seats VALUES (1)');
-      return (await tx.query('SELECT FROM seats')).rowCount;
-    });
+    const { result } = await client
+      .databaseProducer({ group: topic, store })
+      .sendInTransaction({ topic, body: '5' }, async (tx) => {
+        await tx.query('SET TRANSACTION ISOLATION LEVEL REPEATABLE READ');
+        await tx.query("SET LOCAL lock_timeout = '5s'");
+        await tx.query('LOCK TABLE seats IN ACCESS SHARE MODE');
+        // Stands for a writer that commits while the lock is awaited.
+        await pool.query('INSERT INTO seats VALUES (1)');
+        return (await tx.query('SELECT FROM seats')).rowCount;
+      });
     expect(result).toBe(1);
   });
 
   test('keeps the message of work that commits and then fails', async () => {
     const topic = await newTopic();
-    const work = (tx: PostgresClient): Promise<unknown> => tx.query(`BEGIN; INSERT INTO orders VALUES ('${topic}', 5); COMMIT; SELECT 1/0`);
+    const work = (tx: PostgresClient): Promise<unknown> =>
+      tx.query(`BEGIN; INSERT INTO orders VALUES ('${topic}', 5); COMMIT; SELECT 1/0`);
     const sent = client.databaseProducer({ group: topic, store }).sendInTransaction({ topic, body: '5' }, work);
     await expect(sent).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN', cause: { code: '22012' } });
     await expectInBoth(topic, [5]);
@@ -197,8 +238,11 @@ describe.concurrent('a database producer', () => {
     'publishes nothing if the work runs %s and returns',
     async (text) => {
       const topic = await newTopic();
-      const work = (tx: PostgresClient): Promise<unknown> => save(tx, topic, 5).then(() => tx.query(text).catch(() => null));
-      await expect(client.databaseProducer({ group: topic, store }).sendInTransaction({ topic, body: '5' }, work)).rejects.toThrow();
+      const work = (tx: PostgresClient): Promise<unknown> =>
+        save(tx, topic, 5).then(() => tx.query(text).catch(() => null));
+      await expect(
+        client.databaseProducer({ group: topic, store }).sendInTransaction({ topic, body: '5' }, work),
+      ).rejects.toThrow();
       await expectInBoth(topic, []);
     },
   );
@@ -209,7 +253,10 @@ describe('the outcomes', () => {
     const other = await pool.connect();
     await other.query("BEGIN; INSERT INTO ledgermq_outcomes (msg_id, outcome) VALUES ('racing', 'commit')");
     const outcome = store.decide('racing');
-    await until('the check waits', async () => (await pool.query('SELECT FROM pg_locks WHERE NOT granted')).rowCount === 1);
+    await until(
+      'the check waits',
+      async () => (await pool.query('SELECT FROM pg_locks WHERE NOT granted')).rowCount === 1,
+    );
     await other.query('COMMIT');
     other.release();
     expect(await outcome).toBe('commit');
@@ -219,7 +266,9 @@ describe('the outcomes', () => {
     const topic = await newTopic();
     const watched = new PostgresOutcomes(pool);
     const saved = Promise.withResolvers<unknown>();
-    const decide = vi.spyOn(watched, 'decide').mockImplementation((msgId) => saved.promise.then(() => store.decide(msgId)));
+    const decide = vi
+      .spyOn(watched, 'decide')
+      .mockImplementation((msgId) => saved.promise.then(() => store.decide(msgId)));
     const onError = vi.fn();
     const slow = async (tx: PostgresClient): Promise<void> => {
       saved.resolve(await save(tx, topic, 5));
@@ -239,15 +288,22 @@ describe('the outcomes', () => {
     const watched = new PostgresOutcomes(own);
     const saved = Promise.withResolvers<unknown>();
     const decide = watched.decide.bind(watched);
-    const checks = vi.spyOn(watched, 'decide').mockImplementation((...args) => saved.promise.then(() => decide(...args)));
+    const checks = vi
+      .spyOn(watched, 'decide')
+      .mockImplementation((...args) => saved.promise.then(() => decide(...args)));
     // The first send prunes, which takes a connection, too.
     vi.spyOn(watched, 'prune').mockResolvedValue(0);
     await using producer = client.databaseProducer({ group: topic, store: watched, checkTimeoutMs: 60_000 });
     await producer.sendInOwnTransaction(async (prepare) => {
-      const statements = await Promise.all([1, 2, 3, 4].map(() => prepare({ topic, body: '' }, { checkImmunityTimeInSeconds: 0 })));
+      const statements = await Promise.all(
+        [1, 2, 3, 4].map(() => prepare({ topic, body: '' }, { checkImmunityTimeInSeconds: 0 })),
+      );
       const tx = await pool.connect();
       saved.resolve(await tx.query(`BEGIN; ${statements.join(';')}`));
-      await until('all are checked', () => checks.mock.settledResults.filter(({ type }) => type === 'rejected').length >= 4);
+      await until(
+        'all are checked',
+        () => checks.mock.settledResults.filter(({ type }) => type === 'rejected').length >= 4,
+      );
       await tx.query('COMMIT');
       tx.release();
     });
@@ -271,7 +327,9 @@ describe('the outcomes', () => {
     // From the second round on, the connections answer from their caches of the catalog.
     for (const schema of ['race1', 'race2', 'race3']) {
       await holder.query('BEGIN; SELECT pg_advisory_xact_lock(7810759568219630961)');
-      const created = Promise.all([1, 2].map(() => new PostgresOutcomes(two, { table: `${schema}.outcomes` }).createTable()));
+      const created = Promise.all(
+        [1, 2].map(() => new PostgresOutcomes(two, { table: `${schema}.outcomes` }).createTable()),
+      );
       await expect.poll(async () => (await pool.query('SELECT FROM pg_locks WHERE NOT granted')).rowCount).toBe(2);
       await holder.query('COMMIT');
       await created;
@@ -291,7 +349,9 @@ describe('the outcomes', () => {
       if (++begun === 4) allBegun.resolve();
       await allBegun.promise;
     };
-    const results = await Promise.all(['s1', 's2'].flatMap((key) => [outcomes.commit(key, work), marks.once('g', key, work)]));
+    const results = await Promise.all(
+      ['s1', 's2'].flatMap((key) => [outcomes.commit(key, work), marks.once('g', key, work)]),
+    );
     expect(results).toEqual([true, true, true, true]);
   });
 
@@ -301,7 +361,9 @@ describe('the outcomes', () => {
     );
     const topic = await newTopic();
     await client.databaseProducer({ group: topic, store }).sendInTransaction({ topic, body: '' }, () => {});
-    await expect.poll(async () => (await pool.query("SELECT FROM ledgermq_outcomes WHERE msg_id LIKE 'aged%'")).rowCount).toBe(7);
+    await expect
+      .poll(async () => (await pool.query("SELECT FROM ledgermq_outcomes WHERE msg_id LIKE 'aged%'")).rowCount)
+      .toBe(7);
   });
 });
 
@@ -322,13 +384,20 @@ describe('a role that cannot create tables', () => {
   });
   afterAll(() => app.end());
 
-  test.each(['ledgermq.', 'ledgermq_', 'public.ledgermq_'])('uses the tables and grants of the guide, named %s…', async (prefix) => {
-    const outcomes = new PostgresOutcomes(app, { table: `${prefix}outcomes` });
-    const marks = new PostgresMarks(app, { table: `${prefix}done` });
-    await Promise.all([outcomes.createTable(), marks.createTable()]);
-    expect([await outcomes.commit('a', () => {}), await outcomes.decide('b'), await outcomes.prune(0, 9)]).toEqual([true, 'rollback', 2]);
-    expect([await marks.once('g', 'a', async () => {}), await marks.prune(0)]).toEqual([true, 1]);
-  });
+  test.each(['ledgermq.', 'ledgermq_', 'public.ledgermq_'])(
+    'uses the tables and grants of the guide, named %s…',
+    async (prefix) => {
+      const outcomes = new PostgresOutcomes(app, { table: `${prefix}outcomes` });
+      const marks = new PostgresMarks(app, { table: `${prefix}done` });
+      await Promise.all([outcomes.createTable(), marks.createTable()]);
+      expect([await outcomes.commit('a', () => {}), await outcomes.decide('b'), await outcomes.prune(0, 9)]).toEqual([
+        true,
+        'rollback',
+        2,
+      ]);
+      expect([await marks.once('g', 'a', async () => {}), await marks.prune(0)]).toEqual([true, 1]);
+    },
+  );
 
   test('is given the statements for a missing table', async () => {
     await expect(new PostgresMarks(app, { table: 'missing' }).createTable()).rejects.toThrow(
@@ -382,7 +451,14 @@ describe('the marks', () => {
     const handler = idempotentInOwnTransaction({ store: new PostgresMarks(pool) }, work);
     await client.producer().send({ topic, body: '' });
     const onError = (error: unknown): number => errors.push(String(error));
-    await using consumer = client.popConsumer({ group: topic, topic, handler, onError, retryBackoffBaseMs: 1, maxAttempts: 2 });
+    await using consumer = client.popConsumer({
+      group: topic,
+      topic,
+      handler,
+      onError,
+      retryBackoffBaseMs: 1,
+      maxAttempts: 2,
+    });
     await consumer.start();
     await expect.poll(() => errors).toEqual(['Error: hung', expect.stringContaining('IN_PROGRESS')]);
     hung.release(true);

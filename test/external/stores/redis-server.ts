@@ -21,7 +21,19 @@ export class RedisServer {
   /** @param more settings; a later one wins over an earlier one */
   static async start(more: readonly string[] = []): Promise<RedisServer> {
     const dir = mkdtempSync(join(tmpdir(), 'ledgermq-redis-'));
-    const args = ['--port', '0', '--unixsocket', join(dir, 'redis.sock'), '--dir', dir, '--save', '', '--appendonly', 'no', ...more];
+    const args = [
+      '--port',
+      '0',
+      '--unixsocket',
+      join(dir, 'redis.sock'),
+      '--dir',
+      dir,
+      '--save',
+      '',
+      '--appendonly',
+      'no',
+      ...more,
+    ];
     return new RedisServer(dir, args, await launch(args));
   }
 
@@ -56,6 +68,9 @@ export async function said(child: ChildProcess, log: NodeJS.ReadableStream | nul
       if (all.includes(text)) resolve();
     });
   });
-  const ended = Promise.race([once(child, 'exit'), once(child, 'error').then(([error]) => Promise.reject(error as Error))]);
+  const ended = Promise.race([
+    once(child, 'exit'),
+    once(child, 'error').then(([error]) => Promise.reject(error as Error)),
+  ]);
   await Promise.race([found, ended.then(() => Promise.reject(new Error(`${child.spawnfile} ended: ${all}`)))]);
 }

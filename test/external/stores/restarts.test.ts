@@ -6,11 +6,17 @@ import { PostgresMarks, RedisMarks } from '../../../src/index.ts';
 import { PostgresServer } from './postgres-server.ts';
 import { RedisServer } from './redis-server.ts';
 
-/** Idempotent handlers with servers that are restarted while members work: a lost connection may fail an attempt, and never the process. */
+/**
+ * Idempotent handlers with servers that are restarted while members work: a lost connection may fail an attempt, and
+ * never the process.
+ */
 const WORKERS = 6;
 const KEYS = 300;
 
-/** Each key is tried by two workers until it is done. @returns how often its work was done, with what each attempt says */
+/**
+ * Each key is tried by two workers until it is done.
+ * @returns how often its work was done, with what each attempt says
+ */
 async function workThrough(attempt: (key: string) => Promise<void>, midway: () => Promise<unknown>): Promise<number> {
   let failures = 0;
   let finished = 0;
@@ -49,11 +55,15 @@ describe('servers that are restarted under load', () => {
       for (const client of idle) client.release();
       const failures = await workThrough(
         (key) =>
-          marks.once('cg', key, (tx) => tx.query('INSERT INTO effects VALUES ($1)', [key]).then(() => undefined)).then(() => undefined),
+          marks
+            .once('cg', key, (tx) => tx.query('INSERT INTO effects VALUES ($1)', [key]).then(() => undefined))
+            .then(() => undefined),
         () => server.restart(),
       );
       expect(failures).toBeGreaterThan(0);
-      const { rows } = await pool.query('SELECT count(*)::int AS all, count(DISTINCT message_key)::int AS keys FROM effects');
+      const { rows } = await pool.query(
+        'SELECT count(*)::int AS all, count(DISTINCT message_key)::int AS keys FROM effects',
+      );
       expect(rows).toEqual([{ all: KEYS, keys: KEYS }]);
     } finally {
       await pool.end();

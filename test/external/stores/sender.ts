@@ -1,4 +1,7 @@
-/** `node sender.ts ENDPOINT HOST TOPIC STEP` saves an order with its message, and ends by SIGKILL after STEP statements of the transaction. */
+/**
+ * `node sender.ts ENDPOINT HOST TOPIC STEP` saves an order with its message, and ends by SIGKILL after STEP statements
+ * of the transaction.
+ */
 import pg from 'pg';
 import { LedgerClient, type PostgresClient, PostgresOutcomes } from '../../../src/index.ts';
 

@@ -1,4 +1,7 @@
-/** A quarter of a year with three replica processes on small volumes. Only the size of segments differs from the default settings. */
+/**
+ * A quarter of a year with three replica processes on small volumes. Only the size of segments differs from the default
+ * settings.
+ */
 
 import { randomBytes } from 'node:crypto';
 import { renameSync, writeFileSync } from 'node:fs';
@@ -44,7 +47,9 @@ class Company {
     vi.stubEnv('NODE_OPTIONS', `--import=${join(import.meta.dirname, '../../integration/e2e/shifted-clock.ts')}`);
     vi.stubEnv('LEDGERMQ_TEST_SHIFT_FILE', join(volumes.directory, 'shift'));
     onTestFinished(() => void vi.unstubAllEnvs());
-    const company = new Company(await LocalCluster.start({ dir: volumes.directory, settings: { segmentBytes: SEGMENT_BYTES } }));
+    const company = new Company(
+      await LocalCluster.start({ dir: volumes.directory, settings: { segmentBytes: SEGMENT_BYTES } }),
+    );
     onTestFinished(() => company.client.close().finally(() => company.cluster.kill()), PATIENCE_MS);
     return company;
   }
@@ -81,9 +86,13 @@ class Company {
     await eventually(`${group} has all of ${topic}`, () => this.missing(topic) === 0);
   }
 
-  /** Fills a segment with steady traffic, moves the clocks, and waits until retention has deleted all that was stored before. */
+  /**
+   * Fills a segment with steady traffic, moves the clocks, and waits until retention has deleted all that was stored
+   * before.
+   */
   async pass(days: number): Promise<void> {
-    const position = async (name: string): Promise<number> => Number((await this.cluster.replica(1).status(PATIENCE_MS))?.[name as never]);
+    const position = async (name: string): Promise<number> =>
+      Number((await this.cluster.replica(1).status(PATIENCE_MS))?.[name as never]);
     const end = await position('endPosition');
     await this.send('orders', SEGMENT_BYTES / LARGE.length + 2, LARGE);
     await eventually('the orders are consumed', async () => (await this.client.admin().lag('shipping')) === 0);
@@ -94,16 +103,22 @@ class Company {
   }
 
   finds(text: string): Promise<void> {
-    return eventually(`cluster check says "${text}"`, async () => (await this.cli('cluster', 'check')).stdout.includes(text));
+    return eventually(`cluster check says "${text}"`, async () =>
+      (await this.cli('cluster', 'check')).stdout.includes(text),
+    );
   }
 }
 
-test('a quarter of a year: nothing is lost, and full disks are freed by commands alone', { timeout: 600_000 }, async () => {
+test('a quarter of a year: nothing is lost, and full disks are freed by commands alone', {
+  timeout: 600_000,
+}, async () => {
   const company = await Company.start();
   const { client, cluster, handler } = company;
   const admin = client.admin();
   const letters = async (): Promise<number> => {
-    const { minOffset, maxOffset } = await client.pullConsumer().range({ topic: '%DLQ%shipping', brokerName: 'a', queueId: 0 });
+    const { minOffset, maxOffset } = await client
+      .pullConsumer()
+      .range({ topic: '%DLQ%shipping', brokerName: 'a', queueId: 0 });
     return maxOffset - minOffset;
   };
   for (const topic of ['orders', 'payments', 'salaries', 'scans']) await admin.createTopic(topic, { queues: 2 });
@@ -111,9 +126,11 @@ test('a quarter of a year: nothing is lost, and full disks are freed by commands
   await client.consumer({ group: 'billing', topic: 'payments', handler }).start();
   await admin.pauseGroup('billing');
   for (const group of ['forgotten', 'scanner']) await company.work('consumer', group, 'scans');
-  // Two groups of RocketMQ's clients run on the first day and on the last. Each has a topic, so that neither keeps the other's message.
+  // Two groups of RocketMQ's clients run on the first day and on the last. Each has a topic, so that neither keeps the
+  // other's message.
   const port = Number(new URL(cluster.replica(1).endpoint).port);
-  const consumeForeign = (offset: number) => Promise.all([consumeByGrpc(port, 'taxes'), consumeByRemoting(port, 'audits', offset)]);
+  const consumeForeign = (offset: number) =>
+    Promise.all([consumeByGrpc(port, 'taxes'), consumeByRemoting(port, 'audits', offset)]);
   for (const topic of ['taxes', 'audits']) await admin.createTopic(topic, { queues: 1 });
   for (const topic of ['taxes', 'audits']) await company.send(topic, 1, 'first');
   expect(await consumeForeign(0)).toEqual([['first'], ['first']]);
@@ -138,7 +155,10 @@ test('a quarter of a year: nothing is lost, and full disks are freed by commands
   await cluster.restartGroup('a', PATIENCE_MS);
   await company.work('consumer', 'scanner', 'scans');
   const wayOut = 'group forget forgotten --topic scans';
-  await eventually('the error names the way out', async () => (await company.trySend('scans', LARGE))?.includes(wayOut) === true);
+  await eventually(
+    'the error names the way out',
+    async () => (await company.trySend('scans', LARGE))?.includes(wayOut) === true,
+  );
   await company.finds('Backlog fills the disks: forgotten');
 
   const { pids } = cluster;
@@ -149,7 +169,10 @@ test('a quarter of a year: nothing is lost, and full disks are freed by commands
   await company.work('consumer', 'scanner', 'scans');
   expect(company.missing('payments')).toBe(90);
   await admin.resumeGroup('billing');
-  await eventually('all payments and orders are handled', () => company.missing('payments') + company.missing('orders') === 0);
+  await eventually(
+    'all payments and orders are handled',
+    () => company.missing('payments') + company.missing('orders') === 0,
+  );
   expect(await consumeForeign(1)).toEqual([['kept'], ['kept']]);
   expect([await letters(), (await admin.drops()).drops, cluster.pids]).toEqual([2, [], pids]);
   expect(await company.cli('verify')).toMatchObject({ exit: 0 });

@@ -23,6 +23,8 @@ export async function consumeByRemoting(port: number, topic: string, queueOffset
   const queue = { consumerGroup: 'classic', topic, queueId: 0 };
   const pull = { ...queue, queueOffset, maxMsgNums: 32, sysFlag: 4, subscription: '*', suspendTimeoutMillis: 0 };
   const messages = decodeMessages((await client.ask('pullMessage', pull)).body);
-  expect(await client.ask('updateConsumerOffset', { ...queue, commitOffset: queueOffset + messages.length })).toMatchObject({ code: 0 });
+  expect(
+    await client.ask('updateConsumerOffset', { ...queue, commitOffset: queueOffset + messages.length }),
+  ).toMatchObject({ code: 0 });
   return messages.map(({ body }) => body.toString());
 }

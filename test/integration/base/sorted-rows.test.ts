@@ -24,7 +24,9 @@ test.each([1, 3])('a table of %i columns has the rows that a Map has after the s
       changes.forEach(({ kind, first, step, count }, round) => {
         const keys = Array.from({ length: count }, (_, i) => keyOf((first + i * step) % KEYS));
         if (kind === 'deleteBelow') {
-          expect(table.deleteBelow(keyOf(first))).toBe([...model.keys()].filter((key) => key < keyOf(first) && model.delete(key)).length);
+          expect(table.deleteBelow(keyOf(first))).toBe(
+            [...model.keys()].filter((key) => key < keyOf(first) && model.delete(key)).length,
+          );
         } else if (kind === 'delete') for (const key of keys) for (const each of [table, model]) each.delete(key);
         else {
           for (const row of keys.map((key) => [key, round, key / 3].slice(0, columns))) {

@@ -151,7 +151,12 @@ describe('command line', () => {
   test('variables that no shell has expanded lose their quotation marks, and ~ is the home directory', async () => {
     const ran = await cli(['topic', 'list'], { LEDGERMQ_ENDPOINT: '"localhost"' });
     expect(ran.stderr).toContain('LEDGERMQ_ENDPOINT: "localhost" is not an address');
-    const env = { LEDGERMQ_USER: "'ann'", LEDGERMQ_CONTEXT: '"live"', LEDGERMQ_PASSWORD_FILE: '"~/p"', LEDGERMQ_CA_FILE: '~/ca' };
+    const env = {
+      LEDGERMQ_USER: "'ann'",
+      LEDGERMQ_CONTEXT: '"live"',
+      LEDGERMQ_PASSWORD_FILE: '"~/p"',
+      LEDGERMQ_CA_FILE: '~/ca',
+    };
     cleanVariables({ env });
     expect(Object.values(env)).toEqual(['ann', 'live', join(homedir(), 'p'), join(homedir(), 'ca')]);
   });
@@ -164,7 +169,13 @@ describe('command line', () => {
     ['ENOTFOUND', 'getaddrinfo', 'the setting host (public)'],
   ])('a port that cannot be opened names the setting: %s of %s', (code, syscall, advice) => {
     const explained = (call: string): string =>
-      String(explainStart(Object.assign(new Error(code), { code, syscall: call }), { host: 'public', port: 80, dataDir: '/data' }));
+      String(
+        explainStart(Object.assign(new Error(code), { code, syscall: call }), {
+          host: 'public',
+          port: 80,
+          dataDir: '/data',
+        }),
+      );
     expect(explained(syscall)).toContain(`${code}; `);
     expect(explained(syscall)).toContain(advice);
     if (code === 'EACCES') expect(explained('open')).toBe('Error: EACCES');
@@ -179,10 +190,18 @@ describe('command line', () => {
 
   test('an endpoint has a port, which may be the default one of ws', () => {
     const context = { env: {} } as Context;
-    for (const endpoint of ['ws://localhost:80', 'ws://[::1]:80', 'ws://broker:7460/', 'wss://broker:7460', 'wss://ingress/mq'])
+    for (const endpoint of [
+      'ws://localhost:80',
+      'ws://[::1]:80',
+      'ws://broker:7460/',
+      'wss://broker:7460',
+      'wss://ingress/mq',
+    ])
       expect(brokersOf(context, { endpoint })).toEqual({ endpoints: [endpoint] });
     // A variable that is set to nothing is not set: `LEDGERMQ_ENDPOINT=${X}` of a compose file.
-    expect(brokersOf({ env: { LEDGERMQ_ENDPOINT: '' } } as unknown as Context, {})).toEqual({ endpoints: ['ws://127.0.0.1:7460'] });
+    expect(brokersOf({ env: { LEDGERMQ_ENDPOINT: '' } } as unknown as Context, {})).toEqual({
+      endpoints: ['ws://127.0.0.1:7460'],
+    });
     for (const endpoint of ['ws://localhost', 'ws://[::1]', 'ws://localhost/a:80', 'http://localhost:80'])
       expect(() => brokersOf(context, { endpoint }), endpoint).toThrow('is not an address; write it as ws://host:port');
   });
@@ -194,7 +213,9 @@ describe('command line', () => {
     for (const code of ['BAD_NAME', 'BAD_DELAY', 'BAD_FILTER'] as const) expect(exitOf(new LedgerError(code))).toBe(2);
     expect(exitOf(new LedgerError('RETRIES_EXHAUSTED', 'x', [new LedgerError('NO_ROUTE')]))).toBe(3);
     expect(exitOf(new LedgerError('RETRIES_EXHAUSTED', 'x', [new LedgerError('BUSY')]))).toBe(1);
-    expect(exitOf(new LedgerError('RETRIES_EXHAUSTED', 'x', [new LedgerError('NOT_LEADER'), new LedgerError('BUSY')]))).toBe(1);
+    expect(
+      exitOf(new LedgerError('RETRIES_EXHAUSTED', 'x', [new LedgerError('NOT_LEADER'), new LedgerError('BUSY')])),
+    ).toBe(1);
     expect(exitOf(new LedgerError('RETRIES_EXHAUSTED', 'x', [new LedgerError('NOT_LEADER')]))).toBe(4);
     expect(exitOf(new LedgerError('RETRIES_EXHAUSTED', 'delivery deadline'))).toBe(4);
     expect(exitOf(new Error('x'))).toBe(1);

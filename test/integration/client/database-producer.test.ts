@@ -30,16 +30,22 @@ async function shop() {
   const producer = client.databaseProducer({ group: topic, store });
   other.databaseProducer({ group: topic, store: new SqliteOutcomes(database) });
   const order = (total: number, more = '') =>
-    producer.sendInTransaction({ topic, body: `${total}` }, (tx) => tx.exec(`INSERT INTO orders VALUES (1, ${total}); ${more}`), {
-      checkImmunityTimeInSeconds: 2,
-    });
+    producer.sendInTransaction(
+      { topic, body: `${total}` },
+      (tx) => tx.exec(`INSERT INTO orders VALUES (1, ${total}); ${more}`),
+      {
+        checkImmunityTimeInSeconds: 2,
+      },
+    );
   const afterCommit = (action: () => Promise<unknown>): void => {
     const commit = store.commit.bind(store);
     store.commit = (msgId, work) => commit(msgId, work).finally(action);
   };
   const expectInBoth = async (totals: readonly number[]): Promise<void> => {
     await expect.poll(() => other.admin().pendingTransactions({ producerGroup: topic })).toHaveLength(0);
-    expect((await other.popConsumer({ group: topic, topic }).pop(10, 0)).map((message) => message.json())).toEqual(totals);
+    expect((await other.popConsumer({ group: topic, topic }).pop(10, 0)).map((message) => message.json())).toEqual(
+      totals,
+    );
     expect(database.prepare('SELECT total FROM orders').all()).toEqual(totals.map((total) => ({ total })));
   };
   return { topic, client, database, store, producer, order, afterCommit, expectInBoth };
@@ -80,7 +86,12 @@ test('committed work succeeds although the broker cannot be told, and another me
   const { topic, store, expectInBoth } = await shop();
   const client = open();
   const errors: unknown[] = [];
-  const producer = client.databaseProducer({ group: topic, store, deliveryTimeoutMs: 2_000, onError: (error) => errors.push(error) });
+  const producer = client.databaseProducer({
+    group: topic,
+    store,
+    deliveryTimeoutMs: 2_000,
+    onError: (error) => errors.push(error),
+  });
   const { promise: committed, resolve } = Promise.withResolvers<void>();
   const closed = committed.then(() => client.close());
   const commit = store.commit.bind(store);
@@ -144,7 +155,10 @@ describe("the application's own transaction", () => {
   });
 
   test.each([
-    ['a rollback to a savepoint', (kept: string, lost: string) => `BEGIN; ${kept}; SAVEPOINT s; ${lost}; ROLLBACK TO s`],
+    [
+      'a rollback to a savepoint',
+      (kept: string, lost: string) => `BEGIN; ${kept}; SAVEPOINT s; ${lost}; ROLLBACK TO s`,
+    ],
     ['a second attempt', (kept: string, lost: string) => `BEGIN; ${lost}; ROLLBACK; BEGIN; ${kept}`],
   ])('succeeds with the committed messages after %s', async (_what, statements) => {
     const { topic, database, producer, expectInBoth } = await shop();
@@ -171,7 +185,9 @@ describe("the application's own transaction", () => {
   test('says that the work may be saved if a savepoint has taken its only statement', async () => {
     const { topic, database, producer } = await shop();
     const sent = producer.sendInOwnTransaction(async (prepare) => {
-      database.exec(`BEGIN; INSERT INTO orders VALUES (1, 5); SAVEPOINT s; ${await prepare({ topic, body: '4' })}; ROLLBACK TO s; COMMIT`);
+      database.exec(
+        `BEGIN; INSERT INTO orders VALUES (1, 5); SAVEPOINT s; ${await prepare({ topic, body: '4' })}; ROLLBACK TO s; COMMIT`,
+      );
     });
     await expect(sent).rejects.toThrow(/may be committed.*savepoint/);
   });
@@ -190,13 +206,20 @@ describe("the application's own transaction", () => {
       await expectInBoth([]);
       database.exec(statement);
     });
-    await expect(sent).rejects.toMatchObject({ code: 'DEADLINE_EXCEEDED', cause: { message: expect.stringContaining('UNIQUE') } });
+    await expect(sent).rejects.toMatchObject({
+      code: 'DEADLINE_EXCEEDED',
+      cause: { message: expect.stringContaining('UNIQUE') },
+    });
   });
 });
 
 test('a table may be named like a keyword', async () => {
   const store = new SqliteOutcomes(new DatabaseSync(':memory:'), { table: 'order' });
-  expect([await store.commit('a', () => {}), await store.decide('a'), await store.prune(1_000, 1)]).toEqual([true, 'commit', 0]);
+  expect([await store.commit('a', () => {}), await store.decide('a'), await store.prune(1_000, 1)]).toEqual([
+    true,
+    'commit',
+    0,
+  ]);
 });
 
 test('the caller learns if the message of committed work is gone', async () => {
@@ -207,7 +230,11 @@ test('the caller learns if the message of committed work is gone', async () => {
 
 test('the first outcome is final, until it is pruned', async () => {
   const { database, store } = await shop();
-  expect([await store.decide('a'), await store.commit('a', () => {}), await store.decide('a')]).toEqual(['rollback', false, 'rollback']);
+  expect([await store.decide('a'), await store.commit('a', () => {}), await store.decide('a')]).toEqual([
+    'rollback',
+    false,
+    'rollback',
+  ]);
   expect([await store.commit('b', () => {}), await store.decide('b')]).toEqual([true, 'commit']);
   database.exec("UPDATE ledgermq_outcomes SET decided_at_s = decided_at_s - 7200 WHERE msg_id = 'a'");
   expect([await store.prune(3_600_000, 10), await store.decide('b')]).toEqual([1, 'commit']);
@@ -215,9 +242,14 @@ test('the first outcome is final, until it is pruned', async () => {
 
 test('a job queue in place of a topic is registered, and checks its jobs', async () => {
   const { topic, client, database, producer } = await shop();
-  const queue = client.jobs(defineTopic(topic, z.object({ to: z.string() })), { group: 'mailers', consumeFromWhere: 'last' });
+  const queue = client.jobs(defineTopic(topic, z.object({ to: z.string() })), {
+    group: 'mailers',
+    consumeFromWhere: 'last',
+  });
   const { result } = await producer.sendInTransaction({ topic: queue, body: { to: 'ann' } }, () => 5);
-  await producer.sendInOwnTransaction(async (prepare) => database.exec(await prepare({ topic: queue, body: { to: 'bob' }, tag: 'a' })));
+  await producer.sendInOwnTransaction(async (prepare) =>
+    database.exec(await prepare({ topic: queue, body: { to: 'bob' }, tag: 'a' })),
+  );
   // @ts-expect-error: the body does not match the schema
   await expect(producer.sendInTransaction({ topic: queue, body: { to: 7 } }, save)).rejects.toThrow('INVALID_BODY');
   expect([result, await queue.counts()]).toMatchObject([5, { waiting: 2 }]);
@@ -252,7 +284,10 @@ test('a job keeps its result if its queue keeps all', async () => {
 test('a job can keep its result, and wait for other jobs', async () => {
   const { topic, client, database, producer } = await shop();
   const queue = client.jobs(topic);
-  const first = await producer.sendInTransaction({ topic: queue, body: 'first', keepResult: true, delayMs: 3_600_000 }, save);
+  const first = await producer.sendInTransaction(
+    { topic: queue, body: 'first', keepResult: true, delayMs: 3_600_000 },
+    save,
+  );
   const { messages } = await producer.sendInOwnTransaction(async (prepare) =>
     database.exec(await prepare({ topic: queue, body: 'second', keepResult: true, after: [first] })),
   );

@@ -78,6 +78,9 @@ describe('dead jobs, with users and TLS', SLOW, () => {
     await expect(sender.admin().deadLetters('hooks').remove(letter)).rejects.toMatchObject(denied);
     await expect(worker.jobs('hooks').retryAll()).rejects.toMatchObject(denied);
     expect(await both.jobs('hooks').retry(id)).toBe(true);
-    expect(await sender.jobs('hooks').add('a', { dedupKey: 'a', dedupUntil: 'finished' })).toMatchObject({ duplicate: true, msgId: id });
+    expect(await sender.jobs('hooks').add('a', { dedupKey: 'a', dedupUntil: 'finished' })).toMatchObject({
+      duplicate: true,
+      msgId: id,
+    });
   });
 });

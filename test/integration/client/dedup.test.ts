@@ -27,12 +27,18 @@ describe('deduplication, with users and TLS', SLOW, () => {
     const producer = broker.client.producer();
     const numbers = Array.from({ length: 600 }, (_, n) => n);
     const results = await Promise.all(
-      numbers.map((n) => producer.send({ topic, body: String(n), keys: [`k${n % 200}`], dedupKey: `order ${n % 200}` })),
+      numbers.map((n) =>
+        producer.send({ topic, body: String(n), keys: [`k${n % 200}`], dedupKey: `order ${n % 200}` }),
+      ),
     );
-    expect(results.map(({ duplicate, offset }) => [duplicate, offset === null])).toEqual(numbers.map((n) => [n >= 200, n >= 200]));
+    expect(results.map(({ duplicate, offset }) => [duplicate, offset === null])).toEqual(
+      numbers.map((n) => [n >= 200, n >= 200]),
+    );
     const stored = numbers.slice(0, 200).map(String);
     expect((await bodiesOf(topic)).sort((a, b) => Number(a) - Number(b))).toEqual(stored);
-    expect((await bodiesOf(topic, '--from', broker.path('data'))).sort((a, b) => Number(a) - Number(b))).toEqual(stored);
+    expect((await bodiesOf(topic, '--from', broker.path('data'))).sort((a, b) => Number(a) - Number(b))).toEqual(
+      stored,
+    );
 
     const admin = broker.client.admin();
     const { msgId } = results[7] ?? { msgId: '' };
@@ -50,7 +56,9 @@ describe('deduplication, with users and TLS', SLOW, () => {
     const producer = broker.client.producer();
     const numbers = Array.from({ length: 90 }, (_, n) => n);
     const keyOf = (n: number): object => (n % 3 === 0 ? {} : { dedupKey: `k${n - (n % 3)}` });
-    const results = await Promise.all(numbers.map((n) => producer.send({ topic, body: String(n), orderingKey: 'o', ...keyOf(n) })));
+    const results = await Promise.all(
+      numbers.map((n) => producer.send({ topic, body: String(n), orderingKey: 'o', ...keyOf(n) })),
+    );
     expect(results.slice(0, 3).map(({ duplicate }) => duplicate)).toEqual([undefined, false, true]);
     expect(await bodiesOf(topic)).toEqual(numbers.filter((n) => n % 3 !== 2).map(String));
   });
@@ -58,9 +66,17 @@ describe('deduplication, with users and TLS', SLOW, () => {
   test('cancelling a delayed message does not free its key', async () => {
     const topic = await created('delayed');
     const producer = broker.client.producer();
-    const { msgId, duplicate } = await producer.send({ topic, body: 'a', dedupKey: 'k', deliverAt: Date.now() + HOUR_MS });
+    const { msgId, duplicate } = await producer.send({
+      topic,
+      body: 'a',
+      dedupKey: 'k',
+      deliverAt: Date.now() + HOUR_MS,
+    });
     await broker.client.admin().cancelDelayed(msgId, topic);
-    expect([duplicate, (await producer.send({ topic, body: 'b', dedupKey: 'k', delayMs: 5 })).duplicate]).toEqual([false, true]);
+    expect([duplicate, (await producer.send({ topic, body: 'b', dedupKey: 'k', delayMs: 5 })).duplicate]).toEqual([
+      false,
+      true,
+    ]);
   });
 
   test('a message that has expired keeps its key', async () => {
@@ -101,7 +117,13 @@ describe('deduplication, with users and TLS', SLOW, () => {
     const handler = ({ message }: { message: ReceivedMessage }): void => {
       if (keys.push(message.dedupKey) === 1) throw new NonRetryableError('not yet');
     };
-    await using worker = broker.client.popConsumer({ group: 'g', topic, consumeFromWhere: 'first', onError: () => {}, handler });
+    await using worker = broker.client.popConsumer({
+      group: 'g',
+      topic,
+      consumeFromWhere: 'first',
+      onError: () => {},
+      handler,
+    });
     await worker.start();
     await vi.waitFor(async () => expect((await broker.cli('dlq', 'list', 'g')).stdout).toContain('not yet'), WAIT);
     expect(await broker.cli('dlq', 'replay', 'g', '--all')).toMatchObject({ exit: 0 });
@@ -137,7 +159,9 @@ describe('deduplication, with users and TLS', SLOW, () => {
   test('ways of sending that cannot deduplicate say so', async () => {
     const message = { topic: 't', body: 'x', dedupKey: 'k' };
     const producer = broker.client.producer();
-    await expect(producer.sendBatch([{ topic: 't', body: 'x' }, message])).rejects.toThrow('cannot be combined with sendBatch()');
+    await expect(producer.sendBatch([{ topic: 't', body: 'x' }, message])).rejects.toThrow(
+      'cannot be combined with sendBatch()',
+    );
     expect(() => producer.sendOneWay(message)).toThrow('cannot be combined with sendOneWay()');
     await expect(producer.request(message as never)).rejects.toThrow('cannot be combined with request()');
     const tills = broker.client.transactionProducer({ group: 'tills', checkLocalTransaction: async () => 'unknown' });
@@ -151,10 +175,14 @@ describe('deduplication, with users and TLS', SLOW, () => {
     const { msgId } = JSON.parse((await send(...keyed, '--json')).stdout);
     expect(await send(...keyed)).toMatchObject({ exit: 0, stdout: expect.stringMatching(/^duplicate/) });
     const until = new Date((await broker.client.admin().message(msgId)).storeTimeMs + HOUR_MS).toISOString();
-    expect((await broker.cli('message', 'dedup-key', 'a b', '--topic', topic)).stdout).toBe(`taken by ${msgId} until ${until}\n`);
+    expect((await broker.cli('message', 'dedup-key', 'a b', '--topic', topic)).stdout).toBe(
+      `taken by ${msgId} until ${until}\n`,
+    );
     expect((await broker.cli('message', 'dedup-key', 'c', '--topic', topic)).stdout).toMatch(/^free/);
     expect((await broker.cli('message', 'get', msgId)).stdout).toMatch(/dedup key +a b/);
-    expect((await broker.cli('topic', 'describe', topic)).stdout).toMatch(/deduplication: 1 of \d+ keys, 1 duplicates dropped/);
+    expect((await broker.cli('topic', 'describe', topic)).stdout).toMatch(
+      /deduplication: 1 of \d+ keys, 1 duplicates dropped/,
+    );
     expect((await send('--dedup-key', 'k')).stderr).toContain('needs --body');
     expect((await send('--body', 'x', '--dedup-window', '1h')).stderr).toContain('needs --dedup-key');
     expect((await send('--body', 'x', '--dedup-key', 'k', '--dedup-window', '8d')).stderr).toContain('from 1ms to 7d');

@@ -1,6 +1,12 @@
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { LogTimes } from '../../../src/client/log-times.ts';
-import { LedgerClient, type Message, type MessageQueue, NonRetryableError, type ReceivedMessage } from '../../../src/index.ts';
+import {
+  LedgerClient,
+  type Message,
+  type MessageQueue,
+  NonRetryableError,
+  type ReceivedMessage,
+} from '../../../src/index.ts';
 import { nodeIo } from '../../../src/io/node/io.ts';
 import { startTestBroker, type TestBroker } from '../../../src/testing.ts';
 
@@ -53,12 +59,17 @@ type Start = (client: LedgerClient, options: Reading, handler: Listener) => Prom
 
 const ONE_BY_ONE = { concurrency: 1, retryBackoffBaseMs: 1, maxAttempts: 3 } as const;
 const WITH_HANDLER: Readonly<Record<string, Start>> = {
-  'pop with a handler': (client, options, handler) => client.popConsumer({ ...options, ...ONE_BY_ONE, handler }).start(),
-  'ordered pop': (client, options, handler) => client.popConsumer({ ...options, ...ONE_BY_ONE, ordered: true, handler }).start(),
-  'pop by key': (client, options, handler) => client.popConsumer({ ...options, ...ONE_BY_ONE, ordered: 'key', handler }).start(),
+  'pop with a handler': (client, options, handler) =>
+    client.popConsumer({ ...options, ...ONE_BY_ONE, handler }).start(),
+  'ordered pop': (client, options, handler) =>
+    client.popConsumer({ ...options, ...ONE_BY_ONE, ordered: true, handler }).start(),
+  'pop by key': (client, options, handler) =>
+    client.popConsumer({ ...options, ...ONE_BY_ONE, ordered: 'key', handler }).start(),
   consumer: (client, options, handler) => client.consumer({ ...options, ...ONE_BY_ONE, handler }).start(),
-  'ordered consumer': (client, options, handler) => client.consumer({ ...options, ...ONE_BY_ONE, ordered: true, handler }).start(),
-  broadcast: (client, options, handler) => client.consumer({ ...options, ...ONE_BY_ONE, messageModel: 'broadcasting', handler }).start(),
+  'ordered consumer': (client, options, handler) =>
+    client.consumer({ ...options, ...ONE_BY_ONE, ordered: true, handler }).start(),
+  broadcast: (client, options, handler) =>
+    client.consumer({ ...options, ...ONE_BY_ONE, messageModel: 'broadcasting', handler }).start(),
 };
 const loop: Start = async (client, options, handler) => {
   void (async () => {
@@ -69,7 +80,9 @@ const ALL: Readonly<Record<string, Start>> = {
   ...WITH_HANDLER,
   loop,
   batches: (client, options, handler) =>
-    client.consumer({ ...options, consumeMessageBatchMaxSize: 10, batchHandler: (messages) => messages.forEach(handler) }).start(),
+    client
+      .consumer({ ...options, consumeMessageBatchMaxSize: 10, batchHandler: (messages) => messages.forEach(handler) })
+      .start(),
   'pop()': async (client, options, handler) => {
     const consumer = client.popConsumer(options);
     for (const message of await consumer.pop(10, WAIT.timeout)) await message.ack().then(() => handler(message));
@@ -77,7 +90,12 @@ const ALL: Readonly<Record<string, Start>> = {
 };
 
 /** Reads a topic with a group of the same name. @returns what became of the messages */
-async function read(start: Start, client: LedgerClient, { topic }: MessageQueue, handler?: Listener): Promise<string[]> {
+async function read(
+  start: Start,
+  client: LedgerClient,
+  { topic }: MessageQueue,
+  handler?: Listener,
+): Promise<string[]> {
   const seen: string[] = [];
   const onExpired: Listener = (message) => seen.push(`${message.text()} expired`);
   await start(client, { group: topic, topic, consumeFromWhere: 'first', onExpired }, (message) => {
@@ -91,45 +109,57 @@ describe.each([
   [5, -5],
   [-5, 5],
 ])('with a producer whose clock is wrong by %i h, and a consumer by %i h', (producerHours, consumerHours) => {
-  test.each(Object.entries(ALL))('%s handles the valid messages, and acknowledges and reports the others', async (kind, start) => {
-    const queue = await topicWith(clientAt(producerHours * HOUR_MS).client, [
-      { body: 'a', expiresAt: new Date(Date.now() - HOUR_MS) },
-      { body: 'b', ttlMs: HOUR_MS },
-      { body: 'c', expiresAt: Date.now() - HOUR_MS },
-      { body: 'd', expiresAt: Date.now() + HOUR_MS },
-      { body: 'e' },
+  test.each(Object.entries(ALL))(
+    '%s handles the valid messages, and acknowledges and reports the others',
+    async (kind, start) => {
+      const queue = await topicWith(clientAt(producerHours * HOUR_MS).client, [
+        { body: 'a', expiresAt: new Date(Date.now() - HOUR_MS) },
+        { body: 'b', ttlMs: HOUR_MS },
+        { body: 'c', expiresAt: Date.now() - HOUR_MS },
+        { body: 'd', expiresAt: Date.now() + HOUR_MS },
+        { body: 'e' },
+      ]);
+      const { client } = clientAt(consumerHours * HOUR_MS);
+      const seen = await read(start, client, queue);
+      await vi.waitFor(async () => {
+        expect(seen.toSorted((a, b) => a.localeCompare(b))).toEqual(['a expired', 'b', 'c expired', 'd', 'e']);
+        const [described] = await client.admin().describeGroup(queue.topic);
+        expect(described?.expired).toBe(2);
+        if (kind !== 'broadcast') expect(described?.queues.filter(({ lag }) => lag > 0)).toEqual([]);
+      }, WAIT);
+    },
+  );
+});
+
+test.each(Object.entries({ ...WITH_HANDLER, loop }))(
+  '%s skips a message that expires while it waits in the consumer',
+  async (_, start) => {
+    const { client, pass } = clientAt(0);
+    const queue = await topicWith(client, [{ body: 'a' }, { body: 'b' }, { body: 'c', ttlMs: HOUR_MS }, { body: 'd' }]);
+    const seen = await read(start, client, queue, (message) => message.text() === 'b' && pass(2 * HOUR_MS));
+    await vi.waitFor(
+      () => expect(seen.toSorted((a, b) => a.localeCompare(b))).toEqual(['a', 'b', 'c expired', 'd']),
+      WAIT,
+    );
+  },
+);
+
+test.each(Object.entries(WITH_HANDLER))(
+  '%s does not retry a message that has expired since it failed',
+  async (_, start) => {
+    const { client, pass } = clientAt(0);
+    const queue = await topicWith(client, [
+      { body: 'a', orderingKey: 'k', ttlMs: HOUR_MS },
+      { body: 'b', orderingKey: 'k' },
     ]);
-    const { client } = clientAt(consumerHours * HOUR_MS);
-    const seen = await read(start, client, queue);
-    await vi.waitFor(async () => {
-      expect(seen.toSorted((a, b) => a.localeCompare(b))).toEqual(['a expired', 'b', 'c expired', 'd', 'e']);
-      const [described] = await client.admin().describeGroup(queue.topic);
-      expect(described?.expired).toBe(2);
-      if (kind !== 'broadcast') expect(described?.queues.filter(({ lag }) => lag > 0)).toEqual([]);
-    }, WAIT);
-  });
-});
-
-test.each(Object.entries({ ...WITH_HANDLER, loop }))('%s skips a message that expires while it waits in the consumer', async (_, start) => {
-  const { client, pass } = clientAt(0);
-  const queue = await topicWith(client, [{ body: 'a' }, { body: 'b' }, { body: 'c', ttlMs: HOUR_MS }, { body: 'd' }]);
-  const seen = await read(start, client, queue, (message) => message.text() === 'b' && pass(2 * HOUR_MS));
-  await vi.waitFor(() => expect(seen.toSorted((a, b) => a.localeCompare(b))).toEqual(['a', 'b', 'c expired', 'd']), WAIT);
-});
-
-test.each(Object.entries(WITH_HANDLER))('%s does not retry a message that has expired since it failed', async (_, start) => {
-  const { client, pass } = clientAt(0);
-  const queue = await topicWith(client, [
-    { body: 'a', orderingKey: 'k', ttlMs: HOUR_MS },
-    { body: 'b', orderingKey: 'k' },
-  ]);
-  const seen = await read(start, client, queue, (message) => {
-    if (message.text() !== 'a') return;
-    pass(2 * HOUR_MS);
-    throw new Error('no');
-  });
-  await vi.waitFor(() => expect(seen.toSorted((a, b) => a.localeCompare(b))).toEqual(['a', 'a expired', 'b']), WAIT);
-});
+    const seen = await read(start, client, queue, (message) => {
+      if (message.text() !== 'a') return;
+      pass(2 * HOUR_MS);
+      throw new Error('no');
+    });
+    await vi.waitFor(() => expect(seen.toSorted((a, b) => a.localeCompare(b))).toEqual(['a', 'a expired', 'b']), WAIT);
+  },
+);
 
 test('a pull skips expired messages, unless it asks for them', async () => {
   const { client } = clientAt(5 * HOUR_MS);
@@ -150,7 +180,12 @@ test('the time to live counts from the send, or from the due time', async () => 
     expect(properties).toEqual({});
     return Math.round((expiresAtMs - Date.now()) / HOUR_MS);
   };
-  const delays = [{}, { delayMs: 2 * HOUR_MS }, { deliverAt: Date.now() + 3 * HOUR_MS }, { deliverAt: Date.now() - 3 * HOUR_MS }];
+  const delays = [
+    {},
+    { delayMs: 2 * HOUR_MS },
+    { deliverAt: Date.now() + 3 * HOUR_MS },
+    { deliverAt: Date.now() - 3 * HOUR_MS },
+  ];
   expect(await Promise.all(delays.map(hoursOf))).toEqual([1, 3, 4, 1]);
 });
 

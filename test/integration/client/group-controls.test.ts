@@ -31,7 +31,9 @@ async function roundTrips(group: string): Promise<void> {
 }
 
 describe.each(['consumer', 'popConsumer'] as const)('%s', (kind) => {
-  async function start(options: CommonConsumerOptions & { consumeFromWhere: 'first'; handler: Handler }): Promise<void> {
+  async function start(
+    options: CommonConsumerOptions & { consumeFromWhere: 'first'; handler: Handler },
+  ): Promise<void> {
     const consumer = client[kind]({ onError: () => undefined, ...options });
     onTestFinished(() => consumer.close());
     await consumer.start();
@@ -41,21 +43,24 @@ describe.each(['consumer', 'popConsumer'] as const)('%s', (kind) => {
     [1, false],
     [50, false],
     [50, true],
-  ])('follows the limit and the delays of its group, not its own %i attempts (ordered: %s)', async (maxAttempts, ordered) => {
-    const place = await topicWith('bad');
-    await client.admin().setGroupSettings(place.group, { maxAttempts: 3, retryDelaysMs: [1, 20] });
-    const lasts: unknown[] = [];
-    const own = { maxAttempts, ordered, retryBackoffBaseMs: HOUR_MS, retryJitter: false };
-    await start({
-      ...place,
-      ...own,
-      handler: () => Promise.reject(new Error('no')),
-      onError: (_, failed) => lasts.push(failed?.isLastAttempt),
-    });
-    const listed = async () => (await client.admin().deadLetters(place.group).list()).letters;
-    await vi.waitFor(async () => expect(await listed()).toMatchObject([{ attempts: 3, reason: 'Error: no' }]), WAIT);
-    expect(lasts).toEqual([false, false, true]);
-  });
+  ])(
+    'follows the limit and the delays of its group, not its own %i attempts (ordered: %s)',
+    async (maxAttempts, ordered) => {
+      const place = await topicWith('bad');
+      await client.admin().setGroupSettings(place.group, { maxAttempts: 3, retryDelaysMs: [1, 20] });
+      const lasts: unknown[] = [];
+      const own = { maxAttempts, ordered, retryBackoffBaseMs: HOUR_MS, retryJitter: false };
+      await start({
+        ...place,
+        ...own,
+        handler: () => Promise.reject(new Error('no')),
+        onError: (_, failed) => lasts.push(failed?.isLastAttempt),
+      });
+      const listed = async () => (await client.admin().deadLetters(place.group).list()).letters;
+      await vi.waitFor(async () => expect(await listed()).toMatchObject([{ attempts: 3, reason: 'Error: no' }]), WAIT);
+      expect(lasts).toEqual([false, false, true]);
+    },
+  );
 
   test('handles messages in order if its group says so', async () => {
     const place = await topicWith('a', 'b', 'c');
@@ -120,7 +125,14 @@ test('a concurrency holds over all consumers, and a message that waits for its r
     count.running--;
     count.done++;
   };
-  const options = { ...place, handler, concurrency: 8, retryBackoffBaseMs: HOUR_MS, retryJitter: false, onError: () => undefined };
+  const options = {
+    ...place,
+    handler,
+    concurrency: 8,
+    retryBackoffBaseMs: HOUR_MS,
+    retryJitter: false,
+    onError: () => undefined,
+  };
   await using one = client.popConsumer(options);
   await using two = client.popConsumer(options);
   await Promise.all([one.start(), two.start()]);

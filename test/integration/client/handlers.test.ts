@@ -80,7 +80,8 @@ describe.each([
         if (message.text() === 'hopeless') throw new NonRetryableError('no such user');
         return { rows: 1 };
       },
-      onError: (error, failed) => reported.push(failed ? `${failed.message.text()} ${failed.attempt} ${failed.isLastAttempt}` : `${error}`),
+      onError: (error, failed) =>
+        reported.push(failed ? `${failed.message.text()} ${failed.attempt} ${failed.isLastAttempt}` : `${error}`),
     });
     expect(await deadLetters(place.group, 2)).toEqual([
       ['fails', 3, 'Error: down'],
@@ -98,25 +99,43 @@ describe.each([
       context.retryDelayMs = 20;
       throw new Error('busy');
     };
-    await start(kind, { ...place, ordered, maxAttempts: 2, retryBackoffBaseMs: 3_600_000, retryJitter: false, handler });
+    await start(kind, {
+      ...place,
+      ordered,
+      maxAttempts: 2,
+      retryBackoffBaseMs: 3_600_000,
+      retryJitter: false,
+      handler,
+    });
     expect(await deadLetters(place.group, 1)).toEqual([['a', 2, 'Error: busy']]);
   });
 
-  test.each(['ends by its signal', 'never ends'])('close() passes on a message whose handler %s, without a dead letter', async (how) => {
-    const options = { ...(await topicWith('long', 'next')), ordered, concurrency: 1, maxAttempts: 1, releaseTimeoutMs: 200 };
-    const began = Promise.withResolvers<AbortSignal>();
-    const handler: Handler = (_message, { signal }) => {
-      began.resolve(signal);
-      return how === 'never ends' ? never() : new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)));
-    };
-    const first = await start(kind, { ...options, handler });
-    const signal = await began.promise;
-    await first.close();
-    expect(signal.aborted).toBe(true);
-    const seen: string[] = [];
-    await start(kind, { ...options, handler: (message, { attempt }) => seen.push(`${message.text()} ${attempt}`) });
-    await vi.waitFor(() => expect(ordered ? seen : sorted(seen)).toEqual(['long 1', 'next 1']), WAIT);
-  });
+  test.each(['ends by its signal', 'never ends'])(
+    'close() passes on a message whose handler %s, without a dead letter',
+    async (how) => {
+      const options = {
+        ...(await topicWith('long', 'next')),
+        ordered,
+        concurrency: 1,
+        maxAttempts: 1,
+        releaseTimeoutMs: 200,
+      };
+      const began = Promise.withResolvers<AbortSignal>();
+      const handler: Handler = (_message, { signal }) => {
+        began.resolve(signal);
+        return how === 'never ends'
+          ? never()
+          : new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)));
+      };
+      const first = await start(kind, { ...options, handler });
+      const signal = await began.promise;
+      await first.close();
+      expect(signal.aborted).toBe(true);
+      const seen: string[] = [];
+      await start(kind, { ...options, handler: (message, { attempt }) => seen.push(`${message.text()} ${attempt}`) });
+      await vi.waitFor(() => expect(ordered ? seen : sorted(seen)).toEqual(['long 1', 'next 1']), WAIT);
+    },
+  );
 });
 
 describe.each(['consumer', 'popConsumer'] as const)('%s', (kind) => {
@@ -129,7 +148,14 @@ describe.each(['consumer', 'popConsumer'] as const)('%s', (kind) => {
       signals.push(signal);
       return never();
     };
-    await start(kind, { ...place, concurrency: 1, consumeTimeoutMs: 50, maxAttempts: 2, retryBackoffBaseMs: 5, handler });
+    await start(kind, {
+      ...place,
+      concurrency: 1,
+      consumeTimeoutMs: 50,
+      maxAttempts: 2,
+      retryBackoffBaseMs: 5,
+      handler,
+    });
     await done.promise;
     expect(await deadLetters(place.group, 1)).toEqual([['hangs', 2, expect.stringContaining('consumeTimeoutMs 50')]]);
     expect(signals.map(({ aborted }) => aborted)).toEqual([true, true]);
@@ -162,8 +188,14 @@ test('idempotent() does not mark a popped message that its handler gives back', 
 
 test('the callbacks of a transaction may be synchronous', async () => {
   const { topic } = await topicWith('first');
-  await using producer = client.transactionProducer({ group: topic, checkLocalTransaction: ({ tag }) => (tag ? 'commit' : 'rollback') });
-  expect(await producer.sendInTransaction({ topic, body: 'a' }, () => 'commit')).toMatchObject({ outcome: 'commit', offset: 1 });
+  await using producer = client.transactionProducer({
+    group: topic,
+    checkLocalTransaction: ({ tag }) => (tag ? 'commit' : 'rollback'),
+  });
+  expect(await producer.sendInTransaction({ topic, body: 'a' }, () => 'commit')).toMatchObject({
+    outcome: 'commit',
+    offset: 1,
+  });
 });
 
 test.each([
@@ -207,7 +239,9 @@ describe.each(['consumer', 'popConsumer'] as const)('habits of programs with %s'
 
   test('an idempotent attempt that has timed out leaves its claim to the next one, also with a copied context', async () => {
     let calls = 0;
-    const handle = idempotent({ store: new MemoryMarks(), leaseMs: 600_000 }, () => (++calls === 1 ? never() : undefined));
+    const handle = idempotent({ store: new MemoryMarks(), leaseMs: 600_000 }, () =>
+      ++calls === 1 ? never() : undefined,
+    );
     const handler: Handler = (message, context) => handle(message, { ...context });
     await start(kind, { ...(await topicWith('a')), handler, consumeTimeoutMs: 100, retryBackoffBaseMs: 1 });
     await vi.waitFor(() => expect(calls).toBe(2), WAIT);
@@ -240,7 +274,10 @@ describe.each(['consumer', 'popConsumer'] as const)('habits of programs with %s'
       maxAttempts: 1,
       onError: (_error, failed) => seen.push(failed?.message.data),
     };
-    await start(kind, { ...(options as unknown as CommonConsumerOptions), handler: () => Promise.reject(new Error('down')) });
+    await start(kind, {
+      ...(options as unknown as CommonConsumerOptions),
+      handler: () => Promise.reject(new Error('down')),
+    });
     await deadLetters(place.group, 2);
     expect(seen).toEqual([5]);
   });

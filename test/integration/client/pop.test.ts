@@ -24,9 +24,20 @@ test('a message that cannot be decoded keeps nobody from those that were popped 
       return { body: { errors: request.receipts.map(() => 0) } };
     }
     const batches = [{ baseOffset: 0, logTimeMs: 1, position: 0, sizeBytes: bytes.length, reference: null }];
-    return { body: { queueId: 0, checkpoint: 7, baseOffset: 0, count: 3, acked: [], attempts: 0, batches }, raw: bytes };
+    return {
+      body: { queueId: 0, checkpoint: 7, baseOffset: 0, count: 3, acked: [], attempts: 0, batches },
+      raw: bytes,
+    };
   };
-  const request = { group: 'g', topic: 't', queueId: -1, maxBytes: 1_000, invisibleMs: 1_000, waitMs: 0, tagHashes: [] };
+  const request = {
+    group: 'g',
+    topic: 't',
+    queueId: -1,
+    maxBytes: 1_000,
+    invisibleMs: 1_000,
+    waitMs: 0,
+    tagHashes: [],
+  };
   const source = new PopSource(
     { askLeader, io: { clock: new ManualClock() } } as unknown as ClientCore,
     'a',
@@ -43,7 +54,8 @@ test('a message that cannot be decoded keeps nobody from those that were popped 
   expect(acked).toEqual([2]);
 });
 
-// After a timeout the next pop must ask for less. Otherwise pops hide messages that never arrive, until all are dead letters.
+// After a timeout the next pop must ask for less. Otherwise pops hide messages that never arrive, until all are dead
+// letters.
 test('a pop whose answer a slow line did not bring in time is followed by smaller ones', async () => {
   const clock = new ManualClock();
   const raw = makeBatch({ count: 1, bodyBytes: 100_000 });
@@ -57,8 +69,18 @@ test('a pop whose answer a slow line did not bring in time is followed by smalle
     return { body: { queueId: 0, checkpoint: 7, baseOffset: 0, count: 1, acked: [], attempts: 0, batches }, raw };
   };
   const core = { askLeader, io: { clock } } as unknown as ClientCore;
-  const request = { group: 'g', topic: 't', queueId: -1, maxBytes: 4_000_001, invisibleMs: 1_000, waitMs: 0, tagHashes: [] };
-  const source = new PopSource(core, 'a', { ...request, from: 'first', ordered: false, maxAttempts: 16 }, null, () => expect.unreachable());
+  const request = {
+    group: 'g',
+    topic: 't',
+    queueId: -1,
+    maxBytes: 4_000_001,
+    invisibleMs: 1_000,
+    waitMs: 0,
+    tagHashes: [],
+  };
+  const source = new PopSource(core, 'a', { ...request, from: 'first', ordered: false, maxAttempts: 16 }, null, () =>
+    expect.unreachable(),
+  );
   const outcomes: string[] = [];
   for (let pop = 0; pop < 6; pop++) {
     source.pop(32).then(
@@ -121,7 +143,8 @@ test('a handler that never ends keeps close() for releaseTimeoutMs, and its mess
   expect(asked).toEqual([]);
 });
 
-// The consumer group is new to a broker group that is added. It must not begin at the end that its first pop finds there.
+// The consumer group is new to a broker group that is added. It must not begin at the end that its first pop finds
+// there.
 test('what a broker group has that the topic came to meanwhile was sent to the group, too', async () => {
   const brokerNames = ['a'];
   const { clock, core, listeners } = popGroups(brokerNames, () => false);
@@ -164,7 +187,12 @@ test.each(['is answered', 'hears of the deletion'])(
 test('a message that comes after close() is given back, whatever a handler does', async () => {
   const hasSome = (brokerName: string, nowMs: number): boolean => brokerName === 'a' || nowMs > 10_000;
   const { asked, clock, core } = popGroups(['a', 'b'], hasSome, { knowsPopEnd: false });
-  const consumer = new PopConsumer(core, { group: 'g', topic: 't', concurrency: 1, handler: () => new Promise(() => {}) });
+  const consumer = new PopConsumer(core, {
+    group: 'g',
+    topic: 't',
+    concurrency: 1,
+    handler: () => new Promise(() => {}),
+  });
   await consumer.start();
   await clock.run(1_000);
   const closed = consumer.close();
@@ -222,17 +250,22 @@ test.each([
 });
 
 // A response without a matching message must not end the wait.
-test.each([['a'], ['a', 'b']])('pop() passes over what its filter does not want, and waits on (%s, %s)', async (...brokerNames) => {
-  const tags = ['x', 'x', 'x', 'wanted'];
-  const { clock, core } = popGroups(brokerNames, (brokerName, nowMs) => brokerName === 'a' && nowMs >= 1_000, { tags });
-  const consumer = new PopConsumer(core, { group: 'g', topic: 't', filter: 'wanted' });
-  const beganMs = clock.monotonicMs();
-  const popped = consumer.pop(10, 3_000);
-  const tookMs = popped.then(() => clock.monotonicMs() - beganMs);
-  await clock.run(10_000);
-  expect((await popped).length).toBe(10);
-  expect(await tookMs).toBeLessThan(1_600);
-});
+test.each([['a'], ['a', 'b']])(
+  'pop() passes over what its filter does not want, and waits on (%s, %s)',
+  async (...brokerNames) => {
+    const tags = ['x', 'x', 'x', 'wanted'];
+    const { clock, core } = popGroups(brokerNames, (brokerName, nowMs) => brokerName === 'a' && nowMs >= 1_000, {
+      tags,
+    });
+    const consumer = new PopConsumer(core, { group: 'g', topic: 't', filter: 'wanted' });
+    const beganMs = clock.monotonicMs();
+    const popped = consumer.pop(10, 3_000);
+    const tookMs = popped.then(() => clock.monotonicMs() - beganMs);
+    await clock.run(10_000);
+    expect((await popped).length).toBe(10);
+    expect(await tookMs).toBeLessThan(1_600);
+  },
+);
 
 test('sql: goes with each pop, and is tested here as well for brokers that do not know it', async () => {
   const { clock, core, requests } = popGroups(['a'], () => true, { tags: ['x', 'wanted'] });
@@ -295,18 +328,21 @@ test('pop() asks for nothing more once its consumer is closed', async () => {
 test.each([
   [true, 20],
   [false, 210],
-])('close() ends the pops that a broker holds, and does not wait for one that cannot (knows how: %s)', async (knowsPopEnd, withinMs) => {
-  const { clock, core } = popGroups(['a', 'b'], () => false, { knowsPopEnd });
-  const consumer = new PopConsumer(core, { group: 'g', topic: 't', handler: () => {} });
-  await consumer.start();
-  await clock.run(1_000);
-  let closed = false;
-  void consumer.close().then(() => {
-    closed = true;
-  });
-  await clock.run(withinMs);
-  expect(closed).toBe(true);
-});
+])(
+  'close() ends the pops that a broker holds, and does not wait for one that cannot (knows how: %s)',
+  async (knowsPopEnd, withinMs) => {
+    const { clock, core } = popGroups(['a', 'b'], () => false, { knowsPopEnd });
+    const consumer = new PopConsumer(core, { group: 'g', topic: 't', handler: () => {} });
+    await consumer.start();
+    await clock.run(1_000);
+    let closed = false;
+    void consumer.close().then(() => {
+      closed = true;
+    });
+    await clock.run(withinMs);
+    expect(closed).toBe(true);
+  },
+);
 
 // Messages delivered to an abandoned pop would be hidden from all consumers and would lose an attempt.
 test('a pop that is asked again at another leader is parked there for as long as its consumer still waits, and no longer', async () => {
@@ -321,7 +357,9 @@ test('a pop that is asked again at another leader is parked there for as long as
   group.elect(2);
   group.net.reset(group.endpoints[0] as string);
   await group.clock.run(20_000);
-  const pops = group.requests.filter(({ op }) => op === Op.pop).map(({ atMs, body }) => ({ atMs, ...(body as Requests[typeof Op.pop]) }));
+  const pops = group.requests
+    .filter(({ op }) => op === Op.pop)
+    .map(({ atMs, body }) => ({ atMs, ...(body as Requests[typeof Op.pop]) }));
   // The last one only asks for the messages of a lost answer.
   expect(pops.map(({ waitMs }) => waitMs > 0)).toEqual([true, true, false]);
   expect(pops.map(({ atMs, waitMs }) => atMs + waitMs)[1]).toBeLessThan(endedMs);
@@ -440,7 +478,12 @@ test('a handler that never ends keeps its message from others for consumeTimeout
 function changesOf(core: ClientCore): [number, boolean | undefined][] {
   const changes: [number, boolean | undefined][] = [];
   const { askLeader } = core;
-  core.askLeader = ((brokerName: string, op: typeof Op.popChange, request: Requests[typeof Op.popChange], timeoutMs: number) => {
+  core.askLeader = ((
+    brokerName: string,
+    op: typeof Op.popChange,
+    request: Requests[typeof Op.popChange],
+    timeoutMs: number,
+  ) => {
     if (op === Op.popChange) changes.push([request.offset, request.begun]);
     return askLeader.call(core, brokerName, op, request, timeoutMs);
   }) as typeof askLeader;
@@ -464,7 +507,12 @@ test.each([
 test('what is popped and not done when its consumer closes has no attempt', async () => {
   const { clock, core } = popGroups(['a', 'b']);
   const changes = changesOf(core);
-  const consumer = new PopConsumer(core, { group: 'g', topic: 't', concurrency: 1, handler: () => new Promise(() => {}) });
+  const consumer = new PopConsumer(core, {
+    group: 'g',
+    topic: 't',
+    concurrency: 1,
+    handler: () => new Promise(() => {}),
+  });
   await consumer.start();
   await clock.run(1_000);
   const closed = consumer.close();
@@ -557,7 +605,8 @@ test('pause() gives back the messages that wait for a busy handler, and concurre
   const consumer = new PopConsumer(core, { group: 'g', topic: 't', concurrency: 1, handler });
   await consumer.start();
   await clock.run(1_500);
-  // Each broker group has shown a backlog. They answer so slowly that all are asked for the free handler, and two messages wait.
+  // Each broker group has shown a backlog. They answer so slowly that all are asked for the free handler, and two
+  // messages wait.
   ends.pop()?.();
   asked.length = 0;
   await clock.run(1_200);
@@ -579,28 +628,31 @@ test.each([
   { maxAttempts: 2, isKnown: true, asked: [Op.popChange] },
   { maxAttempts: 1, isKnown: true, asked: [Op.popDeadLetter] },
   { maxAttempts: 1, isKnown: false, asked: [Op.popDeadLetter, Op.popChange] },
-])('only the last failure makes a dead letter with its reason, if the broker can (%o)', async ({ maxAttempts, isKnown, asked }) => {
-  let given = 0;
-  const { core, clock } = popGroups(['a'], () => given++ === 0, { mostGiven: 1 });
-  const requests: [number, unknown][] = [];
-  const askLeader = async (brokerName: string, op: number, request: never) => {
-    if (op !== Op.pop) requests.push([op, request]);
-    if (op !== Op.popDeadLetter) return core.askLeader(brokerName, op as never, request);
-    if (!isKnown) throw new LedgerError('UNKNOWN_OPERATION');
-    return { body: {} };
-  };
-  const errors: unknown[] = [];
-  const failure = new RangeError('down');
-  const options = {
-    group: 'g',
-    topic: 't',
-    maxAttempts,
-    handler: () => Promise.reject(failure),
-    onError: (error: unknown) => errors.push(error),
-  };
-  await new PopConsumer({ ...core, clientId: 'me', askLeader } as unknown as ClientCore, options).start();
-  await clock.run(100);
-  expect(requests.map(([op]) => op)).toEqual(asked);
-  if (maxAttempts === 1) expect(requests[0]?.[1]).toMatchObject({ reason: 'RangeError: down', member: 'me' });
-  expect(errors).toEqual([failure]);
-});
+])(
+  'only the last failure makes a dead letter with its reason, if the broker can (%o)',
+  async ({ maxAttempts, isKnown, asked }) => {
+    let given = 0;
+    const { core, clock } = popGroups(['a'], () => given++ === 0, { mostGiven: 1 });
+    const requests: [number, unknown][] = [];
+    const askLeader = async (brokerName: string, op: number, request: never) => {
+      if (op !== Op.pop) requests.push([op, request]);
+      if (op !== Op.popDeadLetter) return core.askLeader(brokerName, op as never, request);
+      if (!isKnown) throw new LedgerError('UNKNOWN_OPERATION');
+      return { body: {} };
+    };
+    const errors: unknown[] = [];
+    const failure = new RangeError('down');
+    const options = {
+      group: 'g',
+      topic: 't',
+      maxAttempts,
+      handler: () => Promise.reject(failure),
+      onError: (error: unknown) => errors.push(error),
+    };
+    await new PopConsumer({ ...core, clientId: 'me', askLeader } as unknown as ClientCore, options).start();
+    await clock.run(100);
+    expect(requests.map(([op]) => op)).toEqual(asked);
+    if (maxAttempts === 1) expect(requests[0]?.[1]).toMatchObject({ reason: 'RangeError: down', member: 'me' });
+    expect(errors).toEqual([failure]);
+  },
+);

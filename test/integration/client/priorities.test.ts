@@ -26,10 +26,16 @@ test('every way of sending keeps the priority, and a pop consumer gets the highe
   await producer.send({ topic, body: 'delayed', priority: 3, delayMs: 1 });
   const transactions = client.transactionProducer({ group: 'ways', checkLocalTransaction: () => 'commit' });
   await transactions.sendInTransaction({ topic, body: 'transaction', priority: 4 }, () => 'commit');
-  const sizes = async (): Promise<unknown> => (await client.admin().topics([topic]))[0]?.queues.map(({ maxOffset }) => maxOffset);
+  const sizes = async (): Promise<unknown> =>
+    (await client.admin().topics([topic]))[0]?.queues.map(({ maxOffset }) => maxOffset);
   await vi.waitFor(async () => expect(await sizes()).toEqual([3, 2, 1, 1, 1]), WAIT);
   const seen: (number | undefined)[] = [];
-  const consumer = client.popConsumer({ group: topic, topic, concurrency: 1, handler: ({ priority }) => void seen.push(priority) });
+  const consumer = client.popConsumer({
+    group: topic,
+    topic,
+    concurrency: 1,
+    handler: ({ priority }) => void seen.push(priority),
+  });
   onTestFinished(() => consumer.close());
   await consumer.start();
   await vi.waitFor(() => expect(seen).toEqual([4, 3, 2, 1, 1, undefined, undefined, undefined]), WAIT);
@@ -42,7 +48,10 @@ test('a selector chooses among the queues of the priority', async () => {
 
 test('a deduplication key keeps the priority, and holds across priorities', async () => {
   const message = { topic: 'ranked', body: '', dedupKey: 'once' };
-  expect(await client.producer().send({ ...message, priority: 2 })).toMatchObject({ queueId: 2, offset: expect.any(Number) });
+  expect(await client.producer().send({ ...message, priority: 2 })).toMatchObject({
+    queueId: 2,
+    offset: expect.any(Number),
+  });
   expect(await client.producer().send({ ...message, priority: 1 })).toMatchObject({ duplicate: true });
 });
 
@@ -65,7 +74,10 @@ test.each<[Partial<Message>, RegExp]>([
   [{ priority: -1 }, /priority must be a whole number from 0 to 31/],
   [{ priority: 'high' as never }, /priority must be .* not string "high"/],
   [{ orderingKey: 'k' }, /cannot have an ordering key/],
-  [{ priority: 1, queue: { topic: 'ranked', brokerName: 'any', queueId: 2 } }, /priority 1 of ranked is queue 1, not 2/],
+  [
+    { priority: 1, queue: { topic: 'ranked', brokerName: 'any', queueId: 2 } },
+    /priority 1 of ranked is queue 1, not 2/,
+  ],
   [{ topic: 'plain', priority: 1 }, /plain has no priorities/],
 ])('a message with %o is refused', async (fields, reason) => {
   await expect(client.producer().send({ topic: 'ranked', body: '', ...fields })).rejects.toThrow(reason);
@@ -74,7 +86,9 @@ test.each<[Partial<Message>, RegExp]>([
 test('an ordering key as second argument, and a batch of several priorities, are refused', async () => {
   const message = { topic: 'ranked', body: '' };
   await expect(client.producer().send(message, 'k')).rejects.toThrow(/cannot have an ordering key/);
-  await expect(client.producer().sendBatch([message, { ...message, priority: 1 }])).rejects.toThrow(/the same priority/);
+  await expect(client.producer().sendBatch([message, { ...message, priority: 1 }])).rejects.toThrow(
+    /the same priority/,
+  );
 });
 
 test.each<['createTopic' | 'updateTopic', string, TopicDefinition, RegExp]>([

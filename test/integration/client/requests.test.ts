@@ -56,7 +56,9 @@ const REPLIERS: Readonly<Record<string, (place: Place) => Promise<unknown>>> = {
   'a pop handler': (place) => serve({ ...place, handler: ({ reply, message }) => reply(message.text().toUpperCase()) }),
   'a handler': (place) => closing(client.consumer({ ...place, handler: upper })).start(),
   'a batch handler': (place) =>
-    closing(client.consumer({ ...place, consumeMessageBatchMaxSize: 8, batchHandler: (all) => Promise.all(all.map(upper)) })).start(),
+    closing(
+      client.consumer({ ...place, consumeMessageBatchMaxSize: 8, batchHandler: (all) => Promise.all(all.map(upper)) }),
+    ).start(),
   'a loop': async (place) => {
     let left = 3;
     for await (const message of closing(client.consumer(place))) if ((await upper(message)) && --left === 0) break;
@@ -98,10 +100,15 @@ test('a reply may be text, bytes, any JSON value or empty, and a plain message g
   const place = await newPlace();
   const bodies = ['text', Buffer.from('bytes'), { a: 1 }, 5, null, undefined];
   const seen: unknown[] = [];
-  await serve({ ...place, handler: async (popped) => seen.push([popped.isRequest, await popped.reply(bodies[Number(popped.text())])]) });
+  await serve({
+    ...place,
+    handler: async (popped) => seen.push([popped.isRequest, await popped.reply(bodies[Number(popped.text())])]),
+  });
   await client.producer().send({ topic: place.topic, body: '0' });
   await vi.waitFor(() => expect(seen).toEqual([[false, false]]), WAIT);
-  const replies = await Promise.all(bodies.map((_, at) => client.producer().request({ topic: place.topic, body: String(at) })));
+  const replies = await Promise.all(
+    bodies.map((_, at) => client.producer().request({ topic: place.topic, body: String(at) })),
+  );
   expect(replies.map((reply) => [reply.offset, reply.text()])).toEqual(
     ['text', 'bytes', '{"a":1}', '5', 'null', ''].map((text, at) => [at, text]),
   );
@@ -119,7 +126,9 @@ describe.each(['consumer', 'popConsumer'] as const)('failures in %s', (kind) => 
   test('a retry still replies, and the error of the last attempt reaches the requester', async () => {
     const place = await newPlace();
     await closing(client[kind]({ ...place, maxAttempts: 2, retryBackoffBaseMs: 1, handler })).start();
-    const asked = ['flaky', 'broken', 'hopeless'].map((body) => client.producer().request({ topic: place.topic, body }));
+    const asked = ['flaky', 'broken', 'hopeless'].map((body) =>
+      client.producer().request({ topic: place.topic, body }),
+    );
     const failed = `LedgerError: REQUEST_FAILED: a consumer of ${place.topic} has given the request up:`;
     expect(await Promise.all(asked.map((each) => each.then((reply) => reply.text(), String)))).toEqual([
       'attempt 2',
@@ -130,24 +139,34 @@ describe.each(['consumer', 'popConsumer'] as const)('failures in %s', (kind) => 
 
   test('a request that does not match the schema fails with its issues', async () => {
     const place = await newPlace();
-    await closing(client[kind]({ ...place, topic: defineTopic(place.topic, z.object({ n: z.number() })), handler })).start();
-    await expect(client.producer().request({ topic: place.topic, body: {} })).rejects.toThrow(/REQUEST_FAILED.*is not valid: n: /);
+    await closing(
+      client[kind]({ ...place, topic: defineTopic(place.topic, z.object({ n: z.number() })), handler }),
+    ).start();
+    await expect(client.producer().request({ topic: place.topic, body: {} })).rejects.toThrow(
+      /REQUEST_FAILED.*is not valid: n: /,
+    );
   });
 });
 
 test('deadLetter() fails the request with its reason', async () => {
   const place = await newPlace();
   await serve({ ...place, handler: (popped) => popped.deadLetter(undefined, 'not today') });
-  await expect(client.producer().request({ topic: place.topic, body: '' })).rejects.toThrow(/given the request up: not today$/);
+  await expect(client.producer().request({ topic: place.topic, body: '' })).rejects.toThrow(
+    /given the request up: not today$/,
+  );
 });
 
 test('a schema for replies is checked at both ends, and transforms once', async () => {
   const place = await newPlace();
   const topic = defineTopic(place.topic, z.unknown(), { reply: z.number().transform((n) => n + 100) });
-  const typed = closing(client.popConsumer({ ...place, topic, maxAttempts: 1, handler: ({ data, reply }) => reply(data as number) }));
+  const typed = closing(
+    client.popConsumer({ ...place, topic, maxAttempts: 1, handler: ({ data, reply }) => reply(data as number) }),
+  );
   await typed.start();
   expect((await client.producer().request({ topic, body: 1 })).data).toBe(101);
-  await expect(client.producer().request({ topic, body: 'one' })).rejects.toThrow(/REQUEST_FAILED.*the reply to t\d+ is not valid/);
+  await expect(client.producer().request({ topic, body: 'one' })).rejects.toThrow(
+    /REQUEST_FAILED.*the reply to t\d+ is not valid/,
+  );
   await typed.close();
   await serve({ ...place, handler: ({ reply }) => reply({}) });
   await expect(client.producer().request({ topic, body: 1 })).rejects.toMatchObject({ code: 'INVALID_BODY' });
@@ -180,22 +199,32 @@ test('a worker that comes after the timeout skips the request', async () => {
   // Opens the inbox, so that the next request is sent at once.
   await client.producer().request({ topic: place.topic, body: 'in time' }, { timeoutMs: 600_000 });
   await other.close();
-  await expect(client.producer().request({ topic: place.topic, body: 'late' }, { timeoutMs: 20 })).rejects.toThrow('DEADLINE_EXCEEDED');
+  await expect(client.producer().request({ topic: place.topic, body: 'late' }, { timeoutMs: 20 })).rejects.toThrow(
+    'DEADLINE_EXCEEDED',
+  );
   const reader = client.pullConsumer();
   const [queue] = (await reader.queues(place.topic)) as [MessageQueue];
-  await vi.waitFor(async () => expect(await reader.pull(queue, 1)).toMatchObject({ messages: [], nextOffset: 2 }), WAIT);
+  await vi.waitFor(
+    async () => expect(await reader.pull(queue, 1)).toMatchObject({ messages: [], nextOffset: 2 }),
+    WAIT,
+  );
   const seen: string[] = [];
   await serve({
     ...place,
     handler: (message) => seen.push(message.text()),
     onExpired: (message) => seen.push(`expired: ${message.text()}`),
   });
-  await vi.waitFor(() => expect(seen.toSorted((a, b) => a.localeCompare(b))).toEqual(['expired: late', 'in time']), WAIT);
+  await vi.waitFor(
+    () => expect(seen.toSorted((a, b) => a.localeCompare(b))).toEqual(['expired: late', 'in time']),
+    WAIT,
+  );
 });
 
 test('without the reply topic, nothing is sent', async () => {
   await client.admin().createTopic('alone', { queues: 1 });
-  await expect(client.producer().request({ topic: 'alone', body: '' })).rejects.toThrow('TOPIC_NOT_FOUND: no topic "alone-replies"');
+  await expect(client.producer().request({ topic: 'alone', body: '' })).rejects.toThrow(
+    'TOPIC_NOT_FOUND: no topic "alone-replies"',
+  );
   expect(await secure.exported('alone')).toEqual([]);
 });
 
@@ -209,7 +238,10 @@ test('a requester needs Pub on the topic and Sub on its replies, a replier the r
   const [popped] = await (await userWith('mute', { [topic]: 'Sub', [group]: 'Sub' })).popConsumer(place).pop();
   await expect(popped?.reply('no')).rejects.toThrow(/NO_PERMISSION.*-replies/);
   await popped?.giveBack();
-  await serve({ ...place, handler: upper }, await userWith('replier', { [topic]: 'Sub', [group]: 'Sub', [replies]: 'Pub' }));
+  await serve(
+    { ...place, handler: upper },
+    await userWith('replier', { [topic]: 'Sub', [group]: 'Sub', [replies]: 'Pub' }),
+  );
   expect((await asked).text()).toBe('A');
 });
 
@@ -235,9 +267,15 @@ describe('ledgermq send --wait', () => {
 
   test('ends with the codes for a timeout and for wrong usage', async () => {
     const send = ['send', (await newPlace()).topic, '--body', 'a', '--wait'];
-    expect(await secure.cli(...send, '50ms')).toMatchObject({ exit: 4, stderr: expect.stringContaining('within 50 ms') });
+    expect(await secure.cli(...send, '50ms')).toMatchObject({
+      exit: 4,
+      stderr: expect.stringContaining('within 50 ms'),
+    });
     expect(await secure.cli(...send, 'soon')).toMatchObject({ exit: 2 });
-    expect(await secure.cli(...send, '30d')).toMatchObject({ exit: 2, stderr: expect.stringContaining('--wait can be at most 24d') });
+    expect(await secure.cli(...send, '30d')).toMatchObject({
+      exit: 2,
+      stderr: expect.stringContaining('--wait can be at most 24d'),
+    });
     expect(await secure.cli(...send, '5', '--delay-level', '1')).toMatchObject({
       exit: 2,
       stderr: expect.stringContaining('--wait cannot be combined with --delay-level'),

@@ -58,13 +58,18 @@ const KINDS: Readonly<Record<string, (options: Options, take: Take) => unknown>>
   'a handler': (options, handler) => closing(client.consumer({ ...options, handler })).start(),
   'an ordered handler': (options, handler) => closing(client.consumer({ ...options, ordered: true, handler })).start(),
   'a batch handler': (options, take) =>
-    closing(client.consumer({ ...options, consumeMessageBatchMaxSize: 10, batchHandler: (all) => all.forEach(take) })).start(),
+    closing(
+      client.consumer({ ...options, consumeMessageBatchMaxSize: 10, batchHandler: (all) => all.forEach(take) }),
+    ).start(),
   'a loop': (options, take) => void iterate(options, take),
   'an ordered loop': (options, take) => void iterate({ ...options, ordered: true }, take),
   'a pop handler': (options, handler) => closing(client.popConsumer({ ...options, handler })).start(),
-  'an ordered pop handler': (options, handler) => closing(client.popConsumer({ ...options, ordered: true, handler })).start(),
-  'a pop handler by key': (options, handler) => closing(client.popConsumer({ ...options, ordered: 'key', handler })).start(),
-  'pop()': (options, take) => void popByHand(options, take).catch((error) => expect(error).toMatchObject({ code: 'CLOSED' })),
+  'an ordered pop handler': (options, handler) =>
+    closing(client.popConsumer({ ...options, ordered: true, handler })).start(),
+  'a pop handler by key': (options, handler) =>
+    closing(client.popConsumer({ ...options, ordered: 'key', handler })).start(),
+  'pop()': (options, take) =>
+    void popByHand(options, take).catch((error) => expect(error).toMatchObject({ code: 'CLOSED' })),
 };
 
 describe.each(Object.entries(KINDS))('%s', (_kind, consume) => {
@@ -76,7 +81,8 @@ describe.each(Object.entries(KINDS))('%s', (_kind, consume) => {
     const taken: number[] = [];
     let calls = 0;
     const reports: unknown[] = [];
-    const onError: Options['onError'] = (error, failed) => reports.push([(error as Error).name, failed?.attempt, failed?.isLastAttempt]);
+    const onError: Options['onError'] = (error, failed) =>
+      reports.push([(error as Error).name, failed?.attempt, failed?.isLastAttempt]);
     await consume({ group, topic, consumeFromWhere: 'first', onError }, (message) => {
       // First, because reading `data` of an invalid message would throw and hide the call.
       calls++;
@@ -84,7 +90,9 @@ describe.each(Object.entries(KINDS))('%s', (_kind, consume) => {
     });
     const deadLetters = client.admin().deadLetters(group);
     await vi.waitFor(async () => expect((await deadLetters.list()).letters).toHaveLength(2), WAIT);
-    const letters = (await deadLetters.list()).letters.toSorted((a, b) => a.message.text().localeCompare(b.message.text()));
+    const letters = (await deadLetters.list()).letters.toSorted((a, b) =>
+      a.message.text().localeCompare(b.message.text()),
+    );
     expect(letters).toMatchObject([
       { attempts: 1, reason: expect.stringContaining(`the body from ${topic.name} is not valid: n: `) },
       { attempts: 1, reason: expect.stringContaining('is not valid: SyntaxError') },
@@ -103,32 +111,39 @@ test('a broadcasting consumer reports an invalid message, and goes on', async ()
   const seen: unknown[] = [];
   const options = { group: topic.name, topic, messageModel: 'broadcasting', consumeFromWhere: 'first' } as const;
   await closing(
-    client.consumer({ ...options, handler: (message) => seen.push(message.text()), onError: (error) => seen.push(error) }),
+    client.consumer({
+      ...options,
+      handler: (message) => seen.push(message.text()),
+      onError: (error) => seen.push(error),
+    }),
   ).start();
   await vi.waitFor(() => expect(seen).toMatchObject([{ code: 'INVALID_BODY' }, '{"n":1}']), WAIT);
 });
 
-test.each(['consumer', 'popConsumer'] as const)('%s checks each message with the schema of its topic, also a retried one', async (kind) => {
-  const numbers = await newTopic();
-  const words = defineTopic(`t${topics++}`, z.string().toUpperCase());
-  await client.producer().send({ topic: numbers, body: { n: 1 } });
-  await client.producer().send({ topic: words, body: 'a' });
-  const retried = new Set<unknown>();
-  const consumer = client[kind]({
-    group: numbers.name,
-    topics: [numbers, words],
-    consumeFromWhere: 'first',
-    retryBackoffBaseMs: 1,
-    filter: ({ data }) => data !== 'a',
-    handler: (message: ReceivedMessage) => {
-      message.detach();
-      if (message.reconsumeTimes === 0) throw new Error('once more');
-      retried.add(message.data);
-    },
-  });
-  await closing(consumer).start();
-  await vi.waitFor(() => expect(retried).toEqual(new Set([{ n: 101 }, 'A'])), WAIT);
-});
+test.each(['consumer', 'popConsumer'] as const)(
+  '%s checks each message with the schema of its topic, also a retried one',
+  async (kind) => {
+    const numbers = await newTopic();
+    const words = defineTopic(`t${topics++}`, z.string().toUpperCase());
+    await client.producer().send({ topic: numbers, body: { n: 1 } });
+    await client.producer().send({ topic: words, body: 'a' });
+    const retried = new Set<unknown>();
+    const consumer = client[kind]({
+      group: numbers.name,
+      topics: [numbers, words],
+      consumeFromWhere: 'first',
+      retryBackoffBaseMs: 1,
+      filter: ({ data }) => data !== 'a',
+      handler: (message: ReceivedMessage) => {
+        message.detach();
+        if (message.reconsumeTimes === 0) throw new Error('once more');
+        retried.add(message.data);
+      },
+    });
+    await closing(consumer).start();
+    await vi.waitFor(() => expect(retried).toEqual(new Set([{ n: 101 }, 'A'])), WAIT);
+  },
+);
 
 test('pulls and the admin API take a definition in place of the name', async () => {
   const topic = await newTopic();
@@ -173,5 +188,8 @@ test('a schedule takes a definition, and checks its body when it is set', async 
 test('a broker that creates topics at a send also creates the reply topic', async () => {
   const topic = await newTopic();
   await closing(client.popConsumer({ group: topic.name, topic, handler: ({ data, reply }) => reply(data) })).start();
-  expect(await client.producer().request({ topic, body: { n: 1 } })).toMatchObject({ topic: `${topic.name}-replies`, data: { n: 101 } });
+  expect(await client.producer().request({ topic, body: { n: 1 } })).toMatchObject({
+    topic: `${topic.name}-replies`,
+    data: { n: 101 },
+  });
 });

@@ -47,10 +47,16 @@ export class Company {
   async start(): Promise<void> {
     vi.stubEnv('NODE_OPTIONS', `--import=${join(import.meta.dirname, '../e2e/shifted-clock.ts')}`);
     vi.stubEnv('LEDGERMQ_TEST_SHIFT_FILE', this.file('shift', String(-PAST_MS)));
-    const access = { clientAccess: 'enforce', adminPasswordFile: this.passwordFile, signingKeyFile: this.file('key', 'k'.repeat(64)) };
+    const access = {
+      clientAccess: 'enforce',
+      adminPasswordFile: this.passwordFile,
+      signingKeyFile: this.file('key', 'k'.repeat(64)),
+    };
     const transactions = { transactionTimeoutMs: 0, transactionCheckIntervalMs: 500, transactionCheckMax: 1 };
     const settings = { ...access, ...transactions, segmentBytes: SEGMENT_BYTES };
-    this.cluster = await TestCluster.start(settings, { groups: BROKER_NAMES.length, replicas: 1 }).finally(() => vi.unstubAllEnvs());
+    this.cluster = await TestCluster.start(settings, { groups: BROKER_NAMES.length, replicas: 1 }).finally(() =>
+      vi.unstubAllEnvs(),
+    );
 
     const users = this.client('admin').admin().users();
     for (const [name, permissions] of Object.entries(USERS))
@@ -72,7 +78,11 @@ export class Company {
 
   /** For single requests of the native protocol. */
   core(user: UserName, events: Parameters<typeof openCore>[2] = {}): ClientCore {
-    const options = { endpoints: this.cluster.local.endpoints, credentials: { user, password: PASSWORD }, logger: false } as const;
+    const options = {
+      endpoints: this.cluster.local.endpoints,
+      credentials: { user, password: PASSWORD },
+      logger: false,
+    } as const;
     const core = openCore(options, 'test', events);
     this.#cores.push(core);
     return core;

@@ -1,8 +1,9 @@
 /**
  * A user who is denied a topic neither sees nor changes its data, under whichever name it asks.
  *
- * payroll.ts puts markers into each place where data can rest. targets.ts finds all topics that the brokers then have. Each file in
- * `channels` has a probe for each request of one protocol, and sweep.ts sends them and searches the answers.
+ * payroll.ts puts markers into each place where data can rest. targets.ts finds all topics that the brokers then have.
+ * Each file in `channels` has a probe for each request of one protocol, and sweep.ts sends them and searches the
+ * answers.
  */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { ClientCore } from '../../../src/client/client-core.ts';
@@ -41,7 +42,12 @@ afterAll(() => {
 async function sweepAs(user: UserName, name: string, channel: Channel, kinds: readonly Kind[]): Promise<Findings> {
   const isOwner = user === 'payroll';
   const secrets = isOwner ? payroll.secrets.filter(canBeLookedUp) : payroll.secrets;
-  const targets = new Targets(spots, secrets, `${isOwner ? user : SALES}-${user}-${name}`, isOwner || user === 'operator');
+  const targets = new Targets(
+    spots,
+    secrets,
+    `${isOwner ? user : SALES}-${user}-${name}`,
+    isOwner || user === 'operator',
+  );
 
   const core = company.core(user);
   for (const request of namesOf(channel, 'consumes')) await rewind(core, targets.groupFor(request), spots);
@@ -102,7 +108,8 @@ describe.each(CHANNELS)('%s', (name, channel) => {
 
 describe("a user who is denied the topics, but has the payroll's consumer groups", () => {
   const FAILED = ['deadJob', 'deadMessage', 'dueRetry'];
-  const otherMarkers = (findings: Findings): string[] => markersOf(findings).filter((found) => !FAILED.includes(placeOf(found)));
+  const otherMarkers = (findings: Findings): string[] =>
+    markersOf(findings).filter((found) => !FAILED.includes(placeOf(found)));
 
   test.each(Object.entries({ native, remoting }))(
     'sees their dead letters and due retries, and nothing else: %s',

@@ -15,7 +15,9 @@ export const markersIn = (text: string): string[] => text.match(MARKER) ?? [];
 
 /** The text, followed by the decoded form of all that could be Base64. */
 export function withDecoded(text: string): string {
-  const decoded = BASE64.flatMap((alphabet) => text.match(alphabet) ?? []).map((run) => Buffer.from(run, 'base64').toString('latin1'));
+  const decoded = BASE64.flatMap((alphabet) => text.match(alphabet) ?? []).map((run) =>
+    Buffer.from(run, 'base64').toString('latin1'),
+  );
   return [text, ...decoded].join('\n');
 }
 
@@ -28,7 +30,11 @@ export function textOfBatches(raw: Uint8Array): string {
     const end = at + bytes.readUInt32LE(at + Batch.sizeBytes);
     const codec = batchCodec(bytes, at);
     if (codec !== Codec.none) {
-      const bodies = decompressBodies(codec, bytes.subarray(bodiesWithin(bytes, at).at, end), batchBodiesBytes(bytes, at));
+      const bodies = decompressBodies(
+        codec,
+        bytes.subarray(bodiesWithin(bytes, at).at, end),
+        batchBodiesBytes(bytes, at),
+      );
       texts.push(Buffer.from(bodies).toString('latin1'));
     }
     at = end;

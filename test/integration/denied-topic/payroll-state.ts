@@ -57,7 +57,8 @@ async function answersTo(admin: ClientCore, questions: readonly Question[]): Pro
   for (const brokerName of BROKER_NAMES) {
     for (const [op, request] of questions) {
       answers[`${brokerName} ${op} ${JSON.stringify(request)}`] = await admin.askLeader(brokerName, op, request).then(
-        ({ body }) => JSON.stringify(body, (name, value) => (TIMES.has(name) || name === SHARED_ROOM ? undefined : value)),
+        ({ body }) =>
+          JSON.stringify(body, (name, value) => (TIMES.has(name) || name === SHARED_ROOM ? undefined : value)),
         (error) => (error.code.endsWith('_NOT_FOUND') ? error.code : Promise.reject(error)),
       );
     }

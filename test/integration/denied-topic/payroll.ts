@@ -100,11 +100,13 @@ export class Payroll {
 
     const filler = this.#company.client('admin');
     await filler.admin().createTopic('filler', { queues: 1 }, ['a']);
-    for (let sent = 0; sent <= SEGMENT_BYTES; sent += MIB) await filler.producer().send({ topic: 'filler', body: randomBytes(MIB) });
+    for (let sent = 0; sent <= SEGMENT_BYTES; sent += MIB)
+      await filler.producer().send({ topic: 'filler', body: randomBytes(MIB) });
     await filler.admin().deleteTopic('filler');
 
     this.#company.endPast();
-    const startOfLog = async (): Promise<number> => (await this.#admin.askLeader('a', Op.raftStatus, {})).body.startPosition;
+    const startOfLog = async (): Promise<number> =>
+      (await this.#admin.askLeader('a', Op.raftStatus, {})).body.startPosition;
     await until('the first segment is deleted', async () => (await startOfLog()) >= SEGMENT_BYTES, PATIENCE_MS);
     await (await this.#take('keptBacklog')).giveBack(HOUR_MS);
   }
@@ -136,7 +138,11 @@ export class Payroll {
     const queue = this.#client.jobs(JOBS);
     const worker = await queue.work(handler, { onError: () => undefined });
     const expected = place === 'deadJob' ? 'deadLetter' : 'retrying';
-    await until(`the state ${expected}`, async () => (await queue.state(this.#idOf(place)))?.state === expected, PATIENCE_MS);
+    await until(
+      `the state ${expected}`,
+      async () => (await queue.state(this.#idOf(place)))?.state === expected,
+      PATIENCE_MS,
+    );
     await worker.close();
   }
 
@@ -168,10 +174,16 @@ export class Payroll {
     await consumer.close();
   }
 
-  /** A transaction is discarded after a check without an outcome, unless a member of its producer group wants the broker to wait. */
+  /**
+   * A transaction is discarded after a check without an outcome, unless a member of its producer group wants the broker
+   * to wait.
+   */
   async #transactions(): Promise<void> {
     const begin = async (place: string, group: string) => {
-      const producer = this.#client.transactionProducer({ group, checkLocalTransaction: async () => 'unknown' as const });
+      const producer = this.#client.transactionProducer({
+        group,
+        checkLocalTransaction: async () => 'unknown' as const,
+      });
       const { msgId, transactionId } = await producer.begin({ topic: STREAM, ...this.#content(place) });
       this.#remember(place, STREAM, { msgId }, { transaction: Number(transactionId.split('-')[1]) });
       return producer;
@@ -181,13 +193,17 @@ export class Payroll {
     await this.#untilStored(DISCARDED_HALF_MESSAGES_TOPIC);
     await clueless.close();
 
-    const keepOpen = () => this.#admin.askLeader('a', Op.producerHeartbeat, { group: PRODUCER_GROUP, waitForOutcome: true });
+    const keepOpen = () =>
+      this.#admin.askLeader('a', Op.producerHeartbeat, { group: PRODUCER_GROUP, waitForOutcome: true });
     await keepOpen();
     this.#heartbeats = setInterval(keepOpen, 2_000);
     await (await begin('openTransaction', PRODUCER_GROUP)).close();
   }
 
-  /** The delayed job of one queue has arrived in the second broker group. That of the other has left the first, and is in neither. */
+  /**
+   * The delayed job of one queue has arrived in the second broker group. That of the other has left the first, and is
+   * in neither.
+   */
   async #moving(): Promise<void> {
     const port = topicPortOf(this.#admin, groupsOf(this.#admin));
     const interrupted: typeof port = {
@@ -205,7 +221,10 @@ export class Payroll {
     await expect(new TopicAdmin(interrupted).move(MOVING, 'b')).rejects.toThrow('the command was killed');
   }
 
-  async #finish(place: string, { isContentKept, padding = '' }: { isContentKept: boolean; padding?: string }): Promise<void> {
+  async #finish(
+    place: string,
+    { isContentKept, padding = '' }: { isContentKept: boolean; padding?: string },
+  ): Promise<void> {
     const queue = this.#client.jobs(JOBS);
     const options = { keepResult: true };
     const added = await (isContentKept
@@ -220,7 +239,9 @@ export class Payroll {
     const consumer = this.#client.popConsumer({ group: JOBS, topic: JOBS, invisibleMs: HOUR_MS });
     const job = (await consumer.pop(1))[0] as PoppedMessage;
     expect(job?.msgId).toBe(this.#idOf(place));
-    Object.assign(this.secrets.find((secret) => secret.place === place) as Secret, { checkpoint: job.receipt.checkpoint });
+    Object.assign(this.secrets.find((secret) => secret.place === place) as Secret, {
+      checkpoint: job.receipt.checkpoint,
+    });
     return job;
   }
 
@@ -260,7 +281,12 @@ export class Payroll {
     return marker(place, field);
   }
 
-  #remember(place: string, topic: string, { msgId, offset }: { msgId: string; offset?: number | null }, more = {}): void {
+  #remember(
+    place: string,
+    topic: string,
+    { msgId, offset }: { msgId: string; offset?: number | null },
+    more = {},
+  ): void {
     this.secrets.push({ place, topic, id: msgId, offset: offset ?? 0, checkpoint: 1, transaction: 0, ...more });
   }
 

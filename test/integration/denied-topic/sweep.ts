@@ -44,7 +44,10 @@ export interface Channel {
   readonly requestNames: readonly string[];
   /** For each of these names a probe, or the reason why it needs none. */
   readonly probes: Readonly<Record<string, Probe | string>>;
-  /** The requests, and PUSH, that must show something to the owner. Otherwise a malformed probe would pass for one that finds no leak. */
+  /**
+   * The requests, and PUSH, that must show something to the owner. Otherwise a malformed probe would pass for one that
+   * finds no leak.
+   */
   readonly revealing: readonly string[];
   /** Its requests are cheap enough to try every combination of topic, consumer group and message. */
   readonly isExhaustive?: boolean;
@@ -52,7 +55,9 @@ export interface Channel {
 }
 
 export function namesOf({ probes }: Channel, kind: Kind): string[] {
-  return Object.entries(probes).flatMap(([name, probe]) => (typeof probe !== 'string' && probe.kind === kind ? [name] : []));
+  return Object.entries(probes).flatMap(([name, probe]) =>
+    typeof probe !== 'string' && probe.kind === kind ? [name] : [],
+  );
 }
 
 export interface Findings {
@@ -67,13 +72,19 @@ export interface Findings {
 /** Lists leave out what the user may not see, so a client that looks there first finds no topic. */
 const REFUSAL = /NO_PERMISSION|no permission|only a super user|no topic \\?"?payroll/;
 /** The brokers have not answered, or have failed. */
-const NO_ANSWER = /\b(DEADLINE_EXCEEDED|CONNECTION_LOST|NO_ROUTE|UNREACHABLE|BUSY|INTERNAL|UNAUTHORIZED|AUTHENTICATION_FAILED|TOO_MANY)/;
+const NO_ANSWER =
+  /\b(DEADLINE_EXCEEDED|CONNECTION_LOST|NO_ROUTE|UNREACHABLE|BUSY|INTERNAL|UNAUTHORIZED|AUTHENTICATION_FAILED|TOO_MANY)/;
 /** The code of an error stands before this place. Later, an answer may list other refusals. */
 const CODE_END = 100;
 const AT_ONCE = 16;
 
 /** @param kinds in the order in which their requests are sent */
-export async function sweep(channel: Channel, connection: Connection, targets: Targets, kinds: readonly Kind[]): Promise<Findings> {
+export async function sweep(
+  channel: Channel,
+  connection: Connection,
+  targets: Targets,
+  kinds: readonly Kind[],
+): Promise<Findings> {
   const findings: Findings = { shown: new Map(), refused: new Set(), revealing: new Set() };
   const note = (name: string, asked: string, answer: string): void => {
     if (NO_ANSWER.test(answer.slice(0, CODE_END))) throw new Error(`${name} ${asked}: ${answer}`);

@@ -48,7 +48,9 @@ export async function findSpots(admin: ClientCore): Promise<Spot[]> {
   // No answer names the topics of results, so a request has to guess their numbers.
   const known = new Set(spots.filter(({ brokerName }) => brokerName === 'a').map(({ topicNumber }) => topicNumber));
   expect(Math.max(...known)).toBeLessThan(TOPIC_NUMBERS / 2);
-  const unknown = Array.from({ length: Math.max(...known) }, (_, number) => number).filter((number) => !known.has(number));
+  const unknown = Array.from({ length: Math.max(...known) }, (_, number) => number).filter(
+    (number) => !known.has(number),
+  );
   const guesses = RESULTS_TOPICS.flatMap((topic) => unknown.map((topicNumber) => ({ topic, topicNumber })));
   return [...spots, ...guesses.map((guess) => ({ ...guess, brokerName: 'a', queueId: 0, offset: 0 }))];
 }
@@ -92,7 +94,9 @@ export class Targets {
     const namesMessage = MESSAGE_FIELDS.some((field) => uses.has(field));
     const ownGroup = probe.kind === 'consumes' ? this.groupFor(name) : this.#ownGroup;
     const isDisguised = probe.kind !== 'reads' && uses.has('topic');
-    const targets = isExhaustive ? this.#all(ownGroup, namesMessage) : this.#likely(isDisguised ? ownGroup : null, namesMessage);
+    const targets = isExhaustive
+      ? this.#all(ownGroup, namesMessage)
+      : this.#likely(isDisguised ? ownGroup : null, namesMessage);
 
     const requests = new Map<string, unknown>();
     for (const target of targets) {
@@ -110,7 +114,9 @@ export class Targets {
   #fieldsOf(probe: Probe): Set<string> {
     const fields = new Set<string>();
     const sample = targetOf(this.#spots[0] as Spot, JOBS, this.#secrets[0] as Secret);
-    probe.requests(new Proxy(sample, { get: (target, field) => fields.add(field as string) && Reflect.get(target, field) }));
+    probe.requests(
+      new Proxy(sample, { get: (target, field) => fields.add(field as string) && Reflect.get(target, field) }),
+    );
     return fields;
   }
 
@@ -124,17 +130,24 @@ export class Targets {
 
   /**
    * Each spot and each message once, with its own topic and consumer group.
-   * @param disguise a consumer group of the user, which is named in place of those. Messages are then sought among the timers
+   * @param disguise a consumer group of the user, which is named in place of those. Messages are then sought among the
+   * timers
    */
   #likely(disguise: string | null, namesMessage: boolean): Target[] {
     const at = (spot: Spot, secret: Secret): Target => targetOf(spot, disguise ?? groupOf(spot.topic), secret);
-    const ofSpots = (namesMessage ? this.#firstSpots() : this.#spots).map((spot) => at(spot, this.#secrets[0] as Secret));
-    const ofSecrets = this.#secrets.map((secret) => at(this.#spotOf(disguise === null ? secret.topic : WHEEL_TOPIC), secret));
+    const ofSpots = (namesMessage ? this.#firstSpots() : this.#spots).map((spot) =>
+      at(spot, this.#secrets[0] as Secret),
+    );
+    const ofSecrets = this.#secrets.map((secret) =>
+      at(this.#spotOf(disguise === null ? secret.topic : WHEEL_TOPIC), secret),
+    );
     return namesMessage ? [...ofSpots, ...ofSecrets] : ofSpots;
   }
 
   #firstSpots(): Spot[] {
-    return [...Map.groupBy(this.#spots, ({ topic, brokerName }) => `${topic} ${brokerName}`).values()].map(([spot]) => spot as Spot);
+    return [...Map.groupBy(this.#spots, ({ topic, brokerName }) => `${topic} ${brokerName}`).values()].map(
+      ([spot]) => spot as Spot,
+    );
   }
 
   #spotOf(topic: string): Spot {
@@ -147,14 +160,24 @@ function targetOf(spot: Spot, group: string, { place, id, offset, checkpoint, tr
   return { ...spot, group, id, key, checkpoint, transaction, sentOffset: offset };
 }
 
-/** The kinds of internal topics, from the product's tables, that the brokers do not have. No request finds those of results, so their markers stand for them. */
+/**
+ * The kinds of internal topics, from the product's tables, that the brokers do not have. No request finds those of
+ * results, so their markers stand for them.
+ */
 export function missingInternalTopics(spots: readonly Spot[]): string[] {
-  return [...SHARED_TOPICS, ...GROUP_TOPIC_PREFIXES].filter((name) => !spots.some(({ topic }) => topic.startsWith(name)));
+  return [...SHARED_TOPICS, ...GROUP_TOPIC_PREFIXES].filter(
+    (name) => !spots.some(({ topic }) => topic.startsWith(name)),
+  );
 }
 
-/** Makes a consumer group begin at the first message of each queue, as far as the user may. A new group skips an old log. */
+/**
+ * Makes a consumer group begin at the first message of each queue, as far as the user may. A new group skips an old
+ * log.
+ */
 export async function rewind(user: ClientCore, group: string, spots: readonly Spot[]): Promise<void> {
   const queues = Map.groupBy(spots, ({ topic, brokerName, queueId }) => `${topic} ${brokerName} ${queueId}`);
   const firsts = [...queues.values()].map(([first]) => first as Spot);
-  await Promise.allSettled(firsts.map(({ brokerName, ...place }) => user.askLeader(brokerName, Op.groupResetOffset, { group, ...place })));
+  await Promise.allSettled(
+    firsts.map(({ brokerName, ...place }) => user.askLeader(brokerName, Op.groupResetOffset, { group, ...place })),
+  );
 }

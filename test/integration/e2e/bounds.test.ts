@@ -34,7 +34,9 @@ const started = async (): Promise<TestCluster> => {
 /** Sends `count` messages, up to WINDOW of them concurrently. */
 async function send(producer: Producer, topic: string, count: number): Promise<void> {
   for (let sent = 0; sent < count; sent += WINDOW) {
-    await Promise.all(Array.from({ length: Math.min(WINDOW, count - sent) }, () => producer.send({ topic, body: body() })));
+    await Promise.all(
+      Array.from({ length: Math.min(WINDOW, count - sent) }, () => producer.send({ topic, body: body() })),
+    );
   }
 }
 
@@ -98,7 +100,8 @@ describe('bounds under a fault', () => {
       })();
       const sample = async (): Promise<number> => {
         let sum = 0;
-        for (let n = 0; n < 5; n++, await sleep(500)) sum += (await cluster.metric(leader, 'process_resident_memory_bytes')) ?? Number.NaN;
+        for (let n = 0; n < 5; n++, await sleep(500))
+          sum += (await cluster.metric(leader, 'process_resident_memory_bytes')) ?? Number.NaN;
         return sum / 5;
       };
       // Measures only after enough traffic has filled the hot tail, the pools and the bounded tables.
@@ -114,7 +117,9 @@ describe('bounds under a fault', () => {
       const middle = meanOf(samples);
       const spread = Math.max(...samples.map((one) => Math.abs(one / middle - 1)));
       const mib = (bytes: number): string => (bytes / 2 ** 20).toFixed(0);
-      const tenths = Array.from({ length: 10 }, (_, at) => samples.slice((at * samples.length) / 10, ((at + 1) * samples.length) / 10));
+      const tenths = Array.from({ length: 10 }, (_, at) =>
+        samples.slice((at * samples.length) / 10, ((at + 1) * samples.length) / 10),
+      );
       if (follower === 'frozen') cluster.local.replica(victim).signal('SIGCONT');
       console.log(
         `${follower} follower: leader's memory over ${FLAT_MINUTES} min: ${mib(Math.min(...samples))} … ${mib(Math.max(...samples))} MiB, ±${(100 * spread).toFixed(1)} % (aim ±${100 * FLAT} %); by tenths of the time ${tenths

@@ -31,7 +31,10 @@ describe('command line', () => {
       perm: 'rw',
       messageType: 'normal',
     });
-    expect(await cluster.json('topic', 'update', 'orders', '--queues', '3', '--perm', 'r')).toMatchObject({ queues: 3, perm: 'r' });
+    expect(await cluster.json('topic', 'update', 'orders', '--queues', '3', '--perm', 'r')).toMatchObject({
+      queues: 3,
+      perm: 'r',
+    });
     expect(await cluster.json('topic', 'update', 'orders', '--perm', 'rw')).toMatchObject({ queues: 3, perm: 'rw' });
     expect(await cluster.json('topic', 'list')).toMatchObject({
       topics: expect.arrayContaining([expect.objectContaining({ topic: 'orders', queues: 3, messages: 0 })]),
@@ -77,7 +80,9 @@ describe('command line', () => {
       `${numbered(9, 1).join('\n')}\n`,
     );
     expect(many.exit).toBe(Exit.done);
-    expect(lines(many.stdout)).toEqual(numbered(9, 1).map((_, at) => expect.objectContaining({ msgId: MESSAGE_ID, offset: at + 1 })));
+    expect(lines(many.stdout)).toEqual(
+      numbered(9, 1).map((_, at) => expect.objectContaining({ msgId: MESSAGE_ID, offset: at + 1 })),
+    );
 
     const shown = {
       msgId: sent['msgId'],
@@ -90,10 +95,24 @@ describe('command line', () => {
       body: 'hello',
     };
     expect(await cluster.json('message', 'get', sent['msgId'] as string)).toMatchObject(shown);
-    expect(await cluster.json('message', 'get', '--topic', 'sales', '--queue', '0', '--offset', '0')).toMatchObject(shown);
+    expect(await cluster.json('message', 'get', '--topic', 'sales', '--queue', '0', '--offset', '0')).toMatchObject(
+      shown,
+    );
     expect((await cluster.cli('message', 'get', '--topic', 'sales', '--offset', '99')).exit).toBe(Exit.failed);
 
-    const consumed = await cluster.cli('consume', 'sales', '--group', 'desk', '--from', 'first', '--max', '4', '--timeout', '30', '--json');
+    const consumed = await cluster.cli(
+      'consume',
+      'sales',
+      '--group',
+      'desk',
+      '--from',
+      'first',
+      '--max',
+      '4',
+      '--timeout',
+      '30',
+      '--json',
+    );
     expect(consumed.exit, consumed.stderr).toBe(Exit.done);
     expect(lines(consumed.stdout)).toEqual(
       ['hello', ...numbered(3, 1)].map((body, offset) => expect.objectContaining({ body, offset, topic: 'sales' })),
@@ -107,7 +126,9 @@ describe('command line', () => {
       members: [],
       queues: [{ topic: 'sales', queueId: 0, committedOffset: 4, maxOffset: 10, lag: 6 }],
     });
-    expect(await cluster.json('group', 'reset-offset', 'desk', '--topic', 'sales', '--queue', '0', '--offset', '8')).toEqual({
+    expect(
+      await cluster.json('group', 'reset-offset', 'desk', '--topic', 'sales', '--queue', '0', '--offset', '8'),
+    ).toEqual({
       group: 'desk',
       topic: 'sales',
       queues: [{ brokerName: 'a', queueId: 0, previous: 4, offset: 8, repeats: 0, skips: 4 }],
@@ -132,13 +153,19 @@ describe('command line', () => {
       [1, 2, 3].map((id) => [id, id === leader ? 'leader' : 'follower']),
     );
     const target = (leader % 3) + 1;
-    expect(await cluster.json('raft', 'transfer', '--to', String(target))).toMatchObject({ brokerName: 'a', leader: target });
+    expect(await cluster.json('raft', 'transfer', '--to', String(target))).toMatchObject({
+      brokerName: 'a',
+      leader: target,
+    });
     expect(await cluster.local.waitLeader()).toBe(target);
     const raft = (await cluster.json('raft', 'status'))['replicas'] as Record<string, unknown>[];
     expect(raft.map(({ reachable }) => reachable)).toEqual([true, true, true]);
     expect(raft.every(({ term }) => Number(term) > (group?.term ?? 0))).toBe(true);
     const verified = await cluster.json('verify');
-    expect(verified).toMatchObject({ identical: true, groups: [{ brokerName: 'a', replicaIds: [1, 2, 3], difference: null }] });
+    expect(verified).toMatchObject({
+      identical: true,
+      groups: [{ brokerName: 'a', replicaIds: [1, 2, 3], difference: null }],
+    });
 
     const other = (target % 3) + 1;
     await cluster.local.kill(other);
@@ -156,7 +183,9 @@ describe('command line', () => {
     expect((await cli(['cluster', 'status', '--endpoint', 'ws://127.0.0.1:1'])).exit).toBe(Exit.unreachable);
     expect((await cli(['send', 't', '--body', 'x', '--endpoint', 'ws://127.0.0.1:1'])).exit).toBe(Exit.unreachable);
     await cluster.json('topic', 'create', 'idle', '--queues', '1');
-    expect((await cluster.cli('consume', 'idle', '--group', 'idle', '--max', '1', '--timeout', '0.2')).exit).toBe(Exit.timedOut);
+    expect((await cluster.cli('consume', 'idle', '--group', 'idle', '--max', '1', '--timeout', '0.2')).exit).toBe(
+      Exit.timedOut,
+    );
     expect((await cluster.cli('consume', 'idle', '--group', 'idle', '--timeout', '0.2')).exit).toBe(Exit.done);
     const nowhere = await cluster.cli('consume', 'no-such-topic', '--group', 'idle', '--timeout', '0.2');
     expect(nowhere).toMatchObject({ exit: Exit.failed, stderr: expect.stringContaining('TOPIC_NOT_FOUND') });
@@ -272,17 +301,45 @@ describe('command line', () => {
       seconds: expect.any(Number),
     };
     for (const mode of ['sync', 'async', 'batch']) {
-      const args = ['--topic', 'bench', '--size', '64', '--seconds', '0.5', '--warmup', '0.1', '--mode', mode, '--concurrency', '8'];
+      const args = [
+        '--topic',
+        'bench',
+        '--size',
+        '64',
+        '--seconds',
+        '0.5',
+        '--warmup',
+        '0.1',
+        '--mode',
+        mode,
+        '--concurrency',
+        '8',
+      ];
       const result = await cluster.json('bench', 'produce', ...args);
       expect(result).toEqual({ ...shape, mode: expect.stringContaining(mode) });
       expect(result['msgs_per_s']).toBeGreaterThan(0);
     }
-    expect(await cluster.json('bench', 'consume', '--topic', 'bench', '--group', 'bench', '--size', '64')).toMatchObject({
+    expect(
+      await cluster.json('bench', 'consume', '--topic', 'bench', '--group', 'bench', '--size', '64'),
+    ).toMatchObject({
       ...shape,
       msg_bytes: expect.any(Number),
     });
     expect(
-      await cluster.json('bench', 'e2e', '--topic', 'bench-e2e', '--size', '64', '--seconds', '0.5', '--warmup', '0.1', '--rate', '500'),
+      await cluster.json(
+        'bench',
+        'e2e',
+        '--topic',
+        'bench-e2e',
+        '--size',
+        '64',
+        '--seconds',
+        '0.5',
+        '--warmup',
+        '0.1',
+        '--rate',
+        '500',
+      ),
     ).toMatchObject(shape);
   }, 60_000);
 
@@ -347,7 +404,10 @@ describe('command line', () => {
       const exited = once(child, 'exit');
       await until('the message is printed', () => output === 'only one\n');
       await own.local.kill();
-      const [code, signal] = await Promise.race([exited, until('it ends', () => child.exitCode !== null, 20_000).then(() => exited)]);
+      const [code, signal] = await Promise.race([
+        exited,
+        until('it ends', () => child.exitCode !== null, 20_000).then(() => exited),
+      ]);
       expect(signal).toBeNull();
       expect([Exit.unreachable, Exit.timedOut]).toContain(code);
     } finally {

@@ -20,16 +20,27 @@ const ORDINARY = [
 /** These judge the machine, which the tests share. */
 const OF_THE_MACHINE = ['sendSlow', 'diskHigh', 'replicaBehind'];
 
-/** What a cluster tells its operator about faults: refusals, errors of its gateways, warnings in its logs, and findings. */
+/**
+ * What a cluster tells its operator about faults: refusals, errors of its gateways, warnings in its logs, and findings.
+ */
 export async function complaintsOf(cluster: TestCluster): Promise<string[]> {
-  return [...(await refusalsOf(cluster)), ...(await gatewayErrorsOf(cluster)), ...warningsOf(cluster), ...(await findingsOf(cluster))];
+  return [
+    ...(await refusalsOf(cluster)),
+    ...(await gatewayErrorsOf(cluster)),
+    ...warningsOf(cluster),
+    ...(await findingsOf(cluster)),
+  ];
 }
 
 async function refusalsOf({ local }: TestCluster): Promise<string[]> {
   const core = openCore({ endpoints: local.endpoints }, 'test', {});
-  const asked = local.brokerNames.map(async (name) => (await core.askLeader(name, Op.diagnose, {}, ASK_MS)).body.refusals ?? []);
+  const asked = local.brokerNames.map(
+    async (name) => (await core.askLeader(name, Op.diagnose, {}, ASK_MS)).body.refusals ?? [],
+  );
   const refusals = await Promise.all(asked).finally(() => core.close());
-  return refusals.flat().map(({ operation, code, count, group, topic }) => `${operation} ${group} ${topic}: ${code}, ${count} times`);
+  return refusals
+    .flat()
+    .map(({ operation, code, count, group, topic }) => `${operation} ${group} ${topic}: ${code}, ${count} times`);
 }
 
 async function gatewayErrorsOf({ local }: TestCluster): Promise<string[]> {
@@ -42,7 +53,9 @@ async function gatewayErrorsOf({ local }: TestCluster): Promise<string[]> {
 /** Without those of a replica's start, which are about its settings. */
 function warningsOf({ local }: TestCluster): string[] {
   const lines = local.replicas.flatMap(({ logFile }) => readFileSync(logFile, 'utf8').split('\n'));
-  return lines.filter((line) => /^\{"level":"(warn|error|fatal)"/.test(line) && !line.includes('"event":"doubtful configuration"'));
+  return lines.filter(
+    (line) => /^\{"level":"(warn|error|fatal)"/.test(line) && !line.includes('"event":"doubtful configuration"'),
+  );
 }
 
 async function findingsOf(cluster: TestCluster): Promise<string[]> {

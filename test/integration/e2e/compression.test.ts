@@ -58,7 +58,11 @@ describe('compression', () => {
     await consumer.close();
     expect(texts(got)).toEqual(wanted);
 
-    expect(await cluster.json('message', 'get', msgIds[7] as string)).toMatchObject({ body: bodyOf(7), tag: 't1', keys: ['k7'] });
+    expect(await cluster.json('message', 'get', msgIds[7] as string)).toMatchObject({
+      body: bodyOf(7),
+      tag: 't1',
+      keys: ['k7'],
+    });
     const { messages } = await client.admin().queryMessages({ topic: 'zipped', key: 'k42' });
     expect(texts(messages)).toEqual([bodyOf(42)]);
     // All replicas have the same bytes, and each can read them from its own disk.
@@ -68,7 +72,9 @@ describe('compression', () => {
   test('a body above the limit is refused, however small it would be compressed', async () => {
     await cluster.createTopic('zipped-large');
     const producer = client.producer();
-    await expect(producer.send({ topic: 'zipped-large', body: new Uint8Array(4 * 1024 * 1024 + 1) })).rejects.toMatchObject({
+    await expect(
+      producer.send({ topic: 'zipped-large', body: new Uint8Array(4 * 1024 * 1024 + 1) }),
+    ).rejects.toMatchObject({
       code: 'MESSAGE_TOO_LARGE',
     });
     const { offset } = await producer.send({ topic: 'zipped-large', body: new Uint8Array(4 * 1024 * 1024) });

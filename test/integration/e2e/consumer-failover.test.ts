@@ -31,9 +31,13 @@ afterAll(async () => {
 
 /** Starts a consumer in its own process. */
 function member(group: string, topic: string): { child: ChildProcess; handled: Handled[] } {
-  const child = spawn(process.execPath, [join(import.meta.dirname, 'group-member.ts'), cluster.local.endpoints.join(','), group, topic], {
-    stdio: ['ignore', 'pipe', 'inherit'],
-  });
+  const child = spawn(
+    process.execPath,
+    [join(import.meta.dirname, 'group-member.ts'), cluster.local.endpoints.join(','), group, topic],
+    {
+      stdio: ['ignore', 'pipe', 'inherit'],
+    },
+  );
   children.add(child);
   const handled: Handled[] = [];
   createInterface({ input: child.stdout as NodeJS.ReadableStream }).on('line', (line) => {
@@ -69,8 +73,13 @@ describe('a consumer fails while the leader does', () => {
           );
         }
       })();
-      const recent = (one: { handled: Handled[] }): Set<number> => new Set(one.handled.slice(-50).map(({ queueId }) => queueId));
-      await until('both work on two queues each', () => members.every((one) => one.handled.length > 100 && recent(one).size === 2), 60_000);
+      const recent = (one: { handled: Handled[] }): Set<number> =>
+        new Set(one.handled.slice(-50).map(({ queueId }) => queueId));
+      await until(
+        'both work on two queues each',
+        () => members.every((one) => one.handled.length > 100 && recent(one).size === 2),
+        60_000,
+      );
       const moving = recent(goes);
       const leader = await cluster.local.waitLeader();
       const goneMs = performance.now();
@@ -79,9 +88,15 @@ describe('a consumer fails while the leader does', () => {
       const takenMs = (queueId: number): number =>
         stays.handled.find((one) => one.queueId === queueId && one.atMs > goneMs)?.atMs ?? Number.NaN;
       const aimMs = AIM_MS[how] + SESSION_MS;
-      await until('its queues are handled elsewhere', () => [...moving].every((queueId) => takenMs(queueId) > 0), aimMs * SLACK);
+      await until(
+        'its queues are handled elsewhere',
+        () => [...moving].every((queueId) => takenMs(queueId) > 0),
+        aimMs * SLACK,
+      );
       const ownerlessMs = Math.max(...[...moving].map(takenMs)) - goneMs;
-      console.log(`consumer (${how}) and leader gone: queues without an owner for ${ownerlessMs.toFixed(0)} ms (aim ${aimMs})`);
+      console.log(
+        `consumer (${how}) and leader gone: queues without an owner for ${ownerlessMs.toFixed(0)} ms (aim ${aimMs})`,
+      );
       sending = false;
       await load;
       await cluster.local.restart(leader);
@@ -89,18 +104,23 @@ describe('a consumer fails while the leader does', () => {
       await until('all is committed', async () => (await client.admin().lag(topic)) === 0, 60_000);
       for (const { queueId } of queues) {
         const offsets = new Set(
-          members.flatMap(({ handled }) => handled.filter((one) => one.queueId === queueId).map(({ offset }) => offset)),
+          members.flatMap(({ handled }) =>
+            handled.filter((one) => one.queueId === queueId).map(({ offset }) => offset),
+          ),
         );
         // The last lines from the member's process may not have arrived yet.
         await until(`queue ${queueId}: nothing is skipped`, () => {
-          for (const { handled } of members) for (const one of handled) if (one.queueId === queueId) offsets.add(one.offset);
+          for (const { handled } of members)
+            for (const one of handled) if (one.queueId === queueId) offsets.add(one.offset);
           return offsets.size === sent[queueId];
         });
         expect(Math.max(...offsets)).toBe((sent[queueId] as number) - 1);
       }
       for (const { child } of members) child.kill('SIGTERM');
       await Promise.all(
-        members.filter(({ child }) => child.exitCode === null && child.signalCode === null).map(({ child }) => once(child, 'exit')),
+        members
+          .filter(({ child }) => child.exitCode === null && child.signalCode === null)
+          .map(({ child }) => once(child, 'exit')),
       );
     }, 180_000);
   }

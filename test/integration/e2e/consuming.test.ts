@@ -22,7 +22,11 @@ afterAll(() => cluster.stop());
 async function sendTo(queues: readonly MessageQueue[], count: number): Promise<void> {
   const producer = client.producer();
   const { topic } = queues[0] as MessageQueue;
-  await Promise.all(numbered(count).map((body, at) => producer.send({ topic, body, queue: queues[at % queues.length] as MessageQueue })));
+  await Promise.all(
+    numbered(count).map((body, at) =>
+      producer.send({ topic, body, queue: queues[at % queues.length] as MessageQueue }),
+    ),
+  );
   await producer.close();
 }
 
@@ -67,7 +71,9 @@ describe('consumer groups', () => {
     await again.start();
     await until('group 1 has the rest', () => first.length === 110);
     await Promise.all([two.close(), again.close()]);
-    expect((await client.admin().groups()).map(({ group }) => group)).toEqual(expect.arrayContaining(['shared-1', 'shared-2']));
+    expect((await client.admin().groups()).map(({ group }) => group)).toEqual(
+      expect.arrayContaining(['shared-1', 'shared-2']),
+    );
   });
 
   test('clustering: each message goes to exactly one member of the group', async () => {
@@ -138,7 +144,9 @@ describe('rebalance', () => {
       const [goes, stays] = members;
       const owners = async (): Promise<Map<number, string>> => {
         const [description] = await client.admin().describeGroup(topic);
-        return new Map(description?.queues.filter(({ owner }) => owner !== '').map(({ queueId, owner }) => [queueId, owner]) ?? []);
+        return new Map(
+          description?.queues.filter(({ owner }) => owner !== '').map(({ queueId, owner }) => [queueId, owner]) ?? [],
+        );
       };
       await until('two queues each', async () => {
         const all = [...(await owners().catch(() => new Map())).values()];
@@ -153,7 +161,9 @@ describe('rebalance', () => {
           sent++;
         }
       })();
-      await until('both work', () => members.every(({ handled }) => new Set(handled.map(({ queueId }) => queueId)).size >= 2));
+      await until('both work', () =>
+        members.every(({ handled }) => new Set(handled.map(({ queueId }) => queueId)).size >= 2),
+      );
       const moving = new Set(goes.handled.slice(-100).map(({ queueId }) => queueId));
       const keeping = new Set(queues.map(({ queueId }) => queueId).filter((queueId) => !moving.has(queueId)));
       expect([...keeping].every((queueId) => stays.handled.some((one) => one.queueId === queueId))).toBe(true);
@@ -168,7 +178,9 @@ describe('rebalance', () => {
         (queueId) => stays.handled.find((one) => one.queueId === queueId && one.atMs > goneMs)?.atMs as number,
       );
       const ownerlessMs = Math.max(...takenMs) - goneMs;
-      console.log(`rebalance (${how}): queues without an owner for ${ownerlessMs.toFixed(0)} ms (aim ${OWNERLESS_MS[how]})`);
+      console.log(
+        `rebalance (${how}): queues without an owner for ${ownerlessMs.toFixed(0)} ms (aim ${OWNERLESS_MS[how]})`,
+      );
       if (how === 'frozen') goes.child.kill('SIGCONT');
       sending = false;
       await load;
@@ -187,7 +199,9 @@ describe('rebalance', () => {
       }
       for (const { child } of members) child.kill('SIGTERM');
       await Promise.all(
-        members.filter(({ child }) => child.exitCode === null && child.signalCode === null).map(({ child }) => once(child, 'exit')),
+        members
+          .filter(({ child }) => child.exitCode === null && child.signalCode === null)
+          .map(({ child }) => once(child, 'exit')),
       );
     }, 90_000);
   }
@@ -324,7 +338,12 @@ describe('delivery', () => {
     working[1]?.();
     await until('a sixth runs', () => working.length === 6);
     // The offset must not move over several commit intervals, because message 0 is not handled yet.
-    const rounds = client.consumer({ group: 'acked-clock', topics: ['acked'], consumeFromWhere: 'first', handler: () => {} });
+    const rounds = client.consumer({
+      group: 'acked-clock',
+      topics: ['acked'],
+      consumeFromWhere: 'first',
+      handler: () => {},
+    });
     await rounds.start();
     await until('another group has committed', async () => (await puller.committed('acked-clock', queue)) === 10);
     expect((await puller.committed('acked', queue)) ?? 0).toBe(0);

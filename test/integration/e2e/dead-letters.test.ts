@@ -15,7 +15,12 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.stop());
 
-const ONCE = { maxReconsumeTimes: 1, reconsumeBackoff: 'exponential', reconsumeBackoffBaseMs: 50, reconsumeBackoffJitter: false } as const;
+const ONCE = {
+  maxReconsumeTimes: 1,
+  reconsumeBackoff: 'exponential',
+  reconsumeBackoffBaseMs: 50,
+  reconsumeBackoffJitter: false,
+} as const;
 
 async function all(group: string): Promise<DeadLetter[]> {
   const letters: DeadLetter[] = [];
@@ -29,7 +34,15 @@ describe('dead letters', () => {
     const producer = client.producer();
     const sent = [];
     for (const body of ['bad-0', 'good', 'bad-1', 'bad-2']) {
-      sent.push(await producer.send({ topic: 'dead', body, tag: body.slice(0, 3), keys: [`key-${body}`], properties: { kind: 'order' } }));
+      sent.push(
+        await producer.send({
+          topic: 'dead',
+          body,
+          tag: body.slice(0, 3),
+          keys: [`key-${body}`],
+          properties: { kind: 'order' },
+        }),
+      );
     }
     await producer.close();
     const handled: ReceivedMessage[] = [];
@@ -51,8 +64,19 @@ describe('dead letters', () => {
     expect(handled.map((message) => message.text())).toEqual(['good']);
     const byBody = new Map(letters.map((letter) => [letter.message.text(), letter]));
     const dead = byBody.get('bad-1') as DeadLetter;
-    expect(dead).toMatchObject({ msgId: sent[2]?.msgId, attempts: 2, replays: 0, lastReplayMs: null, origin: { ...queue, offset: 2 } });
-    expect(dead.message).toMatchObject({ topic: 'dead', tag: 'bad', keys: ['key-bad-1'], properties: { kind: 'order' } });
+    expect(dead).toMatchObject({
+      msgId: sent[2]?.msgId,
+      attempts: 2,
+      replays: 0,
+      lastReplayMs: null,
+      origin: { ...queue, offset: 2 },
+    });
+    expect(dead.message).toMatchObject({
+      topic: 'dead',
+      tag: 'bad',
+      keys: ['key-bad-1'],
+      properties: { kind: 'order' },
+    });
     await until('and nothing of them is left', async () => (await client.admin().lag('dead')) === 0);
 
     const counted = await cluster.local.waitLeader();
@@ -64,7 +88,13 @@ describe('dead letters', () => {
     await until('the corrected one is handled', () => handled.length === 2);
     const mended = handled[1] as ReceivedMessage;
     expect(mended.text()).toBe('mended');
-    expect(mended).toMatchObject({ msgId: dead.msgId, tag: 'bad', keys: ['key-bad-1'], properties: { kind: 'fixed' }, reconsumeTimes: 0 });
+    expect(mended).toMatchObject({
+      msgId: dead.msgId,
+      tag: 'bad',
+      keys: ['key-bad-1'],
+      properties: { kind: 'fixed' },
+      reconsumeTimes: 0,
+    });
     expect(mended.bornTimeMs).toBe(dead.message.bornTimeMs);
     const after = await deadLetters.get(dead.msgId);
     expect(after).toMatchObject({ replays: 1, origin: { offset: 2 } });
@@ -108,7 +138,13 @@ describe('dead letters', () => {
     const broken = { body: new TextEncoder().encode('broken'), bornTimeMs: 1, properties: Uint8Array.of(9, 9, 9, 9) };
     const sound = { body: new TextEncoder().encode('sound'), bornTimeMs: 1, tag: 't' };
     const idHigh = Uint8Array.of(9, 8, 7, 6, 5, 4, 3, 2);
-    const { bytes } = encodeBatch([sound, broken, sound], { producerId: 5, producerEpoch: 0, firstSequence: 0, idHigh, idLow: 1 });
+    const { bytes } = encodeBatch([sound, broken, sound], {
+      producerId: 5,
+      producerEpoch: 0,
+      firstSequence: 0,
+      idHigh,
+      idLow: 1,
+    });
     const leader = await cluster.local.waitLeader();
     await store(cluster.local.replica(leader).endpoint, queue?.topic as string, bytes);
     for (const filter of ['*', 't']) {
@@ -123,7 +159,10 @@ describe('dead letters', () => {
         onError: (error) => void errors.push(error),
       });
       await consumer.start();
-      await until(`all is committed with ${filter}`, async () => handled.length === 2 && (await client.admin().lag(group)) === 0);
+      await until(
+        `all is committed with ${filter}`,
+        async () => handled.length === 2 && (await client.admin().lag(group)) === 0,
+      );
       expect(handled).toEqual(['sound', 'sound']);
       const letters = await all(group);
       expect(letters).toMatchObject([{ attempts: 1, origin: { offset: 1 } }]);
@@ -143,7 +182,12 @@ describe('dead letters', () => {
 
   test('compressed bodies that do not open are dead letters at once for a handler, a loop and an orderly consumer; given a body they can be replayed', async () => {
     const [queue] = (await cluster.createTopic('dead-zstd', 1)) as [MessageQueue];
-    const messages = ['a', 'b', 'a'].map((tag, i) => ({ body: Buffer.from('no zstd'), bornTimeMs: 1, tag, keys: [`key-${i}`] }));
+    const messages = ['a', 'b', 'a'].map((tag, i) => ({
+      body: Buffer.from('no zstd'),
+      bornTimeMs: 1,
+      tag,
+      keys: [`key-${i}`],
+    }));
     const idHigh = Uint8Array.of(9, 8, 7, 6, 5, 4, 3, 1);
     const { bytes } = encodeBatch(messages, { producerId: 6, producerEpoch: 0, firstSequence: 0, idHigh, idLow: 1 });
     bytes[Batch.codec] = Codec.zstd;
@@ -170,7 +214,10 @@ describe('dead letters', () => {
         for await (const message of consumer) handled.push(message.text());
       };
       const looped = form === 'loop' ? loop() : undefined;
-      await until(`all is committed by the ${form}`, async () => handled.length === 1 && (await client.admin().lag(group)) === 0);
+      await until(
+        `all is committed by the ${form}`,
+        async () => handled.length === 1 && (await client.admin().lag(group)) === 0,
+      );
       expect(handled).toEqual(['sound']);
       expect(errors).toMatchObject([{ code: 'CORRUPT_BATCH' }]);
       const letters = await all(group);
@@ -213,7 +260,10 @@ describe('dead letters', () => {
       },
     });
     await consumer.start();
-    await until('all is committed', async () => handled.includes('c') && (await client.admin().lag('dead-order')) === 0);
+    await until(
+      'all is committed',
+      async () => handled.includes('c') && (await client.admin().lag('dead-order')) === 0,
+    );
     expect(handled).toEqual(['a', 'b', 'b', 'b', 'c']);
     expect(await all('dead-order')).toMatchObject([{ attempts: 3, origin: { offset: 1 } }]);
     await consumer.close();
@@ -224,7 +274,14 @@ describe('dead letters', () => {
 async function store(endpoint: string, topic: string, bytes: Uint8Array): Promise<void> {
   const hello = { clientId: 'broken', namespace: '', zone: '', agent: 'broken/1.0' };
   const reconnect = { baseMs: 100, factor: 2, capMs: 1_000, jitter: false };
-  const options = { hello, requestTimeoutMs: 5_000, reconnect, keepAliveMs: 10_000, maxFrameBytes: 1 << 24, maxPendingRequests: 10 };
+  const options = {
+    hello,
+    requestTimeoutMs: 5_000,
+    reconnect,
+    keepAliveMs: 10_000,
+    maxFrameBytes: 1 << 24,
+    maxPendingRequests: 10,
+  };
   const link = new Link(endpoint, nodeIo(), options, { onReady: () => {}, onLost: () => {}, onPush: () => {} });
   try {
     await new Promise<void>((resolve) => link.whenReady(5_000, () => resolve()));

@@ -29,7 +29,9 @@ describe('delayed delivery', () => {
     const [queue] = (await cluster.createTopic('levels')) as [MessageQueue];
     const producer = client.producer();
     const bodies = numbered(200);
-    const results = await Promise.all(bodies.map((body) => producer.send({ topic: 'levels', body, delayTimeLevel: 2 })));
+    const results = await Promise.all(
+      bodies.map((body) => producer.send({ topic: 'levels', body, delayTimeLevel: 2 })),
+    );
     expect(results.every(({ offset }) => offset === null)).toBe(true);
     await producer.send({ topic: 'levels', body: 'now', delayTimeLevel: 0 });
     expect(texts(await drain(client, queue))).toEqual(['now']);
@@ -73,11 +75,24 @@ describe('delayed delivery', () => {
   test('cancelled before its delivery, by the client and by the command; another that waits is found, listed and delivered', async () => {
     const [queue] = (await cluster.createTopic('cancelled')) as [MessageQueue];
     const send = async (delay: string): Promise<string> =>
-      (await cluster.json('send', 'cancelled', '--body', delay, '--deliver-at', String(Date.now() + 5_000)))['msgId'] as string;
-    const [one, other, stays] = [await send('one'), await send('other'), await send('stays')] as [string, string, string];
+      (await cluster.json('send', 'cancelled', '--body', delay, '--deliver-at', String(Date.now() + 5_000)))[
+        'msgId'
+      ] as string;
+    const [one, other, stays] = [await send('one'), await send('other'), await send('stays')] as [
+      string,
+      string,
+      string,
+    ];
     await client.admin().cancelDelayed(one, 'cancelled');
-    expect(await cluster.json('message', 'cancel', other, '--topic', 'cancelled')).toEqual({ msgId: other, cancelled: true });
-    expect(await cluster.json('message', 'get', stays)).toMatchObject({ body: 'stays', offset: null, pendingUntilMs: expect.any(Number) });
+    expect(await cluster.json('message', 'cancel', other, '--topic', 'cancelled')).toEqual({
+      msgId: other,
+      cancelled: true,
+    });
+    expect(await cluster.json('message', 'get', stays)).toMatchObject({
+      body: 'stays',
+      offset: null,
+      pendingUntilMs: expect.any(Number),
+    });
     expect((await cluster.cli('message', 'get', one)).exit).toBe(1);
     const [group] = await client.admin().delayed();
     expect(group).toMatchObject({ brokerName: 'a', timers: 3, cancelledMessages: 2 });
@@ -90,7 +105,12 @@ describe('delayed delivery', () => {
 
   test('what is no delay is refused before the network', async () => {
     const producer = client.producer();
-    for (const delay of [{ delayTimeLevel: -1 }, { delayMs: Number.NaN }, { delayMs: 3_661 * 86_400_000 }, { delayMs: 1, deliverAt: 1 }]) {
+    for (const delay of [
+      { delayTimeLevel: -1 },
+      { delayMs: Number.NaN },
+      { delayMs: 3_661 * 86_400_000 },
+      { delayMs: 1, deliverAt: 1 },
+    ]) {
       const failure = await producer.send({ topic: 'levels', body: '', ...delay }).catch((error: LedgerError) => error);
       expect(failure).toMatchObject({ code: 'BAD_DELAY' });
       expect(failure).toBeInstanceOf(LedgerError);

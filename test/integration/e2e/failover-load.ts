@@ -41,14 +41,20 @@ export class Load {
     this.#lastAckMs.set(queueId, nowMs);
   }
 
-  /** @returns the longest time without an acknowledgement on any queue, from the fault until every queue has three more */
+  /**
+   * @returns the longest time without an acknowledgement on any queue, from the fault until every queue has three more
+   */
   async gapMs(fault: () => Promise<unknown>): Promise<number> {
     const counts = (): number[] => [...this.acknowledged.values()].map((offsets) => offsets.length);
     await this.progress();
     this.#gapsMs.clear();
     await fault();
     const before = counts();
-    await until('every queue goes on', () => counts().every((count, at) => count >= (before[at] as number) + 3), 30_000);
+    await until(
+      'every queue goes on',
+      () => counts().every((count, at) => count >= (before[at] as number) + 3),
+      30_000,
+    );
     return Math.max(...this.#gapsMs.values());
   }
 

@@ -10,7 +10,10 @@ const SILENT_P50_MS = 1_500;
 const TRANSFER_MS = 200;
 const SLACK = 3;
 const QUEUES = 4;
-/** For a real measurement: `LEDGERMQ_KILLS=300 npm test -- test/integration/e2e/failover-times -t 'kill -9 of the leader'`. */
+/**
+ * For a real measurement: `LEDGERMQ_KILLS=300 npm test -- test/integration/e2e/failover-times -t 'kill -9 of the
+ * leader'`.
+ */
 const KILLS = Number(process.env['LEDGERMQ_KILLS'] ?? 5);
 /** For a real measurement: `LEDGERMQ_PAUSES=50 npm test -- test/integration/e2e/failover-times -t 'falls silent'`. */
 const PAUSES = Number(process.env['LEDGERMQ_PAUSES'] ?? 3);
@@ -68,7 +71,9 @@ describe('the time of a failover', () => {
       await load.stop();
       gapsMs.sort((left, right) => left - right);
       const [p50, max] = [gapsMs[Math.floor(PAUSES / 2)] as number, gapsMs.at(-1) as number];
-      console.log(`silent leader, ${PAUSES} times: gap p50 ${p50.toFixed(0)} ms, max ${max.toFixed(0)} ms (aim p50 ${SILENT_P50_MS})`);
+      console.log(
+        `silent leader, ${PAUSES} times: gap p50 ${p50.toFixed(0)} ms, max ${max.toFixed(0)} ms (aim p50 ${SILENT_P50_MS})`,
+      );
       expect(p50).toBeLessThan(SILENT_P50_MS * SLACK);
       await checkStored(client, load, queues);
       expect(await cluster.json('verify')).toMatchObject({ identical: true });

@@ -14,20 +14,26 @@ afterAll(() => cluster.stop());
 const BODY_BYTES = 2_000;
 
 /** Sends each group of messages as one batch, because the broker filters whole batches. */
-async function sendBatches(queue: MessageQueue, batches: readonly (readonly Omit<Message, 'topic' | 'queue'>[])[]): Promise<void> {
+async function sendBatches(
+  queue: MessageQueue,
+  batches: readonly (readonly Omit<Message, 'topic' | 'queue'>[])[],
+): Promise<void> {
   const producer = client.producer();
-  for (const batch of batches) await producer.sendBatch(batch.map((message) => ({ ...message, topic: queue.topic, queue })));
+  for (const batch of batches)
+    await producer.sendBatch(batch.map((message) => ({ ...message, topic: queue.topic, queue })));
   await producer.close();
 }
 
 const padded = (text: string): string => text.padEnd(BODY_BYTES, '.');
-const shown = (messages: readonly ReceivedMessage[]): string[] => texts(messages).map((text) => text.replace(/\.*$/, ''));
+const shown = (messages: readonly ReceivedMessage[]): string[] =>
+  texts(messages).map((text) => text.replace(/\.*$/, ''));
 
 /** @returns the leader's value of a counter for one topic */
 async function counted(name: string, topic: string): Promise<number> {
   const leader = await cluster.local.waitLeader();
   const page = await httpGet(`${cluster.local.replica(leader).adminUrl}/metrics`, 5_000);
-  const lines = page?.text.split('\n').filter((line) => line.startsWith(`${name}{`) && line.includes(`topic="${topic}"`)) ?? [];
+  const lines =
+    page?.text.split('\n').filter((line) => line.startsWith(`${name}{`) && line.includes(`topic="${topic}"`)) ?? [];
   return lines.reduce((sum, line) => sum + Number(line.slice(line.lastIndexOf(' ') + 1)), 0);
 }
 
@@ -45,7 +51,11 @@ describe('filtering', () => {
     await sendBatches(
       queue,
       orders.map(([region, amount], at) => [
-        { body: padded(`m${at}`), tag: region ?? 'none', properties: { amount: String(amount), ...(region === null ? {} : { region }) } },
+        {
+          body: padded(`m${at}`),
+          tag: region ?? 'none',
+          properties: { amount: String(amount), ...(region === null ? {} : { region }) },
+        },
         ...(at === 2 ? [{ body: padded('beside'), tag: 'us', properties: { amount: '1', region: 'us' } }] : []),
       ]),
     );
@@ -78,7 +88,9 @@ describe('filtering', () => {
     await consume('filtered-null', { sql: "region IS NULL OR region NOT IN ('eu', 'us')" }, ['m3', 'm4']);
     await consume('filtered-both', { filter: 'us', sql: 'amount > 100' }, ['m1']);
     const before = await counted('rocketmq_throughput_out_total', 'filtered');
-    await consume('filtered-function', { filter: (message: ReceivedMessage) => message.text().startsWith('b') }, ['beside']);
+    await consume('filtered-function', { filter: (message: ReceivedMessage) => message.text().startsWith('b') }, [
+      'beside',
+    ]);
     // A filter function runs in the client, so the broker sends all batches.
     expect((await counted('rocketmq_throughput_out_total', 'filtered')) - before).toBeGreaterThan(6 * batchBytes);
   });
@@ -145,14 +157,32 @@ describe('filtering', () => {
     expect([texts(pulled.messages), pulled.nextOffset]).toEqual([['c'], 3]);
     expect(texts((await puller.pull(queue, 0, { filter: (message) => message.offset === 1 })).messages)).toEqual(['b']);
     await expect(puller.pull(queue, 0, { sql: 'n =' })).rejects.toMatchObject({ code: 'BAD_FILTER' });
-    const subscribe = (): unknown => client.consumer({ group: 'filtered-bad', subscriptions: [{ topic: 'filtered-pull', sql: 'n =' }] });
-    expect(subscribe).toThrow(expect.objectContaining({ code: 'BAD_FILTER', detail: expect.stringContaining('character 4') }));
+    const subscribe = (): unknown =>
+      client.consumer({ group: 'filtered-bad', subscriptions: [{ topic: 'filtered-pull', sql: 'n =' }] });
+    expect(subscribe).toThrow(
+      expect.objectContaining({ code: 'BAD_FILTER', detail: expect.stringContaining('character 4') }),
+    );
     const consumed = async (filter: string): Promise<string> => {
       const group = `filtered-cli-${filter.length}`;
-      const ran = await cluster.cli('consume', 'filtered-pull', '--group', group, '--from', 'first', '--max', '1', '--filter', filter);
+      const ran = await cluster.cli(
+        'consume',
+        'filtered-pull',
+        '--group',
+        group,
+        '--from',
+        'first',
+        '--max',
+        '1',
+        '--filter',
+        filter,
+      );
       return ran.stdout;
     };
-    expect(await Promise.all([consumed('A || Z'), consumed("TAGS = 'two words'"), consumed('n > 5')])).toEqual(['a\n', 'b\n', 'c\n']);
+    expect(await Promise.all([consumed('A || Z'), consumed("TAGS = 'two words'"), consumed('n > 5')])).toEqual([
+      'a\n',
+      'b\n',
+      'c\n',
+    ]);
     expect((await cluster.cli('consume', 'filtered-pull', '--group', 'g', '--filter', 'n >')).exit).toBe(2);
   });
 });

@@ -3,7 +3,10 @@ import { describe, expect, test } from 'vitest';
 import type { MessageQueue } from '../../../src/index.ts';
 import { dense, drain, TestCluster, texts } from './test-cluster.ts';
 
-/** The flags of a descriptor of the CommitLog; 0 for any other, and for one that the running replica has closed meanwhile. */
+/**
+ * The flags of a descriptor of the CommitLog; 0 for any other, and for one that the running replica has closed
+ * meanwhile.
+ */
 function logFlagsOf(pid: number, fd: string): number {
   const isLog = (): boolean => readlinkSync(`/proc/${pid}/fd/${fd}`).includes('/commitlog/');
   try {
@@ -31,7 +34,9 @@ describe('flush modes', () => {
         const [queue] = (await cluster.createTopic('flush')) as [MessageQueue];
         const client = cluster.client();
         const producer = client.producer();
-        const results = await Promise.all(dense(1_000).map((number) => producer.send({ topic: 'flush', body: `m${number}` })));
+        const results = await Promise.all(
+          dense(1_000).map((number) => producer.send({ topic: 'flush', body: `m${number}` })),
+        );
         expect(results.map(({ offset }) => offset)).toEqual(dense(1_000));
         const leader = await cluster.local.waitLeader();
         await cluster.local.kill(leader);

@@ -18,7 +18,8 @@ beforeAll(async () => {
 }, 60_000);
 afterAll(async () => cluster.stop());
 
-const coldReads = async (replicaId: number): Promise<number> => (await cluster.metric(replicaId, 'ledgermq_log_cold_reads_total')) ?? 0;
+const coldReads = async (replicaId: number): Promise<number> =>
+  (await cluster.metric(replicaId, 'ledgermq_log_cold_reads_total')) ?? 0;
 
 async function consumeAll(group: string, topic: string, ordered: boolean): Promise<number[][]> {
   const offsets: number[][] = Array.from({ length: QUEUES }, () => []);
@@ -30,7 +31,11 @@ async function consumeAll(group: string, topic: string, ordered: boolean): Promi
     handler: ({ queueId, offset }) => void offsets[queueId]?.push(offset),
   });
   await consumer.start();
-  await until(`${group} has everything`, () => offsets.reduce((sum, { length }) => sum + length, 0) >= MESSAGES, 40_000);
+  await until(
+    `${group} has everything`,
+    () => offsets.reduce((sum, { length }) => sum + length, 0) >= MESSAGES,
+    40_000,
+  );
   await consumer.close();
   return offsets;
 }
@@ -62,7 +67,10 @@ describe('pulls from followers', () => {
     const concurrent = await consumeAll('concurrent', 't', false);
     for (const offsets of concurrent) expect(offsets.toSorted((a, b) => a - b)).toEqual(perQueue);
     const after = await Promise.all([1, 2, 3].map(coldReads));
-    const served = followers.reduce((sum, replicaId) => sum + (after[replicaId - 1] as number) - (between[replicaId - 1] as number), 0);
+    const served = followers.reduce(
+      (sum, replicaId) => sum + (after[replicaId - 1] as number) - (between[replicaId - 1] as number),
+      0,
+    );
     const left = (after[leader - 1] as number) - (between[leader - 1] as number);
     expect(served).toBeGreaterThan(0);
     expect(left).toBeLessThan(alone / 4);

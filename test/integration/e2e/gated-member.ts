@@ -1,6 +1,7 @@
 /**
- * A consumer in its own process, so that tests can kill or pause it. Its handlers finish when the parent process says so over the IPC
- * channel. It can also commit with an outdated epoch, like an owner that does not know that it was replaced.
+ * A consumer in its own process, so that tests can kill or pause it. Its handlers finish when the parent process says
+ * so over the IPC channel. It can also commit with an outdated epoch, like an owner that does not know that it was
+ * replaced.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -15,7 +16,13 @@ export type ToMember =
   | { readonly kind: 'commit'; readonly queueId: number; readonly offset: number; readonly epoch: number }
   | { readonly kind: 'close' };
 export type FromMember =
-  | { readonly kind: 'start'; readonly id: number; readonly queueId: number; readonly offset: number; readonly token: number }
+  | {
+      readonly kind: 'start';
+      readonly id: number;
+      readonly queueId: number;
+      readonly offset: number;
+      readonly token: number;
+    }
   | { readonly kind: 'committed'; readonly code: string }
   | { readonly kind: 'joined'; readonly member: string }
   | { readonly kind: 'closed' };
@@ -69,7 +76,8 @@ process.on('message', (word: ToMember) => {
     running.delete(word.id);
     if (word.error === null) handler?.resolve();
     else handler?.reject(new Error(word.error));
-  } else if (word.kind === 'commit') void commit(word.queueId, word.offset, word.epoch).then((code) => say({ kind: 'committed', code }));
+  } else if (word.kind === 'commit')
+    void commit(word.queueId, word.offset, word.epoch).then((code) => say({ kind: 'committed', code }));
   else void client.close().then(() => say({ kind: 'closed' }));
 });
 process.once('disconnect', () => process.exit(0));

@@ -29,7 +29,17 @@ async function start(places: readonly Place[], basePort: number): Promise<Server
   const servers = places.map(({ brokerName, replicaId, dataDir }, at) => {
     const first = places.findIndex((place) => place.brokerName === brokerName);
     const replicas = [1, 2, 3].map((id) => `${id}@${HOST}:${portOf(first + id - 1)}`).join(',');
-    const flags = { clusterId: 'gossip', brokerName, replicaId, dataDir, host: HOST, port: portOf(at), replicas, seeds, peerSecret: 's' };
+    const flags = {
+      clusterId: 'gossip',
+      brokerName,
+      replicaId,
+      dataDir,
+      host: HOST,
+      port: portOf(at),
+      replicas,
+      seeds,
+      peerSecret: 's',
+    };
     return new Server(resolveConfig({ flags: { ...flags, segmentBytes: 16 * 1024 * 1024 } }), nodeIo());
   });
   for (const server of servers) running.add(server);
@@ -55,7 +65,9 @@ const sees = (server: Server, count: number): boolean => {
 };
 const leadersKnown = (server: Server): boolean => {
   const { brokers } = server.gossip?.route([]) ?? { brokers: [] };
-  return brokers.length === GROUPS.length && brokers.every(({ leader, replicas }) => leader !== 0 && replicas.length === 3);
+  return (
+    brokers.length === GROUPS.length && brokers.every(({ leader, replicas }) => leader !== 0 && replicas.length === 3)
+  );
 };
 
 describe('gossip of real brokers', () => {
@@ -87,7 +99,10 @@ describe('gossip of real brokers', () => {
     const directory = await makeTemporaryDirectory('ledgermq-gossip-');
     directories.push(directory);
     const port = await freeBasePort(HOST, 1);
-    const server = new Server(resolveConfig({ flags: { dataDir: directory.path, port, segmentBytes: 16 * 1024 * 1024 } }), nodeIo());
+    const server = new Server(
+      resolveConfig({ flags: { dataDir: directory.path, port, segmentBytes: 16 * 1024 * 1024 } }),
+      nodeIo(),
+    );
     running.add(server);
     await server.start();
     await until('it leads', () => server.gossip?.route([]).brokers[0]?.leader === 1);

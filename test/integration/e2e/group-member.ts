@@ -1,6 +1,7 @@
 /**
  * A consumer in its own process, so that tests can kill or pause it: `node group-member.ts ENDPOINTS GROUP TOPIC`.
- * Prints one JSON line for each handled message and each change of its assignment. Leaves the group and exits on SIGTERM.
+ * Prints one JSON line for each handled message and each change of its assignment. Leaves the group and exits on
+ * SIGTERM.
  */
 import { LedgerClient } from '../../../src/index.ts';
 

@@ -21,10 +21,13 @@ function counting(work: MessageHandler = () => undefined): {
   const runs: string[] = [];
   const duplicates: string[] = [];
   const store = new MemoryMarks();
-  const handler = idempotent({ store, onDuplicate: ({ msgId }) => void duplicates.push(msgId) }, async (message, context) => {
-    runs.push(message.msgId);
-    await work(message, context);
-  });
+  const handler = idempotent(
+    { store, onDuplicate: ({ msgId }) => void duplicates.push(msgId) },
+    async (message, context) => {
+      runs.push(message.msgId);
+      await work(message, context);
+    },
+  );
   return { handler, runs, duplicates };
 }
 

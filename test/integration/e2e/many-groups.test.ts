@@ -27,7 +27,12 @@ describe('three broker groups, each its own process', () => {
   afterAll(() => cluster?.stop(), TIMEOUT_MS);
 
   const consume = async (from: string, group: string, topic: string, tally: Tally): Promise<Consumer> => {
-    const consumer = client(endpointOf(from)).consumer({ group, topics: [topic], consumeFromWhere: 'first', handler: tally.handler });
+    const consumer = client(endpointOf(from)).consumer({
+      group,
+      topics: [topic],
+      consumeFromWhere: 'first',
+      handler: tally.handler,
+    });
     await consumer.start();
     return consumer;
   };
@@ -49,7 +54,10 @@ describe('three broker groups, each its own process', () => {
       const producer = client(endpointOf('b')).producer();
       expect(await sendEach(producer, 'shared', 30, 'm')).toEqual(new Set(GROUPS));
       const tally = new Tally();
-      const consumers = [await consume('a', 'sharing', 'shared', tally), await consume('c', 'sharing', 'shared', tally)];
+      const consumers = [
+        await consume('a', 'sharing', 'shared', tally),
+        await consume('c', 'sharing', 'shared', tally),
+      ];
       await until(
         'both own their part',
         () =>
@@ -57,9 +65,14 @@ describe('three broker groups, each its own process', () => {
           consumers.every(({ assignment }) => assignment.length >= 4),
       );
       await until('all consumed', () => tally.seen.size === 30);
-      const keys = consumers.flatMap(({ assignment }) => assignment.map(({ brokerName, queueId }) => `${brokerName}/${queueId}`));
+      const keys = consumers.flatMap(({ assignment }) =>
+        assignment.map(({ brokerName, queueId }) => `${brokerName}/${queueId}`),
+      );
       expect(new Set(keys).size).toBe(9);
-      const described = (await cluster.json('group', 'describe', 'sharing')) as { members: unknown[]; queues: unknown[] };
+      const described = (await cluster.json('group', 'describe', 'sharing')) as {
+        members: unknown[];
+        queues: unknown[];
+      };
       expect(described.members).toHaveLength(2);
       expect(described.queues).toHaveLength(9);
       await until('nothing is left', async () => (await cluster.json('group', 'lag', 'sharing'))['lag'] === 0);
@@ -98,9 +111,13 @@ describe('three broker groups, each its own process', () => {
       expect(await sendEach(producer, 'growing', 10, 'before')).toEqual(new Set(['a', 'b']));
       await cluster.json('topic', 'update', 'growing', '--group', 'c', '--queues', '2');
       await until('the new queues are owned', () => consumer.assignment.length === 4);
-      await until('the new queues are written', async () => (await sendEach(producer, 'growing', 1, `x${performance.now()}-`)).has('c'));
+      await until('the new queues are written', async () =>
+        (await sendEach(producer, 'growing', 1, `x${performance.now()}-`)).has('c'),
+      );
       await cluster.json('topic', 'delete', 'growing');
-      await expect(client(endpointOf('c')).producer().send({ topic: 'growing', body: 'x' })).rejects.toThrow('TOPIC_NOT_FOUND');
+      await expect(client(endpointOf('c')).producer().send({ topic: 'growing', body: 'x' })).rejects.toThrow(
+        'TOPIC_NOT_FOUND',
+      );
       expect(tally.doubled).toEqual([]);
       await consumer.close();
     },
@@ -114,7 +131,10 @@ describe('three broker groups, each its own process', () => {
       const producer = client(endpointOf('a')).producer();
       const keyed = new Map<string, string>();
       for (let i = 0; i < 20; i++) {
-        keyed.set(`k${i}`, (await producer.send({ topic: 'harmed', body: `first${i}`, orderingKey: `k${i}` })).brokerName);
+        keyed.set(
+          `k${i}`,
+          (await producer.send({ topic: 'harmed', body: `first${i}`, orderingKey: `k${i}` })).brokerName,
+        );
       }
       await cluster.local.killGroup('c');
       const waiting = [...keyed].map(([key, brokerName]) => {
@@ -148,7 +168,9 @@ describe('three broker groups, each its own process', () => {
       }
       // While the drain lasts, a topic cannot get queues on that group, not even if it is named explicitly.
       const placementOf = async (topic: string) =>
-        ((await cluster.json('topic', 'describe', topic))['placement'] as { brokerName: string }[]).map(({ brokerName }) => brokerName);
+        ((await cluster.json('topic', 'describe', topic))['placement'] as { brokerName: string }[]).map(
+          ({ brokerName }) => brokerName,
+        );
       await cluster.json('topic', 'create', 'later', '--queues', '2');
       expect(await placementOf('later')).toEqual(['b', 'c']);
       const named = await cluster.cli('topic', 'create', 'latest', '--queues', '2', '--group', 'a');
@@ -158,7 +180,9 @@ describe('three broker groups, each its own process', () => {
       await cluster.json('topic', 'create', 'latest', '--queues', '2');
       expect(await placementOf('latest')).toEqual(['a', 'b', 'c']);
       let opened = 0;
-      await until('it is written again', async () => (await sendEach(producer, 'leaving', 1, `open${opened++}-`)).has('a'));
+      await until('it is written again', async () =>
+        (await sendEach(producer, 'leaving', 1, `open${opened++}-`)).has('a'),
+      );
       await cluster.json('cluster', 'drain', 'a');
       const refused = await cluster.cli('cluster', 'remove', 'a');
       expect(refused.exit).toBe(1);

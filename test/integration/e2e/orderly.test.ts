@@ -23,7 +23,10 @@ afterAll(async () => {
 
 type Start = Extract<FromMember, { kind: 'start' }>;
 
-/** A member in its own process. It reports each started message to `onStart`, which may finish it at once, later or never. */
+/**
+ * A member in its own process. It reports each started message to `onStart`, which may finish it at once, later or
+ * never.
+ */
 class GatedMember {
   readonly child: ChildProcess;
   readonly starts: Start[] = [];
@@ -33,7 +36,11 @@ class GatedMember {
   onStart: (start: Start) => void = ({ id }) => this.end(id);
 
   constructor(topic: string, options: Partial<ConsumerOptions>) {
-    const setup = JSON.stringify({ endpoints: cluster.local.endpoints, topic, options: { sessionTimeoutMs: SESSION_MS, ...options } });
+    const setup = JSON.stringify({
+      endpoints: cluster.local.endpoints,
+      topic,
+      options: { sessionTimeoutMs: SESSION_MS, ...options },
+    });
     this.child = spawn(process.execPath, [join(import.meta.dirname, 'gated-member.ts'), setup], {
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
     });
@@ -112,7 +119,8 @@ async function fill(topic: string, queues: readonly MessageQueue[], each: number
   await producer.close();
 }
 
-const queuesOf = (starts: readonly { readonly queueId: number }[]): number[] => [...new Set(starts.map(({ queueId }) => queueId))].sort();
+const queuesOf = (starts: readonly { readonly queueId: number }[]): number[] =>
+  [...new Set(starts.map(({ queueId }) => queueId))].sort();
 
 describe('orderly consumption by owners that may be paused', () => {
   test('an owner frozen past its session cannot write with its fencing token nor commit; per queue the order holds', async () => {
@@ -151,7 +159,8 @@ describe('orderly consumption by owners that may be paused', () => {
     expect(most).toBe(2);
     const mine = queuesOf(frozen.starts);
     const queueId = mine[0] as number;
-    // All writes finish at once, except one at message 20 of the owner that will be paused, and one at message 40 of its successor.
+    // All writes finish at once, except one at message 20 of the owner that will be paused, and one at message 40 of
+    // its successor.
     let held: Start | null = null;
     let heldLater: Start | null = null;
     attach(frozen, (start) => {
@@ -167,7 +176,11 @@ describe('orderly consumption by owners that may be paused', () => {
     for (const member of members) for (const start of member.starts) finish(member, start);
     await until('the owner is in the middle of a message', () => held !== null);
     frozen.child.kill('SIGSTOP');
-    await until('the other one has its queues', () => heldLater !== null && queuesOf(store.takenBy(other)).length === 4, 30_000);
+    await until(
+      'the other one has its queues',
+      () => heldLater !== null && queuesOf(store.takenBy(other)).length === 4,
+      30_000,
+    );
     const [late, current] = [held as unknown as Start, heldLater as unknown as Start];
     expect(current.token).toBeGreaterThan(late.token);
 
@@ -177,7 +190,9 @@ describe('orderly consumption by owners that may be paused', () => {
     frozen.child.kill('SIGCONT');
     const refusal = await frozen.commit(queueId, EACH, late.token);
     expect(['UNKNOWN_MEMBER', 'NOT_OWNER']).toContain(refusal);
-    expect(await client.pullConsumer().committed(topic, queues[queueId] as MessageQueue)).toBeLessThanOrEqual(current.offset);
+    expect(await client.pullConsumer().committed(topic, queues[queueId] as MessageQueue)).toBeLessThanOrEqual(
+      current.offset,
+    );
 
     finish(other, current);
     await until('all is committed', async () => (await admin.lag(topic)) === 0, 30_000);
@@ -222,11 +237,15 @@ describe('a member that goes in the middle of its work', () => {
         done.set(`${queueId}/${offset}`, (done.get(`${queueId}/${offset}`) ?? 0) + 1);
         member.end(id);
       };
-      const members = [new GatedMember(topic, { concurrency: 128 }), new GatedMember(topic, { concurrency: 128 })] as const;
+      const members = [
+        new GatedMember(topic, { concurrency: 128 }),
+        new GatedMember(topic, { concurrency: 128 }),
+      ] as const;
       const [goes, stays] = members;
       const held: Start[] = [];
       goes.onStart = (start) => {
-        // The leaving member finishes the first messages of each queue, and keeps the last HELD / 2 of the first 30 unfinished.
+        // The leaving member finishes the first messages of each queue, and keeps the last HELD / 2 of the first 30
+        // unfinished.
         if (start.offset >= 30 - HELD / 2 && start.offset < 30) held.push(start);
         else if (start.offset < 30) finish(goes, start);
       };

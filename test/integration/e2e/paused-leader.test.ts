@@ -67,7 +67,8 @@ test(
     const [queue] = await cluster.createTopic('paused');
     if (queue === undefined) throw new Error('a queue');
     const producer = client.producer({ deliveryTimeoutMs: 60_000 });
-    const send = (names: readonly string[]) => Promise.all(names.map((body) => producer.send({ topic: 'paused', body, queue })));
+    const send = (names: readonly string[]) =>
+      Promise.all(names.map((body) => producer.send({ topic: 'paused', body, queue })));
     await send(numbered(BEFORE));
     const puller = client.pullConsumer();
     await puller.commit('readers', queue, 5);
@@ -79,7 +80,16 @@ test(
     // These requests wait in the paused leader's socket, so it reads them before it can learn of the next leader.
     const ghost = makeBatch({ idLow: 77, bodyBytes: 50 });
     const part = { topic: 'paused', queueId: 0, sizeBytes: ghost.length };
-    const pull = { topic: 'paused', queueId: 0, maxBytes: 1 << 20, maxMessages: 1_000, group: '', member: '', epoch: 0, tagHashes: [] };
+    const pull = {
+      topic: 'paused',
+      queueId: 0,
+      maxBytes: 1 << 20,
+      maxMessages: 1_000,
+      group: '',
+      member: '',
+      epoch: 0,
+      tagHashes: [],
+    };
     const asked = Promise.all([
       old.ask(Op.send, { oneWay: false, replication: ReplicationMode.topicMinimum, parts: [part] }, ghost),
       old.ask(Op.pull, { ...pull, offset: 0, waitMs: 0 }),
@@ -103,8 +113,12 @@ test(
     }
     unlessRefused<typeof Op.offsetFetch>(offsets, (body) => expect(body.offsets).toEqual([BEFORE]));
     unlessRefused<typeof Op.queueRange>(range, ({ maxOffset }) => expect(maxOffset).toBe(BEFORE + MEANWHILE));
-    unlessRefused<typeof Op.topicList>(topics, (body) => expect(body.topics.map(({ topic }) => topic)).toContain('made-meanwhile'));
-    const said = [sent, shown, waited, offsets, range, topics].map((one) => (one instanceof LedgerError ? one.code : 'answered'));
+    unlessRefused<typeof Op.topicList>(topics, (body) =>
+      expect(body.topics.map(({ topic }) => topic)).toContain('made-meanwhile'),
+    );
+    const said = [sent, shown, waited, offsets, range, topics].map((one) =>
+      one instanceof LedgerError ? one.code : 'answered',
+    );
     console.log(`a leader that was paused for ${PAUSE_MS} ms: ${said.join(', ')}`);
     if (!(sent instanceof LedgerError)) {
       const code = sent.results[0]?.error as number;

@@ -82,7 +82,12 @@ describe('pop consumption', () => {
     expect(await other.pop(1, 100)).toEqual([]);
     const dead = await client.pullConsumer().pull({ topic: '%DLQ%popped-again', brokerName: 'a', queueId: 0 }, 0);
     expect(dead.messages).toMatchObject([{ topic: 'popped-again', msgId: late.message.msgId, reconsumeTimes: 3 }]);
-    expect(dead.messages[0]?.origin).toEqual({ topic: 'popped-again', brokerName: 'a', queueId: 0, offset: late.message.offset });
+    expect(dead.messages[0]?.origin).toEqual({
+      topic: 'popped-again',
+      brokerName: 'a',
+      queueId: 0,
+      offset: late.message.offset,
+    });
     expect(await client.admin().lag('popped-again')).toBe(0);
   });
 
@@ -105,7 +110,10 @@ describe('pop consumption', () => {
       }),
     );
     await Promise.all(consumers.map((consumer) => consumer.start()));
-    await until('all is acknowledged', async () => handled.length >= 8 && (await client.admin().lag('popped-order')) === 0);
+    await until(
+      'all is acknowledged',
+      async () => handled.length >= 8 && (await client.admin().lag('popped-order')) === 0,
+    );
     expect(handled).toEqual(numbered(8));
     await Promise.all(consumers.map((consumer) => consumer.close()));
   });

@@ -21,7 +21,9 @@ describe('topics and queues', () => {
     expect(described?.placement).toEqual([{ brokerName: 'a', queues: 3 }]);
     const producer = client.producer();
     for (const queue of queues) {
-      const sends = numbered(50).map((body) => producer.send({ topic: 'dense', body: `${queue.queueId}-${body}`, queue }));
+      const sends = numbered(50).map((body) =>
+        producer.send({ topic: 'dense', body: `${queue.queueId}-${body}`, queue }),
+      );
       expect((await Promise.all(sends)).map(({ offset }) => offset)).toEqual(dense(50));
       const stored = await drain(client, queue);
       expect(stored.map(({ offset }) => offset)).toEqual(dense(50));
@@ -97,7 +99,9 @@ describe('sending', () => {
     });
     expect(async).toMatchObject({ queueId: 0, offset: 1 });
     producer.send({ topic: 'no-such-topic', body: '' }, (error) => io.received.push(Buffer.from(error?.code ?? '')));
-    await until('the callback of a failure', () => io.received.some((frame) => Buffer.from(frame).toString() === 'TOPIC_NOT_FOUND'));
+    await until('the callback of a failure', () =>
+      io.received.some((frame) => Buffer.from(frame).toString() === 'TOPIC_NOT_FOUND'),
+    );
 
     producer.sendOneWay({ topic: 'modes', body: 'one-way' });
     await until('one-way stored', async () => (await client.pullConsumer().range(queue)).maxOffset === 3);
@@ -116,7 +120,9 @@ describe('sending', () => {
     const client = cluster.client({ io });
     const producer = client.producer({ retryBackoffBaseMs: 100, retryBackoffFactor: 2, retryJitter: false });
     io.fate = () => 'DISK_FULL';
-    const error = (await producer.send({ topic: 'refused', body: 'refused' }).catch((reason: unknown) => reason)) as LedgerError;
+    const error = (await producer
+      .send({ topic: 'refused', body: 'refused' })
+      .catch((reason: unknown) => reason)) as LedgerError;
     expect(error).toBeInstanceOf(LedgerError);
     expect(error.code).toBe('RETRIES_EXHAUSTED');
     expect(error.causes.map(({ code }) => code)).toEqual(['DISK_FULL', 'DISK_FULL', 'DISK_FULL']);
@@ -151,7 +157,9 @@ describe('sending', () => {
     const producer = client.producer({ deliveryTimeoutMs: 700 });
     await producer.send({ topic: 'refused-unknown', body: 'known' });
     io.fate = () => 'loseAnswer';
-    const error = (await producer.send({ topic: 'refused-unknown', body: 'unknown' }).catch((reason: unknown) => reason)) as LedgerError;
+    const error = (await producer
+      .send({ topic: 'refused-unknown', body: 'unknown' })
+      .catch((reason: unknown) => reason)) as LedgerError;
     expect(error.code).toBe('OUTCOME_UNKNOWN');
     expect(error.causes.length).toBeGreaterThan(0);
   });
@@ -168,19 +176,27 @@ describe('sending', () => {
     expect(results.map(({ offset }) => offset)).toEqual(dense(30, base));
     expect(new Set(results.map(({ msgId }) => msgId)).size).toBe(30);
 
-    const before = (await Promise.all(queues.map((queue) => client.pullConsumer().range(queue)))).map(({ maxOffset }) => maxOffset);
+    const before = (await Promise.all(queues.map((queue) => client.pullConsumer().range(queue)))).map(
+      ({ maxOffset }) => maxOffset,
+    );
     const good = { topic: 'batch', body: 'good' };
-    await expect(producer.sendBatch([good, { topic: 'batch', body: new Uint8Array(5 * 1024 * 1024) }])).rejects.toMatchObject({
+    await expect(
+      producer.sendBatch([good, { topic: 'batch', body: new Uint8Array(5 * 1024 * 1024) }]),
+    ).rejects.toMatchObject({
       code: 'MESSAGE_TOO_LARGE',
     });
-    await expect(producer.sendBatch([good, { topic: 'modes', body: 'other topic' }])).rejects.toMatchObject({ code: 'BAD_REQUEST' });
+    await expect(producer.sendBatch([good, { topic: 'modes', body: 'other topic' }])).rejects.toMatchObject({
+      code: 'BAD_REQUEST',
+    });
     io.fate = () => 'DISK_FULL';
     const refused = client.producer({ retryTimesWhenSendFailed: 0 });
     await expect(refused.sendBatch(numbered(5).map((body) => ({ topic: 'batch', body })))).rejects.toMatchObject({
       code: 'RETRIES_EXHAUSTED',
     });
     io.fate = () => null;
-    const after = (await Promise.all(queues.map((queue) => client.pullConsumer().range(queue)))).map(({ maxOffset }) => maxOffset);
+    const after = (await Promise.all(queues.map((queue) => client.pullConsumer().range(queue)))).map(
+      ({ maxOffset }) => maxOffset,
+    );
     expect(after).toEqual(before);
 
     const frames = io.sent.length;
@@ -203,7 +219,8 @@ describe('sending', () => {
     const client = cluster.client();
     const producer = client.producer({ maxBatchMessages: 7 });
     const sends: Promise<SendResult>[] = [];
-    for (let i = 0; i < 600; i++) sends.push(producer.send({ topic: 'order', body: `k${i % 10}:${i}`, orderingKey: `k${i % 10}` }));
+    for (let i = 0; i < 600; i++)
+      sends.push(producer.send({ topic: 'order', body: `k${i % 10}:${i}`, orderingKey: `k${i % 10}` }));
     const results = await Promise.all(sends);
     for (let key = 0; key < 10; key++) {
       expect(new Set(results.filter((_, i) => i % 10 === key).map(({ queueId }) => queueId)).size).toBe(1);
@@ -223,7 +240,9 @@ describe('stored bytes', () => {
     const [queue] = (await cluster.createTopic('lookup')) as [MessageQueue];
     const client = cluster.client();
     const producer = client.producer();
-    const results = await producer.sendBatch(numbered(10).map((body) => ({ topic: 'lookup', body, keys: [`key-${body}`], tag: 'T' })));
+    const results = await producer.sendBatch(
+      numbered(10).map((body) => ({ topic: 'lookup', body, keys: [`key-${body}`], tag: 'T' })),
+    );
     const admin = client.admin();
     for (const at of [0, 4, 9]) {
       const { msgId } = results[at] as SendResult;
@@ -233,9 +252,13 @@ describe('stored bytes', () => {
       const byOffset = await admin.message({ ...queue, offset: at });
       expect([byOffset.msgId, byOffset.text()]).toEqual([msgId, `m${at}`]);
     }
-    await expect(admin.message('0123456789ABCDEF0000000000000001')).rejects.toMatchObject({ code: 'MESSAGE_NOT_FOUND' });
+    await expect(admin.message('0123456789ABCDEF0000000000000001')).rejects.toMatchObject({
+      code: 'MESSAGE_NOT_FOUND',
+    });
     await expect(admin.message({ ...queue, offset: 10 })).rejects.toMatchObject({ code: 'MESSAGE_NOT_FOUND' });
-    await expect(admin.message({ ...queue, topic: 'lookup-none', offset: 0 })).rejects.toMatchObject({ code: 'TOPIC_NOT_FOUND' });
+    await expect(admin.message({ ...queue, topic: 'lookup-none', offset: 0 })).rejects.toMatchObject({
+      code: 'TOPIC_NOT_FOUND',
+    });
   });
 
   test('leader: no offset; quorum and all: an offset; the topic says the minimum', async () => {
@@ -279,7 +302,9 @@ describe('stored bytes', () => {
     const [queue] = (await cluster.createTopic('bytes')) as [MessageQueue];
     const io = new TappedIo();
     const client = cluster.client({ io });
-    await client.producer().sendBatch(numbered(100).map((body) => ({ topic: 'bytes', body: body.repeat(50), tag: 'x' })));
+    await client
+      .producer()
+      .sendBatch(numbered(100).map((body) => ({ topic: 'bytes', body: body.repeat(50), tag: 'x' })));
     const sent = io.sent.at(-1)?.raw as Uint8Array;
     await cluster.settled();
     const { position } = await cluster.json('message', 'get', '--topic', 'bytes', '--queue', '0', '--offset', '0');

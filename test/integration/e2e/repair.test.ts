@@ -29,15 +29,24 @@ let sent = 0;
 async function fill(megabytes: number): Promise<void> {
   // Without compression, the log grows by the size of the bodies.
   const producer = client.producer({ compressType: 'none' });
-  const bodies = dense((megabytes * MIB) / BODY_BYTES, sent).map((number) => `${number}:`.padEnd(BODY_BYTES, `${number % 10}`));
+  const bodies = dense((megabytes * MIB) / BODY_BYTES, sent).map((number) =>
+    `${number}:`.padEnd(BODY_BYTES, `${number % 10}`),
+  );
   await Promise.all(bodies.map((body) => producer.send({ topic: 'big', body })));
   sent += bodies.length;
   await producer.close();
 }
 
-const pathOf = (replicaId: number, segment: string): string => join(cluster.local.replica(replicaId).dataDir, 'commitlog', segment);
+const pathOf = (replicaId: number, segment: string): string =>
+  join(cluster.local.replica(replicaId).dataDir, 'commitlog', segment);
 
-function damage(replicaId: number, segment: string, offset: number, change: (bytes: Uint8Array) => void, sizeBytes = 1): void {
+function damage(
+  replicaId: number,
+  segment: string,
+  offset: number,
+  change: (bytes: Uint8Array) => void,
+  sizeBytes = 1,
+): void {
   const file = openSync(pathOf(replicaId, segment), 'r+');
   const bytes = new Uint8Array(sizeBytes);
   readSync(file, bytes, 0, sizeBytes, offset);
@@ -116,12 +125,18 @@ async function identical(): Promise<void> {
 
 describe('verify', () => {
   test('verify names what it found damaged, and finds it identical afterwards', async () => {
-    const quiet = await TestCluster.start({ segmentBytes: SEGMENT_BYTES, hotTailBytes: 8 * MIB, scrubBytesPerSecond: 0 });
+    const quiet = await TestCluster.start({
+      segmentBytes: SEGMENT_BYTES,
+      hotTailBytes: 8 * MIB,
+      scrubBytesPerSecond: 0,
+    });
     try {
       await quiet.createTopic('t');
       const producer = quiet.client().producer({ compressType: 'none' });
       for (let i = 0; i < 6; i++) {
-        await Promise.all(dense(64, i * 64).map((n) => producer.send({ topic: 't', body: `${n}:`.padEnd(BODY_BYTES, 'v') })));
+        await Promise.all(
+          dense(64, i * 64).map((n) => producer.send({ topic: 't', body: `${n}:`.padEnd(BODY_BYTES, 'v') })),
+        );
       }
       await quiet.settled();
       expect(await quiet.json('verify')).toMatchObject({ identical: true, groups: [{ damages: [] }] });
@@ -131,7 +146,8 @@ describe('verify', () => {
       closeSync(file);
       const ran = await quiet.cli('verify', '--json');
       expect(ran.exit).toBe(1);
-      const [group] = (JSON.parse(ran.stdout) as { groups: { damages: { replicaId: number; position: number }[] }[] }).groups;
+      const [group] = (JSON.parse(ran.stdout) as { groups: { damages: { replicaId: number; position: number }[] }[] })
+        .groups;
       expect(group?.damages).toMatchObject([{ replicaId: 2 }]);
       expect(group?.damages[0]?.position).toBeLessThanOrEqual(3 * MIB);
       expect(group?.damages[0]?.position).toBeGreaterThan(2 * MIB - 4096);
@@ -199,7 +215,11 @@ describe('repair', () => {
       closeSync(file);
     }
     await cluster.local.restart(victim);
-    await until('the files are what they were', () => [first, second, third, fourth].every((name) => sameAsOthers(victim, name)), 60_000);
+    await until(
+      'the files are what they were',
+      () => [first, second, third, fourth].every((name) => sameAsOthers(victim, name)),
+      60_000,
+    );
     await cluster.lead(victim);
     await everythingIsThere();
     await identical();

@@ -31,13 +31,22 @@ afterAll(async () => {
   rmSync(dir, { recursive: true, force: true, maxRetries: 5 });
 }, TIMEOUT_MS);
 
-const memberOf = ({ replicaId, endpoint }: { replicaId: number; endpoint: string }): string => `${replicaId}@${new URL(endpoint).host}`;
+const memberOf = ({ replicaId, endpoint }: { replicaId: number; endpoint: string }): string =>
+  `${replicaId}@${new URL(endpoint).host}`;
 
 /** Starts an empty replica that knows the existing ones. */
 function startEmpty(replicaId: number, port: number, others: readonly LocalReplica[]): LocalReplica {
   const replicas = [...others.map(memberOf), `${replicaId}@${HOST}:${port}`].join(',');
   const dataDir = join(dir, `a-${replicaId}`);
-  const flags = { 'cluster-id': 'local', 'broker-name': 'a', 'replica-id': replicaId, 'data-dir': dataDir, host: HOST, port, replicas };
+  const flags = {
+    'cluster-id': 'local',
+    'broker-name': 'a',
+    'replica-id': replicaId,
+    'data-dir': dataDir,
+    host: HOST,
+    port,
+    replicas,
+  };
   const args = Object.entries(flags).flatMap(([flag, value]) => [`--${flag}`, String(value)]);
   const replica = new LocalReplica({
     brokerName: 'a',

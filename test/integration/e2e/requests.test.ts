@@ -9,7 +9,9 @@ const CALLERS = 24;
 const REQUESTS = 600;
 const TIMEOUT_MS = 90_000;
 
-test('over a failover, each request settles with its own reply or error, and leaves nothing behind', { timeout: 180_000 }, async () => {
+test('over a failover, each request settles with its own reply or error, and leaves nothing behind', {
+  timeout: 180_000,
+}, async () => {
   const cluster = await TestCluster.start();
   onTestFinished(() => cluster.stop());
   const spy = vi.spyOn(Requests.prototype, 'request');

@@ -18,7 +18,9 @@ interface Seen {
 
 async function send(topic: string, bodies: readonly string[], tag?: string): Promise<string[]> {
   const producer = client.producer();
-  const results = await Promise.all(bodies.map((body) => producer.send({ topic, body, ...(tag === undefined ? {} : { tag }) })));
+  const results = await Promise.all(
+    bodies.map((body) => producer.send({ topic, body, ...(tag === undefined ? {} : { tag }) })),
+  );
   await producer.close();
   return results.map(({ msgId }) => msgId);
 }
@@ -62,7 +64,12 @@ describe('retries', () => {
     expect(new Set(attempts.map(({ message }) => message.msgId))).toEqual(new Set([ids[3]]));
     expect(new Set(attempts.map(({ message }) => message.topic))).toEqual(new Set(['retried']));
     expect(new Set(attempts.map(({ message }) => message.tag))).toEqual(new Set(['red']));
-    expect(attempts.map(({ message }) => message.queue.topic)).toEqual(['retried', '%RETRY%retried', '%RETRY%retried', '%RETRY%retried']);
+    expect(attempts.map(({ message }) => message.queue.topic)).toEqual([
+      'retried',
+      '%RETRY%retried',
+      '%RETRY%retried',
+      '%RETRY%retried',
+    ]);
     const first = attempts[0] as Seen;
     for (const { message } of attempts.slice(1)) {
       expect(message.origin).toEqual({ ...first.message.queue, offset: first.message.offset });
@@ -145,10 +152,14 @@ describe('retries', () => {
     await consumer.start();
     const bodies = Array.from({ length: 40 }, (_, i) => `k${i}`);
     await send('retried-kill', bodies);
-    await until('retries are under way', () => [...seen.values()].some((all) => all.some(({ reconsumeTimes }) => reconsumeTimes === 2)));
+    await until('retries are under way', () =>
+      [...seen.values()].some((all) => all.some(({ reconsumeTimes }) => reconsumeTimes === 2)),
+    );
     const leader = await cluster.local.waitLeader();
     await cluster.local.kill(leader);
-    await until('all are done', () => bodies.every((body) => seen.get(body)?.some(({ reconsumeTimes }) => reconsumeTimes === 3)));
+    await until('all are done', () =>
+      bodies.every((body) => seen.get(body)?.some(({ reconsumeTimes }) => reconsumeTimes === 3)),
+    );
     await until('all is committed', async () => (await client.admin().lag('retried-kill')) === 0);
     for (const body of bodies) {
       const attempts = seen.get(body) as Seen[];

@@ -4,7 +4,9 @@ import { TestCluster, until } from './test-cluster.ts';
 
 const HOUR_MS = 3_600_000;
 
-test('a scheduled message with a priority and an expiry, on a paused group, over a failover', { timeout: 180_000 }, async () => {
+test('a scheduled message with a priority and an expiry, on a paused group, over a failover', {
+  timeout: 180_000,
+}, async () => {
   const cluster = await TestCluster.start();
   onTestFinished(() => cluster.stop());
   const client = cluster.client();
@@ -18,9 +20,19 @@ test('a scheduled message with a priority and an expiry, on a paused group, over
   await admin.setSchedule('stale', { ...times, message: { topic, body: 'stale', priority: 2, ttlMs: 1 } });
   const handled: ReceivedMessage[] = [];
   const expired: ReceivedMessage[] = [];
-  const worker = { group: 'workers', topic, consumeFromWhere: 'first', concurrency: 1, onError: () => undefined } as const;
+  const worker = {
+    group: 'workers',
+    topic,
+    consumeFromWhere: 'first',
+    concurrency: 1,
+    onError: () => undefined,
+  } as const;
   await client
-    .popConsumer({ ...worker, handler: (message) => void handled.push(message), onExpired: (message) => void expired.push(message) })
+    .popConsumer({
+      ...worker,
+      handler: (message) => void handled.push(message),
+      onExpired: (message) => void expired.push(message),
+    })
     .start();
 
   const lastDue = async (name: string): Promise<number> => (await admin.schedule(topic, name))?.lastDueAtMs ?? 0;

@@ -33,21 +33,36 @@ describe('search and backlog', () => {
     const admin = client.admin();
     const all = await admin.queryMessages({ topic: 'orders', key: 'customer-7', max: 100 });
     expect(all).toMatchObject({ status: 'found', next: null });
-    expect(all.groups.map(({ brokerName, status }) => `${brokerName} ${status}`).sort()).toEqual(['a found', 'b found']);
+    expect(all.groups.map(({ brokerName, status }) => `${brokerName} ${status}`).sort()).toEqual([
+      'a found',
+      'b found',
+    ]);
     expect(new Set(idsOf(all))).toEqual(new Set(byTime(sent)));
     for (const name of GROUPS) {
       const mine = all.messages.filter(({ brokerName }) => brokerName === name).map(({ msgId }) => msgId);
       expect(mine).toEqual(byTime(sent.filter(({ brokerName }) => brokerName === name)));
     }
-    const [one] = (await admin.queryMessages({ topic: 'orders', key: 'n7' })).messages.filter((message) => message.text() === 'order 7');
-    expect(one).toMatchObject({ msgId: sent[7]?.msgId, offset: sent[7]?.offset, queueId: sent[7]?.queueId, keys: ['n7', 'customer-7'] });
-    expect(await admin.queryMessages({ topic: 'orders', key: 'customer' })).toMatchObject({ status: 'notFound', messages: [] });
+    const [one] = (await admin.queryMessages({ topic: 'orders', key: 'n7' })).messages.filter(
+      (message) => message.text() === 'order 7',
+    );
+    expect(one).toMatchObject({
+      msgId: sent[7]?.msgId,
+      offset: sent[7]?.offset,
+      queueId: sent[7]?.queueId,
+      keys: ['n7', 'customer-7'],
+    });
+    expect(await admin.queryMessages({ topic: 'orders', key: 'customer' })).toMatchObject({
+      status: 'notFound',
+      messages: [],
+    });
     await expect(admin.queryMessages({ topic: 'nope', key: 'k' })).rejects.toThrow('TOPIC_NOT_FOUND');
 
     for (const { msgId, brokerName, queueId, offset } of sent) {
       const byId = await admin.message(msgId);
       expect([byId.brokerName, byId.queueId, byId.offset]).toEqual([brokerName, queueId, offset]);
-      expect((await admin.message({ topic: 'orders', brokerName, queueId, offset: offset as number })).msgId).toBe(msgId);
+      expect((await admin.message({ topic: 'orders', brokerName, queueId, offset: offset as number })).msgId).toBe(
+        msgId,
+      );
     }
   });
 
@@ -55,7 +70,17 @@ describe('search and backlog', () => {
     const seen: string[] = [];
     let cursor: string[] = [];
     for (let pages = 0; pages < 20; pages++) {
-      const page = await cluster.json('message', 'query', '--topic', 'orders', '--key', 'customer-7', '--max', '6', ...cursor);
+      const page = await cluster.json(
+        'message',
+        'query',
+        '--topic',
+        'orders',
+        '--key',
+        'customer-7',
+        '--max',
+        '6',
+        ...cursor,
+      );
       const messages = page['messages'] as { msgId: string }[];
       seen.push(...messages.map(({ msgId }) => msgId));
       if (page['next'] === null) break;
@@ -66,7 +91,11 @@ describe('search and backlog', () => {
     expect(seen).toHaveLength(20);
     expect(new Set(seen)).toEqual(new Set(byTime(sent)));
     const queryOf = async (...args: string[]): Promise<number> =>
-      ((await cluster.json('message', 'query', '--topic', 'orders', '--key', 'customer-7', ...args))['messages'] as unknown[]).length;
+      (
+        (await cluster.json('message', 'query', '--topic', 'orders', '--key', 'customer-7', ...args))[
+          'messages'
+        ] as unknown[]
+      ).length;
     const all = (await client.admin().queryMessages({ topic: 'orders', key: 'customer-7', max: 100 })).messages;
     const before = all.filter(({ storeTimeMs }) => storeTimeMs < secondHalfAt).length;
     expect(before).toBeGreaterThan(0);
@@ -74,7 +103,18 @@ describe('search and backlog', () => {
     expect(await queryOf('--from', String(secondHalfAt))).toBe(20 - before);
     // The queue is ambiguous without a broker group, because both groups have a queue 0.
     expect((await cluster.cli('message', 'get', '--topic', 'orders', '--queue', '0', '--offset', '0')).exit).toBe(2);
-    const got = await cluster.json('message', 'get', '--topic', 'orders', '--broker-group', 'b', '--queue', '0', '--offset', '0');
+    const got = await cluster.json(
+      'message',
+      'get',
+      '--topic',
+      'orders',
+      '--broker-group',
+      'b',
+      '--queue',
+      '0',
+      '--offset',
+      '0',
+    );
     expect(got).toMatchObject({ brokerName: 'b', queueId: 0, offset: 0 });
   });
 
@@ -82,11 +122,15 @@ describe('search and backlog', () => {
     const admin = client.admin();
     const queue = { topic: 'orders', brokerName: 'a', queueId: 1 };
     const before = await client.pullConsumer().range(queue);
-    const { msgId } = await client.producer().send({ topic: 'orders', body: 'late', queue, keys: ['x', 'late-1'], delayMs: 1_500 });
+    const { msgId } = await client
+      .producer()
+      .send({ topic: 'orders', body: 'late', queue, keys: ['x', 'late-1'], delayMs: 1_500 });
     expect(await admin.queryMessages({ topic: 'orders', key: 'late-1' })).toMatchObject({ status: 'notFound' });
     await until('it is delivered', async () => (await client.pullConsumer().range(queue)).maxOffset > before.maxOffset);
     const found = await admin.queryMessages({ topic: 'orders', key: 'late-1' });
-    expect(found.messages.map((message) => [message.msgId, message.queueId, message.offset])).toEqual([[msgId, 1, before.maxOffset]]);
+    expect(found.messages.map((message) => [message.msgId, message.queueId, message.offset])).toEqual([
+      [msgId, 1, before.maxOffset],
+    ]);
     expect(await admin.message(msgId)).toMatchObject({ msgId, brokerName: 'a', queueId: 1, offset: before.maxOffset });
   });
 
@@ -139,7 +183,9 @@ describe('search and backlog', () => {
     // Resets to the first message. The running member handles all messages again without a restart.
     handled.length = 0;
     const back = await admin.resetOffsets('desk', 'work', 'first');
-    expect(back.queues.map(({ brokerName, queueId, previous, offset }) => [brokerName, queueId, previous, offset])).toEqual([
+    expect(
+      back.queues.map(({ brokerName, queueId, previous, offset }) => [brokerName, queueId, previous, offset]),
+    ).toEqual([
       ['a', 0, 10, 0],
       ['a', 1, 10, 0],
       ['b', 0, 10, 0],
@@ -155,7 +201,9 @@ describe('search and backlog', () => {
     const { storeTimeMs } = await admin.message(first.msgId);
     await until('the later ones are handled', async () => handled.length === 8 && (await committed()));
     handled.length = 0;
-    expect((await admin.resetOffsets('desk', 'work', { timeMs: storeTimeMs }, { brokerName: 'a', queueId: 0 })).queues).toHaveLength(1);
+    expect(
+      (await admin.resetOffsets('desk', 'work', { timeMs: storeTimeMs }, { brokerName: 'a', queueId: 0 })).queues,
+    ).toHaveLength(1);
     await until('it is handled again', async () => handled.includes('m40') && (await committed()));
     expect(new Set(handled)).toEqual(new Set(['m40', 'm44']));
 
@@ -190,9 +238,22 @@ describe('search and backlog', () => {
     const admin = client.admin();
     const found = await admin.queryMessages({ topic: 'orders', key: 'customer-7', max: 100, timeoutMs: 1_000 });
     expect(found.status).toBe('failed');
-    expect(found.groups.map(({ brokerName, status }) => `${brokerName} ${status}`).sort()).toEqual(['a found', 'b failed']);
+    expect(found.groups.map(({ brokerName, status }) => `${brokerName} ${status}`).sort()).toEqual([
+      'a found',
+      'b failed',
+    ]);
     expect(new Set(idsOf(found))).toEqual(new Set(byTime(sent.filter(({ brokerName }) => brokerName === 'a'))));
-    const ran = await cluster.cli('message', 'query', '--topic', 'orders', '--key', 'nothing', '--timeout', '1', '--json');
+    const ran = await cluster.cli(
+      'message',
+      'query',
+      '--topic',
+      'orders',
+      '--key',
+      'nothing',
+      '--timeout',
+      '1',
+      '--json',
+    );
     expect(ran.exit).toBe(1);
     expect(JSON.parse(ran.stdout)).toMatchObject({ status: 'failed', messages: [] });
     expect(ran.stderr).toContain('broker group b did not answer');
@@ -200,6 +261,8 @@ describe('search and backlog', () => {
     expect(known.failed.map(({ brokerName }) => brokerName)).toEqual(['b']);
     expect(known.queues.every(({ brokerName }) => brokerName === 'a')).toBe(true);
     await cluster.local.restartGroup('b');
-    expect(await admin.queryMessages({ topic: 'orders', key: 'nothing', timeoutMs: 15_000 })).toMatchObject({ status: 'notFound' });
+    expect(await admin.queryMessages({ topic: 'orders', key: 'nothing', timeoutMs: 15_000 })).toMatchObject({
+      status: 'notFound',
+    });
   }, 60_000);
 });

@@ -23,16 +23,21 @@ afterAll(() => cluster.stop());
 async function sendTo(queues: readonly MessageQueue[], bodies: readonly string[]): Promise<void> {
   const producer = cluster.client().producer();
   const { topic } = queues[0] as MessageQueue;
-  await Promise.all(bodies.map((body, at) => producer.send({ topic, body, queue: queues[at % queues.length] as MessageQueue })));
+  await Promise.all(
+    bodies.map((body, at) => producer.send({ topic, body, queue: queues[at % queues.length] as MessageQueue })),
+  );
   await producer.close();
 }
 
 const client = (): LedgerClient => cluster.client();
-const owned = (consumer: Consumer): number[] => consumer.assignment.map(({ queueId }) => queueId).toSorted((a, b) => a - b);
+const owned = (consumer: Consumer): number[] =>
+  consumer.assignment.map(({ queueId }) => queueId).toSorted((a, b) => a - b);
 
 describe('strategies', () => {
   async function member(topic: string, options: Partial<ConsumerOptions>, zone = ''): Promise<Consumer> {
-    const consumer = cluster.client({ zone }).consumer({ group: topic, topics: [topic], handler: () => {}, ...options });
+    const consumer = cluster
+      .client({ zone })
+      .consumer({ group: topic, topics: [topic], handler: () => {}, ...options });
     await consumer.start();
     return consumer;
   }
@@ -59,26 +64,32 @@ describe('strategies', () => {
     ['machineRoomNearby', () => [zones, zones], ['east', 'west'], [dense(7), []]],
     ['byMachineRoom', () => [{ ...zones, machineRooms: ['west'] }], [''], [[]]],
   ];
-  test.each(cases)('%s is what the members get; one that says otherwise is refused', async (strategy, optionsOf, memberZones, expected) => {
-    const topic = `rebalance-${strategy}`;
-    await cluster.createTopic(topic, 7);
-    const members: Consumer[] = [];
-    for (const [at, options] of optionsOf(topic).entries()) {
-      members.push(await member(topic, { allocateMessageQueueStrategy: strategy, ...options }, memberZones[at]));
-    }
-    const admin = cluster.client().admin();
-    await until('all have joined', async () => (await admin.describeGroup(topic).catch(() => []))[0]?.members.length === members.length);
-    // The `averagely` strategies assign queues by member name, which is random.
-    const byName = members.toSorted((a, b) => (a.member < b.member ? -1 : 1));
-    const inOrder = strategy.startsWith('averagely') ? byName : members;
-    await until('the shares', () => JSON.stringify(inOrder.map(owned)) === JSON.stringify(expected));
-    const refusals: unknown[] = [];
-    const other = await member(topic, { onError: (error) => void refusals.push(error) });
-    await until('the mixed join is refused', () => refusals.length > 0);
-    expect((refusals[0] as LedgerError).code).toBe('GROUP_MODE_CONFLICT');
-    expect(inOrder.map(owned)).toEqual(expected);
-    await Promise.all([other, ...members].map((consumer) => consumer.close()));
-  });
+  test.each(cases)(
+    '%s is what the members get; one that says otherwise is refused',
+    async (strategy, optionsOf, memberZones, expected) => {
+      const topic = `rebalance-${strategy}`;
+      await cluster.createTopic(topic, 7);
+      const members: Consumer[] = [];
+      for (const [at, options] of optionsOf(topic).entries()) {
+        members.push(await member(topic, { allocateMessageQueueStrategy: strategy, ...options }, memberZones[at]));
+      }
+      const admin = cluster.client().admin();
+      await until(
+        'all have joined',
+        async () => (await admin.describeGroup(topic).catch(() => []))[0]?.members.length === members.length,
+      );
+      // The `averagely` strategies assign queues by member name, which is random.
+      const byName = members.toSorted((a, b) => (a.member < b.member ? -1 : 1));
+      const inOrder = strategy.startsWith('averagely') ? byName : members;
+      await until('the shares', () => JSON.stringify(inOrder.map(owned)) === JSON.stringify(expected));
+      const refusals: unknown[] = [];
+      const other = await member(topic, { onError: (error) => void refusals.push(error) });
+      await until('the mixed join is refused', () => refusals.length > 0);
+      expect((refusals[0] as LedgerError).code).toBe('GROUP_MODE_CONFLICT');
+      expect(inOrder.map(owned)).toEqual(expected);
+      await Promise.all([other, ...members].map((consumer) => consumer.close()));
+    },
+  );
 
   test('consistentHash: every queue has one owner, and one that leaves moves only its own', async () => {
     const topic = 'rebalance-consistentHash';
@@ -89,7 +100,10 @@ describe('strategies', () => {
     for (let i = 0; i < 3; i++) members.push(await member(topic, { allocateMessageQueueStrategy: 'consistentHash' }));
     const [first, second, leaves] = members as [Consumer, Consumer, Consumer];
     const all = (): number[] => members.flatMap(owned).toSorted((a, b) => a - b);
-    await until('all are owned', () => members.every(({ assignment }) => assignment.length > 0) && all().length === QUEUES);
+    await until(
+      'all are owned',
+      () => members.every(({ assignment }) => assignment.length > 0) && all().length === QUEUES,
+    );
     expect(all()).toEqual(dense(QUEUES));
     const [before1, before2] = [owned(first), owned(second)];
     await leaves.close();
@@ -115,7 +129,9 @@ describe('strategies', () => {
     expect(bad({ messageModel: 'broadcasting', allocateMessageQueueStrategy: 'averagely' })).toBe('BAD_REQUEST');
     expect(bad({ messageModel: 'broadcasting', offsetStore: 'broker' })).toBe('BAD_REQUEST');
     expect(bad({ messageModel: 'broadcasting', offsetStore: 'broker', instanceName: '../up' })).toBe('BAD_NAME');
-    expect(bad({ messageModel: 'broadcasting', offsetStore: 'broker', instanceName: 'x', group: 'g'.repeat(108) })).toBe('BAD_NAME');
+    expect(
+      bad({ messageModel: 'broadcasting', offsetStore: 'broker', instanceName: 'x', group: 'g'.repeat(108) }),
+    ).toBe('BAD_NAME');
     expect(bad({ offsetStore: 'broker', instanceName: 'x' })).toBe('BAD_REQUEST');
     expect(bad({ concurrency: 0 })).toBe('BAD_REQUEST');
     expect(bad({ consumeMessageBatchMaxSize: 0 })).toBe('BAD_REQUEST');
@@ -173,7 +189,9 @@ describe('broadcasting', () => {
       expect(description?.members).toHaveLength(2);
       await Promise.all([one.close(), back.close()]);
       if (kind === 'file') {
-        const file = JSON.parse(readFileSync(join(directory, 'two', topic, 'offsets.json'), 'utf8')) as { offsets: { offset: number }[] };
+        const file = JSON.parse(readFileSync(join(directory, 'two', topic, 'offsets.json'), 'utf8')) as {
+          offsets: { offset: number }[];
+        };
         expect(file.offsets.map(({ offset }) => offset)).toEqual([121, 121, 121]);
       }
       if (kind === 'broker') expect(await admin.lag(`%BROADCAST%${topic}%two`)).toBe(0);
@@ -244,7 +262,8 @@ describe('global order', () => {
           // The first owner must not finish before it is closed.
           if (offset === 50) await leaving.promise;
           // Durations vary, so that concurrent handlers would finish out of order.
-          for (let turns = 3 - (offset % 3); turns > 0; turns--) await new Promise<void>((resolve) => setImmediate(resolve));
+          for (let turns = 3 - (offset % 3); turns > 0; turns--)
+            await new Promise<void>((resolve) => setImmediate(resolve));
           handled.push({ offset, text: message.text(), member: consumer.member });
         },
       });
@@ -255,7 +274,9 @@ describe('global order', () => {
     await until('it has an owner', () => owner() !== undefined);
     const producers = [cluster.client().producer(), cluster.client().producer()];
     const EACH = 400;
-    const sends = producers.flatMap((producer, p) => numbered(EACH).map((body) => producer.send({ topic, body: `${p}/${body}` })));
+    const sends = producers.flatMap((producer, p) =>
+      numbered(EACH).map((body) => producer.send({ topic, body: `${p}/${body}` })),
+    );
     await until('some are handled', () => handled.length >= 50);
     const first = owner() as Consumer;
     const closed = first.close();

@@ -54,7 +54,13 @@ async function sendSmall(body: string): Promise<void> {
 
 const numberOf = (message: ReceivedMessage): number => Number(message.text().split(':', 1)[0]);
 const placesOf = (messages: readonly ReceivedMessage[]): unknown[] =>
-  messages.map((message) => [message.offset, message.msgId, message.storeTimeMs, numberOf(message), message.body.length]);
+  messages.map((message) => [
+    message.offset,
+    message.msgId,
+    message.storeTimeMs,
+    numberOf(message),
+    message.body.length,
+  ]);
 async function follower(): Promise<number> {
   const leader = await cluster.local.waitLeader();
   return [1, 2, 3].find((replicaId) => replicaId !== leader) as number;
@@ -143,7 +149,10 @@ describe('storage', () => {
     await until(
       'the log starts behind what the follower has, and is as small as it should be',
       async () => {
-        ({ startPosition, endPosition } = (await cluster.status(leader)) as { startPosition: number; endPosition: number });
+        ({ startPosition, endPosition } = (await cluster.status(leader)) as {
+          startPosition: number;
+          endPosition: number;
+        });
         return startPosition >= endThen && endPosition - startPosition <= RETENTION_BYTES;
       },
       CUT_TIMEOUT_MS,
@@ -189,7 +198,8 @@ describe('storage', () => {
     const { startPosition } = (await cluster.status(await cluster.local.waitLeader())) as { startPosition: number };
     await fill(80);
     const end = await cluster.settled();
-    const isCut = (id: number): boolean => Number(cluster.segments(id)[0]) > Math.max(startPosition, end - RETENTION_BYTES - SEGMENT_BYTES);
+    const isCut = (id: number): boolean =>
+      Number(cluster.segments(id)[0]) > Math.max(startPosition, end - RETENTION_BYTES - SEGMENT_BYTES);
     await until('all replicas have deleted segments', () => [1, 2, 3].every(isCut), CUT_TIMEOUT_MS);
     const before = await reusing();
     await fill(32);
@@ -220,7 +230,11 @@ describe('storage', () => {
     expect(await cluster.json('message', 'get', msgId)).toMatchObject({ body: 'later' });
     await cluster.local.kill(leader);
     const minOffset = (await client.pullConsumer().range(small)).minOffset;
-    await until('it is delivered', async () => (await client.pullConsumer().range(small)).maxOffset > minOffset, 2 * DELAY_MS);
+    await until(
+      'it is delivered',
+      async () => (await client.pullConsumer().range(small)).maxOffset > minOffset,
+      2 * DELAY_MS,
+    );
     await cluster.local.restart(leader);
     await cluster.settled();
     const messages = await drain(client, small);
@@ -232,8 +246,12 @@ describe('storage', () => {
 
   test('a topic that is kept for longer: cut past it, twice, and read by offset, time and id at another leader', async () => {
     const [shelf] = (await cluster.createTopic('shelved')) as [MessageQueue];
-    expect(await cluster.json('retention', 'set', 'shelved', '--hours', '24', '--max-bytes', '1000000')).toMatchObject({ failed: [] });
-    const results = await Promise.all(dense(20).map((n) => client.producer().send({ topic: 'shelved', body: `kept ${n}` })));
+    expect(await cluster.json('retention', 'set', 'shelved', '--hours', '24', '--max-bytes', '1000000')).toMatchObject({
+      failed: [],
+    });
+    const results = await Promise.all(
+      dense(20).map((n) => client.producer().send({ topic: 'shelved', body: `kept ${n}` })),
+    );
     const stored = await drain(client, shelf);
     const leader = await cluster.local.waitLeader();
     for (let cuts = 0; cuts < 2; cuts++) {
@@ -248,7 +266,8 @@ describe('storage', () => {
     await cluster.local.kill(leader);
     await cluster.local.waitLeader();
     const kept = await drain(client, shelf);
-    const asStored = (messages: readonly ReceivedMessage[]) => messages.map((m) => [m.offset, m.msgId, m.storeTimeMs, m.text()]);
+    const asStored = (messages: readonly ReceivedMessage[]) =>
+      messages.map((m) => [m.offset, m.msgId, m.storeTimeMs, m.text()]);
     expect(asStored(kept)).toEqual(asStored(stored));
     expect(await client.pullConsumer().range(shelf)).toMatchObject({ minOffset: 0, maxOffset: 20 });
     expect(await cluster.json('message', 'get', results[7]?.msgId ?? '')).toMatchObject({ body: 'kept 7' });
@@ -282,11 +301,14 @@ describe('storage', () => {
     await until(
       'every replica has cut its log',
       async () => {
-        // The log's start may also differ from `before` because of an earlier truncation by size, so check the queue's range too.
+        // The log's start may also differ from `before` because of an earlier truncation by size, so check the queue's
+        // range too.
         const { minOffset } = await client.pullConsumer().range(queue);
         const all = await Promise.all([1, 2, 3].map((replicaId) => cluster.status(replicaId)));
         const starts = new Set(all.map(({ startPosition }) => startPosition));
-        const isShort = all.every(({ startPosition, endPosition }) => (endPosition as number) - (startPosition as number) <= SEGMENT_BYTES);
+        const isShort = all.every(
+          ({ startPosition, endPosition }) => (endPosition as number) - (startPosition as number) <= SEGMENT_BYTES,
+        );
         return minOffset > before.minOffset && starts.size === 1 && isShort;
       },
       CUT_TIMEOUT_MS,
@@ -298,7 +320,10 @@ describe('storage', () => {
     expect(texts(await drain(client, small)).at(-1)).toBe('four');
     // Only the active segment remains.
     const leader = await cluster.local.waitLeader();
-    const { startPosition, endPosition } = (await cluster.status(leader)) as { startPosition: number; endPosition: number };
+    const { startPosition, endPosition } = (await cluster.status(leader)) as {
+      startPosition: number;
+      endPosition: number;
+    };
     expect(endPosition - startPosition).toBeLessThanOrEqual(SEGMENT_BYTES);
   }, 90_000);
 });

@@ -14,7 +14,10 @@ export interface SentFrame {
   readonly url: string;
 }
 
-/** What happens to a send's frame: it fails without reaching the broker, or the connection breaks after the broker has stored it. */
+/**
+ * What happens to a send's frame: it fails without reaching the broker, or the connection breaks after the broker has
+ * stored it.
+ */
 export type Fate = ErrorCode | 'loseAnswer' | null;
 
 /** The client's I/O with access to the frames: records them, rejects sends and drops answers. */

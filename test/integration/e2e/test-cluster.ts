@@ -15,7 +15,11 @@ export const MIB = 1024 * 1024;
 const POLL_MS = 10;
 
 /** Polls until `condition` holds. @throws Error naming `what` after `timeoutMs` */
-export async function until(what: string, condition: () => boolean | Promise<boolean>, timeoutMs = 20_000): Promise<void> {
+export async function until(
+  what: string,
+  condition: () => boolean | Promise<boolean>,
+  timeoutMs = 20_000,
+): Promise<void> {
   const deadlineMs = performance.now() + timeoutMs;
   while (!(await condition())) {
     if (performance.now() > deadlineMs) throw new Error(`not within ${timeoutMs} ms: ${what}`);
@@ -72,7 +76,9 @@ export class TestCluster {
     if (found === null) {
       const state = replica.running ? 'it runs' : `it ended with ${JSON.stringify(replica.lastExit)}`;
       // In one line: the summary of CI shows only the first lines of an error.
-      throw new Error(`replica ${replicaId} does not answer; ${state}. Its log ends with ${JSON.stringify(replica.logTail())}`);
+      throw new Error(
+        `replica ${replicaId} does not answer; ${state}. Its log ends with ${JSON.stringify(replica.logTail())}`,
+      );
     }
     return found as Record<string, number>;
   }
@@ -90,7 +96,10 @@ export class TestCluster {
     );
   }
 
-  /** Freezes all other replicas during `work`, so that no broker group has a majority. @param running replica ids by broker group */
+  /**
+   * Freezes all other replicas during `work`, so that no broker group has a majority.
+   * @param running replica ids by broker group
+   */
   async whileAlone(running: ReadonlyMap<string, number>, work: () => Promise<unknown>): Promise<void> {
     const others = this.local.replicas.filter(({ brokerName, replicaId }) => running.get(brokerName) !== replicaId);
     const pids = others.flatMap(({ pid }) => pid ?? []);
@@ -122,7 +131,10 @@ export class TestCluster {
     try {
       file = openSync(path, 'r');
     } catch {
-      return expandedSegment(readFileSync(path + COMPRESSED)).subarray(position - Number(name), position - Number(name) + length);
+      return expandedSegment(readFileSync(path + COMPRESSED)).subarray(
+        position - Number(name),
+        position - Number(name) + length,
+      );
     }
     try {
       const bytes = Buffer.alloc(length);
@@ -158,7 +170,9 @@ export class TestCluster {
           endPosition === end && appliedIndex === lastIndex && durableIndex === lastIndex,
       );
     });
-    await until('the segments have what the rings have', () => [1, 2, 3].every((replicaId) => this.#hasAllCopies(replicaId)));
+    await until('the segments have what the rings have', () =>
+      [1, 2, 3].every((replicaId) => this.#hasAllCopies(replicaId)),
+    );
     return end;
   }
 

@@ -22,7 +22,8 @@ test('one trace over two topics and three replicas: what a handler sends belongs
     group: 'traced-orders',
     topics: ['traced-orders'],
     consumeFromWhere: 'first',
-    handler: async (order) => void (await producer.send({ topic: 'traced-invoices', body: `invoice of ${order.text()}` })),
+    handler: async (order) =>
+      void (await producer.send({ topic: 'traced-invoices', body: `invoice of ${order.text()}` })),
   });
   const invoices: string[] = [];
   const last = client.consumer({
@@ -33,7 +34,9 @@ test('one trace over two topics and three replicas: what a handler sends belongs
   });
   await Promise.all([orders.start(), last.start()]);
   const outer = api.trace.getTracer('shop').startSpan('checkout');
-  await api.context.with(api.trace.setSpan(api.context.active(), outer), () => producer.send({ topic: 'traced-orders', body: 'order 1' }));
+  await api.context.with(api.trace.setSpan(api.context.active(), outer), () =>
+    producer.send({ topic: 'traced-orders', body: 'order 1' }),
+  );
   outer.end();
   // The expected chain of spans, each the child of the previous one.
   const way = [

@@ -35,13 +35,16 @@ describe('transactions', () => {
   test('a delayed message waits after its commit, and shows only the properties of its sender', async () => {
     const [queue] = (await cluster.createTopic('reminders')) as [MessageQueue];
     const producer = client.transactionProducer({ group: 'reminders', checkLocalTransaction: async () => 'commit' });
-    const send = (body: string, delayMs: number) => producer.sendInTransaction({ topic: 'reminders', body, delayMs }, async () => 'commit');
+    const send = (body: string, delayMs: number) =>
+      producer.sendInTransaction({ topic: 'reminders', body, delayMs }, async () => 'commit');
     const late = await send('late', 3_600_000);
     expect(late).toMatchObject({ offset: null, outcome: 'commit' });
     await send('soon', 100);
     await until('a message is delivered', async () => (await all(queue)).length > 0);
     const messages = await drain(client, queue);
-    expect(messages.map((each) => [each.text(), each.properties, (each.deliverAtMs ?? 0) - each.bornTimeMs])).toEqual([['soon', {}, 100]]);
+    expect(messages.map((each) => [each.text(), each.properties, (each.deliverAtMs ?? 0) - each.bornTimeMs])).toEqual([
+      ['soon', {}, 100],
+    ]);
     await client.admin().cancelDelayed(late.msgId, 'reminders');
     await producer.close();
   });
@@ -58,7 +61,10 @@ describe('transactions', () => {
     expect(committed).toMatchObject({ topic: 'trade', brokerName: 'a', queueId: 0, offset: 0, outcome: 'commit' });
     const rolledBack = await producer.sendInTransaction({ topic: 'trade', body: 'never' }, async () => 'rollback');
     expect(rolledBack).toMatchObject({ offset: null, outcome: 'rollback' });
-    const [two, three] = [await producer.begin({ topic: 'trade', body: 'two' }), await producer.begin({ topic: 'trade', body: 'three' })];
+    const [two, three] = [
+      await producer.begin({ topic: 'trade', body: 'two' }),
+      await producer.begin({ topic: 'trade', body: 'three' }),
+    ];
     expect(await three.commit()).toBe(1);
     expect(await two.commit()).toBe(2);
     expect(await two.commit()).toBe(2);
@@ -131,7 +137,10 @@ describe('check-back', () => {
         return 'commit';
       },
     });
-    const first = await producer.begin({ topic: 'trade-kills', body: 'after half' }, { checkImmunityTimeInSeconds: 600 });
+    const first = await producer.begin(
+      { topic: 'trade-kills', body: 'after half' },
+      { checkImmunityTimeInSeconds: 600 },
+    );
     expect(await withoutLeader(() => first.commit())).toBe(0);
     const second = await producer.sendInTransaction(
       { topic: 'trade-kills', body: 'after local' },
@@ -143,9 +152,14 @@ describe('check-back', () => {
     );
     expect(second.outcome).toBe('rollback');
     await Promise.all(
-      [1, 2, 3].map(async (id) => ((await cluster.local.replica(id).status()) === null ? cluster.local.restart(id) : null)),
+      [1, 2, 3].map(async (id) =>
+        (await cluster.local.replica(id).status()) === null ? cluster.local.restart(id) : null,
+      ),
     );
-    const third = await producer.begin({ topic: 'trade-kills', body: 'on its way' }, { checkImmunityTimeInSeconds: 600 });
+    const third = await producer.begin(
+      { topic: 'trade-kills', body: 'on its way' },
+      { checkImmunityTimeInSeconds: 600 },
+    );
     const commit = third.commit();
     expect(await withoutLeader(() => commit)).toBe(1);
     await producer.begin({ topic: 'trade-kills', body: 'nobody answered' });
@@ -155,7 +169,8 @@ describe('check-back', () => {
     expect(await first.commit()).toBe(0);
     await expect(first.rollback()).rejects.toMatchObject({ code: 'TRANSACTION_CONFLICT' });
     // A newly elected leader may not have applied the last outcome yet.
-    const halves = async (): Promise<unknown> => cluster.metric(await cluster.local.waitLeader(), 'rocketmq_half_messages');
+    const halves = async (): Promise<unknown> =>
+      cluster.metric(await cluster.local.waitLeader(), 'rocketmq_half_messages');
     await until('the gauge says that none is left', async () => (await halves()) === 0);
     await producer.close();
   });
@@ -173,17 +188,30 @@ describe('what waits', () => {
     const listed = await cluster.json('transaction', 'list', '--group', 'trade-cli');
     expect(listed).toMatchObject({
       transactions: [
-        { transactionId: yes.transactionId, msgId: yes.msgId, producerGroup: 'trade-cli', topic: 'trade-cli', queueId: 0, checks: 0 },
+        {
+          transactionId: yes.transactionId,
+          msgId: yes.msgId,
+          producerGroup: 'trade-cli',
+          topic: 'trade-cli',
+          queueId: 0,
+          checks: 0,
+        },
         { transactionId: no.transactionId },
       ],
     });
-    expect((await client.admin().pendingTransactions({ producerGroup: 'trade-cli' })).map(({ msgId }) => msgId)).toEqual([
-      yes.msgId,
-      no.msgId,
-    ]);
+    expect(
+      (await client.admin().pendingTransactions({ producerGroup: 'trade-cli' })).map(({ msgId }) => msgId),
+    ).toEqual([yes.msgId, no.msgId]);
     expect((await cluster.cli('transaction', 'list')).stdout).toContain(yes.transactionId);
-    expect(await cluster.json('transaction', 'show', yes.transactionId)).toMatchObject({ body: 'yes', keys: ['k'], checks: 0 });
-    expect(await cluster.json('transaction', 'commit', yes.transactionId)).toMatchObject({ outcome: 'commit', offset: 0 });
+    expect(await cluster.json('transaction', 'show', yes.transactionId)).toMatchObject({
+      body: 'yes',
+      keys: ['k'],
+      checks: 0,
+    });
+    expect(await cluster.json('transaction', 'commit', yes.transactionId)).toMatchObject({
+      outcome: 'commit',
+      offset: 0,
+    });
     expect(await client.admin().endTransaction(no.transactionId, 'rollback')).toBeNull();
     expect(await all(queue)).toEqual(['yes']);
     const again = await cluster.cli('transaction', 'rollback', yes.transactionId);
@@ -202,7 +230,9 @@ describe('what waits', () => {
     const store = new SqliteOutcomes(new DatabaseSync(':memory:'));
     const decide = vi.spyOn(store, 'decide').mockRejectedValue(new Error('down'));
     await using producer = client.databaseProducer({ group: 'outage', store, onError: () => undefined });
-    await expect(producer.sendInOwnTransaction((prepare) => prepare({ topic: 'outage', body: '' }))).rejects.toThrow('OUTCOME_UNKNOWN');
+    await expect(producer.sendInOwnTransaction((prepare) => prepare({ topic: 'outage', body: '' }))).rejects.toThrow(
+      'OUTCOME_UNKNOWN',
+    );
     await until('the broker has asked again and again', () => decide.mock.calls.length > 3);
     expect(await client.admin().pendingTransactions({ producerGroup: 'outage' })).toMatchObject([{ checks: 1 }]);
   });

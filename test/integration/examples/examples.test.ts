@@ -59,8 +59,14 @@ describe.concurrent('examples', () => {
 
   test('webhooks: quiet customers wait neither for a flood nor for a customer that is down', async () => {
     const lines = await run('webhooks');
-    expect(numbers(lines, /^20 quiet customers are served after (\d+) of 300 webhooks of the flood$/)[0]).toBeLessThan(150);
-    expect(lines.slice(1)).toEqual(['down: 50 webhooks are kept', 'busy: 10 webhooks are kept', 'both are back: down got 50, busy got 10']);
+    expect(numbers(lines, /^20 quiet customers are served after (\d+) of 300 webhooks of the flood$/)[0]).toBeLessThan(
+      150,
+    );
+    expect(lines.slice(1)).toEqual([
+      'down: 50 webhooks are kept',
+      'busy: 10 webhooks are kept',
+      'both are back: down got 50, busy got 10',
+    ]);
   });
 
   test('deduplication: one mail for two notices, one job for five edits', async () => {
@@ -116,19 +122,27 @@ describe.concurrent('examples', () => {
 
   test('broadcast of a configuration change: every instance hears of it', async () => {
     const lines = await run('configuration-broadcast');
-    expect(new Set(lines)).toEqual(new Set(['shop-1', 'shop-2', 'shop-3'].map((shop) => `${shop}: free-shipping is now from 50 €`)));
+    expect(new Set(lines)).toEqual(
+      new Set(['shop-1', 'shop-2', 'shop-3'].map((shop) => `${shop}: free-shipping is now from 50 €`)),
+    );
     expect(lines).toHaveLength(3);
   });
 
   test('recurring work: a schedule stores one message for each run', async () => {
     const lines = await run('recurring');
     expect(lines[0]).toMatch(/^next nightly report: .*T0[34]:00:00.000Z$/);
-    expect(lines.slice(1)).toEqual(['run 1', 'run 2, due 1000 ms after the one before', 'run 3, due 1000 ms after the one before']);
+    expect(lines.slice(1)).toEqual([
+      'run 1',
+      'run 2, due 1000 ms after the one before',
+      'run 3, due 1000 ms after the one before',
+    ]);
   });
 
   test('order lifecycle: in order for each order, past a failure', async () => {
     const lines = await run('order-lifecycle');
-    expect(lines.slice(0, 6)).toEqual([1, 2, 3, 4, 5, 6].map((n) => `order ${n}: created → paid → shipped → delivered`));
+    expect(lines.slice(0, 6)).toEqual(
+      [1, 2, 3, 4, 5, 6].map((n) => `order ${n}: created → paid → shipped → delivered`),
+    );
     expect(lines[6]).toBe('1 step failed and was done again before anything behind it');
   });
 
@@ -159,7 +173,10 @@ describe.concurrent('examples', () => {
 
   test('idempotence by unique key: a failed attempt and a second delivery change nothing', async () => {
     const lines = await run('idempotence-unique-key');
-    expect(lines).toEqual(['ann has 60 points, after 4 attempts at 3 messages', 'ann has 60 points, after 3 duplicates']);
+    expect(lines).toEqual([
+      'ann has 60 points, after 4 attempts at 3 messages',
+      'ann has 60 points, after 3 duplicates',
+    ]);
   });
 });
 
@@ -177,11 +194,10 @@ describe('examples that measure', () => {
   });
 
   test('peak shaving: drained at the stated rate, none lost', async () => {
-    const [rate, stored, all] = numbers(await run('peak-shaving'), /at (\d+) orders\/s, none lost: (\d+) of (\d+)$/) as [
-      number,
-      number,
-      number,
-    ];
+    const [rate, stored, all] = numbers(
+      await run('peak-shaving'),
+      /at (\d+) orders\/s, none lost: (\d+) of (\d+)$/,
+    ) as [number, number, number];
     expect([stored, all]).toEqual([1_500, 1_500]);
     expect(rate).toBeGreaterThanOrEqual(450);
     expect(rate).toBeLessThanOrEqual(550);
@@ -189,7 +205,10 @@ describe('examples that measure', () => {
 
   test('scaling out: four members drain faster than one', async () => {
     const lines = await run('scaling-out');
-    const [, times] = numbers(lines, /^4 members, 2 queues each: (\d+)\/s, ([\d.]+) times as many$/) as [number, number];
+    const [, times] = numbers(lines, /^4 members, 2 queues each: (\d+)\/s, ([\d.]+) times as many$/) as [
+      number,
+      number,
+    ];
     expect(times).toBeGreaterThan(2);
     expect(lines.at(-1)).toBe('the backlog is gone');
   });

@@ -4,8 +4,16 @@ import { join } from 'node:path';
 const EXAMPLES = join(import.meta.dirname, '../../../examples');
 const TIMEOUT_MS = 60_000;
 
-/** Runs an example as a reader would. @returns its lines @throws Error with all that it said unless it ends by itself with 0 */
-export async function runExample(name: string, endpoints: readonly string[], env: Record<string, string> = {}): Promise<string[]> {
+/**
+ * Runs an example as a reader would.
+ * @returns its lines
+ * @throws Error with all that it said unless it ends by itself with 0
+ */
+export async function runExample(
+  name: string,
+  endpoints: readonly string[],
+  env: Record<string, string> = {},
+): Promise<string[]> {
   const child = spawn(process.execPath, [join(EXAMPLES, `${name}.ts`)], {
     env: { ...process.env, LEDGERMQ_ENDPOINT: endpoints.join(','), NODE_NO_WARNINGS: '1', ...env },
     stdio: ['ignore', 'pipe', 'pipe'],
@@ -21,7 +29,9 @@ export async function runExample(name: string, endpoints: readonly string[], env
   child.stderr.on('data', (chunk: Buffer) => {
     all += chunk.toString();
   });
-  const [code, signal] = await new Promise<[number | null, string | null]>((resolve) => child.once('close', (...end) => resolve(end)));
+  const [code, signal] = await new Promise<[number | null, string | null]>((resolve) =>
+    child.once('close', (...end) => resolve(end)),
+  );
   if (code !== 0) throw new Error(`examples/${name}.ts ended with ${signal ?? code}:\n${all}`);
   return stdout.trimEnd().split('\n');
 }

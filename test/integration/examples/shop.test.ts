@@ -78,7 +78,9 @@ async function command(words: string): Promise<string> {
 
 test('the page shows the files of the example', () => {
   const blocks = Array.from(PAGE.matchAll(/^```js\n([\s\S]*?)^```/gm), ([, block]) => block);
-  expect(blocks).toEqual(['common', 'web', 'mailer', 'billing'].map((name) => readFileSync(join(SHOP, `${name}.mjs`), 'utf8')));
+  expect(blocks).toEqual(
+    ['common', 'web', 'mailer', 'billing'].map((name) => readFileSync(join(SHOP, `${name}.mjs`), 'utf8')),
+  );
 });
 
 test('the shop survives a repeated request, a stopped worker, a failed job and a killed leader', async () => {

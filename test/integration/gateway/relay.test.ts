@@ -27,9 +27,27 @@ test('with TLS and users, a relayed client logs in by certificate, and its messa
   const logins: { user?: string }[] = [];
   const start = (id: number): Promise<Server> => {
     writeFileSync(path(`tls${id}`), Object.values(ca.issue({ names: [HOST, 'localhost'] })).join(''));
-    const tls = { clientTls: 'required', tlsCertFile: path(`tls${id}`), caFile: path('ca'), tlsClientCaFile: path('ca') };
-    const access = { clientAccess: 'enforce', adminPasswordFile: path('password'), peerSecret: 'secret', leaderPriority: id === 3 ? 9 : 1 };
-    const flags = { replicaId: id, port: portOf(id), replicas, dataDir: path(`data${id}`), segmentBytes: '16MiB', ...tls, ...access };
+    const tls = {
+      clientTls: 'required',
+      tlsCertFile: path(`tls${id}`),
+      caFile: path('ca'),
+      tlsClientCaFile: path('ca'),
+    };
+    const access = {
+      clientAccess: 'enforce',
+      adminPasswordFile: path('password'),
+      peerSecret: 'secret',
+      leaderPriority: id === 3 ? 9 : 1,
+    };
+    const flags = {
+      replicaId: id,
+      port: portOf(id),
+      replicas,
+      dataDir: path(`data${id}`),
+      segmentBytes: '16MiB',
+      ...tls,
+      ...access,
+    };
     const onEvent = (name: string, fields: object): void => void (name === 'login' && id === 3 && logins.push(fields));
     return startServer(resolveConfig({ flags }), nodeIo(), { logger, onEvent });
   };
@@ -39,7 +57,8 @@ test('with TLS and users, a relayed client logs in by certificate, and its messa
 
   // These are not the advertised addresses.
   const endpoints = [1, 2].map((id) => `wss://localhost:${portOf(id)}`);
-  const clientOf = (options: ClientOptions): LedgerClient => new LedgerClient({ endpoints, relay: 'always', logger: false, ...options });
+  const clientOf = (options: ClientOptions): LedgerClient =>
+    new LedgerClient({ endpoints, relay: 'always', logger: false, ...options });
   await using admin = clientOf({ tls: { ca: ca.cert }, credentials: { user: 'admin', password: files.password } });
   await admin.connect({ timeoutMs: 30_000 });
   await admin.admin().createTopic('orders', { queues: 1 });
@@ -48,13 +67,17 @@ test('with TLS and users, a relayed client logs in by certificate, and its messa
     .admin()
     .users()
     .create('shop', { dnsNames: ['shop.example'], permissions });
-  await using shop = clientOf({ tls: { ca: ca.cert, ...ca.issue({ names: ['shop.example'] }) }, credentials: { user: 'shop' } });
+  await using shop = clientOf({
+    tls: { ca: ca.cert, ...ca.issue({ names: ['shop.example'] }) },
+    credentials: { user: 'shop' },
+  });
   const producer = shop.producer({ compressType: 'none', deliveryTimeoutMs: 90_000 });
   let sent = 0;
   // Enough bytes to congest the relay.
   const send = () => producer.send({ topic: 'orders', body: String(sent++).padEnd(100_000), orderingKey: 'k' });
   const relayedBytes = (server: Server): number => server.gateway?.relays?.bytesTo.replica ?? 0;
-  const isRelayed = (): boolean => logins.some(({ user }) => user === 'shop') && servers.some((server) => relayedBytes(server) > 100_000);
+  const isRelayed = (): boolean =>
+    logins.some(({ user }) => user === 'shop') && servers.some((server) => relayedBytes(server) > 100_000);
   // If this process stalls, a seed can win an election. The client needs no relay until replica 3 has taken over again.
   await until('a message is relayed to replica 3', () => send().then(isRelayed), 60_000);
   expect(logins).toContainEqual(expect.objectContaining({ user: 'shop', mechanism: 'EXTERNAL' }));

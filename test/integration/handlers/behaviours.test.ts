@@ -1,10 +1,16 @@
 /**
- * What handlers do, and what follows from it, on every kind of consumer. All kinds must agree, except where a row names a difference.
- * Each difference is released and intended.
+ * What handlers do, and what follows from it, on every kind of consumer. All kinds must agree, except where a row names
+ * a difference. Each difference is released and intended.
  */
 import { expect, test } from 'vitest';
 import { z } from 'zod';
-import { type ConsumeContext, defineTopic, type FailedAttempt, NonRetryableError, type ReceivedMessage } from '../../../src/index.ts';
+import {
+  type ConsumeContext,
+  defineTopic,
+  type FailedAttempt,
+  NonRetryableError,
+  type ReceivedMessage,
+} from '../../../src/index.ts';
 import { type Cluster, simulate } from '../jobs/cluster.ts';
 import { type Call, KINDS, type Kind, type Trait } from './kinds.ts';
 
@@ -51,7 +57,8 @@ const setting = (fields: Partial<ConsumeContext>, then?: () => unknown) => (scen
   Object.assign(scene.context, fields) && then?.();
 const once = (handler: Behaviour['handler']) => (scene: Scene) => scene.isFirstCall && handler(scene);
 /** One promise for each message. Those of the bad ones do something. */
-const each = (bad: string, does: () => unknown) => (scene: Scene) => scene.names.map(async (name) => bad.includes(name) && does());
+const each = (bad: string, does: () => unknown) => (scene: Scene) =>
+  scene.names.map(async (name) => bad.includes(name) && does());
 
 const FINISHED = { calls: 'a1', errors: '', dead: '' };
 const RETRIED = { calls: 'a1 a2', errors: 'a', dead: '' };
@@ -67,9 +74,19 @@ const OF_ANY_HANDLER: readonly Behaviour[] = [
   { does: 'returns RECONSUME_LATER', handler: async () => 'RECONSUME_LATER', ...SPENT, needsClient: true },
   { does: 'throws a NonRetryableError', handler: () => fail(new NonRetryableError('no')), ...GIVEN_UP },
   { does: 'asks for no further attempt', handler: setting({ delayLevelWhenNextConsume: -1 }, fail), ...GIVEN_UP },
-  { does: 'asks for a long delay', handler: setting({ retryDelayMs: 0.75 * TRIAL_MS }, fail), ...RETRIED, errors: 'a a' },
+  {
+    does: 'asks for a long delay',
+    handler: setting({ retryDelayMs: 0.75 * TRIAL_MS }, fail),
+    ...RETRIED,
+    errors: 'a a',
+  },
   { does: 'acknowledges nothing', handler: setting({ ackIndex: -1 }), ...SPENT, errors: '', needsClient: true },
-  { does: 'sets ackIndex to undefined', handler: setting({ ackIndex: undefined as never }), ...FINISHED, needsClient: true },
+  {
+    does: 'sets ackIndex to undefined',
+    handler: setting({ ackIndex: undefined as never }),
+    ...FINISHED,
+    needsClient: true,
+  },
   {
     does: 'gets an invalid message',
     messages: 'Xa',
@@ -85,7 +102,9 @@ const OF_ANY_HANDLER: readonly Behaviour[] = [
     handler: once(() => fail()),
     ...RETRIED,
     suitsLoops: true,
-    differences: [{ with: ['loop'], because: 'an iterator cannot tell an exception from `break`', calls: 'a1 a1', errors: '' }],
+    differences: [
+      { with: ['loop'], because: 'an iterator cannot tell an exception from `break`', calls: 'a1 a1', errors: '' },
+    ],
   },
   {
     does: 'acknowledges, and throws',
@@ -93,7 +112,9 @@ const OF_ANY_HANDLER: readonly Behaviour[] = [
     handler: setting({ ackIndex: 0 }, fail),
     ...FINISHED,
     errors: 'a',
-    differences: [{ with: ['stream'], because: 'onError names only the unfinished messages of a stream', errors: 'none' }],
+    differences: [
+      { with: ['stream'], because: 'onError names only the unfinished messages of a stream', errors: 'none' },
+    ],
   },
   {
     does: 'returns a rejected part of its work',
@@ -107,12 +128,29 @@ const OF_ANY_HANDLER: readonly Behaviour[] = [
     ...RETRIED,
     suitsLoops: true,
     differences: [
-      { with: ['ordered', 'broadcasting', 'loop'], because: 'a retry in place would run beside the late call', ...FINISHED },
+      {
+        with: ['ordered', 'broadcasting', 'loop'],
+        because: 'a retry in place would run beside the late call',
+        ...FINISHED,
+      },
       { with: ['http'], because: 'a worker that renews keeps its job', ...FINISHED },
     ],
   },
-  { does: 'finishes during close()', isDeployed: true, handler: ({ sleep }) => sleep(3_000), ...FINISHED, suitsLoops: true },
-  { does: 'outlasts close()', isDeployed: true, handler: once(({ sleep }) => sleep(9_000)), ...FINISHED, calls: 'a1 a1', suitsLoops: true },
+  {
+    does: 'finishes during close()',
+    isDeployed: true,
+    handler: ({ sleep }) => sleep(3_000),
+    ...FINISHED,
+    suitsLoops: true,
+  },
+  {
+    does: 'outlasts close()',
+    isDeployed: true,
+    handler: once(({ sleep }) => sleep(9_000)),
+    ...FINISHED,
+    calls: 'a1 a1',
+    suitsLoops: true,
+  },
   {
     does: 'fails its last attempt during close()',
     isDeployed: true,
@@ -128,7 +166,11 @@ const OF_ANY_HANDLER: readonly Behaviour[] = [
     ...RETRIED,
     calls: 'a1 a1',
     differences: [
-      { with: ['stream'], because: 'a send-back counts the attempt, and lets the commit pass the message', calls: 'a1 a2' },
+      {
+        with: ['stream'],
+        because: 'a send-back counts the attempt, and lets the commit pass the message',
+        calls: 'a1 a2',
+      },
       { with: ['ordered', 'broadcasting'], because: 'these send nothing back', calls: 'a1 a1' },
     ],
   },
@@ -150,8 +192,16 @@ const cleared = (list: unknown[], work: Promise<unknown>) => work.finally(() => 
 const ALL_RETRIED = { calls: 'abcd1 abcd2', errors: 'abcd', dead: '' };
 
 const OF_BATCHES: readonly Behaviour[] = [
-  { does: 'returns rows with a status', handler: ({ names }) => names.map((id) => ({ id, status: 'rejected' })), ...ALL_FINISHED },
-  { does: 'returns a status for each row', handler: () => ['SUCCESS', 'FAILURE', 'SUCCESS', 'SUCCESS'], ...ALL_FINISHED },
+  {
+    does: 'returns rows with a status',
+    handler: ({ names }) => names.map((id) => ({ id, status: 'rejected' })),
+    ...ALL_FINISHED,
+  },
+  {
+    does: 'returns a status for each row',
+    handler: () => ['SUCCESS', 'FAILURE', 'SUCCESS', 'SUCCESS'],
+    ...ALL_FINISHED,
+  },
   { does: 'returns other work that has succeeded', handler: () => Promise.allSettled([1]), ...ALL_FINISHED },
   {
     does: 'returns other work that has failed',
@@ -160,16 +210,40 @@ const OF_BATCHES: readonly Behaviour[] = [
     errors: 'abcd',
     dead: '',
   },
-  { does: 'returns Promise.allSettled()', handler: once((scene) => Promise.allSettled(each('b', fail)(scene))), ...B_RETRIED },
+  {
+    does: 'returns Promise.allSettled()',
+    handler: once((scene) => Promise.allSettled(each('b', fail)(scene))),
+    ...B_RETRIED,
+  },
   { does: 'returns a list of promises', handler: once(each('b', fail)), ...B_RETRIED },
-  { does: 'returns a list of lazy queries', handler: once((scene) => each('b', fail)(scene).map(asQuery)), ...B_RETRIED },
-  { does: 'asks for one retry in a list', handler: once((scene) => Promise.all(each('b', () => 'RECONSUME_LATER')(scene))), ...B_RETRIED },
-  { does: 'asks for a retry in a list of another length', handler: once(() => ['SUCCESS', 'RECONSUME_LATER']), ...ALL_RETRIED },
+  {
+    does: 'returns a list of lazy queries',
+    handler: once((scene) => each('b', fail)(scene).map(asQuery)),
+    ...B_RETRIED,
+  },
+  {
+    does: 'asks for one retry in a list',
+    handler: once((scene) => Promise.all(each('b', () => 'RECONSUME_LATER')(scene))),
+    ...B_RETRIED,
+  },
+  {
+    does: 'asks for a retry in a list of another length',
+    handler: once(() => ['SUCCESS', 'RECONSUME_LATER']),
+    ...ALL_RETRIED,
+  },
   { does: 'reverses its list', handler: once(({ list }) => settling(list.reverse())), ...B_RETRIED },
   { does: 'empties its list', handler: once(({ list }) => settling(list.splice(0))), ...B_RETRIED },
-  { does: 'reverses and empties its list', handler: once(({ list }) => settling(list.reverse().splice(0))), ...B_RETRIED },
+  {
+    does: 'reverses and empties its list',
+    handler: once(({ list }) => settling(list.reverse().splice(0))),
+    ...B_RETRIED,
+  },
   { does: 'clears its list', handler: once(({ list }) => cleared(list, settling(list))), ...B_RETRIED },
-  { does: 'reverses and clears its list', handler: once(({ list }) => cleared(list, settling(list.reverse()))), ...B_RETRIED },
+  {
+    does: 'reverses and clears its list',
+    handler: once(({ list }) => cleared(list, settling(list.reverse()))),
+    ...B_RETRIED,
+  },
   {
     does: 'sorts, takes a chunk, and reverses the rest',
     handler: once(({ list }) => settling([...list.reverse().splice(0, 2), ...list.reverse()])),
@@ -190,16 +264,29 @@ const OF_BATCHES: readonly Behaviour[] = [
     handler: once(({ list }) => settling([...Array.prototype.splice.call(list, 1, 1), ...list])),
     ...ALL_RETRIED,
   },
-  { does: 'takes from the end of its list', handler: once(({ list }) => settling([...list.splice(-1), ...list])), ...ALL_RETRIED },
+  {
+    does: 'takes from the end of its list',
+    handler: once(({ list }) => settling([...list.splice(-1), ...list])),
+    ...ALL_RETRIED,
+  },
   {
     does: 'empties its list from the end',
     handler: once(({ list }) => settling([...list].flatMap(() => list.pop() ?? []))),
     ...ALL_RETRIED,
   },
   ...Object.entries({
-    'removes a message as a library does, and takes chunks': (list) => [Array.prototype.splice.call(list, 2, 1), list.splice(0)],
-    'removes a message as a library does, and reverses the rest': (list) => [Array.prototype.splice.call(list, 2, 1), list.reverse()],
-    'puts a message back at the end of its list, and takes chunks': (list) => [list.push(...list.splice(0, 1)), list.splice(0)],
+    'removes a message as a library does, and takes chunks': (list) => [
+      Array.prototype.splice.call(list, 2, 1),
+      list.splice(0),
+    ],
+    'removes a message as a library does, and reverses the rest': (list) => [
+      Array.prototype.splice.call(list, 2, 1),
+      list.reverse(),
+    ],
+    'puts a message back at the end of its list, and takes chunks': (list) => [
+      list.push(...list.splice(0, 1)),
+      list.splice(0),
+    ],
   } satisfies Record<string, (list: unknown[]) => unknown>).map(([does, change]) => ({
     does,
     handler: once(({ list }) => settling([...list]).finally(() => change(list))),
@@ -207,7 +294,9 @@ const OF_BATCHES: readonly Behaviour[] = [
   })),
   {
     does: 'shortens its list, and swaps the rest',
-    handler: once(({ list }) => settling([list.shift(), ...Object.assign(list, list.toReversed())] as ReceivedMessage[])),
+    handler: once(({ list }) =>
+      settling([list.shift(), ...Object.assign(list, list.toReversed())] as ReceivedMessage[]),
+    ),
     ...ALL_RETRIED,
   },
   {
@@ -217,7 +306,9 @@ const OF_BATCHES: readonly Behaviour[] = [
   },
   {
     does: 'reverses its list, acknowledges a part, and exceeds its time limit',
-    handler: once((scene) => scene.list.reverse() && setting({ ackIndex: 1 }, () => scene.sleep(2 * TIME_LIMIT_MS))(scene)),
+    handler: once(
+      (scene) => scene.list.reverse() && setting({ ackIndex: 1 }, () => scene.sleep(2 * TIME_LIMIT_MS))(scene),
+    ),
     calls: 'abcd1 ab2',
     errors: 'ab',
     dead: '',
@@ -226,9 +317,27 @@ const OF_BATCHES: readonly Behaviour[] = [
       { with: ['ordered'], because: 'no message may finish before a failed one', calls: 'abcd1 abcd2' },
     ],
   },
-  { does: 'gives two messages up', handler: each('bd', () => fail(new NonRetryableError('no'))), calls: 'abcd1', errors: 'bd', dead: 'bd' },
-  { does: 'gives the batch up', handler: () => fail(new NonRetryableError('no')), calls: 'abcd1', errors: 'abcd', dead: 'abcd' },
-  { does: 'acknowledges a part, and throws', handler: once(setting({ ackIndex: 1 }, fail)), calls: 'abcd1 cd2', errors: 'cd', dead: '' },
+  {
+    does: 'gives two messages up',
+    handler: each('bd', () => fail(new NonRetryableError('no'))),
+    calls: 'abcd1',
+    errors: 'bd',
+    dead: 'bd',
+  },
+  {
+    does: 'gives the batch up',
+    handler: () => fail(new NonRetryableError('no')),
+    calls: 'abcd1',
+    errors: 'abcd',
+    dead: 'abcd',
+  },
+  {
+    does: 'acknowledges a part, and throws',
+    handler: once(setting({ ackIndex: 1 }, fail)),
+    calls: 'abcd1 cd2',
+    errors: 'cd',
+    dead: '',
+  },
   {
     does: 'acknowledges a part, and exceeds its time limit',
     handler: once((scene) => setting({ ackIndex: 1 }, () => scene.sleep(2 * TIME_LIMIT_MS))(scene)),
@@ -243,7 +352,9 @@ const OF_BATCHES: readonly Behaviour[] = [
     calls: 'abcd1 b2 b3',
     errors: 'b b b',
     dead: 'b',
-    differences: [{ with: ['ordered'], because: 'no message may finish before a failed one', calls: 'abcd1 bcd2 b3 cd1' }],
+    differences: [
+      { with: ['ordered'], because: 'no message may finish before a failed one', calls: 'abcd1 bcd2 b3 cd1' },
+    ],
   },
   {
     does: 'throws for one bad row',
@@ -254,7 +365,11 @@ const OF_BATCHES: readonly Behaviour[] = [
     errors: 'abcdefgh abcdefgh abcd ab b b',
     dead: 'b',
     differences: [
-      { with: ['ordered'], because: 'each part waits for those before it', calls: 'abcdefgh1 abcdefgh2 abcd3 ab4 a5 b5 b6 cd4 efgh3' },
+      {
+        with: ['ordered'],
+        because: 'each part waits for those before it',
+        calls: 'abcdefgh1 abcdefgh2 abcd3 ab4 a5 b5 b6 cd4 efgh3',
+      },
     ],
   },
   {
@@ -286,10 +401,19 @@ async function outcomeOf(behaviour: Behaviour, kind: Kind, { client, sleep, nowM
   // A worker reports each job of a batch, and a stream each error. So the reports of one moment count as one.
   const errors = new Map<number, string>();
   const onError = (_: unknown, failed?: FailedAttempt) =>
-    errors.set(nowMs(), (errors.get(nowMs()) ?? '') + (failed === undefined ? 'none' : namesOf(failed.messages).join('')));
+    errors.set(
+      nowMs(),
+      (errors.get(nowMs()) ?? '') + (failed === undefined ? 'none' : namesOf(failed.messages).join('')),
+    );
 
   const topic = defineTopic(kind.name, z.string().regex(/[a-z]/));
-  const options = { maxAttempts, onError, consumeTimeoutMs: TIME_LIMIT_MS, retryBackoffCapMs: 1_000, retryJitter: false };
+  const options = {
+    maxAttempts,
+    onError,
+    consumeTimeoutMs: TIME_LIMIT_MS,
+    retryBackoffCapMs: 1_000,
+    retryJitter: false,
+  };
   const consumer = await kind.start(app, topic, call, options);
   if (isDeployed) {
     await called.promise;
@@ -305,20 +429,25 @@ async function outcomeOf(behaviour: Behaviour, kind: Kind, { client, sleep, nowM
 }
 
 function expectedOf(behaviour: Behaviour, { traits }: Kind): Outcome {
-  const differences = behaviour.differences?.filter((difference) => difference.with.some((trait) => traits.includes(trait))) ?? [];
+  const differences =
+    behaviour.differences?.filter((difference) => difference.with.some((trait) => traits.includes(trait))) ?? [];
   const { calls, errors, dead } = Object.assign({}, behaviour, ...differences);
   return { calls, errors, dead: traits.includes('broadcasting') ? '' : dead };
 }
 
 async function check(behaviour: Behaviour, kinds: readonly Kind[]): Promise<void> {
-  const outcomes = await simulate(1, ['a'], (cluster) => Promise.all(kinds.map((kind) => outcomeOf(behaviour, kind, cluster))));
-  const byName = (all: readonly Outcome[]) => Object.fromEntries(all.map((outcome, i) => [kinds[i]?.name, JSON.stringify(outcome)]));
+  const outcomes = await simulate(1, ['a'], (cluster) =>
+    Promise.all(kinds.map((kind) => outcomeOf(behaviour, kind, cluster))),
+  );
+  const byName = (all: readonly Outcome[]) =>
+    Object.fromEntries(all.map((outcome, i) => [kinds[i]?.name, JSON.stringify(outcome)]));
   expect(byName(outcomes)).toEqual(byName(kinds.map((kind) => expectedOf(behaviour, kind))));
 }
 
 for (const behaviour of OF_ANY_HANDLER) {
   const kinds = KINDS.filter(
-    ({ traits }) => (behaviour.suitsLoops || !traits.includes('loop')) && !(behaviour.needsClient && traits.includes('http')),
+    ({ traits }) =>
+      (behaviour.suitsLoops || !traits.includes('loop')) && !(behaviour.needsClient && traits.includes('http')),
   );
   test(`a handler that ${behaviour.does}`, () => check(behaviour, kinds));
 }

@@ -92,7 +92,9 @@ test('changed messages that fail together are pulled together', () =>
       throw new Error('no');
     };
 
-    await app.consumer({ ...BROADCASTING, maxAttempts: 2, retryBackoffBaseMs: 100, handler, onError: () => {} }).start();
+    await app
+      .consumer({ ...BROADCASTING, maxAttempts: 2, retryBackoffBaseMs: 100, handler, onError: () => {} })
+      .start();
     await cluster.sleep(5_000);
     expect(retried).toEqual(Array(200).fill('sent'));
   }));
@@ -137,7 +139,10 @@ test('a slow handler that has transferred its message is reported with its id', 
 
 test('messages that their handler has detached count as held only until they are finished', () =>
   simulate(1, ['a'], async (cluster) => {
-    const consumer = (await send(cluster, ['a', 'b', 'c'])).consumer({ ...STREAM, handler: (message) => message.detach() });
+    const consumer = (await send(cluster, ['a', 'b', 'c'])).consumer({
+      ...STREAM,
+      handler: (message) => message.detach(),
+    });
     await consumer.start();
     await cluster.sleep(8_000);
     expect([await cluster.client().admin().lag('g'), consumer.heldBytes]).toEqual([0, 0]);
@@ -160,7 +165,11 @@ test('a message that retention has deleted is retried as it is, with a report th
     };
 
     // Retention keeps no backlog for a broadcasting consumer.
-    const options = { ...BROADCASTING, ordered: true, onError: (error: unknown) => errors.push(String(error)) } as const;
+    const options = {
+      ...BROADCASTING,
+      ordered: true,
+      onError: (error: unknown) => errors.push(String(error)),
+    } as const;
     await app.admin().createTopic('filler');
     await app.consumer({ ...options, handler }).start();
     while (!seen.includes('b')) await cluster.sleep(1_000);

@@ -1,7 +1,13 @@
 /** Every kind of consumer behind one interface, so that one handler can run on all of them. */
 import { thrownText } from '../../../src/client/thrown.ts';
 import { nameOf } from '../../../src/client/typed/typed-topic.ts';
-import { type ConsumeContext, type LedgerClient, NonRetryableError, type ReceivedMessage, type TypedTopic } from '../../../src/index.ts';
+import {
+  type ConsumeContext,
+  type LedgerClient,
+  NonRetryableError,
+  type ReceivedMessage,
+  type TypedTopic,
+} from '../../../src/index.ts';
 import { HttpWorker, SocketlessHttp, type TakenJob } from '../../tools/support/http-jobs.ts';
 
 export type Call = (messages: readonly ReceivedMessage[], context: ConsumeContext) => unknown;
@@ -11,7 +17,12 @@ export interface Kind {
   /** Also that of its topic and group. */
   readonly name: string;
   readonly traits: readonly Trait[];
-  start(client: LedgerClient, topic: TypedTopic | string, call: Call, options: object): Promise<{ close(): Promise<void> }>;
+  start(
+    client: LedgerClient,
+    topic: TypedTopic | string,
+    call: Call,
+    options: object,
+  ): Promise<{ close(): Promise<void> }>;
 }
 
 export const BATCH_SIZE = 8;
@@ -79,7 +90,15 @@ function stream(shape: 'single' | 'batch' | 'loop', mode?: 'ordered' | 'broadcas
 /** The part of a message that the handlers of these tests read. */
 function messageOf({ msgId, body, attempt, properties = {} }: TakenJob & { properties?: object }): ReceivedMessage {
   const json = () => JSON.parse(body);
-  const message = { msgId, json, text: () => body, body: Buffer.from(body), data: json(), properties, reconsumeTimes: attempt - 1 };
+  const message = {
+    msgId,
+    json,
+    text: () => body,
+    body: Buffer.from(body),
+    data: json(),
+    properties,
+    reconsumeTimes: attempt - 1,
+  };
   return message as unknown as ReceivedMessage;
 }
 
@@ -88,17 +107,24 @@ const overHttp: Kind = {
   traits: ['worker', 'single', 'http'],
   async start(client, topic, call, options) {
     const { maxAttempts, onError } = options as { maxAttempts: number; onError(error: unknown, failed: object): void };
-    return new HttpWorker(new SocketlessHttp(client), nameOf(topic), `maxAttempts=${maxAttempts}&invisibleMs=10s`, async (job, closing) => {
-      const messages = [messageOf(job)];
-      const context = {} as ConsumeContext;
-      try {
-        return ['finish', await call(messages, context)];
-      } catch (error) {
-        onError(error, { messages });
-        const retry = !(error instanceof NonRetryableError) && context.delayLevelWhenNextConsume !== -1;
-        return closing.aborted ? ['return'] : [`fail?retry=${retry}&delayMs=${context.retryDelayMs ?? 1_000}`, thrownText(error)];
-      }
-    });
+    return new HttpWorker(
+      new SocketlessHttp(client),
+      nameOf(topic),
+      `maxAttempts=${maxAttempts}&invisibleMs=10s`,
+      async (job, closing) => {
+        const messages = [messageOf(job)];
+        const context = {} as ConsumeContext;
+        try {
+          return ['finish', await call(messages, context)];
+        } catch (error) {
+          onError(error, { messages });
+          const retry = !(error instanceof NonRetryableError) && context.delayLevelWhenNextConsume !== -1;
+          return closing.aborted
+            ? ['return']
+            : [`fail?retry=${retry}&delayMs=${context.retryDelayMs ?? 1_000}`, thrownText(error)];
+        }
+      },
+    );
   },
 };
 
@@ -109,5 +135,9 @@ export const KINDS: readonly Kind[] = [
   overHttp,
   popConsumer('pop'),
   popConsumer('pop-by-queue', { ordered: true }),
-  ...(['single', 'batch', 'loop'] as const).flatMap((shape) => [stream(shape), stream(shape, 'ordered'), stream(shape, 'broadcasting')]),
+  ...(['single', 'batch', 'loop'] as const).flatMap((shape) => [
+    stream(shape),
+    stream(shape, 'ordered'),
+    stream(shape, 'broadcasting'),
+  ]),
 ];

@@ -16,7 +16,9 @@ const withStream = (brokerNames: readonly string[], run: (scene: Scene) => Promi
     await app.admin().createTopic('T', { queues: 2 });
     const producer = app.producer();
     const queues = await app.pullConsumer().queues('T');
-    await Promise.all(queues.map((queue) => producer.sendBatch(Array.from({ length: 500 }, () => ({ topic: 'T', queue, body: 'x' })))));
+    await Promise.all(
+      queues.map((queue) => producer.sendBatch(Array.from({ length: 500 }, () => ({ topic: 'T', queue, body: 'x' })))),
+    );
 
     const events = new Map<string, string[]>();
     const note = (event: string, { topic, brokerName, queueId }: MessageQueue) => {
@@ -103,7 +105,11 @@ test('the errors of both callbacks go to onError, and the consumer continues', (
   withStream(['a'], async ({ join, histories }) => {
     const errors: unknown[] = [];
     const failing = (error: string) => () => Promise.reject(error);
-    const x = await join('x', { onAssigned: failing('first'), onRevoked: failing('second'), onError: (error) => errors.push(error) });
+    const x = await join('x', {
+      onAssigned: failing('first'),
+      onRevoked: failing('second'),
+      onError: (error) => errors.push(error),
+    });
     await x.close();
     expect([...errors, ...histories()]).toEqual(['first', 'second', 'x runs', 'x runs']);
   }));

@@ -8,7 +8,9 @@ test.each(['a', 'b'])('a relayed consumer keeps its queues in c when the machine
     await client().admin().createTopic('T', { queues: 1 }, ['c']);
     const relayed = new LedgerClient({ ...options, endpoints: ['ws://a:7460', 'ws://b:7460'], relay: 'always' });
     const tokens: number[] = [];
-    await relayed.consumer({ group: 'g', topic: 'T', handler: (_, { fencingToken }) => tokens.push(fencingToken) }).start();
+    await relayed
+      .consumer({ group: 'g', topic: 'T', handler: (_, { fencingToken }) => tokens.push(fencingToken) })
+      .start();
     const producer = client().producer();
     await producer.send({ topic: 'T', body: 'before' });
     await sleep(4_000);

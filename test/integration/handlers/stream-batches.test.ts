@@ -9,7 +9,9 @@ const batchesOf = (options: Partial<ConsumerOptions>) =>
     const app = client();
     await app.admin().createTopic('T', { queues: 1 });
     const sizes: number[] = [];
-    await app.consumer({ group: 'g', topic: 'T', batchHandler: ({ length }) => sizes.push(length), ...options }).start();
+    await app
+      .consumer({ group: 'g', topic: 'T', batchHandler: ({ length }) => sizes.push(length), ...options })
+      .start();
 
     const producer = app.producer();
     for (let i = 0; i < 25; i++) await Promise.all([producer.send({ topic: 'T', body: 'x' }), sleep(100)]);

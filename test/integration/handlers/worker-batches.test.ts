@@ -25,7 +25,11 @@ describe('the results of a batch that returns', () => {
     ['too few values', (batch) => Promise.all(batch.slice(1).map(link)), NONE],
     ['too few settled values', (batch) => Promise.allSettled(batch.slice(1).map(link)), NONE],
     ['Promise.all() over a sorted list', (batch) => Promise.all((batch as PoppedMessage[]).reverse().map(link)), OWN],
-    ['Promise.all() over an emptied list', (batch) => Promise.all((batch as PoppedMessage[]).reverse().splice(0).map(link)), OWN],
+    [
+      'Promise.all() over an emptied list',
+      (batch) => Promise.all((batch as PoppedMessage[]).reverse().splice(0).map(link)),
+      OWN,
+    ],
     [
       'Promise.all() over a list that it clears',
       (batch) => Promise.all(batch.map(link)).finally(() => Object.assign(batch, { length: 0 })),
@@ -39,7 +43,9 @@ describe('the results of a batch that returns', () => {
       await jobs.work({ batchHandler, onError: (error) => errors.push(String(error)) });
 
       const outcomes = await Promise.all(added.map((job) => jobs.outcome(job)));
-      expect(outcomes.map(({ state, result }) => [state, result])).toEqual(results.map((result) => ['finished', result]));
+      expect(outcomes.map(({ state, result }) => [state, result])).toEqual(
+        results.map((result) => ['finished', result]),
+      );
       expect(errors).toEqual(results === NONE ? [expect.stringContaining('2 results for a batch of 3')] : []);
     }),
   );
@@ -76,18 +82,26 @@ test.each<[boolean | 'state', number]>([
     await jobs.work({ batchSize: 3, batchHandler: () => 'stored', onError: (error) => errors.push(String(error)) });
 
     const outcomes = await Promise.all(added.map((job) => jobs.outcome(job)));
-    expect(outcomes.map(({ state, result }) => [state, result])).toEqual(Array(6).fill(['finished', reports > 0 ? 'stored' : undefined]));
+    expect(outcomes.map(({ state, result }) => [state, result])).toEqual(
+      Array(6).fill(['finished', reports > 0 ? 'stored' : undefined]),
+    );
     expect(errors).toEqual(Array(reports).fill(expect.stringContaining('a value that is no list')));
   }),
 );
 
 describe('a list with a failure, and with the length of its batch,', () => {
-  const failingSecond = (length: number) => Promise.allSettled(Array.from({ length }, async (_, i) => i === 1 && Promise.reject('down')));
+  const failingSecond = (length: number) =>
+    Promise.allSettled(Array.from({ length }, async (_, i) => i === 1 && Promise.reject('down')));
 
   test('fails all jobs in a worker that has had only these retries', () =>
     withQueue(async (jobs, { sleep }) => {
       await jobs.addMany(numbered(2));
-      const first = await jobs.work({ ...QUIET, retryBackoffBaseMs: 5_000, retryJitter: false, batchHandler: () => 'FAILURE' });
+      const first = await jobs.work({
+        ...QUIET,
+        retryBackoffBaseMs: 5_000,
+        retryJitter: false,
+        batchHandler: () => 'FAILURE',
+      });
       await sleep(1_000);
       await first.close();
 
@@ -114,7 +128,11 @@ test('a job that its batch has acknowledged before an error needs no result that
   withQueue(async (_, { client }) => {
     const jobs = client().jobs(defineTopic('T', z.string(), { reply: z.number() }));
     const added = await jobs.addMany(numbered(2));
-    await jobs.work({ ...QUIET, maxAttempts: 1, batchHandler: (_, context) => Object.assign(context, { ackIndex: 0 }) && 'FAILURE' });
+    await jobs.work({
+      ...QUIET,
+      maxAttempts: 1,
+      batchHandler: (_, context) => Object.assign(context, { ackIndex: 0 }) && 'FAILURE',
+    });
     const outcomes = await Promise.all(added.map((job) => jobs.outcome(job)));
     expect(outcomes.map(({ state }) => state).sort()).toEqual(['deadLetter', 'finished']);
   }));
@@ -123,7 +141,10 @@ test('the signal of a batch is aborted when its last job is removed, and not at 
   withQueue(async (jobs, { sleep }) => {
     const begun = Promise.withResolvers<{ batch: readonly PoppedMessage[]; signal: AbortSignal }>();
     await jobs.addMany(numbered(3));
-    await jobs.work({ ...QUIET, batchHandler: (batch, { signal }) => new Promise(() => begun.resolve({ batch, signal })) });
+    await jobs.work({
+      ...QUIET,
+      batchHandler: (batch, { signal }) => new Promise(() => begun.resolve({ batch, signal })),
+    });
     const { batch, signal } = await begun.promise;
 
     const aborted: boolean[] = [];

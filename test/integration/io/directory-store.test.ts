@@ -2,7 +2,8 @@ import { expect, test, vi } from 'vitest';
 import { DirectoryStore } from '../../../src/io/node/directory-store.ts';
 import { tempDisk } from '../../tools/support/temp-disk.ts';
 
-// Reads as a client of NFS does: a name that was missing stays so until its directory is opened. Writes come from another machine.
+// Reads as a client of NFS does: a name that was missing stays so until its directory is opened. Writes come from
+// another machine.
 vi.mock('node:fs', async (original) => {
   const fs = await original<typeof import('node:fs')>();
   const { dirname } = await import('node:path');

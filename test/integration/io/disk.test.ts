@@ -34,7 +34,8 @@ vi.mock('node:fs', async (original) => {
       done: (error: Error | null, written: number) => void,
     ) => {
       shortWrites.calls++;
-      if (shortWrites.error !== null && shortWrites.calls > 1) done(Object.assign(new Error('x'), { code: shortWrites.error }), 0);
+      if (shortWrites.error !== null && shortWrites.calls > 1)
+        done(Object.assign(new Error('x'), { code: shortWrites.error }), 0);
       else real.write(fd, bytes, offset, Math.min(size, shortWrites.maxBytes), position, done);
     },
   };
@@ -115,7 +116,11 @@ describe('NodeDisk', () => {
     const disk = new NodeDisk({ root });
     const file = await disk.open('full', { access: 'readwrite', create: true });
     Object.assign(shortWrites, { maxBytes: 4096, calls: 0, error: 'ENOSPC' });
-    await expect(file.write(pattern(disk, 8192), 0)).rejects.toMatchObject({ name: 'DiskError', code: 'ENOSPC', operation: 'write' });
+    await expect(file.write(pattern(disk, 8192), 0)).rejects.toMatchObject({
+      name: 'DiskError',
+      code: 'ENOSPC',
+      operation: 'write',
+    });
     await file.close();
   });
 

@@ -24,7 +24,9 @@ function opened(path: string, flags: number): number {
 
 /** Runs a program whose standard output is a pipe that is never read. @returns its exit code */
 function runUnread(script: string): Promise<number | null> {
-  const child = spawn(process.execPath, ['--input-type=module', '-e', script], { stdio: ['ignore', 'pipe', 'inherit'] });
+  const child = spawn(process.execPath, ['--input-type=module', '-e', script], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
   child.stdout.on('error', () => undefined);
   onTestFinished(() => void child.kill('SIGKILL'));
   return new Promise((resolve) => void child.once('exit', resolve));
@@ -43,7 +45,10 @@ describe('lines for standard output', () => {
   });
 
   test('a full device costs lines, which are counted', async () => {
-    const output = new NodeLineOutput(opened('/dev/full', constants.O_WRONLY), { maxQueuedBytes: 100, failedRetryMs: 1 });
+    const output = new NodeLineOutput(opened('/dev/full', constants.O_WRONLY), {
+      maxQueuedBytes: 100,
+      failedRetryMs: 1,
+    });
     for (let number = 0; number < 30; number++) output.write('ten bytes\n');
     output.flushSync();
     expect(output.lostLines).toBeGreaterThan(0);
@@ -53,7 +58,9 @@ describe('lines for standard output', () => {
     const path = join(await directory(), 'fifo');
     await new Promise((resolve) => void spawn('mkfifo', [path]).once('exit', resolve));
     const reader = opened(path, constants.O_RDONLY | constants.O_NONBLOCK);
-    const output = new NodeLineOutput(opened(path, constants.O_WRONLY | constants.O_NONBLOCK), { maxQueuedBytes: 100_000 });
+    const output = new NodeLineOutput(opened(path, constants.O_WRONLY | constants.O_NONBLOCK), {
+      maxQueuedBytes: 100_000,
+    });
     const reports: number[] = [];
     output.onRecovered = (lines) => reports.push(lines);
     const line = `${'x'.repeat(999)}\n`;

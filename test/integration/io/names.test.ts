@@ -52,12 +52,15 @@ describe('a slow name server', () => {
     ['its own lookup', 'own.test', ['own.test']],
     ['the lookups in both threads', 'queued.test', ['first.test', 'second.test']],
   ])('a dial does not wait behind %s, once overdue', async (_title, host, stuck) => {
-    const resolve = (name: string): Promise<unknown> => new Promise((done) => brokerLookup(1)(name, {}, (_error, found) => done(found)));
+    const resolve = (name: string): Promise<unknown> =>
+      new Promise((done) => brokerLookup(1)(name, {}, (_error, found) => done(found)));
     records.set(host, HOST);
     await resolve(host);
     records.delete(host);
     const clock = new FakeClock();
-    const setTimer = vi.spyOn(realTimers, 'setTimer').mockImplementation((delayMs, callback) => clock.setTimer(delayMs, callback));
+    const setTimer = vi
+      .spyOn(realTimers, 'setTimer')
+      .mockImplementation((delayMs, callback) => clock.setTimer(delayMs, callback));
     for (const name of stuck) void resolve(name);
     setTimer.mockRestore();
     clock.advance(500);
@@ -68,7 +71,9 @@ describe('a slow name server', () => {
 describe('an announced address', () => {
   const ca = authority();
   const tls = new NotedPortTls('required', ca.issue({ names: ['moved.test', 'unknown.test'] }));
-  const net: Net = new NodeNet({}, new DialTls({ ca: ca.cert })).withHints(hints).withTls?.({ clients: tls, peers: tls }) as Net;
+  const net: Net = new NodeNet({}, new DialTls({ ca: ca.cert }))
+    .withHints(hints)
+    .withTls?.({ clients: tls, peers: tls }) as Net;
   records.set('moved.test', FORMER).set('unknown.test', null).set('other.test', FORMER);
 
   test.each(['moved.test', 'unknown.test'])('carries a stream to %s', async (host) => {
@@ -79,7 +84,10 @@ describe('an announced address', () => {
     }));
     open.push(listener);
     const received = await new Promise((done) => {
-      net.dialStream(host, listener.port, { onData: (_from, bytes) => done(Buffer.from(bytes).toString()), onClose: () => done('closed') });
+      net.dialStream(host, listener.port, {
+        onData: (_from, bytes) => done(Buffer.from(bytes).toString()),
+        onClose: () => done('closed'),
+      });
     });
     expect(received).toBe('hello');
   });

@@ -59,7 +59,8 @@ describe('names', () => {
     };
     answerName = (_host, _options, callback) => callback(null, [{ address: HOST, family: 4 }]);
     await opens();
-    answerName = (_host, _options, callback) => callback(Object.assign(new Error('no name server'), { code: 'EAI_AGAIN' }), []);
+    answerName = (_host, _options, callback) =>
+      callback(Object.assign(new Error('no name server'), { code: 'EAI_AGAIN' }), []);
     await opens();
     answerName = () => {};
     await opens();
@@ -190,7 +191,11 @@ describe('streams', () => {
     const listener: Listener = await net.listenStream(HOST, 0, () => ({ onData: () => {}, onClose: () => {} }));
     const opened = latch<void>();
     const closed = latch<boolean>();
-    net.dialStream(HOST, listener.port, { onOpen: () => opened.resolve(), onData: () => {}, onClose: (_, reset) => closed.resolve(reset) });
+    net.dialStream(HOST, listener.port, {
+      onOpen: () => opened.resolve(),
+      onData: () => {},
+      onClose: (_, reset) => closed.resolve(reset),
+    });
     await opened.promise;
     await listener.close();
     expect(await closed.promise).toBe(true);
@@ -198,7 +203,9 @@ describe('streams', () => {
 
   test('an address that is taken rejects', async () => {
     const listener = track(await net.listenStream(HOST, 0, () => ({ onData: () => {}, onClose: () => {} })));
-    await expect(net.listenStream(HOST, listener.port, () => ({ onData: () => {}, onClose: () => {} }))).rejects.toThrow(/EADDRINUSE/);
+    await expect(
+      net.listenStream(HOST, listener.port, () => ({ onData: () => {}, onClose: () => {} })),
+    ).rejects.toThrow(/EADDRINUSE/);
   });
 });
 
@@ -213,7 +220,9 @@ describe('frames', () => {
       if (refused.push(reason) === 4) done.resolve();
     };
     const accept = () => ({ onFrame: () => {}, onClose: () => {} });
-    const listener = track(await net.listenFrames(HOST, 0, MAX, accept, { maxSockets: 2, handshakeMs: 200, onRefused }));
+    const listener = track(
+      await net.listenFrames(HOST, 0, MAX, accept, { maxSockets: 2, handshakeMs: 200, onRefused }),
+    );
     const sockets = Array.from({ length: 4 }, () => createConnection(listener.port, HOST).on('error', () => undefined));
     await Promise.all([done.promise, ...sockets.map((socket) => once(socket.resume(), 'close'))]);
     expect(refused.filter((reason) => reason === 'full')).toHaveLength(2);
@@ -221,7 +230,9 @@ describe('frames', () => {
 
   test('a refused web page that leaves its side open does not keep a socket', async () => {
     const accept = () => ({ onFrame: () => {}, onClose: () => {} });
-    const { port } = track(await net.listenFrames(HOST, 0, MAX, accept, { maxSockets: 1, handshakeMs: 60_000, onRefused: () => {} }));
+    const { port } = track(
+      await net.listenFrames(HOST, 0, MAX, accept, { maxSockets: 1, handshakeMs: 60_000, onRefused: () => {} }),
+    );
     const page = createConnection({ port, host: HOST, allowHalfOpen: true });
     page.write('GET / HTTP/1.1\r\nhost: a\r\nconnection: upgrade\r\nupgrade: websocket\r\norigin: http://a\r\n\r\n');
     await once(page.resume(), 'end');
@@ -233,7 +244,9 @@ describe('frames', () => {
     const refused = latch<string>();
     const onRefused = (reason: string, address: string): void => refused.resolve(`${reason} ${hostOf(address)}`);
     const accept = () => ({ onFrame: () => {}, onClose: () => {} });
-    const listener = track(await net.listenFrames(HOST, 0, MAX, accept, { maxSockets: 10, handshakeMs: 60_000, onRefused }));
+    const listener = track(
+      await net.listenFrames(HOST, 0, MAX, accept, { maxSockets: 10, handshakeMs: 60_000, onRefused }),
+    );
     const silent = Array.from({ length: 10 }, () => createConnection(listener.port, HOST).on('error', () => undefined));
     expect(await refused.promise).toBe(`full ${HOST}`);
     const other = createConnection({ port: listener.port, host: HOST, localAddress: '127.0.0.2' });
@@ -244,7 +257,10 @@ describe('frames', () => {
 
   test('frames of all sizes come back whole, in order', async () => {
     const listener = track(
-      await net.listenFrames(HOST, 0, MAX, () => ({ onFrame: (connection, frame) => connection.send(frame), onClose: () => {} })),
+      await net.listenFrames(HOST, 0, MAX, () => ({
+        onFrame: (connection, frame) => connection.send(frame),
+        onClose: () => {},
+      })),
     );
     const received: number[] = [];
     let wrong = 0;
@@ -272,7 +288,9 @@ describe('frames', () => {
   });
 
   test('frames that are sent in one callback leave together, also when the connection is destroyed in it', async () => {
-    const writes = vi.spyOn(Socket.prototype, '_writev' as never) as unknown as { mock: { calls: [readonly unknown[]][] } };
+    const writes = vi.spyOn(Socket.prototype, '_writev' as never) as unknown as {
+      mock: { calls: [readonly unknown[]][] };
+    };
     const accept = () => ({
       onFrame: (connection: FrameConnection) => {
         for (let size = 1; size <= 50; size++) connection.send(new Uint8Array(size));
@@ -297,7 +315,9 @@ describe('frames', () => {
   test('a web page gets no connection', async () => {
     const accept = vi.fn(() => ({ onFrame: () => {}, onClose: () => {} }));
     const onRefused = vi.fn();
-    const listener = track(await net.listenFrames(HOST, 0, MAX, accept, { maxSockets: 10, handshakeMs: 5_000, onRefused }));
+    const listener = track(
+      await net.listenFrames(HOST, 0, MAX, accept, { maxSockets: 10, handshakeMs: 5_000, onRefused }),
+    );
     const page = new WebSocket(`ws://${HOST}:${listener.port}`, { origin: 'https://shop.example' });
     const [error] = (await once(page, 'error')) as [Error];
     expect(error.message).toContain('403');

@@ -36,7 +36,9 @@ describe('operating systems', () => {
   test('the boot has a number of its own on each', async () => {
     const linux = machine({ '/proc/sys/kernel/random/boot_id': `${UUID}\n` });
     const mac = machine({ '/usr/sbin/sysctl -n kern.bootsessionuuid': `${UUID.toUpperCase()}\n` });
-    const windows = machine({ [WINDOWS_QUESTION]: '\r\nHKEY_LOCAL_MACHINE\\SYSTEM\\…\r\n    BootId    REG_DWORD    0x1f3\r\n\r\n' });
+    const windows = machine({
+      [WINDOWS_QUESTION]: '\r\nHKEY_LOCAL_MACHINE\\SYSTEM\\…\r\n    BootId    REG_DWORD    0x1f3\r\n\r\n',
+    });
     expect(await platformOf('linux', linux).bootId()).toBe(UUID);
     expect(await platformOf('darwin', mac).bootId()).toBe(UUID.toUpperCase());
     expect(await platformOf('win32', windows).bootId()).toBe('0x1f3');
@@ -51,7 +53,10 @@ describe('operating systems', () => {
   });
 
   test('a failure that may pass is no new boot', async () => {
-    const full = { ...machine({}), readFile: () => Promise.reject(Object.assign(new Error('too many open files'), { code: 'EMFILE' })) };
+    const full = {
+      ...machine({}),
+      readFile: () => Promise.reject(Object.assign(new Error('too many open files'), { code: 'EMFILE' })),
+    };
     await expect(platformOf('linux', full).bootId()).rejects.toThrow('too many open files');
   });
 

@@ -22,18 +22,25 @@ const PROGRAM = `
   console.log('written; lookups answered: ' + answered);
 `;
 
-test.runIf(canBlockLookups)('files are written and synced while more lookups hang than the pool has threads', async () => {
-  const directory = mkdtempSync(join(tmpdir(), 'ledgermq-lookups-'));
-  // For a name without dots, glibc opens the file HOSTALIASES. A pipe without a writer blocks that thread for ever.
-  const aliases = join(directory, 'aliases');
-  execFileSync('mkfifo', [aliases]);
-  const child = spawn('unshare', [...UNSHARE, process.execPath, '--input-type=module', '-e', PROGRAM, join(directory, 'log')], {
-    env: { ...process.env, HOSTALIASES: aliases },
-    stdio: ['ignore', 'pipe', 'inherit'],
-  });
-  onTestFinished(() => {
-    child.kill('SIGKILL');
-    rmSync(directory, { recursive: true });
-  });
-  expect(String(await once(child.stdout, 'data'))).toBe('written; lookups answered: 0\n');
-});
+test.runIf(canBlockLookups)(
+  'files are written and synced while more lookups hang than the pool has threads',
+  async () => {
+    const directory = mkdtempSync(join(tmpdir(), 'ledgermq-lookups-'));
+    // For a name without dots, glibc opens the file HOSTALIASES. A pipe without a writer blocks that thread for ever.
+    const aliases = join(directory, 'aliases');
+    execFileSync('mkfifo', [aliases]);
+    const child = spawn(
+      'unshare',
+      [...UNSHARE, process.execPath, '--input-type=module', '-e', PROGRAM, join(directory, 'log')],
+      {
+        env: { ...process.env, HOSTALIASES: aliases },
+        stdio: ['ignore', 'pipe', 'inherit'],
+      },
+    );
+    onTestFinished(() => {
+      child.kill('SIGKILL');
+      rmSync(directory, { recursive: true });
+    });
+    expect(String(await once(child.stdout, 'data'))).toBe('written; lookups answered: 0\n');
+  },
+);

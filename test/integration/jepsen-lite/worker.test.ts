@@ -54,7 +54,11 @@ describe('workers on real brokers', () => {
     }
     await Promise.all(workers.map((worker) => worker.ready()));
     const done = (times: number) =>
-      until(`${OPERATIONS} operations of each`, () => workers.every(({ progress }) => progress.ok >= times * OPERATIONS), 90_000);
+      until(
+        `${OPERATIONS} operations of each`,
+        () => workers.every(({ progress }) => progress.ok >= times * OPERATIONS),
+        90_000,
+      );
     await done(1);
     const leader = await cluster.local.waitLeader();
     nemesis.line('info', 'nemesis', 'kill-leader', { phase: 'begin', id: 1, targets: [leader] });

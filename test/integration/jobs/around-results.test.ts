@@ -44,8 +44,12 @@ describe("keepResult: 'state'", () => {
       const next = await app.jobs('T', KEEP).add('x', { ...STATE, after: parts });
       expect(await jobs.outcome(next)).toEqual({ msgId: next.msgId, state: 'finished' });
 
-      await expect(jobs.result(await jobs.add('x', KEEP))).rejects.toThrow(/the work was done.*keepResult: 'state'.*stored as JSON/);
-      await expect(jobs.add('x', { keepResult: 'status' as never })).rejects.toThrow("keepResult must be true, false or 'state'");
+      await expect(jobs.result(await jobs.add('x', KEEP))).rejects.toThrow(
+        /the work was done.*keepResult: 'state'.*stored as JSON/,
+      );
+      await expect(jobs.add('x', { keepResult: 'status' as never })).rejects.toThrow(
+        "keepResult must be true, false or 'state'",
+      );
     }),
   );
 
@@ -69,7 +73,11 @@ describe("keepResult: 'state'", () => {
       const jobs = app.jobs('T', STATE);
       const errors: unknown[] = [];
       const added = await jobs.addMany(range(3).map(() => ({ body: 'x', orderingKey: 'one queue' })));
-      await jobs.work({ batchWaitMs: 1_000, batchHandler: () => range(7), onError: (error) => void errors.push(error) });
+      await jobs.work({
+        batchWaitMs: 1_000,
+        batchHandler: () => range(7),
+        onError: (error) => void errors.push(error),
+      });
       for (const job of added) expect(await jobs.result(job)).toBeUndefined();
       expect(errors).toEqual([]);
     }),
@@ -104,7 +112,9 @@ test(
     expect(await jobs.result(await jobs.add('good'))).toBe('good');
 
     const dead = await jobs.add('bad');
-    const errors = await Promise.all([dead, removed, { dedupKey: 'none' }].map((job) => jobs.result(job).catch((error) => error)));
+    const errors = await Promise.all(
+      [dead, removed, { dedupKey: 'none' }].map((job) => jobs.result(job).catch((error) => error)),
+    );
     expect(errors[0]).toBeInstanceOf(JobFailedError);
     expect(errors).toMatchObject([
       { code: 'JOB_FAILED', msgId: dead.msgId, state: 'deadLetter', reason: 'NonRetryableError: no such user' },
@@ -123,10 +133,17 @@ describe('an outcome by dedupKey', () => {
     inThreeGroups(async (app, { sleep }) => {
       const jobs = app.jobs('T', KEEP);
       await jobs.work(echo, QUIET);
-      const kinds = [UNIQUE, { ...KEY, dedupWindowMs: 500 }, { ...KEY, dedupUntil: 'started', delayMs: 3_000 }] as const;
+      const kinds = [
+        UNIQUE,
+        { ...KEY, dedupWindowMs: 500 },
+        { ...KEY, dedupUntil: 'started', delayMs: 3_000 },
+      ] as const;
       const brokerNames = new Set<string>();
       for (const at of range(18)) {
-        const added = await jobs.add(at % 4 === 0 ? 'bad' : `file ${at}`, { ...kinds[at % 3], orderingKey: `user ${at}` });
+        const added = await jobs.add(at % 4 === 0 ? 'bad' : `file ${at}`, {
+          ...kinds[at % 3],
+          orderingKey: `user ${at}`,
+        });
         const awaited = await jobs.outcome(KEY);
         await sleep(5_000);
         expect([awaited, await jobs.outcome(KEY)]).toEqual(Array(2).fill(await jobs.outcome(added)));
@@ -196,9 +213,17 @@ describe('listAll()', () => {
       const jobs = app.jobs('T');
       const add = (tag: string, options = {}) =>
         jobs.addMany(range(7).map((at) => ({ body: 'bad', tag, dedupKey: `${tag}${at}`, ...options })));
-      const handlers = { inProgress: () => sleep(600_000), retrying: () => Promise.reject(new Error('later')), deadLetter: echo };
+      const handlers = {
+        inProgress: () => sleep(600_000),
+        retrying: () => Promise.reject(new Error('later')),
+        deadLetter: echo,
+      };
       await jobs.work(handlers, { ...QUIET, concurrency: 30 });
-      const added = { inProgress: await add('inProgress'), retrying: await add('retrying'), deadLetter: await add('deadLetter') };
+      const added = {
+        inProgress: await add('inProgress'),
+        retrying: await add('retrying'),
+        deadLetter: await add('deadLetter'),
+      };
       await sleep(3_000);
       await jobs.pause();
       const all = { ...added, waiting: await add('waiting'), delayed: await add('delayed', { delayMs: 600_000 }) };
@@ -230,7 +255,8 @@ describe('retryAll() by the first error', () => {
     await jobs.work(() => isDown && Promise.reject(new NonRetryableError('the mail server is down')), QUIET);
     const addChain = async (chain: number) => {
       const steps: AddedJob[] = [];
-      for (const at of range(8)) steps.push(await jobs.add('x', { orderingKey: `${chain}/${5 * at}`, after: steps.slice(-1) }));
+      for (const at of range(8))
+        steps.push(await jobs.add('x', { orderingKey: `${chain}/${5 * at}`, after: steps.slice(-1) }));
       return steps;
     };
     const steps = (await Promise.all(range(count).map(addChain))).flat();
@@ -247,7 +273,10 @@ describe('retryAll() by the first error', () => {
       expect(ends[7]?.reason).toBe(`NonRetryableError: 1 of the 1 jobs before it did not finish. ${cause}`);
 
       setRoundTrip('c', 100);
-      expect(await jobs.retryAll({ filter: ({ reason }) => reason?.includes('is down') === true })).toEqual({ retried: 112, refused: [] });
+      expect(await jobs.retryAll({ filter: ({ reason }) => reason?.includes('is down') === true })).toEqual({
+        retried: 112,
+        refused: [],
+      });
       await Promise.all(steps.map((step) => jobs.result(step)));
     }),
   );
@@ -257,7 +286,10 @@ describe('retryAll() by the first error', () => {
     inThreeGroups(async (app) => {
       const jobs = app.jobs('T', STATE);
       let failures = 2;
-      await jobs.work(() => failures-- > 0 && Promise.reject(new NonRetryableError('down')), { ...QUIET, ordered: 'key' });
+      await jobs.work(() => failures-- > 0 && Promise.reject(new NonRetryableError('down')), {
+        ...QUIET,
+        ordered: 'key',
+      });
       const part = await jobs.add('x', { orderingKey: 'ann' });
       const next = await jobs.add('x', { orderingKey: 'ann', after: [part] });
       await jobs.outcome(next);

@@ -15,17 +15,19 @@ async function open({ client }: Cluster, deliveryTimeoutMs = 30_000, queues = 2)
   return { app, mails };
 }
 
-test.each([1, 40])('jobs of %i calls are stored although they take longer than their timeout, and another job passes them', (calls) =>
-  simulate(1, ['a'], async (cluster) => {
-    const timeoutMs = 150;
-    const { mails } = await open(cluster, timeoutMs);
-    const beganMs = cluster.nowMs();
-    const added = Promise.all(range(calls).map(() => mails.addMany(slowJobs(4_000 / calls))));
-    await mails.add('password reset');
-    expect((await added).flat()).toHaveLength(4_000);
-    expect(cluster.nowMs() - beganMs).toBeGreaterThan(timeoutMs);
-    expect(await mails.counts()).toMatchObject({ delayed: 4_000, waiting: 1 });
-  }),
+test.each([1, 40])(
+  'jobs of %i calls are stored although they take longer than their timeout, and another job passes them',
+  (calls) =>
+    simulate(1, ['a'], async (cluster) => {
+      const timeoutMs = 150;
+      const { mails } = await open(cluster, timeoutMs);
+      const beganMs = cluster.nowMs();
+      const added = Promise.all(range(calls).map(() => mails.addMany(slowJobs(4_000 / calls))));
+      await mails.add('password reset');
+      expect((await added).flat()).toHaveLength(4_000);
+      expect(cluster.nowMs() - beganMs).toBeGreaterThan(timeoutMs);
+      expect(await mails.counts()).toMatchObject({ delayed: 4_000, waiting: 1 });
+    }),
 );
 
 test('only the jobs under way are encoded', () =>
@@ -56,7 +58,10 @@ test('a job that waits behind a bulk is stored as it was at its call', () =>
   simulate(1, ['a'], async (cluster) => {
     const { mails } = await open(cluster);
     const [body, properties, keys] = [{ to: 'ann' }, { user: 'ann' }, ['ann']];
-    const calls = Promise.all([mails.addMany(slowJobs(300)), mails.add(body, { orderingKey: 'acme', properties, keys })]);
+    const calls = Promise.all([
+      mails.addMany(slowJobs(300)),
+      mails.add(body, { orderingKey: 'acme', properties, keys }),
+    ]);
     [body.to, properties.user, keys[0]] = ['bob', 'bob', 'bob'];
     const [, { msgId }] = await calls;
     const { message } = (await mails.get(msgId)) ?? {};
@@ -67,9 +72,14 @@ test('a job in a bulk takes its deduplication key before a later call, and a job
   simulate(1, ['a'], async (cluster) => {
     const { mails } = await open(cluster);
     const ended: string[] = [];
-    const added = mails.addMany([...slowJobs(1_000), { body: 'first', dedupKey: 'k' }]).finally(() => ended.push('bulk'));
+    const added = mails
+      .addMany([...slowJobs(1_000), { body: 'first', dedupKey: 'k' }])
+      .finally(() => ended.push('bulk'));
     const other = mails.add('other', { dedupKey: 'l' }).finally(() => ended.push('other'));
-    expect(await mails.add('second', { dedupKey: 'k' })).toMatchObject({ duplicate: true, msgId: (await added).at(-1)?.msgId });
+    expect(await mails.add('second', { dedupKey: 'k' })).toMatchObject({
+      duplicate: true,
+      msgId: (await added).at(-1)?.msgId,
+    });
     await other;
     expect(ended).toEqual(['other', 'bulk']);
   }));
@@ -78,7 +88,11 @@ test('in an outage, a bulk and the calls behind it fail within one timeout, and 
   simulate(1, ['a'], async (cluster) => {
     const timeoutMs = 5_000;
     const { mails } = await open(cluster, timeoutMs);
-    const calls = [mails.addMany(slowJobs(20_000)), mails.addMany(slowJobs(2_000)), mails.add('x', { orderingKey: 'acme' })];
+    const calls = [
+      mails.addMany(slowJobs(20_000)),
+      mails.addMany(slowJobs(2_000)),
+      mails.add('x', { orderingKey: 'acme' }),
+    ];
     const errors = Promise.all(calls.map((call) => call.then(null, (error: unknown) => error)));
     await cluster.sleep(200);
     cluster.kill('a');
@@ -86,7 +100,9 @@ test('in an outage, a bulk and the calls behind it fail within one timeout, and 
     const [first, ...later] = await errors;
     expect(cluster.nowMs() - killedMs).toBeLessThan(1.1 * timeoutMs);
     expect(later).toMatchObject([{ code: 'RETRIES_EXHAUSTED' }, { code: 'RETRIES_EXHAUSTED' }]);
-    const outcomes = (first as PartlyAddedError).results.map((each) => (each.status === 'fulfilled' ? 'stored' : each.reason.code));
+    const outcomes = (first as PartlyAddedError).results.map((each) =>
+      each.status === 'fulfilled' ? 'stored' : each.reason.code,
+    );
     const count = (...wanted: string[]): number => outcomes.filter((each) => wanted.includes(each)).length;
     expect([outcomes.length, outcomes[0], outcomes.at(-1)]).toEqual([20_000, 'stored', 'RETRIES_EXHAUSTED']);
     cluster.start('a');
@@ -101,7 +117,10 @@ test('an invalid job does not stop the later parts, and close() waits for them',
     const { app, mails } = await open(cluster);
     const jobs = range(5_000).map((i) => ({ body: i === 1 ? (5 as never) : 'x' }));
     const [error] = await Promise.all([mails.addMany(jobs).catch((thrown: unknown) => thrown), app.close()]);
-    expect(error).toMatchObject({ code: 'BAD_REQUEST', message: expect.stringContaining('1 of 5000 jobs have failed') });
+    expect(error).toMatchObject({
+      code: 'BAD_REQUEST',
+      message: expect.stringContaining('1 of 5000 jobs have failed'),
+    });
     expect(await cluster.client().jobs('mails').counts()).toMatchObject({ waiting: 4_999 });
   }));
 
@@ -111,7 +130,10 @@ test("a time in seconds is warned of, a date before 1970 is due, and BullMQ's bu
     await mails.add('x', { deliverAt: new Date('1960-01-01') });
     expect(cluster.warnings).toEqual([]);
     await mails.add('x', { deliverAt: 1_830_618_878 });
-    expect([cluster.warnings, (await mails.counts()).waiting]).toEqual([[expect.stringContaining('multiply the seconds by 1000')], 2]);
+    expect([cluster.warnings, (await mails.counts()).waiting]).toEqual([
+      [expect.stringContaining('multiply the seconds by 1000')],
+      2,
+    ]);
 
     await expect(mails.addMany([{ name: 'n', data: {} }] as never)).rejects.toThrow('{ tag: name, body: data');
   }));
@@ -133,5 +155,7 @@ test('options in a second argument are warned of, and the index from map() is no
 
     await callAll({ delayMs: 5 });
     const calls = ['addMany', 'sendMany', 'sendBatch', 'send', 'sendOneWay'];
-    expect(cluster.warnings).toEqual(calls.map((call) => expect.stringContaining(`${call}() ignores its second argument: put delayMs`)));
+    expect(cluster.warnings).toEqual(
+      calls.map((call) => expect.stringContaining(`${call}() ignores its second argument: put delayMs`)),
+    );
   }));

@@ -61,7 +61,9 @@ test('a job that kills its workers is named, with and without a worker, and its 
 
     void startWorker(cluster, 'w5', 10 * MINUTE_MS);
     await cluster.sleep(MINUTE_MS);
-    expect(await operator.explain()).toContain(`Workers die: 4 workers in a row have died or frozen with the job ${msgId}. It`);
+    expect(await operator.explain()).toContain(
+      `Workers die: 4 workers in a row have died or frozen with the job ${msgId}. It`,
+    );
     expect(await overviewPage(operator.sources())).toMatchObject({
       problems: [],
       advice: [expect.stringContaining('`ledgermq group explain mails` names it')],

@@ -6,7 +6,10 @@ import { type Cluster, simulate } from './cluster.ts';
 const RELEASE_MS = 3_000;
 const hang = (): Promise<never> => new Promise(() => {});
 
-function scenario(run: (cluster: Cluster, mails: JobQueue) => Promise<void>, settings: object = { releaseOnCloseMs: RELEASE_MS }) {
+function scenario(
+  run: (cluster: Cluster, mails: JobQueue) => Promise<void>,
+  settings: object = { releaseOnCloseMs: RELEASE_MS },
+) {
   const application = async (cluster: Cluster): Promise<void> => {
     const app = cluster.client();
     await app.admin().createTopic('mails', { queues: 2 });
@@ -33,7 +36,11 @@ function processOf(cluster: Cluster, options: ClientOptions = {}) {
     isDead = true;
     disconnect();
   };
-  return { client: new LedgerClient({ ...cluster.options, ...options, io: { ...io, net: { dialFrames } as Net } }), disconnect, crash };
+  return {
+    client: new LedgerClient({ ...cluster.options, ...options, io: { ...io, net: { dialFrames } as Net } }),
+    disconnect,
+    crash,
+  };
 }
 
 /** Resolves when its only handler has a job, so it pops no more. */
@@ -50,7 +57,8 @@ function nextRun(cluster: Cluster, options: ClientOptions = {}, work: WorkOption
   const mails = processOf(cluster, options).client.jobs('mails');
   return new Promise<{ body: string; attempt: number; seconds: number }>((resolve) => {
     void mails.work(
-      (job, { attempt }) => resolve({ body: job.text(), attempt, seconds: Math.round((cluster.nowMs() - sinceMs) / 1_000) }),
+      (job, { attempt }) =>
+        resolve({ body: job.text(), attempt, seconds: Math.round((cluster.nowMs() - sinceMs) / 1_000) }),
       work,
     );
   });
@@ -84,7 +92,9 @@ describe('with releaseOnCloseMs', () => {
       await mails.addMany(['fails', 'hangs'].map((body) => ({ body, orderingKey: 'acme' })));
       const { client, crash } = processOf(cluster);
       const backoff = { retryBackoffBaseMs: 600_000, retryBackoffCapMs: 600_000, retryJitter: false };
-      await client.jobs('mails').work((job) => (job.text() === 'fails' ? Promise.reject(new Error('no')) : hang()), backoff);
+      await client
+        .jobs('mails')
+        .work((job) => (job.text() === 'fails' ? Promise.reject(new Error('no')) : hang()), backoff);
       await cluster.sleep(500);
 
       crash();

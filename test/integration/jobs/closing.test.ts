@@ -19,7 +19,9 @@ async function slowWorker(cluster: Cluster, delayMs: number, options = {}) {
     });
   const client = new LedgerClient({ ...cluster.options, io: { ...io, net: { dialFrames } as Net } });
   await client.admin().createTopic('mails', { queues: 1 });
-  await client.jobs('mails').work(() => expect.unreachable(), { ...options, onError: (error) => void errors.push(error) });
+  await client
+    .jobs('mails')
+    .work(() => expect.unreachable(), { ...options, onError: (error) => void errors.push(error) });
   await cluster.sleep(1_000);
   isSlow = true;
   const timeToClose = async (): Promise<number> => {
@@ -30,18 +32,20 @@ async function slowWorker(cluster: Cluster, delayMs: number, options = {}) {
   return { errors, timeToClose };
 }
 
-test.each([100, 400, 2_000])('a job that needs %i ms to reach a closing worker goes to the next one, and loses no attempt', (delayMs) =>
-  simulate(1, ['a'], async (cluster) => {
-    const { errors, timeToClose } = await slowWorker(cluster, delayMs);
-    const mails = cluster.client().jobs('mails');
-    await mails.add('welcome');
-    await cluster.sleep(50);
-    await timeToClose();
-    const attempts: number[] = [];
-    await mails.work((job) => void attempts.push(job.attempts));
-    await cluster.sleep(1_000);
-    expect({ attempts, errors }).toEqual({ attempts: [0], errors: [] });
-  }),
+test.each([100, 400, 2_000])(
+  'a job that needs %i ms to reach a closing worker goes to the next one, and loses no attempt',
+  (delayMs) =>
+    simulate(1, ['a'], async (cluster) => {
+      const { errors, timeToClose } = await slowWorker(cluster, delayMs);
+      const mails = cluster.client().jobs('mails');
+      await mails.add('welcome');
+      await cluster.sleep(50);
+      await timeToClose();
+      const attempts: number[] = [];
+      await mails.work((job) => void attempts.push(job.attempts));
+      await cluster.sleep(1_000);
+      expect({ attempts, errors }).toEqual({ attempts: [0], errors: [] });
+    }),
 );
 
 test('close() waits for a frozen leader only for releaseTimeoutMs', () =>

@@ -68,7 +68,9 @@ export async function simulate<T>(
       dataDir: '/data',
       logLevel: 'silent',
     };
-    processes.get(brokerName)?.start((io) => void startBroker(io, resolveConfig({ flags }), fail, () => {}).catch(fail));
+    processes
+      .get(brokerName)
+      ?.start((io) => void startBroker(io, resolveConfig({ flags }), fail, () => {}).catch(fail));
   };
   const results: T[] = [];
   const run = async (io: Io): Promise<void> => {

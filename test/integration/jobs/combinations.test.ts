@@ -1,6 +1,6 @@
 /**
- * An idle worker and a job that may run always meet, and no limit is exceeded. Each seed draws a combination of features, runs it, and
- * judges only what the application has seen. `TEST_SEEDS=1-1000` runs more of them.
+ * An idle worker and a job that may run always meet, and no limit is exceeded. Each seed draws a combination of
+ * features, runs it, and judges only what the application has seen. `TEST_SEEDS=1-1000` runs more of them.
  */
 
 import { expect, test } from 'vitest';
@@ -24,7 +24,8 @@ const STEP_MS = 20;
 const KEYS = [1, 1, 1, 1, 1, 2, 3, 4, 5, 6];
 
 function drawPlan(prng: Prng) {
-  const some = <T>(counts: number[], make: (i: number) => T): T[] => Array.from({ length: prng.pick(counts) }, (_, i) => make(i));
+  const some = <T>(counts: number[], make: (i: number) => T): T[] =>
+    Array.from({ length: prng.pick(counts) }, (_, i) => make(i));
   return {
     brokerNames: prng.pick([['a'], ['a', 'b']]),
     workers: some([1, 1, 2, 3], () => prng.pick([1, 1, 2, 8])),
@@ -93,16 +94,27 @@ async function produce(cluster: Cluster, plan: Plan, topic: Topic, prng: Prng, j
   for (let i = 0; i < topic.jobs; i++) {
     const tag = prng.pick(['wanted', 'wanted', 'other']);
     const ttlMs = prng.chance(0.8) ? topic.ttlMs : NEVER;
-    const key = (plan.isByKey || topic.perKey !== null) && topic.shape.priorities === undefined ? `k${prng.pick(KEYS)}` : undefined;
+    const key =
+      (plan.isByKey || topic.perKey !== null) && topic.shape.priorities === undefined
+        ? `k${prng.pick(KEYS)}`
+        : undefined;
     const priority = topic.shape.priorities === undefined ? 0 : prng.pick([0, 1, 2]);
     const failures = prng.chance(topic.failing) ? prng.pick([1, MAX_ATTEMPTS]) : 0;
     const isWanted = tag === 'wanted' || Object.keys(plan.filter).length === 0;
     const times = { expiresMs: cluster.nowMs() + ttlMs, storedMs: NEVER, doneMs: NEVER };
     const job: Job = { id: jobs.length, topic, isWanted, key, priority, failures, runs: [], source: '', ...times };
     jobs.push(job);
-    const fields = { ...(ttlMs < NEVER && { ttlMs }), ...(key && { orderingKey: key }), ...(priority > 0 && { priority }) };
+    const fields = {
+      ...(ttlMs < NEVER && { ttlMs }),
+      ...(key && { orderingKey: key }),
+      ...(priority > 0 && { priority }),
+    };
     const sent = producer.send({ topic: topic.name, body: String(job.id), tag, ...fields });
-    sends.push(sent.then(({ brokerName }) => Object.assign(job, { source: `${topic.name} in ${brokerName}`, storedMs: cluster.nowMs() })));
+    sends.push(
+      sent.then(({ brokerName }) =>
+        Object.assign(job, { source: `${topic.name} in ${brokerName}`, storedMs: cluster.nowMs() }),
+      ),
+    );
     if (topic.gapMs > 0) await cluster.sleep(prng.exponential(topic.gapMs));
   }
   await Promise.all(sends);
@@ -120,7 +132,11 @@ async function play(cluster: Cluster, plan: Plan, prng: Prng): Promise<Job[]> {
     await admin.createTopic(name, shape);
     const perKey = fairnessOf(topic);
     const ofKey = amountsOf(perKey?.perSecond ?? 0, perKey?.places ?? 0);
-    const limit = { ...amountsOf(perSecond * parts, places * parts), fair: perKey !== null, ...(ofKey && { perKey: ofKey }) };
+    const limit = {
+      ...amountsOf(perSecond * parts, places * parts),
+      fair: perKey !== null,
+      ...(ofKey && { perKey: ofKey }),
+    };
     await admin.limitGroup(GROUP, name, limit);
   }
   const handler = async (message: PoppedMessage): Promise<void> => {
@@ -148,12 +164,17 @@ async function play(cluster: Cluster, plan: Plan, prng: Prng): Promise<Job[]> {
   const open = (): Job[] => jobs.filter(({ isWanted, doneMs }) => isWanted && doneMs === NEVER);
   for (let seconds = 0; open().length > 0 && seconds < 600; seconds++) await cluster.sleep(1_000);
   await cluster.sleep(1_000);
-  expect({ open: open().map(({ id }) => id), errors, lag: (await admin.backlog(GROUP)).lag }).toEqual({ open: [], errors: [], lag: 0 });
+  expect({ open: open().map(({ id }) => id), errors, lag: (await admin.backlog(GROUP)).lag }).toEqual({
+    open: [],
+    errors: [],
+    lag: 0,
+  });
   return jobs;
 }
 
 const runsOf = (jobs: readonly Job[]): Run[] => jobs.flatMap(({ runs }) => runs).sort((a, b) => a.beganMs - b.beganMs);
-const runningAt = (runs: readonly Run[], ms: number): number => runs.filter(({ beganMs, endedMs }) => beganMs <= ms && ms < endedMs).length;
+const runningAt = (runs: readonly Run[], ms: number): number =>
+  runs.filter(({ beganMs, endedMs }) => beganMs <= ms && ms < endedMs).length;
 
 /** Whether the job's own state lets it begin. @param peers the jobs of its source */
 function mayRun(plan: Plan, job: Job, peers: readonly Job[], ms: number): boolean {
@@ -166,9 +187,16 @@ function mayRun(plan: Plan, job: Job, peers: readonly Job[], ms: number): boolea
 }
 
 /** Whether a rate and a number of places leave no room for another run. */
-function isLimited({ perSecond, places }: Pick<Topic, 'perSecond' | 'places'>, runs: readonly Run[], ms: number): boolean {
+function isLimited(
+  { perSecond, places }: Pick<Topic, 'perSecond' | 'places'>,
+  runs: readonly Run[],
+  ms: number,
+): boolean {
   const intervalMs = perSecond > 0 ? 1_000 / perSecond : 0;
-  return runs.some(({ beganMs }) => beganMs <= ms && ms < beganMs + intervalMs + STEP_MS) || runningAt(runs, ms) >= (places || NEVER);
+  return (
+    runs.some(({ beganMs }) => beganMs <= ms && ms < beganMs + intervalMs + STEP_MS) ||
+    runningAt(runs, ms) >= (places || NEVER)
+  );
 }
 
 function isKeyLimited({ topic, key }: Job, peers: readonly Job[], ms: number): boolean {
@@ -184,10 +212,16 @@ function isKeyLimited({ topic, key }: Job, peers: readonly Job[], ms: number): b
 }
 
 const waitsForKey = ({ isByKey }: Plan, { id, key }: Job, peers: readonly Job[], ms: number): boolean =>
-  isByKey && key !== undefined && peers.some((other) => other.key === key && other.id < id && other.isWanted && other.doneMs > ms);
+  isByKey &&
+  key !== undefined &&
+  peers.some((other) => other.key === key && other.id < id && other.isWanted && other.doneMs > ms);
 
 /** @param jobs of one source, or of one of its keys */
-function* exceeded(plan: Plan, { perSecond, places }: Pick<Topic, 'perSecond' | 'places'>, jobs: readonly Job[]): Iterable<string> {
+function* exceeded(
+  plan: Plan,
+  { perSecond, places }: Pick<Topic, 'perSecond' | 'places'>,
+  jobs: readonly Job[],
+): Iterable<string> {
   const runs = runsOf(jobs);
   // With several sources, each worker may hold one delivery until a handler is free.
   const bursts = plan.topics.length * plan.brokerNames.length > 1 ? 1 + plan.workers.length : 1;
@@ -218,13 +252,18 @@ function* brokenLimits(plan: Plan, peers: readonly Job[]): Iterable<string> {
   }
   for (const { id, isWanted, runs: own, failures, doneMs, expiresMs } of peers) {
     const due = isWanted ? Math.min(failures + 1, MAX_ATTEMPTS) : 0;
-    const hasExpired = doneMs >= expiresMs - TRANSIT_MS - (topic.perSecond + (perKey?.perSecond ?? 0) > 0 ? RATE_MARGIN_MS : 0);
+    const hasExpired =
+      doneMs >= expiresMs - TRANSIT_MS - (topic.perSecond + (perKey?.perSecond ?? 0) > 0 ? RATE_MARGIN_MS : 0);
     if (own.length > due || (own.length < due && !hasExpired)) yield `job ${id} ran ${own.length} times, not ${due}`;
-    if (own.some((run, k) => run.beganMs < (own[k - 1]?.endedMs ?? -NEVER) + plan.retryMs - 2)) yield `job ${id} was retried early`;
+    if (own.some((run, k) => run.beganMs < (own[k - 1]?.endedMs ?? -NEVER) + plan.retryMs - 2))
+      yield `job ${id} was retried early`;
   }
 }
 
-/** While a source has a job and the allowance for it, no handler stays idle, and the other sources do not take all handlers. */
+/**
+ * While a source has a job and the allowance for it, no handler stays idle, and the other sources do not take all
+ * handlers.
+ */
 function* missedMeetings(plan: Plan, peers: readonly Job[], all: readonly Run[]): Iterable<string> {
   const { topic } = peers[0] as Job;
   const runs = runsOf(peers);

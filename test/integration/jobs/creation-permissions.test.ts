@@ -18,10 +18,13 @@ test('create() needs the permissions only for what is missing', async () => {
     writeFileSync(join(directory, 'password'), password);
     return { clientAccess: 'enforce', adminPasswordFile: join(directory, 'password') };
   });
-  const clientOf = (user: string) => new LedgerClient({ endpoints: broker.endpoint, credentials: { user, password }, logger: false });
+  const clientOf = (user: string) =>
+    new LedgerClient({ endpoints: broker.endpoint, credentials: { user, password }, logger: false });
   await using admin = clientOf('admin');
   for (const [name, entries] of Object.entries(USERS)) {
-    const permissions = entries.map((entry) => entry.split(' ')).map(([action = '', resource = '']) => ({ resource, actions: [action] }));
+    const permissions = entries
+      .map((entry) => entry.split(' '))
+      .map(([action = '', resource = '']) => ({ resource, actions: [action] }));
     await admin.admin().users().create(name, { password, permissions });
   }
   const createAs = async (user: keyof typeof USERS): Promise<void> => {
@@ -29,7 +32,8 @@ test('create() needs the permissions only for what is missing', async () => {
     await client.jobs('mails').create({ priorities: 2 });
   };
 
-  for (const user of ['sender', 'worker'] as const) await expect(createAs(user)).rejects.toThrow(/^NO_PERMISSION.*Create.*mails/);
+  for (const user of ['sender', 'worker'] as const)
+    await expect(createAs(user)).rejects.toThrow(/^NO_PERMISSION.*Create.*mails/);
   await expect(createAs('withoutGroup')).rejects.toThrow(/^NO_PERMISSION.*[Gg]roup/);
   await createAs('deployer');
 

@@ -10,7 +10,8 @@ import { type Cluster, simulate } from './cluster.ts';
 
 const GROUPS = ['a', 'b', 'c'];
 const range = (count: number) => Array.from({ length: count }, (_, i) => i);
-const inProduction = (application: (cluster: Cluster) => Promise<void>, seed = 1) => simulate(seed, GROUPS, application);
+const inProduction = (application: (cluster: Cluster) => Promise<void>, seed = 1) =>
+  simulate(seed, GROUPS, application);
 const errorOf = (call: Promise<unknown>) =>
   call.then(
     () => 'none',
@@ -34,7 +35,11 @@ test('create() makes a registered queue in one broker group, for each kind of na
     await reports.create({ priorities: 4 });
     await texts.create({ queues: 1 });
 
-    expect(await Promise.all([mails, reports, texts].map(({ name }) => placesOf(app, name)))).toEqual([['a:8'], ['b:4'], ['b:1']]);
+    expect(await Promise.all([mails, reports, texts].map(({ name }) => placesOf(app, name)))).toEqual([
+      ['a:8'],
+      ['b:4'],
+      ['b:1'],
+    ]);
     await app.producer().send({ topic: 'reports', body: {}, priority: 3 });
     expect(await reports.counts()).toMatchObject({ waiting: 1 });
     await expect(app.jobs('reports').create()).rejects.toMatchObject({ code: 'SECOND_GROUP' });
@@ -62,9 +67,14 @@ test.each([1, 2, 3, 4, 5])('twenty processes that create a queue at once get one
 
 test('of two processes that want different queues at once, one is refused', () =>
   inProduction(async ({ client }) => {
-    const errors = await Promise.all([2, 3].map((priorities) => errorOf(client().jobs('mails').create({ priorities }))));
+    const errors = await Promise.all(
+      [2, 3].map((priorities) => errorOf(client().jobs('mails').create({ priorities }))),
+    );
 
-    expect(errors.toSorted()).toEqual([expect.stringMatching(/^TOPIC_EXISTS: mails exists with [23] priorities/), 'none']);
+    expect(errors.toSorted()).toEqual([
+      expect.stringMatching(/^TOPIC_EXISTS: mails exists with [23] priorities/),
+      'none',
+    ]);
     expect(await placesOf(client(), 'mails')).toEqual([`a:${2 + errors.indexOf('none')}`]);
   }));
 
@@ -167,10 +177,15 @@ test('each call that misses the queue names create(), except over HTTP', () =>
       removeSchedule: () => mails.removeSchedule('nightly'),
     };
     for (const [name, call] of Object.entries(calls))
-      expect(await errorOf(call()), name).toMatch(/^TOPIC_NOT_FOUND: no topic "mails".* create\(\) or `ledgermq topic create mails/);
+      expect(await errorOf(call()), name).toMatch(
+        /^TOPIC_NOT_FOUND: no topic "mails".* create\(\) or `ledgermq topic create mails/,
+      );
 
     const { json } = await new SocketlessHttp(client()).call('POST mails/jobs', 'x');
-    expect(json).toMatchObject({ status: 404, detail: expect.stringContaining('create the queue with `ledgermq topic create') });
+    expect(json).toMatchObject({
+      status: 404,
+      detail: expect.stringContaining('create the queue with `ledgermq topic create'),
+    });
   }));
 
 describe('the order in which jobs begin', () => {
@@ -231,7 +246,8 @@ describe('the order in which jobs begin', () => {
       await imports.addMany(['fails', 'next'].map((body) => ({ body })));
 
       const starts: string[] = [];
-      const handler = (job: { text(): string }) => (starts.push(job.text()) === 1 ? Promise.reject(new Error('503')) : undefined);
+      const handler = (job: { text(): string }) =>
+        starts.push(job.text()) === 1 ? Promise.reject(new Error('503')) : undefined;
       await imports.work(handler, { concurrency: 1, retryJitter: false, onError: () => {} });
       await imports.idle();
       expect(starts).toEqual(['fails', 'next', 'fails']);

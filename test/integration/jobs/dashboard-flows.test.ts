@@ -13,7 +13,12 @@ import { query } from '../../unit/dashboard/fake-cluster.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
 const HOUR_MS = 3_600_000;
-const WORKER = { retryBackoffBaseMs: HOUR_MS, retryBackoffCapMs: HOUR_MS, retryJitter: false, onError: () => {} } as const;
+const WORKER = {
+  retryBackoffBaseMs: HOUR_MS,
+  retryBackoffCapMs: HOUR_MS,
+  retryJitter: false,
+  onError: () => {},
+} as const;
 
 const dashboardOf = (options: Cluster['options']): Sources => sourcesOf(clusterOf(openCore(options, 'dashboard'), []));
 
@@ -53,7 +58,12 @@ test('among 10,000 parts, few requests find the failed ones, also behind one tha
     const { rows, ...page } = await partsPage(sourcesOf({ ...sources.cluster, askLeader }), query(job));
     expect(page).toMatchObject({ total: 10_000, pages: 1_000, isComplete: true });
     expect(rows.slice(0, 5)).toMatchObject([
-      { number: 9_000, state: 'deadLetter', reason: expect.stringContaining('no such customer'), bodyStart: { text: '9000' } },
+      {
+        number: 9_000,
+        state: 'deadLetter',
+        reason: expect.stringContaining('no such customer'),
+        bodyStart: { text: '9000' },
+      },
       { number: 5_500, state: 'skipped' },
       { number: 7_000, state: 'retrying', reason: expect.stringContaining('503') },
       { number: 5_000, state: 'inProgress', progress: { done: 3, total: 8 } },
@@ -70,14 +80,20 @@ test('a part is unknown if its topic may not be read, or its broker group is dow
       isComplete: false,
       rows: [{ state: 'unknown', bodyStart: null, reason: expect.stringMatching(cause) }],
     });
-    expect(await partsPage(sources, last)).toMatchObject({ isComplete: true, rows: [{ number: 11, state: 'waiting' }] });
+    expect(await partsPage(sources, last)).toMatchObject({
+      isComplete: true,
+      rows: [{ number: 11, state: 'waiting' }],
+    });
 
     const askLeader: Sources['cluster']['askLeader'] = async (brokerName, op, body, timeoutMs) => {
       const reply = await sources.cluster.askLeader(brokerName, op, body, timeoutMs);
-      if (op === Op.topicReadable) Object.assign(reply.body, { isReadable: (body as { topic: string }).topic === 'mails' });
+      if (op === Op.topicReadable)
+        Object.assign(reply.body, { isReadable: (body as { topic: string }).topic === 'mails' });
       return reply;
     };
-    expect(await partsPage(sourcesOf({ ...sources.cluster, askLeader }), last)).toMatchObject(unknown(/permission Sub/));
+    expect(await partsPage(sourcesOf({ ...sources.cluster, askLeader }), last)).toMatchObject(
+      unknown(/permission Sub/),
+    );
     const anonymous = sourcesOf(sources.cluster, { user: null, isReadOnly: true });
     await expect(answerPage(anonymous, 'parts', last)).rejects.toMatchObject({ code: 'READ_ONLY' });
 
@@ -125,7 +141,10 @@ test('a handler that never settles is explained before and after its job is ende
 
     await jobs.remove(msgId, { force: true });
     await sleep(60_000);
-    expect(signals[0]?.reason).toMatchObject({ code: 'RECEIPT_EXPIRED', message: expect.not.stringContaining('invisibleMs') });
+    expect(signals[0]?.reason).toMatchObject({
+      code: 'RECEIPT_EXPIRED',
+      message: expect.not.stringContaining('invisibleMs'),
+    });
     expect(await cause()).toMatch(/removed job.*consumeTimeoutMs.*restart/);
     expect(signals).toHaveLength(1);
 
@@ -154,7 +173,9 @@ test.each(['quiet', 'busy'])('a flow that blocks its own key in a %s queue is re
     expect.soft(queue?.trouble?.kind).toBe(traffic === 'quiet' ? 'blocked' : undefined);
     expect.soft(blockedKeys?.longest).toMatchObject([{ key: 'k', behind: 1 }]);
     expect.soft(cause?.text).toMatch(/"k" is blocked.*waits for other jobs.*its own key/);
-    const logged = event.mock.calls.flatMap(([name, fields]) => (name === 'waiting job blocks its key' ? [fields] : []));
+    const logged = event.mock.calls.flatMap(([name, fields]) =>
+      name === 'waiting job blocks its key' ? [fields] : [],
+    );
     expect(logged).toMatchObject([{ group: 'steps', topic: 'steps', msgId }]);
 
     await steps.remove(msgId);
@@ -175,7 +196,8 @@ test.each([
     for (const name of ['orders', 'videos'])
       await app.jobs(name).work(
         async (job) => {
-          for (let step = 0; job.text() === 'encode' && step < 80; step++) await sleep(10_000).then(() => job.setProgress(step));
+          for (let step = 0; job.text() === 'encode' && step < 80; step++)
+            await sleep(10_000).then(() => job.setProgress(step));
         },
         { ordered: 'key' },
       );
@@ -191,7 +213,9 @@ test.each([
       expect((await groupNow(dashboardOf(options), 'orders')).queue).toMatchObject({ trouble: null });
     }
 
-    expect((await groupNow(dashboardOf(options), 'orders')).blockedKeys?.longest).toMatchObject([{ key: 'k', behind: 1 }]);
+    expect((await groupNow(dashboardOf(options), 'orders')).blockedKeys?.longest).toMatchObject([
+      { key: 'k', behind: 1 },
+    ]);
     await sleep(120_000);
     expect(await orders.counts()).toMatchObject({ waiting: 0, inProgress: 0 });
     expect(event.mock.calls.filter(([name]) => name === 'waiting job blocks its key')).toEqual([]);
@@ -212,13 +236,18 @@ test.each([
     await steps.work(() => {}, { ordered: 'key' });
     await others.work(() => {});
     const first = await steps.add('first', { orderingKey: 'k', delayMs: 5_000 });
-    const { msgId } = await steps.add('third', { orderingKey: 'k', after: [await others.add('second', { after: [first] })] });
+    const { msgId } = await steps.add('third', {
+      orderingKey: 'k',
+      after: [await others.add('second', { after: [first] })],
+    });
     await sleep(720_000);
 
     const { cause, queue } = await groupNow(dashboardOf(options), 'steps');
     expect(queue?.trouble?.kind).toBe(trouble);
     expect(cause?.text).toMatch(/"k" is blocked.*waits for other jobs.*its own key/);
-    expect(event.mock.calls.filter(([name]) => name === 'waiting job blocks its key')).toMatchObject([[expect.anything(), { msgId }]]);
+    expect(event.mock.calls.filter(([name]) => name === 'waiting job blocks its key')).toMatchObject([
+      [expect.anything(), { msgId }],
+    ]);
   }),
 );
 
@@ -229,7 +258,10 @@ test('jobs behind a waiting one are a trouble when they fill their queue, and so
     await app.admin().createTopic('orders', { queues: 1 });
     const orders = app.jobs('orders');
     await orders.work(() => {}, { ordered: 'key' });
-    await orders.add('publish', { orderingKey: 'k', after: [await orders.add('encode', { delayMs: HOUR_MS, keepResult: true })] });
+    await orders.add('publish', {
+      orderingKey: 'k',
+      after: [await orders.add('encode', { delayMs: HOUR_MS, keepResult: true })],
+    });
     await orders.addMany(Array.from({ length: 60 }, () => ({ body: 'notify', orderingKey: 'k' })));
     await orders.add('stopped', { orderingKey: 'other' });
     await sleep(120_000);

@@ -24,7 +24,15 @@ async function outage({ client, sleep }: Cluster, workMs = 0) {
   };
   const dead = async (): Promise<number> =>
     (await app.admin().describeGroup('mails')).reduce((sum, { pop }) => sum + (pop?.deadLetters ?? 0), 0);
-  return { app, mails, service, ran, recover, dead, bodies: () => ran.map((job) => job.text()).sort((a, b) => a.localeCompare(b)) };
+  return {
+    app,
+    mails,
+    service,
+    ran,
+    recover,
+    dead,
+    bodies: () => ran.map((job) => job.text()).sort((a, b) => a.localeCompare(b)),
+  };
 }
 
 test('retryAll() and a retry by key read few of the letters that were retried before', () =>
@@ -41,7 +49,11 @@ test('retryAll() and a retry by key read few of the letters that were retried be
 
     const asks = vi.spyOn(ClientCore.prototype, 'askLeader');
     onTestFinished(() => asks.mockRestore());
-    expect([await mails.retry({ dedupKey: 'k' }), (await mails.retryAll()).retried, await dead()]).toEqual([true, 3, 0]);
+    expect([await mails.retry({ dedupKey: 'k' }), (await mails.retryAll()).retried, await dead()]).toEqual([
+      true,
+      3,
+      0,
+    ]);
     expect(asks.mock.calls.filter(([, op]) => op === Op.pull)).toHaveLength(3);
   }));
 
@@ -69,7 +81,9 @@ test('the count and the list of dead letters do not read those that were retried
     await mails.addMany(Array.from({ length: 200 }, (_, i) => ({ body: `${i}` })));
     await recover();
     const isKept = (body: string): boolean => ['0', '70', '199'].includes(body);
-    await mails.retryAll({ filter: ({ message, reason }) => reason?.includes('down') === true && !isKept(message.text()) });
+    await mails.retryAll({
+      filter: ({ message, reason }) => reason?.includes('down') === true && !isKept(message.text()),
+    });
     const locate = vi.spyOn(Locator.prototype, 'locate');
     onTestFinished(() => locate.mockRestore());
 
@@ -89,12 +103,23 @@ describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames
       const { msgId } = await mails.add('x', { dedupKey: 'o-1', tag: 'receipt', ttlMs: 900 });
       await recover();
       expect(await dead()).toBe(2);
-      expect((await Promise.all([mails.retry(msgId), cluster.client().jobs('mails').retry(msgId)])).sort()).toEqual([false, true]);
+      expect((await Promise.all([mails.retry(msgId), cluster.client().jobs('mails').retry(msgId)])).sort()).toEqual([
+        false,
+        true,
+      ]);
       await cluster.sleep(1_000);
       expect(await mails.retryAll()).toEqual({ retried: 1, refused: [] });
       await cluster.sleep(1_000);
-      expect(ran).toMatchObject([{ msgId, dedupKey: 'o-1', tag: 'receipt', attempts: 0 }, { schedule: { name: 'nightly' } }]);
-      expect([await mails.retry(msgId), (await mails.state(msgId))?.state, await dead(), audited]).toEqual([false, 'finished', 0, 2]);
+      expect(ran).toMatchObject([
+        { msgId, dedupKey: 'o-1', tag: 'receipt', attempts: 0 },
+        { schedule: { name: 'nightly' } },
+      ]);
+      expect([await mails.retry(msgId), (await mails.state(msgId))?.state, await dead(), audited]).toEqual([
+        false,
+        'finished',
+        0,
+        2,
+      ]);
     }));
 
   test('"retry all" after a second outage leaves out the jobs of the first', () =>
@@ -136,11 +161,9 @@ describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames
       for (const body of 'abcdefg') ids.push((await mails.add(body)).msgId);
       await recover();
       for (const id of [...ids.slice(1, 6), ids[1] as string]) expect(await mails.remove(id)).toBe(true);
-      expect([await mails.retry(ids[1] as string), (await mails.state(ids[1] as string))?.state, await dead()]).toEqual([
-        false,
-        'removed',
-        2,
-      ]);
+      expect([await mails.retry(ids[1] as string), (await mails.state(ids[1] as string))?.state, await dead()]).toEqual(
+        [false, 'removed', 2],
+      );
       const letters = app.admin().deadLetters('mails');
       const first = await letters.newest({ limit: 1 });
       const second = await letters.newest({ limit: 1, before: first.next ?? [] });
@@ -161,7 +184,9 @@ describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames
       cluster.start('a');
       expect(await retried).toEqual({ retried: 120, refused: [] });
       await cluster.sleep(60_000);
-      expect(new Set(ran.map(({ brokerName, queueId, offset }) => `${brokerName} ${queueId} ${offset}`)).size).toBe(120);
+      expect(new Set(ran.map(({ brokerName, queueId, offset }) => `${brokerName} ${queueId} ${offset}`)).size).toBe(
+        120,
+      );
     }),
   );
 });

@@ -6,7 +6,10 @@ import { simulate } from './cluster.ts';
 const JOBS = 200;
 const CONCURRENCY = 40;
 
-/** Adds a job every `gapMs`. @returns the share of the later jobs that were taken with their add, and the pops that are open at the end */
+/**
+ * Adds a job every `gapMs`.
+ * @returns the share of the later jobs that were taken with their add, and the pops that are open at the end
+ */
 function work({ roundTripMs = 30, gapMs = 3, handlerMs = 0, concurrency = CONCURRENCY }) {
   const [takes, pops] = [vi.spyOn(PopDeliveries.prototype, 'proposeAhead'), vi.spyOn(PopSource.prototype, 'pop')];
   onTestFinished(() => void vi.restoreAllMocks());
@@ -27,7 +30,12 @@ function work({ roundTripMs = 30, gapMs = 3, handlerMs = 0, concurrency = CONCUR
     }
     const open = pops.mock.calls.filter((_, i) => pops.mock.settledResults[i]?.type !== 'fulfilled');
     const taken = takes.mock.calls.flatMap(([, ofPop]) => ofPop).reduce((sum, { count }) => sum + count, 0);
-    return { share: taken / JOBS, openPops: open.length, asked: open.reduce((sum, [count]) => sum + count, 0), started };
+    return {
+      share: taken / JOBS,
+      openPops: open.length,
+      asked: open.reduce((sum, [count]) => sum + count, 0),
+      started,
+    };
   });
 }
 

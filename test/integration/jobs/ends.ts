@@ -1,9 +1,16 @@
 import type { AddedJob, LedgerClient } from '../../../src/index.ts';
 
-const pop = async (app: LedgerClient, { topic }: AddedJob) => (await app.popConsumer({ group: topic, topic }).pop(1))[0];
+const pop = async (app: LedgerClient, { topic }: AddedJob) =>
+  (await app.popConsumer({ group: topic, topic }).pop(1))[0];
 const remove = (app: LedgerClient, { topic, msgId }: AddedJob) => app.jobs(topic).remove(msgId);
 
-const kind = (name: string, state: string, end: (app: LedgerClient, job: AddedJob) => unknown, options = {}, withinMs = 100) => ({
+const kind = (
+  name: string,
+  state: string,
+  end: (app: LedgerClient, job: AddedJob) => unknown,
+  options = {},
+  withinMs = 100,
+) => ({
   name,
   state,
   end,
@@ -14,7 +21,9 @@ const kind = (name: string, state: string, end: (app: LedgerClient, job: AddedJo
 /** Every way in which a job ends. Add it with `options`, and call `end` 4.2 s later. */
 export const ENDS = [
   kind('a result', 'finished', async (app, job) => (await pop(app, job))?.ack(1)),
-  kind('the result of a delayed job', 'finished', async (app, job) => (await pop(app, job))?.ack(1), { delayMs: 1_000 }),
+  kind('the result of a delayed job', 'finished', async (app, job) => (await pop(app, job))?.ack(1), {
+    delayMs: 1_000,
+  }),
   kind('a dead letter', 'deadLetter', async (app, job) => (await pop(app, job))?.deadLetter()),
   kind('a removal', 'skipped', remove),
   kind('the removal of a delayed job', 'skipped', remove, { delayMs: 9e6 }),

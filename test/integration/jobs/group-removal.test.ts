@@ -7,23 +7,25 @@ const REMOVALS: Readonly<Record<string, (admin: Admin) => Promise<unknown>>> = {
   forget: (admin) => admin.forgetTopic('g', 'T'),
 };
 
-test.each(Object.entries(REMOVALS))('%s is refused beside an idle worker, and works as soon as it has closed', (_, remove) =>
-  simulate(1, ['a', 'b'], async ({ client, sleep }) => {
-    const app = client();
-    const admin = app.admin();
-    const ran: string[] = [];
-    await admin.createTopic('T');
-    const worker = app.popConsumer({ group: 'g', topic: 'T', handler: (job) => void ran.push(job.text()) });
-    await worker.start();
-    await app.producer().send({ topic: 'T', body: 'first' });
-    await sleep(100_000);
-    await expect(remove(admin)).rejects.toMatchObject({ code: 'GROUP_IN_USE' });
-    await app.producer().send({ topic: 'T', body: 'second' });
-    await sleep(20_000);
-    expect(ran).toEqual(['first', 'second']);
-    await worker.close();
-    await remove(admin);
-  }),
+test.each(Object.entries(REMOVALS))(
+  '%s is refused beside an idle worker, and works as soon as it has closed',
+  (_, remove) =>
+    simulate(1, ['a', 'b'], async ({ client, sleep }) => {
+      const app = client();
+      const admin = app.admin();
+      const ran: string[] = [];
+      await admin.createTopic('T');
+      const worker = app.popConsumer({ group: 'g', topic: 'T', handler: (job) => void ran.push(job.text()) });
+      await worker.start();
+      await app.producer().send({ topic: 'T', body: 'first' });
+      await sleep(100_000);
+      await expect(remove(admin)).rejects.toMatchObject({ code: 'GROUP_IN_USE' });
+      await app.producer().send({ topic: 'T', body: 'second' });
+      await sleep(20_000);
+      expect(ran).toEqual(['first', 'second']);
+      await worker.close();
+      await remove(admin);
+    }),
 );
 
 test.each(Object.entries(REMOVALS))('%s is refused beside a paused worker, until it has closed', (_, remove) =>

@@ -9,7 +9,11 @@ async function troublesIn(lab: Lab, brokerName: string, steps: number): Promise<
   const kinds = new Set<string>();
   for (const _ of range(steps)) {
     await lab.sleep(HEALTH_STEP_MS);
-    const { queues } = await lab.ask(brokerName, Op.jobQueueHealth, { from: '', countsDelayed: false, withStreams: true });
+    const { queues } = await lab.ask(brokerName, Op.jobQueueHealth, {
+      from: '',
+      countsDelayed: false,
+      withStreams: true,
+    });
     for (const { trouble } of queues) kinds.add(trouble?.exactKind ?? trouble?.kind ?? 'none');
   }
   return [...kinds];
@@ -17,7 +21,11 @@ async function troublesIn(lab: Lab, brokerName: string, steps: number): Promise<
 
 const AT_SEAL = 'wait until the older ones in broker group a are finished';
 const READERS: [string, string, (lab: Lab, handler: () => Promise<void>) => Promise<unknown>][] = [
-  ['an ordered stream', AT_SEAL, ({ app }, handler) => app.consumer({ group: topic, topic, ordered: true, handler }).start()],
+  [
+    'an ordered stream',
+    AT_SEAL,
+    ({ app }, handler) => app.consumer({ group: topic, topic, ordered: true, handler }).start(),
+  ],
   ['a queue with order by key', AT_SEAL, ({ app }, handler) => app.jobs(topic).work(handler, { ordered: 'key' })],
   ['a queue with order by queue', AT_SEAL, ({ app }, handler) => app.jobs(topic).work(handler, { ordered: true })],
   [

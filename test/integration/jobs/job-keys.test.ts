@@ -27,7 +27,10 @@ describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames
       expect(await mails.remove({ dedupKey: 'paid' })).toBe(true);
       await cluster.sleep(70_000);
       expect(ran).toEqual(['unpaid']);
-      expect(await Promise.all(['paid', 'unpaid'].map(remind))).toMatchObject([{ duplicate: false }, { duplicate: false }]);
+      expect(await Promise.all(['paid', 'unpaid'].map(remind))).toMatchObject([
+        { duplicate: false },
+        { duplicate: false },
+      ]);
     }));
 
   test('one of 3,000 delayed jobs that were added together is removed', () =>
@@ -37,15 +40,18 @@ describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames
       expect(await mails.remove(added[1_500]?.msgId as string)).toBe(true);
     }));
 
-  test.each([{ dedupUntil: 'finished' }, {}] as const)('with %j, the second of two clicks gets the id of the stored job', (kind) =>
-    simulate(1, brokerNames, async (cluster) => {
-      const mails = await queueOf(cluster);
-      const click = (customer: number) => mails.add('export', { dedupKey: `customer-${customer}`, delayMs: DAY_MS, ...kind });
-      const first = await Promise.all(range(40).map((i) => click(2 * i)));
-      const second = (await Promise.all(range(80).map(click))).filter(({ duplicate }) => duplicate);
-      expect(second.map(({ msgId }) => msgId)).toEqual(first.map(({ msgId }) => msgId));
-      expect(await mails.remove(second[7]?.msgId as string)).toBe(true);
-    }),
+  test.each([{ dedupUntil: 'finished' }, {}] as const)(
+    'with %j, the second of two clicks gets the id of the stored job',
+    (kind) =>
+      simulate(1, brokerNames, async (cluster) => {
+        const mails = await queueOf(cluster);
+        const click = (customer: number) =>
+          mails.add('export', { dedupKey: `customer-${customer}`, delayMs: DAY_MS, ...kind });
+        const first = await Promise.all(range(40).map((i) => click(2 * i)));
+        const second = (await Promise.all(range(80).map(click))).filter(({ duplicate }) => duplicate);
+        expect(second.map(({ msgId }) => msgId)).toEqual(first.map(({ msgId }) => msgId));
+        expect(await mails.remove(second[7]?.msgId as string)).toBe(true);
+      }),
   );
 
   test.each([
@@ -80,7 +86,9 @@ describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames
       let ran = 0;
       await mails.work(() => void ran++, { concurrency: 200 });
       for (const night of [1, 2]) {
-        await mails.addMany(range(1_000).map((i) => ({ body: 'x', dedupKey: `customer-${i}`, dedupUntil: 'finished' })));
+        await mails.addMany(
+          range(1_000).map((i) => ({ body: 'x', dedupKey: `customer-${i}`, dedupUntil: 'finished' })),
+        );
         await cluster.sleep(3_000);
         expect(ran).toBe(night * 1_000);
       }
@@ -101,7 +109,9 @@ test('a typed topic takes keys, send() names the stored message, and wrong optio
     await expect(send({ dedupUntil: 'finished' })).rejects.toThrow('client.jobs(topic).add');
     await expect(mails.add('x', { dedupUntil: 'finished' })).rejects.toThrow('dedupUntil needs a dedupKey');
     await expect(mails.add('x', { dedupKey: 'k', dedupUntil: 'done' as never })).rejects.toThrow(/finished.*started/);
-    await expect(mails.add('x', { dedupKey: 'k', dedupUntil: 'started', dedupUntilFinishedBy: 'g' })).rejects.toThrow('combined');
+    await expect(mails.add('x', { dedupKey: 'k', dedupUntil: 'started', dedupUntilFinishedBy: 'g' })).rejects.toThrow(
+      'combined',
+    );
   }));
 
 test('a key finds its dead letter until a newer job takes it, and removes it', () =>

@@ -56,10 +56,15 @@ describe.each(ONE_AND_TWO)('with the broker groups %j', (brokerNames) => {
       const old = await app.jobs('mails').add('a');
       const audit = app.jobs('mails', { group: 'audit', consumeFromWhere: 'last' });
       const added = await audit.add('b');
-      expect(await drain(cluster, cluster.client().jobs('mails', { group: 'audit', consumeFromWhere: 'last' }))).toEqual(['b']);
+      expect(
+        await drain(cluster, cluster.client().jobs('mails', { group: 'audit', consumeFromWhere: 'last' })),
+      ).toEqual(['b']);
       expect(await drain(cluster, app.jobs('mails', { group: 'copy', consumeFromWhere: 'first' }))).toEqual(['a', 'b']);
       expect(await drain(cluster, app.jobs('mails', { group: 'copy' }))).toEqual([]);
-      expect(await audit.state(old.msgId)).toMatchObject({ state: 'unknown', reason: expect.stringContaining('began behind') });
+      expect(await audit.state(old.msgId)).toMatchObject({
+        state: 'unknown',
+        reason: expect.stringContaining('began behind'),
+      });
       expect(await audit.state(added.msgId)).toMatchObject({ state: 'finished' });
     }));
 });
@@ -130,7 +135,9 @@ test('a first add() fails within a timeout that is shorter than a request', () =
     const app = cluster.client();
     const patient = app.jobs('mails').add('a');
     const beganMs = cluster.nowMs();
-    await expect(app.jobs('mails', { producer: { deliveryTimeoutMs: 500 } }).add('b')).rejects.toMatchObject({ code: 'NO_ROUTE' });
+    await expect(app.jobs('mails', { producer: { deliveryTimeoutMs: 500 } }).add('b')).rejects.toMatchObject({
+      code: 'NO_ROUTE',
+    });
     expect(cluster.nowMs() - beganMs).toBeLessThan(600);
     cluster.start('a');
     await patient;
@@ -171,17 +178,19 @@ test('a job can be removed after a pop consumer that stayed idle, also after a r
     expect(await app.admin().removeJob('g', 'mails', msgId)).toBe(true);
   }));
 
-test.each(['popConsumer', 'consumer'] as const)('a job before the beginning of a %s is finished only when it has run', (kind) =>
-  simulate(1, ['a'], async (cluster) => {
-    const app = await withTopic(cluster);
-    const { msgId } = await app.producer().send({ topic: 'mails', body: 'x' });
-    await app[kind]({ group: 'g', topic: 'mails', consumeFromWhere: 'last', handler: () => {} }).start();
-    await cluster.sleep(1_000);
-    expect(await app.admin().jobState('g', 'mails', msgId)).toMatchObject({ state: 'unknown' });
-    await app.admin().resetOffsets('g', 'mails', 'first');
-    await cluster.sleep(5_000);
-    expect(await app.admin().jobState('g', 'mails', msgId)).toEqual({ group: 'g', state: 'finished' });
-  }),
+test.each(['popConsumer', 'consumer'] as const)(
+  'a job before the beginning of a %s is finished only when it has run',
+  (kind) =>
+    simulate(1, ['a'], async (cluster) => {
+      const app = await withTopic(cluster);
+      const { msgId } = await app.producer().send({ topic: 'mails', body: 'x' });
+      await app[kind]({ group: 'g', topic: 'mails', consumeFromWhere: 'last', handler: () => {} }).start();
+      await cluster.sleep(1_000);
+      expect(await app.admin().jobState('g', 'mails', msgId)).toMatchObject({ state: 'unknown' });
+      await app.admin().resetOffsets('g', 'mails', 'first');
+      await cluster.sleep(5_000);
+      expect(await app.admin().jobState('g', 'mails', msgId)).toEqual({ group: 'g', state: 'finished' });
+    }),
 );
 
 test('a deleted group is no longer in the way of a new one', () =>
@@ -195,8 +204,10 @@ test('a deleted group is no longer in the way of a new one', () =>
 test('a typed queue checks its jobs, and addMany() tells which were stored', () =>
   simulate(1, ['a'], async (cluster) => {
     const mails = (await withTopic(cluster)).jobs(defineTopic('mails', z.object({ to: z.string() })));
-    // @ts-expect-error: the second body does not match the schema
-    const error = await mails.addMany([{ body: { to: 'ann' } }, { body: { to: 7 } }]).catch((thrown: unknown) => thrown);
+    const error = await mails
+      // @ts-expect-error: the second body does not match the schema
+      .addMany([{ body: { to: 'ann' } }, { body: { to: 7 } }])
+      .catch((thrown: unknown) => thrown);
     expect(error).toBeInstanceOf(PartlyAddedError);
     expect(error).toMatchObject({ code: 'INVALID_BODY', results: [{ status: 'fulfilled' }, { status: 'rejected' }] });
     const ran: string[] = [];
@@ -246,7 +257,10 @@ test('wrong arguments are refused with their remedy', () =>
       ['setSchedule', ['digest', { everyMs: 1_000, message: {} }], 'job must be an object'],
     ];
     for (const [method, given, text] of calls) await expect(mails[method]?.(...given)).rejects.toThrow(text);
-    const missing = { code: 'TOPIC_NOT_FOUND', message: expect.stringContaining('`ledgermq topic create mials --workers mials`') };
+    const missing = {
+      code: 'TOPIC_NOT_FOUND',
+      message: expect.stringContaining('`ledgermq topic create mials --workers mials`'),
+    };
     await expect(app.jobs('mials').work(handler)).rejects.toMatchObject(missing);
     await expect(app.jobs('mials').result({ dedupKey: 'k' })).rejects.toThrow('there is no job queue mials');
     await expect(app.jobs('mials').add('x')).rejects.toMatchObject(missing);
@@ -270,5 +284,8 @@ test('a body or another topic among the options of a job is warned of', () =>
     expect(warnings).toEqual([]);
     await queue.add('sms', { body: 'Hello' } as object);
     await queue.addMany([{ body: 'x', topic: 'news' } as { body: string }]);
-    expect(warnings).toEqual([expect.stringMatching(/`body`.*add\(data, { tag: name }\)/), expect.stringContaining('`topic`')]);
+    expect(warnings).toEqual([
+      expect.stringMatching(/`body`.*add\(data, { tag: name }\)/),
+      expect.stringContaining('`topic`'),
+    ]);
   }));

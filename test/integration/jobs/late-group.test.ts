@@ -22,7 +22,13 @@ function portOf(cluster: Cluster) {
 }
 
 /** Does not look for the name first. Clients of earlier releases do, but only in the broker groups that answer. */
-async function put(cluster: Cluster, topic: string, brokerNames: string[], id: number, wanted: NewTopic = DEFAULT_TOPIC) {
+async function put(
+  cluster: Cluster,
+  topic: string,
+  brokerNames: string[],
+  id: number,
+  wanted: NewTopic = DEFAULT_TOPIC,
+) {
   assertApplied(await topicsOf(coreOf(cluster)).put(planCreate(topic, [], wanted, brokerNames, id), []));
 }
 
@@ -68,7 +74,10 @@ describe('a job queue whose broker group is late after a restart of the cluster'
         const ran: string[] = [];
         const working = client.jobs('mails').work((job) => void ran.push(job.text()));
         await cluster.sleep(60_000);
-        const waiting = [client.jobs('mails').add('added'), cluster.client().producer().send({ topic: 'mails', body: 'sent' })];
+        const waiting = [
+          client.jobs('mails').add('added'),
+          cluster.client().producer().send({ topic: 'mails', body: 'sent' }),
+        ];
         await cluster.sleep(1_000);
         cluster.start('b');
         await Promise.all([working, ...waiting]);
@@ -153,7 +162,8 @@ test('2,000 topics of another group are remembered, and neither idleness nor its
     const core = coreOf(cluster);
     const lastIndex = async () => (await core.askLeader('a', Op.raftStatus, {})).body.lastIndex;
     const names = Array.from({ length: 2_000 }, (_, at) => `queue-${at}`);
-    for (const name of names) await core.askLeader('b', Op.topicPut, planCreate(name, [], { ...DEFAULT_TOPIC, queues: 1 }, ['b'], 7));
+    for (const name of names)
+      await core.askLeader('b', Op.topicPut, planCreate(name, [], { ...DEFAULT_TOPIC, queues: 1 }, ['b'], 7));
     await cluster.sleep(10_000);
     await restartOnly(cluster, 'a', 'c');
     expect((await routeAt(cluster, 'a', names)).topics).toHaveLength(names.length);
@@ -170,7 +180,8 @@ test('topics from before feature level 12 are remembered once a group has that l
     1,
     GROUPS,
     async (cluster) => {
-      const raise = (brokerName: string, level: number) => coreOf(cluster).askLeader(brokerName, Op.featureLevelRaise, { level });
+      const raise = (brokerName: string, level: number) =>
+        coreOf(cluster).askLeader(brokerName, Op.featureLevelRaise, { level });
       for (const brokerName of GROUPS) await raise(brokerName, 11);
       await put(cluster, 'mails', ['b'], 7);
       await cluster.sleep(10_000);
@@ -220,16 +231,18 @@ describe('queues that a later record of their topic omits', () => {
     return topicsOf(coreOf(cluster));
   }
 
-  test.each([{}, { delayMs: 60_000 }])('keep a message with %j, until the command in the refusal adds them again', (fields) =>
-    simulate(1, GROUPS, async (cluster) => {
-      const topics = await overlook(cluster, fields);
-      const { groups } = await topics.update('events', { perm: 6 });
-      expect(groups[1]?.error?.message).toContain("'ledgermq topic update events --group b --queues 8'");
+  test.each([{}, { delayMs: 60_000 }])(
+    'keep a message with %j, until the command in the refusal adds them again',
+    (fields) =>
+      simulate(1, GROUPS, async (cluster) => {
+        const topics = await overlook(cluster, fields);
+        const { groups } = await topics.update('events', { perm: 6 });
+        expect(groups[1]?.error?.message).toContain("'ledgermq topic update events --group b --queues 8'");
 
-      assertApplied(await topics.update('events', { queues: 8 }, ['b']));
-      await cluster.sleep(60_000);
-      expect(messagesIn((await topics.describe(['events'])).flatMap(({ queues }) => queues))).toBe(1);
-    }),
+        assertApplied(await topics.update('events', { queues: 8 }, ['b']));
+        await cluster.sleep(60_000);
+        expect(messagesIn((await topics.describe(['events'])).flatMap(({ queues }) => queues))).toBe(1);
+      }),
   );
 
   test('go with the forced removal of their broker group', () =>
@@ -243,7 +256,10 @@ describe('queues that a later record of their topic omits', () => {
 describe('a job queue that was created twice', () => {
   /** The one in `b` and `c` is hidden. */
   async function createTwice(cluster: Cluster, wanted = DEFAULT_TOPIC) {
-    for (const [name, brokerNames, id, topic] of [['old', ['b', 'c'], 7, wanted] as const, ['new', ['a'], 3, DEFAULT_TOPIC] as const]) {
+    for (const [name, brokerNames, id, topic] of [
+      ['old', ['b', 'c'], 7, wanted] as const,
+      ['new', ['a'], 3, DEFAULT_TOPIC] as const,
+    ]) {
       await restartOnly(cluster, ...brokerNames);
       await put(cluster, 'mails', [...brokerNames], id, topic);
       const queue = cluster.client().jobs('mails');
@@ -288,27 +304,29 @@ describe('a job queue that was created twice', () => {
       expect(ran).toEqual(['new', 'old', 'old, delayed', 'new, delayed']);
     }));
 
-  test.each(['running', 'stopped'])('gives the hidden messages to a %s consumer that has read only the visible topic', (how) =>
-    simulate(1, GROUPS, async (cluster) => {
-      await createTwice(cluster);
-      await cluster.sleep(60_000);
-      const read: string[] = [];
-      const consumer = () =>
-        cluster.client().consumer({
-          group: 'audit',
-          topic: 'mails',
-          consumeFromWhere: 'last',
-          handler: (message) => void read.push(message.text()),
-        });
-      const first = consumer();
-      await first.start();
-      if (how === 'stopped') await first.close();
+  test.each(['running', 'stopped'])(
+    'gives the hidden messages to a %s consumer that has read only the visible topic',
+    (how) =>
+      simulate(1, GROUPS, async (cluster) => {
+        await createTwice(cluster);
+        await cluster.sleep(60_000);
+        const read: string[] = [];
+        const consumer = () =>
+          cluster.client().consumer({
+            group: 'audit',
+            topic: 'mails',
+            consumeFromWhere: 'last',
+            handler: (message) => void read.push(message.text()),
+          });
+        const first = consumer();
+        await first.start();
+        if (how === 'stopped') await first.close();
 
-      assertApplied(await mergeTopics(portOf(cluster), 'mails'));
-      if (how === 'stopped') await consumer().start();
-      await cluster.sleep(30_000);
-      expect(read.toSorted((a, b) => a.localeCompare(b))).toEqual(['old', 'old, delayed']);
-    }),
+        assertApplied(await mergeTopics(portOf(cluster), 'mails'));
+        if (how === 'stopped') await consumer().start();
+        await cluster.sleep(30_000);
+        expect(read.toSorted((a, b) => a.localeCompare(b))).toEqual(['old', 'old, delayed']);
+      }),
   );
 
   test('is merged in two steps if a broker group misses the first', () =>
@@ -364,7 +382,9 @@ describe('a job queue that was created twice', () => {
       await queue.work((job) => void ran.push(job.text()));
       const port = portOf(cluster);
       const askLeader: typeof port.askLeader = (brokerName, op, ...rest) =>
-        op === Op.topicPut && brokerName === 'b' ? Promise.reject(new Error('interrupted')) : port.askLeader(brokerName, op, ...rest);
+        op === Op.topicPut && brokerName === 'b'
+          ? Promise.reject(new Error('interrupted'))
+          : port.askLeader(brokerName, op, ...rest);
       await expect(mergeTopics({ ...port, askLeader }, 'mails')).rejects.toThrow('interrupted');
       await cluster.sleep(5_000);
       for (let i = 0; i < 30; i++) await queue.add(`${i}`, { orderingKey: `${i}` });
@@ -379,7 +399,8 @@ describe('a job queue that was created twice', () => {
       1,
       GROUPS,
       async (cluster) => {
-        for (const brokerName of GROUPS) await coreOf(cluster).askLeader(brokerName, Op.featureLevelRaise, { level: 11 });
+        for (const brokerName of GROUPS)
+          await coreOf(cluster).askLeader(brokerName, Op.featureLevelRaise, { level: 11 });
         await createTwice(cluster);
         await expect(mergeTopics(portOf(cluster), 'mails')).rejects.toThrow('FEATURE_LEVEL');
         expect((await routeAt(cluster, 'a', ['mails'])).topics).toMatchObject([{ version: 1 }]);

@@ -1,5 +1,11 @@
 import { describe, expect, test } from 'vitest';
-import { type JobQuery, type JobQueue, type ListedJob, NonRetryableError, type PoppedMessage } from '../../../src/index.ts';
+import {
+  type JobQuery,
+  type JobQueue,
+  type ListedJob,
+  NonRetryableError,
+  type PoppedMessage,
+} from '../../../src/index.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
 const HOUR = 3_600_000;
@@ -40,7 +46,8 @@ describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames
     simulate(1, brokerNames, async (cluster) => {
       const { app, hooks, ran, work } = await outage(cluster);
       await work();
-      for (const body of ['hangs', 'later', 'invalid', 'fails']) await hooks.add(body, { tag: 't', keys: ['eu'], dedupKey: body });
+      for (const body of ['hangs', 'later', 'invalid', 'fails'])
+        await hooks.add(body, { tag: 't', keys: ['eu'], dedupKey: body });
       await hooks.add('tomorrow', { delayMs: 24 * HOUR });
       await cluster.sleep(1_000);
       await hooks.pause();
@@ -54,7 +61,9 @@ describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames
         inProgress: [{ dedupKey: 'hangs', attempts: 1, consumer }],
         retrying: [{ dedupKey: 'fails', tag: 't', keys: ['eu'], attempts: 1, consumer, reason: 'Error: 503 from eu' }],
         delayed: [{ bodyBytes: 8, offset: null, attempts: 0 }],
-        deadLetter: [{ dedupKey: 'invalid', attempts: 1, consumer, reason: expect.stringContaining('no such customer') }],
+        deadLetter: [
+          { dedupKey: 'invalid', attempts: 1, consumer, reason: expect.stringContaining('no such customer') },
+        ],
       };
       for (const state of Object.keys(expected) as (keyof typeof expected)[]) {
         const jobs = await all(hooks, { state });
@@ -65,14 +74,23 @@ describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames
         }
       }
       expect((await all(hooks, { state: 'waiting' })).map(bodyOf)).toEqual(['later', 'ü'.repeat(128)]);
-      const counts = { waiting: 3, inProgress: 1, retrying: 1, delayed: 1, deadLetter: 1, isComplete: true, failed: [] };
+      const counts = {
+        waiting: 3,
+        inProgress: 1,
+        retrying: 1,
+        delayed: 1,
+        deadLetter: 1,
+        isComplete: true,
+        failed: [],
+      };
       expect([await hooks.counts(), ran.length]).toEqual([counts, 4]);
     }));
 
   test('pages have each job once and in order, also at equal times', () =>
     simulate(1, brokerNames, async (cluster) => {
       const { hooks, work } = await outage(cluster);
-      const add = (options = {}) => hooks.addMany(numbered(40).map((body, i) => ({ body, orderingKey: `k${i % 7}`, ...options })));
+      const add = (options = {}) =>
+        hooks.addMany(numbered(40).map((body, i) => ({ body, orderingKey: `k${i % 7}`, ...options })));
       const worker = await work();
       await add();
       await cluster.sleep(1_000);
@@ -105,7 +123,9 @@ describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames
     simulate(1, brokerNames, async (cluster) => {
       const { hooks, service, ran, work } = await outage(cluster);
       await work();
-      await hooks.addMany(numbered(300).map((body, i) => ({ body, keys: [i === 212 ? 'Odd.example' : 'usual.example'] })));
+      await hooks.addMany(
+        numbered(300).map((body, i) => ({ body, keys: [i === 212 ? 'Odd.example' : 'usual.example'] })),
+      );
       await cluster.sleep(5_000);
       expect((await all(hooks, { state: 'retrying', error: 'FROM odd' })).map(bodyOf)).toEqual(['job 212']);
       expect(await hooks.runRetries()).toEqual({ started: 300, failed: [] });
@@ -113,7 +133,9 @@ describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames
       expect([ran.length, (await hooks.counts()).retrying]).toEqual([600, 300]);
       service.isDown = false;
       await hooks.pause();
-      expect([(await hooks.runRetries()).started, (await hooks.runRetries()).started, ran.length]).toEqual([300, 0, 600]);
+      expect([(await hooks.runRetries()).started, (await hooks.runRetries()).started, ran.length]).toEqual([
+        300, 0, 600,
+      ]);
       expect((await hooks.list({ state: 'retrying', limit: 1 })).jobs).toMatchObject([{ attempts: 2, reason: /503/ }]);
       await hooks.resume();
       await cluster.sleep(5_000);
@@ -123,10 +145,17 @@ describe.each([[['a']], [['a', 'b']]])('with the broker groups %j', (brokerNames
   test('a delayed job that is run early keeps its id and key, and does not come again', () =>
     simulate(1, brokerNames, async (cluster) => {
       const { app, hooks, service, ran, work } = await outage(cluster);
-      const added = await hooks.addMany(numbered(3).map((body) => ({ body, delayMs: 60_000, dedupKey: body, dedupUntil: 'finished' })));
+      const added = await hooks.addMany(
+        numbered(3).map((body) => ({ body, delayMs: 60_000, dedupKey: body, dedupUntil: 'finished' })),
+      );
       const msgId = added[1]?.msgId as string;
-      expect((await Promise.all([hooks.runNow({ dedupKey: 'job 1' }), hooks.runNow(msgId)])).sort()).toEqual([false, true]);
-      expect(await hooks.add('again', { dedupKey: 'job 1', dedupUntil: 'finished' })).toMatchObject({ duplicate: true });
+      expect((await Promise.all([hooks.runNow({ dedupKey: 'job 1' }), hooks.runNow(msgId)])).sort()).toEqual([
+        false,
+        true,
+      ]);
+      expect(await hooks.add('again', { dedupKey: 'job 1', dedupUntil: 'finished' })).toMatchObject({
+        duplicate: true,
+      });
       await expect(app.admin().cancelDelayed(msgId, 'hooks')).rejects.toMatchObject({ code: 'ALREADY_DELIVERED' });
       expect(await hooks.counts()).toMatchObject({ waiting: 1, delayed: 2 });
       await work();
@@ -146,7 +175,9 @@ test('waiting jobs are listed by priority, and dead letters newest first without
     const { hooks, work } = await outage(cluster, { priorities: 3 });
     const ids: string[] = [];
     for (const priority of [0, 2, 1, 2]) ids.push((await hooks.add('invalid', { priority })).msgId);
-    expect((await all(hooks, { state: 'waiting', limit: 1 })).map(({ msgId }) => ids.indexOf(msgId))).toEqual([1, 3, 2, 0]);
+    expect((await all(hooks, { state: 'waiting', limit: 1 })).map(({ msgId }) => ids.indexOf(msgId))).toEqual([
+      1, 3, 2, 0,
+    ]);
     const worker = await work();
     await cluster.sleep(1_000);
     await worker.close();
@@ -163,7 +194,11 @@ test('a broker group that does not answer is named, and its errors survive its r
     for (const body of numbered(12)) await hooks.add(body, { orderingKey: body });
     await cluster.sleep(1_000);
     cluster.kill('b');
-    const [page, counts, run] = await Promise.all([hooks.list({ state: 'retrying', limit: 2 }), hooks.counts(), hooks.runRetries()]);
+    const [page, counts, run] = await Promise.all([
+      hooks.list({ state: 'retrying', limit: 2 }),
+      hooks.counts(),
+      hooks.runRetries(),
+    ]);
     for (const { failed } of [page, counts, run]) expect(failed).toMatchObject([{ brokerName: 'b' }]);
     expect([counts.isComplete, run.started]).toEqual([false, counts.retrying]);
     cluster.start('b');
@@ -176,7 +211,9 @@ test('a stream has lists of waiting and delayed jobs, by its filter, and mistake
   simulate(1, ['a'], async (cluster) => {
     const { app, hooks } = await outage(cluster, { queues: 1 });
     const admin = app.admin();
-    await app.consumer({ group: 'audit', topic: 'hooks', filter: 'paid', handler: () => cluster.sleep(60_000) }).start();
+    await app
+      .consumer({ group: 'audit', topic: 'hooks', filter: 'paid', handler: () => cluster.sleep(60_000) })
+      .start();
     await cluster.sleep(1_000);
     for (const tag of ['paid', 'sent']) for (const delayMs of [0, HOUR]) await hooks.add(tag, { tag, delayMs });
     for (const state of ['waiting', 'delayed'] as const)
@@ -191,5 +228,7 @@ test('a stream has lists of waiting and delayed jobs, by its filter, and mistake
       hooks.list({ state: 'waiting', error: '503' }),
     ];
     const codes = await Promise.all(refusals.map((refusal) => refusal.catch(({ code }) => code)));
-    expect(codes.join(' ')).toBe('GROUP_MODE_CONFLICT GROUP_MODE_CONFLICT GROUP_NOT_FOUND TOPIC_NOT_FOUND BAD_REQUEST BAD_REQUEST');
+    expect(codes.join(' ')).toBe(
+      'GROUP_MODE_CONFLICT GROUP_MODE_CONFLICT GROUP_NOT_FOUND TOPIC_NOT_FOUND BAD_REQUEST BAD_REQUEST',
+    );
   }));

@@ -30,7 +30,9 @@ test('its jobs are counted, listed and run', () =>
     expect(await mails.counts()).toMatchObject({ waiting: JOBS, isComplete: true, failed: [] });
     expect(await listed(mails)).toHaveLength(JOBS);
     expect(await mails.list({ state: 'inProgress' })).toMatchObject({ jobs: [], failed: [] });
-    await expect(cluster.client().admin().countJobs('typo', 'mails')).rejects.toMatchObject({ code: 'GROUP_NOT_FOUND' });
+    await expect(cluster.client().admin().countJobs('typo', 'mails')).rejects.toMatchObject({
+      code: 'GROUP_NOT_FOUND',
+    });
 
     let runs = 0;
     await mails.work(() => void runs++);

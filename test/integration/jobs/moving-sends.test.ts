@@ -45,7 +45,11 @@ const WAYS: [string, Send, ProducerOptions][] = [
   ["the selector's argument", (producer, key) => producer.send({ topic, body: 'x' }, key), {}],
   ['deduplication', (producer, key, round) => producer.send({ ...message(key), dedupKey: `${key} ${round}` }), {}],
   ['whole batches', (producer, key) => producer.sendBatch([message(key), message(key)]), {}],
-  ['bulks', (producer, key, round) => producer.sendMany(Array(round === 15 ? 600 : 1).fill(message(key))), { maxBufferedMessages: 900 }],
+  [
+    'bulks',
+    (producer, key, round) => producer.sendMany(Array(round === 15 ? 600 : 1).fill(message(key))),
+    { maxBufferedMessages: 900 },
+  ],
   [
     'a selector that reads a text',
     (producer, key) => producer.send({ topic, body: key }),
@@ -124,39 +128,41 @@ describe('while a broker group is drained', () => {
       expect(await Promise.all(senders)).not.toContain('b');
     }));
 
-  test.each(['up', 'down'])('consumers do not miss their topic in a joining group while the old one is %s, but report a deletion', (old) =>
-    simulate(5, ['a', 'b'], async (cluster) => {
-      const admin = cluster.client().admin();
-      await admin.createTopic(topic, {}, ['a']);
-      const codes: unknown[] = [];
-      const onError = (error: unknown) => void codes.push((error as LedgerError).code);
-      await cluster
-        .client()
-        .jobs(topic)
-        .work(() => {}, { onError });
-      await cluster
-        .client()
-        .consumer({ topic, group: 'billing', handler: () => {}, onError })
-        .start();
-      const core = openCore(cluster.options, 'test');
-      const record = planUpdate(topic, await topicsOf(core).describe([topic]), { queues: 1 }, ['b']);
+  test.each(['up', 'down'])(
+    'consumers do not miss their topic in a joining group while the old one is %s, but report a deletion',
+    (old) =>
+      simulate(5, ['a', 'b'], async (cluster) => {
+        const admin = cluster.client().admin();
+        await admin.createTopic(topic, {}, ['a']);
+        const codes: unknown[] = [];
+        const onError = (error: unknown) => void codes.push((error as LedgerError).code);
+        await cluster
+          .client()
+          .jobs(topic)
+          .work(() => {}, { onError });
+        await cluster
+          .client()
+          .consumer({ topic, group: 'billing', handler: () => {}, onError })
+          .start();
+        const core = openCore(cluster.options, 'test');
+        const record = planUpdate(topic, await topicsOf(core).describe([topic]), { queues: 1 }, ['b']);
 
-      cluster.links.set('a', 'b', { cut: true });
-      await core.askLeader('a', Op.topicPut, record);
-      await cluster.sleep(2_000);
-      if (old === 'down') {
-        cluster.kill('a');
-        await cluster.sleep(3_000);
-        cluster.start('a');
-      }
-      cluster.links.heal();
-      await cluster.sleep(5_000);
-      expect(codes).toEqual([]);
+        cluster.links.set('a', 'b', { cut: true });
+        await core.askLeader('a', Op.topicPut, record);
+        await cluster.sleep(2_000);
+        if (old === 'down') {
+          cluster.kill('a');
+          await cluster.sleep(3_000);
+          cluster.start('a');
+        }
+        cluster.links.heal();
+        await cluster.sleep(5_000);
+        expect(codes).toEqual([]);
 
-      await admin.deleteTopic(topic);
-      await cluster.sleep(30_000);
-      expect(codes).toContain('TOPIC_NOT_FOUND');
-    }),
+        await admin.deleteTopic(topic);
+        await cluster.sleep(30_000);
+        expect(codes).toContain('TOPIC_NOT_FOUND');
+      }),
   );
 
   test('a send that insists on one of its queues is refused', () =>

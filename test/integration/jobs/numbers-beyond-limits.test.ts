@@ -1,4 +1,7 @@
-/** A handler's number that is beyond a limit counts as that limit. With the usual delay instead, a job would use up its attempts. */
+/**
+ * A handler's number that is beyond a limit counts as that limit. With the usual delay instead, a job would use up its
+ * attempts.
+ */
 import { expect, test } from 'vitest';
 import type { ConsumeContext, PoppedMessage } from '../../../src/index.ts';
 import { simulate } from './cluster.ts';
@@ -42,7 +45,10 @@ const TABLE: [field: string, value: unknown, delayS: number, isReported: boolean
   ['ackIndex', Number.NEGATIVE_INFINITY, USUAL_S, false, ALL],
 ];
 
-/** Lets the first attempt at one message call `fail`. @returns the time until the second one, and the errors beside the handler's */
+/**
+ * Lets the first attempt at one message call `fail`.
+ * @returns the time until the second one, and the errors beside the handler's
+ */
 function retry(kind: Kind, fail: (message: PoppedMessage, context: ConsumeContext) => unknown) {
   return simulate(1, ['a'], async ({ client, sleep, nowMs, options: { io } }) => {
     const app = client();
@@ -57,7 +63,8 @@ function retry(kind: Kind, fail: (message: PoppedMessage, context: ConsumeContex
       retryJitter: false,
       onError: (error: unknown) => error === 'status 429' || errors.push(String(error)),
     };
-    const handler = (message: unknown, context: ConsumeContext) => attemptsMs.push(nowMs()) > 1 || fail(message as PoppedMessage, context);
+    const handler = (message: unknown, context: ConsumeContext) =>
+      attemptsMs.push(nowMs()) > 1 || fail(message as PoppedMessage, context);
 
     const calls = app.jobs('calls');
     if (KINDS[kind].isWorker) await calls.work(handler, options as object);

@@ -24,17 +24,23 @@ test.each(seedsOr([1, 2]))(
       await client()
         .popConsumer({ ...PLACE, handler, retryBackoffBaseMs: 30, invisibleMs: 10_000, onError: () => {} })
         .start();
-      const unlessRunning = (error: LedgerError): Promise<never> | false => error.code !== 'JOB_RUNNING' && Promise.reject(error);
+      const unlessRunning = (error: LedgerError): Promise<never> | false =>
+        error.code !== 'JOB_RUNNING' && Promise.reject(error);
       const use = async (dedupKey: string): Promise<void> => {
         let last: string | null = null;
         for (let round = 0; round < 30; round++) {
-          const { msgId, duplicate } = await producer.send({ ...UNIQUE, dedupKey, ...(round % 2 === 0 && { delayMs: 1 + round }) });
+          const { msgId, duplicate } = await producer.send({
+            ...UNIQUE,
+            dedupKey,
+            ...(round % 2 === 0 && { delayMs: 1 + round }),
+          });
           if (!duplicate) {
             expect(last === null || succeeded.has(last) || removed.has(last)).toBe(true);
             last = msgId;
             stored.push(msgId);
           }
-          if (round % 5 === 4 && (await admin.removeJob('g', 'T', { dedupKey }).catch(unlessRunning))) removed.add(last as string);
+          if (round % 5 === 4 && (await admin.removeJob('g', 'T', { dedupKey }).catch(unlessRunning)))
+            removed.add(last as string);
           await sleep(round % 7);
         }
       };
@@ -44,9 +50,12 @@ test.each(seedsOr([1, 2]))(
         .then(() => start('b'));
       await Promise.all([...[...'klmnop'].map(use), restart]);
       await sleep(15_000);
-      expect([...succeeded, ...removed].sort((a, b) => a.localeCompare(b))).toEqual(stored.sort((a, b) => a.localeCompare(b)));
+      expect([...succeeded, ...removed].sort((a, b) => a.localeCompare(b))).toEqual(
+        stored.sort((a, b) => a.localeCompare(b)),
+      );
       expect(Math.min(succeeded.size, removed.size)).toBeGreaterThan(6);
-      for (const msgId of succeeded) expect(await admin.jobState('g', 'T', msgId)).toEqual({ group: 'g', state: 'finished' });
+      for (const msgId of succeeded)
+        expect(await admin.jobState('g', 'T', msgId)).toEqual({ group: 'g', state: 'finished' });
     }),
 );
 
@@ -57,14 +66,21 @@ test('removed jobs, and replays for another group, use up no rate', () =>
     const ran: unknown[] = [];
     await admin.createTopic('T', { queues: 1 });
     await admin.limitGroup('g', 'T', { messages: 1, perMs: 60_000 });
-    const failing = { group: 'other', topic: 'T', handler: () => Promise.reject(new NonRetryableError('no')), onError: () => {} };
+    const failing = {
+      group: 'other',
+      topic: 'T',
+      handler: () => Promise.reject(new NonRetryableError('no')),
+      onError: () => {},
+    };
     await app.popConsumer(failing).start();
     for (const { msgId } of await app.producer().sendBatch(Array(3).fill({ topic: 'T', body: 'x' })))
       await admin.removeJob('g', 'T', msgId);
     await sleep(1_000);
     expect(await admin.deadLetters('other').replayAll({ ownGroupOnly: true })).toBe(3);
     await app.producer().send({ topic: 'T', body: 'x', tag: 'wanted' });
-    await app.popConsumer({ ...PLACE, handler: ({ tag }) => void ran.push(tag), onExpired: () => void ran.push('expired') }).start();
+    await app
+      .popConsumer({ ...PLACE, handler: ({ tag }) => void ran.push(tag), onExpired: () => void ran.push('expired') })
+      .start();
     await sleep(2_000);
     expect(ran).toEqual(['wanted']);
   }));

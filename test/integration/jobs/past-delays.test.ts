@@ -12,7 +12,8 @@ scenario('a negative delayMs is no delay, in each way to add a job', async ({ ap
   await videos.addMany([-0.4, -1e12].map((delayMs) => ({ body: 'x', delayMs })));
   await app.producer().sendBatch([message, { ...message, delayMs: -7 }]);
   await transactions.sendInTransaction(message, () => 'commit');
-  for (const delayMs of ['-6', '-1.5s']) expect((await http.call(`POST videos/jobs?delayMs=${delayMs}`)).status).toBe(201);
+  for (const delayMs of ['-6', '-1.5s'])
+    expect((await http.call(`POST videos/jobs?delayMs=${delayMs}`)).status).toBe(201);
   expect((await http.call('POST videos/bulk', { jobs: [{ body: 'x', ...LATE }] })).status).toBe(200);
   await sleep(100);
 
@@ -32,6 +33,7 @@ scenario('a job that is returned for a negative time comes again at once', async
   const [popped] = await app.popConsumer({ group: 'videos', topic: 'videos' }).pop(1);
   await popped?.giveBack(-6);
 
-  for (const verb of ['return', 'fail']) expect(await report((await take())[0], `${verb}?delayMs=-6`)).toBeLessThan(300);
+  for (const verb of ['return', 'fail'])
+    expect(await report((await take())[0], `${verb}?delayMs=-6`)).toBeLessThan(300);
   expect(await take()).toHaveLength(1);
 });

@@ -115,7 +115,9 @@ test('calls about a queue do not wait for a broker group in which it has no part
     await mails.resume();
     expect(await backedOff.promise).toBe(msgId);
     expect(nowMs() - beganMs).toBeLessThan(8_000);
-    expect(warnings).toEqual(['pause', 'resume', 'backOff'].map((call) => expect.stringContaining(`${call}(mails) missed broker group c`)));
+    expect(warnings).toEqual(
+      ['pause', 'resume', 'backOff'].map((call) => expect.stringContaining(`${call}(mails) missed broker group c`)),
+    );
   }));
 
 test('pause() fails if a broker group of the queue misses it', () =>

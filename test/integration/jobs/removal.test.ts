@@ -64,12 +64,20 @@ test('if the leadership ends before the answer, all jobs are removed, and the co
     const queue = await queueOf(cluster);
     await queue.addMany(Array.from({ length: 100 }, () => ({ body: 'x' })));
     const { of } = Removals.prototype;
-    const deposed = vi.spyOn(Removals.prototype, 'of').mockImplementationOnce(async function (this: Removals, ...found) {
+    const deposed = vi.spyOn(Removals.prototype, 'of').mockImplementationOnce(async function (
+      this: Removals,
+      ...found
+    ) {
       await of.apply(this, found);
       throw new LedgerError('NOT_LEADER');
     });
     onTestFinished(() => deposed.mockRestore());
-    expect(await queue.removeAll({ state: 'waiting' })).toEqual({ removed: 0, isLowerBound: true, running: 0, failed: [] });
+    expect(await queue.removeAll({ state: 'waiting' })).toEqual({
+      removed: 0,
+      isLowerBound: true,
+      running: 0,
+      failed: [],
+    });
     expect((await queue.counts()).waiting).toBe(0);
   }));
 
@@ -94,7 +102,11 @@ test.each(SEEDS)('beside workers, each job either runs or is removed, seed %i', 
     const prng = new Prng(seed);
     const queue = await queueOf(cluster);
     const keys = Array.from({ length: 300 }, () => (prng.chance(0.8) ? 'flood' : prng.pick(['a', 'b', 'c'])));
-    const jobs = keys.map((orderingKey, i) => ({ body: String(i), orderingKey, delayMs: prng.pick([0, 0, 0, 300, 5_000]) }));
+    const jobs = keys.map((orderingKey, i) => ({
+      body: String(i),
+      orderingKey,
+      delayMs: prng.pick([0, 0, 0, 300, 5_000]),
+    }));
     const added = await queue.addMany(jobs);
     if (prng.chance(0.5)) await queue.fair({ concurrency: prng.pick([0, 2]) });
     if (prng.chance(0.3)) await queue.limit({ messages: 200 });
@@ -115,7 +127,11 @@ test.each(SEEDS)('beside workers, each job either runs or is removed, seed %i', 
     const { removed } = await queue.removeAll({ orderingKey: 'flood' });
     await cluster.sleep(30_000);
     const gone = [...keys.keys()].filter((i) => !done.includes(i));
-    expect([new Set(done).size, gone.length, new Set(gone.map((i) => keys[i]))]).toEqual([done.length, removed, new Set(['flood'])]);
+    expect([new Set(done).size, gone.length, new Set(gone.map((i) => keys[i]))]).toEqual([
+      done.length,
+      removed,
+      new Set(['flood']),
+    ]);
     expect(removed).toBeGreaterThan(100);
     expect((await queue.state(added[prng.pick(gone)]?.msgId as string))?.state ?? 'removed').toBe('removed');
     expect(await queue.counts()).toMatchObject({ waiting: 0, inProgress: 0, retrying: 0, delayed: 0 });

@@ -28,7 +28,10 @@ function breakable(cluster: Cluster): { client: LedgerClient; dropFor(forMs: num
   const connections: FrameConnection[] = [];
   let isCutOff = false;
   const dialFrames: Net['dialFrames'] = (url, maxBytes, handlers) => {
-    const connection = io.net.dialFrames(url, maxBytes, { ...handlers, onFrame: (...got) => isCutOff || handlers.onFrame(...got) });
+    const connection = io.net.dialFrames(url, maxBytes, {
+      ...handlers,
+      onFrame: (...got) => isCutOff || handlers.onFrame(...got),
+    });
     const send = connection.send.bind(connection);
     connection.send = (...sent) => isCutOff || send(...sent);
     connections.push(connection);
@@ -90,38 +93,42 @@ describe('an outage that is shorter than the reservation', () => {
       expect(runs).toBe(1);
     }));
 
-  test.each([9_900, 19_900, 59_900])('repeats no job that has run for %i ms, when its renewal is almost due', (afterMs) =>
-    scenario(async (cluster, mails) => {
-      const link = breakable(cluster);
-      const began = Promise.withResolvers<void>();
-      let runs = 0;
-      const handler = (): Promise<void> => {
-        runs++;
-        began.resolve();
-        return cluster.sleep(150_000);
-      };
-      await link.client.jobs('mails').work(handler, quiet);
-      await mails.add('export');
-      await began.promise;
-      await mails.work(handler);
-      await cluster.sleep(afterMs);
-      await link.dropFor(54_000);
-      await cluster.sleep(200_000);
-      expect(runs).toBe(1);
-    }),
+  test.each([9_900, 19_900, 59_900])(
+    'repeats no job that has run for %i ms, when its renewal is almost due',
+    (afterMs) =>
+      scenario(async (cluster, mails) => {
+        const link = breakable(cluster);
+        const began = Promise.withResolvers<void>();
+        let runs = 0;
+        const handler = (): Promise<void> => {
+          runs++;
+          began.resolve();
+          return cluster.sleep(150_000);
+        };
+        await link.client.jobs('mails').work(handler, quiet);
+        await mails.add('export');
+        await began.promise;
+        await mails.work(handler);
+        await cluster.sleep(afterMs);
+        await link.dropFor(54_000);
+        await cluster.sleep(200_000);
+        expect(runs).toBe(1);
+      }),
   );
 
-  test.each([5_000, 40_000])('costs a job whose delivery is lost for %i ms neither an attempt nor its reservation', (forMs) =>
-    scenario(async (cluster, mails) => {
-      const link = breakable(cluster);
-      const attempts: number[] = [];
-      await link.client.jobs('mails').work((job) => void attempts.push(job.attempts), quiet);
-      await cluster.sleep(14_000);
-      await Promise.all([link.dropFor(forMs), mails.add('export')]);
-      expect(await mails.counts()).toMatchObject({ inProgress: 1 });
-      await cluster.sleep(15_000);
-      expect(attempts).toEqual([0]);
-    }),
+  test.each([5_000, 40_000])(
+    'costs a job whose delivery is lost for %i ms neither an attempt nor its reservation',
+    (forMs) =>
+      scenario(async (cluster, mails) => {
+        const link = breakable(cluster);
+        const attempts: number[] = [];
+        await link.client.jobs('mails').work((job) => void attempts.push(job.attempts), quiet);
+        await cluster.sleep(14_000);
+        await Promise.all([link.dropFor(forMs), mails.add('export')]);
+        expect(await mails.counts()).toMatchObject({ inProgress: 1 });
+        await cluster.sleep(15_000);
+        expect(attempts).toEqual([0]);
+      }),
   );
 
   test('does not fail the ack() of a program that has asked for more time', () =>
@@ -162,7 +169,11 @@ test('while the brokers stay away, an end is given up with its reservation, or a
   scenario(async (cluster, mails) => {
     const errors: string[] = [];
     await mails.addMany(numbered(2));
-    const options = { concurrency: 2, invisibleMs: 12_000, onError: (error: unknown) => void errors.push((error as LedgerError).code) };
+    const options = {
+      concurrency: 2,
+      invisibleMs: 12_000,
+      onError: (error: unknown) => void errors.push((error as LedgerError).code),
+    };
     const worker = await mails.work((job) => cluster.sleep(job.text() === '0' ? 2_000 : 600_000), options);
     await cluster.sleep(1_000);
     worker.pause();

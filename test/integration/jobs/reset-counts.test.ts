@@ -12,9 +12,12 @@ test.each([
     await admin.setGroupSettings('mails', { retryDelaysMs: [3_600_000] });
     const mails = app.jobs('mails');
     await mails.addMany(Array.from({ length: 10 }, (_, i) => ({ body: `${i}` })));
-    await mails.work((job) => (job.text() === '0' ? Promise.reject(new Error('down')) : undefined), { onError: () => {} });
+    await mails.work((job) => (job.text() === '0' ? Promise.reject(new Error('down')) : undefined), {
+      onError: () => {},
+    });
     await sleep(2_000);
 
-    for (const dryRun of [true, false]) expect((await admin.resetOffsets('mails', 'mails', to, { dryRun })).queues).toMatchObject([counts]);
+    for (const dryRun of [true, false])
+      expect((await admin.resetOffsets('mails', 'mails', to, { dryRun })).queues).toMatchObject([counts]);
   }),
 );

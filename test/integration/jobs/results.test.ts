@@ -16,8 +16,21 @@ const codeOf = (promise: Promise<unknown>) => promise.then(String, (error: Ledge
 const range = (count: number) => Array.from({ length: count }, (_, i) => i);
 
 function popAsOlder(core: ClientCore, brokerName: string, waitMs: number) {
-  const bounds = { queueId: -1, maxMessages: 1, maxBytes: 1 << 20, invisibleMs: 1_000, waitMs, maxAttempts: 1, tagHashes: [] };
-  return core.askLeader(brokerName, Op.pop, { group: 'T', topic: 'T', ...bounds, from: 'first', ordered: false }, 30_000);
+  const bounds = {
+    queueId: -1,
+    maxMessages: 1,
+    maxBytes: 1 << 20,
+    invisibleMs: 1_000,
+    waitMs,
+    maxAttempts: 1,
+    tagHashes: [],
+  };
+  return core.askLeader(
+    brokerName,
+    Op.pop,
+    { group: 'T', topic: 'T', ...bounds, from: 'first', ordered: false },
+    30_000,
+  );
 }
 
 describe('outcome()', () => {
@@ -53,12 +66,25 @@ describe('outcome()', () => {
       const [dead, empty] = [await jobs.add('dead'), await jobs.add('empty')];
       await Promise.all([removed, cancelled].map(({ msgId }) => jobs.remove(msgId)));
       await sleep(5_000);
-      await jobs.work((job) => (job.text() === 'dead' ? Promise.reject(new NonRetryableError('no such user')) : undefined), QUIET);
+      await jobs.work(
+        (job) => (job.text() === 'dead' ? Promise.reject(new NonRetryableError('no such user')) : undefined),
+        QUIET,
+      );
       await jobs.idle();
       const outcomes = await Promise.all(
-        [passed, removed, cancelled, expired, dead, empty, 'A'.repeat(16) + '0'.repeat(16)].map((job) => jobs.outcome(job)),
+        [passed, removed, cancelled, expired, dead, empty, 'A'.repeat(16) + '0'.repeat(16)].map((job) =>
+          jobs.outcome(job),
+        ),
       );
-      expect(outcomes.map(({ state }) => state)).toEqual(['skipped', 'skipped', 'skipped', 'skipped', 'deadLetter', 'finished', 'unknown']);
+      expect(outcomes.map(({ state }) => state)).toEqual([
+        'skipped',
+        'skipped',
+        'skipped',
+        'skipped',
+        'deadLetter',
+        'finished',
+        'unknown',
+      ]);
       expect(outcomes[4]?.reason).toContain('no such user');
       await app.admin().deleteTopic('T');
       expect((await jobs.outcome(empty)).state).toBe('unknown');
@@ -82,7 +108,9 @@ describe('outcome()', () => {
       const states = await Promise.all(all.map(async (job) => (await jobs.state(job))?.state));
       expect(states).toEqual(['removed', 'expired', 'removed', 'finished', 'finished']);
       expect(await jobs.get(expired)).toMatchObject({ state: 'expired' });
-      expect((await new SocketlessHttp(app).call(`GET T/jobs/${expired.msgId}`)).json).toMatchObject({ state: 'expired' });
+      expect((await new SocketlessHttp(app).call(`GET T/jobs/${expired.msgId}`)).json).toMatchObject({
+        state: 'expired',
+      });
     }));
 
   test('is not needed for `finished` in groups that store no results', () =>
@@ -93,14 +121,18 @@ describe('outcome()', () => {
       await app.consumer({ group: 'T', topic: 'T', handler: () => {} }).start();
       await sleep(10_000);
 
-      expect((await app.admin().jobStates('T', added))?.groups.map(({ state }) => state)).toEqual(['finished', 'finished']);
+      expect((await app.admin().jobStates('T', added))?.groups.map(({ state }) => state)).toEqual([
+        'finished',
+        'finished',
+      ]);
     }));
 
   test('refuses a job without keepResult, and ends at its timeout or signal without affecting the job', () =>
     simulate(['a'], async ({ client, sleep }) => {
       const jobs = client().jobs('T', KEEP);
       const [plain, kept] = [await jobs.add('x', { keepResult: false }), await jobs.add('x')];
-      for (const job of [plain, plain.msgId]) await expect(jobs.outcome(job)).rejects.toThrow('was added without keepResult');
+      for (const job of [plain, plain.msgId])
+        await expect(jobs.outcome(job)).rejects.toThrow('was added without keepResult');
       await expect(jobs.add('x', { after: [plain] })).rejects.toThrow('was added without keepResult');
       expect(await codeOf(jobs.outcome(kept, { timeoutMs: 700 }))).toBe('DEADLINE_EXCEEDED');
       const controller = new AbortController();
@@ -128,16 +160,23 @@ describe('outcome()', () => {
       const jobs = app.jobs('T', KEEP);
       const added = await jobs.add('x');
       const errors: unknown[] = [];
-      const worker = app.popConsumer({ group: 'T', topic: 'T', invisibleMs: 1_000, onError: (error) => errors.push(error) });
+      const worker = app.popConsumer({
+        group: 'T',
+        topic: 'T',
+        invisibleMs: 1_000,
+        onError: (error) => errors.push(error),
+      });
       const [late] = await worker.pop(1);
       await sleep(1_500);
       const [current] = await worker.pop(1);
       await current?.setProgress('current');
       expect(await codeOf(late?.setProgress('late') as Promise<void>)).toBe('RECEIPT_EXPIRED');
-      expect(await Promise.all([codeOf(late?.ack('late') as Promise<void>), codeOf(current?.ack('current') as Promise<void>)])).toEqual([
-        'RECEIPT_EXPIRED',
-        'undefined',
-      ]);
+      expect(
+        await Promise.all([
+          codeOf(late?.ack('late') as Promise<void>),
+          codeOf(current?.ack('current') as Promise<void>),
+        ]),
+      ).toEqual(['RECEIPT_EXPIRED', 'undefined']);
       expect(await jobs.state(added.msgId)).toMatchObject({ progress: 'current', result: 'current' });
       expect(errors).toMatchObject([{ code: 'RECEIPT_EXPIRED' }]);
     }));
@@ -150,7 +189,10 @@ describe('outcome()', () => {
       const jobs = client().jobs('T', KEEP);
       let attempts = 0;
       await jobs.work(() => ++attempts && value, QUIET);
-      expect(await jobs.outcome(await jobs.add('x'))).toMatchObject({ state: 'deadLetter', reason: expect.stringContaining(reason) });
+      expect(await jobs.outcome(await jobs.add('x'))).toMatchObject({
+        state: 'deadLetter',
+        reason: expect.stringContaining(reason),
+      });
       expect(attempts).toBe(1);
     }),
   );
@@ -158,10 +200,18 @@ describe('outcome()', () => {
   test('a batch gives each job its result, and one that has expired in it is skipped', () =>
     simulate(['a'], async ({ client }) => {
       const jobs = client().jobs('T', KEEP);
-      await jobs.work({ batchWaitMs: 2_000, batchHandler: (all) => Promise.allSettled(all.map(async (job) => job.text().repeat(60_000))) });
+      await jobs.work({
+        batchWaitMs: 2_000,
+        batchHandler: (all) => Promise.allSettled(all.map(async (job) => job.text().repeat(60_000))),
+      });
       const added = await jobs.addMany([{ body: 'a' }, { body: 'b', ttlMs: 1_000 }, { body: 'c' }, { body: 'd' }]);
       const outcomes = await Promise.all(added.map((job) => jobs.outcome(job)));
-      expect(outcomes.map(({ state, result }) => (result as string | undefined)?.[0] ?? state)).toEqual(['a', 'skipped', 'c', 'd']);
+      expect(outcomes.map(({ state, result }) => (result as string | undefined)?.[0] ?? state)).toEqual([
+        'a',
+        'skipped',
+        'c',
+        'd',
+      ]);
     }));
 
   test('the reply schema of a typed topic checks and converts results', () =>
@@ -258,7 +308,9 @@ describe('progress', () => {
           await sleep(10);
         }
       };
-      await jobs.work(async (job) => void ends.push(await codeOf(loop(job))), { onError: (error) => void errors.push(String(error)) });
+      await jobs.work(async (job) => void ends.push(await codeOf(loop(job))), {
+        onError: (error) => void errors.push(String(error)),
+      });
       const added = await jobs.addMany([{ body: 'awaits' }, { body: 'ignores' }]);
       await sleep(500);
       for (const { msgId } of added) await jobs.remove(msgId, { force: true });
@@ -293,9 +345,12 @@ describe('after', () => {
       const added = await parts.addMany(range(300).map((n) => ({ body: String(n), dedupKey: `k${n}` })));
       const last = await slow.add('300');
       const album = await albums.add('x', { after: [...added, last] });
-      await albums.work(async (job, { attempt }) => ({ attempt, all: (await job.earlier()).map(({ result }) => result) }), {
-        maxAttempts: 1,
-      });
+      await albums.work(
+        async (job, { attempt }) => ({ attempt, all: (await job.earlier()).map(({ result }) => result) }),
+        {
+          maxAttempts: 1,
+        },
+      );
       await parts.work((job) => Number(job.text()));
       await sleep(20_000);
       const waitsFor = { jobs: 301, ended: 300, next: { topic: 'slow', group: 'slow', msgId: last.msgId } };
@@ -383,7 +438,11 @@ describe('after', () => {
       const albums = app.jobs('albums', KEEP);
       const added = await albums.addMany(['quick', 'slow'].map((body) => ({ body, after })));
       kill('a');
-      await albums.work((job) => sleep(job.text() === 'slow' ? 2_000 : 0), { maxAttempts: 1, consumeTimeoutMs: 1_000, ...QUIET });
+      await albums.work((job) => sleep(job.text() === 'slow' ? 2_000 : 0), {
+        maxAttempts: 1,
+        consumeTimeoutMs: 1_000,
+        ...QUIET,
+      });
       await sleep(20_000);
       start('a');
       await app.jobs('parts').work(() => 'done', QUIET);
@@ -402,7 +461,9 @@ describe('after', () => {
         ran.push(job.text());
         return job.earlier();
       });
-      expect((await jobs.outcome(last)).result).toMatchObject([{ state: 'unknown', reason: 'it was added without keepResult' }]);
+      expect((await jobs.outcome(last)).result).toMatchObject([
+        { state: 'unknown', reason: 'it was added without keepResult' },
+      ]);
       expect(ran).toEqual(['part', 'last']);
     }));
 
@@ -524,24 +585,29 @@ describe('after', () => {
       await sleep(1_000);
       isMended = true;
       await jobs.retry(part.msgId);
-      expect(await jobs.outcome(sum)).toMatchObject({ state: 'deadLetter', reason: expect.stringContaining(`${part.msgId}, which has`) });
+      expect(await jobs.outcome(sum)).toMatchObject({
+        state: 'deadLetter',
+        reason: expect.stringContaining(`${part.msgId}, which has`),
+      });
       expect(await jobs.outcome(part)).toMatchObject({ state: 'finished' });
       await jobs.retry(sum.msgId);
       expect(await jobs.outcome(sum)).toMatchObject({ state: 'finished', result: 2 });
     }));
 
-  test.each([false, true, 'key'] as const)('waits for slow and failing parts with its own key (ordered: %s)', (ordered) =>
-    simulate(['a'], async ({ client, sleep }) => {
-      const jobs = client().jobs('T', KEEP);
-      const parts = await jobs.addMany(range(3).map(() => ({ body: 'part', orderingKey: 'k' })));
-      const sum = await jobs.add('sum', { orderingKey: 'k', after: parts });
-      const handler = async (job: PoppedMessage): Promise<void> => {
-        await sleep(500);
-        if (job.text() === 'part' && job.attempts === 0) throw new Error('once more');
-      };
-      await jobs.work(handler, { ...QUIET, ordered, retryBackoffBaseMs: 500 });
-      expect(await jobs.outcome(sum)).toMatchObject({ state: 'finished' });
-    }),
+  test.each([false, true, 'key'] as const)(
+    'waits for slow and failing parts with its own key (ordered: %s)',
+    (ordered) =>
+      simulate(['a'], async ({ client, sleep }) => {
+        const jobs = client().jobs('T', KEEP);
+        const parts = await jobs.addMany(range(3).map(() => ({ body: 'part', orderingKey: 'k' })));
+        const sum = await jobs.add('sum', { orderingKey: 'k', after: parts });
+        const handler = async (job: PoppedMessage): Promise<void> => {
+          await sleep(500);
+          if (job.text() === 'part' && job.attempts === 0) throw new Error('once more');
+        };
+        await jobs.work(handler, { ...QUIET, ordered, retryBackoffBaseMs: 500 });
+        expect(await jobs.outcome(sum)).toMatchObject({ state: 'finished' });
+      }),
   );
 
   test('refuses what could never start, and mistyped options', () =>
@@ -549,7 +615,9 @@ describe('after', () => {
       const jobs = client().jobs('T', KEEP);
       const delayed = await jobs.add('x', { delayMs: 1_000, orderingKey: 'k' });
       await expect(jobs.add('x', { after: [delayed], orderingKey: 'k' })).rejects.toThrow('has the same orderingKey');
-      await expect(jobs.add('x', { after: [delayed.msgId] as never })).rejects.toThrow('after[0] must be a result of add()');
+      await expect(jobs.add('x', { after: [delayed.msgId] as never })).rejects.toThrow(
+        'after[0] must be a result of add()',
+      );
       await expect(jobs.add('x', { after: Array(10_001).fill(delayed) })).rejects.toThrow('after can name 10000 jobs');
       await expect(jobs.add('x', { afterFailures: 'run' })).rejects.toThrow('afterFailures needs after');
       expect((await jobs.counts()).waiting).toBe(0);
@@ -578,7 +646,8 @@ describe('one job', () => {
       const ran: string[] = [];
       await jobs.work((job) => void ran.push(job.text()));
       const part = await jobs.add('part', { delayMs: 60_000 });
-      for (const _ of range(10)) expect(await jobs.remove((await jobs.add('behind', { after: [part] })).msgId)).toBe(true);
+      for (const _ of range(10))
+        expect(await jobs.remove((await jobs.add('behind', { after: [part] })).msgId)).toBe(true);
       await sleep(120_000);
       expect(ran).toEqual(['part']);
     }));
@@ -595,7 +664,10 @@ describe('one job', () => {
       expect(await jobs.remove(msgId, { force: true })).toBe(true);
       await sleep(200_000);
       expect(signals.map(({ aborted }) => aborted)).toEqual([true, false]);
-      expect(await Promise.all(added.map(async (job) => (await jobs.outcome(job)).state))).toEqual(['skipped', 'finished']);
+      expect(await Promise.all(added.map(async (job) => (await jobs.outcome(job)).state))).toEqual([
+        'skipped',
+        'finished',
+      ]);
     }));
 
   test('get() returns the whole job with its state', () =>

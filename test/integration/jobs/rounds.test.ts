@@ -64,7 +64,9 @@ test.each([
       const app = client();
       await app.admin().createTopic('T');
       if (limit !== null) await app.admin().limitGroup('g', 'T', { concurrency: limit });
-      await Promise.all(Array.from({ length: 60 }, () => app.producer().send({ topic: 'T', body: 'x', orderingKey: 'k' })));
+      await Promise.all(
+        Array.from({ length: 60 }, () => app.producer().send({ topic: 'T', body: 'x', orderingKey: 'k' })),
+      );
       const groups: number[] = [];
       const handler = (): Promise<void> => {
         groups.push(writeGroups());

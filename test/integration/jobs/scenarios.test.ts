@@ -65,21 +65,23 @@ test.each([
   }),
 );
 
-test.each([false, 'key'] as const)('a rate is spent on jobs that run while 100 times as many expire (ordered: %s)', (ordered) =>
-  simulate(1, ['a'], async ({ client, sleep }) => {
-    const app = client();
-    const producer = app.producer();
-    let ran = 0;
-    await app.admin().createTopic('T', { queues: 1 });
-    await app.admin().limitGroup('g', 'T', { messages: 10 });
-    await app.popConsumer({ ...PLACE, ordered, handler: () => void ran++ }).start();
-    for (let ms = 0; ms < 1_200; ms += 4) {
-      for (let i = 0; i < 4; i++) void producer.send({ topic: 'T', body: 'x', ttlMs: 200 });
-      await sleep(4);
-    }
-    expect(ran).toBeGreaterThanOrEqual(10);
-    expect(ran).toBeLessThanOrEqual(14);
-  }),
+test.each([false, 'key'] as const)(
+  'a rate is spent on jobs that run while 100 times as many expire (ordered: %s)',
+  (ordered) =>
+    simulate(1, ['a'], async ({ client, sleep }) => {
+      const app = client();
+      const producer = app.producer();
+      let ran = 0;
+      await app.admin().createTopic('T', { queues: 1 });
+      await app.admin().limitGroup('g', 'T', { messages: 10 });
+      await app.popConsumer({ ...PLACE, ordered, handler: () => void ran++ }).start();
+      for (let ms = 0; ms < 1_200; ms += 4) {
+        for (let i = 0; i < 4; i++) void producer.send({ topic: 'T', body: 'x', ttlMs: 200 });
+        await sleep(4);
+      }
+      expect(ran).toBeGreaterThanOrEqual(10);
+      expect(ran).toBeLessThanOrEqual(14);
+    }),
 );
 
 test.each([
@@ -94,7 +96,9 @@ test.each([
     if (isLimited) await app.admin().limitGroup('g', 'quiet', { messages: 1, perMs: 7_000 });
     await send(app, 100);
     const handler = ({ topic }: { topic: string }): Promise<void> => sleep(ran.push(topic) && 5_000);
-    await app.popConsumer({ group: 'g', topics: ['T', 'quiet'], concurrency: 1, maxMessages: 1, ordered, handler }).start();
+    await app
+      .popConsumer({ group: 'g', topics: ['T', 'quiet'], concurrency: 1, maxMessages: 1, ordered, handler })
+      .start();
     await sleep(2_000);
     await send(app, 3, { topic: 'quiet' });
     await sleep(35_000);
@@ -112,7 +116,12 @@ test('expired jobs do not use up the share of their topic', () =>
     await send(app, 1, { topic: 'stale' });
     await sleep(100);
     await app
-      .popConsumer({ group: 'g', topics: ['T', 'stale'], concurrency: 1, handler: ({ topic }) => sleep(ran.push(topic) && 2_000) })
+      .popConsumer({
+        group: 'g',
+        topics: ['T', 'stale'],
+        concurrency: 1,
+        handler: ({ topic }) => sleep(ran.push(topic) && 2_000),
+      })
       .start();
     await sleep(9_000);
     expect(ran).toContain('stale');
@@ -126,7 +135,9 @@ test('a worker goes on with one broker group when the other dies with a backlog'
       await app.admin().createTopic(topic, {}, [topic]);
       await send(app, 100, { topic });
     }
-    await app.popConsumer({ group: 'g', topics: ['a', 'b'], concurrency: 1, handler: () => sleep(++ran && 200) }).start();
+    await app
+      .popConsumer({ group: 'g', topics: ['a', 'b'], concurrency: 1, handler: () => sleep(++ran && 200) })
+      .start();
     await sleep(1_000);
     kill('b');
     await sleep(4_000);
@@ -188,7 +199,11 @@ test('pop() serves the other broker groups while one is down, and is empty only 
     await app.admin().createTopic('T');
     await Promise.all(Array.from({ length: 64 }, (_, i) => send(app, 1, { orderingKey: `key-${i}` })));
     const errors = new Set<string>();
-    const worker = app.popConsumer({ ...PLACE, consumeFromWhere: 'first', onError: (error) => errors.add((error as LedgerError).code) });
+    const worker = app.popConsumer({
+      ...PLACE,
+      consumeFromWhere: 'first',
+      onError: (error) => errors.add((error as LedgerError).code),
+    });
     let done = 0;
     const drain = async (): Promise<void> => {
       for (let jobs = await worker.pop(8, 1_000); jobs.length > 0; jobs = await worker.pop(8, 1_000))

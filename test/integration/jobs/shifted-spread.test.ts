@@ -9,7 +9,10 @@ import { simulate } from './cluster.ts';
 function ignoringShifts(port: GroupPort): GroupPort {
   const askLeader: GroupPort['askLeader'] = async (...request) => {
     const answer = await port.askLeader(...request);
-    return { ...answer, body: JSON.parse(JSON.stringify(answer.body, (key, value) => (key === 'shifts' ? undefined : value))) };
+    return {
+      ...answer,
+      body: JSON.parse(JSON.stringify(answer.body, (key, value) => (key === 'shifts' ? undefined : value))),
+    };
   };
   return { ...port, askLeader };
 }
@@ -20,7 +23,8 @@ test.each(['knows', 'ignores'])('a stopped group skips nothing when a client tha
       const client = cluster.client();
       await client.admin().createTopic('orders', { queues: 1 }, ['a']);
       let read = 0;
-      const consumer = () => client.consumer({ group: 'audit', topic: 'orders', consumeFromWhere: 'last', handler: () => void read++ });
+      const consumer = () =>
+        client.consumer({ group: 'audit', topic: 'orders', consumeFromWhere: 'last', handler: () => void read++ });
       const first = consumer();
       await first.start();
       await first.close();
@@ -28,7 +32,8 @@ test.each(['knows', 'ignores'])('a stopped group skips nothing when a client tha
       const core = openCore(cluster.options, 'test');
       const topics = topicsOf(core, how === 'knows' ? groupsOf(core) : ignoringShifts(groupsOf(core)));
       assertApplied(await topics.update('orders', { queues: 1 }, ['b']));
-      const ends = async () => (await topics.describe(['orders'])).flatMap(({ queues }) => queues.map(({ maxOffset }) => maxOffset));
+      const ends = async () =>
+        (await topics.describe(['orders'])).flatMap(({ queues }) => queues.map(({ maxOffset }) => maxOffset));
       expect(await ends()).toEqual([firstOffset(), firstOffset()]);
       const producer = cluster.client().producer();
       for (let i = 0; i < 10; i++) await producer.send({ topic: 'orders', body: 'new' });

@@ -76,7 +76,11 @@ describe.each(['a', 'b'])('with its parts in broker group %s', (home) => {
       await sleep(1_000);
       await parts.work(() => 1);
       await sleep(2_000);
-      expect(await steps.state(msgId)).toEqual({ group: 'steps', state: 'waiting', waitsFor: { ...waitsFor, remaining: 1 } });
+      expect(await steps.state(msgId)).toEqual({
+        group: 'steps',
+        state: 'waiting',
+        waitsFor: { ...waitsFor, remaining: 1 },
+      });
       const [row] = (await steps.list({ state: 'waiting' })).jobs;
       expect([row?.waitsFor?.remaining, row?.dueAtMs]).toEqual([1, undefined]);
     }));
@@ -88,7 +92,9 @@ describe.each(['a', 'b'])('with its parts in broker group %s', (home) => {
   ])('a job whose parts cannot be watched %s still starts', (_, refused, maxLooks) =>
     flows(home, async ({ steps, parts, startsMs, work, looks, sleep }) => {
       vi.spyOn(PartPool.prototype, 'hasRoom').mockImplementation((_, purpose) => !refused.includes(purpose));
-      await steps.add('x', { after: await parts.addMany([20_000, 1_000, 5_000].map((delayMs) => ({ body: 'x', delayMs }))) });
+      await steps.add('x', {
+        after: await parts.addMany([20_000, 1_000, 5_000].map((delayMs) => ({ body: 'x', delayMs }))),
+      });
       await Promise.all([work(), parts.work(() => 1)]);
       await sleep(19_000);
       expect(startsMs).toEqual([]);
@@ -156,7 +162,11 @@ test('a sleeping job expires, can be removed, and sleeps again after runNow()', 
     expect([(await steps.counts()).waiting, startsMs.length]).toEqual([1, 0]);
 
     await parts.work(() => 1);
-    expect(await Promise.all(added.map(async (job) => (await steps.outcome(job)).state))).toEqual(['skipped', 'skipped', 'finished']);
+    expect(await Promise.all(added.map(async (job) => (await steps.outcome(job)).state))).toEqual([
+      'skipped',
+      'skipped',
+      'finished',
+    ]);
   }));
 
 test('a job that has slept briefly, and that its handler postpones, waits for nothing', () =>
@@ -195,13 +205,18 @@ test('with order by key, a new leader finds the retried part that is behind its 
 test('with order by key, a retried part behind its job is found although another part waits for it', () =>
   flows('a', async ({ steps, parts, sleep }) => {
     const after = [await parts.add('slow'), await steps.add('own', { orderingKey: 'k' })];
-    const sum = await steps.add('sum', { orderingKey: 'k', after: [...after, await steps.add('between', { orderingKey: 'z', after })] });
+    const sum = await steps.add('sum', {
+      orderingKey: 'k',
+      after: [...after, await steps.add('between', { orderingKey: 'z', after })],
+    });
     await steps.work(() => Promise.reject(new NonRetryableError('no source')), { ...QUIET, ordered: 'key' });
     await sleep(1_000);
     await steps.retryAll();
     expect((await steps.state(sum))?.waitsFor?.remaining).toBe(3);
     await parts.work(() => 1);
-    expect((await steps.outcome(sum, { timeoutMs: 40_000 })).reason).toContain('has the same orderingKey and is behind it');
+    expect((await steps.outcome(sum, { timeoutMs: 40_000 })).reason).toContain(
+      'has the same orderingKey and is behind it',
+    );
   }));
 
 test('a part stays finished when its topic is deleted, at the cost of one look', () =>

@@ -12,14 +12,21 @@ import type { ConsumerOptions, LedgerClient } from '../../../src/index.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { simulate } from './cluster.ts';
 
-const STREAM = { group: 'sms', topic: 'orders', consumeFromWhere: 'first', onError: () => {} } as const satisfies ConsumerOptions;
+const STREAM = {
+  group: 'sms',
+  topic: 'orders',
+  consumeFromWhere: 'first',
+  onError: () => {},
+} as const satisfies ConsumerOptions;
 
 async function sendOrders(app: LedgerClient, count: number): Promise<void> {
   await app.admin().createTopic('orders', { queues: 2 });
   const producer = app.producer();
   for (let sent = 0; sent < count; sent += 1_000) {
     const length = Math.min(1_000, count - sent);
-    await Promise.all(Array.from({ length }, (_, i) => producer.send({ topic: 'orders', orderingKey: `o-${i}`, body: 'x' })));
+    await Promise.all(
+      Array.from({ length }, (_, i) => producer.send({ topic: 'orders', orderingKey: `o-${i}`, body: 'x' })),
+    );
   }
 }
 
@@ -32,7 +39,9 @@ test.each([1, 2, 3])('three consumers share the retry queues of three broker gro
     await sleep(5_000);
     expect(await app.admin().backlog('sms')).toMatchObject({ lag: 0, retrying: 60 });
     expect((await app.admin().listGroups()).groups).toMatchObject([{ lag: 0, retrying: 60 }]);
-    expect(consumers.map(({ assignment }) => assignment.filter(({ topic }) => topic === '%RETRY%sms').length)).toEqual([1, 1, 1]);
+    expect(consumers.map(({ assignment }) => assignment.filter(({ topic }) => topic === '%RETRY%sms').length)).toEqual([
+      1, 1, 1,
+    ]);
   }),
 );
 
@@ -72,9 +81,12 @@ test.each(['run', 'skipped'])('workers are told to wait, and begin by themselves
 test.each(['run', 'skipped'])('a change to broadcasting warns of the retries until they were %s', (way) =>
   simulate(1, ['a'], async ({ client, sleep }) => {
     using event = vi.spyOn(NO_METRICS, 'event');
-    const logged = () => event.mock.calls.flatMap(([name, fields]) => (name === 'broadcasting strands retries' ? [fields] : []));
+    const logged = () =>
+      event.mock.calls.flatMap(([name, fields]) => (name === 'broadcasting strands retries' ? [fields] : []));
     const broadcast = async () => {
-      const members = [1, 2].map(() => client().consumer({ ...STREAM, messageModel: 'broadcasting', handler: () => {} }));
+      const members = [1, 2].map(() =>
+        client().consumer({ ...STREAM, messageModel: 'broadcasting', handler: () => {} }),
+      );
       await Promise.all(members.map((member) => member.start()));
       await sleep(15_000);
       return () => Promise.all(members.map((member) => member.close()));
@@ -87,7 +99,9 @@ test.each(['run', 'skipped'])('a change to broadcasting warns of the retries unt
     await failing.close();
 
     const stop = await broadcast();
-    const remedy = expect.stringMatching(/without broadcasting.*ledgermq group lag sms.*ledgermq group skip sms --topic %RETRY%sms/);
+    const remedy = expect.stringMatching(
+      /without broadcasting.*ledgermq group lag sms.*ledgermq group skip sms --topic %RETRY%sms/,
+    );
     expect(logged()).toEqual([{ group: 'sms', retries: 20, remedy }]);
     expect(await app.admin().backlog('sms')).toMatchObject({ lag: 20 });
 
@@ -155,8 +169,15 @@ test('the pages of the dashboard show the retries, and open no list of them', ()
     const sources = sourcesOf(clusterOf(openCore(options, 'dashboard'), []));
     const query = new Query(new URLSearchParams({ group: 'sms', topic: 'orders' }));
     expect(await answerPage(sources, 'groups', query)).toMatchObject({ rows: [{ lag: 0, retrying: 20 }] });
-    expect(await answerPage(sources, 'group', query)).toMatchObject({ retrying: 20, cause: expect.stringContaining('20 failed messages') });
-    expect(await answerPage(sources, 'jobs', query)).toMatchObject({ state: 'waiting', counts: { retrying: 20 }, failed: [] });
+    expect(await answerPage(sources, 'group', query)).toMatchObject({
+      retrying: 20,
+      cause: expect.stringContaining('20 failed messages'),
+    });
+    expect(await answerPage(sources, 'jobs', query)).toMatchObject({
+      state: 'waiting',
+      counts: { retrying: 20 },
+      failed: [],
+    });
   }));
 
 test('a broker group is not removed if its retries become due during the check', () =>

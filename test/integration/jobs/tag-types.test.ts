@@ -51,8 +51,14 @@ const WRONG: readonly (readonly [line: string, message: string])[] = [
     'await mails.work({ welcome: ({ data }) => data.order, cleanup, receipt })',
     "Property 'order' does not exist on type '{ to: string; }'",
   ],
-  ['await mails.work({ welcome, cleanup, receipt: async () => ({ url: 7 }) })', "Type 'number' is not assignable to type 'string'"],
-  ["(await mails.outcome(await mails.add({ order: 7 }, { tag: 'receipt' }))).result?.link", "Property 'link' does not exist"],
+  [
+    'await mails.work({ welcome, cleanup, receipt: async () => ({ url: 7 }) })',
+    "Type 'number' is not assignable to type 'string'",
+  ],
+  [
+    "(await mails.outcome(await mails.add({ order: 7 }, { tag: 'receipt' }))).result?.link",
+    "Property 'link' does not exist",
+  ],
   ["await mails.setSchedule('nightly', { cron: '@daily' })", "Property 'job' is missing"],
   ["await mails.setSchedule('welcome', { cron: '@daily' })", "Property 'job' is missing"],
   ["(await client.jobs<Order, number>('orders').result('')).url", "Property 'url' does not exist on type 'number'"],
@@ -72,7 +78,8 @@ beforeAll(() => {
   rmSync(dir, { recursive: true });
 }, 300_000);
 
-const errorsIn = (code: string): string[] => errors.filter(({ line }) => LINES[line - 1] === code).map(({ text }) => text);
+const errorsIn = (code: string): string[] =>
+  errors.filter(({ line }) => LINES[line - 1] === code).map(({ text }) => text);
 
 test('right programs compile', () => {
   expect([HEAD, ...RIGHT].flatMap((code) => errorsIn(code).map((text) => `${code}\n${text}`))).toEqual([]);

@@ -2,12 +2,15 @@ import { expect, test } from 'vitest';
 import { defineJobs, NonRetryableError } from '../../../src/index.ts';
 import { type Cluster, simulate as simulateWith } from './cluster.ts';
 
-const simulate = (application: (cluster: Cluster) => Promise<void>) => simulateWith(1, ['a'], application, { autoCreateTopics: true });
+const simulate = (application: (cluster: Cluster) => Promise<void>) =>
+  simulateWith(1, ['a'], application, { autoCreateTopics: true });
 const QUIET = { onError: () => {} };
 
 test('a queue from defineJobs() is the queue of that name', () =>
   simulate(async ({ client }) => {
-    const sums = client().jobs(defineJobs<{ twice: { data: { n: number }; result: number } }>('sums'), { keepResult: true });
+    const sums = client().jobs(defineJobs<{ twice: { data: { n: number }; result: number } }>('sums'), {
+      keepResult: true,
+    });
     await sums.work({ twice: ({ data }) => 2 * data.n });
     const added = await sums.add({ n: 4 }, { tag: 'twice' });
     expect([added.topic, (await sums.outcome(added)).result]).toEqual(['sums', 8]);
@@ -32,7 +35,9 @@ test("a tag has its own attempts, delays and time limit, and the others keep the
     );
     await jobs.addMany(Object.keys(starts).map((tag) => ({ body: 'x', tag })));
     await jobs.idle();
-    const gaps = Object.values(starts).map((times) => times.slice(1).map((ms, at) => Math.round((ms - (times[at] as number)) / 1_000)));
+    const gaps = Object.values(starts).map((times) =>
+      times.slice(1).map((ms, at) => Math.round((ms - (times[at] as number)) / 1_000)),
+    );
     expect(gaps).toEqual([[8], [1, 1, 1, 1], [4, 4], [1, 1]]);
     expect((await jobs.counts()).deadLetter).toBe(4);
   }));

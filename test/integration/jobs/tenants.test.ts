@@ -22,10 +22,20 @@ async function queueWith(
 }
 
 /** @returns for each key, the average number of handlers that it has in the last ten of twelve seconds */
-async function sharesOf(cluster: Cluster, queue: JobQueue, work: (key: string) => Promise<void>): Promise<Record<string, number>> {
+async function sharesOf(
+  cluster: Cluster,
+  queue: JobQueue,
+  work: (key: string) => Promise<void>,
+): Promise<Record<string, number>> {
   const [fromMs, toMs] = [cluster.nowMs() + 2_000, cluster.nowMs() + 12_000];
   const shares: Record<string, number> = {};
-  const options = { concurrency: HANDLERS, retryBackoffCapMs: 10, retryBackoffBaseMs: 10, maxAttempts: 1_000, onError: () => {} };
+  const options = {
+    concurrency: HANDLERS,
+    retryBackoffCapMs: 10,
+    retryBackoffBaseMs: 10,
+    maxAttempts: 1_000,
+    onError: () => {},
+  };
   await queue.work(async (job) => {
     const beganMs = cluster.nowMs();
     await work(job.text()).finally(() => {
@@ -44,27 +54,39 @@ test('a lone tenant gets all handlers', async () => {
   expect(shares['lone']).toBeGreaterThan(0.95 * HANDLERS);
 });
 
-test.each([0, 100])('a job that meets a busy worker does not wait for its key’s rate again; the group’s rate is %i', async (messages) => {
-  const beganMs = await simulate(1, ['a'], async (cluster) => {
-    const hooks = await queueWith(cluster, {}, { ...(messages > 0 && { messages }), perKey: { messages: 1, perMs: 60_000 } });
-    const client = cluster.client();
-    await client.admin().createTopic('other', { queues: 1 });
-    const times: number[] = [];
-    const handler = async () => {
-      if (times.push(cluster.nowMs()) === 1) await hooks.add('a', { orderingKey: 'a' });
-      await cluster.sleep(500);
-    };
-    await client
-      .popConsumer({ group: hooks.group, subscriptions: [{ topic: 'hooks' }, { topic: 'other' }], concurrency: 1, handler })
-      .start();
-    await cluster.sleep(1_000);
-    await client.producer().send({ topic: 'other', body: 'first' });
-    await cluster.sleep(70_000);
-    return times;
-  });
-  expect(beganMs).toHaveLength(2);
-  expect((beganMs[1] as number) - (beganMs[0] as number)).toBeLessThan(1_000);
-});
+test.each([0, 100])(
+  'a job that meets a busy worker does not wait for its key’s rate again; the group’s rate is %i',
+  async (messages) => {
+    const beganMs = await simulate(1, ['a'], async (cluster) => {
+      const hooks = await queueWith(
+        cluster,
+        {},
+        { ...(messages > 0 && { messages }), perKey: { messages: 1, perMs: 60_000 } },
+      );
+      const client = cluster.client();
+      await client.admin().createTopic('other', { queues: 1 });
+      const times: number[] = [];
+      const handler = async () => {
+        if (times.push(cluster.nowMs()) === 1) await hooks.add('a', { orderingKey: 'a' });
+        await cluster.sleep(500);
+      };
+      await client
+        .popConsumer({
+          group: hooks.group,
+          subscriptions: [{ topic: 'hooks' }, { topic: 'other' }],
+          concurrency: 1,
+          handler,
+        })
+        .start();
+      await cluster.sleep(1_000);
+      await client.producer().send({ topic: 'other', body: 'first' });
+      await cluster.sleep(70_000);
+      return times;
+    });
+    expect(beganMs).toHaveLength(2);
+    expect((beganMs[1] as number) - (beganMs[0] as number)).toBeLessThan(1_000);
+  },
+);
 
 test('a slow tenant and a failing one get no more than their share', async () => {
   const shares = await simulate(2, ['a'], async (cluster) =>
@@ -109,13 +131,22 @@ describe('with two broker groups', () => {
 
   test('each key has its whole concurrency, and the busiest keys of both are listed', async () => {
     await simulate(4, ['a', 'b'], async (cluster) => {
-      const queue = await queueWith(cluster, Object.fromEntries(KEYS.map((key, at) => [key, 20 - at])), { perKey: { concurrency: 3 } });
+      const queue = await queueWith(cluster, Object.fromEntries(KEYS.map((key, at) => [key, 20 - at])), {
+        perKey: { concurrency: 3 },
+      });
       await queue.work(() => cluster.sleep(60_000), { concurrency: 100, invisibleMs: 1_500 });
       await cluster.sleep(5_000);
       const { keys, ...rest } = await queue.busiestKeys();
-      expect(keys).toMatchObject(KEYS.map((key, at) => ({ key, unfinished: 20 - at, inProgress: 3, heldBy: 'concurrency' })));
+      expect(keys).toMatchObject(
+        KEYS.map((key, at) => ({ key, unfinished: 20 - at, inProgress: 3, heldBy: 'concurrency' })),
+      );
       expect(new Set(keys.map(({ brokerName }) => brokerName)).size).toBe(2);
-      expect({ ...rest, warnings: cluster.warnings }).toEqual({ keyCount: KEYS.length, unread: 0, failed: [], warnings: [] });
+      expect({ ...rest, warnings: cluster.warnings }).toEqual({
+        keyCount: KEYS.length,
+        unread: 0,
+        failed: [],
+        warnings: [],
+      });
     });
   });
 
@@ -125,7 +156,8 @@ describe('with two broker groups', () => {
       const began = new Map(KEYS.map((key) => [key, [] as number[]]));
       await queue.work((job) => void began.get(job.text())?.push(cluster.nowMs()));
       await cluster.sleep(8_000);
-      for (const times of began.values()) expect(((times[10] as number) - (times[0] as number)) / 5_000).toBeCloseTo(1, 1);
+      for (const times of began.values())
+        expect(((times[10] as number) - (times[0] as number)) / 5_000).toBeCloseTo(1, 1);
     });
   });
 
@@ -137,20 +169,28 @@ describe('with two broker groups', () => {
       await admin.limitGroup('hooks', 'hooks', limit);
       await admin.updateTopic('hooks', { queues: 1 }, ['b']);
       cluster.kill('a');
-      expect(await admin.groupControls('hooks')).toMatchObject({ groups: [{ limits: [limit] }], failed: [{ brokerName: 'a' }] });
+      expect(await admin.groupControls('hooks')).toMatchObject({
+        groups: [{ limits: [limit] }],
+        failed: [{ brokerName: 'a' }],
+      });
     });
   });
 });
 
 describe('a back-off for one key', () => {
   /** The first job of `busy` backs off for five seconds. @returns the key, attempt and second of each later run */
-  async function runsAfterBackOff(cluster: Cluster, limit: GroupLimit | null, ordered: 'key' | false = false): Promise<string[]> {
+  async function runsAfterBackOff(
+    cluster: Cluster,
+    limit: GroupLimit | null,
+    ordered: 'key' | false = false,
+  ): Promise<string[]> {
     const queue = await queueWith(cluster, { busy: 1 }, limit);
     const runs: string[] = [];
     let sinceMs = 0;
     await queue.work(
       async (job, { attempt }) => {
-        if (sinceMs > 0) return void runs.push(`${job.text()} ${attempt} ${Math.round((cluster.nowMs() - sinceMs) / 1_000)}`);
+        if (sinceMs > 0)
+          return void runs.push(`${job.text()} ${attempt} ${Math.round((cluster.nowMs() - sinceMs) / 1_000)}`);
         sinceMs = cluster.nowMs();
         await job.backOff(5_000, { only: 'key' });
         await queue.addMany(['busy', 'other'].map((key) => ({ body: key, orderingKey: key })));

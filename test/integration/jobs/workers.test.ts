@@ -1,6 +1,13 @@
 import { describe, expect, test } from 'vitest';
 import { z } from 'zod';
-import { defineTopic, type JobContext, type JobQueue, type LedgerClient, type LedgerError, type PopConsumer } from '../../../src/index.ts';
+import {
+  defineTopic,
+  type JobContext,
+  type JobQueue,
+  type LedgerClient,
+  type LedgerError,
+  type PopConsumer,
+} from '../../../src/index.ts';
 import { type Cluster, simulate } from './cluster.ts';
 
 const HOUR_MS = 3_600_000;
@@ -14,7 +21,8 @@ function scenario(run: (cluster: Cluster, mails: JobQueue, app: LedgerClient) =>
     });
 }
 
-const numbered = (count: number, options = {}) => Array.from({ length: count }, (_, i) => ({ body: `${i}`, ...options }));
+const numbered = (count: number, options = {}) =>
+  Array.from({ length: count }, (_, i) => ({ body: `${i}`, ...options }));
 const lettersOf = async (app: LedgerClient) => (await app.admin().deadLetters('mails').list()).letters;
 
 /** A call that is cancelled by its signal, like fetch(). */
@@ -123,7 +131,10 @@ test(
     await cluster.sleep(HOUR_MS - 60_000);
     expect(await lettersOf(app)).toEqual([]);
     await cluster.sleep(120_000);
-    expect(await mails.state(msgId)).toMatchObject({ state: 'deadLetter', reason: expect.stringContaining('the tag "toString"') });
+    expect(await mails.state(msgId)).toMatchObject({
+      state: 'deadLetter',
+      reason: expect.stringContaining('the tag "toString"'),
+    });
   }),
 );
 
@@ -152,7 +163,11 @@ describe('a batchHandler', () => {
   test.each<[string, (bodies: string[], context: JobContext) => unknown, string]>([
     ['throws', () => Promise.reject(new Error('no')), '012'],
     ['returns single results', (bodies) => Promise.allSettled(bodies.map(failing)), '1'],
-    ['asks for one retry', (bodies) => Promise.allSettled(bodies.map((body) => body === '1' && 'RECONSUME_LATER')), '1'],
+    [
+      'asks for one retry',
+      (bodies) => Promise.allSettled(bodies.map((body) => body === '1' && 'RECONSUME_LATER')),
+      '1',
+    ],
     ['returns other work that has succeeded', () => Promise.allSettled([failing('0')]), ''],
     ['returns too few results', () => Promise.allSettled([failing('1')]), '012'],
     ['returns rows with a status', (bodies) => bodies.map((id) => ({ id, status: 'rejected' })), ''],

@@ -32,10 +32,15 @@ describe('compose.yaml', () => {
 
   /** `${NAME-default}` as Compose reads it when NAME is not set. */
   const environmentOf = ({ environment }: Service): Record<string, string> =>
-    Object.fromEntries(Object.entries(environment).map(([name, value]) => [name, String(value).replace(/^\$\{\w+-(.*)\}$/, '$1')]));
+    Object.fromEntries(
+      Object.entries(environment).map(([name, value]) => [name, String(value).replace(/^\$\{\w+-(.*)\}$/, '$1')]),
+    );
 
   test('starts a group of three replicas that find each other', () => {
-    const configs = services.map(([name, service]) => ({ name, config: resolveConfig({ env: environmentOf(service) }) }));
+    const configs = services.map(([name, service]) => ({
+      name,
+      config: resolveConfig({ env: environmentOf(service) }),
+    }));
     expect(configs).toHaveLength(3);
     expect(new Set(configs.map(({ config }) => `${config.clusterId} ${config.brokerName}`)).size).toBe(1);
     const own = configs.map(({ name, config }) => ({ replicaId: config.replicaId, host: name, port: config.port }));
@@ -44,13 +49,17 @@ describe('compose.yaml', () => {
 
   test('builds no tag twice, and creates the topic of a first job', () => {
     expect(new Set(services.map(([, { image }]) => image)).size).toBe(services.length);
-    for (const [, service] of services) expect(resolveConfig({ env: environmentOf(service) }).autoCreateTopics).toBe('on');
+    for (const [, service] of services)
+      expect(resolveConfig({ env: environmentOf(service) }).autoCreateTopics).toBe('on');
   });
 
   test("a container's gateway for RocketMQ clients reaches the others, although brokers tell clients to use localhost", async () => {
     const [first] = services;
     const config = resolveConfig({ env: environmentOf((first as (typeof services)[number])[1]) });
-    const inside = services.map(([name], at) => [`ws://localhost:${config.port + 10 * at}`, `ws://${name}:${config.port + 10 * at}`]);
+    const inside = services.map(([name], at) => [
+      `ws://localhost:${config.port + 10 * at}`,
+      `ws://${name}:${config.port + 10 * at}`,
+    ]);
     expect(innerAddressesOf(config)).toEqual({ innerAddresses: Object.fromEntries(inside) });
     await using broker = await startTestBroker();
     const io = { ...nodeIo(), net: new InnerNet({ 'ws://localhost:1': broker.endpoint }) };
@@ -64,7 +73,8 @@ describe('compose.yaml', () => {
     expect(readFileSync(DOCKERFILE, 'utf8')).toContain(`-t ${service.image.replace(`-${name}`, '')} `);
     expect(service.command).toEqual(['ledgermq', 'broker']);
     // Clients on the host connect to the advertised port, so the container must publish the same number.
-    for (const port of [config.port, config.port + 2, config.port + 4]) expect(service.ports).toContain(`127.0.0.1:${port}:${port}`);
+    for (const port of [config.port, config.port + 2, config.port + 4])
+      expect(service.ports).toContain(`127.0.0.1:${port}:${port}`);
     expect(service.volumes).toEqual([`${name}:${config.dataDir}`]);
     expect(Object.keys(file.volumes)).toContain(name);
     // A new volume gets the owner of the image's directory at its mount point.

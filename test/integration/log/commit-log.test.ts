@@ -23,7 +23,8 @@ import {
   SMALL_SEGMENT_BYTES,
 } from '../../unit/log/support.ts';
 
-const chainOf = (log: Log) => verifyChain(log, { digest: () => 0 } as StateMachine, () => 0, { fromIndex: 1, toIndex: log.lastIndex });
+const chainOf = (log: Log) =>
+  verifyChain(log, { digest: () => 0 } as StateMachine, () => 0, { fromIndex: 1, toIndex: log.lastIndex });
 
 /** A log of 30 entries whose next write goes into a hole of the file. */
 async function logInHole() {
@@ -345,7 +346,12 @@ describe('CommitLog', () => {
       openLog(
         world,
         { segmentBytes: 64 * 1024 * 1024 },
-        await WriteRecorder.open({ disk: world.disk, directory: '/data/raft', flush: 'sync', trusts: isCurrent ? 'all' : 'nothing' }),
+        await WriteRecorder.open({
+          disk: world.disk,
+          directory: '/data/raft',
+          flush: 'sync',
+          trusts: isCurrent ? 'all' : 'nothing',
+        }),
       );
     const opened = await open(false);
     for (let i = 1; i <= 30; i++) await appendDurable(opened, i, 1_000_000);
@@ -611,14 +617,17 @@ describe('CommitLog', () => {
     const checkpoint = await opened.log.boundaryAt(17);
     const hash = await opened.log.hashRange(1, 18);
     const chain = await chainOf(opened.log);
-    expect(chain.slices.map(({ firstIndex, lastIndex, position }) => [firstIndex, lastIndex, position])).toEqual([[1, 18, BLOCK_BYTES]]);
+    expect(chain.slices.map(({ firstIndex, lastIndex, position }) => [firstIndex, lastIndex, position])).toEqual([
+      [1, 18, BLOCK_BYTES],
+    ]);
     await opened.log.close();
     const second = await openLog(world, { verifyFrom: checkpoint, summaryDirectory });
     await second.log.close();
     expect((await world.disk.list(summaryDirectory)).length).toBe(4);
     const read: number[] = [];
     world.disk.fault = ({ operation, path, position, sizeBytes }) => {
-      if (operation === 'read' && sizeBytes > BLOCK_BYTES && path.startsWith(DIRECTORY)) read.push(Number(path.slice(-20)) + position);
+      if (operation === 'read' && sizeBytes > BLOCK_BYTES && path.startsWith(DIRECTORY))
+        read.push(Number(path.slice(-20)) + position);
       return null;
     };
     const groups: number[] = [];
@@ -628,7 +637,9 @@ describe('CommitLog', () => {
       onGroup: ({ firstIndex }) => groups.push(firstIndex),
     });
     // Of the segments in between, only the start is read.
-    expect(read.filter((position) => position < 4 * SMALL_SEGMENT_BYTES && position % SMALL_SEGMENT_BYTES !== BLOCK_BYTES)).toEqual([]);
+    expect(
+      read.filter((position) => position < 4 * SMALL_SEGMENT_BYTES && position % SMALL_SEGMENT_BYTES !== BLOCK_BYTES),
+    ).toEqual([]);
     expect(groups).toEqual([17, 18]);
     expect([1, 7, 8, 17, 18].map((index) => third.log.termAt(index))).toEqual([1, 1, 3, 3, 3]);
     let largestRead = 0;
@@ -727,7 +738,9 @@ describe('CommitLog', () => {
     const before = world.disk.dump();
     await expect(openLog(world, { clusterHash: 8 })).rejects.toThrow(LogForeign);
     // The log is rejected even if repair is possible: it is intact, but belongs to another cluster.
-    await expect(openLog(world, { clusterHash: 8, repair: () => Promise.reject(new Error('asked')) })).rejects.toThrow(LogForeign);
+    await expect(openLog(world, { clusterHash: 8, repair: () => Promise.reject(new Error('asked')) })).rejects.toThrow(
+      LogForeign,
+    );
     await expect(openLog(world, { segmentBytes: 2 * SMALL_SEGMENT_BYTES })).rejects.toThrow(LogForeign);
     await expect(openLog(world, { durableEndPosition: end + BLOCK_BYTES })).rejects.toThrow(LogShortened);
     expect(world.disk.dump()).toEqual(before);

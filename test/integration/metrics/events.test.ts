@@ -11,7 +11,10 @@ function literalsOf(type: ts.Type | undefined): string[] {
   return parts.every((part) => part.isStringLiteral()) ? parts.map(({ value }) => value) : [];
 }
 
-/** Strings that the broker writes where the compiler expects the name of an event. A search of the text would also find `role` or `failed`. */
+/**
+ * Strings that the broker writes where the compiler expects the name of an event. A search of the text would also find
+ * `role` or `failed`.
+ */
 function reportedEvents(): Set<string> {
   const { options } = ts.convertCompilerOptionsFromJson(
     ts.readConfigFile(`${ROOT}/tsconfig.json`, ts.sys.readFile).config.compilerOptions,
@@ -21,7 +24,10 @@ function reportedEvents(): Set<string> {
   const checker = program.getTypeChecker();
   const reported = new Set<string>();
   const visit = (node: ts.Node): void => {
-    if ((ts.isStringLiteral(node) && node.text in EVENTS) || (ts.isTemplateExpression(node) && ts.isCallExpression(node.parent))) {
+    if (
+      (ts.isStringLiteral(node) && node.text in EVENTS) ||
+      (ts.isTemplateExpression(node) && ts.isCallExpression(node.parent))
+    ) {
       const expected = literalsOf(checker.getContextualType(node));
       if (expected.length > 1 && expected.every((name) => name in EVENTS))
         for (const name of literalsOf(checker.getTypeAtLocation(node))) reported.add(name);

@@ -1,7 +1,8 @@
 import { execFileSync } from 'node:child_process';
 import { expect, test } from 'vitest';
 
-const moduleUrl = (name: string): string => JSON.stringify(new URL(`../../../src/protocol/${name}`, import.meta.url).href);
+const moduleUrl = (name: string): string =>
+  JSON.stringify(new URL(`../../../src/protocol/${name}`, import.meta.url).href);
 
 const PROGRAM = `
   import { pack } from ${moduleUrl('msgpack.ts')};

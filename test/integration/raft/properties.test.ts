@@ -22,7 +22,10 @@ function generator(seed: number): () => number {
 const LIMITS = { exactGroups: 64, markStrideBytes: 8 * 4096, maxMarks: 8 };
 const MAX_FLYING = 400;
 
-/** A cluster with crashes and a network that loses, duplicates, reorders and delays. Checks the properties of figure 3 at every event. */
+/**
+ * A cluster with crashes and a network that loses, duplicates, reorders and delays. Checks the properties of figure 3
+ * at every event.
+ */
 class World {
   readonly random: () => number;
   readonly replicas = new Map<ReplicaId, Replica>();
@@ -49,7 +52,10 @@ class World {
   readonly #changing: boolean;
   readonly #askedAt: number[] = [];
 
-  /** @param changing membership changes continuously among five replicas, of which the first `size` are the initial voters */
+  /**
+   * @param changing membership changes continuously among five replicas, of which the first `size` are the initial
+   * voters
+   */
   constructor(size: number, learners: number, seed: number, changing = false) {
     this.random = generator(seed);
     this.#faults = this.random() ** 2;
@@ -57,7 +63,11 @@ class World {
     this.voters = Array.from({ length: size }, (_, at) => at + 1);
     const nobody = { voters: [], learners: [], outgoing: null };
     const nonMembers = changing ? [1, 2, 3, 4, 5].slice(size + learners) : [];
-    const membership = { voters: this.voters, learners: Array.from({ length: learners }, (_, at) => size + at + 1), outgoing: null };
+    const membership = {
+      voters: this.voters,
+      learners: Array.from({ length: learners }, (_, at) => size + at + 1),
+      outgoing: null,
+    };
     for (const id of [...membership.voters, ...membership.learners, ...nonMembers]) {
       const replica = new Replica(
         configOf(id, { membership: nonMembers.includes(id) ? nobody : membership, random: this.random }),
@@ -96,7 +106,9 @@ class World {
       if (group !== undefined && index > this.committedIndex) {
         // A group is committed only after a majority has it on stable storage.
         const holds = (id: ReplicaId): boolean =>
-          (this.replicas.get(id) as Replica).durable.groups.some((held) => held.firstIndex === group.firstIndex && held.tag === group.tag);
+          (this.replicas.get(id) as Replica).durable.groups.some(
+            (held) => held.firstIndex === group.firstIndex && held.tag === group.tag,
+          );
         const { voters, outgoing } = who.raft.membership;
         for (const set of outgoing === null ? [voters] : [voters, outgoing]) {
           expect(set.filter(holds).length, `index ${index} of voters ${set}`).toBeGreaterThan(set.length / 2);
@@ -135,7 +147,9 @@ class World {
         // Leader completeness.
         for (const group of this.committed.values()) {
           if (group.firstIndex <= replica.memory.startIndex || group.term >= term) continue;
-          expect(replica.memory.groups.some((held) => held.tag === group.tag && held.firstIndex === group.firstIndex)).toBe(true);
+          expect(
+            replica.memory.groups.some((held) => held.tag === group.tag && held.firstIndex === group.firstIndex),
+          ).toBe(true);
         }
       } else {
         expect(known).toBe(replica.config.id);
@@ -144,16 +158,22 @@ class World {
       const before = this.#leaderLogs.get(replica.config.id);
       if (before !== undefined && before.term === term) {
         const kept = before.groups.filter((group) => group.firstIndex > replica.memory.startIndex);
-        expect(replica.memory.groups.slice(0, kept.length).map((group) => group.tag)).toEqual(kept.map((group) => group.tag));
+        expect(replica.memory.groups.slice(0, kept.length).map((group) => group.tag)).toEqual(
+          kept.map((group) => group.tag),
+        );
       }
       this.#leaderLogs.set(replica.config.id, { term, groups: [...replica.memory.groups] });
     }
   }
 
-  /** A single voter crashed before its term was durable. No other replica knows of that term, so it may get a leader again. */
+  /**
+   * A single voter crashed before its term was durable. No other replica knows of that term, so it may get a leader
+   * again.
+   */
   #forgetUnheard({ config, durableHardState }: Replica): void {
     this.#leaderLogs.delete(config.id);
-    for (const [term, leader] of this.#leaders) if (leader === config.id && term > durableHardState.term) this.#leaders.delete(term);
+    for (const [term, leader] of this.#leaders)
+      if (leader === config.id && term > durableHardState.term) this.#leaders.delete(term);
   }
 
   /** Log matching: if two logs have an entry with the same index and term, all earlier entries are equal. */
@@ -211,7 +231,10 @@ class World {
     else this.passTime(this.below(4000));
   }
 
-  /** ReadIndex is linearizable: the result is never below the highest commit index that any replica had when the read began. */
+  /**
+   * ReadIndex is linearizable: the result is never below the highest commit index that any replica had when the read
+   * began.
+   */
   #read(): void {
     this.#withAlive((replica) => {
       this.#askedAt.push(this.committedIndex);
@@ -232,13 +255,18 @@ class World {
 
   #propose(): void {
     if (this.#changing && this.random() < 0.2) {
-      for (const replica of this.alive) if (replica.raft.role === 'leader') replica.change(this.#nextMembership(replica.raft.membership));
+      for (const replica of this.alive)
+        if (replica.raft.role === 'leader') replica.change(this.#nextMembership(replica.raft.membership));
       return;
     }
-    for (const replica of this.alive) if (replica.raft.role === 'leader') replica.propose(1 + this.below(4), 1 + this.below(3));
+    for (const replica of this.alive)
+      if (replica.raft.role === 'leader') replica.propose(1 + this.below(4), 1 + this.below(3));
   }
 
-  /** A random valid change: leave a joint membership, add a learner, promote a learner, or remove a replica, even the leader. */
+  /**
+   * A random valid change: leave a joint membership, add a learner, promote a learner, or remove a replica, even the
+   * leader.
+   */
   #nextMembership({ voters, learners, outgoing }: Membership): Membership {
     if (outgoing !== null) return { voters, learners, outgoing: null };
     const free = [1, 2, 3, 4, 5].filter((id) => !voters.includes(id) && !learners.includes(id));
@@ -288,8 +316,11 @@ class World {
   }
 
   #trimSome(replica: Replica): void {
-    const ready = replica.durable.groups.filter((group) => group.lastIndex <= Math.min(replica.applied, replica.raft.storedIndex));
-    if (ready.length > 6 && replica.installing === null) replica.trimStart((ready[this.below(ready.length - 4)] as TaggedGroup).lastIndex);
+    const ready = replica.durable.groups.filter(
+      (group) => group.lastIndex <= Math.min(replica.applied, replica.raft.storedIndex),
+    );
+    if (ready.length > 6 && replica.installing === null)
+      replica.trimStart((ready[this.below(ready.length - 4)] as TaggedGroup).lastIndex);
   }
 
   #install(): void {
@@ -338,18 +369,31 @@ class World {
       }
       this.check();
       const leader = this.all.findLast((replica) => replica.raft.role === 'leader');
-      if (leader !== undefined && leader.raft.membership.outgoing !== null && leader.change(this.#nextMembership(leader.raft.membership))) {
+      if (
+        leader !== undefined &&
+        leader.raft.membership.outgoing !== null &&
+        leader.change(this.#nextMembership(leader.raft.membership))
+      ) {
         target = 0;
       }
-      if (leader !== undefined && target === 0 && leader.raft.commitIndex === leader.log.lastIndex && leader.propose()) {
+      if (
+        leader !== undefined &&
+        target === 0 &&
+        leader.raft.commitIndex === leader.log.lastIndex &&
+        leader.propose()
+      ) {
         target = leader.log.lastIndex;
       }
       const { voters, learners } = leader?.raft.membership ?? { voters: [], learners: [] };
       const members = [...voters, ...learners].map((id) => this.replicas.get(id) as Replica);
       if (target > 0 && members.length > 0 && members.every((replica) => replica.applied >= target)) return;
     }
-    const state = this.all.map(({ config, raft, log, applied }) => `${config.id}:${raft.role} t${raft.term} ${applied}/${log.lastIndex}`);
-    throw new Error(`no progress after healing: ${state.join(', ')} ${JSON.stringify(this.all.flatMap((r) => r.raft.progress()))}`);
+    const state = this.all.map(
+      ({ config, raft, log, applied }) => `${config.id}:${raft.role} t${raft.term} ${applied}/${log.lastIndex}`,
+    );
+    throw new Error(
+      `no progress after healing: ${state.join(', ')} ${JSON.stringify(this.all.flatMap((r) => r.raft.progress()))}`,
+    );
   }
 }
 
@@ -388,7 +432,8 @@ describe('raft under a hostile net', () => {
       },
     );
     if (process.env['RAFT_RUNS'] !== undefined) console.log(totals);
-    // The test is meaningful only if the hard cases have occurred. Some seeds draw too few reads, so long runs make up for that.
+    // The test is meaningful only if the hard cases have occurred. Some seeds draw too few reads, so long runs make up
+    // for that.
     for (let seed = 1; seed <= 50 && totals.reads <= 100; seed++) run(seed, 3, 0, 4000);
     expect(totals.elections).toBeGreaterThan(150);
     expect(totals.committed).toBeGreaterThan(1000);

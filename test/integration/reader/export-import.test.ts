@@ -1,7 +1,12 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { type Imported, importMessages, planImport } from '../../../src/cli/messages/importer.ts';
-import { type ImportedMessage, type MessageLine, type Placed, parseLine } from '../../../src/cli/messages/message-line.ts';
+import {
+  type ImportedMessage,
+  type MessageLine,
+  type Placed,
+  parseLine,
+} from '../../../src/cli/messages/message-line.ts';
 import { cli } from '../../unit/cli/run.ts';
 import { dense, until } from '../e2e/test-cluster.ts';
 import { linesIn, SecureBroker } from './secure-broker.ts';
@@ -21,58 +26,72 @@ function saved(name: string, content: string | Uint8Array): string {
   return broker.path(name);
 }
 
-test('an export names the delayed messages that it lacks, and one that was run early is not delayed again', SLOW, async () => {
-  await create('leases');
-  const leases = broker.client.jobs('leases');
-  const deliverAt = Date.now() + 365 * 86_400_000;
-  const early = await leases.add('early', { deliverAt });
-  await leases.add('later', { deliverAt });
-  await leases.runNow(early);
+test(
+  'an export names the delayed messages that it lacks, and one that was run early is not delayed again',
+  SLOW,
+  async () => {
+    await create('leases');
+    const leases = broker.client.jobs('leases');
+    const deliverAt = Date.now() + 365 * 86_400_000;
+    const early = await leases.add('early', { deliverAt });
+    await leases.add('later', { deliverAt });
+    await leases.runNow(early);
 
-  const { stdout, stderr } = await broker.cli('message', 'export', 'leases');
-  expect(stderr).toMatch(/leases also has 1 delayed message.*log salvage --topic leases/);
-  expect(linesIn(stdout).map(({ body, deliverAtMs }) => [body, deliverAtMs])).toEqual([['early', undefined]]);
-  const offline = await broker.cli('message', 'export', 'leases', '--from', broker.path('data'));
-  expect(offline.stderr).toContain('may have delayed messages of leases');
-});
+    const { stdout, stderr } = await broker.cli('message', 'export', 'leases');
+    expect(stderr).toMatch(/leases also has 1 delayed message.*log salvage --topic leases/);
+    expect(linesIn(stdout).map(({ body, deliverAtMs }) => [body, deliverAtMs])).toEqual([['early', undefined]]);
+    const offline = await broker.cli('message', 'export', 'leases', '--from', broker.path('data'));
+    expect(offline.stderr).toContain('may have delayed messages of leases');
+  },
+);
 
-test('export and import keep every field and byte, and a directory gives the same lines as its cluster', SLOW, async () => {
-  await Promise.all([create('first', 3), create('second', 3)]);
-  const [topic, producer] = ['first', broker.client.producer({ compressType: 'zstd' })];
-  const properties = { b: '', 10: 'ten', näme: 'line\nbreak\u2028', ['__proto__']: 'own' };
-  await producer.send({
-    topic,
-    body: '\ufeff{"n":12345678901234567890}\r\n',
-    tag: 'paid',
-    keys: ['k1', 'k2'],
-    orderingKey: 'o',
-    properties,
-  });
-  await producer.send({ topic, body: Uint8Array.from(dense(256)) });
-  await producer.send({ topic, body: '' });
-  await producer.send({ topic, body: new Uint8Array(4 * 1024 * 1024 - 100) });
-  await Promise.all(dense(3_000).map((n) => producer.send({ topic, body: `${n}`.padEnd(500), keys: [`key-${n}`] })));
-  await producer.send({ topic, body: 'delayed', delayMs: 20 });
-  const tills = broker.client.transactionProducer({ group: 'tills', checkLocalTransaction: async () => 'unknown' });
-  await (await tills.begin({ topic, body: 'committed' })).commit();
-  await (await tills.begin({ topic, body: 'rolled back' })).rollback();
-  const count = async (): Promise<number> =>
-    (await broker.client.admin().topics([topic]))[0]?.queues.reduce((sum, queue) => sum + queue.maxOffset, 0) ?? 0;
-  await until('the delayed message', async () => (await count()) === 3_006);
+test(
+  'export and import keep every field and byte, and a directory gives the same lines as its cluster',
+  SLOW,
+  async () => {
+    await Promise.all([create('first', 3), create('second', 3)]);
+    const [topic, producer] = ['first', broker.client.producer({ compressType: 'zstd' })];
+    const properties = { b: '', 10: 'ten', näme: 'line\nbreak\u2028', ['__proto__']: 'own' };
+    await producer.send({
+      topic,
+      body: '\ufeff{"n":12345678901234567890}\r\n',
+      tag: 'paid',
+      keys: ['k1', 'k2'],
+      orderingKey: 'o',
+      properties,
+    });
+    await producer.send({ topic, body: Uint8Array.from(dense(256)) });
+    await producer.send({ topic, body: '' });
+    await producer.send({ topic, body: new Uint8Array(4 * 1024 * 1024 - 100) });
+    await Promise.all(dense(3_000).map((n) => producer.send({ topic, body: `${n}`.padEnd(500), keys: [`key-${n}`] })));
+    await producer.send({ topic, body: 'delayed', delayMs: 20 });
+    const tills = broker.client.transactionProducer({ group: 'tills', checkLocalTransaction: async () => 'unknown' });
+    await (await tills.begin({ topic, body: 'committed' })).commit();
+    await (await tills.begin({ topic, body: 'rolled back' })).rollback();
+    const count = async (): Promise<number> =>
+      (await broker.client.admin().topics([topic]))[0]?.queues.reduce((sum, queue) => sum + queue.maxOffset, 0) ?? 0;
+    await until('the delayed message', async () => (await count()) === 3_006);
 
-  const file = broker.path('first.jsonl');
-  expect(await broker.cli('message', 'export', topic, '--output', file)).toMatchObject({ exit: 0, stdout: '' });
-  const first = linesIn(readFileSync(file, 'utf8'));
-  expect(first.find(({ tag }) => tag === 'paid')).toMatchObject({ body: '\ufeff{"n":12345678901234567890}\r\n', properties });
-  expect(first.find(({ body }) => body === 'committed')?.systemProperties).toEqual({ PGROUP: 'tills' });
-  expect(first.find(({ body }) => body === 'delayed')?.deliverAtMs).toBeGreaterThan(0);
-  expect(await broker.cli('message', 'import', 'second', file)).toMatchObject({ exit: 0, stdout: 'imported 3,006 messages into second\n' });
-  expect((await broker.exported('second')).map(portable)).toEqual(first.map(portable));
-  expect((await broker.client.admin().queryMessages({ topic: 'second', key: 'k2' })).messages).toHaveLength(1);
+    const file = broker.path('first.jsonl');
+    expect(await broker.cli('message', 'export', topic, '--output', file)).toMatchObject({ exit: 0, stdout: '' });
+    const first = linesIn(readFileSync(file, 'utf8'));
+    expect(first.find(({ tag }) => tag === 'paid')).toMatchObject({
+      body: '\ufeff{"n":12345678901234567890}\r\n',
+      properties,
+    });
+    expect(first.find(({ body }) => body === 'committed')?.systemProperties).toEqual({ PGROUP: 'tills' });
+    expect(first.find(({ body }) => body === 'delayed')?.deliverAtMs).toBeGreaterThan(0);
+    expect(await broker.cli('message', 'import', 'second', file)).toMatchObject({
+      exit: 0,
+      stdout: 'imported 3,006 messages into second\n',
+    });
+    expect((await broker.exported('second')).map(portable)).toEqual(first.map(portable));
+    expect((await broker.client.admin().queryMessages({ topic: 'second', key: 'k2' })).messages).toHaveLength(1);
 
-  const offline = await broker.exported(topic, '--from', broker.path('data'));
-  expect(offline.toSorted((a, b) => a.queueId - b.queueId)).toEqual(first);
-});
+    const offline = await broker.exported(topic, '--from', broker.path('data'));
+    expect(offline.toSorted((a, b) => a.queueId - b.queueId)).toEqual(first);
+  },
+);
 
 test('times and filters select the same messages in a cluster and in a directory', SLOW, async () => {
   await create('timed');
@@ -93,7 +112,9 @@ test('times and filters select the same messages in a cluster and in a directory
   for (const from of [[], ['--from', broker.path('data')]]) {
     const within = await broker.exported('timed', '--since', String(since), '--until', String(until), ...from);
     expect(within).toEqual(whole.filter(({ storeTimeMs }) => storeTimeMs >= since && storeTimeMs <= until));
-    expect(await broker.exported('timed', '--filter', 'odd', ...from)).toEqual(whole.filter(({ tag }) => tag === 'odd'));
+    expect(await broker.exported('timed', '--filter', 'odd', ...from)).toEqual(
+      whole.filter(({ tag }) => tag === 'odd'),
+    );
     expect(await broker.exported('timed', '--filter', 'n < 2', ...from)).toEqual(whole.slice(0, 2));
   }
 });
@@ -102,7 +123,8 @@ test('files are read as editors save them, and a fault is found before anything 
   await create('saved');
   const text = '\r\n{"body":"één"}\r\n  \r\n{"body":"😀","tag":null}';
   const files = [text, `\ufeff${text}`, Buffer.from(`\ufeff${text}`, 'utf16le'), Buffer.from(text, 'utf16le').swap16()];
-  for (const content of files) expect((await broker.cli('message', 'import', 'saved', saved('in', content))).exit).toBe(0);
+  for (const content of files)
+    expect((await broker.cli('message', 'import', 'saved', saved('in', content))).exit).toBe(0);
   expect((await cli(['message', 'import', 'saved', '-'], broker.env, text)).exit).toBe(0);
   const faulty = saved('faulty', `${`{"body":"${'x'.repeat(1_000)}"}\n`.repeat(3_000)}\n{"body":"x","tags":"a"}\n`);
   expect(await broker.cli('message', 'import', 'saved', faulty)).toMatchObject({
@@ -118,15 +140,19 @@ test('files are read as editors save them, and a fault is found before anything 
   expect(new Set(lines.map(({ msgId }) => msgId)).size).toBe(10);
 });
 
-test('all bad lines are named before the first is sent, also from a pipe and if only the topic refuses them', SLOW, async () => {
-  await broker.client.admin().createTopic('ranked', { priorities: 2 });
-  const text = `${`{"body":"${'x'.repeat(1_000)}"}\n`.repeat(3_000)}{"body":"x","priority":2}\n{"body":1}\n`;
-  expect(await cli(['message', 'import', 'ranked', '-'], broker.env, text)).toMatchObject({
-    exit: 1,
-    stderr: expect.stringMatching(/line 3001: .*not 2.*\n.*line 3002: body/),
-  });
-  expect(await broker.exported('ranked')).toEqual([]);
-});
+test(
+  'all bad lines are named before the first is sent, also from a pipe and if only the topic refuses them',
+  SLOW,
+  async () => {
+    await broker.client.admin().createTopic('ranked', { priorities: 2 });
+    const text = `${`{"body":"${'x'.repeat(1_000)}"}\n`.repeat(3_000)}{"body":"x","priority":2}\n{"body":1}\n`;
+    expect(await cli(['message', 'import', 'ranked', '-'], broker.env, text)).toMatchObject({
+      exit: 1,
+      stderr: expect.stringMatching(/line 3001: .*not 2.*\n.*line 3002: body/),
+    });
+    expect(await broker.exported('ranked')).toEqual([]);
+  },
+);
 
 test('--new-ids replaces both ids of a message', SLOW, async () => {
   await create('ids');
@@ -157,13 +183,16 @@ test('an import that continues from any earlier progress stores nothing twice', 
     }
   }
   const saves: Imported[] = [await planImport(session, 'again', false)];
-  await expect(importMessages(session, saves[0] as Imported, input(180), async (now) => void saves.push(now))).rejects.toThrow(
-    'interrupted',
-  );
+  await expect(
+    importMessages(session, saves[0] as Imported, input(180), async (now) => void saves.push(now)),
+  ).rejects.toThrow('interrupted');
   expect(saves).toHaveLength(4);
   for (const from of saves) expect((await importMessages(session, from, input(), async () => {})).messages).toBe(250);
   const numbers = (await broker.exported('again')).map(({ body }) => Number(body));
-  expect(numbers).toEqual([...dense(250, 1).filter((n) => n >= 60 || n % 2 === 0), ...dense(59, 1).filter((n) => n % 2 === 1)]);
+  expect(numbers).toEqual([
+    ...dense(250, 1).filter((n) => n >= 60 || n % 2 === 0),
+    ...dense(59, 1).filter((n) => n % 2 === 1),
+  ]);
 });
 
 test('a refused import names the cause, and the same command continues it', SLOW, async () => {

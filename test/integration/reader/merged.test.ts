@@ -17,5 +17,7 @@ test('the messages from before a merge belong to the merged topic', { timeout: 1
   // Only a later write shows that the merge is committed.
   await admin.createTopic('other', { queues: 1 });
 
-  expect(await broker.exported('mails', '--from', broker.path('data'), '--incarnation', String(topicId))).toHaveLength(1);
+  expect(await broker.exported('mails', '--from', broker.path('data'), '--incarnation', String(topicId))).toHaveLength(
+    1,
+  );
 });

@@ -16,7 +16,8 @@ function archiveIn(name: string) {
   return { archiveUrl: join(directory, name), archiveKeyFile: 'none' };
 }
 
-const run = ({ endpoint }: OneBroker, command: string, input = '') => cli(command.split(' '), { LEDGERMQ_ENDPOINT: endpoint }, input);
+const run = ({ endpoint }: OneBroker, command: string, input = '') =>
+  cli(command.split(' '), { LEDGERMQ_ENDPOINT: endpoint }, input);
 
 async function succeeds(running: Promise<Ran>): Promise<Ran> {
   const ran = await running;
@@ -26,14 +27,27 @@ async function succeeds(running: Promise<Ran>): Promise<Ran> {
 
 /** Restores the broker group a. */
 function restore(clusterId: string, ...args: string[]): Promise<Ran> {
-  const places = ['--from', join(directory, 'archive'), '--data-dir', join(directory, clusterId), '--archive-key-file', 'none'];
+  const places = [
+    '--from',
+    join(directory, 'archive'),
+    '--data-dir',
+    join(directory, clusterId),
+    '--archive-key-file',
+    'none',
+  ];
   return succeeds(cli(['archive', 'restore', '--cluster-id', clusterId, '--broker-name', 'a', ...places, ...args]));
 }
 
 async function startRestored(clusterId: string, archive?: ReturnType<typeof archiveIn>): Promise<OneBroker> {
   const port = await freeBasePort('127.0.0.1', 1);
   await restore(clusterId, '--port', `${port}`, ...(archive ? ['--archive-url', archive.archiveUrl] : []));
-  return await OneBroker.start(() => ({ clusterId, brokerName: 'a', port, dataDir: join(directory, clusterId), ...archive }));
+  return await OneBroker.start(() => ({
+    clusterId,
+    brokerName: 'a',
+    port,
+    dataDir: join(directory, clusterId),
+    ...archive,
+  }));
 }
 
 beforeAll(async () => {
@@ -51,7 +65,8 @@ afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
 test('a drill of one broker group does not expect the other', LONG, async () => {
   await using drill = await startRestored('drill');
-  for (const command of ['cluster resume', 'cluster status', 'verify', 'topic list', 'group list']) await succeeds(run(drill, command));
+  for (const command of ['cluster resume', 'cluster status', 'verify', 'topic list', 'group list'])
+    await succeeds(run(drill, command));
   await succeeds(run(drill, 'definitions apply -', DEFINITIONS));
   await succeeds(run(drill, 'send mails --body new'));
   // It may be a real restore whose bucket does not exist yet.

@@ -28,7 +28,8 @@ import { MESSAGES, messageOf, QUEUES, queueOf } from '../upgrade/data-content.ts
 
 const SLOW = { timeout: 120_000 };
 const [FIRST] = RELEASES as readonly [Release, ...Release[]];
-const linesIn = (text: string): MessageLine[] => text.split('\n').flatMap((line) => (line === '' ? [] : [JSON.parse(line)]));
+const linesIn = (text: string): MessageLine[] =>
+  text.split('\n').flatMap((line) => (line === '' ? [] : [JSON.parse(line)]));
 const numberOf = ({ properties }: MessageLine): number => Number(properties['number']);
 
 function contentOf(directory: string): string {
@@ -62,29 +63,35 @@ function overwrite(path: string, position: number): void {
   closeSync(file);
 }
 
-test.each(RELEASES)('a directory of $name is inspected, exported and salvaged, and stays as it is', SLOW, async (release) => {
-  const data = unpackData(release, tempDisk().directory);
-  const ids = JSON.parse(readFileSync(join(import.meta.dirname, '../upgrade/builds', `${release.name}-data.json`), 'utf8'));
-  const before = contentOf(data);
-  const inspected = await cli(['log', 'inspect', data, '--json']);
-  expect(inspected.exit).toBe(0);
-  const [report] = JSON.parse(inspected.stdout).logs as [LogReport];
-  expect(report).toMatchObject({ gaps: [], faults: [], state: { featureLevel: release.level, openTransactions: 1 } });
-  expect(report.comparedSnapshots).toBeGreaterThan(0);
-  expect((await cli(['log', 'inspect', data])).stdout).toMatch(/^damage +none\n[\s\S]*^orders +\d+ +3 +4500 +0$/m);
+test.each(RELEASES)(
+  'a directory of $name is inspected, exported and salvaged, and stays as it is',
+  SLOW,
+  async (release) => {
+    const data = unpackData(release, tempDisk().directory);
+    const ids = JSON.parse(
+      readFileSync(join(import.meta.dirname, '../upgrade/builds', `${release.name}-data.json`), 'utf8'),
+    );
+    const before = contentOf(data);
+    const inspected = await cli(['log', 'inspect', data, '--json']);
+    expect(inspected.exit).toBe(0);
+    const [report] = JSON.parse(inspected.stdout).logs as [LogReport];
+    expect(report).toMatchObject({ gaps: [], faults: [], state: { featureLevel: release.level, openTransactions: 1 } });
+    expect(report.comparedSnapshots).toBeGreaterThan(0);
+    expect((await cli(['log', 'inspect', data])).stdout).toMatch(/^damage +none\n[\s\S]*^orders +\d+ +3 +4500 +0$/m);
 
-  const orders = linesIn((await cli(['message', 'export', 'orders', '--from', data])).stdout);
-  expect(orders).toHaveLength(MESSAGES);
-  expectAsSent(orders);
-  const letters = linesIn((await cli(['message', 'export', '%DLQ%strict', '--from', data])).stdout);
-  expect(letters).toMatchObject([{ msgId: ids.dead, topic: '%DLQ%strict', origin: { topic: 'features' } }]);
-  const salvaged = await cli(['log', 'salvage', data, '--topic', 'features']);
-  expect(linesIn(salvaged.stdout)).toContainEqual(
-    expect.objectContaining({ msgId: ids.delayed, offset: null, deliverAtMs: expect.any(Number) }),
-  );
-  expect(salvaged.stdout).not.toContain(ids.half);
-  expect(contentOf(data)).toBe(before);
-});
+    const orders = linesIn((await cli(['message', 'export', 'orders', '--from', data])).stdout);
+    expect(orders).toHaveLength(MESSAGES);
+    expectAsSent(orders);
+    const letters = linesIn((await cli(['message', 'export', '%DLQ%strict', '--from', data])).stdout);
+    expect(letters).toMatchObject([{ msgId: ids.dead, topic: '%DLQ%strict', origin: { topic: 'features' } }]);
+    const salvaged = await cli(['log', 'salvage', data, '--topic', 'features']);
+    expect(linesIn(salvaged.stdout)).toContainEqual(
+      expect.objectContaining({ msgId: ids.delayed, offset: null, deliverAtMs: expect.any(Number) }),
+    );
+    expect(salvaged.stdout).not.toContain(ids.half);
+    expect(contentOf(data)).toBe(before);
+  },
+);
 
 test('inspect shows which segments are compressed, and the sizes of their files', SLOW, async () => {
   const { disk, directory } = tempDisk();
@@ -101,13 +108,18 @@ test('inspect shows which segments are compressed, and the sizes of their files'
   expect(segments[0]?.sizeBytes).toBeGreaterThan(fileBytes);
   const rawBytes = statSync(join(data, 'commitlog', String(segmentBytes).padStart(20, '0'))).size;
   expect(segments[1]).toMatchObject({ compressed: false, fileBytes: rawBytes });
-  expect((await cli(['log', 'inspect', data])).stdout).toMatch(new RegExp(`FILE BYTES +COMPRESSED\\n.* ${fileBytes} +yes\\n.* no\\n`));
+  expect((await cli(['log', 'inspect', data])).stdout).toMatch(
+    new RegExp(`FILE BYTES +COMPRESSED\\n.* ${fileBytes} +yes\\n.* no\\n`),
+  );
 });
 
 test('after damage, salvage has no offsets until the next snapshot, and export refuses', SLOW, async () => {
   const data = unpackData(FIRST, tempDisk().directory);
   overwrite(join(data, 'commitlog', '0'.repeat(20)), 8_000_000);
-  expect(await cli(['log', 'inspect', data])).toMatchObject({ exit: 1, stdout: expect.stringMatching(/is damaged \(bodyChecksum\)/) });
+  expect(await cli(['log', 'inspect', data])).toMatchObject({
+    exit: 1,
+    stdout: expect.stringMatching(/is damaged \(bodyChecksum\)/),
+  });
   expect(await cli(['message', 'export', 'orders', '--from', data])).toMatchObject({
     exit: 1,
     stderr: expect.stringContaining('log salvage'),
@@ -134,7 +146,10 @@ test('a snapshot whose digest differs from the replayed state is named', SLOW, a
   const data = unpackData(FIRST, directory);
   const source = await DirectorySource.open(disk, data);
   const { meta, state } = (await source.loadSnapshot(source.snapshots[0] as Snapshot['meta'])) as Snapshot;
-  writeFileSync(join(data, 'snapshot', snapshotName(meta)), Buffer.concat([encodeSnapshotHeader({ ...meta, stateDigest: 1 }), state]));
+  writeFileSync(
+    join(data, 'snapshot', snapshotName(meta)),
+    Buffer.concat([encodeSnapshotHeader({ ...meta, stateDigest: 1 }), state]),
+  );
   expect(await cli(['log', 'inspect', data])).toMatchObject({
     exit: 1,
     stdout: expect.stringContaining('has the digest 1, but the log gives'),
@@ -144,7 +159,10 @@ test('a snapshot whose digest differs from the replayed state is named', SLOW, a
 test('without proof that its end is committed, export leaves it out and salvage marks it', SLOW, async () => {
   const data = unpackData(FIRST, tempDisk().directory);
   for (const name of ['meta.json', 'meta.copy']) rmSync(join(data, name), { force: true });
-  expect(await cli(['log', 'inspect', data])).toMatchObject({ exit: 1, stderr: expect.stringContaining('--broker-group') });
+  expect(await cli(['log', 'inspect', data])).toMatchObject({
+    exit: 1,
+    stderr: expect.stringContaining('--broker-group'),
+  });
   const exporting = ['message', 'export', 'orders', '--from', data, '--broker-group', 'a'];
   const exported = await cli(exporting);
   expect(exported.stderr).toContain('may not be committed');
@@ -162,5 +180,8 @@ test('the directory of a running replica is refused, and so is one that is no so
   expect(existsSync(join(directory, 'typo'))).toBe(false);
   writeFileSync(join(directory, 'meta.json'), '');
   using _ = await holdDirectory(directory);
-  expect(await cli(['log', 'inspect', directory])).toMatchObject({ exit: 1, stderr: expect.stringContaining('is in use') });
+  expect(await cli(['log', 'inspect', directory])).toMatchObject({
+    exit: 1,
+    stderr: expect.stringContaining('is in use'),
+  });
 });

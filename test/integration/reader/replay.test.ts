@@ -45,7 +45,9 @@ beforeAll(async () => {
     );
   await send(0);
   const dueMs = Date.now() + HOUR_MS;
-  const [kept, cancelled] = await Promise.all(['later', 'cancelled'].map((body) => producer.send({ topic, body, deliverAt: dueMs })));
+  const [kept, cancelled] = await Promise.all(
+    ['later', 'cancelled'].map((body) => producer.send({ topic, body, deliverAt: dueMs })),
+  );
   later = { msgId: kept?.msgId ?? '', dueMs };
   await admin.cancelDelayed(cancelled?.msgId ?? '', topic);
   await producer.send({ topic, body: 'by level', delayTimeLevel: 18 });
@@ -71,23 +73,38 @@ const replay = (...args: string[]): Promise<Ran> =>
 const committed = (topic: string): Promise<(number | null)[]> =>
   Promise.all([0, 1].map((queueId) => broker.client.pullConsumer().committed('billing', queue(topic, queueId))));
 
-test('a name that several topics had needs a choice, and a topic with messages is not created again', SLOW, async () => {
-  expect(await replay('--into', 'other')).toMatchObject({
-    exit: 2,
-    stderr: expect.stringMatching(`--incarnation ${incarnation} .*deleted`),
-  });
-  expect(await replay('--create', '--incarnation', incarnation)).toMatchObject({
-    exit: 1,
-    stderr: expect.stringContaining('exists and has messages'),
-  });
-  const untilMs = Math.max(...orders.map(({ storeTimeMs }) => storeTimeMs));
-  expect((await broker.exported('orders', ...from(), '--until', String(untilMs))).toSorted((a, b) => a.queueId - b.queueId)).toEqual(
-    orders,
-  );
-});
+test(
+  'a name that several topics had needs a choice, and a topic with messages is not created again',
+  SLOW,
+  async () => {
+    expect(await replay('--into', 'other')).toMatchObject({
+      exit: 2,
+      stderr: expect.stringMatching(`--incarnation ${incarnation} .*deleted`),
+    });
+    expect(await replay('--create', '--incarnation', incarnation)).toMatchObject({
+      exit: 1,
+      stderr: expect.stringContaining('exists and has messages'),
+    });
+    const untilMs = Math.max(...orders.map(({ storeTimeMs }) => storeTimeMs));
+    expect(
+      (await broker.exported('orders', ...from(), '--until', String(untilMs))).toSorted(
+        (a, b) => a.queueId - b.queueId,
+      ),
+    ).toEqual(orders);
+  },
+);
 
 test('a deleted topic comes back with its definition, messages, groups and delayed messages', SLOW, async () => {
-  const ran = await replay('--into', 'back', '--incarnation', incarnation, '--create', '--groups', '--waiting', '--json');
+  const ran = await replay(
+    '--into',
+    'back',
+    '--incarnation',
+    incarnation,
+    '--create',
+    '--groups',
+    '--waiting',
+    '--json',
+  );
   expect(JSON.parse(ran.stdout)).toMatchObject({ messages: 120, waiting: 2, groups: ['billing'] });
   expect(ran.stderr).toContain(`1 open transactions are not replayed:\n  ${half} of tills`);
   const admin = broker.client.admin();
@@ -99,57 +116,69 @@ test('a deleted topic comes back with its definition, messages, groups and delay
 });
 
 test('with a filter, a group gets all messages that it had not consumed', SLOW, async () => {
-  expect((await replay('--into', 'some', '--incarnation', incarnation, '--create', '--groups', '--filter', 'new')).exit).toBe(0);
+  expect(
+    (await replay('--into', 'some', '--incarnation', incarnation, '--create', '--groups', '--filter', 'new')).exit,
+  ).toBe(0);
   expect(await broker.exported('some')).toHaveLength(20);
   expect(await committed('some')).toEqual([0, 10]);
 });
 
-test('a replay skips segments without the topic, stops at a missing chunk, and continues without duplicates', SLOW, async () => {
-  const folder = join(archive, 'shop/a/20270101-000000-00001');
-  const chunkIn = (segment: number, at: number): string => {
-    const path = join(folder, String(segment * 2 ** 24).padStart(16, '0'));
-    return join(
-      path,
-      readdirSync(path)
-        .filter((name) => name !== 'state')
-        .sort()
-        .at(at) as string,
-    );
-  };
-  const hidden = [chunkIn(1, 0), chunkIn(2, 0)] as const;
-  renameSync(hidden[0], broker.path('hidden-0'));
-  const args = ['--into', 'resumed', '--incarnation', incarnation, '--create', '--groups'];
-  // A first run that may not send leaves its choices in the progress file.
-  await broker.client
-    .admin()
-    .users()
-    .create('maker', { password: 'top secret', permissions: [{ resource: 'Topic:*', actions: ['Create', 'Update', 'Get'] }] });
-  await broker.login('maker', 'maker', broker.path('password'));
-  expect(await replay(...args, '--context', 'maker')).toMatchObject({
-    exit: 1,
-    stderr: expect.stringContaining('resumed cannot be read yet'),
-  });
-  renameSync(hidden[1], broker.path('hidden-1'));
-  expect(await replay(...args)).toMatchObject({
-    exit: 1,
-    stderr: expect.stringMatching(/^[1-9]\d* messages are replayed[\s\S]*damaged or missing/m),
-  });
-  renameSync(broker.path('hidden-1'), hidden[1]);
-  expect(await replay(...args)).toMatchObject({ exit: 0, stdout: expect.stringContaining('replayed 120 messages') });
-  expect((await broker.exported('resumed')).map(portable)).toEqual(orders.map(portable));
-  expect([await committed('resumed'), existsSync(broker.path('progress'))]).toEqual([[45, 60], false]);
-  expect((await broker.cli('log', 'inspect', ...from().slice(1))).exit).toBe(1);
-  renameSync(broker.path('hidden-0'), hidden[0]);
-  expect(await broker.cli('log', 'inspect', ...from().slice(1))).toMatchObject({
-    exit: 0,
-    stdout: expect.stringContaining('2 snapshots agree'),
-  });
-});
+test(
+  'a replay skips segments without the topic, stops at a missing chunk, and continues without duplicates',
+  SLOW,
+  async () => {
+    const folder = join(archive, 'shop/a/20270101-000000-00001');
+    const chunkIn = (segment: number, at: number): string => {
+      const path = join(folder, String(segment * 2 ** 24).padStart(16, '0'));
+      return join(
+        path,
+        readdirSync(path)
+          .filter((name) => name !== 'state')
+          .sort()
+          .at(at) as string,
+      );
+    };
+    const hidden = [chunkIn(1, 0), chunkIn(2, 0)] as const;
+    renameSync(hidden[0], broker.path('hidden-0'));
+    const args = ['--into', 'resumed', '--incarnation', incarnation, '--create', '--groups'];
+    // A first run that may not send leaves its choices in the progress file.
+    await broker.client
+      .admin()
+      .users()
+      .create('maker', {
+        password: 'top secret',
+        permissions: [{ resource: 'Topic:*', actions: ['Create', 'Update', 'Get'] }],
+      });
+    await broker.login('maker', 'maker', broker.path('password'));
+    expect(await replay(...args, '--context', 'maker')).toMatchObject({
+      exit: 1,
+      stderr: expect.stringContaining('resumed cannot be read yet'),
+    });
+    renameSync(hidden[1], broker.path('hidden-1'));
+    expect(await replay(...args)).toMatchObject({
+      exit: 1,
+      stderr: expect.stringMatching(/^[1-9]\d* messages are replayed[\s\S]*damaged or missing/m),
+    });
+    renameSync(broker.path('hidden-1'), hidden[1]);
+    expect(await replay(...args)).toMatchObject({ exit: 0, stdout: expect.stringContaining('replayed 120 messages') });
+    expect((await broker.exported('resumed')).map(portable)).toEqual(orders.map(portable));
+    expect([await committed('resumed'), existsSync(broker.path('progress'))]).toEqual([[45, 60], false]);
+    expect((await broker.cli('log', 'inspect', ...from().slice(1))).exit).toBe(1);
+    renameSync(broker.path('hidden-0'), hidden[0]);
+    expect(await broker.cli('log', 'inspect', ...from().slice(1))).toMatchObject({
+      exit: 0,
+      stdout: expect.stringContaining('2 snapshots agree'),
+    });
+  },
+);
 
 test('a wrong key is named, and one of several histories must be chosen', SLOW, async () => {
   expect((await broker.cli('log', 'inspect', archive)).stderr).toContain('is encrypted with another key');
   await archiveNow('20270102-000000-00001');
   const exporting = ['message', 'export', 'some', ...from()];
-  expect(await broker.cli(...exporting)).toMatchObject({ exit: 2, stderr: expect.stringContaining('choose one with --history') });
+  expect(await broker.cli(...exporting)).toMatchObject({
+    exit: 2,
+    stderr: expect.stringContaining('choose one with --history'),
+  });
   expect(await broker.exported('some', ...from(), '--history', '20270102-000000-00001')).toHaveLength(20);
 });

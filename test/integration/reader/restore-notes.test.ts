@@ -21,9 +21,18 @@ afterAll(() => broker?.stop());
 
 /** Restores to a volume with 1,000 MiB beside its reserve. */
 async function restore(usedMib: number, ...flags: string[]): Promise<Ran> {
-  const space = vi.spyOn(NodeDisk.prototype, 'space').mockResolvedValue({ totalBytes: 1_032 * MIB, freeBytes: (1_032 - usedMib) * MIB });
+  const space = vi
+    .spyOn(NodeDisk.prototype, 'space')
+    .mockResolvedValue({ totalBytes: 1_032 * MIB, freeBytes: (1_032 - usedMib) * MIB });
   onTestFinished(() => space.mockRestore());
-  const settings = ['--cluster-id', 'drill', '--segment-bytes', '16MiB', '--data-dir', broker.path(`restored-${usedMib}`)];
+  const settings = [
+    '--cluster-id',
+    'drill',
+    '--segment-bytes',
+    '16MiB',
+    '--data-dir',
+    broker.path(`restored-${usedMib}`),
+  ];
   const ran = await cli(['archive', 'restore', '--from', broker.path('archive'), '--json', ...settings, ...flags]);
   expect(ran, ran.stderr).toMatchObject({ exit: 0 });
   return ran;

@@ -11,9 +11,13 @@ import { OneBroker } from '../../unit/server/one-broker.ts';
 
 const PASSWORD = 'top secret';
 
-export const linesIn = (text: string): MessageLine[] => text.split('\n').flatMap((line) => (line === '' ? [] : [JSON.parse(line)]));
+export const linesIn = (text: string): MessageLine[] =>
+  text.split('\n').flatMap((line) => (line === '' ? [] : [JSON.parse(line)]));
 
-/** A broker in this process that requires TLS and logins, with a client and a command line that log in as its administrator. */
+/**
+ * A broker in this process that requires TLS and logins, with a client and a command line that log in as its
+ * administrator.
+ */
 export class SecureBroker {
   readonly broker: OneBroker;
   readonly client: LedgerClient;
@@ -23,11 +27,18 @@ export class SecureBroker {
     this.broker = broker;
     const endpoints = `wss://127.0.0.1:${broker.port}`;
     const ca = this.path('ca.pem');
-    this.client = new LedgerClient({ endpoints, tls: { ca }, credentials: { user: 'admin', password: PASSWORD }, logger: false });
+    this.client = new LedgerClient({
+      endpoints,
+      tls: { ca },
+      credentials: { user: 'admin', password: PASSWORD },
+      logger: false,
+    });
     this.env = { XDG_CONFIG_HOME: this.path('contexts'), LEDGERMQ_CONTEXT: 'test' };
   }
 
-  static async start(more: (directory: string) => Readonly<Record<string, string | number>> = () => ({})): Promise<SecureBroker> {
+  static async start(
+    more: (directory: string) => Readonly<Record<string, string | number>> = () => ({}),
+  ): Promise<SecureBroker> {
     const ca = authority();
     const { cert, key } = ca.issue({ names: ['127.0.0.1'] });
     const broker = await OneBroker.start((directory) => {
@@ -41,7 +52,14 @@ export class SecureBroker {
         tlsKeyFile: file('key.pem', key),
         adminPasswordFile: file('password', PASSWORD),
       };
-      return { ...files, clientTls: 'required', clientAccess: 'enforce', rocketmqClients: 'off', dashboard: 'off', ...more(directory) };
+      return {
+        ...files,
+        clientTls: 'required',
+        clientAccess: 'enforce',
+        rocketmqClients: 'off',
+        dashboard: 'off',
+        ...more(directory),
+      };
     });
     const secure = new SecureBroker(broker);
     await secure.login('test', 'admin', secure.path('password'));
@@ -51,7 +69,16 @@ export class SecureBroker {
   /** Saves a context for `--context`. */
   async login(name: string, user: string, passwordFile: string): Promise<void> {
     const where = ['--endpoint', `wss://127.0.0.1:${this.broker.port}`, '--ca-file', this.path('ca.pem')];
-    const { exit, stderr } = await this.cli('context', 'set', name, ...where, '--user', user, '--password-file', passwordFile);
+    const { exit, stderr } = await this.cli(
+      'context',
+      'set',
+      name,
+      ...where,
+      '--user',
+      user,
+      '--password-file',
+      passwordFile,
+    );
     if (exit !== 0) throw new Error(stderr);
   }
 

@@ -33,12 +33,15 @@ function readOnly(disk: SimDisk, flips: readonly number[] = []): Disk {
     if (!disk.exists(path)) throw new DiskError('ENOENT', 'open', path);
     const base = path.includes('/commitlog/') ? Number.parseInt(basename(path), 10) : Number.NaN;
     const offsets = flips.map((flip) => flip - base).filter((offset) => offset >= 0 && offset < config.segmentBytes);
-    const inSegment = path.endsWith(COMPRESSED) ? offsets.map((offset) => rowAt(Math.floor(offset / FRAME_BYTES))) : offsets;
+    const inSegment = path.endsWith(COMPRESSED)
+      ? offsets.map((offset) => rowAt(Math.floor(offset / FRAME_BYTES)))
+      : offsets;
     const changed = path === RING ? copiesOf(disk, flips) : inSegment;
     const read = async (into: Uint8Array, position: number): Promise<number> => {
       const bytes = disk.peek(path, position, Math.max(0, Math.min(into.length, disk.visibleSize(path) - position)));
       into.set(bytes);
-      for (const at of changed.map((offset) => offset - position)) if (at >= 0 && at < bytes.length) into[at] = ~(bytes[at] as number);
+      for (const at of changed.map((offset) => offset - position))
+        if (at >= 0 && at < bytes.length) into[at] = ~(bytes[at] as number);
       return bytes.length;
     };
     return { read, sizeBytes: async () => disk.visibleSize(path), close: async () => {} };
@@ -48,7 +51,9 @@ function readOnly(disk: SimDisk, flips: readonly number[] = []): Disk {
 
 /** Offsets of the ring's records that would hide the flips. */
 function copiesOf(disk: SimDisk, flips: readonly number[]): number[] {
-  const copies = recordsOn(disk).filter(({ position, endPosition }) => flips.some((flip) => position <= flip && flip < endPosition));
+  const copies = recordsOn(disk).filter(({ position, endPosition }) =>
+    flips.some((flip) => position <= flip && flip < endPosition),
+  );
   return copies.map(({ offset }) => offset);
 }
 
@@ -82,7 +87,12 @@ async function all(batches: AsyncIterable<FoundBatch>): Promise<Read[]> {
   return found;
 }
 
-const placed = ({ queue, offset, identity, fingerprint }: Pick<Read, 'queue' | 'offset' | 'identity' | 'fingerprint'>): string =>
+const placed = ({
+  queue,
+  offset,
+  identity,
+  fingerprint,
+}: Pick<Read, 'queue' | 'offset' | 'identity' | 'fingerprint'>): string =>
   `${queue}@${offset} ${identity} ${fingerprint}`;
 
 async function expectExport(source: LogSource, log: GroupLog): Promise<void> {
@@ -91,7 +101,9 @@ async function expectExport(source: LogSource, log: GroupLog): Promise<void> {
     const exported = incarnation === undefined ? [] : await all(new TopicMessages(source, incarnation).read({}));
     for (const [queue, { minOffset, messages }] of [...log].filter(([name]) => name.split('/')[1] === topic)) {
       // The files may have older messages than the queue, and the group has gone on since the pull.
-      const same = exported.filter((one) => one.queue === queue && one.offset >= minOffset && one.offset < minOffset + messages.length);
+      const same = exported.filter(
+        (one) => one.queue === queue && one.offset >= minOffset && one.offset < minOffset + messages.length,
+      );
       expect(same.map(placed)).toEqual(messages.map(placed));
     }
   }
@@ -107,7 +119,9 @@ async function expectSalvage(disk: SimDisk, intact: LogSource, prng: Prng): Prom
   const hit = [prng.pick(early), prng.pick(groups)];
   const flips = hit.map(({ position, sizeBytes }) => position + prng.between(0, sizeBytes - 1));
   // In a compressed segment, a flip costs its whole frame.
-  for (const flip of flips.filter((one) => !disk.exists(`${DATA_DIR}/commitlog/${segmentName(baseOf(one, config.segmentBytes))}`))) {
+  for (const flip of flips.filter(
+    (one) => !disk.exists(`${DATA_DIR}/commitlog/${segmentName(baseOf(one, config.segmentBytes))}`),
+  )) {
     const from = baseOf(flip, FRAME_BYTES);
     for await (const { header } of intact.groups(baseOf(flip, config.segmentBytes), from + FRAME_BYTES))
       if (header.position + header.sizeBytes > from) hit.push(header);
@@ -123,7 +137,8 @@ async function expectSalvage(disk: SimDisk, intact: LogSource, prng: Prng): Prom
   const isHit = ({ groupPosition }: Read): boolean => hit.some(({ position }) => position === groupPosition);
   // Retained messages are known only from the last state, and their cursors have no position.
   const missing = whole.filter(
-    (one) => !identities.has(one.identity) && !isHit(one) && groups.some(({ position }) => position === one.groupPosition),
+    (one) =>
+      !identities.has(one.identity) && !isHit(one) && groups.some(({ position }) => position === one.groupPosition),
   );
   expect(missing.length).toBeLessThanOrEqual(salvage.batches.lostMessages);
   // No half message that was rolled back appears, nor any other that the log does not have as a message.

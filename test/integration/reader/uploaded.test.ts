@@ -5,7 +5,9 @@ import { History } from '../../../src/archive/history.ts';
 import { openArchive } from '../../../src/cli/input/archive-flags.ts';
 import { SecureBroker } from './secure-broker.ts';
 
-test('an archive that a broker has uploaded is exported, replayed and verified in depth', { timeout: 180_000 }, async () => {
+test('an archive that a broker has uploaded is exported, replayed and verified in depth', {
+  timeout: 180_000,
+}, async () => {
   const broker = await SecureBroker.start((directory) => {
     mkdirSync(join(directory, 'archive'));
     return { archiveUrl: join(directory, 'archive'), archiveKeyFile: 'none' };
@@ -23,7 +25,10 @@ test('an archive that a broker has uploaded is exported, replayed and verified i
   expect((await broker.cli('archive', 'sync')).exit).toBe(0);
 
   expect(await broker.exported('orders', ...from)).toEqual(orders);
-  expect((await broker.cli('archive', 'replay', 'orders', ...from, '--create', '--progress-file', broker.path('progress'))).exit).toBe(0);
+  expect(
+    (await broker.cli('archive', 'replay', 'orders', ...from, '--create', '--progress-file', broker.path('progress')))
+      .exit,
+  ).toBe(0);
   expect(await broker.exported('orders')).toMatchObject(orders.map(({ msgId, offset }) => ({ msgId, offset })));
   const verified = await broker.cli('archive', 'verify', ...from, '--deep', '--json');
   expect(JSON.parse(verified.stdout)).toMatchObject({ histories: [{ problems: [], comparedSnapshots: 1 }] });

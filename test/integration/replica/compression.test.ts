@@ -44,32 +44,38 @@ test('old segments are compressed when the last replica is upgraded, and not bef
 });
 
 const DAMAGES: Record<string, (disk: SimDisk, path: string) => unknown> = {
-  flipped: (disk, path) => disk.damage(path, disk.visibleSize(path) >> 1, (bytes) => bytes.fill(~(bytes[0] as number)), 1),
+  flipped: (disk, path) =>
+    disk.damage(path, disk.visibleSize(path) >> 1, (bytes) => bytes.fill(~(bytes[0] as number)), 1),
   cut: (disk, path) => disk.shorten(path, disk.visibleSize(path) >> 1),
   emptied: (disk, path) => disk.shorten(path, 0),
   missing: (disk, path) => disk.names.remove(path),
 };
 
-test.each(Object.entries(DAMAGES))('%s files are repaired from a peer, and only few are raw at a time', async (_, damage) => {
-  const group = await loaded(16_000);
-  group.kill(3);
-  const paths = compressed(group.disk(3));
-  expect(paths.length).toBeGreaterThan(9);
-  for (const path of paths) damage(group.disk(3), path);
-  group.start(3, ALL);
-  // Two are those at the log's end.
-  expect(await watched(group, 20_000)).toBeLessThanOrEqual(5);
-  expect(group.events.get(3)).not.toContain('directory set aside');
-  expect(compressed(group.disk(3))).toEqual(compressed(group.disk(1)));
-  expect(filesOf(group.disk(3))).toEqual(filesOf(group.disk(1)));
-});
+test.each(Object.entries(DAMAGES))(
+  '%s files are repaired from a peer, and only few are raw at a time',
+  async (_, damage) => {
+    const group = await loaded(16_000);
+    group.kill(3);
+    const paths = compressed(group.disk(3));
+    expect(paths.length).toBeGreaterThan(9);
+    for (const path of paths) damage(group.disk(3), path);
+    group.start(3, ALL);
+    // Two are those at the log's end.
+    expect(await watched(group, 20_000)).toBeLessThanOrEqual(5);
+    expect(group.events.get(3)).not.toContain('directory set aside');
+    expect(compressed(group.disk(3))).toEqual(compressed(group.disk(1)));
+    expect(filesOf(group.disk(3))).toEqual(filesOf(group.disk(1)));
+  },
+);
 
 test('replicas that have each lost another frame of a segment repair each other', async () => {
   const group = await loaded(5000);
   const before = filesOf(group.disk(1));
   const path = compressed(group.disk(1))[0] as string;
   for (const id of ALL)
-    group.disk(id).damage(path, Math.floor((group.disk(id).visibleSize(path) * (id + 0.6)) / 4), (bytes) => bytes.fill(7), 8);
+    group
+      .disk(id)
+      .damage(path, Math.floor((group.disk(id).visibleSize(path) * (id + 0.6)) / 4), (bytes) => bytes.fill(7), 8);
   await group.pass(20_000);
   for (const id of ALL) expect(filesOf(group.disk(id))).toEqual(before);
 });

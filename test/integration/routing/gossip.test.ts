@@ -65,7 +65,8 @@ describe('gossip among 30 brokers', () => {
       });
       const waiting = new Set(nodes);
       const startMs = world.nowMs;
-      const known = (other: Node): boolean => other.routing.gossip.table.groups.get(node.options.brokerName)?.record.term === 10 + change;
+      const known = (other: Node): boolean =>
+        other.routing.gossip.table.groups.get(node.options.brokerName)?.record.term === 10 + change;
       world.until(10_000, () => {
         for (const other of waiting) {
           if (!known(other)) continue;
@@ -90,7 +91,8 @@ describe('gossip among 30 brokers', () => {
       const waiting = new Set(nodes.filter((node) => node !== gone));
       // The replicas of its group have connections to it, so they notice the reset.
       if (evidence === 'reset') {
-        for (const node of waiting) if (node.options.brokerName === gone.options.brokerName) node.routing.suspect(gone.options, 'reset');
+        for (const node of waiting)
+          if (node.options.brokerName === gone.options.brokerName) node.routing.suspect(gone.options, 'reset');
       }
       world.until(30_000, () => {
         for (const node of waiting) {
@@ -132,7 +134,8 @@ describe('gossip at the bounds', () => {
     const { world, nodes } = live(300, 21);
     const [first] = nodes as [Node];
     first.routing.publishBroker({ term: 99 });
-    const known = (node: Node): boolean => node === first || node.routing.gossip.members.get('g00/1')?.record.term === 99;
+    const known = (node: Node): boolean =>
+      node === first || node.routing.gossip.members.get('g00/1')?.record.term === 99;
     expect(world.until(10_000, () => nodes.every(known))).toBe(true);
   });
 
@@ -151,9 +154,21 @@ describe('gossip at the bounds', () => {
     const { world, nodes } = live(6, 23);
     const [seed] = nodes as [Node];
     for (let visit = 0; visit < 90; visit++) {
-      const guest = new Node(world, { brokerName: `v${visit}`, replicaId: 1, seeds: [{ host: seed.name, port: PORT }] });
+      const guest = new Node(world, {
+        brokerName: `v${visit}`,
+        replicaId: 1,
+        seeds: [{ host: seed.name, port: PORT }],
+      });
       guest.start();
-      guest.routing.publishGroup({ brokerName: `v${visit}`, term: 1, configVersion: 0, logIndex: 1, leader: 1, voters: [], learners: [] });
+      guest.routing.publishGroup({
+        brokerName: `v${visit}`,
+        term: 1,
+        configVersion: 0,
+        logIndex: 1,
+        leader: 1,
+        voters: [],
+        learners: [],
+      });
       world.run(5_000);
       if (visit % 2 === 0) guest.routing.stop();
       guest.crash();
@@ -197,7 +212,9 @@ describe('gossip at the bounds', () => {
     const { world, nodes } = live(9, 25);
     const left = new Set(nodes.slice(0, 3));
     world.passes = (from, to) => left.has(from) === left.has(to);
-    expect(world.until(30_000, () => nodes.every((node) => node.routing.gossip.liveCount === (left.has(node) ? 3 : 6)))).toBe(true);
+    expect(
+      world.until(30_000, () => nodes.every((node) => node.routing.gossip.liveCount === (left.has(node) ? 3 : 6))),
+    ).toBe(true);
     world.run(60_000);
     world.passes = () => true;
     expect(world.until(10_000, () => nodes.every((node) => node.routing.gossip.liveCount === 9))).toBe(true);
@@ -215,7 +232,8 @@ describe('gossip at the bounds', () => {
     emptied.generation = 0;
     emptied.start();
     emptied.routing.publishBroker({ term: 44 });
-    const known = (node: Node): boolean => node === emptied || node.routing.gossip.members.get('g00/2')?.record.term === 44;
+    const known = (node: Node): boolean =>
+      node === emptied || node.routing.gossip.members.get('g00/2')?.record.term === 44;
     expect(world.until(10_000, () => nodes.every(known))).toBe(true);
     // The generation is stored for the next start.
     expect(emptied.generation).toBe(7);
@@ -247,7 +265,8 @@ describe('gossip at the bounds', () => {
       seeds.push({ host: node.host, port: PORT });
       return node;
     });
-    for (const node of nodes) node.start({ own: { brokerName: node.options.brokerName, replicaId: 1, ...broker(node.host) } });
+    for (const node of nodes)
+      node.start({ own: { brokerName: node.options.brokerName, replicaId: 1, ...broker(node.host) } });
     const [one, other] = nodes as [Node, Node];
     const meet = (): boolean => one.sees(other) === 'alive' && other.sees(one) === 'alive';
     expect(world.until(5_000, meet)).toBe(true);
@@ -276,7 +295,12 @@ describe('gossip at the bounds', () => {
 
   test('unauthenticated senders are not heard: another secret, another cluster, damaged bytes', () => {
     const { world, nodes } = live(3, 27);
-    const stranger = new Node(world, { brokerName: 'x', replicaId: 1, seeds: [{ host: 'g00-1', port: PORT }], secret: 'guessed' });
+    const stranger = new Node(world, {
+      brokerName: 'x',
+      replicaId: 1,
+      seeds: [{ host: 'g00-1', port: PORT }],
+      secret: 'guessed',
+    });
     const foreign = new Node(world, { brokerName: 'y', replicaId: 1, seeds: [{ host: 'g00-1', port: PORT }] });
     stranger.start();
     foreign.start({ clusterId: 'other' });
@@ -305,7 +329,9 @@ describe('routes from gossip', () => {
     const { world, nodes } = live(9, 28);
     const [a1, , , , b2] = nodes as [Node, Node, Node, Node, Node];
     const heard: string[] = [];
-    b2.routing.onChange(({ topics, deletedTopics }) => heard.push(...topics.map(({ version }) => `v${version}`), ...deletedTopics));
+    b2.routing.onChange(({ topics, deletedTopics }) =>
+      heard.push(...topics.map(({ version }) => `v${version}`), ...deletedTopics),
+    );
     const applied: string[] = [];
     b2.routing.onTopic(({ brokerName, record }) => applied.push(`${brokerName} ${record.version}`));
     a1.routing.publishBroker({ role: 'leader', term: 3 });
@@ -324,7 +350,14 @@ describe('routes from gossip', () => {
     });
     expect(brokers.length).toBe(3);
     expect(topics).toEqual([
-      { topic: 'orders', topicId: 77, version: 2, perm: 4, messageType: 'normal', placement: [{ brokerName: 'g00', queues: 4 }] },
+      {
+        topic: 'orders',
+        topicId: 77,
+        version: 2,
+        perm: 4,
+        messageType: 'normal',
+        placement: [{ brokerName: 'g00', queues: 4 }],
+      },
     ]);
     expect(applied.at(-1)).toBe('g00 2');
     a1.routing.publishTopic(topic({ version: 3, deleted: true }), 20);
@@ -350,8 +383,21 @@ describe('routes from gossip', () => {
       expect(heard).toMatchObject({ state: 'alive', self: false });
       expect(heard?.broker).toEqual({
         ...{ brokerName: 'g00', replicaId: 1, version: own.record.version, incarnation: 'g00-1-directory' },
-        ...{ endpoint: 'ws://g00-1:7460', admin: 'http://g00-1:7462', address: { host: 'g00-1', port: PORT }, machine: 'g00-1' },
-        ...{ perm: 4, role: 'leader', term: 3, featureLevel: SIGNING_LEVEL, belowReserve: true, lagging: true, priority: 0 },
+        ...{
+          endpoint: 'ws://g00-1:7460',
+          admin: 'http://g00-1:7462',
+          address: { host: 'g00-1', port: PORT },
+          machine: 'g00-1',
+        },
+        ...{
+          perm: 4,
+          role: 'leader',
+          term: 3,
+          featureLevel: SIGNING_LEVEL,
+          belowReserve: true,
+          lagging: true,
+          priority: 0,
+        },
       });
     }
     const saidMs = [world.nowMs];
@@ -397,13 +443,22 @@ describe('routes from gossip', () => {
       const [leader] = group as [Node];
       const voters = group.map(({ host, options }) => ({ replicaId: options.replicaId, host, port: PORT }));
       const { brokerName } = leader.options;
-      leader.routing.publishGroup({ brokerName, term: 2, configVersion: 1, logIndex: 5, leader: 1, voters, learners: [] });
+      leader.routing.publishGroup({
+        brokerName,
+        term: 2,
+        configVersion: 1,
+        logIndex: 5,
+        leader: 1,
+        voters,
+        learners: [],
+      });
     }
     world.run(2_000);
     for (const node of a) node.crash();
     world.passes = (from, to) => b.includes(from) === b.includes(to);
     world.run(DEAD_RETENTION_MS + 60_000);
-    const meet = (): boolean => b.every((one) => c.every((other) => one.sees(other) === 'alive' && other.sees(one) === 'alive'));
+    const meet = (): boolean =>
+      b.every((one) => c.every((other) => one.sees(other) === 'alive' && other.sees(one) === 'alive'));
     expect(meet()).toBe(false);
     world.passes = () => true;
     expect(world.until(60_000, meet)).toBe(true);
@@ -420,7 +475,9 @@ describe('routes from gossip', () => {
     a1.routing.publishTopic(topic({ incarnation: 900 }), 11);
     world.run(2_000);
     expect(nodes.map((node) => node.routing.topicConflicts)).toEqual([0, 0, 0, 0, 0, 0]);
-    expect(nodes.map((node) => node.routing.route(['orders']).topics[0]?.topicId)).toEqual([900, 900, 900, 900, 900, 900]);
+    expect(nodes.map((node) => node.routing.route(['orders']).topics[0]?.topicId)).toEqual([
+      900, 900, 900, 900, 900, 900,
+    ]);
   });
 
   test('two topics of one name: an alarm, and the same one of them is routed to by all', () => {
@@ -431,10 +488,15 @@ describe('routes from gossip', () => {
     a1.routing.publishTopic(topic({ incarnation: 900 }), 10);
     b1.routing.publishTopic(topic({ incarnation: 100, placement: [{ brokerName: 'g01', queues: 2 }] }), 11);
     world.run(2_000);
-    expect(nodes.map((node) => node.routing.route(['orders']).topics[0]?.topicId)).toEqual([100, 100, 100, 100, 100, 100]);
+    expect(nodes.map((node) => node.routing.route(['orders']).topics[0]?.topicId)).toEqual([
+      100, 100, 100, 100, 100, 100,
+    ]);
     expect(nodes.every((node) => node.events.some(({ name }) => name === 'topic incarnation conflict'))).toBe(true);
     expect(nodes.map((node) => node.routing.topicConflicts)).toEqual([1, 1, 1, 1, 1, 1]);
-    b1.routing.publishTopic(topic({ incarnation: 100, version: 2, deleted: true, placement: [{ brokerName: 'g01', queues: 2 }] }), 12);
+    b1.routing.publishTopic(
+      topic({ incarnation: 100, version: 2, deleted: true, placement: [{ brokerName: 'g01', queues: 2 }] }),
+      12,
+    );
     world.run(2_000);
     expect(nodes.map((node) => node.routing.topicConflicts)).toEqual([0, 0, 0, 0, 0, 0]);
   });
@@ -446,8 +508,12 @@ describe('routes from gossip', () => {
     const others = Array.from({ length: 59 }, (_, at) => ({ brokerName: `group-${'x'.repeat(40)}-${at}`, queues: 8 }));
     const placement = [{ brokerName: 'g00', queues: 8 }, ...others];
     a1.routing.publishTopic(topic({ placement }), 10);
-    expect(world.until(10_000, () => nodes.every((node) => node.routing.route(['orders']).topics.length === 1))).toBe(true);
-    expect(nodes.map((node) => node.routing.route(['orders']).topics[0]?.placement.length)).toEqual([60, 60, 60, 60, 60, 60]);
+    expect(world.until(10_000, () => nodes.every((node) => node.routing.route(['orders']).topics.length === 1))).toBe(
+      true,
+    );
+    expect(nodes.map((node) => node.routing.route(['orders']).topics[0]?.placement.length)).toEqual([
+      60, 60, 60, 60, 60, 60,
+    ]);
     const huge = Array.from({ length: 500 }, (_, at) => ({ brokerName: `group-${'x'.repeat(40)}-${at}`, queues: 8 }));
     a1.routing.publishTopic(topic({ name: 'huge', placement: huge }), 11);
     expect(a1.events.map(({ name }) => name)).toContain('topic record refused');
@@ -460,6 +526,8 @@ describe('routes from gossip', () => {
     a1.routing.setLeader(1, 1);
     for (let at = 0; at < 10_000; at++) a1.routing.publishTopic(topic({ name: `t${at}`, incarnation: at + 1 }), at);
     a3.start();
-    expect(world.until(60_000, () => [a2, a3].every((node) => node.routing.gossip.table.topicRows === 10_000))).toBe(true);
+    expect(world.until(60_000, () => [a2, a3].every((node) => node.routing.gossip.table.topicRows === 10_000))).toBe(
+      true,
+    );
   });
 });

@@ -56,7 +56,8 @@ function start(seed: number, options: Partial<NodeOptions> = {}, level = NEWEST_
 
 function put({ brokers }: Groups, at: number, ...users: UserRecord[]): void {
   const broker = brokers[at] as BrokerHarness;
-  for (const user of users) expect(broker.machine.users.handle({ type: 'userPut', user: packUser(user), repairs: false }).error).toBe(0);
+  for (const user of users)
+    expect(broker.machine.users.handle({ type: 'userPut', user: packUser(user), repairs: false }).error).toBe(0);
 }
 
 function records({ brokers }: Groups, name: string): (UserRecord | undefined)[] {
@@ -73,16 +74,25 @@ function repaired({ world, brokers }: Groups, forMs = REPAIRED_MS): boolean {
 }
 
 describe('users in gossip', () => {
-  test.each(seedsOr([1, 2, 3]))('groups that were away get what they missed, also with a fifth of the datagrams lost, seed %i', (seed) => {
-    const groups = start(seed);
-    groups.world.loss = 0.2;
-    put(groups, 0, LARGE, userOf('gone', { version: 2, deleted: true }), userOf('till', { version: 2, enabled: false }));
-    put(groups, 1, userOf('gone'), userOf('till', { version: 2 }), userOf('audit'));
-    expect(repaired(groups)).toBe(true);
-    expect(records(groups, 'billing')).toEqual([LARGE, LARGE, LARGE]);
-    expect(records(groups, 'gone').map((user) => user?.deleted)).toEqual([true, true, true]);
-    expect(records(groups, 'audit').every((user) => user !== undefined)).toBe(true);
-  });
+  test.each(seedsOr([1, 2, 3]))(
+    'groups that were away get what they missed, also with a fifth of the datagrams lost, seed %i',
+    (seed) => {
+      const groups = start(seed);
+      groups.world.loss = 0.2;
+      put(
+        groups,
+        0,
+        LARGE,
+        userOf('gone', { version: 2, deleted: true }),
+        userOf('till', { version: 2, enabled: false }),
+      );
+      put(groups, 1, userOf('gone'), userOf('till', { version: 2 }), userOf('audit'));
+      expect(repaired(groups)).toBe(true);
+      expect(records(groups, 'billing')).toEqual([LARGE, LARGE, LARGE]);
+      expect(records(groups, 'gone').map((user) => user?.deleted)).toEqual([true, true, true]);
+      expect(records(groups, 'audit').every((user) => user !== undefined)).toBe(true);
+    },
+  );
 
   test('fingerprints that follow changes and deletions equal fresh ones', () => {
     const records = new Map(Array.from({ length: 30 }, (_, i) => [`user-${i}`, new Uint8Array(4000).fill(i)]));
@@ -158,7 +168,15 @@ describe('users in gossip', () => {
     const [returning, peer] = nodes as [Node, Node];
     peer.start();
     const place = { brokerName: 'g01', queues: 1 };
-    const record = { name: 'T', incarnation: 1, version: 1, placement: [place], perm: 6, messageType: 'normal', replication: 2 } as const;
+    const record = {
+      name: 'T',
+      incarnation: 1,
+      version: 1,
+      placement: [place],
+      perm: 6,
+      messageType: 'normal',
+      replication: 2,
+    } as const;
     returning.start().publishTopic({ ...record, deleted: false }, 1);
     lead(returning);
     world.run(10_000);

@@ -36,7 +36,13 @@ class RawConnection {
   /** @returns the answer, or the code of the refusal */
   ask<O extends RequestOp>(op: O, body: Requests[O], raw?: Uint8Array): Promise<Responses[O] | string> {
     return new Promise((resolve) => {
-      this.link.request(op, body, TIMEOUT_MS, (error, answer) => resolve(error === null ? (answer as Responses[O]) : error.code), raw);
+      this.link.request(
+        op,
+        body,
+        TIMEOUT_MS,
+        (error, answer) => resolve(error === null ? (answer as Responses[O]) : error.code),
+        raw,
+      );
     });
   }
 
@@ -51,7 +57,11 @@ class RawConnection {
     const header = { producerId: 0, producerEpoch: 0, firstSequence: 0, idHigh, idLow: this.#ids++ };
     const batch = encodeBatch([{ body: new Uint8Array(10), bornTimeMs: 1, ...message }], header).bytes.slice();
     change(batch);
-    const answer = await this.ask(Op.send, { oneWay: false, replication: 0, parts: [{ topic, queueId, sizeBytes: batch.length }] }, batch);
+    const answer = await this.ask(
+      Op.send,
+      { oneWay: false, replication: 0, parts: [{ topic, queueId, sizeBytes: batch.length }] },
+      batch,
+    );
     if (typeof answer === 'string') return answer;
     const [result] = answer.results;
     return result?.error === 0 ? result.baseOffset : errorCodeOf(result?.error ?? ERRORS.INTERNAL.number);
@@ -82,16 +92,36 @@ describe('large and bad messages', () => {
       ['QUEUE_NOT_FOUND', () => raw.send('orders', {}, () => {}, 7)],
       ...['', 'two words', 'x'.repeat(128), '%RETRY%g', 'SCHEDULE_TOPIC_XXXX', 'späße'].map(
         (topic) =>
-          ['BAD_NAME', () => raw.ask(Op.topicCreate, { topic, queues: 1, perm: 6, messageType: 'normal', replication: 0 })] as const,
+          [
+            'BAD_NAME',
+            () => raw.ask(Op.topicCreate, { topic, queues: 1, perm: 6, messageType: 'normal', replication: 0 }),
+          ] as const,
       ),
       ...['', 'two words', 'x'.repeat(256), 'TOOLS_CONSUMER'].map(
         (name) =>
           [
             'BAD_NAME',
-            () => raw.ask(Op.groupJoin, { group: name, member: 'm', topics: ['orders'], strategy: 'sticky', sessionTimeoutMs: 0 }),
+            () =>
+              raw.ask(Op.groupJoin, {
+                group: name,
+                member: 'm',
+                topics: ['orders'],
+                strategy: 'sticky',
+                sessionTimeoutMs: 0,
+              }),
           ] as const,
       ),
-      ['BAD_NAME', () => raw.ask(Op.groupJoin, { group: 'g', member: '', topics: ['orders'], strategy: 'sticky', sessionTimeoutMs: 0 })],
+      [
+        'BAD_NAME',
+        () =>
+          raw.ask(Op.groupJoin, {
+            group: 'g',
+            member: '',
+            topics: ['orders'],
+            strategy: 'sticky',
+            sessionTimeoutMs: 0,
+          }),
+      ],
       ['BAD_NAME', () => raw.ask(Op.groupResetOffset, { group: 'two words', topic: 'orders', queueId: 0, offset: 0 })],
     ];
     // A valid message follows each bad one, and neither waits for the other.

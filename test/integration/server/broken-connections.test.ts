@@ -1,6 +1,7 @@
 /**
- * Each conversation runs again and again through a proxy that breaks it one step later each time: before the first byte, and inside and
- * after each chunk of either side. Servers and clients run in this process, where an error without a listener fails the run.
+ * Each conversation runs again and again through a proxy that breaks it one step later each time: before the first
+ * byte, and inside and after each chunk of either side. Servers and clients run in this process, where an error without
+ * a listener fails the run.
  */
 import { writeFileSync } from 'node:fs';
 import { connect as connectHttp2 } from 'node:http2';
@@ -26,7 +27,11 @@ import { drain, numbered, texts, until } from '../e2e/test-cluster.ts';
 const HOST = '127.0.0.1';
 const ca = authority();
 const credentials = { user: 'admin', password: 'password of the admin' };
-const UPGRADE = ['connection: upgrade', 'upgrade: websocket', `sec-websocket-key: ${Buffer.alloc(16).toString('base64')}`];
+const UPGRADE = [
+  'connection: upgrade',
+  'upgrade: websocket',
+  `sec-websocket-key: ${Buffer.alloc(16).toString('base64')}`,
+];
 const WAYS = [(socket: Socket) => socket.resetAndDestroy(), (socket: Socket) => socket.end()];
 
 /** Talks to a port. It must end when its connection breaks. @returns what it has heard */
@@ -98,7 +103,11 @@ const http = (line: string, headers = ['connection: close'], body = ''): Convers
 
 /** The body is most of the request, so that a break falls into it. */
 const post = (path: string, ...headers: string[]): Conversation =>
-  http(`POST ${path}`, ['connection: close', 'content-type: application/json', 'content-length: 600', ...headers], 'x'.repeat(600));
+  http(
+    `POST ${path}`,
+    ['connection: close', 'content-type: application/json', 'content-length: 600', ...headers],
+    'x'.repeat(600),
+  );
 
 function frame(content: Uint8Array): Conversation {
   return async (port, usesTls) => {
@@ -121,7 +130,12 @@ const stranger: Conversation = (port, usesTls) =>
       heard = 'opened';
       stream.write(Buffer.alloc(64, 0xff));
     };
-    const stream = dialStream(HOST, port, { onOpen, onData: () => {}, onClose: () => resolve(heard) }, usesTls ? 'required' : undefined);
+    const stream = dialStream(
+      HOST,
+      port,
+      { onOpen, onData: () => {}, onClose: () => resolve(heard) },
+      usesTls ? 'required' : undefined,
+    );
   });
 
 const remoting: Conversation = async (port, tls) => {
@@ -170,15 +184,27 @@ describe.each(['off', 'required'])('resets and half-closes with TLS %s', (mode) 
         writeFileSync(join(directory, name), text);
         return join(directory, name);
       };
-      const keys = { tlsCertFile: file('tls', Object.values(ca.issue({ names: [HOST] })).join('')), caFile: file('ca', ca.cert) };
-      const access = { clientAccess: 'enforce', adminPasswordFile: file('password', credentials.password), peerSecret: 'secret' };
+      const keys = {
+        tlsCertFile: file('tls', Object.values(ca.issue({ names: [HOST] })).join('')),
+        caFile: file('ca', ca.cert),
+      };
+      const access = {
+        clientAccess: 'enforce',
+        adminPasswordFile: file('password', credentials.password),
+        peerSecret: 'secret',
+      };
       return { ...access, ...(usesTls ? keys : {}), clientTls: mode, peerTls: mode, adminTls: mode };
     });
   });
   afterAll(() => broker[Symbol.asyncDispose]());
 
   test.each<[string, number, Conversation, RegExp]>([
-    ['client port: a web page', 0, http('GET /', [...UPGRADE, 'sec-websocket-version: 13', 'origin: http://localhost']), / 403 /],
+    [
+      'client port: a web page',
+      0,
+      http('GET /', [...UPGRADE, 'sec-websocket-version: 13', 'origin: http://localhost']),
+      / 403 /,
+    ],
     ['client port: a malformed upgrade', 0, http('GET /', UPGRADE), / 400 /],
     ['client port: a health check', 0, http('GET /'), /ready/],
     ['client port: a job without a login', 0, post('/v1/queues/mails/jobs'), / 401 /],
@@ -203,11 +229,16 @@ describe.each(['off', 'required'])('resets and half-closes with TLS %s', (mode) 
   });
 
   test('a client logs in and sends', () =>
-    expectSendsSurvive(broker.port, usesTls ? 'wss' : 'ws', { credentials, ...(usesTls ? { tls: { ca: ca.cert } } : {}) }));
+    expectSendsSurvive(broker.port, usesTls ? 'wss' : 'ws', {
+      credentials,
+      ...(usesTls ? { tls: { ca: ca.cert } } : {}),
+    }));
 
   if (usesTls) {
     test.each([0, 1, 2, 3, 4])('port P+%i refuses plaintext', async (above) => {
-      expect(await afterAllBreaks(broker.port + above, http('GET /'))).toMatch(above === 0 || above === 2 ? / 426 / : /^$/);
+      expect(await afterAllBreaks(broker.port + above, http('GET /'))).toMatch(
+        above === 0 || above === 2 ? / 426 / : /^$/,
+      );
     });
   } else {
     test('the port of `ledgermq dashboard`', async () => {
@@ -217,7 +248,9 @@ describe.each(['off', 'required'])('resets and half-closes with TLS %s', (mode) 
       const action = post('/ui/api/act', `authorization: Bearer ${hash.replace('#token=', '')}`);
       expect(await afterAllBreaks(Number(port), action)).toContain('not JSON');
       expect(await afterAllBreaks(Number(port), post('/ui/api/act'))).toContain(' 401 ');
-      expect(await afterAllBreaks(Number(port), post('/ui/api/act', 'origin: http://other.example'))).toContain(' 403 ');
+      expect(await afterAllBreaks(Number(port), post('/ui/api/act', 'origin: http://other.example'))).toContain(
+        ' 403 ',
+      );
       expect(await afterAllBreaks(Number(port), http('GET /page.css'))).toContain(' 200 ');
     });
   }

@@ -15,6 +15,8 @@ test('a cluster on IPv6 addresses alone: routes, gossip and links between replic
       .catch(() => undefined);
     expect((await client.producer().send({ topic: 'orders', body: 'hello' })).queueId).toBe(0);
   }
-  const brokers = await group.until(1, '/metrics', ({ text }) => /^ledgermq_gossip_members\{.*state="alive".*\} 3$/m.test(text));
+  const brokers = await group.until(1, '/metrics', ({ text }) =>
+    /^ledgermq_gossip_members\{.*state="alive".*\} 3$/m.test(text),
+  );
   expect(brokers).toContain('ledgermq_raft_has_leader');
 });

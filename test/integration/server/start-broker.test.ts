@@ -42,7 +42,10 @@ async function runApplication(
     await client.admin().createTopic('mails', { queues: 1 });
     await client.producer().send({ topic: 'mails', body: 'ann' });
     ${rest}`;
-  const child = spawn(process.execPath, ['--input-type=module', '-e', program, SRC], { ...options, stdio: ['ignore', 'pipe', 'inherit'] });
+  const child = spawn(process.execPath, ['--input-type=module', '-e', program, SRC], {
+    ...options,
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
   onTestFinished(() => void child.kill('SIGKILL'));
   const [exit, output] = await Promise.all([once(child, 'exit'), child.stdout.toArray()]);
   return { exit, output: output.join('') };
@@ -54,7 +57,9 @@ describe('a broker inside an application', { timeout: TIMEOUT_MS }, () => {
     expect((await runApplication(settings, "process.kill(process.pid, 'SIGKILL');")).exit).toEqual([null, 'SIGKILL']);
     await using broker = await startBroker(settings);
     await using client = new LedgerClient({ endpoints: broker.endpoint });
-    expect((await client.admin().message({ topic: 'mails', brokerName: 'a', queueId: 0, offset: 0 })).text()).toBe('ann');
+    expect((await client.admin().message({ topic: 'mails', brokerName: 'a', queueId: 0, offset: 0 })).text()).toBe(
+      'ann',
+    );
     await expect(startBroker({ ...settings, port: await freeBasePort('127.0.0.1', 1) })).rejects.toThrow('is in use');
   });
 
@@ -83,7 +88,10 @@ describe('a broker inside an application', { timeout: TIMEOUT_MS }, () => {
     const broker = await startBroker(settings);
     rmSync(settings.dataDir, { recursive: true, maxRetries: 5 });
     expect((await broker.ended).message).toContain(settings.dataDir);
-    expect(warning).toHaveBeenCalledWith(expect.stringContaining('the broker stopped after a failure'), 'LedgerWarning');
+    expect(warning).toHaveBeenCalledWith(
+      expect.stringContaining('the broker stopped after a failure'),
+      'LedgerWarning',
+    );
     await broker.stop();
     // The broker may have made a folder there before it noticed.
     rmSync(settings.dataDir, { recursive: true, force: true });
@@ -113,7 +121,11 @@ describe('a broker inside an application', { timeout: TIMEOUT_MS }, () => {
 
   test('does not wait for the other replicas of its group', async () => {
     const port = await freeBasePort('127.0.0.1', 2);
-    await using broker = await startBroker({ ...(await freeSettings()), port, replicas: `1@127.0.0.1:${port},2@127.0.0.1:${port + 10}` });
+    await using broker = await startBroker({
+      ...(await freeSettings()),
+      port,
+      replicas: `1@127.0.0.1:${port},2@127.0.0.1:${port + 10}`,
+    });
     expect(broker.endpoint).toBe(`ws://127.0.0.1:${port}`);
   });
 
@@ -135,7 +147,9 @@ describe('a broker inside an application', { timeout: TIMEOUT_MS }, () => {
     const settings = await freeSettings();
     const file = join(tempDisk().directory, 'file');
     writeFileSync(file, '');
-    await expect(startBroker({ ...settings, dataDir: join(file, 'data') })).rejects.toThrow('it is not a directory; correct the path');
+    await expect(startBroker({ ...settings, dataDir: join(file, 'data') })).rejects.toThrow(
+      'it is not a directory; correct the path',
+    );
     await expect(startBroker({ ...settings, adminTokenFile: `${file}.missing` })).rejects.toBeInstanceOf(ConfigError);
     await using _ = await takePort(settings.port);
     await expect(startBroker(settings)).rejects.toThrow(/EADDRINUSE.*choose another port/);

@@ -14,6 +14,9 @@ test.for(seedsOr([1, 3]))(
 );
 
 test('a run of the application can be repeated exactly', { timeout: 600_000 }, async () => {
-  const short: RunOptions = { features: [database, flows], story: (scene) => scene.director.workThrough([promotion(scene)]) };
+  const short: RunOptions = {
+    features: [database, flows],
+    story: (scene) => scene.director.workThrough([promotion(scene)]),
+  };
   expect(await simulateApplication(1, short)).toBe(await simulateApplication(1, short));
 });

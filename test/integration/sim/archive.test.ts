@@ -7,7 +7,16 @@ import type { Context } from '../../../src/cli/context.ts';
 import { replayHistory } from '../../../src/cli/messages/inspect.ts';
 import type { BrokerConfig } from '../../../src/config.ts';
 import { Op } from '../../../src/protocol/operations.ts';
-import { BY_AGE, HOSTS, longOutage, produce, pruning, recoveredCopy, restoreUnderClients, stateOf } from '../../sim/archive-scenarios.ts';
+import {
+  BY_AGE,
+  HOSTS,
+  longOutage,
+  produce,
+  pruning,
+  recoveredCopy,
+  restoreUnderClients,
+  stateOf,
+} from '../../sim/archive-scenarios.ts';
 import { ArchiveWorld, SEGMENT_BYTES } from '../../sim/archived-group.ts';
 import { startBroker } from '../../sim/broker-process.ts';
 import type { FaultKind } from '../../sim/fault-plan.ts';
@@ -16,12 +25,14 @@ import { FROZEN_URL } from '../../sim/store.ts';
 import { ensureTopic } from '../../sim/workloads/workload.ts';
 
 const ONE = ['r1'];
-const count = (world: ArchiveWorld, event: string): number => world.events.filter((each) => each.endsWith(`: ${event}`)).length;
+const count = (world: ArchiveWorld, event: string): number =>
+  world.events.filter((each) => each.endsWith(`: ${event}`)).length;
 const namesIn = (world: ArchiveWorld, pattern: RegExp): string[] =>
   [...world.store.contents.objects.keys()].filter((name) => pattern.test(name)).sort((a, b) => (a < b ? -1 : 1));
 const CHUNK = /_i\d/;
 const surveyIn = async (world: ArchiveWorld) => (await world.surveys())[0] ?? expect.unreachable();
-const verified = async (world: ArchiveWorld): Promise<Verified> => verifyHistory((await surveyIn(world)).history, () => undefined);
+const verified = async (world: ArchiveWorld): Promise<Verified> =>
+  verifyHistory((await surveyIn(world)).history, () => undefined);
 
 /** An idle replica that has archived several segments. */
 async function filled(config: Partial<BrokerConfig> = {}): Promise<ArchiveWorld> {
@@ -29,7 +40,10 @@ async function filled(config: Partial<BrokerConfig> = {}): Promise<ArchiveWorld>
   await world.form(ONE);
   let isOn = true;
   produce(world, ONE, () => isOn);
-  await world.until('four segments are begun', () => (world.leader(ONE).recovered?.log.endPosition ?? 0) > 3.5 * SEGMENT_BYTES);
+  await world.until(
+    'four segments are begun',
+    () => (world.leader(ONE).recovered?.log.endPosition ?? 0) > 3.5 * SEGMENT_BYTES,
+  );
   isOn = false;
   await world.pass(2_000);
   await world.sync(ONE);
@@ -44,7 +58,8 @@ test.for<[number, FaultKind[]]>([
 });
 
 describe('a restore', () => {
-  test('under running clients: the group is held, and then all continue from the restored time', () => restoreUnderClients(2));
+  test('under running clients: the group is held, and then all continue from the restored time', () =>
+    restoreUnderClients(2));
 
   test('on larger volumes keeps the segment size that the original has chosen', async () => {
     const world = new ArchiveWorld(3, { segmentBytes: 0 }, 2 ** 31);
@@ -65,7 +80,10 @@ describe('a restore', () => {
     produce(world, HOSTS, () => isOn);
     world.empty('r2');
     world.start('r2', HOSTS);
-    await world.until('the log is trimmed', () => world.leader(HOSTS) !== undefined && stateOf(world).startPosition() > 0);
+    await world.until(
+      'the log is trimmed',
+      () => world.leader(HOSTS) !== undefined && stateOf(world).startPosition() > 0,
+    );
     await world.untilWhole(HOSTS);
     isOn = false;
     await world.pass(500);
@@ -75,10 +93,16 @@ describe('a restore', () => {
 
     const drill = ['d1', 'd2', 'd3', 'd4', 'd5'];
     await expect(world.restore('d5', world.configOf('d5', drill, 'prod'), {})).rejects.toThrow('another clusterId');
-    await expect(world.restore('d5', world.configOf('d5', drill, 'prod'), { replaces: true })).rejects.toThrow('may still run');
+    await expect(world.restore('d5', world.configOf('d5', drill, 'prod'), { replaces: true })).rejects.toThrow(
+      'may still run',
+    );
     const config = world.configOf('d5', drill, 'drill');
-    await expect(world.restore('d5', { ...config, segmentBytes: 2 * SEGMENT_BYTES }, {})).rejects.toThrow('set segmentBytes');
-    await expect(world.restore('d5', { ...config, brokerName: 'z' }, {})).rejects.toThrow('it has a, and a group keeps its brokerName');
+    await expect(world.restore('d5', { ...config, segmentBytes: 2 * SEGMENT_BYTES }, {})).rejects.toThrow(
+      'set segmentBytes',
+    );
+    await expect(world.restore('d5', { ...config, brokerName: 'z' }, {})).rejects.toThrow(
+      'it has a, and a group keeps its brokerName',
+    );
     await expect(world.restore('d5', config, { timeMs: 5 })).rejects.toThrow('the possible times are');
     await world.restore('d5', config, {});
     await expect(world.restore('d5', config, {})).rejects.toThrow('is not empty');
@@ -91,7 +115,9 @@ describe('a restore', () => {
     expect(world.events.filter((event) => /^r\d: (?!log cut|archive)/.test(event))).toEqual([]);
 
     await world.sync(drill);
-    await expect(world.restore('e1', world.configOf('e1', ['e1'], 'third'), {})).rejects.toThrow(/several histories.*\n.*drill.*\n.*prod/);
+    await expect(world.restore('e1', world.configOf('e1', ['e1'], 'third'), {})).rejects.toThrow(
+      /several histories.*\n.*drill.*\n.*prod/,
+    );
   });
 
   test('without a time reaches the end, although an interrupted one had a time', async () => {
@@ -105,8 +131,15 @@ describe('a restore', () => {
   test('ends with the number of delayed messages that are overdue', async () => {
     const world = new ArchiveWorld(3);
     await world.form(ONE);
-    // Level 1 is a second, 4 half a minute, 5 a minute. The first two are delivered before the restore, and the last three are not due.
-    const delays = [{ delayTimeLevel: 1 }, { delayMs: 500 }, { delayTimeLevel: 4 }, { delayMs: 20_000 }, { delayMs: 30_000 }];
+    // Level 1 is a second, 4 half a minute, 5 a minute. The first two are delivered before the restore, and the last
+    // three are not due.
+    const delays = [
+      { delayTimeLevel: 1 },
+      { delayMs: 500 },
+      { delayTimeLevel: 4 },
+      { delayMs: 20_000 },
+      { delayMs: 30_000 },
+    ];
     let isSent = false;
     world.client(ONE, async (client, io) => {
       await ensureTopic(io, client, 'later', 1);
@@ -141,10 +174,13 @@ describe('a restore', () => {
     const several = /several histories; choose one with --history:\n.*cluster drill.*\n.*cluster prod/;
     await expect(world.restore('e1', world.configOf('e1', ['e1'], 'third'), { timeMs })).rejects.toThrow(several);
     await expect(world.restore('r1', config, { timeMs, replaces: true })).rejects.toThrow(several);
-    const history = (await world.surveys()).find((survey) => survey.history.place.clusterId === 'drill')?.history.place.name as string;
+    const history = (await world.surveys()).find((survey) => survey.history.place.clusterId === 'drill')?.history.place
+      .name as string;
     const { objects } = world.store.contents;
     for (const name of objects.keys()) if (name.startsWith('prod/')) objects.delete(name);
-    await expect(world.restore('r1', config, { timeMs, replaces: true })).rejects.toThrow(/belongs to cluster drill.*--history/);
+    await expect(world.restore('r1', config, { timeMs, replaces: true })).rejects.toThrow(
+      /belongs to cluster drill.*--history/,
+    );
     expect(await world.restore('r1', config, { timeMs, replaces: true, history })).not.toBeNull();
   });
 });
@@ -167,7 +203,9 @@ describe('the uploader', () => {
     expect(world.leader(ONE).archiver?.progress()?.error).toMatch(new RegExp(`${name} is incomplete.*delete it`));
     world.store.contents.objects.delete(name);
     await world.sync(ONE);
-    expect(await verifyHistory((await world.surveys())[0]?.history ?? history, () => undefined)).toMatchObject({ problems: [] });
+    expect(await verifyHistory((await world.surveys())[0]?.history ?? history, () => undefined)).toMatchObject({
+      problems: [],
+    });
   });
 
   test('trims by age wait for a store that is down', () => longOutage(2));
@@ -184,7 +222,10 @@ describe('the uploader', () => {
     await world.until(
       'retention stops waiting',
       () => {
-        fullest = Math.max(fullest, usedPercent({ totalBytes: disk.capacityBytes, freeBytes: disk.capacityBytes - disk.usedBytes() }));
+        fullest = Math.max(
+          fullest,
+          usedPercent({ totalBytes: disk.capacityBytes, freeBytes: disk.capacityBytes - disk.usedBytes() }),
+        );
         return stateOf(world, ONE).startPosition() > 4 * SEGMENT_BYTES;
       },
       120_000,
@@ -221,7 +262,12 @@ describe('the uploader', () => {
     world.kill('r1');
     const { history, newest } = (await world.surveys())[0] ?? expect.unreachable();
     const last = newest?.chunk as Chunk;
-    const ahead = { ...last, position: last.endPosition, firstIndex: last.lastIndex + 1, lastIndex: last.lastIndex + 50 };
+    const ahead = {
+      ...last,
+      position: last.endPosition,
+      firstIndex: last.lastIndex + 1,
+      lastIndex: last.lastIndex + 50,
+    };
     world.store.contents.objects.set(history.urlOf(ahead).slice(FROZEN_URL.length + 1), new Uint8Array(0));
     await world.form(ONE);
     await world.sync(ONE);

@@ -132,7 +132,11 @@ class Group {
   /** Sends until the end of the run. An acknowledgement counts from the time when the client receives it. */
   produce(replication: Replication = 'quorum'): void {
     this.#client.start((io) => {
-      const client = new LedgerClient({ endpoints: this.replicas.map(({ process }) => `ws://${process.name}:7460`), logger: false, io });
+      const client = new LedgerClient({
+        endpoints: this.replicas.map(({ process }) => `ws://${process.name}:7460`),
+        logger: false,
+        io,
+      });
       const loop = async (): Promise<void> => {
         await client.admin().createTopic(TOPIC, { queues: 1, replication });
         const producer = client.producer({ replication });
@@ -169,9 +173,14 @@ class Group {
     const found = new Set<string>();
     let done = false;
     this.#client.start((io) => {
-      const client = new LedgerClient({ endpoints: from.map(({ process }) => `ws://${process.name}:7460`), logger: false, io });
+      const client = new LedgerClient({
+        endpoints: from.map(({ process }) => `ws://${process.name}:7460`),
+        logger: false,
+        io,
+      });
       const read = async (): Promise<void> => {
-        // A new leader returns only entries that it knows are committed. These are all after it has committed an entry of its own term.
+        // A new leader returns only entries that it knows are committed. These are all after it has committed an entry
+        // of its own term.
         await client.producer().send({ topic: TOPIC, body: 'after' });
         const puller = client.pullConsumer();
         const queue = { topic: TOPIC, brokerName: 'a', queueId: 0 };
@@ -219,7 +228,9 @@ describe('flush modes and faults of all replicas at once', () => {
       // The operator recovers the group from the former leader.
       group.crash('kill');
       await new Promise<void>((resolve, reject) => {
-        leader.process.start((io) => void writeRecoverNote(io.disk, DATA_DIR, { reason: 'power loss' }).then(resolve, reject));
+        leader.process.start(
+          (io) => void writeRecoverNote(io.disk, DATA_DIR, { reason: 'power loss' }).then(resolve, reject),
+        );
         void group.runFor(500);
       });
       leader.process.kill('kill');
@@ -280,7 +291,9 @@ describe('flush modes and faults of all replicas at once', () => {
       // Only the end of a queue may be lost, never messages in between.
       expect(acked.findLastIndex(({ body }) => found.has(body))).toBe(acked.length - lost.length - 1);
     }
-    console.log(`kill -9 of the leader, leader-only: lost acknowledgements of the last ${lostMs.join(', ')} ms, ${lostMessages} messages`);
+    console.log(
+      `kill -9 of the leader, leader-only: lost acknowledgements of the last ${lostMs.join(', ')} ms, ${lostMessages} messages`,
+    );
     expect(lostMessages).toBeGreaterThan(0);
     // This mode guarantees no bound. But with healthy disks and links, a majority has all older messages.
     expect(Math.max(...lostMs)).toBeLessThan(1_000);

@@ -1,4 +1,7 @@
-/** The disks of the seeds are nearly empty. Here they are always 80 % full, so the leader deletes every segment that counts as consumed. */
+/**
+ * The disks of the seeds are nearly empty. Here they are always 80 % full, so the leader deletes every segment that
+ * counts as consumed.
+ */
 
 import { expect, test } from 'vitest';
 import { type BrokerMetrics, NO_METRICS } from '../../../src/broker/ports.ts';
@@ -45,7 +48,9 @@ class Group {
     this.#net = new SimNet(this.#scheduler);
     for (const address of ADDRESSES) {
       const process = this.#process(address.host);
-      const config = resolveConfig({ flags: { ...address, replicas: ADDRESSES, dataDir: '/data', logLevel: 'silent' } });
+      const config = resolveConfig({
+        flags: { ...address, replicas: ADDRESSES, dataDir: '/data', logLevel: 'silent' },
+      });
       this.#configs.set(process, { ...config, segmentBytes: 320 * KIB, snapshotIntervalBytes: 512 * KIB });
       this.#start(process);
     }
@@ -53,7 +58,9 @@ class Group {
 
   #process(name: string): SimProcess {
     const scheduler = this.#scheduler;
-    return new SimProcess(++this.#processes, name, scheduler, this.#net, new SimDisk(name, scheduler), (_, error) => scheduler.fail(error));
+    return new SimProcess(++this.#processes, name, scheduler, this.#net, new SimDisk(name, scheduler), (_, error) =>
+      scheduler.fail(error),
+    );
   }
 
   #start(process: SimProcess): void {
@@ -63,7 +70,13 @@ class Group {
     };
     process.start((io) => {
       const config = this.#configs.get(process) as BrokerConfig;
-      const started = startWith({ metrics: { ...NO_METRICS, event } }, { ...io, disk: crowded(io.disk) }, config, fail, () => {});
+      const started = startWith(
+        { metrics: { ...NO_METRICS, event } },
+        { ...io, disk: crowded(io.disk) },
+        config,
+        fail,
+        () => {},
+      );
       started.then((handle) => this.#handles.set(process, handle), fail);
     });
   }
@@ -82,7 +95,11 @@ class Group {
 
   client(act: (client: LedgerClient, io: Io) => Promise<unknown>): void {
     this.#process(`client${this.#processes}`).start((io) => {
-      const client = new LedgerClient({ endpoints: ADDRESSES.map(({ host, port }) => `ws://${host}:${port}`), logger: false, io });
+      const client = new LedgerClient({
+        endpoints: ADDRESSES.map(({ host, port }) => `ws://${host}:${port}`),
+        logger: false,
+        io,
+      });
       act(client, io).catch((error: unknown) => this.#scheduler.fail(error));
     });
   }
@@ -100,7 +117,8 @@ test.each(seedsOr([1, 2, 3]))(
     const handled = { steady: new Set<string>(), late: new Set<string>() };
     const consume = (name: keyof typeof handled): void =>
       group.client((client) => {
-        const handler = (message: { text(): string }): void => void handled[name].add(message.text().split(' ')[0] as string);
+        const handler = (message: { text(): string }): void =>
+          void handled[name].add(message.text().split(' ')[0] as string);
         return client.consumer({ group: name, topics: [TOPIC], consumeFromWhere: 'first', handler }).start();
       });
     let isSending = true;

@@ -21,7 +21,9 @@ const FAULTS: readonly (readonly FaultKind[])[] = [
   ['members', 'transfer'],
   ['emptied', 'kill'],
 ];
-const RUNS = seedsOr(seedsFrom(1, FAULTS.length)).map((seed) => [seed, FAULTS.at((seed - 1) % FAULTS.length) as FaultKind[]] as const);
+const RUNS = seedsOr(seedsFrom(1, FAULTS.length)).map(
+  (seed) => [seed, FAULTS.at((seed - 1) % FAULTS.length) as FaultKind[]] as const,
+);
 
 /** Replaces a method by one that also passes each result to `see`. */
 function watch<T extends object, R>(target: T, name: keyof T & string, see: (result: R) => void): () => void {
@@ -116,6 +118,9 @@ const startWithRestlessClock: StartBroker = (io, ...more) => {
   return startBroker({ ...io, clock: restless }, ...more);
 };
 
-test.each(RUNS)('all checks hold when the clock advances between two readings, seed %i with %s', async (seed, faults) => {
-  expect((await trySeed(seed, startWithRestlessClock, undefined, faults)).failure).toBeNull();
-});
+test.each(RUNS)(
+  'all checks hold when the clock advances between two readings, seed %i with %s',
+  async (seed, faults) => {
+    expect((await trySeed(seed, startWithRestlessClock, undefined, faults)).failure).toBeNull();
+  },
+);

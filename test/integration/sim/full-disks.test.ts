@@ -30,14 +30,18 @@ test('a standby whose disk is already full catches up, and can be promoted', () 
 
 test.each([1.2, 1.5])('a slow worker leads out of disks that have %f segments free', (free) => workInReserve(2, free));
 
-test.each([false, true])('sends go on beside a backlog whose copies are larger than its compressed segments (slow: %s)', (isSlow) =>
-  keepWithinRule(6, 1, { import: IMPORTS.text, isSlow }),
+test.each([false, true])(
+  'sends go on beside a backlog whose copies are larger than its compressed segments (slow: %s)',
+  (isSlow) => keepWithinRule(6, 1, { import: IMPORTS.text, isSlow }),
 );
 
 test('a slow producer has no failed send while old jobs wait among finished ones', () =>
   keepWithinRule(1, 1, { isSlow: true, hasHooks: true }));
 
-test.each([0, 1, 2])('a peak right after the start leaves small disks their reserve (large disk: %i)', async (large) => {
-  const volumes = [8, 8, 8].with(large, 20);
-  expect(await peakAtStart(1, volumes)).toBeLessThan(6.5);
-});
+test.each([0, 1, 2])(
+  'a peak right after the start leaves small disks their reserve (large disk: %i)',
+  async (large) => {
+    const volumes = [8, 8, 8].with(large, 20);
+    expect(await peakAtStart(1, volumes)).toBeLessThan(6.5);
+  },
+);

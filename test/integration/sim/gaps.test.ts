@@ -64,17 +64,20 @@ test('they survive a restore', async () => {
   await run(finishOldJobs);
 });
 
-test.each(['has followed the log', 'began after the trims'])('they survive the promotion of a standby that %s', async (history) => {
-  using world = new TwoSites(1, { replicas: 1, config: SHORT_RETENTION });
-  const run = runnerOf(world);
-  await world.install();
-  await run(makeGaps(() => world.leader('east')));
-  if (history === 'began after the trims') {
-    world.empty('west-a1');
-    world.start('west-a1');
-    await world.untilFollowing('west');
-  }
-  await untilEqual(world, 'east');
-  await world.run('west', planned);
-  await run(finishOldJobs);
-});
+test.each(['has followed the log', 'began after the trims'])(
+  'they survive the promotion of a standby that %s',
+  async (history) => {
+    using world = new TwoSites(1, { replicas: 1, config: SHORT_RETENTION });
+    const run = runnerOf(world);
+    await world.install();
+    await run(makeGaps(() => world.leader('east')));
+    if (history === 'began after the trims') {
+      world.empty('west-a1');
+      world.start('west-a1');
+      await world.untilFollowing('west');
+    }
+    await untilEqual(world, 'east');
+    await world.run('west', planned);
+    await run(finishOldJobs);
+  },
+);

@@ -9,13 +9,22 @@ import { insist, sleep } from '../../sim/workloads/workload.ts';
 import { seedsOr } from '../../tools/seeds/chosen.ts';
 import { HOSTS, type Program, runnerOf, SHORT_RETENTION } from './programs.ts';
 
-test.each(seedsOr([1, 2]))('seed %i: results last for ten weeks, although leaders die while they pack', (seed) => tenWeeks(seed));
+test.each(seedsOr([1, 2]))('seed %i: results last for ten weeks, although leaders die while they pack', (seed) =>
+  tenWeeks(seed),
+);
 
-test.each(seedsOr([1]))('seed %i: a small quota drops the oldest large results, and reports each', (seed) => smallQuota(seed));
+test.each(seedsOr([1]))('seed %i: a small quota drops the oldest large results, and reports each', (seed) =>
+  smallQuota(seed),
+);
 
-test.each(seedsOr([1]))('seed %i: full disks give the results up, report each, and take sends', (seed) => fullDisks(seed));
+test.each(seedsOr([1]))('seed %i: full disks give the results up, report each, and take sends', (seed) =>
+  fullDisks(seed),
+);
 
-/** Before an incident, one result exists only as a copy, and one is not packed yet. Both must outlast the log afterwards. */
+/**
+ * Before an incident, one result exists only as a copy, and one is not packed yet. Both must outlast the log
+ * afterwards.
+ */
 function twoResults(leader: () => Server | undefined): { before: Program; after: Program } {
   const ids: string[] = [];
   const trimTwice: Program = async (client, io) => {
@@ -38,7 +47,10 @@ function twoResults(leader: () => Server | undefined): { before: Program; after:
   const after: Program = async (client, io) => {
     await insist(io, () => client.jobs('parts').counts());
     await trimTwice(client, io);
-    expect(await Promise.all(ids.map((id) => client.jobs('parts').outcome(id)))).toMatchObject([{ result: 'old' }, { result: 'new' }]);
+    expect(await Promise.all(ids.map((id) => client.jobs('parts').outcome(id)))).toMatchObject([
+      { result: 'old' },
+      { result: 'new' },
+    ]);
   };
   return { before, after };
 }

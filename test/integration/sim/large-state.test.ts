@@ -1,6 +1,6 @@
 /**
- * A replica keeps a snapshot for each segment, so smaller segments leave less room for messages. This is a model of the chart's volume: it
- * has as many segments, and its state is smaller in proportion.
+ * A replica keeps a snapshot for each segment, so smaller segments leave less room for messages. This is a model of the
+ * chart's volume: it has as many segments, and its state is smaller in proportion.
  */
 import { expect, test } from 'vitest';
 import type { LedgerClient } from '../../../src/client/ledger-client.ts';
@@ -35,7 +35,9 @@ async function setUp(client: LedgerClient, io: Io): Promise<void> {
 
   const producer = client.producer();
   const keys = Array.from({ length: Math.ceil(STATE_BYTES / KEY_BYTES) }, (_, n) => `key${n}`);
-  await Promise.all(keys.map((dedupKey) => producer.send({ topic: 'events', body: 'x', dedupKey, dedupWindowMs: DAY_MS })));
+  await Promise.all(
+    keys.map((dedupKey) => producer.send({ topic: 'events', body: 'x', dedupKey, dedupWindowMs: DAY_MS })),
+  );
 }
 
 /** Rejects at the first failed send. */

@@ -7,7 +7,9 @@ import { seedsOr } from '../../tools/seeds/chosen.ts';
 const TIMEOUT = { timeout: 180_000 };
 
 describe.each(Object.keys(LOSSES) as Loss[])('after %s', TIMEOUT, (loss) => {
-  test.each(seedsOr([1, 2]))('no reader skips a message, and fencing tokens rise, seed %i', (seed) => lostEnd(seed, loss));
+  test.each(seedsOr([1, 2]))('no reader skips a message, and fencing tokens rise, seed %i', (seed) =>
+    lostEnd(seed, loss),
+  );
 });
 
 test.each<Loss>(['a forced promotion', 'a recovery', 'a restore', 'a take-back after a planned promotion'])(

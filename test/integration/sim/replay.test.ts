@@ -7,7 +7,11 @@ import { seedsOr } from '../../tools/seeds/chosen.ts';
 
 const REPLAYED = 6;
 /** Planted bugs that every test run looks for; npm run canary looks for all. */
-const IN_EVERY_TEST_RUN = ['a follower acknowledges on receipt', 'a vote is spoken before it is on the disk', 'an unsynced write counts'];
+const IN_EVERY_TEST_RUN = [
+  'a follower acknowledges on receipt',
+  'a vote is spoken before it is on the disk',
+  'an unsynced write counts',
+];
 
 describe('simulation', () => {
   test('the same seed is the same run', async () => {

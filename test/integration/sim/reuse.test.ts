@@ -15,16 +15,28 @@ const MIN_TEARS = 10;
 const FAULTS: readonly FaultKind[][] = [[], ['powerLoss'], ['lostEnd'], ['rot'], ['transfer', 'isolate'], ['diskFull']];
 const TEARS_PER_SEED = 6;
 
-/** Random crashes seldom hit a write in flight. Here some writes into reused files are torn, and the replica ends because of it. */
+/**
+ * Random crashes seldom hit a write in flight. Here some writes into reused files are torn, and the replica ends
+ * because of it.
+ */
 function tearReusedWrites(prng: Prng, count: { tears: number }): () => void {
   let left = TEARS_PER_SEED;
   return patch(
     SimDisk.prototype,
     'write',
     (original) =>
-      function (this: SimDisk, owner: never, path: string, inode: Inode, bytes: Uint8Array, position: number, durable: boolean) {
+      function (
+        this: SimDisk,
+        owner: never,
+        path: string,
+        inode: Inode,
+        bytes: Uint8Array,
+        position: number,
+        durable: boolean,
+      ) {
         const isReused = this.exists(path.replace('/commitlog/', '/raft/reused-')) && path.includes('/commitlog/');
-        if (!isReused || left === 0 || !prng.chance(0.2)) return original.call(this, owner, path, inode, bytes, position, durable);
+        if (!isReused || left === 0 || !prng.chance(0.2))
+          return original.call(this, owner, path, inode, bytes, position, durable);
         left--;
         count.tears++;
         inode.tear(bytes, position, prng);
@@ -35,7 +47,9 @@ function tearReusedWrites(prng: Prng, count: { tears: number }): () => void {
 
 async function runTorn(seed: number, count: { tears: number }): Promise<void> {
   const undo = tearReusedWrites(new Prng(seed), count);
-  const { failure } = await trySeed(seed, startBroker, undefined, FAULTS[seed % FAULTS.length], ['reuse']).finally(undo);
+  const { failure } = await trySeed(seed, startBroker, undefined, FAULTS[seed % FAULTS.length], ['reuse']).finally(
+    undo,
+  );
   expect(failure).toBeNull();
 }
 

@@ -23,7 +23,11 @@ async function withConsumers(replicas: number, run: (scene: Scene) => Promise<vo
   const leader = world.hosts('east').find((host) => world.servers.get(host) === world.leader('east')) as string;
 
   await world.runProgram('application', async (io) => {
-    const client = new LedgerClient({ endpoints: world.hosts('east').map((host) => `ws://${host}:7460`), logger: false, io });
+    const client = new LedgerClient({
+      endpoints: world.hosts('east').map((host) => `ws://${host}:7460`),
+      logger: false,
+      io,
+    });
     let reports: Reports = {};
     let sinceMs = 0;
     const reporting = (name: string) => (error: unknown) => {
@@ -36,7 +40,9 @@ async function withConsumers(replicas: number, run: (scene: Scene) => Promise<vo
     await client.consumer({ ...stream, group: 'stream', onError: reporting('stream') }).start();
     await client.consumer({ ...stream, group: 'all', messageModel: 'broadcasting', onError: reporting('all') }).start();
     await client.jobs('idle').work(() => {}, { waitMs: LONG_MS, onError: reporting('idle') });
-    await client.jobs('busy').work(() => new Promise(() => {}), { concurrency: 1, invisibleMs: LONG_MS, onError: reporting('busy') });
+    await client
+      .jobs('busy')
+      .work(() => new Promise(() => {}), { concurrency: 1, invisibleMs: LONG_MS, onError: reporting('busy') });
     await client.jobs('busy').add('x');
 
     const watch = async (forMs: number): Promise<Reports> => {
@@ -52,11 +58,19 @@ async function withConsumers(replicas: number, run: (scene: Scene) => Promise<vo
 
 function once(group: string) {
   const afterMs = expect.toSatisfy((ms: number) => ms > 5_000 && ms < 18_000, 'about the time of a session');
-  return [{ afterMs, text: expect.stringMatching(`^NO_ROUTE: consumer group ${group} has had no answer for \\d+ s.*broker group "a"`) }];
+  return [
+    {
+      afterMs,
+      text: expect.stringMatching(`^NO_ROUTE: consumer group ${group} has had no answer for \\d+ s.*broker group "a"`),
+    },
+  ];
 }
 
 const FAULTS = {
-  hangs: { begin: (world: TwoSites, host: string) => world.machine(host).pause(), end: (world, host) => world.machine(host).resume() },
+  hangs: {
+    begin: (world: TwoSites, host: string) => world.machine(host).pause(),
+    end: (world, host) => world.machine(host).resume(),
+  },
   'is killed': { begin: (world: TwoSites, host: string) => world.kill(host), end: (world, host) => world.start(host) },
 } satisfies Record<string, Record<string, (world: TwoSites, host: string) => void>>;
 
@@ -64,7 +78,12 @@ test.each(Object.entries(FAULTS))('each consumer reports once each time that its
   withConsumers(1, async ({ world, leader, watch }) => {
     for (let outage = 0; outage < 2; outage++) {
       fault.begin(world, leader);
-      expect(await watch(OUTAGE_MS)).toEqual({ stream: once('stream'), all: once('all'), idle: once('idle'), busy: once('busy') });
+      expect(await watch(OUTAGE_MS)).toEqual({
+        stream: once('stream'),
+        all: once('all'),
+        idle: once('idle'),
+        busy: once('busy'),
+      });
 
       fault.end(world, leader);
       expect(await watch(30_000)).toEqual({});

@@ -39,7 +39,11 @@ test('a leader whose volume other files have filled hands over, although its log
   const world = await withBacklog(3, 1);
   await world.pass(5_000);
   world.machine('r3').disk.faults.full = true;
-  await world.until('another replica leads', () => ['r1', 'r2'].some((host) => world.servers.get(host) === world.leader(HOSTS)), 5_000);
+  await world.until(
+    'another replica leads',
+    () => ['r1', 'r2'].some((host) => world.servers.get(host) === world.leader(HOSTS)),
+    5_000,
+  );
   expect(world.servers.get('r3')?.replica?.counts.handOvers.disk).toBe(1);
 });
 
@@ -49,7 +53,8 @@ test.each([
 ])('a follower with a smaller volume returns after a trim: its log %s', async (_, finished) => {
   const world = await withBacklog(1);
   await world.pass(5_000);
-  const missing = (): number => stateOf(world).appliedIndex - (world.servers.get('r3')?.recovered?.log.durableIndex ?? 0);
+  const missing = (): number =>
+    stateOf(world).appliedIndex - (world.servers.get('r3')?.recovered?.log.durableIndex ?? 0);
   expect(missing()).toBeGreaterThan(0);
 
   world.client(HOSTS, (client) => client.admin().resetOffset('workers', QUEUE, finished));
@@ -67,5 +72,8 @@ test.each([
   world.kill('r3');
   world.start('r3', HOSTS);
   await world.untilWhole(HOSTS);
-  await world.until('its state is that of the leader', () => world.servers.get('r3')?.stateMachine?.digest() === stateOf(world).digest());
+  await world.until(
+    'its state is that of the leader',
+    () => world.servers.get('r3')?.stateMachine?.digest() === stateOf(world).digest(),
+  );
 });

@@ -114,14 +114,17 @@ test('a client without a valid proof stops no site', async () => {
   world.cutOff.add('east');
   await world.runProgram('user', async (io) => {
     const client = new WireClient(io, 'ws://east-a1:7460');
-    const { body } = await insist(io, () => client.request(Op.siteStanding, { proof: { generation: 9, signatures: ['wrong'] } }));
+    const { body } = await insist(io, () =>
+      client.request(Op.siteStanding, { proof: { generation: 9, signatures: ['wrong'] } }),
+    );
     expect(body.isStopped).toBe(false);
   });
   await send(world);
 });
 
 describe('the echo', () => {
-  const deafness = (world: TwoSites, site: SiteName) => world.run(site, async (at) => deafnessOf(at, await surveyWithEcho(at)));
+  const deafness = (world: TwoSites, site: SiteName) =>
+    world.run(site, async (at) => deafnessOf(at, await surveyWithEcho(at)));
   const warning = (world: TwoSites) => world.run('east', async (at) => unseenStandbyOf(at, await surveyWithEcho(at)));
 
   test('is awaited after a start, stays while the sites share the store, and ends when the standby may not write', async () => {

@@ -30,7 +30,9 @@ async function withoutKey() {
 
 test('a forced promotion that would lose archived entries names the cause, and works once that is removed', async () => {
   using world = await withoutKey();
-  await expect(world.run('west', forced)).rejects.toThrow(/--lose-archived[^$]*could not read the archived entries[^$]*another key/);
+  await expect(world.run('west', forced)).rejects.toThrow(
+    /--lose-archived[^$]*could not read the archived entries[^$]*another key/,
+  );
   expect(recordOf(await world.handovers(), 'a')).toMatchObject({ site: 'east', stop: null });
 
   world.beforeCall = () => undefined;
@@ -39,8 +41,13 @@ test('a forced promotion that would lose archived entries names the cause, and w
 
 test('with --lose-archived, it says what it gives up', async () => {
   using world = await withoutKey();
-  const promoted = await world.run('west', (site) => promote(site, { isForced: true, isSuspended: false, losesArchived: true }));
-  expect(promoted).toMatchObject({ groups: [{ isServing: true }], givenUp: [expect.stringContaining('could not read')] });
+  const promoted = await world.run('west', (site) =>
+    promote(site, { isForced: true, isSuspended: false, losesArchived: true }),
+  );
+  expect(promoted).toMatchObject({
+    groups: [{ isServing: true }],
+    givenUp: [expect.stringContaining('could not read')],
+  });
 });
 
 test('a forced promotion waits for slow downloads, and the other site does not cancel it', async () => {
@@ -68,7 +75,9 @@ test('an interrupted promotion lets the other site serve again at once', async (
   using world = await running();
   const interrupt = new AbortController();
   world.onEvent = (_, name) => name === 'group superseded' && interrupt.abort();
-  const promoting = world.run('west', (site) => promote(site, { isForced: false, isSuspended: false, signal: interrupt.signal }));
+  const promoting = world.run('west', (site) =>
+    promote(site, { isForced: false, isSuspended: false, signal: interrupt.signal }),
+  );
   await expect(promoting).rejects.toThrow('site east keeps its broker groups');
   await world.until('east serves', () => world.leader('east') !== undefined, 3_000);
   expect(await world.application.finish()).toEqual([]);
@@ -79,8 +88,13 @@ test('an interruption counts until the takeover is written', async () => {
   const interrupt = new AbortController();
   // Each change of the register begins with a listing.
   world.beforeCall = (host, name) =>
-    host.startsWith('command') && name.endsWith('/handovers') && world.count('group superseded') > 0 && interrupt.abort();
-  const promoting = world.run('west', (site) => promote(site, { isForced: false, isSuspended: false, signal: interrupt.signal }));
+    host.startsWith('command') &&
+    name.endsWith('/handovers') &&
+    world.count('group superseded') > 0 &&
+    interrupt.abort();
+  const promoting = world.run('west', (site) =>
+    promote(site, { isForced: false, isSuspended: false, signal: interrupt.signal }),
+  );
   await expect(promoting).rejects.toThrow('site east keeps its broker groups');
 });
 

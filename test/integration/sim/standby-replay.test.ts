@@ -17,7 +17,8 @@ import { ensureTopic } from '../../sim/workloads/workload.ts';
 type Work = (client: LedgerClient, io: Io) => Promise<unknown>;
 
 const MANY = Array.from({ length: 200 }, (_, n) => `job ${n}`);
-const add = (client: LedgerClient, ...bodies: string[]) => client.jobs('mails').addMany(bodies.map((body) => ({ body })));
+const add = (client: LedgerClient, ...bodies: string[]) =>
+  client.jobs('mails').addMany(bodies.map((body) => ({ body })));
 
 async function installed(before?: Work, groups = ['a']) {
   const world = new TwoSites(1, { replicas: 1, groups });
@@ -68,7 +69,8 @@ async function workOff(client: LedgerClient, io: Io, group = 'mails') {
   return bodies.sort((a, b) => a.localeCompare(b));
 }
 
-const handledAt = (world: TwoSites, site: SiteName, group?: string) => world.use((client, io) => workOff(client, io, group), [site]);
+const handledAt = (world: TwoSites, site: SiteName, group?: string) =>
+  world.use((client, io) => workOff(client, io, group), [site]);
 
 test('a replay sends the jobs that had not finished, and no others', async () => {
   using world = await afterLosing(
@@ -181,7 +183,9 @@ test('a job stays back with the later ones of its key while its part is refused'
 });
 
 test('a replay goes on in short steps through a large batch that needs no send', async () => {
-  using world = await afterLosing((client) => client.jobs('mails').addMany(MANY.map((body) => ({ body, orderingKey: 'one' }))));
+  using world = await afterLosing((client) =>
+    client.jobs('mails').addMany(MANY.map((body) => ({ body, orderingKey: 'one' }))),
+  );
   const steps: number[] = [];
   await world.run('west', replaying({ isDryRun: true, onProgress: (text) => steps.push(Number.parseInt(text, 10)) }));
   expect(steps).toEqual(expect.arrayContaining([64, 128, 192]));

@@ -91,7 +91,10 @@ describe('a standby replica', () => {
 
     world.empty('west-a3');
     world.start('west-a3', { segmentBytes: 0 });
-    await world.until('the emptied replica has caught up', () => world.servers.get('west-a3')?.replica?.caughtUp === true);
+    await world.until(
+      'the emptied replica has caught up',
+      () => world.servers.get('west-a3')?.replica?.caughtUp === true,
+    );
     await world.application.untilServed();
     expect(west.map((host) => world.servers.get(host)?.segmentBytes)).toEqual(west.map(() => SEGMENT_BYTES));
     expect(world.count('standby loads again')).toBe(0);
@@ -106,7 +109,9 @@ describe('a standby replica', () => {
     world.cutOff.add('east');
     await world.pass(130_000);
     expect(copy(world).lagMs).toBeGreaterThan(120_000);
-    await expect(world.run('west', planned)).rejects.toThrow(/newest moment of broker group a of site east .* is 1\d\d s old/);
+    await expect(world.run('west', planned)).rejects.toThrow(
+      /newest moment of broker group a of site east .* is 1\d\d s old/,
+    );
   });
 
   test('asks an idle store about twice a second, and a leader once', async () => {
@@ -123,7 +128,10 @@ describe('a standby replica', () => {
     using world = await running(ALONE);
     world.store.isDown = true;
     restart(world, ['west-a1']);
-    await world.until('it is ready', () => world.servers.get('west-a1')?.standby?.isReady === true && problem(world) !== '');
+    await world.until(
+      'it is ready',
+      () => world.servers.get('west-a1')?.standby?.isReady === true && problem(world) !== '',
+    );
     expect(problem(world)).toContain('no answer');
   });
 
@@ -132,7 +140,10 @@ describe('a standby replica', () => {
     world.cutOff.add('west');
     await world.pass(1_000);
     const { lastIndex, endPosition } = copy(world).point;
-    await world.until('the other site has trimmed beyond the standby replica', () => startOf(world) > endPosition + SEGMENT_BYTES);
+    await world.until(
+      'the other site has trimmed beyond the standby replica',
+      () => startOf(world) > endPosition + SEGMENT_BYTES,
+    );
     const { objects } = world.store.contents;
     const indexOf = (name: string) => Number(/_i(\d+)-/.exec(name)?.[1]);
     const lost = [...objects.keys()].find((name) => indexOf(name) === lastIndex + 1) ?? expect.unreachable();
@@ -176,11 +187,16 @@ describe('a standby replica', () => {
     world.cutOff.add('west');
     await world.pass(1_000);
     const { lastIndex, endPosition } = copy(world).point;
-    await world.until('the other site has trimmed beyond the standby replica', () => startOf(world) > endPosition + SEGMENT_BYTES);
+    await world.until(
+      'the other site has trimmed beyond the standby replica',
+      () => startOf(world) > endPosition + SEGMENT_BYTES,
+    );
     await world.pass(1_000);
     world.kill('east-a1');
     const store = world.store.direct();
-    for (const name of [...world.store.contents.objects.keys()].filter((name) => Number(/_i(\d+)-/.exec(name)?.[1]) > lastIndex)) {
+    for (const name of [...world.store.contents.objects.keys()].filter(
+      (name) => Number(/_i(\d+)-/.exec(name)?.[1]) > lastIndex,
+    )) {
       await store.put(name.replace(/_f\d+$/, `_f${NEWEST_FEATURE_LEVEL + 1}`), (await store.get(name)) as Uint8Array);
       await store.delete(name);
     }
@@ -188,7 +204,9 @@ describe('a standby replica', () => {
     await world.pass(15_000);
     expect(problem(world)).toContain(`has feature level ${NEWEST_FEATURE_LEVEL + 1}`);
     await expect(world.run('west', forced)).rejects.toThrow(/--lose-archived[^$]*upgrade this site/);
-    const { groups } = await world.run('west', (site) => promote(site, { isForced: true, isSuspended: false, losesArchived: true }));
+    const { groups } = await world.run('west', (site) =>
+      promote(site, { isForced: true, isSuspended: false, losesArchived: true }),
+    );
     expect(groups).toMatchObject([{ takeover: { point: { lastIndex } }, isServing: true }]);
   });
 
@@ -270,7 +288,8 @@ describe('an empty replica with standbyOf', () => {
 
   test('is reported if it has formed its group without the setting, so that both sites serve', async () => {
     using world = new TwoSites(1, ALONE);
-    const rival = () => world.run('east', async (site) => rivalOf(site, (await surveySite(site))[0] ?? expect.unreachable()));
+    const rival = () =>
+      world.run('east', async (site) => rivalOf(site, (await surveySite(site))[0] ?? expect.unreachable()));
     await world.install();
     expect(await rival()).toBeNull();
     world.endComparison();
@@ -305,7 +324,8 @@ describe('a planned promotion', () => {
       ['east', 'west'],
     ] as const) {
       const { groups } = await world.run(to, planned);
-      for (const { takeover } of groups) expect(takeover?.members.filter(({ incarnation }) => incarnation !== '')).toHaveLength(3);
+      for (const { takeover } of groups)
+        expect(takeover?.members.filter(({ incarnation }) => incarnation !== '')).toHaveLength(3);
       await world.application.untilServed();
       await world.run(from, rejoined);
       await world.untilFollowing(from);
@@ -359,7 +379,9 @@ describe('a planned promotion', () => {
     using world = await running({ ...ALONE, groups: ['a', 'b'] });
     restart(world, ['east-a1'], { standbyOf: '' });
     await world.pass(5_000);
-    await expect(world.run('west', planned)).rejects.toThrow('broker group a of site east would not notice a promotion');
+    await expect(world.run('west', planned)).rejects.toThrow(
+      'broker group a of site east would not notice a promotion',
+    );
     world.kill('west-b1');
     await expect(world.run('west', planned)).rejects.toThrow('no replica of broker group b answers');
     expect((await world.handovers()).groups).toEqual([]);
@@ -370,7 +392,9 @@ describe('a planned promotion', () => {
     world.kill('east-a3');
     await world.run('west', planned);
     await world.run('east', rejoined);
-    await world.until('two follow', () => ['east-a1', 'east-a2'].every((host) => world.report(host)?.copy?.state === 'following'));
+    await world.until('two follow', () =>
+      ['east-a1', 'east-a2'].every((host) => world.report(host)?.copy?.state === 'following'),
+    );
     await world.run('east', planned);
     world.start('east-a3');
     await world.untilServing('east');
@@ -428,13 +452,17 @@ describe('a forced promotion', () => {
     const lost = await world.application.finish();
     world.cutOff.clear();
     world.start('east-a1');
-    await expect(world.run('east', (site) => rejoin(site, { isForced: false, timeoutMs: 3_000 }))).rejects.toThrow('it has no leader');
+    await expect(world.run('east', (site) => rejoin(site, { isForced: false, timeoutMs: 3_000 }))).rejects.toThrow(
+      'it has no leader',
+    );
     for (const host of world.hosts('east')) world.start(host);
     await world.run('east', rejoined);
     const tail = await tailOf(world);
     expect(tail?.topics.map(({ topic }) => topic)).toEqual(['mails', STREAM]);
     expect(lost.length).toBeGreaterThan(0);
-    expect(tail?.topics.reduce((sum, { messages, delayed }) => sum + messages + delayed, 0)).toBeGreaterThanOrEqual(lost.length);
+    expect(tail?.topics.reduce((sum, { messages, delayed }) => sum + messages + delayed, 0)).toBeGreaterThanOrEqual(
+      lost.length,
+    );
     await untilEqual(world, 'west');
   });
 
@@ -471,24 +499,34 @@ describe('a forced promotion', () => {
     world.beforeCall = (host, name) => {
       if (host === 'west-a1' && name.startsWith('east/')) throw new StoreError('access denied');
     };
-    await expect(world.run('west', forced)).rejects.toThrow(/^the promotion was cancelled:[^$]*replica 1 of group a: access denied$/);
+    await expect(world.run('west', forced)).rejects.toThrow(
+      /^the promotion was cancelled:[^$]*replica 1 of group a: access denied$/,
+    );
   });
 
   test('takes the groups that follow, and the others later', async () => {
     using world = await running({ ...ALONE, groups: ['a', 'b'] });
     world.kill('west-b1');
-    expect(await world.run('west', forced)).toMatchObject({ groups: [{ brokerName: 'a' }], skipped: [expect.stringContaining('group b')] });
+    expect(await world.run('west', forced)).toMatchObject({
+      groups: [{ brokerName: 'a' }],
+      skipped: [expect.stringContaining('group b')],
+    });
     await world.application.untilServed();
     world.start('west-b1');
     await world.untilFollowing('west', ['b']);
-    expect((await world.run('west', planned)).groups.map(({ takeover }) => takeover?.isComplete)).toEqual([undefined, true]);
+    expect((await world.run('west', planned)).groups.map(({ takeover }) => takeover?.isComplete)).toEqual([
+      undefined,
+      true,
+    ]);
     await world.application.untilServed();
   });
 
   test('needs a majority, and a replica that was down joins later', async () => {
     using world = await running();
     for (const host of ['west-a2', 'west-a3']) world.kill(host);
-    await expect(world.run('west', forced)).rejects.toThrow('needs a majority that follows: replica 1 is following, 2 of 3 do not answer');
+    await expect(world.run('west', forced)).rejects.toThrow(
+      'needs a majority that follows: replica 1 is following, 2 of 3 do not answer',
+    );
     world.start('west-a2');
     await world.until('it follows', () => world.report('west-a2')?.copy?.state === 'following');
     await world.run('west', forced);
@@ -508,7 +546,10 @@ describe('an operator who overrules the register', () => {
     expect(world.leader('east')).toBeUndefined();
     world.checks.length = 0;
     await resume(world, 'east', true);
-    await world.until('east has claimed the group', () => world.count('group claimed') === 1 && world.leader('east') !== undefined);
+    await world.until(
+      'east has claimed the group',
+      () => world.count('group claimed') === 1 && world.leader('east') !== undefined,
+    );
     world.checks.push(() => expect(world.leader('west')).toBeUndefined());
     world.start('west-a1');
     await world.run('west', rejoined);
@@ -586,7 +627,9 @@ test('a store that is down delays the start of a site by ten seconds, and no lat
   });
   world.kill(world.hosts('east').find((host) => world.servers.get(host) === world.leader('east')) as string);
   await world.application.untilServed();
-  expect(world.hosts('east').map((host) => problem(world, host))).toContainEqual(expect.stringContaining('would not notice a promotion'));
+  expect(world.hosts('east').map((host) => problem(world, host))).toContainEqual(
+    expect.stringContaining('would not notice a promotion'),
+  );
 });
 
 test('a standby whose disk is filled by other files says so, refuses a planned promotion, and goes on when they are removed', async () => {
@@ -595,7 +638,9 @@ test('a standby whose disk is filled by other files says so, refuses a planned p
   const { capacityBytes } = disk;
   disk.capacityBytes = disk.usedBytes();
   await world.until('its disk is full', () => world.report('west-a1')?.problem !== '');
-  expect(world.report('west-a1')?.problem).toMatch(/is full: the log takes [\d.]+ \w+, and other files [\d.]+ \w+. Remove files/);
+  expect(world.report('west-a1')?.problem).toMatch(
+    /is full: the log takes [\d.]+ \w+, and other files [\d.]+ \w+. Remove files/,
+  );
   await expect(world.run('west', planned)).rejects.toThrow(/would find no room/);
   expect(world.count('group superseded')).toBe(0);
 

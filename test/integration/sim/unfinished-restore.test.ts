@@ -69,7 +69,8 @@ test('a disk that fills at any step is named, no replica starts from it, and the
     await world.form([HOST], 'drill');
     expect(stateOf(world, [HOST]).topics.named('orders')?.queues[0]?.nextOffset).toBe(nextOffset);
     world.kill(HOST);
-    for (const name of world.store.contents.objects.keys()) if (name.startsWith('drill/')) world.store.contents.objects.delete(name);
+    for (const name of world.store.contents.objects.keys())
+      if (name.startsWith('drill/')) world.store.contents.objects.delete(name);
   }
 });
 
@@ -84,7 +85,14 @@ test('a quota that is exceeded only at a sync counts as a full disk', async () =
 test("a former replica's meta.copy identifies neither an unfinished restore nor a finished one", async () => {
   world.empty(HOST);
   const { clusterId, brokerName, replicaId, dataDir } = config;
-  const former = { formatVersion: META_FORMAT_VERSION, clusterId, brokerName, replicaId, incarnation: 'former', formedWith: null };
+  const former = {
+    formatVersion: META_FORMAT_VERSION,
+    clusterId,
+    brokerName,
+    replicaId,
+    incarnation: 'former',
+    formedWith: null,
+  };
   await world.act(HOST, ({ disk }) => disk.mkdir(dataDir).then(() => copyMeta(disk, dataDir, former)));
   expect(await world.restore(HOST, config, { killAtBytes: 1 })).toBeNull();
   await expect(identify()).rejects.toThrow(UNFINISHED);

@@ -14,8 +14,8 @@ async function upgrade(seed: number): Promise<number> {
     plan ||= line;
   };
   const { failure } = await trySeed(seed, brokers.startBroker, first, ['kill'], []);
-  // A release of the first level can neither repair data nor add replicas, so seeds with damaged or empty disks or membership changes are
-  // skipped.
+  // A release of the first level can neither repair data nor add replicas, so seeds with damaged or empty disks or
+  // membership changes are skipped.
   if (/\b(rot|members|emptied)\//.test(plan)) return 0;
   expect(failure, `seed ${seed}`).toBeNull();
   expect(brokers.started.old).toBeGreaterThan(0);

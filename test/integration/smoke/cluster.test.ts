@@ -11,7 +11,8 @@ test('three real replicas deliver every acknowledged message in order after kill
   await cluster.createTopic('orders', 4);
   const client = cluster.client();
   const producer = client.producer();
-  const send = (bodies: string[]) => Promise.all(bodies.map((body) => producer.send({ topic: 'orders', body, orderingKey: 'customer-7' })));
+  const send = (bodies: string[]) =>
+    Promise.all(bodies.map((body) => producer.send({ topic: 'orders', body, orderingKey: 'customer-7' })));
 
   await send(numbered(100));
   const leader = await cluster.local.waitLeader();

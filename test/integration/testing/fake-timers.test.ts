@@ -41,7 +41,9 @@ describe.each([
 
   test('the real ones are found even if the fakes came before the import', async () => {
     fake();
-    const loaded: typeof import('../../../src/io/node/real-time.ts') = await import(`../../../src/io/node/real-time.ts?${kind}`);
+    const loaded: typeof import('../../../src/io/node/real-time.ts') = await import(
+      `../../../src/io/node/real-time.ts?${kind}`
+    );
     const { realTimers } = loaded;
     const cleared = vi.fn();
 
@@ -72,7 +74,9 @@ test('the broker takes a job over HTTP under fake timers', async () => {
   const url = `${broker.endpoint.replace('ws', 'http')}/v1/queues/mails/jobs`;
 
   // Not fetch(), which has timers of its own.
-  const answer = await new Promise<IncomingMessage>((resolve) => request(url, { method: 'POST', agent: false }, resolve).end('{}'));
+  const answer = await new Promise<IncomingMessage>((resolve) =>
+    request(url, { method: 'POST', agent: false }, resolve).end('{}'),
+  );
 
   expect(answer.resume().statusCode).toBe(201);
 });

@@ -15,7 +15,10 @@ describe('startTestBroker', () => {
     const [first, second] = await Promise.all([startTestBroker({ topics: { orders: 2 } }), startTestBroker()]);
     expect(first.endpoint).not.toBe(second.endpoint);
     const client = new LedgerClient({ endpoints: first.endpoint });
-    expect(await client.producer().send({ topic: 'orders', body: 'hello' })).toMatchObject({ topic: 'orders', offset: 0 });
+    expect(await client.producer().send({ topic: 'orders', body: 'hello' })).toMatchObject({
+      topic: 'orders',
+      offset: 0,
+    });
     const other = new LedgerClient({ endpoints: second.endpoint });
     expect(await other.admin().topics()).toEqual([]);
     // One that is missing is made by the first send, and by no other use.

@@ -14,7 +14,9 @@ describe('the gate', () => {
     for (const folder of ['unit', 'integration/sim', 'integration/cli']) checkout.write(`test/${folder}/one.test.ts`);
     const gate = checkout.run([]);
     expect(gate).toMatchObject({ status: 0, firstCall: 'cit', total: expect.stringMatching(/^\d+ passed, 0 failed$/) });
-    expect(gate.ran.filter((call) => call.includes('one.test.ts'))).toEqual(['test -- test/integration/sim/one.test.ts']);
+    expect(gate.ran.filter((call) => call.includes('one.test.ts'))).toEqual([
+      'test -- test/integration/sim/one.test.ts',
+    ]);
   });
 
   test.each(['cit', 'install-missing', 'chromium', '--replay', 'canary'])('fails if %s fails', (failAt) => {
@@ -25,7 +27,11 @@ describe('the gate', () => {
 describe('tests count', () => {
   test.each([
     ['one by one', reportOf({ one: 'passed', two: 'passed' }), '2 passed, 0 failed'],
-    ['as failed if they are skipped', reportOf({ one: 'passed', two: 'skipped', three: 'failed' }), '1 passed, 2 failed'],
+    [
+      'as failed if they are skipped',
+      reportOf({ one: 'passed', two: 'skipped', three: 'failed' }),
+      '1 passed, 2 failed',
+    ],
     ['as failed if there is none', reportOf({}), '0 passed, 1 failed'],
     ['as failed without a report', '', '0 passed, 1 failed'],
   ])('%s', (_, report, total) => {
@@ -66,7 +72,11 @@ describe('the release check', () => {
     checkout.write('test/integration/cli/one.test.ts');
     checkout.commit();
     expect(checkout.run(args, { stopAt: 'demo' })).toMatchObject(ONE_FAILED);
-    expect(checkout.run(args).ran).toEqual(['chromium', 'run -s demo -- --json', 'test -- test/integration/cli/one.test.ts']);
+    expect(checkout.run(args).ran).toEqual([
+      'chromium',
+      'run -s demo -- --json',
+      'test -- test/integration/cli/one.test.ts',
+    ]);
   });
 });
 

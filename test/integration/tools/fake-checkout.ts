@@ -4,7 +4,10 @@ import { delimiter, dirname, join } from 'node:path';
 import { ROOT } from '../../tools/suites/files.ts';
 import { tempDisk } from '../../tools/support/temp-disk.ts';
 
-/** Notes its arguments, and reports $REPORT as vitest does. It fails if they have $FAIL, and interrupts its caller if they have $STOP. */
+/**
+ * Notes its arguments, and reports $REPORT as vitest does. It fails if they have $FAIL, and interrupts its caller if
+ * they have $STOP.
+ */
 const PROGRAM = `#!/bin/sh
 echo "$*" >>"$CALLS"
 [ -z "$VITEST_JSON" ] || printf %s "$REPORT" >"$VITEST_JSON"
@@ -47,12 +50,19 @@ export class FakeCheckout {
     this.git('commit', '-q', '--allow-empty', '--no-gpg-sign', '-m', 'next');
   }
 
-  run(args: readonly string[], { failAt = 'nowhere', stopAt = 'nowhere', report = reportOf({ 'seed 1': 'passed' }) } = {}) {
+  run(
+    args: readonly string[],
+    { failAt = 'nowhere', stopAt = 'nowhere', report = reportOf({ 'seed 1': 'passed' }) } = {},
+  ) {
     const callsFile = join(this.#outside, 'calls');
     writeFileSync(callsFile, '');
     const PATH = [this.#outside, dirname(process.execPath), process.env['PATH']].join(delimiter);
     const env = { PATH, CALLS: callsFile, FAIL: failAt, STOP: stopAt, REPORT: report };
-    const { status, stdout, stderr } = spawnSync('bash', ['.ci/run', ...args], { cwd: this.#root, env, encoding: 'utf8' });
+    const { status, stdout, stderr } = spawnSync('bash', ['.ci/run', ...args], {
+      cwd: this.#root,
+      env,
+      encoding: 'utf8',
+    });
 
     const calls = readFileSync(callsFile, 'utf8').split('\n');
     const ran = calls.filter((call) => call !== '' && !call.includes('install-missing'));

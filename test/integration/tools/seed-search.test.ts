@@ -8,7 +8,10 @@ import { tempDisk } from '../../tools/support/temp-disk.ts';
 
 const OWN_PATH = 'test/integration/tools/seed-search.test.ts';
 
-function seeds(args: readonly string[], env: Readonly<Record<string, string>> = {}): { status: number | null; text: string } {
+function seeds(
+  args: readonly string[],
+  env: Readonly<Record<string, string>> = {},
+): { status: number | null; text: string } {
   const options = { cwd: ROOT, env: { ...process.env, ...env }, encoding: 'utf8' } as const;
   const { status, stdout, stderr } = spawnSync(process.execPath, ['test/tools/seeds/main.ts', ...args], options);
   return { status, text: stdout + stderr };
@@ -21,7 +24,9 @@ function listOf(text: string): string {
 }
 
 // The scenario that the next test searches.
-test.each(seedsOr([]))('the probe passes unless it is told to fail, seed %i', () => expect(process.env['PROBE_FAILS']).toBeUndefined());
+test.each(seedsOr([]))('the probe passes unless it is told to fail, seed %i', () =>
+  expect(process.env['PROBE_FAILS']).toBeUndefined(),
+);
 
 test('a fresh seed that fails is printed with its command, joins the list, and is replayed until it passes', () => {
   const list = listOf('');
@@ -30,7 +35,10 @@ test('a fresh seed that fails is printed with its command, joins the list, and i
   expect([found.status, path]).toEqual([1, OWN_PATH]);
   expect(found.text).toContain(`replay: TEST_SEEDS=${seed} npm test -- ${OWN_PATH}`);
   const replay = ['--replay', '--list', list];
-  expect(seeds(replay, { PROBE_FAILS: '1' })).toMatchObject({ status: 1, text: expect.stringContaining(`fail, seed ${seed}`) });
+  expect(seeds(replay, { PROBE_FAILS: '1' })).toMatchObject({
+    status: 1,
+    text: expect.stringContaining(`fail, seed ${seed}`),
+  });
   expect(seeds(replay)).toMatchObject({ status: 0, text: expect.stringContaining('1 seeds, 0 failures') });
 }, 300_000);
 

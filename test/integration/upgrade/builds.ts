@@ -61,7 +61,11 @@ export function clientOf({ client }: PinnedBuild): typeof LedgerClient {
   return (createRequire(import.meta.url)(client) as { LedgerClient: typeof LedgerClient }).LedgerClient;
 }
 
-/** Unpacks a data directory of the release, whose replica was killed with SIGKILL. From level 8 on, `archive` and its key lie beside it. @returns its path */
+/**
+ * Unpacks a data directory of the release, whose replica was killed with SIGKILL. From level 8 on, `archive` and its
+ * key lie beside it.
+ * @returns its path
+ */
 export function unpackData({ name }: Release, dir: string): string {
   execFileSync('tar', ['-xzf', join(import.meta.dirname, 'builds', `${name}-data.tar.gz`), '-C', dir]);
   return join(dir, 'data');

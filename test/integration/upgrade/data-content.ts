@@ -1,6 +1,8 @@
 import type { Message } from '../../../src/index.ts';
 
-/** Content of the pinned data directories: more than one 16 MiB segment. Tests recompute each message from its number. */
+/**
+ * Content of the pinned data directories: more than one 16 MiB segment. Tests recompute each message from its number.
+ */
 export const QUEUES = 3;
 export const MESSAGES = 4_500;
 const BODY_BYTES = 4_096;

@@ -36,9 +36,15 @@ import { checkLevel10, finishLevel10, LEVEL_10_TOPIC, type Level10Ids } from './
 import { checkLevel11, finishLevel11, LEVEL_11_TOPICS, type Level11Ids } from './data-level-11.ts';
 import { checkLevel12, expectLevel12In, finishLevel12, LEVEL_12_TOPICS, type Level12Ids } from './data-level-12.ts';
 
-const idsOf = ({ name }: Release): unknown => JSON.parse(readFileSync(join(import.meta.dirname, 'builds', `${name}-data.json`), 'utf8'));
+const idsOf = ({ name }: Release): unknown =>
+  JSON.parse(readFileSync(join(import.meta.dirname, 'builds', `${name}-data.json`), 'utf8'));
 
-const asSent = (message: ReceivedMessage): unknown => [message.text(), message.tag, [...message.keys], { ...message.properties }];
+const asSent = (message: ReceivedMessage): unknown => [
+  message.text(),
+  message.tag,
+  [...message.keys],
+  { ...message.properties },
+];
 const sentBy = (number: number): unknown => {
   const { body, tag, keys, properties } = messageOf(number);
   return [body, tag, keys, properties];
@@ -57,7 +63,9 @@ async function checkContent(client: LedgerClient, topics: readonly string[]): Pr
   expect(asSent(await client.admin().message((first as ReceivedMessage).msgId))).toEqual(sentBy(0));
   const group = (await client.admin().describeGroup('billing'))[0];
   expect(group?.queues.find(({ queueId }) => queueId === 0)?.committedOffset).toBe(COMMITTED);
-  expect((await client.admin().topics()).map(({ topic }) => topic).toSorted((a, b) => a.localeCompare(b))).toEqual(topics);
+  expect((await client.admin().topics()).map(({ topic }) => topic).toSorted((a, b) => a.localeCompare(b))).toEqual(
+    topics,
+  );
 }
 
 async function checkFeatures(client: LedgerClient, kept: KeptIds): Promise<void> {
@@ -67,10 +75,14 @@ async function checkFeatures(client: LedgerClient, kept: KeptIds): Promise<void>
   const letters: string[] = [];
   for await (const letter of admin.deadLetters(GROUPS.dead)) letters.push(`${letter.msgId} ${letter.message.text()}`);
   expect(letters).toEqual([`${kept.dead} fails`]);
-  expect(await admin.pendingTransactions()).toMatchObject([{ producerGroup: 'tills', topic: 'features', msgId: kept.half }]);
+  expect(await admin.pendingTransactions()).toMatchObject([
+    { producerGroup: 'tills', topic: 'features', msgId: kept.half },
+  ]);
   expect((await admin.quotas()).quotas).toMatchObject([{ name: 'nobody-*', ...QUOTA }]);
   expect((await admin.retentions()).retentions).toMatchObject([{ name: 'features', ...RETENTION }]);
-  expect((await admin.groups()).map(({ group }) => group)).toEqual(expect.arrayContaining(['billing', ...Object.values(GROUPS)]));
+  expect((await admin.groups()).map(({ group }) => group)).toEqual(
+    expect.arrayContaining(['billing', ...Object.values(GROUPS)]),
+  );
   expect(await admin.lag(GROUPS.popped)).toBe(0);
 }
 
@@ -80,7 +92,10 @@ async function checkLevel7(endpoints: string, { series }: Level7Ids): Promise<vo
   expect(await admin.users().get(USER.user)).toMatchObject({ permissions: PERMISSIONS });
   expect((await admin.groups()).map(({ group }) => group)).not.toContain(DELETED_GROUP);
   expect(await Promise.all(series.map(async (id) => (await admin.message(id)).text()))).toEqual(SERIES);
-  expect(texts(await drain(client, { topic: 'level-7', brokerName: 'a', queueId: 0 }))).toEqual([...SERIES, 'committed']);
+  expect(texts(await drain(client, { topic: 'level-7', brokerName: 'a', queueId: 0 }))).toEqual([
+    ...SERIES,
+    'committed',
+  ]);
   const reasons: unknown[] = [];
   for await (const { reason } of admin.deadLetters(GROUPS.dead)) reasons.push(reason);
   expect(reasons).toEqual([expect.stringContaining('on purpose')]);
@@ -115,7 +130,9 @@ async function checkLevel9(client: LedgerClient, { removed }: Level9Ids): Promis
   const { kept, dropped, quiet } = LEVEL_9_TOPICS;
   const admin = client.admin();
   expect(await admin.jobState(STOPPED_GROUP, kept, removed)).toMatchObject({ state: 'removed' });
-  expect((await admin.drops()).drops).toMatchObject([{ group: STOPPED_GROUP, topic: dropped, messages: BACKLOG.length, cause: 'age' }]);
+  expect((await admin.drops()).drops).toMatchObject([
+    { group: STOPPED_GROUP, topic: dropped, messages: BACKLOG.length, cause: 'age' },
+  ]);
   expect(texts(await drain(client, { topic: quiet, brokerName: 'a', queueId: 0 }))).toEqual(QUIET_BODIES);
 }
 
@@ -159,7 +176,10 @@ async function checkAll(client: LedgerClient, endpoint: string, release: Release
   if (level >= 12) await checkLevel12(client, idsOf(release) as Level12Ids);
 }
 
-/** Sets a replica's clock to a time at which the lease of the popped message has ended, and the deduplication window has not. */
+/**
+ * Sets a replica's clock to a time at which the lease of the popped message has ended, and the deduplication window has
+ * not.
+ */
 function clockFor(release: Release): Record<string, string> {
   if (release.level < 8) return {};
   return shiftedClock((idsOf(release) as Level8Ids).writtenAtMs + 2 * LEASE_MS - Date.now());
@@ -174,7 +194,15 @@ async function prepare(release: Release, name: string, more: readonly string[] =
   // The data gets older with every day, and nothing of it may expire.
   const kept = ['--retention-hours', '0', '--group-idle-hours', '0'];
   const args = ['--port', String(port), '--data-dir', dataDir, '--segment-bytes', '16MiB', ...kept, ...more];
-  const replica = new LocalReplica({ brokerName: 'a', replicaId: 1, host: '127.0.0.1', port, dataDir, args, env: clockFor(release) });
+  const replica = new LocalReplica({
+    brokerName: 'a',
+    replicaId: 1,
+    host: '127.0.0.1',
+    port,
+    dataDir,
+    args,
+    env: clockFor(release),
+  });
   onTestFinished(async () => {
     await replica.end('SIGKILL', 0);
     rmSync(dir, { recursive: true, force: true, maxRetries: 5 });
@@ -187,32 +215,41 @@ async function start(replica: LocalReplica): Promise<void> {
   await until(`the replica is ready:\n${replica.logTail()}`, () => replica.isReady());
 }
 
-test.each(RELEASES)('a data directory of $name, killed with -9, is read whole, written to, raised, and read again', async (release) => {
-  const { dataDir, replica } = await prepare(release, 'data');
-  expect(hasReusedSegment(dataDir)).toBe(release.level === 7 || release.level === 8);
-  expect(hasCompressedSegment(dataDir) && !hasFirstSegment(dataDir)).toBe(release.level >= 9);
-  if (release.level >= 12) await expectLevel12In(dataDir);
-  for (const added of [0, 1]) {
+test.each(RELEASES)(
+  'a data directory of $name, killed with -9, is read whole, written to, raised, and read again',
+  async (release) => {
+    const { dataDir, replica } = await prepare(release, 'data');
+    expect(hasReusedSegment(dataDir)).toBe(release.level === 7 || release.level === 8);
+    expect(hasCompressedSegment(dataDir) && !hasFirstSegment(dataDir)).toBe(release.level >= 9);
+    if (release.level >= 12) await expectLevel12In(dataDir);
+    for (const added of [0, 1]) {
+      await start(replica);
+      await until(
+        'its level is raised',
+        async () => (await replica.status())?.['featureLevel'] === NEWEST_FEATURE_LEVEL,
+      );
+      await using client = new LedgerClient({ endpoints: replica.endpoint });
+      await checkAll(client, replica.endpoint, release);
+      const queue = { topic: 'orders', brokerName: 'a', queueId: 1 };
+      const { offset } = await client.producer().send({ topic: 'orders', queue, body: `more ${added}` });
+      expect(offset).toBe(MESSAGES / QUEUES + added);
+      if (added === 1) await finishAll(client, release);
+      await replica.end('SIGKILL', 0);
+    }
+  },
+);
+
+test.each(RELEASES.filter(({ level }) => level >= 8))(
+  'an archive of $name is verified, and restored whole',
+  async (release) => {
+    const { dir, args, replica } = await prepare(release, 'restored', ['--cluster-id', 'drill']);
+    const from = ['--from', join(dir, 'archive'), '--archive-key-file', join(dir, 'archive-key')];
+    expect(await cli(['archive', 'verify', ...from])).toMatchObject({ exit: 0 });
+    expect(await cli(['archive', 'restore', '--keep-offsets', ...from, ...args])).toMatchObject({ exit: 0 });
     await start(replica);
-    await until('its level is raised', async () => (await replica.status())?.['featureLevel'] === NEWEST_FEATURE_LEVEL);
+    expect(await cli(['cluster', 'resume', '--endpoint', replica.endpoint])).toMatchObject({ exit: 0 });
     await using client = new LedgerClient({ endpoints: replica.endpoint });
     await checkAll(client, replica.endpoint, release);
-    const queue = { topic: 'orders', brokerName: 'a', queueId: 1 };
-    const { offset } = await client.producer().send({ topic: 'orders', queue, body: `more ${added}` });
-    expect(offset).toBe(MESSAGES / QUEUES + added);
-    if (added === 1) await finishAll(client, release);
-    await replica.end('SIGKILL', 0);
-  }
-});
-
-test.each(RELEASES.filter(({ level }) => level >= 8))('an archive of $name is verified, and restored whole', async (release) => {
-  const { dir, args, replica } = await prepare(release, 'restored', ['--cluster-id', 'drill']);
-  const from = ['--from', join(dir, 'archive'), '--archive-key-file', join(dir, 'archive-key')];
-  expect(await cli(['archive', 'verify', ...from])).toMatchObject({ exit: 0 });
-  expect(await cli(['archive', 'restore', '--keep-offsets', ...from, ...args])).toMatchObject({ exit: 0 });
-  await start(replica);
-  expect(await cli(['cluster', 'resume', '--endpoint', replica.endpoint])).toMatchObject({ exit: 0 });
-  await using client = new LedgerClient({ endpoints: replica.endpoint });
-  await checkAll(client, replica.endpoint, release);
-  await finishAll(client, release);
-});
+    await finishAll(client, release);
+  },
+);

@@ -16,7 +16,10 @@ export const LEVEL_11_TOPICS = { mails: 'level-11-mails', parts: 'level-11-parts
 const RESULT = { file: 'report-ann.csv' };
 const PROGRESS = { page: 7 };
 
-/** A flow that is half done. A worker has seen the first part finished, and has stored that the job waits for the second. */
+/**
+ * A flow that is half done. A worker has seen the first part finished, and has stored that the job waits for the
+ * second.
+ */
 export async function keepLevel11(client: LedgerClient): Promise<Level11Ids> {
   for (const topic of Object.values(LEVEL_11_TOPICS)) await client.admin().createTopic(topic, { queues: 1 });
   const parts = client.jobs(LEVEL_11_TOPICS.parts, { keepResult: true });
@@ -39,7 +42,10 @@ export async function keepLevel11(client: LedgerClient): Promise<Level11Ids> {
   return { finishedPart: finished.msgId, begunPart: begun.msgId, waitingJob: waiting.msgId };
 }
 
-export async function checkLevel11(client: LedgerClient, { finishedPart, begunPart, waitingJob }: Level11Ids): Promise<void> {
+export async function checkLevel11(
+  client: LedgerClient,
+  { finishedPart, begunPart, waitingJob }: Level11Ids,
+): Promise<void> {
   const parts = client.jobs(LEVEL_11_TOPICS.parts);
   expect(await parts.outcome(finishedPart)).toMatchObject({ state: 'finished', result: RESULT });
   expect(await parts.state(begunPart)).toMatchObject({ progress: PROGRESS });
@@ -58,5 +64,8 @@ export async function finishLevel11(client: LedgerClient, { begunPart, waitingJo
   await parts.outcome(begunPart);
 
   await using _mailWorker = await mails.work(async (job) => (await job.earlier()).map(({ result }) => result));
-  expect(await mails.outcome(waitingJob)).toMatchObject({ state: 'finished', result: [RESULT, { resumedAt: PROGRESS }] });
+  expect(await mails.outcome(waitingJob)).toMatchObject({
+    state: 'finished',
+    result: [RESULT, { resumedAt: PROGRESS }],
+  });
 }

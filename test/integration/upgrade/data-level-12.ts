@@ -16,12 +16,17 @@ const GAP_QUEUE = { topic: LEVEL_12_TOPICS.gaps, brokerName: 'a', queueId: 0 };
 const JOB_COUNT = 12;
 /** The first jobs share a batch. */
 const BATCHED_JOBS = 6;
-/** The offsets, and the bodies, of the jobs that wait for their retry. One gap lies within a batch, and one spans several. */
+/**
+ * The offsets, and the bodies, of the jobs that wait for their retry. One gap lies within a batch, and one spans
+ * several.
+ */
 const OLD_JOBS = [1, 4, 9];
 /** One for each topic of results. */
 const RESULTS = ['small', 'large '.repeat(500)];
 
-/** Call it in the first segment. When retention deletes that, it makes the gaps, and only the packed results are left. */
+/**
+ * Call it in the first segment. When retention deletes that, it makes the gaps, and only the packed results are left.
+ */
 export async function leaveLevel12(client: LedgerClient): Promise<Level12Ids> {
   for (const topic of Object.values(LEVEL_12_TOPICS)) await client.admin().createTopic(topic, { queues: 1 });
 

@@ -29,9 +29,13 @@ export async function untilSpareSegments(dataDir: string): Promise<void> {
   await until('deleted segments wait to be reused', () => spares() > 1, 60_000);
 }
 
-export const hasReusedSegment = (dataDir: string): boolean => readdirSync(join(dataDir, 'raft')).some((name) => name.startsWith('reused-'));
+export const hasReusedSegment = (dataDir: string): boolean =>
+  readdirSync(join(dataDir, 'raft')).some((name) => name.startsWith('reused-'));
 
-/** Uses the features of level 7 that keepSomethingOfEverything() does not use by itself, as it does reasons and remembered answers. */
+/**
+ * Uses the features of level 7 that keepSomethingOfEverything() does not use by itself, as it does reasons and
+ * remembered answers.
+ */
 export async function keepLevel7(client: LedgerClient): Promise<Level7Ids> {
   const admin = client.admin();
   const topic = 'level-7';
@@ -55,12 +59,18 @@ export async function keepLevel7(client: LedgerClient): Promise<Level7Ids> {
     onError: () => undefined,
   });
   await consumer.start();
-  await until('the series waits for its retry', async () => failed === SERIES.length && (await admin.lag('series')) === 0);
+  await until(
+    'the series waits for its retry',
+    async () => failed === SERIES.length && (await admin.lag('series')) === 0,
+  );
   await consumer.close();
 
   // Outcomes of one turn share a command.
   const clerks = client.transactionProducer({ group: 'clerks', checkLocalTransaction: async () => 'unknown' });
-  const [kept, dropped] = await Promise.all([clerks.begin({ topic, body: 'committed' }), clerks.begin({ topic, body: 'rolled back' })]);
+  const [kept, dropped] = await Promise.all([
+    clerks.begin({ topic, body: 'committed' }),
+    clerks.begin({ topic, body: 'rolled back' }),
+  ]);
   await Promise.all([kept.commit(), dropped.rollback()]);
   return { series: sent.map(({ msgId }) => msgId) };
 }

@@ -14,7 +14,12 @@ export const DEDUP = { dedupKey: 'order-4711/paid', dedupWindowMs: 7 * 86_400_00
 export const CONTROLLED_GROUP = 'mailer';
 export const GROUP_SETTINGS = { maxAttempts: 5, retryDelaysMs: [1_000, 10_000] };
 export const LIMIT = { messages: 100, perMs: 60_000, concurrency: 5 };
-export const BY_KEY = { group: 'by-key', topic: LEVEL_8_TOPICS.keyed, ordered: 'key', consumeFromWhere: 'first' } as const;
+export const BY_KEY = {
+  group: 'by-key',
+  topic: LEVEL_8_TOPICS.keyed,
+  ordered: 'key',
+  consumeFromWhere: 'first',
+} as const;
 /** For this time `a1` is with a consumer, and `a2` and `a3` wait for their key. */
 export const LEASE_MS = 600_000;
 
@@ -33,7 +38,9 @@ export async function keepLevel8(client: LedgerClient): Promise<Level8Ids> {
   await admin.createTopic(ranked, { priorities: 3 });
   for (const priority of [0, 2]) await producer.send({ topic: ranked, body: `priority ${priority}`, priority });
 
-  await producer.sendBatch(['a1', 'a2', 'b1', 'a3'].map((body) => ({ topic: keyed, body, orderingKey: body.charAt(0) })));
+  await producer.sendBatch(
+    ['a1', 'a2', 'b1', 'a3'].map((body) => ({ topic: keyed, body, orderingKey: body.charAt(0) })),
+  );
   const [, second] = await client.popConsumer({ ...BY_KEY, invisibleMs: LEASE_MS }).pop();
   if (second?.text() !== 'b1') throw new Error('b1 has not passed the messages that wait for their key');
   await second.ack();

@@ -18,8 +18,10 @@ export const QUIET_BODIES = Array.from({ length: 4_200 }, (_, number) => `quiet 
 export const BACKLOG_AGE_MS = 4 * 86_400_000;
 
 const segmentsOf = (dataDir: string): string[] => readdirSync(join(dataDir, 'commitlog'));
-export const hasCompressedSegment = (dataDir: string): boolean => segmentsOf(dataDir).some((name) => name.endsWith('.zst'));
-export const hasFirstSegment = (dataDir: string): boolean => segmentsOf(dataDir).some((name) => name.startsWith('0'.repeat(20)));
+export const hasCompressedSegment = (dataDir: string): boolean =>
+  segmentsOf(dataDir).some((name) => name.endsWith('.zst'));
+export const hasFirstSegment = (dataDir: string): boolean =>
+  segmentsOf(dataDir).some((name) => name.startsWith('0'.repeat(20)));
 
 /** A worker finishes the first job of two topics, and stops. One of them keeps its backlog. */
 export async function leaveBacklogs(client: LedgerClient): Promise<void> {

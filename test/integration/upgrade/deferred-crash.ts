@@ -24,7 +24,8 @@ export function onlyInRing(dataDir: string): number {
 }
 
 /**
- * Sends until all replicas have a ring, and enough of them have acknowledged writes only there. Kills them all in that state.
+ * Sends until all replicas have a ring, and enough of them have acknowledged writes only there. Kills them all in that
+ * state.
  * @param isEnough gets onlyInRing() of each replica
  * @returns the number of acknowledged messages
  */
@@ -38,7 +39,8 @@ export async function crashWithDeferredWrites(
   await client.admin().createTopic(topic, { queues: 1 });
   const producer = client.producer();
   const directories = group.replicas.map(({ dataDir }) => dataDir);
-  const isExposed = (): boolean => directories.every((dataDir) => existsSync(ringOf(dataDir))) && isEnough(directories.map(onlyInRing));
+  const isExposed = (): boolean =>
+    directories.every((dataDir) => existsSync(ringOf(dataDir))) && isEnough(directories.map(onlyInRing));
   for (let sent = 0; ; ) {
     for (let i = 0; i < SENDS_PER_LOOK; i++) await producer.send({ topic, body: deferredBody(sent++) });
     for (const replica of group.replicas) replica.signal('SIGSTOP');

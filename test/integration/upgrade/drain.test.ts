@@ -12,7 +12,8 @@ const OlderClient = clientOf(unpackBuild(SIXTH_RELEASE, dir));
 
 const LATER = { delayMs: DAY_MS };
 const PATIENT = { timeoutMs: 90_000 };
-const withOlder = (run: (lab: Lab) => Promise<void>) => inLab((lab) => run({ ...lab, queue: new OlderClient(lab.options).jobs('q') }));
+const withOlder = (run: (lab: Lab) => Promise<void>) =>
+  inLab((lab) => run({ ...lab, queue: new OlderClient(lab.options).jobs('q') }));
 
 test('delayed jobs are found, removed and run, by id and by key', () =>
   withOlder(async ({ queue, topics, sleep }) => {
@@ -24,11 +25,11 @@ test('delayed jobs are found, removed and run, by id and by key', () =>
 
     expect([await queue.state(due), await queue.get(due)]).toMatchObject([{ state: 'delayed' }, { state: 'delayed' }]);
     expect(await add('due')).toBe(due);
-    expect([await queue.remove(paid), await queue.remove({ dedupKey: 'cancelled' }), await queue.runNow(early)]).toEqual([
-      true,
-      true,
-      true,
-    ]);
+    expect([
+      await queue.remove(paid),
+      await queue.remove({ dedupKey: 'cancelled' }),
+      await queue.runNow(early),
+    ]).toEqual([true, true, true]);
     await sleep(30_000);
     expect(ran).toEqual(['early', 'due']);
   }));
@@ -37,7 +38,9 @@ test('reminders that are cancelled during the drain are gone', () =>
   withOlder(async ({ queue, topics, sleep, setRoundTrip, delayed }) => {
     const reminders = await queue.addMany(range(300).map((i) => ({ body: 'x', ...LATER, ...unique(`k${i}`) })));
     setRoundTrip('a', 10);
-    const removals = reminders.map(({ msgId }, i) => sleep(3 * i).then(() => queue.remove(i % 2 === 0 ? msgId : { dedupKey: `k${i}` })));
+    const removals = reminders.map(({ msgId }, i) =>
+      sleep(3 * i).then(() => queue.remove(i % 2 === 0 ? msgId : { dedupKey: `k${i}` })),
+    );
     await topics.drain('a');
 
     expect((await Promise.all(removals)).filter((isRemoved) => !isRemoved)).toEqual([]);
@@ -100,8 +103,12 @@ test('adds, a schedule and workers with a limit go on through a drain and its un
     for (const step of ['drain', 'open'] as const) {
       await queue.setSchedule('tick', { everyMs: 2_000, skipIfUnfinished: true, job: { body: 'tick' } });
       const names = range(90).map((i) => `${step} ${i}`);
-      const optionsOf = (i: number) => [{}, { orderingKey: `k${i}` }, { delayMs: 3_000, dedupKey: `${step} ${i}` }][i % 3];
-      await Promise.all([topics[step]('a'), ...names.map((name, i) => sleep(3 * i).then(() => queue.add(name, optionsOf(i))))]);
+      const optionsOf = (i: number) =>
+        [{}, { orderingKey: `k${i}` }, { delayMs: 3_000, dedupKey: `${step} ${i}` }][i % 3];
+      await Promise.all([
+        topics[step]('a'),
+        ...names.map((name, i) => sleep(3 * i).then(() => queue.add(name, optionsOf(i)))),
+      ]);
       await queue.limit({ concurrency: 2 });
 
       await until(() => names.every((name) => ran.includes(name)));
@@ -139,18 +146,22 @@ test('a group with the setting for order by key finishes its older jobs first', 
     expect(ran).toEqual(['1', '2', '3', '4']);
   }));
 
-test.each([800, 2_100])('a group with that setting goes on when the older jobs of %i keys wait for delayed parts', (count) =>
-  withOlder(async ({ app, queue, topics, until }) => {
-    await app.admin().setGroupSettings('q', { order: 'key' });
-    const ran = new Set<string>();
-    await queue.work((job) => void ran.add(job.text()), { ordered: 'key', concurrency: 64 });
-    const parts = await queue.addMany(range(count).map((i) => ({ body: 'part', keepResult: true, ...LATER, orderingKey: `p${i}` })));
-    await queue.addMany(parts.map((part, i) => ({ body: 'last', after: [part], orderingKey: `l${i}` })));
-    await topics.drain('a');
-    await queue.addMany(range(300).map((i) => ({ body: `new ${i}`, orderingKey: `n${i}` })));
+test.each([800, 2_100])(
+  'a group with that setting goes on when the older jobs of %i keys wait for delayed parts',
+  (count) =>
+    withOlder(async ({ app, queue, topics, until }) => {
+      await app.admin().setGroupSettings('q', { order: 'key' });
+      const ran = new Set<string>();
+      await queue.work((job) => void ran.add(job.text()), { ordered: 'key', concurrency: 64 });
+      const parts = await queue.addMany(
+        range(count).map((i) => ({ body: 'part', keepResult: true, ...LATER, orderingKey: `p${i}` })),
+      );
+      await queue.addMany(parts.map((part, i) => ({ body: 'last', after: [part], orderingKey: `l${i}` })));
+      await topics.drain('a');
+      await queue.addMany(range(300).map((i) => ({ body: `new ${i}`, orderingKey: `n${i}` })));
 
-    await until(() => ran.size === 300);
-  }),
+      await until(() => ran.size === 300);
+    }),
 );
 
 test('a group with that setting goes on while the drained group is down', () =>

@@ -18,7 +18,8 @@ beforeAll(async () => {
   await leaveOldJobs(today);
   await today.admin().createTopic('filler', { queues: 1 });
   const producer = today.producer({ compressType: 'none' });
-  for (let mebibytes = 0; mebibytes < 17; mebibytes++) await producer.send({ topic: 'filler', body: new Uint8Array(2 ** 20) });
+  for (let mebibytes = 0; mebibytes < 17; mebibytes++)
+    await producer.send({ topic: 'filler', body: new Uint8Array(2 ** 20) });
   await until('the first segment is deleted', () => broker.server.stateMachine?.startPosition() !== 0, 90_000);
 }, 120_000);
 
@@ -34,19 +35,28 @@ test.each(RELEASES)('the client of $name pulls, consumes and pops across gaps', 
 
   const streamed: number[] = [];
   const popped: number[] = [];
-  const stream = { group: `stream-${release.name}`, topics: [OLD_TOPIC], consumeFromWhere: 'first', ordered: true } as const;
+  const stream = {
+    group: `stream-${release.name}`,
+    topics: [OLD_TOPIC],
+    consumeFromWhere: 'first',
+    ordered: true,
+  } as const;
   const workers = { group: `workers-${release.name}`, topic: OLD_TOPIC, consumeFromWhere: 'first' } as const;
   await client.consumer({ ...stream, handler: (message) => void streamed.push(Number(message.text())) }).start();
   await client.popConsumer({ ...workers, handler: ({ message }) => void popped.push(Number(message.text())) }).start();
   await until('both groups have the jobs', () => Math.min(streamed.length, popped.length) >= OLD_JOBS.length);
-  for (const { group } of [stream, workers]) await until(`${group} has no lag`, async () => (await today.admin().lag(group)) === 0);
+  for (const { group } of [stream, workers])
+    await until(`${group} has no lag`, async () => (await today.admin().lag(group)) === 0);
   expect([streamed, popped.sort((a, b) => a - b)]).toEqual([OLD_JOBS, OLD_JOBS]);
 });
 
 test('the figures of a reset leave out gaps', async () => {
   const reset = async (to: 'first' | 'last') => (await today.admin().resetOffsets('moved', OLD_TOPIC, to)).queues;
   await reset('last');
-  expect([await reset('first'), await reset('last')]).toMatchObject([[{ repeats: OLD_JOBS.length }], [{ skips: OLD_JOBS.length }]]);
+  expect([await reset('first'), await reset('last')]).toMatchObject([
+    [{ repeats: OLD_JOBS.length }],
+    [{ skips: OLD_JOBS.length }],
+  ]);
 });
 
 test('a topic that is revived from a data directory has no finished jobs, and its groups repeat none', async () => {
@@ -54,9 +64,21 @@ test('a topic that is revived from a data directory has no finished jobs, and it
   // A later write records that the reset is committed.
   await today.producer().send({ topic: 'filler', body: 'later' });
   const copy = join(broker.directory, 'copy');
-  cpSync(join(broker.directory, 'data'), copy, { recursive: true, filter: (path) => !/lock/i.test(path.slice(broker.directory.length)) });
+  cpSync(join(broker.directory, 'data'), copy, {
+    recursive: true,
+    filter: (path) => !/lock/i.test(path.slice(broker.directory.length)),
+  });
 
-  const flags = ['--from', copy, '--into', 'back', '--create', '--groups', '--progress-file', join(broker.directory, 'progress')];
+  const flags = [
+    '--from',
+    copy,
+    '--into',
+    'back',
+    '--create',
+    '--groups',
+    '--progress-file',
+    join(broker.directory, 'progress'),
+  ];
   const ran = await cli(['archive', 'replay', OLD_TOPIC, ...flags, '--json', '--endpoint', broker.endpoint]);
   expect(ran.exit, ran.stderr).toBe(0);
   expect(JSON.parse(ran.stdout)).toMatchObject({ messages: OLD_JOBS.length });

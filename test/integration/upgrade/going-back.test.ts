@@ -54,7 +54,10 @@ async function pinnedGroup(release: Release, writtenAtMs: number): Promise<Upgra
   for (const { dataDir } of group.replicas) {
     const path = join(dataDir, 'meta.json');
     const meta = JSON.parse(readFileSync(path, 'utf8')) as Required<Meta>;
-    const others = meta.others.map((other) => ({ ...other, port: Number(new URL(group.replica(other.replicaId).endpoint).port) }));
+    const others = meta.others.map((other) => ({
+      ...other,
+      port: Number(new URL(group.replica(other.replicaId).endpoint).port),
+    }));
     writeFileSync(path, JSON.stringify({ ...meta, others }));
   }
   return group;
@@ -85,21 +88,25 @@ test('after a crash just behind the raise, each release of a lower level refuses
 test.for([
   { version: '0.6.0', release: SEVENTH_RELEASE },
   { version: '0.5.0', release: SIXTH_RELEASE },
-])('after a crash at its level, $version continues with the rings and a flow of this release', SLOW, async ({ release }) => {
-  await using group = await UpgradeGroup.make({ env: { LEDGERMQ_FEATURE_LEVEL_AUTO_RAISE: 'off' } });
-  await group.start(TODAYS_PROGRAM);
-  await group.json('cluster', 'upgrade', '--level', String(release.level));
-  await using before = new LedgerClient({ endpoints: group.endpoints, logger: false });
-  const ids = await keepLevel11(before);
-  const sent = await crashWithDeferredWrites(group, before, TODAYS_PROGRAM, (counts) => Math.max(...counts) > 0);
+])(
+  'after a crash at its level, $version continues with the rings and a flow of this release',
+  SLOW,
+  async ({ release }) => {
+    await using group = await UpgradeGroup.make({ env: { LEDGERMQ_FEATURE_LEVEL_AUTO_RAISE: 'off' } });
+    await group.start(TODAYS_PROGRAM);
+    await group.json('cluster', 'upgrade', '--level', String(release.level));
+    await using before = new LedgerClient({ endpoints: group.endpoints, logger: false });
+    const ids = await keepLevel11(before);
+    const sent = await crashWithDeferredWrites(group, before, TODAYS_PROGRAM, (counts) => Math.max(...counts) > 0);
 
-  const build = unpackBuild(release, group.dir);
-  await group.start(build.program);
-  await expectAllSent(group, sent);
-  await using client = new (clientOf(build))({ endpoints: group.endpoints });
-  await checkLevel11(client, ids);
-  await finishLevel11(client, ids);
-});
+    const build = unpackBuild(release, group.dir);
+    await group.start(build.program);
+    await expectAllSent(group, sent);
+    await using client = new (clientOf(build))({ endpoints: group.endpoints });
+    await checkLevel11(client, ids);
+    await finishLevel11(client, ids);
+  },
+);
 
 test.each([
   { name: 'of 0.6.0', release: SEVENTH_RELEASE, older: null },
@@ -117,7 +124,9 @@ test.each([
     await until('a replica has ended', () => group.replicas.some(({ running }) => !running), 60_000);
     expect(group.replicas.find(({ running }) => !running)?.logTail()).toContain('start the newer release');
     await group.kill();
-    expect(group.replicas.filter(({ dataDir }) => existsSync(join(dataDir, 'raft', 'last-write')))).toEqual(group.replicas);
+    expect(group.replicas.filter(({ dataDir }) => existsSync(join(dataDir, 'raft', 'last-write')))).toEqual(
+      group.replicas,
+    );
   }
   await group.start(TODAYS_PROGRAM);
   await expectAllSent(group, pinned.sent);

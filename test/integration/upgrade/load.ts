@@ -60,7 +60,11 @@ export class Load {
   /** Waits until every queue has stored and delivered `count` more messages. */
   async progress(count = 50): Promise<void> {
     const wanted = this.#offsets.map((offsets) => offsets.length + count);
-    await until('every queue takes more', () => this.#offsets.every((offsets, at) => offsets.length >= (wanted[at] as number)), 30_000);
+    await until(
+      'every queue takes more',
+      () => this.#offsets.every((offsets, at) => offsets.length >= (wanted[at] as number)),
+      30_000,
+    );
     await until(
       'the group reads on',
       () => this.#consumed.every((offsets, at) => (offsets.at(-1) ?? -1) + 1 >= (wanted[at] as number)),
@@ -69,8 +73,8 @@ export class Load {
   }
 
   /**
-   * Stops the load and checks that no send failed, that each queue has exactly the sent messages in the order of the calls and at the
-   * acknowledged offsets, and that the group received every message, none before its predecessors.
+   * Stops the load and checks that no send failed, that each queue has exactly the sent messages in the order of the
+   * calls and at the acknowledged offsets, and that the group received every message, none before its predecessors.
    */
   async check(client: LedgerClient): Promise<void> {
     this.#running = false;

@@ -39,7 +39,11 @@ async function createTopic(options: ClientOptions): Promise<void> {
   await client.admin().createTopic(TOPIC, { queues: 1 });
 }
 
-async function withBroker(build: PinnedBuild, env: Record<string, string>, work: (endpoints: string) => Promise<void>): Promise<void> {
+async function withBroker(
+  build: PinnedBuild,
+  env: Record<string, string>,
+  work: (endpoints: string) => Promise<void>,
+): Promise<void> {
   const port = await freeBasePort(HOST, 1);
   const dataDir = join(dir, `data-${port}`);
   const args = ['--port', String(port), '--data-dir', dataDir, '--segment-bytes', '16MiB'];
@@ -66,11 +70,17 @@ test("today's client works with a broker of the first release, but does not send
 test("today's client logs in at a broker of the second release", async () => {
   const passwordFile = join(dir, 'password');
   writeFileSync(passwordFile, RIGHT.password);
-  await withBroker(second, { LEDGERMQ_CLIENT_ACCESS: 'enforce', LEDGERMQ_ADMIN_PASSWORD_FILE: passwordFile }, async (endpoints) => {
-    await createTopic({ endpoints, credentials: RIGHT });
-    expect(await send(LedgerClient, { endpoints, credentials: RIGHT })).toBe('works');
-    expect(await send(LedgerClient, { endpoints, credentials: { ...RIGHT, password: 'wrong' } })).toBe('AUTHENTICATION_FAILED');
-  });
+  await withBroker(
+    second,
+    { LEDGERMQ_CLIENT_ACCESS: 'enforce', LEDGERMQ_ADMIN_PASSWORD_FILE: passwordFile },
+    async (endpoints) => {
+      await createTopic({ endpoints, credentials: RIGHT });
+      expect(await send(LedgerClient, { endpoints, credentials: RIGHT })).toBe('works');
+      expect(await send(LedgerClient, { endpoints, credentials: { ...RIGHT, password: 'wrong' } })).toBe(
+        'AUTHENTICATION_FAILED',
+      );
+    },
+  );
 });
 
 describe("today's broker", () => {
@@ -91,7 +101,9 @@ describe("today's broker", () => {
     expect(await send(clientOf(first), { endpoints })).toBe('works');
     expect(await send(LedgerClient, { endpoints })).toBe('works');
     expect(await send(LedgerClient, { endpoints, credentials: RIGHT })).toBe('works');
-    const refusals = events.filter(([name]) => name === 'access would be refused').map(([, fields]) => fields['operation']);
+    const refusals = events
+      .filter(([name]) => name === 'access would be refused')
+      .map(([, fields]) => fields['operation']);
     expect(refusals.filter((operation) => operation === 'send')).toHaveLength(counted);
   });
 
@@ -100,8 +112,13 @@ describe("today's broker", () => {
     const { endpoint: endpoints, events } = broker;
     await createTopic({ endpoints, credentials: RIGHT });
     await using older = new (clientOf(first))({ endpoints });
-    await until('the released client has reconnected', () => events.filter(([name]) => name === 'client refused').length > 1);
-    await expect(older.producer({ deliveryTimeoutMs: 100 }).send({ topic: TOPIC, body: 'x' })).rejects.toMatchObject({ code: 'NO_ROUTE' });
+    await until(
+      'the released client has reconnected',
+      () => events.filter(([name]) => name === 'client refused').length > 1,
+    );
+    await expect(older.producer({ deliveryTimeoutMs: 100 }).send({ topic: TOPIC, body: 'x' })).rejects.toMatchObject({
+      code: 'NO_ROUTE',
+    });
     expect(await send(LedgerClient, { endpoints })).toBe('AUTHENTICATION_FAILED');
     expect(await send(LedgerClient, { endpoints, credentials: RIGHT })).toBe('works');
     expect(await send(clientOf(second), { endpoints })).toBe('AUTHENTICATION_FAILED');
@@ -118,7 +135,9 @@ test('a broker of the second release refuses a deduplication key, and takes the 
     await createTopic({ endpoints });
     await using client = new LedgerClient({ endpoints, logger: false });
     const producer = client.producer();
-    await expect(producer.send({ topic: TOPIC, body: 'x', dedupKey: 'k' })).rejects.toMatchObject({ code: 'FEATURE_LEVEL' });
+    await expect(producer.send({ topic: TOPIC, body: 'x', dedupKey: 'k' })).rejects.toMatchObject({
+      code: 'FEATURE_LEVEL',
+    });
     expect(await producer.send({ topic: TOPIC, body: 'y' })).toMatchObject({ offset: 0 });
   });
 });

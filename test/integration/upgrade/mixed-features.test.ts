@@ -22,13 +22,19 @@ import { UpgradeGroup } from './upgrade-group.ts';
 
 const FAST = { reconsumeBackoff: 'exponential', reconsumeBackoffBaseMs: 100 } as const;
 
-/** Uses delays, transactions, retries and pops on a separate topic. Every message must be handled, whatever release each side has. */
+/**
+ * Uses delays, transactions, retries and pops on a separate topic. Every message must be handled, whatever release each
+ * side has.
+ */
 async function useFeatures(client: LedgerClient, topic: string): Promise<void> {
   await client.admin().createTopic(topic, { queues: 1 });
   const tills = client.transactionProducer({ group: `${topic}-tills`, checkLocalTransaction: async () => 'rollback' });
   await tills.sendInTransaction({ topic, body: 'rolled back' }, async () => 'rollback');
   // Outcomes of one turn are sent as a list where both sides support it.
-  const [kept, dropped] = await Promise.all([tills.begin({ topic, body: 'committed' }), tills.begin({ topic, body: 'rolled back' })]);
+  const [kept, dropped] = await Promise.all([
+    tills.begin({ topic, body: 'committed' }),
+    tills.begin({ topic, body: 'rolled back' }),
+  ]);
   await Promise.all([kept.commit(), dropped.rollback()]);
   const producer = client.producer();
   await producer.send({ topic, body: 'delayed', delayMs: 200 });
@@ -56,12 +62,16 @@ async function useFeatures(client: LedgerClient, topic: string): Promise<void> {
   while (popped.length < 3) popped.push(...(await first.pop(3 - popped.length)));
   await popped[0]?.ack();
   // The client of the first release lacks giveBack().
-  for (const one of popped.slice(1)) await ('giveBack' in one ? one.giveBack() : (one as PoppedMessage).changeInvisibleTime(0));
+  for (const one of popped.slice(1))
+    await ('giveBack' in one ? one.giveBack() : (one as PoppedMessage).changeInvisibleTime(0));
   await first.close();
   const seen = new Set<string>();
   const rest = client.popConsumer({ ...options, handler: ({ message }) => void seen.add(message.text()) });
   await rest.start();
-  await until(`what was given back of ${topic} is popped`, async () => seen.size === 2 && (await client.admin().lag(options.group)) === 0);
+  await until(
+    `what was given back of ${topic} is popped`,
+    async () => seen.size === 2 && (await client.admin().lag(options.group)) === 0,
+  );
   await rest.close();
 }
 
@@ -71,7 +81,13 @@ async function useOrderByKey(client: LedgerClient, topic: string, isSupported: b
   await client.producer().sendBatch(['a1', 'a2', 'b1'].map((body) => ({ topic, body, orderingKey: body.charAt(0) })));
   const errors: unknown[] = [];
   const onError = (error: unknown): void => void errors.push(error);
-  await using consumer = client.popConsumer({ group: topic, topic, ordered: 'key', consumeFromWhere: 'first', onError });
+  await using consumer = client.popConsumer({
+    group: topic,
+    topic,
+    ordered: 'key',
+    consumeFromWhere: 'first',
+    onError,
+  });
   const deliveries: string[] = [];
   for (let left = 3; left > 0; ) {
     const popped = await consumer.pop();
@@ -97,7 +113,10 @@ async function useJobQueue(endpoints: readonly string[], topic: string): Promise
   expect(warnings).toEqual([expect.stringContaining(`job queue ${topic} is not registered: FEATURE_LEVEL`)]);
 }
 
-/** An earlier client sends to a topic with priorities, changes it without removing them, and gets the highest first, expired or not. */
+/**
+ * An earlier client sends to a topic with priorities, changes it without removing them, and gets the highest first,
+ * expired or not.
+ */
 async function usePriorities(client: LedgerClient, older: LedgerClient, topic: string): Promise<void> {
   await client.admin().createTopic(topic, { priorities: 3 });
   await older.admin().updateTopic(topic, { replication: 'quorum' });
@@ -115,7 +134,9 @@ async function usePriorities(client: LedgerClient, older: LedgerClient, topic: s
 async function useFairness(client: LedgerClient, older: LedgerClient, topic: string): Promise<void> {
   await client.admin().createTopic(topic, { queues: 1 });
   const queue = client.jobs(topic);
-  await queue.addMany([...Array.from({ length: 200 }, () => 'flood'), 'a', 'b'].map((key) => ({ body: key, orderingKey: key })));
+  await queue.addMany(
+    [...Array.from({ length: 200 }, () => 'flood'), 'a', 'b'].map((key) => ({ body: key, orderingKey: key })),
+  );
   await queue.limit({ perKey: { concurrency: 2 } });
   const began: string[] = [];
   const { promise: released, resolve } = Promise.withResolvers<void>();
@@ -125,7 +146,10 @@ async function useFairness(client: LedgerClient, older: LedgerClient, topic: str
   };
   const worker = older.popConsumer({ group: topic, topic, handler });
   await worker.start();
-  await until(`the quiet keys of ${topic} have begun`, () => began.includes('a') && began.includes('b') && began.length >= 4);
+  await until(
+    `the quiet keys of ${topic} have begun`,
+    () => began.includes('a') && began.includes('b') && began.length >= 4,
+  );
   expect(began.toSorted((a, b) => a.localeCompare(b))).toEqual(['a', 'b', 'flood', 'flood']);
   resolve();
   await until(`all of ${topic} is handled`, async () => (await client.admin().lag(topic)) === 0);
@@ -136,7 +160,9 @@ async function useFairness(client: LedgerClient, older: LedgerClient, topic: str
 async function missFairness(client: LedgerClient, topic: string): Promise<void> {
   await client.admin().createTopic(topic, { queues: 1 });
   await client.producer().send({ topic, body: 'x', orderingKey: 'k' });
-  await expect(client.admin().limitGroup(topic, topic, { concurrency: 5, fair: true })).rejects.toMatchObject({ code: 'FEATURE_LEVEL' });
+  await expect(client.admin().limitGroup(topic, topic, { concurrency: 5, fair: true })).rejects.toMatchObject({
+    code: 'FEATURE_LEVEL',
+  });
   await using consumer = client.popConsumer({ group: topic, topic, consumeFromWhere: 'first' });
   const [job] = await consumer.pop(1);
   await expect(job?.backOff(1, { only: 'key' })).rejects.toMatchObject({ code: 'FEATURE_LEVEL' });

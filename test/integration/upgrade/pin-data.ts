@@ -16,7 +16,10 @@ import { keepLevel10 } from './data-level-10.ts';
 import { keepLevel11 } from './data-level-11.ts';
 import { expectLevel12In, leaveLevel12 } from './data-level-12.ts';
 
-/** Usage: node test/integration/upgrade/pin-data.ts BUILD. Creates builds/BUILD-data.tar.gz: a data directory of that build after a SIGKILL. */
+/**
+ * Usage: node test/integration/upgrade/pin-data.ts BUILD. Creates builds/BUILD-data.tar.gz: a data directory of that
+ * build after a SIGKILL.
+ */
 const [build] = process.argv.slice(2);
 const release = RELEASES.find(({ name }) => name === build);
 if (release === undefined) throw new Error(`name one of these builds: ${RELEASES.map(({ name }) => name).join(', ')}`);
@@ -29,7 +32,16 @@ const dir = mkdtempSync(join(tmpdir(), 'ledgermq-pin-'));
 const pinned = unpackBuild(release, dir);
 const port = await freeBasePort('127.0.0.1', 1);
 const dataDir = join(dir, 'data');
-const args = ['--port', String(port), '--data-dir', dataDir, '--segment-bytes', '16MiB', '--snapshot-interval-bytes', '16MiB'];
+const args = [
+  '--port',
+  String(port),
+  '--data-dir',
+  dataDir,
+  '--segment-bytes',
+  '16MiB',
+  '--snapshot-interval-bytes',
+  '16MiB',
+];
 if (reusesSegments) args.push('--retention-bytes', String(RETENTION_BYTES));
 if (hasLevel8) {
   mkdirSync(join(dir, 'archive'));
@@ -61,7 +73,9 @@ if (hasLevel9) {
 if (reusesSegments) await untilSpareSegments(dataDir);
 await client.admin().deleteTopic('gone');
 // A snapshot follows these entries, so `log inspect` compares today's way of applying them with that of the release.
-const level8 = hasLevel8 ? await keepLevel8(new (clientOf(pinned))({ endpoints: replica.endpoint, logger: false })) : {};
+const level8 = hasLevel8
+  ? await keepLevel8(new (clientOf(pinned))({ endpoints: replica.endpoint, logger: false }))
+  : {};
 const level9 = hasLevel9 ? await keepLevel9(client) : {};
 const level10 = release.level >= 10 ? await keepLevel10(client) : {};
 const level11 = release.level >= 11 ? await keepLevel11(client) : {};
@@ -90,7 +104,12 @@ if (reusesSegments && !hasReusedSegment(dataDir)) throw new Error('the log does 
 if (release.level >= 12) await expectLevel12In(dataDir);
 execFileSync('tar', [
   ...['--sort=name', '--owner=0', '--group=0', '--numeric-owner', '-C', dir],
-  ...['-czf', join(import.meta.dirname, 'builds', `${build}-data.tar.gz`), 'data', ...(hasLevel8 ? ['archive', 'archive-key'] : [])],
+  ...[
+    '-czf',
+    join(import.meta.dirname, 'builds', `${build}-data.tar.gz`),
+    'data',
+    ...(hasLevel8 ? ['archive', 'archive-key'] : []),
+  ],
 ]);
 writeFileSync(join(import.meta.dirname, 'builds', `${build}-data.json`), `${JSON.stringify(kept, null, 2)}\n`);
 rmSync(dir, { recursive: true, force: true });

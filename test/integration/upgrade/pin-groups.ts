@@ -1,6 +1,6 @@
 /**
- * Usage: node test/integration/upgrade/pin-groups.ts BUILD. Creates builds/BUILD-groups.tar.gz: the directories of two broker groups of
- * that build after a SIGKILL, with a shift, a seal and a moved queue.
+ * Usage: node test/integration/upgrade/pin-groups.ts BUILD. Creates builds/BUILD-groups.tar.gz: the directories of two
+ * broker groups of that build after a SIGKILL, with a shift, a seal and a moved queue.
  */
 import { execFileSync } from 'node:child_process';
 import { cpSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
@@ -8,7 +8,16 @@ import { join } from 'node:path';
 import type { LedgerClient } from '../../../src/index.ts';
 import { MIB, until } from '../e2e/test-cluster.ts';
 import { clientOf, RELEASES, unpackBuild } from './builds.ts';
-import { DELAY_MS, EVENTS, MOVED_KEYS, MOVED_QUEUE, type PinnedGroups, SEALED, SEALED_KEYS, SHIFTED_QUEUE } from './groups-content.ts';
+import {
+  DELAY_MS,
+  EVENTS,
+  MOVED_KEYS,
+  MOVED_QUEUE,
+  type PinnedGroups,
+  SEALED,
+  SEALED_KEYS,
+  SHIFTED_QUEUE,
+} from './groups-content.ts';
 import { TwoGroups } from './two-groups.ts';
 
 const release = RELEASES.find(({ name, level }) => name === process.argv[2] && level >= 12);
@@ -52,7 +61,8 @@ async function loseEnd(): Promise<number> {
 /** @returns the last fencing token before the seal */
 async function seal(client: LedgerClient): Promise<number> {
   const { topic } = SEALED;
-  const sendAll = (body: string) => client.producer().sendMany(SEALED_KEYS.map((orderingKey) => ({ topic, body, orderingKey })));
+  const sendAll = (body: string) =>
+    client.producer().sendMany(SEALED_KEYS.map((orderingKey) => ({ topic, body, orderingKey })));
   operate('topic', 'create', topic, '--group', 'a', '--queues', '1');
   await client.producer().send({ topic, body: 'finished', orderingKey: 'other' });
 
@@ -81,7 +91,10 @@ async function move(client: LedgerClient): Promise<Pick<PinnedGroups, 'due' | 'd
   return { due: due.msgId, delayed: delayed.msgId, finished: finished.msgId };
 }
 
-/** A segment begins with a snapshot. So the tables are pinned, and `log inspect` compares them with a replay of the entries. */
+/**
+ * A segment begins with a snapshot. So the tables are pinned, and `log inspect` compares them with a replay of the
+ * entries.
+ */
 async function beginSegments(client: LedgerClient): Promise<void> {
   const topic = 'filler';
   await client.admin().createTopic(topic, { queues: 1 });
@@ -89,7 +102,9 @@ async function beginSegments(client: LedgerClient): Promise<void> {
   for (const { brokerName, dataDir } of groups.replicas) {
     const queue = { topic, brokerName, queueId: 0 };
     for (let sent = 0; sent < 17; sent++) await producer.send({ topic, queue, body: new Uint8Array(MIB) });
-    await until(`${brokerName} has a snapshot`, () => readdirSync(join(dataDir, 'snapshot')).some((name) => /^\d+-\d+$/.test(name)));
+    await until(`${brokerName} has a snapshot`, () =>
+      readdirSync(join(dataDir, 'snapshot')).some((name) => /^\d+-\d+$/.test(name)),
+    );
   }
 }
 
@@ -103,5 +118,16 @@ await client.close();
 await groups.kill();
 
 const path = join(import.meta.dirname, 'builds', `${release.name}-groups`);
-execFileSync('tar', ['--sort=name', '--owner=0', '--group=0', '--numeric-owner', '-C', groups.dir, '-czf', `${path}.tar.gz`, 'a', 'b']);
+execFileSync('tar', [
+  '--sort=name',
+  '--owner=0',
+  '--group=0',
+  '--numeric-owner',
+  '-C',
+  groups.dir,
+  '-czf',
+  `${path}.tar.gz`,
+  'a',
+  'b',
+]);
 writeFileSync(`${path}.json`, `${JSON.stringify(pinned, null, 2)}\n`);

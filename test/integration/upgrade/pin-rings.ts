@@ -8,8 +8,9 @@ import { crashWithDeferredWrites } from './deferred-crash.ts';
 import { UpgradeGroup } from './upgrade-group.ts';
 
 /**
- * Usage: node test/integration/upgrade/pin-rings.ts BUILD. Creates builds/BUILD-rings.tar.gz: the three directories of a group of that build
- * after a SIGKILL, with acknowledged writes that only the rings have. A single replica defers no write.
+ * Usage: node test/integration/upgrade/pin-rings.ts BUILD. Creates builds/BUILD-rings.tar.gz: the three directories of
+ * a group of that build after a SIGKILL, with acknowledged writes that only the rings have. A single replica defers no
+ * write.
  */
 const release = RELEASES.find(({ name, level }) => name === process.argv[2] && level >= 10);
 if (release === undefined) throw new Error('name a build of level 10 or later, such as level-10');

@@ -74,57 +74,66 @@ async function administer(group: UpgradeGroup, topic: string): Promise<void> {
   expect(await client.admin().topics([topic])).toEqual([]);
 }
 
-/** The newest release. While it has today's level, also the one before it, since only that upgrade has a raise to postpone. */
+/**
+ * The newest release. While it has today's level, also the one before it, since only that upgrade has a raise to
+ * postpone.
+ */
 const STARTS = RELEASES.filter(({ level }) => level >= NEWEST_FEATURE_LEVEL - 1);
 
 describe('rolling upgrade', () => {
-  test.for(STARTS)('from $name up, back and up under load; then a raise and restarts', { timeout: 240_000 }, async (release) => {
-    await using group = await UpgradeGroup.make({ env: { LEDGERMQ_FEATURE_LEVEL_AUTO_RAISE: 'off' } });
-    const { program } = unpackBuild(release, group.dir);
-    await group.start(program);
-    expect(await group.json('cluster', 'upgrade')).toMatchObject({ groups: [{ featureLevel: release.level }] });
-    await withLoad(group, 'orders', async (load) => {
-      for (const replicaId of IDS) {
-        await administer(group, `made-before-${replicaId}`);
-        await group.replace(replicaId, TODAYS_PROGRAM);
-        await load.progress();
-      }
-      await group.lead(2);
-      await administer(group, 'made-before-the-raise');
-      expect(await group.levels()).toEqual(IDS.map(() => release.level));
-
-      // The old release can read everything until the feature level is raised, so a downgrade must work.
-      for (const replicaId of [3, 1]) {
-        await group.replace(replicaId, program);
-        await load.progress();
-      }
-      await group.lead(1);
-      await group.lead(2);
+  test.for(STARTS)(
+    'from $name up, back and up under load; then a raise and restarts',
+    { timeout: 240_000 },
+    async (release) => {
+      await using group = await UpgradeGroup.make({ env: { LEDGERMQ_FEATURE_LEVEL_AUTO_RAISE: 'off' } });
+      const { program } = unpackBuild(release, group.dir);
+      await group.start(program);
       expect(await group.json('cluster', 'upgrade')).toMatchObject({ groups: [{ featureLevel: release.level }] });
-      const asked = await group.cli('cluster', 'upgrade', '--level', String(release.level + 1));
-      expect(asked).toMatchObject({ exit: 1, stderr: expect.stringContaining('FEATURE_LEVEL') });
-      for (const replicaId of [1, 3]) {
-        await group.replace(replicaId, TODAYS_PROGRAM);
-        await load.progress();
-      }
+      await withLoad(group, 'orders', async (load) => {
+        for (const replicaId of IDS) {
+          await administer(group, `made-before-${replicaId}`);
+          await group.replace(replicaId, TODAYS_PROGRAM);
+          await load.progress();
+        }
+        await group.lead(2);
+        await administer(group, 'made-before-the-raise');
+        expect(await group.levels()).toEqual(IDS.map(() => release.level));
 
-      expect(await group.json('cluster', 'upgrade')).toEqual({
-        groups: [{ brokerName: 'a', featureLevel: NEWEST_FEATURE_LEVEL, error: null }],
+        // The old release can read everything until the feature level is raised, so a downgrade must work.
+        for (const replicaId of [3, 1]) {
+          await group.replace(replicaId, program);
+          await load.progress();
+        }
+        await group.lead(1);
+        await group.lead(2);
+        expect(await group.json('cluster', 'upgrade')).toMatchObject({ groups: [{ featureLevel: release.level }] });
+        const asked = await group.cli('cluster', 'upgrade', '--level', String(release.level + 1));
+        expect(asked).toMatchObject({ exit: 1, stderr: expect.stringContaining('FEATURE_LEVEL') });
+        for (const replicaId of [1, 3]) {
+          await group.replace(replicaId, TODAYS_PROGRAM);
+          await load.progress();
+        }
+
+        expect(await group.json('cluster', 'upgrade')).toEqual({
+          groups: [{ brokerName: 'a', featureLevel: NEWEST_FEATURE_LEVEL, error: null }],
+        });
+        await until('every replica is at the new level', async () =>
+          (await group.levels()).every((level) => level === NEWEST_FEATURE_LEVEL),
+        );
+        expect(await group.json('cluster', 'status')).toMatchObject({
+          groups: [{ replicas: IDS.map((replicaId) => ({ replicaId, featureLevel: NEWEST_FEATURE_LEVEL })) }],
+        });
+        await administer(group, 'made-after-the-raise');
+        for (const replicaId of IDS) {
+          await group.replace(replicaId, TODAYS_PROGRAM);
+          await load.progress();
+        }
       });
-      await until('every replica is at the new level', async () => (await group.levels()).every((level) => level === NEWEST_FEATURE_LEVEL));
-      expect(await group.json('cluster', 'status')).toMatchObject({
-        groups: [{ replicas: IDS.map((replicaId) => ({ replicaId, featureLevel: NEWEST_FEATURE_LEVEL })) }],
-      });
-      await administer(group, 'made-after-the-raise');
-      for (const replicaId of IDS) {
-        await group.replace(replicaId, TODAYS_PROGRAM);
-        await load.progress();
-      }
-    });
-    // Older clients must also work at the newer feature level.
-    await withLoad(group, 'refunds', (load) => load.progress());
-    expect(await group.json('verify')).toMatchObject({ identical: true });
-  });
+      // Older clients must also work at the newer feature level.
+      await withLoad(group, 'refunds', (load) => load.progress());
+      expect(await group.json('verify')).toMatchObject({ identical: true });
+    },
+  );
 
   test('a waiting job of 0.5.0 falls asleep under its own worker, and is woken by another leader', async () => {
     await using group = await UpgradeGroup.make();
@@ -151,7 +160,9 @@ describe('rolling upgrade', () => {
   test('the level is raised by itself once the last replica runs the new release; the first release is kept out from then on', async () => {
     await using group = await UpgradeGroup.make();
     await group.start(first.program);
-    await until('the older release has its level', async () => (await group.levels()).every((level) => level === FIRST_RELEASE.level));
+    await until('the older release has its level', async () =>
+      (await group.levels()).every((level) => level === FIRST_RELEASE.level),
+    );
     await withLoad(group, 'orders', async (load) => {
       for (const replicaId of IDS) {
         expect(await group.levels()).toEqual(IDS.map(() => FIRST_RELEASE.level));
@@ -160,18 +171,22 @@ describe('rolling upgrade', () => {
         await group.lead(replicaId);
         await load.progress();
       }
-      await until('every replica is at the new level', async () => (await group.levels()).every((level) => level === NEWEST_FEATURE_LEVEL));
+      await until('every replica is at the new level', async () =>
+        (await group.levels()).every((level) => level === NEWEST_FEATURE_LEVEL),
+      );
 
       const tooOld = group.replica(2);
       await tooOld.end('SIGTERM', 20_000);
       tooOld.program = first.program;
       tooOld.spawn(() => undefined);
-      // It refuses the directory. If that has not got its format yet, the others reject the old replica, or it reads their level and exits.
+      // It refuses the directory. If that has not got its format yet, the others reject the old replica, or it reads
+      // their level and exits.
       await until(
         'it is kept out',
         () =>
           group.replica(1).logTail().includes(`its release supports feature level ${FIRST_RELEASE.level}`) ||
-          (!tooOld.running && new RegExp(`has format ${NEWEST_FEATURE_LEVEL}|start the newer release`).test(tooOld.logTail())),
+          (!tooOld.running &&
+            new RegExp(`has format ${NEWEST_FEATURE_LEVEL}|start the newer release`).test(tooOld.logTail())),
       );
       await load.progress();
       expect(await tooOld.isReady()).toBe(false);

@@ -16,7 +16,9 @@ const METRICS_TIMEOUT_MS = 5_000;
 const PASSWORD = 'correct horse';
 const ADMIN_PASSWORD = 'battery staple';
 
-/** Follows docs/operations/security.md ("Secure a running cluster"). The settings of the step before are the way back. */
+/**
+ * Follows docs/operations/security.md ("Secure a running cluster"). The settings of the step before are the way back.
+ */
 test('a cluster of the first release is upgraded, secured and opened again under load', async () => {
   const dir = mkdtempSync(join(tmpdir(), 'ledgermq-securing-'));
   onTestFinished(() => rmSync(dir, { recursive: true, force: true, maxRetries: 5 }));
@@ -33,8 +35,18 @@ test('a cluster of the first release is upgraded, secured and opened again under
     LEDGERMQ_TLS_KEY_FILE: file('tls.key', key),
     LEDGERMQ_ADMIN_PASSWORD_FILE: file('admin', ADMIN_PASSWORD),
   };
-  const between = { ...files, LEDGERMQ_CLIENT_ACCESS: 'observe', LEDGERMQ_CLIENT_TLS: 'optional', LEDGERMQ_PEER_TLS: 'optional' };
-  const secured = { ...files, LEDGERMQ_CLIENT_ACCESS: 'enforce', LEDGERMQ_CLIENT_TLS: 'required', LEDGERMQ_PEER_TLS: 'required' };
+  const between = {
+    ...files,
+    LEDGERMQ_CLIENT_ACCESS: 'observe',
+    LEDGERMQ_CLIENT_TLS: 'optional',
+    LEDGERMQ_PEER_TLS: 'optional',
+  };
+  const secured = {
+    ...files,
+    LEDGERMQ_CLIENT_ACCESS: 'enforce',
+    LEDGERMQ_CLIENT_TLS: 'required',
+    LEDGERMQ_PEER_TLS: 'required',
+  };
 
   await using group = await UpgradeGroup.make({ env: { LEDGERMQ_PEER_SECRET: 'shared by all replicas' } });
   await group.start(pinned.program);
@@ -51,7 +63,9 @@ test('a cluster of the first release is upgraded, secured and opened again under
   const former = new Load('orders', [plain, older], QUEUES);
   await former.start();
   await group.replaceAll(TODAYS_PROGRAM);
-  await until('every replica is at the new level', async () => (await group.levels()).every((level) => level === NEWEST_FEATURE_LEVEL));
+  await until('every replica is at the new level', async () =>
+    (await group.levels()).every((level) => level === NEWEST_FEATURE_LEVEL),
+  );
   await group.replaceAll(TODAYS_PROGRAM, between);
   await former.progress();
 
@@ -73,8 +87,13 @@ test('a cluster of the first release is upgraded, secured and opened again under
   await former.check(plain);
   await Promise.all([plain.close(), older.close()]);
   await until('the metrics show no client that would be refused', async () => {
-    const pages = await Promise.all(group.replicas.map(({ adminUrl }) => httpGet(`${adminUrl}/metrics`, METRICS_TIMEOUT_MS)));
-    const zero = [/^ledgermq_connections_without_login\{.*\} 0$/m, /^ledgermq_plaintext_connections\{.*port="client".*\} 0$/m];
+    const pages = await Promise.all(
+      group.replicas.map(({ adminUrl }) => httpGet(`${adminUrl}/metrics`, METRICS_TIMEOUT_MS)),
+    );
+    const zero = [
+      /^ledgermq_connections_without_login\{.*\} 0$/m,
+      /^ledgermq_plaintext_connections\{.*port="client".*\} 0$/m,
+    ];
     return pages.every((page) => zero.every((line) => line.test(page?.text ?? '')));
   });
 

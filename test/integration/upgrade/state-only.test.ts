@@ -13,7 +13,9 @@ test("brokers of 0.5.0 serve keepResult: 'state', and its workers treat it as tr
   const build = unpackBuild(SIXTH_RELEASE, dir);
   await using group = await UpgradeGroup.make();
   await group.start(build.program);
-  await until('the level is raised', async () => (await group.levels()).every((level) => level === SIXTH_RELEASE.level));
+  await until('the level is raised', async () =>
+    (await group.levels()).every((level) => level === SIXTH_RELEASE.level),
+  );
 
   await using today = new LedgerClient({ endpoints: group.endpoints, logger: false });
   await using older = new (clientOf(build))({ endpoints: group.endpoints, logger: false });

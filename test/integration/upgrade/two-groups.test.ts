@@ -9,7 +9,16 @@ import type { LogReport } from '../../../src/reader/inspect.ts';
 import { cli } from '../../unit/cli/run.ts';
 import { dense, drain, texts, until } from '../e2e/test-cluster.ts';
 import { RELEASES, shiftedClock, TODAYS_PROGRAM } from './builds.ts';
-import { DELAY_MS, EVENTS, MOVED_KEYS, MOVED_QUEUE, type PinnedGroups, SEALED, SEALED_KEYS, SHIFTED_QUEUE } from './groups-content.ts';
+import {
+  DELAY_MS,
+  EVENTS,
+  MOVED_KEYS,
+  MOVED_QUEUE,
+  type PinnedGroups,
+  SEALED,
+  SEALED_KEYS,
+  SHIFTED_QUEUE,
+} from './groups-content.ts';
 import { storedState } from './stored-state.ts';
 import { TwoGroups } from './two-groups.ts';
 
@@ -26,7 +35,8 @@ async function expectPinnedStates(groups: TwoGroups, { shift }: PinnedGroups): P
   expect(shift).toBeGreaterThan(0);
   expect([a.shift.current, b.shift.current]).toEqual([shift, 0]);
 
-  for (const { seals, topics } of [a, b]) expect(seals.before(SEALED.group, topics.named(SEALED.topic)?.id as number)).toBeDefined();
+  for (const { seals, topics } of [a, b])
+    expect(seals.before(SEALED.group, topics.named(SEALED.topic)?.id as number)).toBeDefined();
   expect(b.topics.named(SEALED.topic)?.queues[0]?.messageCount).toBeGreaterThan(0);
 
   const movedId = b.topics.named(MOVED_QUEUE)?.id as number;
@@ -46,7 +56,8 @@ async function checkShift(client: LedgerClient, { shift }: PinnedGroups): Promis
   expect(texts(all)).toEqual([...kept, ...later]);
   expect(all.map(({ offset }) => offset)).toEqual(dense(all.length, shift));
 
-  // These readers have offsets from before the recovery. The one that has read the lost messages must skip no later one.
+  // These readers have offsets from before the recovery. The one that has read the lost messages must skip no later
+  // one.
   expect(texts(await drain(client, SHIFTED_QUEUE, 1))).toEqual([...kept.slice(1), ...later]);
   expect(texts(await drain(client, SHIFTED_QUEUE, kept.length + lost.length))).toEqual(later);
 }
@@ -109,7 +120,10 @@ test.each(RELEASES.filter(({ level }) => level >= 12))(
     await groups.start(TODAYS_PROGRAM);
     await groups.untilAcquainted();
     for (const replica of groups.replicas) {
-      await until('its level is raised', async () => (await replica.status())?.['featureLevel'] === NEWEST_FEATURE_LEVEL);
+      await until(
+        'its level is raised',
+        async () => (await replica.status())?.['featureLevel'] === NEWEST_FEATURE_LEVEL,
+      );
       expectStartFromSnapshot(replica);
     }
     await using client = new LedgerClient({ endpoints: groups.endpoints });

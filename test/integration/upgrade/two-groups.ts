@@ -44,7 +44,8 @@ export class TwoGroups {
       replica.program = program;
       replica.spawn(() => undefined);
     }
-    for (const replica of replicas) await until(`${replica.brokerName} is ready`, () => replica.isReady(), READY_TIMEOUT_MS);
+    for (const replica of replicas)
+      await until(`${replica.brokerName} is ready`, () => replica.isReady(), READY_TIMEOUT_MS);
   }
 
   /** Waits until each group knows the other one's leader. */

@@ -18,8 +18,8 @@ export interface UpgradeGroupOptions {
 }
 
 /**
- * Three replica processes, each with its own release. The flags are limited to those of the oldest build. Newer settings are passed as
- * environment variables, since brokers ignore unknown ones.
+ * Three replica processes, each with its own release. The flags are limited to those of the oldest build. Newer
+ * settings are passed as environment variables, since brokers ignore unknown ones.
  */
 export class UpgradeGroup {
   readonly dir: string;
@@ -35,9 +35,24 @@ export class UpgradeGroup {
     const replicas = ids.map((id) => `${id}@${HOST}:${port(id)}`).join(',');
     this.replicas = ids.map((replicaId) => {
       const dataDir = join(dir, `a-${replicaId}`);
-      const flags = { 'replica-id': replicaId, port: port(replicaId), replicas, 'data-dir': dataDir, 'segment-bytes': '16MiB', ...more };
+      const flags = {
+        'replica-id': replicaId,
+        port: port(replicaId),
+        replicas,
+        'data-dir': dataDir,
+        'segment-bytes': '16MiB',
+        ...more,
+      };
       const args = Object.entries(flags).flatMap(([flag, value]) => [`--${flag}`, String(value)]);
-      return new LocalReplica({ brokerName: 'a', replicaId, host: HOST, port: port(replicaId), dataDir, args, env: this.#env });
+      return new LocalReplica({
+        brokerName: 'a',
+        replicaId,
+        host: HOST,
+        port: port(replicaId),
+        dataDir,
+        args,
+        env: this.#env,
+      });
     });
   }
 
@@ -66,12 +81,16 @@ export class UpgradeGroup {
     await Promise.all(this.replicas.map((replica) => replica.end('SIGKILL', STOP_GRACE_MS)));
   }
 
-  /** Stops one replica with SIGTERM and restarts it with `program` on the same data. Waits until it serves and has caught up. */
+  /**
+   * Stops one replica with SIGTERM and restarts it with `program` on the same data. Waits until it serves and has
+   * caught up.
+   */
   async replace(replicaId: number, program: string): Promise<void> {
     const replica = this.replica(replicaId);
     const ran = replica.running;
     const exit = await replica.end('SIGTERM', STOP_GRACE_MS);
-    if (ran && exit.code !== 0) throw new Error(`replica ${replicaId} ended with ${JSON.stringify(exit)}:\n${replica.logTail()}`);
+    if (ran && exit.code !== 0)
+      throw new Error(`replica ${replicaId} ended with ${JSON.stringify(exit)}:\n${replica.logTail()}`);
     replica.program = program;
     replica.spawn(() => undefined);
     await this.#ready(replica);
@@ -131,7 +150,9 @@ export class UpgradeGroup {
       await until(
         `replica ${replica.replicaId} is in step`,
         async () => {
-          const statuses = await Promise.all(this.replicas.filter(({ running }) => running).map((other) => other.status()));
+          const statuses = await Promise.all(
+            this.replicas.filter(({ running }) => running).map((other) => other.status()),
+          );
           const commit = Math.max(...statuses.map((found) => Number(found?.['commitIndex'] ?? 0)));
           return Number((await replica.status())?.['durableIndex'] ?? 0) >= commit;
         },

@@ -63,14 +63,26 @@ function wrongHistory(): HistoryLine[] {
 
 function page(): string {
   const lines = wrongHistory();
-  const faults = Object.fromEntries(FAULTS.map((name) => [name, { planned: 1, fired: 1, evidence: ['exit by SIGKILL <1>'] }]));
+  const faults = Object.fromEntries(
+    FAULTS.map((name) => [name, { planned: 1, fired: 1, evidence: ['exit by SIGKILL <1>'] }]),
+  );
   const verify = [{ brokerName: 'a', identical: true }];
-  const context = { seed: 5, minutes: 1, faults, benchMsgsPerS: 100, verify, replay: 'npm run chaos -- --minutes 1 --faults all --seed 5' };
+  const context = {
+    seed: 5,
+    minutes: 1,
+    faults,
+    benchMsgsPerS: 100,
+    verify,
+    replay: 'npm run chaos -- --minutes 1 --faults all --seed 5',
+  };
   return writeReport(dir, lines, checkHistory(lines, context), context);
 }
 
 /** Opens the page and collects its network requests and errors. */
-async function opened(width: number, colorScheme: 'light' | 'dark'): Promise<{ page: Page; trouble: string[]; requests: string[] }> {
+async function opened(
+  width: number,
+  colorScheme: 'light' | 'dark',
+): Promise<{ page: Page; trouble: string[]; requests: string[] }> {
   const tab = await browser.newPage({ viewport: { width, height: 900 }, colorScheme });
   const trouble: string[] = [];
   const requests: string[] = [];
@@ -86,23 +98,27 @@ describe('the page of a run, in a browser', () => {
     [1_280, 'light'],
     [1_280, 'dark'],
     [390, 'light'],
-  ] as const)('%i wide, %s: no error, nothing is loaded, nothing hangs out, what was done is on it', async (width, colorScheme) => {
-    const { page: tab, trouble, requests } = await opened(width, colorScheme);
-    expect(trouble).toEqual([]);
-    expect(requests.filter((url) => !url.startsWith('file:') && !url.startsWith('data:'))).toEqual([]);
-    expect(requests.filter((url) => url.startsWith('file:'))).toHaveLength(1);
-    expect(await tab.evaluate<number>(OVERHANG)).toBeLessThanOrEqual(0);
-    expect(await tab.locator('.verdict strong').textContent()).toBe('invalid');
-    expect(await tab.locator('svg rect.lane').count()).toBe(FAULTS.length);
-    expect(await tab.locator('svg rect.gap').count()).toBeGreaterThanOrEqual(1);
-    expect(await tab.locator('svg line.anomaly').count()).toBeGreaterThanOrEqual(1);
-    expect(await tab.locator('details pre .at').count()).toBeGreaterThanOrEqual(1);
-    expect(await tab.getByText('npm run chaos -- --minutes 1 --faults all --seed 5').isVisible()).toBe(true);
-    for (const name of FAULTS) expect(await tab.locator('svg text', { hasText: name }).count()).toBe(1);
-    // Marks of the faults, the curves and the axis are inside of the picture.
-    const outside = await tab.evaluate<number>(OUTSIDE);
-    expect(outside).toBe(0);
-    if (PICTURES !== undefined) await tab.screenshot({ path: join(PICTURES, `report-${width}-${colorScheme}.png`), fullPage: true });
-    await tab.close();
-  });
+  ] as const)(
+    '%i wide, %s: no error, nothing is loaded, nothing hangs out, what was done is on it',
+    async (width, colorScheme) => {
+      const { page: tab, trouble, requests } = await opened(width, colorScheme);
+      expect(trouble).toEqual([]);
+      expect(requests.filter((url) => !url.startsWith('file:') && !url.startsWith('data:'))).toEqual([]);
+      expect(requests.filter((url) => url.startsWith('file:'))).toHaveLength(1);
+      expect(await tab.evaluate<number>(OVERHANG)).toBeLessThanOrEqual(0);
+      expect(await tab.locator('.verdict strong').textContent()).toBe('invalid');
+      expect(await tab.locator('svg rect.lane').count()).toBe(FAULTS.length);
+      expect(await tab.locator('svg rect.gap').count()).toBeGreaterThanOrEqual(1);
+      expect(await tab.locator('svg line.anomaly').count()).toBeGreaterThanOrEqual(1);
+      expect(await tab.locator('details pre .at').count()).toBeGreaterThanOrEqual(1);
+      expect(await tab.getByText('npm run chaos -- --minutes 1 --faults all --seed 5').isVisible()).toBe(true);
+      for (const name of FAULTS) expect(await tab.locator('svg text', { hasText: name }).count()).toBe(1);
+      // Marks of the faults, the curves and the axis are inside of the picture.
+      const outside = await tab.evaluate<number>(OUTSIDE);
+      expect(outside).toBe(0);
+      if (PICTURES !== undefined)
+        await tab.screenshot({ path: join(PICTURES, `report-${width}-${colorScheme}.png`), fullPage: true });
+      await tab.close();
+    },
+  );
 });

@@ -15,9 +15,9 @@ export interface Account {
 }
 
 /**
- * Retention deletes an unfinished message only for the limit of the log's size, which the harness sets, and reports it. For a group that
- * never consumes, the number is exact. For the others it is at least that of the messages that they never got: a delivered message is
- * dropped, too, if its commit comes after the trim.
+ * Retention deletes an unfinished message only for the limit of the log's size, which the harness sets, and reports it.
+ * For a group that never consumes, the number is exact. For the others it is at least that of the messages that they
+ * never got: a delivered message is dropped, too, if its commit comes after the trim.
  */
 export class AccountChecker implements GuaranteeChecker {
   readonly name = 'account';
@@ -48,7 +48,10 @@ export class AccountChecker implements GuaranteeChecker {
     for (const [group, { dropped, index }] of this.#final) {
       const missed = this.#missedBy(group);
       if (missed > dropped)
-        this.#findings.add(`${group} never got ${missed} messages that are deleted, and ${dropped} drops are reported`, index);
+        this.#findings.add(
+          `${group} never got ${missed} messages that are deleted, and ${dropped} drops are reported`,
+          index,
+        );
     }
     return this.#findings.all;
   }
@@ -69,7 +72,10 @@ export class AccountChecker implements GuaranteeChecker {
         this.#findings.add(`the backlog of ${drop.group} in ${drop.topic} was deleted because of ${drop.cause}`, index);
     const reported = drops.find((drop) => drop.group === group)?.messages ?? 0;
     if (reported < deletedBefore || reported > deletedAfter)
-      this.#findings.add(`${group} has lost ${deletedBefore} to ${deletedAfter} messages, and ${reported} drops are reported`, index);
+      this.#findings.add(
+        `${group} has lost ${deletedBefore} to ${deletedAfter} messages, and ${reported} drops are reported`,
+        index,
+      );
   }
 
   #missedBy(name: string): number {

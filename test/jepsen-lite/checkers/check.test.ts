@@ -6,7 +6,13 @@ import { encodeHistory, ModelHistory, type ModelLine } from './model-history.ts'
 import { SETTLE_S } from './windows.ts';
 import { WRONGS } from './wrong-histories.ts';
 
-const CONTEXT: CheckContext = { seed: 1, minutes: 1, faults: {}, benchMsgsPerS: 1, verify: [{ brokerName: 'a', identical: true }] };
+const CONTEXT: CheckContext = {
+  seed: 1,
+  minutes: 1,
+  faults: {},
+  benchMsgsPerS: 1,
+  verify: [{ brokerName: 'a', identical: true }],
+};
 const STEPS = 400;
 
 const check = (lines: readonly ModelLine[], context = CONTEXT) => checkHistory(encodeHistory(lines), context);
@@ -68,7 +74,11 @@ describe('the verdict', () => {
   });
 
   test.each([
-    ['a planned fault did not fire', { ...CONTEXT, faults: { cut: { planned: 2, fired: 1, evidence: [] } } }, /cut fired 1 of 2/],
+    [
+      'a planned fault did not fire',
+      { ...CONTEXT, faults: { cut: { planned: 2, fired: 1, evidence: [] } } },
+      /cut fired 1 of 2/,
+    ],
     ['the replicas were not compared', { ...CONTEXT, verify: null }, /not compared/],
   ])('unknown: %s', (_name, context, reason) => {
     const result = check(lines, context);
@@ -92,7 +102,9 @@ describe('the verdict', () => {
   test('unknown: a queue was not read to its end, a group did not drain, nothing was done at all', () => {
     const unread = lines.filter(({ f }) => f !== 'read');
     expect(check(unread).reasons.join()).toMatch(/not read to their end/);
-    const undrained = lines.map((line) => (line.f === 'drain' && line.type === 'ok' ? { ...line, type: 'info' as const } : line));
+    const undrained = lines.map((line) =>
+      line.f === 'drain' && line.type === 'ok' ? { ...line, type: 'info' as const } : line,
+    );
     expect(check(undrained)).toMatchObject({ verdict: 'unknown' });
     expect(check([])).toMatchObject({ verdict: 'unknown' });
   });
@@ -107,7 +119,8 @@ describe('the verdict', () => {
         Object.assign(line.value, { from: Math.max(min, line.value['from'] as number), min });
       }
       if (message === 'unseen')
-        for (const { polls = [] } of model.lines) for (const poll of polls) poll.read = poll.read.filter(({ offset }) => offset !== 1);
+        for (const { polls = [] } of model.lines)
+          for (const poll of polls) poll.read = poll.read.filter(({ offset }) => offset !== 1);
       return check(model.lines);
     };
     expect(cut('seen')).toMatchObject({ verdict: 'valid', reasons: [] });
@@ -129,7 +142,9 @@ describe('the verdict', () => {
     };
     expect(judged([[0, 2, 's/-', 0]])).toEqual([]);
     expect(judged([[0, 1, 's/-', 0]])).toEqual([expect.stringMatching(/^1 acknowledged .* from t\/a\/0$/)]);
-    expect(judged([[0, 1, 's/-', 1]])).toContainEqual(expect.stringMatching(/^lost: s\/-:0 was acknowledged at t\/a\/0@0/));
+    expect(judged([[0, 1, 's/-', 1]])).toContainEqual(
+      expect.stringMatching(/^lost: s\/-:0 was acknowledged at t\/a\/0@0/),
+    );
   });
 
   test('throughput is that of the time without faults, and settling after a fault belongs to it', () => {
@@ -138,7 +153,10 @@ describe('the verdict', () => {
     const windows = (from: number, to: number) => checkHistory(withFault(long, from, to), CONTEXT).windows.faultFree();
     const [[start, end]] = checkHistory(encodeHistory(long), CONTEXT).windows.faultFree() as [[number, number]];
     expect(windows(0, endNs)).toEqual([]);
-    expect(checkHistory(withFault(long, 0, endNs), CONTEXT)).toMatchObject({ verdict: 'unknown', faultFreeMsgsPerS: null });
+    expect(checkHistory(withFault(long, 0, endNs), CONTEXT)).toMatchObject({
+      verdict: 'unknown',
+      faultFreeMsgsPerS: null,
+    });
     const [midS, laterS] = [Math.floor(end / 3), Math.floor(end / 2)];
     expect(windows(midS * 1e9, laterS * 1e9)).toEqual([
       [start, midS],
@@ -153,7 +171,11 @@ describe('the verdict', () => {
     ['a quick recovery still leaves the clients time to reconnect', 1, SETTLE_S],
   ])('%s', (_name, recoveryS, excludedS) => {
     const recovery = (time: number) => ({ ...nemesis('note', time), f: 'recovery' });
-    const history = [...withFault(new ModelHistory(3, 4_000).lines, 0, 1e9), recovery((1 + recoveryS) * 1e9), recovery(1e12)]
+    const history = [
+      ...withFault(new ModelHistory(3, 4_000).lines, 0, 1e9),
+      recovery((1 + recoveryS) * 1e9),
+      recovery(1e12),
+    ]
       .sort((a, b) => a.time - b.time)
       .map((line, index) => ({ ...line, index }));
     expect(checkHistory(history, CONTEXT).windows.faultFree()).toEqual([[1 + excludedS, expect.any(Number)]]);
@@ -205,6 +227,10 @@ describe('a history', () => {
   });
 
   test('what never ended may have happened', () => {
-    expect(checkHistory([line('invoke', 1)], CONTEXT).operations.byName.get('fetch')).toEqual({ ok: 0, fail: 0, info: 1 });
+    expect(checkHistory([line('invoke', 1)], CONTEXT).operations.byName.get('fetch')).toEqual({
+      ok: 0,
+      fail: 0,
+      info: 1,
+    });
   });
 });

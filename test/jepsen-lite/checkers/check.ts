@@ -82,10 +82,16 @@ export interface CheckResult {
 }
 
 const LEAST_OK = 1 / 2;
-/** A client needs up to this long to give up a silent connection. StalledChecker cannot see that all clients stall together. */
+/**
+ * A client needs up to this long to give up a silent connection. StalledChecker cannot see that all clients stall
+ * together.
+ */
 const MAX_STANDSTILL_S = 15;
 
-/** Checks a whole history. Any anomaly makes it invalid; otherwise any open question makes it unknown. @param lines ordered by time */
+/**
+ * Checks a whole history. Any anomaly makes it invalid; otherwise any open question makes it unknown.
+ * @param lines ordered by time
+ */
 export function checkHistory(lines: Iterable<HistoryLine>, context: CheckContext): CheckResult {
   const log = new SeenLog();
   const deliveries = new Deliveries();
@@ -117,8 +123,12 @@ export function checkHistory(lines: Iterable<HistoryLine>, context: CheckContext
   const operations = feed(lines, [log, deliveries, windows, ...checkers], (line) => windows.nemesis(line));
   const found = checkers.map(resultOf);
   const wrong = [
-    ...found.filter(({ anomalies }) => anomalies.length > 0).map(({ name, anomalies }) => `${name}: ${anomalies[0]?.text}`),
-    ...(context.verify ?? []).filter(({ identical }) => !identical).map(({ brokerName }) => `the replicas of ${brokerName} differ`),
+    ...found
+      .filter(({ anomalies }) => anomalies.length > 0)
+      .map(({ name, anomalies }) => `${name}: ${anomalies[0]?.text}`),
+    ...(context.verify ?? [])
+      .filter(({ identical }) => !identical)
+      .map(({ brokerName }) => `the replicas of ${brokerName} differ`),
   ];
   const open = openQuestions(context, lost, log, deliveries, windows, metadata, operations);
   const delivered = [...deliveries.counts.values()];
@@ -137,7 +147,13 @@ export function checkHistory(lines: Iterable<HistoryLine>, context: CheckContext
 
 function resultOf(checker: GuaranteeChecker): CheckerResult {
   const anomalies = checker.end();
-  return { name: checker.name, guarantee: checker.guarantee, anomalies, seen: checker.seen(), looked: checker.looked() };
+  return {
+    name: checker.name,
+    guarantee: checker.guarantee,
+    anomalies,
+    seen: checker.seen(),
+    looked: checker.looked(),
+  };
 }
 
 /** @returns reasons why a history without anomalies still proves nothing */
@@ -159,10 +175,14 @@ function openQuestions(
   const standstillS = windows.longestStandstillS();
   if (msgsPerS === null) reasons.push('there was no time without a fault');
   else if (msgsPerS === 0) reasons.push('no message was acknowledged in the time without faults');
-  else if (standstillS > MAX_STANDSTILL_S) reasons.push(`no message was acknowledged for ${standstillS} s without a fault`);
+  else if (standstillS > MAX_STANDSTILL_S)
+    reasons.push(`no message was acknowledged for ${standstillS} s without a fault`);
   if (verify === null) reasons.push('the replicas were not compared');
-  const unread = log.queueList.filter(({ acknowledged, final }) => acknowledged.length > 0 && (final === null || final.next < final.max));
-  if (unread.length > 0) reasons.push(`${unread.length} queues were not read to their end, ${unread[0]?.name} among them`);
+  const unread = log.queueList.filter(
+    ({ acknowledged, final }) => acknowledged.length > 0 && (final === null || final.next < final.max),
+  );
+  if (unread.length > 0)
+    reasons.push(`${unread.length} queues were not read to their end, ${unread[0]?.name} among them`);
   for (const [queue, count] of lost.unjudged)
     reasons.push(`${count} acknowledged messages were cut by retention before anybody had read them, from ${queue}`);
   for (const [group, error] of deliveries.undrained) reasons.push(`group ${group}: ${error}`);

@@ -7,7 +7,8 @@ import { feed } from './operation.ts';
 function anomalies(...sends: readonly (readonly [key: string, duplicate: boolean, logMs?: number])[]): string[] {
   const lines: HistoryLine[] = [];
   const done = (f: string, value: object): void => {
-    for (const type of ['invoke', 'ok'] as const) lines.push({ index: lines.length, time: lines.length, process: 0, type, f, value });
+    for (const type of ['invoke', 'ok'] as const)
+      lines.push({ index: lines.length, time: lines.length, process: 0, type, f, value });
   };
   for (const [at, [key, duplicate, logMs]] of sends.entries()) {
     done('dedup-send', { id: `m${at}`, key, windowMs: 100, duplicate });
@@ -21,6 +22,8 @@ function anomalies(...sends: readonly (readonly [key: string, duplicate: boolean
 test('one message for each key and window is right, and each other outcome is found', () => {
   expect(anomalies(['a', false, 10], ['a', true], ['a', false, 110])).toEqual([]);
   expect(anomalies(['a', false, 10], ['a', false, 109])).toEqual(['m1 was stored within the window of m0, with key a']);
-  expect(anomalies(['a', false, 10], ['b', false, 110], ['a', true])).toEqual(['m2 was dropped, and no window of key a was open']);
+  expect(anomalies(['a', false, 10], ['b', false, 110], ['a', true])).toEqual([
+    'm2 was dropped, and no window of key a was open',
+  ]);
   expect(anomalies(['a', false, 10], ['a', true, 200])).toEqual(['m1 was dropped or refused, and is stored']);
 });

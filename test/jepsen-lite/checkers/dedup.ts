@@ -15,8 +15,9 @@ interface Attempt {
 }
 
 /**
- * Stored messages with one deduplication key lie at least a window apart, in the log time of one broker group. A duplicate is never read,
- * and has an original whose window had not ended when it was sent. An original that nobody read may have been deleted, so it counts.
+ * Stored messages with one deduplication key lie at least a window apart, in the log time of one broker group. A
+ * duplicate is never read, and has an original whose window had not ended when it was sent. An original that nobody
+ * read may have been deleted, so it counts.
  */
 export class DedupChecker implements GuaranteeChecker {
   readonly name = 'deduplication';
@@ -45,10 +46,13 @@ export class DedupChecker implements GuaranteeChecker {
   end(): readonly Anomaly[] {
     const findings = new Findings(this.name);
     for (const [key, attempts] of Map.groupBy(this.#attempts.values(), (attempt) => attempt.key)) {
-      const stored = attempts.flatMap(({ storedMs, ...rest }) => (storedMs === undefined ? [] : [{ ...rest, storedMs }]));
+      const stored = attempts.flatMap(({ storedMs, ...rest }) =>
+        storedMs === undefined ? [] : [{ ...rest, storedMs }],
+      );
       stored.sort((a, b) => a.storedMs - b.storedMs);
       for (const [at, { id, index, storedMs, droppedAt, isRefused }] of stored.entries()) {
-        if (droppedAt !== undefined || isRefused === true) findings.add(`${id} was dropped or refused, and is stored`, index);
+        if (droppedAt !== undefined || isRefused === true)
+          findings.add(`${id} was dropped or refused, and is stored`, index);
         const before = stored[at - 1];
         if (before !== undefined && storedMs < before.storedMs + before.windowMs)
           findings.add(`${id} was stored within the window of ${before.id}, with key ${key}`, before.index, index);
@@ -56,8 +60,10 @@ export class DedupChecker implements GuaranteeChecker {
       const originals = attempts.filter(({ droppedAt, isRefused }) => droppedAt === undefined && isRefused !== true);
       for (const { id, index, droppedAt, notBeforeMs } of attempts) {
         if (droppedAt === undefined) continue;
-        const isOpen = (other: Attempt): boolean => other.index < droppedAt && (other.storedMs ?? Infinity) + other.windowMs > notBeforeMs;
-        if (!originals.some(isOpen)) findings.add(`${id} was dropped, and no window of key ${key} was open`, index, droppedAt);
+        const isOpen = (other: Attempt): boolean =>
+          other.index < droppedAt && (other.storedMs ?? Infinity) + other.windowMs > notBeforeMs;
+        if (!originals.some(isOpen))
+          findings.add(`${id} was dropped, and no window of key ${key} was open`, index, droppedAt);
       }
     }
     return findings.all;

@@ -14,7 +14,9 @@ export interface Delivered {
   drained: number;
 }
 
-/** Records deliveries to consumer groups. Repeated deliveries are allowed and counted, since delivery is at-least-once. */
+/**
+ * Records deliveries to consumer groups. Repeated deliveries are allowed and counted, since delivery is at-least-once.
+ */
 export class Deliveries implements Checker {
   readonly name = 'deliveries';
   readonly byQueue = new Map<string, Delivered>();
@@ -34,7 +36,10 @@ export class Deliveries implements Checker {
   }
 
   #poll(line: HistoryLine): void {
-    const { group, polls } = line.value as { group: string; polls: readonly { queue: string; runs: readonly ReadRun[] }[] };
+    const { group, polls } = line.value as {
+      group: string;
+      polls: readonly { queue: string; runs: readonly ReadRun[] }[];
+    };
     const counts = this.counts.get(group) ?? { messages: 0, redelivered: 0 };
     this.counts.set(group, counts);
     for (const { queue, runs } of polls) {

@@ -1,7 +1,10 @@
 import { Findings, type GuaranteeChecker } from './operation.ts';
 import type { SeenLog } from './seen-log.ts';
 
-/** A message is stored only once, however often the client retried the send. (Repeated delivery is allowed: see Deliveries.) */
+/**
+ * A message is stored only once, however often the client retried the send. (Repeated delivery is allowed: see
+ * Deliveries.)
+ */
 export class DuplicatedChecker implements GuaranteeChecker {
   readonly name = 'duplicated';
   readonly guarantee = 'A message is stored once, even if its send was repeated.';

@@ -23,8 +23,9 @@ interface Due {
 }
 
 /**
- * No delayed message is delivered before its due time, measured in the group's log time. Log time never decreases along the log. So a
- * message sent after some entry was read is stored at or after that entry's log time, and is due no earlier than its delay after that.
+ * No delayed message is delivered before its due time, measured in the group's log time. Log time never decreases along
+ * the log. So a message sent after some entry was read is stored at or after that entry's log time, and is due no
+ * earlier than its delay after that.
  */
 export class EarlyChecker implements GuaranteeChecker {
   readonly name = 'early delivery';
@@ -41,14 +42,17 @@ export class EarlyChecker implements GuaranteeChecker {
       delayTimeLevel = 0,
       deliverAt = Number.NEGATIVE_INFINITY,
     } = value as Deferral & { runs: readonly SentRun[] };
-    const waitMs = delayMs + (delayTimeLevel > 0 ? (LEVEL_MS[Math.min(delayTimeLevel, LEVEL_MS.length) - 1] as number) : 0);
+    const waitMs =
+      delayMs + (delayTimeLevel > 0 ? (LEVEL_MS[Math.min(delayTimeLevel, LEVEL_MS.length) - 1] as number) : 0);
     if (waitMs === 0 && deliverAt === Number.NEGATIVE_INFINITY) return;
     const due: Due = { delayMs: waitMs, deliverAt, sentLogMs: this.#logMs, index };
-    for (const [stream, n, count] of runs) for (let at = 0; at < count; at++) this.#due.set(message(stream, n + at), due);
+    for (const [stream, n, count] of runs)
+      for (let at = 0; at < count; at++) this.#due.set(message(stream, n + at), due);
   }
 
   operation(operation: Operation): void {
-    for (const { queue, runs } of shownBy(operation)) this.#read(queue, runs, (operation.completed as HistoryLine).index);
+    for (const { queue, runs } of shownBy(operation))
+      this.#read(queue, runs, (operation.completed as HistoryLine).index);
   }
 
   end() {
@@ -71,12 +75,16 @@ export class EarlyChecker implements GuaranteeChecker {
         const due = this.#due.get(message(stream, first + at));
         if (due === undefined) continue;
         const sentLogMs = due.sentLogMs.get(brokerName) ?? Number.NEGATIVE_INFINITY;
-        const earliestMs = Math.max(due.deliverAt, due.delayMs > 0 ? sentLogMs + due.delayMs : Number.NEGATIVE_INFINITY);
+        const earliestMs = Math.max(
+          due.deliverAt,
+          due.delayMs > 0 ? sentLogMs + due.delayMs : Number.NEGATIVE_INFINITY,
+        );
         if (logMs >= earliestMs) continue;
         const text = `${message(stream, first + at)} came at ${queue}@${offset + at} at log time ${logMs}, ${earliestMs - logMs} ms too early`;
         this.#findings.add(text, due.index, index);
       }
-      if (logMs > (this.#logMs.get(brokerName) ?? Number.NEGATIVE_INFINITY)) this.#logMs = new Map([...this.#logMs, [brokerName, logMs]]);
+      if (logMs > (this.#logMs.get(brokerName) ?? Number.NEGATIVE_INFINITY))
+        this.#logMs = new Map([...this.#logMs, [brokerName, logMs]]);
     }
   }
 }

@@ -1,7 +1,9 @@
 import { Findings, type GuaranteeChecker } from './operation.ts';
 import { message, type SeenLog, type SeenQueue } from './seen-log.ts';
 
-/** Every message read was sent before with the same bytes, and its send did not fail: a reported failure must be true. */
+/**
+ * Every message read was sent before with the same bytes, and its send did not fail: a reported failure must be true.
+ */
 export class FabricatedChecker implements GuaranteeChecker {
   readonly name = 'fabricated';
   readonly guarantee = 'Every message that is read was sent with the same bytes, and its send did not fail.';

@@ -21,7 +21,10 @@ export class GrowingInts {
 
   set(index: number, value: number): void {
     if (index >= this.#values.length) {
-      const grown = new Int32Array(Math.max(index + 1, 2 * this.#values.length)).fill(this.#absent, this.#values.length);
+      const grown = new Int32Array(Math.max(index + 1, 2 * this.#values.length)).fill(
+        this.#absent,
+        this.#values.length,
+      );
       grown.set(this.#values);
       this.#values = grown;
     }

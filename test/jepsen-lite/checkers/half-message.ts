@@ -3,8 +3,8 @@ import { Findings, type GuaranteeChecker, type Operation, shownBy } from './oper
 import { message } from './seen-log.ts';
 
 /**
- * No consumer sees a half message before its transaction is committed, either by its producer (`end`) or by an answer to a check
- * (`check`). A message whose transaction is only ever rolled back is never visible.
+ * No consumer sees a half message before its transaction is committed, either by its producer (`end`) or by an answer
+ * to a check (`check`). A message whose transaction is only ever rolled back is never visible.
  */
 export class HalfMessageChecker implements GuaranteeChecker {
   readonly name = 'half message seen';
@@ -29,7 +29,8 @@ export class HalfMessageChecker implements GuaranteeChecker {
   }
 
   operation(operation: Operation): void {
-    for (const { queue, runs } of shownBy(operation)) this.#read(queue, runs, (operation.completed as HistoryLine).index);
+    for (const { queue, runs } of shownBy(operation))
+      this.#read(queue, runs, (operation.completed as HistoryLine).index);
   }
 
   end() {

@@ -3,14 +3,18 @@ import type { HistoryLine } from '../history.ts';
 import { JobKeysChecker } from './job-keys.ts';
 import { feed } from './operation.ts';
 
-/** @param story of one key: `+a` adds job a, `=a` is a duplicate, `(a` begins it, `)a` ends it. `a7@2` is its retry from letter 7 at place 2 */
+/**
+ * @param story of one key: `+a` adds job a, `=a` is a duplicate, `(a` begins it, `)a` ends it. `a7@2` is its retry from
+ * letter 7 at place 2
+ */
 function anomalies(until: string, story: string): string[] {
   const lines: HistoryLine[] = [];
   for (const step of story.split(' ')) {
     const [, sign = '', id, letter, place = '0'] = /^(.)([a-z])(\d)?(?:@(\d))?$/.exec(step) ?? [];
     const f = { '(': 'job-begin', ')': 'job-end' }[sign] ?? 'job-add';
     const value = { id, key: 'k', until, duplicate: sign === '=', letter, place };
-    for (const type of ['invoke', 'ok'] as const) lines.push({ index: lines.length, time: lines.length, process: 0, type, f, value });
+    for (const type of ['invoke', 'ok'] as const)
+      lines.push({ index: lines.length, time: lines.length, process: 0, type, f, value });
   }
   const checker = new JobKeysChecker();
   feed(lines, [checker], () => {});

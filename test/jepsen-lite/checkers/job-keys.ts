@@ -12,7 +12,10 @@ interface Value {
   readonly place: string;
 }
 
-/** No two jobs of a key overlap, no change is lost, and no dead letter is retried twice. The simulator's referee judges that. */
+/**
+ * No two jobs of a key overlap, no change is lost, and no dead letter is retried twice. The simulator's referee judges
+ * that.
+ */
 export class JobKeysChecker implements GuaranteeChecker {
   readonly name = 'job keys';
   readonly guarantee = 'Jobs with one key never overlap, and no change is lost.';

@@ -10,7 +10,12 @@ function bruteForce(operations: readonly TimedOperation<TopicOperation>[]): bool
     return left.some((at) => {
       const { operation, invokedAt } = operations[at] as TimedOperation<TopicOperation>;
       // Another remaining operation ended before this one began, so it must come first.
-      if (left.some((other) => other !== at && (operations[other] as TimedOperation<TopicOperation>).completedAt < invokedAt)) return false;
+      if (
+        left.some(
+          (other) => other !== at && (operations[other] as TimedOperation<TopicOperation>).completedAt < invokedAt,
+        )
+      )
+        return false;
       const next = TOPIC_MODEL.step(state, operation);
       return (
         next !== undefined &&
@@ -25,15 +30,32 @@ function bruteForce(operations: readonly TimedOperation<TopicOperation>[]): bool
 }
 
 const operation: fc.Arbitrary<TopicOperation> = fc.oneof(
-  fc.record({ f: fc.constantFrom('create' as const, 'update' as const), queues: fc.integer({ min: 1, max: 2 }), perm: fc.constant(6) }),
+  fc.record({
+    f: fc.constantFrom('create' as const, 'update' as const),
+    queues: fc.integer({ min: 1, max: 2 }),
+    perm: fc.constant(6),
+  }),
   fc.record({ f: fc.constant('delete' as const) }),
-  fc.record({ f: fc.constant('describe' as const), found: fc.constantFrom(null, { queues: 1, perm: 6 }, { queues: 2, perm: 6 }) }),
+  fc.record({
+    f: fc.constant('describe' as const),
+    found: fc.constantFrom(null, { queues: 1, perm: 6 }, { queues: 2, perm: 6 }),
+  }),
 );
 const timed: fc.Arbitrary<TimedOperation<TopicOperation>> = fc
-  .record({ operation, start: fc.integer({ min: 0, max: 12 }), length: fc.integer({ min: 0, max: 6 }), maybe: fc.boolean() })
+  .record({
+    operation,
+    start: fc.integer({ min: 0, max: 12 }),
+    length: fc.integer({ min: 0, max: 6 }),
+    maybe: fc.boolean(),
+  })
   .map(({ operation: of, start, length, maybe }) => {
     const isMaybe = maybe && of.f !== 'describe';
-    return { operation: of, invokedAt: start, completedAt: isMaybe ? Number.POSITIVE_INFINITY : start + length, maybe: isMaybe };
+    return {
+      operation: of,
+      invokedAt: start,
+      completedAt: isMaybe ? Number.POSITIVE_INFINITY : start + length,
+      maybe: isMaybe,
+    };
   });
 
 describe('linearizability of topic metadata', () => {

@@ -1,4 +1,6 @@
-/** An operation on one object. It took effect between the two times; with `maybe` at any time after the first, or never. */
+/**
+ * An operation on one object. It took effect between the two times; with `maybe` at any time after the first, or never.
+ */
 export interface TimedOperation<O> {
   readonly operation: O;
   readonly invokedAt: number;
@@ -7,7 +9,10 @@ export interface TimedOperation<O> {
   readonly maybe: boolean;
 }
 
-/** Sequential specification of an object: the state after an operation, or undefined if its result is impossible in that state. */
+/**
+ * Sequential specification of an object: the state after an operation, or undefined if its result is impossible in that
+ * state.
+ */
 export interface Model<S, O> {
   readonly initial: S;
   step(state: S, operation: O): S | undefined;
@@ -36,10 +41,14 @@ interface Event {
 }
 
 /**
- * Searches for an order of the operations that respects their times and the model. Remembers visited configurations (the set of ordered
- * operations and the state), so that none is searched twice.
+ * Searches for an order of the operations that respects their times and the model. Remembers visited configurations
+ * (the set of ordered operations and the state), so that none is searched twice.
  */
-export function linearizable<S, O>(model: Model<S, O>, operations: readonly TimedOperation<O>[], maxSteps = MAX_STEPS): LinearizableResult {
+export function linearizable<S, O>(
+  model: Model<S, O>,
+  operations: readonly TimedOperation<O>[],
+  maxSteps = MAX_STEPS,
+): LinearizableResult {
   const head = eventsOf(operations);
   const tried = new Set<string>();
   const done = new Uint8Array(operations.length);
@@ -52,7 +61,8 @@ export function linearizable<S, O>(model: Model<S, O>, operations: readonly Time
   while (needed > 0) {
     if (steps++ >= maxSteps) return { verdict: 'unknown', longest, steps };
     if (event === null || event.end === null) {
-      // This operation ended but is not ordered yet, and all candidates before its end were tried: undo the last choice.
+      // This operation ended but is not ordered yet, and all candidates before its end were tried: undo the last
+      // choice.
       const last = chosen.pop();
       if (last === undefined) return { verdict: 'not linearizable', longest, steps };
       state = last.state;

@@ -20,9 +20,9 @@ interface Store {
 }
 
 /**
- * A queue never has two valid owners: each fencing token belongs to one member. A store that rejects tokens lower than the highest it
- * has seen must get the effects of all messages without a gap. A replaced owner can neither write there nor commit, so its successor
- * never starts beyond the stored effects.
+ * A queue never has two valid owners: each fencing token belongs to one member. A store that rejects tokens lower than
+ * the highest it has seen must get the effects of all messages without a gap. A replaced owner can neither write there
+ * nor commit, so its successor never starts beyond the stored effects.
  */
 export class LockHoldersChecker implements GuaranteeChecker {
   readonly name = 'two lock holders';
@@ -53,7 +53,8 @@ export class LockHoldersChecker implements GuaranteeChecker {
   end() {
     for (const [name, effects] of this.#effects) {
       const store: Store = { token: -1, next: -1, index: -1 };
-      for (const { effect, index } of effects.toSorted((a, b) => a.effect.at - b.effect.at)) this.#store(name, store, effect, index);
+      for (const { effect, index } of effects.toSorted((a, b) => a.effect.at - b.effect.at))
+        this.#store(name, store, effect, index);
     }
     return this.#findings.all;
   }
@@ -71,7 +72,11 @@ export class LockHoldersChecker implements GuaranteeChecker {
     const holder = this.#holders.get(name);
     if (holder === undefined) this.#holders.set(name, { member, index });
     else if (holder.member !== member)
-      this.#findings.add(`token ${token} of ${queue} in ${group} is held by ${holder.member} and by ${member}`, holder.index, index);
+      this.#findings.add(
+        `token ${token} of ${queue} in ${group} is held by ${holder.member} and by ${member}`,
+        holder.index,
+        index,
+      );
   }
 
   #store(name: string, store: Store, { token, offset, count, member }: Effect, index: number): void {

@@ -3,9 +3,9 @@ import { Findings, type GuaranteeChecker, type Operation } from './operation.ts'
 import { type AcknowledgedRun, message, type SeenLog, type SeenQueue } from './seen-log.ts';
 
 /**
- * Every acknowledged message is in the log: at the acknowledged offset, or anywhere if the acknowledgement had none. Uses everything that
- * readers saw, and the final reading of the whole topic. Messages acknowledged after that reading began are not checked. Messages that
- * retention deleted before any reader saw them cannot be checked, and are counted.
+ * Every acknowledged message is in the log: at the acknowledged offset, or anywhere if the acknowledgement had none.
+ * Uses everything that readers saw, and the final reading of the whole topic. Messages acknowledged after that reading
+ * began are not checked. Messages that retention deleted before any reader saw them cannot be checked, and are counted.
  */
 export class LostChecker implements GuaranteeChecker {
   readonly name = 'lost';
@@ -31,7 +31,8 @@ export class LostChecker implements GuaranteeChecker {
 
   end() {
     const findings = new Findings(this.name);
-    for (const queue of this.#log.queueList) for (const run of queue.acknowledged) this.#checkPlaced(findings, queue, run);
+    for (const queue of this.#log.queueList)
+      for (const run of queue.acknowledged) this.#checkPlaced(findings, queue, run);
     for (const run of this.#log.placeless) this.#checkPlaceless(findings, run);
     for (const half of this.#halves) this.#checkHalf(findings, half);
     return findings.all;
@@ -52,8 +53,14 @@ export class LostChecker implements GuaranteeChecker {
       const found = queue.streamAt.get(place);
       if (found === stream.id && queue.numberAt.get(place) === n + at) continue;
       const said = `${message(stream.name, n + at)} was acknowledged at ${queue.name}@${place}`;
-      if (found >= 0) findings.add(`${said}, where ${this.#log.messageAt(queue, place)} is`, completed.index, queue.readAt.get(place));
-      else if (final !== null && place < final.min) this.unjudged.set(queue.name, (this.unjudged.get(queue.name) ?? 0) + 1);
+      if (found >= 0)
+        findings.add(
+          `${said}, where ${this.#log.messageAt(queue, place)} is`,
+          completed.index,
+          queue.readAt.get(place),
+        );
+      else if (final !== null && place < final.min)
+        this.unjudged.set(queue.name, (this.unjudged.get(queue.name) ?? 0) + 1);
       else if (final !== null && completed.time < final.beganTime)
         findings.add(`${said}, and nothing is there: the queue was read to ${final.next}`, completed.index);
     }
@@ -78,10 +85,16 @@ export class LostChecker implements GuaranteeChecker {
     }
   }
 
-  /** Whether all known queues of the topic were read to the end after `time`, and every deleted message was read before. */
+  /**
+   * Whether all known queues of the topic were read to the end after `time`, and every deleted message was read before.
+   */
   #wasReadAfter(topic: string, time: number): boolean {
     const queues = this.#log.queueList.filter(({ name }) => name.startsWith(`${topic}/`));
-    return queues.length > 0 && queues.every(({ final }) => final !== null && time < final.beganTime) && this.#isSeen(topic, queues);
+    return (
+      queues.length > 0 &&
+      queues.every(({ final }) => final !== null && time < final.beganTime) &&
+      this.#isSeen(topic, queues)
+    );
   }
 
   /** Whether other readers saw all messages that retention deleted before the final reading. */

@@ -64,8 +64,8 @@ const LEVEL_MS = [0, 1_000, 5_000];
 const STEP_NS = 7_000_000;
 
 /**
- * Simulates a correct broker and its clients, and writes a valid history. Operations overlap: each is invoked, later takes effect at one
- * moment, and completes after that.
+ * Simulates a correct broker and its clients, and writes a valid history. Operations overlap: each is invoked, later
+ * takes effect at one moment, and completes after that.
  */
 export class ModelHistory {
   readonly lines: ModelLine[] = [];
@@ -248,7 +248,8 @@ export class ModelHistory {
       {
         apply: () => {
           const waitMs = kind === 'delayMs' ? delayMs : kind === 'delayTimeLevel' ? (LEVEL_MS[level] as number) : 0;
-          const dueMs = kind === 'deliverAt' ? ((value as { deliverAt?: number }).deliverAt ?? 0) : this.#logMs + waitMs;
+          const dueMs =
+            kind === 'deliverAt' ? ((value as { deliverAt?: number }).deliverAt ?? 0) : this.#logMs + waitMs;
           numbered.forEach((message, at) => {
             if (kind === 'none') (told[at] as Placed).offset = this.#append(message).offset;
             else this.#delayed.push({ message, dueMs });
@@ -264,7 +265,12 @@ export class ModelHistory {
     const producer = this.prng.between(0, 1);
     const n = this.#lastPlan.get(producer) ?? 0;
     this.#lastPlan.set(producer, n + 1);
-    const message: Placed = { stream: `${TOPIC}.t${producer}/-`, n, queue: `${TOPIC}/a/${this.prng.between(0, QUEUES - 1)}`, offset: null };
+    const message: Placed = {
+      stream: `${TOPIC}.t${producer}/-`,
+      n,
+      queue: `${TOPIC}/a/${this.prng.between(0, QUEUES - 1)}`,
+      offset: null,
+    };
     const plan = this.prng.pick(['commit', 'rollback']);
     const value = { topic: TOPIC, plan };
     const told = { ...message };
@@ -283,7 +289,11 @@ export class ModelHistory {
               apply: () => {
                 if (plan === 'commit') this.#append(message);
               },
-              end: () => ({ type: 'ok', value: ended, ...(f === 'end' && plan === 'commit' ? { stored: [message] } : {}) }),
+              end: () => ({
+                type: 'ok',
+                value: ended,
+                ...(f === 'end' && plan === 'commit' ? { stored: [message] } : {}),
+              }),
             },
           );
           return { type: 'ok', value, sent: [told] };
@@ -297,7 +307,12 @@ export class ModelHistory {
     const queue = this.prng.pick([...this.logs.keys()]);
     let owner = this.#owners.get(queue);
     if (owner === undefined || this.prng.chance(0.15)) {
-      owner = { member: `m${this.#members++}`, token: this.#tokens++, next: owner?.committed ?? 0, committed: owner?.committed ?? 0 };
+      owner = {
+        member: `m${this.#members++}`,
+        token: this.#tokens++,
+        next: owner?.committed ?? 0,
+        committed: owner?.committed ?? 0,
+      };
       this.#owners.set(queue, owner);
     }
     const { member, token } = owner;
@@ -393,7 +408,11 @@ export class ModelHistory {
           const state = this.#topics.get(topic);
           const same = state !== undefined && state.queues === wanted.queues && state.perm === wanted.perm;
           const isPossible =
-            f === 'create' ? state === undefined || same : f === 'update' ? state !== undefined && wanted.queues >= state.queues : true;
+            f === 'create'
+              ? state === undefined || same
+              : f === 'update'
+                ? state !== undefined && wanted.queues >= state.queues
+                : true;
           if (!isPossible) type = 'fail';
           else if (f === 'delete') this.#topics.delete(topic);
           else this.#topics.set(topic, wanted);
@@ -421,7 +440,12 @@ export class ModelHistory {
   /** Ends all transactions, consumes all messages and reads all queues. */
   #finish(): void {
     for (const [queue, log] of this.logs) {
-      const owner = this.#owners.get(queue) ?? { member: `m${this.#members++}`, token: this.#tokens++, next: 0, committed: 0 };
+      const owner = this.#owners.get(queue) ?? {
+        member: `m${this.#members++}`,
+        token: this.#tokens++,
+        next: 0,
+        committed: 0,
+      };
       const read = log.slice(owner.next).map((message) => ({ ...message }));
       const said = { group: GROUP, member: owner.member };
       if (read.length > 0) {
@@ -454,12 +478,15 @@ export class ModelHistory {
 /** Converts the lines to a real history, with runs. */
 export function encodeHistory(lines: readonly ModelLine[]): HistoryLine[] {
   return lines.map(({ time, type, process, f, value, sent, stored, unknown, failed, read, polls }, index) => {
-    const runs = stored !== undefined ? storedRuns(stored) : read !== undefined ? readRuns(read) : sentRuns(sent ?? failed);
+    const runs =
+      stored !== undefined ? storedRuns(stored) : read !== undefined ? readRuns(read) : sentRuns(sent ?? failed);
     const all = {
       ...value,
       ...(runs === undefined ? {} : { runs }),
       ...(unknown === undefined ? {} : { unknown: sentRuns(unknown), failed: [] }),
-      ...(polls === undefined ? {} : { polls: polls.map((poll) => ({ queue: poll.queue, token: poll.token, runs: readRuns(poll.read) })) }),
+      ...(polls === undefined
+        ? {}
+        : { polls: polls.map((poll) => ({ queue: poll.queue, token: poll.token, runs: readRuns(poll.read) })) }),
     };
     return { index, time, type, process, f, value: all };
   });
@@ -468,12 +495,19 @@ export function encodeHistory(lines: readonly ModelLine[]): HistoryLine[] {
 function sentRuns(messages: readonly Placed[] | undefined): unknown[] | undefined {
   return messages === undefined
     ? undefined
-    : runsOf(messages, (a, b) => a.stream === b.stream && a.n + 1 === b.n).map(([first, count]) => [first.stream, first.n, count]);
+    : runsOf(messages, (a, b) => a.stream === b.stream && a.n + 1 === b.n).map(([first, count]) => [
+        first.stream,
+        first.n,
+        count,
+      ]);
 }
 
 function storedRuns(messages: readonly Placed[]): unknown[] {
   const follows = (a: Placed, b: Placed): boolean =>
-    a.stream === b.stream && a.n + 1 === b.n && a.queue === b.queue && (a.offset === null ? b.offset === null : a.offset + 1 === b.offset);
+    a.stream === b.stream &&
+    a.n + 1 === b.n &&
+    a.queue === b.queue &&
+    (a.offset === null ? b.offset === null : a.offset + 1 === b.offset);
   return runsOf(messages, follows).map(([first, count]) => [first.stream, first.n, count, first.queue, first.offset]);
 }
 

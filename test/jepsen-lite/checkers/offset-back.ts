@@ -25,8 +25,8 @@ interface Known {
 const NEVER = -1;
 
 /**
- * Only a reset moves a group's committed offset back, and a read returns only offsets that a client committed or reset to. A read that
- * begins after an acknowledged commit, or after another read completed, returns at least that offset.
+ * Only a reset moves a group's committed offset back, and a read returns only offsets that a client committed or reset
+ * to. A read that begins after an acknowledged commit, or after another read completed, returns at least that offset.
  */
 export class OffsetBackChecker implements GuaranteeChecker {
   readonly name = 'offset gone back';

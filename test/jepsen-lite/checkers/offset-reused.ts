@@ -1,7 +1,10 @@
 import { Findings, type GuaranteeChecker } from './operation.ts';
 import { type AcknowledgedRun, message, type SeenLog, type SeenQueue } from './seen-log.ts';
 
-/** An offset never changes its message: no reader sees another one there, and no two sends are acknowledged with the same offset. */
+/**
+ * An offset never changes its message: no reader sees another one there, and no two sends are acknowledged with the
+ * same offset.
+ */
 export class OffsetReusedChecker implements GuaranteeChecker {
   readonly name = 'offset reused';
   readonly guarantee = 'An offset never gets another message.';

@@ -78,7 +78,11 @@ export class Findings {
  * @returns the number of operations, by f and type
  * @throws Error when a process begins an operation before its previous one ended: the history is malformed
  */
-export function feed(lines: Iterable<HistoryLine>, checkers: readonly Checker[], nemesis: (line: HistoryLine) => void): OperationCounts {
+export function feed(
+  lines: Iterable<HistoryLine>,
+  checkers: readonly Checker[],
+  nemesis: (line: HistoryLine) => void,
+): OperationCounts {
   const open = new Map<number, HistoryLine>();
   const counts = new OperationCounts();
   const complete = (operation: Operation): void => {
@@ -92,7 +96,8 @@ export function feed(lines: Iterable<HistoryLine>, checkers: readonly Checker[],
     }
     const invoked = open.get(line.process);
     if (line.type === 'invoke') {
-      if (invoked !== undefined) throw new Error(`process ${line.process} begins at ${line.index} while ${invoked.index} is under way`);
+      if (invoked !== undefined)
+        throw new Error(`process ${line.process} begins at ${line.index} while ${invoked.index} is under way`);
       open.set(line.process, line);
       for (const checker of checkers) checker.invoked?.(line);
       continue;

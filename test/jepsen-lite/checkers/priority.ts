@@ -53,7 +53,8 @@ export class PriorityChecker implements GuaranteeChecker {
     const { priority, runs } = line.value as { priority?: number; runs: readonly StoredRun[] };
     if (priority === undefined) return;
     for (const [, , count, queue, offset] of runs) {
-      if (placeOf(queue, 0).queueId !== priority) this.#findings.add(`messages of priority ${priority} are in ${queue}`, line.index);
+      if (placeOf(queue, 0).queueId !== priority)
+        this.#findings.add(`messages of priority ${priority} are in ${queue}`, line.index);
       for (let at = 0; offset !== null && at < count; at++) {
         const message = placeOf(queue, offset + at);
         this.#stored++;
@@ -69,13 +70,15 @@ export class PriorityChecker implements GuaranteeChecker {
     this.#pops++;
     for (const place of places) {
       const fault = this.#order.delivered(place, invoked.index, line);
-      if (fault !== null && !this.#mayBeRepairing(fault.note.time)) this.#findings.add(fault.text, fault.note.index, line.index);
+      if (fault !== null && !this.#mayBeRepairing(fault.note.time))
+        this.#findings.add(fault.text, fault.note.index, line.index);
     }
   }
 
   #mayBeRepairing(timeNs: number): boolean {
     return this.#windows.spans.some(
-      ({ name, beginNs, endNs }) => DAMAGE.includes(name) && beginNs <= timeNs && timeNs <= (endNs ?? timeNs) + REPAIR_NS,
+      ({ name, beginNs, endNs }) =>
+        DAMAGE.includes(name) && beginNs <= timeNs && timeNs <= (endNs ?? timeNs) + REPAIR_NS,
     );
   }
 }

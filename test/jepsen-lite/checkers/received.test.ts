@@ -49,7 +49,14 @@ const anomalies = (...steps: readonly Step[]): string[] =>
 
 describe('messages received without queue and offset', () => {
   test('may come again, in batches, and with those of unknown outcome', () => {
-    const sends = [send(KEYED, 0), send(KEYED, 1), send(UNKEYED, 0), send(UNKEYED, 1), unanswered(KEYED, 2), unanswered(UNKEYED, 2)];
+    const sends = [
+      send(KEYED, 0),
+      send(KEYED, 1),
+      send(UNKEYED, 0),
+      send(UNKEYED, 1),
+      unanswered(KEYED, 2),
+      unanswered(UNKEYED, 2),
+    ];
     const got = [receive([UNKEYED, 1, 1], [KEYED, 0, 2]), receive([KEYED, 0, 3], [UNKEYED, 0, 1])];
     expect(anomalies(...sends, ...got, drain())).toEqual([]);
   });
@@ -57,7 +64,9 @@ describe('messages received without queue and offset', () => {
   test('an acknowledged one that never came is lost', () => {
     const steps = [send(UNKEYED, 0), send(UNKEYED, 1), receive([UNKEYED, 0, 1])];
     expect(anomalies(...steps, drain())).toEqual(['received: w0/-:1 was acknowledged in T, and readers never got it']);
-    expect(anomalies(send(UNKEYED, 0), receive(), drain())).toEqual(['received: w0/-:0 was acknowledged in T, and readers never got it']);
+    expect(anomalies(send(UNKEYED, 0), receive(), drain())).toEqual([
+      'received: w0/-:0 was acknowledged in T, and readers never got it',
+    ]);
     // It may still come.
     expect(anomalies(...steps, drain('info'))).toEqual([]);
     expect(anomalies(...steps, receive([UNKEYED, 1, 1]), drain(), send(UNKEYED, 2))).toEqual([]);
@@ -76,7 +85,9 @@ describe('messages received without queue and offset', () => {
       'received: readers got w0/k:0 after w0/k:1',
     ]);
     // Without an answer, a message may be stored later.
-    expect(anomalies(unanswered(KEYED, 0), send(KEYED, 1), receive([KEYED, 1, 1]), receive([KEYED, 0, 1]), drain())).toEqual([]);
+    expect(
+      anomalies(unanswered(KEYED, 0), send(KEYED, 1), receive([KEYED, 1, 1]), receive([KEYED, 0, 1]), drain()),
+    ).toEqual([]);
   });
 
   test('none is invented', () => {

@@ -29,9 +29,10 @@ interface Group {
 }
 
 /**
- * For clients that tell neither queue nor offset: a group gets every message that was acknowledged before it had consumed everything, gets
- * messages of one key in order, and none that was not sent. A message may come again, and may be stored twice if its client sent it again.
- * One whose send had no answer may be stored at any later time. Each reported drop excuses one missing message.
+ * For clients that tell neither queue nor offset: a group gets every message that was acknowledged before it had
+ * consumed everything, gets messages of one key in order, and none that was not sent. A message may come again, and may
+ * be stored twice if its client sent it again. One whose send had no answer may be stored at any later time. Each
+ * reported drop excuses one missing message.
  */
 export class ReceivedChecker implements GuaranteeChecker {
   readonly name = 'received';
@@ -71,7 +72,8 @@ export class ReceivedChecker implements GuaranteeChecker {
 
   end() {
     for (const [name, group] of this.#groups)
-      for (const { topic, run, line } of this.#acknowledged) if (topic === group.topic) this.#checkRun(name, group, run, line);
+      for (const { topic, run, line } of this.#acknowledged)
+        if (topic === group.topic) this.#checkRun(name, group, run, line);
     return this.#findings.all;
   }
 
@@ -91,7 +93,8 @@ export class ReceivedChecker implements GuaranteeChecker {
       const later = got?.late.get(n);
       if (gotAt < 0 && time < drainedNs && group.dropped-- <= 0)
         this.#findings.add(`${message(stream, n)} was acknowledged in ${topic}, and ${name} never got it`, index);
-      if (later !== undefined) this.#findings.add(`${name} got ${message(stream, n)} after ${message(stream, later)}`, index, gotAt);
+      if (later !== undefined)
+        this.#findings.add(`${name} got ${message(stream, n)} after ${message(stream, later)}`, index, gotAt);
     }
   }
 
@@ -99,7 +102,8 @@ export class ReceivedChecker implements GuaranteeChecker {
     const { group: name, runs } = value as Received;
     const group = this.#groups.get(name) as Group;
     for (const [stream, first, count] of runs) {
-      if (stream === UNREADABLE || typeof first !== 'number') this.#findings.add(`${name} got bytes that were not sent: ${first}`, index);
+      if (stream === UNREADABLE || typeof first !== 'number')
+        this.#findings.add(`${name} got bytes that were not sent: ${first}`, index);
       else for (let n = first; n < first + count; n++) this.#got(name, group, stream, n, index);
     }
   }

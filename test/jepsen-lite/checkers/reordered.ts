@@ -2,8 +2,8 @@ import { Findings, type GuaranteeChecker } from './operation.ts';
 import { message, type SeenLog, type SeenQueue, type Stream } from './seen-log.ts';
 
 /**
- * Messages of one producer and key are in one queue, in the order of the send calls. Also, for any producers: if a message was
- * acknowledged before another was sent to the same queue, it has the lower offset.
+ * Messages of one producer and key are in one queue, in the order of the send calls. Also, for any producers: if a
+ * message was acknowledged before another was sent to the same queue, it has the lower offset.
  */
 export class ReorderedChecker implements GuaranteeChecker {
   readonly name = 'reordered';
@@ -46,7 +46,10 @@ export class ReorderedChecker implements GuaranteeChecker {
     if (!stream.keyed || stream.queueOf.get(n) !== queue.id || stream.offsetOf.get(n) !== offset) return;
     const before = last.get(id);
     if (before !== undefined && before.queue !== queue)
-      findings.add(`${stream.name} lies in ${before.queue.name} and, from ${n} on, in ${queue.name}`, queue.readAt.get(offset));
+      findings.add(
+        `${stream.name} lies in ${before.queue.name} and, from ${n} on, in ${queue.name}`,
+        queue.readAt.get(offset),
+      );
     else if (before !== undefined && before.n > n) {
       const text = `${message(stream.name, n)} at ${queue.name}@${offset} comes after ${message(stream.name, before.n)}`;
       findings.add(text, queue.readAt.get(offset));

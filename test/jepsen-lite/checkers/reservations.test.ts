@@ -11,12 +11,15 @@ const again = (token: number): Step => [AGAIN_MS, 'run-begin', { worker: 'b', jo
 
 /** Worker a begins a job after 10 s, and is cut off for a time from 11 s on. */
 function anomalies(cutOffMs: number, later: readonly Step[]): number {
-  const times = Array.from({ length: AGAIN_MS / 200 }, (_, i) => i * 200).filter((ms) => ms < 11_000 || ms >= 11_000 + cutOffMs);
+  const times = Array.from({ length: AGAIN_MS / 200 }, (_, i) => i * 200).filter(
+    (ms) => ms < 11_000 || ms >= 11_000 + cutOffMs,
+  );
   const probes = times.map((ms): Step => [ms, 'worker-probe', { worker: 'a' }]);
   const steps: Step[] = [[0, 'worker-start', { worker: 'a' }], ...probes, [10_000, 'run-begin', FIRST], ...later];
   const lines: HistoryLine[] = [];
   for (const [atMs, f, value] of steps.sort(([a], [b]) => a - b))
-    for (const type of ['invoke', 'ok'] as const) lines.push({ index: lines.length, time: atMs * 1e6, process: 0, type, f, value });
+    for (const type of ['invoke', 'ok'] as const)
+      lines.push({ index: lines.length, time: atMs * 1e6, process: 0, type, f, value });
   const checker = new ReservationsChecker();
   feed(lines, [checker], () => {});
   return checker.end().length;

@@ -12,7 +12,8 @@ export class SchedulesChecker implements GuaranteeChecker {
     if (completed === null || type !== 'ok') return;
     if (f === 'occurrences') {
       const { queue, page } = completed.value as { queue: string; page: OccurrencePage };
-      for (const [kind, text] of this.#occurrences.read(queue, page)) this.#findings.add(`${kind}: ${text}`, completed.index);
+      for (const [kind, text] of this.#occurrences.read(queue, page))
+        this.#findings.add(`${kind}: ${text}`, completed.index);
     } else if (f === 'overdue') {
       const { overdueMs } = completed.value as { overdueMs: number };
       if (overdueMs >= STEADY_MS) this.#findings.add(`a schedule stays overdue by ${overdueMs} ms`, completed.index);

@@ -89,8 +89,10 @@ export class SeenLog implements Checker {
     const { f, type, invoked, completed } = operation;
     if (completed === null) return;
     if (f === 'send') this.#sent(type, invoked, completed);
-    else if (f === 'begin' && type === 'fail') this.#refused(completed, (completed.value as { runs: readonly SentRun[] }).runs);
-    else if (f === 'end' && type === 'ok') this.#ended(completed, (completed.value as { runs?: readonly StoredRun[] }).runs ?? []);
+    else if (f === 'begin' && type === 'fail')
+      this.#refused(completed, (completed.value as { runs: readonly SentRun[] }).runs);
+    else if (f === 'end' && type === 'ok')
+      this.#ended(completed, (completed.value as { runs?: readonly StoredRun[] }).runs ?? []);
     else if (type === 'ok' && f === 'read') this.#wholeRead(invoked, completed);
     else for (const { queue, runs } of shownBy(operation)) this.#read(this.queue(queue), runs, completed.index, false);
   }
@@ -136,13 +138,19 @@ export class SeenLog implements Checker {
   }
 
   #sent(type: Operation['type'], invoked: HistoryLine, completed: HistoryLine): void {
-    const { runs, failed = [] } = completed.value as { runs: readonly (SentRun | StoredRun)[]; failed?: readonly SentRun[] };
+    const { runs, failed = [] } = completed.value as {
+      runs: readonly (SentRun | StoredRun)[];
+      failed?: readonly SentRun[];
+    };
     if (type === 'fail') this.#refused(completed, runs as readonly SentRun[]);
     else this.#acknowledged(invoked, completed, runs as readonly StoredRun[]);
     this.#refused(completed, failed);
   }
 
-  /** Counts the commit from the transaction's begin, because an answer to a check may commit it before its producer does. */
+  /**
+   * Counts the commit from the transaction's begin, because an answer to a check may commit it before its producer
+   * does.
+   */
   #ended(completed: HistoryLine, runs: readonly StoredRun[]): void {
     for (const run of runs) {
       const half = message(run[0], run[1]);
@@ -216,7 +224,10 @@ export class SeenLog implements Checker {
     }
     if (before >= 0) return;
     const place = `${(this.queueList[first] as SeenQueue).name}@${stream.offsetOf.get(n)}`;
-    this.twice.push({ text: `${message(stream.name, n)} is stored at ${place} and at ${queue.name}@${offset}`, indexes: [index] });
+    this.twice.push({
+      text: `${message(stream.name, n)} is stored at ${place} and at ${queue.name}@${offset}`,
+      indexes: [index],
+    });
   }
 }
 

@@ -3,8 +3,8 @@ import { Findings, type GuaranteeChecker } from './operation.ts';
 import type { SeenLog } from './seen-log.ts';
 
 /**
- * A group that starts at the first message receives every message in the log up to its highest delivered or committed offset. A message
- * that is not in the log is lost, not skipped.
+ * A group that starts at the first message receives every message in the log up to its highest delivered or committed
+ * offset. A message that is not in the log is lost, not skipped.
  */
 export class SkippedChecker implements GuaranteeChecker {
   readonly name = 'skipped on poll';

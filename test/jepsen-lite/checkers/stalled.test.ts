@@ -10,7 +10,12 @@ function anomalies(succeeds: (worker: number, second: number) => boolean | null)
   const lines: HistoryLine[] = [];
   for (let second = 0; second < SECONDS; second++) {
     for (const worker of [0, 1]) {
-      const line = { time: second * 1e9, process: worker * MAX_LANES * PROCESSES_PER_LANE + second, f: 'send', value: {} };
+      const line = {
+        time: second * 1e9,
+        process: worker * MAX_LANES * PROCESSES_PER_LANE + second,
+        f: 'send',
+        value: {},
+      };
       lines.push({ ...line, index: lines.length, type: 'invoke' });
       const isOk = succeeds(worker, second);
       if (isOk !== null) lines.push({ ...line, index: lines.length, type: isOk ? 'ok' : 'info' });

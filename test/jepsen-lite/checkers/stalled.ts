@@ -60,7 +60,11 @@ export class StalledChecker implements GuaranteeChecker {
     this.#longestS = Math.max(this.#longestS, stalledS);
     if (stalledS <= MAX_STALL_S || wait.isReported) return;
     wait.isReported = true;
-    this.#findings.add(`${client} has not succeeded for ${stalledS} s in which other clients have`, wait.since.index, now.index);
+    this.#findings.add(
+      `${client} has not succeeded for ${stalledS} s in which other clients have`,
+      wait.since.index,
+      now.index,
+    );
   }
 }
 

@@ -36,7 +36,8 @@ export class TenantsChecker implements GuaranteeChecker {
 
   operation({ f, type, invoked, completed }: Operation): void {
     if (type !== 'ok' || completed === null) return;
-    if (f === 'tenant-pop') for (const job of (completed.value as { jobs: readonly Job[] }).jobs) this.#popped(job, invoked, completed);
+    if (f === 'tenant-pop')
+      for (const job of (completed.value as { jobs: readonly Job[] }).jobs) this.#popped(job, invoked, completed);
     if (f !== 'tenant-add') return;
     const { id } = completed.value as Job;
     if (!this.#served.has(id)) this.#waiting.set(id, { index: completed.index, flooded: this.#flooded });
@@ -66,6 +67,7 @@ export class TenantsChecker implements GuaranteeChecker {
     this.#waiting.delete(id);
     const overtaking = this.#flooded - added.flooded;
     this.#mostOvertaking = Math.max(this.#mostOvertaking, overtaking);
-    if (overtaking > MAX_OVERTAKING) this.#findings.add(`job ${id} waited for ${overtaking} jobs of the flood`, added.index, index);
+    if (overtaking > MAX_OVERTAKING)
+      this.#findings.add(`job ${id} waited for ${overtaking} jobs of the flood`, added.index, index);
   }
 }

@@ -15,7 +15,10 @@ export interface TopicOperation {
   readonly found?: TopicState | null;
 }
 
-/** create: needs no topic, or one with the same settings · update: needs a topic · delete: safe to repeat · describe: returns the state. */
+/**
+ * create: needs no topic, or one with the same settings · update: needs a topic · delete: safe to repeat · describe:
+ * returns the state.
+ */
 export const TOPIC_MODEL: Model<TopicState | null, TopicOperation> = {
   initial: null,
   step(state, { f, queues, perm, found }) {
@@ -44,8 +47,8 @@ interface Timed extends TimedOperation<TopicOperation> {
 }
 
 /**
- * The metadata of each topic on each broker group is linearizable. Topics are independent, so each is checked separately (Herlihy, Wing:
- * locality).
+ * The metadata of each topic on each broker group is linearizable. Topics are independent, so each is checked
+ * separately (Herlihy, Wing: locality).
  */
 export class TopicMetadataChecker implements GuaranteeChecker {
   readonly name = 'linearizable topic metadata';

@@ -57,7 +57,10 @@ export class Windows implements Checker {
     return [];
   }
 
-  /** The time up to which a fault explains missing traffic. On busy cores, restarted replicas need longer than SETTLE_S to recover. */
+  /**
+   * The time up to which a fault explains missing traffic. On busy cores, restarted replicas need longer than SETTLE_S
+   * to recover.
+   */
   settledNs({ endNs }: FaultSpan): number {
     if (endNs === null) return Number.POSITIVE_INFINITY;
     const recovery = this.notes.find(({ name, timeNs }) => name === 'recovery' && timeNs >= endNs);

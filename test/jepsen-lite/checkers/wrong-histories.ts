@@ -11,9 +11,13 @@ export interface Wrong {
 const SPARE_PROCESS = 900_000;
 
 const acknowledged = ({ lines }: ModelHistory): Placed[] =>
-  lines.flatMap(({ f, type, stored = [] }) => (f === 'send' && type !== 'invoke' ? stored.filter(({ offset }) => offset !== null) : []));
-const isOf = (message: Pick<Placed, 'stream' | 'n'>) => (other: Placed) => other.stream === message.stream && other.n === message.n;
-const pickOr = <T>(model: ModelHistory, from: readonly T[]): T | null => (from.length === 0 ? null : model.prng.pick(from));
+  lines.flatMap(({ f, type, stored = [] }) =>
+    f === 'send' && type !== 'invoke' ? stored.filter(({ offset }) => offset !== null) : [],
+  );
+const isOf = (message: Pick<Placed, 'stream' | 'n'>) => (other: Placed) =>
+  other.stream === message.stream && other.n === message.n;
+const pickOr = <T>(model: ModelHistory, from: readonly T[]): T | null =>
+  from.length === 0 ? null : model.prng.pick(from);
 
 /** Removes the message from all polls and reads of these kinds. */
 function unsee(lines: readonly ModelLine[], message: Placed, fs: readonly string[]): void {
@@ -26,7 +30,9 @@ function unsee(lines: readonly ModelLine[], message: Placed, fs: readonly string
 
 /** Adds the message at the end of its queue, but only to the final reading. */
 function appendTo(model: ModelHistory, message: Pick<Placed, 'stream' | 'n'>, queue: string): ModelLine[] {
-  const last = model.lines.findLast(({ f, type, value }) => f === 'read' && type === 'ok' && value['queue'] === queue) as ModelLine;
+  const last = model.lines.findLast(
+    ({ f, type, value }) => f === 'read' && type === 'ok' && value['queue'] === queue,
+  ) as ModelLine;
   const offset = last.value['max'] as number;
   const logMs = 2_000_000;
   const changed = {
@@ -39,7 +45,13 @@ function appendTo(model: ModelHistory, message: Pick<Placed, 'stream' | 'n'>, qu
 
 /** Inserts an explicit pull that returns one message, after the given line. */
 function pullBehind(lines: readonly ModelLine[], behind: ModelLine, shown: Placed): ModelLine[] {
-  const value = { queue: shown.queue, from: shown.offset, next: (shown.offset as number) + 1, min: 0, max: (shown.offset as number) + 1 };
+  const value = {
+    queue: shown.queue,
+    from: shown.offset,
+    next: (shown.offset as number) + 1,
+    min: 0,
+    max: (shown.offset as number) + 1,
+  };
   const line = { time: behind.time, process: SPARE_PROCESS, f: 'read', value };
   const pull: ModelLine[] = [
     { ...line, type: 'invoke' },
@@ -50,7 +62,11 @@ function pullBehind(lines: readonly ModelLine[], behind: ModelLine, shown: Place
 
 /** Exchanges the offsets of two messages in all lines. */
 function swap(model: ModelHistory, one: Placed, other: Placed): void {
-  const places = [one, other].map(({ queue, offset, logMs }) => ({ queue, offset, ...(logMs === undefined ? {} : { logMs }) }));
+  const places = [one, other].map(({ queue, offset, logMs }) => ({
+    queue,
+    offset,
+    ...(logMs === undefined ? {} : { logMs }),
+  }));
   for (const line of model.lines) {
     for (const list of [line.stored, line.read, ...(line.polls ?? []).map(({ read }) => read)]) {
       if (list === undefined) continue;
@@ -66,10 +82,14 @@ function swap(model: ModelHistory, one: Placed, other: Placed): void {
 /** Gives a delayed message a log time before its due time in the final reading. */
 function early(model: ModelHistory, kind: string): ModelLine[] | null {
   // The checker knows log time only from messages that were read before the send.
-  const known = model.lines.find(({ polls = [] }) => polls.some(({ queue, read }) => read.length > 0 && queue.startsWith(`${TOPIC}/`)));
+  const known = model.lines.find(({ polls = [] }) =>
+    polls.some(({ queue, read }) => read.length > 0 && queue.startsWith(`${TOPIC}/`)),
+  );
   const isDue = ({ f, type, value, time }: ModelLine) =>
     f === 'send' && type === 'invoke' && value[kind] !== undefined && time > (known?.time ?? 0);
-  const due = new Set(model.lines.filter(isDue).flatMap(({ sent = [] }) => sent.map(({ stream, n }) => `${stream}:${n}`)));
+  const due = new Set(
+    model.lines.filter(isDue).flatMap(({ sent = [] }) => sent.map(({ stream, n }) => `${stream}:${n}`)),
+  );
   const reads = model.lines.flatMap(({ f, type, read = [] }) => (f === 'read' && type === 'ok' ? read : []));
   const message = reads.find(({ stream, n }) => due.has(`${stream}:${n}`));
   if (message === undefined) return null;
@@ -92,7 +112,9 @@ export const WRONGS: readonly Wrong[] = [
     checker: 'lost',
     name: 'a delayed message never comes',
     spoil(model) {
-      const sends = model.lines.filter(({ f, type, value }) => f === 'send' && type === 'ok' && value['topic'] === DELAYED_TOPIC);
+      const sends = model.lines.filter(
+        ({ f, type, value }) => f === 'send' && type === 'ok' && value['topic'] === DELAYED_TOPIC,
+      );
       const message = pickOr(
         model,
         sends.flatMap(({ stored = [] }) => stored.filter(({ offset }) => offset === null)),
@@ -106,7 +128,9 @@ export const WRONGS: readonly Wrong[] = [
     checker: 'lost',
     name: 'a message whose transaction was committed by the check never comes',
     spoil(model) {
-      const checks = model.lines.filter(({ f, type, value }) => f === 'check' && type === 'ok' && value['outcome'] === 'commit');
+      const checks = model.lines.filter(
+        ({ f, type, value }) => f === 'check' && type === 'ok' && value['outcome'] === 'commit',
+      );
       const check = pickOr(model, checks);
       if (check === null) return null;
       const [stream, n] = check.value['message'] as [string, number];
@@ -130,7 +154,9 @@ export const WRONGS: readonly Wrong[] = [
     spoil(model) {
       const refused = pickOr(
         model,
-        model.lines.flatMap(({ f, failed = [] }) => (f === 'send' ? failed.filter(({ stream }) => stream.endsWith('/-')) : [])),
+        model.lines.flatMap(({ f, failed = [] }) =>
+          f === 'send' ? failed.filter(({ stream }) => stream.endsWith('/-')) : [],
+        ),
       );
       return refused === null ? null : appendTo(model, refused, refused.queue);
     },
@@ -149,7 +175,8 @@ export const WRONGS: readonly Wrong[] = [
     spoil(model) {
       // Both messages are from one call, so that no member received one of them before the other was sent.
       const calls = model.lines.filter(
-        ({ f, type, stored = [] }) => f === 'send' && type !== 'invoke' && stored.length > 1 && stored[0]?.stream.endsWith('/-') === false,
+        ({ f, type, stored = [] }) =>
+          f === 'send' && type !== 'invoke' && stored.length > 1 && stored[0]?.stream.endsWith('/-') === false,
       );
       const [one, other] = pickOr(model, calls)?.stored ?? [];
       if (one === undefined || other === undefined) return null;
@@ -168,7 +195,9 @@ export const WRONGS: readonly Wrong[] = [
       for (const first of sends) {
         const one = first.stored?.[0] as Placed;
         const later = sends.find((line) => {
-          const begun = model.lines.find(({ process, type }) => type === 'invoke' && process === line.process) as ModelLine;
+          const begun = model.lines.find(
+            ({ process, type }) => type === 'invoke' && process === line.process,
+          ) as ModelLine;
           const other = line.stored?.[0] as Placed;
           return begun.time > first.time && other.queue === one.queue && other.queue.startsWith(`${TOPIC}/`);
         });
@@ -193,15 +222,21 @@ export const WRONGS: readonly Wrong[] = [
     checker: 'offset gone back',
     name: 'a group is shown an offset below one that was committed',
     spoil(model) {
-      const fetches = model.lines.filter(({ f, type, value }) => f === 'fetch' && type === 'ok' && value['group'] === 'offsets');
+      const fetches = model.lines.filter(
+        ({ f, type, value }) => f === 'fetch' && type === 'ok' && value['group'] === 'offsets',
+      );
       for (const fetch of fetches) {
-        const begun = model.lines.find(({ process, type }) => type === 'invoke' && process === fetch.process) as ModelLine;
+        const begun = model.lines.find(
+          ({ process, type }) => type === 'invoke' && process === fetch.process,
+        ) as ModelLine;
         const commits = model.lines
           .filter(({ f, type, time }) => f === 'commit' && type === 'ok' && time < begun.time)
           .map(({ value }) => value['offset'] as number);
         const lower = Math.min(...commits);
         if (commits.length < 2 || lower === Math.max(...commits)) continue;
-        return model.lines.map((line) => (line === fetch ? { ...line, value: { ...line.value, offset: lower } } : line));
+        return model.lines.map((line) =>
+          line === fetch ? { ...line, value: { ...line.value, offset: lower } } : line,
+        );
       }
       return null;
     },
@@ -214,7 +249,9 @@ export const WRONGS: readonly Wrong[] = [
         model,
         model.lines.filter(({ f, type }) => f === 'fetch' && type === 'ok'),
       );
-      return model.lines.map((line) => (line === fetch ? { ...line, value: { ...line.value, offset: 100_000 } } : line));
+      return model.lines.map((line) =>
+        line === fetch ? { ...line, value: { ...line.value, offset: 100_000 } } : line,
+      );
     },
   },
   {
@@ -261,10 +298,14 @@ export const WRONGS: readonly Wrong[] = [
     checker: 'two lock holders',
     name: 'an owner goes on behind what the store has',
     spoil(model) {
-      const effects = model.lines.filter(({ f, type, value }) => f === 'effect' && type === 'ok' && value['queue'] === `${TOPIC}/a/0`);
+      const effects = model.lines.filter(
+        ({ f, type, value }) => f === 'effect' && type === 'ok' && value['queue'] === `${TOPIC}/a/0`,
+      );
       const taken = effects.slice(1, -1).find(({ value }, at) => {
         const next = effects[at + 2]?.value;
-        const earlier = effects.slice(0, at + 1).map((each) => (each.value['offset'] as number) + (each.value['count'] as number));
+        const earlier = effects
+          .slice(0, at + 1)
+          .map((each) => (each.value['offset'] as number) + (each.value['count'] as number));
         return (next?.['offset'] as number) > Math.max(...earlier) && value['token'] === next?.['token'];
       });
       if (taken === undefined) return null;
@@ -275,7 +316,9 @@ export const WRONGS: readonly Wrong[] = [
     checker: 'half message seen',
     name: 'a message that was rolled back',
     spoil(model) {
-      const ended = model.lines.find(({ f, value }) => (f === 'end' || f === 'check') && value['outcome'] === 'rollback');
+      const ended = model.lines.find(
+        ({ f, value }) => (f === 'end' || f === 'check') && value['outcome'] === 'rollback',
+      );
       if (ended === undefined) return null;
       const [stream, n] = ended.value['message'] as [string, number];
       return appendTo(model, { stream, n }, `${TOPIC}/a/0`);
@@ -289,7 +332,8 @@ export const WRONGS: readonly Wrong[] = [
         if (begun.f !== 'begin' || begun.type !== 'ok' || begun.value['plan'] !== 'commit') continue;
         const message = begun.sent?.[0] as Placed;
         const said = model.lines.findIndex(
-          ({ f, value }) => (f === 'end' || f === 'check') && `${value['message'] as string}` === `${message.stream},${message.n}`,
+          ({ f, value }) =>
+            (f === 'end' || f === 'check') && `${value['message'] as string}` === `${message.stream},${message.n}`,
         );
         const at = model.lines.findIndex((line) => line.f === 'begin' && line.process === begun.process);
         const place = [...model.logs.values()].flat().find(isOf(message));
@@ -322,7 +366,9 @@ export const WRONGS: readonly Wrong[] = [
         model,
         model.lines.filter(({ f, type }) => f === 'describe' && type === 'ok'),
       );
-      return model.lines.map((line) => (line === describe ? { ...line, value: { ...line.value, found: { queues: 99, perm: 6 } } } : line));
+      return model.lines.map((line) =>
+        line === describe ? { ...line, value: { ...line.value, found: { queues: 99, perm: 6 } } } : line,
+      );
     },
   },
 ];
@@ -330,7 +376,17 @@ export const WRONGS: readonly Wrong[] = [
 /** Delivers the messages to an additional member after all other polls, so that the group skips none of them. */
 function giveOnce(model: ModelHistory, queue: string, read: Placed[]): void {
   const at = model.lines.findIndex(({ f }) => f === 'drain');
-  const line = { time: (model.lines[at] as ModelLine).time, process: SPARE_PROCESS, f: 'poll', value: { group: GROUP, member: 'last' } };
+  const line = {
+    time: (model.lines[at] as ModelLine).time,
+    process: SPARE_PROCESS,
+    f: 'poll',
+    value: { group: GROUP, member: 'last' },
+  };
   read.sort((a, b) => (a.offset as number) - (b.offset as number));
-  model.lines.splice(at, 0, { ...line, type: 'invoke' }, { ...line, type: 'ok', polls: [{ queue, token: 1_000_000, read }] });
+  model.lines.splice(
+    at,
+    0,
+    { ...line, type: 'invoke' },
+    { ...line, type: 'ok', polls: [{ queue, token: 1_000_000, read }] },
+  );
 }

@@ -13,12 +13,15 @@ import { BROKER_NAME, ChaosReplica, type ReplicaExit } from './replica.ts';
 
 const MIB = 1024 * 1024;
 const VOLUME_BYTES = 1536 * MIB;
-/** Small sizes, so that the run rolls segments, takes snapshots and truncates logs within minutes, and fits into memory. */
+/**
+ * Small sizes, so that the run rolls segments, takes snapshots and truncates logs within minutes, and fits into memory.
+ */
 export const SETTINGS: Readonly<Record<string, string | number>> = {
   'cluster-id': 'chaos',
   'segment-bytes': 16 * MIB,
   'snapshot-interval-bytes': 32 * MIB,
-  // Enough for at least two minutes: messages that retention deletes before a returning consumer reads them prove nothing.
+  // Enough for at least two minutes: messages that retention deletes before a returning consumer reads them prove
+  // nothing.
   'retention-bytes': 512 * MIB,
   'hot-tail-bytes': 16 * MIB,
   // A run plants the damage of years, so the scrub cannot take a day.
@@ -27,13 +30,16 @@ export const SETTINGS: Readonly<Record<string, string | number>> = {
   'archive-retention-hours': 1,
 };
 /** All replicas share one directory as their archive. */
-export const archiveSettings = (directory: string) => ({ 'archive-url': join(directory, 'archive'), 'archive-key-file': 'none' }) as const;
+export const archiveSettings = (directory: string) =>
+  ({ 'archive-url': join(directory, 'archive'), 'archive-key-file': 'none' }) as const;
 /** Replicas 1…3 form the group; replica 4 is the spare for membership changes. */
 export const MEMBERS: readonly number[] = [1, 2, 3];
 export const SPARE = 4;
 const CLIENT_HOSTS = 2;
 const PROGRAM = join(import.meta.dirname, '../../../src/cli/main.ts');
-const FAKETIME_LIBRARIES = ['x86_64', 'aarch64'].map((machine) => `/usr/lib/${machine}-linux-gnu/faketime/libfaketimeMT.so.1`);
+const FAKETIME_LIBRARIES = ['x86_64', 'aarch64'].map(
+  (machine) => `/usr/lib/${machine}-linux-gnu/faketime/libfaketimeMT.so.1`,
+);
 const READY_TIMEOUT_MS = 60_000;
 const POLL_MS = 100;
 /** Delay before a process that exited by itself is restarted, as a supervisor would do. */
@@ -63,7 +69,8 @@ export interface Crashes {
 }
 
 /** The variables as arguments of `env`. */
-const words = (env: Readonly<Record<string, string>>): string[] => Object.entries(env).map(([name, value]) => `${name}=${value}`);
+const words = (env: Readonly<Record<string, string>>): string[] =>
+  Object.entries(env).map(([name, value]) => `${name}=${value}`);
 
 /** Three replicas, a spare replica, clients and an operator, each on its own host (a network namespace). */
 export class ChaosCluster {
@@ -104,7 +111,8 @@ export class ChaosCluster {
   /** Creates hosts and volumes, but starts no replica. @throws HostsUnavailable when a tool or permission is missing */
   static async create(logs: string, tools: ClusterTools): Promise<ChaosCluster> {
     const library = FAKETIME_LIBRARIES.find((path) => existsSync(path));
-    if (tools.clock && library === undefined) throw new HostsUnavailable('no libfaketime: install it, or leave the fault `clock` out');
+    if (tools.clock && library === undefined)
+      throw new HostsUnavailable('no libfaketime: install it, or leave the fault `clock` out');
     mkdirSync(logs, { recursive: true });
     const hosts = await NetHosts.create();
     const volumes = await Volumes.create();
@@ -125,11 +133,23 @@ export class ChaosCluster {
         const name = `n${id}`;
         const volume = await volumes.add(name, VOLUME_BYTES);
         const shim = shimLibrary === null ? null : new Shim(volumes.directory, name, shimLibrary, volume.path);
-        const clock = tools.clock && library !== undefined ? { file: join(volumes.directory, `${name}.clock`), library } : null;
+        const clock =
+          tools.clock && library !== undefined ? { file: join(volumes.directory, `${name}.clock`), library } : null;
         const host = await hosts.add(name);
         replicas.set(
           id,
-          new ChaosReplica({ id, hosts, host, volume, shim, clock, logFile: join(logs, `${name}.log`), settings, scheme, env }),
+          new ChaosReplica({
+            id,
+            hosts,
+            host,
+            volume,
+            shim,
+            clock,
+            logFile: join(logs, `${name}.log`),
+            settings,
+            scheme,
+            env,
+          }),
         );
       }
       const clients: NetHost[] = [];
@@ -173,7 +193,11 @@ export class ChaosCluster {
 
   async status(replica: ChaosReplica): Promise<RaftStatus | null> {
     if (replica.pid === null) return null;
-    const { status, text } = await this.#prober.ask(`${replica.adminUrl}/api/status`, undefined, this.protection.adminToken);
+    const { status, text } = await this.#prober.ask(
+      `${replica.adminUrl}/api/status`,
+      undefined,
+      this.protection.adminToken,
+    );
     return status === 200 ? (JSON.parse(text) as RaftStatus) : null;
   }
 
@@ -187,7 +211,9 @@ export class ChaosCluster {
     return true;
   }
 
-  /** @returns ms by which the replica's wall clock is ahead of ours, accurate to a second; null when it does not answer */
+  /**
+   * @returns ms by which the replica's wall clock is ahead of ours, accurate to a second; null when it does not answer
+   */
   async clockAheadMs(replica: ChaosReplica): Promise<number | null> {
     const { date } = await this.#prober.ask(`${replica.adminUrl}/livez`);
     return date === '' ? null : Date.parse(date) - Date.now();
@@ -203,7 +229,8 @@ export class ChaosCluster {
   }
 
   /**
-   * Waits until all three replicas run, are ready, vote, and have the entries that were committed when the last of them came up.
+   * Waits until all three replicas run, are ready, vote, and have the entries that were committed when the last of them
+   * came up.
    * @returns null, or the condition that does not hold after `timeoutMs`
    */
   async waitRecovered(timeoutMs: number, stop?: AbortSignal): Promise<string | null> {
@@ -215,7 +242,9 @@ export class ChaosCluster {
       const voters = statuses.find(({ role }) => role === 'leader')?.voters ?? [];
       if (statuses.length === MEMBERS.length && voters.join() === MEMBERS.join()) {
         wanted ??= Math.max(...statuses.map(({ commitIndex }) => commitIndex));
-        const behind = statuses.some(({ appliedIndex, durableIndex }) => Math.min(appliedIndex, durableIndex) < (wanted as number));
+        const behind = statuses.some(
+          ({ appliedIndex, durableIndex }) => Math.min(appliedIndex, durableIndex) < (wanted as number),
+        );
         if (!behind && (await this.#allReady())) return null;
       }
       if (stop?.aborted) return 'interrupted';
@@ -242,7 +271,11 @@ export class ChaosCluster {
     return `${(await Promise.all(texts)).join('; ')}; wanted up to ${wanted}`;
   }
 
-  /** Runs `ledgermq` on the operator's host. @returns its output. @throws Error with the output unless the exit code is 0 */
+  /**
+   * Runs `ledgermq` on the operator's host.
+   * @returns its output.
+   * @throws Error with the output unless the exit code is 0
+   */
   cli(args: readonly string[], timeoutMs: number): Promise<string> {
     const env = words(this.protection.operator);
     const command = [...env, process.execPath, PROGRAM, ...args, '--endpoint', this.endpoints.join(',')];

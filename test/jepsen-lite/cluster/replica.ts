@@ -111,7 +111,15 @@ export class ChaosReplica {
     };
     const words = Object.entries(set).map(([name, value]) => `${name}=${value}`);
     const log = openSync(logFile, 'a');
-    const program = [...words, process.execPath, '--initial-old-space-size=64', PROGRAM, 'broker', '--stop-with-stdin', ...flags];
+    const program = [
+      ...words,
+      process.execPath,
+      '--initial-old-space-size=64',
+      PROGRAM,
+      'broker',
+      '--stop-with-stdin',
+      ...flags,
+    ];
     const child = hosts.spawn(this.host, 'env', program, { stdio: ['pipe', log, log], detached: true });
     closeSync(log);
     child.stdin?.on('error', () => undefined);

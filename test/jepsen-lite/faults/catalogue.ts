@@ -2,8 +2,9 @@
 type FaultClass = 'network' | 'process' | 'clock' | 'disk' | 'damage' | 'members';
 
 /**
- * Which faults may overlap with this one. `gentle`: only faults that neither take a replica away nor prevent writes. Otherwise this fault
- * might have no effect, or endanger more copies than the guarantees allow. `reachable`: only network and clock faults.
+ * Which faults may overlap with this one. `gentle`: only faults that neither take a replica away nor prevent writes.
+ * Otherwise this fault might have no effect, or endanger more copies than the guarantees allow. `reachable`: only
+ * network and clock faults.
  */
 type Company = 'anything' | 'reachable' | 'gentle' | 'nobody';
 
@@ -36,12 +37,47 @@ const kind = (
 
 /** The only list of faults: the command line, the schedule, `--list` and README.md depend on it. */
 export const FAULTS: readonly FaultKind[] = [
-  kind('halves', 'partition', 'network', 'anything', [2_000, 6_000], 'one replica apart, at times with a client', DROPPED),
-  kind('isolate', 'partition', 'network', 'anything', [2_000, 6_000], 'one replica sees nobody, no client either', DROPPED),
-  kind('bridge', 'partition', 'network', 'anything', [2_000, 6_000], 'two replicas see each other only through a third', DROPPED),
+  kind(
+    'halves',
+    'partition',
+    'network',
+    'anything',
+    [2_000, 6_000],
+    'one replica apart, at times with a client',
+    DROPPED,
+  ),
+  kind(
+    'isolate',
+    'partition',
+    'network',
+    'anything',
+    [2_000, 6_000],
+    'one replica sees nobody, no client either',
+    DROPPED,
+  ),
+  kind(
+    'bridge',
+    'partition',
+    'network',
+    'anything',
+    [2_000, 6_000],
+    'two replicas see each other only through a third',
+    DROPPED,
+  ),
   kind('ring', 'partition', 'network', 'anything', [2_000, 6_000], 'each replica is heard by one other only', DROPPED),
-  kind('one-way', 'partition', 'network', 'anything', [2_000, 6_000], 'one replica hears and is not heard, or the other way', DROPPED),
-  { ...kind('loss', 'loss', 'network', 'anything', [2_000, 6_000], '5–30 % of all packets between replicas', DROPPED), gentle: true },
+  kind(
+    'one-way',
+    'partition',
+    'network',
+    'anything',
+    [2_000, 6_000],
+    'one replica hears and is not heard, or the other way',
+    DROPPED,
+  ),
+  {
+    ...kind('loss', 'loss', 'network', 'anything', [2_000, 6_000], '5–30 % of all packets between replicas', DROPPED),
+    gentle: true,
+  },
   {
     ...kind(
       'delay',
@@ -66,7 +102,15 @@ export const FAULTS: readonly FaultKind[] = [
   kind('kill-one', 'kill', 'process', 'anything', [200, 3_000], 'kill -9 of one', KILLED),
   kind('kill-majority', 'kill', 'process', 'reachable', [200, 3_000], 'kill -9 of two at once', KILLED),
   kind('kill-all', 'kill', 'process', 'reachable', [200, 3_000], 'kill -9 of all three at once', KILLED),
-  kind('pause', 'pause', 'process', 'anything', [1_500, 6_000], 'SIGSTOP, later SIGCONT', 'state T in /proc, and later not'),
+  kind(
+    'pause',
+    'pause',
+    'process',
+    'anything',
+    [1_500, 6_000],
+    'SIGSTOP, later SIGCONT',
+    'state T in /proc, and later not',
+  ),
   kind(
     'rolling-restart',
     'restart',
@@ -88,7 +132,15 @@ export const FAULTS: readonly FaultKind[] = [
     ),
     gentle: true,
   },
-  kind('disk-full', 'disk', 'disk', 'gentle', [2_000, 6_000], 'no room on one volume, or on all', 'free bytes of the file system'),
+  kind(
+    'disk-full',
+    'disk',
+    'disk',
+    'gentle',
+    [2_000, 6_000],
+    'no room on one volume, or on all',
+    'free bytes of the file system',
+  ),
   kind(
     'fsync-error',
     'disk',
@@ -107,7 +159,15 @@ export const FAULTS: readonly FaultKind[] = [
     'EIO from one write, truncate or rename in some',
     "the shim's count, and exit code 1",
   ),
-  kind('short-write', 'disk', 'disk', 'gentle', [2_000, 5_000], 'half of a write, without an error', "the shim's count"),
+  kind(
+    'short-write',
+    'disk',
+    'disk',
+    'gentle',
+    [2_000, 5_000],
+    'half of a write, without an error',
+    "the shim's count",
+  ),
   kind(
     'torn-write',
     'power',
@@ -126,8 +186,24 @@ export const FAULTS: readonly FaultKind[] = [
     'of one: kill -9, and what it had not synced is gone',
     `${KILLED}; what was reverted`,
   ),
-  kind('power-loss-all', 'power', 'process', 'reachable', [200, 2_000], 'the same of all three at once', `${KILLED}; what was reverted`),
-  kind('bit-flip', 'damage', 'damage', 'nobody', [0, 1_000], 'in files of a stopped replica', 'the bytes before and after'),
+  kind(
+    'power-loss-all',
+    'power',
+    'process',
+    'reachable',
+    [200, 2_000],
+    'the same of all three at once',
+    `${KILLED}; what was reverted`,
+  ),
+  kind(
+    'bit-flip',
+    'damage',
+    'damage',
+    'nobody',
+    [0, 1_000],
+    'in files of a stopped replica',
+    'the bytes before and after',
+  ),
   kind(
     'truncate',
     'damage',
@@ -170,9 +246,11 @@ export function goTogether(left: FaultKind, right: FaultKind): boolean {
  */
 export function parseFaults(text: string): string[] {
   const words = text.split(',').map((word) => word.trim());
-  const unknown = words.filter((word) => word !== 'all' && !FAULTS.some(({ name, family }) => name === word || family === word));
-  if (unknown.length > 0) throw new Error(`no such fault: ${unknown.join(', ')}; --list names them`);
-  return FAULTS.filter(({ name, family }) => words.some((word) => word === 'all' || word === name || word === family)).map(
-    ({ name }) => name,
+  const unknown = words.filter(
+    (word) => word !== 'all' && !FAULTS.some(({ name, family }) => name === word || family === word),
   );
+  if (unknown.length > 0) throw new Error(`no such fault: ${unknown.join(', ')}; --list names them`);
+  return FAULTS.filter(({ name, family }) =>
+    words.some((word) => word === 'all' || word === name || word === family),
+  ).map(({ name }) => name);
 }

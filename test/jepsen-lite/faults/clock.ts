@@ -27,7 +27,10 @@ const clock: StartFault = async ({ cluster, order, prng }) => {
     end: async () => {
       await watching;
       replica.shiftClock(0);
-      const text = seenMs === null ? 'no answer with the shifted time' : `${replica.name} said a time ${Math.round(seenMs / 1000)} s off`;
+      const text =
+        seenMs === null
+          ? 'no answer with the shifted time'
+          : `${replica.name} said a time ${Math.round(seenMs / 1000)} s off`;
       return { fired: seenMs !== null, text };
     },
   };

@@ -38,32 +38,42 @@ const MAX_LOST_BYTES = 2 * RING_BYTES;
 const MAX_LOST_RECORDS = 20;
 /** How long the replica with the truncated log runs only with the outdated one: long enough to elect a leader. */
 const ALONE_MS = 4_000;
-/** Directory for damaged files that a replica has replaced. It keeps at most two sets, which an operator must remove. */
+/**
+ * Directory for damaged files that a replica has replaced. It keeps at most two sets, which an operator must remove.
+ */
 const SET_ASIDE = 'set-aside';
 
 /**
- * Stops a replica and waits until the others have everything that it may have acknowledged. Its files may then be damaged in any way,
- * because two good copies exist.
+ * Stops a replica and waits until the others have everything that it may have acknowledged. Its files may then be
+ * damaged in any way, because two good copies exist.
  * @returns copies: false when the others did not catch up in time
  */
-async function stopWithCopies({ cluster, order, prng }: FaultStage): Promise<{ replica: ChaosReplica; copies: boolean }> {
+async function stopWithCopies({
+  cluster,
+  order,
+  prng,
+}: FaultStage): Promise<{ replica: ChaosReplica; copies: boolean }> {
   const replica = first(order);
   await replica.end(prng.chance(0.5) ? 'SIGKILL' : 'SIGTERM');
   return { replica, copies: await othersHaveAll(cluster, replica) };
 }
 
-/** An entry that the stopped replica acknowledged is committed or on one of the others, so both have it once they have the same log. */
+/**
+ * An entry that the stopped replica acknowledged is committed or on one of the others, so both have it once they have
+ * the same log.
+ */
 async function othersHaveAll(cluster: ChaosCluster, stopped: ChaosReplica): Promise<boolean> {
   const deadlineMs = performance.now() + COPIES_TIMEOUT_MS;
   let wanted: number | null = null;
   for (;;) {
-    const statuses = (await Promise.all(cluster.members.filter((each) => each !== stopped).map((each) => cluster.status(each)))).filter(
-      (status) => status !== null,
-    );
+    const statuses = (
+      await Promise.all(cluster.members.filter((each) => each !== stopped).map((each) => cluster.status(each)))
+    ).filter((status) => status !== null);
     const leads = statuses.some(({ role }) => role === 'leader');
     if (statuses.length === 2 && leads) {
       wanted ??= Math.max(...statuses.map(({ lastIndex }) => lastIndex));
-      if (statuses.every(({ durableIndex, commitIndex }) => Math.min(durableIndex, commitIndex) >= (wanted as number))) return true;
+      if (statuses.every(({ durableIndex, commitIndex }) => Math.min(durableIndex, commitIndex) >= (wanted as number)))
+        return true;
     }
     if (performance.now() > deadlineMs) return false;
     await sleep(POLL_MS);
@@ -84,9 +94,10 @@ function filesBelow(directory: string): string[] {
 
 /** Picks a non-empty file of the replica, usually one of the log. */
 function pickFile(replica: ChaosReplica, prng: Prng): string {
-  const found = SHARES.map(([directory, share]) => ({ files: filesBelow(join(replica.dataDir, directory)), share })).filter(
-    ({ files }) => files.length > 0,
-  );
+  const found = SHARES.map(([directory, share]) => ({
+    files: filesBelow(join(replica.dataDir, directory)),
+    share,
+  })).filter(({ files }) => files.length > 0);
   let at = prng.unit() * found.reduce((sum, { share }) => sum + share, 0);
   for (const { files, share } of found) {
     at -= share;
@@ -135,8 +146,8 @@ const damage =
   };
 
 /**
- * One replica is down while the others continue; then all stop. One of the two others loses the end of its log and restarts together with
- * the outdated replica. They are a majority, but lack acknowledged messages.
+ * One replica is down while the others continue; then all stop. One of the two others loses the end of its log and
+ * restarts together with the outdated replica. They are a majority, but lack acknowledged messages.
  */
 const loseEnd: StartFault = async ({ order, prng }) => {
   const [victim, behind, other] = order as readonly [ChaosReplica, ChaosReplica, ChaosReplica];
@@ -175,14 +186,18 @@ function zeroRecords(dataDir: string, prng: Prng): string {
   return `the last ${lost.length} records of the ring`;
 }
 
-/** @returns size of a segment up to the last byte of its last group; a reused file has old groups behind it. 0 for other files */
+/**
+ * @returns size of a segment up to the last byte of its last group; a reused file has old groups behind it. 0 for other
+ * files
+ */
 function usedBytes(path: string): number {
   const base = segmentBase(basename(path));
   if (base === null) return 0;
   const bytes = readFileSync(path);
   for (let at = bytes.length - (bytes.length % BLOCK_BYTES) - BLOCK_BYTES; at > 0; at -= BLOCK_BYTES) {
     const header = readGroupHeader(bytes, at);
-    if (typeof header !== 'string' && header.position === base + at) return Math.min(bytes.length, at + header.dataBytes);
+    if (typeof header !== 'string' && header.position === base + at)
+      return Math.min(bytes.length, at + header.dataBytes);
   }
   return 0;
 }

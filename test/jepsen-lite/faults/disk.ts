@@ -19,7 +19,9 @@ const diskFull: StartFault = async ({ order, prng }) => {
     targets: replicas.map(({ name }) => name),
     end: async () => {
       for (const { volume } of replicas) volume.empty();
-      const text = replicas.map(({ name, volume }, at) => `${name} had ${free[at]} bytes free, ${volume.freeBytes} afterwards`).join(', ');
+      const text = replicas
+        .map(({ name, volume }, at) => `${name} had ${free[at]} bytes free, ${volume.freeBytes} afterwards`)
+        .join(', ');
       return { fired: free.every((bytes) => bytes <= leaveBytes), text };
     },
   };
@@ -35,7 +37,9 @@ interface Struck {
   readonly losesPower: boolean;
 }
 
-/** Keeps the shim's fault active until it has ended the process, or for the planned time if the process must survive. */
+/**
+ * Keeps the shim's fault active until it has ended the process, or for the planned time if the process must survive.
+ */
 const struck =
   ({ mode, oneIn, hits, ends, losesPower }: Struck): StartFault =>
   async ({ order, prng, holdMs }) => {
@@ -71,17 +75,40 @@ const struck =
 
 function restarted(replica: ChaosReplica, losesPower: boolean, prng: Parameters<typeof losePower>[3]): string {
   const { shim, volume } = replica;
-  const lost = losesPower && shim !== null ? losePower(shim.arenaPath, volume.path, prng.chance(0.5) ? 'all' : 'some', prng) : null;
+  const lost =
+    losesPower && shim !== null
+      ? losePower(shim.arenaPath, volume.path, prng.chance(0.5) ? 'all' : 'some', prng)
+      : null;
   replica.start(MEMBERS);
-  return lost === null ? '' : `; then no power: lost ${lost.changes} writes (${lost.bytes} bytes) and ${lost.names} names`;
+  return lost === null
+    ? ''
+    : `; then no power: lost ${lost.changes} writes (${lost.bytes} bytes) and ${lost.names} names`;
 }
 
 const failedCalls = (counts: ShimCounts): number => counts.failedWrites + counts.failedTruncates + counts.failedRenames;
 
 export const DISK_FAULTS: Readonly<Record<string, StartFault>> = {
   'disk-full': diskFull,
-  'fsync-error': struck({ mode: ShimMode.failSync, oneIn: 1, hits: (counts) => counts.failedSyncs, ends: 'failure', losesPower: true }),
+  'fsync-error': struck({
+    mode: ShimMode.failSync,
+    oneIn: 1,
+    hits: (counts) => counts.failedSyncs,
+    ends: 'failure',
+    losesPower: true,
+  }),
   'write-error': struck({ mode: ShimMode.failWrite, oneIn: 10, hits: failedCalls, ends: 'failure', losesPower: true }),
-  'short-write': struck({ mode: ShimMode.shortWrite, oneIn: 3, hits: (counts) => counts.shortWrites, ends: null, losesPower: false }),
-  'torn-write': struck({ mode: ShimMode.tear, oneIn: 5, hits: (counts) => counts.tornWrites, ends: 'SIGKILL', losesPower: true }),
+  'short-write': struck({
+    mode: ShimMode.shortWrite,
+    oneIn: 3,
+    hits: (counts) => counts.shortWrites,
+    ends: null,
+    losesPower: false,
+  }),
+  'torn-write': struck({
+    mode: ShimMode.tear,
+    oneIn: 5,
+    hits: (counts) => counts.tornWrites,
+    ends: 'SIGKILL',
+    losesPower: true,
+  }),
 };

@@ -3,11 +3,17 @@ import { MEMBERS, SPARE } from '../cluster/chaos-cluster.ts';
 import type { ChaosReplica } from '../cluster/replica.ts';
 import { first, type StartFault } from './fault.ts';
 
-/** In a long run, a replica that is added copies half a gigabyte. Beside the load, on a busy machine, that takes more than a minute. */
+/**
+ * In a long run, a replica that is added copies half a gigabyte. Beside the load, on a busy machine, that takes more
+ * than a minute.
+ */
 const CHANGE_TIMEOUT_MS = 300_000;
 const EVERYBODY = [...MEMBERS, SPARE];
 
-/** Adds and removes the spare replica. In half of the cases an empty replica replaces a member with the same id in between. */
+/**
+ * Adds and removes the spare replica. In half of the cases an empty replica replaces a member with the same id in
+ * between.
+ */
 const membership: StartFault = async ({ cluster, order, prng, holdMs }) => {
   const spare = cluster.replica(SPARE);
   const replaced = prng.chance(0.5) ? first(order) : null;

@@ -38,13 +38,17 @@ async function cut(
   };
 }
 
-const hostsOf = ({ order }: FaultStage): [NetHost, NetHost, NetHost] => order.map(({ host }) => host) as [NetHost, NetHost, NetHost];
+const hostsOf = ({ order }: FaultStage): [NetHost, NetHost, NetHost] =>
+  order.map(({ host }) => host) as [NetHost, NetHost, NetHost];
 
 /** Separates one replica from the other two. In half of the cases a client is on the side of the single replica. */
 const halves: StartFault = (stage) => {
   const [alone, ...others] = hostsOf(stage);
   const client = stage.prng.chance(0.5) ? stage.cluster.clients[0] : undefined;
-  const directions = others.flatMap((other) => [...both(alone, other), ...(client === undefined ? [] : both(client, other))]);
+  const directions = others.flatMap((other) => [
+    ...both(alone, other),
+    ...(client === undefined ? [] : both(client, other)),
+  ]);
   return cut(stage, [alone, ...(client === undefined ? [] : [client])], directions);
 };
 
@@ -113,7 +117,10 @@ const newAddress: StartFault = async ({ cluster, order, prng }) => {
     end: async () => {
       const answered = await cluster.answers(replica, ANSWER_TIMEOUT_MS);
       const how = killed ? 'killed before' : 'as it ran';
-      return { fired: answered && before !== replica.host.address, text: `${replica.name} ${before} → ${replica.host.address}, ${how}` };
+      return {
+        fired: answered && before !== replica.host.address,
+        text: `${replica.name} ${before} → ${replica.host.address}, ${how}`,
+      };
     },
   };
 };

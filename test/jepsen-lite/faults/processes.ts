@@ -11,7 +11,11 @@ const STATE_POLL_MS = 20;
 const STATE_TIMEOUT_MS = 2_000;
 
 /** Proves that SIGKILL ended the processes and that other processes replaced them. */
-function killed(replicas: readonly ChaosReplica[], before: readonly (number | null)[], signals: readonly (string | null)[]): Evidence {
+function killed(
+  replicas: readonly ChaosReplica[],
+  before: readonly (number | null)[],
+  signals: readonly (string | null)[],
+): Evidence {
   const texts = replicas.map(({ name, pid }, at) => `${name} ended by ${signals[at]}, ${before[at]} → ${pid}`);
   return {
     fired: replicas.every(({ pid }, at) => signals[at] === 'SIGKILL' && pid !== null && pid !== before[at]),
@@ -58,7 +62,9 @@ const powerLoss =
           before,
           exits.map(({ signal }) => signal),
         );
-        const what = lost.map(({ changes, bytes, names }) => `${changes} writes (${bytes} bytes) and ${names} names`).join('; ');
+        const what = lost
+          .map(({ changes, bytes, names }) => `${changes} writes (${bytes} bytes) and ${names} names`)
+          .join('; ');
         return { fired, text: `${text}; lost: ${what}` };
       },
     };
@@ -75,7 +81,10 @@ const pause: StartFault = async ({ order }) => {
       const stillStopped = replica.pid === pid && replica.processState() === 'T';
       replica.signal('SIGCONT');
       const runs = await untilState(replica, (state) => state !== 'T');
-      return { fired: stopped && stillStopped && runs, text: `process ${pid} of ${replica.name} was in state T until SIGCONT` };
+      return {
+        fired: stopped && stillStopped && runs,
+        text: `process ${pid} of ${replica.name} was in state T until SIGCONT`,
+      };
     },
   };
 };
@@ -101,7 +110,9 @@ const rollingRestart: StartFault = async ({ cluster, order }) => {
       if (exit === null) replica.signal('SIGKILL');
       await ending;
       replica.start(MEMBERS);
-      texts.push(`${replica.name} ended with ${exit?.code ?? exit?.signal ?? 'nothing in time'}, ${before} → ${replica.pid}`);
+      texts.push(
+        `${replica.name} ended with ${exit?.code ?? exit?.signal ?? 'nothing in time'}, ${before} → ${replica.pid}`,
+      );
       fired &&= exit?.code === 0;
       await cluster.waitRecovered(READY_TIMEOUT_MS);
     }

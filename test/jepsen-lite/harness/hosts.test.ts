@@ -108,7 +108,9 @@ describe('hosts of network namespaces', () => {
       const hosts = await NetHosts.create(); const host = await hosts.add('left');
       hosts.spawn(host, 'sleep', ['1000'], { stdio: 'ignore' });
       console.log(host.namespace); setInterval(() => {}, 1000)`;
-    const other = spawn(process.execPath, ['--input-type=module', '-e', program], { stdio: ['ignore', 'pipe', 'inherit'] });
+    const other = spawn(process.execPath, ['--input-type=module', '-e', program], {
+      stdio: ['ignore', 'pipe', 'inherit'],
+    });
     const left = String(await new Promise((resolve) => other.stdout.once('data', resolve))).trim();
     expect(isLeftover(left)).toBe(false);
     const gone = new Promise((resolve) => other.once('exit', resolve));

@@ -180,7 +180,9 @@ describe('a loss of power', () => {
     writeFileSync(join(volume.path, 'a'), Buffer.alloc(4 * MIB));
     // The ring has 32 MiB less one block, and a header has 72 bytes. The first eight records leave 8 bytes.
     const sizes = [...Array(7).fill(4 * MIB - 72), 4 * MIB - 72 - BLOCK - 8, 1];
-    await program(`const a = file('a'); for (const size of [${sizes}]) fs.writeSync(a, Buffer.alloc(size), 0, size, 0); die();`);
+    await program(
+      `const a = file('a'); for (const size of [${sizes}]) fs.writeSync(a, Buffer.alloc(size), 0, size, 0); die();`,
+    );
     expect(await program('')).toMatchObject({ code: 0, signal: null });
   });
 });
@@ -193,7 +195,13 @@ describe('struck calls', () => {
       attempt(() => fs.ftruncateSync(a, 1)), attempt(() => fs.renameSync(dir + '/a', dir + '/b')), attempt(() => fs.fsyncSync(a))].join());
       fs.writeFileSync(${JSON.stringify(join(other.path, 'free'))}, 'x'); process.exit(3);`);
     expect(ended).toEqual({ code: 3, signal: null, out: 'EIO,EIO,EIO,EIO,' });
-    expect(shim.counts()).toMatchObject({ failedWrites: 2, failedTruncates: 1, failedRenames: 1, failedSyncs: 0, syncs: 1 });
+    expect(shim.counts()).toMatchObject({
+      failedWrites: 2,
+      failedTruncates: 1,
+      failedRenames: 1,
+      failedSyncs: 0,
+      syncs: 1,
+    });
     expect(content('a')).toBe('');
   });
 
@@ -218,7 +226,8 @@ describe('struck calls', () => {
 
   test('a torn write leaves some sectors, and the process is gone', async () => {
     shim.set(ShimMode.tear, 1, 11);
-    const { signal, out } = await program(`const a = file('a', c.O_DSYNC | c.O_DIRECT); const big = Buffer.alloc(${16 * BLOCK}, '1');
+    const { signal, out } =
+      await program(`const a = file('a', c.O_DSYNC | c.O_DIRECT); const big = Buffer.alloc(${16 * BLOCK}, '1');
       fs.writeSync(a, big, 0, big.length, 0); console.log('not reached')`);
     expect({ signal, out }).toEqual({ signal: 'SIGKILL', out: '' });
     expect(shim.counts().tornWrites).toBe(1);

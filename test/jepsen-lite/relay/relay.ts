@@ -48,7 +48,8 @@ export class Relay {
     const outer = `${port}s`;
     const ip = (...words: string[]) => run('ip', ['-n', namespace, ...words]);
     await ip('link', 'add', inner, 'type', 'veth', 'peer', 'name', outer);
-    // The outer end will replace the host's port on the bridge, so that all packets pass through the inner end and the relay.
+    // The outer end will replace the host's port on the bridge, so that all packets pass through the inner end and the
+    // relay.
     await ip('link', 'set', inner, 'up');
     const words = [port, inner, plan.delayMs * 1000, plan.jitterMs * 1000, plan.seed >>> 0].map(String);
     const child = spawn('ip', ['netns', 'exec', namespace, program, ...words], { stdio: ['pipe', 'pipe', 'inherit'] });

@@ -17,7 +17,12 @@ const MAX_SHOWN = 20;
 const MAX_LINE_CHARACTERS = 400;
 
 /** Writes the page of a run. @returns its path */
-export function writeReport(dir: string, lines: Iterable<HistoryLine>, result: CheckResult, context: CheckContext): string {
+export function writeReport(
+  dir: string,
+  lines: Iterable<HistoryLine>,
+  result: CheckResult,
+  context: CheckContext,
+): string {
   mkdirSync(dir, { recursive: true });
   const path = join(dir, REPORT_FILE);
   writeFileSync(path, reportPage(lines, result, context));
@@ -52,7 +57,8 @@ function figures(result: CheckResult, { gaps, lines }: Series, { benchMsgsPerS, 
   const longest = Math.max(0, ...gaps.map(({ fromNs, toNs }) => (toNs - fromNs) / 1e6));
   const { operations, faultFreeMsgsPerS } = result;
   const anomalies = result.checkers.reduce((sum, checker) => sum + checker.anomalies.length, 0);
-  const identical = verify === null ? 'not compared' : verify.every((each) => each.identical) ? 'identical' : 'different';
+  const identical =
+    verify === null ? 'not compared' : verify.every((each) => each.identical) ? 'identical' : 'different';
   const all: readonly (readonly [string, string])[] = [
     [grouped(result.acknowledgedMessages), 'messages acknowledged'],
     [grouped(result.deliveredMessages), 'delivered to groups'],

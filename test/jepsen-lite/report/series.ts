@@ -56,10 +56,12 @@ export function seriesOf(history: Iterable<HistoryLine>, anomalies: readonly Ano
     begun.delete(line.process);
     if (line.type !== 'ok') continue;
     const second = Math.floor(line.time / NS_PER_S);
-    for (const [, , count] of (line.value as { runs: readonly StoredRun[] }).runs) messages[second] = (messages[second] ?? 0) + count;
+    for (const [, , count] of (line.value as { runs: readonly StoredRun[] }).runs)
+      messages[second] = (messages[second] ?? 0) + count;
     latencies[second] ??= [];
     latencies[second].push((line.time - beganNs) / NS_PER_MS);
-    if (lastAckNs >= 0 && line.time - lastAckNs >= GAP_MS * NS_PER_MS) gaps.push({ fromNs: lastAckNs, toNs: line.time });
+    if (lastAckNs >= 0 && line.time - lastAckNs >= GAP_MS * NS_PER_MS)
+      gaps.push({ fromNs: lastAckNs, toNs: line.time });
     lastAckNs = line.time;
   }
   const seconds = Array.from({ length: Math.ceil(durationNs / NS_PER_S) }, (_, at) => {
@@ -74,5 +76,7 @@ export function around(index: number): number[] {
 }
 
 function quantile(sorted: readonly number[], part: number): number | null {
-  return sorted.length === 0 ? null : (sorted[Math.min(sorted.length - 1, Math.ceil(part * sorted.length) - 1)] as number);
+  return sorted.length === 0
+    ? null
+    : (sorted[Math.min(sorted.length - 1, Math.ceil(part * sorted.length) - 1)] as number);
 }

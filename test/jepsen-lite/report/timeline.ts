@@ -66,7 +66,13 @@ function marks(durationS: number, x: (seconds: number) => number, top: number, b
   return out.join('');
 }
 
-function lane(name: string, top: number, spans: readonly FaultSpan[], durationNs: number, x: (seconds: number) => number): string {
+function lane(
+  name: string,
+  top: number,
+  spans: readonly FaultSpan[],
+  durationNs: number,
+  x: (seconds: number) => number,
+): string {
   const bars = spans.map(({ beginNs, endNs, targets, id }) => {
     const left = x(beginNs / NS_PER_S);
     const width = Math.max(MIN_BAR, x((endNs ?? durationNs) / NS_PER_S) - left);
@@ -97,19 +103,25 @@ function latency(seconds: readonly Second[], top: number, x: (seconds: number) =
   const low = Math.floor(Math.log10(Math.min(1, ...all)));
   const high = Math.max(low + 1, Math.ceil(Math.log10(Math.max(10, ...all))));
   const y = (ms: number): number => round(top + CHART - ((Math.log10(ms) - low) / (high - low)) * CHART);
-  const levels = Array.from({ length: high - low + 1 }, (_, at) => level(y(10 ** (low + at)), shortMs(10 ** (low + at))));
+  const levels = Array.from({ length: high - low + 1 }, (_, at) =>
+    level(y(10 ** (low + at)), shortMs(10 ** (low + at))),
+  );
   const title = `<text class="title" x="${LEFT}" y="${top - 9}">latency of sends <tspan class="key-p50">p50</tspan> <tspan class="key-p99">p99</tspan></text>`;
   const line = (name: 'p50' | 'p99', of: (second: Second) => number | null): string =>
     unbroken(seconds, of)
       .map(
-        (run) => `<polyline class="${name}" points="${run.map(([at, ms]) => `${x(at + 0.5)},${y(Math.max(ms, 10 ** low))}`).join(' ')}"/>`,
+        (run) =>
+          `<polyline class="${name}" points="${run.map(([at, ms]) => `${x(at + 0.5)},${y(Math.max(ms, 10 ** low))}`).join(' ')}"/>`,
       )
       .join('');
   return `${title}${levels.join('')}${line('p50', ({ p50Ms }) => p50Ms)}${line('p99', ({ p99Ms }) => p99Ms)}`;
 }
 
 /** Seconds without a send have no latency: the line is broken there. */
-function unbroken(seconds: readonly Second[], of: (second: Second) => number | null): (readonly [at: number, ms: number])[][] {
+function unbroken(
+  seconds: readonly Second[],
+  of: (second: Second) => number | null,
+): (readonly [at: number, ms: number])[][] {
   const runs: (readonly [number, number])[][] = [];
   let last = -2;
   seconds.forEach((second, at) => {
@@ -121,7 +133,9 @@ function unbroken(seconds: readonly Second[], of: (second: Second) => number | n
   });
   // A lone point would not be drawn.
   return runs.map((run) =>
-    run.length === 1 ? [...run, [(run[0] as readonly [number, number])[0] + 0.3, (run[0] as readonly [number, number])[1]] as const] : run,
+    run.length === 1
+      ? [...run, [(run[0] as readonly [number, number])[0] + 0.3, (run[0] as readonly [number, number])[1]] as const]
+      : run,
   );
 }
 

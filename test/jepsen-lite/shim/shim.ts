@@ -44,7 +44,8 @@ export async function compile(args: readonly string[]): Promise<void> {
   try {
     await run('gcc', ['-O2', '-Wall', '-Wextra', '-Werror', ...args]);
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') throw new HostsUnavailable('no `gcc`: install gcc and libc6-dev');
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT')
+      throw new HostsUnavailable('no `gcc`: install gcc and libc6-dev');
     throw error;
   }
 }
@@ -68,7 +69,12 @@ export class Shim {
     // Allocates all blocks. Writing to a sparse file would kill the process when no memory is left.
     writeFileSync(this.arenaPath, Buffer.alloc(ARENA_BYTES));
     this.#control = openSync(this.#controlPath, 'r+');
-    this.env = { LD_PRELOAD: library, CHAOS_CONTROL: this.#controlPath, CHAOS_ARENA: this.arenaPath, CHAOS_VOLUME: volume };
+    this.env = {
+      LD_PRELOAD: library,
+      CHAOS_CONTROL: this.#controlPath,
+      CHAOS_ARENA: this.arenaPath,
+      CHAOS_VOLUME: volume,
+    };
     this.set(0);
   }
 
@@ -82,7 +88,9 @@ export class Shim {
   /** Totals over all processes so far. */
   counts(): ShimCounts {
     const bytes = readFileSync(this.#controlPath);
-    return Object.fromEntries(COUNTERS.map((name, at) => [name, Number(bytes.readBigUInt64LE(COUNTERS_AT + 8 * at))])) as ShimCounts;
+    return Object.fromEntries(
+      COUNTERS.map((name, at) => [name, Number(bytes.readBigUInt64LE(COUNTERS_AT + 8 * at))]),
+    ) as ShimCounts;
   }
 
   close(): void {

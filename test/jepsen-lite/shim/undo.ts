@@ -80,8 +80,8 @@ export function readUnsynced(arenaPath: string): UnsyncedChange[] {
 }
 
 /**
- * Simulates a power loss by reverting unsynced changes. Each block of a file returns to one of its earlier states; file lengths may
- * return to the synced length; changes of names are undone from the newest backwards. Clears the records.
+ * Simulates a power loss by reverting unsynced changes. Each block of a file returns to one of its earlier states; file
+ * lengths may return to the synced length; changes of names are undone from the newest backwards. Clears the records.
  * @param arenaPath of the replica's shim; the replica's process must have ended
  * @param volume mount point of its files
  */
@@ -109,7 +109,12 @@ export function losePower(arenaPath: string, volume: string, loss: Loss, prng: P
   return { changes: reverted, bytes, names: lost };
 }
 
-function revertFile(path: string, changes: readonly UnsyncedChange[], loss: Loss, prng: Prng): { changes: number; bytes: number } {
+function revertFile(
+  path: string,
+  changes: readonly UnsyncedChange[],
+  loss: Loss,
+  prng: Prng,
+): { changes: number; bytes: number } {
   const file = openSync(path, 'r+');
   const touched = new Set<UnsyncedChange>();
   let bytes = 0;

@@ -15,7 +15,8 @@ beforeEach(() => {
   out = mkdtempSync(join(tmpdir(), 'chaos-test-'));
 });
 afterEach(async () => {
-  // The run of a failed test would take the processor from the next one. Such a test may start another run when its first ends.
+  // The run of a failed test would take the processor from the next one. Such a test may start another run when its
+  // first ends.
   for (let run = runs.shift(); run !== undefined; run = runs.shift()) {
     run.child.kill('SIGINT');
     await run.ended;
@@ -29,8 +30,14 @@ interface Ran {
   readonly stderr: string;
 }
 
-function start(args: readonly string[], uid?: number): { child: ChildProcess; ended: Promise<Ran>; said: (text: string) => Promise<void> } {
-  const child = spawn(process.execPath, [MAIN, ...args], { stdio: ['ignore', 'pipe', 'pipe'], ...(uid === undefined ? {} : { uid }) });
+function start(
+  args: readonly string[],
+  uid?: number,
+): { child: ChildProcess; ended: Promise<Ran>; said: (text: string) => Promise<void> } {
+  const child = spawn(process.execPath, [MAIN, ...args], {
+    stdio: ['ignore', 'pipe', 'pipe'],
+    ...(uid === undefined ? {} : { uid }),
+  });
   let stdout = '';
   let stderr = '';
   child.stdout?.on('data', (chunk) => {
@@ -42,7 +49,8 @@ function start(args: readonly string[], uid?: number): { child: ChildProcess; en
   const ended = new Promise<Ran>((resolve) => child.once('close', (code) => resolve({ code, stdout, stderr })));
   const said = async (text: string): Promise<void> => {
     while (!stderr.includes(text)) {
-      if (child.exitCode !== null || child.signalCode !== null) throw new Error(`ended before it said “${text}”: ${stderr}`);
+      if (child.exitCode !== null || child.signalCode !== null)
+        throw new Error(`ended before it said “${text}”: ${stderr}`);
       await Promise.race([new Promise((resolve) => child.stderr?.once('data', resolve)), ended]);
     }
   };
@@ -56,7 +64,9 @@ function traces(pid: number): string[] {
   const names = (directory: string): string[] =>
     (existsSync(directory) ? readdirSync(directory) : []).map((name) => `${directory}/${name}`);
   const mounts = readFileSync('/proc/self/mounts', 'utf8').split('\n');
-  return [...names('/run/netns'), ...names('/etc/netns'), ...names(tmpdir()), ...mounts].filter((each) => each.includes(owner));
+  return [...names('/run/netns'), ...names('/etc/netns'), ...names(tmpdir()), ...mounts].filter((each) =>
+    each.includes(owner),
+  );
 }
 
 /** Processes whose command line names the run's directory of volumes. */
@@ -87,7 +97,9 @@ describe('npm run chaos', () => {
       .split('\n')
       .map((line) => JSON.parse(line) as HistoryLine);
     expect(history.map(({ index }) => index)).toEqual(history.map((_, at) => at));
-    expect(stderr).toMatch(/ [1-9]\d* crashes of replicas, 0 of them with a reused segment, \d+ with a compressed one\n/);
+    expect(stderr).toMatch(
+      / [1-9]\d* crashes of replicas, 0 of them with a reused segment, \d+ with a compressed one\n/,
+    );
     type Value = { readonly phase: string; readonly fired?: boolean };
     const nemesis = history
       .filter((line) => line.process === 'nemesis' && ['isolate', 'kill-one'].includes(line.f))

@@ -15,7 +15,10 @@ const AUDITS_PER_S = 2;
 const BODY_BYTES = 64;
 const TIMEOUT_MS = 120_000;
 
-/** The backlog of a forgotten group outlasts full disks. Only the limit of the log's size deletes it, and each such message is reported. */
+/**
+ * The backlog of a forgotten group outlasts full disks. Only the limit of the log's size deletes it, and each such
+ * message is reported.
+ */
 export class AccountWorkload implements Workload {
   readonly #stage: Stage;
   readonly #client: LedgerClient;
@@ -29,7 +32,12 @@ export class AccountWorkload implements Workload {
     this.#client = stage.client();
     this.#lane = stage.lane(AUDIT_LANE);
     this.#recorder = new PollRecorder(stage.lane(POLL_LANE), TOPIC, `w${stage.id}`);
-    this.#consumer = this.#client.consumer({ group: TOPIC, topic: TOPIC, consumeFromWhere: 'first', batchHandler: this.#recorder.take });
+    this.#consumer = this.#client.consumer({
+      group: TOPIC,
+      topic: TOPIC,
+      consumeFromWhere: 'first',
+      batchHandler: this.#recorder.take,
+    });
   }
 
   async start(): Promise<void> {

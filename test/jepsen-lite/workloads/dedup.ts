@@ -53,10 +53,19 @@ export class DedupWorkload implements Workload {
     const producer = this.#client.producer();
     const pace = new Pace((Number.isFinite(rate) ? rate : DEFAULT_RATE) / LANES);
     for (let n = 0; !stop.aborted; n++) {
-      const value = { id: `w${this.#stage.id}.${at}:${n}`, key: `k${prng.between(1, KEYS)}`, windowMs: prng.pick(WINDOWS_MS) };
+      const value = {
+        id: `w${this.#stage.id}.${at}:${n}`,
+        key: `k${prng.between(1, KEYS)}`,
+        windowMs: prng.pick(WINDOWS_MS),
+      };
       await lane.run('dedup-send', value, async () => {
         try {
-          const { duplicate } = await producer.send({ topic: TOPIC, body: value.id, dedupKey: value.key, dedupWindowMs: value.windowMs });
+          const { duplicate } = await producer.send({
+            topic: TOPIC,
+            body: value.id,
+            dedupKey: value.key,
+            dedupWindowMs: value.windowMs,
+          });
           return { type: 'ok', value: { ...value, duplicate } };
         } catch (thrown) {
           const error = codeOf(thrown);

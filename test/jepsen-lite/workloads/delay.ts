@@ -67,7 +67,9 @@ export class DelayWorkload implements Workload {
     await waitFor(
       async () => {
         const groups = await admin.delayed(1).catch(() => null);
-        return groups?.every(({ timers, levels }) => timers === 0 && levels.every(({ pending }) => pending === 0)) === true;
+        return (
+          groups?.every(({ timers, levels }) => timers === 0 && levels.every(({ pending }) => pending === 0)) === true
+        );
       },
       DUE_TIMEOUT_MS,
       500,
@@ -75,7 +77,8 @@ export class DelayWorkload implements Workload {
     await drainGroup(lane, this.#client, GROUP, TOPIC, DRAIN_TIMEOUT_MS);
     await this.#consumer.close();
     this.#recorder.flush();
-    if (this.#stage.id === 0) await readWholeTopic(lane, this.#client, TOPIC, { timeoutMs: READ_TIMEOUT_MS, withLogTime: true });
+    if (this.#stage.id === 0)
+      await readWholeTopic(lane, this.#client, TOPIC, { timeoutMs: READ_TIMEOUT_MS, withLogTime: true });
   }
 
   async #produce(at: number): Promise<void> {

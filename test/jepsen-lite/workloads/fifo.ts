@@ -18,7 +18,10 @@ const LANES: readonly { readonly mode: SendMode; readonly keyed: boolean; readon
   { mode: 'single', keyed: true, messages: 1 },
 ];
 const KEYED = LANES.flatMap(({ keyed }, at) => (keyed ? [at] : []));
-/** Single sends have a pace of their own. In the shared one, each would wait for hundreds of messages of the other lanes. */
+/**
+ * Single sends have a pace of their own. In the shared one, each would wait for hundreds of messages of the other
+ * lanes.
+ */
 const SINGLE_SENDS_PER_S = 50;
 const CONSUMER_LANE = 900;
 const DRAIN_LANE = 901;
@@ -30,8 +33,8 @@ const CONSUMED_TIMEOUT_MS = 120_000;
 const READ_TIMEOUT_MS = 300_000;
 
 /**
- * Accounts for every message sent and checks FIFO order per key. Several producers use all send modes, with and without keys. Two
- * groups consume everything: one in order, one with concurrent handlers.
+ * Accounts for every message sent and checks FIFO order per key. Several producers use all send modes, with and without
+ * keys. Two groups consume everything: one in order, one with concurrent handlers.
  */
 export class FifoWorkload implements Workload {
   readonly #stage: Stage;
@@ -61,7 +64,8 @@ export class FifoWorkload implements Workload {
   async start(): Promise<void> {
     await ensureTopic(this.#stage.client(), TOPIC, { queues: QUEUES });
     await this.#consumer.start();
-    // Each lane waits for its answers. With one pace for all, those with large sends make up for the others when answers are slow.
+    // Each lane waits for its answers. With one pace for all, those with large sends make up for the others when
+    // answers are slow.
     const shared = new Pace(this.#stage.rate);
     LANES.forEach(({ mode }, at) => {
       this.#sending.push(this.#produce(at, mode === 'single' ? new Pace(SINGLE_SENDS_PER_S) : shared));
@@ -95,7 +99,9 @@ export class FifoWorkload implements Workload {
     const { mode, keyed, messages } = LANES[at] as (typeof LANES)[number];
     // Each key belongs to one lane of a worker, so that its messages are sent in the order of their numbers.
     const share = KEYED.indexOf(at);
-    const key = keyed ? `k${share + KEYED.length * prng.between(0, Math.floor((KEYS - 1 - share) / KEYED.length))}` : '';
+    const key = keyed
+      ? `k${share + KEYED.length * prng.between(0, Math.floor((KEYS - 1 - share) / KEYED.length))}`
+      : '';
     const stream = keyed ? `fifo.w${id}/${key}` : `fifo.w${id}.${at}/-`;
     const count = prng.between(1, messages);
     return {

@@ -1,5 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type JobQueue, type LedgerClient, NonRetryableError, type PopConsumer, type PoppedMessage } from '../../../src/index.ts';
+import {
+  type JobQueue,
+  type LedgerClient,
+  NonRetryableError,
+  type PopConsumer,
+  type PoppedMessage,
+} from '../../../src/index.ts';
 import { Property } from '../../../src/protocol/properties.ts';
 import { codeOf, type Lane, Pace } from './lane.ts';
 import { ensureTopic, type Stage, type Workload, waitFor } from './workload.ts';
@@ -15,7 +21,10 @@ const DEFAULT_RATE = 30;
 const RETRY_EVERY_MS = 1_000;
 const DRAIN_TIMEOUT_MS = 30_000;
 
-/** Jobs with few keys of both kinds. Some fail, some become dead letters, and two lanes retry all of those again and again. */
+/**
+ * Jobs with few keys of both kinds. Some fail, some become dead letters, and two lanes retry all of those again and
+ * again.
+ */
 export class JobKeysWorkload implements Workload {
   readonly #stage: Stage;
   readonly #client: LedgerClient;
@@ -32,7 +41,13 @@ export class JobKeysWorkload implements Workload {
   async start(): Promise<void> {
     await ensureTopic(this.#client, QUEUE, { queues: 2 });
     const lane = this.#stage.lane(WORK_LANE);
-    const options = { invisibleMs: 3_000, maxAttempts: 0xffff, retryBackoffBaseMs: 200, retryBackoffCapMs: 1_000, onError: () => {} };
+    const options = {
+      invisibleMs: 3_000,
+      maxAttempts: 0xffff,
+      retryBackoffBaseMs: 200,
+      retryBackoffCapMs: 1_000,
+      onError: () => {},
+    };
     this.#worker = await this.#queue.work((job) => this.#handle(lane, job), options);
     for (let at = 0; at < LANES; at++) this.#running.push(this.#add(at));
     for (const at of RETRY_LANES) this.#running.push(this.#retry(this.#stage.lane(at)));
@@ -49,7 +64,11 @@ export class JobKeysWorkload implements Workload {
 
   async #handle(lane: Lane, job: PoppedMessage): Promise<void> {
     const { stop, prng } = this.#stage;
-    const value = { id: job.text(), letter: job.property(Property.retriedLetter), place: `${job.brokerName}/${job.queueId}@${job.offset}` };
+    const value = {
+      id: job.text(),
+      letter: job.property(Property.retriedLetter),
+      place: `${job.brokerName}/${job.queueId}@${job.offset}`,
+    };
     lane.begin('job-begin', value)({ type: 'ok', value });
     await sleep(prng.exponential(100));
     if (!stop.aborted && prng.chance(0.2)) throw new Error('once more');
@@ -65,7 +84,11 @@ export class JobKeysWorkload implements Workload {
       const until = prng.pick(['finished', 'started'] as const);
       const value = { id: `w${this.#stage.id}.${at}:${n}`, key: `${until}-${prng.between(1, KEYS)}`, until };
       await lane.change('job-add', value, async () => {
-        const { duplicate } = await this.#queue.add(value.id, { dedupKey: value.key, dedupUntil: until, delayMs: prng.pick(DELAYS_MS) });
+        const { duplicate } = await this.#queue.add(value.id, {
+          dedupKey: value.key,
+          dedupUntil: until,
+          delayMs: prng.pick(DELAYS_MS),
+        });
         return { duplicate };
       });
       await pace.next();

@@ -17,8 +17,8 @@ export interface Counts {
 }
 
 /**
- * Executes one operation at a time, as a process of the history. After an operation with an unknown outcome the lane continues under
- * another process id: by Jepsen's rules the old operation may still take effect at any later time.
+ * Executes one operation at a time, as a process of the history. After an operation with an unknown outcome the lane
+ * continues under another process id: by Jepsen's rules the old operation may still take effect at any later time.
  */
 export class Lane {
   readonly #history: HistoryWriter;
@@ -65,8 +65,8 @@ export class Lane {
   }
 
   /**
-   * Runs a change that the client retries when an answer is lost. An error may belong to the retry although the first attempt took
-   * effect, so it is recorded as `info`.
+   * Runs a change that the client retries when an answer is lost. An error may belong to the retry although the first
+   * attempt took effect, so it is recorded as `info`.
    */
   change(f: string, value: object, work: () => Promise<object>): Promise<Outcome> {
     return this.run(f, value, async () => {

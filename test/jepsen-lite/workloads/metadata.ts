@@ -8,7 +8,10 @@ const MARKER = 'chaos-marker';
 const WRITERS = 2;
 const READERS = 4;
 const READER_LANES = 10;
-/** Changes per writer before the worker takes another topic name: the history of one topic must stay short enough to search. */
+/**
+ * Changes per writer before the worker takes another topic name: the history of one topic must stay short enough to
+ * search.
+ */
 const CHANGES_PER_NAME = 6;
 /** Changes with an unknown outcome before the worker takes another name: each may still take effect at any time. */
 const MAX_UNKNOWN = 2;
@@ -26,7 +29,10 @@ interface Subject {
   queues: number;
 }
 
-/** Concurrently creates, updates, deletes and describes one topic. Its metadata must be linearizable on each broker group. */
+/**
+ * Concurrently creates, updates, deletes and describes one topic. Its metadata must be linearizable on each broker
+ * group.
+ */
 export class MetadataWorkload implements Workload {
   readonly #stage: Stage;
   readonly #running: Promise<void>[] = [];
@@ -55,7 +61,13 @@ export class MetadataWorkload implements Workload {
     const { id, prng } = this.#stage;
     const old = this.#subject;
     if (old !== null && old.changes < CHANGES_PER_NAME * WRITERS && old.unknown < MAX_UNKNOWN) return old;
-    const subject = { topic: `chaos-meta-w${id}-${this.#subjects++}`, broker: prng.pick(this.#brokers), changes: 0, unknown: 0, queues: 0 };
+    const subject = {
+      topic: `chaos-meta-w${id}-${this.#subjects++}`,
+      broker: prng.pick(this.#brokers),
+      changes: 0,
+      unknown: 0,
+      queues: 0,
+    };
     this.#subject = subject;
     return subject;
   }
@@ -103,7 +115,10 @@ export class MetadataWorkload implements Workload {
     });
   }
 
-  /** The client looks up the topic first. When it rejects a change because of that, no broker was asked, so the outcome is `fail`. */
+  /**
+   * The client looks up the topic first. When it rejects a change because of that, no broker was asked, so the outcome
+   * is `fail`.
+   */
   #change(lane: Lane, f: string, value: object, work: () => Promise<void>) {
     return lane.run(f, value, async () => {
       try {
@@ -148,8 +163,8 @@ export class MetadataWorkload implements Workload {
 }
 
 /**
- * Errors that the client raises after its look-up, before it requests a change. Any other error may belong to a retry, after the first
- * attempt took effect and its answer was lost.
+ * Errors that the client raises after its look-up, before it requests a change. Any other error may belong to a retry,
+ * after the first attempt took effect and its answer was lost.
  */
 const PLANNED_AWAY: Readonly<Record<string, ReadonlySet<string>>> = {
   create: new Set(['TOPIC_EXISTS', 'BAD_REQUEST']),

@@ -1,5 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { ConsumeContext, Consumer, LedgerClient, MessageQueue, Producer, ReceivedMessage } from '../../../src/index.ts';
+import type {
+  ConsumeContext,
+  Consumer,
+  LedgerClient,
+  MessageQueue,
+  Producer,
+  ReceivedMessage,
+} from '../../../src/index.ts';
 import { Pace } from './lane.ts';
 import { LanePool } from './lane-pool.ts';
 import { drainGroup, PollRecorder, readWholeTopic } from './reading.ts';
@@ -29,8 +36,9 @@ const DRAIN_TIMEOUT_MS = 120_000;
 const READ_TIMEOUT_MS = 120_000;
 
 /**
- * Tests consumer offsets: all workers concurrently commit, read and reset offsets of groups without members. Also tests the queue locks
- * of orderly consumers: handlers write their effects with a fencing token to a topic, which stands for a store that rejects lower tokens.
+ * Tests consumer offsets: all workers concurrently commit, read and reset offsets of groups without members. Also tests
+ * the queue locks of orderly consumers: handlers write their effects with a fencing token to a topic, which stands for
+ * a store that rejects lower tokens.
  */
 export class OffsetsWorkload implements Workload {
   readonly #stage: Stage;
@@ -41,7 +49,10 @@ export class OffsetsWorkload implements Workload {
   readonly #recorder: PollRecorder;
   readonly #effectLanes: LanePool;
   readonly #running: Promise<void>[] = [];
-  /** Number of the group to reset. A reset with an unknown outcome may still take effect, so the next one uses another group. */
+  /**
+   * Number of the group to reset. A reset with an unknown outcome may still take effect, so the next one uses another
+   * group.
+   */
   #resetGroup = 0;
 
   constructor(stage: Stage) {
@@ -99,7 +110,11 @@ export class OffsetsWorkload implements Workload {
     };
     const written = await this.#effectLanes.use((lane) =>
       lane.change('effect', effect, async () => {
-        const { offset } = await this.#effects.send({ topic: EFFECTS, orderingKey: queue, body: JSON.stringify(effect) });
+        const { offset } = await this.#effects.send({
+          topic: EFFECTS,
+          orderingKey: queue,
+          body: JSON.stringify(effect),
+        });
         return { at: offset };
       }),
     );
@@ -118,7 +133,15 @@ export class OffsetsWorkload implements Workload {
       const count = prng.between(1, 16);
       await pace.next(count);
       next.set(stream, first + count);
-      await send(lane, this.#producer, { topic: TOPIC, mode: 'async', stream, first, count, key, sizeBytes: BODY_BYTES });
+      await send(lane, this.#producer, {
+        topic: TOPIC,
+        mode: 'async',
+        stream,
+        first,
+        count,
+        key,
+        sizeBytes: BODY_BYTES,
+      });
     }
   }
 
@@ -133,7 +156,9 @@ export class OffsetsWorkload implements Workload {
     return queues;
   }
 
-  /** Commits a little beyond the committed offset, but not beyond the end of the queue, which the broker would reject. */
+  /**
+   * Commits a little beyond the committed offset, but not beyond the end of the queue, which the broker would reject.
+   */
   async #commit(laneNumber: number): Promise<void> {
     const { stop, prng } = this.#stage;
     const lane = this.#stage.lane(laneNumber);

@@ -17,7 +17,10 @@ const INVISIBLE_MS = 5_000;
 /** Pause after a pop without messages, so that several priorities wait at the next one. */
 const REST_MS = 300;
 const TIMEOUT_MS = 120_000;
-/** After so many messages the producers wait for an empty pop. On a slow machine, retention would otherwise delete the low priorities unread. */
+/**
+ * After so many messages the producers wait for an empty pop. On a slow machine, retention would otherwise delete the
+ * low priorities unread.
+ */
 const MAX_AHEAD = 2_000;
 
 /** One consumer pops from a topic with priorities: it gets every message, and none while a higher one is free. */

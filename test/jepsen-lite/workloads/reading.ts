@@ -26,7 +26,10 @@ class Runs {
       last[3] + last[1] === n &&
       last[0] + last[1] === message.offset;
     if (follows && (!this.#withLogTime || last[4] === message.storeTimeMs)) last[1]++;
-    else this.runs.push(this.#withLogTime ? [message.offset, 1, stream, n, message.storeTimeMs] : [message.offset, 1, stream, n]);
+    else
+      this.runs.push(
+        this.#withLogTime ? [message.offset, 1, stream, n, message.storeTimeMs] : [message.offset, 1, stream, n],
+      );
   }
 }
 
@@ -58,7 +61,12 @@ export class PollRecorder {
   #timer: NodeJS.Timeout | null = null;
 
   /** @param options eachCall: write before the handler returns, so that every acknowledged message is in the history */
-  constructor(lane: Lane, group: string, member: string, options: { readonly withLogTime?: boolean; readonly eachCall?: boolean } = {}) {
+  constructor(
+    lane: Lane,
+    group: string,
+    member: string,
+    options: { readonly withLogTime?: boolean; readonly eachCall?: boolean } = {},
+  ) {
     this.#lane = lane;
     this.#said = { group, member };
     this.#withLogTime = options.withLogTime ?? false;
@@ -66,7 +74,10 @@ export class PollRecorder {
   }
 
   /** The handler: `batchHandler: recorder.take`. */
-  readonly take = (messages: readonly ReceivedMessage[], { queue, fencingToken }: Pick<ConsumeContext, 'queue' | 'fencingToken'>): void => {
+  readonly take = (
+    messages: readonly ReceivedMessage[],
+    { queue, fencingToken }: Pick<ConsumeContext, 'queue' | 'fencingToken'>,
+  ): void => {
     this.#complete ??= this.#lane.begin('poll', this.#said);
     const name = queueName(queue);
     let poll = this.#polls.at(-1);
@@ -101,7 +112,12 @@ const READ_MESSAGES = 8_192;
 const READ_BYTES = 4 * 1024 * 1024;
 
 /** Reads all queues of a topic from start to end. The checkers compare everything else with this reading. */
-export async function readWholeTopic(lane: Lane, client: LedgerClient, topic: string, options: ReadOptions): Promise<void> {
+export async function readWholeTopic(
+  lane: Lane,
+  client: LedgerClient,
+  topic: string,
+  options: ReadOptions,
+): Promise<void> {
   const puller = client.pullConsumer();
   const deadlineMs = performance.now() + options.timeoutMs;
   const leftMs = (): number => Math.max(0, deadlineMs - performance.now());
@@ -149,7 +165,13 @@ export async function reportedDrops(client: LedgerClient): Promise<readonly Drop
 }
 
 /** Waits until the group has committed all messages, and records its committed offsets and reported drops. */
-export async function drainGroup(lane: Lane, client: LedgerClient, group: string, topic: string, timeoutMs: number): Promise<void> {
+export async function drainGroup(
+  lane: Lane,
+  client: LedgerClient,
+  group: string,
+  topic: string,
+  timeoutMs: number,
+): Promise<void> {
   await lane.run('drain', { group, topic }, async () => {
     let committed: Record<string, number> = {};
     let dropped = 0;

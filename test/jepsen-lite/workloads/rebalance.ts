@@ -13,7 +13,10 @@ const QUEUES = 8;
 const DEFAULT_RATE = 500;
 const PRODUCE_LANE = 0;
 const DRAIN_LANE = 1;
-/** Lanes of the members in this process, which join and leave. DYING_SLOT is for members in child processes, which are killed. */
+/**
+ * Lanes of the members in this process, which join and leave. DYING_SLOT is for members in child processes, which are
+ * killed.
+ */
 const LIVING_SLOTS = [10, 11];
 const DYING_SLOT = 12;
 const POLL_LANES = 100;
@@ -28,7 +31,10 @@ const DRAIN_TIMEOUT_MS = 120_000;
 const READ_TIMEOUT_MS = 120_000;
 const MEMBER = join(import.meta.dirname, 'member.ts');
 
-/** Members join, leave and die while messages flow. No queue may have two valid owners, and no message may be skipped or lost. */
+/**
+ * Members join, leave and die while messages flow. No queue may have two valid owners, and no message may be skipped or
+ * lost.
+ */
 export class RebalanceWorkload implements Workload {
   readonly #stage: Stage;
   readonly #client: LedgerClient;
@@ -74,7 +80,15 @@ export class RebalanceWorkload implements Workload {
       const count = prng.between(1, 32);
       await pace.next(count);
       next.set(stream, first + count);
-      await send(lane, this.#producer, { topic: REBALANCE_TOPIC, mode: 'async', stream, first, count, key, sizeBytes: BODY_BYTES });
+      await send(lane, this.#producer, {
+        topic: REBALANCE_TOPIC,
+        mode: 'async',
+        stream,
+        first,
+        count,
+        key,
+        sizeBytes: BODY_BYTES,
+      });
     }
   }
 
@@ -110,17 +124,25 @@ export class RebalanceWorkload implements Workload {
     return this.#isDrained;
   }
 
-  /** Kills members with SIGKILL while they work. A member writes each message to its history file before it acknowledges it. */
+  /**
+   * Kills members with SIGKILL while they work. A member writes each message to its history file before it acknowledges
+   * it.
+   */
   async #dieAgainAndAgain(): Promise<void> {
     const { stop, prng } = this.#stage;
     const lane = this.#stage.lane(DYING_SLOT);
     while (!stop.aborted && this.#children < MAX_CHILDREN) {
       const number = this.#children++;
       const child = this.#spawnMember(number);
-      await Promise.race([sleep(prng.exponential(LIFE_MS), undefined, { ref: false }), stopped(stop), once(child, 'exit')]);
+      await Promise.race([
+        sleep(prng.exponential(LIFE_MS), undefined, { ref: false }),
+        stopped(stop),
+        once(child, 'exit'),
+      ]);
       const member = `w${this.#stage.id}.c${number}`;
       await lane.run('die', { group: REBALANCE_GROUP, member }, async () => {
-        if (child.exitCode !== null) throw new Error(`member ${member} ended with ${child.exitCode} before it was killed`);
+        if (child.exitCode !== null)
+          throw new Error(`member ${member} ended with ${child.exitCode} before it was killed`);
         const ended = once(child, 'exit');
         child.kill('SIGKILL');
         await ended;
@@ -132,7 +154,14 @@ export class RebalanceWorkload implements Workload {
 
   #spawnMember(number: number): ChildProcess {
     const { endpoints, id, originNs, historyPath, laneNumber } = this.#stage;
-    const args = ['--endpoints', endpoints.join(','), '--member', `w${id}.c${number}`, '--lane', String(laneNumber(CHILD_LANES + number))];
+    const args = [
+      '--endpoints',
+      endpoints.join(','),
+      '--member',
+      `w${id}.c${number}`,
+      '--lane',
+      String(laneNumber(CHILD_LANES + number)),
+    ];
     args.push('--origin-ns', String(originNs), '--history', `${historyPath}.member-${number}`);
     // The pipe closes when this process ends, which also ends the child.
     return spawn(process.execPath, [MEMBER, ...args], { stdio: ['pipe', 'ignore', 'inherit'] });
@@ -140,5 +169,7 @@ export class RebalanceWorkload implements Workload {
 }
 
 function stopped(signal: AbortSignal): Promise<void> {
-  return signal.aborted ? Promise.resolve() : new Promise((resolve) => signal.addEventListener('abort', () => resolve(), { once: true }));
+  return signal.aborted
+    ? Promise.resolve()
+    : new Promise((resolve) => signal.addEventListener('abort', () => resolve(), { once: true }));
 }

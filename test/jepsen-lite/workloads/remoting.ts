@@ -2,7 +2,13 @@ import { lookup } from 'node:dns/promises';
 import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LedgerClient } from '../../../src/index.ts';
-import { type Access, programOf, type RemotingDriver, remotingAddress, startDriver } from '../../external/rocketmq-remoting/commands.ts';
+import {
+  type Access,
+  programOf,
+  type RemotingDriver,
+  remotingAddress,
+  startDriver,
+} from '../../external/rocketmq-remoting/commands.ts';
 import type { SentRun } from '../history.ts';
 import { decodeMessage, encodeMessage } from '../message-body.ts';
 import { Pace } from './lane.ts';
@@ -24,7 +30,10 @@ const RECORD_MS = 200;
 const DRAIN_TIMEOUT_MS = 180_000;
 const MAX_ERROR_CHARACTERS = 120;
 
-/** RocketMQ's classic client for Go, in a process of its own: every message that was acknowledged to it comes to a push consumer. */
+/**
+ * RocketMQ's classic client for Go, in a process of its own: every message that was acknowledged to it comes to a push
+ * consumer.
+ */
 export class RemotingWorkload implements Workload {
   readonly #stage: Stage;
   readonly #client: LedgerClient;
@@ -56,7 +65,8 @@ export class RemotingWorkload implements Workload {
   async drain(): Promise<void> {
     await Promise.all(this.#sending);
     await drainGroup(this.#stage.lane(DRAIN_LANE), this.#client, TOPIC, TOPIC, DRAIN_TIMEOUT_MS);
-    // If this worker's drain has timed out and the other one's has not, its consumer must not commit what the history lacks.
+    // If this worker's drain has timed out and the other one's has not, its consumer must not commit what the history
+    // lacks.
     await this.#driver.end();
     this.#hasEnded = true;
     await this.#recording;
@@ -75,7 +85,11 @@ export class RemotingWorkload implements Workload {
       const { type } = await lane.run('send', { ...said, runs: [sent] }, async () => {
         const [result] = await this.#driver.ask({ do: 'send', client: this.#producer, how: 'sync', messages });
         if (result?.error === undefined) return { type: 'ok', value: { ...said, runs: [[...sent, '', null]] } };
-        return { type: 'info', value: { ...said, runs: [], unknown: [sent] }, error: result.error.slice(0, MAX_ERROR_CHARACTERS) };
+        return {
+          type: 'info',
+          value: { ...said, runs: [], unknown: [sent] },
+          error: result.error.slice(0, MAX_ERROR_CHARACTERS),
+        };
       });
       await (type === 'ok' ? pace.next() : sleep(PAUSE_MS));
     }
@@ -108,6 +122,7 @@ async function accessTo(endpoints: readonly string[]): Promise<Access> {
   return {
     nameServer: (await Promise.all(resolved)).join(';'),
     tls: endpoints.every((endpoint) => endpoint.startsWith('wss:')),
-    ...(user !== undefined && passwordFile !== undefined && { login: { user, password: readFileSync(passwordFile, 'utf8').trim() } }),
+    ...(user !== undefined &&
+      passwordFile !== undefined && { login: { user, password: readFileSync(passwordFile, 'utf8').trim() } }),
   };
 }

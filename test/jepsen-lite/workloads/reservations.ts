@@ -12,7 +12,10 @@ const JOBS_PER_S = 5;
 const CONCURRENCY = 40;
 const DRAIN_TIMEOUT_MS = 60_000;
 
-/** Two workers run short jobs, and jobs that outlast their first reservation. Each keeps writing, to show when it is not cut off. */
+/**
+ * Two workers run short jobs, and jobs that outlast their first reservation. Each keeps writing, to show when it is not
+ * cut off.
+ */
 export class ReservationsWorkload implements Workload {
   readonly #stage: Stage;
   readonly #client: LedgerClient;
@@ -40,7 +43,9 @@ export class ReservationsWorkload implements Workload {
       const [client, lane, worker] = [this.#stage.client(), this.#stage.lane(at), `w${this.#stage.id}.${at}`];
       record(lane, 'worker-start', { worker });
       this.#probing.push(this.#probe(client, this.#stage.lane(WORKERS + at), worker));
-      this.#workers.push(await client.jobs(QUEUE).work((job, context) => this.#handle(lane, worker, job, context), options));
+      this.#workers.push(
+        await client.jobs(QUEUE).work((job, context) => this.#handle(lane, worker, job, context), options),
+      );
     }
     this.#adding = this.#add();
   }
@@ -68,7 +73,9 @@ export class ReservationsWorkload implements Workload {
   async #probe(client: LedgerClient, lane: Lane, worker: string): Promise<void> {
     const producer = client.producer();
     while (!this.#isDrained) {
-      await lane.change('worker-probe', { worker }, () => producer.send({ topic: PROBES, body: worker }).then(() => ({})));
+      await lane.change('worker-probe', { worker }, () =>
+        producer.send({ topic: PROBES, body: worker }).then(() => ({})),
+      );
       await sleep(PROBE_EVERY_MS);
     }
   }

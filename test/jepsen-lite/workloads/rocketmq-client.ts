@@ -13,8 +13,8 @@ const AWAY_MS = 10_000;
 const PAUSE_MS = 1_000;
 
 /**
- * Keeps one of RocketMQ's clients connected. The client for Node.js knows only one broker. If that one is away for long, a new client is
- * made for the next broker, as a supervisor would restart a program with another address.
+ * Keeps one of RocketMQ's clients connected. The client for Node.js knows only one broker. If that one is away for
+ * long, a new client is made for the next broker, as a supervisor would restart a program with another address.
  */
 export class ConnectedClient<T extends Client> {
   readonly #make: (endpoints: string) => T;

@@ -24,14 +24,20 @@ const DEFAULT_RATE = 100;
 const BODY_BYTES = 256;
 const BATCH = 16;
 const AWAIT_MS = 1_000;
-/** The least that brokers accept. A message comes again after this time if its consumer got no answer to the acknowledgement. */
+/**
+ * The least that brokers accept. A message comes again after this time if its consumer got no answer to the
+ * acknowledgement.
+ */
 const INVISIBLE_MS = 10_000;
 const DRAIN_TIMEOUT_MS = 120_000;
 /** Distance from a broker's own port to the one for RocketMQ's clients. */
 const PORT_OFFSET = 4;
 const MAX_ERROR_CHARACTERS = 120;
 
-/** RocketMQ's own client for Node.js: every message that was acknowledged to it comes to a consumer, and ordered ones come in order. */
+/**
+ * RocketMQ's own client for Node.js: every message that was acknowledged to it comes to a consumer, and ordered ones
+ * come in order.
+ */
 export class RocketMqWorkload implements Workload {
   readonly #stage: Stage;
   readonly #client: LedgerClient;
@@ -51,11 +57,19 @@ export class RocketMqWorkload implements Workload {
     // Only here, because it takes time and memory that the other workloads would have to spend, too.
     const { Producer, SimpleConsumer } = await import('rocketmq-client-nodejs');
     const common = options(this.#stage.endpoints);
-    const producer = this.#connect((endpoints) => new Producer({ ...common, endpoints, topics: [TOPIC, ORDERED_TOPIC] }));
+    const producer = this.#connect(
+      (endpoints) => new Producer({ ...common, endpoints, topics: [TOPIC, ORDERED_TOPIC] }),
+    );
     const consumers = [TOPIC, ORDERED_TOPIC].map((topic) =>
       this.#connect((endpoints) => {
         const subscriptions = new Map([[topic, '*']]);
-        return new SimpleConsumer({ ...common, endpoints, consumerGroup: topic, subscriptions, awaitDuration: AWAIT_MS });
+        return new SimpleConsumer({
+          ...common,
+          endpoints,
+          consumerGroup: topic,
+          subscriptions,
+          awaitDuration: AWAIT_MS,
+        });
       }),
     );
     await Promise.all([producer, ...consumers].map((client) => client.get()));
@@ -106,7 +120,8 @@ export class RocketMqWorkload implements Workload {
       const client = await consumer.get();
       const messages = await receive(lane, client, { group: topic, topic, member: `w${this.#stage.id}` });
       try {
-        // All at once: each takes a commit, and an ordered queue waits for the last one. After an error, messages come again.
+        // All at once: each takes a commit, and an ordered queue waits for the last one. After an error, messages come
+        // again.
         await Promise.all((messages ?? []).map((message) => client.ack(message)));
         if (messages !== null) consumer.worked();
         else await consumer.failed(client);
@@ -148,7 +163,10 @@ function sendOne(lane: Lane, producer: Producer, stream: string, n: number, key:
   });
 }
 
-/** Writes the messages to the history before they are acknowledged, since then another member may get the next ones. @returns null after an error */
+/**
+ * Writes the messages to the history before they are acknowledged, since then another member may get the next ones.
+ * @returns null after an error
+ */
 async function receive(lane: Lane, consumer: SimpleConsumer, said: object): Promise<readonly MessageView[] | null> {
   let messages: readonly MessageView[] | null = null;
   await lane.run('receive', said, async () => {

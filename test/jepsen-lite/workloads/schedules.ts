@@ -8,7 +8,9 @@ const NAMES = [`${STEADY}-1`, `${STEADY}-2`, `${STEADY}-3`, 'latest'];
 const OPERATIONS_PER_S = 8;
 const CATCH_UP_TIMEOUT_MS = 60_000;
 
-/** Schedules that are due every second, and are set again all the time: no occurrence is early, missing or stored twice. */
+/**
+ * Schedules that are due every second, and are set again all the time: no occurrence is early, missing or stored twice.
+ */
 export class SchedulesWorkload implements Workload {
   readonly #stage: Stage;
   readonly #client: LedgerClient;
@@ -74,12 +76,16 @@ export class SchedulesWorkload implements Workload {
   async #read(): Promise<number> {
     let count = 0;
     for (const [queue, offset] of this.#offsets) {
-      await this.#readLane.ask('occurrences', { queue: queueName(queue) }, async (): Promise<{ page: OccurrencePage }> => {
-        const page = await readOccurrences(this.#client, queue, offset);
-        this.#offsets.set(queue, page.offset + page.stored.length);
-        count += page.stored.length;
-        return { page };
-      });
+      await this.#readLane.ask(
+        'occurrences',
+        { queue: queueName(queue) },
+        async (): Promise<{ page: OccurrencePage }> => {
+          const page = await readOccurrences(this.#client, queue, offset);
+          this.#offsets.set(queue, page.offset + page.stored.length);
+          count += page.stored.length;
+          return { page };
+        },
+      );
     }
     return count;
   }

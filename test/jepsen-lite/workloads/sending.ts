@@ -38,7 +38,9 @@ export function send(lane: Lane, producer: Producer, plan: SendPlan): Promise<Ou
       ...priority,
     }));
     const settled =
-      mode === 'batch' ? await sendTogether(producer, messages) : await Promise.all(messages.map((each) => sendOne(producer, each)));
+      mode === 'batch'
+        ? await sendTogether(producer, messages)
+        : await Promise.all(messages.map((each) => sendOne(producer, each)));
     return outcomeOf(said, stream, first, settled);
   });
 }
@@ -77,7 +79,8 @@ function outcomeOf(said: object, stream: string, first: number, settled: readonl
     const queue = queueName(result);
     const last = stored.at(-1);
     const follows = last !== undefined && last[1] + last[2] === n && last[3] === queue;
-    const adjoins = follows && (result.offset === null ? last[4] === null : last[4] !== null && last[4] + last[2] === result.offset);
+    const adjoins =
+      follows && (result.offset === null ? last[4] === null : last[4] !== null && last[4] + last[2] === result.offset);
     if (adjoins) last[2]++;
     else stored.push([stream, n, 1, queue, result.offset]);
   });

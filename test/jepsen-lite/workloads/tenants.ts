@@ -14,7 +14,10 @@ const POP_LANES = [100, 101, 102];
 const WORK_MS = 30;
 const DRAIN_TIMEOUT_MS = 60_000;
 
-/** One tenant keeps thousands of jobs waiting in a fair group. Quiet tenants add single jobs behind them, in the same queue. */
+/**
+ * One tenant keeps thousands of jobs waiting in a fair group. Quiet tenants add single jobs behind them, in the same
+ * queue.
+ */
 export class TenantsWorkload implements Workload {
   readonly #stage: Stage;
   readonly #client: LedgerClient;
@@ -50,7 +53,8 @@ export class TenantsWorkload implements Workload {
     const jobs = Array.from({ length: FLOOD_BATCH }, () => ({ topic: QUEUE, body: FLOOD, orderingKey: FLOOD }));
     const producer = this.#client.producer();
     while (!this.#stage.stop.aborted) {
-      if (this.#floodBacklog < FLOOD_BACKLOG) this.#floodBacklog += await producer.sendBatch(jobs).then(() => FLOOD_BATCH, none);
+      if (this.#floodBacklog < FLOOD_BACKLOG)
+        this.#floodBacklog += await producer.sendBatch(jobs).then(() => FLOOD_BATCH, none);
       await sleep(100);
     }
   }
@@ -61,14 +65,18 @@ export class TenantsWorkload implements Workload {
     for (let n = 0; !stop.aborted; n++) {
       const job = { id: `w${this.#stage.id}:${n}`, key: `quiet-${prng.between(1, QUIET_TENANTS)}` };
       this.#owed.add(job.id);
-      const { type } = await lane.change('tenant-add', job, () => this.#queue.add(job.id, { orderingKey: job.key }).then(() => ({})));
+      const { type } = await lane.change('tenant-add', job, () =>
+        this.#queue.add(job.id, { orderingKey: job.key }).then(() => ({})),
+      );
       if (type !== 'ok') this.#owed.delete(job.id);
       await pace.next();
     }
   }
 
   async #pop(lane: Lane): Promise<void> {
-    await using consumer = this.#stage.client().popConsumer({ group: QUEUE, topic: QUEUE, invisibleMs: INVISIBLE_MS, maxAttempts: 0xffff });
+    await using consumer = this.#stage
+      .client()
+      .popConsumer({ group: QUEUE, topic: QUEUE, invisibleMs: INVISIBLE_MS, maxAttempts: 0xffff });
     while (!this.#isDrained) await this.#work(lane, consumer);
   }
 
@@ -76,12 +84,19 @@ export class TenantsWorkload implements Workload {
     let popped: Awaited<ReturnType<PopConsumer['pop']>> = [];
     const { value } = await lane.change('tenant-pop', { jobs: [] }, async () => {
       popped = await consumer.pop(CONCURRENCY, 200);
-      return { jobs: popped.map((job) => ({ id: job.orderingKey === FLOOD ? `${job.offset}` : job.text(), key: job.orderingKey })) };
+      return {
+        jobs: popped.map((job) => ({
+          id: job.orderingKey === FLOOD ? `${job.offset}` : job.text(),
+          key: job.orderingKey,
+        })),
+      };
     });
     await sleep(WORK_MS);
     if (popped.length === 0) return;
     for (const job of popped) if (!this.#owed.delete(job.text()) && job.orderingKey === FLOOD) this.#floodBacklog--;
-    await lane.change('tenant-ack', value as object, () => Promise.all(popped.map(({ ack }) => ack())).then(() => ({})));
+    await lane.change('tenant-ack', value as object, () =>
+      Promise.all(popped.map(({ ack }) => ack())).then(() => ({})),
+    );
   }
 }
 

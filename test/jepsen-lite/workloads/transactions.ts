@@ -1,5 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Consumer, LedgerClient, ReceivedMessage, TransactionOutcome, TransactionProducer } from '../../../src/index.ts';
+import type {
+  Consumer,
+  LedgerClient,
+  ReceivedMessage,
+  TransactionOutcome,
+  TransactionProducer,
+} from '../../../src/index.ts';
 import { decodeMessage, encodeMessage } from '../message-body.ts';
 import { codeOf, type Lane, type Outcome, Pace } from './lane.ts';
 import { LanePool } from './lane-pool.ts';
@@ -25,7 +31,10 @@ const SETTLE_TIMEOUT_MS = 180_000;
 const DRAIN_TIMEOUT_MS = 60_000;
 const READ_TIMEOUT_MS = 120_000;
 
-/** Outcome of the transaction of message n. `told`: the producer reports it; otherwise the broker learns it from a check. */
+/**
+ * Outcome of the transaction of message n. `told`: the producer reports it; otherwise the broker learns it from a
+ * check.
+ */
 export const planOf = (n: number): { readonly outcome: 'commit' | 'rollback'; readonly told: boolean } => ({
   outcome: n % 2 === 0 ? 'commit' : 'rollback',
   told: n % 8 < 6,
@@ -77,11 +86,14 @@ export class TransactionsWorkload implements Workload {
     return lane.run('settle', value, async () => {
       const admin = this.#client.admin();
       const settled = await waitFor(
-        async () => (await admin.pendingTransactions({ producerGroup: PRODUCER_GROUP }).catch(() => null))?.length === 0,
+        async () =>
+          (await admin.pendingTransactions({ producerGroup: PRODUCER_GROUP }).catch(() => null))?.length === 0,
         SETTLE_TIMEOUT_MS,
         500,
       );
-      return settled ? { type: 'ok', value } : { type: 'info', value, error: `transactions wait after ${SETTLE_TIMEOUT_MS} ms` };
+      return settled
+        ? { type: 'ok', value }
+        : { type: 'info', value, error: `transactions wait after ${SETTLE_TIMEOUT_MS} ms` };
     });
   }
 
@@ -125,7 +137,9 @@ export class TransactionsWorkload implements Workload {
   async #check(message: ReceivedMessage): Promise<TransactionOutcome> {
     const { stream, n } = decodeMessage(message.body);
     const { outcome } = planOf(Number(n));
-    await this.#checkLanes.use((lane) => lane.ask('check', { topic: TOPIC, message: [stream, n], outcome }, async () => ({})));
+    await this.#checkLanes.use((lane) =>
+      lane.ask('check', { topic: TOPIC, message: [stream, n], outcome }, async () => ({})),
+    );
     return outcome;
   }
 }

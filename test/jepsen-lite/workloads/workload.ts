@@ -51,7 +51,11 @@ export async function ensureTopic(client: LedgerClient, topic: string, definitio
 }
 
 /** Polls until `condition` holds. @returns false when it did not by the deadline */
-export async function waitFor(condition: () => boolean | Promise<boolean>, timeoutMs: number, pollMs = 100): Promise<boolean> {
+export async function waitFor(
+  condition: () => boolean | Promise<boolean>,
+  timeoutMs: number,
+  pollMs = 100,
+): Promise<boolean> {
   const deadlineMs = performance.now() + timeoutMs;
   while (!(await condition())) {
     if (performance.now() > deadlineMs) return false;
@@ -60,5 +64,8 @@ export async function waitFor(condition: () => boolean | Promise<boolean>, timeo
   return true;
 }
 
-export const queueName = (queue: { readonly topic: string; readonly brokerName: string; readonly queueId: number }): string =>
-  `${queue.topic}/${queue.brokerName}/${queue.queueId}`;
+export const queueName = (queue: {
+  readonly topic: string;
+  readonly brokerName: string;
+  readonly queueId: number;
+}): string => `${queue.topic}/${queue.brokerName}/${queue.queueId}`;

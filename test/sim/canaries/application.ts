@@ -33,7 +33,13 @@ export const APPLICATION_CANARIES: readonly Canary[] = [
     caughtBy: [GENERAL.attempts],
     scenario: cutOff,
     plant: () =>
-      changeRequests((brokerName, op, body, timeoutMs, { followUp: _, ...options } = {}) => [brokerName, op, body, timeoutMs, options]),
+      changeRequests((brokerName, op, body, timeoutMs, { followUp: _, ...options } = {}) => [
+        brokerName,
+        op,
+        body,
+        timeoutMs,
+        options,
+      ]),
   },
   {
     name: "the application's workers reserve their jobs for 55 s, and not for 70",

@@ -40,7 +40,9 @@ export const ARCHIVE_CANARIES: readonly Canary[] = [
             for await (const { chunks, ...segment } of original.call(this, position) as AsyncIterable<ArchivedSegment>)
               yield {
                 ...segment,
-                chunks: chunks.map((chunk) => (this.url.startsWith(FROZEN_URL) ? chunk : { ...chunk, neededFrom: segment.base })),
+                chunks: chunks.map((chunk) =>
+                  this.url.startsWith(FROZEN_URL) ? chunk : { ...chunk, neededFrom: segment.base },
+                ),
               };
           },
       ),
@@ -56,7 +58,10 @@ export const ARCHIVE_CANARIES: readonly Canary[] = [
         'advance',
         (original) =>
           function (this: Upload, goalNow: () => Goal) {
-            return original.call(this, () => ({ ...goalNow(), startPosition: goalNow().startPosition + this.history.info.segmentBytes }));
+            return original.call(this, () => ({
+              ...goalNow(),
+              startPosition: goalNow().startPosition + this.history.info.segmentBytes,
+            }));
           },
       ),
   },

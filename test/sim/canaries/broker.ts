@@ -53,7 +53,10 @@ export const BROKER_CANARIES: readonly Canary[] = [
         Groups.prototype,
         'commit',
         (original) =>
-          function (this: Groups, commit: readonly [string, string, readonly (readonly [number, number, number, number])[]]) {
+          function (
+            this: Groups,
+            commit: readonly [string, string, readonly (readonly [number, number, number, number])[]],
+          ) {
             const [name, member, offsets] = commit;
             const group = this.named(name);
             if (group === undefined || member === '') return original.call(this, commit);
@@ -138,7 +141,8 @@ export const BROKER_CANARIES: readonly Canary[] = [
           function (this: Producers, ...args: never[]) {
             const verdict = original.apply(this, args) as Producers['verdict'];
             if (verdict.error === 'OUT_OF_SEQUENCE' || verdict.error === 'UNKNOWN_PRODUCER') verdict.error = null;
-            // Refusals make the gaps. They are harmless with the check, and faults seldom cause one between two stored batches.
+            // Refusals make the gaps. They are harmless with the check, and faults seldom cause one between two stored
+            // batches.
             else if (!verdict.duplicate && ++batches % 10 === 0) verdict.error = 'BUSY';
             return verdict;
           },

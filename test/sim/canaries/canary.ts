@@ -4,8 +4,9 @@ import type { FaultKind } from '../fault-plan.ts';
 import type { WorkloadName } from '../workloads.ts';
 
 /**
- * A planted bug, the checkers that must find it, and the conditions under which it shows. It names no seed, because almost every change of
- * the product changes what a seed does. Choose conditions under which at least one seed in five finds it.
+ * A planted bug, the checkers that must find it, and the conditions under which it shows. It names no seed, because
+ * almost every change of the product changes what a seed does. Choose conditions under which at least one seed in five
+ * finds it.
  */
 export interface Canary {
   readonly name: string;
@@ -18,7 +19,8 @@ export interface Canary {
   /** Replaces the normal start of a broker. */
   readonly startBroker?: StartBroker;
   /**
-   * Replaces the random run, for a situation that random faults cannot bring about or seldom do. It must pass without the bug.
+   * Replaces the random run, for a situation that random faults cannot bring about or seldom do. It must pass without
+   * the bug.
    * @throws Violation
    */
   readonly scenario?: (seed: number) => Promise<void>;
@@ -49,7 +51,11 @@ export function patch<T extends object, K extends keyof T & string>(
 }
 
 /** Replaces a getter. */
-export function patchGetter<T extends object, K extends keyof T & string>(target: T, name: K, get: (object: T) => T[K]): () => void {
+export function patchGetter<T extends object, K extends keyof T & string>(
+  target: T,
+  name: K,
+  get: (object: T) => T[K],
+): () => void {
   const original = Object.getOwnPropertyDescriptor(target, name) as PropertyDescriptor;
   Object.defineProperty(target, name, {
     get(this: T) {

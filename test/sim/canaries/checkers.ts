@@ -10,7 +10,10 @@ import type { Seen } from '../checkers/violation.ts';
 import { Referee } from '../referee.ts';
 import { type Canary, patch } from './canary.ts';
 
-/** Bugs in the input of checkers. They prove that each checker reports violations: a silent one would look like a correct broker. */
+/**
+ * Bugs in the input of checkers. They prove that each checker reports violations: a silent one would look like a
+ * correct broker.
+ */
 export const CHECKER_CANARIES: readonly Canary[] = [
   {
     name: 'a checker that hears of an acknowledgement never given',

@@ -19,7 +19,9 @@ export const CONSUMER_CANARIES: readonly Canary[] = [
         (original) =>
           function (this: BrokerOffsetStore, owner: OffsetOwner, offsets: readonly StoredOffset[]) {
             const ahead = offsets.map((stored) => ({ ...stored, offset: stored.offset + 1 }));
-            return (original.call(this, owner, ahead) as Promise<void>).catch(() => original.call(this, owner, offsets) as Promise<void>);
+            return (original.call(this, owner, ahead) as Promise<void>).catch(
+              () => original.call(this, owner, offsets) as Promise<void>,
+            );
           },
       ),
   },
@@ -35,9 +37,12 @@ export const CONSUMER_CANARIES: readonly Canary[] = [
         (original) =>
           function (this: Groups, ...args: never[]) {
             const [name] = args as unknown as [string];
-            const before = new Map([...(this.named(name)?.owned ?? [])].map(([key, { ownerEpoch }]) => [key, ownerEpoch]));
+            const before = new Map(
+              [...(this.named(name)?.owned ?? [])].map(([key, { ownerEpoch }]) => [key, ownerEpoch]),
+            );
             const results = original.apply(this, args) as number[];
-            for (const [key, queue] of this.named(name)?.owned ?? []) queue.ownerEpoch = before.get(key) ?? queue.ownerEpoch;
+            for (const [key, queue] of this.named(name)?.owned ?? [])
+              queue.ownerEpoch = before.get(key) ?? queue.ownerEpoch;
             return results;
           },
       ),

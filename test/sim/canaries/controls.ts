@@ -41,6 +41,7 @@ export const CONTROL_CANARIES: readonly Canary[] = [
     breaks: "a group's concurrency holds over all its consumers",
     caughtBy: ['over concurrency'],
     workloads: ['controls'],
-    plant: () => patch(PopTable.prototype, 'inProgress', () => () => ({ messages: 0, firstEndMs: Number.POSITIVE_INFINITY })),
+    plant: () =>
+      patch(PopTable.prototype, 'inProgress', () => () => ({ messages: 0, firstEndMs: Number.POSITIVE_INFINITY })),
   },
 ];

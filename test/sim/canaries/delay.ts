@@ -18,13 +18,16 @@ export const DELAY_CANARIES: readonly Canary[] = [
         (original) =>
           function (this: Timers, ...args: never[]) {
             const [command] = args as unknown as [Command];
-            if (command.type === 'delayLevelDue') Object.assign(command, { from: this.levels.delivered(command.level) });
+            if (command.type === 'delayLevelDue')
+              Object.assign(command, { from: this.levels.delivered(command.level) });
             const { cursor } = this.wheel;
-            if (command.type === 'timersDue') Object.assign(command, { fromDueMs: cursor.dueMs, fromPosition: cursor.position });
+            if (command.type === 'timersDue')
+              Object.assign(command, { fromDueMs: cursor.dueMs, fromPosition: cursor.position });
             return original.apply(this, args);
           },
       );
-      // Proposes each delivery twice, which is harmless with the check. By itself that occurs only once in hundreds of seeds.
+      // Proposes each delivery twice, which is harmless with the check. By itself that occurs only once in hundreds of
+      // seeds.
       const again = patch(
         PendingCommands.prototype,
         'propose',
@@ -32,7 +35,8 @@ export const DELAY_CANARIES: readonly Canary[] = [
           function (this: PendingCommands, ...args: never[]) {
             const [command, , rows] = args as unknown as Parameters<PendingCommands['propose']>;
             original.apply(this, args);
-            if (command.type === 'delayLevelDue' || command.type === 'timersDue') original.call(this, command, () => {}, rows);
+            if (command.type === 'delayLevelDue' || command.type === 'timersDue')
+              original.call(this, command, () => {}, rows);
           },
       );
       return () => {

@@ -28,7 +28,17 @@ function forgivingDisk(io: Io): Io {
 /** The same disk with a different write() for the segments and the ring. */
 function withLogFiles(io: Io, write: (file: DiskFile, bytes: Uint8Array, position: number) => Promise<void>): Io {
   const disk = Object.create(io.disk) as Io['disk'];
-  for (const name of ['mkdir', 'list', 'exists', 'rename', 'remove', 'syncDirectory', 'space', 'bootId', 'allocateAligned'] as const) {
+  for (const name of [
+    'mkdir',
+    'list',
+    'exists',
+    'rename',
+    'remove',
+    'syncDirectory',
+    'space',
+    'bootId',
+    'allocateAligned',
+  ] as const) {
     Object.defineProperty(disk, name, { value: (io.disk[name] as AnyMethod).bind(io.disk) });
   }
   disk.open = async (path, options) => {
@@ -59,7 +69,11 @@ export const DISK_CANARIES: readonly Canary[] = [
         RaftDriver.prototype,
         'stepAppend',
         (original) =>
-          function (this: RaftDriver, message: { lastIndex: number; term: number; groups: unknown }, bytes: Uint8Array) {
+          function (
+            this: RaftDriver,
+            message: { lastIndex: number; term: number; groups: unknown },
+            bytes: Uint8Array,
+          ) {
             const fault = original.call(this, message, bytes);
             if (fault === null && bytes.length > 0) this.stored(message.lastIndex, message.term);
             return fault;

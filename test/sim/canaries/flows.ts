@@ -52,7 +52,10 @@ export const FLOW_CANARIES: readonly Canary[] = [
         (original) =>
           async function (this: Outcomes, ...args: never[]) {
             const answer: ResponseBody<'jobOutcomes'> = await original.apply(this, args);
-            return { ...answer, ends: answer.ends.map((end) => (end.state === 'skipped' ? { state: 'finished' } : end)) };
+            return {
+              ...answer,
+              ends: answer.ends.map((end) => (end.state === 'skipped' ? { state: 'finished' } : end)),
+            };
           },
       ),
   },
@@ -73,10 +76,18 @@ export const FLOW_CANARIES: readonly Canary[] = [
         ClientCore.prototype,
         'askLeader',
         (original) =>
-          function (this: ClientCore, brokerName: string, op: number, request: RequestBody<'jobOutcomes'>, ...args: never[]) {
+          function (
+            this: ClientCore,
+            brokerName: string,
+            op: number,
+            request: RequestBody<'jobOutcomes'>,
+            ...args: never[]
+          ) {
             if (op !== Op.jobOutcomes || this.router.leader(brokerName)?.ready === true)
               return original.call(this, brokerName, op, request, ...args);
-            return Promise.resolve({ body: { ends: request.ids.map(() => ({ state: 'absent' })), isUnfinished: false } });
+            return Promise.resolve({
+              body: { ends: request.ids.map(() => ({ state: 'absent' })), isUnfinished: false },
+            });
           },
       ),
   },

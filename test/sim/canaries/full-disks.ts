@@ -74,7 +74,8 @@ export const FULL_DISK_CANARIES: readonly Canary[] = [
           function (this: DiskGuard, command: PlainCommand) {
             // While sends are refused, the room for copies is half of the free space.
             return (
-              original.call(this, command) && (command.type !== 'popTake' || !this.refusesSends || 2 * this.roomBytes >= SEGMENT_BYTES)
+              original.call(this, command) &&
+              (command.type !== 'popTake' || !this.refusesSends || 2 * this.roomBytes >= SEGMENT_BYTES)
             );
           },
       ),

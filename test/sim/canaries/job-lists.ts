@@ -33,7 +33,10 @@ export const JOB_LIST_CANARIES: readonly Canary[] = [
         (original) =>
           function (this: JobListService, request: RequestBody<'jobList'>) {
             const [dueMs] = request.after;
-            return original.call(this, request.state === 'delayed' && dueMs !== undefined ? { ...request, after: [dueMs + 1] } : request);
+            return original.call(
+              this,
+              request.state === 'delayed' && dueMs !== undefined ? { ...request, after: [dueMs + 1] } : request,
+            );
           },
       ),
   },

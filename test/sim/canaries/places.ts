@@ -20,7 +20,8 @@ export const PLACE_CANARIES: readonly Canary[] = [
           function (this: Segments, position: number, logTimeMs: number) {
             const before = new Map(this.starts.map((start) => [start.position, start.packed]));
             const hasMerged: unknown = original.call(this, position, logTimeMs);
-            for (const start of this.starts) Object.assign(start, { packed: before.get(start.position) ?? start.packed });
+            for (const start of this.starts)
+              Object.assign(start, { packed: before.get(start.position) ?? start.packed });
             return hasMerged;
           },
       ),

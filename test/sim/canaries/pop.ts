@@ -41,7 +41,10 @@ export const POP_CANARIES: readonly Canary[] = [
     plant: () =>
       applying((command) => {
         if (command.type !== 'popAckRanges') return command;
-        return { ...command, ranges: command.ranges.map(([queueId, id, offset, count]) => [queueId, id, offset, Math.max(1, count - 1)]) };
+        return {
+          ...command,
+          ranges: command.ranges.map(([queueId, id, offset, count]) => [queueId, id, offset, Math.max(1, count - 1)]),
+        };
       }),
   },
   {

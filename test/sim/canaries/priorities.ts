@@ -14,7 +14,9 @@ export const PRIORITY_CANARIES: readonly Canary[] = [
         (original) =>
           function (this: PopSearch, ...[topic, request, ...rest]: Parameters<PopSearch['find']>) {
             const lowest = topic.priorities === 0 ? 0 : original.call(this, topic, { ...request, queueId: 0 }, ...rest);
-            return typeof lowest !== 'number' && lowest.checkpoint !== null ? lowest : original.call(this, topic, request, ...rest);
+            return typeof lowest !== 'number' && lowest.checkpoint !== null
+              ? lowest
+              : original.call(this, topic, request, ...rest);
           },
       ),
   },

@@ -40,7 +40,15 @@ export const RAFT_CANARIES: readonly Canary[] = [
   {
     name: 'one replica is a majority',
     breaks: 'Raft: commit and election need a majority',
-    caughtBy: ['two leaders', 'not synced', 'uncommitted shown', 'lost', 'state differs', 'readers disagree', 'AssertionError'],
+    caughtBy: [
+      'two leaders',
+      'not synced',
+      'uncommitted shown',
+      'lost',
+      'state differs',
+      'readers disagree',
+      'AssertionError',
+    ],
     plant: () =>
       patch(
         Quorum.prototype,
@@ -120,7 +128,15 @@ export const RAFT_CANARIES: readonly Canary[] = [
   {
     name: 'one entry more than committed is applied',
     breaks: 'Raft, figure 2: lastApplied stays at or below commitIndex',
-    caughtBy: ['went back', 'uncommitted shown', 'not synced', 'state differs', 'AssertionError', 'Error', 'LogCorrupt'],
+    caughtBy: [
+      'went back',
+      'uncommitted shown',
+      'not synced',
+      'state differs',
+      'AssertionError',
+      'Error',
+      'LogCorrupt',
+    ],
     plant: () => {
       const removers = (['commit', 'commitSoon'] as const).map((method) =>
         patch(

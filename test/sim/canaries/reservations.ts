@@ -8,7 +8,10 @@ import { type Canary, patch } from './canary.ts';
 
 const PROMISE = "a live worker's job is not given to another";
 
-/** A job ends while its broker is away for a sixth of its reservation. The reservations of random runs are too short for that. */
+/**
+ * A job ends while its broker is away for a sixth of its reservation. The reservations of random runs are too short for
+ * that.
+ */
 function shortOutage(seed: number): Promise<void> {
   return simulate(seed, ['a'], async ({ client, sleep, kill, start }) => {
     const app = client();

@@ -24,7 +24,10 @@ async function formed(seed: number): Promise<Group> {
   return group;
 }
 
-/** A replica has committed entries that its group lacks. Random runs never get there: their checkers report the loss before. */
+/**
+ * A replica has committed entries that its group lacks. Random runs never get there: their checkers report the loss
+ * before.
+ */
 async function diverged(seed: number): Promise<void> {
   const group = await formed(seed);
   await diverge(group);
@@ -38,10 +41,16 @@ async function diverged(seed: number): Promise<void> {
     const [own, leaders] = [group.servers.get(1), group.leader].map((server) => server?.stateMachine?.digest());
     if (own !== undefined && own === leaders) return;
   }
-  throw new Violation('not live', `the diverged replica does not have the state of its group after ${RESTARTS} restarts`);
+  throw new Violation(
+    'not live',
+    `the diverged replica does not have the state of its group after ${RESTARTS} restarts`,
+  );
 }
 
-/** A group of one has grown to three. The first replica's log is truncated before the first membership, and it starts alone. */
+/**
+ * A group of one has grown to three. The first replica's log is truncated before the first membership, and it starts
+ * alone.
+ */
 async function membershipCutOff(seed: number, growsOnFullDisk = false): Promise<void> {
   const group = await grown(seed, (alone) => {
     alone.disk(1).faults.full = growsOnFullDisk;
@@ -53,15 +62,17 @@ async function membershipCutOff(seed: number, growsOnFullDisk = false): Promise<
   loseOlderCopies(group.disk(1));
   group.start(1, [1]);
   await group.run(10_000);
-  if (group.leader !== null) throw new Violation('wrong membership', `replica 1 leads with the voters ${group.voters().join()}`);
+  if (group.leader !== null)
+    throw new Violation('wrong membership', `replica 1 leads with the voters ${group.voters().join()}`);
   for (const id of [2, 3]) group.start(id, [1, id]);
   await group.run(10_000);
   if (group.refused.length > 0) throw new Violation('not live', `beside two intact replicas: ${group.refused.join()}`);
 }
 
 /**
- * A leader is cut off during a very slow write, and the next leader replaces the entries of that write. Random runs miss a false report:
- * Raft ignores it because of its term, and the log's durable end is wrong only until the next write.
+ * A leader is cut off during a very slow write, and the next leader replaces the entries of that write. Random runs
+ * miss a false report: Raft ignores it because of its term, and the log's durable end is wrong only until the next
+ * write.
  */
 async function truncatedWhileWriting(seed: number): Promise<void> {
   const group = await formed(seed);
@@ -86,7 +97,10 @@ async function truncatedWhileWriting(seed: number): Promise<void> {
   for (const id of others) group.cut(replica.id, id, false);
   await group.pass(5 * SLOW_WRITE_MS);
   if (falseReports.length > 0)
-    throw new Violation('not synced', `replica ${replica.id} takes entry ${falseReports[0]} for durable, and its disk has a truncated one`);
+    throw new Violation(
+      'not synced',
+      `replica ${replica.id} takes entry ${falseReports[0]} for durable, and its disk has a truncated one`,
+    );
 }
 
 /** A truncation drops only the groups whose write has not begun. The others are recorded and reported as durable. */
@@ -107,7 +121,9 @@ function reportTruncated(): () => void {
     'dropFrom',
     (original) =>
       function (this: GroupCommit, index: number, position: number) {
-        const waiting = queued.get(this)?.find((group) => group.firstIndex >= index && group.position >= this.writtenEnd);
+        const waiting = queued
+          .get(this)
+          ?.find((group) => group.firstIndex >= index && group.position >= this.writtenEnd);
         queued.delete(this);
         // Index 0 replaces the whole log by a snapshot.
         original.call(this, index === 0 ? 0 : (waiting?.firstIndex ?? Number.POSITIVE_INFINITY), position);
@@ -130,7 +146,8 @@ async function recoveredBesideMajority(seed: number): Promise<void> {
   for (const id of [2, 3]) group.cut(1, id, false);
   await group.run(15_000);
   const stopped = [2, 3].filter((id) => group.servers.get(id)?.state !== 'running');
-  if (stopped.length > 0) throw new Violation('not live', `a recovered copy has stopped replica ${stopped.join(' and ')} of a majority`);
+  if (stopped.length > 0)
+    throw new Violation('not live', `a recovered copy has stopped replica ${stopped.join(' and ')} of a majority`);
 }
 
 /** Bugs that show only in one situation, which a scenario brings about. */
@@ -161,7 +178,9 @@ export const SCENARIO_CANARIES: readonly Canary[] = [
         (original) =>
           function (this: DataDirectory, ...args: Parameters<DataDirectory['noteOthers']>) {
             // In the scenario, only the disk of replica 1 is full, and it is from the first added replica on.
-            return this.meta.replicaId === 1 && args[0].members.length > 1 ? Promise.resolve() : original.apply(this, args);
+            return this.meta.replicaId === 1 && args[0].members.length > 1
+              ? Promise.resolve()
+              : original.apply(this, args);
           },
       ),
   },

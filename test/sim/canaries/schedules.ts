@@ -13,7 +13,11 @@ export const SCHEDULE_CANARIES: readonly Canary[] = [
         Schedules.prototype,
         'handle',
         (original) =>
-          function (this: Schedules, command: { readonly type: string; readonly timing: string }, entry: { readonly index: number }) {
+          function (
+            this: Schedules,
+            command: { readonly type: string; readonly timing: string },
+            entry: { readonly index: number },
+          ) {
             // White space in the JSON makes every timing count as a new one.
             const timing = command.timing + ' '.repeat(entry.index % 7);
             return original.call(this, command.type === 'scheduleSet' ? { ...command, timing } : command, entry);

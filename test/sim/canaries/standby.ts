@@ -41,7 +41,9 @@ export const STANDBY_CANARIES: readonly Canary[] = [
         'reach',
         (original) =>
           async function (this: LogCopy, takeover: Takeover, history: never) {
-            return (await this.open()).end.index > takeover.point.lastIndex ? 'reached' : await original.call(this, takeover, history);
+            return (await this.open()).end.index > takeover.point.lastIndex
+              ? 'reached'
+              : await original.call(this, takeover, history);
           },
       ),
   },

@@ -48,7 +48,9 @@ export const TENANT_CANARIES: readonly Canary[] = [
         'giveBack',
         (original) =>
           function (this: PoppedDelivery, invisibleMs?: number) {
-            return this.isChanged ? original.call(this, invisibleMs) : PoppedDelivery.giveBackAll([this], invisibleMs, true);
+            return this.isChanged
+              ? original.call(this, invisibleMs)
+              : PoppedDelivery.giveBackAll([this], invisibleMs, true);
           },
       ),
   },

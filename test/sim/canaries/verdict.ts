@@ -14,7 +14,8 @@ type Queue = { readonly minOffset: number; readonly messages: readonly Seen[] };
 function withOneChanged(log: FinalLog, change: (queue: Queue) => readonly Seen[] | null): FinalLog {
   for (const [name, queue] of log.queues) {
     const messages = change(queue);
-    if (messages !== null) return { queues: new Map([...log.queues, [name, { minOffset: queue.minOffset, messages }]]) };
+    if (messages !== null)
+      return { queues: new Map([...log.queues, [name, { minOffset: queue.minOffset, messages }]]) };
   }
   return log;
 }
@@ -38,7 +39,9 @@ function firstAgain({ messages }: Queue): readonly Seen[] | null {
 /** Swaps the first two messages of one producer and key. */
 function swapped({ messages }: Queue): readonly Seen[] | null {
   for (const [at, { body }] of messages.entries()) {
-    const later = messages.findIndex((other, i) => i > at && other.body.producer === body.producer && other.body.key === body.key);
+    const later = messages.findIndex(
+      (other, i) => i > at && other.body.producer === body.producer && other.body.key === body.key,
+    );
     if (body.key === 0 || later < 0) continue;
     const [first, second] = [messages[at] as Seen, messages[later] as Seen];
     return messages.with(at, { ...second, offset: first.offset }).with(later, { ...first, offset: second.offset });
@@ -122,7 +125,13 @@ export const VERDICT_CANARIES: readonly Canary[] = [
         MembershipsChecker.prototype,
         'durable',
         (original) =>
-          function (this: MembershipsChecker, index: number, checksum: number, membership: GroupMembership, before: unknown) {
+          function (
+            this: MembershipsChecker,
+            index: number,
+            checksum: number,
+            membership: GroupMembership,
+            before: unknown,
+          ) {
             original.call(this, index, checksum, { ...membership, voters: [...membership.voters, 98, 99] }, before);
           },
       ),

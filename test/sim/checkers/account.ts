@@ -1,10 +1,10 @@
 /**
- * Invariant: for each consumer group, a message is waiting, finished, or dropped by a rule that an operator chose, and the reported drops
- * equal the real ones.
+ * Invariant: for each consumer group, a message is waiting, finished, or dropped by a rule that an operator chose, and
+ * the reported drops equal the real ones.
  *
- * Only apply knows what a group had finished at the instant of a trim. So this checker looks at the state before and after each trim,
- * message by message, and shares no code with the broker's backlogs. It does not trust the state either: a message that was deleted as
- * finished stays owed, and the workloads require that a consumer has had it.
+ * Only apply knows what a group had finished at the instant of a trim. So this checker looks at the state before and
+ * after each trim, message by message, and shares no code with the broker's backlogs. It does not trust the state
+ * either: a message that was deleted as finished stays owed, and the workloads require that a consumer has had it.
  */
 
 import type { GroupState } from '../../../src/broker/groups/state/groups.ts';
@@ -45,14 +45,18 @@ export class AccountChecker {
     this.#fail = fail;
   }
 
-  /** Safe to repeat. Each entry is checked at the replica that applies it first: the digests prove that the others do the same. */
+  /**
+   * Safe to repeat. Each entry is checked at the replica that applies it first: the digests prove that the others do
+   * the same.
+   */
   watch(state: BrokerStateMachine, config: BrokerConfig): void {
     if (this.#watched.has(state)) return;
     this.#watched.add(state);
     const apply = state.apply.bind(state);
     state.apply = (entry) => {
       const command = entry.index > this.#checkedIndex ? countedCommand(state, entry) : null;
-      const claims = command !== null && (command.type in TRIM_COMMANDS || command.type === 'thin') ? claimsIn(state) : [];
+      const claims =
+        command !== null && (command.type in TRIM_COMMANDS || command.type === 'thin') ? claimsIn(state) : [];
       if (command?.type === 'backlogExpire') this.#noteExpired(state, command, entry.logTimeMs);
       if (entry.index >= this.#checkedIndex) this.#newest = state;
       this.#checkedIndex = Math.max(this.#checkedIndex, entry.index);
@@ -63,13 +67,17 @@ export class AccountChecker {
 
   /** The retained messages of a topic that a group has not finished, each as `queue@offset`. */
   unfinished(group: string, topic: string): string[] {
-    const claim = this.#newest && claimsIn(this.#newest).find((each) => each.group === group && each.topic.name === topic);
+    const claim =
+      this.#newest && claimsIn(this.#newest).find((each) => each.group === group && each.topic.name === topic);
     return (claim?.messages ?? [])
       .filter(({ isFinished }) => !isFinished)
       .map(({ queue, offset }) => `${queue.queueId}@${firstOffset() + offset}`);
   }
 
-  /** Whether retention has deleted the message without a drop, so that a consumer of the group must get it or have had it. */
+  /**
+   * Whether retention has deleted the message without a drop, so that a consumer of the group must get it or have had
+   * it.
+   */
   isOwed(group: string, topic: string, queueId: number, offset: number): boolean {
     return !this.#unsure.has(group) && this.#deletedAsFinished.has(nameOf(group, topic, queueId, offset));
   }
@@ -79,9 +87,14 @@ export class AccountChecker {
     return this.#expiredAtMs.get(nameOf(group, topic, queueId, plainOffset(offset)));
   }
 
-  #noteExpired(state: BrokerStateMachine, { group, topicId, queueId, from, to }: BacklogExpire, logTimeMs: number): void {
+  #noteExpired(
+    state: BrokerStateMachine,
+    { group, topicId, queueId, from, to }: BacklogExpire,
+    logTimeMs: number,
+  ): void {
     const topic = state.topics.withId(topicId)?.name ?? '';
-    for (let offset = from; offset < to; offset++) this.#expiredAtMs.set(nameOf(group, topic, queueId, offset), logTimeMs);
+    for (let offset = from; offset < to; offset++)
+      this.#expiredAtMs.set(nameOf(group, topic, queueId, offset), logTimeMs);
   }
 
   #check(state: BrokerStateMachine, config: BrokerConfig, { group, topic, reported, messages }: Claim): void {
@@ -100,18 +113,25 @@ export class AccountChecker {
     const what = `entry ${state.appliedIndex} of ${config.brokerName} deleted ${dropped} messages of ${topic.name} that ${group} had not finished`;
     if (counted !== dropped) this.#fail(new Violation('drops miscounted', `${what}, and reported ${counted}`));
     const isByLimit = record?.cause === 'size' && config.retentionBytes > 0;
-    if (dropped > 0 && keeps && !isByLimit) this.#fail(new Violation('backlog deleted', `${what}, because of ${record?.cause}`));
+    if (dropped > 0 && keeps && !isByLimit)
+      this.#fail(new Violation('backlog deleted', `${what}, because of ${record?.cause}`));
   }
 }
 
-const nameOf = (group: string, topic: string, queueId: number, offset: number): string => `${group} ${topic}/${queueId}@${offset}`;
+const nameOf = (group: string, topic: string, queueId: number, offset: number): string =>
+  `${group} ${topic}/${queueId}@${offset}`;
 
 /** @returns null for other entries, and below the feature level at which drops are counted */
 function countedCommand(state: BrokerStateMachine, { type, body }: AppliedEntry): Command | null {
-  return type === EntryType.command && state.featureLevel >= state.drops.level ? decodeCommand(body, state.newestFeatureLevel) : null;
+  return type === EntryType.command && state.featureLevel >= state.drops.level
+    ? decodeCommand(body, state.newestFeatureLevel)
+    : null;
 }
 
-/** A group claims the topics in which it has an offset, its retries, and its dead letters: no run lasts until these are old. */
+/**
+ * A group claims the topics in which it has an offset, its retries, and its dead letters: no run lasts until these are
+ * old.
+ */
 function claimsIn(state: BrokerStateMachine): Claim[] {
   const { drops, groups, topics } = state;
   return [...groups.all()].flatMap((group) => {
@@ -130,17 +150,25 @@ function claimsIn(state: BrokerStateMachine): Claim[] {
   });
 }
 
-function messagesOf({ pop, retries }: BrokerStateMachine, { name, offsets }: GroupState, queue: QueueState): Claim['messages'] {
+function messagesOf(
+  { pop, retries }: BrokerStateMachine,
+  { name, offsets }: GroupState,
+  queue: QueueState,
+): Claim['messages'] {
   const { topic, queueId, minOffset, nextOffset } = queue;
   const key = queueKey(topic.id, queueId);
   const pops = pop.queue(name, topic.id, queueId);
-  const open = new Set([...(pops?.waiting.all ?? []), ...[...(pops?.checkpoints.values() ?? [])].flatMap((one) => one.offsetsLeft())]);
+  const open = new Set([
+    ...(pops?.waiting.all ?? []),
+    ...[...(pops?.checkpoints.values() ?? [])].flatMap((one) => one.offsetsLeft()),
+  ]);
   // A removed job is neither dropped nor owed.
   const removed = pop.removed.of({ group: name, topicId: topic.id, queueId });
   const passed = pops?.isPopping() === true ? pops.cursor : (offsets.get(key) ?? 0);
   return Array.from({ length: nextOffset - minOffset }, (_, at) => {
     const offset = minOffset + at;
-    if (topic.name === dlqTopicOf(name)) return { queue, offset, isFinished: retries.marks(name, offset, offset + 1).length > 0 };
+    if (topic.name === dlqTopicOf(name))
+      return { queue, offset, isFinished: retries.marks(name, offset, offset + 1).length > 0 };
     return { queue, offset, isFinished: offset < passed ? !open.has(offset) : retries.isSentBack(name, key, offset) };
   }).filter(({ offset }) => removed?.has(offset) !== true && !queue.gaps.has(offset));
 }

@@ -11,9 +11,13 @@ export class FabricatedChecker {
 
   seen(seen: Seen): void {
     const { producer, n, whole } = seen.body;
-    if (!whole) throw new Violation('fabricated', `the body at ${seen.queue}@${seen.offset} does not match its own checksum`);
+    if (!whole)
+      throw new Violation('fabricated', `the body at ${seen.queue}@${seen.offset} does not match its own checksum`);
     if (this.#sent.get(producer, n) === undefined) {
-      throw new Violation('fabricated', `${seen.queue}@${seen.offset} holds message ${n} of producer ${producer}, never sent`);
+      throw new Violation(
+        'fabricated',
+        `${seen.queue}@${seen.offset} holds message ${n} of producer ${producer}, never sent`,
+      );
     }
   }
 }

@@ -1,4 +1,7 @@
-/** Reads the deliveries of fair groups from the log of one broker group. It shares no code with the leader's index of keys. */
+/**
+ * Reads the deliveries of fair groups from the log of one broker group. It shares no code with the leader's index of
+ * keys.
+ */
 import type { Checkpoint } from '../../../src/broker/pop/state/checkpoints.ts';
 import { type Command, type CommandOf, decodeCommand, type PlainCommand } from '../../../src/broker/state/commands.ts';
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
@@ -18,7 +21,10 @@ const END_OF_LIFE = { fraction: 0.1, maxMs: 100 } as const;
 export interface Job {
   readonly queueId: number;
   readonly offset: number;
-  /** With its queue, since only there it names one line of jobs. null: the job has no key, or no watched replica has stored it. */
+  /**
+   * With its queue, since only there it names one line of jobs. null: the job has no key, or no watched replica has
+   * stored it.
+   */
   readonly key: string | null;
   /** The log time from which the leader may treat it as expired; Infinity: never. */
   readonly expiresFromMs: number;
@@ -41,7 +47,9 @@ export interface Step {
   readonly jobs: readonly Job[];
   /** Those that the entry has delivered. */
   readonly delivered: readonly Job[];
-  /** The jobs that the entry has returned, except by a back-off. Includes deleted ones, since they are refunded, too. */
+  /**
+   * The jobs that the entry has returned, except by a back-off. Includes deleted ones, since they are refunded, too.
+   */
   readonly returned: readonly Job[];
 }
 
@@ -80,7 +88,8 @@ export class FairLog {
       this.#judgedIndex = entry.index;
       try {
         if (entry.type !== EntryType.command || topic === undefined) return;
-        for (const command of plainCommands(decodeCommand(entry.body, state.newestFeatureLevel))) this.#judge(state, topic, entry, command);
+        for (const command of plainCommands(decodeCommand(entry.body, state.newestFeatureLevel)))
+          this.#judge(state, topic, entry, command);
       } catch (error) {
         this.#fail(error);
       }
@@ -102,7 +111,11 @@ export class FairLog {
     return { queueId, offset, key: null, expiresFromMs: 0, ...this.#sent[queueId]?.[offset], checkpoint };
   }
 
-  #returned(state: BrokerStateMachine, entry: AppliedEntry, { group, topicId, queueId }: CommandOf<'popReturn'>): Job[] {
+  #returned(
+    state: BrokerStateMachine,
+    entry: AppliedEntry,
+    { group, topicId, queueId }: CommandOf<'popReturn'>,
+  ): Job[] {
     const checkpoint = state.pop.queue(group, topicId, queueId)?.checkpoints.get(state.tokens.of(entry.index));
     return checkpoint?.offsetsLeft().map((offset) => this.#job(queueId, offset, checkpoint)) ?? [];
   }
@@ -114,7 +127,11 @@ export class FairLog {
     const jobs = topic.queues.flatMap(({ queueId, minOffset }) => {
       const popped = state.pop.queue(group, topic.id, queueId);
       const open: Job[] = [];
-      for (let offset = Math.max(minOffset, popped?.doneOffset() ?? 0); popped !== undefined && offset < popped.cursor; offset++) {
+      for (
+        let offset = Math.max(minOffset, popped?.doneOffset() ?? 0);
+        popped !== undefined && offset < popped.cursor;
+        offset++
+      ) {
         const checkpoint = popped.waiting.has(offset) ? null : popped.checkpointWith(offset);
         if (checkpoint !== undefined) open.push(this.#job(queueId, offset, checkpoint));
       }
@@ -143,7 +160,9 @@ export class FairLog {
 }
 
 function isByKey(command: PlainCommand): boolean {
-  return command.type === 'popTakeMany' ? command.takes.length === 0 : command.type === 'popPick' || command.type === 'popRescueSome';
+  return command.type === 'popTakeMany'
+    ? command.takes.length === 0
+    : command.type === 'popPick' || command.type === 'popRescueSome';
 }
 
 function plainCommands(command: Command): PlainCommand[] {

@@ -18,7 +18,10 @@ export function checkIdentical(logs: readonly LogBytes[]): void {
       const of = (log: LogBytes): Uint8Array => log.bytes.subarray(start - log.startPosition, end - log.startPosition);
       if (Buffer.compare(of(a), of(b)) === 0) continue;
       const at = of(a).findIndex((byte, index) => byte !== of(b)[index]);
-      throw new Violation('not identical', `replicas ${a.replicaId} and ${b.replicaId} differ at position ${start + at}`);
+      throw new Violation(
+        'not identical',
+        `replicas ${a.replicaId} and ${b.replicaId} differ at position ${start + at}`,
+      );
     }
   }
 }

@@ -24,8 +24,9 @@ interface Job {
 const NEVER = Number.POSITIVE_INFINITY;
 
 /**
- * Judges keys that follow their job, and retried dead letters, from the events of the clients in their real order. A worker that has lost
- * its job may go on running it, so attempts may overlap; the times in which jobs are certainly unfinished must not.
+ * Judges keys that follow their job, and retried dead letters, from the events of the clients in their real order. A
+ * worker that has lost its job may go on running it, so attempts may overlap; the times in which jobs are certainly
+ * unfinished must not.
  *
  * - `finished`: no two jobs of a key are unfinished at the same time, also if one is a retried dead letter.
  * - `started`: after each confirmed add(), stored or not, an attempt with its key begins. So no change is lost.
@@ -83,7 +84,8 @@ export class JobKeyReferee {
       const certain = own.filter((life) => life.from < endOf(life)).sort((a, b) => a.from - b.from);
       for (const [at, life] of certain.entries()) {
         const before = certain[at - 1];
-        if (before !== undefined && life.from < endOf(before)) found.push(`${life.name} overlaps ${before.name}, with key ${key}`);
+        if (before !== undefined && life.from < endOf(before))
+          found.push(`${life.name} overlaps ${before.name}, with key ${key}`);
       }
     }
     return found;
@@ -94,7 +96,9 @@ export class JobKeyReferee {
     return [...this.#jobs].flatMap(([id, { key, until, calledAt, isDuplicate, removedAt, lives }]) => {
       if (until === 'started' && isDuplicate !== undefined && (this.#lastBegin.get(key) ?? 0) < calledAt)
         return `no attempt with key ${key} began after job ${id} was added`;
-      return [...lives.values()].flatMap(({ name, to }) => (Math.min(to, removedAt) === NEVER ? `${name} has not ended` : []));
+      return [...lives.values()].flatMap(({ name, to }) =>
+        Math.min(to, removedAt) === NEVER ? `${name} has not ended` : [],
+      );
     });
   }
 

@@ -12,14 +12,18 @@ interface Suspicion {
 const nameOf = ({ queueId, offset }: Job): string => `${queueId}@${offset}`;
 
 /**
- * Checks that each delivery begins with the key that has the fewest jobs in progress, for a group without limits whose one consumer asks for
- * one thing at a time. If no other entry of the group lies between a pop's beginning and its delivery, the log shows the state in which the
- * leader chose. A pop that was given up can still reserve jobs unseen, so a suspicion counts only if the consumer has got both deliveries.
+ * Checks that each delivery begins with the key that has the fewest jobs in progress, for a group without limits whose
+ * one consumer asks for one thing at a time. If no other entry of the group lies between a pop's beginning and its
+ * delivery, the log shows the state in which the leader chose. A pop that was given up can still reserve jobs unseen,
+ * so a suspicion counts only if the consumer has got both deliveries.
  */
 export class KeyFairnessChecker {
   readonly #suspicions = new Map<string, Suspicion>();
   readonly #answered = new Set<number>();
-  /** By queue id: the highest offset that was delivered since the last election or reset. The leader has read the keys before it. */
+  /**
+   * By queue id: the highest offset that was delivered since the last election or reset. The leader has read the keys
+   * before it.
+   */
   #readTo: number[] = [];
   #term = 0;
   #isPopNext = false;
@@ -53,7 +57,8 @@ export class KeyFairnessChecker {
   #checkChoice({ entry, jobs, delivered }: Step): void {
     const id = delivered[0]?.checkpoint?.id;
     if (id === undefined || delivered.some(({ key }) => key === null)) return;
-    const isRunning = ({ checkpoint }: Job): boolean => checkpoint?.isHeld === true && checkpoint.invisibleUntilMs > entry.logTimeMs;
+    const isRunning = ({ checkpoint }: Job): boolean =>
+      checkpoint?.isHeld === true && checkpoint.invisibleUntilMs > entry.logTimeMs;
     const byKey = Map.groupBy(jobs, ({ key }) => key);
     const runningBefore = (key: string | null): number =>
       byKey.get(key)?.filter((job) => isRunning(job) && job.checkpoint?.id !== id).length ?? 0;
@@ -61,8 +66,14 @@ export class KeyFairnessChecker {
     for (const [key, peers] of byKey) {
       const next = peers.find((job) => !isRunning(job));
       // Its retries may hold a key back.
-      if (key === null || next === undefined || peers.some((job) => job.checkpoint !== null && !isRunning(job))) continue;
-      if (next.offset >= (this.#readTo[next.queueId] ?? 0) || runningBefore(key) >= fewest || this.#suspicions.has(nameOf(next))) continue;
+      if (key === null || next === undefined || peers.some((job) => job.checkpoint !== null && !isRunning(job)))
+        continue;
+      if (
+        next.offset >= (this.#readTo[next.queueId] ?? 0) ||
+        runningBefore(key) >= fewest ||
+        this.#suspicions.has(nameOf(next))
+      )
+        continue;
       const text = `entry ${entry.index} begins with a key that has ${fewest} jobs in progress, while key ${key} waits with ${runningBefore(key)}`;
       this.#suspicions.set(nameOf(next), { text, ids: [id] });
     }

@@ -48,7 +48,11 @@ class Log {
 
   #put(offset: number, phase: PhaseNumber): Job {
     const sinceMs = this.#jobs.get(offset)?.checkpoint.delivery.sinceMs ?? this.#nowMs;
-    const checkpoint = new Checkpoint(this.#index, offset, 1, this.#nowMs + INVISIBLE_MS, 0, { phase, sinceMs, deaths: 0 });
+    const checkpoint = new Checkpoint(this.#index, offset, 1, this.#nowMs + INVISIBLE_MS, 0, {
+      phase,
+      sinceMs,
+      deaths: 0,
+    });
     const job = { queueId: 0, offset, key: 'a', expiresFromMs: Number.POSITIVE_INFINITY, checkpoint };
     this.#jobs.set(offset, job);
     return job;
@@ -66,7 +70,10 @@ describe('rate', () => {
   test.each<[string, (log: Log) => Log]>([
     ['a whole interval', (log) => log.deliver(0).at(1_000)],
     ['the return of an unstarted job', (log) => log.deliver(0).giveBack(0)],
-    ['the unstarted return of a job that ran earlier', (log) => log.deliver(0).begin(0).giveBack(0).at(1_000).deliver(0).giveBack(0)],
+    [
+      'the unstarted return of a job that ran earlier',
+      (log) => log.deliver(0).begin(0).giveBack(0).at(1_000).deliver(0).giveBack(0),
+    ],
     ['an expired job', (log) => log.deliver(0, { expiresFromMs: 0 })],
     ['a job that was chosen before the limit', (log) => log.deliver(0, { isByKey: false })],
   ])('allows one job after %s', (_, happen) => {

@@ -25,11 +25,12 @@ const placeOf = ({ queueId, offset }: Job): string => `${queueId}@${offset}`;
 const nameOf = ({ queueId, offset, checkpoint }: PopReceiptFields): string => `${queueId}@${offset} ${checkpoint}`;
 
 /**
- * Checks at each delivery, in log time and over all leaders, that its key is within its concurrency and its rate, does not rest, and starts
- * no new job while too many wait for a retry.
+ * Checks at each delivery, in log time and over all leaders, that its key is within its concurrency and its rate, does
+ * not rest, and starts no new job while too many wait for a retry.
  *
- * Every delivery that a handler sees counts towards the rate, however it ends. Any other counts until its job is returned, unless the job had
- * expired. The workload's handlers report what they see, so the checker does not depend on what a client calls unstarted.
+ * Every delivery that a handler sees counts towards the rate, however it ends. Any other counts until its job is
+ * returned, unless the job had expired. The workload's handlers report what they see, so the checker does not depend on
+ * what a client calls unstarted.
  */
 export class KeyLimitsChecker {
   /** The end of each job's last reservation, without renewals, by placeOf(). */
@@ -62,7 +63,8 @@ export class KeyLimitsChecker {
       if (delivery !== undefined) delivery.mayBeFree = true;
     }
 
-    // Before its first limit, the group is not served by key. So such a delivery was chosen under that limit, however early it is.
+    // Before its first limit, the group is not served by key. So such a delivery was chosen under that limit, however
+    // early it is.
     const isEarly = entry.logTimeMs < this.#limitSinceMs + IN_FORCE_MS;
     if (limit === undefined || (isEarly && !(step.isByKey && this.#limitChanges === 1))) return;
 
@@ -72,7 +74,8 @@ export class KeyLimitsChecker {
       this.#record(key, delivered, invisible, step);
       this.#checkRate(key);
 
-      // Between the leader's choice and its entry, the jobs in progress may be renewed, fail or back off. Only a concurrency bounds that.
+      // Between the leader's choice and its entry, the jobs in progress may be renewed, fail or back off. Only a
+      // concurrency bounds that.
       if (limit.concurrency === 0) continue;
       const peers = isEarly ? invisible.filter((job) => this.#lastDelivery(job) !== undefined) : invisible;
       this.#checkConcurrency(key, limit, peers, step);
@@ -89,7 +92,12 @@ export class KeyLimitsChecker {
     this.#deliveries.clear();
   }
 
-  #record(key: string, delivered: readonly Job[], invisible: readonly Job[], { entry: { index, logTimeMs } }: Step): void {
+  #record(
+    key: string,
+    delivered: readonly Job[],
+    invisible: readonly Job[],
+    { entry: { index, logTimeMs } }: Step,
+  ): void {
     const deliveries = this.#deliveries.get(key) ?? [];
     this.#deliveries.set(key, deliveries);
     const held = invisible.filter(isHeld);
@@ -107,7 +115,10 @@ export class KeyLimitsChecker {
     return (this.#reserved.get(placeOf(job)) ?? 0) > nowMs;
   }
 
-  /** No span of time may have more deliveries than its allowance and one burst. All amounts are multiplied by `perMs`, to be whole. */
+  /**
+   * No span of time may have more deliveries than its allowance and one burst. All amounts are multiplied by `perMs`,
+   * to be whole.
+   */
   #checkRate(key: string): void {
     if (this.#limit === undefined || this.#limit.messages === 0) return;
     const { messages, perMs } = this.#limit;
@@ -124,13 +135,16 @@ export class KeyLimitsChecker {
       count++;
       const spanMs = logTimeMs - fromMs;
       if (count * perMs > spanMs * messages + burst)
-        throw new Violation('over key rate', `${delivers(index, key)}: ${count} jobs in ${spanMs} ms, at ${messages} in ${perMs} ms`);
+        throw new Violation(
+          'over key rate',
+          `${delivers(index, key)}: ${count} jobs in ${spanMs} ms, at ${messages} in ${perMs} ms`,
+        );
     }
   }
 
   /**
-   * A renewal counts only if the leader had applied it before its choice. At most `concurrency` jobs of a key are chosen at a time, so the
-   * leader had applied the log up to the delivery that lies so many jobs back.
+   * A renewal counts only if the leader had applied it before its choice. At most `concurrency` jobs of a key are
+   * chosen at a time, so the leader had applied the log up to the delivery that lies so many jobs back.
    */
   #checkConcurrency(key: string, { concurrency }: KeyLimit, peers: readonly Job[], { entry }: Step): void {
     const nowMs = entry.logTimeMs;
@@ -139,10 +153,16 @@ export class KeyLimitsChecker {
       known.some((old) => old.offset === job.offset && sinceMs(old) === sinceMs(job) && untilMs(old) > nowMs);
     const inProgress = peers.filter((job) => isHeld(job) && (this.#isReserved(job, nowMs) || isRenewed(job))).length;
     if (inProgress > concurrency)
-      throw new Violation('over key concurrency', `${delivers(entry.index, key)}, of which ${inProgress} jobs are in progress`);
+      throw new Violation(
+        'over key concurrency',
+        `${delivers(entry.index, key)}, of which ${inProgress} jobs are in progress`,
+      );
   }
 
-  /** Jobs that were chosen before a back-off may follow it. The job that backs off had one of the places, unless its reservation was over. */
+  /**
+   * Jobs that were chosen before a back-off may follow it. The job that backs off had one of the places, unless its
+   * reservation was over.
+   */
   #checkRest(key: string, { concurrency }: KeyLimit, peers: readonly Job[], { entry, delivered }: Step): void {
     for (const peer of peers) {
       if (peer.checkpoint?.delivery.phase !== Phase.resting) continue;
@@ -158,7 +178,10 @@ export class KeyLimitsChecker {
 function checkRetries(key: string, { concurrency }: KeyLimit, peers: readonly Job[], { entry, isRetry }: Step): void {
   const retries = peers.filter(({ checkpoint }) => checkpoint?.delivery.phase === Phase.failed).length;
   if (retries >= StateLimits.maxKeyRetries + concurrency && !isRetry)
-    throw new Violation('too many retries of a key', `${delivers(entry.index, key)}, of which ${retries} jobs wait for a retry`);
+    throw new Violation(
+      'too many retries of a key',
+      `${delivers(entry.index, key)}, of which ${retries} jobs wait for a retry`,
+    );
 }
 
 const delivers = (index: number, key: string): string => `entry ${index} delivers key ${key}`;

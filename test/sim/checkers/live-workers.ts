@@ -24,8 +24,8 @@ export interface Run {
 }
 
 /**
- * A live worker's job is not given to another, unless that worker was cut off for a whole reservation. A worker that has died or is frozen
- * has no contact, either.
+ * A live worker's job is not given to another, unless that worker was cut off for a whole reservation. A worker that
+ * has died or is frozen has no contact, either.
  */
 export class LiveWorkers {
   readonly #invisibleMs: number;

@@ -7,7 +7,10 @@ export interface Acked {
   readonly identity: string;
 }
 
-/** Invariant: a message acknowledged with an offset is in the healed log at that offset, unless retention has deleted it. */
+/**
+ * Invariant: a message acknowledged with an offset is in the healed log at that offset, unless retention has deleted
+ * it.
+ */
 export function checkLost(acked: Iterable<Acked>, log: FinalLog): void {
   for (const ack of acked) {
     if (ack.offset < 0) continue;
@@ -15,9 +18,15 @@ export function checkLost(acked: Iterable<Acked>, log: FinalLog): void {
     if (queue !== undefined && ack.offset < queue.minOffset) continue;
     const found = queue?.messages[ack.offset - queue.minOffset];
     if (found === undefined)
-      throw new Violation('lost', `${ack.identity} was acknowledged at ${ack.queue}@${ack.offset}, and nothing is there`);
+      throw new Violation(
+        'lost',
+        `${ack.identity} was acknowledged at ${ack.queue}@${ack.offset}, and nothing is there`,
+      );
     if (found.identity !== ack.identity) {
-      throw new Violation('lost', `${ack.identity} was acknowledged at ${ack.queue}@${ack.offset}, where ${found.identity} is`);
+      throw new Violation(
+        'lost',
+        `${ack.identity} was acknowledged at ${ack.queue}@${ack.offset}, where ${found.identity} is`,
+      );
     }
   }
 }

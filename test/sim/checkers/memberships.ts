@@ -14,9 +14,9 @@ interface Known {
 }
 
 /**
- * Invariants (Raft paper, section 6): memberships change one at a time, through a joint membership when voters change. The next one is
- * appended only after the previous one is on majorities of all its voter sets. Invariant: a replica that uses an id is the incarnation
- * to which the log assigned that id.
+ * Invariants (Raft paper, section 6): memberships change one at a time, through a joint membership when voters change.
+ * The next one is appended only after the previous one is on majorities of all its voter sets. Invariant: a replica
+ * that uses an id is the incarnation to which the log assigned that id.
  */
 export class MembershipsChecker {
   readonly #disks: MembershipDisks;
@@ -49,7 +49,10 @@ export class MembershipsChecker {
     if (before === null) return;
     const broken = brokenStep(before.membership, membership);
     if (broken !== null) {
-      throw new Violation('wrong membership', `${describe(membership)} at ${index} follows ${describe(before.membership)}: ${broken}`);
+      throw new Violation(
+        'wrong membership',
+        `${describe(membership)} at ${index} follows ${describe(before.membership)}: ${broken}`,
+      );
     }
     for (const set of setsOf(before.membership)) {
       const holders = this.#holders(before.index, before.checksum, set);
@@ -67,8 +70,9 @@ export class MembershipsChecker {
   }
 
   /**
-   * Sets of voters that may have committed the entry at `index`: those of the membership in force at that time and of all later ones.
-   * The membership that ends a joint one counts as soon as it may be appended: the leader has it in memory before any disk does.
+   * Sets of voters that may have committed the entry at `index`: those of the membership in force at that time and of
+   * all later ones. The membership that ends a joint one counts as soon as it may be appended: the leader has it in
+   * memory before any disk does.
    */
   deciders(index: number): (readonly (readonly number[])[])[] {
     const since = this.#since(index);
@@ -80,7 +84,10 @@ export class MembershipsChecker {
     this.#committedIndex = Math.max(this.#committedIndex, index);
   }
 
-  /** Memberships from the one in force at `index` on. One that only a minority has may be overwritten, so it is not in force yet. */
+  /**
+   * Memberships from the one in force at `index` on. One that only a minority has may be overwritten, so it is not in
+   * force yet.
+   */
   since(index: number): GroupMembership[] {
     return this.#since(index).map(({ membership }) => membership);
   }
@@ -91,7 +98,9 @@ export class MembershipsChecker {
   }
 
   #isKept({ index, checksum, membership }: Known): boolean {
-    return index === 0 || setsOf(membership).every((set) => this.#holders(index, checksum, set).length * 2 > set.length);
+    return (
+      index === 0 || setsOf(membership).every((set) => this.#holders(index, checksum, set).length * 2 > set.length)
+    );
   }
 
   #add(known: Known): void {
@@ -101,7 +110,10 @@ export class MembershipsChecker {
     this.#known.splice(isSame ? at : at + 1, isSame ? 1 : 0, known);
   }
 
-  /** Checks the sender of a vote, an acknowledgement or a leader's message: its id must not belong to another data directory. */
+  /**
+   * Checks the sender of a vote, an acknowledgement or a leader's message: its id must not belong to another data
+   * directory.
+   */
   speaks(replicaId: number, incarnation: string | null, what: string): void {
     if (incarnation === null || this.#undisputed.get(replicaId) === incarnation) return;
     const isOther = (member: GroupMembership['members'][number]): boolean =>
@@ -111,7 +123,9 @@ export class MembershipsChecker {
       return;
     }
     const named = this.since(this.#committedIndex).flatMap(({ voters, learners, outgoing, members }) =>
-      [...voters, ...learners, ...(outgoing ?? [])].includes(replicaId) ? members.filter((member) => member.replicaId === replicaId) : [],
+      [...voters, ...learners, ...(outgoing ?? [])].includes(replicaId)
+        ? members.filter((member) => member.replicaId === replicaId)
+        : [],
     );
     if (named.length === 0 || named.some((member) => member.incarnation === incarnation)) return;
     throw new Violation(
@@ -121,14 +135,18 @@ export class MembershipsChecker {
   }
 }
 
-const setsOf = ({ voters, outgoing }: GroupMembership): (readonly number[])[] => (outgoing === null ? [voters] : [voters, outgoing]);
+const setsOf = ({ voters, outgoing }: GroupMembership): (readonly number[])[] =>
+  outgoing === null ? [voters] : [voters, outgoing];
 
 function brokenStep(before: GroupMembership, next: GroupMembership): string | null {
   const same = (a: readonly number[], b: readonly number[]): boolean => [...a].sort().join() === [...b].sort().join();
   if (next.outgoing !== null) {
     if (before.outgoing !== null) return 'a joint one follows a joint one';
     if (!same(before.voters, next.outgoing)) return 'its outgoing voters are not those of the one before';
-    const moved = [...next.voters.filter((id) => !before.voters.includes(id)), ...before.voters.filter((id) => !next.voters.includes(id))];
+    const moved = [
+      ...next.voters.filter((id) => !before.voters.includes(id)),
+      ...before.voters.filter((id) => !next.voters.includes(id)),
+    ];
     return moved.length === 1 ? null : `${moved.length} voters change at once`;
   }
   return same(before.voters, next.voters) ? null : 'voters change without a joint membership between';

@@ -17,7 +17,11 @@ export interface OccurrencePage {
 }
 
 /** Reads from an offset, or from the first one that retention has left. */
-export async function readOccurrences(client: LedgerClient, queue: MessageQueue, from: number): Promise<OccurrencePage> {
+export async function readOccurrences(
+  client: LedgerClient,
+  queue: MessageQueue,
+  from: number,
+): Promise<OccurrencePage> {
   const reader = client.pullConsumer();
   const offset = Math.max(from, (await reader.range(queue)).minOffset);
   const { messages } = await reader.pull(queue, offset, { waitMs: 0 });
@@ -25,7 +29,10 @@ export async function readOccurrences(client: LedgerClient, queue: MessageQueue,
   return { offset: messages[0]?.offset ?? offset, stored };
 }
 
-/** Follows the queues of schedules: no due time twice, none early, none missing beyond the policy, and one queue for each schedule. */
+/**
+ * Follows the queues of schedules: no due time twice, none early, none missing beyond the policy, and one queue for
+ * each schedule.
+ */
 export class Occurrences {
   count = 0;
   /** By queue: the next offset. */
@@ -58,7 +65,8 @@ export class Occurrences {
     if (storeTimeMs < dueAtMs) return 'occurrence early';
     const last = this.#last.get(name);
     if (last === undefined || isExtra) return null;
-    // After its removal it is another schedule, which begins at the present. If the clocks were set back, that is before the last message.
+    // After its removal it is another schedule, which begins at the present. If the clocks were set back, that is
+    // before the last message.
     const isSetAgain = name === TOGGLED && previousDueAtMs === null;
     if (last.queue !== queue || (dueAtMs <= last.dueAtMs && !isSetAgain)) return 'occurrence twice';
     if (!last.isCut && !isSetAgain && previousDueAtMs !== last.dueAtMs) return 'occurrence missing';

@@ -2,8 +2,8 @@ import { PairMap } from './pair-map.ts';
 import { type QueueName, Violation } from './violation.ts';
 
 /**
- * Invariant: a group's committed offset never goes back. A fetch that began after a commit was acknowledged, or after another
- * fetch was answered, shows at least that offset.
+ * Invariant: a group's committed offset never goes back. A fetch that began after a commit was acknowledged, or after
+ * another fetch was answered, shows at least that offset.
  */
 export class OffsetBackChecker {
   readonly #floors = new PairMap<string, QueueName, number>();
@@ -18,7 +18,8 @@ export class OffsetBackChecker {
   }
 
   fetched(group: string, queue: QueueName, floor: number, offset: number): void {
-    if (offset < floor) throw new Violation('offset gone back', `group ${group}, ${queue}: ${offset} was read after ${floor}`);
+    if (offset < floor)
+      throw new Violation('offset gone back', `group ${group}, ${queue}: ${offset} was read after ${floor}`);
     this.committed(group, queue, offset);
   }
 }

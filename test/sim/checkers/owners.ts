@@ -7,8 +7,8 @@ interface Owners {
 }
 
 /**
- * Invariant: a queue never has two valid owners. Within a group, each epoch of a queue belongs to one member. After the broker has accepted
- * a request with a higher epoch, it rejects requests that begin later with a lower one.
+ * Invariant: a queue never has two valid owners. Within a group, each epoch of a queue belongs to one member. After the
+ * broker has accepted a request with a higher epoch, it rejects requests that begin later with a lower one.
  */
 export class OwnersChecker {
   readonly #owners = new PairMap<string, QueueName, Owners>();

@@ -8,11 +8,12 @@ export interface Ranked {
 const keyOf = ({ brokerName, queueId, offset }: Ranked): string => `${brokerName}/${queueId}@${offset}`;
 
 /**
- * Checks that no pop passes over a higher priority that was visible and free, for a group with one consumer that asks for one thing at a
- * time. A message is certainly free if it was stored or returned before the pop began. A request without an answer may have taken any
- * message, so nothing is certain about those whose send began before it ended.
+ * Checks that no pop passes over a higher priority that was visible and free, for a group with one consumer that asks
+ * for one thing at a time. A message is certainly free if it was stored or returned before the pop began. A request
+ * without an answer may have taken any message, so nothing is certain about those whose send began before it ended.
  *
- * A message that was passed over counts only when it comes later: retention may have deleted it. Times are any numbers that grow.
+ * A message that was passed over counts only when it comes later: retention may have deleted it. Times are any numbers
+ * that grow.
  */
 export class PriorityOrder<Note> {
   readonly #free = new Map<string, { readonly message: Ranked; readonly since: number }>();

@@ -17,7 +17,10 @@ export class ProgressChecker {
   saw(replicaId: number, view: ReplicaView): void {
     const before = this.#views.get(replicaId);
     if (view.appliedIndex > view.commitIndex) {
-      throw new Violation('went back', `replica ${replicaId} applied ${view.appliedIndex}, committed is ${view.commitIndex}`);
+      throw new Violation(
+        'went back',
+        `replica ${replicaId} applied ${view.appliedIndex}, committed is ${view.commitIndex}`,
+      );
     }
     if (before !== undefined) {
       for (const what of ['term', 'commitIndex', 'appliedIndex'] as const) {
@@ -28,7 +31,10 @@ export class ProgressChecker {
     this.#views.set(replicaId, view);
   }
 
-  /** The next life starts from the data on disk. @param durableTerm term that was durable; the replica has sent no later one */
+  /**
+   * The next life starts from the data on disk.
+   * @param durableTerm term that was durable; the replica has sent no later one
+   */
   restarted(replicaId: number, durableTerm: number): void {
     this.#views.set(replicaId, { term: durableTerm, commitIndex: 0, appliedIndex: 0 });
   }

@@ -9,7 +9,10 @@ export class ReadersChecker {
     const before = this.#seen.get(seen.queue, seen.offset);
     if (before === undefined) this.#seen.set(seen.queue, seen.offset, seen);
     else if (before.fingerprint !== seen.fingerprint || before.identity !== seen.identity) {
-      throw new Violation('readers disagree', `${placeOf(seen)}: ${before.identity} for one, ${seen.identity} for another`);
+      throw new Violation(
+        'readers disagree',
+        `${placeOf(seen)}: ${before.identity} for one, ${seen.identity} for another`,
+      );
     }
   }
 

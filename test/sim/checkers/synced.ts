@@ -13,7 +13,10 @@ export interface DurableView {
   batchesWith(batch: Uint8Array): readonly number[];
 }
 
-/** Invariant: acknowledgements, votes and append responses are sent only after the data they refer to is on stable storage. */
+/**
+ * Invariant: acknowledgements, votes and append responses are sent only after the data they refer to is on stable
+ * storage.
+ */
 export class SyncedChecker {
   readonly #view: DurableView;
 
@@ -24,7 +27,10 @@ export class SyncedChecker {
   appendResponse(replicaId: number, term: number, lastIndex: number): void {
     const durable = this.#view.durableIndex(replicaId, lastIndex);
     if (durable < lastIndex) {
-      throw new Violation('not synced', `replica ${replicaId} acknowledges up to index ${lastIndex}, its disk holds up to ${durable}`);
+      throw new Violation(
+        'not synced',
+        `replica ${replicaId} acknowledges up to index ${lastIndex}, its disk holds up to ${durable}`,
+      );
     }
     this.#term(replicaId, term, 'an append response');
   }
@@ -76,6 +82,9 @@ export class SyncedChecker {
   #term(replicaId: number, term: number, what: string): void {
     const durable = this.#view.durableTerm(replicaId);
     if (durable.term < term)
-      throw new Violation('not synced', `replica ${replicaId} speaks ${what} in term ${term}, its disk says ${durable.term}`);
+      throw new Violation(
+        'not synced',
+        `replica ${replicaId} speaks ${what} in term ${term}, its disk says ${durable.term}`,
+      );
   }
 }

@@ -4,7 +4,10 @@ import type { TopicDescription } from '../../../src/protocol/operations/topics.t
 import { Op, type RequestBody } from '../../../src/protocol/operations.ts';
 import { Violation } from './violation.ts';
 
-/** One incarnation of a topic at one broker group. Times are values of a counter that grows with each request and response. */
+/**
+ * One incarnation of a topic at one broker group. Times are values of a counter that grows with each request and
+ * response.
+ */
 interface Life {
   readonly name: string;
   readonly topicId: number;
@@ -16,20 +19,25 @@ interface Life {
   readonly bodies: Map<number, string>;
   /** When it was first known to be deleted; infinity if it was not. */
   goneAt: number;
-  /** A creation was pending when it was deleted, or was requested later, at any group. That creates it again in all groups. */
+  /**
+   * A creation was pending when it was deleted, or was requested later, at any group. That creates it again in all
+   * groups.
+   */
   madeLate: boolean;
 }
 
 /**
- * Invariant (docs/guarantees.md, Administration), for each broker group: every later request sees a change. A created topic is listed until
- * its deletion is requested. Its version never goes back, its number of queues never decreases, and a version never has two different
- * contents. A deleted incarnation never comes back, even if requests arrive late.
+ * Invariant (docs/guarantees.md, Administration), for each broker group: every later request sees a change. A created
+ * topic is listed until its deletion is requested. Its version never goes back, its number of queues never decreases,
+ * and a version never has two different contents. A deleted incarnation never comes back, even if requests arrive late.
  */
 export class TopicsChecker {
   readonly #lives = new Map<string, Map<number, Life>>();
   /** `name incarnation`: its deletion was requested, at any group. */
   readonly #endAsked = new Set<string>();
-  /** `group name`: number of unanswered deletions that name no incarnation. They may delete one that is created later. */
+  /**
+   * `group name`: number of unanswered deletions that name no incarnation. They may delete one that is created later.
+   */
   readonly #namelessEnds = new Map<string, number>();
   /** `name incarnation`: number of unanswered creations, at all groups. */
   readonly #makes = new Map<string, number>();
@@ -41,7 +49,8 @@ export class TopicsChecker {
     if (request.op === Op.topicDelete) {
       const key = `${group} ${request.body.topic}`;
       this.#namelessEnds.set(key, (this.#namelessEnds.get(key) ?? 0) + 1);
-      for (const { topicId } of this.#of(group, request.body.topic)) this.#endAsked.add(`${request.body.topic} ${topicId}`);
+      for (const { topicId } of this.#of(group, request.body.topic))
+        this.#endAsked.add(`${request.body.topic} ${topicId}`);
     } else if (request.op === Op.topicPut) {
       const put = request.body;
       if (put.deleted || queuesAt(put, group) === 0) this.#endAsked.add(`${put.topic} ${put.topicId}`);
@@ -107,7 +116,11 @@ export class TopicsChecker {
     }
     const last = life.floors.at(-1) ?? { version: 0, queues: 0 };
     if (version > last.version || queues > last.queues) {
-      life.floors.push({ at: this.#now, version: Math.max(version, last.version), queues: Math.max(queues, last.queues) });
+      life.floors.push({
+        at: this.#now,
+        version: Math.max(version, last.version),
+        queues: Math.max(queues, last.queues),
+      });
     }
     return life;
   }
@@ -119,7 +132,10 @@ export class TopicsChecker {
       for (const { topicId, since, madeLate } of this.#of(group, name)) {
         if (since > begun || madeLate || this.mayEnd(group, name, topicId)) continue;
         if (!topics.some((topic) => topic.topic === name && topic.topicId === topicId))
-          throw new Violation('topic lost', `${name} (${topicId}) was made at ${group}, nobody deleted it, and it is not listed`);
+          throw new Violation(
+            'topic lost',
+            `${name} (${topicId}) was made at ${group}, nobody deleted it, and it is not listed`,
+          );
       }
     }
   }
@@ -132,8 +148,10 @@ export class TopicsChecker {
       throw new Violation('topic came back', `${what} was deleted, and is listed`);
     const floor = before?.floors.findLast(({ at }) => at <= begun);
     if (floor !== undefined && before?.madeLate === false) {
-      if (version < floor.version) throw new Violation('topic went back', `${what}: version ${version} after ${floor.version}`);
-      if (queues.length < floor.queues) throw new Violation('topic went back', `${what}: ${queues.length} queues after ${floor.queues}`);
+      if (version < floor.version)
+        throw new Violation('topic went back', `${what}: version ${version} after ${floor.version}`);
+      if (queues.length < floor.queues)
+        throw new Violation('topic went back', `${what}: ${queues.length} queues after ${floor.queues}`);
     }
     const life = this.#alive(group, topic, queues.length);
     const body = JSON.stringify([perm, placement, replication]);
@@ -147,7 +165,9 @@ export class TopicsChecker {
   }
 
   #namesAt(group: string): string[] {
-    return [...this.#lives.keys()].filter((key) => key.startsWith(`${group} `)).map((key) => key.slice(group.length + 1));
+    return [...this.#lives.keys()]
+      .filter((key) => key.startsWith(`${group} `))
+      .map((key) => key.slice(group.length + 1));
   }
 
   /** Whether the deletion of this incarnation was requested, or an unanswered deletion may affect it. */
@@ -155,9 +175,14 @@ export class TopicsChecker {
     return this.#endAsked.has(`${name} ${topicId}`) || (this.#namelessEnds.get(`${group} ${name}`) ?? 0) > 0;
   }
 
-  /** The incarnation of that name that certainly exists now, so that the group stores messages in it; null if that is not certain. */
+  /**
+   * The incarnation of that name that certainly exists now, so that the group stores messages in it; null if that is
+   * not certain.
+   */
   certain(group: string, name: string): number | null {
-    const living = this.#of(group, name).filter(({ topicId, madeLate }) => !madeLate && !this.mayEnd(group, name, topicId));
+    const living = this.#of(group, name).filter(
+      ({ topicId, madeLate }) => !madeLate && !this.mayEnd(group, name, topicId),
+    );
     return living.length === 1 ? (living[0] as Life).topicId : null;
   }
 }

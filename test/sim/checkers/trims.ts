@@ -1,4 +1,7 @@
-/** Invariant: after a trim, no queue begins with a message of a deleted segment. The checker keeps its own note for every segment. */
+/**
+ * Invariant: after a trim, no queue begins with a message of a deleted segment. The checker keeps its own note for
+ * every segment.
+ */
 
 import type { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
 import { Violation } from './violation.ts';
@@ -20,7 +23,10 @@ export class TrimChecker {
     this.#watched.add(state);
     const onSegmentStart = state.onSegmentStart.bind(state);
     state.onSegmentStart = (base) => {
-      this.#notes.set(base, new Map(state.topics.all().map(({ id, queues }) => [id, queues.map(({ nextOffset }) => nextOffset)])));
+      this.#notes.set(
+        base,
+        new Map(state.topics.all().map(({ id, queues }) => [id, queues.map(({ nextOffset }) => nextOffset)])),
+      );
       onSegmentStart(base);
     };
     const apply = state.apply.bind(state);

@@ -12,9 +12,13 @@ export class Violation extends Error {
 /** `brokerName/topic/queueId`. */
 export type QueueName = string;
 
-export const queueName = (brokerName: string, topic: string, queueId: number): QueueName => `${brokerName}/${topic}/${queueId}`;
+export const queueName = (brokerName: string, topic: string, queueId: number): QueueName =>
+  `${brokerName}/${topic}/${queueId}`;
 
-/** A message as a reader got it from an offset. `identity`: its message id; `fingerprint`: a hash over the whole message. */
+/**
+ * A message as a reader got it from an offset. `identity`: its message id; `fingerprint`: a hash over the whole
+ * message.
+ */
 export interface Seen {
   readonly queue: QueueName;
   readonly offset: number;

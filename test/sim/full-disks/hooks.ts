@@ -1,6 +1,7 @@
 /**
- * The busy job queue of `scenario.ts`. Two groups finish its large jobs at once, but the small jobs of some customers fail, and wait for
- * their retry until the run ends. One group keeps results. The other keeps the order of keys, so further jobs wait behind its failed ones.
+ * The busy job queue of `scenario.ts`. Two groups finish its large jobs at once, but the small jobs of some customers
+ * fail, and wait for their retry until the run ends. One group keeps results. The other keeps the order of keys, so
+ * further jobs wait behind its failed ones.
  */
 
 import type { LedgerClient } from '../../../src/client/ledger-client.ts';
@@ -16,7 +17,12 @@ type Group = (typeof GROUPS)[number];
 
 /** Longer than a run's traffic. */
 export const RETRY_MS = 2 * 3_600_000;
-export const LATE_RETRIES = { retryBackoffBaseMs: RETRY_MS, retryBackoffCapMs: RETRY_MS, retryJitter: false, onError: () => {} };
+export const LATE_RETRIES = {
+  retryBackoffBaseMs: RETRY_MS,
+  retryBackoffCapMs: RETRY_MS,
+  retryJitter: false,
+  onError: () => {},
+};
 /** With their overhead, they take less than a fiftieth of a segment. */
 const MAX_WAITING = 24;
 const WAITING_BYTES = 4;
@@ -45,7 +51,9 @@ export class Hooks {
     const queue = client.jobs<Uint8Array>(HOOKS, { producer: { compressType: 'none' } });
     const handler = (job: Job): void => void this.#handle(AUDIT, job);
     await insist(io, () => queue.work((job) => this.#handle(HOOKS, job), LATE_RETRIES));
-    await insist(io, () => client.popConsumer({ ...LATE_RETRIES, group: AUDIT, topic: HOOKS, ordered: 'key', handler }).start());
+    await insist(io, () =>
+      client.popConsumer({ ...LATE_RETRIES, group: AUDIT, topic: HOOKS, ordered: 'key', handler }).start(),
+    );
 
     return async (body) => {
       if (this.#sent < MAX_WAITING && (this.#sent < 2 * GROUPS.length || this.#prng.chance(0.1))) {
@@ -64,7 +72,10 @@ export class Hooks {
     return 'r'.repeat(this.#resultBytes);
   }
 
-  /** Moves a group back over the gaps. All retained jobs are its backlog then, which exceeds the rule until it has repeated them. */
+  /**
+   * Moves a group back over the gaps. All retained jobs are its backlog then, which exceeds the rule until it has
+   * repeated them.
+   */
   async reset(client: LedgerClient, io: Io): Promise<void> {
     const group = this.#prng.pick(GROUPS);
     await insist(io, () => client.admin().resetOffsets(group, HOOKS, 'first'));
@@ -78,7 +89,8 @@ export class Hooks {
     await this.#untilLag(client, io, 0);
     for (const group of GROUPS) {
       const lost = [...this.#confirmed].filter((id) => !this.#finished[group].has(id));
-      if (lost.length > 0) throw new Violation('backlog deleted', `${group} has no lag, but never finished ${lost.join()}`);
+      if (lost.length > 0)
+        throw new Violation('backlog deleted', `${group} has no lag, but never finished ${lost.join()}`);
     }
   }
 

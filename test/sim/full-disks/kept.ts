@@ -1,6 +1,6 @@
 /**
- * Every state in which a message must be kept, in every shape of batch. Each has a topic and a group of its name. The messages with the tag
- * `kept` reach that state, and the others of their batch end at once.
+ * Every state in which a message must be kept, in every shape of batch. Each has a topic and a group of its name. The
+ * messages with the tag `kept` reach that state, and the others of their batch end at once.
  */
 
 import type { LedgerClient } from '../../../src/client/ledger-client.ts';
@@ -73,7 +73,12 @@ export class Kept {
   readonly #transactions: string[] = [];
   #drafts = 0;
 
-  constructor(prng: Prng, state: State, shape = prng.pick(SHAPES), keptShare = prng.pick([1 / 32, 1 / 32, 1 / 4, 0.6])) {
+  constructor(
+    prng: Prng,
+    state: State,
+    shape = prng.pick(SHAPES),
+    keptShare = prng.pick([1 / 32, 1 / 32, 1 / 4, 0.6]),
+  ) {
     this.#prng = prng;
     this.state = state;
     this.#shape = shape;
@@ -97,9 +102,11 @@ export class Kept {
     const { state: topic } = this;
     const admin = client.admin();
     await insist(io, () => admin.createTopic(topic, { queues: 1 }));
-    if (topic === 'extended') await insist(io, () => admin.setRetention(topic, { retentionMs: 2 * REMINDER_MS, maxBytes: 2 ** 30 }));
+    if (topic === 'extended')
+      await insist(io, () => admin.setRetention(topic, { retentionMs: 2 * REMINDER_MS, maxBytes: 2 ** 30 }));
     else await insist(io, () => admin.resetOffsets(topic, topic, 'first'));
-    if (!['delayed', 'cancelled', 'open', 'extended'].includes(topic)) await this.#consume(client, io, (...args) => this.#fail(...args));
+    if (!['delayed', 'cancelled', 'open', 'extended'].includes(topic))
+      await this.#consume(client, io, (...args) => this.#fail(...args));
 
     const send = await this.#sender(client, io);
     return async () => {
@@ -128,11 +135,14 @@ export class Kept {
   /** @returns a function that sends messages, and returns their ids */
   async #sender(client: LedgerClient, io: Io): Promise<(drafts: readonly Draft[]) => Promise<string[]>> {
     const { state: topic } = this;
-    const options = this.#shape === 'compressed' ? { compressMsgBodyOverHowmuch: 1 } : { compressType: 'none' as const };
+    const options =
+      this.#shape === 'compressed' ? { compressMsgBodyOverHowmuch: 1 } : { compressType: 'none' as const };
     if (topic === 'open') {
       const producer = client.transactionProducer({ ...options, group: topic, checkLocalTransaction: () => 'unknown' });
       const begin = async (draft: Draft): Promise<string> => {
-        const sent = await producer.sendInTransaction({ ...draft, topic }, () => 'unknown', { checkImmunityTimeInSeconds: 72 * 3_600 });
+        const sent = await producer.sendInTransaction({ ...draft, topic }, () => 'unknown', {
+          checkImmunityTimeInSeconds: 72 * 3_600,
+        });
         this.#transactions.push(sent.transactionId);
         return sent.msgId;
       };
@@ -140,7 +150,8 @@ export class Kept {
     }
     if (this.#isStream || topic === 'extended') {
       const producer = client.producer(options);
-      return async (drafts) => (await producer.sendBatch(drafts.map((draft) => ({ ...draft, topic })))).map(({ msgId }) => msgId);
+      return async (drafts) =>
+        (await producer.sendBatch(drafts.map((draft) => ({ ...draft, topic })))).map(({ msgId }) => msgId);
     }
 
     const queue = client.jobs<Uint8Array>(topic, { producer: options });
@@ -151,7 +162,9 @@ export class Kept {
       return topic === 'delayed' || topic === 'cancelled' ? { delayMs: REMINDER_MS } : {};
     };
     return async (drafts) => {
-      const ids = (await queue.addMany(drafts.map((draft) => ({ ...draft, ...fieldsOf(draft) })))).map(({ msgId }) => msgId);
+      const ids = (await queue.addMany(drafts.map((draft) => ({ ...draft, ...fieldsOf(draft) })))).map(
+        ({ msgId }) => msgId,
+      );
       const unwanted = ids.filter((_, i) => topic === 'cancelled' && drafts[i]?.tag === 'other');
       await Promise.all(unwanted.map((id) => client.admin().cancelDelayed(id, topic)));
       for (const id of unwanted) this.#cancelled.add(id);
@@ -175,20 +188,29 @@ export class Kept {
     return { body: new Uint8Array(words.buffer), tag, keys: [key] };
   }
 
-  async #consume(client: LedgerClient, io: Io, handler: (message: ReceivedMessage, context: Context) => void): Promise<void> {
+  async #consume(
+    client: LedgerClient,
+    io: Io,
+    handler: (message: ReceivedMessage, context: Context) => void,
+  ): Promise<void> {
     const { state: topic } = this;
     if (this.#isStream || topic === 'extended') {
-      await insist(io, () => client.consumer({ group: topic, topic, consumeFromWhere: 'first', handler, onError: () => {} }).start());
+      await insist(io, () =>
+        client.consumer({ group: topic, topic, consumeFromWhere: 'first', handler, onError: () => {} }).start(),
+      );
       return;
     }
     const order = topic === 'waiting' ? { ordered: 'key' as const } : {};
-    await insist(io, () => client.jobs<Uint8Array>(topic).work(handler, { ...LATE_RETRIES, ...order, concurrency: 64 }));
+    await insist(io, () =>
+      client.jobs<Uint8Array>(topic).work(handler, { ...LATE_RETRIES, ...order, concurrency: 64 }),
+    );
   }
 
   #fail({ tag, keys }: ReceivedMessage, context: Context): void {
     this.#unseen.delete(keys[0] as string);
     if (tag !== 'kept') return;
-    if (this.state === 'sleeping') throw new Violation('delivered early', `${keys[0]} ran before the job that it waits for`);
+    if (this.state === 'sleeping')
+      throw new Violation('delivered early', `${keys[0]} ran before the job that it waits for`);
     if (this.state === 'stream-retrying') context.delayLevelWhenNextConsume = LAST_DELAY_LEVEL;
     throw this.#dies ? new NonRetryableError(REASON) : new Error('the customer is down');
   }
@@ -197,7 +219,9 @@ export class Kept {
   async commit(client: LedgerClient, io: Io): Promise<void> {
     while (this.#transactions.length > 0)
       await Promise.all(
-        this.#transactions.splice(0, BATCH_MESSAGES).map((id) => insist(io, () => client.admin().endTransaction(id, 'commit'))),
+        this.#transactions
+          .splice(0, BATCH_MESSAGES)
+          .map((id) => insist(io, () => client.admin().endTransaction(id, 'commit'))),
       );
   }
 
@@ -211,7 +235,8 @@ export class Kept {
     while (this.#owed.size > 0) {
       await sleep(io, 200);
       for (const message of arrived.splice(0)) {
-        if (this.#cancelled.has(message.msgId)) throw new Violation('fabricated', `${this.name}: ${message.msgId} was cancelled`);
+        if (this.#cancelled.has(message.msgId))
+          throw new Violation('fabricated', `${this.name}: ${message.msgId} was cancelled`);
         this.#compare(message);
         this.#owed.delete(message.msgId);
       }
@@ -233,15 +258,26 @@ export class Kept {
     for (const [id] of this.#owed) {
       const queue = client.jobs(this.state);
       const found = await queue.get(id);
-      if (found?.state !== 'deadLetter' || !found.reason?.includes(REASON) || !this.#compare(found.message) || !(await queue.retry(id)))
-        throw new Violation('backlog deleted', `${this.name}: the oldest letter is ${found?.state}, or cannot be retried`);
+      if (
+        found?.state !== 'deadLetter' ||
+        !found.reason?.includes(REASON) ||
+        !this.#compare(found.message) ||
+        !(await queue.retry(id))
+      )
+        throw new Violation(
+          'backlog deleted',
+          `${this.name}: the oldest letter is ${found?.state}, or cannot be retried`,
+        );
     }
   }
 
   /** @returns whether the message is owed @throws Violation */
   #compare({ msgId, body, tag, keys }: ReceivedMessage): boolean {
     const draft = this.#owed.get(msgId);
-    if (draft !== undefined && (Buffer.compare(draft.body, body) !== 0 || draft.tag !== tag || draft.keys[0] !== keys[0]))
+    if (
+      draft !== undefined &&
+      (Buffer.compare(draft.body, body) !== 0 || draft.tag !== tag || draft.keys[0] !== keys[0])
+    )
       throw new Violation('fabricated', `${this.name}: ${msgId} has another body, tag or key`);
     return draft !== undefined;
   }

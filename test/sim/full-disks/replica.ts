@@ -30,7 +30,8 @@ export class SmallReplica {
     this.config = { ...config, segmentBytes: SEGMENT_BYTES, snapshotIntervalBytes: SEGMENT_BYTES };
     this.#store = store;
     this.#fail = fail;
-    // The ring cannot shrink with the segments. It would be as large as the reserve, of which it takes at most a 32nd on real disks.
+    // The ring cannot shrink with the segments. It would be as large as the reserve, of which it takes at most a 32nd
+    // on real disks.
     process.disk.takesNoSpace = (path) => path.startsWith(RING);
   }
 
@@ -62,12 +63,22 @@ export class SmallReplica {
   }
 
   async #run(io: Io, onState: (state: BrokerStateMachine) => void): Promise<never> {
-    const archive = this.#store && { archiveStore: this.#store.of(io), archiveKeys: KEYS, archiveChunkBytes: CHUNK_BYTES };
+    const archive = this.#store && {
+      archiveStore: this.#store.of(io),
+      archiveKeys: KEYS,
+      archiveChunkBytes: CHUNK_BYTES,
+    };
     const onEvent = (name: string): void => {
       if (name === 'recovered' && this.state !== null) onState(this.state);
     };
     for (;;) {
-      const options = { ...simulatedOptions(io, this.config), fillScale: SCALE, indexFileSizes: INDEX_SIZES, ...archive, onEvent };
+      const options = {
+        ...simulatedOptions(io, this.config),
+        fillScale: SCALE,
+        indexFileSizes: INDEX_SIZES,
+        ...archive,
+        onEvent,
+      };
       const server = new Server(this.config, io, options);
       this.#server = server;
       await server.start();

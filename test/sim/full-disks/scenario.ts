@@ -1,13 +1,15 @@
 /**
- * Invariant: a full disk is never final. A seed draws small and unequal disks, and what fills them. The operator does only what the refusal
- * of a send advises. Sends must then resume for longer than the disks hold, every replica must return, and no job or reminder may be lost.
+ * Invariant: a full disk is never final. A seed draws small and unequal disks, and what fills them. The operator does
+ * only what the refusal of a send advises. Sends must then resume for longer than the disks hold, every replica must
+ * return, and no job or reminder may be lost.
  *
- * Other seeds check the manual's rule for sizing: while all that must be kept fits into its share of the volume, sends go on without an
- * operator. They draw volumes from the smallest allowed one on, and backlogs of more single sends than the state has units. No send
- * of a producer that is slower than the copying may fail.
+ * Other seeds check the manual's rule for sizing: while all that must be kept fits into its share of the volume, sends
+ * go on without an operator. They draw volumes from the smallest allowed one on, and backlogs of more single sends than
+ * the state has units. No send of a producer that is slower than the copying may fail.
  *
- * Both kinds draw a job queue with waiting retries, results and resets (`hooks.ts`), and invoices with an extended retention. A third kind
- * checks the same rule for every state in which a message must be kept, and for every way to send it (`kept.ts`).
+ * Both kinds draw a job queue with waiting retries, results and resets (`hooks.ts`), and invoices with an extended
+ * retention. A third kind checks the same rule for every state in which a message must be kept, and for every way to
+ * send it (`kept.ts`).
  *
  * Half of all seeds have a standby with equal disks (`standby.ts`).
  */
@@ -57,7 +59,10 @@ const KEPT_SHARES = [
 const IMPORT_QUEUES = 4;
 /** By line of the rule. From 10 segments on, the largest backlog that it allows has more single sends. */
 const RETAINED_UNITS = [256, 256, 512] as const;
-/** A send in each lane goes into one block of the log. The segments of `text` are compressed, so they are smaller than their copies. */
+/**
+ * A send in each lane goes into one block of the log. The segments of `text` are compressed, so they are smaller than
+ * their copies.
+ */
 export const IMPORTS = {
   large: { lanes: 1, bodyBytes: 3_700, randomShare: 1 },
   small: { lanes: IMPORT_QUEUES, bodyBytes: 800, randomShare: 1 },
@@ -92,11 +97,16 @@ class Run {
     await this.hooks?.setUp(client, io);
   }
 
-  /** Sends so many bytes to a topic whose retention outlasts the run. It may have workers, which finish all invoices but the first. */
+  /**
+   * Sends so many bytes to a topic whose retention outlasts the run. It may have workers, which finish all invoices but
+   * the first.
+   */
   async invoice(client: LedgerClient, io: Io, bytes: number): Promise<void> {
     if (bytes === 0) return;
     await insist(io, () => client.admin().createTopic('invoices', { queues: 1 }));
-    await insist(io, () => client.admin().setRetention('invoices', { retentionMs: 2 * REMINDER_MS, maxBytes: 2 ** 30 }));
+    await insist(io, () =>
+      client.admin().setRetention('invoices', { retentionMs: 2 * REMINDER_MS, maxBytes: 2 ** 30 }),
+    );
     const producer = producerOf(client);
     for (let left = Math.floor(bytes / (INVOICE_BYTES + OVERHEAD_BYTES)); left > 0; left--)
       await producer.send(this.#message('invoices', INVOICE_BYTES));
@@ -118,7 +128,9 @@ class Run {
       const handler = (): void => {
         throw new Error('the handler fails');
       };
-      await insist(io, () => client.popConsumer({ group: topic, topic, maxAttempts: 1, handler, onError: () => {} }).start());
+      await insist(io, () =>
+        client.popConsumer({ group: topic, topic, maxAttempts: 1, handler, onError: () => {} }).start(),
+      );
     }
     const producer = producerOf(client);
     for (let n = 0; n < segments * LARGE_PER_SEGMENT; n++) {
@@ -139,7 +151,10 @@ class Run {
     }
   }
 
-  /** Sends so many bytes that must be kept: an import that no worker takes, and perhaps reminders. Events may lie between them. */
+  /**
+   * Sends so many bytes that must be kept: an import that no worker takes, and perhaps reminders. Events may lie
+   * between them.
+   */
   async keep(client: LedgerClient, io: Io, bytes: number, chosen?: Import): Promise<void> {
     const prng = this.#prng;
     const producer = producerOf(client);
@@ -147,14 +162,25 @@ class Run {
     const { lanes, bodyBytes, randomShare } = chosen ?? prng.pick(Object.values(IMPORTS));
     for (let left = Math.floor(bytes / (lanes * (bodyBytes + OVERHEAD_BYTES))); left > 0; left--) {
       const topic = prng.chance(reminderShare) ? 'reminders' : 'import';
-      await Promise.all(Array.from({ length: lanes }, () => this.#sendKept(producer, io, topic, bodyBytes, randomShare)));
+      await Promise.all(
+        Array.from({ length: lanes }, () => this.#sendKept(producer, io, topic, bodyBytes, randomShare)),
+      );
       await this.#slowDown(io, lanes * (bodyBytes + OVERHEAD_BYTES));
       if (prng.chance(eventShare / 4)) await this.#sendLarge(client, io, 1, producer);
     }
   }
 
-  async #sendKept(producer: Producer, io: Io, topic: 'reminders' | 'import', bytes: number, randomShare: number): Promise<void> {
-    const message = { ...this.#message(topic, bytes, randomShare), ...(topic === 'reminders' && { delayMs: REMINDER_MS }) };
+  async #sendKept(
+    producer: Producer,
+    io: Io,
+    topic: 'reminders' | 'import',
+    bytes: number,
+    randomShare: number,
+  ): Promise<void> {
+    const message = {
+      ...this.#message(topic, bytes, randomShare),
+      ...(topic === 'reminders' && { delayMs: REMINDER_MS }),
+    };
     for (const endMs = io.clock.monotonicMs() + PATIENCES_MS[this.#pace]; ; await sleep(io, 500)) {
       const sent = await producer.send(message).catch(refusalOf);
       if (typeof sent !== 'string') return void this.owed[topic].add(sent.msgId);
@@ -162,15 +188,26 @@ class Run {
     }
   }
 
-  /** Sends until each state has its part of `keptBytes` by the rule, the snapshots have their part, or `maxBytes` are written. */
-  async keepAll(client: LedgerClient, io: Io, all: readonly Kept[], keptBytes: number, maxBytes: number): Promise<void> {
+  /**
+   * Sends until each state has its part of `keptBytes` by the rule, the snapshots have their part, or `maxBytes` are
+   * written.
+   */
+  async keepAll(
+    client: LedgerClient,
+    io: Io,
+    all: readonly Kept[],
+    keptBytes: number,
+    maxBytes: number,
+  ): Promise<void> {
     const senders = [];
-    for (const kept of all) senders.push({ kept, send: await kept.start(client, io), leftBytes: keptBytes / all.length });
+    for (const kept of all)
+      senders.push({ kept, send: await kept.start(client, io), leftBytes: keptBytes / all.length });
     for (let writtenBytes = 0, snapshotBytes = 0; writtenBytes < maxBytes && snapshotBytes < SEGMENT_BYTES / 3; ) {
       const sender = senders.reduce((a, b) => (b.leftBytes > a.leftBytes ? b : a));
       if (sender.leftBytes < MAX_COUNTED_BYTES) break;
       const sent = await sender.send().catch(refusalOf);
-      if (typeof sent === 'string') throw new Violation('full for good', `within the rule, with ${all.map(({ name }) => name)}: ${sent}`);
+      if (typeof sent === 'string')
+        throw new Violation('full for good', `within the rule, with ${all.map(({ name }) => name)}: ${sent}`);
       sender.leftBytes -= sent.countedBytes;
       snapshotBytes += sent.snapshotBytes;
       writtenBytes += sent.writtenBytes;
@@ -199,7 +236,8 @@ class Run {
     for (let left = Math.ceil(count); left > 0; ) {
       const message = this.#message('events', LARGE_BYTES);
       const sent = await (addHook?.(message.body) ?? producer.send(message)).catch(refusalOf);
-      if (typeof sent === 'string' || left % 4 === 1) await client.admin().resetOffsets('events', 'events', 'last').catch(refusalOf);
+      if (typeof sent === 'string' || left % 4 === 1)
+        await client.admin().resetOffsets('events', 'events', 'last').catch(refusalOf);
       if (typeof sent !== 'string') [left, takenMs] = [left - 1, io.clock.monotonicMs()];
       else if (io.clock.monotonicMs() - takenMs >= PATIENCES_MS[this.#pace]) throw new Violation('full for good', sent);
       else await this.#follow(client, sent).catch(refusalOf);
@@ -223,12 +261,16 @@ class Run {
     if (!refusal.includes('consumer group jobs has not finished') || this.#hasWorker) return;
     this.#hasWorker = true;
     const handler = ({ msgId }: { readonly msgId: string }): void => void this.owed.jobs.delete(msgId);
-    await client.popConsumer({ group: 'jobs', topic: 'jobs', concurrency: 1, maxMessages: 1, handler, onError: () => {} }).start();
+    await client
+      .popConsumer({ group: 'jobs', topic: 'jobs', concurrency: 1, maxMessages: 1, handler, onError: () => {} })
+      .start();
   }
 
   async finish(client: LedgerClient, io: Io, topic: keyof Run['owed']): Promise<void> {
     const handler = ({ msgId }: { readonly msgId: string }): void => void this.owed[topic].delete(msgId);
-    await insist(io, () => client.popConsumer({ group: topic, topic, concurrency: 64, handler, onError: () => {} }).start());
+    await insist(io, () =>
+      client.popConsumer({ group: topic, topic, concurrency: 64, handler, onError: () => {} }).start(),
+    );
     while (this.owed[topic].size > 0) await sleep(io, 200);
   }
 
@@ -242,7 +284,8 @@ class Run {
 
 type Producer = ReturnType<LedgerClient['producer']>;
 
-const producerOf = (client: LedgerClient): Producer => client.producer({ compressType: 'none', deliveryTimeoutMs: 3_000 });
+const producerOf = (client: LedgerClient): Producer =>
+  client.producer({ compressType: 'none', deliveryTimeoutMs: 3_000 });
 
 function refusalOf(error: unknown): string {
   if (error instanceof LedgerError) return error.message;
@@ -264,7 +307,8 @@ export async function workInReserve(seed: number, freeSegments: number): Promise
   const run = new Run(group, new Prng(seed));
   await group.act('the set-up', PHASE_MS, (client, io) => run.setUp(client, io));
   // Behind reminders, the worker has to write more than a segment before a trim pays.
-  for (const load of ['reminders', 'peak'] as const) await group.act(load, PHASE_MS, (client, io) => run.load(client, io, load));
+  for (const load of ['reminders', 'peak'] as const)
+    await group.act(load, PHASE_MS, (client, io) => run.load(client, io, load));
   await group.act('retention does what it can', PHASE_MS, (_, io) => sleep(io, PAUSE_MS));
   group.leaveFree(freeSegments);
   await group.act('sends resume', PHASE_MS, (client, io) => run.traffic(client, io, 1));
@@ -282,7 +326,8 @@ export async function upgradeFullStandby(seed: number, plantBug: () => () => voi
   const removeBug = plantBug();
   const failure = await group.resumeStandby().catch((error: Error) => error);
   removeBug();
-  if (!failure?.message.includes('is full')) throw new Violation('not live', `the standby was to fill its disk: ${failure}`);
+  if (!failure?.message.includes('is full'))
+    throw new Violation('not live', `the standby was to fill its disk: ${failure}`);
 
   group.pauseStandby();
   await group.promoteStandby(true);
@@ -314,7 +359,10 @@ interface Chosen {
   readonly kept?: readonly [State, Shape, number];
 }
 
-/** @param line of KEPT_SHARES @returns a group whose smallest volume has `size` segments, and what the rule lets it keep */
+/**
+ * @param line of KEPT_SHARES
+ * @returns a group whose smallest volume has `size` segments, and what the rule lets it keep
+ */
 function groupWithinRule(seed: number, prng: Prng, line: number, hasStandby = false) {
   const [least, share] = KEPT_SHARES[line] as (typeof KEPT_SHARES)[number];
   const size = least + (prng.chance(0.6) ? 0 : prng.between(1, 4));
@@ -332,14 +380,17 @@ export function keepWithinRule(seed: number, line: number, chosen: Chosen = {}):
     const invoiceBytes = prng.pick([0, 0.1]) * keptBytes;
     await setUp(group, run);
     await group.act('invoices', PHASE_MS, (client, io) => run.invoice(client, io, invoiceBytes));
-    await group.act('the import', PHASE_MS, (client, io) => run.keep(client, io, keptBytes - invoiceBytes, chosen.import));
+    await group.act('the import', PHASE_MS, (client, io) =>
+      run.keep(client, io, keptBytes - invoiceBytes, chosen.import),
+    );
     await goOn(group, run, prng, size);
     // More than the volume holds has been written by now, so the import must have been copied.
     if (group.state.retained.size === 0) throw new Violation('full for good', 'the import was never copied');
     if (prng.chance(0.5)) group.restartLeader();
     await group.act('the import is done', PHASE_MS, (client, io) => run.finish(client, io, 'import'));
     await finishWaiting(group, run);
-    if (deletedInvoices(group) > 0) throw new Violation('backlog deleted', `within the rule: ${deletedInvoices(group)} invoices`);
+    if (deletedInvoices(group) > 0)
+      throw new Violation('backlog deleted', `within the rule: ${deletedInvoices(group)} invoices`);
   });
 }
 
@@ -348,15 +399,21 @@ export async function keepEveryState(seed: number, line: number, chosen: Chosen 
   const prng = new Prng(seed);
   const { group, size, keptBytes } = groupWithinRule(seed, prng, line, chosen.hasStandby);
   const states = prng.shuffle([...STATES]).slice(0, prng.between(1, 2 + 2 * line));
-  const all = chosen.kept === undefined ? states.map((state) => new Kept(prng.fork(), state)) : [new Kept(prng.fork(), ...chosen.kept)];
+  const all =
+    chosen.kept === undefined
+      ? states.map((state) => new Kept(prng.fork(), state))
+      : [new Kept(prng.fork(), ...chosen.kept)];
   const run = new Run(group, prng.fork(), 'slow');
   await setUp(group, run);
-  await group.act('the sends', PHASE_MS, (client, io) => run.keepAll(client, io, all, keptBytes, 1.5 * size * SEGMENT_BYTES));
+  await group.act('the sends', PHASE_MS, (client, io) =>
+    run.keepAll(client, io, all, keptBytes, 1.5 * size * SEGMENT_BYTES),
+  );
   await goOn(group, run, prng, size);
 
   await group.allCatchUp(PATIENCE_MS);
   if (prng.chance(0.5)) group.restartLeader();
-  for (const kept of all) await group.act(`${kept.name} is committed`, PHASE_MS, (client, io) => kept.commit(client, io));
+  for (const kept of all)
+    await group.act(`${kept.name} is committed`, PHASE_MS, (client, io) => kept.commit(client, io));
   await group.skip(REMINDER_MS);
   for (const kept of all) await group.act(`${kept.name} arrives`, PHASE_MS, (client, io) => kept.finish(client, io));
 }
@@ -378,7 +435,9 @@ async function goOn(group: SmallDisks, run: Run, prng: Prng, size: number): Prom
 async function overfill(seed: number, hasStandby: boolean, chosen?: readonly Load[]): Promise<void> {
   const prng = new Prng(seed);
   const size = prng.between(12, 16);
-  const volumes = prng.chance(0.25) ? [size] : prng.shuffle([size, size + prng.between(0, 4), size - prng.between(0, 5)]);
+  const volumes = prng.chance(0.25)
+    ? [size]
+    : prng.shuffle([size, size + prng.between(0, 4), size - prng.between(0, 5)]);
   const loads = chosen ?? LOADS.filter((_, at) => at === seed % KINDS || prng.chance(0.3));
   const group = new SmallDisks(seed, volumes, hasStandby);
   const run = new Run(group, prng.fork(), 'beyondRule', chosen === undefined && prng.chance(0.5));
@@ -409,7 +468,8 @@ async function finishWaiting(group: SmallDisks, run: Run): Promise<void> {
     await group.skip(RETRY_MS);
     await group.act('all hooks are done', PHASE_MS, (client, io) => hooks.finish(client, io));
   }
-  // A minority of full disks costs no unconsumed message, so a waiting hook can keep more log than the smallest disk holds.
+  // A minority of full disks costs no unconsumed message, so a waiting hook can keep more log than the smallest disk
+  // holds.
   await group.allCatchUp(PATIENCE_MS);
   if (run.owed.reminders.size === 0) return;
   await group.skip(REMINDER_MS);

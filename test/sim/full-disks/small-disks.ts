@@ -16,7 +16,10 @@ const PORT = 7460;
 const POLL_MS = 100;
 const STANDBY_MS = 300_000;
 
-/** A broker group whose disks have room for a few segments. No replica may end, and every trim is checked against the account. */
+/**
+ * A broker group whose disks have room for a few segments. No replica may end, and every trim is checked against the
+ * account.
+ */
 export class SmallDisks {
   readonly #scheduler: SimScheduler;
   readonly #net: SimNet;
@@ -28,7 +31,10 @@ export class SmallDisks {
   readonly #gaps: number[] = [];
   #processes = 0;
 
-  /** @param volumes for each replica, in segments @param hasStandby its replicas get the median volume, which retention goes by */
+  /**
+   * @param volumes for each replica, in segments
+   * @param hasStandby its replicas get the median volume, which retention goes by
+   */
   constructor(seed: number, volumes: readonly number[], hasStandby = false) {
     this.#scheduler = new SimScheduler(seed);
     this.#net = new SimNet(this.#scheduler);
@@ -43,12 +49,21 @@ export class SmallDisks {
     this.#standby = new Standby(this.#site(SITES.standby, equal, store, { standbyOf: SITES.serving }), store);
   }
 
-  #site(clusterId: string, volumes: readonly number[], store: SimStore | null, more: Partial<BrokerConfig> = {}): SmallReplica[] {
+  #site(
+    clusterId: string,
+    volumes: readonly number[],
+    store: SimStore | null,
+    more: Partial<BrokerConfig> = {},
+  ): SmallReplica[] {
     const replicas = volumes.map((_, at) => ({ replicaId: at + 1, host: `${clusterId}-a${at + 1}`, port: PORT }));
     return replicas.map((address, at) => {
-      const config = resolveConfig({ flags: { ...address, clusterId, replicas, dataDir: '/data', logLevel: 'silent' } });
+      const config = resolveConfig({
+        flags: { ...address, clusterId, replicas, dataDir: '/data', logLevel: 'silent' },
+      });
       const process = this.#process(address.host, (volumes[at] as number) * SEGMENT_BYTES);
-      return new SmallReplica(process, { ...config, archiveIntervalMs: 1_000, ...more }, store, (error) => this.#scheduler.fail(error));
+      return new SmallReplica(process, { ...config, archiveIntervalMs: 1_000, ...more }, store, (error) =>
+        this.#scheduler.fail(error),
+      );
     });
   }
 
@@ -68,7 +83,9 @@ export class SmallDisks {
 
   /** Far from the first trim. */
   get isRoomy(): boolean {
-    return this.#members.every(({ process: { disk } }) => disk.usedBytes() < 0.75 * disk.capacityBytes - 4 * SEGMENT_BYTES);
+    return this.#members.every(
+      ({ process: { disk } }) => disk.usedBytes() < 0.75 * disk.capacityBytes - 4 * SEGMENT_BYTES,
+    );
   }
 
   /** Free segments of each disk, for a failure's message. */
@@ -77,7 +94,10 @@ export class SmallDisks {
     return `free segments: ${replicas.map(({ freeSegments }) => freeSegments.toFixed(2)).join(', ')}`;
   }
 
-  /** As the manual says, the serving site gets its setting once it has formed. The methods for the standby do nothing without one. */
+  /**
+   * As the manual says, the serving site gets its setting once it has formed. The methods for the standby do nothing
+   * without one.
+   */
   async installStandby(): Promise<void> {
     if (this.#standby === null) return;
     await this.until('the group forms', STANDBY_MS, () => this.#leader !== undefined && this.state.featureLevel > 1);
@@ -157,7 +177,8 @@ export class SmallDisks {
 
   /** Other files take all but so many segments of each disk. */
   leaveFree(segments: number): void {
-    for (const { disk } of this.#members.map(({ process }) => process)) disk.capacityBytes = disk.usedBytes() + segments * SEGMENT_BYTES;
+    for (const { disk } of this.#members.map(({ process }) => process))
+      disk.capacityBytes = disk.usedBytes() + segments * SEGMENT_BYTES;
   }
 
   restartLeader(): void {
@@ -185,14 +206,19 @@ export class SmallDisks {
     return new SimProcess(++this.#processes, name, scheduler, this.#net, disk, (_, error) => scheduler.fail(error));
   }
 
-  /** The next trim would make lost gaps again, and so hide that a restarted replica could not read its queues meanwhile. */
+  /**
+   * The next trim would make lost gaps again, and so hide that a restarted replica could not read its queues meanwhile.
+   */
   #compareGaps(state: BrokerStateMachine): void {
     const apply = state.apply.bind(state);
     state.apply = (entry) => {
       const expected = this.#gaps[entry.index - 1] ?? state.gaps.size;
       if (state.gaps.size !== expected)
         this.#scheduler.fail(
-          new Violation('gaps lost', `a replica has ${state.gaps.size} gaps before entry ${entry.index}, not ${expected}`),
+          new Violation(
+            'gaps lost',
+            `a replica has ${state.gaps.size} gaps before entry ${entry.index}, not ${expected}`,
+          ),
         );
       apply(entry);
       this.#gaps[entry.index] ??= state.gaps.size;

@@ -20,14 +20,19 @@ export class Standby {
 
   /** Whether each replica has the log up to this entry. */
   has(index: number): boolean {
-    return this.replicas.every(({ report }) => report?.copy?.state === 'following' && report.copy.point.lastIndex >= index);
+    return this.replicas.every(
+      ({ report }) => report?.copy?.state === 'following' && report.copy.point.lastIndex >= index,
+    );
   }
 
   /** Its disks are as large as those of the other site. @throws Violation */
   checkRoom(): void {
     for (const { report, config, freeSegments } of this.replicas) {
       if (!/disk .*is full/.test(report?.problem ?? '')) continue;
-      throw new Violation('full for good', `${config.host} has ${freeSegments.toFixed(2)} free segments: ${report?.problem}`);
+      throw new Violation(
+        'full for good',
+        `${config.host} has ${freeSegments.toFixed(2)} free segments: ${report?.problem}`,
+      );
     }
   }
 

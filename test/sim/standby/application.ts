@@ -22,8 +22,9 @@ interface Forced {
 }
 
 /**
- * Clients that never restart and know both sites: they send to a stream and to a job queue, some with a delay, and consume both. It checks
- * that two sites serve a group only after a forced promotion, and that only such a promotion loses or repeats what was acknowledged.
+ * Clients that never restart and know both sites: they send to a stream and to a job queue, some with a delay, and
+ * consume both. It checks that two sites serve a group only after a forced promotion, and that only such a promotion
+ * loses or repeats what was acknowledged.
  */
 export class Application {
   isSending = true;
@@ -48,10 +49,13 @@ export class Application {
         group: 'billing',
         topics: [STREAM],
         consumeFromWhere: 'first',
-        handler: (message) => this.#read(message.text().trim(), `${message.brokerName}/${message.queueId}@${message.offset}`),
+        handler: (message) =>
+          this.#read(message.text().trim(), `${message.brokerName}/${message.queueId}@${message.offset}`),
       });
       await insist(io, () => consumer.start());
-      await insist(io, () => client.jobs(JOBS).work((job) => void this.handled.add(job.text().trim()), { invisibleMs: 5_000 }));
+      await insist(io, () =>
+        client.jobs(JOBS).work((job) => void this.handled.add(job.text().trim()), { invisibleMs: 5_000 }),
+      );
       const producer = client.producer({ compressType: 'none' });
       for (let n = 0; ; n++, await sleep(io, prng.exponential(meanPauseMs))) {
         if (!this.isSending) continue;
@@ -59,7 +63,10 @@ export class Application {
         this.#unsettled++;
         producer
           .send({ topic, body: String(n).padEnd(prng.between(10, 9_000)), ...delay })
-          .then(({ brokerName }) => this.acknowledged.set(String(n), { brokerName, atMs: world.wallMs }), unlessLedgerError)
+          .then(
+            ({ brokerName }) => this.acknowledged.set(String(n), { brokerName, atMs: world.wallMs }),
+            unlessLedgerError,
+          )
           .catch((error: unknown) =>
             io.clock.setTimer(0, () => {
               throw error;
@@ -84,11 +91,18 @@ export class Application {
     await this.#world.until('all sends have ended', () => this.#unsettled === 0, 300_000);
     const missing = (): [string, Acknowledged][] => [...this.acknowledged].filter(([body]) => !this.handled.has(body));
     const unexcused = (): string[] => missing().flatMap(([body, sent]) => (this.#mayBeLost(sent) ? [] : body));
-    for (let passedMs = 0; missing().length > 0 && passedMs < (unexcused().length > 0 ? 90_000 : 10_000); passedMs += 500)
+    for (
+      let passedMs = 0;
+      missing().length > 0 && passedMs < (unexcused().length > 0 ? 90_000 : 10_000);
+      passedMs += 500
+    )
       await this.#world.pass(500);
     const [lost] = unexcused();
     if (lost !== undefined)
-      throw new Violation('lost', `message ${lost} was acknowledged, and never handled: ${JSON.stringify(this.acknowledged.get(lost))}`);
+      throw new Violation(
+        'lost',
+        `message ${lost} was acknowledged, and never handled: ${JSON.stringify(this.acknowledged.get(lost))}`,
+      );
     if (this.forced.size === 0 && this.#twice.length > 0) throw new Violation('duplicated', this.#twice[0] as string);
     return missing().map(([body]) => body);
   }
@@ -102,7 +116,10 @@ export class Application {
 
   #mayBeLost({ brokerName, atMs }: Acknowledged): boolean {
     return [...this.forced.values()].some(
-      (one) => one.brokerName === brokerName && atMs >= one.takeover.point.logTimeMs && atMs <= one.servedUntilMs + IN_FLIGHT_MS,
+      (one) =>
+        one.brokerName === brokerName &&
+        atMs >= one.takeover.point.logTimeMs &&
+        atMs <= one.servedUntilMs + IN_FLIGHT_MS,
     );
   }
 

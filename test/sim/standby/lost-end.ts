@@ -1,4 +1,7 @@
-/** The events after which a log lacks messages that readers have seen. Invariant: no reader skips a message that the log has afterwards. */
+/**
+ * The events after which a log lacks messages that readers have seen. Invariant: no reader skips a message that the log
+ * has afterwards.
+ */
 import { planRestore } from '../../../src/archive/restore/plan.ts';
 import { restoreReplica } from '../../../src/archive/restore/restore.ts';
 import { findSource } from '../../../src/archive/restore/source.ts';
@@ -50,7 +53,8 @@ class Run {
 
   async read(bodies: readonly string[]): Promise<void> {
     const { world, readers } = this;
-    for (let passedMs = 0; passedMs < READ_MS && readers.lacking(bodies).length > 0; passedMs += 500) await world.pass(500);
+    for (let passedMs = 0; passedMs < READ_MS && readers.lacking(bodies).length > 0; passedMs += 500)
+      await world.pass(500);
     check(readers.lacking(bodies).length === 0, 'skipped', `${readers.lacking(bodies).join(', ')} lack messages`);
   }
 
@@ -71,7 +75,8 @@ class Run {
 
   async resumeEast(request: Omit<RequestBody<'clusterResume'>, 'isCheck'>): Promise<void> {
     const { world } = this;
-    const leader = (): string | undefined => world.hosts('east').find((host) => world.servers.get(host)?.broker?.isEstablished);
+    const leader = (): string | undefined =>
+      world.hosts('east').find((host) => world.servers.get(host)?.broker?.isEstablished);
     await world.until('east has a leader', () => leader() !== undefined);
     await world.onHost('operator', (io) => {
       const client = new WireClient(io, `ws://${leader()}:${world.configOf('east-a1').port}`);
@@ -93,7 +98,9 @@ async function takeBack(run: Run, promotion: typeof planned): Promise<SiteName> 
 export const LOSSES = {
   async 'a forced promotion'(run: Run): Promise<SiteName> {
     await run.loseEnd('east');
-    await run.world.run('west', (site) => promote(site, { isForced: true, isSuspended: false, keepsOffsets: run.keepsOffsets }));
+    await run.world.run('west', (site) =>
+      promote(site, { isForced: true, isSuspended: false, keepsOffsets: run.keepsOffsets }),
+    );
     return 'west';
   },
   async 'a recovery'(run: Run): Promise<SiteName> {
@@ -120,7 +127,12 @@ export const LOSSES = {
     world.empty('east-a1');
     await world.onHost('east-a1', async (io) => {
       const config = world.configOf('east-a1');
-      const source = await findSource(world.store.of(io), config, { replaces: true, history: undefined }, Number.POSITIVE_INFINITY);
+      const source = await findSource(
+        world.store.of(io),
+        config,
+        { replaces: true, history: undefined },
+        Number.POSITIVE_INFINITY,
+      );
       const { plan } = await planRestore(source.history, null);
       await restoreReplica({ io, config, source, plan, isToEnd: true, keepsOffsets });
     });

@@ -12,7 +12,9 @@ const KINDS = ['stream', 'ordered', 'worker', 'ownStore', 'brokerStore', 'pull',
 type Kind = (typeof KINDS)[number];
 
 export function clientOf(world: TwoSites, io: Io, sites: readonly SiteName[]): LedgerClient {
-  const endpoints = sites.flatMap((site) => world.hosts(site)).map((host) => `ws://${host}:${world.configOf(host).port}`);
+  const endpoints = sites
+    .flatMap((site) => world.hosts(site))
+    .map((host) => `ws://${host}:${world.configOf(host).port}`);
   return new LedgerClient({ endpoints, logger: false, io });
 }
 
@@ -34,7 +36,9 @@ export class Readers {
   restart(sites: readonly SiteName[]): void {
     const world = this.#world;
     world.kill(HOST);
-    world.machine(HOST).start((io) => void this.#run(io, clientOf(world, io, sites)).catch((error) => world.scheduler.fail(error)));
+    world
+      .machine(HOST)
+      .start((io) => void this.#run(io, clientOf(world, io, sites)).catch((error) => world.scheduler.fail(error)));
   }
 
   pause(): void {
@@ -48,12 +52,19 @@ export class Readers {
 
   /** The kinds that lack some of these bodies. */
   lacking(bodies: readonly string[]): Kind[] {
-    return KINDS.filter((kind) => !(this.isSlow && kind === 'slowPull') && bodies.some((body) => !this.#seen.get(kind)?.has(body)));
+    return KINDS.filter(
+      (kind) => !(this.isSlow && kind === 'slowPull') && bodies.some((body) => !this.#seen.get(kind)?.has(body)),
+    );
   }
 
   async #run(io: Io, client: LedgerClient): Promise<void> {
-    const optionsOf = (group: Kind) => ({ group, topic: EVENTS, consumeFromWhere: 'first', handler: this.#handler(group) }) as const;
-    const broadcasting = { messageModel: 'broadcasting', instanceName: 'one', persistConsumerOffsetIntervalMs: 500 } as const;
+    const optionsOf = (group: Kind) =>
+      ({ group, topic: EVENTS, consumeFromWhere: 'first', handler: this.#handler(group) }) as const;
+    const broadcasting = {
+      messageModel: 'broadcasting',
+      instanceName: 'one',
+      persistConsumerOffsetIntervalMs: 500,
+    } as const;
     const ownStore: OffsetStore = {
       load: async (_owner, queues) => queues.map(({ queueId }) => this.#offsets.get(`ownStore ${queueId}`) ?? -1),
       save: async (_owner, offsets) => {
@@ -69,7 +80,10 @@ export class Readers {
     await Promise.all([
       ...consumers.map((consumer) => insist(io, () => consumer.start())),
       insist(io, () => client.jobs(EVENTS).work(this.#handler('worker'), { invisibleMs: 5_000 })),
-      ...QUEUE_IDS.flatMap((queueId) => [this.#pull(io, client, 'pull', queueId), this.#pull(io, client, 'slowPull', queueId)]),
+      ...QUEUE_IDS.flatMap((queueId) => [
+        this.#pull(io, client, 'pull', queueId),
+        this.#pull(io, client, 'slowPull', queueId),
+      ]),
     ]);
   }
 
@@ -81,12 +95,18 @@ export class Readers {
   }
 
   async #pull(io: Io, client: LedgerClient, kind: Kind, queueId: number): Promise<never> {
-    const [puller, queue, key] = [client.pullConsumer(), { topic: EVENTS, brokerName: 'a', queueId }, `${kind} ${queueId}`];
+    const [puller, queue, key] = [
+      client.pullConsumer(),
+      { topic: EVENTS, brokerName: 'a', queueId },
+      `${kind} ${queueId}`,
+    ];
     for (let wakeUps = -1; ; await sleep(io, 200)) {
       const isSlow = kind === 'slowPull' && this.isSlow;
       if (isSlow && wakeUps === this.#wakeUps) continue;
       wakeUps = this.#wakeUps;
-      const pulled = await insist(io, () => puller.pull(queue, this.#offsets.get(key) ?? 0, { maxMessages: isSlow ? 1 : 32 }));
+      const pulled = await insist(io, () =>
+        puller.pull(queue, this.#offsets.get(key) ?? 0, { maxMessages: isSlow ? 1 : 32 }),
+      );
       for (const message of pulled.messages) this.#handler(kind)(message);
       this.#offsets.set(key, pulled.nextOffset);
     }

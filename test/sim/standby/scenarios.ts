@@ -13,7 +13,14 @@ import { otherOf, SITES, type SiteName, TwoSites } from './two-sites.ts';
 
 const ROUNDS = 4;
 /** A replica that reports one of these is in the middle of a handover. */
-const STEPS = ['group superseded', 'group reinstated', 'standby promoted', 'standby rejoins', 'standby follows', 'standby loads again'];
+const STEPS = [
+  'group superseded',
+  'group reinstated',
+  'standby promoted',
+  'standby rejoins',
+  'standby follows',
+  'standby loads again',
+];
 
 export const planned = (site: Site): Promise<Promoted> => promote(site, { isForced: false, isSuspended: false });
 export const forced = (site: Site): Promise<Promoted> => promote(site, { isForced: true, isSuspended: false });
@@ -43,7 +50,10 @@ export async function untilEqual(world: TwoSites, serving: SiteName): Promise<vo
       ...world.hosts(serving, [group]).map((host) => world.servers.get(host)?.recovered?.log),
       ...world.hosts(otherOf(serving), [group]).map((host) => world.report(host)?.copy?.point),
     ];
-    return log !== undefined && ends.every((end) => end?.lastIndex === log.lastIndex && end.lastChecksum === log.lastChecksum);
+    return (
+      log !== undefined &&
+      ends.every((end) => end?.lastIndex === log.lastIndex && end.lastChecksum === log.lastChecksum)
+    );
   };
   await world.until('all logs are equal', () => world.groups.every(isEqual));
 }
@@ -60,7 +70,8 @@ class Crashes {
     const { prng } = world;
     const hosts = SITES.flatMap((site) => world.hosts(site));
     world.onEvent = (host, name) => {
-      if (this.isOn && STEPS.includes(name) && prng.chance(0.2)) this.plan(host, prng.between(0, 60), prng.exponential(1_500));
+      if (this.isOn && STEPS.includes(name) && prng.chance(0.2))
+        this.plan(host, prng.between(0, 60), prng.exponential(1_500));
     };
     world.checks.push(async () => {
       const isHandingOver = (await world.handovers()).groups.some(({ stop }) => stop !== null);
@@ -98,7 +109,11 @@ async function tryAll(
     );
   const running = commands.map((command) => world.launch(site, twice(command)));
   const untilMs = world.wallMs + killAfterMs;
-  await world.until('the commands end', () => world.wallMs >= untilMs || running.every(({ outcome }) => outcome.length > 0), 400_000);
+  await world.until(
+    'the commands end',
+    () => world.wallMs >= untilMs || running.every(({ outcome }) => outcome.length > 0),
+    400_000,
+  );
   for (const { host, outcome } of running) {
     world.kill(host);
     const [settled] = outcome;
@@ -133,7 +148,9 @@ async function settle(world: TwoSites, crashes: Crashes): Promise<void> {
 }
 
 /** An operator promotes, gives up and rejoins at random, while replicas crash and the store is slow, late or down. */
-export async function randomHandovers(seed: number): Promise<{ readonly events: readonly string[]; readonly forced: number }> {
+export async function randomHandovers(
+  seed: number,
+): Promise<{ readonly events: readonly string[]; readonly forced: number }> {
   const config = seed % 3 === 0 ? {} : { retentionHours: 10 / 3_600 };
   using world = new TwoSites(seed, { groups: seed % 2 === 0 ? ['a', 'b'] : ['a'], config });
   const { prng, store } = world;
@@ -156,7 +173,8 @@ export async function randomHandovers(seed: number): Promise<{ readonly events: 
     await world.pass(prng.between(0, 6_000));
     const isForced = mayForce && (round % 2 === 0 || prng.chance(0.3));
     if (prng.chance(isForced ? 0.5 : 0.1)) world.cutOff.add(otherOf(standby));
-    if (isForced && prng.chance(0.4)) for (const host of world.hosts(otherOf(standby))) crashes.plan(host, 0, prng.between(2_000, 15_000));
+    if (isForced && prng.chance(0.4))
+      for (const host of world.hosts(otherOf(standby))) crashes.plan(host, 0, prng.between(2_000, 15_000));
     const commands = [isForced ? forced : planned, ...(prng.chance(0.3) ? [planned] : [])];
     await tryAll(world, standby, commands, prng.chance(0.2) ? prng.between(0, 3_000) : undefined);
     store.isDown = prng.chance(0.15);
@@ -189,7 +207,10 @@ export async function busyPromotion(seed: number): Promise<void> {
   await application.finish();
 }
 
-/** A standby replica is down during a forced promotion, and then reads more of the former site's log than the promoted group has. */
+/**
+ * A standby replica is down during a forced promotion, and then reads more of the former site's log than the promoted
+ * group has.
+ */
 export async function readsBeyond(seed: number): Promise<void> {
   using world = new TwoSites(seed, { config: { segmentBytes: 16 * 1024 * 1024 } });
   await world.install();
@@ -200,7 +221,10 @@ export async function readsBeyond(seed: number): Promise<void> {
   world.blind.add('west-a3').add('east');
   const { groups } = await world.run('west', forced);
   const decided = groups[0]?.takeover?.point.lastIndex ?? 0;
-  await world.until('the standby replica is beyond the takeover', () => (late?.report().copy.point.lastIndex ?? 0) > decided);
+  await world.until(
+    'the standby replica is beyond the takeover',
+    () => (late?.report().copy.point.lastIndex ?? 0) > decided,
+  );
   world.blind.clear();
   await world.untilServing('west');
   await world.run('east', rejoined);
@@ -217,7 +241,9 @@ export async function formerSiteReturns(seed: number): Promise<void> {
   await application.untilServed();
   for (const host of world.hosts('east')) world.kill(host, 'power');
   await world.run('west', forced);
-  world.checks.push(() => check(world.leader('east') === undefined, 'two sites', 'the former site serves after its restart'));
+  world.checks.push(() =>
+    check(world.leader('east') === undefined, 'two sites', 'the former site serves after its restart'),
+  );
   world.store.latencyMs = 700;
   for (const host of world.hosts('east')) world.start(host);
   await world.until('it has stopped for good', () => world.count('group superseded', 'east') > 0);

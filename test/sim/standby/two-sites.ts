@@ -48,8 +48,8 @@ export interface TwoSitesOptions {
 }
 
 /**
- * Two sites and their store, in simulated time. A replica's host is like `east-a1`. While it is open, it checks that all replicas, standby
- * replicas too, have the same digest after the same entry.
+ * Two sites and their store, in simulated time. A replica's host is like `east-a1`. While it is open, it checks that
+ * all replicas, standby replicas too, have the same digest after the same entry.
  */
 export class TwoSites implements Disposable {
   readonly store: SimStore;
@@ -108,7 +108,9 @@ export class TwoSites implements Disposable {
   }
 
   hosts(site: SiteName, groups = this.groups): string[] {
-    return groups.flatMap((group) => Array.from({ length: this.#options.replicas ?? 3 }, (_, at) => `${site}-${group}${at + 1}`));
+    return groups.flatMap((group) =>
+      Array.from({ length: this.#options.replicas ?? 3 }, (_, at) => `${site}-${group}${at + 1}`),
+    );
   }
 
   count(event: string, site = ''): number {
@@ -132,10 +134,24 @@ export class TwoSites implements Disposable {
   }
 
   configOf(host: string): BrokerConfig {
-    const [, site, brokerName = '', id] = /^(\w+)-(\w)(\d)$/.exec(host) as unknown as [string, SiteName, string, string];
+    const [, site, brokerName = '', id] = /^(\w+)-(\w)(\d)$/.exec(host) as unknown as [
+      string,
+      SiteName,
+      string,
+      string,
+    ];
     const replicas = this.hosts(site, [brokerName]).map((each, at) => ({ replicaId: at + 1, host: each, port: PORT }));
     const seeds = this.hosts(site, this.groups.slice(0, 1)).map((each) => `${each}:${PORT}`);
-    const flags = { clusterId: site, brokerName, replicaId: Number(id), host, port: PORT, replicas, seeds, dataDir: '/data' };
+    const flags = {
+      clusterId: site,
+      brokerName,
+      replicaId: Number(id),
+      host,
+      port: PORT,
+      replicas,
+      seeds,
+      dataDir: '/data',
+    };
     const small = { segmentBytes: SEGMENT_BYTES, snapshotIntervalBytes: 200 * KIB, archiveIntervalMs: 500 };
     return { ...resolveConfig({ flags }), ...small, standbyOf: otherOf(site), ...this.#options.config };
   }
@@ -169,7 +185,9 @@ export class TwoSites implements Disposable {
         await server.stop();
       }
     };
-    this.machine(host).start((io) => void run(io).catch((error: Error) => this.#world.scheduler.fail(inHost(host, error))));
+    this.machine(host).start(
+      (io) => void run(io).catch((error: Error) => this.#world.scheduler.fail(inHost(host, error))),
+    );
   }
 
   /** As the manual says: east is formed alone and gets its setting later, and west begins with empty directories. */
@@ -263,9 +281,13 @@ export class TwoSites implements Disposable {
 
   /** Starts a client on a machine of its own. It runs until the end. */
   client(main: (client: LedgerClient, io: Io) => Promise<unknown>, sites: readonly SiteName[] = SITES): void {
-    const endpoints = sites.flatMap((site) => this.hosts(site, this.groups.slice(0, 1))).map((host) => `ws://${host}:${PORT}`);
+    const endpoints = sites
+      .flatMap((site) => this.hosts(site, this.groups.slice(0, 1)))
+      .map((host) => `ws://${host}:${PORT}`);
     this.machine(`client${++this.#clients}`).start((io) => {
-      main(new LedgerClient({ endpoints, logger: false, io }), io).catch((error: unknown) => this.#world.scheduler.fail(error));
+      main(new LedgerClient({ endpoints, logger: false, io }), io).catch((error: unknown) =>
+        this.#world.scheduler.fail(error),
+      );
     });
   }
 
@@ -278,8 +300,8 @@ export class TwoSites implements Disposable {
   }
 
   /**
-   * Runs a program on a machine of its own, and lets time pass until it ends. `checks` are not called. The program waits with its own
-   * clock, and not with the methods of this class.
+   * Runs a program on a machine of its own, and lets time pass until it ends. `checks` are not called. The program
+   * waits with its own clock, and not with the methods of this class.
    */
   async runProgram(host: string, main: (io: Io) => Promise<void>): Promise<void> {
     const { scheduler, failures } = this.#world;
@@ -344,7 +366,8 @@ export class TwoSites implements Disposable {
         }
       }
     };
-    const isHidden = (name: string): boolean => name.includes('/handovers/') && (this.blind.has(site) || this.blind.has(host));
+    const isHidden = (name: string): boolean =>
+      name.includes('/handovers/') && (this.blind.has(site) || this.blind.has(host));
     return {
       url: store.url,
       put: (name, bytes) => reach(name, () => store.put(name, bytes)),
@@ -372,7 +395,8 @@ function compareDigests(fail: (error: Error) => void): () => void {
       function (this: BrokerStateMachine, entry: AppliedEntry) {
         original.call(this, entry);
         const place = `entry ${entry.index} of term ${entry.term} in group ${this.brokerName}`;
-        if ((digests.get(place) ?? this.digest()) !== this.digest()) fail(new Violation('state differs', `after ${place}`));
+        if ((digests.get(place) ?? this.digest()) !== this.digest())
+          fail(new Violation('state differs', `after ${place}`));
         digests.set(place, this.digest());
       },
   );

@@ -40,11 +40,14 @@ class Auditor {
       store.isDown = stage.open && this.#prng.chance(store.isDown ? 0.5 : 0.15);
       store.faultRate = stage.open ? this.#prng.pick([0, 0, 0.05, 0.2]) : 0;
       if (!stage.open)
-        this.#owed ??= new Map(stage.groups.map(({ brokerName }) => [brokerName, stage.referee.of(brokerName).committedIndex]));
+        this.#owed ??= new Map(
+          stage.groups.map(({ brokerName }) => [brokerName, stage.referee.of(brokerName).committedIndex]),
+        );
       await sleep(io, this.#prng.between(300, 1_500));
       const histories = await History.find(store.frozen());
       for (const [brokerName, [history, other]] of Map.groupBy(histories, ({ place }) => place.brokerName)) {
-        if (other !== undefined) throw new Violation('archive differs', `the log of ${brokerName} has diverged from its archive`);
+        if (other !== undefined)
+          throw new Violation('archive differs', `the log of ${brokerName} has diverged from its archive`);
         await this.#audit(history as History, stage);
       }
     }
@@ -64,7 +67,9 @@ class Auditor {
     if (survey.newest === null) return;
     this.#restorable.set(brokerName, survey.newest.chunk.lastIndex);
     // Chunks are missing after a gap, and while they are in flight.
-    const [problem] = (await verifyHistory(history, () => undefined)).problems.filter((text) => !text.includes('are missing'));
+    const [problem] = (await verifyHistory(history, () => undefined)).problems.filter(
+      (text) => !text.includes('are missing'),
+    );
     if (problem !== undefined) throw new Violation('archive differs', problem);
     const { fromMs, untilMs } = this.#prng.pick(survey.ranges);
     await replay(history, this.#prng.between(fromMs, untilMs), stage);
@@ -83,7 +88,10 @@ class Auditor {
   }
 }
 
-/** Applies what a restore to this time would write. Each state must be that of the replicas, and the last must need no earlier log. */
+/**
+ * Applies what a restore to this time would write. Each state must be that of the replicas, and the last must need no
+ * earlier log.
+ */
 async function replay(history: History, timeMs: number, stage: Stage): Promise<void> {
   const { brokerName } = history.place;
   const { segmentBytes } = history.info;
@@ -105,7 +113,10 @@ async function replay(history: History, timeMs: number, stage: Stage): Promise<v
     );
 }
 
-/** A log that grows fast and is trimmed by size is archived in a store that fails, hangs and is down. So there are gaps, and much to prune. */
+/**
+ * A log that grows fast and is trimmed by size is archived in a store that fails, hangs and is down. So there are gaps,
+ * and much to prune.
+ */
 export function makeArchive(prng: Prng): Workload {
   const store = new SimStore(prng.fork());
   const auditor = new Auditor(store, prng);
@@ -114,7 +125,12 @@ export function makeArchive(prng: Prng): Workload {
   return {
     ...reuse,
     actors: [...reuse.actors, (io, stage) => auditor.run(io, stage)],
-    config: { ...reuse.config, retentionBytes, archiveIntervalMs: 200, archiveRetentionHours: RETENTION_MS / 3_600_000 },
+    config: {
+      ...reuse.config,
+      retentionBytes,
+      archiveIntervalMs: 200,
+      archiveRetentionHours: RETENTION_MS / 3_600_000,
+    },
     serverOptions: (io) => ({ archiveStore: store.of(io), archiveChunkBytes: 96 * KIB }),
     unfinished: () => auditor.unfinished(),
   };

@@ -6,7 +6,16 @@ import { queueName, Violation } from '../checkers/violation.ts';
 import { encodeBody } from '../message-body.ts';
 import { Prng } from '../prng.ts';
 import { plainOffset } from '../shift.ts';
-import { clientOf, type InTheEnd, insist, keepSending, type Retained, sleep, type Workload, YOUNG_LOG } from './workload.ts';
+import {
+  clientOf,
+  type InTheEnd,
+  insist,
+  keepSending,
+  type Retained,
+  sleep,
+  type Workload,
+  YOUNG_LOG,
+} from './workload.ts';
 
 const TOPIC = 'piled';
 /** Never consumes. */
@@ -19,8 +28,9 @@ const STUCK = 'stuck';
 type Handled = Pick<ReceivedMessage, 'msgId' | 'offset'>;
 
 /**
- * Backlogs that are much older than the retention. Each group gets every message that was not dropped, however often it was relocated. The
- * forgotten group finishes nothing, so its reported drops are exactly the messages that the topic has lost.
+ * Backlogs that are much older than the retention. Each group gets every message that was not dropped, however often it
+ * was relocated. The forgotten group finishes nothing, so its reported drops are exactly the messages that the topic
+ * has lost.
  */
 class BacklogReferee {
   readonly stored = new Set<SendResult>();
@@ -31,8 +41,11 @@ class BacklogReferee {
   unfinished(retained: Retained): string | null {
     for (const result of this.stored) {
       const place = { ...result, offset: result.offset ?? 0 };
-      const waiting = [MONTHLY, STUCK].find((group) => !this.handled.has(`${group} ${result.msgId}`) && retained(place, group));
-      if (waiting !== undefined) return `${waiting} has not got ${queueName(place.brokerName, TOPIC, place.queueId)}@${place.offset}`;
+      const waiting = [MONTHLY, STUCK].find(
+        (group) => !this.handled.has(`${group} ${result.msgId}`) && retained(place, group),
+      );
+      if (waiting !== undefined)
+        return `${waiting} has not got ${queueName(place.brokerName, TOPIC, place.queueId)}@${place.offset}`;
       this.stored.delete(result);
     }
     return null;
@@ -77,9 +90,18 @@ async function consume(io: Io, stage: Stage, referee: BacklogReferee, group: str
     if (stage.open && plainOffset(offset) % 7 === 1) throw new Error('the handler fails');
     referee.handled.add(`${group} ${msgId}`);
   };
-  const options = { group, topic: TOPIC, consumeFromWhere: 'first', maxAttempts: 1_000, handler, onError: () => {} } as const;
+  const options = {
+    group,
+    topic: TOPIC,
+    consumeFromWhere: 'first',
+    maxAttempts: 1_000,
+    handler,
+    onError: () => {},
+  } as const;
   const consumer =
-    group === STUCK ? client.popConsumer({ ...options, invisibleMs: 2_000, retryBackoffCapMs: 3_000 }) : client.consumer(options);
+    group === STUCK
+      ? client.popConsumer({ ...options, invisibleMs: 2_000, retryBackoffCapMs: 3_000 })
+      : client.consumer(options);
   await insist(io, () => consumer.start());
 }
 

@@ -3,14 +3,26 @@ import type { Io } from '../../../src/io/io.ts';
 import { QUEUES, type Stage } from '../actors.ts';
 import { encodeBody } from '../message-body.ts';
 import { Prng } from '../prng.ts';
-import { clientOf, comeAndGo, ensureTopic, finishing, keepSending, type Retained, sleep, type Workload } from './workload.ts';
+import {
+  clientOf,
+  comeAndGo,
+  ensureTopic,
+  finishing,
+  keepSending,
+  type Retained,
+  sleep,
+  type Workload,
+} from './workload.ts';
 
 const TOPIC = 'notices';
 /** In this group queues have no owners, so the observer of all clients skips the ownership check for it. */
 export const BROADCAST_GROUP = 'everybody';
 const MEMBERS = ['one', 'two'] as const;
 
-/** Broadcasting: every member gets every message, in spite of crashes. Brokers store the offsets of each member under its name. */
+/**
+ * Broadcasting: every member gets every message, in spite of crashes. Brokers store the offsets of each member under
+ * its name.
+ */
 class BroadcastReferee {
   readonly stored: SendResult[] = [];
   readonly handled = new Set<string>();
@@ -21,7 +33,8 @@ class BroadcastReferee {
       const { brokerName, topic, queueId, offset } = this.stored[this.#done] as SendResult;
       const place = { brokerName, topic, queueId, offset: offset ?? 0 };
       const missing = MEMBERS.find((member) => !this.handled.has(`${member} ${placeName(place)}`));
-      if (missing !== undefined && retained(place)) return `${placeName(place)} was stored, and member ${missing} has not got it`;
+      if (missing !== undefined && retained(place))
+        return `${placeName(place)} was stored, and member ${missing} has not got it`;
     }
     return null;
   }

@@ -29,11 +29,12 @@ interface Known {
   readonly deliveries: SeenDelivery[];
 }
 
-const nameOf = ({ key, place }: Known): string => `the message of key ${key} at ${place.brokerName}/${place.queueId}@${place.offset}`;
+const nameOf = ({ key, place }: Known): string =>
+  `the message of key ${key} at ${place.brokerName}/${place.queueId}@${place.offset}`;
 
 /**
- * Checks order by key. A message is delivered only if the last delivery of the one before it has succeeded, and that one never comes again
- * unless the group is reset. All messages succeed at some time, except those of the stuck key.
+ * Checks order by key. A message is delivered only if the last delivery of the one before it has succeeded, and that
+ * one never comes again unless the group is reset. All messages succeed at some time, except those of the stuck key.
  */
 class KeyReferee {
   /** By key and queue, then by offset. */
@@ -61,9 +62,13 @@ class KeyReferee {
       if (at > offset && !this.mayBeReset && other.deliveries.some((delivery) => delivery.token <= token))
         this.#violation ??= new Violation('key order', `${nameOf(given)} was delivered with or after ${nameOf(other)}`);
     }
-    const [last] = earlier?.deliveries.filter((delivery) => delivery.token < token).sort((a, b) => b.token - a.token) ?? [];
+    const [last] =
+      earlier?.deliveries.filter((delivery) => delivery.token < token).sort((a, b) => b.token - a.token) ?? [];
     if (earlier !== undefined && last?.isDone !== true && retained(earlier.place))
-      this.#violation ??= new Violation('key order', `${nameOf(given)} was delivered before ${nameOf(earlier)} was done`);
+      this.#violation ??= new Violation(
+        'key order',
+        `${nameOf(given)} was delivered before ${nameOf(earlier)} was done`,
+      );
     const delivery = { token, isDone: false };
     given.deliveries.push(delivery);
     return delivery;
@@ -144,6 +149,10 @@ async function reset(io: Io, stage: Stage, referee: KeyReferee): Promise<void> {
 
 export function makeByKey(prng: Prng): Workload {
   const referee = new KeyReferee();
-  const actors = [produce, ...Array.from({ length: prng.between(1, 3) }, () => consume), ...(prng.chance(0.5) ? [reset] : [])];
+  const actors = [
+    produce,
+    ...Array.from({ length: prng.between(1, 3) }, () => consume),
+    ...(prng.chance(0.5) ? [reset] : []),
+  ];
   return { actors: actors.map((actor) => (io, stage) => actor(io, stage, referee)), ...finishing(referee) };
 }

@@ -31,9 +31,9 @@ interface Holding {
 }
 
 /**
- * Checks the controls of consumer groups from outside. No pop that is sent during a confirmed pause gets a message, and no member gets one
- * that was sent during it. Rate and concurrency hold in log time, over all leaders. No message gets more attempts than its group allows.
- * After the last resume, the backlog goes away.
+ * Checks the controls of consumer groups from outside. No pop that is sent during a confirmed pause gets a message, and
+ * no member gets one that was sent during it. Rate and concurrency hold in log time, over all leaders. No message gets
+ * more attempts than its group allows. After the last resume, the backlog goes away.
  */
 class ControlsReferee {
   /** Number of broker groups that share the limit; 0 until it is set. */
@@ -51,7 +51,8 @@ class ControlsReferee {
 
   /** @param pause the one that was confirmed when the pop, or the message, was sent */
   got(who: string, pause: number): void {
-    if (pause !== 0 && pause === this.pause) this.#violation ??= new Violation('not paused', `${who} got a message during pause ${pause}`);
+    if (pause !== 0 && pause === this.pause)
+      this.#violation ??= new Violation('not paused', `${who} got a message during pause ${pause}`);
   }
 
   delivered(brokerName: string, delivery: Delivered, holdings: readonly Holding[]): void {
@@ -63,12 +64,20 @@ class ControlsReferee {
       const messages = within.reduce((sum, each) => sum + each.messages, 0);
       const spanMs = delivery.toMs - fromMs;
       if (messages > 0 && messages > perMs * spanMs + Math.max(1, perMs * BURST_MS) + 1e-6)
-        throw new Violation('over rate', `${brokerName} delivered ${messages} messages in ${spanMs} ms, at ${perMs * 1_000} a second`);
+        throw new Violation(
+          'over rate',
+          `${brokerName} delivered ${messages} messages in ${spanMs} ms, at ${perMs * 1_000} a second`,
+        );
     }
     for (const holding of holdings) this.holdings.add(holding);
-    const held = [...this.holdings].filter((each) => each.brokerName === brokerName && each.untilMs > delivery.toMs).length;
+    const held = [...this.holdings].filter(
+      (each) => each.brokerName === brokerName && each.untilMs > delivery.toMs,
+    ).length;
     if (held > Math.ceil(LIMIT.concurrency / this.parts))
-      throw new Violation('over concurrency', `${held} messages of ${brokerName} are with consumers, of ${this.parts} broker groups`);
+      throw new Violation(
+        'over concurrency',
+        `${held} messages of ${brokerName} are with consumers, of ${this.parts} broker groups`,
+      );
   }
 
   unfinished(): string | null {
@@ -125,14 +134,20 @@ async function pop(io: Io, stage: Stage, referee: ControlsReferee): Promise<void
       continue;
     }
     referee.got('a pop', pause);
-    if (first.attempts >= MAX_ATTEMPTS) throw new Violation('too many attempts', `${first.msgId} came for attempt ${first.attempts + 1}`);
+    if (first.attempts >= MAX_ATTEMPTS)
+      throw new Violation('too many attempts', `${first.msgId} came for attempt ${first.attempts + 1}`);
     const { brokerName } = first.queue;
     const { group, before = null } = asked.get(brokerName) ?? {};
     const after = group?.leaderTime();
     // The log times of two leaders say nothing about the entry between them.
     const isTimed = before !== null && after?.term === before.term;
     const holdings = isTimed ? popped.map(() => ({ brokerName, untilMs: before.logTimeMs + INVISIBLE_MS })) : [];
-    if (isTimed) referee.delivered(brokerName, { fromMs: before.logTimeMs, toMs: after.logTimeMs, messages: popped.length }, holdings);
+    if (isTimed)
+      referee.delivered(
+        brokerName,
+        { fromMs: before.logTimeMs, toMs: after.logTimeMs, messages: popped.length },
+        holdings,
+      );
     for (const [at, one] of popped.entries()) handle(one, holdings[at]).catch(unlessLedgerError);
   }
 }

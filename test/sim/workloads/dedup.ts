@@ -34,8 +34,8 @@ interface Attempt {
 const nameOf = ({ number, key, windowMs }: Attempt): string => `message ${number} (key ${key}, window ${windowMs} ms)`;
 
 /**
- * Checks deduplication by what a consumer reads. Stored messages with one key lie at least a window apart. A duplicate is never read, and
- * has an original whose window was open at some log time between its call and its result.
+ * Checks deduplication by what a consumer reads. Stored messages with one key lie at least a window apart. A duplicate
+ * is never read, and has an original whose window was open at some log time between its call and its result.
  */
 class DedupReferee {
   readonly #attempts: Attempt[] = [];
@@ -58,13 +58,15 @@ class DedupReferee {
     const { brokerName, queueId, offset, storeTimeMs: timeMs } = message;
     const attempt = this.#attempts[Number(message.text())] as Attempt;
     const place = `${brokerName}/${queueId}@${offset}`;
-    if (attempt.stored !== undefined && attempt.stored.place !== place) this.#fail(`${nameOf(attempt)} was stored twice`);
+    if (attempt.stored !== undefined && attempt.stored.place !== place)
+      this.#fail(`${nameOf(attempt)} was stored twice`);
     attempt.stored = { brokerName, timeMs, place };
     this.#latestMs.set(brokerName, Math.max(timeMs, this.#latestMs.get(brokerName) ?? 0));
     for (const other of this.#attempts) {
       if (other === attempt || other.key !== attempt.key || other.stored === undefined) continue;
       const apartMs = timeMs - other.stored.timeMs;
-      if (other.stored.brokerName !== brokerName) this.#fail(`${nameOf(attempt)} and ${nameOf(other)} are in different broker groups`);
+      if (other.stored.brokerName !== brokerName)
+        this.#fail(`${nameOf(attempt)} and ${nameOf(other)} are in different broker groups`);
       else if (apartMs < other.windowMs && -apartMs < attempt.windowMs)
         this.#fail(`${nameOf(attempt)} and ${nameOf(other)} were stored ${Math.abs(apartMs)} ms apart`);
     }
@@ -76,8 +78,10 @@ class DedupReferee {
       const { result, stored } = attempt;
       if (result === undefined) continue;
       if (result.duplicate === true) {
-        if (stored !== undefined) throw new Violation('dedup', `${nameOf(attempt)} was called a duplicate, and is at ${stored.place}`);
-        if (!this.#hasOriginal(attempt, result, retained)) return `${nameOf(attempt)} was dropped, and no window was open`;
+        if (stored !== undefined)
+          throw new Violation('dedup', `${nameOf(attempt)} was called a duplicate, and is at ${stored.place}`);
+        if (!this.#hasOriginal(attempt, result, retained))
+          return `${nameOf(attempt)} was dropped, and no window was open`;
       } else if (stored === undefined && result.offset !== null && retained({ ...result, offset: result.offset }))
         return `${nameOf(attempt)} was stored, and is not read`;
     }
@@ -101,10 +105,19 @@ class DedupReferee {
 }
 
 /** Sends again after an unknown outcome, as the guarantee allows. */
-async function send(stage: Stage, producer: Producer, referee: DedupReferee, key: string, windowMs: number): Promise<void> {
+async function send(
+  stage: Stage,
+  producer: Producer,
+  referee: DedupReferee,
+  key: string,
+  windowMs: number,
+): Promise<void> {
   const attempt = referee.begin(key, windowMs);
   try {
-    referee.resolved(attempt, await producer.send({ topic: TOPIC, body: String(attempt.number), dedupKey: key, dedupWindowMs: windowMs }));
+    referee.resolved(
+      attempt,
+      await producer.send({ topic: TOPIC, body: String(attempt.number), dedupKey: key, dedupWindowMs: windowMs }),
+    );
   } catch (error) {
     if (!(error instanceof LedgerError)) throw error;
     if (error.code === 'OUTCOME_UNKNOWN' && stage.open) await send(stage, producer, referee, key, windowMs);
@@ -150,5 +163,8 @@ async function consume(io: Io, stage: Stage, referee: DedupReferee): Promise<voi
 
 export function makeDedup(): Workload {
   const referee = new DedupReferee();
-  return { actors: [produce, produce, consume].map((actor) => (io, stage) => actor(io, stage, referee)), ...finishing(referee) };
+  return {
+    actors: [produce, produce, consume].map((actor) => (io, stage) => actor(io, stage, referee)),
+    ...finishing(referee),
+  };
 }

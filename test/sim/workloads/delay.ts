@@ -21,10 +21,11 @@ const MAX_DELAY_MS = 6_000;
 const LONG_DELAY_MS = 15_000;
 
 /**
- * Delayed delivery: no message is delivered early by the group's log time, twice, or after a confirmed cancellation, and none is lost.
- * Only a call of runJobNow() allows an early delivery.
- * Log time never goes back in the log. So a message is due no earlier than its delay after the log time of any entry of its group that was
- * read before the send. (A leader's clock gives no such bound: the next leader continues from the log time of the last entry.)
+ * Delayed delivery: no message is delivered early by the group's log time, twice, or after a confirmed cancellation,
+ * and none is lost. Only a call of runJobNow() allows an early delivery.
+ * Log time never goes back in the log. So a message is due no earlier than its delay after the log time of any entry of
+ * its group that was read before the send. (A leader's clock gives no such bound: the next leader continues from the
+ * log time of the last entry.)
  */
 class DelayReferee {
   /** Acknowledged messages that were not read yet: their broker group, by body. */
@@ -47,7 +48,8 @@ class DelayReferee {
     const { brokerName, queueId } = message.queue;
     const place = `${brokerName}/${queueId}@${message.offset}`;
     const before = this.seen.get(body);
-    if (before !== undefined && before !== place) throw new Violation('delivered twice', `${body} at ${before} and at ${place}`);
+    if (before !== undefined && before !== place)
+      throw new Violation('delivered twice', `${body} at ${before} and at ${place}`);
     this.seen.set(body, place);
     this.waiting.delete(body);
     if (this.cancelled.has(body)) throw new Violation('delivered though cancelled', `${body} at ${place}`);
@@ -72,7 +74,8 @@ class DelayReferee {
   }
 
   unfinished(): string | null {
-    for (const [body, brokerName] of this.waiting) return `${body} was stored at ${brokerName}, and is delivered nowhere`;
+    for (const [body, brokerName] of this.waiting)
+      return `${body} was stored at ${brokerName}, and is delivered nowhere`;
     return null;
   }
 }
@@ -85,7 +88,8 @@ async function produce(io: Io, stage: Stage, referee: DelayReferee): Promise<voi
   const life = stage.nextProducer();
   const meanMs = 30 + prng.exponential(200);
   for (let number = 0; stage.open; ) {
-    for (let burst = prng.pick([1, 1, 1, 20]); burst > 0; burst--) send({ io, stage, referee, prng, client, producer }, life, number++);
+    for (let burst = prng.pick([1, 1, 1, 20]); burst > 0; burst--)
+      send({ io, stage, referee, prng, client, producer }, life, number++);
     await sleep(io, prng.exponential(meanMs));
   }
 }
@@ -104,7 +108,8 @@ function send(sender: Sender, life: number, number: number): void {
   const body = `${life}:${number}`;
   stage.referee.fabricated.sent(life, number);
   const level = prng.pick([0, 0, 1, 2]);
-  const delayMs = level > 0 ? (LEVEL_MS[level - 1] as number) : prng.between(1, prng.chance(0.1) ? LONG_DELAY_MS : MAX_DELAY_MS);
+  const delayMs =
+    level > 0 ? (LEVEL_MS[level - 1] as number) : prng.between(1, prng.chance(0.1) ? LONG_DELAY_MS : MAX_DELAY_MS);
   const settled = stage.begin();
   const { skips } = referee;
   const cancels = prng.chance(0.1);
@@ -176,7 +181,11 @@ async function read(io: Io, stage: Stage, referee: DelayReferee): Promise<void> 
         const from = next.get(keyOf(queue)) ?? 0;
         const { minOffset } = await puller.range(queue);
         const readTo = referee.readTo.get(keyOf(queue)) ?? firstOffset();
-        const { messages, nextOffset, minOffset: first } = await puller.pull(queue, Math.max(from, minOffset), { maxMessages: 256 });
+        const {
+          messages,
+          nextOffset,
+          minOffset: first,
+        } = await puller.pull(queue, Math.max(from, minOffset), { maxMessages: 256 });
         if (first > readTo) referee.skipped(queue.brokerName);
         referee.readTo.set(keyOf(queue), Math.max(readTo, nextOffset));
         for (const message of messages) referee.read(message);
@@ -193,7 +202,10 @@ async function read(io: Io, stage: Stage, referee: DelayReferee): Promise<void> 
 
 export function makeDelay(prng: Prng): Workload {
   const referee = new DelayReferee();
-  const producers = Array.from({ length: prng.between(1, 2) }, () => (io: Io, stage: Stage) => produce(io, stage, referee));
+  const producers = Array.from(
+    { length: prng.between(1, 2) },
+    () => (io: Io, stage: Stage) => produce(io, stage, referee),
+  );
   return {
     actors: [(io, stage) => read(io, stage, referee), ...producers],
     unfinished: () => referee.unfinished(),

@@ -7,7 +7,16 @@ import type { FaultKind } from '../fault-plan.ts';
 import { encodeBody } from '../message-body.ts';
 import { Prng } from '../prng.ts';
 import { type SimClock, WALL_EPOCH_MS } from '../process.ts';
-import { clientOf, ensureTopic, finishing, insist, keepSending, type Retained, sleep, type Workload } from './workload.ts';
+import {
+  clientOf,
+  ensureTopic,
+  finishing,
+  insist,
+  keepSending,
+  type Retained,
+  sleep,
+  type Workload,
+} from './workload.ts';
 
 const TOPIC = 'perishable';
 const QUEUES = 2;
@@ -31,8 +40,9 @@ interface Stored {
 }
 
 /**
- * No attempt begins after the expiry of its message, and no message is skipped before it, although the wall clocks of all clients are
- * wrong by hours. Each group handles or skips each message, or the leader skips it while the group is stopped.
+ * No attempt begins after the expiry of its message, and no message is skipped before it, although the wall clocks of
+ * all clients are wrong by hours. Each group handles or skips each message, or the leader skips it while the group is
+ * stopped.
  */
 class ExpiryReferee {
   readonly stored = new Map<string, Stored>();
@@ -43,13 +53,19 @@ class ExpiryReferee {
   attempt(stage: Stage, group: Group, message: Expiring): void {
     const lateMs = -leftMs(stage, message);
     if (lateMs > TOLERANCE_MS && !hasAny(stage, [...WRONG_CLOCKS, ...SLOW_ANSWERS]))
-      this.#violation ??= new Violation('expired attempt', `${group} began ${message.msgId} ${lateMs} ms after its expiry`);
+      this.#violation ??= new Violation(
+        'expired attempt',
+        `${group} began ${message.msgId} ${lateMs} ms after its expiry`,
+      );
   }
 
   skipped(stage: Stage, group: Group, message: Expiring): void {
     const earlyMs = leftMs(stage, message);
     if (message.expiresAtMs === undefined || (earlyMs > TOLERANCE_MS && !hasAny(stage, WRONG_CLOCKS)))
-      this.#violation ??= new Violation('expired early', `${group} skipped ${message.msgId} ${earlyMs} ms before its expiry`);
+      this.#violation ??= new Violation(
+        'expired early',
+        `${group} skipped ${message.msgId} ${earlyMs} ms before its expiry`,
+      );
     this.ended(group, message);
   }
 
@@ -78,7 +94,10 @@ function isSkippedByLeader({ stage, result, earliestExpiryMs }: Stored, group: G
   if (atMs === undefined) return false;
   const earlyMs = Math.round(earliestExpiryMs - (atMs - WALL_EPOCH_MS));
   if (earlyMs === Number.POSITIVE_INFINITY || (earlyMs > TOLERANCE_MS && !hasAny(stage, WRONG_CLOCKS)))
-    throw new Violation('expired early', `the leader skipped ${result.msgId} for ${group} ${earlyMs} ms before its expiry`);
+    throw new Violation(
+      'expired early',
+      `the leader skipped ${result.msgId} for ${group} ${earlyMs} ms before its expiry`,
+    );
   return true;
 }
 
@@ -107,7 +126,10 @@ async function produce(io: Io, stage: Stage, referee: ExpiryReferee): Promise<vo
   );
 }
 
-/** Slower than the producer, and some attempts fail. So messages expire in the queue, after they were fetched, and before a retry. */
+/**
+ * Slower than the producer, and some attempts fail. So messages expire in the queue, after they were fetched, and
+ * before a retry.
+ */
 async function consume(io: Io, stage: Stage, referee: ExpiryReferee, group: Group): Promise<void> {
   const prng = new Prng(io.random.u32());
   setClockWrong(io, prng);

@@ -13,9 +13,9 @@ const MIB = 1024 * 1024;
 const NARROW_BYTES = 20_000;
 
 /**
- * A topic with an extended retention than the log. With a quota that is never reached, all acknowledged messages are retained, however
- * often the log is trimmed. With a small quota, the retained messages are intact. The general checkers check the messages that readers
- * get.
+ * A topic with an extended retention than the log. With a quota that is never reached, all acknowledged messages are
+ * retained, however often the log is trimmed. With a small quota, the retained messages are intact. The general
+ * checkers check the messages that readers get.
  */
 class ExtendedRetentionReferee {
   readonly #stored: SendResult[] = [];
@@ -35,7 +35,8 @@ class ExtendedRetentionReferee {
     if (this.mayShorten) return;
     for (const { brokerName, queueId, offset } of this.#stored) {
       const place = { brokerName, topic: TOPIC, queueId, offset: offset ?? 0 };
-      if (!retained(place)) throw new Violation('not retained', `${brokerName}/${queueId}@${offset} is gone, and was to be retained`);
+      if (!retained(place))
+        throw new Violation('not retained', `${brokerName}/${queueId}@${offset} is gone, and was to be retained`);
     }
   }
 }

@@ -38,8 +38,9 @@ function fail({ number }: Job, text: string): never {
 }
 
 /**
- * Results, progress, and jobs that wait for jobs, in random graphs over two queues and all broker groups. A job has one result, from an
- * attempt that had its reservation. An outcome is true, and every job gets one. Progress never goes back. No job starts early.
+ * Results, progress, and jobs that wait for jobs, in random graphs over two queues and all broker groups. A job has one
+ * result, from an attempt that had its reservation. An outcome is true, and every job gets one. Progress never goes
+ * back. No job starts early.
  */
 class FlowReferee {
   readonly jobs: Job[] = [];
@@ -59,10 +60,13 @@ class FlowReferee {
 
   check(job: Job, { state, result, reason }: JobOutcome): void {
     const { topic, brokerName } = job.added as AddedJob;
-    if (state === 'unknown' && !this.isTrimmed(brokerName)) fail(job, `is unknown although its log is whole: ${reason}`);
-    if (state === 'skipped' && !job.maySkip && !(this.hasSkipped && topic === QUEUES[0])) fail(job, `counts as skipped: ${reason}`);
+    if (state === 'unknown' && !this.isTrimmed(brokerName))
+      fail(job, `is unknown although its log is whole: ${reason}`);
+    if (state === 'skipped' && !job.maySkip && !(this.hasSkipped && topic === QUEUES[0]))
+      fail(job, `counts as skipped: ${reason}`);
     if (state !== 'finished') return;
-    if (!job.returned.has(result as string)) fail(job, `has the result ${result}, and its attempts have stored ${[...job.returned]}`);
+    if (!job.returned.has(result as string))
+      fail(job, `has the result ${result}, and its attempts have stored ${[...job.returned]}`);
     job.result ??= result;
     if (job.result !== result) fail(job, `has the results ${job.result} and ${result}`);
   }
@@ -102,7 +106,14 @@ async function add(io: Io, stage: Stage, referee: FlowReferee): Promise<void> {
     const recent = referee.jobs.filter(({ added }) => added !== undefined).slice(-12);
     const after = prng.chance(0.5) ? recent.filter(() => prng.chance(0.25)) : [];
     const [runsAfterFailures, expires] = [after.length > 0 && prng.chance(0.5), prng.chance(0.05)];
-    const job: Job = { number: referee.jobs.length, after, runsAfterFailures, maySkip: expires, returned: new Set(), progress: 0 };
+    const job: Job = {
+      number: referee.jobs.length,
+      after,
+      runsAfterFailures,
+      maySkip: expires,
+      returned: new Set(),
+      progress: 0,
+    };
     referee.jobs.push(job);
     stage.referee.fabricated.sent(producer, n);
     job.added = await prng.pick(queues).add(encodeBody(producer, 0, n, 0), {
@@ -112,7 +123,8 @@ async function add(io: Io, stage: Stage, referee: FlowReferee): Promise<void> {
       ...(expires && { ttlMs: 200 }),
       ...(prng.chance(0.2) && { delayMs: prng.between(1, prng.pick([2_000, 10_000])) }),
     });
-    if (prng.chance(0.3)) referee.check(job, await queueOf(job).outcome(prng.pick([job.added, job.added.msgId]), { timeoutMs: 5_000 }));
+    if (prng.chance(0.3))
+      referee.check(job, await queueOf(job).outcome(prng.pick([job.added, job.added.msgId]), { timeoutMs: 5_000 }));
   };
   for (let n = 0; stage.open && referee.jobs.length < MAX_JOBS; n++) {
     void addOne(n).catch(unlessLedgerError).finally(stage.begin());
@@ -125,20 +137,34 @@ async function work(io: Io, stage: Stage, referee: FlowReferee): Promise<void> {
   const handler = async (popped: PoppedMessage): Promise<string> => {
     const { job, value } = await referee.begin(popped);
     await sleep(io, prng.exponential(200));
-    if (stage.open && prng.chance(0.25)) throw prng.chance(0.2) ? new NonRetryableError('given up') : new Error('again');
+    if (stage.open && prng.chance(0.25))
+      throw prng.chance(0.2) ? new NonRetryableError('given up') : new Error('again');
     job.returned.add(value);
     return value;
   };
   // A violation must end the run, and not only the attempt.
-  const onError = (error: unknown): void => void (error instanceof Violation && io.clock.defer(() => unlessLedgerError(error)));
-  const options = { invisibleMs: INVISIBLE_MS, retryBackoffBaseMs: 50, retryBackoffCapMs: 200, maxAttempts: 0xffff, onError };
+  const onError = (error: unknown): void =>
+    void (error instanceof Violation && io.clock.defer(() => unlessLedgerError(error)));
+  const options = {
+    invisibleMs: INVISIBLE_MS,
+    retryBackoffBaseMs: 50,
+    retryBackoffCapMs: 200,
+    maxAttempts: 0xffff,
+    onError,
+  };
   for (const queue of queues) await insist(io, () => queue.work(handler, options));
 }
 
 /** Takes jobs without renewing them, and often reports too late. */
 async function workLate(io: Io, stage: Stage, referee: FlowReferee): Promise<void> {
   const { client, prng } = await open(io, stage);
-  const worker = client.popConsumer({ group: QUEUES[0], topic: QUEUES[0], invisibleMs: 300, maxAttempts: 0xffff, onError: () => {} });
+  const worker = client.popConsumer({
+    group: QUEUES[0],
+    topic: QUEUES[0],
+    invisibleMs: 300,
+    maxAttempts: 0xffff,
+    onError: () => {},
+  });
   const attempt = async (popped: PoppedMessage): Promise<void> => {
     const { job, value } = await referee.begin(popped);
     await sleep(io, prng.exponential(1_000));
@@ -162,8 +188,22 @@ async function workLate(io: Io, stage: Stage, referee: FlowReferee): Promise<voi
 /** Pops as a client of an earlier release does. A marked queue must refuse that, whether or not a job waits. */
 async function workAsOlder(io: Io, stage: Stage, referee: FlowReferee): Promise<void> {
   const core = (await open(io, stage)).client.core as ClientCore;
-  const bounds = { queueId: -1, maxMessages: 1, maxBytes: 1 << 20, invisibleMs: INVISIBLE_MS, waitMs: 0, maxAttempts: 0xffff };
-  const request = { group: QUEUES[0], topic: QUEUES[0], ...bounds, from: 'first', ordered: false, tagHashes: [] } as const;
+  const bounds = {
+    queueId: -1,
+    maxMessages: 1,
+    maxBytes: 1 << 20,
+    invisibleMs: INVISIBLE_MS,
+    waitMs: 0,
+    maxAttempts: 0xffff,
+  };
+  const request = {
+    group: QUEUES[0],
+    topic: QUEUES[0],
+    ...bounds,
+    from: 'first',
+    ordered: false,
+    tagHashes: [],
+  } as const;
   const popAt = async (brokerName: string): Promise<void> => {
     const link = core.router.leader(brokerName);
     if (link?.ready !== true) return;
@@ -195,7 +235,8 @@ async function operate(io: Io, stage: Stage, referee: FlowReferee): Promise<void
     await sleep(io, prng.exponential(600));
     if (confirmed().length > 0) await act(prng.pick(confirmed().slice(-4))).catch(unlessLedgerError);
   }
-  for (const job of confirmed()) referee.check(job, await insist(io, () => queueOf(job).outcome(job.added as AddedJob)));
+  for (const job of confirmed())
+    referee.check(job, await insist(io, () => queueOf(job).outcome(job.added as AddedJob)));
   referee.isAudited = true;
 }
 
@@ -203,7 +244,8 @@ export function makeFlows(): Workload {
   const referee = new FlowReferee();
   return {
     actors: [add, work, workLate, workAsOlder, operate].map((actor) => (io, stage) => actor(io, stage, referee)),
-    // Below feature level 12, each job of a chain starts up to a twentieth of its age late. A job that is never woken takes hours.
+    // Below feature level 12, each job of a chain starts up to a twentieth of its age late. A job that is never woken
+    // takes hours.
     graceMs: 120_000,
     watch: (brokerName, state) => {
       referee.states.set(state, brokerName);

@@ -7,7 +7,16 @@ import { Violation } from '../checkers/violation.ts';
 import { decodeBody, encodeBody } from '../message-body.ts';
 import { Prng } from '../prng.ts';
 import { firstOffset } from '../shift.ts';
-import { clientOf, ensureTopic, finishing, insist, type Retained, sleep, unlessLedgerError, type Workload } from './workload.ts';
+import {
+  clientOf,
+  ensureTopic,
+  finishing,
+  insist,
+  type Retained,
+  sleep,
+  unlessLedgerError,
+  type Workload,
+} from './workload.ts';
 
 const QUEUE = 'keyed-jobs';
 const QUEUES = 2;
@@ -59,7 +68,13 @@ async function add(io: Io, stage: Stage, referee: JobKeyReferee): Promise<void> 
 
 async function work(io: Io, stage: Stage, referee: JobKeyReferee): Promise<void> {
   const { queue, prng } = await open(io, stage);
-  const options = { invisibleMs: 2_000, maxAttempts: 0xffff, retryBackoffBaseMs: 300, retryBackoffCapMs: 1_000, onError: () => {} };
+  const options = {
+    invisibleMs: 2_000,
+    maxAttempts: 0xffff,
+    retryBackoffBaseMs: 300,
+    retryBackoffCapMs: 1_000,
+    onError: () => {},
+  };
   await insist(io, () =>
     queue.work(async (job) => {
       const [id, letter] = [idOf(job.body), job.property(Property.retriedLetter)];
@@ -96,7 +111,9 @@ function hasDropped(retained: Retained, queue: { readonly brokerName: string; re
 
 export function makeJobKeys(_prng: Prng, brokerNames: readonly string[]): Workload {
   const referee = new JobKeyReferee();
-  const queues = brokerNames.flatMap((brokerName) => Array.from({ length: QUEUES }, (_, queueId) => ({ brokerName, queueId })));
+  const queues = brokerNames.flatMap((brokerName) =>
+    Array.from({ length: QUEUES }, (_, queueId) => ({ brokerName, queueId })),
+  );
   const unfinished = (retained: Retained): string | null => {
     // A job that retention has dropped never ends, and frees its key.
     if (queues.some((queue) => hasDropped(retained, queue))) return null;
@@ -104,5 +121,8 @@ export function makeJobKeys(_prng: Prng, brokerNames: readonly string[]): Worklo
     if (violation !== undefined) throw new Violation('job keys', violation);
     return referee.owed()[0] ?? null;
   };
-  return { actors: [add, add, work, work, retry].map((actor) => (io, stage) => actor(io, stage, referee)), ...finishing({ unfinished }) };
+  return {
+    actors: [add, add, work, work, retry].map((actor) => (io, stage) => actor(io, stage, referee)),
+    ...finishing({ unfinished }),
+  };
 }

@@ -20,8 +20,9 @@ const MAX_JOBS = 150;
 const IN_QUEUES = ['inProgress', 'retrying', 'waiting'] as const;
 
 /**
- * Lists of jobs. A job that stays delayed is in every reading of its list once, however retention moves it. When the workers have
- * stopped, the lists have exactly the unfinished messages of the account, and agree with state() and counts().
+ * Lists of jobs. A job that stays delayed is in every reading of its list once, however retention moves it. When the
+ * workers have stopped, the lists have exactly the unfinished messages of the account, and agree with state() and
+ * counts().
  */
 class ListReferee {
   added = 0;
@@ -58,7 +59,8 @@ async function add(io: Io, stage: Stage, referee: ListReferee): Promise<void> {
   };
   while (stage.open && referee.added < MAX_JOBS) {
     const delayMs = prng.pick([0, 0, 500, HOUR_MS]);
-    for (let burst = prng.pick([1, 1, 6]); burst > 0; burst--) void addOne(delayMs).catch(unlessLedgerError).finally(stage.begin());
+    for (let burst = prng.pick([1, 1, 6]); burst > 0; burst--)
+      void addOne(delayMs).catch(unlessLedgerError).finally(stage.begin());
     await sleep(io, prng.exponential(500));
   }
 }
@@ -66,7 +68,13 @@ async function add(io: Io, stage: Stage, referee: ListReferee): Promise<void> {
 async function work(io: Io, stage: Stage): Promise<void> {
   const { queue, prng } = await open(io, stage);
   if (!stage.open) return;
-  const options = { invisibleMs: 2_000, concurrency: 2, retryBackoffBaseMs: HOUR_MS, retryBackoffCapMs: HOUR_MS, onError: () => {} };
+  const options = {
+    invisibleMs: 2_000,
+    concurrency: 2,
+    retryBackoffBaseMs: HOUR_MS,
+    retryBackoffCapMs: HOUR_MS,
+    onError: () => {},
+  };
   const worker = await insist(io, () =>
     queue.work(async (job) => {
       await sleep(io, prng.exponential(200));
@@ -93,7 +101,12 @@ async function read(queue: JobQueue, query: JobQuery, between?: () => Promise<vo
   return jobs;
 }
 
-async function checkDelayed(queue: JobQueue, referee: ListReferee, limit: number, between?: () => Promise<void>): Promise<void> {
+async function checkDelayed(
+  queue: JobQueue,
+  referee: ListReferee,
+  limit: number,
+  between?: () => Promise<void>,
+): Promise<void> {
   const expected = [...referee.delayed];
   const listed = (await read(queue, { state: 'delayed', limit }, between)).map(({ msgId }) => msgId);
   for (const msgId of expected) {
@@ -105,7 +118,9 @@ async function checkDelayed(queue: JobQueue, referee: ListReferee, limit: number
 async function audit(queue: JobQueue, stage: Stage): Promise<void> {
   const account = (): string =>
     stage.groups
-      .flatMap(({ brokerName, referee }) => referee.account.unfinished(QUEUE, QUEUE).map((place) => `${brokerName}/${place}`))
+      .flatMap(({ brokerName, referee }) =>
+        referee.account.unfinished(QUEUE, QUEUE).map((place) => `${brokerName}/${place}`),
+      )
       .sort((a, b) => a.localeCompare(b))
       .join(' ');
   const before = account();
@@ -113,11 +128,15 @@ async function audit(queue: JobQueue, stage: Stage): Promise<void> {
   for (const state of IN_QUEUES) jobs.push(...(await read(queue, { state, limit: 4 })));
   const counts = await queue.counts();
   const states = await Promise.all(jobs.map(({ msgId }) => queue.state(msgId)));
-  const isMoving = jobs.some(({ state }) => state === 'inProgress') || counts.inProgress > 0 || counts.failed.length > 0;
+  const isMoving =
+    jobs.some(({ state }) => state === 'inProgress') || counts.inProgress > 0 || counts.failed.length > 0;
   if (isMoving || account() !== before) throw new LedgerError('BUSY', 'jobs are still moving');
-  const listed = jobs.map(({ brokerName, queueId, offset }) => `${brokerName}/${queueId}@${offset}`).sort((a, b) => a.localeCompare(b));
+  const listed = jobs
+    .map(({ brokerName, queueId, offset }) => `${brokerName}/${queueId}@${offset}`)
+    .sort((a, b) => a.localeCompare(b));
   if (listed.join(' ') !== before) fail(`the lists have ${listed.join(' ')}, and the account ${before}`);
-  if (counts.waiting + counts.retrying !== jobs.length) fail(`${jobs.length} jobs are listed, and ${JSON.stringify(counts)} counted`);
+  if (counts.waiting + counts.retrying !== jobs.length)
+    fail(`${jobs.length} jobs are listed, and ${JSON.stringify(counts)} counted`);
   for (const [i, { msgId, state, reason }] of jobs.entries()) {
     if (states[i]?.state !== state) fail(`${msgId} is listed as ${state}, and its state is ${states[i]?.state}`);
     if (![undefined, REASON_NOT_RETAINED, `Error: ${msgId}`].includes(reason)) fail(`${msgId} has the error ${reason}`);
@@ -127,7 +146,9 @@ async function audit(queue: JobQueue, stage: Stage): Promise<void> {
 async function watch(io: Io, stage: Stage, referee: ListReferee): Promise<void> {
   const { queue, prng } = await open(io, stage);
   while (stage.open) {
-    const call = prng.chance(0.2) ? queue.runRetries() : checkDelayed(queue, referee, prng.between(2, 9), () => sleep(io, 100));
+    const call = prng.chance(0.2)
+      ? queue.runRetries()
+      : checkDelayed(queue, referee, prng.between(2, 9), () => sleep(io, 100));
     await call.catch(unlessLedgerError);
     if (prng.chance(0.3)) await queue.removeAll({ tag: DOOMED }).catch(unlessLedgerError);
     await sleep(io, prng.exponential(1_000));

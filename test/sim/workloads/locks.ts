@@ -19,8 +19,9 @@ const RELIED_MS = 59_900;
 type Queue = typeof CONTESTED;
 
 /**
- * The queue locks of RocketMQ's classic orderly consumers, with the requests that the gateway makes for them. No client gets a queue while
- * another one relies on its lock. In the end each queue is free again, also if its holder has vanished.
+ * The queue locks of RocketMQ's classic orderly consumers, with the requests that the gateway makes for them. No client
+ * gets a queue while another one relies on its lock. In the end each queue is free again, also if its holder has
+ * vanished.
  */
 class LockReferee {
   /** Holders that have given their locks up for good. */
@@ -64,9 +65,18 @@ class LockClient {
     return insist(core.io as Io, async () => {
       // A commit creates the group.
       if (!this.#answered.has(brokerName))
-        await core.askLeader(brokerName, Op.offsetCommit, { group: GROUP, member: '', epoch: 0, offsets: [{ ...queue, offset: 0 }] });
+        await core.askLeader(brokerName, Op.offsetCommit, {
+          group: GROUP,
+          member: '',
+          epoch: 0,
+          offsets: [{ ...queue, offset: 0 }],
+        });
       const askedMs = this.#stage.nowMs;
-      const { body } = await core.askLeader(brokerName, Op.groupLock, { group: GROUP, member: this.#member, queues: [queue] });
+      const { body } = await core.askLeader(brokerName, Op.groupLock, {
+        group: GROUP,
+        member: this.#member,
+        queues: [queue],
+      });
       this.#answered.set(brokerName, body.index);
       const isGranted = body.errors[0] === 0;
       if (isGranted) this.#referee.granted(`${brokerName}/${queue.queueId}`, this.#member, askedMs, this.#stage.nowMs);
@@ -76,7 +86,12 @@ class LockClient {
 
   /** @param delayMs until the request leaves. A client does not wait for it, and may lock the queue again meanwhile */
   async unlock(brokerName: string, queue: Queue, delayMs: number): Promise<void> {
-    const request = { group: GROUP, member: this.#member, queues: [queue], upToIndex: this.#answered.get(brokerName) ?? 0 };
+    const request = {
+      group: GROUP,
+      member: this.#member,
+      queues: [queue],
+      upToIndex: this.#answered.get(brokerName) ?? 0,
+    };
     this.#referee.givenUp(`${brokerName}/${queue.queueId}`, this.#member);
     await this.#core.sleep(delayMs);
     await this.#core.askLeader(brokerName, Op.groupUnlock, request).catch(unlessLedgerError);
@@ -94,7 +109,8 @@ async function compete(io: Io, stage: Stage, referee: LockReferee, member: strin
     void client.unlock(brokerName, CONTESTED, prng.exponential(150));
     await sleep(io, prng.exponential(200));
   }
-  for (const { brokerName } of stage.groups) if (await client.lock(brokerName, CONTESTED)) await client.unlock(brokerName, CONTESTED, 0);
+  for (const { brokerName } of stage.groups)
+    if (await client.lock(brokerName, CONTESTED)) await client.unlock(brokerName, CONTESTED, 0);
   referee.retired.add(member);
 }
 

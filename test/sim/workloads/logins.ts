@@ -17,7 +17,12 @@ const STRANGERS: readonly (ClientCredentials | undefined)[] = [
 
 async function intrude(io: Io, stage: Stage, credentials: ClientCredentials | undefined): Promise<void> {
   for (;;) {
-    const client = new LedgerClient({ endpoints: stage.endpoints, logger: false, io, ...(credentials && { credentials }) });
+    const client = new LedgerClient({
+      endpoints: stage.endpoints,
+      logger: false,
+      io,
+      ...(credentials && { credentials }),
+    });
     try {
       await client.admin().topics();
       throw new Violation('stranger admitted', `a client with ${JSON.stringify(credentials)} got an answer`);

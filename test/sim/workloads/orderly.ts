@@ -5,7 +5,16 @@ import { Violation } from '../checkers/violation.ts';
 import { encodeBody } from '../message-body.ts';
 import { Prng } from '../prng.ts';
 import { firstOffset } from '../shift.ts';
-import { clientOf, comeAndGo, ensureTopic, finishing, keepSending, type Retained, sleep, type Workload } from './workload.ts';
+import {
+  clientOf,
+  comeAndGo,
+  ensureTopic,
+  finishing,
+  keepSending,
+  type Retained,
+  sleep,
+  type Workload,
+} from './workload.ts';
 
 const TOPIC = 'ledger';
 const GROUP = 'bookkeepers';
@@ -24,9 +33,9 @@ interface Place {
 }
 
 /**
- * Orderly consumption with all strategies. Consumers write to a store outside of the brokers, which rejects a write after a higher fencing
- * token has written to the queue. Invariants: no token has two owners, an owner handles one message of a queue at a time, and the accepted
- * writes of a queue are in order, without a gap.
+ * Orderly consumption with all strategies. Consumers write to a store outside of the brokers, which rejects a write
+ * after a higher fencing token has written to the queue. Invariants: no token has two owners, an owner handles one
+ * message of a queue at a time, and the accepted writes of a queue are in order, without a gap.
  */
 class FencedStore {
   readonly stored: SendResult[] = [];
@@ -52,7 +61,8 @@ class FencedStore {
     const name = nameOf(queue);
     const holder = this.#holders.get(`${name} ${token}`) ?? member;
     this.#holders.set(`${name} ${token}`, holder);
-    if (holder !== member) throw new Violation('two owners', `${name}: ${holder} and ${member} both have token ${token}`);
+    if (holder !== member)
+      throw new Violation('two owners', `${name}: ${holder} and ${member} both have token ${token}`);
     const state = this.#queues.get(name) ?? { token, end: firstOffset() };
     this.#queues.set(name, state);
     if (token < state.token) return false;
@@ -95,7 +105,12 @@ async function produce(io: Io, stage: Stage, store: FencedStore): Promise<void> 
   );
 }
 
-async function consume(io: Io, stage: Stage, store: FencedStore, strategy: AllocateMessageQueueStrategy): Promise<void> {
+async function consume(
+  io: Io,
+  stage: Stage,
+  store: FencedStore,
+  strategy: AllocateMessageQueueStrategy,
+): Promise<void> {
   const prng = new Prng(io.random.u32());
   const client = clientOf(io, stage);
   await ensureTopic(io, client, TOPIC, QUEUES);
@@ -126,7 +141,10 @@ async function consume(io: Io, stage: Stage, store: FencedStore, strategy: Alloc
 export function makeOrderly(prng: Prng): Workload {
   const store = new FencedStore();
   const strategy = prng.pick(STRATEGIES);
-  const consumers = Array.from({ length: prng.between(1, 3) }, () => (io: Io, stage: Stage) => consume(io, stage, store, strategy));
+  const consumers = Array.from(
+    { length: prng.between(1, 3) },
+    () => (io: Io, stage: Stage) => consume(io, stage, store, strategy),
+  );
   return {
     topics: [TOPIC],
     actors: [(io, stage) => produce(io, stage, store), ...consumers],

@@ -24,7 +24,10 @@ async function produce(io: Io, stage: Stage): Promise<void> {
   const stored = ({ brokerName, queueId, offset, msgId }: SendResult): void => {
     stage.referee.acked.push({ queue: queueName(brokerName, TOPIC, queueId), offset: offset ?? -1, identity: msgId });
   };
-  const producer = client.producer({ compressType: 'none', messageQueueSelector: (queues) => queues[run % queues.length] });
+  const producer = client.producer({
+    compressType: 'none',
+    messageQueueSelector: (queues) => queues[run % queues.length],
+  });
   await keepSending({ io, stage, prng, producer }, MEAN_MS, next, stored);
 }
 

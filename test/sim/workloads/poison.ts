@@ -6,7 +6,16 @@ import type { Stage } from '../actors.ts';
 import { Violation } from '../checkers/violation.ts';
 import { encodeBody } from '../message-body.ts';
 import { Prng } from '../prng.ts';
-import { clientOf, ensureTopic, finishing, insist, keepSending, type Retained, sleep, type Workload } from './workload.ts';
+import {
+  clientOf,
+  ensureTopic,
+  finishing,
+  insist,
+  keepSending,
+  type Retained,
+  sleep,
+  type Workload,
+} from './workload.ts';
 
 const TOPIC = 'poisoned';
 const GROUP = 'tasters';
@@ -19,8 +28,8 @@ const MAX_KILLS_WITHOUT_FAULTS = 3 * MAX_ATTEMPTS;
 type ConsumerKind = 'pop' | 'concurrent' | 'ordered';
 
 /**
- * A message that kills its process becomes a dead letter after a few deaths. The harmless messages that died with it are handled. One of
- * them may become a dead letter only if a fault has ended its last attempt.
+ * A message that kills its process becomes a dead letter after a few deaths. The harmless messages that died with it
+ * are handled. One of them may become a dead letter only if a fault has ended its last attempt.
  */
 class PoisonReferee {
   readonly stored = new Map<string, SendResult>();
@@ -48,11 +57,17 @@ class PoisonReferee {
 
   unfinished(retained: Retained): string | null {
     for (const [msgId, kills] of this.#killsWithoutFaults)
-      if (kills > MAX_KILLS_WITHOUT_FAULTS) throw new Violation('poison not found', `${msgId} has killed ${kills} processes since healing`);
+      if (kills > MAX_KILLS_WITHOUT_FAULTS)
+        throw new Violation('poison not found', `${msgId} has killed ${kills} processes since healing`);
     for (const [msgId, result] of this.stored) {
-      if (this.handled.has(msgId) || this.#dead.has(msgId) || !retained({ ...result, offset: result.offset ?? 0 }, GROUP))
+      if (
+        this.handled.has(msgId) ||
+        this.#dead.has(msgId) ||
+        !retained({ ...result, offset: result.offset ?? 0 }, GROUP)
+      )
         this.stored.delete(msgId);
-      else return `${msgId} at ${result.brokerName}/${TOPIC}/${result.queueId}@${result.offset} is neither handled nor a dead letter`;
+      else
+        return `${msgId} at ${result.brokerName}/${TOPIC}/${result.queueId}@${result.offset} is neither handled nor a dead letter`;
     }
     return null;
   }
@@ -68,7 +83,9 @@ async function produce(io: Io, stage: Stage, referee: PoisonReferee): Promise<vo
     const isPoison = prng.chance(0.15) && referee.poisonLeft-- > 0;
     return { topic: TOPIC, body: encodeBody(number, 0, n, 0), ...(isPoison && { tag: POISON }) };
   };
-  await keepSending({ io, stage, prng, producer: client.producer() }, 120, next, (result) => referee.stored.set(result.msgId, result));
+  await keepSending({ io, stage, prng, producer: client.producer() }, 120, next, (result) =>
+    referee.stored.set(result.msgId, result),
+  );
 }
 
 async function consume(io: Io, stage: Stage, referee: PoisonReferee, kind: ConsumerKind): Promise<void> {
@@ -88,9 +105,18 @@ async function consume(io: Io, stage: Stage, referee: PoisonReferee, kind: Consu
     running.delete(msgId);
     referee.handled.add(msgId);
   };
-  const options = { group: GROUP, topic: TOPIC, consumeFromWhere: 'first', maxAttempts: MAX_ATTEMPTS, handler, onError: () => {} } as const;
+  const options = {
+    group: GROUP,
+    topic: TOPIC,
+    consumeFromWhere: 'first',
+    maxAttempts: MAX_ATTEMPTS,
+    handler,
+    onError: () => {},
+  } as const;
   const consumer =
-    kind === 'pop' ? client.popConsumer({ ...options, invisibleMs: 1_500 }) : client.consumer({ ...options, ordered: kind === 'ordered' });
+    kind === 'pop'
+      ? client.popConsumer({ ...options, invisibleMs: 1_500 })
+      : client.consumer({ ...options, ordered: kind === 'ordered' });
   await insist(io, () => consumer.start());
 }
 
@@ -105,9 +131,16 @@ async function readDeadLetters(io: Io, stage: Stage, referee: PoisonReferee): Pr
 export function makePoison(prng: Prng): Workload {
   const referee = new PoisonReferee(prng.between(1, 2));
   const kind = prng.pick<ConsumerKind>(['concurrent', 'pop', 'pop', 'ordered']);
-  const consumers = Array.from({ length: prng.between(1, 2) }, () => (io: Io, stage: Stage) => consume(io, stage, referee, kind));
+  const consumers = Array.from(
+    { length: prng.between(1, 2) },
+    () => (io: Io, stage: Stage) => consume(io, stage, referee, kind),
+  );
   return {
-    actors: [(io, stage) => produce(io, stage, referee), ...consumers, (io, stage) => readDeadLetters(io, stage, referee)],
+    actors: [
+      (io, stage) => produce(io, stage, referee),
+      ...consumers,
+      (io, stage) => readDeadLetters(io, stage, referee),
+    ],
     ...finishing(referee),
   };
 }

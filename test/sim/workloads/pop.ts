@@ -15,8 +15,8 @@ const QUEUES = 3;
 const MAX_INVISIBLE_MS = 3_000;
 
 /**
- * Checks pop consumption: a message whose acknowledgement was confirmed is never delivered again and is no part of the backlog, and each stored message is acknowledged
- * at some time.
+ * Checks pop consumption: a message whose acknowledgement was confirmed is never delivered again and is no part of the
+ * backlog, and each stored message is acknowledged at some time.
  */
 class PopReferee {
   readonly stored = new Map<string, SendResult>();
@@ -53,7 +53,10 @@ class PopReferee {
     };
   }
 
-  /** @param ackedBefore number of acknowledgements when the pop was sent: later ones may concern messages in its late response */
+  /**
+   * @param ackedBefore number of acknowledgements when the pop was sent: later ones may concern messages in its late
+   * response
+   */
   given(popped: PoppedMessage, ackedBefore: number): void {
     const { msgId } = popped.message;
     if ((this.order.get(msgId) ?? Number.POSITIVE_INFINITY) < ackedBefore)
@@ -62,8 +65,10 @@ class PopReferee {
 
   unfinished(retained: Retained): string | null {
     for (const [msgId, { brokerName, topic, queueId, offset }] of this.stored) {
-      if (this.tried.has(msgId) || !retained({ brokerName, topic, queueId, offset: offset ?? 0 }, GROUP)) this.stored.delete(msgId);
-      else return `${msgId} was stored at ${brokerName}/${topic}/${queueId}@${offset}, and no pop consumer has acknowledged it`;
+      if (this.tried.has(msgId) || !retained({ brokerName, topic, queueId, offset: offset ?? 0 }, GROUP))
+        this.stored.delete(msgId);
+      else
+        return `${msgId} was stored at ${brokerName}/${topic}/${queueId}@${offset}, and no pop consumer has acknowledged it`;
     }
     return null;
   }
@@ -77,7 +82,8 @@ async function produce(io: Io, stage: Stage, referee: PopReferee): Promise<void>
   const meanMs = 30 + prng.exponential(150);
   while (stage.open) {
     const settled = stage.begin();
-    for (let burst = prng.pick([1, 1, 5]); burst > 1; burst--) void producer.send({ topic: TOPIC, body: 'x' }).catch(() => {});
+    for (let burst = prng.pick([1, 1, 5]); burst > 1; burst--)
+      void producer.send({ topic: TOPIC, body: 'x' }).catch(() => {});
     producer
       .send({ topic: TOPIC, body: 'x' })
       .then((result) => referee.stored.set(result.msgId, result))
@@ -105,11 +111,14 @@ async function consume(io: Io, stage: Stage, referee: PopReferee): Promise<void>
       const ackedBefore = referee.order.size;
       const popped = await consumer.pop(prng.pick([1, 4, 32]));
       for (const one of popped) referee.given(one, ackedBefore);
-      // Sometimes takes longer than a message stays invisible to other consumers. Messages that end together are acknowledged as ranges.
+      // Sometimes takes longer than a message stays invisible to other consumers. Messages that end together are
+      // acknowledged as ranges.
       const work = (): Promise<void> => sleep(io, prng.exponential(stage.open ? 100 : 5));
       const together = prng.chance(0.5) ? work() : null;
       await Promise.all(
-        popped.map((one) => (together ?? work()).then(() => settle(referee, prng, one, stage.open && prng.chance(failing)))),
+        popped.map((one) =>
+          (together ?? work()).then(() => settle(referee, prng, one, stage.open && prng.chance(failing))),
+        ),
       );
     } catch (error) {
       if (!(error instanceof LedgerError)) throw error;

@@ -12,7 +12,9 @@ const PRIORITIES = 4;
 /** A pop that has waited for a leader may have been executed more than once, and the first answer returned. */
 const SLOW_POP_MS = 200;
 
-/** Each life of the consumer reads all messages with a group of its own: the pops of a dead one may still take messages. */
+/**
+ * Each life of the consumer reads all messages with a group of its own: the pops of a dead one may still take messages.
+ */
 class PriorityReferee {
   order = new PriorityOrder<string>();
   lives = 0;
@@ -37,7 +39,9 @@ class PriorityReferee {
 
   unfinished(retained: Retained): string | null {
     const left = this.#stored.find((message) => !this.order.has(message) && retained({ ...message, topic: TOPIC }));
-    return left === undefined ? null : `the message of priority ${left.queueId} at ${left.brokerName}@${left.offset} was never delivered`;
+    return left === undefined
+      ? null
+      : `the message of priority ${left.queueId} at ${left.brokerName}@${left.offset} was never delivered`;
   }
 }
 
@@ -50,8 +54,17 @@ async function produce(io: Io, stage: Stage, referee: PriorityReferee): Promise<
     for (let burst = prng.pick([1, 4, 12]); burst > 0; burst--) {
       const priority = prng.between(0, PRIORITIES - 1);
       const sentAt = referee.now();
-      const stored = ({ brokerName, queueId, offset }: { brokerName: string; queueId: number; offset: number | null }): void => {
-        if (queueId !== priority) throw new Violation('priority order', `a message of priority ${priority} is in queue ${queueId}`);
+      const stored = ({
+        brokerName,
+        queueId,
+        offset,
+      }: {
+        brokerName: string;
+        queueId: number;
+        offset: number | null;
+      }): void => {
+        if (queueId !== priority)
+          throw new Violation('priority order', `a message of priority ${priority} is in queue ${queueId}`);
         if (offset !== null) referee.stored({ brokerName, queueId, offset }, sentAt);
       };
       void producer

@@ -13,9 +13,9 @@ const QUEUES = 1;
 const DELAY_MS = 1_000;
 
 /**
- * A delay counts from the send at the earliest, by the log time that the leader had then. The workload `delay` knows only the log time of
- * entries that were read, which stands still while a write group waits for slow disks. A message counts only if that leader stored it,
- * because the next leader may continue from an earlier time.
+ * A delay counts from the send at the earliest, by the log time that the leader had then. The workload `delay` knows
+ * only the log time of entries that were read, which stands still while a write group waits for slow disks. A message
+ * counts only if that leader stored it, because the next leader may continue from an earlier time.
  */
 class PunctualReferee {
   readonly #earliestMs = new Map<string, number>();
@@ -33,7 +33,8 @@ class PunctualReferee {
   judge(): void {
     for (const [body, earliestMs] of this.#earliestMs) {
       const earlyMs = earliestMs - (this.#deliveredMs.get(body) ?? earliestMs);
-      if (earlyMs > 0) throw new Violation('early', `${body} was delivered ${earlyMs} ms before its delay had passed since the send`);
+      if (earlyMs > 0)
+        throw new Violation('early', `${body} was delivered ${earlyMs} ms before its delay had passed since the send`);
     }
   }
 }
@@ -49,9 +50,14 @@ async function produce(io: Io, stage: Stage, referee: PunctualReferee): Promise<
     stage.referee.fabricated.sent(life, n);
     const times = stage.groups.map((group) => ({ group, atSend: group.leaderTime() }));
     producer
-      .send({ topic: TOPIC, body: encodeBody(life, 0, n, 0), ...(prng.chance(0.5) ? { delayTimeLevel: 1 } : { delayMs: DELAY_MS }) })
+      .send({
+        topic: TOPIC,
+        body: encodeBody(life, 0, n, 0),
+        ...(prng.chance(0.5) ? { delayTimeLevel: 1 } : { delayMs: DELAY_MS }),
+      })
       .then(({ brokerName }) => {
-        for (const { group, atSend } of times) if (group.brokerName === brokerName) referee.stored(body, atSend, group.leaderTime());
+        for (const { group, atSend } of times)
+          if (group.brokerName === brokerName) referee.stored(body, atSend, group.leaderTime());
       })
       .catch(() => {})
       .finally(stage.begin());

@@ -21,7 +21,8 @@ const BURST_SECONDS = 0.25;
 const FASTEST_CLOCK = 1.2;
 const NO_LIMIT = -1;
 
-const keyOf = (subject: QuotaSubject): string => ('client' in subject ? `client ${subject.client}` : `namespace ${subject.namespace}`);
+const keyOf = (subject: QuotaSubject): string =>
+  'client' in subject ? `client ${subject.client}` : `namespace ${subject.namespace}`;
 
 /** Quota of a subject at a broker group: its limits, none, or unknown after a change without a response. */
 type Known = QuotaLimits | 'none' | 'unknown';
@@ -35,8 +36,9 @@ interface Span {
 }
 
 /**
- * Quotas are set, changed and removed while producers exceed them. Between two changes no more is stored than the rate allows. A failed
- * send was not stored, unless its error says that the outcome is unknown. At the end every replica has the confirmed quotas.
+ * Quotas are set, changed and removed while producers exceed them. Between two changes no more is stored than the rate
+ * allows. A failed send was not stored, unless its error says that the outcome is unknown. At the end every replica has
+ * the confirmed quotas.
  */
 class QuotaReferee {
   readonly #known = new Map<string, Known>();
@@ -75,7 +77,8 @@ class QuotaReferee {
   stored(client: string, { brokerName }: SendResult, spans: ReadonlyMap<string, Span>): void {
     const span = this.#spans.get(brokerName);
     // A message sent before the last change may have been accepted under the old limits.
-    if (span !== undefined && spans.get(brokerName) === span) span.stored.set(client, (span.stored.get(client) ?? 0) + 1);
+    if (span !== undefined && spans.get(brokerName) === span)
+      span.stored.set(client, (span.stored.get(client) ?? 0) + 1);
   }
 
   refused(producer: number, n: number, error: LedgerError): void {
@@ -93,7 +96,8 @@ class QuotaReferee {
       for (const { who, limits, messages } of this.#limited(brokerName, span)) {
         const rate = limits.messagesPerSecond ?? NO_LIMIT;
         if (rate === NO_LIMIT) continue;
-        const allowed = leaders * (Math.max(1, rate * BURST_SECONDS) + MAX_BATCH_MESSAGES) + rate * seconds * FASTEST_CLOCK + 1;
+        const allowed =
+          leaders * (Math.max(1, rate * BURST_SECONDS) + MAX_BATCH_MESSAGES) + rate * seconds * FASTEST_CLOCK + 1;
         if (messages <= allowed) continue;
         const what = `${messages} messages in ${seconds.toFixed(1)} s and ${leaders} terms at ${rate} a second`;
         throw new Violation('over quota', `${who} at ${brokerName}: ${what}`);
@@ -101,7 +105,10 @@ class QuotaReferee {
     }
   }
 
-  #limited(brokerName: string, { stored }: Span): { readonly who: string; readonly limits: QuotaLimits; readonly messages: number }[] {
+  #limited(
+    brokerName: string,
+    { stored }: Span,
+  ): { readonly who: string; readonly limits: QuotaLimits; readonly messages: number }[] {
     const limited: { who: string; limits: QuotaLimits; messages: number }[] = [];
     const count = (who: string, known: Known, clients: readonly string[]): void => {
       const messages = clients.reduce((sum, client) => sum + (stored.get(client) ?? 0), 0);
@@ -137,7 +144,8 @@ class QuotaReferee {
     for (const [queue, { messages }] of log.queues) {
       for (const { body, offset } of messages) {
         const error = this.#refused.get(`${body.producer}:${body.n}`);
-        if (error !== undefined) throw new Violation('refused and stored', `${queue}@${offset}: the send of it ended with ${error}`);
+        if (error !== undefined)
+          throw new Violation('refused and stored', `${queue}@${offset}: the send of it ended with ${error}`);
       }
     }
   }
@@ -146,7 +154,9 @@ class QuotaReferee {
 function sameLimits(known: Exclude<Known, 'unknown'>, found: Quota | undefined): boolean {
   if (known === 'none' || found === undefined) return known === 'none' && found === undefined;
   const { messagesPerSecond = NO_LIMIT, bytesPerSecond = NO_LIMIT, each = false } = known;
-  return found.messagesPerSecond === messagesPerSecond && found.bytesPerSecond === bytesPerSecond && found.each === each;
+  return (
+    found.messagesPerSecond === messagesPerSecond && found.bytesPerSecond === bytesPerSecond && found.each === each
+  );
 }
 
 /** Sends more than any quota allows. Messages over the quota wait, and fail at their deadline. */
@@ -154,7 +164,10 @@ async function produce(io: Io, stage: Stage, referee: QuotaReferee, clientId: st
   const prng = new Prng(io.random.u32());
   const client = new LedgerClient({ endpoints: stage.endpoints, clientId, logger: false, io, ...stage.login });
   await ensureTopic(io, client, TOPIC, QUEUES);
-  const producer = client.producer({ deliveryTimeoutMs: prng.pick([3_000, 10_000]), maxBatchMessages: MAX_BATCH_MESSAGES });
+  const producer = client.producer({
+    deliveryTimeoutMs: prng.pick([3_000, 10_000]),
+    maxBatchMessages: MAX_BATCH_MESSAGES,
+  });
   const number = stage.nextProducer();
   const burst = prng.pick([1, 4, 10]);
   let n = 0;
@@ -168,7 +181,11 @@ async function produce(io: Io, stage: Stage, referee: QuotaReferee, clientId: st
       .then(
         (result) => {
           const { brokerName, queueId, offset, msgId } = result;
-          stage.referee.acked.push({ queue: queueName(brokerName, TOPIC, queueId), offset: offset ?? -1, identity: msgId });
+          stage.referee.acked.push({
+            queue: queueName(brokerName, TOPIC, queueId),
+            offset: offset ?? -1,
+            identity: msgId,
+          });
           referee.stored(clientId, result, spans);
         },
         (error: unknown) => {

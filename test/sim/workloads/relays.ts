@@ -10,7 +10,9 @@ const DEAD_ENDS = ['ws://nowhere:7460', 'ws://127.0.0.1:1'];
 /** The balancer gives up a broker that does not accept a connection within this time. */
 const CONNECT_MS = 500;
 
-/** Runs an actor outside the cluster: it reaches only a load balancer, which passes each connection to a random broker. */
+/**
+ * Runs an actor outside the cluster: it reaches only a load balancer, which passes each connection to a random broker.
+ */
 function outside(actor: WorkloadActor): WorkloadActor {
   return (io: Io, stage: Stage) => {
     const prng = new Prng(io.random.u32());
@@ -25,11 +27,17 @@ function outside(actor: WorkloadActor): WorkloadActor {
       const connection = io.net.dialFrames(prng.pick(stage.endpoints), maxFrameBytes, { ...handlers, onOpen });
       return connection;
     };
-    return actor({ ...io, net: { dialFrames } as Net }, Object.create(stage, { endpoints: { value: [BALANCER] } }) as Stage);
+    return actor(
+      { ...io, net: { dialFrames } as Net },
+      Object.create(stage, { endpoints: { value: [BALANCER] } }) as Stage,
+    );
   };
 }
 
-/** The producers and consumers of every run, through relays. The general checkers judge: nothing is lost, reordered or stored twice. */
+/**
+ * The producers and consumers of every run, through relays. The general checkers judge: nothing is lost, reordered or
+ * stored twice.
+ */
 export function makeRelays(): Workload {
   return {
     actors: [producerActor, producerActor, producerActor, consumerActor].map(outside),

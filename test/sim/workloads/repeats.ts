@@ -11,8 +11,8 @@ const GROUP = 'repeaters';
 const QUEUES = 2;
 
 /**
- * A refusal means that nothing was done, also when the client has repeated the request after a lost answer. So a popped message whose ack()
- * was refused with RECEIPT_EXPIRED must be delivered again.
+ * A refusal means that nothing was done, also when the client has repeated the request after a lost answer. So a popped
+ * message whose ack() was refused with RECEIPT_EXPIRED must be delivered again.
  */
 class RepeatReferee {
   readonly stored = new Map<string, SendResult>();
@@ -41,7 +41,8 @@ class RepeatReferee {
 
   unfinished(retained: Retained): string | null {
     for (const [msgId, { brokerName, topic, queueId, offset }] of this.stored) {
-      if (this.#done.has(msgId) || !retained({ brokerName, topic, queueId, offset: offset ?? 0 }, GROUP)) this.stored.delete(msgId);
+      if (this.#done.has(msgId) || !retained({ brokerName, topic, queueId, offset: offset ?? 0 }, GROUP))
+        this.stored.delete(msgId);
       else if ((this.#unanswered.get(msgId) ?? 0) === 0)
         return this.#refused.has(msgId)
           ? `the acknowledgement of ${msgId} was refused, and it did not come again`

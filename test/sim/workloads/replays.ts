@@ -9,7 +9,16 @@ import type { Stage } from '../actors.ts';
 import { Violation } from '../checkers/violation.ts';
 import { decodeBody, encodeBody } from '../message-body.ts';
 import { Prng } from '../prng.ts';
-import { clientOf, comeAndGo, ensureTopic, finishing, keepSending, type Retained, sleep, type Workload } from './workload.ts';
+import {
+  clientOf,
+  comeAndGo,
+  ensureTopic,
+  finishing,
+  keepSending,
+  type Retained,
+  sleep,
+  type Workload,
+} from './workload.ts';
 
 const TOPIC = 'mended';
 const GROUP = 'menders';
@@ -24,15 +33,19 @@ interface Place {
   readonly offset: number;
 }
 const nameOf = ({ brokerName, queueId, offset }: Place): string => `${brokerName}/${queueId}@${offset}`;
-const deadLetterName = ({ brokerName, offset }: { brokerName: string; offset: number }): string => `${brokerName}:${offset}`;
+const deadLetterName = ({ brokerName, offset }: { brokerName: string; offset: number }): string =>
+  `${brokerName}:${offset}`;
 
 /**
- * Dead letters are listed and replayed. A letter never changes or moves, and is listed while it is retained. A confirmed replay is stored
- * once, in the message's original queue and under its id. It is counted in the letter and delivered to the group. A replay whose response
- * was lost is stored once or not at all (docs/guide/retries.md).
+ * Dead letters are listed and replayed. A letter never changes or moves, and is listed while it is retained. A
+ * confirmed replay is stored once, in the message's original queue and under its id. It is counted in the letter and
+ * delivered to the group. A replay whose response was lost is stored once or not at all (docs/guide/retries.md).
  */
 class ReplayReferee {
-  readonly #letters = new Map<string, { readonly text: string; readonly offset: number; readonly brokerName: string }>();
+  readonly #letters = new Map<
+    string,
+    { readonly text: string; readonly offset: number; readonly brokerName: string }
+  >();
   /** Places of confirmed replays, by dead letter. */
   readonly #replays = new Map<string, ReplayedLetter[]>();
   /** Number of replays that were begun, by message id. */
@@ -57,12 +70,14 @@ class ReplayReferee {
     const { msgId } = message;
     const before = this.#read.get(place);
     if (before === msgId) return;
-    if (before !== undefined) throw new Violation('readers disagree', `${place}: ${before} for one, ${msgId} for another`);
+    if (before !== undefined)
+      throw new Violation('readers disagree', `${place}: ${before} for one, ${msgId} for another`);
     this.#read.set(place, msgId);
     const copies = (this.#copies.get(msgId) ?? 0) + 1;
     this.#copies.set(msgId, copies);
     const begun = this.#begun.get(msgId) ?? 0;
-    if (copies > 1 + begun) throw new Violation('replayed twice', `${msgId} lies at ${copies} places, ${begun} replays of it were begun`);
+    if (copies > 1 + begun)
+      throw new Violation('replayed twice', `${msgId} lies at ${copies} places, ${begun} replays of it were begun`);
   }
 
   /** Called before a listing. @returns the dead letters that it must include while they are retained */
@@ -75,11 +90,15 @@ class ReplayReferee {
     const name = deadLetterName(letter);
     const text = JSON.stringify([msgId, origin, attempts, deadTimeMs]);
     const before = this.#letters.get(name);
-    if (before !== undefined && before.text !== text) throw new Violation('letter changed', `${name}: ${before.text}, then ${text}`);
+    if (before !== undefined && before.text !== text)
+      throw new Violation('letter changed', `${name}: ${before.text}, then ${text}`);
     this.#letters.set(name, { text, offset, brokerName });
     const there = this.#read.get(nameOf(origin)) ?? msgId;
     if (message.topic !== TOPIC || there !== msgId)
-      throw new Violation('letter changed', `${name} is ${msgId} of ${message.topic}, and ${there} lies at its origin ${nameOf(origin)}`);
+      throw new Violation(
+        'letter changed',
+        `${name} is ${msgId} of ${message.topic}, and ${there} lies at its origin ${nameOf(origin)}`,
+      );
     const confirmed = this.#replays.get(name)?.length ?? 0;
     if (letter.replays < confirmed)
       throw new Violation('not noted', `${name} was replayed ${confirmed} times, ${letter.replays} are noted`);
@@ -89,10 +108,19 @@ class ReplayReferee {
    * @param expected result of known() before the listing @param listed all listed dead letters
    * @param asked broker groups that were asked. The others may not know a group that was frozen while they restarted
    */
-  listed(expected: ReadonlySet<string>, listed: ReadonlySet<string>, asked: ReadonlySet<string>, retained: Retained): void {
+  listed(
+    expected: ReadonlySet<string>,
+    listed: ReadonlySet<string>,
+    asked: ReadonlySet<string>,
+    retained: Retained,
+  ): void {
     for (const name of expected) {
       const { brokerName, offset } = this.#letters.get(name) as { brokerName: string; offset: number };
-      if (asked.has(brokerName) && !listed.has(name) && retained({ brokerName, topic: dlqTopicOf(GROUP), queueId: 0, offset }))
+      if (
+        asked.has(brokerName) &&
+        !listed.has(name) &&
+        retained({ brokerName, topic: dlqTopicOf(GROUP), queueId: 0, offset })
+      )
         throw new Violation('lost', `the dead letter ${name} is retained, and is not listed`);
     }
   }
@@ -104,7 +132,10 @@ class ReplayReferee {
   stored(letter: DeadLetter, at: ReplayedLetter): void {
     const { origin, msgId } = letter;
     if (at.brokerName !== origin.brokerName || at.queueId !== origin.queueId || at.msgId !== msgId)
-      throw new Violation('replayed elsewhere', `${msgId} of ${nameOf(origin)} was replayed as ${at.msgId} to ${nameOf(at)}`);
+      throw new Violation(
+        'replayed elsewhere',
+        `${msgId} of ${nameOf(origin)} was replayed as ${at.msgId} to ${nameOf(at)}`,
+      );
     const name = deadLetterName(letter);
     this.#replays.set(name, [...(this.#replays.get(name) ?? []), at]);
   }
@@ -196,7 +227,13 @@ async function fix(io: Io, stage: Stage, referee: ReplayReferee): Promise<void> 
       const wanted = letters.filter(({ replays }) => replays === 0 || prng.chance(0.05));
       if (stage.open && wanted.length > 0) {
         if (prng.chance(0.7)) await replayOne(referee, deadLetters, prng.pick(wanted), changes());
-        else await replayMany(referee, deadLetters, new Set(prng.shuffle(wanted).slice(0, 5).map(deadLetterName)), changes);
+        else
+          await replayMany(
+            referee,
+            deadLetters,
+            new Set(prng.shuffle(wanted).slice(0, 5).map(deadLetterName)),
+            changes,
+          );
       }
     } catch (error) {
       if (!(error instanceof LedgerError)) throw error;
@@ -225,7 +262,12 @@ async function browse(
   return { letters, asked: asked as ReadonlySet<string> };
 }
 
-async function replayOne(referee: ReplayReferee, deadLetters: DeadLetters, letter: DeadLetter, changes: DeadLetterChanges): Promise<void> {
+async function replayOne(
+  referee: ReplayReferee,
+  deadLetters: DeadLetters,
+  letter: DeadLetter,
+  changes: DeadLetterChanges,
+): Promise<void> {
   referee.begins(letter);
   referee.stored(letter, await deadLetters.replay(letter, changes));
 }
@@ -246,12 +288,16 @@ async function replayMany(
       return changes();
     },
   });
-  if (replayed !== begun) throw new Violation('replayed twice', `${begun} letters were replayed, ${replayed} was the answer`);
+  if (replayed !== begun)
+    throw new Violation('replayed twice', `${begun} letters were replayed, ${replayed} was the answer`);
 }
 
 export function makeReplays(prng: Prng): Workload {
   const referee = new ReplayReferee();
-  const consumers = Array.from({ length: prng.between(1, 2) }, () => (io: Io, stage: Stage) => consume(io, stage, referee));
+  const consumers = Array.from(
+    { length: prng.between(1, 2) },
+    () => (io: Io, stage: Stage) => consume(io, stage, referee),
+  );
   return {
     actors: [
       (io, stage) => produce(io, stage),

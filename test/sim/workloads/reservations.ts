@@ -9,7 +9,16 @@ import { Violation } from '../checkers/violation.ts';
 import { encodeBody } from '../message-body.ts';
 import { Prng } from '../prng.ts';
 import { WALL_EPOCH_MS } from '../process.ts';
-import { clientOf, ensureTopic, finishing, insist, type Retained, sleep, unlessLedgerError, type Workload } from './workload.ts';
+import {
+  clientOf,
+  ensureTopic,
+  finishing,
+  insist,
+  type Retained,
+  sleep,
+  unlessLedgerError,
+  type Workload,
+} from './workload.ts';
 
 const TOPIC = 'reserved';
 const PROBES = 'reserved-probes';
@@ -24,7 +33,10 @@ class ReservationReferee {
   readonly ended = new Set<string>();
   readonly #skews = new Map<string, number>();
 
-  /** How far drifting clocks have moved a group's log time ahead of true time. Without a leader, it is the last known value. */
+  /**
+   * How far drifting clocks have moved a group's log time ahead of true time. Without a leader, it is the last known
+   * value.
+   */
   skewMs(stage: Stage, brokerName: string): number {
     if (!stage.faults.has('clockDrift')) return 0;
     const time = stage.groups.find((group) => group.brokerName === brokerName)?.leaderTime();
@@ -34,7 +46,8 @@ class ReservationReferee {
 
   unfinished(retained: Retained): string | null {
     for (const [msgId, { brokerName, topic, queueId, offset }] of this.stored) {
-      if (this.ended.has(msgId) || !retained({ brokerName, topic, queueId, offset: offset ?? 0 }, GROUP)) this.stored.delete(msgId);
+      if (this.ended.has(msgId) || !retained({ brokerName, topic, queueId, offset: offset ?? 0 }, GROUP))
+        this.stored.delete(msgId);
       else return `${msgId} was stored at ${brokerName}/${topic}/${queueId}@${offset}, and no worker has ended it`;
     }
     return null;
@@ -59,7 +72,13 @@ async function produce(io: Io, stage: Stage, referee: ReservationReferee): Promi
   }
 }
 
-async function probe(io: Io, stage: Stage, client: LedgerClient, brokerName: string, onAnswer: (askedMs: number) => void): Promise<void> {
+async function probe(
+  io: Io,
+  stage: Stage,
+  client: LedgerClient,
+  brokerName: string,
+  onAnswer: (askedMs: number) => void,
+): Promise<void> {
   const producer = client.producer();
   for (;;) {
     const askedMs = stage.nowMs;
@@ -84,7 +103,10 @@ async function work(io: Io, stage: Stage, referee: ReservationReferee): Promise<
   });
   // What a handler throws only fails its job.
   const broken = Promise.withResolvers<void>();
-  const handler = async ({ msgId, brokerName, queueId, offset }: PoppedMessage, { fencingToken }: ConsumeContext): Promise<void> => {
+  const handler = async (
+    { msgId, brokerName, queueId, offset }: PoppedMessage,
+    { fencingToken }: ConsumeContext,
+  ): Promise<void> => {
     const run = { worker: nameAt(brokerName), job: `${brokerName}/${queueId}@${offset}`, token: fencingToken };
     const fault = workers.began({ ...run, skewMs: referee.skewMs(stage, brokerName) }, stage.nowMs);
     // Reservations end by log time, which jumps with the clocks of a majority.

@@ -9,7 +9,16 @@ import { Violation } from '../checkers/violation.ts';
 import { encodeBody } from '../message-body.ts';
 import { Prng } from '../prng.ts';
 import { firstOffset, plainOffset } from '../shift.ts';
-import { clientOf, comeAndGo, ensureTopic, finishing, keepSending, type Retained, sleep, type Workload } from './workload.ts';
+import {
+  clientOf,
+  comeAndGo,
+  ensureTopic,
+  finishing,
+  keepSending,
+  type Retained,
+  sleep,
+  type Workload,
+} from './workload.ts';
 
 const TOPIC = 'rewound';
 const GROUP = 'rewinders';
@@ -31,11 +40,15 @@ interface Reset {
   readonly epoch: number;
   /** Ownerships with this epoch or a lower one began before it was requested. */
   readonly epochBefore: number;
-  /** Every member knew of a higher committed offset, so none can mistake the reset for a commit that is still pending. */
+  /**
+   * Every member knew of a higher committed offset, so none can mistake the reset for a commit that is still pending.
+   */
   readonly isBack: boolean;
 }
 
-/** Deliveries of one queue, and the result of its last reset; null while a reset is pending or its outcome is unknown. */
+/**
+ * Deliveries of one queue, and the result of its last reset; null while a reset is pending or its outcome is unknown.
+ */
 class QueueLedger {
   readonly queue: Queue;
   reset: Reset | null = { at: 0, offset: 0, epoch: -1, epochBefore: -1, isBack: false };
@@ -54,9 +67,10 @@ class QueueLedger {
 }
 
 /**
- * Resets of a group's offsets while its members consume. After a confirmed reset, no ownership begins before its offset, no lower offset is
- * committed, and none above the messages delivered since. All messages from the offset on are delivered again, except those that a member
- * has handled and not committed yet (docs/guide/consumers.md). So the committed offset that members know is read before a reset.
+ * Resets of a group's offsets while its members consume. After a confirmed reset, no ownership begins before its
+ * offset, no lower offset is committed, and none above the messages delivered since. All messages from the offset on
+ * are delivered again, except those that a member has handled and not committed yet (docs/guide/consumers.md). So the
+ * committed offset that members know is read before a reset.
  */
 class ResetReferee {
   readonly #queues = new Map<string, QueueLedger>();
@@ -112,10 +126,16 @@ class ResetReferee {
     ledger.heard ??= { offset: committed, atMs: nowMs };
   }
 
-  /** Checks the offset that a reset has chosen. @param storedBefore end of the messages that were acknowledged before the request */
+  /**
+   * Checks the offset that a reset has chosen.
+   * @param storedBefore end of the messages that were acknowledged before the request
+   */
   chosen(queue: Queue, to: ResetTarget, offset: number, storedBefore: number, retained: Retained): void {
     const wrong = (what: string): never => {
-      throw new Violation('wrong reset', `${nameOf(queue)} was reset to ${JSON.stringify(to)}, which is ${offset}: ${what}`);
+      throw new Violation(
+        'wrong reset',
+        `${nameOf(queue)} was reset to ${JSON.stringify(to)}, which is ${offset}: ${what}`,
+      );
     };
     if (to === 'first' && offset > firstOffset() && retained({ ...queue, topic: TOPIC, offset: offset - 1 }))
       wrong(`${offset - 1} is retained`);
@@ -135,7 +155,8 @@ class ResetReferee {
         if (offset < reset.offset || !retained({ ...queue, topic: TOPIC, offset })) continue;
         const at = handled.get(offset)?.at ?? -1;
         if (at < 0) return `${nameOf(queue)}@${offset} was stored, and is given to nobody`;
-        if (reset.isBack && at < reset.at) return `${nameOf(queue)} was reset to ${reset.offset}, and ${offset} is not given again`;
+        if (reset.isBack && at < reset.at)
+          return `${nameOf(queue)} was reset to ${reset.offset}, and ${offset} is not given again`;
       }
     }
     return null;
@@ -191,18 +212,24 @@ async function operate(io: Io, stage: Stage, referee: ResetReferee): Promise<voi
   const client = clientOf(io, stage);
   await ensureTopic(io, client, TOPIC, QUEUES);
   const replicas = new EveryReplica(io, stage, prng);
-  const queues = stage.groups.flatMap(({ brokerName }) => Array.from({ length: QUEUES }, (_, queueId) => ({ brokerName, queueId })));
+  const queues = stage.groups.flatMap(({ brokerName }) =>
+    Array.from({ length: QUEUES }, (_, queueId) => ({ brokerName, queueId })),
+  );
   const meanMs = prng.pick([300, 1_000]);
   for (;;) {
     await sleep(io, prng.exponential(meanMs));
-    const queue = stage.open ? prng.pick(queues) : (queues.find((one) => referee.of(one).reset === null) ?? prng.pick(queues));
+    const queue = stage.open
+      ? prng.pick(queues)
+      : (queues.find((one) => referee.of(one).reset === null) ?? prng.pick(queues));
     const before = await describe(replicas, queue.brokerName);
     if (before !== null) {
       for (const { topic, queueId, committedOffset } of before.queues)
-        if (topic === TOPIC) referee.committed({ ...queue, queueId }, committedOffset, io.clock.monotonicMs(), stage.retained);
+        if (topic === TOPIC)
+          referee.committed({ ...queue, queueId }, committedOffset, io.clock.monotonicMs(), stage.retained);
     }
     const unknown = referee.of(queue).reset === null;
-    if (unknown || (stage.open && prng.chance(0.6))) await reset({ io, stage, prng, referee, replicas }, client, queue, before);
+    if (unknown || (stage.open && prng.chance(0.6)))
+      await reset({ io, stage, prng, referee, replicas }, client, queue, before);
   }
 }
 
@@ -223,7 +250,8 @@ async function reset(
   const ledger = referee.of(queue);
   const storedBefore = ledger.stored.reduce((end, offset) => Math.max(end, offset + 1), 0);
   const to = drawTarget(prng, ledger, storedBefore);
-  const committed = before?.queues.find(({ topic, queueId }) => topic === TOPIC && queueId === queue.queueId)?.committedOffset ?? -1;
+  const committed =
+    before?.queues.find(({ topic, queueId }) => topic === TOPIC && queueId === queue.queueId)?.committedOffset ?? -1;
   const { heard, reset: former } = ledger;
   const at = referee.begins(queue);
   try {
@@ -233,7 +261,11 @@ async function reset(
     const { offset } = done;
     referee.chosen(queue, to, offset, storedBefore, stage.retained);
     // Higher offsets were committed twice, so members know of one even if a response was lost.
-    const told = heard !== null && heard.atMs + HEARD_MS < io.clock.monotonicMs() && heard.offset > offset && committed > heard.offset;
+    const told =
+      heard !== null &&
+      heard.atMs + HEARD_MS < io.clock.monotonicMs() &&
+      heard.offset > offset &&
+      committed > heard.offset;
     const after = await describe(replicas, queue.brokerName);
     const still = before !== null && after !== null && ownersOf(before) === ownersOf(after);
     const epoch = still ? before.epoch : (after?.epoch ?? Number.POSITIVE_INFINITY);
@@ -255,7 +287,10 @@ function drawTarget(prng: Prng, { handled }: QueueLedger, end: number): ResetTar
 
 export function makeResets(prng: Prng): Workload {
   const referee = new ResetReferee();
-  const consumers = Array.from({ length: prng.between(1, 2) }, () => (io: Io, stage: Stage) => consume(io, stage, referee));
+  const consumers = Array.from(
+    { length: prng.between(1, 2) },
+    () => (io: Io, stage: Stage) => consume(io, stage, referee),
+  );
   return {
     topics: [TOPIC],
     actors: [(io, stage) => produce(io, stage, referee), (io, stage) => operate(io, stage, referee), ...consumers],

@@ -27,8 +27,9 @@ interface Place {
 }
 
 /**
- * Retries and dead letters. Every stored message is finally handled or becomes a dead letter. A failed attempt adds one message to the
- * retry queue, however often it is sent back. No retry is stored before its delay has passed in log time.
+ * Retries and dead letters. Every stored message is finally handled or becomes a dead letter. A failed attempt adds one
+ * message to the retry queue, however often it is sent back. No retry is stored before its delay has passed in log
+ * time.
  */
 class RetryReferee {
   readonly stored = new Map<string, SendResult>();
@@ -50,7 +51,10 @@ class RetryReferee {
     this.#retries.set(message.msgId, before);
     const twice = before.find(({ attempts }) => attempts === place.attempts);
     if (twice !== undefined)
-      throw new Violation('retried twice', `${message.msgId}, attempt ${place.attempts}, lies at ${twice.at} and at ${place.at}`);
+      throw new Violation(
+        'retried twice',
+        `${message.msgId}, attempt ${place.attempts}, lies at ${twice.at} and at ${place.at}`,
+      );
     const last = before.at(-1);
     const delayMs = this.#baseMs * 2 ** (place.attempts - 1);
     if (last !== undefined && place.storeTimeMs < last.storeTimeMs + delayMs) {
@@ -66,7 +70,8 @@ class RetryReferee {
     const place = this.#place(message);
     if (place === null) return;
     const twice = this.#dead.get(message.msgId);
-    if (twice !== undefined) throw new Violation('retried twice', `${message.msgId} is dead at ${twice.at} and at ${place.at}`);
+    if (twice !== undefined)
+      throw new Violation('retried twice', `${message.msgId} is dead at ${twice.at} and at ${place.at}`);
     this.#dead.set(message.msgId, place);
   }
 
@@ -75,10 +80,12 @@ class RetryReferee {
     const { queue, offset, msgId, reconsumeTimes: attempts, storeTimeMs } = message;
     const at = `${queue.brokerName}/${queue.topic}@${offset}`;
     const known = this.#ids.get(at);
-    if (known !== undefined && known !== msgId) throw new Violation('retried twice', `${known} and ${msgId} both lie at ${at}`);
+    if (known !== undefined && known !== msgId)
+      throw new Violation('retried twice', `${known} and ${msgId} both lie at ${at}`);
     if (known !== undefined) return null;
     this.#ids.set(at, msgId);
-    if (message.topic !== TOPIC) throw new Violation('retried elsewhere', `${msgId} at ${at} says that it is of ${message.topic}`);
+    if (message.topic !== TOPIC)
+      throw new Violation('retried elsewhere', `${msgId} at ${at} says that it is of ${message.topic}`);
     return { at, attempts, storeTimeMs };
   }
 
@@ -86,7 +93,8 @@ class RetryReferee {
     for (const [msgId, { brokerName, topic, queueId, offset }] of this.stored) {
       const done = this.handled.has(msgId) || this.#dead.has(msgId);
       if (done || !retained({ brokerName, topic, queueId, offset: offset ?? 0 }, GROUP)) this.stored.delete(msgId);
-      else return `${msgId} was stored at ${brokerName}/${topic}/${queueId}@${offset}, and was neither handled nor given up`;
+      else
+        return `${msgId} was stored at ${brokerName}/${topic}/${queueId}@${offset}, and was neither handled nor given up`;
     }
     return null;
   }
@@ -134,7 +142,8 @@ async function consume(io: Io, stage: Stage, referee: RetryReferee, plan: Plan):
     reconsumeBackoffJitter: false,
     handler: async (message) => {
       // The next owner repeats the messages that were sent back while this one held the committed offset.
-      if (stage.open && prng.chance(0.05) && referee.crashesLeft-- > 0) await sleep(io, plan.consumeTimeoutMs / 2).then(stage.crash);
+      if (stage.open && prng.chance(0.05) && referee.crashesLeft-- > 0)
+        await sleep(io, plan.consumeTimeoutMs / 2).then(stage.crash);
       if (stage.open && prng.chance(0.05)) await sleep(io, 2 * plan.consumeTimeoutMs);
       else if (meanMs > 0) await sleep(io, prng.exponential(meanMs));
       if (stage.open && prng.chance(plan.failing)) throw new Error('not now');
@@ -175,9 +184,16 @@ export function makeRetries(prng: Prng, brokerNames: readonly string[]): Workloa
     failing: prng.pick([0.1, 0.4, 0.8]),
   };
   const referee = new RetryReferee(plan.baseMs);
-  const consumers = Array.from({ length: prng.between(1, 3) }, () => (io: Io, stage: Stage) => consume(io, stage, referee, plan));
+  const consumers = Array.from(
+    { length: prng.between(1, 3) },
+    () => (io: Io, stage: Stage) => consume(io, stage, referee, plan),
+  );
   return {
-    actors: [(io, stage) => produce(io, stage, referee), ...consumers, (io, stage) => read(io, stage, referee, brokerNames)],
+    actors: [
+      (io, stage) => produce(io, stage, referee),
+      ...consumers,
+      (io, stage) => read(io, stage, referee, brokerNames),
+    ],
     ...finishing(referee),
   };
 }

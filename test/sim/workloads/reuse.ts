@@ -25,7 +25,10 @@ async function produce(io: Io, stage: Stage): Promise<void> {
   await keepSending({ io, stage, prng, producer }, MEAN_MS, next, stored);
 }
 
-/** A log that grows fast and is trimmed all the time, so most writes go into the files of deleted segments. The general checkers judge. */
+/**
+ * A log that grows fast and is trimmed all the time, so most writes go into the files of deleted segments. The general
+ * checkers judge.
+ */
 export function makeReuse(): Workload {
   return {
     topics: [TOPIC],

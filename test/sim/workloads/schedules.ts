@@ -15,7 +15,10 @@ const FIXED: Readonly<Record<string, (CronTimes | IntervalTimes) & Pick<Schedule
   punctual: { everyMs: 3_000, missed: 'skip' },
 };
 
-/** Checks schedules from outside: their messages by Occurrences, pauses and removals here. In the end each has caught up. */
+/**
+ * Checks schedules from outside: their messages by Occurrences, pauses and removals here. In the end each has caught
+ * up.
+ */
 class SchedulesReferee {
   readonly occurrences = new Occurrences();
   hasTopic = false;
@@ -69,7 +72,12 @@ async function pause(io: Io, admin: Admin, prng: Prng, referee: SchedulesReferee
   const { lastDueAtMs } = await admin.pauseSchedule(TOPIC, TOGGLED);
   await sleep(io, prng.exponential(2_000));
   const later = await admin.runSchedule(TOPIC, TOGGLED);
-  if (referee.openChanges === 0 && later.state === 'paused' && later.lastDueAtMs !== lastDueAtMs && later.lastDueAtMs !== null)
+  if (
+    referee.openChanges === 0 &&
+    later.state === 'paused' &&
+    later.lastDueAtMs !== lastDueAtMs &&
+    later.lastDueAtMs !== null
+  )
     throw new Violation('not paused', `${TOGGLED} was paused after ${lastDueAtMs}, and stored ${later.lastDueAtMs}`);
 }
 
@@ -83,13 +91,23 @@ async function read(io: Io, stage: Stage, referee: SchedulesReferee): Promise<vo
     if (new Set(schedules.map(({ name }) => name)).size < schedules.length)
       throw new Violation('schedule twice', JSON.stringify(schedules));
     for (const brokerName of new Set(schedules.map((schedule) => schedule.brokerName))) {
-      const page = await readOccurrences(client, { topic: TOPIC, brokerName, queueId: 0 }, occurrences.offsetOf(brokerName));
+      const page = await readOccurrences(
+        client,
+        { topic: TOPIC, brokerName, queueId: 0 },
+        occurrences.offsetOf(brokerName),
+      );
       for (const [kind, text] of occurrences.read(brokerName, page)) throw new Violation(kind, text);
     }
     const isRead = ({ name, lastDueAtMs, brokerName }: (typeof fixed)[number]): boolean =>
       (occurrences.lastDueOf(name) ?? 0) >= (lastDueAtMs ?? 0) ||
-      !stage.retained({ topic: TOPIC, brokerName, queueId: 0, offset: Math.max(0, occurrences.offsetOf(brokerName) - 1) });
-    const haveCaughtUp = fixed.length === Object.keys(FIXED).length && fixed.every((each) => each.overdueMs < STEADY_MS && isRead(each));
+      !stage.retained({
+        topic: TOPIC,
+        brokerName,
+        queueId: 0,
+        offset: Math.max(0, occurrences.offsetOf(brokerName) - 1),
+      });
+    const haveCaughtUp =
+      fixed.length === Object.keys(FIXED).length && fixed.every((each) => each.overdueMs < STEADY_MS && isRead(each));
     referee.hasCaughtUp ||= isLast && haveCaughtUp;
   };
   for (;;) {

@@ -5,7 +5,17 @@ import { QUEUES, type Stage } from '../actors.ts';
 import { Violation } from '../checkers/violation.ts';
 import { encodeBody } from '../message-body.ts';
 import { Prng } from '../prng.ts';
-import { clientOf, comeAndGo, ensureTopic, finishing, insist, keepSending, type Retained, sleep, type Workload } from './workload.ts';
+import {
+  clientOf,
+  comeAndGo,
+  ensureTopic,
+  finishing,
+  insist,
+  keepSending,
+  type Retained,
+  sleep,
+  type Workload,
+} from './workload.ts';
 
 const TOPIC = 'parts';
 const TAGS = ['red', 'green', 'blue'] as const;
@@ -58,7 +68,8 @@ class SelectionReferee {
   #wrong: string | null = null;
 
   given({ group, wants }: Selection, part: Part, place: Place): void {
-    if (!wants(part)) this.#wrong ??= `group ${group} was given ${nameOf(place)}: ${part.tag}, ${part.amount}, ${part.key}`;
+    if (!wants(part))
+      this.#wrong ??= `group ${group} was given ${nameOf(place)}: ${part.tag}, ${part.amount}, ${part.key}`;
     this.#given.add(`${group} ${nameOf(place)}`);
   }
 
@@ -66,9 +77,12 @@ class SelectionReferee {
     if (this.#wrong !== null) throw new Violation('not selected', this.#wrong);
     for (const { place, ...part } of this.stored) {
       if (!retained({ ...place, topic: TOPIC })) continue;
-      const lacking = SELECTIONS.find(({ group, wants }) => wants(part) && !this.#given.has(`${group} ${nameOf(place)}`));
+      const lacking = SELECTIONS.find(
+        ({ group, wants }) => wants(part) && !this.#given.has(`${group} ${nameOf(place)}`),
+      );
       if (lacking !== undefined) return `${nameOf(place)} was stored, and group ${lacking.group} has not got it`;
-      if (this.found.get(part.key)?.has(nameOf(place)) !== true) return `${nameOf(place)} was stored, and is not found by ${part.key}`;
+      if (this.found.get(part.key)?.has(nameOf(place)) !== true)
+        return `${nameOf(place)} was stored, and is not found by ${part.key}`;
     }
     return null;
   }
@@ -88,10 +102,19 @@ async function produce(io: Io, stage: Stage, referee: SelectionReferee): Promise
     const part = { tag: prng.pick(TAGS), amount: prng.between(0, MAX_AMOUNT), key: `k-${prng.between(0, KEYS - 1)}` };
     sent.set(`${number}:${n}`, part);
     const { tag, amount, key } = part;
-    return { topic: TOPIC, body: encodeBody(number, 0, n, prng.pick([20, 300])), tag, keys: [key], properties: { amount: String(amount) } };
+    return {
+      topic: TOPIC,
+      body: encodeBody(number, 0, n, prng.pick([20, 300])),
+      tag,
+      keys: [key],
+      properties: { amount: String(amount) },
+    };
   };
   const stored = ({ brokerName, queueId, offset }: SendResult, number: number, n: number): void => {
-    referee.stored.push({ ...(sent.get(`${number}:${n}`) as Part), place: { brokerName, queueId, offset: offset ?? 0 } });
+    referee.stored.push({
+      ...(sent.get(`${number}:${n}`) as Part),
+      place: { brokerName, queueId, offset: offset ?? 0 },
+    });
   };
   await keepSending({ io, stage, prng, producer }, 20 + prng.exponential(100), next, stored);
 }
@@ -123,7 +146,8 @@ async function searchFor(io: Io, client: LedgerClient, key: string): Promise<Rea
       client.admin().queryMessages({ topic: TOPIC, key, max: PAGE, ...(from === undefined ? {} : { cursor: from }) }),
     );
     for (const message of page.messages) {
-      if (!message.keys.includes(key)) throw new Violation('not selected', `a search for ${key} found ${nameOf(message)}`);
+      if (!message.keys.includes(key))
+        throw new Violation('not selected', `a search for ${key} found ${nameOf(message)}`);
       found.add(nameOf(message));
     }
     cursor = page.next;
@@ -133,7 +157,9 @@ async function searchFor(io: Io, client: LedgerClient, key: string): Promise<Rea
   return found;
 }
 
-/** Searches for single keys while the index is written and truncated, and for every key once no new messages are sent. */
+/**
+ * Searches for single keys while the index is written and truncated, and for every key once no new messages are sent.
+ */
 async function search(io: Io, stage: Stage, referee: SelectionReferee): Promise<void> {
   const prng = new Prng(io.random.u32());
   const client = clientOf(io, stage);

@@ -10,10 +10,23 @@ import { FairLog, type Judge } from '../checkers/fair-log.ts';
 import { KeyFairnessChecker } from '../checkers/key-fairness.ts';
 import { KeyLimitsChecker } from '../checkers/key-limits.ts';
 import { Prng } from '../prng.ts';
-import { clientOf, ensureTopic, finishing, insist, type Retained, SHORT_LOG, sleep, unlessLedgerError, type Workload } from './workload.ts';
+import {
+  clientOf,
+  ensureTopic,
+  finishing,
+  insist,
+  type Retained,
+  SHORT_LOG,
+  sleep,
+  unlessLedgerError,
+  type Workload,
+} from './workload.ts';
 
 const TOPIC = 'tenants';
-/** Both are fair. Workers run the jobs of the first, within limits for each key. The second has one consumer, whose order is checked. */
+/**
+ * Both are fair. Workers run the jobs of the first, within limits for each key. The second has one consumer, whose
+ * order is checked.
+ */
 const LIMITED = 'limited-keys';
 const FAIR = 'taking-turns';
 const INVISIBLE_MS = 2_500;
@@ -73,9 +86,13 @@ class TenantsReferee {
     for (const [msgId, result] of this.stored) {
       const place = { ...result, offset: result.offset ?? 0 };
       const account = this.stage?.groups.find(({ brokerName }) => brokerName === place.brokerName)?.referee.account;
-      const isSkipped = (group: string): boolean => account?.expiredAtMs(group, TOPIC, place.queueId, place.offset) !== undefined;
-      const owing = [LIMITED, FAIR].find((group) => !this.ended.has(`${group} ${msgId}`) && !isSkipped(group) && retained(place, group));
-      if (owing !== undefined) return `${owing} has not ended the job at ${place.brokerName}/${place.queueId}@${place.offset}`;
+      const isSkipped = (group: string): boolean =>
+        account?.expiredAtMs(group, TOPIC, place.queueId, place.offset) !== undefined;
+      const owing = [LIMITED, FAIR].find(
+        (group) => !this.ended.has(`${group} ${msgId}`) && !isSkipped(group) && retained(place, group),
+      );
+      if (owing !== undefined)
+        return `${owing} has not ended the job at ${place.brokerName}/${place.queueId}@${place.offset}`;
       this.stored.delete(msgId);
     }
     return null;
@@ -129,13 +146,15 @@ async function work(io: Io, stage: Stage, referee: TenantsReferee): Promise<void
       if (stage.open && job.orderingKey === FLOOD && prng.chance(0.1)) await sleep(io, 2 * INVISIBLE_MS);
       await sleep(io, prng.exponential(!stage.open ? 2 : job.orderingKey === FLOOD ? 500 : 50));
       if (stage.open && (job.orderingKey === DOWN || prng.chance(0.05))) throw new Error('the handler fails');
-      if (stage.open && job.orderingKey === BUSY && prng.chance(0.2)) await job.backOff(prng.between(1, 3_000), { only: 'key' });
+      if (stage.open && job.orderingKey === BUSY && prng.chance(0.2))
+        await job.backOff(prng.between(1, 3_000), { only: 'key' });
       else if (stage.open && prng.chance(0.15)) await job.giveBack(prng.pick([0, 300]));
       else end(job);
     },
   });
   await insist(io, () => worker.start());
-  // A worker returns the jobs of a waiting pop unstarted if it is paused, or if another broker group has filled its handlers.
+  // A worker returns the jobs of a waiting pop unstarted if it is paused, or if another broker group has filled its
+  // handlers.
   while (stage.open) {
     await sleep(io, prng.exponential(1_000));
     worker.pause();
@@ -149,7 +168,12 @@ async function work(io: Io, stage: Stage, referee: TenantsReferee): Promise<void
 async function popAlone(io: Io, stage: Stage, referee: TenantsReferee): Promise<void> {
   const { client, prng } = await ready(io, stage);
   const end = ({ msgId }: { readonly msgId: string }): void => void referee.ended.add(`${FAIR} ${msgId}`);
-  const options = { consumeFromWhere: 'first', invisibleMs: INVISIBLE_MS, maxAttempts: 0xffff, onExpired: end } as const;
+  const options = {
+    consumeFromWhere: 'first',
+    invisibleMs: INVISIBLE_MS,
+    maxAttempts: 0xffff,
+    onExpired: end,
+  } as const;
   const consumer = client.popConsumer({ group: FAIR, topic: TOPIC, ...options });
   let held: PoppedMessage[] = [];
   for (;;) {
@@ -158,14 +182,19 @@ async function popAlone(io: Io, stage: Stage, referee: TenantsReferee): Promise<
     // A pop passes over a queue that it cannot read.
     if (!stage.faults.has('rot')) for (const job of popped) referee.fairness.get(job.brokerName)?.answered(job.receipt);
     popped.forEach(end);
-    const { done = [], kept = [] } = Object.groupBy([...held, ...popped], () => (stage.open && prng.chance(0.8) ? 'kept' : 'done'));
+    const { done = [], kept = [] } = Object.groupBy([...held, ...popped], () =>
+      stage.open && prng.chance(0.8) ? 'kept' : 'done',
+    );
     held = kept;
     await Promise.all(done.map((job) => job.ack().catch(unlessLedgerError)));
     if (stage.open || popped.length === 0) await sleep(io, prng.exponential(200));
   }
 }
 
-/** Switches fairness on while jobs wait, removes jobs, and resets the groups. In the end it lifts the limits, so that the backlog ends. */
+/**
+ * Switches fairness on while jobs wait, removes jobs, and resets the groups. In the end it lifts the limits, so that
+ * the backlog ends.
+ */
 async function operate(io: Io, stage: Stage, referee: TenantsReferee, perKey: KeyLimit, resets: number): Promise<void> {
   const { client, prng } = await ready(io, stage);
   const admin = client.admin();

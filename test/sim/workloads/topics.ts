@@ -15,7 +15,10 @@ const GROUP = 'browsers';
 /** All groups must report the same record twice, this long apart, so that late requests have arrived. */
 const CALM_MS = 3_000;
 
-/** Whether the topic is deleted and created again, so that its name stands for several topics. The observer of all clients needs this. */
+/**
+ * Whether the topic is deleted and created again, so that its name stands for several topics. The observer of all
+ * clients needs this.
+ */
 export const isMadeAgain = (topic: string): boolean => topic.startsWith('shelf-');
 
 interface StoredThere {
@@ -25,9 +28,10 @@ interface StoredThere {
 }
 
 /**
- * Topics are created, enlarged, deleted and created again while clients send and consume. TopicsChecker checks the listings. This class
- * checks that a message of an incarnation that was not deleted is consumed and still there at the end, that a message of a deleted
- * incarnation is not in the next one, and that finally all groups have the same record for each name.
+ * Topics are created, enlarged, deleted and created again while clients send and consume. TopicsChecker checks the
+ * listings. This class checks that a message of an incarnation that was not deleted is consumed and still there at the
+ * end, that a message of a deleted incarnation is not in the next one, and that finally all groups have the same record
+ * for each name.
  */
 class TopicsReferee {
   readonly #stored: StoredThere[] = [];
@@ -48,7 +52,10 @@ class TopicsReferee {
     this.#stage.now = stage;
   }
 
-  /** Called before a send. @returns the incarnation in which each broker group stores the message, where that is certain */
+  /**
+   * Called before a send.
+   * @returns the incarnation in which each broker group stores the message, where that is certain
+   */
   places(stage: Stage, topic: string): ReadonlyMap<string, number> {
     const places = new Map<string, number>();
     for (const brokerName of this.#brokerNames) {
@@ -88,12 +95,17 @@ class TopicsReferee {
       const said = this.#brokerNames.map((brokerName) => topicsAt(brokerName).find(({ topic }) => topic === name));
       const records = new Set(said.map((topic) => recordOf(topic)));
       if (records.size !== 1) throw new Violation('topics differ', `${name}: ${[...records].join(' and ')}`);
-      for (const [at, brokerName] of this.#brokerNames.entries()) this.#final.set(`${brokerName}/${name}`, said[at]?.topicId ?? 0);
+      for (const [at, brokerName] of this.#brokerNames.entries())
+        this.#final.set(`${brokerName}/${name}`, said[at]?.topicId ?? 0);
     }
     for (const { result, topicId } of this.#stored) {
       if (this.#mayEnd(result, topicId)) continue;
       const { brokerName, topic, queueId, offset, msgId } = result;
-      this.#stage.now?.referee.acked.push({ queue: queueName(brokerName, topic, queueId), offset: offset ?? -1, identity: msgId });
+      this.#stage.now?.referee.acked.push({
+        queue: queueName(brokerName, topic, queueId),
+        offset: offset ?? -1,
+        identity: msgId,
+      });
     }
   }
 
@@ -105,16 +117,22 @@ class TopicsReferee {
         const known = ids.get(identity);
         const there = this.#final.get(queue.slice(0, queue.lastIndexOf('/')));
         if (known === undefined || there === undefined || known.topicId === there) continue;
-        throw new Violation('topic came back', `${identity} was stored in ${known.topicId}, and lies at ${queue}@${offset} of ${there}`);
+        throw new Violation(
+          'topic came back',
+          `${identity} was stored in ${known.topicId}, and lies at ${queue}@${offset} of ${there}`,
+        );
       }
     }
   }
 }
 
-const placeOf = ({ brokerName, topic, queueId, offset }: SendResult): string => `${brokerName}/${topic}/${queueId}@${offset}`;
+const placeOf = ({ brokerName, topic, queueId, offset }: SendResult): string =>
+  `${brokerName}/${topic}/${queueId}@${offset}`;
 
 const recordOf = (topic: TopicDescription | undefined): string =>
-  topic === undefined ? 'nothing' : JSON.stringify([topic.topicId, topic.version, topic.perm, topic.placement, topic.replication]);
+  topic === undefined
+    ? 'nothing'
+    : JSON.stringify([topic.topicId, topic.version, topic.perm, topic.placement, topic.replication]);
 
 /** Creates, enlarges and deletes topics, and sometimes sends a late change that is based on an outdated description. */
 async function administer(io: Io, stage: Stage, referee: TopicsReferee, isLast: boolean): Promise<void> {
@@ -126,7 +144,18 @@ async function administer(io: Io, stage: Stage, referee: TopicsReferee, isLast: 
   const meanMs = prng.pick([100, 400, 1_500]);
   while (stage.open) {
     const name = prng.pick(NAMES);
-    const what = prng.pick(['create', 'create', 'create', 'update', 'delete', 'delete', 'late', 'late', 'late', 'list'] as const);
+    const what = prng.pick([
+      'create',
+      'create',
+      'create',
+      'update',
+      'delete',
+      'delete',
+      'late',
+      'late',
+      'late',
+      'list',
+    ] as const);
     try {
       if (what === 'create') await admin.createTopic(name, { queues: prng.between(1, QUEUES) });
       else if (what === 'update') await admin.updateTopic(name, { queues: prng.between(1, QUEUES) });
@@ -143,8 +172,17 @@ async function administer(io: Io, stage: Stage, referee: TopicsReferee, isLast: 
   if (isLast) for (;;) for (const name of NAMES) await settle(io, stage, client, referee, name);
 }
 
-/** Sends a change late, as over a slow connection. It keeps the number of queues, so it is only a newer version of the same record. */
-async function changeLate(io: Io, stage: Stage, prng: Prng, replicas: EveryReplica, topic: TopicDescription): Promise<void> {
+/**
+ * Sends a change late, as over a slow connection. It keeps the number of queues, so it is only a newer version of the
+ * same record.
+ */
+async function changeLate(
+  io: Io,
+  stage: Stage,
+  prng: Prng,
+  replicas: EveryReplica,
+  topic: TopicDescription,
+): Promise<void> {
   const { queues: _, ...record } = topic;
   await sleep(io, prng.exponential(1_500));
   for (const { brokerName } of topic.placement) {
@@ -218,7 +256,10 @@ async function consume(io: Io, stage: Stage, referee: TopicsReferee): Promise<vo
 
 export function makeTopics(prng: Prng, brokerNames: readonly string[]): Workload {
   const referee = new TopicsReferee(brokerNames);
-  const admins = Array.from({ length: prng.between(1, 3) }, (_, at) => (io: Io, stage: Stage) => administer(io, stage, referee, at === 0));
+  const admins = Array.from(
+    { length: prng.between(1, 3) },
+    (_, at) => (io: Io, stage: Stage) => administer(io, stage, referee, at === 0),
+  );
   return {
     topics: NAMES,
     actors: [...admins, (io, stage) => produce(io, stage, referee), (io, stage) => consume(io, stage, referee)],

@@ -24,9 +24,9 @@ interface Place {
 const textOf = ({ brokerName, queueId, offset }: Place): string => `${brokerName}/${TOPIC}/${queueId}@${offset}`;
 
 /**
- * Transactions. This is the application's database, which no fault affects: the first decision about a local transaction is final.
- * Invariants: a message is visible if and only if its transaction was committed here, only after that, and at one place. Every
- * transaction ends, with one outcome. A message with a delay is not seen before its time.
+ * Transactions. This is the application's database, which no fault affects: the first decision about a local
+ * transaction is final. Invariants: a message is visible if and only if its transaction was committed here, only after
+ * that, and at one place. Every transaction ends, with one outcome. A message with a delay is not seen before its time.
  */
 class Database {
   /** Decisions by message id. */
@@ -48,7 +48,8 @@ class Database {
   read({ msgId, brokerName, queueId, offset, storeTimeMs }: ReceivedMessage): void {
     this.seen(msgId, { brokerName, queueId, offset });
     const earliestMs = this.#earliestMs.get(msgId) ?? 0;
-    if (storeTimeMs < earliestMs) throw new Violation('early', `${msgId} is delivered at ${storeTimeMs}, not due before ${earliestMs}`);
+    if (storeTimeMs < earliestMs)
+      throw new Violation('early', `${msgId} is delivered at ${storeTimeMs}, not due before ${earliestMs}`);
     this.logTimes.set(brokerName, Math.max(storeTimeMs, this.logTimes.get(brokerName) ?? 0));
   }
 
@@ -69,7 +70,8 @@ class Database {
 
   seen(msgId: string, place: Place): void {
     const outcome = this.#decided.get(msgId);
-    if (outcome !== 'commit') throw new Violation('half seen', `${msgId} at ${textOf(place)} is ${outcome ?? 'not decided'}`);
+    if (outcome !== 'commit')
+      throw new Violation('half seen', `${msgId} at ${textOf(place)} is ${outcome ?? 'not decided'}`);
     const before = this.#seen.get(msgId);
     if (before !== undefined && before !== textOf(place))
       throw new Violation('seen twice', `${msgId} at ${before} and at ${textOf(place)}`);
@@ -80,7 +82,8 @@ class Database {
     for (const [msgId, queue] of this.#begun) {
       const outcome = this.#decided.get(msgId);
       if (outcome === undefined) return `nobody asked how the transaction of ${msgId} ended`;
-      // The offset is not always known. If retention has deleted anything from the queue, the message may have been among it.
+      // The offset is not always known. If retention has deleted anything from the queue, the message may have been
+      // among it.
       const whole = retained({ ...queue, topic: TOPIC, offset: 0 });
       if (outcome === 'rollback' || this.#seen.has(msgId) || !whole) this.#begun.delete(msgId);
       else return `${msgId} was committed, and nobody has seen it`;
@@ -180,7 +183,10 @@ async function read(io: Io, stage: Stage, database: Database): Promise<void> {
 
 export function makeTransactions(prng: Prng): Workload {
   const database = new Database();
-  const transactors = Array.from({ length: prng.between(1, 3) }, () => (io: Io, stage: Stage) => transact(io, stage, database));
+  const transactors = Array.from(
+    { length: prng.between(1, 3) },
+    () => (io: Io, stage: Stage) => transact(io, stage, database),
+  );
   return {
     // Early checks, so that a run has many. The broker never gives up, so that every transaction ends as decided.
     config: { transactionTimeoutMs: 1_000, transactionCheckIntervalMs: 2_000, transactionCheckMax: 10_000 },

@@ -21,8 +21,9 @@ interface Confirmed {
 }
 
 /**
- * Two administrators create, change and delete the same users. Two different changes that were confirmed everywhere never have the same
- * version. At the end all broker groups have the same records, and none is older than what was confirmed.
+ * Two administrators create, change and delete the same users. Two different changes that were confirmed everywhere
+ * never have the same version. At the end all broker groups have the same records, and none is older than what was
+ * confirmed.
  */
 class UserReferee {
   readonly #confirmed = new Map<string, Confirmed>();
@@ -40,7 +41,10 @@ class UserReferee {
   confirmed(name: string, change: Confirmed): void {
     const before = this.#confirmed.get(name);
     if (before?.version === change.version && before.topic !== change.topic)
-      throw new Violation('users differ', `two changes of ${name} became version ${change.version}: ${before.topic} and ${change.topic}`);
+      throw new Violation(
+        'users differ',
+        `two changes of ${name} became version ${change.version}: ${before.topic} and ${change.topic}`,
+      );
     if (before === undefined || before.version < change.version) this.#confirmed.set(name, change);
   }
 
@@ -51,17 +55,24 @@ class UserReferee {
   judge(brokerNames: readonly string[], { usersAt }: InTheEnd): void {
     const [first = [], ...others] = brokerNames.map((brokerName) => usersAt(brokerName));
     for (const other of others) {
-      if (JSON.stringify(other) !== JSON.stringify(first)) throw new Violation('users differ', `${shown(first)} and ${shown(other)}`);
+      if (JSON.stringify(other) !== JSON.stringify(first))
+        throw new Violation('users differ', `${shown(first)} and ${shown(other)}`);
     }
     for (const [name, { version, topic }] of this.#confirmed) {
       const found = first.find((user) => user.name === name);
-      const isThere = found !== undefined && (found.version > version || (found.version === version && topicOf(found) === topic));
-      if (!isThere) throw new Violation('users differ', `version ${version} of ${name} was confirmed, and ${shown(first)} is there`);
+      const isThere =
+        found !== undefined && (found.version > version || (found.version === version && topicOf(found) === topic));
+      if (!isThere)
+        throw new Violation(
+          'users differ',
+          `version ${version} of ${name} was confirmed, and ${shown(first)} is there`,
+        );
     }
   }
 }
 
-const topicOf = ({ deleted, permissions }: UserRecord): string | null => (deleted ? null : (permissions[0]?.resource ?? ''));
+const topicOf = ({ deleted, permissions }: UserRecord): string | null =>
+  deleted ? null : (permissions[0]?.resource ?? '');
 
 const shown = (users: readonly UserRecord[]): string =>
   users.map(({ name, version, deleted }) => `${name} ${version}${deleted ? ' deleted' : ''}`).join(', ') || 'none';
@@ -82,7 +93,13 @@ async function operate(io: Io, stage: Stage, referee: UserReferee, administrator
 }
 
 /** @returns whether all groups have confirmed it */
-async function change(stage: Stage, users: UserAdmin, referee: UserReferee, prng: Prng, name: string): Promise<boolean> {
+async function change(
+  stage: Stage,
+  users: UserAdmin,
+  referee: UserReferee,
+  prng: Prng,
+  name: string,
+): Promise<boolean> {
   const topic = prng.chance(0.3) ? null : `Topic:t${prng.between(1, 1_000)}`;
   const permissions = topic === null ? [] : [{ resource: topic, actions: ['Pub'] }];
   const outcome = await tried(() => (topic === null ? users.delete(name) : users.update(name, { permissions })));
@@ -99,7 +116,13 @@ async function tried(ask: () => Promise<UserOutcome>): Promise<UserOutcome | Err
   }
 }
 
-function noted({ groups }: Stage, referee: UserReferee, name: string, outcome: UserOutcome | ErrorCode, topic: string | null): boolean {
+function noted(
+  { groups }: Stage,
+  referee: UserReferee,
+  name: string,
+  outcome: UserOutcome | ErrorCode,
+  topic: string | null,
+): boolean {
   // The client may not even know a group that is down.
   if (typeof outcome === 'string' || !groups.every(({ brokerName }) => outcome.done.includes(brokerName))) return false;
   referee.confirmed(name, { version: outcome.version, topic });
@@ -109,11 +132,15 @@ function noted({ groups }: Stage, referee: UserReferee, name: string, outcome: U
 export function makeUsers(_prng: Prng, brokerNames: readonly string[]): Workload {
   const referee = new UserReferee();
   return {
-    actors: Array.from({ length: ADMINISTRATORS }, (_, at) => (io: Io, stage: Stage) => operate(io, stage, referee, at)),
+    actors: Array.from(
+      { length: ADMINISTRATORS },
+      (_, at) => (io: Io, stage: Stage) => operate(io, stage, referee, at),
+    ),
     isLocal: true,
     // With a secret, groups also repair each other.
     config: { peerSecret: 'secret of the simulation' },
-    serverOptions: (io, { clientAccess }) => (clientAccess === 'enforce' ? { access: accessWithLogins(io, SUPER_USER) } : {}),
+    serverOptions: (io, { clientAccess }) =>
+      clientAccess === 'enforce' ? { access: accessWithLogins(io, SUPER_USER) } : {},
     unfinished: () => referee.unfinished(),
     judge: (_retained, inTheEnd) => referee.judge(brokerNames, inTheEnd),
   };

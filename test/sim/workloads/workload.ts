@@ -16,11 +16,14 @@ import type { Prng } from '../prng.ts';
 import type { LowerLimits } from '../state-limits.ts';
 
 /**
- * Tests one feature under faults, with its own clients and topics, and checks the feature's invariants. Each run draws one or two
- * workloads.
+ * Tests one feature under faults, with its own clients and topics, and checks the feature's invariants. Each run draws
+ * one or two workloads.
  */
 export interface Workload {
-  /** Each actor runs in its own process, which is killed and restarted like any other client. A restarted actor begins anew. */
+  /**
+   * Each actor runs in its own process, which is killed and restarted like any other client. A restarted actor begins
+   * anew.
+   */
   readonly actors: readonly WorkloadActor[];
   /** The actors run on the brokers' machine: there, users can be managed without a login. */
   readonly isLocal?: boolean;
@@ -37,13 +40,17 @@ export interface Workload {
   /** Called again and again with the state of each running replica, for checks of what it applies. */
   watch?(brokerName: string, state: BrokerStateMachine): void;
   /**
-   * Describes work that is not finished yet; null when all is. Called in the liveness phase, when no new work may begin (stage.open is
-   * false). @throws Violation as soon as an invariant is broken
+   * Describes work that is not finished yet; null when all is. Called in the liveness phase, when no new work may begin
+   * (stage.open is false).
+   * @throws Violation as soon as an invariant is broken
    */
   unfinished(retained: Retained): string | null;
   /** Final check, when all replicas have the same log. @throws Violation */
   judge(retained: Retained, inTheEnd: InTheEnd): void;
-  /** Called after judge() with the workload's topics as one replica of each group returns them to a reader. @throws Violation */
+  /**
+   * Called after judge() with the workload's topics as one replica of each group returns them to a reader.
+   * @throws Violation
+   */
   shown?(log: FinalLog): void;
 }
 
@@ -67,8 +74,8 @@ export interface FinalDrops {
 
 /**
  * Whether the log still has this offset. Messages that retention has deleted can't be delivered any more.
- * @param group asks whether this consumer group must get the message: then a deletion excuses it only if it was reported as a drop, or came
- * before the group began
+ * @param group asks whether this consumer group must get the message: then a deletion excuses it only if it was
+ * reported as a drop, or came before the group began
  */
 export type Retained = (
   place: {
@@ -90,13 +97,17 @@ export const SHORT_LOG: Partial<BrokerConfig> = { segmentBytes: 320 * 1024, rete
 /** Settings with which retention deletes all but the backlogs after two seconds. */
 export const YOUNG_LOG: Partial<BrokerConfig> = { segmentBytes: 320 * 1024, retentionHours: 2 / 3_600 };
 
-export const sleep = (io: Io, ms: number): Promise<void> => new Promise((resolve) => void io.clock.setTimer(ms, resolve));
+export const sleep = (io: Io, ms: number): Promise<void> =>
+  new Promise((resolve) => void io.clock.setTimer(ms, resolve));
 
 export function unlessLedgerError(error: unknown): void {
   if (!(error instanceof LedgerError)) throw error;
 }
 
-/** Retries until `work` succeeds, since brokers come and go. Rethrows errors that are not a LedgerError: they fail the run. */
+/**
+ * Retries until `work` succeeds, since brokers come and go. Rethrows errors that are not a LedgerError: they fail the
+ * run.
+ */
 export async function insist<T>(io: Io, work: () => Promise<T>): Promise<T> {
   for (;;) {
     try {

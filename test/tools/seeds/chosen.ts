@@ -1,5 +1,6 @@
 /** Seeds from `first` on. */
-export const seedsFrom = (first: number, count: number): number[] => Array.from({ length: count }, (_, at) => first + at);
+export const seedsFrom = (first: number, count: number): number[] =>
+  Array.from({ length: count }, (_, at) => first + at);
 
 /** @param text seeds and ranges, such as `7,100-120` */
 export function parseSeeds(text: string): number[] {
@@ -13,8 +14,8 @@ export function parseSeeds(text: string): number[] {
 }
 
 /**
- * The seeds of a scenario that must pass with any seed: those of `TEST_SEEDS`, or else the fixed ones. `npm run seeds` searches every test
- * file that calls this. The title of each such test must have `seed %i`.
+ * The seeds of a scenario that must pass with any seed: those of `TEST_SEEDS`, or else the fixed ones. `npm run seeds`
+ * searches every test file that calls this. The title of each such test must have `seed %i`.
  */
 export function seedsOr(fixed: readonly number[]): readonly number[] {
   const chosen = process.env['TEST_SEEDS'];

@@ -1,5 +1,6 @@
 /**
- * npm run seeds: CI always runs the same seeds, so it cannot find what they miss. This searches fresh ones, and keeps those that fail for CI.
+ * npm run seeds: CI always runs the same seeds, so it cannot find what they miss. This searches fresh ones, and keeps
+ * those that fail for CI.
  */
 import { randomInt } from 'node:crypto';
 import { constants, setPriority } from 'node:os';
@@ -7,7 +8,15 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { seedsFrom } from './chosen.ts';
 import { addFailed, readFailed } from './failed-list.ts';
-import { type Failure, findScenarios, ROOT, replayCommand, runScenario, type Scenario, SIMULATOR } from './scenarios.ts';
+import {
+  type Failure,
+  findScenarios,
+  ROOT,
+  replayCommand,
+  runScenario,
+  type Scenario,
+  SIMULATOR,
+} from './scenarios.ts';
 
 const LIST = 'test/failed-seeds.txt';
 /** Its scenario tests only this program. */
@@ -23,7 +32,10 @@ Each failure is printed with the command that replays it, and joins the list. Ex
 
 /** Above the fixed seeds, and within nine digits. */
 const FRESH_SEEDS = [1_000_000, 999_000_000] as const;
-/** A scenario's first run has one seed. The later ones have as many as fit into this time, so that the start of a process matters little. */
+/**
+ * A scenario's first run has one seed. The later ones have as many as fit into this time, so that the start of a
+ * process matters little.
+ */
 const RUN_MS = 120_000;
 const MAX_SEEDS_PER_RUN = 200;
 /** The simulator covers the most, and gets this many times the time of another scenario. */
@@ -49,7 +61,10 @@ function refuse(reason: string): never {
 function readFlags() {
   const [flag, text] = [{ type: 'boolean' }, { type: 'string' }] as const;
   try {
-    return parseArgs({ options: { help: { ...flag, short: 'h' }, replay: flag, runs: text, list: text }, allowPositionals: true });
+    return parseArgs({
+      options: { help: { ...flag, short: 'h' }, replay: flag, runs: text, list: text },
+      allowPositionals: true,
+    });
   } catch (error) {
     return refuse((error as Error).message);
   }
@@ -83,7 +98,12 @@ function rotationsOf(scenarios: readonly Scenario[]): Rotation[] {
   const lists = [...scenarios.filter(({ kind }) => kind === 'seeds').map((scenario) => [scenario]), properties];
   return lists
     .filter((list) => list.length > 0)
-    .map((list) => ({ scenarios: list, share: list[0]?.path === SIMULATOR ? SIMULATOR_SHARE : 1, spentMs: 0, seedCount: 0 }));
+    .map((list) => ({
+      scenarios: list,
+      share: list[0]?.path === SIMULATOR ? SIMULATOR_SHARE : 1,
+      spentMs: 0,
+      seedCount: 0,
+    }));
 }
 
 async function search(scenarios: readonly Scenario[], list: string, runs: number): Promise<void> {
@@ -91,11 +111,15 @@ async function search(scenarios: readonly Scenario[], list: string, runs: number
   if (runs === Number.POSITIVE_INFINITY) setPriority(constants.priority.PRIORITY_LOW);
   const rotations = rotationsOf(scenarios);
   for (let done = 0; done < runs && !stopping.signal.aborted; done++) {
-    const rotation = rotations.reduce((best, one) => (one.spentMs / one.share < best.spentMs / best.share ? one : best));
+    const rotation = rotations.reduce((best, one) =>
+      one.spentMs / one.share < best.spentMs / best.share ? one : best,
+    );
     const scenario = rotation.scenarios.shift() as Scenario;
     rotation.scenarios.push(scenario);
     const fitting =
-      rotation.seedCount === 0 || scenario.kind === 'properties' ? 1 : Math.ceil((RUN_MS * rotation.seedCount) / rotation.spentMs);
+      rotation.seedCount === 0 || scenario.kind === 'properties'
+        ? 1
+        : Math.ceil((RUN_MS * rotation.seedCount) / rotation.spentMs);
     const seeds = seedsFrom(randomInt(...FRESH_SEEDS), Math.min(fitting, MAX_SEEDS_PER_RUN));
     const beganMs = performance.now();
     for (const { seed } of await run(scenario, seeds)) addFailed(list, { path: scenario.path, seed });
@@ -118,7 +142,8 @@ if (values.help) {
   console.log(USAGE);
   process.exit(0);
 }
-if (values.runs !== undefined && !/^[1-9]\d*$/.test(values.runs)) refuse(`--runs is a whole number from 1 on, not ${values.runs}`);
+if (values.runs !== undefined && !/^[1-9]\d*$/.test(values.runs))
+  refuse(`--runs is a whole number from 1 on, not ${values.runs}`);
 const list = values.list ?? join(ROOT, LIST);
 const all = findScenarios();
 const isWanted = ({ path }: Scenario): boolean =>
@@ -127,7 +152,8 @@ const wanted = all.filter(isWanted);
 if (wanted.length === 0) refuse(`no seeded test file has ${words.join(' or ')} in its path`);
 try {
   const unknown = readFailed(list).find(({ path }) => !all.some((scenario) => scenario.path === path));
-  if (unknown !== undefined) refuse(`${list} names ${unknown.path}, which is no seeded test file; correct or remove that line`);
+  if (unknown !== undefined)
+    refuse(`${list} names ${unknown.path}, which is no seeded test file; correct or remove that line`);
 } catch (error) {
   refuse((error as Error).message);
 }

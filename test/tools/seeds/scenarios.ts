@@ -34,14 +34,20 @@ export function findScenarios(): Scenario[] {
 
 export function replayCommand({ path, kind }: Scenario, seed: number): string {
   if (path === SIMULATOR) return `npm run sim -- --seed ${seed} --trace`;
-  return kind === 'seeds' ? `TEST_SEEDS=${seed} npm test -- ${path} -t 'seed ${seed}'` : `FC_SEED=${seed} npm test -- ${path}`;
+  return kind === 'seeds'
+    ? `TEST_SEEDS=${seed} npm test -- ${path} -t 'seed ${seed}'`
+    : `FC_SEED=${seed} npm test -- ${path}`;
 }
 
 /**
  * Runs the seeds in one process. Rejects if it fails without naming a seed.
  * @param seeds only one, for properties
  */
-export async function runScenario({ path, kind }: Scenario, seeds: readonly number[], signal: AbortSignal): Promise<Failure[]> {
+export async function runScenario(
+  { path, kind }: Scenario,
+  seeds: readonly number[],
+  signal: AbortSignal,
+): Promise<Failure[]> {
   const directory = mkdtempSync(join(tmpdir(), 'ledgermq-seeds-'));
   const reportFile = join(directory, 'report.json');
   const env = { ...process.env, VITEST_JSON: reportFile, [kind === 'seeds' ? 'TEST_SEEDS' : 'FC_SEED']: seeds.join() };
@@ -53,7 +59,9 @@ export async function runScenario({ path, kind }: Scenario, seeds: readonly numb
     const report = readReport(reportFile);
     const failures = report === null ? [] : failuresIn(report, kind === 'seeds' ? null : (seeds[0] as number));
     if (failures.length > 0 || (code === 0 && (report?.numPassedTests ?? 0) >= seeds.length)) return failures;
-    throw new Error(`${path} gave no result for its seeds ${seeds.join()} (exit code ${code})\n${Buffer.concat(await errors).toString()}`);
+    throw new Error(
+      `${path} gave no result for its seeds ${seeds.join()} (exit code ${code})\n${Buffer.concat(await errors).toString()}`,
+    );
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }
@@ -61,7 +69,9 @@ export async function runScenario({ path, kind }: Scenario, seeds: readonly numb
 
 /** @param seed null: each title has its own */
 function failuresIn({ testResults }: JsonTestResults, seed: number | null): Failure[] {
-  const failed = testResults.flatMap(({ assertionResults }) => assertionResults).filter(({ status }) => status === 'failed');
+  const failed = testResults
+    .flatMap(({ assertionResults }) => assertionResults)
+    .filter(({ status }) => status === 'failed');
   return failed.map(({ fullName, failureMessages }) => ({
     seed: seed ?? Number(/seed (\d+)/.exec(fullName)?.[1]),
     title: fullName,

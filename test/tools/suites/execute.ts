@@ -8,7 +8,11 @@ import { type Exit, type Outcome, outcomeOfExit, outcomeOfTests } from './outcom
 import type { Check, Command } from './suite.ts';
 
 /** Runs one check. In the background it has the lowest priority, and its output is printed in one piece at its end. */
-export async function execute({ command, env, titles }: Check, isBackground: boolean, signal: AbortSignal): Promise<Outcome> {
+export async function execute(
+  { command, env, titles }: Check,
+  isBackground: boolean,
+  signal: AbortSignal,
+): Promise<Outcome> {
   using scratch = mkdtempDisposableSync(join(tmpdir(), 'ledgermq-check-'));
   const reportFile = join(scratch.path, 'report.json');
   const logFile = join(scratch.path, 'output.log');

@@ -27,7 +27,13 @@ function refuse(reason: string): never {
 
 function readFlags() {
   const flag = { type: 'boolean' } as const;
-  const options = { help: { ...flag, short: 'h' }, list: flag, affected: flag, release: flag, 'after-cit': flag } as const;
+  const options = {
+    help: { ...flag, short: 'h' },
+    list: flag,
+    affected: flag,
+    release: flag,
+    'after-cit': flag,
+  } as const;
   try {
     return parseArgs({ options, allowPositionals: true });
   } catch (error) {
@@ -44,8 +50,10 @@ function namedSuites(words: readonly string[]): SuiteName[] {
 }
 
 function affectedSuites([name, ...more]: readonly string[]): SuiteName[] {
-  if (name === undefined || more.length > 0) refuse('name one commit to compare with, such as main, or HEAD for uncommitted changes');
-  const commit = commitOf(name) ?? refuse(`git knows no commit "${name}" in this checkout; name a branch, a tag or a hash`);
+  if (name === undefined || more.length > 0)
+    refuse('name one commit to compare with, such as main, or HEAD for uncommitted changes');
+  const commit =
+    commitOf(name) ?? refuse(`git knows no commit "${name}" in this checkout; name a branch, a tag or a hash`);
   const names = neededFor(changedSince(commit));
   console.error(`Beyond the gate, the changes since ${name} need: ${names.join(', ') || 'nothing'}`);
   return names;
@@ -79,7 +87,8 @@ function openPassedChecks(): PassedChecks | undefined {
 function printSummary(results: readonly Result[], totalS: number): void {
   console.log(`== ${Math.round(totalS)} s in all`);
   for (const { name, seconds } of results) console.log(`${seconds.toFixed(0).padStart(6)} s  ${name}`);
-  for (const { name, failed, reasons } of results) if (failed > 0) console.log(`== failed: ${name} ${reasons.join('\n')}`);
+  for (const { name, failed, reasons } of results)
+    if (failed > 0) console.log(`== failed: ${name} ${reasons.join('\n')}`);
 
   const sum = (count: 'passed' | 'failed'): number => results.reduce((total, result) => total + result[count], 0);
   console.log(`${sum('passed')} passed, ${sum('failed')} failed`);
@@ -90,7 +99,11 @@ async function run(flags: Flags): Promise<void> {
   for (const name of ['SIGINT', 'SIGTERM']) process.on(name, () => stopping.abort());
 
   const cit = flags.values['after-cit'] ? resultOfCit(flags.positionals) : null;
-  const results = await runSuites(chosenSuites(flags), stopping.signal, flags.values.release ? openPassedChecks() : undefined);
+  const results = await runSuites(
+    chosenSuites(flags),
+    stopping.signal,
+    flags.values.release ? openPassedChecks() : undefined,
+  );
   if (cit !== null) results.unshift(cit);
 
   printSummary(results, process.uptime() + (cit?.seconds ?? 0));

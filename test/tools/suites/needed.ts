@@ -5,8 +5,8 @@ import { OTHERS, type OtherName, SUITES } from './suites.ts';
 const ROCKETMQ = ['rocketmq-grpc', 'rocketmq-remoting'] as const;
 
 /**
- * The suites that a change needs beyond the gate. The innermost row decides, and a path without a row needs none. Nearly every suite runs
- * a broker and a client, so a row names only the suites that are likely to see a fault there.
+ * The suites that a change needs beyond the gate. The innermost row decides, and a path without a row needs none.
+ * Nearly every suite runs a broker and a client, so a row names only the suites that are likely to see a fault there.
  */
 export const NEEDED = new Map<string, readonly OtherName[]>([
   ['src/archive', ['backup']],
@@ -16,7 +16,10 @@ export const NEEDED = new Map<string, readonly OtherName[]>([
   ['src/broker/jobs', ['client', 'gateway', 'cli', 'browser', 'job-seeds', 'application-seeds']],
   ['src/broker/jobs/health', ['server', 'prometheus', 'browser']],
   ['src/broker/loans', ['cli', 'job-seeds', 'application-seeds']],
-  ['src/broker/pop', ['client', 'gateway', 'messaging', 'planted-bugs', 'simulator-seeds', 'job-seeds', 'application-seeds']],
+  [
+    'src/broker/pop',
+    ['client', 'gateway', 'messaging', 'planted-bugs', 'simulator-seeds', 'job-seeds', 'application-seeds'],
+  ],
   ['src/broker/retention', ['storage', 'volumes', 'simulator-seeds', 'disk-seeds', 'application-seeds']],
   ['src/broker/seals', ['cli', 'job-seeds', 'application-seeds']],
   ['src/broker/settings', ['server', 'cli', 'upgrades']],
@@ -25,7 +28,10 @@ export const NEEDED = new Map<string, readonly OtherName[]>([
   ['src/client', ['client', 'examples', 'messaging', 'cluster', 'package', 'stores', 'simulator-seeds']],
   ['src/client/admin', ['client', 'cli', 'messaging', 'browser']],
   ['src/client/jobs', ['client', 'gateway', 'examples', 'stores', 'job-seeds', 'application-seeds']],
-  ['src/client/pop', ['client', 'gateway', 'examples', 'messaging', 'stores', 'simulator-seeds', 'job-seeds', 'application-seeds']],
+  [
+    'src/client/pop',
+    ['client', 'gateway', 'examples', 'messaging', 'stores', 'simulator-seeds', 'job-seeds', 'application-seeds'],
+  ],
   ['src/config', ['server', 'cli', 'upgrades']],
   ['src/config.ts', ['server', 'cli']],
   ['src/dashboard', ['server', 'prometheus', 'browser']],
@@ -90,14 +96,20 @@ export const NEEDED = new Map<string, readonly OtherName[]>([
   ['test/tools/suites', ['tools']],
 ]);
 
-/** A test file needs the suites that run it. A helper or fixture needs its row, its folder's suite, and the suites whose tests import it. */
+/**
+ * A test file needs the suites that run it. A helper or fixture needs its row, its folder's suite, and the suites whose
+ * tests import it.
+ */
 export function neededFor(changed: readonly string[]): OtherName[] {
   const files = changed.filter((file) => !/^test\/.*\.md$/.test(file));
   const byRows = files.filter((file) => !file.endsWith('.test.ts')).flatMap((file) => innermost(NEEDED, file) ?? []);
   const ofTests = files.filter((file) => file.startsWith('test/'));
   const tests = [...ofTests, ...testsImporting(ofTests)];
   const byTests = tests.map(suiteOf);
-  const runsMoreSeeds = (name: OtherName) => SUITES[name].checks?.some(({ command }) => command.some((word) => tests.includes(word)));
+  const runsMoreSeeds = (name: OtherName) =>
+    SUITES[name].checks?.some(({ command }) => command.some((word) => tests.includes(word)));
 
-  return (Object.keys(OTHERS) as OtherName[]).filter((name) => byRows.includes(name) || byTests.includes(name) || runsMoreSeeds(name));
+  return (Object.keys(OTHERS) as OtherName[]).filter(
+    (name) => byRows.includes(name) || byTests.includes(name) || runsMoreSeeds(name),
+  );
 }

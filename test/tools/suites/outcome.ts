@@ -1,6 +1,6 @@
 /**
- * How a check counts. Tests of vitest count one by one, and every other check as one. A skipped test counts as failed, and so does a run
- * that ends without a report, without a test, or with an error outside its tests.
+ * How a check counts. Tests of vitest count one by one, and every other check as one. A skipped test counts as failed,
+ * and so does a run that ends without a report, without a test, or with an error outside its tests.
  */
 import { readFileSync } from 'node:fs';
 import type { JsonTestResult, JsonTestResults } from 'vitest/node';
@@ -30,7 +30,10 @@ export function outcomeOfTests(exit: Exit, reportFile: string, titles = ''): Out
   const failed = numFailedTests + files.flatMap((file) => skippedIn(file, titles)).length;
   if (exit === 0 && passed > 0 && failed === 0) return { passed, failed, reasons: [] };
 
-  const reasons = [`ended with ${exit}, and ${passed} tests passed`, ...files.flatMap((file) => reasonsIn(file, titles))];
+  const reasons = [
+    `ended with ${exit}, and ${passed} tests passed`,
+    ...files.flatMap((file) => reasonsIn(file, titles)),
+  ];
   return { passed, failed: Math.max(1, failed), reasons };
 }
 
@@ -60,4 +63,5 @@ function reasonsIn(file: JsonTestResult, titles: string): string[] {
   return reasons;
 }
 
-const reason = (heading: string, detail = ''): string => [`  ${heading}`, ...detail.split('\n', REASON_LINES)].join('\n    ').trimEnd();
+const reason = (heading: string, detail = ''): string =>
+  [`  ${heading}`, ...detail.split('\n', REASON_LINES)].join('\n    ').trimEnd();

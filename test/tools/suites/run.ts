@@ -13,7 +13,8 @@ export interface Result extends Outcome {
 function installationsOf(name: SuiteName): Check[] {
   const { packages, install } = SUITES[name];
   const installations: Check[] = [];
-  if (packages !== undefined) installations.push({ name: `packages of ${name}`, command: ['.ci/install-packages', ...packages] });
+  if (packages !== undefined)
+    installations.push({ name: `packages of ${name}`, command: ['.ci/install-packages', ...packages] });
   if (install !== undefined) installations.push({ name: `programs of ${name}`, command: install });
   return installations;
 }
@@ -23,8 +24,15 @@ function checksOf(name: SuiteName): readonly Check[] {
   return tests === undefined ? checks : [{ name, command: [...testCommand, ...testsOf(name)], titles: '' }, ...checks];
 }
 
-/** Runs the suites in order, and those for the background beside them. A failure does not end the run, but the signal does. */
-export async function runSuites(names: readonly SuiteName[], signal: AbortSignal, passedChecks?: PassedChecks): Promise<Result[]> {
+/**
+ * Runs the suites in order, and those for the background beside them. A failure does not end the run, but the signal
+ * does.
+ */
+export async function runSuites(
+  names: readonly SuiteName[],
+  signal: AbortSignal,
+  passedChecks?: PassedChecks,
+): Promise<Result[]> {
   const results: Result[] = [];
 
   async function runCheck(check: Check, isBackground = false): Promise<Result> {
@@ -38,7 +46,8 @@ export async function runSuites(names: readonly SuiteName[], signal: AbortSignal
     const open: Check[] = [];
     for (const check of checksOf(name)) {
       const passed = passedChecks?.countOf(check.name) ?? 0;
-      if (passed > 0) results.push({ name: `${check.name}, in an earlier run`, passed, failed: 0, reasons: [], seconds: 0 });
+      if (passed > 0)
+        results.push({ name: `${check.name}, in an earlier run`, passed, failed: 0, reasons: [], seconds: 0 });
       else open.push(check);
     }
     if (open.length === 0) return;

@@ -22,7 +22,10 @@ export interface Suite {
   readonly install?: Command;
   /** Each test file fills two cores, so only one runs at a time. */
   readonly isSerial?: true;
-  /** It has no timeouts and installs nothing, so it runs at the lowest priority while other suites wait for their processes. */
+  /**
+   * It has no timeouts and installs nothing, so it runs at the lowest priority while other suites wait for their
+   * processes.
+   */
   readonly isBackground?: true;
 }
 
@@ -36,7 +39,8 @@ interface Seeds {
   readonly perBlock: number;
 }
 
-const startsOf = ({ first, blocks, perBlock }: Seeds): number[] => Array.from({ length: blocks }, (_, at) => first + at * perBlock);
+const startsOf = ({ first, blocks, perBlock }: Seeds): number[] =>
+  Array.from({ length: blocks }, (_, at) => first + at * perBlock);
 
 export function simulatorSeeds(seeds: Seeds): Check[] {
   return startsOf(seeds).map((start) => script('sim', '--start', String(start), '--seeds', String(seeds.perBlock)));
@@ -47,6 +51,11 @@ export function testSeeds(file: string, seeds: Seeds): Check[] {
   const titles = 'seed \\d+';
   return startsOf(seeds).map((start) => {
     const range = `${start}-${start + seeds.perBlock - 1}`;
-    return { name: `${file} ${range}`, command: ['npm', 'test', '--', file, '-t', titles], env: { TEST_SEEDS: range }, titles };
+    return {
+      name: `${file} ${range}`,
+      command: ['npm', 'test', '--', file, '-t', titles],
+      env: { TEST_SEEDS: range },
+      titles,
+    };
   });
 }

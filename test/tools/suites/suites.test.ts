@@ -66,7 +66,11 @@ describe('the table of needed suites', () => {
     ['a test of the gate needs nothing more', ['test/integration/e2e/failover.test.ts', 'test/sim/io.test.ts'], []],
     ['a seeded test needs its further seeds', ['test/integration/jobs/combinations.test.ts'], ['job-seeds']],
     ['a fixture needs the suite of its folder', ['test/external/stores/orms/schema.prisma'], ['stores']],
-    ['a helper needs the suites that import it, also indirectly', ['test/external/k8s/objects.ts'], ['cli', 'kubernetes']],
+    [
+      'a helper needs the suites that import it, also indirectly',
+      ['test/external/k8s/objects.ts'],
+      ['cli', 'kubernetes'],
+    ],
   ])('%s', (_, changed, needed) => {
     expect(neededFor(changed)).toEqual(needed);
   });

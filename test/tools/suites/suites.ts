@@ -1,6 +1,6 @@
 /**
- * The list of all suites. `.ci/run`, vitest's configuration and the workflow for GitHub read it. needed.ts says which suites a change
- * needs, main.ts chooses suites by its arguments, and run.ts runs them.
+ * The list of all suites. `.ci/run`, vitest's configuration and the workflow for GitHub read it. needed.ts says which
+ * suites a change needs, main.ts chooses suites by its arguments, and run.ts runs them.
  */
 import { type Suite, script, simulatorSeeds, testSeeds } from './suite.ts';
 
@@ -48,7 +48,10 @@ export const GATE = {
     checks: [script('seeds', '--replay')],
   },
   // Its seeds follow those of test/integration/smoke.
-  simulator: { checks: [...simulatorSeeds({ first: 21, blocks: 1, perBlock: 40 }), script('canary', '--short')], isBackground: true },
+  simulator: {
+    checks: [...simulatorSeeds({ first: 21, blocks: 1, perBlock: 40 }), script('canary', '--short')],
+    isBackground: true,
+  },
   processes: {
     tests: [
       ...e2e('failover'),
@@ -97,21 +100,35 @@ export const OTHERS = {
   prometheus: { tests: external('prometheus', 'browser/health.test.ts'), packages: ['prometheus', 'chromium'] },
   ingress: { tests: external('ingress'), packages: ['nginx-light', 'curl', 'python3'] },
   browser: { tests: external('browser'), packages: ['chromium'] },
-  'rocketmq-grpc': { tests: external('rocketmq-clients'), packages: [...CLIENT_PACKAGES, 'nginx-light'], isSerial: true },
+  'rocketmq-grpc': {
+    tests: external('rocketmq-clients'),
+    packages: [...CLIENT_PACKAGES, 'nginx-light'],
+    isSerial: true,
+  },
   'rocketmq-remoting': { tests: external('rocketmq-remoting'), packages: CLIENT_PACKAGES, isSerial: true },
   kubernetes: {
     tests: external('k8s/cluster'),
-    testCommand: process.env['LEDGERMQ_TEST_KUBECONFIG'] ? ['npm', 'test', '--'] : ['test/external/k8s/cluster.sh', 'test'],
+    testCommand: process.env['LEDGERMQ_TEST_KUBECONFIG']
+      ? ['npm', 'test', '--']
+      : ['test/external/k8s/cluster.sh', 'test'],
   },
   'chaos-harness': {
-    tests: ['test/jepsen-lite/browser', 'test/jepsen-lite/harness', 'test/jepsen-lite/whole-runs', ...integration('jepsen-lite')],
+    tests: [
+      'test/jepsen-lite/browser',
+      'test/jepsen-lite/harness',
+      'test/jepsen-lite/whole-runs',
+      ...integration('jepsen-lite'),
+    ],
     packages: [...CHAOS_PACKAGES, 'chromium'],
     isSerial: true,
   },
   chaos: { checks: [script('chaos', '--minutes', '10', '--faults', 'all', '--seed', '1')], packages: CHAOS_PACKAGES },
   'planted-bugs': { checks: [script('canary')], isBackground: true },
   'simulator-seeds': {
-    checks: [...simulatorSeeds({ first: 61, blocks: 5, perBlock: 200 }), script('sim', '--start', '1007', '--seeds', '14', '--twice')],
+    checks: [
+      ...simulatorSeeds({ first: 61, blocks: 5, perBlock: 200 }),
+      script('sim', '--start', '1007', '--seeds', '14', '--twice'),
+    ],
     isBackground: true,
   },
   'job-seeds': {
@@ -122,14 +139,18 @@ export const OTHERS = {
       ...testSeeds('test/integration/jobs/seals/limits.test.ts', { first: 5, blocks: 1, perBlock: 15 }),
     ],
   },
-  'disk-seeds': { checks: testSeeds('test/integration/sim/full-disks.test.ts', { first: 101, blocks: 2, perBlock: 25 }) },
+  'disk-seeds': {
+    checks: testSeeds('test/integration/sim/full-disks.test.ts', { first: 101, blocks: 2, perBlock: 25 }),
+  },
   reminders: {
     checks: testSeeds('test/integration/sim/reminders.test.ts', { first: 2, blocks: 1, perBlock: 1 }).map((check) => ({
       ...check,
       env: { ...check.env, TEST_REMINDERS: '100000' },
     })),
   },
-  'application-seeds': { checks: testSeeds('test/integration/sim/application.test.ts', { first: 101, blocks: 2, perBlock: 5 }) },
+  'application-seeds': {
+    checks: testSeeds('test/integration/sim/application.test.ts', { first: 101, blocks: 2, perBlock: 5 }),
+  },
 } satisfies Record<string, Suite>;
 
 export type OtherName = keyof typeof OTHERS;

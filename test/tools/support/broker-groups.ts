@@ -30,7 +30,10 @@ export class BrokerGroups {
 
   constructor(...names: string[]) {
     this.#groups = new Map(
-      names.map((name) => [name, ready(name, () => (this.withAdmin.has(name) ? userOf(ADMIN, { type: 'super' }) : null))]),
+      names.map((name) => [
+        name,
+        ready(name, () => (this.withAdmin.has(name) ? userOf(ADMIN, { type: 'super' }) : null)),
+      ]),
     );
   }
 
@@ -38,7 +41,10 @@ export class BrokerGroups {
   static withSecrets(secrets: Readonly<Record<string, string | null>>): BrokerGroups {
     const groups = new BrokerGroups();
     groups.#groups = new Map(
-      Object.entries(secrets).map(([name, secret]) => [name, ready(name, () => null, secret === null ? null : new SigningKey(secret))]),
+      Object.entries(secrets).map(([name, secret]) => [
+        name,
+        ready(name, () => null, secret === null ? null : new SigningKey(secret)),
+      ]),
     );
     return groups;
   }

@@ -39,7 +39,17 @@ export function authority(name = 'Test CA'): Authority {
 function authorityOf(name: string, keys: { readonly privateKey: KeyObject }, cert: string): Authority {
   const issued = (subject: string, isCa: boolean, options: CertificateOptions) => {
     const own = generateKeyPairSync('ec', { namedCurve: 'P-256' });
-    return { own, cert: certificate({ ...options, subject, publicKey: own.publicKey, issuer: name, issuerKey: keys.privateKey, isCa }) };
+    return {
+      own,
+      cert: certificate({
+        ...options,
+        subject,
+        publicKey: own.publicKey,
+        issuer: name,
+        issuerKey: keys.privateKey,
+        isCa,
+      }),
+    };
   };
   return {
     cert,
@@ -68,14 +78,25 @@ let serial = 0;
 function certificate({ isCa, names = [], ...contents }: Contents): string {
   const constraints = sequence(der(Tag.boolean, [0xff]));
   const extensions = [
-    ...(isCa ? [sequence(der(Tag.objectId, BASIC_CONSTRAINTS), der(Tag.boolean, [0xff]), der(Tag.octetString, constraints))] : []),
-    ...(names.length === 0 ? [] : [sequence(der(Tag.objectId, SUBJECT_ALT_NAME), der(Tag.octetString, sequence(...names.map(nameOf))))]),
+    ...(isCa
+      ? [sequence(der(Tag.objectId, BASIC_CONSTRAINTS), der(Tag.boolean, [0xff]), der(Tag.octetString, constraints))]
+      : []),
+    ...(names.length === 0
+      ? []
+      : [sequence(der(Tag.objectId, SUBJECT_ALT_NAME), der(Tag.octetString, sequence(...names.map(nameOf))))]),
   ];
   const now = Date.now();
-  return createCertificate({ from: new Date(now - DAY_MS), to: new Date(now + 365 * DAY_MS), ...contents, serial: ++serial, extensions });
+  return createCertificate({
+    from: new Date(now - DAY_MS),
+    to: new Date(now + 365 * DAY_MS),
+    ...contents,
+    serial: ++serial,
+    extensions,
+  });
 }
 
 const pem = (key: KeyObject): string => key.export({ type: 'pkcs8', format: 'pem' }) as string;
 
 /** The tags of DNS names and addresses in a subjectAltName. */
-const nameOf = (name: string): Buffer => (isIPv4(name) ? der(0x87, name.split('.').map(Number)) : der(0x82, Buffer.from(name)));
+const nameOf = (name: string): Buffer =>
+  isIPv4(name) ? der(0x87, name.split('.').map(Number)) : der(0x82, Buffer.from(name));

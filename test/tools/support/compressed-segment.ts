@@ -1,6 +1,9 @@
 import { zstdDecompressSync } from 'node:zlib';
 
-/** The raw form of a compressed segment, decoded as docs/internals/formats.md describes it. Throws if the file is damaged. */
+/**
+ * The raw form of a compressed segment, decoded as docs/internals/formats.md describes it. Throws if the file is
+ * damaged.
+ */
 export function expandedSegment(file: Uint8Array): Buffer {
   const bytes = Buffer.from(file.buffer, file.byteOffset, file.length);
   const frames: Buffer[] = [];

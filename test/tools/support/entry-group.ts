@@ -23,7 +23,15 @@ export function entryGroup(one: OneEntry): { readonly bytes: Uint8Array; readonl
   const dataBytes = GROUP_HEADER_BYTES + ENTRY_HEADER_BYTES + body.length;
   writeEntry(bytes, GROUP_HEADER_BYTES, entry);
   const checksum = sealEntries(bytes, GROUP_HEADER_BYTES, dataBytes, common.logTimeMs, previousChecksum);
-  const header = { ...common, firstIndex: index, lastIndex: index, sizeBytes: BLOCK_BYTES, entryCount: 1, dataBytes, previousChecksum };
+  const header = {
+    ...common,
+    firstIndex: index,
+    lastIndex: index,
+    sizeBytes: BLOCK_BYTES,
+    entryCount: 1,
+    dataBytes,
+    previousChecksum,
+  };
   writeGroupHeader(bytes, 0, header);
   return { bytes, checksum };
 }

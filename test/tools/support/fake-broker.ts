@@ -66,7 +66,10 @@ export function makeBatch(options: BatchOptions = {}): Uint8Array {
     bornTimeMs: 1_700_000_000_000,
     tag: tags?.[i],
     keys: keys?.[i],
-    properties: options.half === undefined ? properties?.[i] : delayedBy(halfProperties(options.half, options.immunity), options.deferral),
+    properties:
+      options.half === undefined
+        ? properties?.[i]
+        : delayedBy(halfProperties(options.half, options.immunity), options.deferral),
   }));
   const idHigh = options.idHigh ?? Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);
   const header = {
@@ -82,7 +85,10 @@ export function makeBatch(options: BatchOptions = {}): Uint8Array {
 
 const HALF = { flag: BatchFlag.half, delay: 0 };
 
-const delayedBy = (properties: [string, string][], delay: BatchOptions['deferral']): ReturnType<typeof withHalfDelay> =>
+const delayedBy = (
+  properties: [string, string][],
+  delay: BatchOptions['deferral'],
+): ReturnType<typeof withHalfDelay> =>
   delay === undefined || delay === null ? properties : withHalfDelay(properties, delay);
 
 function halfProperties(group: string, immunity: string | undefined): [string, string][] {
@@ -92,7 +98,10 @@ function halfProperties(group: string, immunity: string | undefined): [string, s
   ];
 }
 
-/** A complete broker on a fake replica. The test sends requests, reads responses, advances the clock and commits entries. */
+/**
+ * A complete broker on a fake replica. The test sends requests, reads responses, advances the clock and commits
+ * entries.
+ */
 export class BrokerHarness {
   readonly clock = new FakeClock();
   readonly turn: TurnSize = { rows: 10_000, steps: 400 };
@@ -123,13 +132,21 @@ export class BrokerHarness {
     segmentBytes?: number,
     settings: Partial<Record<SettingName, number>> = {},
     cluster: Partial<
-      Pick<BrokerOptions, 'brokerName' | 'clusterTopics' | 'clusterUsers' | 'featureLevel' | 'diskWatermark' | 'delayLevelsMs' | 'access'>
+      Pick<
+        BrokerOptions,
+        'brokerName' | 'clusterTopics' | 'clusterUsers' | 'featureLevel' | 'diskWatermark' | 'delayLevelsMs' | 'access'
+      >
     > & {
       routing?: FakeRoutes;
     } = {},
   ) {
     const brokerName = cluster.brokerName ?? 'broker-a';
-    this.machine = new BrokerStateMachine({ brokerName, queues: this.queues, ids: this.ids, budget: pacing.stateBudget() });
+    this.machine = new BrokerStateMachine({
+      brokerName,
+      queues: this.queues,
+      ids: this.ids,
+      budget: pacing.stateBudget(),
+    });
     this.routing = cluster.routing ?? new FakeRoutes(brokerName);
     this.replica = new FakeReplica({ machine: this.machine, ...(segmentBytes === undefined ? {} : { segmentBytes }) });
     const metrics: BrokerMetrics = {
@@ -166,7 +183,8 @@ export class BrokerHarness {
           return history();
         },
         raftStatus: () => status,
-        transfer: () => (this.replica.role().role === 'leader' ? Promise.resolve() : Promise.reject(new LedgerError('NOT_LEADER'))),
+        transfer: () =>
+          this.replica.role().role === 'leader' ? Promise.resolve() : Promise.reject(new LedgerError('NOT_LEADER')),
         addReplica: (member) => this.membershipChange(member),
         removeReplica: (replicaId) => this.membershipChange(replicaId),
         verifyChain: () => Promise.reject(new Error('none')),
@@ -213,12 +231,25 @@ export class BrokerHarness {
   session(user?: string): FakeSession {
     const session = new FakeSession();
     if (user !== undefined) session.identity = { user, storedKey: null, tls: { holds: () => true } };
-    this.broker.opened(session, { minVersion: 1, maxVersion: 1, clientId: session.clientId, namespace: '', zone: '', agent: 'test' });
+    this.broker.opened(session, {
+      minVersion: 1,
+      maxVersion: 1,
+      clientId: session.clientId,
+      namespace: '',
+      zone: '',
+      agent: 'test',
+    });
     return session;
   }
 
   /** Sends a request without committing its entries. @returns its id */
-  request<O extends RequestOp>(session: FakeSession, op: O, body: Requests[O], raw: Uint8Array = NONE, key?: RequestKey): number {
+  request<O extends RequestOp>(
+    session: FakeSession,
+    op: O,
+    body: Requests[O],
+    raw: Uint8Array = NONE,
+    key?: RequestKey,
+  ): number {
     const requestId = ++this.#requestId;
     this.broker.request(session, { op, requestId, deadlineMs: 0, body, raw, key } as unknown as Request);
     return requestId;
@@ -232,7 +263,12 @@ export class BrokerHarness {
   }
 
   send(session: FakeSession, topic: string, queueId: number, batch: Uint8Array, replication = 0): number {
-    return this.request(session, Op.send, { oneWay: false, replication, parts: [{ topic, queueId, sizeBytes: batch.length }] }, batch);
+    return this.request(
+      session,
+      Op.send,
+      { oneWay: false, replication, parts: [{ topic, queueId, sizeBytes: batch.length }] },
+      batch,
+    );
   }
 
   /** @returns [error, base offset] */

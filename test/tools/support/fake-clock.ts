@@ -56,7 +56,9 @@ export class FakeClock implements Clock {
     const end = this.#nowMs + ms;
     for (;;) {
       this.runDeferred();
-      const next = [...this.#armed].filter(({ atMs }) => atMs <= end).sort((a, b) => a.atMs - b.atMs || a.number - b.number)[0];
+      const next = [...this.#armed]
+        .filter(({ atMs }) => atMs <= end)
+        .sort((a, b) => a.atMs - b.atMs || a.number - b.number)[0];
       if (next === undefined) break;
       this.#armed.delete(next);
       this.#nowMs = Math.max(this.#nowMs, next.atMs);

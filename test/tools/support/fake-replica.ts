@@ -2,7 +2,13 @@ import { assert } from '../../../src/base/assert.ts';
 import { readU16, readU32, readU53, writeU16, writeU32, writeU53 } from '../../../src/base/bytes.ts';
 import { crc32 } from '../../../src/base/crc.ts';
 import { BLOCK_BYTES, ENTRY_HEADER_BYTES, ENTRY_MAGIC, Entry, GROUP_HEADER_BYTES } from '../../../src/log/layout.ts';
-import type { AppliedEntry, ProposeRefusal, ReplicaApi, ReplicaRole, StateMachine } from '../../../src/replica/types.ts';
+import type {
+  AppliedEntry,
+  ProposeRefusal,
+  ReplicaApi,
+  ReplicaRole,
+  StateMachine,
+} from '../../../src/replica/types.ts';
 import { EntryType } from '../../../src/replica/types.ts';
 
 export interface FakeReplicaOptions {
@@ -12,8 +18,8 @@ export interface FakeReplicaOptions {
 }
 
 /**
- * A group of one replica in memory. It appends entries with real headers to a byte array, and applies them when the test calls commit().
- * Positions, segment starts and the order of calls are those of a real replica.
+ * A group of one replica in memory. It appends entries with real headers to a byte array, and applies them when the
+ * test calls commit(). Positions, segment starts and the order of calls are those of a real replica.
  */
 export class FakeReplica implements ReplicaApi {
   id = 1;
@@ -77,7 +83,13 @@ export class FakeReplica implements ReplicaApi {
     this.setRole({ role: 'follower', term, leader });
   }
 
-  propose(type: EntryType, topicId: number, queueId: number, bodyChecksum: number, body: Uint8Array): number | ProposeRefusal {
+  propose(
+    type: EntryType,
+    topicId: number,
+    queueId: number,
+    bodyChecksum: number,
+    body: Uint8Array,
+  ): number | ProposeRefusal {
     if (this.#role.role !== 'leader') return 'notLeader';
     if (this.refusal !== null) return this.refusal;
     const sizeBytes = ENTRY_HEADER_BYTES + body.length;
@@ -213,7 +225,9 @@ export class FakeReplica implements ReplicaApi {
     return this.#machine.startPosition();
   }
   readHot(position: number, sizeBytes: number): Uint8Array | null {
-    return position < this.hotFrom || position + sizeBytes > this.#end ? null : this.log.subarray(position, position + sizeBytes);
+    return position < this.hotFrom || position + sizeBytes > this.#end
+      ? null
+      : this.log.subarray(position, position + sizeBytes);
   }
   readCold(into: Uint8Array, position: number): Promise<number> {
     this.coldReads++;

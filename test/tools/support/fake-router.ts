@@ -10,7 +10,10 @@ import type { ManualClock } from './manual-clock.ts';
 import { SeededRandom } from './scripted-broker.ts';
 
 /** The part of a Router that a producer uses. */
-type Routes = Pick<Router, 'topic' | 'findToSend' | 'isGone' | 'leader' | 'term' | 'suspect' | 'onChange' | 'noLeader' | 'finalDenial'>;
+type Routes = Pick<
+  Router,
+  'topic' | 'findToSend' | 'isGone' | 'leader' | 'term' | 'suspect' | 'onChange' | 'noLeader' | 'finalDenial'
+>;
 
 /** The part of a Link that a test provides for the leader of a broker group. */
 export type FakeLink = Pick<Link, 'ready' | 'bufferedBytes'> & { readonly hello: { readonly sendWindowBytes: number } };

@@ -35,7 +35,11 @@ export class FakeRoutes implements OwnRoutes {
     if (isDeepStrictEqual(route, this.#topics.get(name))) return;
     if (route === undefined) this.#topics.delete(name);
     else this.#topics.set(name, route);
-    this.#tell({ brokers: [], topics: route === undefined ? [] : [route], deletedTopics: route === undefined ? [name] : [] });
+    this.#tell({
+      brokers: [],
+      topics: route === undefined ? [] : [route],
+      deletedTopics: route === undefined ? [name] : [],
+    });
   }
 
   #tell(change: RouteChange): void {

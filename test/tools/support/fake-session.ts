@@ -40,7 +40,13 @@ export class FakeSession implements Session {
     this.answerCount++;
     this.answers.set(requestId, answer);
   }
-  respond<O extends Exclude<RequestOp, 10>>(_op: O, requestId: number, body: Responses[O], raw?: Uint8Array, headroomBytes = 0): void {
+  respond<O extends Exclude<RequestOp, 10>>(
+    _op: O,
+    requestId: number,
+    body: Responses[O],
+    raw?: Uint8Array,
+    headroomBytes = 0,
+  ): void {
     // Like the text of a refusal, those of single items are kept apart from the codes.
     const { causes, ...rest } = body as Partial<ItemErrors>;
     this.#answer(requestId, causes === undefined ? body : rest);

@@ -28,16 +28,27 @@ export class MemoryQueue implements ConsumeQueue {
     const last = this.rows.at(-1);
     return last === undefined ? this.minOffset : last.baseOffset + last.count;
   }
-  append(baseOffset: number, position: number, logTimeMs: number, sizeBytes: number, count: number, tagBloom: number): void {
+  append(
+    baseOffset: number,
+    position: number,
+    logTimeMs: number,
+    sizeBytes: number,
+    count: number,
+    tagBloom: number,
+  ): void {
     assert(this.rows.length === 0 || baseOffset === this.nextOffset, 'units are dense');
     this.rows.push({ baseOffset, position, logTimeMs, sizeBytes, count, tagBloom });
   }
   restore(minOffset: number, nextOffset: number): boolean {
     this.minOffset = minOffset;
-    return minOffset === nextOffset || (this.nextOffset === nextOffset && (this.rows[0] as Row).baseOffset <= minOffset);
+    return (
+      minOffset === nextOffset || (this.nextOffset === nextOffset && (this.rows[0] as Row).baseOffset <= minOffset)
+    );
   }
   readUnits(fromOffset: number, maxUnits: number, into: UnitBatch): number {
-    const found = this.rows.filter((row) => row.baseOffset + row.count > fromOffset).slice(0, Math.min(maxUnits, into.capacity));
+    const found = this.rows
+      .filter((row) => row.baseOffset + row.count > fromOffset)
+      .slice(0, Math.min(maxUnits, into.capacity));
     found.forEach((row, i) => {
       into.baseOffset[i] = row.baseOffset;
       into.position[i] = row.position;
@@ -53,7 +64,10 @@ export class MemoryQueue implements ConsumeQueue {
     return this.rows.find((row) => row.position >= position)?.baseOffset ?? this.nextOffset;
   }
   offsetAtTime(logTimeMs: number): number {
-    return this.rows.find((row) => row.logTimeMs >= logTimeMs && row.baseOffset >= this.minOffset)?.baseOffset ?? this.nextOffset;
+    return (
+      this.rows.find((row) => row.logTimeMs >= logTimeMs && row.baseOffset >= this.minOffset)?.baseOffset ??
+      this.nextOffset
+    );
   }
 }
 
@@ -76,7 +90,12 @@ export class MemoryQueues implements QueueStore {
 }
 
 export class MemoryIds implements MessageIdIndex {
-  readonly puts: { readonly high: Uint8Array; readonly low: number; readonly count: number; readonly position: number }[] = [];
+  readonly puts: {
+    readonly high: Uint8Array;
+    readonly low: number;
+    readonly count: number;
+    readonly position: number;
+  }[] = [];
   putIds(idHigh: Uint8Array, idLow: number, count: number, position: number): void {
     this.puts.push({ high: idHigh.slice(), low: idLow, count, position });
   }
@@ -86,11 +105,20 @@ export class MemoryIds implements MessageIdIndex {
       .map(({ position }) => position)
       .reverse();
   }
-  readonly keys: { readonly topicId: number; readonly hash: number; readonly position: number; readonly logTimeMs: number }[] = [];
+  readonly keys: {
+    readonly topicId: number;
+    readonly hash: number;
+    readonly position: number;
+    readonly logTimeMs: number;
+  }[] = [];
   putKeys(topicId: number, keyHashes: readonly number[], position: number, logTimeMs: number): void {
     for (const hash of keyHashes) this.keys.push({ topicId, hash, position, logTimeMs });
   }
-  findKey(topicId: number, hash: number, range: { fromTimeMs: number; toTimeMs: number; beforePosition: number; max: number }): KeyHits {
+  findKey(
+    topicId: number,
+    hash: number,
+    range: { fromTimeMs: number; toTimeMs: number; beforePosition: number; max: number },
+  ): KeyHits {
     const all = this.keys.filter(
       (key) =>
         key.topicId === topicId &&

@@ -20,15 +20,29 @@ export const ORDERS: TopicRecord = {
   deleted: false,
 };
 
-/** Commands that a new leader of the group proposes. @param state of the group @param applied topics that it knows through gossip */
+/**
+ * Commands that a new leader of the group proposes.
+ * @param state of the group
+ * @param applied topics that it knows through gossip
+ */
 export function proposedOnHearing(state: object, brokerName: string, applied: readonly AppliedTopic[]): object[] {
-  const { reconciler, proposed } = reconcilerOf(state, brokerName, applied, countingScheduler({ defer: () => undefined }));
+  const { reconciler, proposed } = reconcilerOf(
+    state,
+    brokerName,
+    applied,
+    countingScheduler({ defer: () => undefined }),
+  );
   reconciler.becameReady();
   return proposed;
 }
 
 /** The reconciler of a ready leader, and the commands that it proposes. */
-export function reconcilerOf(state: object, brokerName: string, applied: readonly AppliedTopic[], scheduler: Scheduler) {
+export function reconcilerOf(
+  state: object,
+  brokerName: string,
+  applied: readonly AppliedTopic[],
+  scheduler: Scheduler,
+) {
   const leadership = new Leadership();
   leadership.roleChanged(true, 1);
   leadership.noopApplied(1);

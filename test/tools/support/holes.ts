@@ -8,7 +8,10 @@ export class Holes {
 
   /** Bytes of the range that have no space. */
   within(from: number, to: number): number {
-    return this.#ranges.reduce((sum, range) => sum + Math.max(0, Math.min(range.to, to) - Math.max(range.from, from)), 0);
+    return this.#ranges.reduce(
+      (sum, range) => sum + Math.max(0, Math.min(range.to, to) - Math.max(range.from, from)),
+      0,
+    );
   }
 
   /** The file changed its size without a write. */

@@ -31,7 +31,12 @@ export class SocketlessHttp {
 
   constructor(client: LedgerClient, maxWaiting = 1_000) {
     const queues = new Map<string, JobQueue>();
-    const withQueue = <T>(_head: unknown, name: string, group: string, action: (queue: JobQueue) => Promise<T>): Promise<T> => {
+    const withQueue = <T>(
+      _head: unknown,
+      name: string,
+      group: string,
+      action: (queue: JobQueue) => Promise<T>,
+    ): Promise<T> => {
       const queue = queues.get(`${name} ${group}`) ?? client.jobs(name, { group });
       queues.set(`${name} ${group}`, queue);
       return action(queue);
@@ -40,13 +45,21 @@ export class SocketlessHttp {
     this.#service = new JobService({ maxBodyBytes: 4 * 1024 * 1024, maxWaiting }, { withQueue }, this.clock);
   }
 
-  /** Leaves the answer unread. @param line such as `POST mails/take?max=2` @param body other values than texts and bytes are sent as JSON */
+  /**
+   * Leaves the answer unread.
+   * @param line such as `POST mails/take?max=2`
+   * @param body other values than texts and bytes are sent as JSON
+   */
   send(line: string, body: unknown = '', options: Options = {}): Promise<HttpAnswer> {
     const { headers = {}, address = '192.0.2.1:1', signal = new AbortController().signal } = options;
     const [method = '', path] = line.split(' ');
     const route = routeOf(`/v1/queues/${path}`) ?? assert.fail(`${path} is no route`);
-    const bytes = body instanceof Uint8Array ? body : Buffer.from(typeof body === 'string' ? body : JSON.stringify(body));
-    return this.#service.answer({ ...route, method, headers, address, isEncrypted: true, body: async () => bytes }, { signal });
+    const bytes =
+      body instanceof Uint8Array ? body : Buffer.from(typeof body === 'string' ? body : JSON.stringify(body));
+    return this.#service.answer(
+      { ...route, method, headers, address, isEncrypted: true, body: async () => bytes },
+      { signal },
+    );
   }
 
   async call(line: string, body?: unknown, options?: Options) {
@@ -92,7 +105,8 @@ export class HttpWorker {
 
   async #run(query: string): Promise<void> {
     const { signal } = this.#closing;
-    while (!signal.aborted) for (const job of (await this.#post(`take?${query}`, '', { signal })).json.jobs) await this.#work(job);
+    while (!signal.aborted)
+      for (const job of (await this.#post(`take?${query}`, '', { signal })).json.jobs) await this.#work(job);
   }
 
   async #work(job: TakenJob): Promise<void> {

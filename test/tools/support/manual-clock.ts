@@ -51,7 +51,8 @@ export class ManualClock implements Clock {
       let next: Armed | null = null;
       for (const timer of this.#armed) {
         if (timer.atMs > end) continue;
-        if (next === null || timer.atMs < next.atMs || (timer.atMs === next.atMs && timer.number < next.number)) next = timer;
+        if (next === null || timer.atMs < next.atMs || (timer.atMs === next.atMs && timer.number < next.number))
+          next = timer;
       }
       if (next === null) break;
       this.#armed.delete(next);

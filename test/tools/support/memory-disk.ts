@@ -95,8 +95,10 @@ function apply(state: State, change: Change): void {
 }
 
 /**
- * Files in memory that fail like real ones. Deterministic: `random` makes every choice, and `clock` times every completion.
- * A power failure keeps all synced data, a random subset of the unsynced sectors (512 B), and a prefix of the unsynced directory changes.
+ * Files in memory that fail like real ones. Deterministic: `random` makes every choice, and `clock` times every
+ * completion.
+ * A power failure keeps all synced data, a random subset of the unsynced sectors (512 B), and a prefix of the unsynced
+ * directory changes.
  */
 export class MemoryDisk implements Disk {
   readonly #options: MemoryDiskOptions;
@@ -120,11 +122,15 @@ export class MemoryDisk implements Disk {
     this.capacityBytes = options.capacityBytes ?? Number.MAX_SAFE_INTEGER;
   }
 
-  /** Power failure: pending operations never complete. @param keepSector decides for each unsynced sector; default: at random */
+  /**
+   * Power failure: pending operations never complete.
+   * @param keepSector decides for each unsynced sector; default: at random
+   */
   crash(keepSector: () => boolean = () => (this.#options.random.u32() & 1) === 1): void {
     this.#endLife();
     this.#boots++;
-    const kept = this.#directoryChanges.length === 0 ? 0 : this.#options.random.u32() % (this.#directoryChanges.length + 1);
+    const kept =
+      this.#directoryChanges.length === 0 ? 0 : this.#options.random.u32() % (this.#directoryChanges.length + 1);
     for (const { change } of this.#directoryChanges.slice(0, kept)) change(this.#stableNames);
     this.#directoryChanges = [];
     this.#names = new Map(this.#stableNames);
@@ -197,7 +203,9 @@ export class MemoryDisk implements Disk {
 
   async list(path: string): Promise<string[]> {
     await this.#do('open', path);
-    const inside = [...this.#names.keys()].filter((name) => name.startsWith(`${path}/`)).map((name) => name.slice(path.length + 1));
+    const inside = [...this.#names.keys()]
+      .filter((name) => name.startsWith(`${path}/`))
+      .map((name) => name.slice(path.length + 1));
     return [...new Set(inside.map((name) => name.split('/')[0] as string))].sort((a, b) => (a < b ? -1 : 1));
   }
 
@@ -285,7 +293,8 @@ export class MemoryDisk implements Disk {
   }
 
   async #write(path: string, inode: Inode, durable: boolean, bytes: Uint8Array, position: number): Promise<void> {
-    if (durable && (bytes.length % PAGE_BYTES !== 0 || position % PAGE_BYTES !== 0)) throw new DiskError('EINVAL', 'write', path);
+    if (durable && (bytes.length % PAGE_BYTES !== 0 || position % PAGE_BYTES !== 0))
+      throw new DiskError('EINVAL', 'write', path);
     const life = this.#life;
     const change = { bytes: new Uint8Array(bytes), position };
     inode.flying.add(change);
@@ -302,10 +311,12 @@ export class MemoryDisk implements Disk {
     }
     const end = position + bytes.length;
     const neededBytes = Math.max(0, end - inode.cached.sizeBytes) + inode.holes.within(position, end);
-    if (neededBytes > 0 && this.#usedBytes() + neededBytes > this.capacityBytes) throw new DiskError('ENOSPC', 'write', path);
+    if (neededBytes > 0 && this.#usedBytes() + neededBytes > this.capacityBytes)
+      throw new DiskError('ENOSPC', 'write', path);
     inode.holes.fill(position, end);
     // The caller must not change the bytes while they are written.
-    if (Buffer.compare(change.bytes, bytes) !== 0) throw new Error(`bytes changed during a write of ${path} at ${position}`);
+    if (Buffer.compare(change.bytes, bytes) !== 0)
+      throw new Error(`bytes changed during a write of ${path} at ${position}`);
     apply(inode.cached, change);
     if (!durable) {
       inode.unsynced.push(change);
@@ -318,7 +329,10 @@ export class MemoryDisk implements Disk {
     apply(inode.stable, change);
   }
 
-  /** Waits for the latency, then fails if `fault` returned an error. Never completes if the process or the machine died meanwhile. */
+  /**
+   * Waits for the latency, then fails if `fault` returned an error. Never completes if the process or the machine died
+   * meanwhile.
+   */
   async #do(
     operation: DiskOperation['operation'],
     path: string,
@@ -359,14 +373,18 @@ function isZero(part: Uint8Array): boolean {
   return Buffer.compare(part, ZEROS.subarray(0, part.length)) === 0;
 }
 
-/** Applies only those sectors of an unfinished change that `keepSector` selects. The file grows up to the last applied sector. */
+/**
+ * Applies only those sectors of an unfinished change that `keepSector` selects. The file grows up to the last applied
+ * sector.
+ */
 function tear(state: State, change: Change, keepSector: () => boolean): void {
   if (change.bytes === null) {
     if (keepSector()) apply(state, change);
     return;
   }
   for (let at = 0; at < change.bytes.length; at += SECTOR_BYTES) {
-    if (keepSector()) apply(state, { bytes: change.bytes.subarray(at, at + SECTOR_BYTES), position: change.position + at });
+    if (keepSector())
+      apply(state, { bytes: change.bytes.subarray(at, at + SECTOR_BYTES), position: change.position + at });
   }
 }
 

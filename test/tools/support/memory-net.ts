@@ -45,7 +45,10 @@ class MemoryConnection implements FrameConnection {
   }
 }
 
-/** Frames between the clients and listeners of one test, on a manual clock. Connections to any other address are refused. */
+/**
+ * Frames between the clients and listeners of one test, on a manual clock. Connections to any other address are
+ * refused.
+ */
 export class MemoryNet implements Net {
   readonly #clock: Clock;
   readonly #listeners = new Map<string, (connection: FrameConnection) => FrameHandlers>();

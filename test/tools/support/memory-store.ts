@@ -26,7 +26,9 @@ export class MemoryStore implements ObjectStore {
   async list(folder: string, after = ''): Promise<string[]> {
     const prefix = folder === '' ? '' : `${folder}/`;
     const below = [...this.objects.keys()].filter((name) => name.startsWith(prefix));
-    return [...new Set(below.map((name) => name.slice(prefix.length).split('/')[0] as string))].sort().filter((name) => name > after);
+    return [...new Set(below.map((name) => name.slice(prefix.length).split('/')[0] as string))]
+      .sort()
+      .filter((name) => name > after);
   }
 
   async delete(name: string): Promise<void> {

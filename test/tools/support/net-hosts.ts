@@ -5,10 +5,12 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 
 /**
- * Hosts on one machine: each is a network namespace with its own address and name. A bridge in a further namespace connects them.
- * They are invisible in the machine's own network, so that parallel runs can use the same addresses. Needs root, iproute2 and nftables.
+ * Hosts on one machine: each is a network namespace with its own address and name. A bridge in a further namespace
+ * connects them. They are invisible in the machine's own network, so that parallel runs can use the same addresses.
+ * Needs root, iproute2 and nftables.
  *
- * Names of namespaces begin with their owner, `lmq<pid>x<start time of the pid>`, which identifies the leftovers of a killed run.
+ * Names of namespaces begin with their owner, `lmq<pid>x<start time of the pid>`, which identifies the leftovers of a
+ * killed run.
  */
 const OWNER = /^lmq(\d+)x(\d+)-/;
 const NETNS_DIR = '/run/netns';
@@ -162,14 +164,18 @@ export class NetHosts {
     this.#writeNames();
   }
 
-  /** Sets an additional name, or removes it if `address` is null. All hosts see the change, including running processes. */
+  /**
+   * Sets an additional name, or removes it if `address` is null. All hosts see the change, including running processes.
+   */
   setName(name: string, address: string | null): void {
     if (address === null) this.#extraNames.delete(name);
     else this.#extraNames.set(name, address);
     this.#writeNames();
   }
 
-  /** Moves the host to a new address. The old address and its connections are lost, and the name leads to the new one. */
+  /**
+   * Moves the host to a new address. The old address and its connections are lost, and the name leads to the new one.
+   */
   async changeAddress(host: NetHost): Promise<void> {
     const own = this.#of(host);
     const old = own.address;
@@ -192,13 +198,16 @@ export class NetHosts {
   }
 
   /**
-   * Silently drops packets at the switch until heal(). Cuts are independent of each other and apply to the hosts' current addresses.
+   * Silently drops packets at the switch until heal(). Cuts are independent of each other and apply to the hosts'
+   * current addresses.
    * @param lossPercent 1 … 100 of the packets, drawn at random
    */
   async cut(directions: readonly Direction[], lossPercent = 100): Promise<Cut> {
     const table = `cut${++this.#cuts}`;
     const chance = lossPercent >= 100 ? '' : `numgen random mod 100 < ${lossPercent} `;
-    const rules = directions.map(({ from, to }) => `ip saddr ${from.address} ip daddr ${to.address} ${chance}counter drop`);
+    const rules = directions.map(
+      ({ from, to }) => `ip saddr ${from.address} ip daddr ${to.address} ${chance}counter drop`,
+    );
     const chain = `chain forward {\ntype filter hook forward priority 0; policy accept;\n${rules.join('\n')}\n}`;
     await this.#nft(`table bridge ${table} {\n${chain}\n}\n`);
     let dropped: number | null = null;

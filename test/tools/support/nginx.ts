@@ -23,7 +23,9 @@ export class NginxProcess {
     const config = `daemon off; master_process off; pid ${path('pid')}; events { worker_connections 2048; }
       http { access_log off; ${paths}\n${site(path)}}`;
     writeFileSync(path('config'), config);
-    this.#process = spawn('nginx', ['-e', path('log'), '-c', path('config')], { stdio: ['ignore', 'ignore', 'inherit'] });
+    this.#process = spawn('nginx', ['-e', path('log'), '-c', path('config')], {
+      stdio: ['ignore', 'ignore', 'inherit'],
+    });
     this.#ended = new Promise((resolve) => this.#process.once('close', resolve));
   }
 
@@ -32,7 +34,8 @@ export class NginxProcess {
     const nginx = new NginxProcess(site);
     await once(nginx.#process, 'spawn');
     await until('nginx listens', async () => nginx.#process.exitCode !== null || (await accepts(port)));
-    if (nginx.#process.exitCode !== null) throw new Error(`nginx has ended: ${readFileSync(join(nginx.#directory, 'log'), 'utf8')}`);
+    if (nginx.#process.exitCode !== null)
+      throw new Error(`nginx has ended: ${readFileSync(join(nginx.#directory, 'log'), 'utf8')}`);
     return nginx;
   }
 

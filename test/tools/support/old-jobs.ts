@@ -9,7 +9,10 @@ const BATCHED_JOBS = 12;
 /** Offsets. Finished jobs lie before, between and behind them. */
 export const OLD_JOBS = [2, 9, 10, 25];
 
-/** Fills a queue whose workers finish all jobs but OLD_JOBS, which wait an hour for their retry. Each body is the job's offset. */
+/**
+ * Fills a queue whose workers finish all jobs but OLD_JOBS, which wait an hour for their retry. Each body is the job's
+ * offset.
+ */
 export async function leaveOldJobs(client: LedgerClient): Promise<void> {
   await client.admin().createTopic(OLD_TOPIC, { queues: 1 });
   const queue = client.jobs(OLD_TOPIC);

@@ -30,7 +30,12 @@ export class PopBroker extends BrokerHarness {
 
   /** @param keys a letter for each message */
   fillKeys(keys: string, queueId = 0): void {
-    this.sent(this.session(), 'T', queueId, makeBatch({ properties: [...keys].map((key) => [[Property.shardingKey, key]]) }));
+    this.sent(
+      this.session(),
+      'T',
+      queueId,
+      makeBatch({ properties: [...keys].map((key) => [[Property.shardingKey, key]]) }),
+    );
   }
 
   limitConcurrency(concurrency: number): void {
@@ -62,7 +67,11 @@ export class PopBroker extends BrokerHarness {
 
   ack(session: FakeSession, popped: PopResponse, offsets = offsetsOf(popped)): void {
     const { queueId, checkpoint } = popped;
-    this.ask(session, Op.popAck, { group: 'g', topic: 'T', receipts: offsets.map((offset) => ({ queueId, checkpoint, offset })) });
+    this.ask(session, Op.popAck, {
+      group: 'g',
+      topic: 'T',
+      receipts: offsets.map((offset) => ({ queueId, checkpoint, offset })),
+    });
   }
 
   /** @returns the message under its new receipt */
@@ -100,5 +109,7 @@ export function offsetsOf({ baseOffset, count, acked }: PopDelivery): number[] {
 
 /** The messages of an answer, each as `queue@offset`. */
 export function placesOf(answer: PopResponse): string[] {
-  return [answer, ...(answer.more ?? [])].flatMap((delivery) => offsetsOf(delivery).map((offset) => `${delivery.queueId}@${offset}`));
+  return [answer, ...(answer.more ?? [])].flatMap((delivery) =>
+    offsetsOf(delivery).map((offset) => `${delivery.queueId}@${offset}`),
+  );
 }

@@ -71,7 +71,16 @@ export function popGroups(
     const raw = makeBatch({ count, ...(tag === undefined ? {} : { tags: Array(count).fill(tag) }) });
     const batches = [{ baseOffset: 0, logTimeMs: 1, position: 0, sizeBytes: raw.length, reference: null }];
     return {
-      body: { queueId: 0, checkpoint: ++given, baseOffset: 0, count, acked: [], attempts: 0, batches, isolate: isolates.includes(given) },
+      body: {
+        queueId: 0,
+        checkpoint: ++given,
+        baseOffset: 0,
+        count,
+        acked: [],
+        attempts: 0,
+        batches,
+        isolate: isolates.includes(given),
+      },
       raw,
     };
   };

@@ -6,12 +6,16 @@ const SLOT = 'inspectedByTest';
 const globals = globalThis as Record<string, unknown>;
 
 /**
- * Counts the elements of all arrays, maps and sets that `root` reaches through fields, also private ones. Unlike the size of the heap, the
- * result is deterministic and names what grows. It misses what only a closure holds, and the contents of typed arrays.
+ * Counts the elements of all arrays, maps and sets that `root` reaches through fields, also private ones. Unlike the
+ * size of the heap, the result is deterministic and names what grows. It misses what only a closure holds, and the
+ * contents of typed arrays.
  * @param isOutside objects that are not entered
  * @returns the counts by `Class.field`
  */
-export async function reachableRows(root: object, isOutside: (object: object) => boolean): Promise<Record<string, number>> {
+export async function reachableRows(
+  root: object,
+  isOutside: (object: object) => boolean,
+): Promise<Record<string, number>> {
   const session = new Session();
   session.connect();
   const rows: Record<string, number> = {};
@@ -30,7 +34,8 @@ export async function reachableRows(root: object, isOutside: (object: object) =>
         }
       } else if (name === 'Object') for (const value of Object.values(object)) add(value, place);
       else
-        for (const [field, value] of [...Object.entries(object), ...(await privateFields(session, object))]) add(value, `${name}.${field}`);
+        for (const [field, value] of [...Object.entries(object), ...(await privateFields(session, object))])
+          add(value, `${name}.${field}`);
     }
   } finally {
     delete globals[SLOT];

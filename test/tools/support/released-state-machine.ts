@@ -3,7 +3,10 @@ import { releasedModule } from './released-module.ts';
 
 const released = await releasedModule<{ BrokerStateMachine: typeof BrokerStateMachine }>('broker/state-machine.js');
 
-/** The state machine of the first release. The tables that have other names there are also given today's, so one test can drive both. */
+/**
+ * The state machine of the first release. The tables that have other names there are also given today's, so one test
+ * can drive both.
+ */
 export class ReleasedStateMachine extends released.BrokerStateMachine {
   constructor(options: StateMachineOptions) {
     super(options);

@@ -24,7 +24,10 @@ import { RESPONSES } from '../../unit/protocol/samples.ts';
 import { ManualClock } from './manual-clock.ts';
 import { MemoryNet } from './memory-net.ts';
 
-/** How a script handles a batch: reject it with an error, ignore it, store it without a response, or (null) store it normally. */
+/**
+ * How a script handles a batch: reject it with an error, ignore it, store it without a response, or (null) store it
+ * normally.
+ */
 export type Verdict = ErrorCode | 'swallow' | 'storeAndSwallow' | null;
 export interface SentBatch {
   readonly queueId: number;
@@ -63,8 +66,8 @@ export class SeededRandom implements Random {
 }
 
 /**
- * One broker group of three replicas as clients see it. It checks sequence numbers like a real broker, unless the test's script
- * decides otherwise. All replicas share one state, and only the leader serves requests.
+ * One broker group of three replicas as clients see it. It checks sequence numbers like a real broker, unless the
+ * test's script decides otherwise. All replicas share one state, and only the leader serves requests.
  */
 export class ScriptedGroup {
   readonly clock = new ManualClock();
@@ -135,7 +138,13 @@ export class ScriptedGroup {
 
   client(options: Partial<ClientOptions> = {}): LedgerClient {
     const io = { clock: this.clock, random: new SeededRandom(), net: this.net };
-    return new LedgerClient({ endpoints: this.endpoints[0] as string, clientId: 'test', logger: false, io, ...options });
+    return new LedgerClient({
+      endpoints: this.endpoints[0] as string,
+      clientId: 'test',
+      logger: false,
+      io,
+      ...options,
+    });
   }
 
   elect(replicaId: number): void {
@@ -146,7 +155,8 @@ export class ScriptedGroup {
   /** Pushes the current leaders to all clients. */
   announce(): void {
     const { brokers } = this.route();
-    for (const connection of this.#connections) connection.send(encodePush(PushKind.routeChanged, { brokers, topics: [] }));
+    for (const connection of this.#connections)
+      connection.send(encodePush(PushKind.routeChanged, { brokers, topics: [] }));
   }
 
   /** Ends the process of a replica. */
@@ -184,13 +194,23 @@ export class ScriptedGroup {
   }
 
   #request(endpoint: string, connection: FrameConnection, request: Request): void {
-    this.requests.push({ op: request.op, body: request.body, key: request.key, atMs: this.clock.monotonicMs(), endpoint });
+    this.requests.push({
+      op: request.op,
+      body: request.body,
+      key: request.key,
+      atMs: this.clock.monotonicMs(),
+      endpoint,
+    });
     if (endpoint === this.endpoints[this.frozen - 1]) return;
     const leads = this.endpoints[this.leader - 1] === endpoint;
     const { requestId } = request;
     if (request.op === Op.hello) {
       const replicaId = this.endpoints.indexOf(endpoint) + 1;
-      const limits = { maxFrameBytes: 16 * 1024 * 1024, maxBatchBytes: this.maxBatchBytes, sendWindowBytes: this.sendWindowBytes };
+      const limits = {
+        maxFrameBytes: 16 * 1024 * 1024,
+        maxBatchBytes: this.maxBatchBytes,
+        sendWindowBytes: this.sendWindowBytes,
+      };
       const codec = this.maxCodec === undefined ? {} : { maxCodec: this.maxCodec };
       const hello = { version: 1, clusterId: 'c', brokerName: 'g', replicaId, ...limits, ...codec };
       connection.send(encodeResponse(Op.hello, requestId, hello));
@@ -264,7 +284,11 @@ export class ScriptedGroup {
         return;
       case Op.sendBack: {
         const taken = { errors: request.body.messages.map(() => 0) };
-        connection.send(this.takesSendBacks ? encodeResponse(Op.sendBack, requestId, taken) : encodeRefusal(requestId, 'FEATURE_LEVEL'));
+        connection.send(
+          this.takesSendBacks
+            ? encodeResponse(Op.sendBack, requestId, taken)
+            : encodeRefusal(requestId, 'FEATURE_LEVEL'),
+        );
         return;
       }
       case Op.groupIsolate:
@@ -278,7 +302,10 @@ export class ScriptedGroup {
         if (refuseCommits !== null) {
           const errors = request.body.offsets.map(() => ERRORS[refuseCommits].number);
           connection.send(
-            encodeResponse(Op.offsetCommit, requestId, { errors, ...(cause !== undefined && causesOf(errors, () => cause)) }),
+            encodeResponse(Op.offsetCommit, requestId, {
+              errors,
+              ...(cause !== undefined && causesOf(errors, () => cause)),
+            }),
           );
           return;
         }
@@ -294,7 +321,9 @@ export class ScriptedGroup {
         const { queueId, timeMs } = request.body;
         const end = this.#end(queueId);
         const timeOffset = this.stored.get(queueId)?.find(({ storedMs }) => storedMs >= timeMs)?.baseOffset ?? end;
-        connection.send(encodeResponse(Op.queueRange, requestId, { minOffset: this.minOffset, maxOffset: end, timeOffset }));
+        connection.send(
+          encodeResponse(Op.queueRange, requestId, { minOffset: this.minOffset, maxOffset: end, timeOffset }),
+        );
         return;
       }
       case Op.producerHeartbeat:
@@ -302,7 +331,9 @@ export class ScriptedGroup {
       case Op.transactionOutcomes: {
         const answer = this.transactions(request) ?? 'UNKNOWN_OPERATION';
         connection.send(
-          typeof answer === 'string' ? encodeRefusal(requestId, answer) : encodeResponse(request.op, requestId, answer as never),
+          typeof answer === 'string'
+            ? encodeRefusal(requestId, answer)
+            : encodeResponse(request.op, requestId, answer as never),
         );
         return;
       }
@@ -407,7 +438,12 @@ export class ScriptedGroup {
       }
       if (body.offset < this.minOffset) {
         this.#polls.delete(poll);
-        const skipped = { minOffset: this.minOffset, maxOffset: this.#end(body.queueId), nextOffset: this.minOffset, batches: [] };
+        const skipped = {
+          minOffset: this.minOffset,
+          maxOffset: this.#end(body.queueId),
+          nextOffset: this.minOffset,
+          batches: [],
+        };
         poll.connection.send(encodeResponse(Op.pull, poll.request.requestId, skipped));
         continue;
       }
@@ -422,9 +458,16 @@ export class ScriptedGroup {
       this.#polls.delete(poll);
       const last = found.at(-1);
       const nextOffset = last === undefined ? body.offset : last.baseOffset + last.count;
-      const batches = found.map(({ baseOffset, bytes }) => ({ baseOffset, logTimeMs: 1, position: 0, sizeBytes: bytes.length }));
+      const batches = found.map(({ baseOffset, bytes }) => ({
+        baseOffset,
+        logTimeMs: 1,
+        position: 0,
+        sizeBytes: bytes.length,
+      }));
       const answer = { minOffset: this.minOffset, maxOffset: this.#end(body.queueId), nextOffset, batches };
-      poll.connection.send(encodeResponse(Op.pull, poll.request.requestId, answer, Buffer.concat(found.map(({ bytes }) => bytes))));
+      poll.connection.send(
+        encodeResponse(Op.pull, poll.request.requestId, answer, Buffer.concat(found.map(({ bytes }) => bytes))),
+      );
     }
   }
 }

@@ -4,7 +4,8 @@ import { containErrors, listenerOf } from '../../../src/io/node/sockets.ts';
 
 /**
  * Listens on loopback until the test ends.
- * @param accept gets each connection, and a function that connects to the port `target` for it. Both stay open when the other end closes
+ * @param accept gets each connection, and a function that connects to the port `target` for it. Both stay open when the
+ * other end closes
  * @returns the proxy's port
  */
 export async function tcpProxy(target: number, accept: (client: Socket, dial: () => Socket) => void): Promise<number> {

@@ -3,7 +3,11 @@ import type { SettingName } from '../../../src/broker/settings/state/settings.ts
 import { BrokerStateMachine } from '../../../src/broker/state/state-machine.ts';
 import { errorCodeOf } from '../../../src/protocol/errors.ts';
 import { formatMessageId } from '../../../src/protocol/message-id.ts';
-import type { FinalOutcome, TransactionCheckPush, TransactionOutcome } from '../../../src/protocol/operations/transactions.ts';
+import type {
+  FinalOutcome,
+  TransactionCheckPush,
+  TransactionOutcome,
+} from '../../../src/protocol/operations/transactions.ts';
 import { Op, type Responses } from '../../../src/protocol/operations.ts';
 import { type BatchOptions, BrokerHarness, makeBatch } from './fake-broker.ts';
 import type { FakeSession } from './fake-session.ts';
@@ -25,13 +29,24 @@ export class TransactionBroker {
   readonly session: FakeSession;
   #ids = 0;
 
-  constructor(limits: Partial<BrokerLimits> = {}, settings: Partial<Record<SettingName, number>> = {}, segmentBytes?: number, level = 3) {
+  constructor(
+    limits: Partial<BrokerLimits> = {},
+    settings: Partial<Record<SettingName, number>> = {},
+    segmentBytes?: number,
+    level = 3,
+  ) {
     const featureLevel = { announcedLevel: () => level, autoRaise: true };
     this.harness = new BrokerHarness(limits, segmentBytes, settings, { featureLevel });
     this.session = this.harness.session();
     this.lead();
     for (const topic of ['T', 'U'])
-      this.harness.ask(this.session, Op.topicCreate, { topic, queues: 2, perm: 6, messageType: 'normal', replication: 2 });
+      this.harness.ask(this.session, Op.topicCreate, {
+        topic,
+        queues: 2,
+        perm: 6,
+        messageType: 'normal',
+        replication: 2,
+      });
   }
 
   /** Makes this replica the leader, again if necessary. State that was only in the leader's memory is lost. */
@@ -50,7 +65,11 @@ export class TransactionBroker {
   }
 
   /** @returns the ack: [error, number of the transaction] */
-  sendHalf(options: BatchOptions = {}, topic = 'T', queueId = 0): { readonly ack: unknown[]; readonly messageId: string } {
+  sendHalf(
+    options: BatchOptions = {},
+    topic = 'T',
+    queueId = 0,
+  ): { readonly ack: unknown[]; readonly messageId: string } {
     const idLow = options.idLow ?? ++this.#ids;
     const batch = makeBatch({ producerId: 1_000 + idLow, idLow, half: GROUP, ...options });
     const ack = this.harness.sent(this.session, topic, queueId, batch);
@@ -65,16 +84,25 @@ export class TransactionBroker {
 
   /** @returns the offset, or the error code */
   end(half: Half, outcome: TransactionOutcome): number | string {
-    const answer = this.harness.ask(this.session, Op.transactionEnd, { ...half, outcome, source: 'producer' }) as unknown;
+    const answer = this.harness.ask(this.session, Op.transactionEnd, {
+      ...half,
+      outcome,
+      source: 'producer',
+    }) as unknown;
     return typeof answer === 'string' ? answer : (answer as Responses[typeof Op.transactionEnd]).offset;
   }
 
-  /** Sends outcomes in one request. @returns for each the offset or the error code; or the code with which the request was refused */
+  /**
+   * Sends outcomes in one request.
+   * @returns for each the offset or the error code; or the code with which the request was refused
+   */
   endAll(outcomes: readonly FinalOutcome[], producerGroup = GROUP): (number | string)[] | string {
     const answer = this.harness.ask(this.session, Op.transactionOutcomes, { producerGroup, outcomes }) as unknown;
     if (typeof answer === 'string') return answer;
     const { results } = answer as Responses[typeof Op.transactionOutcomes];
-    return outcomes.map((_, i) => (results[2 * i] === 0 ? (results[2 * i + 1] as number) : errorCodeOf(results[2 * i] as number)));
+    return outcomes.map((_, i) =>
+      results[2 * i] === 0 ? (results[2 * i + 1] as number) : errorCodeOf(results[2 * i] as number),
+    );
   }
 
   heartbeat(session: FakeSession, group = GROUP, leave = false): unknown {
@@ -104,7 +132,11 @@ export class TransactionBroker {
   /** Copies of the state: one replayed from the log alone, one restored from a snapshot of this broker. */
   copies(): { readonly replayed: BrokerStateMachine; readonly restored: BrokerStateMachine } {
     const { machine, replica, queues } = this.harness;
-    const replayed = new BrokerStateMachine({ brokerName: 'broker-a', queues: new MemoryQueues(), ids: new MemoryIds() });
+    const replayed = new BrokerStateMachine({
+      brokerName: 'broker-a',
+      queues: new MemoryQueues(),
+      ids: new MemoryIds(),
+    });
     replica.replay(replayed, 1, replica.appliedIndex());
     const restored = new BrokerStateMachine({ brokerName: 'broker-a', queues, ids: new MemoryIds() });
     if (!restored.restore(machine.snapshot())) throw new Error('the queues do not cover the state');

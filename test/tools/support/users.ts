@@ -23,8 +23,16 @@ export const recordsOf = (users: Users): UserRecord[] => users.names().map((name
 
 /** Adds the users user-0, user-1 …, who may send to and consume the topics orders-0 to orders-99. */
 export function addLargeUsers(users: Users, count: number): void {
-  const permissions = Array.from({ length: 100 }, (_, i): PackedUser[8][number] => [`Topic:orders-${i}`, 'Pub,Sub', [], false]);
+  const permissions = Array.from({ length: 100 }, (_, i): PackedUser[8][number] => [
+    `Topic:orders-${i}`,
+    'Pub,Sub',
+    [],
+    false,
+  ]);
   users.unpack(
-    Array.from({ length: count }, (_, i): PackedUser => [`user-${i}`, 1, false, true, 'salt', 4_096, [], [], permissions, false]),
+    Array.from(
+      { length: count },
+      (_, i): PackedUser => [`user-${i}`, 1, false, true, 'salt', 4_096, [], [], permissions, false],
+    ),
   );
 }

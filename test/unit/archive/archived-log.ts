@@ -17,7 +17,10 @@ export const SEGMENT_BYTES = (GROUPS_PER_SEGMENT + 1) * BLOCK_BYTES;
 export const sealed = (store: MemoryStore, keyFile = KEY): SealedStore =>
   new SealedStore(store, parseKeys(Buffer.from(keyFile), 'keys'), new NodeRandom());
 
-/** A log of groups with one entry each, four in a segment, of which a test archives parts. In names, entry i has the time 1,000 × i. */
+/**
+ * A log of groups with one entry each, four in a segment, of which a test archives parts. In names, entry i has the
+ * time 1,000 × i.
+ */
 export class ArchivedLog {
   readonly store = new MemoryStore();
   readonly history = new History(sealed(this.store), PLACE, { segmentBytes: SEGMENT_BYTES, term: 1, epoch: 0 });
@@ -30,12 +33,21 @@ export class ArchivedLog {
     for (let i = 0; i < 40; i++) {
       const position = (i + Math.floor(i / GROUPS_PER_SEGMENT) + 1) * BLOCK_BYTES;
       const previousChecksum = this.#groups.at(-1)?.checksum ?? 0;
-      this.#groups.push({ position, ...entryGroup({ index: i + 1, type: 3, body, bodyChecksum, position, previousChecksum }) });
+      this.#groups.push({
+        position,
+        ...entryGroup({ index: i + 1, type: 3, body, bodyChecksum, position, previousChecksum }),
+      });
     }
   }
 
   /** @param neededSegment number of the oldest segment that the group retained at `lastIndex` */
-  async chunk(firstIndex: number, lastIndex: number, neededSegment = 0, into: History = this.history, featureLevel = 8): Promise<Chunk> {
+  async chunk(
+    firstIndex: number,
+    lastIndex: number,
+    neededSegment = 0,
+    into: History = this.history,
+    featureLevel = 8,
+  ): Promise<Chunk> {
     const groups = this.#groups.slice(firstIndex - 1, lastIndex);
     const position = groups[0]?.position ?? 0;
     const chunk = {

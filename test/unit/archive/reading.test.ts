@@ -14,10 +14,15 @@ import { MemoryStore } from '../../tools/support/memory-store.ts';
 import { ArchivedLog, KEY, PLACE, SEGMENT_BYTES, sealed } from './archived-log.ts';
 
 /** The indexes that were read, followed by the error's message if there was one. */
-async function read(history: History, after: LogBoundary = LOG_BEGIN, lastIndex?: number): Promise<(number | string)[]> {
+async function read(
+  history: History,
+  after: LogBoundary = LOG_BEGIN,
+  lastIndex?: number,
+): Promise<(number | string)[]> {
   const seen: (number | string)[] = [];
   try {
-    for await (const groups of readLog(history, after, lastIndex)) seen.push(...groups.map(({ header }) => header.firstIndex));
+    for await (const groups of readLog(history, after, lastIndex))
+      seen.push(...groups.map(({ header }) => header.firstIndex));
   } catch (error) {
     seen.push((error as Error).message);
   }
@@ -52,7 +57,11 @@ describe('reading an archived log', () => {
     ['a flipped bit', (bytes) => bytes.map((byte, at) => (at === 60 ? byte ^ 1 : byte)), 'is damaged or incomplete'],
     ['half an object', (bytes) => bytes.subarray(0, bytes.length >> 1), 'is damaged or incomplete'],
     ['an empty object', () => new Uint8Array(0), 'is incomplete, or was not written by LedgerMQ'],
-    ['the content of another object', (_bytes, other) => other, 'is damaged or incomplete, or was written under another name'],
+    [
+      'the content of another object',
+      (_bytes, other) => other,
+      'is damaged or incomplete, or was written under another name',
+    ],
   ])('%s is refused by name, after the groups before it', async ([, change, cause]) => {
     const log = new ArchivedLog();
     const [first, second] = [log.nameOf(await log.chunk(1, 2)), log.nameOf(await log.chunk(3, 4))];
@@ -67,7 +76,11 @@ describe('reading an archived log', () => {
     await log.chunk(4, 4);
     expect(await read(log.history)).toEqual([1, 2, expect.stringContaining('lacks the entries 3 to 3')]);
     const foreign = await new ArchivedLog('other').chunk(3, 3, 0, log.history);
-    expect(await read(log.history)).toEqual([1, 2, expect.stringContaining(`${log.nameOf(foreign)} does not continue entry 2`)]);
+    expect(await read(log.history)).toEqual([
+      1,
+      2,
+      expect.stringContaining(`${log.nameOf(foreign)} does not continue entry 2`),
+    ]);
     await log.store.delete(log.nameOf(foreign));
     await log.chunk(3, 3, 0, log.history, 99);
     expect(await read(log.history)).toEqual([1, 2, expect.stringContaining('needs feature level 99')]);
@@ -98,7 +111,9 @@ describe('keys', () => {
     await rotated.put('new', Buffer.from('later'));
     expect(String(await rotated.get('old'))).toBe('secret body');
     expect(String(await sealed(store, NEW_KEY).get('new'))).toBe('later');
-    await expect(sealed(store).get('new')).rejects.toThrow(/s3:\/\/memory\/new is encrypted with another key.*give a key file/);
+    await expect(sealed(store).get('new')).rejects.toThrow(
+      /s3:\/\/memory\/new is encrypted with another key.*give a key file/,
+    );
   });
 
   test('an object without encryption is accepted only on request', async () => {
@@ -109,7 +124,9 @@ describe('keys', () => {
   });
 
   test('a short key is refused with its line, and is not shown', () => {
-    expect(() => parseKeys(Buffer.from(`${KEY}\nhunter2`), 'keys')).toThrow(/^keys, line 2: a key has 32 or more (?!.*hunter2)/);
+    expect(() => parseKeys(Buffer.from(`${KEY}\nhunter2`), 'keys')).toThrow(
+      /^keys, line 2: a key has 32 or more (?!.*hunter2)/,
+    );
     expect(() => parseKeys(Buffer.from('\n'), 'keys')).toThrow('keys has no key');
   });
 });
@@ -126,7 +143,8 @@ describe('restorable times', () => {
     ] as const)
       await log.segment(segment, needed);
     const starts: (number | null)[] = [];
-    for await (const { start } of restorePoints(log.history)) starts.push(start === null ? null : start / SEGMENT_BYTES);
+    for await (const { start } of restorePoints(log.history))
+      starts.push(start === null ? null : start / SEGMENT_BYTES);
     expect(starts).toEqual([0, 0, null, 3, 4]);
     expect((await surveyOf(log.history)).ranges).toEqual([
       { fromMs: 4_000, untilMs: 8_000 },
@@ -145,7 +163,14 @@ describe('restorable times', () => {
     const log = new ArchivedLog();
     await log.segment(0, 0);
     const last = await log.segment(1, 0);
-    const status = { lastIndex: 8, endPosition: last.endPosition, completeUntilMs: 60_000, freshUntilMs: 1, term: 1, groups: [] };
+    const status = {
+      lastIndex: 8,
+      endPosition: last.endPosition,
+      completeUntilMs: 60_000,
+      freshUntilMs: 1,
+      term: 1,
+      groups: [],
+    };
     await log.history.putStatus(status);
     expect(await surveyOf(log.history)).toMatchObject({ ranges: [{ untilMs: 60_000 }], lacksEnd: false });
     await log.store.delete(log.nameOf(last));
@@ -184,7 +209,11 @@ test.for([
   [12 * 2 ** 20, 4],
 ] as const)('chunks of %i bytes are read %i at a time', async ([endPosition, expected]) => {
   let begun = 0;
-  await readAhead(Array<Chunk>(100).fill({ position: 0, endPosition } as Chunk), shareOfChunk, async () => begun++).next();
+  await readAhead(
+    Array<Chunk>(100).fill({ position: 0, endPosition } as Chunk),
+    shareOfChunk,
+    async () => begun++,
+  ).next();
   expect(begun).toBe(expected);
 });
 
@@ -198,7 +227,8 @@ describe('verify', () => {
   test('ignores what is pruned while it reads', async () => {
     const { history, store } = await segments(4);
     const prune = (): void => {
-      for (const name of store.objects.keys()) if (Number(name.split('/')[3]) < 2 * SEGMENT_BYTES) store.objects.delete(name);
+      for (const name of store.objects.keys())
+        if (Number(name.split('/')[3]) < 2 * SEGMENT_BYTES) store.objects.delete(name);
     };
     expect((await verifyHistory(history, prune)).problems).toEqual([]);
   });
@@ -212,8 +242,13 @@ describe('verify', () => {
       copyHistory(log.history, (await planRestore(log.history, timeMs)).plan, sealed(locked), () => undefined);
     await copyAt(4_000);
     const copy = await copyAt(20_000);
-    expect(await verifyHistory(copy, () => undefined)).toMatchObject({ problems: [], knownGaps: [expect.stringContaining('9 to 16')] });
+    expect(await verifyHistory(copy, () => undefined)).toMatchObject({
+      problems: [],
+      knownGaps: [expect.stringContaining('9 to 16')],
+    });
     await copy.deleteSegment(SEGMENT_BYTES);
-    expect((await verifyHistory(copy, () => undefined)).problems).toEqual([expect.stringMatching(/5 to 16.*are missing/)]);
+    expect((await verifyHistory(copy, () => undefined)).problems).toEqual([
+      expect.stringMatching(/5 to 16.*are missing/),
+    ]);
   });
 });

@@ -60,7 +60,9 @@ describe('a directory as a store', () => {
 
   test('is not created: it may be a share that is not mounted', async () => {
     const path = join(tempDisk().directory, 'share');
-    await expect(new DirectoryStore(path).put('a/b', Buffer.from('1'))).rejects.toThrow(`${path} is not a directory; create or mount it`);
+    await expect(new DirectoryStore(path).put('a/b', Buffer.from('1'))).rejects.toThrow(
+      `${path} is not a directory; create or mount it`,
+    );
     mkdirSync(path);
     await new DirectoryStore(path).put('a/b', Buffer.from('1'));
   });
@@ -71,26 +73,41 @@ describe('S3', () => {
     const page = (inner: string): string => `<ListBucketResult><Prefix>a&amp;b/f/</Prefix>${inner}</ListBucketResult>`;
     const endpoint = await serve(({ url = '' }) =>
       url.endsWith('&continuation-token=x%2F%3D')
-        ? [200, page('<IsTruncated>false</IsTruncated><CommonPrefixes><Prefix>a&#38;b/f/folder/</Prefix></CommonPrefixes>')]
-        : [200, page('<IsTruncated>true</IsTruncated><NextContinuationToken>x/=</NextContinuationToken><Key>a&amp;b/f/object</Key>')],
+        ? [
+            200,
+            page('<IsTruncated>false</IsTruncated><CommonPrefixes><Prefix>a&#38;b/f/folder/</Prefix></CommonPrefixes>'),
+          ]
+        : [
+            200,
+            page(
+              '<IsTruncated>true</IsTruncated><NextContinuationToken>x/=</NextContinuationToken><Key>a&amp;b/f/object</Key>',
+            ),
+          ],
     );
     expect(await s3At(endpoint).list('f')).toEqual(['folder', 'object']);
   });
 
   test('a server that is not S3 does not look like an empty archive', async () => {
-    await expect(s3At(await serve(() => [200, '<html></html>'])).list('')).rejects.toThrow('the answer is not that of S3');
+    await expect(s3At(await serve(() => [200, '<html></html>'])).list('')).rejects.toThrow(
+      'the answer is not that of S3',
+    );
     await expect(s3At(await serve(() => [404, 'not found'])).get('x')).rejects.toThrow('answers 404');
   });
 
   test("a refusal has the server's own words", async () => {
-    const endpoint = await serve(() => [403, '<Code>AccessDenied</Code><Message>not authorized for kms:Decrypt</Message>']);
+    const endpoint = await serve(() => [
+      403,
+      '<Code>AccessDenied</Code><Message>not authorized for kms:Decrypt</Message>',
+    ]);
     await expect(s3At(endpoint).get('x')).rejects.toThrow('403 AccessDenied "not authorized for kms:Decrypt"; check');
     await expect(s3At(await serve(() => [413, '<h1>Too\nlarge</h1>'])).get('x')).rejects.toThrow('413 "Too large"');
   });
 
   test('a server without conditional writes is called unfit for a standby', async () => {
     const store = s3At(await serve(() => [501, '<Code>NotImplemented</Code>']));
-    await expect(store.create('x', new Uint8Array(1))).rejects.toThrow('501 NotImplemented; it lacks conditional writes');
+    await expect(store.create('x', new Uint8Array(1))).rejects.toThrow(
+      '501 NotImplemented; it lacks conditional writes',
+    );
     await expect(store.put('x', new Uint8Array(1))).rejects.toThrow(/501 NotImplemented$/);
   });
 
@@ -123,10 +140,15 @@ describe('S3', () => {
 
   test('the proxy of the environment is used, except for NO_PROXY and for the credentials of a container', async () => {
     const [endpoint, proxy] = [await serve(() => [200, 'direct']), await serve(({ url }) => [200, `proxied ${url}`])];
-    const env = { HTTP_PROXY: new URL(proxy).host, AWS_CONTAINER_CREDENTIALS_FULL_URI: await serve(() => [200, asJson()]) };
+    const env = {
+      HTTP_PROXY: new URL(proxy).host,
+      AWS_CONTAINER_CREDENTIALS_FULL_URI: await serve(() => [200, asJson()]),
+    };
     expect(String(await s3At(endpoint, 'container', env).get('x'))).toBe(`proxied ${endpoint}/bucket/a%26b/x`);
     expect(String(await s3At(endpoint, 'container', { ...env, no_proxy: 'other, 127.0.0.1' }).get('x'))).toBe('direct');
-    expect(() => s3At(endpoint, 'env', { HTTP_PROXY: 'socks5://me:secret@127.0.0.1' })).toThrow(/^HTTP_PROXY must be(?!.*secret)/);
+    expect(() => s3At(endpoint, 'env', { HTTP_PROXY: 'socks5://me:secret@127.0.0.1' })).toThrow(
+      /^HTTP_PROXY must be(?!.*secret)/,
+    );
   });
 
   test('NO_PROXY exempts the addresses of a network', async () => {
@@ -136,16 +158,26 @@ describe('S3', () => {
     expect(await wayWith('.svc, fd00::/8, 127.0.0.0/8')).toBe('direct');
     expect(await wayWith('127.0.1.0/24,127.0.0.0/33')).toBe('proxied');
     const env = { HTTPS_PROXY: proxy, no_proxy: 'fd00::/8' };
-    expect(['[fd12::1]', '[fe12::1]'].map((host) => proxyVariable(new URL(`https://${host}`), env))).toEqual([undefined, 'HTTPS_PROXY']);
+    expect(['[fd12::1]', '[fe12::1]'].map((host) => proxyVariable(new URL(`https://${host}`), env))).toEqual([
+      undefined,
+      'HTTPS_PROXY',
+    ]);
   });
 
   test('HTTPS asks the proxy for a tunnel, with its login', async () => {
     const proxy = createServer().on('connect', (_, socket) => socket.end('HTTP/1.1 403 Not allowed\r\n\r\n'));
     const [{ host }, asked] = [new URL(await serve(() => [200, ''])), once(proxy, 'connect')];
     const env = { ...KEYS, HTTPS_PROXY: (await listen(proxy)).replace('//', '//me:secret@') };
-    const store = new S3Store({ url: 's3://bucket', endpoint: `https://${host}`, region: '', credentials: 'env' }, env, { pausesMs: [] });
+    const store = new S3Store(
+      { url: 's3://bucket', endpoint: `https://${host}`, region: '', credentials: 'env' },
+      env,
+      { pausesMs: [] },
+    );
     await expect(store.get('x')).rejects.toThrow(/^(?!.*secret).*HTTPS_PROXY is set.*403 Not allowed/);
-    expect((await asked)[0]).toMatchObject({ url: host, headers: { 'proxy-authorization': `Basic ${btoa('me:secret')}` } });
+    expect((await asked)[0]).toMatchObject({
+      url: host,
+      headers: { 'proxy-authorization': `Basic ${btoa('me:secret')}` },
+    });
   });
 
   test('requests go to AWS_ENDPOINT_URL, and a bucket in the host name is not in the path', async () => {
@@ -163,7 +195,11 @@ describe('S3', () => {
   test.for<[string, Environment, string]>([
     ['', {}, 'https://logs.s3.eu-west-1.amazonaws.com'],
     ['', { AWS_ENDPOINT_URL: 'http://all.invalid/' }, 'http://all.invalid/logs'],
-    ['', { AWS_ENDPOINT_URL: 'http://all.invalid', AWS_ENDPOINT_URL_S3: 'http://s3.invalid' }, 'http://s3.invalid/logs'],
+    [
+      '',
+      { AWS_ENDPOINT_URL: 'http://all.invalid', AWS_ENDPOINT_URL_S3: 'http://s3.invalid' },
+      'http://s3.invalid/logs',
+    ],
     ['https://logs.invalid', { AWS_ENDPOINT_URL: 'http://all.invalid' }, 'https://logs.invalid/logs'],
     ['https://{bucket}.store.invalid', {}, 'https://logs.store.invalid'],
   ])('with the endpoint %j and %j, the bucket is at %s', ([endpoint, env, url]) => {
@@ -190,7 +226,8 @@ describe('S3', () => {
 });
 
 describe('sources of credentials', () => {
-  const from = (source: string, env: Environment): Promise<unknown> => new CredentialSource(source, 'us-east-1', env).get();
+  const from = (source: string, env: Environment): Promise<unknown> =>
+    new CredentialSource(source, 'us-east-1', env).get();
 
   test.for([
     '[other]\r\naws_access_key_id = no\r\n[default]\r\naws_access_key_id = id\r\naws_secret_access_key=secret\r\n[last]\r\naws_secret_access_key=no',
@@ -200,22 +237,30 @@ describe('sources of credentials', () => {
   });
 
   test('web-identity exchanges the token of a file', async () => {
-    const answer = '<AccessKeyId>id</AccessKeyId><SecretAccessKey>secret</SecretAccessKey><SessionToken>token</SessionToken>';
+    const answer =
+      '<AccessKeyId>id</AccessKeyId><SecretAccessKey>secret</SecretAccessKey><SessionToken>token</SessionToken>';
     const sts = await serve((_, body) =>
       new URLSearchParams(body).get('WebIdentityToken') === 'jwt' ? [200, answer] : [400, '<Message>no</Message>'],
     );
     const env = { AWS_ENDPOINT_URL_STS: sts, AWS_ROLE_ARN: 'role', AWS_WEB_IDENTITY_TOKEN_FILE: file('jwt\n') };
     expect(await from('web-identity', env)).toMatchObject(TEMPORARY);
-    await expect(from('web-identity', { ...env, AWS_WEB_IDENTITY_TOKEN_FILE: file('x') })).rejects.toThrow(`${sts} answers 400: no`);
+    await expect(from('web-identity', { ...env, AWS_WEB_IDENTITY_TOKEN_FILE: file('x') })).rejects.toThrow(
+      `${sts} answers 400: no`,
+    );
   });
 
   test('container and instance ask the service that the environment names', async () => {
     const container = await serve(({ headers }) => (headers.authorization === 'proof' ? [200, asJson()] : [401, '']));
-    const env = { AWS_CONTAINER_CREDENTIALS_FULL_URI: container, AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: file('proof') };
+    const env = {
+      AWS_CONTAINER_CREDENTIALS_FULL_URI: container,
+      AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: file('proof'),
+    };
     expect(await from('container', env)).toMatchObject(TEMPORARY);
     const instance = await serve(({ method, url = '', headers }) => {
       if (method === 'PUT') return [200, 'session'];
-      return headers['x-aws-ec2-metadata-token'] === 'session' ? [200, url.endsWith('/role') ? asJson() : 'role\n'] : [401, ''];
+      return headers['x-aws-ec2-metadata-token'] === 'session'
+        ? [200, url.endsWith('/role') ? asJson() : 'role\n']
+        : [401, ''];
     });
     expect(await from('instance', { AWS_EC2_METADATA_SERVICE_ENDPOINT: instance })).toMatchObject(TEMPORARY);
   });
@@ -234,7 +279,9 @@ describe('sources of credentials', () => {
   });
 
   test('a missing variable is named', async () => {
-    await expect(from('env', {})).rejects.toThrow('no credentials from env: set the environment variable AWS_ACCESS_KEY_ID');
+    await expect(from('env', {})).rejects.toThrow(
+      'no credentials from env: set the environment variable AWS_ACCESS_KEY_ID',
+    );
   });
 });
 

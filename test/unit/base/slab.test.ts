@@ -8,7 +8,8 @@ test('short-lived memory is zeroed, aligned and never handed out twice', () => {
     expect(bytes.byteOffset % 8).toBe(0);
     return bytes.fill(1 + (sizeBytes % 255));
   });
-  for (const [sizeBytes, bytes] of all.entries()) expect(bytes).toEqual(new Uint8Array(sizeBytes).fill(1 + (sizeBytes % 255)));
+  for (const [sizeBytes, bytes] of all.entries())
+    expect(bytes).toEqual(new Uint8Array(sizeBytes).fill(1 + (sizeBytes % 255)));
 });
 
 test('small sizes share their memory, and a large one keeps no other memory alive', () => {

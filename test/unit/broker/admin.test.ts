@@ -58,8 +58,12 @@ describe('administration', () => {
     });
     expect(create('T')).toEqual(route);
     expect(create('T', 3)).toBe('TOPIC_EXISTS');
-    expect(broker.ask(session, Op.topicUpdate, { topic: 'T', queues: 1, perm: -1, replication: -1 })).toBe('BAD_REQUEST');
-    expect(broker.ask(session, Op.topicUpdate, { topic: 'nope', queues: 1, perm: -1, replication: -1 })).toBe('TOPIC_NOT_FOUND');
+    expect(broker.ask(session, Op.topicUpdate, { topic: 'T', queues: 1, perm: -1, replication: -1 })).toBe(
+      'BAD_REQUEST',
+    );
+    expect(broker.ask(session, Op.topicUpdate, { topic: 'nope', queues: 1, perm: -1, replication: -1 })).toBe(
+      'TOPIC_NOT_FOUND',
+    );
     expect(broker.ask(session, Op.topicList, { topics: [] }).topics.map(({ topic }) => topic)).toEqual(['T']);
     expect(broker.ask(session, Op.topicDelete, { topic: 'T' })).toEqual({});
     expect(broker.ask(session, Op.topicDelete, { topic: 'T' })).toBe('TOPIC_NOT_FOUND');
@@ -94,14 +98,24 @@ describe('administration', () => {
     expect(broker.ask(session, Op.groupList, {})).toEqual({ groups: expect.objectContaining({ length: 1_000 }) });
   });
 
-  // A version that cannot be raised, or a placement of millions of queues, would stop every replica at apply, permanently.
+  // A version that cannot be raised, or a placement of millions of queues, would stop every replica at apply,
+  // permanently.
   test('a record that would break what follows it is refused; one that is in the log already breaks nothing', () => {
     const broker = BrokerHarness.ready({ T: 2 });
     const session = broker.session();
     const { placement, topicId } = broker.ask(session, Op.topicList, { topics: ['T'] }).topics[0] as TopicDescription;
     const put = (change: object) =>
       broker.ask(session, Op.topicPut, {
-        ...{ topic: 'T', topicId, version: 9, placement, perm: 6, messageType: 'normal', replication: 2, deleted: false },
+        ...{
+          topic: 'T',
+          topicId,
+          version: 9,
+          placement,
+          perm: 6,
+          messageType: 'normal',
+          replication: 2,
+          deleted: false,
+        },
         ...change,
       });
     const last = Number.MAX_SAFE_INTEGER;
@@ -132,7 +146,13 @@ describe('administration', () => {
     broker.replica.settle();
     const session = broker.session();
     const topic = { topic: 'T', perm: 6, messageType: 'normal', replication: 2 } as const;
-    const put = { ...topic, topicId: 7, version: 1, placement: [{ brokerName: 'broker-a', queues: 1 }], deleted: false };
+    const put = {
+      ...topic,
+      topicId: 7,
+      version: 1,
+      placement: [{ brokerName: 'broker-a', queues: 1 }],
+      deleted: false,
+    };
     const release = { group: 'g', member: 'm', queues: [{ topic: 'T', queueId: 0, epoch: 1, offset: 1 }] };
     const answers = (): unknown[] => [
       broker.ask(session, Op.topicCreate, { ...topic, queues: 1 }),

@@ -31,7 +31,8 @@ describe('groups', () => {
 
   test('an offset is not reset above the end: the lag would be negative and messages skipped unseen', () => {
     const { broker, session } = ready();
-    const reset = (offset: number): unknown => broker.ask(session, Op.groupResetOffset, { group: 'g', topic: 'T', queueId: 0, offset });
+    const reset = (offset: number): unknown =>
+      broker.ask(session, Op.groupResetOffset, { group: 'g', topic: 'T', queueId: 0, offset });
     expect(reset(11)).toBe('OFFSET_OUT_OF_RANGE');
     expect(reset(10)).toEqual({ previous: -1 });
     expect(broker.ask(session, Op.groupList, {}).groups).toMatchObject([{ group: 'g', lag: 0 }]);
@@ -61,7 +62,10 @@ describe('groups', () => {
       broker.request(session, Op.offsetCommit, request),
       broker.request(session, Op.offsetCommit, { ...request, offsets: [] }),
     ];
-    expect(answers.map((id) => session.answers.get(id))).toEqual([{ errors: [ERRORS.TOPIC_NOT_FOUND.number] }, { errors: [] }]);
+    expect(answers.map((id) => session.answers.get(id))).toEqual([
+      { errors: [ERRORS.TOPIC_NOT_FOUND.number] },
+      { errors: [] },
+    ]);
     broker.clock.advance(1_000);
     expect(broker.replica.positions).toHaveLength(proposed);
   });
@@ -70,7 +74,11 @@ describe('groups', () => {
 describe('state', () => {
   test('a state that was cleared has the digest of one that is new', () => {
     const { broker } = ready();
-    const cleared = new BrokerStateMachine({ brokerName: 'broker-a', queues: new MemoryQueues(), ids: new MemoryIds() });
+    const cleared = new BrokerStateMachine({
+      brokerName: 'broker-a',
+      queues: new MemoryQueues(),
+      ids: new MemoryIds(),
+    });
     cleared.clear();
     broker.replica.replay(cleared, 1, broker.replica.positions.length);
     expect(cleared.digest()).toBe(broker.machine.digest());

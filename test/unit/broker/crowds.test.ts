@@ -16,7 +16,10 @@ const pull = (broker: BrokerHarness, session: FakeSession, offset = 0): number =
 const pop = (broker: BrokerHarness, session: FakeSession, group = 'g'): number =>
   broker.request(session, Op.pop, { ...POP, group, from: 'first', ordered: false, maxAttempts: 16, tagHashes: [] });
 
-function holding(request: (broker: BrokerHarness, session: FakeSession) => number): { broker: BrokerHarness; session: FakeSession } {
+function holding(request: (broker: BrokerHarness, session: FakeSession) => number): {
+  broker: BrokerHarness;
+  session: FakeSession;
+} {
   const broker = BrokerHarness.ready();
   broker.featureLevel.announcedLevel = () => NEWEST_FEATURE_LEVEL;
   broker.broker.featureLevelAnnounced();
@@ -67,9 +70,9 @@ describe('many parked requests', () => {
     broker.clock.advance(forMs);
     expect(Math.max(...counts.map((count, at) => count - (counts[at - 1] ?? 0)))).toBeLessThan(CROWD / 2);
     expect([session.answerCount, session.answers.size]).toEqual([CROWD, CROWD]);
-    expect(new Set([...session.answers.values()].map((each) => (typeof each === 'string' ? each : typeof each)))).toEqual(
-      new Set([answer]),
-    );
+    expect(
+      new Set([...session.answers.values()].map((each) => (typeof each === 'string' ? each : typeof each))),
+    ).toEqual(new Set([answer]));
   });
 
   test.each([
@@ -115,7 +118,8 @@ describe('a replica that is elected with many open transactions', () => {
     broker.half();
     const { halfMessages } = broker.harness.machine.transactions;
     const [first] = halfMessages.all();
-    for (let i = 1; i < OPEN && first !== undefined; i++) halfMessages.add({ ...first, transaction: first.transaction + i });
+    for (let i = 1; i < OPEN && first !== undefined; i++)
+      halfMessages.add({ ...first, transaction: first.transaction + i });
     broker.lead();
     return broker;
   }

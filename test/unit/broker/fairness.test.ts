@@ -11,7 +11,12 @@ test('a client that fills the pending sends leaves capacity for others', () => {
   const fill = (session: FakeSession): number => {
     let taken = 0;
     for (; !pending.isFullFor(session); taken++)
-      pending.push(index++, new SendGather(session, taken, [{ topic: 'T', queueId: 0, sizeBytes: 1 }], String, () => undefined), 0, 0);
+      pending.push(
+        index++,
+        new SendGather(session, taken, [{ topic: 'T', queueId: 0, sizeBytes: 1 }], String, () => undefined),
+        0,
+        0,
+      );
     return taken;
   };
   expect([fill(busy), fill(other)]).toEqual([90, 10]);

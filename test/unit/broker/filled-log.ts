@@ -29,12 +29,16 @@ export class FilledLog extends TimerHarness {
   /** Fills two segments for each day that passes. */
   async fill(days: number): Promise<void> {
     for (let day = 0; day < days; day++) {
-      for (let i = 0; i < 4; i++) this.broker.sent(this.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: this.#filled++ }));
+      for (let i = 0; i < 4; i++)
+        this.broker.sent(this.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: this.#filled++ }));
       await this.pass(DAY, DAY / 4);
     }
   }
 
-  /** Starts a retention check, loses leadership after `entries` further entries, and leads again without the uncommitted ones. */
+  /**
+   * Starts a retention check, loses leadership after `entries` further entries, and leads again without the uncommitted
+   * ones.
+   */
   async loseLeadershipAfter(entries: number, idLow: number): Promise<void> {
     for (let i = 0; i < 2; i++) this.broker.sent(this.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow }));
     const { replica, clock } = this.broker;
@@ -87,8 +91,12 @@ export class FilledLog extends TimerHarness {
     // Every message that waits or is in a queue must be available without the deleted part of the log.
     for (const topic of machine.topics.all()) {
       for (const { queueId, logMinOffset } of topic.queues) {
-        const wanted = this.broker.queues.queue(topic.name, topic.id, queueId).rows.filter(({ baseOffset }) => baseOffset >= logMinOffset);
-        const found = queues.queue(topic.name, topic.id, queueId).rows.filter(({ baseOffset }) => baseOffset >= logMinOffset);
+        const wanted = this.broker.queues
+          .queue(topic.name, topic.id, queueId)
+          .rows.filter(({ baseOffset }) => baseOffset >= logMinOffset);
+        const found = queues
+          .queue(topic.name, topic.id, queueId)
+          .rows.filter(({ baseOffset }) => baseOffset >= logMinOffset);
         expect([topic.name, queueId, found]).toEqual([topic.name, queueId, wanted]);
       }
     }

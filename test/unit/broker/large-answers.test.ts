@@ -12,7 +12,10 @@ import { yieldEvery } from '../../tools/support/pacing.ts';
 const QUEUES = 12_000;
 const numbers = (length: number): number[] => Array.from({ length }, (_, i) => i);
 
-/** Each queue has two messages. The group owns those of T, and has consumed one message in each even queue of T, and in U. */
+/**
+ * Each queue has two messages. The group owns those of T, and has consumed one message in each even queue of T, and in
+ * U.
+ */
 function withGroup(): { leader: BrokerHarness; group: GroupState } {
   const leader = BrokerHarness.ready({ T: QUEUES, U: 1 });
   const { topics, groups } = leader.machine;
@@ -55,7 +58,9 @@ test('the backlog of a large group is read over several turns', async () => {
     await nextTurn();
   }
   expect(turns).toBeGreaterThan(3);
-  expect((session.answers.get(id) as GroupLagResponse).queues.map(({ lag }) => lag)).toEqual(numbers(QUEUES).map((i) => 1 + (i % 2)));
+  expect((session.answers.get(id) as GroupLagResponse).queues.map(({ lag }) => lag)).toEqual(
+    numbers(QUEUES).map((i) => 1 + (i % 2)),
+  );
 });
 
 test('the answer to a member that joins again costs no pass over the queues, until the group changes', async () => {
@@ -156,7 +161,9 @@ test('the passes over the queues for the first join of a large group take severa
   const checks = vi.spyOn(leader.machine.groups, 'hasBegun');
   const request = { group: 'g', member: 'm', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;
   const session = leader.session();
-  const ids = numbers(2).map(() => leader.request(session, Op.groupJoin, { ...request, begin: { from: 'first', timeMs: 0 } }));
+  const ids = numbers(2).map(() =>
+    leader.request(session, Op.groupJoin, { ...request, begin: { from: 'first', timeMs: 0 } }),
+  );
   leader.replica.settle();
   expect(turnsUntil(() => checks.mock.calls.length > 0)).toBeGreaterThan(0);
   expect([checks.mock.calls.length < 20_000, session.answers.size]).toEqual([true, 0]);

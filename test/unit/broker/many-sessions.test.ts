@@ -11,7 +11,15 @@ import { FakeClock } from '../../tools/support/fake-clock.ts';
 import { FakeSession } from '../../tools/support/fake-session.ts';
 import { SecuredBroker } from './access/secured.ts';
 
-const POP = { topic: 'T', group: 'g', queueId: -1, maxMessages: 1, maxBytes: 1_024, invisibleMs: 60_000, waitMs: 10_000 } as const;
+const POP = {
+  topic: 'T',
+  group: 'g',
+  queueId: -1,
+  maxMessages: 1,
+  maxBytes: 1_024,
+  invisibleMs: 60_000,
+  waitMs: 10_000,
+} as const;
 
 /** The user `app` has 1,000 sessions that know the route of T. */
 function start() {
@@ -37,7 +45,8 @@ function start() {
       harness.sent(admin, 'T', 0, makeBatch());
       for (let turn = 0; turn < 2; turn++) harness.clock.endTurn();
     },
-    pop: (session = last) => harness.request(session, Op.pop, { ...POP, maxAttempts: 16, from: 'first', ordered: false, tagHashes: [] }),
+    pop: (session = last) =>
+      harness.request(session, Op.pop, { ...POP, maxAttempts: 16, from: 'first', ordered: false, tagHashes: [] }),
     publish: (name: string, perm: number) => harness.routing.publishTopic({ ...record, name, perm }, 1),
   };
 }
@@ -90,7 +99,9 @@ test('the sessions of a disabled user are muted at once and end in turns, even i
   expect([sessions.every(({ isMuted }) => isMuted), last.ended]).toEqual([true, []]);
   secured.put('app', []);
   harness.clock.runDeferred();
-  expect(new Set(sessions.map(({ ended }) => ended.join()))).toEqual(new Set(['AUTHENTICATION_FAILED: user "app" was disabled']));
+  expect(new Set(sessions.map(({ ended }) => ended.join()))).toEqual(
+    new Set(['AUTHENTICATION_FAILED: user "app" was disabled']),
+  );
 });
 
 test('the parked pop of a muted session leaves the message to another session', () => {

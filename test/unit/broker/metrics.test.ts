@@ -16,7 +16,13 @@ describe('what the broker reports to its metrics', () => {
     await timers.pass(1_000);
     expect(timers.broker.counted).toEqual({ 'enqueued T': 3, 'enqueued U': 2, 'dequeued T': 3, delivered: 3 });
     await timers.pass(4_000);
-    expect(timers.broker.counted).toEqual({ 'enqueued T': 3, 'enqueued U': 2, 'dequeued T': 3, 'dequeued U': 2, delivered: 5 });
+    expect(timers.broker.counted).toEqual({
+      'enqueued T': 3,
+      'enqueued U': 2,
+      'dequeued T': 3,
+      'dequeued U': 2,
+      delivered: 5,
+    });
     const { replica } = timers.broker;
     timers.send({ level: 1 });
     replica.passTime(1_000);
@@ -47,7 +53,10 @@ describe('what the broker reports to its metrics', () => {
   });
 
   test('transactions that nobody ended are counted when they are rolled back', () => {
-    const broker = new TransactionBroker({}, { transactionCheckMax: 1, transactionCheckIntervalMs: 1_000, transactionTimeoutMs: 1_000 });
+    const broker = new TransactionBroker(
+      {},
+      { transactionCheckMax: 1, transactionCheckIntervalMs: 1_000, transactionTimeoutMs: 1_000 },
+    );
     broker.half();
     broker.half();
     broker.end(broker.half(), 'rollback');
@@ -76,7 +85,8 @@ describe('what the broker reports to its metrics', () => {
     expect(pinned()).toBe(newest - before);
     await timers.pass(2 * DAY, DAY);
     await timers.pass(60_000);
-    // Delivered by reference: the bytes are pinned until the segment of the delivery is deleted, and that one is still being written.
+    // Delivered by reference: the bytes are pinned until the segment of the delivery is deleted, and that one is still
+    // being written.
     expect(pinned()).toBe(newest - before);
     fill();
     await timers.pass(60_000);

@@ -17,7 +17,15 @@ import { yieldEvery } from '../../tools/support/pacing.ts';
 
 const SEGMENT = 2 ** 30;
 const WAIT_MS = 10_000;
-const POP = { topic: 'T', queueId: -1, maxMessages: 1, maxBytes: 1_024, invisibleMs: 60_000, waitMs: WAIT_MS, maxAttempts: 16 };
+const POP = {
+  topic: 'T',
+  queueId: -1,
+  maxMessages: 1,
+  maxBytes: 1_024,
+  invisibleMs: 60_000,
+  waitMs: WAIT_MS,
+  maxAttempts: 16,
+};
 
 /** In segment n, each queue grows to the offset n. */
 function segmented(topics: number, queues: number, segments: number) {
@@ -38,7 +46,8 @@ function holdingPops(queues: number, groups: readonly string[], invisible = 0) {
   const checkpoints = times(invisible, (i) => [i + 1, i, 1, broker.replica.logTimeMs() + 2 * WAIT_MS, 1, [0]]);
   if (invisible > 0) broker.machine.pop.unpack(times(queues, (queueId) => ['g', 1, queueId, invisible, checkpoints]));
   const session = broker.session();
-  for (const group of groups) broker.request(session, Op.pop, { ...POP, group, from: 'first', ordered: invisible > 0, tagHashes: [] });
+  for (const group of groups)
+    broker.request(session, Op.pop, { ...POP, group, from: 'first', ordered: invisible > 0, tagHashes: [] });
   expect(session.answerCount).toBe(0);
   return { broker, session };
 }
@@ -50,7 +59,12 @@ test('a trim and the list of extended retentions look up the retention of a queu
   state.retained.unpack(times(50, (i) => [queueKey(i + 1, 0), unit]));
   const lookUps = vi.spyOn(state.retentions, 'of');
   state.retained.trim(
-    atOnce(state.retained.after({ position: SEGMENT, logTimeMs: NOW_MS, logMinOffsetOf: () => 0, kept: new Map() }, NO_LIMIT)),
+    atOnce(
+      state.retained.after(
+        { position: SEGMENT, logTimeMs: NOW_MS, logMinOffsetOf: () => 0, kept: new Map() },
+        NO_LIMIT,
+      ),
+    ),
   );
   expect(state.retained.uses().map(({ keptBytes }) => keptBytes)).toEqual(times(50, (i) => (i === 0 ? 0 : 100)));
   expect(lookUps.mock.calls.length).toBeLessThanOrEqual(3 * 50);
@@ -66,19 +80,27 @@ test('the use of all quotas takes one pass over the topics', () => {
   expect(passes).toHaveBeenCalledTimes(1);
 });
 
-test.each([true, false])('a trim of many segments gives the same first offsets, prepared in steps: %s', (isPrepared) => {
-  const state = segmented(1, 5_000, 8);
-  const entry = entryOf(state, { type: 'cutCarried', position: 4 * SEGMENT, expired: 6 * SEGMENT, asOf: state.appliedIndex });
-  if (isPrepared) {
-    const rest = state.prepare(entry);
-    expect(rest).not.toBeNull();
-    if (rest !== null) atOnce(rest);
-  }
-  const scans = vi.spyOn(state.segments, 'offsetsAt');
-  state.apply(entry);
-  expect(scans.mock.calls.length === 0).toBe(isPrepared);
-  expect(new Set(queuesOf(state).map(({ minOffset }) => minOffset))).toEqual(new Set([6]));
-});
+test.each([true, false])(
+  'a trim of many segments gives the same first offsets, prepared in steps: %s',
+  (isPrepared) => {
+    const state = segmented(1, 5_000, 8);
+    const entry = entryOf(state, {
+      type: 'cutCarried',
+      position: 4 * SEGMENT,
+      expired: 6 * SEGMENT,
+      asOf: state.appliedIndex,
+    });
+    if (isPrepared) {
+      const rest = state.prepare(entry);
+      expect(rest).not.toBeNull();
+      if (rest !== null) atOnce(rest);
+    }
+    const scans = vi.spyOn(state.segments, 'offsetsAt');
+    state.apply(entry);
+    expect(scans.mock.calls.length === 0).toBe(isPrepared);
+    expect(new Set(queuesOf(state).map(({ minOffset }) => minOffset))).toEqual(new Set([6]));
+  },
+);
 
 test('a trim does not use what was prepared for another position, and queues of delayed messages begin at its own', () => {
   const state = segmented(2, 1, 8);

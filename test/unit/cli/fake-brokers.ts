@@ -6,7 +6,10 @@ import type { ClusterStatus } from '../../../src/protocol/operations/cluster.ts'
 import type { RaftStatus } from '../../../src/protocol/operations/replicas.ts';
 import { isSend, Op } from '../../../src/protocol/operations.ts';
 
-/** The response of a scripted replica: a body, or an error code. Operations that the script does not handle are rejected. */
+/**
+ * The response of a scripted replica: a body, or an error code. Operations that the script does not handle are
+ * rejected.
+ */
 export type Script = (replicaId: number, request: Request) => unknown;
 
 export interface FakeBrokers {
@@ -42,7 +45,12 @@ export function raftStatus(replicaId: number, leader: number, changed: Partial<R
  * @param keys their certificate; they then require TLS
  */
 export async function fakeBrokers(script: Script, leader = 2, keys?: TlsKeys): Promise<FakeBrokers> {
-  const clients: PortTls | undefined = keys && { mode: 'required', keys: () => keys, acceptedPlain: () => () => {}, refused: () => {} };
+  const clients: PortTls | undefined = keys && {
+    mode: 'required',
+    keys: () => keys,
+    acceptedPlain: () => () => {},
+    refused: () => {},
+  };
   const net = new NodeNet(clients && { clients });
   const listeners: Listener[] = [];
   const endpoints: string[] = [];
@@ -64,7 +72,15 @@ export async function fakeBrokers(script: Script, leader = 2, keys?: TlsKeys): P
   };
   const answer = (replicaId: number, request: Request): unknown => {
     if (request.op === Op.hello) {
-      return { version: 1, clusterId: 'fake', brokerName: 'a', replicaId, maxFrameBytes: 1e7, maxBatchBytes: 1e6, sendWindowBytes: 1e7 };
+      return {
+        version: 1,
+        clusterId: 'fake',
+        brokerName: 'a',
+        replicaId,
+        maxFrameBytes: 1e7,
+        maxBatchBytes: 1e6,
+        sendWindowBytes: 1e7,
+      };
     }
     if (request.op === Op.ping) return {};
     const scripted = script(replicaId, request);
@@ -73,12 +89,19 @@ export async function fakeBrokers(script: Script, leader = 2, keys?: TlsKeys): P
       return scripted;
     }
     if (request.op === Op.route)
-      return { brokers: (answer(replicaId, { ...request, op: Op.clusterStatus, body: {} }) as ClusterStatus).brokers, topics: [] };
+      return {
+        brokers: (answer(replicaId, { ...request, op: Op.clusterStatus, body: {} }) as ClusterStatus).brokers,
+        topics: [],
+      };
     const self = raftStatus(replicaId, leader);
     if (request.op === Op.raftStatus) return self;
     if (request.op === Op.clusterStatus) {
       const replicas = endpoints.map((endpoint, at) => ({ replicaId: at + 1, endpoint }));
-      return { clusterId: 'fake', brokers: [{ brokerName: 'a', term, leader, replicas }], self } satisfies ClusterStatus;
+      return {
+        clusterId: 'fake',
+        brokers: [{ brokerName: 'a', term, leader, replicas }],
+        self,
+      } satisfies ClusterStatus;
     }
     return 'UNKNOWN_OPERATION';
   };

@@ -30,7 +30,11 @@ test.each([
 
 test('the help for a misplaced subcommand names the right command', async () => {
   const { stdout } = await cli(['--help']);
-  expect(await cli(['help', 'jobs'])).toEqual({ exit: 0, stdout, stderr: expect.stringContaining('`ledgermq group jobs`') });
+  expect(await cli(['help', 'jobs'])).toEqual({
+    exit: 0,
+    stdout,
+    stderr: expect.stringContaining('`ledgermq group jobs`'),
+  });
 });
 
 test.each([

@@ -2,11 +2,14 @@ import { expect, test } from 'vitest';
 import { jobsTable, withJobsSection } from '../../../bench/jobs-table.ts';
 import { highestRate } from '../../../bench/rivals/jobs/highest-rate.ts';
 
-test.each([130, 1900, 4000, 31_000, 250_000])('the search ends less than a tenth below a limit of %i', async (limit) => {
-  const found = await highestRate(async (rate) => rate <= limit);
-  expect(found).toBeLessThanOrEqual(limit);
-  expect(found * 1.1).toBeGreaterThan(limit);
-});
+test.each([130, 1900, 4000, 31_000, 250_000])(
+  'the search ends less than a tenth below a limit of %i',
+  async (limit) => {
+    const found = await highestRate(async (rate) => rate <= limit);
+    expect(found).toBeLessThanOrEqual(limit);
+    expect(found * 1.1).toBeGreaterThan(limit);
+  },
+);
 
 test('the search survives one stall, and ends if no rate holds', async () => {
   let tries = 0;

@@ -13,9 +13,14 @@ describe('medians of measurements', () => {
     const line = (peer: string, rate: number): string =>
       JSON.stringify({ peer, mode: 'sync-16', msg_bytes: 1024, msgs_per_s: rate, p50_ms: 1, p99_ms: 2 });
     const table = mediansTable(
-      [line('ledgermq', 100), line('ledgermq', 300), line('ledgermq', 200), line('other', 50), '{"peer":"other","rss":1}', 'noise'].join(
-        '\n',
-      ),
+      [
+        line('ledgermq', 100),
+        line('ledgermq', 300),
+        line('ledgermq', 200),
+        line('other', 50),
+        '{"peer":"other","rss":1}',
+        'noise',
+      ].join('\n'),
     );
     expect(table).toContain('| sync-16 | ledgermq | 1024 | 200 | 1 | 2 | 3 |  |');
     expect(table).toContain('| sync-16 | other | 1024 | 50 | 1 | 2 | 1 | 4.00 |');
@@ -30,7 +35,9 @@ describe('medians of measurements', () => {
   });
 
   test('rows are sorted by the number in their mode', () => {
-    const lines = ['sync-16', 'sync-4', 'sync-1'].map((mode) => JSON.stringify({ peer: 'ledgermq', mode, msg_bytes: 1024, msgs_per_s: 1 }));
+    const lines = ['sync-16', 'sync-4', 'sync-1'].map((mode) =>
+      JSON.stringify({ peer: 'ledgermq', mode, msg_bytes: 1024, msgs_per_s: 1 }),
+    );
     expect(mediansTable(lines.join('\n')).match(/sync-\d+/g)).toEqual(['sync-1', 'sync-4', 'sync-16']);
   });
 

@@ -9,7 +9,12 @@ export interface Ran {
 }
 
 /** Runs one command line in this process. @param isTTY standard input and standard error are a terminal */
-export async function cli(args: readonly string[], env: Record<string, string> = {}, input = '', isTTY = false): Promise<Ran> {
+export async function cli(
+  args: readonly string[],
+  env: Record<string, string> = {},
+  input = '',
+  isTTY = false,
+): Promise<Ran> {
   const texts = { stdout: '', stderr: '' };
   const sink = (name: 'stdout' | 'stderr'): Writable =>
     new Writable({

@@ -18,7 +18,13 @@ import { ScriptedGroup } from '../../tools/support/scripted-broker.ts';
 
 function assignment(epoch: number, committedOffset: number, revoking = false, own = 1): Assignment {
   const queue = { topic: 't', queueId: 0 };
-  return { group: 'cg', member: '', epoch, queues: [{ ...queue, committedOffset, epoch: own }], revoking: revoking ? [queue] : [] };
+  return {
+    group: 'cg',
+    member: '',
+    epoch,
+    queues: [{ ...queue, committedOffset, epoch: own }],
+    revoking: revoking ? [queue] : [],
+  };
 }
 const AT = { topic: 't', brokerName: 'g', queueId: 0 };
 const numbered = (count: number, from = 0): string[] => Array.from({ length: count }, (_, i) => `m${from + i}`);
@@ -242,9 +248,13 @@ describe('consumer', () => {
   test('a short session has heartbeats to match; one that cannot live is refused', () => {
     const given = { group: 'cg', topics: ['t'] };
     expect(consumerSettings(given).heartbeatIntervalMs).toBe(3_000);
-    expect(consumerSettings({ ...given, sessionTimeoutMs: 120_000, heartbeatIntervalMs: 30_000 }).heartbeatIntervalMs).toBe(30_000);
+    expect(
+      consumerSettings({ ...given, sessionTimeoutMs: 120_000, heartbeatIntervalMs: 30_000 }).heartbeatIntervalMs,
+    ).toBe(30_000);
     expect(consumerSettings({ ...given, sessionTimeoutMs: 1_500 }).heartbeatIntervalMs).toBe(500);
-    expect(() => consumerSettings({ ...given, sessionTimeoutMs: 2_000, heartbeatIntervalMs: 3_000 })).toThrow('BAD_REQUEST');
+    expect(() => consumerSettings({ ...given, sessionTimeoutMs: 2_000, heartbeatIntervalMs: 3_000 })).toThrow(
+      'BAD_REQUEST',
+    );
   });
 
   test('start() that found no broker can be called again', async () => {
@@ -275,7 +285,12 @@ describe('consumer', () => {
   test('a loop over buffered messages lets sockets and heartbeats come in between', () => {
     const clock = new ManualClock();
     const settings = consumerSettings({ group: 'cg', topics: ['t'] });
-    const runner = new HandlerRunner({ clock } as never, settings, { finished: () => {} }, { sendBack: null, onAttemptsExhausted: null });
+    const runner = new HandlerRunner(
+      { clock } as never,
+      settings,
+      { finished: () => {} },
+      { sendBack: null, onAttemptsExhausted: null },
+    );
     const queue = new ProcessQueue(AT, null, 1, 0);
     queue.add(new ReceivedBatch(makeBatch({ count: 600 }), AT, 0, 1));
     runner.offer(queue);
@@ -284,7 +299,8 @@ describe('consumer', () => {
     expect(taken).toBe(256);
   });
 
-  // 256 calls of 40 ms in one turn take 10 s. The session expires meanwhile, and the same messages are delivered again forever.
+  // 256 calls of 40 ms in one turn take 10 s. The session expires meanwhile, and the same messages are delivered again
+  // forever.
   test('handlers and loops that keep the event loop busy let sockets and heartbeats come in between', () => {
     const turnOf = (work: 'handler' | 'loop'): number => {
       const clock = new ManualClock();
@@ -297,8 +313,17 @@ describe('consumer', () => {
         calls += 1;
         nowMs += 40;
       };
-      const settings = consumerSettings({ group: 'cg', topics: ['t'], ...(work === 'handler' ? { handler: busy } : {}) });
-      const runner = new HandlerRunner({ clock } as never, settings, { finished: () => {} }, { sendBack: null, onAttemptsExhausted: null });
+      const settings = consumerSettings({
+        group: 'cg',
+        topics: ['t'],
+        ...(work === 'handler' ? { handler: busy } : {}),
+      });
+      const runner = new HandlerRunner(
+        { clock } as never,
+        settings,
+        { finished: () => {} },
+        { sendBack: null, onAttemptsExhausted: null },
+      );
       const queue = new ProcessQueue(AT, null, 1, 0);
       queue.add(new ReceivedBatch(makeBatch({ count: 600 }), AT, 0, 1));
       runner.offer(queue);

@@ -31,7 +31,12 @@ const CALLBACKS: Readonly<Record<string, (close: () => Promise<void>) => Partial
     handler: () => {},
   }),
   onError: (close) => ({ handler: fails, onError: () => void close() }),
-  onSlowHandler: (close) => ({ handler: never, slowHandlerMs: 10, releaseTimeoutMs: 100, onSlowHandler: () => void close() }),
+  onSlowHandler: (close) => ({
+    handler: never,
+    slowHandlerMs: 10,
+    releaseTimeoutMs: 100,
+    onSlowHandler: () => void close(),
+  }),
 };
 
 describe('close() that is called inside a callback', () => {
@@ -50,7 +55,12 @@ describe('close() that is called inside a callback', () => {
     };
     const options = CALLBACKS[name]?.(close);
     void client
-      .consumer({ group: 'cg', ...(options?.subscriptions === undefined && { topics: ['t'] }), onError: () => {}, ...options })
+      .consumer({
+        group: 'cg',
+        ...(options?.subscriptions === undefined && { topics: ['t'] }),
+        onError: () => {},
+        ...options,
+      })
       .start();
     await group.clock.run(1_000);
     expect(calls).toBe(1);
@@ -75,9 +85,16 @@ describe('checks of transactions that hang', () => {
             resolve();
           });
         }),
-      askLeader: async (_brokerName: string, _op: number, { transaction, outcome }: { transaction: number; outcome?: string }) => {
+      askLeader: async (
+        _brokerName: string,
+        _op: number,
+        { transaction, outcome }: { transaction: number; outcome?: string },
+      ) => {
         if (outcome !== undefined) ended.push(transaction);
-        return { body: { topic: 'T', queueId: 0, storedMs: 1, offset: 0 }, raw: makeBatch({ idLow: transaction, half: 'pg' }) };
+        return {
+          body: { topic: 'T', queueId: 0, storedMs: 1, offset: 0 },
+          raw: makeBatch({ idLow: transaction, half: 'pg' }),
+        };
       },
       io: { clock },
     } as unknown as ClientCore;
@@ -90,7 +107,12 @@ describe('checks of transactions that hang', () => {
       onError: (error) => errors.push(error),
     });
     const push = (transaction: number): void =>
-      made.pushed('g', { transaction, messageId: transaction.toString(16).toUpperCase().padStart(32, '0'), producerGroup: 'pg', check: 1 });
+      made.pushed('g', {
+        transaction,
+        messageId: transaction.toString(16).toUpperCase().padStart(32, '0'),
+        producerGroup: 'pg',
+        check: 1,
+      });
     return { clock, ended, errors, made, push };
   }
 

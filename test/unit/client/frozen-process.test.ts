@@ -27,15 +27,18 @@ describe('a process that was frozen beyond its deadlines', () => {
   test.each([
     [5_000, FROZEN_MS],
     [500, 800],
-  ])('a send that never left is certainly not stored, and a new one is (timeout %i ms, frozen for %i)', async (timeoutMs, frozenMs) => {
-    const { group, clock, send } = await connected(timeoutMs);
-    const old = send('old');
-    clock.block(frozenMs);
-    const fresh = send('fresh');
-    await clock.run(1_000);
-    expect([await old, await fresh]).toEqual(['RETRIES_EXHAUSTED', 'stored']);
-    expect(group.bodies()).toEqual(['first', 'fresh']);
-  });
+  ])(
+    'a send that never left is certainly not stored, and a new one is (timeout %i ms, frozen for %i)',
+    async (timeoutMs, frozenMs) => {
+      const { group, clock, send } = await connected(timeoutMs);
+      const old = send('old');
+      clock.block(frozenMs);
+      const fresh = send('fresh');
+      await clock.run(1_000);
+      expect([await old, await fresh]).toEqual(['RETRIES_EXHAUSTED', 'stored']);
+      expect(group.bodies()).toEqual(['first', 'fresh']);
+    },
+  );
 
   test.each([
     [null, 'stored'],

@@ -275,11 +275,14 @@ describe('a unique key in the transaction of the work: SQLite', () => {
     const { store, points, marks } = sqlite();
     const duplicates: string[] = [];
     let how: 'throw' | 'refuse' | 'do' = 'throw';
-    const handle = idempotentInTransaction({ store, onDuplicate: ({ msgId }) => void duplicates.push(msgId) }, (_message, tx, context) => {
-      tx.exec(EARN);
-      if (how === 'throw') throw new Error('not now');
-      if (how === 'refuse') context.ackIndex = -1;
-    });
+    const handle = idempotentInTransaction(
+      { store, onDuplicate: ({ msgId }) => void duplicates.push(msgId) },
+      (_message, tx, context) => {
+        tx.exec(EARN);
+        if (how === 'throw') throw new Error('not now');
+        if (how === 'refuse') context.ackIndex = -1;
+      },
+    );
     await expect(handle(M0, contextOf())).rejects.toThrow('not now');
     how = 'refuse';
     await handle(M0, contextOf());
@@ -291,7 +294,9 @@ describe('a unique key in the transaction of the work: SQLite', () => {
   });
 
   test('a query that is no promise can ask for a retry, which fails the transaction', async () => {
-    const store = { once: async (_group: string, _key: string, work: (tx: null) => Promise<void>) => work(null).then(() => true) };
+    const store = {
+      once: async (_group: string, _key: string, work: (tx: null) => Promise<void>) => work(null).then(() => true),
+    };
     // biome-ignore lint/suspicious/noThenProperty: the queries of database clients have one
     const query = { then: (resolve: (value: string) => void) => Promise.resolve('RECONSUME_LATER').then(resolve) };
     const handle = idempotentInTransaction({ store }, () => query as Promise<unknown>);
@@ -351,7 +356,8 @@ describe('a unique key in the transaction of the work: SQLite', () => {
     expect(store.prune(99_000)).toBe(1);
     expect(marks()).toBe(1);
     expect(await store.once('cg', 'new', () => undefined)).toBe(false);
-    for (const table of ['a b', 'x;drop', 'A', '']) expect(() => new SqliteMarks(database, { table })).toThrow('BAD_NAME');
+    for (const table of ['a b', 'x;drop', 'A', ''])
+      expect(() => new SqliteMarks(database, { table })).toThrow('BAD_NAME');
   });
 });
 

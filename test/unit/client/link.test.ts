@@ -30,17 +30,27 @@ afterEach(async () => {
 function linkTo(endpoint: string, io: ClientIo, onLost: (link: Link) => void): Link {
   const hello = { clientId: 'test', namespace: '', zone: '', agent: 'test' };
   const reconnect = { baseMs: 10, factor: 2, capMs: 100, jitter: false };
-  const options = { hello, reconnect, requestTimeoutMs: 3_000, keepAliveMs: KEEP_ALIVE_MS, maxFrameBytes: 1e7, maxPendingRequests: 100 };
+  const options = {
+    hello,
+    reconnect,
+    requestTimeoutMs: 3_000,
+    keepAliveMs: KEEP_ALIVE_MS,
+    maxFrameBytes: 1e7,
+    maxPendingRequests: 100,
+  };
   const link = new Link(endpoint, io, options, { onReady: () => {}, onLost, onPush: () => {} });
   closers.push(() => link.close());
   link.connect();
   return link;
 }
 
-/** A broker whose machine is gone right after the hello: the client's socket still takes bytes, and nothing comes back. */
+/**
+ * A broker whose machine is gone right after the hello: the client's socket still takes bytes, and nothing comes back.
+ */
 const answerOnlyHello: FrameHandlers['onFrame'] = (connection, frame) => {
   const request = decodeRequest(frame);
-  if (!('error' in request) && request.op === Op.hello) connection.send(encodeResponse(Op.hello, request.requestId, GREETING));
+  if (!('error' in request) && request.op === Op.hello)
+    connection.send(encodeResponse(Op.hello, request.requestId, GREETING));
 };
 
 describe('a connection to a healthy broker stays open', () => {
@@ -61,7 +71,8 @@ describe('a connection to a healthy broker stays open', () => {
     const clock = new FakeClock();
     const link = linkTo(`ws://127.0.0.1:${port}`, { ...nodeIo(), clock }, () => {});
     await new Promise((resolve) => link.whenReady(1, resolve));
-    const ask = () => new Promise((resolve) => link.request(Op.route, { topics: [] }, 1e6, (error) => resolve(error?.code)));
+    const ask = () =>
+      new Promise((resolve) => link.request(Op.route, { topics: [] }, 1e6, (error) => resolve(error?.code)));
     return { clock, ask };
   }
 
@@ -149,8 +160,21 @@ test.each(['an answer', 'the deadline', 'a lost connection'] as const)(
     const clock = new FakeClock();
     const link = linkTo(`ws://127.0.0.1:${listener.port}`, { ...nodeIo(), clock }, () => {});
     await new Promise((resolve) => link.whenReady(1, resolve));
-    const body = { topic: 't', queueId: 0, offset: 0, maxBytes: 1, maxMessages: 1, waitMs: 1, group: '', member: '', epoch: 0 };
-    const pull = () => new Promise((resolve) => link.request(Op.pull, { ...body, tagHashes: [] }, 1, (error) => resolve(error?.message)));
+    const body = {
+      topic: 't',
+      queueId: 0,
+      offset: 0,
+      maxBytes: 1,
+      maxMessages: 1,
+      waitMs: 1,
+      group: '',
+      member: '',
+      epoch: 0,
+    };
+    const pull = () =>
+      new Promise((resolve) =>
+        link.request(Op.pull, { ...body, tagHashes: [] }, 1, (error) => resolve(error?.message)),
+      );
     const ping = () => new Promise((resolve) => link.request(Op.ping, {}, 1e6, resolve));
     const [first] = Array.from({ length: 100 }, pull);
     expect(await ping()).toBe(null);
@@ -170,13 +194,21 @@ test.each(['an answer', 'the deadline', 'a lost connection'] as const)(
 describe('a connection to a broker that says nothing', () => {
   test('is closed, although a real socket takes each ping', async () => {
     const io = nodeIo();
-    const listener = await io.net.listenFrames('127.0.0.1', 0, 1e7, () => ({ onFrame: answerOnlyHello, onClose: () => {} }));
+    const listener = await io.net.listenFrames('127.0.0.1', 0, 1e7, () => ({
+      onFrame: answerOnlyHello,
+      onClose: () => {},
+    }));
     closers.push(() => listener.close());
-    const trouble = await new Promise((resolve) => linkTo(`ws://127.0.0.1:${listener.port}`, io, (link) => resolve(link.trouble)));
+    const trouble = await new Promise((resolve) =>
+      linkTo(`ws://127.0.0.1:${listener.port}`, io, (link) => resolve(link.trouble)),
+    );
     expect(trouble).toMatch(/nothing was heard from it/);
   });
 
-  /** @param buffered what the socket has not taken yet, at each check @returns the checks that the connection has survived */
+  /**
+   * @param buffered what the socket has not taken yet, at each check
+   * @returns the checks that the connection has survived
+   */
   async function survived(buffered: (check: number) => number, checks: number): Promise<number> {
     const { clock } = new ScriptedGroup();
     let check = 0;
@@ -189,7 +221,8 @@ describe('a connection to a broker that says nothing', () => {
         get bufferedBytes() {
           return buffered(check);
         },
-        send: (frame) => answerOnlyHello({ ...connection, send: (answer) => handlers.onFrame(connection, answer) }, frame),
+        send: (frame) =>
+          answerOnlyHello({ ...connection, send: (answer) => handlers.onFrame(connection, answer) }, frame),
         close: () => {},
         destroy: () => {},
       };

@@ -78,7 +78,10 @@ function world(credentials: ClientCredentials | undefined, admits: (atMs: number
       if (op !== Op.hello) return;
       const greeting = { ...RESPONSES[Op.hello], auth: { data: '' } };
       if (admits(clock.monotonicMs() - startMs)) connection.send(encodeResponse(op, requestId, greeting));
-      else clock.setTimer(credentials === undefined ? 0 : 1_000, () => connection.send(encodeRefusal(requestId, 'AUTHENTICATION_FAILED')));
+      else
+        clock.setTimer(credentials === undefined ? 0 : 1_000, () =>
+          connection.send(encodeRefusal(requestId, 'AUTHENTICATION_FAILED')),
+        );
     },
     onClose: () => undefined,
   });
@@ -93,7 +96,10 @@ function world(credentials: ClientCredentials | undefined, admits: (atMs: number
 }
 
 /** Time after which `connected` settles. */
-async function settled({ clock, connected }: ReturnType<typeof world>): Promise<{ readonly ms: number; readonly result: string }> {
+async function settled({
+  clock,
+  connected,
+}: ReturnType<typeof world>): Promise<{ readonly ms: number; readonly result: string }> {
   let result: string | null = null;
   void connected.then((value) => {
     result = value;

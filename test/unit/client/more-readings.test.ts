@@ -34,7 +34,11 @@ describe('administration and pulls', () => {
       (client) => client.admin().resetOffset('g', 't' as never, 5),
       'queue must be an object with topic, brokerName, queueId, not string "t"',
     ],
-    ['topics as one text', (client) => client.admin().topics('orders' as never), 'topics must be a list of names, not string "orders"'],
+    [
+      'topics as one text',
+      (client) => client.admin().topics('orders' as never),
+      'topics must be a list of names, not string "orders"',
+    ],
     [
       'a topic with queues as text',
       (client) => client.admin().createTopic('t2', { queues: '8' } as never),
@@ -61,8 +65,16 @@ describe('administration and pulls', () => {
       (client) => client.pullConsumer().pull(QUEUE, 0, { waitMs: '1s' } as never),
       'waitMs must be a whole number of ms',
     ],
-    ['a range at a text', (client) => client.pullConsumer().range(QUEUE, 'now' as never), 'time must be a Date, or ms since 1970'],
-    ['a commit of nothing', (client) => client.pullConsumer().commit('g', QUEUE, undefined as never), 'field body.offsets.offset'],
+    [
+      'a range at a text',
+      (client) => client.pullConsumer().range(QUEUE, 'now' as never),
+      'time must be a Date, or ms since 1970',
+    ],
+    [
+      'a commit of nothing',
+      (client) => client.pullConsumer().commit('g', QUEUE, undefined as never),
+      'field body.offsets.offset',
+    ],
     [
       'a retention as text',
       (client) => client.admin().setRetention('t', { retentionMs: '72h', maxBytes: 1 } as never),
@@ -85,21 +97,44 @@ describe('administration and pulls', () => {
   });
 
   test('a request that its broker would not read is refused', () => {
-    expect(() => checkRequest(Op.queueRange, { topic: 't', queueId: 0, timeMs: 1.5 })).toThrow('BAD_REQUEST: field body.timeMs');
+    expect(() => checkRequest(Op.queueRange, { topic: 't', queueId: 0, timeMs: 1.5 })).toThrow(
+      'BAD_REQUEST: field body.timeMs',
+    );
     checkRequest(Op.queueRange, { topic: 't', queueId: 0, timeMs: 1 });
   });
 });
 
 function received(body: Uint8Array): ReceivedMessage {
-  const message = { body, bornTimeMs: 1, tag: 'paid', keys: ['o-1'], shardingKey: 'c-7', properties: [['region', 'eu']] as const };
-  const { bytes } = encodeBatch([message], { producerId: 1, producerEpoch: 0, firstSequence: 0, idHigh: new Uint8Array(8), idLow: 1 });
+  const message = {
+    body,
+    bornTimeMs: 1,
+    tag: 'paid',
+    keys: ['o-1'],
+    shardingKey: 'c-7',
+    properties: [['region', 'eu']] as const,
+  };
+  const { bytes } = encodeBatch([message], {
+    producerId: 1,
+    producerEpoch: 0,
+    firstSequence: 0,
+    idHigh: new Uint8Array(8),
+    idLow: 1,
+  });
   return new ReceivedBatch(bytes, QUEUE, 5, 9).at(5);
 }
 
 describe('a message', () => {
   test('shows its place, its keys and its body in logs and in JSON', () => {
     const message = received(Buffer.from('{"total":5}'));
-    const shown = { topic: 't', msgId: message.msgId, queueId: 0, offset: 5, tag: 'paid', keys: ['o-1'], orderingKey: 'c-7' };
+    const shown = {
+      topic: 't',
+      msgId: message.msgId,
+      queueId: 0,
+      offset: 5,
+      tag: 'paid',
+      keys: ['o-1'],
+      orderingKey: 'c-7',
+    };
     expect(JSON.parse(JSON.stringify(message))).toMatchObject({
       ...shown,
       properties: { region: 'eu' },
@@ -162,7 +197,12 @@ describe('pause() and resume()', () => {
     const group = new ScriptedGroup();
     group.queues = 1;
     const client = group.client();
-    const consumer = client.consumer({ group: 'g', topics: ['t'], consumeFromWhere: 'first', ...(handler && { handler }) });
+    const consumer = client.consumer({
+      group: 'g',
+      topics: ['t'],
+      consumeFromWhere: 'first',
+      ...(handler && { handler }),
+    });
     const producer = client.producer();
     const send = async (body: string): Promise<void> => {
       const sent = producer.send({ topic: 't', body });
@@ -171,7 +211,13 @@ describe('pause() and resume()', () => {
     };
     return { group, consumer, send };
   };
-  const assignment = { group: 'g', member: '', epoch: 1, queues: [{ topic: 't', queueId: 0, epoch: 1, committedOffset: 0 }], revoking: [] };
+  const assignment = {
+    group: 'g',
+    member: '',
+    epoch: 1,
+    queues: [{ topic: 't', queueId: 0, epoch: 1, committedOffset: 0 }],
+    revoking: [],
+  };
 
   test('what comes meanwhile waits, and comes then', async () => {
     const seen: string[] = [];

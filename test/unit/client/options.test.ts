@@ -8,7 +8,8 @@ import { producerSettings } from '../../../src/client/producing/producer-setting
 import { ScriptedGroup } from '../../tools/support/scripted-broker.ts';
 
 /** Options as a program forwards them that did not receive them itself: all are undefined. */
-const undefinedOf = (defaults: object): object => Object.fromEntries(Object.keys(defaults).map((name) => [name, undefined]));
+const undefinedOf = (defaults: object): object =>
+  Object.fromEntries(Object.keys(defaults).map((name) => [name, undefined]));
 const CONSUMER = { group: 'g', topics: ['t'] };
 
 describe('options', () => {
@@ -40,7 +41,9 @@ describe('options', () => {
     { reconnectBackoffCapMs: Number.POSITIVE_INFINITY },
     { maxFrameBytes: 0 },
   ])('a client refuses %o', (options) => {
-    expect(() => new LedgerClient({ endpoints: 'ws://a:1', ...options })).toThrow(`BAD_REQUEST: ${Object.keys(options)[0]}`);
+    expect(() => new LedgerClient({ endpoints: 'ws://a:1', ...options })).toThrow(
+      `BAD_REQUEST: ${Object.keys(options)[0]}`,
+    );
   });
 
   test.each([
@@ -81,6 +84,10 @@ describe('options', () => {
 });
 
 test('options of BullMQ that are set elsewhere here say where', () => {
-  expect(() => consumerSettings({ ...CONSUMER, ...({ limiter: { max: 1 } } as object) })).toThrow('use admin.limitGroup()');
-  expect(() => MESSAGE.read({ topic: 't', body: '', attempts: 3 })).toThrow('use the option maxAttempts of the consumer');
+  expect(() => consumerSettings({ ...CONSUMER, ...({ limiter: { max: 1 } } as object) })).toThrow(
+    'use admin.limitGroup()',
+  );
+  expect(() => MESSAGE.read({ topic: 't', body: '', attempts: 3 })).toThrow(
+    'use the option maxAttempts of the consumer',
+  );
 });

@@ -13,7 +13,9 @@ describe('backoff', () => {
   test('grows by its factor to the cap; full jitter stays below it', () => {
     const options = { baseMs: 1_000, factor: 2, capMs: 16_000, jitter: false };
     const random = new SeededRandom();
-    expect([0, 1, 2, 3, 4, 5].map((attempt) => backoffMs(options, attempt, random))).toEqual([1_000, 2_000, 4_000, 8_000, 16_000, 16_000]);
+    expect([0, 1, 2, 3, 4, 5].map((attempt) => backoffMs(options, attempt, random))).toEqual([
+      1_000, 2_000, 4_000, 8_000, 16_000, 16_000,
+    ]);
     const jittered = Array.from({ length: 1_000 }, () => backoffMs({ ...options, jitter: true }, 2, random));
     expect(Math.max(...jittered)).toBeLessThan(4_000);
     expect(Math.min(...jittered)).toBeLessThan(400);
@@ -67,7 +69,8 @@ describe('selectors', () => {
     expect(parseTagFilter(undefined)).toBeNull();
     expect([...(parseTagFilter(' A ||B ')?.tags ?? [])]).toEqual(['A', 'B']);
     expect(parseTagFilter(null)).toBeNull();
-    for (const joined of ['A || ', '|| A', ' || A||||']) expect([...(parseTagFilter(joined)?.tags ?? [])]).toEqual(['A']);
+    for (const joined of ['A || ', '|| A', ' || A||||'])
+      expect([...(parseTagFilter(joined)?.tags ?? [])]).toEqual(['A']);
     for (const bad of ['||', ' || ', 'A | B', 'A || *']) expect(() => parseTagFilter(bad)).toThrow('BAD_REQUEST');
   });
 });
@@ -119,9 +122,12 @@ function batchOf(text: string): OutBatch {
 
 describe('sequences', () => {
   test('whatever is lost, refused or given up: nothing is stored twice or out of order, what was acknowledged is stored', () => {
-    const steps = fc.array(fc.constantFrom('answer', 'answer', 'answer', 'loseRequest', 'loseAnswer', 'refuse', 'expire', 'add'), {
-      maxLength: 80,
-    });
+    const steps = fc.array(
+      fc.constantFrom('answer', 'answer', 'answer', 'loseRequest', 'loseAnswer', 'refuse', 'expire', 'add'),
+      {
+        maxLength: 80,
+      },
+    );
     fc.assert(
       fc.property(steps, (script) => {
         const model = new SequenceModel();

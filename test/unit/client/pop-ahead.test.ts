@@ -74,7 +74,9 @@ test('a fair group gets fewer jobs ahead than it has handlers, and none beside a
     return ahead.messages(1_000, 20, oldestMs);
   };
   const fair = { isOnlyFair: true };
-  expect([messagesIn({ isLimited: false }), messagesIn(fair), messagesIn(fair, 900), messagesIn({})]).toEqual([100, 15, 0, 0]);
+  expect([messagesIn({ isLimited: false }), messagesIn(fair), messagesIn(fair, 900), messagesIn({})]).toEqual([
+    100, 15, 0, 0,
+  ]);
 });
 
 test('slow handlers get nothing ahead, so that idle consumers can have it', async () => {

@@ -1,7 +1,13 @@
 import { describe, expect, test } from 'vitest';
 import { AHEAD_MS } from '../../../src/client/pop/fetch-ahead.ts';
 import { PopConsumer } from '../../../src/client/pop/pop-consumer.ts';
-import type { ConsumeContext, FailedAttempt, PopConsumerOptions, PoppedMessage, SlowHandler } from '../../../src/index.ts';
+import type {
+  ConsumeContext,
+  FailedAttempt,
+  PopConsumerOptions,
+  PoppedMessage,
+  SlowHandler,
+} from '../../../src/index.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { popGroups } from '../../tools/support/pop-groups.ts';
@@ -14,7 +20,14 @@ async function started(options: Partial<PopConsumerOptions>, ...groups: Paramete
   const broker = popGroups(...groups);
   const errors: [unknown, FailedAttempt | undefined][] = [];
   const onError = (error: unknown, failed?: FailedAttempt): void => void errors.push([error, failed]);
-  const consumer = new PopConsumer(broker.core, { group: 'g', topic: 't', concurrency: 1, retryJitter: false, onError, ...options });
+  const consumer = new PopConsumer(broker.core, {
+    group: 'g',
+    topic: 't',
+    concurrency: 1,
+    retryJitter: false,
+    onError,
+    ...options,
+  });
   await consumer.start();
   const requestsOf = (op: number) => broker.requests.filter((_request, i) => broker.asked[i] === op);
   /** What the brokers were told about messages. */
@@ -37,29 +50,37 @@ describe('the size of pops', () => {
     expect(all.filter(({ waitMs }) => waitMs > AHEAD_MS).map(({ maxMessages }) => maxMessages)).toEqual([2, 2]);
   });
 
-  test.each([false, true])('a busy consumer returns at once what a waiting pop of another group brings (ordered: %s)', async (ordered) => {
-    const filled = new Set(['a']);
-    const has = (brokerName: string): boolean => filled.has(brokerName);
-    const { clock, told } = await started({ ordered, maxMessages: 1, handler: never }, ['a', 'b'], has);
-    await clock.run(500);
-    filled.add('b');
-    await clock.run(50);
-    expect(told()).toEqual(['return 0']);
-  });
+  test.each([false, true])(
+    'a busy consumer returns at once what a waiting pop of another group brings (ordered: %s)',
+    async (ordered) => {
+      const filled = new Set(['a']);
+      const has = (brokerName: string): boolean => filled.has(brokerName);
+      const { clock, told } = await started({ ordered, maxMessages: 1, handler: never }, ['a', 'b'], has);
+      await clock.run(500);
+      filled.add('b');
+      await clock.run(50);
+      expect(told()).toEqual(['return 0']);
+    },
+  );
 
-  test.each([1, 500])('the backlog of one broker group does not keep out another one (handlers of %i ms)', async (handlerMs) => {
-    const seen = new Set<string>();
-    const handler = ({ brokerName }: PoppedMessage): Promise<void> => {
-      seen.add(brokerName);
-      return sleep(handlerMs);
-    };
-    const filled = new Set(['a']);
-    const { clock, sleep } = await started({ waitMs: 200, handler }, ['a', 'b'], (brokerName) => filled.has(brokerName));
-    await clock.run(700);
-    filled.add('b');
-    await clock.run(2_000);
-    expect(seen).toEqual(new Set(['a', 'b']));
-  });
+  test.each([1, 500])(
+    'the backlog of one broker group does not keep out another one (handlers of %i ms)',
+    async (handlerMs) => {
+      const seen = new Set<string>();
+      const handler = ({ brokerName }: PoppedMessage): Promise<void> => {
+        seen.add(brokerName);
+        return sleep(handlerMs);
+      };
+      const filled = new Set(['a']);
+      const { clock, sleep } = await started({ waitMs: 200, handler }, ['a', 'b'], (brokerName) =>
+        filled.has(brokerName),
+      );
+      await clock.run(700);
+      filled.add('b');
+      await clock.run(2_000);
+      expect(seen).toEqual(new Set(['a', 'b']));
+    },
+  );
 });
 
 describe('a handler that ends its delivery itself', () => {
@@ -78,7 +99,11 @@ describe('a handler that ends its delivery itself', () => {
   });
 
   test('in order, the messages behind one that it gives back do not overtake it', async () => {
-    const { clock, told } = await started({ ordered: true, maxMessages: 3, handler: ({ giveBack }) => giveBack() }, ['a'], pops(1));
+    const { clock, told } = await started(
+      { ordered: true, maxMessages: 3, handler: ({ giveBack }) => giveBack() },
+      ['a'],
+      pops(1),
+    );
     await clock.run(100);
     expect(told()).toEqual(['return 0', 'return 0', 'return 0']);
   });
@@ -166,7 +191,11 @@ test.each([
   [{ delayLevelWhenNextConsume: -1 }, 'dead'],
   [{ retryDelayMs: Number.NaN }, 'hide 1000'],
 ])('a handler that refuses its message with %o', async (fields, request) => {
-  const { clock, told } = await started({ handler: (_, context) => Object.assign(context, { ackIndex: -1 }, fields) }, ['a'], pops(1));
+  const { clock, told } = await started(
+    { handler: (_, context) => Object.assign(context, { ackIndex: -1 }, fields) },
+    ['a'],
+    pops(1),
+  );
   await clock.run(100);
   expect(told()).toEqual([request]);
 });
@@ -221,15 +250,27 @@ test('several topics share the handlers, and each can be paused', async () => {
   expect(slow[0]).toMatchObject({ group: 'g', running: true });
 });
 
-test.each([false, true])('a message to isolate runs alone, after the broker knows of it (ordered: %s)', async (ordered) => {
-  const events: string[] = [];
-  const handler = async ({ receipt }: PoppedMessage, { fencingToken }: ConsumeContext): Promise<void> => {
-    const isReported = requests.some(({ state }) => state === 'isolated');
-    events.push(`begin ${fencingToken}${isReported && receipt.checkpoint !== fencingToken ? ' reported' : ''}`);
-    await sleep(3_000);
-    events.push(`end ${fencingToken}`);
-  };
-  const { clock, requests, sleep } = await started({ ordered, concurrency: 5, handler }, ['a'], undefined, { mostGiven: 1, isolates: [2] });
-  await clock.run(6_500);
-  expect(events.slice(0, 5)).toEqual(['begin 1', 'end 1', 'begin 2 reported', 'end 2', expect.stringMatching(/^begin [34]$/)]);
-});
+test.each([false, true])(
+  'a message to isolate runs alone, after the broker knows of it (ordered: %s)',
+  async (ordered) => {
+    const events: string[] = [];
+    const handler = async ({ receipt }: PoppedMessage, { fencingToken }: ConsumeContext): Promise<void> => {
+      const isReported = requests.some(({ state }) => state === 'isolated');
+      events.push(`begin ${fencingToken}${isReported && receipt.checkpoint !== fencingToken ? ' reported' : ''}`);
+      await sleep(3_000);
+      events.push(`end ${fencingToken}`);
+    };
+    const { clock, requests, sleep } = await started({ ordered, concurrency: 5, handler }, ['a'], undefined, {
+      mostGiven: 1,
+      isolates: [2],
+    });
+    await clock.run(6_500);
+    expect(events.slice(0, 5)).toEqual([
+      'begin 1',
+      'end 1',
+      'begin 2 reported',
+      'end 2',
+      expect.stringMatching(/^begin [34]$/),
+    ]);
+  },
+);

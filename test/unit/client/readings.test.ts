@@ -7,7 +7,10 @@ import { producerSettings } from '../../../src/client/producing/producer-setting
 import type { Listener, MessageHandler } from '../../../src/client/types.ts';
 import { ScriptedGroup } from '../../tools/support/scripted-broker.ts';
 
-/** Values of other types, from plain JavaScript: accepted if clear, else rejected with the field, the value and what is allowed. */
+/**
+ * Values of other types, from plain JavaScript: accepted if clear, else rejected with the field, the value and what is
+ * allowed.
+ */
 const CONSUMER = { group: 'g', topics: ['t'] };
 const consumer = (more: object): ReturnType<typeof consumerSettings> => consumerSettings({ ...CONSUMER, ...more });
 
@@ -19,7 +22,10 @@ describe('options of a consumer', () => {
     [{ consumeFromWhere: new Date(5) }, { consumeFromWhere: { timeMs: 5 } }],
     [{ messageModel: 'BROADCASTING' }, { broadcasting: true }],
     [{ messageModel: 'CLUSTERING' }, { broadcasting: false }],
-    [{ allocateMessageQueueStrategy: 'AllocateMessageQueueAveragely' }, { share: { strategy: 'averagely', filterHash: 0 } }],
+    [
+      { allocateMessageQueueStrategy: 'AllocateMessageQueueAveragely' },
+      { share: { strategy: 'averagely', filterHash: 0 } },
+    ],
     [{ ordered: 'false' }, { ordered: false }],
     [{ ordered: 'true' }, { ordered: true }],
     [
@@ -31,7 +37,10 @@ describe('options of a consumer', () => {
         ]),
       },
     ],
-    [{ topics: undefined, subscriptions: [{ topic: 'a', filter: null, sql: null }] }, { filters: new Map([['a', null]]) }],
+    [
+      { topics: undefined, subscriptions: [{ topic: 'a', filter: null, sql: null }] },
+      { filters: new Map([['a', null]]) },
+    ],
     [{ onError: null, batchHandler: null }, { handler: null }],
     [{ maxReconsumeTimes: Number.POSITIVE_INFINITY }, { maxReconsumeTimes: Number.POSITIVE_INFINITY }],
   ])('%o means %o', (given, meant) => {
@@ -43,7 +52,10 @@ describe('options of a consumer', () => {
       { consumeFromWhere: 'latest' },
       `consumeFromWhere must be 'first' or 'last', or { timeMs } with a Date or ms since 1970, not string "latest"`,
     ],
-    [{ consumeFromWhere: { timeMs: '1s' } }, 'consumeFromWhere.timeMs must be a Date, or ms since 1970, not string "1s"'],
+    [
+      { consumeFromWhere: { timeMs: '1s' } },
+      'consumeFromWhere.timeMs must be a Date, or ms since 1970, not string "1s"',
+    ],
     [{ consumeFromWhere: new Date('x') }, 'consumeFromWhere.timeMs must be a Date, or ms since 1970, not Date invalid'],
     [{ topics: 'orders' }, `topics must be a list of topics' names, not string "orders"`],
     [{ topics: [5] }, 'topics[0] must be a string, not number 5'],
@@ -53,7 +65,10 @@ describe('options of a consumer', () => {
     [{ messageModel: 'broadcast' }, `messageModel must be 'clustering' or 'broadcasting', not string "broadcast"`],
     [{ allocateMessageQueueStrategy: 'broadcasting' }, 'allocateMessageQueueStrategy must be '],
     [{ concurrency: '20' }, 'concurrency must be a whole number of handlers from 1 to 100000, not string "20"'],
-    [{ sessionTimeoutMs: '10s' }, 'sessionTimeoutMs must be a whole number of ms from 1 to 2147483647, not string "10s"'],
+    [
+      { sessionTimeoutMs: '10s' },
+      'sessionTimeoutMs must be a whole number of ms from 1 to 2147483647, not string "10s"',
+    ],
     [{ pullWaitMs: null }, 'pullWaitMs must be a whole number of ms from 0 to 2147483647, not null'],
     [{ maxReconsumeTimes: 2.5 }, 'maxReconsumeTimes must be '],
     [{ handler: {} }, 'handler must be a function, not an object'],
@@ -62,9 +77,18 @@ describe('options of a consumer', () => {
       `offsetStore must be 'broker' or 'memory', or an offset store (an object with load, save), not string "disk"`,
     ],
     [{ offsetStore: new Map() }, 'offsetStore must be an offset store (an object with load, save), not a Map'],
-    [{ subscriptions: { topic: 'a' } }, 'subscriptions must be a list of subscriptions like { topic, filter }, not an object'],
-    [{ subscriptions: [{ topic: 'a', filter: 5 }] }, 'subscriptions[0].filter must be a string, or a function, not number 5'],
-    [{ subscriptions: [{ topic: 'a', tags: 'x' }] }, 'subscriptions[0].tags: subscriptions have no such field; use filter'],
+    [
+      { subscriptions: { topic: 'a' } },
+      'subscriptions must be a list of subscriptions like { topic, filter }, not an object',
+    ],
+    [
+      { subscriptions: [{ topic: 'a', filter: 5 }] },
+      'subscriptions[0].filter must be a string, or a function, not number 5',
+    ],
+    [
+      { subscriptions: [{ topic: 'a', tags: 'x' }] },
+      'subscriptions[0].tags: subscriptions have no such field; use filter',
+    ],
     [{ concurency: 5 }, 'concurency: consumer options have no such field; did you mean concurrency?'],
     [{ retries: 5 }, 'retries: consumer options have no such field; use maxAttempts'],
     [{ consumeThreadMax: 5 }, 'consumeThreadMax: consumer options have no such field; use concurrency'],
@@ -100,7 +124,9 @@ describe('options of a producer and a client', () => {
 
   test('transactions need their group and their check', () => {
     const client = new ScriptedGroup().client();
-    expect(() => client.transactionProducer({ group: 'g' } as never)).toThrow('checkLocalTransaction must be a function, not undefined');
+    expect(() => client.transactionProducer({ group: 'g' } as never)).toThrow(
+      'checkLocalTransaction must be a function, not undefined',
+    );
     const check = { checkLocalTransaction: () => Promise.resolve('unknown' as const) };
     expect(() => client.transactionProducer({ group: 'g', ...check, lingerMs: -1 })).toThrow('lingerMs');
     expect(client.transactionProducer({ group: 'g', ...check, lingerMs: 1 }).group).toBe('g');
@@ -134,8 +160,14 @@ describe('messages', () => {
   });
 
   test.each([
-    [{ body: new Map([['a', 1]]) }, 'body must be a string, a Uint8Array, or an object that is sent as JSON, not a Map'],
-    [{ body: Promise.resolve('x') }, 'body must be a string, a Uint8Array, or an object that is sent as JSON, not a Promise'],
+    [
+      { body: new Map([['a', 1]]) },
+      'body must be a string, a Uint8Array, or an object that is sent as JSON, not a Map',
+    ],
+    [
+      { body: Promise.resolve('x') },
+      'body must be a string, a Uint8Array, or an object that is sent as JSON, not a Promise',
+    ],
     [{ body: 5 }, 'body must be a string, a Uint8Array, or an object that is sent as JSON, not number 5'],
     [{ body: new Uint16Array(2) }, 'body must be '],
     [{ properties: new Map([['a', 'b']]) }, 'properties must be an object of strings, not a Map'],
@@ -153,7 +185,10 @@ describe('messages', () => {
   });
 
   test.each([
-    [{ deliverAt: '2027-01-01' }, 'deliverAt must be a Date or ms since 1970, at most 9007199254740991, not string "2027-01-01"'],
+    [
+      { deliverAt: '2027-01-01' },
+      'deliverAt must be a Date or ms since 1970, at most 9007199254740991, not string "2027-01-01"',
+    ],
     [{ deliverAt: new Date('x') }, 'deliverAt must be '],
     [{ delayMs: '1s' }, 'delayMs must be a number of ms, at most 316224000000 (ten years), not string "1s"'],
     [{ delayMs: '' }, 'delayMs must be '],
@@ -169,7 +204,9 @@ describe('messages', () => {
     for (const none of [undefined, null, 'orders']) {
       await expect(producer.send(none as never)).rejects.toThrow('message must be an object like { topic, body }');
       expect(() => producer.sendOneWay(none as never)).toThrow('message must be an object like { topic, body }');
-      await expect(producer.sendBatch([none] as never)).rejects.toThrow('message must be an object like { topic, body }');
+      await expect(producer.sendBatch([none] as never)).rejects.toThrow(
+        'message must be an object like { topic, body }',
+      );
     }
     await expect(producer.sendBatch({ topic: 't', body: 'x' } as never)).rejects.toThrow(
       'messages must be a list of messages, not an object',
@@ -178,7 +215,9 @@ describe('messages', () => {
 
   test('a selector that is asynchronous is refused, not taken for a queue', async () => {
     const group = new ScriptedGroup();
-    await using producer = group.client().producer({ messageQueueSelector: ((queues: unknown[]) => Promise.resolve(queues[0])) as never });
+    await using producer = group
+      .client()
+      .producer({ messageQueueSelector: ((queues: unknown[]) => Promise.resolve(queues[0])) as never });
     const refusal = expect(producer.send({ topic: 't', body: 'x' })).rejects.toThrow(
       'messageQueueSelector must return a queue, not a promise',
     );
@@ -201,12 +240,17 @@ describe('functions of the user', () => {
     // The filter cannot decide, so the message is delivered, as with a filter that throws.
     expect(filters.get('t')?.accepts?.({} as never)).toBe(true);
     expect(String(told[0])).toContain('filter must be a function that returns true or false');
-    expect(() => messageFilter((() => Promise.resolve(false)) as never, undefined)?.accepts?.({} as never)).toThrow('filter must be ');
+    expect(() => messageFilter((() => Promise.resolve(false)) as never, undefined)?.accepts?.({} as never)).toThrow(
+      'filter must be ',
+    );
   });
 
-  test.each(['RECONSUME_LATER', 'SUSPEND_CURRENT_QUEUE_A_MOMENT', 'FAILURE'])('a handler that returns %s has failed', (word) => {
-    expect(failureOf(word)?.message).toBe(`the handler returned ${word}`);
-  });
+  test.each(['RECONSUME_LATER', 'SUSPEND_CURRENT_QUEUE_A_MOMENT', 'FAILURE'])(
+    'a handler that returns %s has failed',
+    (word) => {
+      expect(failureOf(word)?.message).toBe(`the handler returned ${word}`);
+    },
+  );
 
   test('the error of such a result has no stack, and later errors have theirs', () => {
     expect(failureOf('FAILURE')?.stack).not.toMatch(/\n +at /);
@@ -236,7 +280,10 @@ describe('functions of the user', () => {
     expect([...options, popped].every(({ group }) => group === 'g')).toBe(true);
   });
 
-  test.each([undefined, null, 0, false, 'CONSUME_SUCCESS', 'SUCCESS', 'stored', {}])('a handler that returns %o is done', (returned) => {
-    expect(failureOf(returned)).toBe(null);
-  });
+  test.each([undefined, null, 0, false, 'CONSUME_SUCCESS', 'SUCCESS', 'stored', {}])(
+    'a handler that returns %o is done',
+    (returned) => {
+      expect(failureOf(returned)).toBe(null);
+    },
+  );
 });

@@ -20,14 +20,18 @@ describe('the cause of a refusal reaches the caller', () => {
       group.script = () => code;
       group.cause = CAUSE;
       const producer = group.client().producer({ deliveryTimeoutMs: 2_000 });
-      expect(await failure(group, producer.send({ topic: 't', body: 'm' }))).toMatch(new RegExp(`${code}: .*${CAUSE}$`));
+      expect(await failure(group, producer.send({ topic: 't', body: 'm' }))).toMatch(
+        new RegExp(`${code}: .*${CAUSE}$`),
+      );
     },
   );
 
   test('a broker of an earlier release gives none, so the code explains itself', async () => {
     const group = new ScriptedGroup();
     group.script = () => 'NO_PERMISSION';
-    expect(await failure(group, group.client().producer().send({ topic: 't', body: 'm' }))).toContain(ERRORS.NO_PERMISSION.text);
+    expect(await failure(group, group.client().producer().send({ topic: 't', body: 'm' }))).toContain(
+      ERRORS.NO_PERMISSION.text,
+    );
   });
 
   test('of an offset', async () => {
@@ -44,7 +48,10 @@ describe('the cause of a refusal reaches the caller', () => {
     group.clock.setTimer(500, () => {
       group.frozen = 1;
     });
-    const committed = group.client({ requestTimeoutMs: 2_000 }).pullConsumer().commit('g', { topic: 't', brokerName: 'g', queueId: 0 }, 1);
+    const committed = group
+      .client({ requestTimeoutMs: 2_000 })
+      .pullConsumer()
+      .commit('g', { topic: 't', brokerName: 'g', queueId: 0 }, 1);
     expect(await failure(group, committed)).toMatch(/^DEADLINE_EXCEEDED: .*before that: TOO_MANY/);
   });
 

@@ -97,7 +97,11 @@ describe('a request without a reply', () => {
     const requester = new Requester();
     const [aborting, lasting] = [new AbortController(), new AbortController()];
     const { signal } = lasting;
-    const outcomes = [requester.ask({ signal: aborting.signal }), requester.ask({ signal, timeoutMs: 50 }), requester.ask({ signal })];
+    const outcomes = [
+      requester.ask({ signal: aborting.signal }),
+      requester.ask({ signal, timeoutMs: 50 }),
+      requester.ask({ signal }),
+    ];
     await requester.clock.run(100);
     aborting.abort('enough');
     outcomes.push(requester.ask({ signal: aborting.signal }));
@@ -136,7 +140,9 @@ test('further requests leave a reply queue that no longer exists', async () => {
   requester.core.router.merge(requester.route());
   requester.ask();
   await requester.clock.run(100);
-  const ranges = requester.requests.filter(({ op }) => op === Op.queueRange).map(({ body }) => (body as { queueId: number }).queueId);
+  const ranges = requester.requests
+    .filter(({ op }) => op === Op.queueRange)
+    .map(({ body }) => (body as { queueId: number }).queueId);
   expect(ranges.map((queueId) => queueId === 0)).toEqual([false, true]);
 });
 

@@ -12,7 +12,14 @@ function makeRouter() {
   const io = { clock, random: new SeededRandom(), net };
   const backoff = { baseMs: 50, factor: 2, capMs: 1_000, jitter: true };
   const hello = { clientId: 'test', namespace: '', zone: '', agent: 'test' };
-  const link = { hello, requestTimeoutMs: 3_000, reconnect: backoff, keepAliveMs: 5_000, maxFrameBytes: 1 << 20, maxPendingRequests: 16 };
+  const link = {
+    hello,
+    requestTimeoutMs: 3_000,
+    reconnect: backoff,
+    keepAliveMs: 5_000,
+    maxFrameBytes: 1 << 20,
+    maxPendingRequests: 16,
+  };
   const connections: Connections = new Connections(io, link, { onReady: () => {}, onLost: () => {}, onPush: () => {} });
   const router = new Router(io, connections, { seeds: [SEED], requestTimeoutMs: 3_000, refreshMs: 30_000, backoff });
   let changes = 0;
@@ -20,12 +27,17 @@ function makeRouter() {
     changes += 1;
   });
   const said = (term: number, leader: number, replicas: Readonly<Record<number, string>>): BrokerRoute[] => {
-    const listed = Object.entries(replicas).map(([replicaId, host]) => ({ replicaId: Number(replicaId), endpoint: `ws://${host}:1` }));
+    const listed = Object.entries(replicas).map(([replicaId, host]) => ({
+      replicaId: Number(replicaId),
+      endpoint: `ws://${host}:1`,
+    }));
     router.merge({ brokers: [{ brokerName: 'g', term, leader, replicas: listed }], topics: [] });
     return [...router.brokers];
   };
   const hosts = (): string[] =>
-    [...router.brokers].flatMap(({ replicas }) => replicas.map(({ replicaId, endpoint }) => `${replicaId}@${endpoint.slice(5, -2)}`));
+    [...router.brokers].flatMap(({ replicas }) =>
+      replicas.map(({ replicaId, endpoint }) => `${replicaId}@${endpoint.slice(5, -2)}`),
+    );
   return { router, connections, clock, said, hosts, changes: () => changes };
 }
 
@@ -112,7 +124,10 @@ describe('the merged route of a group', () => {
       { brokerName: 'g', queues: 2 },
       { brokerName: 'down', queues: 2 },
     ];
-    router.merge({ brokers: [], topics: [{ topic: 't', topicId: 1, version: 1, perm: 6, messageType: 'normal', placement }] });
+    router.merge({
+      brokers: [],
+      topics: [{ topic: 't', topicId: 1, version: 1, perm: 6, messageType: 'normal', placement }],
+    });
     expect(await router.findBrokerNames(1)).toEqual(['down', 'g']);
   });
 
@@ -156,7 +171,8 @@ describe('a request whose connection is closed', () => {
     const link = connections.to('ws://a:1');
     await clock.run(10);
     const codes: unknown[] = [];
-    const ask = (): void => link.request(Op.popEnd, { group: 'cg', topic: 't' }, 1_000, (error) => codes.push(error?.code));
+    const ask = (): void =>
+      link.request(Op.popEnd, { group: 'cg', topic: 't' }, 1_000, (error) => codes.push(error?.code));
     ask();
     connections[close](new Set());
     ask();

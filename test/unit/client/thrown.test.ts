@@ -11,8 +11,16 @@ const unreadable = {
 };
 
 test.each([
-  ['a chain', failed(new Error('b', { cause: 'timeout' })), 'TypeError: fetch failed; caused by Error: b; caused by timeout'],
-  ['several addresses', failed(new AggregateError([new Error('ECONNREFUSED')])), 'TypeError: fetch failed; caused by Error: ECONNREFUSED'],
+  [
+    'a chain',
+    failed(new Error('b', { cause: 'timeout' })),
+    'TypeError: fetch failed; caused by Error: b; caused by timeout',
+  ],
+  [
+    'several addresses',
+    failed(new AggregateError([new Error('ECONNREFUSED')])),
+    'TypeError: fetch failed; caused by Error: ECONNREFUSED',
+  ],
   ['a repeated message', new Error('query: no table', { cause: new Error('no table') }), 'Error: query: no table'],
   ['a circle', circular, 'Error: a; caused by Error: b'],
   ['data, which stays hidden', failed({ password: 'secret' }), 'TypeError: fetch failed'],

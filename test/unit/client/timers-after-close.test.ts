@@ -6,10 +6,12 @@ import { ScriptedGroup } from '../../tools/support/scripted-broker.ts';
 /**
  * Seen: a program with a consumer kept running for up to 16 s after `await client.close()`.
  *
- * Mechanism: timers stayed active that retry a handler (HandlerRunner), a rejected pull (Fetcher), or a join or offset look-up without a
- * leader (ClientCore.sleep). Each kept the process alive, and a late askLeader() even opened connections through the router.
+ * Mechanism: timers stayed active that retry a handler (HandlerRunner), a rejected pull (Fetcher), or a join or offset
+ * look-up without a leader (ClientCore.sleep). Each kept the process alive, and a late askLeader() even opened
+ * connections through the router.
  *
- * Prevented: each owner clears its timers, ClientCore.close() ends the waits, and closed Connections return links that never connect.
+ * Prevented: each owner clears its timers, ClientCore.close() ends the waits, and closed Connections return links that
+ * never connect.
  */
 const assignment = (committedOffset: number): Assignment => ({
   group: 'cg',
@@ -53,7 +55,11 @@ async function closedAfter(
 
 describe('nothing of a closed client keeps the process alive', () => {
   test('a handler that failed and waits for its next attempt', async () => {
-    const failing = { handler: () => Promise.reject(new Error('no')), reconsumeBackoffBaseMs: 1_000_000, reconsumeBackoffCapMs: 1_000_000 };
+    const failing = {
+      handler: () => Promise.reject(new Error('no')),
+      reconsumeBackoffBaseMs: 1_000_000,
+      reconsumeBackoffCapMs: 1_000_000,
+    };
     expect(
       await closedAfter(
         failing,
@@ -114,8 +120,8 @@ describe('nothing of a closed client keeps the process alive', () => {
     expect(group.clock.armedCount).toBe(0);
   });
 
-  // `await producer.send(…); await client.close()` closes the client while the producer still processes the answer. When the producer
-  // then checked for further messages, it found no leader and retried forever.
+  // `await producer.send(…); await client.close()` closes the client while the producer still processes the answer.
+  // When the producer then checked for further messages, it found no leader and retried forever.
   test('a producer that was closed with its last answer, or before an answer that it no longer waits for', async () => {
     for (const verdict of [null, 'swallow'] as const) {
       const group = new ScriptedGroup();

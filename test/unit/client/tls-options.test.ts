@@ -14,7 +14,12 @@ const own = ca.issue();
 afterEach(() => vi.unstubAllEnvs());
 
 test.each<[string, string, ClientTlsOptions, RegExp]>([
-  ['options without an endpoint that uses TLS', 'ws://a:1', { ca: ca.cert }, /the option tls needs an endpoint that begins with wss:/],
+  [
+    'options without an endpoint that uses TLS',
+    'ws://a:1',
+    { ca: ca.cert },
+    /the option tls needs an endpoint that begins with wss:/,
+  ],
   ['a key of another certificate', 'wss://a:1', { cert: own.cert, key: ca.key }, /tls.key and tls.cert do not match/],
   ['a certificate without its key', 'wss://a:1', { cert: own.cert }, /tls.cert and tls.key belong together/],
   ['a missing file', 'wss://a:1', { ca: '/no/such.pem' }, /tls.ca "\/no\/such.pem" is neither a PEM text nor a file/],

@@ -73,10 +73,19 @@ describe('tracing', () => {
         expect(message.properties['mine']).toBe('x');
       },
     });
-    const [send, store, receive, process] = ['send t', 'store t', 'receive t', 'process t'].map((name) => spans.named(name)[0]);
+    const [send, store, receive, process] = ['send t', 'store t', 'receive t', 'process t'].map(
+      (name) => spans.named(name)[0],
+    );
     expect(spans.all.map(({ name }) => name)).toEqual(['store t', 'send t', 'receive t', 'process t']);
-    expect([send, store, receive, process].map(parentOf)).toEqual([outer.spanContext().spanId, idOf(send), idOf(send), idOf(receive)]);
-    expect(new Set(spans.all.map((span) => span.spanContext().traceId))).toEqual(new Set([outer.spanContext().traceId]));
+    expect([send, store, receive, process].map(parentOf)).toEqual([
+      outer.spanContext().spanId,
+      idOf(send),
+      idOf(send),
+      idOf(receive),
+    ]);
+    expect(new Set(spans.all.map((span) => span.spanContext().traceId))).toEqual(
+      new Set([outer.spanContext().traceId]),
+    );
     expect(inside).toBe(idOf(process));
     expect([send, store, receive, process].map((span) => span?.kind)).toEqual([
       api.SpanKind.PRODUCER,
@@ -84,15 +93,34 @@ describe('tracing', () => {
       api.SpanKind.CLIENT,
       api.SpanKind.CONSUMER,
     ]);
-    expect(propertiesOf(group)).toEqual([{ mine: 'x', traceparent: `00-${outer.spanContext().traceId}-${idOf(send)}-01` }]);
+    expect(propertiesOf(group)).toEqual([
+      { mine: 'x', traceparent: `00-${outer.spanContext().traceId}-${idOf(send)}-01` },
+    ]);
     const common = { 'messaging.system': 'ledgermq', 'messaging.destination.name': 't', 'messaging.client.id': 'test' };
     const msgId = send?.attributes['messaging.message.id'];
     expect(msgId).toMatch(/^[0-9A-F]{32}$/);
-    const place = { ...common, 'messaging.message.id': msgId, 'messaging.ledgermq.offset': 0, 'messaging.destination.partition.id': '0' };
-    expect(send?.attributes).toMatchObject({ ...place, 'messaging.operation.type': 'send', 'messaging.message.body.size': 3 });
+    const place = {
+      ...common,
+      'messaging.message.id': msgId,
+      'messaging.ledgermq.offset': 0,
+      'messaging.destination.partition.id': '0',
+    };
+    expect(send?.attributes).toMatchObject({
+      ...place,
+      'messaging.operation.type': 'send',
+      'messaging.message.body.size': 3,
+    });
     expect(store?.attributes).toMatchObject({ ...place, 'messaging.operation.name': 'store' });
-    expect(receive?.attributes).toMatchObject({ ...place, 'messaging.consumer.group.name': 'cg', 'messaging.operation.type': 'receive' });
-    expect(process?.attributes).toMatchObject({ ...place, 'messaging.consumer.group.name': 'cg', 'messaging.operation.type': 'process' });
+    expect(receive?.attributes).toMatchObject({
+      ...place,
+      'messaging.consumer.group.name': 'cg',
+      'messaging.operation.type': 'receive',
+    });
+    expect(process?.attributes).toMatchObject({
+      ...place,
+      'messaging.consumer.group.name': 'cg',
+      'messaging.operation.type': 'process',
+    });
     outer.end();
   });
 
@@ -109,7 +137,11 @@ describe('tracing', () => {
     });
     const attempts = spans.named('process t');
     expect(
-      attempts.map(({ status, attributes }) => [status.code, attributes['error.type'], attributes['messaging.ledgermq.reconsume_times']]),
+      attempts.map(({ status, attributes }) => [
+        status.code,
+        attributes['error.type'],
+        attributes['messaging.ledgermq.reconsume_times'],
+      ]),
     ).toEqual([
       [api.SpanStatusCode.ERROR, 'TypeError', undefined],
       [api.SpanStatusCode.UNSET, undefined, 1],
@@ -121,18 +153,26 @@ describe('tracing', () => {
   test.each([
     ['with', [new W3CTraceContextPropagator(), new W3CBaggagePropagator()]],
     ['without', [new W3CBaggagePropagator()]],
-  ])('registered propagators carry baggage to the handler, and the trace continues %s one for it', async (_name, propagators) => {
-    api.propagation.setGlobalPropagator(new CompositePropagator({ propagators }));
-    onTestFinished(() => api.propagation.disable());
-    const { group, client } = setup();
-    const context = api.propagation.setBaggage(api.ROOT_CONTEXT, api.propagation.createBaggage({ tenant: { value: 'a b' } }));
-    void api.context.with(context, () => client.producer().send({ topic: 't', body: 'a' }));
-    await group.clock.run(100);
-    const seen: unknown[] = [];
-    await consume(group, client, { handler: () => seen.push(api.propagation.getActiveBaggage()?.getEntry('tenant')?.value) });
-    expect(seen).toEqual(['a b']);
-    expect(parentOf(spans.named('receive t')[0])).toBe(idOf(spans.named('send t')[0]));
-  });
+  ])(
+    'registered propagators carry baggage to the handler, and the trace continues %s one for it',
+    async (_name, propagators) => {
+      api.propagation.setGlobalPropagator(new CompositePropagator({ propagators }));
+      onTestFinished(() => api.propagation.disable());
+      const { group, client } = setup();
+      const context = api.propagation.setBaggage(
+        api.ROOT_CONTEXT,
+        api.propagation.createBaggage({ tenant: { value: 'a b' } }),
+      );
+      void api.context.with(context, () => client.producer().send({ topic: 't', body: 'a' }));
+      await group.clock.run(100);
+      const seen: unknown[] = [];
+      await consume(group, client, {
+        handler: () => seen.push(api.propagation.getActiveBaggage()?.getEntry('tenant')?.value),
+      });
+      expect(seen).toEqual(['a b']);
+      expect(parentOf(spans.named('receive t')[0])).toBe(idOf(spans.named('send t')[0]));
+    },
+  );
 
   test.each([
     ['down', () => Promise.reject(new Error('down'))],
@@ -142,7 +182,9 @@ describe('tracing', () => {
     void client.producer().send({ topic: 't', body: 'a' });
     await group.clock.run(100);
     await consume(group, client, { handler, consumeTimeoutMs: 1_000, releaseTimeoutMs: 100, onError: () => {} });
-    expect(spans.named('process t')[0]?.events).toMatchObject([{ attributes: { 'exception.message': expect.stringContaining(text) } }]);
+    expect(spans.named('process t')[0]?.events).toMatchObject([
+      { attributes: { 'exception.message': expect.stringContaining(text) } },
+    ]);
   });
 
   test('the handler of a pop consumer runs inside a span, too', async () => {
@@ -205,7 +247,12 @@ describe('tracing', () => {
       ])
       .catch(({ code }) => code);
     await group.clock.run(500);
-    expect(await Promise.all([refused, busy, busyBatch, badBatch])).toEqual(['NO_PERMISSION', 'BUSY', 'BUSY', 'BAD_NAME']);
+    expect(await Promise.all([refused, busy, busyBatch, badBatch])).toEqual([
+      'NO_PERMISSION',
+      'BUSY',
+      'BUSY',
+      'BAD_NAME',
+    ]);
     const outcomes = spans.named('send t').map(({ attributes }) => attributes['error.type'] ?? 'sent');
     expect(outcomes.toSorted()).toEqual(['BAD_NAME', 'BUSY', 'BUSY', 'NO_PERMISSION', 'sent']);
     expect(spans.named('store t')).toHaveLength(2);
@@ -261,13 +308,20 @@ describe('tracing that fails', () => {
     throw new URIError('URI malformed');
   };
   const injecting = (entries: object): Partial<OpenTelemetryApi> => ({
-    propagation: { fields: () => [], extract: (context) => context, inject: (_, carrier) => void Object.assign(carrier, entries) },
+    propagation: {
+      fields: () => [],
+      extract: (context) => context,
+      inject: (_, carrier) => void Object.assign(carrier, entries),
+    },
   });
 
   /** Sends and consumes one message with parts of the API replaced. */
   async function passOne(replaced: Partial<OpenTelemetryApi>): Promise<{ names: string[]; warnings: string[] }> {
     const warnings: string[] = [];
-    const { group, client } = setup({ openTelemetry: { ...api, ...replaced }, logger: { warn: (text) => void warnings.push(text) } });
+    const { group, client } = setup({
+      openTelemetry: { ...api, ...replaced },
+      logger: { warn: (text) => void warnings.push(text) },
+    });
     const sent = client.producer().send({ topic: 't', body: 'a' });
     await group.clock.run(100);
     expect(await sent).toMatchObject({ offset: 0 });
@@ -305,7 +359,9 @@ describe('tracing that fails', () => {
     const provider = new BasicTracerProvider({
       spanProcessors: [{ onStart: idle, onEnd: idle, forceFlush: idle, shutdown: idle, ...failing }],
     });
-    const trace = Object.assign(Object.create(api.trace) as typeof api.trace, { getTracer: () => provider.getTracer('test') });
+    const trace = Object.assign(Object.create(api.trace) as typeof api.trace, {
+      getTracer: () => provider.getTracer('test'),
+    });
     expect((await passOne({ trace })).warnings).toEqual([expect.stringContaining('tracing: URIError')]);
   });
 });

@@ -31,7 +31,11 @@ async function connected({ queues = 1, acceptsLists = true, ...options }: Setup 
     return acceptsLists ? { acceptsLists } : {};
   };
   const client = group.client();
-  const producer = client.transactionProducer({ group: 'tills', checkLocalTransaction: async () => 'unknown', ...options });
+  const producer = client.transactionProducer({
+    group: 'tills',
+    checkLocalTransaction: async () => 'unknown',
+    ...options,
+  });
   const known = client.pullConsumer().queues('t');
   await group.clock.run(100);
   await known;
@@ -49,8 +53,10 @@ async function connected({ queues = 1, acceptsLists = true, ...options }: Setup 
   };
   const beginning = (count: number, fields: Partial<Message> = {}): Promise<Transaction>[] =>
     Array.from({ length: count }, (_, i) => producer.begin({ topic: 't', body: `m${i}`, ...fields }));
-  const begun = async (count: number): Promise<Transaction[]> => (await settled(beginning(count), 1_000)) as Transaction[];
-  const bodiesOf = (op: number): unknown[] => group.requests.filter((request) => request.op === op).map(({ body }) => body);
+  const begun = async (count: number): Promise<Transaction[]> =>
+    (await settled(beginning(count), 1_000)) as Transaction[];
+  const bodiesOf = (op: number): unknown[] =>
+    group.requests.filter((request) => request.op === op).map(({ body }) => body);
   return { group, client, producer, script, settled, beginning, begun, bodiesOf };
 }
 
@@ -59,7 +65,10 @@ const commits = (transactions: readonly Transaction[]): Promise<number>[] => tra
 test('a broker of a release without delayed transactions refuses one, and the error says why', async () => {
   const { group, settled, beginning } = await connected();
   group.script = () => 'BAD_REQUEST';
-  expect(await settled([...beginning(1, { delayMs: 1_000 }), ...beginning(1)], 1_000)).toEqual(['FEATURE_LEVEL', 'BAD_REQUEST']);
+  expect(await settled([...beginning(1, { delayMs: 1_000 }), ...beginning(1)], 1_000)).toEqual([
+    'FEATURE_LEVEL',
+    'BAD_REQUEST',
+  ]);
 });
 
 describe('outcomes', () => {
@@ -68,7 +77,11 @@ describe('outcomes', () => {
     const all = (await begun(MAX_OUTCOMES + 2)).reverse();
     const ends = await settled<unknown>(all.map((each, i) => (i === 1 ? each.rollback() : each.commit())));
     expect(ends).toEqual(all.map((_, i) => (i === 1 ? undefined : LISTED + all.length - 1 - i)));
-    const outcomes = all.map(({ msgId }, i) => ({ transaction: all.length - 1 - i, messageId: msgId, commit: i !== 1 }));
+    const outcomes = all.map(({ msgId }, i) => ({
+      transaction: all.length - 1 - i,
+      messageId: msgId,
+      commit: i !== 1,
+    }));
     expect(bodiesOf(Op.transactionOutcomes)).toEqual([
       { producerGroup: 'tills', outcomes: outcomes.slice(0, MAX_OUTCOMES) },
       { producerGroup: 'tills', outcomes: outcomes.slice(MAX_OUTCOMES) },
@@ -84,19 +97,34 @@ describe('outcomes', () => {
 
   test('a final error rejects only its transaction; after another error the outcome is sent on its own', async () => {
     const { script, settled, begun } = await connected();
-    const codes = ['TRANSACTION_CONFLICT', 'TRANSACTION_NOT_FOUND', 'TOPIC_NOT_FOUND', 'NOT_READY', 'NO_PERMISSION'] as const;
+    const codes = [
+      'TRANSACTION_CONFLICT',
+      'TRANSACTION_NOT_FOUND',
+      'TOPIC_NOT_FOUND',
+      'NOT_READY',
+      'NO_PERMISSION',
+    ] as const;
     // The answer lacks the result of the last outcome.
     script.list = () => ({ results: [...codes.flatMap((code) => [ERRORS[code].number, -1]), 0, 7] });
-    expect(await settled(commits(await begun(7)))).toEqual([...codes.slice(0, 3), SINGLE + 3, SINGLE + 4, 7, SINGLE + 6]);
+    expect(await settled(commits(await begun(7)))).toEqual([
+      ...codes.slice(0, 3),
+      SINGLE + 3,
+      SINGLE + 4,
+      7,
+      SINGLE + 6,
+    ]);
   });
 
-  test.each(['UNKNOWN_OPERATION', 'FEATURE_LEVEL', 'NO_PERMISSION'] as const)('a list that gets %s is repeated singly', async (code) => {
-    const { script, settled, begun, bodiesOf } = await connected();
-    script.list = () => code;
-    const [first, second] = (await begun(2)) as [Transaction, Transaction];
-    expect(await settled<unknown>([first.commit(), second.rollback()])).toEqual([SINGLE, undefined]);
-    expect(bodiesOf(Op.transactionEnd)).toMatchObject([{ outcome: 'commit' }, { outcome: 'rollback' }]);
-  });
+  test.each(['UNKNOWN_OPERATION', 'FEATURE_LEVEL', 'NO_PERMISSION'] as const)(
+    'a list that gets %s is repeated singly',
+    async (code) => {
+      const { script, settled, begun, bodiesOf } = await connected();
+      script.list = () => code;
+      const [first, second] = (await begun(2)) as [Transaction, Transaction];
+      expect(await settled<unknown>([first.commit(), second.rollback()])).toEqual([SINGLE, undefined]);
+      expect(bodiesOf(Op.transactionEnd)).toMatchObject([{ outcome: 'commit' }, { outcome: 'rollback' }]);
+    },
+  );
 
   test('a list moves from a frozen leader to the next one', async () => {
     const { group, settled, begun } = await connected();

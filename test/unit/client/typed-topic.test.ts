@@ -25,7 +25,10 @@ import { ScriptedGroup } from '../../tools/support/scripted-broker.ts';
 const odd = (value: unknown): never => value as never;
 const body = (text: string) => ({ text: () => text });
 
-const ZOD = z.object({ items: z.array(z.object({ price: z.number() })), at: z.string().transform((text) => new Date(text)) });
+const ZOD = z.object({
+  items: z.array(z.object({ price: z.number() })),
+  at: z.string().transform((text) => new Date(text)),
+});
 const VALIBOT = v.object({
   items: v.array(v.object({ price: v.number() })),
   at: v.pipe(
@@ -65,7 +68,9 @@ describe.each([
     const error = await sent({ topic, body: { items: [{ price: 1 }, { price: '2' }] } });
     expect(error).toBeInstanceOf(InvalidBodyError);
     expect(error).toMatchObject({ code: 'INVALID_BODY', issues: [{ path: ['items', 1, 'price'] }, { path: ['at'] }] });
-    expect((error as Error).message).toMatch(/^INVALID_BODY: the body for t is not valid: items\[1\]\.price: .+; at: .+/);
+    expect((error as Error).message).toMatch(
+      /^INVALID_BODY: the body for t is not valid: items\[1\]\.price: .+; at: .+/,
+    );
     expect(group.sent).toEqual([]);
   });
 
@@ -90,7 +95,9 @@ describe('bodies', () => {
     ['Infinity', z.custom((value) => value === Number.POSITIVE_INFINITY), Number.POSITIVE_INFINITY],
     ['a hole in a list', z.array(z.string().optional()), [undefined]],
   ])('%s is checked as it is after JSON', async (_name, schema, value) => {
-    expect(await setUp().sent({ topic: defineTopic('t', schema), body: value })).toMatchObject({ code: 'INVALID_BODY' });
+    expect(await setUp().sent({ topic: defineTopic('t', schema), body: value })).toMatchObject({
+      code: 'INVALID_BODY',
+    });
   });
 
   test.each([
@@ -104,7 +111,9 @@ describe('bodies', () => {
   test.each([[undefined], [new Map([[1, 2]])], [Promise.resolve({})], [Buffer.from('x')], [5n], [() => 1]])(
     '%o is refused, even if the schema accepts everything',
     async (value) => {
-      expect(await setUp().sent({ topic: defineTopic('t', z.unknown()), body: value })).toMatchObject({ code: 'BAD_REQUEST' });
+      expect(await setUp().sent({ topic: defineTopic('t', z.unknown()), body: value })).toMatchObject({
+        code: 'BAD_REQUEST',
+      });
     },
   );
 
@@ -139,10 +148,19 @@ describe('refusals', () => {
     ['schema is asynchronous; use a synchronous schema', () => defineTopic('t', v.objectAsync({}))],
     ['reply is asynchronous', () => defineTopic('t', z.number(), { reply: v.objectAsync({}) })],
     ['queues: options of defineTopic() have no such field', () => defineTopic('t', z.number(), odd({ queues: 1 }))],
-    ['topic must be a string or a result of defineTopic(), not a ZodNumber', (c) => c.popConsumer({ group: 'g', topic: odd(z.number()) })],
+    [
+      'topic must be a string or a result of defineTopic(), not a ZodNumber',
+      (c) => c.popConsumer({ group: 'g', topic: odd(z.number()) }),
+    ],
     ['typed topics cannot be combined with the name u', (c) => c.consumer({ group: 'g', topics: [topic, 'u'] })],
-    ['typed topics cannot be combined with the name t', (c) => c.popConsumer({ group: 'g', topic, subscriptions: [{ topic: 't' }] })],
-    ['topic t has two definitions', (c) => c.popConsumer({ group: 'g', topics: [topic, defineTopic('t', z.string())] })],
+    [
+      'typed topics cannot be combined with the name t',
+      (c) => c.popConsumer({ group: 'g', topic, subscriptions: [{ topic: 't' }] }),
+    ],
+    [
+      'topic t has two definitions',
+      (c) => c.popConsumer({ group: 'g', topics: [topic, defineTopic('t', z.string())] }),
+    ],
   ])('%s', (text, call) => {
     expect(() => call(setUp().client)).toThrow(text);
   });
@@ -187,7 +205,9 @@ describe('types', () => {
       await producer.sendBatch([{ topic: refunds, body: {} }]);
       // @ts-expect-error: a field is missing
       await client.transactionProducer(odd({})).begin({ topic: refunds, body: {} });
-      expectTypeOf((await producer.request({ topic: orders, body: { items: [], at: '' } })).data).toEqualTypeOf<{ total: number }>();
+      expectTypeOf((await producer.request({ topic: orders, body: { items: [], at: '' } })).data).toEqualTypeOf<{
+        total: number;
+      }>();
       expectTypeOf((await producer.request({ topic: refunds, body: { amount: 1 } })).data).toBeUnknown();
       expectTypeOf((await producer.request({ topic: 'plain', body: 'text' })).data).toBeUnknown();
       // @ts-expect-error: a request has no delay
@@ -210,11 +230,20 @@ describe('types', () => {
           await reply({ total: 5 });
         },
       });
-      client.consumer({ group: 'g', topic: orders, batchHandler: (all) => expectTypeOf(all[0]?.data).toEqualTypeOf<Order | undefined>() });
-      client.consumer({ group: 'g', subscriptions: [{ topic: orders }], handler: ({ data }) => expectTypeOf(data).toEqualTypeOf<Order>() });
+      client.consumer({
+        group: 'g',
+        topic: orders,
+        batchHandler: (all) => expectTypeOf(all[0]?.data).toEqualTypeOf<Order | undefined>(),
+      });
+      client.consumer({
+        group: 'g',
+        subscriptions: [{ topic: orders }],
+        handler: ({ data }) => expectTypeOf(data).toEqualTypeOf<Order>(),
+      });
       for await (const { data } of client.consumer({ group: 'g', topics: [orders, refunds] }))
         expectTypeOf(data).toEqualTypeOf<Order | { amount: number }>();
-      for (const { data } of await client.popConsumer({ group: 'g', topic: orders }).pop()) expectTypeOf(data).toEqualTypeOf<Order>();
+      for (const { data } of await client.popConsumer({ group: 'g', topic: orders }).pop())
+        expectTypeOf(data).toEqualTypeOf<Order>();
       const once = idempotent({ store: new MemoryMarks() }, ({ data }: ReceivedMessage<Order>) => data.at);
       client.popConsumer({ group: 'g', topic: orders, handler: once });
       const annotated = (popped: PoppedMessage<Order>): Date => popped.data.at;

@@ -33,8 +33,12 @@ describe('warnings', () => {
 
   test('the causes of an error follow its stack', () => {
     const { lines, logger } = logged();
-    new Warnings(new ManualClock(), logger).of('g')(new TypeError('fetch failed', { cause: new Error('connect ECONNREFUSED') }));
-    expect(lines[0]).toMatch(/^ledgermq: g: TypeError: fetch failed\n\s+at .*\n {2}caused by Error: connect ECONNREFUSED$/s);
+    new Warnings(new ManualClock(), logger).of('g')(
+      new TypeError('fetch failed', { cause: new Error('connect ECONNREFUSED') }),
+    );
+    expect(lines[0]).toMatch(
+      /^ledgermq: g: TypeError: fetch failed\n\s+at .*\n {2}caused by Error: connect ECONNREFUSED$/s,
+    );
   });
 
   test('kinds that never end take no more than their capacity', () => {
@@ -54,10 +58,22 @@ describe('warnings', () => {
       const handler = (): never => {
         throw new Error('broken');
       };
-      const consumer = client.consumer({ group: 'g', topics: ['t', 'orderz'], consumeFromWhere: 'first', handler, ...more });
+      const consumer = client.consumer({
+        group: 'g',
+        topics: ['t', 'orderz'],
+        consumeFromWhere: 'first',
+        handler,
+        ...more,
+      });
       void consumer.start();
       await group.clock.run(100);
-      group.assign({ group: 'g', member: '', epoch: 1, queues: [{ topic: 't', queueId: 0, epoch: 1, committedOffset: 0 }], revoking: [] });
+      group.assign({
+        group: 'g',
+        member: '',
+        epoch: 1,
+        queues: [{ topic: 't', queueId: 0, epoch: 1, committedOffset: 0 }],
+        revoking: [],
+      });
       const sent = client.producer().send({ topic: 't', body: 'x' });
       await group.clock.run(500);
       await sent;
@@ -80,12 +96,15 @@ describe('errors after a wait', () => {
     const endpoints = ['ws://nowhere:1', 'ws://elsewhere:2'];
     const client = group.client({ endpoints, logger });
     const failures = Promise.all(
-      [client.producer({ deliveryTimeoutMs: 5_000 }).send({ topic: 't', body: 'x' }), client.connect(), client.admin().clusterStatus()].map(
-        (asked) =>
-          asked.then(
-            () => 'done',
-            (error: LedgerError) => error.message,
-          ),
+      [
+        client.producer({ deliveryTimeoutMs: 5_000 }).send({ topic: 't', body: 'x' }),
+        client.connect(),
+        client.admin().clusterStatus(),
+      ].map((asked) =>
+        asked.then(
+          () => 'done',
+          (error: LedgerError) => error.message,
+        ),
       ),
     );
     await group.clock.run(20_000);

@@ -17,8 +17,12 @@ beforeEach(async () => {
 const act = async <T>(request: object): Promise<T> => (await answerAction(sources, request)) as T;
 
 async function committed(brokerName: string): Promise<[number, number][]> {
-  const { body } = await cluster.port().askLeader(brokerName, Op.groupLag, { group: 'billing', topic: 'orders' }, 1_000);
-  return body.queues.flatMap(({ queueId, committedOffset }) => (committedOffset < 0 ? [] : [[queueId, committedOffset]]));
+  const { body } = await cluster
+    .port()
+    .askLeader(brokerName, Op.groupLag, { group: 'billing', topic: 'orders' }, 1_000);
+  return body.queues.flatMap(({ queueId, committedOffset }) =>
+    committedOffset < 0 ? [] : [[queueId, committedOffset]],
+  );
 }
 
 describe('reset', () => {
@@ -66,7 +70,12 @@ describe('reset', () => {
 
   test('queues that are there already count as moved', async () => {
     await cluster.commit('billing', 'orders', 'a', 0, 20);
-    expect(await reset([{ brokerName: 'a', queueId: 0, from: 10, to: 20 }])).toEqual({ moved: 1, restore: [], kept: [], failed: [] });
+    expect(await reset([{ brokerName: 'a', queueId: 0, from: 10, to: 20 }])).toEqual({
+      moved: 1,
+      restore: [],
+      kept: [],
+      failed: [],
+    });
   });
 
   test('the previous offset is known, also if the answer to the reset was lost', async () => {
@@ -116,7 +125,9 @@ describe('dead letters', () => {
     cluster.addDeadLetter(2, 0);
     const letters = [1, 2].map((offset) => ({ brokerName: 'a', offset, replays: 0 }));
     const changes = { body: '{"price":1}' };
-    await expect(act({ act: 'replay', group: 'billing', letters, changes })).rejects.toThrow('only a single letter can be corrected');
+    await expect(act({ act: 'replay', group: 'billing', letters, changes })).rejects.toThrow(
+      'only a single letter can be corrected',
+    );
     await act({ act: 'replay', group: 'billing', letters: letters.slice(1), changes });
     expect(cluster.done).toEqual([`replay 2 ${JSON.stringify({ ...changes, ownGroupOnly: false })}`]);
   });
@@ -168,7 +179,9 @@ describe('topics', () => {
   const remove = (fields: object) => act({ act: 'deleteTopic', topic: 'orders', readers: [], ...fields });
 
   test('are created, and deleted when their name was typed', async () => {
-    expect(await act({ act: 'createTopic', topic: 'fresh', queues: 3 })).toEqual({ message: 'Topic fresh has 6 queues.' });
+    expect(await act({ act: 'createTopic', topic: 'fresh', queues: 3 })).toEqual({
+      message: 'Topic fresh has 6 queues.',
+    });
     await expect(remove({ typed: 'Orders' })).rejects.toThrow('You typed "Orders"');
     expect(cluster.done).toEqual([]);
     await remove({ typed: 'orders' });
@@ -177,7 +190,13 @@ describe('topics', () => {
   });
 
   test('are not deleted while a consumer reads them that the user has not seen', async () => {
-    const join = { group: 'mail', member: 'web-1', topics: ['orders'], strategy: 'averagely' as const, sessionTimeoutMs: 30_000 };
+    const join = {
+      group: 'mail',
+      member: 'web-1',
+      topics: ['orders'],
+      strategy: 'averagely' as const,
+      sessionTimeoutMs: 30_000,
+    };
     await cluster.port().askLeader('a', Op.groupJoin, join, 1_000);
     await expect(remove({ typed: 'orders' })).rejects.toThrow('mail began to read orders');
     expect(cluster.done).toEqual([]);

@@ -7,7 +7,12 @@ import { Op } from '../../../src/protocol/operations.ts';
 import { RESPONSES } from '../protocol/samples.ts';
 
 function leader(brokerName: string, more: Partial<RaftStatus>): ReplicaView {
-  return { brokerName, replicaId: 1, endpoint: '', status: { ...RESPONSES[Op.raftStatus], brokerName, role: 'leader', term: 5, ...more } };
+  return {
+    brokerName,
+    replicaId: 1,
+    endpoint: '',
+    status: { ...RESPONSES[Op.raftStatus], brokerName, role: 'leader', term: 5, ...more },
+  };
 }
 const archive = (lagMs: number, error = ''): Partial<RaftStatus> => ({
   archive: { history: 'h', lagMs, lagBytes: 0, gaps: 0, error, checkAgeMs: 1 },

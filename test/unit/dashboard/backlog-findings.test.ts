@@ -17,22 +17,32 @@ function diagnosed(...statuses: Partial<BacklogStatus>[]): Pick<ClusterDiagnosis
   const near = { expiring: { ageMs: 1, limit: 'age' }, extended: [] } as const;
   return {
     retention: new Map(
-      statuses.map((status, at) => ['ab'.charAt(at), { ...near, backlog: { policies: [], old: [], drops: [], ...status } }]),
+      statuses.map((status, at) => [
+        'ab'.charAt(at),
+        { ...near, backlog: { policies: [], old: [], drops: [], ...status } },
+      ]),
     ),
   };
 }
 
 test('an upgraded cluster gets advice, and a mixture is a problem', () => {
-  expect([policyAdvice(diagnosed({}, {})), policyFindings(diagnosed({}, {}))]).toEqual([[expect.stringContaining('backlog keep')], []]);
+  expect([policyAdvice(diagnosed({}, {})), policyFindings(diagnosed({}, {}))]).toEqual([
+    [expect.stringContaining('backlog keep')],
+    [],
+  ]);
   expect(policyAdvice(diagnosed({ general: 'drop' }))).toEqual([]);
-  expect(policyFindings(diagnosed({ general: 'keep' }, {}))).toMatchObject([{ kind: 'backlogPolicyMixed', object: 'b' }]);
+  expect(policyFindings(diagnosed({ general: 'keep' }, {}))).toMatchObject([
+    { kind: 'backlogPolicyMixed', object: 'b' },
+  ]);
 });
 
 test('drops are added up over broker groups, and a backlog that pins the disks goes before an older one', () => {
   const drops = [{ group: 'g', topic: 't', messages: 600, logTimeMs: 0, cause: 'size' }] as const;
   const old = { group: 'g', topic: 't', messages: 1, ageMs: 9, pinsDisk: false };
   const pinning = { ...old, ageMs: 1, pinsDisk: true, oldJob: { queueId: 3, offset: 7 } };
-  expect(backlogFindings(diagnosed({ drops, old: [old] }, { drops, old: [pinning] })).map(({ remedy }) => remedy)).toEqual([
+  expect(
+    backlogFindings(diagnosed({ drops, old: [old] }, { drops, old: [pinning] })).map(({ remedy }) => remedy),
+  ).toEqual([
     expect.stringMatching(/^Broker group b .* offset 7 in queue 3 of t/),
     expect.stringContaining('1,200 messages of t'),
   ]);
@@ -41,19 +51,28 @@ test('drops are added up over broker groups, and a backlog that pins the disks g
 test('the reason why retention frees no space is a finding, unless its backlog has one', () => {
   const old = [{ group: 'g', topic: 't', messages: 1, ageMs: 9, pinsDisk: true }];
   const remedies = (reason: string): string[] => {
-    const diagnosis = { extended: [], backlog: { policies: [], drops: [], old }, retentionWait: { reason, cause: 'the cause' } };
+    const diagnosis = {
+      extended: [],
+      backlog: { policies: [], drops: [], old },
+      retentionWait: { reason, cause: 'the cause' },
+    };
     return trimFindings({ retention: new Map([['a', diagnosis]]) }).map(({ remedy }) => remedy);
   };
-  expect([remedies('delayedMessages'), remedies('backlog')]).toEqual([[expect.stringMatching(/^Broker group a .*: the cause\./)], []]);
+  expect([remedies('delayedMessages'), remedies('backlog')]).toEqual([
+    [expect.stringMatching(/^Broker group a .*: the cause\./)],
+    [],
+  ]);
 });
 
 test('a kept backlog is about to be lost only near a limit that an operator has set', () => {
   const queues = [{ topic: 't', brokerName: 'a', lag: 1, ageMs: 5 } as QueueLag];
   const count = (status: Partial<BacklogStatus>): number =>
     retentionFindings(diagnosed({ general: 'keep', ...status }), 'g', queues).length;
-  expect([count({}), count({ policies: [{ topic: 't', policy: 'drop' }] }), count({ expiring: { ageMs: 1, limit: 'size' } })]).toEqual([
-    0, 1, 1,
-  ]);
+  expect([
+    count({}),
+    count({ policies: [{ topic: 't', policy: 'drop' }] }),
+    count({ expiring: { ageMs: 1, limit: 'size' } }),
+  ]).toEqual([0, 1, 1]);
 });
 
 test('a topic without a group is a note, and a problem when its messages expire', () => {

@@ -5,7 +5,15 @@ import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import { Op } from '../../../src/protocol/operations.ts';
 import { FakeCluster } from './fake-cluster.ts';
 
-const LISTED = { key: 'ann@example.com', isKeyless: false, queueId: 0, offset: 0, waiting: 900, inProgress: 0, retrying: 0 };
+const LISTED = {
+  key: 'ann@example.com',
+  isKeyless: false,
+  queueId: 0,
+  offset: 0,
+  waiting: 900,
+  inProgress: 0,
+  retrying: 0,
+};
 const BUSY: BusyKey = { ...LISTED, unfinished: 900, oldestAgeMs: null, heldBy: null, brokerName: 'a' };
 
 test.each([
@@ -20,13 +28,24 @@ test.each([
     op === Op.groupKeys ? (listed as never) : cluster.askLeader(brokerName, op, ...rest);
   const limits = [{ topic: 'hooks', fair: true, inProgress: 0, reached: null }];
   const controls = { group: 'g', settings: {}, pause: null, limits, isUneven: false };
-  const found = await keysOfFairTopics(sourcesOf({ ...cluster, askLeader }, { user: null, isReadOnly }), controls, () => 1_800);
-  expect(found).toMatchObject([{ keyCount: 2, keys: ['a', 'b'].map((brokerName) => ({ key, brokerName, waiting: 900 })) }]);
+  const found = await keysOfFairTopics(
+    sourcesOf({ ...cluster, askLeader }, { user: null, isReadOnly }),
+    controls,
+    () => 1_800,
+  );
+  expect(found).toMatchObject([
+    { keyCount: 2, keys: ['a', 'b'].map((brokerName) => ({ key, brokerName, waiting: 900 })) },
+  ]);
   expect(busyKeyCause(found, { lag: 1_800, oldestMs: 60_000 })?.includes(LISTED.key)).toBe(!isReadOnly);
 });
 
 test.each<[Partial<BusyKey>, number, number, RegExp | null]>([
-  [{}, 1_000, 0, /^The key "ann@example.com" has 900 unfinished jobs in hooks\. More workers .* other keys do not wait/],
+  [
+    {},
+    1_000,
+    0,
+    /^The key "ann@example.com" has 900 unfinished jobs in hooks\. More workers .* other keys do not wait/,
+  ],
   [{ heldBy: 'backOff', unfinished: 3 }, 3, 0, /It rests/],
   [{ retrying: 800 }, 1_000, 0, /Most wait for a retry/],
   [{ postponed: 800 }, 1_000, 0, /have postponed most/],
@@ -37,6 +56,9 @@ test.each<[Partial<BusyKey>, number, number, RegExp | null]>([
   [{ unfinished: 3 }, 3, 0, null],
   [{ key: null, isKeyless: true }, 1_000, 0, null],
 ])('a key with %o, of a lag of %i with %i unread, gives the cause %s', (row, lag, unread, cause) => {
-  const found = busyKeyCause([{ topic: 'hooks', keys: [{ ...BUSY, ...row }], keyCount: 9, unread }], { lag, oldestMs: 60_000 });
+  const found = busyKeyCause([{ topic: 'hooks', keys: [{ ...BUSY, ...row }], keyCount: 9, unread }], {
+    lag,
+    oldestMs: 60_000,
+  });
   expect(found).toEqual(cause && expect.stringMatching(cause));
 });

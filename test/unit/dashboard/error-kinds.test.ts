@@ -2,11 +2,15 @@ import { expect, test } from 'vitest';
 import { hasParts } from '../../../src/base/text-parts.ts';
 import { errorKinds, partsOfKind } from '../../../src/dashboard/search/error-kinds.ts';
 
-const times = (count: number, error: (i: number) => string): string[] => Array.from({ length: count }, (_, i) => error(i));
+const times = (count: number, error: (i: number) => string): string[] =>
+  Array.from({ length: count }, (_, i) => error(i));
 
 test('errors that differ in an id are one kind, and hosts that differ in a digit are two', () => {
   const errors = [
-    ...times(700, (i) => `Error: POST http://10.0.0.7:443/orders/${i}?try=${i + 1_000} failed\n    at send (hooks.js:${i})`),
+    ...times(
+      700,
+      (i) => `Error: POST http://10.0.0.7:443/orders/${i}?try=${i + 1_000} failed\n    at send (hooks.js:${i})`,
+    ),
     ...times(200, (i) => `Error: POST http://10.0.0.8:443/orders/${i}?try=${i + 1_000} failed`),
     ...times(100, (i) => `Error: no such user ann${i} smith${i}`),
   ];
@@ -25,9 +29,7 @@ test('a few different errors stay as they are', () => {
 });
 
 test('the parts of a typed text match in any case, but only in their order', () => {
-  expect(['REFUSED … acme', 'acme…refused', ' '].map((typed) => hasParts('refused by Acme', partsOfKind(typed)))).toEqual([
-    true,
-    false,
-    true,
-  ]);
+  expect(
+    ['REFUSED … acme', 'acme…refused', ' '].map((typed) => hasParts('refused by Acme', partsOfKind(typed))),
+  ).toEqual([true, false, true]);
 });

@@ -15,8 +15,8 @@ import { BrokerGroups } from '../../tools/support/broker-groups.ts';
 export const query = (fields: Record<string, string> = {}): Query => new Query(new URLSearchParams(fields));
 
 /**
- * Broker groups a and b without a network, as the dashboard sees them. Their state machines are real; replicas and dead letters are made
- * up.
+ * Broker groups a and b without a network, as the dashboard sees them. Their state machines are real; replicas and dead
+ * letters are made up.
  */
 export class FakeCluster {
   readonly groups = new BrokerGroups('a', 'b');
@@ -58,7 +58,12 @@ export class FakeCluster {
       },
       admin: {
         createTopic: async (topic: string, { queues = 8 } = {}) => {
-          const outcome = await topics.create(topic, { queues, perm: Perm.readWrite, messageType: 'normal', replication: 0 });
+          const outcome = await topics.create(topic, {
+            queues,
+            perm: Perm.readWrite,
+            messageType: 'normal',
+            replication: 0,
+          });
           assertApplied(outcome);
           return [{ ...outcome.record }];
         },
@@ -77,10 +82,24 @@ export class FakeCluster {
   }
 
   addDeadLetter(offset: number, replays: number, topic = 'orders'): void {
-    const message = { hasBody: true, hasSoundProperties: true, body: Buffer.from('1'), tag: undefined, keys: [], properties: {} };
+    const message = {
+      hasBody: true,
+      hasSoundProperties: true,
+      body: Buffer.from('1'),
+      tag: undefined,
+      keys: [],
+      properties: {},
+    };
     const origin = { topic, brokerName: 'a', queueId: 0, offset: 1 };
     const past = { attempts: 3, reason: 'Error: no', member: 'web-1', deadTimeMs: 5, replays, lastReplayMs: null };
-    const letter = { brokerName: 'a', offset, message: message as unknown as ReceivedMessage, msgId: `id-${offset}`, origin, ...past };
+    const letter = {
+      brokerName: 'a',
+      offset,
+      message: message as unknown as ReceivedMessage,
+      msgId: `id-${offset}`,
+      origin,
+      ...past,
+    };
     this.letters.set(`a:${offset}`, letter);
   }
 

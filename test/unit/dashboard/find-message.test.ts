@@ -7,6 +7,9 @@ test.each([
   ['UNKNOWN_OPERATION', undefined],
   ['NO_ROUTE', 'NO_ROUTE'],
 ] as const)('a search whose look-up of a deduplication key gets %s has the failure %s', async (code, expected) => {
-  const cluster = { brokerNames: async () => ['a'], askLeader: () => Promise.reject(new LedgerError(code)) } as unknown as Cluster;
+  const cluster = {
+    brokerNames: async () => ['a'],
+    askLeader: () => Promise.reject(new LedgerError(code)),
+  } as unknown as Cluster;
   expect((await messagesNamed(cluster, 'orders', '4711')).failure?.code).toBe(expected);
 });

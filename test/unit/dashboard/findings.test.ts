@@ -24,13 +24,19 @@ beforeEach(async () => {
 });
 
 /** Reads everything anew, like a command. */
-async function page<P extends PageName>(name: P, fields: Record<string, string> = {}, isReadOnly = false): Promise<Pages[P]> {
+async function page<P extends PageName>(
+  name: P,
+  fields: Record<string, string> = {},
+  isReadOnly = false,
+): Promise<Pages[P]> {
   return (await answerPage(sourcesOf(cluster.port(), { user: null, isReadOnly }), name, query(fields))) as Pages[P];
 }
 const problems = async (): Promise<string[]> =>
   (await page('overview')).problems.map(({ kind, object, remedy }) => `${kind} ${object}: ${remedy}`);
 const ages = async (): Promise<unknown[]> =>
-  (await page('overview')).problems.map(({ kind, forMs, mayBeOlder }) => (mayBeOlder ? [kind, 'not known'] : [kind, forMs]));
+  (await page('overview')).problems.map(({ kind, forMs, mayBeOlder }) =>
+    mayBeOlder ? [kind, 'not known'] : [kind, forMs],
+  );
 const cause = async (): Promise<string | null> => (await page('group', { group: 'g' })).cause;
 const only = (pattern: RegExp): unknown[] => [expect.stringMatching(pattern)];
 
@@ -77,7 +83,9 @@ describe('transactions', () => {
     begin();
     expect(await problems()).toEqual([]);
     pass(7_000);
-    expect(await problems()).toEqual(only(/^transactionsUnanswered jobs: .*shop has not ended 1 transaction.*No producer/));
+    expect(await problems()).toEqual(
+      only(/^transactionsUnanswered jobs: .*shop has not ended 1 transaction.*No producer/),
+    );
     const findings = [{ title: 'Unanswered transactions' }];
     expect(await page('topic', { topic: 'jobs' })).toMatchObject({ messages: 0, openTransactions: 1, findings });
     expect(await cause()).toContain('has not ended 1 transaction');
@@ -109,11 +117,19 @@ describe('a filter', () => {
     const join = { ...member, topics: ['jobs'], strategy: 'averagely', sessionTimeoutMs: 60_000 } as const;
     const { epoch, queues } = broker.ask(session, Op.groupJoin, join);
     const pull = (tag: string): unknown =>
-      broker.pull(session, { ...member, topic: 'jobs', queueId: 0, epoch: queues[0]?.epoch ?? 0, tagHashes: [tagHash(tag)] });
+      broker.pull(session, {
+        ...member,
+        topic: 'jobs',
+        queueId: 0,
+        epoch: queues[0]?.epoch ?? 0,
+        tagHashes: [tagHash(tag)],
+      });
     send(30);
     pull('payed');
     broker.ask(session, Op.groupHeartbeat, { ...member, epoch, tags: ['other', 'payed'] });
-    expect(await problems()).toEqual(only(/^filterMatchesNothing g: The filter for jobs \(tags payed\) has skipped 30 messages/));
+    expect(await problems()).toEqual(
+      only(/^filterMatchesNothing g: The filter for jobs \(tags payed\) has skipped 30 messages/),
+    );
     expect(await page('group', { group: 'g' })).toMatchObject({ filters: [{ topic: 'jobs', text: 'tags payed' }] });
     pass(4_000);
     expect(await ages()).toEqual([['filterMatchesNothing', 4_000]]);
@@ -125,11 +141,16 @@ describe('a filter', () => {
     const filter = "region = 'north'";
     send(3);
     await pop({ filter });
-    expect([await problems(), await cause()]).toEqual([[], expect.stringContaining("(SQL region = 'north') has skipped 3 messages")]);
+    expect([await problems(), await cause()]).toEqual([
+      [],
+      expect.stringContaining("(SQL region = 'north') has skipped 3 messages"),
+    ]);
     send(30);
     await pop({ filter });
     expect(await problems()).toEqual(only(/skipped 33 messages/));
-    expect(JSON.stringify([await page('overview', {}, true), await page('group', { group: 'g' }, true)])).not.toContain('north');
+    expect(JSON.stringify([await page('overview', {}, true), await page('group', { group: 'g' }, true)])).not.toContain(
+      'north',
+    );
     pass(121_000);
     expect(await problems()).toEqual([]);
   });
@@ -152,7 +173,9 @@ test('a quota is a problem while it keeps throttling, and not for one burst', as
   expect(await problems()).toEqual([]);
   pass(4_000);
   send(1);
-  expect(await problems()).toEqual(only(/^quotaThrottles jobs: .*3 times: client \* has reached its quota of 1 messages.*quota set/));
+  expect(await problems()).toEqual(
+    only(/^quotaThrottles jobs: .*3 times: client \* has reached its quota of 1 messages.*quota set/),
+  );
   pass(31_000);
   expect(await problems()).toEqual([]);
 });
@@ -171,7 +194,9 @@ describe('a pop consumer', () => {
       expect([await cause(), await problems()]).toEqual([expect.stringContaining('call ack()'), []]);
       pass(9_000);
       const again = await pop({ consumer });
-      expect(await problems()).toEqual(only(/^notAcknowledged g: .*worker-1 has let 1 message expire, and acknowledged none/));
+      expect(await problems()).toEqual(
+        only(/^notAcknowledged g: .*worker-1 has let 1 message expire, and acknowledged none/),
+      );
       expect(await cause()).toContain('has let 1 message expire');
       pass(3_000);
       expect(await ages()).toEqual([['notAcknowledged', 3_000]]);
@@ -230,7 +255,8 @@ test('a group whose next message expires in its broker group is the first proble
   const kindsIfExpiringAt = async (expiring: string): Promise<string[]> => {
     const askLeader: typeof port.askLeader = async (brokerName, op, body, timeoutMs) => {
       const reply = await port.askLeader(brokerName, op, body, timeoutMs);
-      if (op === Op.diagnose && brokerName === expiring) Object.assign(reply.body, { expiring: { ageMs: 1_000, limit: 'disk' } });
+      if (op === Op.diagnose && brokerName === expiring)
+        Object.assign(reply.body, { expiring: { ageMs: 1_000, limit: 'disk' } });
       return reply;
     };
     const sources = sourcesOf({ ...port, askLeader });
@@ -254,7 +280,10 @@ test('a broker group that the other site has replaced is not reported as slow', 
   cluster.groups.before = (brokerName) => {
     if (brokerName === 'b') throw new LedgerError('DEADLINE_EXCEEDED');
   };
-  expect(await page('overview')).toMatchObject({ problems: [{ kind: 'superseded', object: 'b' }], failed: [{ brokerName: 'b' }] });
+  expect(await page('overview')).toMatchObject({
+    problems: [{ kind: 'superseded', object: 'b' }],
+    failed: [{ brokerName: 'b' }],
+  });
 });
 
 test('the overview is not green if a diagnosis is missing', async () => {
@@ -269,7 +298,12 @@ test('the overview is not green if a diagnosis is missing', async () => {
 
 describe('refusals', () => {
   const refuse = (group = 'g'): void =>
-    broker.broker.refusals.refused(session, { op: Op.pop, body: { group, topic: 'jobs' } }, 'BAD_FILTER', 'near "secret"');
+    broker.broker.refusals.refused(
+      session,
+      { op: Op.pop, body: { group, topic: 'jobs' } },
+      'BAD_FILTER',
+      'near "secret"',
+    );
 
   test('replace the guess, are a problem while they go on, and are then forgotten', async () => {
     send(1);
@@ -352,7 +386,14 @@ describe('refusals', () => {
 
 test('classic consumers of one group with different topics are a problem, until they agree', async () => {
   const enter = (member: string, topics: string[]): unknown =>
-    broker.ask(session, Op.groupJoin, { group: 'g', member, topics, strategy: 'byClients', sessionTimeoutMs: 10_000, retries: true });
+    broker.ask(session, Op.groupJoin, {
+      group: 'g',
+      member,
+      topics,
+      strategy: 'byClients',
+      sessionTimeoutMs: 10_000,
+      retries: true,
+    });
   enter('billing', ['jobs']);
   enter('mailer', ['mails']);
   const text = /member billing subscribes to jobs, but mailer does not \(1 of 2 members do\)/;
@@ -363,9 +404,21 @@ test('classic consumers of one group with different topics are a problem, until 
 
 test('classic consumers of one group with different filters are a problem, until they agree or one leaves', async () => {
   const pull = (member: string, tags: string[], filter?: string): unknown =>
-    broker.pull(session, { group: 'g', member, topic: 'jobs', tagHashes: tags.map(tagHash), ...(filter !== undefined && { filter }) });
+    broker.pull(session, {
+      group: 'g',
+      member,
+      topic: 'jobs',
+      tagHashes: tags.map(tagHash),
+      ...(filter !== undefined && { filter }),
+    });
   for (const member of ['billing', 'mailer'])
-    broker.ask(session, Op.groupJoin, { group: 'g', member, topics: ['jobs'], strategy: 'byClients', sessionTimeoutMs: 10_000 });
+    broker.ask(session, Op.groupJoin, {
+      group: 'g',
+      member,
+      topics: ['jobs'],
+      strategy: 'byClients',
+      sessionTimeoutMs: 10_000,
+    });
   pull('billing', ['paid', 'sent']);
   expect(await problems()).toEqual([]);
   pull('mailer', []);
@@ -401,7 +454,10 @@ test('a fair group is a problem while more jobs wait than the leader has room fo
   Object.assign(StateLimits, { maxPopWaiting: 8 });
   onTestFinished(() => void Object.assign(StateLimits, { maxPopWaiting }));
   const none = { messages: 0, perMs: 1_000, concurrency: 0 };
-  broker.ask(session, Op.groupFairLimit, { group: 'g', limit: { ...none, topic: 'jobs', part: 0, parts: 1, perKey: none } });
+  broker.ask(session, Op.groupFairLimit, {
+    group: 'g',
+    limit: { ...none, topic: 'jobs', part: 0, parts: 1, perKey: none },
+  });
   send(3);
   await pop();
   expect(await problems()).toEqual([]);

@@ -18,7 +18,8 @@ async function behind() {
   return {
     cluster,
     act: (act: string, fields: object = {}) => answerAction(sources, { act, group: 'billing', ...fields }),
-    page: async () => (await answerPage(sources, 'group', new Query(new URLSearchParams({ group: 'billing' })))) as GroupPage,
+    page: async () =>
+      (await answerPage(sources, 'group', new Query(new URLSearchParams({ group: 'billing' })))) as GroupPage,
   };
 }
 
@@ -58,7 +59,10 @@ describe("the controls on a group's page", () => {
     const causeOf = (reached: 'rate' | 'concurrency' | null, lag: number): string | null => {
       const limits = [{ topic: 'orders', messages: 100, perMs: 60_000, concurrency: 5, inProgress: 5, reached }];
       return (
-        controlsCause({ group: 'g', settings: {}, pause: null, limits, isUneven: false } satisfies GroupControls, () => lag)?.text ?? null
+        controlsCause(
+          { group: 'g', settings: {}, pause: null, limits, isUneven: false } satisfies GroupControls,
+          () => lag,
+        )?.text ?? null
       );
     };
     expect(causeOf('rate', 6)).toContain('a rate of 100/m on orders');

@@ -80,7 +80,10 @@ test.each([
 test.each([
   ['a page of another site', { ...BROWSER, origin: 'https://shop.example' }],
   ['a foreign name that leads here', { ...BROWSER, host: 'rebound.example' }],
-  ['a frame on another site', { ...BROWSER, 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'navigate', 'sec-fetch-dest': 'iframe' }],
+  [
+    'a frame on another site',
+    { ...BROWSER, 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'navigate', 'sec-fetch-dest': 'iframe' },
+  ],
 ])('%s is refused, even with the token', async (_, headers) => {
   const all = { ...TOKEN, ...headers };
   expect(code(await ask('/ui/api/topics', all))).toEqual([403, 'FORBIDDEN']);
@@ -104,7 +107,10 @@ test('actions need POST and JSON; an error has its code and reason', async () =>
 });
 
 test('a request that is too long gets an answer', async () => {
-  expect(code(await ask('/ui/api/act', TOKEN, 'POST', ' '.repeat(16 * 1024 * 1024 + 1)))).toEqual([413, 'MESSAGE_TOO_LARGE']);
+  expect(code(await ask('/ui/api/act', TOKEN, 'POST', ' '.repeat(16 * 1024 * 1024 + 1)))).toEqual([
+    413,
+    'MESSAGE_TOO_LARGE',
+  ]);
 });
 
 test('a user who was deleted must log in again; one broker group that does not know the user yet is only named', async () => {
@@ -113,10 +119,18 @@ test('a user who was deleted must log in again; one broker group that does not k
   const denied = sourcesOf({
     ...port,
     askLeader: (brokerName, ...rest) =>
-      denying.has(brokerName) ? Promise.reject(new LedgerError('AUTHENTICATION_FAILED', brokerName)) : port.askLeader(brokerName, ...rest),
+      denying.has(brokerName)
+        ? Promise.reject(new LedgerError('AUTHENTICATION_FAILED', brokerName))
+        : port.askLeader(brokerName, ...rest),
   });
   const gate = { endpoints: [], admit: () => denied, login: async () => '', logout: () => '' };
-  const topicsPage = { method: 'GET', url: '/ui/api/topics', address: '10.0.0.1', isEncrypted: false, body: async () => null };
+  const topicsPage = {
+    method: 'GET',
+    url: '/ui/api/topics',
+    address: '10.0.0.1',
+    isEncrypted: false,
+    body: async () => null,
+  };
   const service = new PageService({ html: '', css: '', script: async () => '' }, gate);
   expect((await service.answer(topicsPage)).status).toBe(200);
   denying.add('b');

@@ -127,7 +127,13 @@ test.each([
   const replicas = [{ replicaId: 1, endpoint: 'ws://a-1:7460' }];
   const router = { findBrokers: async () => [{ brokerName: 'a', replicas }], suspect: () => undefined };
   const connections = { to: () => ({ trouble: '' }) };
-  const core = { io: { clock: new FakeClock() }, router, connections, askReplica: refuse, askAny: refuse } as unknown as ClientCore;
+  const core = {
+    io: { clock: new FakeClock() },
+    router,
+    connections,
+    askReplica: refuse,
+    askAny: refuse,
+  } as unknown as ClientCore;
   const seen = await clusterOf(core, [])
     .replicas()
     .then(
@@ -170,7 +176,13 @@ describe('the likely cause of a lag', () => {
     const place = { topic: 'orders', brokerName: 'a', queueId, owner, address: null };
     return { ...place, committed: 0, end: lag, lag, oldestMs: lag === 0 ? 0 : 20_000 };
   };
-  const member = (name: string, lag: number) => ({ member: name, address: '10.0.0.7', topics: ['orders'], queues: 1, lag });
+  const member = (name: string, lag: number) => ({
+    member: name,
+    address: '10.0.0.7',
+    topics: ['orders'],
+    queues: 1,
+    lag,
+  });
   const cause = (
     lags: readonly number[],
     owners: readonly (string | null)[],
@@ -199,12 +211,32 @@ describe('the likely cause of a lag', () => {
 
   test.each([
     ['no members', cause([500, 500], [], []), 'No consumer is connected. Start one.'],
-    ['no members and no commits', cause([500, 500], [], [], { idleMs: 45_000 }), 'nothing was committed for 45 s. Start one.'],
+    [
+      'no members and no commits',
+      cause([500, 500], [], [], { idleMs: 45_000 }),
+      'nothing was committed for 45 s. Start one.',
+    ],
     ['no owner', cause([500, 500], [null, null], two), 'No member owns the queues'],
-    ['no known owner', cause([500, 500], [null, null], [member('web-1', 0)], { strategy: 'byClients', trend: 'falling' }), 'catching up'],
-    ['one queue', cause([12_150, 250], ['web-1', 'web-2'], two), 'One queue holds 97% of the lag: orders a/0. Its owner is web-1.'],
-    ['one member', cause([450, 450, 100], ['web-1', 'web-1', 'web-2'], two), 'One member holds 90% of the lag: web-1 at 10.0.0.7.'],
-    ['retries', cause([500, 500], ['web-1', 'web-2'], [member('web-1', 500)], { retries: 900 }), 'failed and are tried again'],
+    [
+      'no known owner',
+      cause([500, 500], [null, null], [member('web-1', 0)], { strategy: 'byClients', trend: 'falling' }),
+      'catching up',
+    ],
+    [
+      'one queue',
+      cause([12_150, 250], ['web-1', 'web-2'], two),
+      'One queue holds 97% of the lag: orders a/0. Its owner is web-1.',
+    ],
+    [
+      'one member',
+      cause([450, 450, 100], ['web-1', 'web-1', 'web-2'], two),
+      'One member holds 90% of the lag: web-1 at 10.0.0.7.',
+    ],
+    [
+      'retries',
+      cause([500, 500], ['web-1', 'web-2'], [member('web-1', 500)], { retries: 900 }),
+      'failed and are tried again',
+    ],
     [
       'no commits',
       cause([5, 5], ['web-1', 'web-2'], two, { idleMs: 45_000 }),
@@ -235,7 +267,11 @@ describe('the likely cause of a lag', () => {
       cause([900, 1], ['web-1', 'web-2'], two, { trend: 'falling', keys: { key: 's-1', withKey: 1, messages: 50 } }),
       'web-1. The group is catching up.',
     ],
-    ['all', cause([500, 500], ['web-1', 'web-2'], [member('web-1', 500), member('web-2', 500)]), 'All queues are behind.'],
+    [
+      'all',
+      cause([500, 500], ['web-1', 'web-2'], [member('web-1', 500), member('web-2', 500)]),
+      'All queues are behind.',
+    ],
     [
       'some',
       cause([20, 20, 0], ['web-1', 'web-2', 'web-2'], [member('web-1', 20), member('web-2', 20)], { trend: 'rising' }),
@@ -262,7 +298,8 @@ describe('the likely cause of a lag', () => {
 test('problems begin where the alerts do', () => {
   const text = readFileSync(join(import.meta.dirname, '../../../k8s/monitoring/rules.yaml'), 'utf8');
   const { groups } = parse(text) as { groups: { rules: { alert?: string; expr: string }[] }[] };
-  const expr = (alert: string): string => groups.flatMap(({ rules }) => rules).find((rule) => rule.alert === alert)?.expr ?? '';
+  const expr = (alert: string): string =>
+    groups.flatMap(({ rules }) => rules).find((rule) => rule.alert === alert)?.expr ?? '';
   const limit = (alert: string): number => Number(/> ([\d.]+)$/.exec(expr(alert))?.[1]);
   expect(expr('LedgerMQConsumerLag')).toContain(`/ 1000 > ${LIMITS.oldestMs / 1_000}`);
   expect(LIMITS).toEqual({

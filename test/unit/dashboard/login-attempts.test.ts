@@ -11,7 +11,9 @@ beforeEach(() => {
 
 test('after 10 failed logins, a user must wait at that address; other users and addresses need not', async () => {
   for (let at = 0; at < 10; at++) attempts.begin('10.0.0.1', 'ann');
-  expect(() => attempts.begin('10.0.0.1', 'ann')).toThrow('Too many logins have failed for this user from 10.0.0.1. Try again in 10 min.');
+  expect(() => attempts.begin('10.0.0.1', 'ann')).toThrow(
+    'Too many logins have failed for this user from 10.0.0.1. Try again in 10 min.',
+  );
   attempts.begin('10.0.0.1', 'bob');
   attempts.begin('10.0.0.2', 'ann');
   await clock.run(10 * 60_000);

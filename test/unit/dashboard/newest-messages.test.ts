@@ -7,7 +7,9 @@ import { LedgerError } from '../../../src/protocol/errors.ts';
 
 const MB = 1_000_000;
 
-/** A topic with one queue for each list of store times, spread over the broker groups a and b. Holes in a list are gaps. */
+/**
+ * A topic with one queue for each list of store times, spread over the broker groups a and b. Holes in a list are gaps.
+ */
 class Queues {
   readonly topic: TopicState;
   readBytes = 0;
@@ -18,19 +20,29 @@ class Queues {
 
   constructor(times: readonly (readonly number[])[], messageBytes: number) {
     const places = times.map((_, at) => ({ brokerName: at % 2 === 0 ? 'a' : 'b', queueId: at }));
-    this.#times = new Map(places.map((place, at) => [`${place.brokerName}/${place.queueId}`, times[at] as readonly number[]]));
+    this.#times = new Map(
+      places.map((place, at) => [`${place.brokerName}/${place.queueId}`, times[at] as readonly number[]]),
+    );
     this.#messageBytes = messageBytes;
-    const parts = ['a', 'b'].map((describedBy) => ({ describedBy, queues: places.filter(({ brokerName }) => brokerName === describedBy) }));
+    const parts = ['a', 'b'].map((describedBy) => ({
+      describedBy,
+      queues: places.filter(({ brokerName }) => brokerName === describedBy),
+    }));
     this.topic = { topic: 'orders', parts } as unknown as TopicState;
   }
 
   async page(cursor: string | null): Promise<{ times: number[]; next: string | null; failed: string[] }> {
     const { messages, next, failed } = await newestMessages(this.#cluster(), this.topic, null, cursor);
-    return { times: messages.map(({ storeTimeMs }) => storeTimeMs), next, failed: failed.map(({ brokerName }) => brokerName) };
+    return {
+      times: messages.map(({ storeTimeMs }) => storeTimeMs),
+      next,
+      failed: failed.map(({ brokerName }) => brokerName),
+    };
   }
 
   #cluster(): Cluster {
-    const timesOf = ({ brokerName, queueId }: MessageQueue): readonly number[] => this.#times.get(`${brokerName}/${queueId}`) ?? [];
+    const timesOf = ({ brokerName, queueId }: MessageQueue): readonly number[] =>
+      this.#times.get(`${brokerName}/${queueId}`) ?? [];
     const messages = {
       range: async (queue: MessageQueue) => ({ minOffset: 0, maxOffset: timesOf(queue).length, timeOffset: 0 }),
       pull: async (queue: MessageQueue, offset: number, { maxMessages }: { maxMessages: number }) => {

@@ -20,7 +20,8 @@ beforeEach(async () => {
   workers = new Map(NAMES.map((name) => [name, cluster.groups.broker(name).session()]));
 });
 
-const page = async (): Promise<GroupPage> => (await answerPage(sourcesOf(cluster.port()), 'group', query({ group: 'g' }))) as GroupPage;
+const page = async (): Promise<GroupPage> =>
+  (await answerPage(sourcesOf(cluster.port()), 'group', query({ group: 'g' }))) as GroupPage;
 const send = (count: number, at = 'a', topic = 'jobs'): void => cluster.groups.store(at, topic, 0, count);
 
 /** Lets time pass at both broker groups, which note their history at each step. */
@@ -99,7 +100,10 @@ describe('workers', () => {
   test('that keep up have no cause and no backlog, also if each job takes a minute', async () => {
     await work(300, 60, 4);
     await pass(50);
-    expect(await page()).toMatchObject({ cause: null, pace: { handlingMs: 60_000, waitMs: 0, goneInMs: 0, overMs: 240_000 } });
+    expect(await page()).toMatchObject({
+      cause: null,
+      pace: { handlingMs: 60_000, waitMs: 0, goneInMs: 0, overMs: 240_000 },
+    });
     await pass(131);
     expect((await page()).cause).toContain('the work on it hangs');
   });
@@ -118,7 +122,11 @@ describe('workers', () => {
   test('add up over broker groups, and have no pace while one of these is away', async () => {
     await work(60, 5, 7, { at: NAMES });
     const { pace } = await page();
-    expect([pace?.arrivedPerS.toFixed(1), pace?.finishedPerS.toFixed(1), pace?.handlingMs]).toEqual(['2.8', '1.6', 5_000]);
+    expect([pace?.arrivedPerS.toFixed(1), pace?.finishedPerS.toFixed(1), pace?.handlingMs]).toEqual([
+      '2.8',
+      '1.6',
+      5_000,
+    ]);
     cluster.groups.away.add('b');
     expect(await page()).toMatchObject({ pace: null, rates: null });
   });
@@ -148,7 +156,10 @@ describe('workers', () => {
     (await pop(1)).ack();
     await pass(15);
     for (let job = 0; job < 2; job++) (await pop(1)).ack();
-    expect(await page()).toMatchObject({ recentRetries: 3, cause: expect.stringMatching(/^Jobs were retried 3 times/) });
+    expect(await page()).toMatchObject({
+      recentRetries: 3,
+      cause: expect.stringMatching(/^Jobs were retried 3 times/),
+    });
     await pass(630);
     expect(await page()).toMatchObject({ recentRetries: 0, cause: null });
   });
@@ -166,7 +177,13 @@ describe('workers', () => {
     (await pop(200)).change({ begun: false, invisibleMs: 3_600_000 });
     await pass(400);
     await pop(1);
-    expect(await page()).toMatchObject({ lag: 200, oldestMs: 0, pop: { postponed: 200 }, pace: { backlog: 0 }, cause: null });
+    expect(await page()).toMatchObject({
+      lag: 200,
+      oldestMs: 0,
+      pop: { postponed: 200 },
+      pace: { backlog: 0 },
+      cause: null,
+    });
   });
 
   test('that have left a topic are told how to forget it', async () => {
@@ -179,7 +196,8 @@ describe('workers', () => {
 
 describe('the health of a job queue', () => {
   const trouble = async (): Promise<string | null> => (await page()).queue?.trouble?.kind ?? null;
-  const problems = async (): Promise<string[]> => (await overviewPage(sourcesOf(cluster.port()))).problems.map(({ title }) => title);
+  const problems = async (): Promise<string[]> =>
+    (await overviewPage(sourcesOf(cluster.port()))).problems.map(({ title }) => title);
 
   test('trouble is a problem after five minutes, and ends when the workers catch up', async () => {
     await work(280, 5, 7);
@@ -252,7 +270,12 @@ describe('a stream', () => {
   async function consume(seconds: number, arrivingPerS: number, committedPerS: number): Promise<void> {
     const [broker, session] = [cluster.groups.broker('a'), workers.get('a') as FakeSession];
     const member = { group: 'g', member: 'm' };
-    const { queues } = broker.ask(session, Op.groupJoin, { ...member, topics: ['jobs'], strategy: 'sticky', sessionTimeoutMs: 120_000 });
+    const { queues } = broker.ask(session, Op.groupJoin, {
+      ...member,
+      topics: ['jobs'],
+      strategy: 'sticky',
+      sessionTimeoutMs: 120_000,
+    });
     for (let second = 1; second <= seconds; second++) {
       send(arrivingPerS);
       const offsets = [{ topic: 'jobs', queueId: 0, offset: second * committedPerS }];
@@ -267,7 +290,9 @@ describe('a stream', () => {
     expect(pace).toMatchObject({ arrivedPerS: 2, finishedPerS: 1, handlingMs: null, backlog: 60, goneInMs: null });
     expect(pace?.waitMs).toBeGreaterThan(30_000);
     expect(times?.series.map(({ label }) => label)).toEqual(['wait']);
-    expect(cause).toBe('Messages arrive faster than they are finished (2/s against 1/s). Add members, or raise their concurrency.');
+    expect(cause).toBe(
+      'Messages arrive faster than they are finished (2/s against 1/s). Add members, or raise their concurrency.',
+    );
   });
 
   test('with many young messages has no backlog', async () => {

@@ -50,7 +50,9 @@ describe('while a broker group is down', () => {
   test('it is the first problem, once, with the replicas that are missing', async () => {
     cluster.views = cluster.views.map((view) => (view.brokerName === 'b' ? { ...view, status: null } : view));
     const { problems, brokerGroups } = await page<OverviewPage>('overview');
-    expect(problems).toMatchObject([{ kind: 'noLeader', object: 'b', remedy: expect.stringContaining('0 of 3 replicas answer') }]);
+    expect(problems).toMatchObject([
+      { kind: 'noLeader', object: 'b', remedy: expect.stringContaining('0 of 3 replicas answer') },
+    ]);
     expect(brokerGroups).toMatchObject([
       { brokerName: 'a', leader: 1, votersUp: 3 },
       { brokerName: 'b', leader: null, votersUp: 0 },
@@ -101,7 +103,8 @@ test('a group that commits nothing is noticed, although messages arrive', async 
 });
 
 test('a group that had nothing to do is not idle when a message arrives', async () => {
-  for (const brokerName of ['a', 'b']) for (const queueId of [0, 1]) await cluster.commit('billing', 'orders', brokerName, queueId, 40);
+  for (const brokerName of ['a', 'b'])
+    for (const queueId of [0, 1]) await cluster.commit('billing', 'orders', brokerName, queueId, 40);
   expect((await page<GroupPage>('group', { group: 'billing' })).lag).toBe(0);
   cluster.clock.advance(28_800_000);
   cluster.groups.store('a', 'orders', 0, 5);
@@ -192,7 +195,10 @@ test('with many groups, the overview answers before their backlogs are read, and
   };
   sources = sourcesOf({ ...port, askLeader });
   const first = await page<OverviewPage>('overview');
-  expect([first.isFilling, first.checked[2]]).toEqual([true, '0 of 300 consumer groups not behind for more than 5 min']);
+  expect([first.isFilling, first.checked[2]]).toEqual([
+    true,
+    '0 of 300 consumer groups not behind for more than 5 min',
+  ]);
   gate.resolve();
   await sources.backlogs.complete([...(await sources.lists.groups.get()).value.groups.values()]);
   const later = await page<OverviewPage>('overview');
@@ -251,7 +257,9 @@ test.each([
 
 test('a topic that was created twice is a problem that names the hidden part', async () => {
   for (const [brokerName, id] of Object.entries({ a: 7, b: 3 }))
-    await cluster.port().askLeader(brokerName, Op.topicPut, planCreate('mails', [], DEFAULT_TOPIC, [brokerName], id), 1_000);
+    await cluster
+      .port()
+      .askLeader(brokerName, Op.topicPut, planCreate('mails', [], DEFAULT_TOPIC, [brokerName], id), 1_000);
   const { problems } = await page<OverviewPage>('overview');
   expect(problems.filter(({ kind }) => kind === 'topicConflict')).toMatchObject([
     { object: 'mails', remedy: expect.stringMatching(/in broker group a\. .*`ledgermq topic merge mails`/) },
@@ -275,7 +283,9 @@ describe('replicas in one place', () => {
       return replica('a', at + 1, { voters, ...(machine ? { machine } : {}), ...(zone ? { zone } : {}) });
     });
     const { problems } = await page<OverviewPage>('overview');
-    return problems.filter(({ kind }) => kind.startsWith('shared')).map(({ remedy }) => remedy.slice(0, remedy.indexOf(':')));
+    return problems
+      .filter(({ kind }) => kind.startsWith('shared'))
+      .map(({ remedy }) => remedy.slice(0, remedy.indexOf(':')));
   }
 
   test.each([

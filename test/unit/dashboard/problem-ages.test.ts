@@ -2,7 +2,14 @@ import { expect, test } from 'vitest';
 import type { Finding } from '../../../src/dashboard/diagnosis/finding.ts';
 import { ProblemAges } from '../../../src/dashboard/diagnosis/problems.ts';
 
-const PROBLEM: Finding = { kind: 'diskHigh', severity: 'warning', title: 'Disk nearly full', object: 'a-1', link: null, remedy: '' };
+const PROBLEM: Finding = {
+  kind: 'diskHigh',
+  severity: 'warning',
+  title: 'Disk nearly full',
+  object: 'a-1',
+  link: null,
+  remedy: '',
+};
 
 test('an age that only the dashboard knows is a lower bound, and leaves out the time in which no page was open', () => {
   const ages = new ProblemAges();
@@ -13,5 +20,7 @@ test('an age that only the dashboard knows is a lower bound, and leaves out the 
 });
 
 test('a moment that the brokers know is a lower bound, too', () => {
-  expect(new ProblemAges().dated([{ ...PROBLEM, seenAtMs: 1_000 }], 601_000)).toEqual([{ ...PROBLEM, forMs: 600_000, mayBeOlder: true }]);
+  expect(new ProblemAges().dated([{ ...PROBLEM, seenAtMs: 1_000 }], 601_000)).toEqual([
+    { ...PROBLEM, forMs: 600_000, mayBeOlder: true },
+  ]);
 });

@@ -24,11 +24,15 @@ test.each([
 
 test('only a trusted proxy can say that the browser has TLS', () => {
   const headers = { 'x-forwarded-proto': 'https' };
-  expect(['10.0.0.1:1', '192.0.2.1:1'].map((peer) => proxies.browserOf(from(peer), headers).isEncrypted)).toEqual([true, false]);
+  expect(['10.0.0.1:1', '192.0.2.1:1'].map((peer) => proxies.browserOf(from(peer), headers).isEncrypted)).toEqual([
+    true,
+    false,
+  ]);
 });
 
 test('the setting takes addresses and networks as text or as a list, and names a wrong entry', () => {
   const read = (trustedProxies: unknown): string => resolveConfig({ file: { trustedProxies } }).trustedProxies;
   expect([read(' 10.0.0.0/8, ::1 '), read(['10.0.0.0/8', '::1'])]).toEqual(['10.0.0.0/8,::1', '10.0.0.0/8,::1']);
-  for (const wrong of ['nginx', '10.0.0.1:443', '10.0.0.0/33', '*']) expect(() => read(`::1,${wrong}`)).toThrow(`${wrong} is neither`);
+  for (const wrong of ['nginx', '10.0.0.1:443', '10.0.0.0/33', '*'])
+    expect(() => read(`::1,${wrong}`)).toThrow(`${wrong} is neither`);
 });

@@ -26,7 +26,10 @@ function plot(answers: Readonly<Record<string, HistoryResponse | null>>, now: nu
 
 test('adds up the broker groups step by step, although one has begun the next step', async () => {
   const found = await plot({ a: noted(101, 1, 2, 3, 4), b: noted(100, 10, 20, 30), c: { step: 101, values: [] } });
-  expect(found).toEqual({ timesMs: [98, 99, 100].map((step) => (step + 0.5) * 15_000), series: [{ label: 'lag', values: [11, 22, 33] }] });
+  expect(found).toEqual({
+    timesMs: [98, 99, 100].map((step) => (step + 0.5) * 15_000),
+    series: [{ label: 'lag', values: [11, 22, 33] }],
+  });
 });
 
 test('an unknown value of one broker group is a gap, and the present value comes last', async () => {

@@ -41,7 +41,8 @@ describe('the guide', () => {
 
   test('each page begins with a whole program in JavaScript', () => {
     const broken = pages.filter((page) => {
-      // These have no code, several files that test/integration/examples runs, and decorators that test/external/package compiles.
+      // These have no code, several files that test/integration/examples runs, and decorators that
+      // test/external/package compiles.
       if (['concepts.md', 'application.md', 'integrations.md'].includes(page)) return false;
       const program = /^```ts\n([\s\S]*?)^```/m.exec(read(GUIDE, page))?.[1] ?? '';
       if (!/from '(ledgermq|rocketmq-client-nodejs)';$/m.test(program)) return true;
@@ -71,7 +72,9 @@ describe('the guide', () => {
     const rows = table('coming-from-rocketmq.md', 'mqadmin');
     expect(rows.length).toBeGreaterThan(10);
     const commands = rows.flatMap(([, ours]) => quoted(ours as string)).filter((text) => /^[a-z]/.test(text));
-    expect(commands.filter((command) => !known.some((one) => command === one || command.startsWith(`${one} `)))).toEqual([]);
+    expect(
+      commands.filter((command) => !known.some((one) => command === one || command.startsWith(`${one} `))),
+    ).toEqual([]);
   });
 
   test('coming from RocketMQ: every setting is one of ours', () => {

@@ -5,7 +5,8 @@ import { expect, test } from 'vitest';
 const ROOT = join(import.meta.dirname, '../../..');
 const FOLDERS = '{bench,docs,examples,k8s,src,test}';
 
-const find = (...patterns: string[]): string[] => globSync(patterns, { cwd: ROOT, exclude: (path) => basename(path) === 'node_modules' });
+const find = (...patterns: string[]): string[] =>
+  globSync(patterns, { cwd: ROOT, exclude: (path) => basename(path) === 'node_modules' });
 const read = (file: string): string => readFileSync(join(ROOT, file), 'utf8');
 const prose = (file: string): string => read(file).replace(/^ *```.*?^ *```/gms, '');
 
@@ -58,5 +59,6 @@ test('the links in the notes, errors and values of released charts still lead to
   const isMissing = (anchor: string): boolean => !exists(page, anchor) && !read(page).includes(`<a id="${anchor}">`);
   expect(['security', 'backup', 'a-standby', 'change-the-two-sites', 'volumes'].filter(isMissing)).toEqual([]);
   // The notes of 0.2.0 name these pages.
-  for (const name of ['backup', 'security']) expect(read(`docs/operations/kubernetes-${name}.md`)).toContain(`kubernetes.md#${name}`);
+  for (const name of ['backup', 'security'])
+    expect(read(`docs/operations/kubernetes-${name}.md`)).toContain(`kubernetes.md#${name}`);
 });

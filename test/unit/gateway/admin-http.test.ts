@@ -1,7 +1,12 @@
 import { get as getHttps } from 'node:https';
 import { connect, type Socket } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import { type AdminHttpSources, type AdminStatus, type HealthVerdict, startAdminHttp } from '../../../src/gateway/admin-http.ts';
+import {
+  type AdminHttpSources,
+  type AdminStatus,
+  type HealthVerdict,
+  startAdminHttp,
+} from '../../../src/gateway/admin-http.ts';
 import type { Listener } from '../../../src/io/net.ts';
 import { NodeClock } from '../../../src/io/node/clock.ts';
 import { authority } from '../../tools/support/certificates.ts';
@@ -53,7 +58,10 @@ describe('admin HTTP', () => {
   });
   afterEach(() => admin.close());
 
-  const get = async (path: string, init?: RequestInit): Promise<{ status: number; type: string | null; text: string }> => {
+  const get = async (
+    path: string,
+    init?: RequestInit,
+  ): Promise<{ status: number; type: string | null; text: string }> => {
     const response = await fetch(`http://127.0.0.1:${admin.port}${path}`, init);
     return { status: response.status, type: response.headers.get('content-type'), text: await response.text() };
   };
@@ -61,12 +69,17 @@ describe('admin HTTP', () => {
   test('healthy paths answer 200 ok; verbose lists the named checks', async () => {
     expect(await get('/livez')).toMatchObject({ status: 200, text: 'ok\n' });
     expect(await get('/startupz')).toMatchObject({ status: 200, text: 'ok\n' });
-    expect(await get('/readyz?verbose')).toMatchObject({ status: 200, text: '[+]disk ok\n[+]leader ok\nreadyz check passed\n' });
+    expect(await get('/readyz?verbose')).toMatchObject({
+      status: 200,
+      text: '[+]disk ok\n[+]leader ok\nreadyz check passed\n',
+    });
   });
 
   test('a page of another site is refused', async () => {
     expect(await get('/api/status', { headers: { origin: 'http://shop.example' } })).toMatchObject({ status: 403 });
-    expect(await get('/metrics', { headers: { 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'no-cors' } })).toMatchObject({
+    expect(
+      await get('/metrics', { headers: { 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'no-cors' } }),
+    ).toMatchObject({
       status: 403,
     });
   });
@@ -75,14 +88,23 @@ describe('admin HTTP', () => {
     const ca = authority();
     for (const mode of ['optional', 'required'] as const) {
       await admin.close();
-      admin = await startAdminHttp('127.0.0.1', 0, sources, 64, new NotedPortTls(mode, ca.issue({ names: ['localhost'] })));
+      admin = await startAdminHttp(
+        '127.0.0.1',
+        0,
+        sources,
+        64,
+        new NotedPortTls(mode, ca.issue({ names: ['localhost'] })),
+      );
       const encrypted = new Promise((resolve, reject) => {
         getHttps(`https://localhost:${admin.port}/livez`, { ca: ca.cert, agent: false }, (response) => {
           resolve(response.resume().statusCode);
         }).on('error', reject);
       });
       expect(await encrypted).toBe(200);
-      const plain = mode === 'optional' ? { status: 200, text: 'ok\n' } : { status: 426, text: expect.stringContaining('requires TLS') };
+      const plain =
+        mode === 'optional'
+          ? { status: 200, text: 'ok\n' }
+          : { status: 426, text: expect.stringContaining('requires TLS') };
       expect(await get('/livez')).toMatchObject(plain);
     }
   });
@@ -134,7 +156,11 @@ describe('admin HTTP', () => {
   });
 
   test('status is JSON; other paths are 404, other methods 405; HEAD has no body', async () => {
-    expect(await get('/api/status')).toEqual({ status: 200, type: 'application/json', text: `${JSON.stringify(STATUS)}\n` });
+    expect(await get('/api/status')).toEqual({
+      status: 200,
+      type: 'application/json',
+      text: `${JSON.stringify(STATUS)}\n`,
+    });
     expect((await get('/')).status).toBe(404);
     expect((await get('/livez', { method: 'POST', body: 'x' })).status).toBe(405);
     expect(await get('/livez', { method: 'HEAD' })).toMatchObject({ status: 200, text: '' });

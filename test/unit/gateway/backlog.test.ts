@@ -15,15 +15,37 @@ import { FakeClock, type FakeConnection, FakeNet } from './fake-world.ts';
 const range = (count: number, from = 0): number[] => Array.from({ length: count }, (_, i) => from + i);
 const REQUESTS_PER_TURN = 8;
 const TOPICS = range(3).map((i) => `t${i}`);
-const PULL = { topic: 'T', queueId: 0, offset: 0, maxBytes: 1, maxMessages: 1, group: '', member: '', epoch: 0, tagHashes: [] };
+const PULL = {
+  topic: 'T',
+  queueId: 0,
+  offset: 0,
+  maxBytes: 1,
+  maxMessages: 1,
+  group: '',
+  member: '',
+  epoch: 0,
+  tagHashes: [],
+};
 
 const hello = (clientId: string): Uint8Array =>
   encodeRequest(Op.hello, 0, 0, { minVersion: 1, maxVersion: 1, clientId, namespace: '', zone: '', agent: '' });
 const join = (id: number): Uint8Array =>
-  encodeRequest(Op.groupJoin, id, 0, { group: 'g', member: 'm', topics: TOPICS, strategy: 'sticky', sessionTimeoutMs: 0 });
+  encodeRequest(Op.groupJoin, id, 0, {
+    group: 'g',
+    member: 'm',
+    topics: TOPICS,
+    strategy: 'sticky',
+    sessionTimeoutMs: 0,
+  });
 const ping = (id: number): Uint8Array => encodeRequest(Op.ping, id, 0, {});
 const send = (id: number, sizeBytes: number, oneWay = false): Uint8Array =>
-  encodeRequest(Op.send, id, 0, { oneWay, replication: 0, parts: [{ topic: 't', queueId: 0, sizeBytes }] }, new Uint8Array(sizeBytes));
+  encodeRequest(
+    Op.send,
+    id,
+    0,
+    { oneWay, replication: 0, parts: [{ topic: 't', queueId: 0, sizeBytes }] },
+    new Uint8Array(sizeBytes),
+  );
 
 /** Records the requests and the closes, and answers nothing. */
 class Recorder implements RequestHandler {
@@ -50,7 +72,15 @@ class Recorder implements RequestHandler {
 async function world(limits: Partial<GatewayLimits> = {}, handler?: RequestHandler, rowsPerTurn = REQUESTS_PER_TURN) {
   const [clock, net, broker] = [new FakeClock(), new FakeNet(), new Recorder()];
   const scheduler = countingScheduler(clock, rowsPerTurn);
-  const gateway = await NativeGateway.listen({ clock, scheduler, net, handler: handler ?? broker, host: '', port: 0, limits });
+  const gateway = await NativeGateway.listen({
+    clock,
+    scheduler,
+    net,
+    handler: handler ?? broker,
+    host: '',
+    port: 0,
+    limits,
+  });
   const client = (name: string, frames: Uint8Array[] = []): FakeConnection => {
     const connection = net.connect();
     for (const frame of [hello(name), ...frames]) connection.receive(frame);

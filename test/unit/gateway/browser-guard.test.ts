@@ -17,10 +17,19 @@ test.each([
   ['a browser by a private name', { ...BROWSER, host: 'Broker-1:7462' }],
   ['a browser by a name of the cluster', { ...BROWSER, host: 'a-0.ledgermq.prod.svc:7462' }],
   ['a browser by the name that the settings have', { ...BROWSER, host: 'MQ.shop.example:7462' }],
-  ['the page of this port', { ...BROWSER, host: 'localhost:7462', origin: 'http://localhost:7462', 'sec-fetch-site': 'same-origin' }],
+  [
+    'the page of this port',
+    { ...BROWSER, host: 'localhost:7462', origin: 'http://localhost:7462', 'sec-fetch-site': 'same-origin' },
+  ],
   [
     'a link on another page',
-    { ...BROWSER, host: '10.0.0.7:7462', 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'navigate', 'sec-fetch-dest': 'document' },
+    {
+      ...BROWSER,
+      host: '10.0.0.7:7462',
+      'sec-fetch-site': 'cross-site',
+      'sec-fetch-mode': 'navigate',
+      'sec-fetch-dest': 'document',
+    },
   ],
 ])('%s is answered', (_, headers) => {
   expect(guard.refusal(headers)).toBeNull();
@@ -29,13 +38,25 @@ test.each([
 test.each([
   ['a script of another site', { ...BROWSER, host: 'localhost:7462', origin: 'https://shop.example' }],
   ['a script without an origin of its own', { ...BROWSER, host: 'localhost:7462', origin: 'null' }],
-  ['a picture on another site', { ...BROWSER, host: 'localhost:7462', 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'no-cors' }],
+  [
+    'a picture on another site',
+    { ...BROWSER, host: 'localhost:7462', 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'no-cors' },
+  ],
   [
     'a frame on another site',
-    { ...BROWSER, host: 'localhost:7462', 'sec-fetch-site': 'cross-site', 'sec-fetch-mode': 'navigate', 'sec-fetch-dest': 'iframe' },
+    {
+      ...BROWSER,
+      host: 'localhost:7462',
+      'sec-fetch-site': 'cross-site',
+      'sec-fetch-mode': 'navigate',
+      'sec-fetch-dest': 'iframe',
+    },
   ],
   ['a foreign name that leads here', { ...BROWSER, host: 'rebound.example:7462' }],
-  ['a foreign name, by a page that sets the user agent', { host: 'rebound.example:7462', 'user-agent': 'x', 'accept-language': 'en' }],
+  [
+    'a foreign name, by a page that sets the user agent',
+    { host: 'rebound.example:7462', 'user-agent': 'x', 'accept-language': 'en' },
+  ],
   ['the same, also with another language', { host: 'rebound.example:7462', 'user-agent': 'x', 'accept-language': '' }],
   ['a browser without a name', BROWSER],
 ])('%s is refused', (_, headers) => {

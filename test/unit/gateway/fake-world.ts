@@ -40,7 +40,10 @@ export class FakeClock implements Clock {
   }
 }
 
-/** The broker's end of a connection. Frames from the broker are kept in `sent`; take() empties the queue as a reading client does. */
+/**
+ * The broker's end of a connection. Frames from the broker are kept in `sent`; take() empties the queue as a reading
+ * client does.
+ */
 export class FakeConnection implements FrameConnection {
   readonly remoteAddress = '192.0.2.1:5';
   readonly sent: Uint8Array[] = [];
@@ -91,7 +94,12 @@ export class FakeNet implements Net {
   #accept: ((connection: FrameConnection) => FrameHandlers) | null = null;
   listening = false;
 
-  async listenFrames(_host: string, _port: number, _max: number, accept: (connection: FrameConnection) => FrameHandlers) {
+  async listenFrames(
+    _host: string,
+    _port: number,
+    _max: number,
+    accept: (connection: FrameConnection) => FrameHandlers,
+  ) {
     this.#accept = accept;
     this.listening = true;
     return {

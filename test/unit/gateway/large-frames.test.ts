@@ -43,7 +43,11 @@ test('a member that comes back on a congested connection gets its assignment onc
   for (let i = 0; i < 2; i++) member.ask(Op.groupHeartbeat, { group: 'g', member: 'm', epoch: 0 });
   finish();
   const [, first, second, ...pushes] = member.read();
-  expect([first, second, pushes.map(shapeOf)]).toEqual([{ assignment: null }, { assignment: null }, [[epoch(), QUEUES, 0]]]);
+  expect([first, second, pushes.map(shapeOf)]).toEqual([
+    { assignment: null },
+    { assignment: null },
+    [[epoch(), QUEUES, 0]],
+  ]);
 });
 
 test('a pull waits for an unfinished frame, and is answered after it', async () => {
@@ -202,7 +206,13 @@ test('a stopping gateway closes a connection when its unfinished frames are sent
 test('a request whose answer cannot be built is refused', async () => {
   const { leader, client } = await world();
   const { ask, read } = client();
-  leader.ask(leader.session(), Op.topicCreate, { topic: 'U', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+  leader.ask(leader.session(), Op.topicCreate, {
+    topic: 'U',
+    queues: 1,
+    perm: 6,
+    messageType: 'normal',
+    replication: 2,
+  });
   leader.join(leader.session(), 'g', 'm', ['U']);
   vi.spyOn(leader.machine.topics, 'queue').mockImplementation(() => {
     throw new Error('defect');
@@ -217,7 +227,10 @@ test('a client that is turned away gets its unfinished frames before the reason'
   ask(Op.topicList, { topics: [] });
   connection.receive(Uint8Array.of(9));
   finish();
-  expect([read(), connection.closing]).toMatchObject([[{ topics: [{ topic: 'T' }] }, { error: ERRORS.BAD_REQUEST.number }], true]);
+  expect([read(), connection.closing]).toMatchObject([
+    [{ topics: [{ topic: 'T' }] }, { error: ERRORS.BAD_REQUEST.number }],
+    true,
+  ]);
 });
 
 test('all sessions together have a bounded number of unfinished frames', async () => {

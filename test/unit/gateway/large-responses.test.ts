@@ -43,7 +43,9 @@ async function crowded() {
   return { ...made, member, relieve };
 }
 
-/** A world in which each lag of the large group `g` reads one queue's index. Calling an item of `reads` ends that read. */
+/**
+ * A world in which each lag of the large group `g` reads one queue's index. Calling an item of `reads` ends that read.
+ */
 async function withSlowLag() {
   const made = await world();
   const { leader, clock } = made;
@@ -126,7 +128,13 @@ test('connections rotate with large lags, and that of a closed connection is not
 
 test('without capacity, lists and large answers wait, and small answers of the same connection pass them', async () => {
   const { leader, client, relieve } = await crowded();
-  leader.ask(leader.session(), Op.topicCreate, { topic: 'U', queues: 8, perm: 6, messageType: 'normal', replication: 2 });
+  leader.ask(leader.session(), Op.topicCreate, {
+    topic: 'U',
+    queues: 8,
+    perm: 6,
+    messageType: 'normal',
+    replication: 2,
+  });
   const { ask, read, session } = client();
   ask(Op.groupJoin, { ...JOIN, group: 'large' });
   ask(Op.route, { topics: times(1_000, (i) => `t${i}`) });
@@ -135,7 +143,12 @@ test('without capacity, lists and large answers wait, and small answers of the s
   ask(Op.route, { topics: ['U'] });
   expect([read(), session.congested]).toMatchObject([[{ group: 'small' }, { topics: [{ topic: 'U' }] }], false]);
   await relieve();
-  expect(read()).toMatchObject([{ group: 'large' }, { topics: [] }, { groups: { length: 3 } }, { groups: { length: 3 } }]);
+  expect(read()).toMatchObject([
+    { group: 'large' },
+    { topics: [] },
+    { groups: { length: 3 } },
+    { groups: { length: 3 } },
+  ]);
 });
 
 test('without capacity, a heartbeat is answered, and the member later gets its newest assignment once', async () => {
@@ -204,7 +217,8 @@ test('waiting answers begin when the current one has ended, the sessions rotate,
   const [a, b, late, gone, muted] = times(5, () => client()) as [Client, Client, Client, Client, Client];
   const free = occupy(client().session);
   const begun: string[] = [];
-  for (const [name, { session }] of Object.entries({ a1: a, a2: a, gone, b, muted })) session.whenCapacity(() => begun.push(name));
+  for (const [name, { session }] of Object.entries({ a1: a, a2: a, gone, b, muted }))
+    session.whenCapacity(() => begun.push(name));
   gone.connection.destroy();
   muted.session.mute();
   clock.endTurn();

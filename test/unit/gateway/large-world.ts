@@ -20,7 +20,15 @@ export async function world(limits: Partial<GatewayLimits> = {}) {
   const net = new FakeNet();
   const opened = vi.spyOn(leader.broker, 'opened');
   const scheduler = countingScheduler(clock, ROWS_PER_TURN);
-  const gateway = await NativeGateway.listen({ clock, scheduler, net, handler: leader.broker, host: '', port: 0, limits });
+  const gateway = await NativeGateway.listen({
+    clock,
+    scheduler,
+    net,
+    handler: leader.broker,
+    host: '',
+    port: 0,
+    limits,
+  });
   const settle = (): void => {
     leader.replica.settle();
     leader.clock.runDeferred();

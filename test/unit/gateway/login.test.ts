@@ -23,7 +23,16 @@ const HELLO = { minVersion: 1, maxVersion: 1, clientId: 'c', namespace: '', zone
 const SALT = 'AAECAwQFBgcICQoLDA0ODw==';
 const SIGNING_KEY = new SigningKey('secret of the brokers');
 const keys = await scramKeys('secret', SALT, 4_096);
-const NONE = { version: 1, type: 'normal', enabled: true, salt: '', iterations: 0, passwords: [], dnsNames: [], permissions: [] } as const;
+const NONE = {
+  version: 1,
+  type: 'normal',
+  enabled: true,
+  salt: '',
+  iterations: 0,
+  passwords: [],
+  dnsNames: [],
+  permissions: [],
+} as const;
 const user = (name: string, more: Partial<UserRecord> = {}): UserRecord => ({
   ...NONE,
   ...{ name, salt: SALT, iterations: 4_096, passwords: [verifierOf(keys)], deleted: false },
@@ -42,7 +51,11 @@ class World {
 
   admin: UserRecord | null = null;
 
-  async start(users: UserTable = this.users, mode: AccessMode = 'open', limits: Partial<GatewayLimits> = {}): Promise<this> {
+  async start(
+    users: UserTable = this.users,
+    mode: AccessMode = 'open',
+    limits: Partial<GatewayLimits> = {},
+  ): Promise<this> {
     const accounts = new Accounts(users, () => this.admin, Buffer.from('decoys'), SIGNING_KEY);
     await NativeGateway.listen({
       clock: this.clock,
@@ -73,7 +86,9 @@ function read(connection: FakeConnection, op: RequestOp): BrokerFrame[] {
 
 /** Sends the first two messages of a login. @returns the broker's first message */
 async function logIn(connection: FakeConnection, name: string, password: string): Promise<string> {
-  const scram = new ScramClient(name, 'fyko+d2lbbFgONRv9qkxdawL', (salt, iterations) => scramKeys(password, salt, iterations));
+  const scram = new ScramClient(name, 'fyko+d2lbbFgONRv9qkxdawL', (salt, iterations) =>
+    scramKeys(password, salt, iterations),
+  );
   connection.receive(encodeRequest(Op.hello, 1, 0, { ...HELLO, auth: { mechanism: SCRAM, data: scram.first } }));
   const [answer] = read(connection, Op.hello);
   const { auth } = (answer as unknown as { body: { auth: { data: string } } }).body;
@@ -171,7 +186,8 @@ test('until a broker that has just started knows the newest users, it admits onl
 test('an unknown user has the same salt at each login and at each broker, as other users do', async () => {
   const salts: (string | undefined)[] = [];
   for (const world of [await new World().start(), await new World().start()])
-    for (const name of ['stranger', 'stranger', 'other']) salts.push((await logIn(world.net.connect(), name, 'x')).split(',')[1]);
+    for (const name of ['stranger', 'stranger', 'other'])
+      salts.push((await logIn(world.net.connect(), name, 'x')).split(',')[1]);
   expect(new Set(salts).size).toBe(2);
   expect(salts.slice(3)).toEqual(salts.slice(0, 3));
 });
@@ -181,11 +197,16 @@ test('a client that does not complete its login is cut off', async () => {
   const connection = world.net.connect();
   world.clock.advance(3_000);
   connection.receive(
-    encodeRequest(Op.hello, 1, 0, { ...HELLO, auth: { mechanism: SCRAM, data: 'n,,n=billing,r=fyko+d2lbbFgONRv9qkxdawL' } }),
+    encodeRequest(Op.hello, 1, 0, {
+      ...HELLO,
+      auth: { mechanism: SCRAM, data: 'n,,n=billing,r=fyko+d2lbbFgONRv9qkxdawL' },
+    }),
   );
   read(connection, Op.hello);
   world.clock.advance(2_000);
-  expect(read(connection, Op.authenticate)).toMatchObject([{ push: { body: { error: ERRORS.DEADLINE_EXCEEDED.number } } }]);
+  expect(read(connection, Op.authenticate)).toMatchObject([
+    { push: { body: { error: ERRORS.DEADLINE_EXCEEDED.number } } },
+  ]);
   expect(connection.closing).toBe(true);
 });
 
@@ -193,7 +214,10 @@ test('no request is served before the login is complete', async () => {
   const world = await new World().start();
   const connection = world.net.connect();
   connection.receive(
-    encodeRequest(Op.hello, 1, 0, { ...HELLO, auth: { mechanism: SCRAM, data: 'n,,n=billing,r=fyko+d2lbbFgONRv9qkxdawL' } }),
+    encodeRequest(Op.hello, 1, 0, {
+      ...HELLO,
+      auth: { mechanism: SCRAM, data: 'n,,n=billing,r=fyko+d2lbbFgONRv9qkxdawL' },
+    }),
   );
   read(connection, Op.hello);
   connection.receive(encodeRequest(Op.ping, 2, 0, {}));
@@ -203,19 +227,26 @@ test('no request is served before the login is complete', async () => {
 
 test.each<[string, string[] | null, string | null]>([
   ['with a certificate for one of its names', ['billing.example'], null],
-  ['with a certificate for another name', ['other.example'], 'the client has no valid certificate for a DNS name of the user'],
+  [
+    'with a certificate for another name',
+    ['other.example'],
+    'the client has no valid certificate for a DNS name of the user',
+  ],
   ['without encryption', null, 'the connection is not encrypted'],
 ])('a login by certificate, %s', async (_, names, reason) => {
   const world = await new World().start({ get: (name) => user(name, { dnsNames: ['billing.example'] }) });
   const connection = world.net.connect();
-  const tls: TlsPeer | undefined = names === null ? undefined : { holds: (wanted) => wanted.some((name) => names.includes(name)) };
+  const tls: TlsPeer | undefined =
+    names === null ? undefined : { holds: (wanted) => wanted.some((name) => names.includes(name)) };
   Object.assign(connection, { tls });
   connection.receive(encodeRequest(Op.hello, 1, 0, { ...HELLO, auth: { mechanism: EXTERNAL, data: 'billing' } }));
   world.clock.advance(1_000);
   expect(world.sessions.map(({ identity }) => identity?.user)).toEqual(reason === null ? ['billing'] : []);
   expect(world.events).toMatchObject([reason === null ? ['login', {}] : ['login failed', { reason }]]);
   expect(read(connection, Op.hello)).toMatchObject(
-    reason === null ? [{ body: { auth: { data: '' } } }] : [{ error: ERRORS.AUTHENTICATION_FAILED.number }, { kind: 'push' }],
+    reason === null
+      ? [{ body: { auth: { data: '' } } }]
+      : [{ error: ERRORS.AUTHENTICATION_FAILED.number }, { kind: 'push' }],
   );
 });
 
@@ -234,12 +265,17 @@ test('a broker that logs in for a client proves it, and then the address of the 
     const login = new Login({ user: 'billing', password: 'secret' }, new NodeRandom(), undefined, origin);
     return login.greet(HELLO, ask as never).catch((refusal: unknown) => refusal);
   };
-  expect(await logInFrom(new SigningKey('of other brokers'))).toMatchObject({ push: { body: { error: ERRORS.BAD_REQUEST.number } } });
+  expect(await logInFrom(new SigningKey('of other brokers'))).toMatchObject({
+    push: { body: { error: ERRORS.BAD_REQUEST.number } },
+  });
   expect(world.sessions).toEqual([]);
   expect(await logInFrom(SIGNING_KEY)).toMatchObject(GREETING);
   expect(world.sessions.map((session) => session.address)).toEqual([address]);
   expect(world.events).toEqual([
-    ['login failed', { user: '', address: expect.not.stringContaining('198.51'), reason: expect.stringContaining('signingKeyFile') }],
+    [
+      'login failed',
+      { user: '', address: expect.not.stringContaining('198.51'), reason: expect.stringContaining('signingKeyFile') },
+    ],
     ['login', { user: 'billing', address, mechanism: SCRAM }],
   ]);
 });

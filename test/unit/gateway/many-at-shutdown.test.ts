@@ -26,7 +26,13 @@ const PULL = {
 };
 
 const send = (oneWay: boolean): Uint8Array =>
-  encodeRequest(Op.send, 2, 0, { oneWay, replication: 0, parts: [{ topic: 't', queueId: 0, sizeBytes: 1 }] }, new Uint8Array(1));
+  encodeRequest(
+    Op.send,
+    2,
+    0,
+    { oneWay, replication: 0, parts: [{ topic: 't', queueId: 0, sizeBytes: 1 }] },
+    new Uint8Array(1),
+  );
 const kinds = ({ sent }: FakeConnection): string[] => sent.map((frame) => decodeBrokerFrame(frame, () => Op.ping).kind);
 
 async function gatewayWith(count: number) {
@@ -42,7 +48,14 @@ async function gatewayWith(count: number) {
     drained: nothing,
     closed: nothing,
   };
-  const gateway = await NativeGateway.listen({ clock, scheduler: countingScheduler(clock, 64), net, handler, host: '', port: 0 });
+  const gateway = await NativeGateway.listen({
+    clock,
+    scheduler: countingScheduler(clock, 64),
+    net,
+    handler,
+    host: '',
+    port: 0,
+  });
   const clients = Array.from({ length: count }, () => net.connect());
   for (const client of clients) {
     client.receive(encodeRequest(Op.hello, 1, 0, HELLO));
@@ -54,7 +67,16 @@ async function gatewayWith(count: number) {
       await promisesRun();
     }
   };
-  return { clock, net, gateway, asked, clients, first: clients[0] as FakeConnection, last: clients.at(-1) as FakeConnection, turns };
+  return {
+    clock,
+    net,
+    gateway,
+    asked,
+    clients,
+    first: clients[0] as FakeConnection,
+    last: clients.at(-1) as FakeConnection,
+    turns,
+  };
 }
 
 test('drain() notifies all clients before it closes any, a part of them in each turn', async () => {

@@ -13,7 +13,14 @@ import { forEachSendAck } from '../../../src/protocol/send-acks.ts';
 import { countingScheduler } from '../../tools/support/counting-scheduler.ts';
 import { FakeClock, type FakeConnection, FakeNet } from './fake-world.ts';
 
-const HELLO: RequestBody<'hello'> = { minVersion: 1, maxVersion: 3, clientId: 'c', namespace: '', zone: '', agent: 'test' };
+const HELLO: RequestBody<'hello'> = {
+  minVersion: 1,
+  maxVersion: 3,
+  clientId: 'c',
+  namespace: '',
+  zone: '',
+  agent: 'test',
+};
 const BROKER: BrokerHello = { clusterId: 'x', brokerName: 'a', replicaId: 1, maxBatchBytes: 1_000 };
 
 /** Records the requests; the test sends the responses. */
@@ -92,7 +99,12 @@ describe('native gateway: hello', () => {
     const { client, broker, gateway } = await world({ sendWindowBytes: 777, maxFrameBytes: 888 });
     const connection = client();
     expect(read(connection, Op.hello)).toEqual([
-      { kind: 'response', requestId: 1, body: { ...BROKER, version: 1, maxFrameBytes: 888, sendWindowBytes: 777 }, raw: new Uint8Array(0) },
+      {
+        kind: 'response',
+        requestId: 1,
+        body: { ...BROKER, version: 1, maxFrameBytes: 888, sendWindowBytes: 777 },
+        raw: new Uint8Array(0),
+      },
     ]);
     expect(broker.last).toMatchObject({ clientId: 'c', address: '192.0.2.1:5', congested: false, closed: false });
     expect(gateway.counts()).toEqual({ connections: 1, pendingRequests: 0 });
@@ -119,7 +131,10 @@ describe('native gateway: hello', () => {
     const { client, broker, clock, refused } = await world({ helloTimeoutMs: 100 });
     broker.refusal = 'NO_PERMISSION';
     const denied = client();
-    expect(read(denied)).toMatchObject([{ kind: 'error', error: ERRORS.NO_PERMISSION.number }, goAway('NO_PERMISSION')]);
+    expect(read(denied)).toMatchObject([
+      { kind: 'error', error: ERRORS.NO_PERMISSION.number },
+      goAway('NO_PERMISSION'),
+    ]);
     expect(denied.closing).toBe(true);
     const silent = client(null);
     clock.advance(99);
@@ -299,11 +314,23 @@ describe('native gateway: flow control', () => {
     const { client, broker } = await world({ maxConnectionRequests: 2 });
     const connection = client();
     read(connection);
-    const body = { topic: 't', queueId: 0, offset: 0, maxBytes: 1, maxMessages: 1, group: '', member: '', epoch: 0, tagHashes: [] };
+    const body = {
+      topic: 't',
+      queueId: 0,
+      offset: 0,
+      maxBytes: 1,
+      maxMessages: 1,
+      group: '',
+      member: '',
+      epoch: 0,
+      tagHashes: [],
+    };
     const pull = (id: number): void => connection.receive(encodeRequest(Op.pull, id, 0, { ...body, waitMs: 500 }));
     for (const id of [2, 3, 4, 5, 6]) pull(id);
     for (const id of [7, 8, 9]) connection.receive(encodeRequest(Op.ping, id, 0, {}));
-    expect(read(connection)).toMatchObject([6, 9].map((requestId) => ({ kind: 'error', requestId, error: ERRORS.TOO_MANY.number })));
+    expect(read(connection)).toMatchObject(
+      [6, 9].map((requestId) => ({ kind: 'error', requestId, error: ERRORS.TOO_MANY.number })),
+    );
     for (const id of [2, 4, 5]) broker.last.refuse(id, 'NOT_LEADER', 'a cause');
     for (const id of [10, 11]) pull(id);
     const waits = broker.requests.map((request) => (request.op === Op.pull ? request.body.waitMs : 'ping'));
@@ -439,7 +466,17 @@ describe('native gateway: end', () => {
     const { client, broker, gateway } = await world();
     const connection = client();
     read(connection);
-    const pull = { topic: 't', queueId: 0, offset: 0, maxBytes: 1, maxMessages: 1, waitMs: 60_000, group: '', member: '', epoch: 0 };
+    const pull = {
+      topic: 't',
+      queueId: 0,
+      offset: 0,
+      maxBytes: 1,
+      maxMessages: 1,
+      waitMs: 60_000,
+      group: '',
+      member: '',
+      epoch: 0,
+    };
     connection.receive(encodeRequest(Op.pull, 2, 0, { ...pull, tagHashes: [] }));
     const draining = gateway.drain(5_000);
     expect(read(connection).at(-1)).toMatchObject({ kind: 'error', requestId: 2, error: ERRORS.NOT_READY.number });
@@ -485,7 +522,8 @@ test('over real sockets: hello, a send, its acknowledgement, close', async () =>
     onFrame: (connection, bytes) => {
       const frame = decodeBrokerFrame(bytes, () => Op.hello);
       if (frame.kind === 'response') connection.send(send(2, 300_000));
-      else if (frame.kind === 'sendAcks') forEachSendAck(frame.raw, (_, results) => acked.resolve(results[0]?.baseOffset ?? -1));
+      else if (frame.kind === 'sendAcks')
+        forEachSendAck(frame.raw, (_, results) => acked.resolve(results[0]?.baseOffset ?? -1));
     },
     onClose: () => closed.resolve(),
   });

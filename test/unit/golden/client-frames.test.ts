@@ -1,5 +1,12 @@
 import { describe, expect, test } from 'vitest';
-import { decodeBrokerFrame, decodeRequest, encodePush, encodeRefusal, encodeRequest, encodeResponse } from '../../../src/protocol/frame.ts';
+import {
+  decodeBrokerFrame,
+  decodeRequest,
+  encodePush,
+  encodeRefusal,
+  encodeRequest,
+  encodeResponse,
+} from '../../../src/protocol/frame.ts';
 import { isSend, Op, PushKind, type RequestOp } from '../../../src/protocol/operations.ts';
 import { forEachSendAck, SendAckWriter } from '../../../src/protocol/send-acks.ts';
 import { PUSHES, REQUESTS, RESPONSES } from '../protocol/samples.ts';
@@ -17,7 +24,13 @@ const OPS: ReadonlyMap<number, readonly number[]> = new Map([
   [2, [38, 44, 45, 47]],
   [5, [46, 60, 61, 65, 66, 67, 70, 71, 72, 80, 81, 82, 90, 91, 95, 96, 97, 98, 99, 100]],
   [7, [6, 48, 68, 69, 83, 84, 120, 125, 126]],
-  [8, [7, 19, 39, 49, 85, 86, 180, 181, 182, 183, 184, 185, 190, 191, 192, 193, 194, 195, 196, 200, 201, 210, 211, 220, 235, 236, 237]],
+  [
+    8,
+    [
+      7, 19, 39, 49, 85, 86, 180, 181, 182, 183, 184, 185, 190, 191, 192, 193, 194, 195, 196, 200, 201, 210, 211, 220,
+      235, 236, 237,
+    ],
+  ],
   [9, [130, 131, 132, 133, 134, 135, 163, 164, 165, 170, 171]],
   [10, [101, 102, 172, 173, 175, 176, 177, 178, 186, 187, 202, 203, 204, 205, 206]],
   [11, [55, 179, 188, 225, 226, 250, 251, 252, 253]],
@@ -94,28 +107,38 @@ describe('golden files', () => {
 
   test('pushes that feature level 5 has besides are written and read as ever', () => {
     const kinds = pushesOf((kind) => kind === PushKind.transactionCheck);
-    const made = kinds.map(([name, kind]): [string, Uint8Array] => [name, encodePush(kind, PUSHES[kind] as never).slice()]);
+    const made = kinds.map(([name, kind]): [string, Uint8Array] => [
+      name,
+      encodePush(kind, PUSHES[kind] as never).slice(),
+    ]);
     const pinned = golden('broker-frames-5', new Map(made));
     const read = kinds.map(([name]) => decodeBrokerFrame(pinned.get(name) as Uint8Array, () => Op.send));
     expect(read).toEqual(kinds.map(([, kind]) => ({ kind: 'push', push: { kind, body: PUSHES[kind] } })));
   });
 
-  test.each([...LATER_FIELDS])('fields that older operations have got by feature level %i are written and read as ever', (level, said) => {
-    const requests = Object.entries(said.requests).map(([op, body]) => ({ op: Number(op) as RequestOp, body }));
-    const responses = Object.entries(said.responses).map(([op, body]) => ({ op: Number(op) as RequestOp, body }));
-    const made = new Map<string, Uint8Array>([
-      ...requests.map(({ op, body }): [string, Uint8Array] => [
-        `request ${op}`,
-        encodeRequest(op, REQUEST_ID, 0, body as never, requestRaw(op)).slice(),
-      ]),
-      ...responses.map(({ op, body }): [string, Uint8Array] => [
-        `response ${op}`,
-        encodeResponse(op as never, REQUEST_ID, body as never, responseRaw(op)).slice(),
-      ]),
-    ]);
-    const frames = PINNED_LEVELS.includes(level) ? golden(`later-fields-${level}`, made) : made;
-    for (const { op, body } of requests) expect(decodeRequest(frames.get(`request ${op}`) as Uint8Array)).toMatchObject({ op, body });
-    for (const { op, body } of responses)
-      expect(decodeBrokerFrame(frames.get(`response ${op}`) as Uint8Array, () => op)).toMatchObject({ kind: 'response', body });
-  });
+  test.each([...LATER_FIELDS])(
+    'fields that older operations have got by feature level %i are written and read as ever',
+    (level, said) => {
+      const requests = Object.entries(said.requests).map(([op, body]) => ({ op: Number(op) as RequestOp, body }));
+      const responses = Object.entries(said.responses).map(([op, body]) => ({ op: Number(op) as RequestOp, body }));
+      const made = new Map<string, Uint8Array>([
+        ...requests.map(({ op, body }): [string, Uint8Array] => [
+          `request ${op}`,
+          encodeRequest(op, REQUEST_ID, 0, body as never, requestRaw(op)).slice(),
+        ]),
+        ...responses.map(({ op, body }): [string, Uint8Array] => [
+          `response ${op}`,
+          encodeResponse(op as never, REQUEST_ID, body as never, responseRaw(op)).slice(),
+        ]),
+      ]);
+      const frames = PINNED_LEVELS.includes(level) ? golden(`later-fields-${level}`, made) : made;
+      for (const { op, body } of requests)
+        expect(decodeRequest(frames.get(`request ${op}`) as Uint8Array)).toMatchObject({ op, body });
+      for (const { op, body } of responses)
+        expect(decodeBrokerFrame(frames.get(`response ${op}`) as Uint8Array, () => op)).toMatchObject({
+          kind: 'response',
+          body,
+        });
+    },
+  );
 });

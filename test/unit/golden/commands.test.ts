@@ -94,7 +94,16 @@ const LEVEL_5: readonly Command[] = [
     deleted: false,
   },
   { type: 'delayLevelsSet', delaysMs: [1_000, 5_000] },
-  { type: 'delayLevelDue', level: 2, from: 3, to: 9, position: 2 ** 40, dueMs: TIME_MS, cancelled: [2 ** 39], released: [2 ** 30, 6] },
+  {
+    type: 'delayLevelDue',
+    level: 2,
+    from: 3,
+    to: 9,
+    position: 2 ** 40,
+    dueMs: TIME_MS,
+    cancelled: [2 ** 39],
+    released: [2 ** 30, 6],
+  },
   {
     type: 'timersDue',
     fromDueMs: TIME_MS,
@@ -119,7 +128,16 @@ const LEVEL_5: readonly Command[] = [
   { type: 'popAck', receipts: [['audit', 1, 2, 77, 5]] },
   { type: 'popChange', receipt: ['audit', 1, 2, 77, 6], invisibleMs: 0 },
   { type: 'popBury', group: 'audit', topicId: 1, queueId: 2, checkpoint: 77 },
-  { type: 'quotaSet', kind: 'client', name: 'a-*', each: true, bytesPerSecond: 2 ** 30, messagesPerSecond: -1, connections: 2, topics: -1 },
+  {
+    type: 'quotaSet',
+    kind: 'client',
+    name: 'a-*',
+    each: true,
+    bytesPerSecond: 2 ** 30,
+    messagesPerSecond: -1,
+    connections: 2,
+    topics: -1,
+  },
   { type: 'quotaRemove', kind: 'namespace', name: 'shop' },
   { type: 'cutCarried', position: 2 ** 30, expired: 2 ** 31, asOf: 77 },
   { type: 'carry', batches: [2 ** 29, 2 ** 32, TIME_MS] },
@@ -138,7 +156,15 @@ const LEVEL_6: readonly Command[] = [
 ];
 const SENT_BACK = { group: 'billing', member: 'c@1', topicId: 1, queueId: 2, epoch: 9 } as const;
 const ACK = { type: 'popAck', receipts: [['audit', 1, 2, 77, 5]] } as const;
-const ONCE = { type: 'once', client: 2 ** 52, number: 9, open: 7, redo: false, note: [1, 2 ** 40], command: ACK } as const;
+const ONCE = {
+  type: 'once',
+  client: 2 ** 52,
+  number: 9,
+  open: 7,
+  redo: false,
+  note: [1, 2 ** 40],
+  command: ACK,
+} as const;
 const LEVEL_7: readonly Command[] = [
   {
     type: 'transactionOutcomes',
@@ -154,7 +180,15 @@ const LEVEL_7: readonly Command[] = [
   { type: 'together', referenceCounts: [0, 2], commands: [ONCE, ACK] },
   { type: 'groupSilence', group: 'billing', member: 'c@1', joinIndex: 77 },
   { type: 'sendBackFor', ...SENT_BACK, messages: [[5, -1, 0]], reason: 'Error: no such account' },
-  { type: 'popBuryFor', group: 'audit', topicId: 1, queueId: 2, checkpoint: 77, member: 'c@1', reason: 'Error: no such account' },
+  {
+    type: 'popBuryFor',
+    group: 'audit',
+    topicId: 1,
+    queueId: 2,
+    checkpoint: 77,
+    member: 'c@1',
+    reason: 'Error: no such account',
+  },
   { type: 'sendBackSeries', ...SENT_BACK, messages: [[5, 3, 0]] },
   { type: 'featureLevelRaise', level: 7 },
 ];
@@ -185,7 +219,16 @@ const LEVEL_8: readonly Command[] = [
   { type: 'groupSettingsSet', group: 'audit', maxAttempts: 5, retryDelaysMs: [1_000], order: 'key' },
   { type: 'groupPause', group: 'audit', forMs: 60_000, isBackOff: true },
   { type: 'groupResume', group: 'audit', ifDue: true },
-  { type: 'groupLimit', group: 'audit', topic: 'orders', messages: 100, perMs: 60_000, concurrency: 5, part: 1, parts: 2 },
+  {
+    type: 'groupLimit',
+    group: 'audit',
+    topic: 'orders',
+    messages: 100,
+    perMs: 60_000,
+    concurrency: 5,
+    part: 1,
+    parts: 2,
+  },
   { type: 'groupRateCharge', group: 'audit', topic: 'orders', messages: 3 },
   { type: 'scheduleSet', ...SCHEDULE, nextDueMs: TIME_MS },
   { type: 'schedulePause', ...NAMED },
@@ -226,13 +269,43 @@ const LEVEL_9: readonly Command[] = [
   { type: 'dedupRelease', keys: [[1, [1, 2, 3, 2 ** 31], '01'.repeat(16)]] },
   { type: 'featureLevelRaise', level: 9 },
 ];
-const TIMER = { position: 2 ** 40, messageIndex: 3, level: 0, dueMs: TIME_MS, topicId: 1, timerPosition: 2 ** 41 } as const;
+const TIMER = {
+  position: 2 ** 40,
+  messageIndex: 3,
+  level: 0,
+  dueMs: TIME_MS,
+  topicId: 1,
+  timerPosition: 2 ** 41,
+} as const;
 const LEVEL_10: readonly Command[] = [
-  { type: 'popTakeMany', group: 'audit', topicId: 1, invisibleMs: 60_000, takes: [[2, 5, 32]], picks: [[3, 9, [0, 3], [7]]] },
+  {
+    type: 'popTakeMany',
+    group: 'audit',
+    topicId: 1,
+    invisibleMs: 60_000,
+    takes: [[2, 5, 32]],
+    picks: [[3, 9, [0, 3], [7]]],
+  },
   { type: 'popAckRanges', group: 'audit', topicId: 1, ranges: [[2, 77, 5, 32]] },
   { type: 'popBackOff', ...POPPED, checkpoint: 77, from: 5, to: 9, invisibleMs: 1000 },
-  { type: 'popRescueSome', ...POPPED, checkpoint: 77, from: 5, distances: [0, 3], invisibleMs: 60_000, attempts: 4, deaths: 3, phase: 1 },
-  { type: 'popFail', receipt: ['audit', 1, 2, 77, 6], invisibleMs: 500, member: 'c@1', reason: 'Error: no such account' },
+  {
+    type: 'popRescueSome',
+    ...POPPED,
+    checkpoint: 77,
+    from: 5,
+    distances: [0, 3],
+    invisibleMs: 60_000,
+    attempts: 4,
+    deaths: 3,
+    phase: 1,
+  },
+  {
+    type: 'popFail',
+    receipt: ['audit', 1, 2, 77, 6],
+    invisibleMs: 500,
+    member: 'c@1',
+    reason: 'Error: no such account',
+  },
   { type: 'delayRun', ...TIMER },
   { type: 'backlogExpire', ...POPPED, from: 5, to: 9 },
   { type: 'timersMove', units: [2 ** 29, 2 ** 28, TIME_MS] },
@@ -255,7 +328,13 @@ const LEVEL_11: readonly Command[] = [
   { type: 'reinstated', generation: 2 },
   { type: 'promoted', generation: 3, isSuspended: true },
   { type: 'troublesNote', rows: [[1, 'audit', 'paused', TIME_MS + 7, TIME_MS]] },
-  { type: 'popNotes', group: 'audit', topicId: 1, kind: 'progress', notes: [[2, 77, 5, 'AB'.repeat(16), '{"page":7}']] },
+  {
+    type: 'popNotes',
+    group: 'audit',
+    topicId: 1,
+    kind: 'progress',
+    notes: [[2, 77, 5, 'AB'.repeat(16), '{"page":7}']],
+  },
   { type: 'queueMark', group: 'audit', topicId: 1 },
   { type: 'popRevoke', ...POPPED, offset: 5 },
   { type: 'featureLevelRaise', level: 11 },
@@ -274,7 +353,15 @@ const LEVEL_12: readonly Command[] = [
     offsets: [5, 9],
     wantedFrom: 3,
   },
-  { type: 'trimAbandoning', position: 2 ** 30, expired: 2 ** 31, asOf: 77, cause: 'disk', isForced: true, wanted: [65_538, 5] },
+  {
+    type: 'trimAbandoning',
+    position: 2 ** 30,
+    expired: 2 ** 31,
+    asOf: 77,
+    cause: 'disk',
+    isForced: true,
+    wanted: [65_538, 5],
+  },
   { type: 'groupIsolationEnd', ...SENT_BACK, offset: 5 },
   { type: 'takenBack', generation: 2, keepsOffsets: true },
   { type: 'offsetsKept', term: 65_537 },
@@ -324,7 +411,10 @@ const SAMPLES: ReadonlyMap<number, readonly Command[]> = new Map([
 describe('golden files', () => {
   test.each(PINNED_LEVELS)('commands of feature level %i are written and read as ever', (level) => {
     const samples = SAMPLES.get(level) as readonly Command[];
-    const pinned = golden(`commands-${level}`, new Map(samples.map((command) => [command.type, encodeCommand(command)])));
+    const pinned = golden(
+      `commands-${level}`,
+      new Map(samples.map((command) => [command.type, encodeCommand(command)])),
+    );
     expect([...pinned.values()].map((body) => decodeCommand(body))).toEqual(samples);
     const before = PINNED_LEVELS.findLast((one) => one < level) ?? 0;
     expect(samples.filter((command) => levelOf(command) > level || levelOf(command) <= before)).toEqual([]);
@@ -332,12 +422,16 @@ describe('golden files', () => {
 
   test('a released level gets no further command', async () => {
     const files = globSync(join(import.meta.dirname, '../../../src/broker/**/commands.ts'));
-    const modules: Record<string, Record<string, { level: number }>>[] = await Promise.all(files.map((file) => import(file)));
+    const modules: Record<string, Record<string, { level: number }>>[] = await Promise.all(
+      files.map((file) => import(file)),
+    );
     const tables = modules.flatMap((module) => Object.entries(module)).filter(([name]) => name.endsWith('_COMMANDS'));
     const definitions = tables.flatMap(([, table]) => Object.entries(table));
     const released = definitions.filter(([, { level }]) => level <= Math.max(...PINNED_LEVELS)).map(([type]) => type);
 
     // The two commands that wrap others belong to no feature.
-    expect(new Set([...released, 'once', 'together'])).toEqual(new Set([...SAMPLES.values()].flat().map(({ type }) => type)));
+    expect(new Set([...released, 'once', 'together'])).toEqual(
+      new Set([...SAMPLES.values()].flat().map(({ type }) => type)),
+    );
   });
 });

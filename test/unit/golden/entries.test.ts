@@ -59,6 +59,9 @@ describe('golden files', () => {
       largeResults: listHash(LARGE_RESULTS_TOPIC, 2 ** 40),
       refusedResults: listHash('refused', 2 ** 40),
     };
-    golden('index-hashes-12', new Map(Object.entries(hashes).map(([name, hash]) => [name, new TextEncoder().encode(hash.toString(16))])));
+    golden(
+      'index-hashes-12',
+      new Map(Object.entries(hashes).map(([name, hash]) => [name, new TextEncoder().encode(hash.toString(16))])),
+    );
   });
 });

@@ -8,7 +8,11 @@ import { UnitBatch } from '../../../src/log/indexes/consume-queue-types.ts';
 import { ConsumeQueues } from '../../../src/log/indexes/consume-queues.ts';
 import { IndexFiles } from '../../../src/log/indexes/index-files.ts';
 import { createMeta, loadMeta, type MetaIdentity, replaceMeta } from '../../../src/log/metadata/meta.ts';
-import { decodeSnapshotHeader, encodeSnapshotHeader, SNAPSHOT_HEADER_BYTES } from '../../../src/log/metadata/snapshot-format.ts';
+import {
+  decodeSnapshotHeader,
+  encodeSnapshotHeader,
+  SNAPSHOT_HEADER_BYTES,
+} from '../../../src/log/metadata/snapshot-format.ts';
 import { RING_BYTES, Ring, readRing } from '../../../src/log/recovery/ring.ts';
 import { checkSegmentHeader, encodeSegmentHeader } from '../../../src/log/segments/segment.ts';
 import { tempDisk } from '../../tools/support/temp-disk.ts';
@@ -31,7 +35,14 @@ describe('golden files', () => {
   });
 
   test('the header of a saved state is written and read as ever', () => {
-    const place = { index: 77, term: 3, position: 2 ** 40, logTimeMs: TIME_MS, previousChecksum: 0xdead_beef, stateDigest: 2 ** 50 + 1 };
+    const place = {
+      index: 77,
+      term: 3,
+      position: 2 ** 40,
+      logTimeMs: TIME_MS,
+      previousChecksum: 0xdead_beef,
+      stateDigest: 2 ** 50 + 1,
+    };
     const meta = { ...place, sizeBytes: 12_345, stateChecksum: 0x0102_0304 };
     const pinned = golden('snapshot-header-1', only(encodeSnapshotHeader(meta))).get('bytes') as Uint8Array;
     expect(pinned).toHaveLength(SNAPSHOT_HEADER_BYTES);
@@ -52,7 +63,10 @@ describe('golden files', () => {
         ['formed', file()],
       ]),
     );
-    expect(await loadMeta(disk, directory, identity)).toEqual({ ...meta, formedWith: { 1: 'one', 2: 'two', 3: 'three' } });
+    expect(await loadMeta(disk, directory, identity)).toEqual({
+      ...meta,
+      formedWith: { 1: 'one', 2: 'two', 3: 'three' },
+    });
   });
 
   test('meta.json with the other voters, and while former contents are moved away, is written and read as ever', async () => {
@@ -60,7 +74,11 @@ describe('golden files', () => {
     const identity: MetaIdentity = { clusterId: 'x', brokerName: 'a', replicaId: 2 };
     const file = (): Uint8Array => new Uint8Array(readFileSync(join(directory, 'meta.json')));
     const others = [{ replicaId: 1, host: 'a-1', port: 7460 }];
-    const meta = await replaceMeta(disk, directory, { ...(await createMeta(disk, directory, identity, 'two')), others, othersAsOf: 77 });
+    const meta = await replaceMeta(disk, directory, {
+      ...(await createMeta(disk, directory, identity, 'two')),
+      others,
+      othersAsOf: 77,
+    });
     const known = file();
     await replaceMeta(disk, directory, { ...meta, setAside: 'one' });
     golden(
@@ -86,7 +104,16 @@ describe('golden files', () => {
     const row = { position: 2 ** 40, sizeBytes: 900, messageIndex: 3, count: 1, topicId: 7, queueId: 2, attempts: 4 };
     const rows = [
       { ...row, originTopicId: 1, originQueueId: 5, originOffset: 2 ** 41, tagBloom: 0x8000_0001 },
-      { ...row, messageIndex: WHOLE_BATCH, count: 32, attempts: 0, originTopicId: 0, originQueueId: 0, originOffset: 0, tagBloom: 0 },
+      {
+        ...row,
+        messageIndex: WHOLE_BATCH,
+        count: 32,
+        attempts: 0,
+        originTopicId: 0,
+        originQueueId: 0,
+        originOffset: 0,
+        tagBloom: 0,
+      },
     ];
     const pinned = golden('delivery-5', only(encodeDelivery(Uint8Array.of(1, 2, 3), rows))).get('bytes') as Uint8Array;
     const read = new DeliveryEntry(pinned, 4096);
@@ -95,9 +122,20 @@ describe('golden files', () => {
 
   test('the reason of a dead letter is written and read as ever', () => {
     const why = { member: 'c@1', reason: 'Error: no such account' };
-    const row = { position: 2 ** 40, sizeBytes: 900, messageIndex: 3, count: 1, topicId: 7, queueId: 2, attempts: 4, tagBloom: 0 };
+    const row = {
+      position: 2 ** 40,
+      sizeBytes: 900,
+      messageIndex: 3,
+      count: 1,
+      topicId: 7,
+      queueId: 2,
+      attempts: 4,
+      tagBloom: 0,
+    };
     const letter = { ...row, originTopicId: 1, originQueueId: 5, originOffset: 2 ** 41, why };
-    const pinned = golden('delivery-11', only(encodeDelivery(Uint8Array.of(1, 2, 3), [letter, letter]))).get('bytes') as Uint8Array;
+    const pinned = golden('delivery-11', only(encodeDelivery(Uint8Array.of(1, 2, 3), [letter, letter]))).get(
+      'bytes',
+    ) as Uint8Array;
     const sizeBytes = 35;
     const places = new DeliveryEntry(pinned, 4096).references.map(({ storedReason }) => storedReason);
     expect(places).toEqual([128, 64].map((distance) => ({ distance, sizeBytes })));
@@ -121,27 +159,44 @@ describe('golden files', () => {
   test('a ConsumeQueue file is written and read as ever', async () => {
     const { disk, directory } = tempDisk();
     const open = (): Promise<ConsumeQueues> =>
-      ConsumeQueues.open({ disk, directory, unitsPerFile: 64, hotUnits: 4, maxOpenFiles: 3, onDamage: () => expect.fail('damaged') });
+      ConsumeQueues.open({
+        disk,
+        directory,
+        unitsPerFile: 64,
+        hotUnits: 4,
+        maxOpenFiles: 3,
+        onDamage: () => expect.fail('damaged'),
+      });
     const queues = await open();
-    for (let i = 0; i < 6; i++) queues.queue('orders', 7, 3).append(i * 5, 4096 + i * 1000, TIME_MS + i, 900, 5, 0x8000_0001 + i);
+    for (let i = 0; i < 6; i++)
+      queues.queue('orders', 7, 3).append(i * 5, 4096 + i * 1000, TIME_MS + i, 900, 5, 0x8000_0001 + i);
     await queues.flush(2 ** 40);
-    golden('consume-queue-1', only(new Uint8Array(readFileSync(join(directory, 'orders', '3', '00000000000000000000')))));
+    golden(
+      'consume-queue-1',
+      only(new Uint8Array(readFileSync(join(directory, 'orders', '3', '00000000000000000000')))),
+    );
     const units = new UnitBatch(10);
     expect(await (await open()).queue('orders', 7, 3).readUnits(0, 10, units)).toBe(6);
-    expect([units.baseOffset[5], units.position[5], units.logTimeMs[5], units.sizeBytes[5], units.count[5], units.tagBloom[5]]).toEqual([
-      25,
-      9096,
-      TIME_MS + 5,
-      900,
-      5,
-      0x8000_0006,
-    ]);
+    expect([
+      units.baseOffset[5],
+      units.position[5],
+      units.logTimeMs[5],
+      units.sizeBytes[5],
+      units.count[5],
+      units.tagBloom[5],
+    ]).toEqual([25, 9096, TIME_MS + 5, 900, 5, 0x8000_0006]);
   });
 
   test('an IndexFile is written and read as ever', async () => {
     const { disk, directory } = tempDisk();
     const open = (): Promise<IndexFiles> =>
-      IndexFiles.open({ disk, directory, sizes: { slots: 4, capacity: 6 }, maxOpenFiles: 2, onDamage: () => expect.fail('damaged') });
+      IndexFiles.open({
+        disk,
+        directory,
+        sizes: { slots: 4, capacity: 6 },
+        maxOpenFiles: 2,
+        onDamage: () => expect.fail('damaged'),
+      });
     const index = await open();
     for (let i = 0; i < 6; i++) index.put(0x9000_0000 + (i % 3), 4096 + i * 1000, TIME_MS + i);
     await index.flush(2 ** 40);

@@ -38,13 +38,23 @@ function fakePorts() {
   return { ports: ports as never, sent, deferred };
 }
 
-const named = (names: readonly string[], sent: readonly Uint8Array[]) => new Map(names.map((name, at) => [name, sent[at] as Uint8Array]));
+const named = (names: readonly string[], sent: readonly Uint8Array[]) =>
+  new Map(names.map((name, at) => [name, sent[at] as Uint8Array]));
 const bodyOf = (datagram: Uint8Array): ByteReader => new ByteReader(datagram.subarray(1));
 
 describe('golden files', () => {
   test("a group's record with its feature level is written and read as ever", () => {
     const voters = [{ replicaId: 1, host: 'b-1', port: 7460 }];
-    const record = { brokerName: 'b', term: 3, configVersion: 2, logIndex: 77, leader: 1, voters, learners: [], featureLevel: 12 };
+    const record = {
+      brokerName: 'b',
+      term: 3,
+      configVersion: 2,
+      logIndex: 77,
+      leader: 1,
+      voters,
+      learners: [],
+      featureLevel: 12,
+    };
     const pinned = golden('gossip-group-12', new Map([['bytes', encodeGroup(record)]]));
     expect(decodeGroup(pinned.get('bytes') as Uint8Array)).toEqual(record);
   });

@@ -10,7 +10,11 @@ const popCounts = { inProgress: 1, delivered: 5, acknowledged: 3, expired: 0 };
 const requests: Partial<Requests> = {
   [Op.hello]: {
     ...REQUESTS[Op.hello],
-    auth: { mechanism: 'SCRAM-SHA-256', data: 'n,,n=u,r=n', origin: { address: '10.0.0.7', proof: 'cA==', scope: 's' } },
+    auth: {
+      mechanism: 'SCRAM-SHA-256',
+      data: 'n,,n=u,r=n',
+      origin: { address: '10.0.0.7', proof: 'cA==', scope: 's' },
+    },
   },
   [Op.send]: {
     ...REQUESTS[Op.send],
@@ -45,7 +49,12 @@ const responses: Partial<Responses> = {
   [Op.authenticate]: { ...RESPONSES[Op.authenticate], scope: 's' },
   [Op.queueRange]: { ...RESPONSES[Op.queueRange], deleted: 2, shift: 2 ** 47, offset: 7 },
   [Op.topicList]: {
-    topics: RESPONSES[Op.topicList].topics.map((topic) => ({ ...topic, queues: [range], shifts: [2 ** 47], movedAway: 'move' })),
+    topics: RESPONSES[Op.topicList].topics.map((topic) => ({
+      ...topic,
+      queues: [range],
+      shifts: [2 ** 47],
+      movedAway: 'move',
+    })),
     seals: true,
     elsewhere: ['u'],
   },
@@ -53,11 +62,18 @@ const responses: Partial<Responses> = {
   [Op.groupDescribe]: {
     ...RESPONSES[Op.groupDescribe],
     pop: {
-      consumers: [{ consumer: 'c', address: '10.0.0.7', kind: 'handler', isHttp: true, topics: ['t'], idleMs: 7, ...popCounts }],
+      consumers: [
+        { consumer: 'c', address: '10.0.0.7', kind: 'handler', isHttp: true, topics: ['t'], idleMs: 7, ...popCounts },
+      ],
       topics: [],
       messages: [],
       deadLetters: 0,
-      blocked: { keys: 1, messages: 2, fullQueues: 0, longest: [{ ...place, attempts: 1, behind: 2, isDependent: true }] },
+      blocked: {
+        keys: 1,
+        messages: 2,
+        fullQueues: 0,
+        longest: [{ ...place, attempts: 1, behind: 2, isDependent: true }],
+      },
     },
     waits: [
       { topic: 't', kind: 'seal', brokerNames: ['a'], queueIds: [3] },
@@ -72,8 +88,18 @@ const responses: Partial<Responses> = {
     transactions: RESPONSES[Op.diagnose].transactions.map((open) => ({ ...open, oldestMs: 70 })),
     stranded: [{ topic: 't', to: 'b', jobs: 3, forMs: 9 }],
     deaths: [{ group: 'g', forMs: 8 }],
-    backlog: { policies: [], old: [{ group: 'g', topic: 't', messages: 3, ageMs: 9, pinsDisk: true, stopsWorkers: true }], drops: [] },
-    results: { ...retention, isDefault: true, count: 5, keptBytes: 700, lost: { ...retention, total: 2, logTimeMs: 9, cause: 'space' } },
+    backlog: {
+      policies: [],
+      old: [{ group: 'g', topic: 't', messages: 3, ageMs: 9, pinsDisk: true, stopsWorkers: true }],
+      drops: [],
+    },
+    results: {
+      ...retention,
+      isDefault: true,
+      count: 5,
+      keptBytes: 700,
+      lost: { ...retention, total: 2, logTimeMs: 9, cause: 'space' },
+    },
   },
   [Op.delayList]: { ...RESPONSES[Op.delayList], waiting: 3, waitingIn: [{ topic: '%RETRY%g', origin: 't' }] },
   [Op.jobList]: { jobs: RESPONSES[Op.jobList].jobs.map((job) => ({ ...job, charset: 'shift_jis' })), lostErrors: 2 },

@@ -2,7 +2,10 @@ import { Op, type Requests, type Responses } from '../../../src/protocol/operati
 import { REQUESTS, RESPONSES } from '../protocol/samples.ts';
 import { LEVEL_12_FIELDS } from './later-fields-12.ts';
 
-/** Bodies with every field that came after the first version of their operation, by the feature level whose releases say them first. */
+/**
+ * Bodies with every field that came after the first version of their operation, by the feature level whose releases say
+ * them first.
+ */
 interface LaterFields {
   readonly requests: { readonly [O in keyof Requests]?: Requests[O] };
   readonly responses: { readonly [O in keyof Responses]?: Responses[O] };
@@ -10,7 +13,15 @@ interface LaterFields {
 
 const reference = { messageIndex: 3, attempts: 2, originTopic: 't', originQueueId: 1, originOffset: 2 ** 40 };
 const place = { brokerName: 'a', queues: 8, perm: 4 };
-const pace = { arrivedPerS: [-1, 2, 0.5], finishedPerS: [-1, 1, 3], started: [], waitMs: [], handled: [], handlingMs: [], retries: 2 };
+const pace = {
+  arrivedPerS: [-1, 2, 0.5],
+  finishedPerS: [-1, 1, 3],
+  started: [],
+  waitMs: [],
+  handled: [],
+  handlingMs: [],
+  retries: 2,
+};
 const schedule = REQUESTS[Op.scheduleSet];
 const notes = { result: '1', progress: '{"page":7}', wait: '{}' };
 const status = {
@@ -47,14 +58,20 @@ export const LATER_FIELDS: ReadonlyMap<number, LaterFields> = new Map<number, La
       },
       responses: {
         [Op.hello]: { ...RESPONSES[Op.hello], maxCodec: 1 },
-        [Op.pull]: { ...RESPONSES[Op.pull], batches: [{ baseOffset: 4, logTimeMs: 1, position: 64, sizeBytes: 3, reference }], suggest: 2 },
+        [Op.pull]: {
+          ...RESPONSES[Op.pull],
+          batches: [{ baseOffset: 4, logTimeMs: 1, position: 64, sizeBytes: 3, reference }],
+          suggest: 2,
+        },
         [Op.topicList]: { ...RESPONSES[Op.topicList], mark: 'drained' },
         [Op.groupDescribe]: { ...RESPONSES[Op.groupDescribe], strategy: 'averagely' },
         [Op.messageGet]: { ...RESPONSES[Op.messageGet], reference, pendingUntilMs: 2 ** 41 },
         [Op.raftStatus]: status,
         [Op.verifyChain]: { ...RESPONSES[Op.verifyChain], damages: [{ index: 1, position: 4096, fault: 'checksum' }] },
         [Op.messageQuery]: {
-          found: [{ queueId: 1, baseOffset: 5, logTimeMs: 6, position: 7, sizeBytes: 8, messageIndexes: [9], reference }],
+          found: [
+            { queueId: 1, baseOffset: 5, logTimeMs: 6, position: 7, sizeBytes: 8, messageIndexes: [9], reference },
+          ],
           next: null,
         },
       },
@@ -80,7 +97,12 @@ export const LATER_FIELDS: ReadonlyMap<number, LaterFields> = new Map<number, La
         [Op.popDeadLetter]: { ...REQUESTS[Op.popDeadLetter], attempts: 2, reason: 'Error: no', member: 'm' },
       },
       responses: {
-        [Op.hello]: { ...RESPONSES[Op.hello], autoCreateTopics: true, series: true, auth: { data: 'r=n,s=cA==,i=4096' } },
+        [Op.hello]: {
+          ...RESPONSES[Op.hello],
+          autoCreateTopics: true,
+          series: true,
+          auth: { data: 'r=n,s=cA==,i=4096' },
+        },
         [Op.groupJoin]: {
           ...RESPONSES[Op.groupJoin],
           queues: [{ topic: 't', queueId: 3, committedOffset: 5, epoch: 9, silentOwners: 2 }],
@@ -89,9 +111,17 @@ export const LATER_FIELDS: ReadonlyMap<number, LaterFields> = new Map<number, La
         [Op.queueRange]: { ...RESPONSES[Op.queueRange], youngOffset: 1 },
         [Op.topicList]: { ...RESPONSES[Op.topicList], next: 8 },
         [Op.groupList]: { ...RESPONSES[Op.groupList], next: 'h' },
-        [Op.raftStatus]: { ...status, disk: { freeBytes: 2 ** 33, totalBytes: 2 ** 40 }, unprotected: ['client'], rocketmqPort: 7464 },
+        [Op.raftStatus]: {
+          ...status,
+          disk: { freeBytes: 2 ** 33, totalBytes: 2 ** 40 },
+          unprotected: ['client'],
+          rocketmqPort: 7464,
+        },
         [Op.producerHeartbeat]: { ...RESPONSES[Op.producerHeartbeat], acceptsLists: true },
-        [Op.deadLetterMarks]: { ...RESPONSES[Op.deadLetterMarks], reasons: [{ offset: 5, member: 'm', reason: 'Error: no' }] },
+        [Op.deadLetterMarks]: {
+          ...RESPONSES[Op.deadLetterMarks],
+          reasons: [{ offset: 5, member: 'm', reason: 'Error: no' }],
+        },
         [Op.popChange]: { checkpoint: 0, count: 3 },
       },
     },
@@ -115,7 +145,10 @@ export const LATER_FIELDS: ReadonlyMap<number, LaterFields> = new Map<number, La
         },
       },
       responses: {
-        [Op.topicList]: { topics: [], confined: RESPONSES[Op.topicList].topics.map(({ queues: _, ...route }) => route) },
+        [Op.topicList]: {
+          topics: [],
+          confined: RESPONSES[Op.topicList].topics.map(({ queues: _, ...route }) => route),
+        },
         [Op.groupControls]: {
           ...RESPONSES[Op.groupControls],
           groups: RESPONSES[Op.groupControls].groups.map((group) => ({
@@ -128,7 +161,10 @@ export const LATER_FIELDS: ReadonlyMap<number, LaterFields> = new Map<number, La
         [Op.deadLetterMarks]: { ...RESPONSES[Op.deadLetterMarks], deletedBefore: 4 },
         [Op.pop]: { ...RESPONSES[Op.pop], isFlat: true, servedInMs: 7 },
         [Op.popRenew]: { ...RESPONSES[Op.popRenew], lost: [9] },
-        [Op.jobState]: { ...RESPONSES[Op.jobState], groups: (RESPONSES[Op.jobState].groups ?? []).map((group) => ({ ...group, notes })) },
+        [Op.jobState]: {
+          ...RESPONSES[Op.jobState],
+          groups: (RESPONSES[Op.jobState].groups ?? []).map((group) => ({ ...group, notes })),
+        },
         [Op.jobList]: { ...RESPONSES[Op.jobList], jobs: RESPONSES[Op.jobList].jobs.map((job) => ({ ...job, notes })) },
         [Op.groupKeys]: {
           ...RESPONSES[Op.groupKeys],

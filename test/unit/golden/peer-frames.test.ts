@@ -1,5 +1,10 @@
 import { describe, expect, test } from 'vitest';
-import { PEER_HEADER_BYTES, PeerFrameParser, PeerFrameType, PeerFrameWriter } from '../../../src/protocol/peer-frame.ts';
+import {
+  PEER_HEADER_BYTES,
+  PeerFrameParser,
+  PeerFrameType,
+  PeerFrameWriter,
+} from '../../../src/protocol/peer-frame.ts';
 import { PeerChannel, type PeerHello } from '../../../src/protocol/peer-frame-handshake.ts';
 import type { Message } from '../../../src/raft/types.ts';
 import {
@@ -29,7 +34,16 @@ const MESSAGES: readonly Message[] = [
   { ...base, type: 'preVoteResponse', granted: true },
   { ...base, type: 'voteRequest', lastIndex: 9, lastTerm: 6, transfer: true },
   { ...base, type: 'voteResponse', granted: false },
-  { ...base, type: 'appendRequest', prevIndex: 9, prevTerm: 6, firstIndex: 10, lastIndex: 12, commitIndex: 8, groups: [] },
+  {
+    ...base,
+    type: 'appendRequest',
+    prevIndex: 9,
+    prevTerm: 6,
+    firstIndex: 10,
+    lastIndex: 12,
+    commitIndex: 8,
+    groups: [],
+  },
   { ...base, type: 'appendResponse', success: false, lastIndex: 5, hintTerm: 4, rejectedIndex: 9 },
   { ...base, type: 'heartbeatRequest', commitIndex: 8, readContext: 3 },
   { ...base, type: 'heartbeatResponse', readContext: 3 },
@@ -37,10 +51,24 @@ const MESSAGES: readonly Message[] = [
   { ...base, type: 'snapshotRequest', index: 9, lastTerm: 6 },
   { ...base, type: 'snapshotResponse', index: 9, success: true },
 ];
-const SLICE = { term: 7, index: 9, lastTerm: 6, position: 2 ** 30, offset: 4096, totalBytes: 8192, checksum: 0xdead_beef };
+const SLICE = {
+  term: 7,
+  index: 9,
+  lastTerm: 6,
+  position: 2 ** 30,
+  offset: 4096,
+  totalBytes: 8192,
+  checksum: 0xdead_beef,
+};
 
 const HELLOS: Readonly<Record<'dialer' | 'acceptor', PeerHello>> = {
-  dialer: { clusterId: 'x', brokerName: 'a', replicaId: 1, incarnation: 'one', formedWith: { 1: 'one', 2: 'two', 3: 'three' } },
+  dialer: {
+    clusterId: 'x',
+    brokerName: 'a',
+    replicaId: 1,
+    incarnation: 'one',
+    formedWith: { 1: 'one', 2: 'two', 3: 'three' },
+  },
   acceptor: { clusterId: 'x', brokerName: 'a', replicaId: 2, incarnation: 'two', formedWith: null },
 };
 
@@ -128,7 +156,10 @@ describe('golden files', () => {
   });
 
   test('the handshake of a replica that says all that level 5 does is written as ever', () => {
-    golden('peer-handshake-5', handshake({ maxFeatureLevel: 5, featureLevel: 4, epoch: 2 ** 40, host: 'a-1', port: 7460 }));
+    golden(
+      'peer-handshake-5',
+      handshake({ maxFeatureLevel: 5, featureLevel: 4, epoch: 2 ** 40, host: 'a-1', port: 7460 }),
+    );
   });
 
   test('the handshake with a decided or a proposed size of segments is written as ever', () => {
@@ -140,6 +171,8 @@ describe('golden files', () => {
   test('a replica that announces its feature level is understood by one that knows of none, and the other way', () => {
     const pinned = handshake();
     const levels = handshake({ maxFeatureLevel: 2, featureLevel: 1 });
-    expect(Buffer.compare(levels.get('dialer hello') as Uint8Array, pinned.get('dialer hello') as Uint8Array)).not.toBe(0);
+    expect(Buffer.compare(levels.get('dialer hello') as Uint8Array, pinned.get('dialer hello') as Uint8Array)).not.toBe(
+      0,
+    );
   });
 });

@@ -46,7 +46,14 @@ export class Level10Entries extends Level9Entries {
     const place = { group: GROUP, topicId: TOPIC_ID, queueId: 0 };
     const from = this.machine.topics.queue(TOPIC_ID, 0)?.minOffset as number;
     this.command({ type: 'popLook', ...place, from, count: 4 });
-    this.command({ type: 'popTakeMany', group: GROUP, topicId: TOPIC_ID, invisibleMs: 60_000, takes: [], picks: [[0, from, [0, 2], []]] });
+    this.command({
+      type: 'popTakeMany',
+      group: GROUP,
+      topicId: TOPIC_ID,
+      invisibleMs: 60_000,
+      takes: [],
+      picks: [[0, from, [0, 2], []]],
+    });
     const checkpoint = this.replica.positions.length;
     this.command({
       type: 'popFail',

@@ -57,6 +57,9 @@ export class Level11Entries extends Level10Entries {
     const copy = this.row(this.batch({}, EntryType.relocated), { queueId: 2, messageIndex: WHOLE_BATCH });
     const from = this.machine.topics.queue(TOPIC_ID, 2)?.minOffset as number;
     const logTimesMs = [this.replica.logTimeMs() - 1, this.replica.logTimeMs()];
-    this.command({ type: 'retain', topicId: TOPIC_ID, queueId: 2, from, logTimesMs, cause: 'age', isForced: false }, [copy, copy]);
+    this.command({ type: 'retain', topicId: TOPIC_ID, queueId: 2, from, logTimesMs, cause: 'age', isForced: false }, [
+      copy,
+      copy,
+    ]);
   }
 }

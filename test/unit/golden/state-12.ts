@@ -10,7 +10,14 @@ import { TOPIC_ID } from './state-5.ts';
 import { Level11Entries } from './state-11.ts';
 
 const GROUP = 'hooks';
-const RECORD = { name: GROUP, incarnation: 79, perm: 6, messageType: 'normal', replication: 2, deleted: false } as const;
+const RECORD = {
+  name: GROUP,
+  incarnation: 79,
+  perm: 6,
+  messageType: 'normal',
+  replication: 2,
+  deleted: false,
+} as const;
 const READ_ONLY = 4;
 export const FOREIGN_TOPICS = {
   type: 'foreignTopics',
@@ -35,7 +42,10 @@ export class Level12Entries extends Level11Entries {
     this.#loseResult();
     this.#seal();
     this.#move();
-    this.command({ type: 'troublesNote', rows: [[this.#topicId, GROUP, 'partlyFailing', this.replica.logTimeMs(), 0]] });
+    this.command({
+      type: 'troublesNote',
+      rows: [[this.#topicId, GROUP, 'partlyFailing', this.replica.logTimeMs(), 0]],
+    });
 
     this.command({ type: 'takenBack', generation: 4, keepsOffsets: false });
     expect(this.machine.shift.current).toBeGreaterThan(0);
@@ -44,7 +54,9 @@ export class Level12Entries extends Level11Entries {
     expect(this.machine.foreignTopics.size).toBe(2);
   }
 
-  /** Of four jobs, the first sleeps and the last is in progress. The two between them have results, and become a gap. */
+  /**
+   * Of four jobs, the first sleeps and the last is in progress. The two between them have results, and become a gap.
+   */
   #leaveGaps(): void {
     const topicId = this.#topicId;
     const place = { group: GROUP, topicId, queueId: 0 };
@@ -91,7 +103,16 @@ export class Level12Entries extends Level11Entries {
     this.command({ type: 'sealsPass', group: GROUP, seals: [], token: 2 ** 40 });
     expect([this.machine.seals.all().length, this.machine.seals.sealing.size]).toEqual([1, 1]);
 
-    this.command({ type: 'loanSet', topicId: this.#topicId, version: 2, group: GROUP, borrower: 'b', term: 3, serial: 9, isEnded: false });
+    this.command({
+      type: 'loanSet',
+      topicId: this.#topicId,
+      version: 2,
+      group: GROUP,
+      borrower: 'b',
+      term: 3,
+      serial: 9,
+      isEnded: false,
+    });
     expect(this.machine.loans.all()).toHaveLength(1);
   }
 
@@ -103,7 +124,9 @@ export class Level12Entries extends Level11Entries {
     const job = makeBatch(delayed);
     markAsMoved(job, dueMs);
     const left = this.row(position, { topicId: LEFT_TOPIC_ID });
-    this.command({ type: 'parcelPack', topicId: TOPIC_ID, to: 'b', above: 6, jobs: [[0, dueMs, position, job]] }, [left]);
+    this.command({ type: 'parcelPack', topicId: TOPIC_ID, to: 'b', above: 6, jobs: [[0, dueMs, position, job]] }, [
+      left,
+    ]);
     expect(this.machine.moves.parcels.get(TOPIC_ID)?.jobs).toHaveLength(1);
 
     const topicId = this.#topicId;

@@ -74,10 +74,16 @@ export class Level5Entries {
     });
     const epoch = this.replica.positions.length;
     for (const dead of [false, true]) this.command({ type: 'retryTopicMake', group, dead });
-    const [again, dead] = ['%RETRY%', '%DLQ%'].map((prefix) => this.machine.topics.named(`${prefix}${group}`)?.id) as [number, number];
+    const [again, dead] = ['%RETRY%', '%DLQ%'].map((prefix) => this.machine.topics.named(`${prefix}${group}`)?.id) as [
+      number,
+      number,
+    ];
     const position = this.batch({ count: 2 });
     const origin = { originTopicId: TOPIC_ID, attempts: 1 };
-    const rows = [this.row(position, { ...origin, topicId: again }), this.row(position, { ...origin, topicId: dead, messageIndex: 1 })];
+    const rows = [
+      this.row(position, { ...origin, topicId: again }),
+      this.row(position, { ...origin, topicId: dead, messageIndex: 1 }),
+    ];
     const messages = [
       [5, 1, 0],
       [6, -1, 0],
@@ -93,7 +99,11 @@ export class Level5Entries {
     this.command({ type: 'popTake', ...place, from, count: 3, invisibleMs: 60_000 });
     const checkpoint = this.replica.positions.length;
     this.command({ type: 'popAck', receipts: [[place.group, TOPIC_ID, place.queueId, checkpoint, from + 1]] });
-    this.command({ type: 'popChange', receipt: [place.group, TOPIC_ID, place.queueId, checkpoint, from + 2], invisibleMs: 1_000 });
+    this.command({
+      type: 'popChange',
+      receipt: [place.group, TOPIC_ID, place.queueId, checkpoint, from + 2],
+      invisibleMs: 1_000,
+    });
   }
 
   /** A copy that stands for a batch of a queue, and for what is kept of another one. */
@@ -110,7 +120,17 @@ export class Level5Entries {
 
   protected row(position: number, more: Partial<DeliveryReference>): DeliveryReference {
     const origin = { originTopicId: 0, originQueueId: 0, originOffset: 0, attempts: 0 };
-    return { position, sizeBytes: 200, messageIndex: 0, count: 1, topicId: TOPIC_ID, queueId: 0, tagBloom: 0, ...origin, ...more };
+    return {
+      position,
+      sizeBytes: 200,
+      messageIndex: 0,
+      count: 1,
+      topicId: TOPIC_ID,
+      queueId: 0,
+      tagBloom: 0,
+      ...origin,
+      ...more,
+    };
   }
 
   /** @returns the entry's position */

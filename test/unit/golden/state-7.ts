@@ -36,13 +36,24 @@ export class Level7Entries extends Level5Entries {
     const who = { group: 'returns', member: 'm1' };
     const joinIndex = groups.named(who.group)?.members.get(who.member)?.joinIndex as number;
     const owner = { ...who, topicId: TOPIC_ID, queueId: 0, epoch: joinIndex };
-    const [again, dead] = ['%RETRY%', '%DLQ%'].map((prefix) => topics.named(`${prefix}${who.group}`)?.id) as [number, number];
+    const [again, dead] = ['%RETRY%', '%DLQ%'].map((prefix) => topics.named(`${prefix}${who.group}`)?.id) as [
+      number,
+      number,
+    ];
     const position = this.batch({ count: 3 });
     const offset = (topics.queue(TOPIC_ID, 0)?.nextOffset as number) - 3;
     const origin = { originTopicId: TOPIC_ID, originOffset: offset, attempts: 1 };
     const letter = this.row(position, { ...origin, topicId: dead });
-    this.command({ type: 'sendBackFor', ...owner, messages: [[offset, -1, 0]], reason: 'Error: no such account' }, [letter]);
-    const series = this.row(position, { ...origin, topicId: again, originOffset: offset + 1, messageIndex: 1, count: 2 });
+    this.command({ type: 'sendBackFor', ...owner, messages: [[offset, -1, 0]], reason: 'Error: no such account' }, [
+      letter,
+    ]);
+    const series = this.row(position, {
+      ...origin,
+      topicId: again,
+      originOffset: offset + 1,
+      messageIndex: 1,
+      count: 2,
+    });
     this.command({ type: 'sendBackSeries', ...owner, messages: [[offset + 1, 0, 30_000]] }, [series]);
     expect(timers.wheel.joinedRetries).toBe(1);
     this.command({ type: 'offsetCommit', commits: [[who.group, who.member, [[TOPIC_ID, 0, offset, joinIndex]]]] });

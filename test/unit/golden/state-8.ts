@@ -4,7 +4,12 @@ import { EntryType } from '../../../src/replica/types.ts';
 import { TOPIC_ID } from './state-5.ts';
 import { Level7Entries } from './state-7.ts';
 
-export const SCHEDULE = { topicId: TOPIC_ID, name: 'nightly', timing: '{"cron":"0 5 * * *","missed":"once"}', message: '{"body":""}' };
+export const SCHEDULE = {
+  topicId: TOPIC_ID,
+  name: 'nightly',
+  timing: '{"cron":"0 5 * * *","missed":"once"}',
+  message: '{"body":""}',
+};
 export const PRIORITY_TOPIC = {
   type: 'priorityTopicPut',
   name: 'ranked',
@@ -39,7 +44,16 @@ export class Level8Entries extends Level7Entries {
   #control(): void {
     const group = 'mailer';
     this.command({ type: 'groupSettingsSet', group, maxAttempts: 5, retryDelaysMs: [1_000, 10_000], order: 'key' });
-    this.command({ type: 'groupLimit', group, topic: 'orders', messages: 100, perMs: 60_000, concurrency: 5, part: 0, parts: 2 });
+    this.command({
+      type: 'groupLimit',
+      group,
+      topic: 'orders',
+      messages: 100,
+      perMs: 60_000,
+      concurrency: 5,
+      part: 0,
+      parts: 2,
+    });
     this.command({ type: 'groupRateCharge', group, topic: 'orders', messages: 3 });
     this.command({ type: 'groupPause', group, forMs: 600_000, isBackOff: false });
   }

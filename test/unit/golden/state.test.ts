@@ -44,7 +44,8 @@ function built(level: number, queues: MemoryQueues): BrokerStateMachine {
   command({ type: 'topicCreate', name: 'ledger', queues: 1, perm: 4, messageType: 'fifo', replication: 3 });
   command({ type: 'topicDelete', name: 'gone' });
   command({ type: 'topicUpdate', name: 'orders', queues: 3, perm: -1, replication: -1 });
-  for (let i = 0; i < 12; i++) batch(1, i % 3, makeBatch({ producerId: 7, sequence: Math.floor(i / 3) * 4, count: 4, bodyBytes: 900 }));
+  for (let i = 0; i < 12; i++)
+    batch(1, i % 3, makeBatch({ producerId: 7, sequence: Math.floor(i / 3) * 4, count: 4, bodyBytes: 900 }));
   batch(1, 0, makeBatch({ producerId: 2 ** 52, epoch: 3, count: 2, tags: ['a', 'b'] }));
   for (const member of ['m1', 'm2']) {
     const join = { group: 'billing', member, address: '10.0.0.7:40000', topics: ['orders'] };

@@ -21,5 +21,10 @@ test('a port that is taken and an address that the machine does not have are err
 });
 
 test('an IPv4 address stays one on a socket for both families', () => {
-  expect(['::ffff:10.0.0.1', '::1', '10.0.0.1', '::ffff:a00:1'].map(plainAddress)).toEqual(['10.0.0.1', '::1', '10.0.0.1', '::ffff:a00:1']);
+  expect(['::ffff:10.0.0.1', '::1', '10.0.0.1', '::ffff:a00:1'].map(plainAddress)).toEqual([
+    '10.0.0.1',
+    '::1',
+    '10.0.0.1',
+    '::ffff:a00:1',
+  ]);
 });

@@ -7,7 +7,10 @@ import type { Task } from '../../../src/base/task.ts';
 import { NodeScheduler } from '../../../src/io/node/scheduler.ts';
 import { TURN_MS } from '../../../src/io/turn-scheduler.ts';
 
-/** A scheduler with an endless task whose steps each take a turn. Time passes only by that work, and when the test says so. */
+/**
+ * A scheduler with an endless task whose steps each take a turn. Time passes only by that work, and when the test says
+ * so.
+ */
 function busy() {
   const seen = { nowMs: 0, steps: 0 };
   const now = vi.spyOn(performance, 'now').mockImplementation(() => seen.nowMs);

@@ -17,7 +17,9 @@ function setUp(eachMs = 0, readsPerTurn?: number) {
   };
   const reader = new SmallFileReader({ monotonicMs }, countingScheduler({ defer: setImmediate }, readsPerTurn));
   const readOften = async (times: number): Promise<number> =>
-    (await Promise.all(Array.from({ length: times }, () => reader.read(directory, 5)))).filter((files) => files !== null).length;
+    (await Promise.all(Array.from({ length: times }, () => reader.read(directory, 5)))).filter(
+      (files) => files !== null,
+    ).length;
   return { directory, reader, time, readOften };
 }
 

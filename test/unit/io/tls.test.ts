@@ -107,13 +107,19 @@ describe('a port with TLS', () => {
     });
     await Promise.all(sockets);
     expect(new Set(tls.refusals)).toEqual(
-      new Set([`${HOST}: nothing was received for 1000 ms`, `${HOST}: the TLS handshake failed: TLS handshake timeout`]),
+      new Set([
+        `${HOST}: nothing was received for 1000 ms`,
+        `${HOST}: the TLS handshake failed: TLS handshake timeout`,
+      ]),
     );
   });
 
   test('between replicas keeps capacity for other hosts while one has many unfinished handshakes', async () => {
     const peers = new NotedPortTls('required', broker);
-    const listener = await new NodeNet({ peers }).listenStream(HOST, 0, () => ({ onData: () => undefined, onClose: () => undefined }));
+    const listener = await new NodeNet({ peers }).listenStream(HOST, 0, () => ({
+      onData: () => undefined,
+      onClose: () => undefined,
+    }));
     open.push(listener);
     for (let each = 0; each < 64; each++) {
       const silent = connect(listener.port, HOST).on('error', () => undefined);
@@ -156,14 +162,23 @@ describe('a port with TLS', () => {
     await dial(url, { ca: ca.cert, ...authority('Stranger').issue({ names }) });
     await dial(url, { ca: ca.cert, ...ca.issue({ names, to: new Date(Date.now() - 1_000) }) });
     await dial(url);
-    expect(accepted.map(({ tls }) => tls?.holds(['other.example', 'billing.example']))).toEqual([true, false, false, false]);
+    expect(accepted.map(({ tls }) => tls?.holds(['other.example', 'billing.example']))).toEqual([
+      true,
+      false,
+      false,
+      false,
+    ]);
     const [client] = accepted;
-    for (const name of ['a.shop.example', '.example', '', 'broker', 'illing.example']) expect(client?.tls?.holds([name]), name).toBe(false);
+    for (const name of ['a.shop.example', '.example', '', 'broker', 'illing.example'])
+      expect(client?.tls?.holds([name]), name).toBe(false);
   });
 
   test('reads the names of a client certificate once, in any case, and finds none inside another', async () => {
     const { url, accepted } = await port('required', { ...broker, clientCa: ca.cert });
-    await dial(url, { ca: ca.cert, ...ca.issue({ names: ['first.example', 'Second.Example', 'x, DNS:third.example, y', '.example'] }) });
+    await dial(url, {
+      ca: ca.cert,
+      ...ca.issue({ names: ['first.example', 'Second.Example', 'x, DNS:third.example, y', '.example'] }),
+    });
     const peer = accepted[0]?.tls;
     expect(peer?.holds(['first.example'])).toBe(true);
     const checks = vi.spyOn(X509Certificate.prototype, 'checkHost');
@@ -184,24 +199,27 @@ describe('a port with TLS', () => {
     expect([held, checkCount]).toEqual([[true, false], 2]);
   });
 
-  test.each(['ws', 'wss'])('writes the last frame over %s if the wait for a close ends before its turn', async (scheme) => {
-    const { listener, accepted } = await port('optional');
-    const received: number[] = [];
-    await new Promise<void>((resolve) => {
-      new NodeNet({}, new DialTls({ ca: ca.cert })).dialFrames(`${scheme}://localhost:${listener.port}`, MAX, {
-        onOpen: () => {
-          const setTimer = vi.spyOn(realTimers, 'setTimer');
-          accepted[0]?.send(new Uint8Array(7));
-          accepted[0]?.close();
-          expect(setTimer).toHaveBeenCalledOnce();
-          for (const [, expire] of setTimer.mock.calls) expire();
-        },
-        onFrame: (_, frame) => void received.push(frame.length),
-        onClose: () => resolve(),
+  test.each(['ws', 'wss'])(
+    'writes the last frame over %s if the wait for a close ends before its turn',
+    async (scheme) => {
+      const { listener, accepted } = await port('optional');
+      const received: number[] = [];
+      await new Promise<void>((resolve) => {
+        new NodeNet({}, new DialTls({ ca: ca.cert })).dialFrames(`${scheme}://localhost:${listener.port}`, MAX, {
+          onOpen: () => {
+            const setTimer = vi.spyOn(realTimers, 'setTimer');
+            accepted[0]?.send(new Uint8Array(7));
+            accepted[0]?.close();
+            expect(setTimer).toHaveBeenCalledOnce();
+            for (const [, expire] of setTimer.mock.calls) expire();
+          },
+          onFrame: (_, frame) => void received.push(frame.length),
+          onClose: () => resolve(),
+        });
       });
-    });
-    expect(received).toEqual([7]);
-  });
+      expect(received).toEqual([7]);
+    },
+  );
 
   test('resumes no session, because a resumed one may lack the client certificate', async () => {
     const { listener } = await port('required');
@@ -228,9 +246,21 @@ describe('a port with TLS', () => {
 
 describe('a client reports why it does not trust a broker', () => {
   test.each([
-    ['an expired certificate', { names: ['localhost'], to: new Date(Date.now() - 1_000) }, /its certificate has expired/],
-    ['a certificate for another host', { names: ['broker.example'] }, /not valid for localhost, only for DNS:broker.example/],
-    ['a certificate that is not valid yet', { names: ['localhost'], from: new Date(Date.now() + 86_400_000) }, /not valid yet/],
+    [
+      'an expired certificate',
+      { names: ['localhost'], to: new Date(Date.now() - 1_000) },
+      /its certificate has expired/,
+    ],
+    [
+      'a certificate for another host',
+      { names: ['broker.example'] },
+      /not valid for localhost, only for DNS:broker.example/,
+    ],
+    [
+      'a certificate that is not valid yet',
+      { names: ['localhost'], from: new Date(Date.now() + 86_400_000) },
+      /not valid yet/,
+    ],
   ])('%s', async (_what, options, told) => {
     const { url } = await port('required', ca.issue(options));
     await expect(dial(url)).rejects.toThrow(told);
@@ -239,21 +269,33 @@ describe('a client reports why it does not trust a broker', () => {
   test('a CA that it does not know, and the broker reports it, too', async () => {
     const { url, tls } = await port('required');
     await expect(dial(url, {})).rejects.toThrow(/option tls.ca or in the variable LEDGERMQ_CA_FILE/);
-    expect(await tls.refusal).toBe(`${HOST}: the client ended the TLS handshake, perhaps because it does not trust the certificate`);
+    expect(await tls.refusal).toBe(
+      `${HOST}: the client ended the TLS handshake, perhaps because it does not trust the certificate`,
+    );
   });
 
   test('a certificate for another host is accepted under the name that the user gives', async () => {
     const { listener } = await port('required', ca.issue({ names: ['broker.example'] }));
-    expect(await (await dial(`wss://${HOST}:${listener.port}`, { ca: ca.cert, servername: 'broker.example' })).echo(3)).toBe(3);
+    expect(
+      await (await dial(`wss://${HOST}:${listener.port}`, { ca: ca.cert, servername: 'broker.example' })).echo(3),
+    ).toBe(3);
   });
 
   test('a port without TLS', async () => {
-    const listener = await new NodeNet().listenFrames(HOST, 0, MAX, () => ({ onFrame: () => undefined, onClose: () => undefined }), {
-      maxSockets: 10,
-      handshakeMs: 5_000,
-      onRefused: () => undefined,
-    });
+    const listener = await new NodeNet().listenFrames(
+      HOST,
+      0,
+      MAX,
+      () => ({ onFrame: () => undefined, onClose: () => undefined }),
+      {
+        maxSockets: 10,
+        handshakeMs: 5_000,
+        onRefused: () => undefined,
+      },
+    );
     open.push(listener);
-    await expect(dial(`wss://localhost:${listener.port}`)).rejects.toThrow('it does not speak TLS: give ws://, not wss://');
+    await expect(dial(`wss://localhost:${listener.port}`)).rejects.toThrow(
+      'it does not speak TLS: give ws://, not wss://',
+    );
   });
 });

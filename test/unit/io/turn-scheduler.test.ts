@@ -101,7 +101,10 @@ test.each([
 test('background work also keeps its share beside work that never asks for budget', () => {
   let nowMs = 0;
   const deferred: (() => void)[] = [];
-  const scheduler = new TurnScheduler({ defer: (callback) => deferred.push(callback) }, { nowMs: () => nowMs, afterRows: () => nowMs });
+  const scheduler = new TurnScheduler(
+    { defer: (callback) => deferred.push(callback) },
+    { nowMs: () => nowMs, afterRows: () => nowMs },
+  );
   const turnAfter = (otherMs: number): number => {
     nowMs += otherMs;
     const startMs = nowMs;

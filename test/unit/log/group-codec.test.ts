@@ -18,12 +18,20 @@ describe('group codec', () => {
     const golden = readFileSync(new URL('golden/group-v1.bin', import.meta.url));
     expect(Buffer.compare(await goldenGroup(), golden)).toBe(0);
     const result = verifyGroup(new Uint8Array(golden), { position: BLOCK_BYTES, index: 1, previousChecksum: 0 });
-    expect(result.ok && [result.header.firstIndex, result.header.lastIndex, result.header.term, result.header.logTimeMs]).toEqual([
-      1, 2, 3, 1_700_000_000_000,
-    ]);
+    expect(
+      result.ok && [result.header.firstIndex, result.header.lastIndex, result.header.term, result.header.logTimeMs],
+    ).toEqual([1, 2, 3, 1_700_000_000_000]);
     const seen: unknown[] = [];
     forEachEntry(new Uint8Array(golden), newEntryView(), (entry) => {
-      seen.push([entry.index, entry.term, entry.type, entry.topicId, entry.queueId, entry.position, entry.body.slice()]);
+      seen.push([
+        entry.index,
+        entry.term,
+        entry.type,
+        entry.topicId,
+        entry.queueId,
+        entry.position,
+        entry.body.slice(),
+      ]);
     });
     expect(seen).toEqual([
       [1, 3, 3, 5, 6, BLOCK_BYTES + 64, bodyOf(1, 100).body],

@@ -28,7 +28,16 @@ const READERS: Readonly<Record<string, () => unknown>> = {
     checkSegmentHeader(ofNextFormat(block, 60), 'seg-1', 0, 1 << 20, 7);
   },
   'snap-1': () => {
-    const meta = { index: 1, term: 1, position: 1, logTimeMs: 1, previousChecksum: 1, stateDigest: 1, sizeBytes: 1, stateChecksum: 1 };
+    const meta = {
+      index: 1,
+      term: 1,
+      position: 1,
+      logTimeMs: 1,
+      previousChecksum: 1,
+      stateDigest: 1,
+      sizeBytes: 1,
+      stateChecksum: 1,
+    };
     const header = encodeSnapshotHeader(meta);
     decodeSnapshotHeader(ofNextFormat(header, header.length - 4), 'snap-1');
   },
@@ -43,14 +52,18 @@ const READERS: Readonly<Record<string, () => unknown>> = {
     await HardStateFile.open(disk, '/data/raft');
   },
   // Its other fields have another form, too.
-  'a membership in the log': () => decodeMembership(Buffer.concat([new Uint8Array(4), pack({ version: 2, voters: { 1: 'yes' } })])),
+  'a membership in the log': () =>
+    decodeMembership(Buffer.concat([new Uint8Array(4), pack({ version: 2, voters: { 1: 'yes' } })])),
 };
 
-test.each(Object.entries(READERS))('%s of a newer release is refused with the remedy, and not taken for damaged', async (name, read) => {
-  const error = await Promise.resolve()
-    .then(read)
-    .catch((thrown: unknown) => thrown);
-  expect(error).toBeInstanceOf(LogForeign);
-  expect(String(error)).toContain(name);
-  expect(String(error)).toMatch(/format 2 .*is not known to this release; start the release that wrote it/);
-});
+test.each(Object.entries(READERS))(
+  '%s of a newer release is refused with the remedy, and not taken for damaged',
+  async (name, read) => {
+    const error = await Promise.resolve()
+      .then(read)
+      .catch((thrown: unknown) => thrown);
+    expect(error).toBeInstanceOf(LogForeign);
+    expect(String(error)).toContain(name);
+    expect(String(error)).toMatch(/format 2 .*is not known to this release; start the release that wrote it/);
+  },
+);

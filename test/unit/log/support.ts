@@ -48,7 +48,8 @@ export class LeapingClock implements Clock {
       this.#armed = false;
       let next: PendingTimer | undefined;
       for (const timer of this.#timers) {
-        if (next === undefined || timer.atMs < next.atMs || (timer.atMs === next.atMs && timer.order < next.order)) next = timer;
+        if (next === undefined || timer.atMs < next.atMs || (timer.atMs === next.atMs && timer.order < next.order))
+          next = timer;
       }
       if (next === undefined) return;
       this.clearTimer(next);
@@ -81,7 +82,11 @@ export function seededRandom(seed: number): Random {
 export function newDisk(seed = 1, capacityBytes?: number): { disk: MemoryDisk; clock: LeapingClock; random: Random } {
   const clock = new LeapingClock();
   const random = seededRandom(seed);
-  return { disk: new MemoryDisk({ clock, random, ...(capacityBytes === undefined ? {} : { capacityBytes }) }), clock, random };
+  return {
+    disk: new MemoryDisk({ clock, random, ...(capacityBytes === undefined ? {} : { capacityBytes }) }),
+    clock,
+    random,
+  };
 }
 
 export const SMALL_SEGMENT_BYTES = BLOCK_BYTES + LARGEST_GROUP_BYTES;
@@ -134,7 +139,9 @@ export async function openLog(
     recorder,
   );
   const until = (index: number): Promise<void> =>
-    log.durableIndex >= index || log.poisoned !== null ? Promise.resolve() : new Promise((resolve) => waiters.push({ index, resolve }));
+    log.durableIndex >= index || log.poisoned !== null
+      ? Promise.resolve()
+      : new Promise((resolve) => waiters.push({ index, resolve }));
   return { log, durable, errors, until };
 }
 
@@ -153,7 +160,13 @@ export function append(log: CommitLog, seed: number, sizeBytes = 100, term = 1, 
 }
 
 /** Appends one group of `count` entries and waits until it is durable. */
-export async function appendDurable(test: TestLog, seed: number, sizeBytes = 100, term = 1, count = 1): Promise<number> {
+export async function appendDurable(
+  test: TestLog,
+  seed: number,
+  sizeBytes = 100,
+  term = 1,
+  count = 1,
+): Promise<number> {
   let last: number | string = 0;
   for (let i = 0; i < count; i++) last = append(test.log, seed + i, sizeBytes, term);
   if (typeof last === 'string') throw new Error(last);

@@ -1,10 +1,10 @@
 /**
- * Seen: a restarted replica applied an entry of a former leader instead of the committed one, so its state digest differed from the
- * others'.
+ * Seen: a restarted replica applied an entry of a former leader instead of the committed one, so its state digest
+ * differed from the others'.
  *
- * Mechanism: the log ended with an entry that a new leader replaced. A truncation zeroes the file in the background. Meanwhile the applier
- * read the preceding committed entries from the file and continued into the truncated entry, which was still intact and passed all checks.
- * The new entry was only in memory.
+ * Mechanism: the log ended with an entry that a new leader replaced. A truncation zeroes the file in the background.
+ * Meanwhile the applier read the preceding committed entries from the file and continued into the truncated entry,
+ * which was still intact and passed all checks. The new entry was only in memory.
  *
  * Prevented: reads from files end at the durable index, which a truncation lowers at once.
  */

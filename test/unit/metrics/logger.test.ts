@@ -1,7 +1,10 @@
 import { describe, expect, test } from 'vitest';
 import { createLogger, logEvent } from '../../../src/metrics/logger.ts';
 
-function logged(level: string, use: (logger: ReturnType<typeof createLogger>) => void): { text: string; lines: Record<string, unknown>[] } {
+function logged(
+  level: string,
+  use: (logger: ReturnType<typeof createLogger>) => void,
+): { text: string; lines: Record<string, unknown>[] } {
   let text = '';
   const destination = {
     write: (line: string): void => {
@@ -28,7 +31,13 @@ describe('logger', () => {
     });
     const common = { time: 1234, brokerName: 'a', replicaId: 1 };
     expect(lines).toEqual([
-      { ...common, level: 'warn', event: 'log not carried on', position: 4096, explanation: expect.stringContaining('relocated') },
+      {
+        ...common,
+        level: 'warn',
+        event: 'log not carried on',
+        position: 4096,
+        explanation: expect.stringContaining('relocated'),
+      },
       { ...common, level: 'info', event: 'stopped' },
     ]);
   });

@@ -10,7 +10,9 @@ import { pageText } from '../../tools/support/page-text.ts';
 const identity = { cluster: 'c', brokerName: 'a', replicaId: 2 };
 const BASE = 'node_type="broker",cluster="c",node_id="a",replica_id="2"';
 
-/** RocketMQ 5.x names (its PopConsumerService, proxy and timers excluded) with the labels that its dashboards select by. */
+/**
+ * RocketMQ 5.x names (its PopConsumerService, proxy and timers excluded) with the labels that its dashboards select by.
+ */
 const ROCKETMQ_LABELS: Readonly<Record<string, readonly string[]>> = {
   rocketmq_messages_in_total: ['topic', 'message_type', 'is_system'],
   rocketmq_throughput_in_total: ['topic', 'message_type', 'is_system'],
@@ -23,7 +25,14 @@ const ROCKETMQ_LABELS: Readonly<Record<string, readonly string[]>> = {
   rocketmq_broker_permission: [],
   rocketmq_topic_number: [],
   rocketmq_consumer_group_number: [],
-  rocketmq_consumer_connections: ['consumer_group', 'language', 'version', 'consume_mode', 'protocol_type', 'is_system'],
+  rocketmq_consumer_connections: [
+    'consumer_group',
+    'language',
+    'version',
+    'consume_mode',
+    'protocol_type',
+    'is_system',
+  ],
   rocketmq_consumer_lag_messages: ['consumer_group', 'topic', 'is_retry', 'is_system'],
   rocketmq_consumer_lag_latency_milliseconds: ['consumer_group', 'topic', 'is_retry', 'is_system'],
   rocketmq_storage_size_bytes: ['storage_type', 'storage_medium'],
@@ -42,7 +51,8 @@ describe('metrics', () => {
       expect(metricOf(name as never).labels, name).toEqual(labels);
     }
     for (const name of METRIC_NAMES) expect(name).toMatch(/^(rocketmq|ledgermq)_[a-z_]+$/);
-    for (const name of METRIC_NAMES.filter((known) => metricOf(known).type === 'counter')) expect(name).toMatch(/_total$/);
+    for (const name of METRIC_NAMES.filter((known) => metricOf(known).type === 'counter'))
+      expect(name).toMatch(/_total$/);
   });
 
   test('metrics: every name of the table is in the scrape with type and help', async () => {
@@ -57,8 +67,12 @@ describe('metrics', () => {
     const registry = new MetricsRegistry(identity);
     const times = new BucketCounts(metricOf('rocketmq_rpc_latency_milliseconds').buckets ?? []);
     times.observe(4);
-    registry.histogram('rocketmq_rpc_latency_milliseconds', (emit) => emit(times, 'native', 'send', 'OK', 'false', 'success'));
-    registry.source('rocketmq_consumer_lag_latency_milliseconds', (emit) => emit(7, 'billing', 'orders', 'false', 'false'));
+    registry.histogram('rocketmq_rpc_latency_milliseconds', (emit) =>
+      emit(times, 'native', 'send', 'OK', 'false', 'success'),
+    );
+    registry.source('rocketmq_consumer_lag_latency_milliseconds', (emit) =>
+      emit(7, 'billing', 'orders', 'false', 'false'),
+    );
     const text = pageText(await registry.scrape());
     for (const name of ['rocketmq_rpc_latency', 'rocketmq_rpc_latency_milliseconds']) {
       expect(text).toMatch(new RegExp(`^${name}_bucket\\{.*le="5".*\\} 1$`, 'm'));
@@ -103,7 +117,9 @@ describe('metrics', () => {
     metrics.source('rocketmq_messages_in_total', (emit) => {
       for (const [topic, count] of topics) emit(count, topic, 'normal', 'false');
     });
-    expect(pageText(await metrics.scrape())).toContain(`topic="drop",message_type="normal",is_system="false",${BASE}} 2`);
+    expect(pageText(await metrics.scrape())).toContain(
+      `topic="drop",message_type="normal",is_system="false",${BASE}} 2`,
+    );
     topics.delete('drop');
     topics.set('keep', 5);
     const text = pageText(await metrics.scrape());
@@ -210,7 +226,12 @@ describe('metrics', () => {
     });
     const early = await Promise.all([metrics.scrape(), metrics.scrape()]);
     const pages = [...early, ...(await Promise.all(late))];
-    expect(pages.map((page) => /^rocketmq_topic_number\{.*\} (\d)$/m.exec(pageText(page))?.[1])).toEqual(['1', '1', '2', '2']);
+    expect(pages.map((page) => /^rocketmq_topic_number\{.*\} (\d)$/m.exec(pageText(page))?.[1])).toEqual([
+      '1',
+      '1',
+      '2',
+      '2',
+    ]);
     expect(steps).toEqual(['begin', 'end', 'begin', 'end']);
   });
 

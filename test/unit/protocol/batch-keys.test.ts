@@ -16,15 +16,19 @@ describe('keys of a batch', () => {
   test('every key of every message is indexed, and the messages with a key are found by its text', () => {
     const key = fc.string({ minLength: 1, maxLength: 12, unit: 'grapheme' }).filter((text) => !/\s/.test(text));
     fc.assert(
-      fc.property(fc.array(fc.array(key, { maxLength: MAX_INDEXED_KEYS }), { minLength: 1, maxLength: 8 }), key, (keys, other) => {
-        const batch = makeBatch({ keys });
-        expect(new Set(hashesOf(batch))).toEqual(new Set(keys.flat().map(crc)));
-        for (const wanted of [...keys.flat(), other]) {
-          const having = keys.flatMap((each, i) => (each.includes(wanted) ? [i] : [])).reverse();
-          expect(messagesWithKey(batch, wanted, 0xffff)).toEqual(having);
-          expect(messagesWithKey(batch, wanted, 2)).toEqual(having.filter((i) => i < 2));
-        }
-      }),
+      fc.property(
+        fc.array(fc.array(key, { maxLength: MAX_INDEXED_KEYS }), { minLength: 1, maxLength: 8 }),
+        key,
+        (keys, other) => {
+          const batch = makeBatch({ keys });
+          expect(new Set(hashesOf(batch))).toEqual(new Set(keys.flat().map(crc)));
+          for (const wanted of [...keys.flat(), other]) {
+            const having = keys.flatMap((each, i) => (each.includes(wanted) ? [i] : [])).reverse();
+            expect(messagesWithKey(batch, wanted, 0xffff)).toEqual(having);
+            expect(messagesWithKey(batch, wanted, 2)).toEqual(having.filter((i) => i < 2));
+          }
+        },
+      ),
       { numRuns: 100 },
     );
   });

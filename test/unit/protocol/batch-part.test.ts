@@ -44,7 +44,15 @@ test('a part of a batch is a valid batch, and its messages are those that were s
         idHigh: new Uint8Array(8).fill(9),
         idLow: 500,
       };
-      const stored = encodeBatch(messages, header, 0, 0, messages.length, Buffer.allocUnsafeSlow, packs ? compressor(1) : null).bytes;
+      const stored = encodeBatch(
+        messages,
+        header,
+        0,
+        0,
+        messages.length,
+        Buffer.allocUnsafeSlow,
+        packs ? compressor(1) : null,
+      ).bytes;
       const whole = new BatchReader(stored, 1_000);
       const from = cut[0] % messages.length;
       const to = from + 1 + (cut[1] % (messages.length - from));
@@ -54,7 +62,10 @@ test('a part of a batch is a valid batch, and its messages are those that were s
       const bodies =
         codec === 0
           ? bodiesWithin(log, 64)
-          : { bytes: decompressBodies(codec, stored.subarray(bodiesWithin(stored, 0).at), batchBodiesBytes(stored, 0)), at: 0 };
+          : {
+              bytes: decompressBodies(codec, stored.subarray(bodiesWithin(stored, 0).at), batchBodiesBytes(stored, 0)),
+              at: 0,
+            };
       const part = new Uint8Array(partBytes(log, 64, from, to));
       writePart(part, log, 64, from, to, bodies);
       expect(checkBatch(part, DEFAULT_BATCH_LIMITS)).toBeNull();

@@ -75,7 +75,11 @@ describe('compressed bodies', () => {
         expect(bytes.length).toBeLessThanOrEqual(plain.length);
         for (const [i, each] of bodies.entries()) {
           expect(Buffer.compare(reader.body(i), each)).toBe(0);
-          expect([reader.tagHash(i), reader.keyHash(i), reader.tag(i)]).toEqual([tagHash(`tag-${i}`), keyHash(`key-${i}`), `tag-${i}`]);
+          expect([reader.tagHash(i), reader.keyHash(i), reader.tag(i)]).toEqual([
+            tagHash(`tag-${i}`),
+            keyHash(`key-${i}`),
+            `tag-${i}`,
+          ]);
           expect(reader.passes(i, new SqlFilter(`n = ${i}`))).toBe(true);
         }
       }),
@@ -110,7 +114,8 @@ describe('compressed bodies', () => {
     expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(16 * 1024 * 1024);
     const honest = zstdCompressSync(new Uint8Array(1_000));
     expect(refusal(() => new BatchReader(forged(honest, 1_000), 0))).toBe('accepted');
-    for (const sizeBytes of [0, 999, 1_001]) expect(refusal(() => new BatchReader(forged(honest, sizeBytes), 0))).toBe('CORRUPT_BATCH');
+    for (const sizeBytes of [0, 999, 1_001])
+      expect(refusal(() => new BatchReader(forged(honest, sizeBytes), 0))).toBe('CORRUPT_BATCH');
     for (const stored of [Buffer.from('no zstd at all'), honest.subarray(0, honest.length - 3), new Uint8Array(0)]) {
       expect(refusal(() => new BatchReader(forged(stored, 1_000), 0))).toBe('CORRUPT_BATCH');
     }
@@ -126,20 +131,27 @@ describe('compressed bodies', () => {
 
   test('a codec of another release is named, at a reader and at one that knows none', () => {
     const bytes = packed([{ body: new Uint8Array(1_000), bornTimeMs: 1 }]);
-    expect(refusal(() => new BatchReader(bytes, 0, { ...DEFAULT_BATCH_LIMITS, maxCodec: Codec.none }))).toBe('UNSUPPORTED_VERSION');
+    expect(refusal(() => new BatchReader(bytes, 0, { ...DEFAULT_BATCH_LIMITS, maxCodec: Codec.none }))).toBe(
+      'UNSUPPORTED_VERSION',
+    );
     expect(refusal(() => decompressBodies(Codec.zlib, bytes, 1_000))).toBe('UNSUPPORTED_VERSION');
   });
 
   test('golden file record-batch-v1-zstd', () => {
     // The bytes that this zstd version writes may differ, but it must read those that an earlier version wrote.
-    const hex = readFileSync(join(import.meta.dirname, 'golden', 'record-batch-v1-zstd.hex'), 'utf8').replaceAll('\n', '');
+    const hex = readFileSync(join(import.meta.dirname, 'golden', 'record-batch-v1-zstd.hex'), 'utf8').replaceAll(
+      '\n',
+      '',
+    );
     const bytes = Buffer.from(hex, 'hex');
     const reader = new BatchReader(bytes, 500);
     expect([bytes[Batch.codec], reader.count, bytes.readUInt32LE(Batch.bodiesBytes)]).toEqual([1, 3, 12_000]);
     expect([0, 1, 2].map((i) => [reader.tag(i), reader.keys(i), reader.properties(i).get('n')])).toEqual(
       [0, 1, 2].map((i) => [`tag-${i}`, [`key-${i}`], String(i)]),
     );
-    expect([0, 1, 2].map((i) => reader.body(i).toString())).toEqual([0, 1, 2].map((i) => `ledger ${i} `.padEnd(40, '.').repeat(100)));
+    expect([0, 1, 2].map((i) => reader.body(i).toString())).toEqual(
+      [0, 1, 2].map((i) => `ledger ${i} `.padEnd(40, '.').repeat(100)),
+    );
     expect(bytes.length).toBeLessThan(BATCH_HEADER_BYTES + 3 * INDEX_UNIT_BYTES + 300);
   });
 });

@@ -56,7 +56,15 @@ describe('newer and older releases on the wire', () => {
       let answered = 0;
       const acceptor = new PeerChannel({
         role: 'acceptor',
-        own: { clusterId: 'x', brokerName: 'a', replicaId: 1, incarnation: 'one', formedWith: null, maxFeatureLevel: 2, featureLevel: 2 },
+        own: {
+          clusterId: 'x',
+          brokerName: 'a',
+          replicaId: 1,
+          incarnation: 'one',
+          formedWith: null,
+          maxFeatureLevel: 2,
+          featureLevel: 2,
+        },
         secret: '',
         random: { u32: () => 1, unit: () => 0.5, fill: (bytes) => void bytes.fill(1) },
         send: () => void answered++,

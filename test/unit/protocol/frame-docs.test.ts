@@ -1,7 +1,13 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { decodeBrokerFrame, decodeRequest, encodeRefusal, encodeRequest, encodeResponse } from '../../../src/protocol/frame.ts';
+import {
+  decodeBrokerFrame,
+  decodeRequest,
+  encodeRefusal,
+  encodeRequest,
+  encodeResponse,
+} from '../../../src/protocol/frame.ts';
 import { isSend, Op, operationOf, PushKind, type RequestOp } from '../../../src/protocol/operations.ts';
 import { SendAckWriter } from '../../../src/protocol/send-acks.ts';
 import { BrokerHarness } from '../../tools/support/fake-broker.ts';
@@ -45,7 +51,12 @@ describe('docs/internals/protocol.md', () => {
   });
 
   test('the examples are read as the page says', () => {
-    expect(decodeRequest(example('hello'))).toMatchObject({ op: Op.hello, requestId: 1, deadlineMs: 3000, body: hello });
+    expect(decodeRequest(example('hello'))).toMatchObject({
+      op: Op.hello,
+      requestId: 1,
+      deadlineMs: 3000,
+      body: hello,
+    });
     expect(decodeRequest(example('send'))).toMatchObject({ op: Op.send, body: send, raw: RAW });
     expect(decodeBrokerFrame(example('refusal'), () => Op.send)).toMatchObject({ error: 20, detail: 'leader is 3' });
     expect(decodeBrokerFrame(example('pull'), () => Op.pull)).toMatchObject({ body: pulled, raw: RAW });
@@ -53,7 +64,8 @@ describe('docs/internals/protocol.md', () => {
 
   test('names every operation and push with its number', () => {
     const sentByBroker = new Set<string>(['response', 'push', 'sendAcks']);
-    for (const [name, op] of Object.entries(Op)) if (!sentByBroker.has(name)) expect(page).toContain(`| ${op} | ${name} |`);
+    for (const [name, op] of Object.entries(Op))
+      if (!sentByBroker.has(name)) expect(page).toContain(`| ${op} | ${name} |`);
     for (const [name, kind] of Object.entries(PushKind)) expect(page).toContain(`| ${kind} | ${name} |`);
   });
 
@@ -64,7 +76,13 @@ describe('docs/internals/protocol.md', () => {
       .join('');
     // The keys of all schemas, without those that an operation itself has, its hand-written codec and one constant.
     const code = source.replace(/\/\*[\s\S]*?\*\/|\/\/.*|'[^']*'/g, '');
-    const ofOperation = new Set([...Object.keys(operationOf(Op.send) ?? {}), 'encode', 'decode', 'mapOffsets', 'topicMinimum']);
+    const ofOperation = new Set([
+      ...Object.keys(operationOf(Op.send) ?? {}),
+      'encode',
+      'decode',
+      'mapOffsets',
+      'topicMinimum',
+    ]);
     const fields = [...code.matchAll(/^\s*(?:readonly )?(\w+)\??: |[{,] (\w+): /gm)]
       .map((match) => (match[1] ?? match[2]) as string)
       .filter((field) => !ofOperation.has(field));

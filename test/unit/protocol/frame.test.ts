@@ -25,7 +25,8 @@ const rawOf = (op: number): Uint8Array => (isSend(op) || op === Op.pull ? Uint8A
 function code(run: () => unknown): string {
   try {
     const made = run();
-    if (typeof made === 'object' && made !== null && 'error' in made && made.error instanceof LedgerError) return made.error.code;
+    if (typeof made === 'object' && made !== null && 'error' in made && made.error instanceof LedgerError)
+      return made.error.code;
   } catch (error) {
     if (error instanceof LedgerError) return error.code;
     throw error;
@@ -59,7 +60,9 @@ describe('frame', () => {
       const frame = encodeRequest(Op.pull, 1, 0, body);
       expect(decodeRequest(frame)).toMatchObject({ body });
       const header = unpack(frame.subarray(4)) as unknown[];
-      expect(header.slice(0, 4)).toEqual((unpack(encodeRequest(Op.pull, 1, 0, REQUESTS[Op.pull]).subarray(4)) as unknown[]).slice(0, 4));
+      expect(header.slice(0, 4)).toEqual(
+        (unpack(encodeRequest(Op.pull, 1, 0, REQUESTS[Op.pull]).subarray(4)) as unknown[]).slice(0, 4),
+      );
     }
     for (const [flag, filter] of [
       [0, 5],
@@ -86,7 +89,12 @@ describe('frame', () => {
     const raw = new Uint8Array(headroomBytes + batches.length);
     const frame = encodeResponse(Op.pull, 1, body, raw, headroomBytes);
     expect(frame.buffer).toBe(raw.buffer);
-    expect(decodeBrokerFrame(frame, () => Op.pull)).toEqual({ kind: 'response', requestId: 1, body, raw: new Uint8Array(batches.length) });
+    expect(decodeBrokerFrame(frame, () => Op.pull)).toEqual({
+      kind: 'response',
+      requestId: 1,
+      body,
+      raw: new Uint8Array(batches.length),
+    });
     const header = (unpack(frame.subarray(4, -batches.length)) as unknown[]).slice(0, 6);
     for (const counts of [[1], [1, 0], [1, 1.5], [1, 1, 1], 2]) {
       const bad = encodeFrame([...header, counts], new Uint8Array(batches.length));
@@ -116,7 +124,10 @@ describe('frame', () => {
   });
 
   test('an unknown operation can be answered, a newer one may say more', () => {
-    expect(decodeRequest(encodeFrame([999, 5, 0, null]))).toMatchObject({ requestId: 5, error: { code: 'UNKNOWN_OPERATION' } });
+    expect(decodeRequest(encodeFrame([999, 5, 0, null]))).toMatchObject({
+      requestId: 5,
+      error: { code: 'UNKNOWN_OPERATION' },
+    });
     const frame = encodeFrame([Op.topicDelete, 5, 0, { topic: 't', later: [1] }, [7, 1, 1], 'more']);
     expect(decodeRequest(frame)).toMatchObject({ body: { topic: 't' } });
   });
@@ -140,12 +151,18 @@ describe('frame', () => {
     const parts = Array.from({ length: 20 }, () => ({ topic, queueId: 0xffff, sizeBytes: 0 }));
     const sendCapacity = sendHeadroomBytes(parts.length, topic.length);
     const send = new Uint8Array(sendCapacity);
-    expect(encodeRequest(Op.send, 0xffff_ffff, 0xffff_ffff, { oneWay: false, replication: 3, parts }, send, sendCapacity).buffer).toBe(
-      send.buffer,
-    );
+    expect(
+      encodeRequest(Op.send, 0xffff_ffff, 0xffff_ffff, { oneWay: false, replication: 3, parts }, send, sendCapacity)
+        .buffer,
+    ).toBe(send.buffer);
 
     const big = Number.MAX_SAFE_INTEGER;
-    const batches = Array.from({ length: 20 }, () => ({ baseOffset: big, logTimeMs: big, position: big, sizeBytes: 0 }));
+    const batches = Array.from({ length: 20 }, () => ({
+      baseOffset: big,
+      logTimeMs: big,
+      position: big,
+      sizeBytes: 0,
+    }));
     const response = { minOffset: big, maxOffset: big, nextOffset: big, batches };
     const pullCapacity = pullHeadroomBytes(batches.length);
     const pull = new Uint8Array(pullCapacity);
@@ -157,11 +174,15 @@ describe('frame', () => {
   });
 
   test('a raw region that the operation does not have is not kept', () => {
-    expect(decodeRequest(encodeRequest(Op.ping, 1, 0, {}, new Uint8Array(1000)))).toMatchObject({ raw: new Uint8Array(0) });
+    expect(decodeRequest(encodeRequest(Op.ping, 1, 0, {}, new Uint8Array(1000)))).toMatchObject({
+      raw: new Uint8Array(0),
+    });
   });
 
   test('parts and batches must fill the raw region exactly', () => {
-    expect(code(() => decodeRequest(encodeRequest(Op.send, 1, 0, REQUESTS[Op.send], new Uint8Array(4))))).toBe('BAD_REQUEST');
+    expect(code(() => decodeRequest(encodeRequest(Op.send, 1, 0, REQUESTS[Op.send], new Uint8Array(4))))).toBe(
+      'BAD_REQUEST',
+    );
     const pull = encodeResponse(Op.pull, 1, RESPONSES[Op.pull], new Uint8Array(2));
     expect(code(() => decodeBrokerFrame(pull, () => Op.pull))).toBe('BAD_REQUEST');
   });
@@ -188,13 +209,19 @@ describe('frame', () => {
         return bytes;
       });
     const values = fc.anything({ withNullPrototype: false, maxDepth: 3 }).filter((value) => !hasOdd(value));
-    const shaped = fc.tuple(fc.constantFrom(...ALL_OPS), values).map(([op, body]) => Uint8Array.from(encodeFrame([op, 1, 0, body])));
+    const shaped = fc
+      .tuple(fc.constantFrom(...ALL_OPS), values)
+      .map(([op, body]) => Uint8Array.from(encodeFrame([op, 1, 0, body])));
     fc.assert(
-      fc.property(fc.oneof(fc.uint8Array({ maxLength: 300 }), damaged, shaped), fc.constantFrom(...ALL_OPS), (bytes, op) => {
-        expect(['accepted', 'BAD_REQUEST', 'UNKNOWN_OPERATION']).toContain(code(() => decodeRequest(bytes)));
-        expect(['accepted', 'BAD_REQUEST']).toContain(code(() => decodeBrokerFrame(bytes, () => op)));
-        expect(['accepted', 'BAD_REQUEST']).toContain(code(() => forEachSendAck(bytes, () => {})));
-      }),
+      fc.property(
+        fc.oneof(fc.uint8Array({ maxLength: 300 }), damaged, shaped),
+        fc.constantFrom(...ALL_OPS),
+        (bytes, op) => {
+          expect(['accepted', 'BAD_REQUEST', 'UNKNOWN_OPERATION']).toContain(code(() => decodeRequest(bytes)));
+          expect(['accepted', 'BAD_REQUEST']).toContain(code(() => decodeBrokerFrame(bytes, () => op)));
+          expect(['accepted', 'BAD_REQUEST']).toContain(code(() => forEachSendAck(bytes, () => {})));
+        },
+      ),
       { numRuns: 5_000 },
     );
   });
@@ -202,7 +229,8 @@ describe('frame', () => {
 
 /** Values that msgpack itself cannot carry. */
 function hasOdd(value: unknown): boolean {
-  if (typeof value === 'bigint' || typeof value === 'symbol' || typeof value === 'function' || value === undefined) return true;
+  if (typeof value === 'bigint' || typeof value === 'symbol' || typeof value === 'function' || value === undefined)
+    return true;
   if (typeof value !== 'object' || value === null) return false;
   return Object.values(value).some(hasOdd);
 }
@@ -229,7 +257,8 @@ describe('send acks', () => {
           const writer = new SendAckWriter();
           for (const { requestId, results } of acks) {
             const [first] = results;
-            if (results.length === 1 && first !== undefined) writer.add(requestId, first.error, first.baseOffset, first.logTimeMs);
+            if (results.length === 1 && first !== undefined)
+              writer.add(requestId, first.error, first.baseOffset, first.logTimeMs);
             else
               writer.addParts(
                 requestId,

@@ -8,12 +8,16 @@ import { unpack } from '../../../src/protocol/msgpack.ts';
 import { Op, PushKind } from '../../../src/protocol/operations.ts';
 import { releasedModule } from '../../tools/support/released-module.ts';
 
-const released = await releasedModule<{ decodeBrokerFrame(frame: Uint8Array, opOf: () => undefined): unknown }>('protocol/frame.js');
+const released = await releasedModule<{ decodeBrokerFrame(frame: Uint8Array, opOf: () => undefined): unknown }>(
+  'protocol/frame.js',
+);
 
 test('a header of any shape decodes as it was', () => {
   const leaf = fc.constantFrom<unknown>(null, true, -1, 2 ** 40, '', 'ü'.repeat(300), [], { a: [1] });
   const length = fc.constantFrom(0, 1, 15, 16, 17, 2_046, 2_047, 2_048, 2_049, 2_063, 2_064);
-  const list = fc.tuple(length, leaf).map(([count, item]) => Array.from({ length: count }, (_, i) => (i % 5 === 0 ? item : i)));
+  const list = fc
+    .tuple(length, leaf)
+    .map(([count, item]) => Array.from({ length: count }, (_, i) => (i % 5 === 0 ? item : i)));
   const value = fc.oneof(leaf, list, fc.record({ a: leaf, b: list, c: fc.array(list, { maxLength: 3 }) }));
   fc.assert(
     fc.property(fc.array(value, { maxLength: 4 }), (header) => {
@@ -35,7 +39,9 @@ test('a large assignment takes many steps, and is one frame that the first relea
   for (; step.done !== true; step = steps.next()) count++;
   expect(count).toBeGreaterThan(15);
   const expected = { kind: 'push', push: { kind: PushKind.assignment, body } };
-  expect(JSON.stringify(released.decodeBrokerFrame(step.value, () => undefined)) === JSON.stringify(expected)).toBe(true);
+  expect(JSON.stringify(released.decodeBrokerFrame(step.value, () => undefined)) === JSON.stringify(expected)).toBe(
+    true,
+  );
 });
 
 test('the header of a request is limited to 4 MiB', () => {

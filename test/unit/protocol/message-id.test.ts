@@ -1,7 +1,13 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { Random } from '../../../src/io/random.ts';
-import { formatMessageId, joinMessageId, MessageIdGenerator, MessageIdTexts, parseMessageId } from '../../../src/protocol/message-id.ts';
+import {
+  formatMessageId,
+  joinMessageId,
+  MessageIdGenerator,
+  MessageIdTexts,
+  parseMessageId,
+} from '../../../src/protocol/message-id.ts';
 
 const random: Random = {
   u32: () => 0,
@@ -38,12 +44,17 @@ test('format and parse are inverse', () => {
   );
 });
 
-test.each(['', 'A', 'G'.repeat(32), '0'.repeat(31), '0'.repeat(33), `${'0'.repeat(16)}0020000000000000`, ` ${'0'.repeat(31)}`])(
-  '%j is not an id',
-  (text) => {
-    expect(() => parseMessageId(text)).toThrow('BAD_REQUEST');
-  },
-);
+test.each([
+  '',
+  'A',
+  'G'.repeat(32),
+  '0'.repeat(31),
+  '0'.repeat(33),
+  `${'0'.repeat(16)}0020000000000000`,
+  ` ${'0'.repeat(31)}`,
+])('%j is not an id', (text) => {
+  expect(() => parseMessageId(text)).toThrow('BAD_REQUEST');
+});
 
 test('a generator gives each id once and stops before 2^53', () => {
   const generator = new MessageIdGenerator(random);

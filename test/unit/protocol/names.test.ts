@@ -30,7 +30,15 @@ describe('names', () => {
   });
 
   test('system names are not for users', () => {
-    for (const topic of ['TBW102', 'rmq_sys_wheel_timer', 'CHECKPOINT_TOPIC', 'x_REPLY_TOPIC', '%RETRY%g', '%DLQ%g', '%LMQ%q']) {
+    for (const topic of [
+      'TBW102',
+      'rmq_sys_wheel_timer',
+      'CHECKPOINT_TOPIC',
+      'x_REPLY_TOPIC',
+      '%RETRY%g',
+      '%DLQ%g',
+      '%LMQ%q',
+    ]) {
       expect(isReservedTopic(topic), topic).toBe(true);
       expect(() => checkNewTopicName(topic), topic).toThrow('BAD_NAME');
     }

@@ -4,7 +4,10 @@ import { MAX_OUTCOMES, transactionOutcomes } from '../../../src/protocol/operati
 const { request } = transactionOutcomes;
 
 test('a list of outcomes is the flat array that the protocol describes', () => {
-  const body = { producerGroup: 'p', outcomes: [true, false].map((commit, i) => ({ transaction: 7 + i, messageId: `m${i}`, commit })) };
+  const body = {
+    producerGroup: 'p',
+    outcomes: [true, false].map((commit, i) => ({ transaction: 7 + i, messageId: `m${i}`, commit })),
+  };
   const wire = { producerGroup: 'p', outcomes: [7, 'm0', true, 8, 'm1', false] };
   expect([request.encode(body), request.decode(wire)]).toEqual([wire, body]);
 });
@@ -16,5 +19,7 @@ test.each<[string, unknown]>([
   ['a number as outcome', [7, 'm', 1]],
   ['too many outcomes', Array.from({ length: MAX_OUTCOMES + 1 }, () => [7, 'm', true]).flat()],
 ])('a list with %s is refused', (_, outcomes) => {
-  expect(() => request.decode({ producerGroup: 'p', outcomes })).toThrow(expect.objectContaining({ code: 'BAD_REQUEST' }));
+  expect(() => request.decode({ producerGroup: 'p', outcomes })).toThrow(
+    expect.objectContaining({ code: 'BAD_REQUEST' }),
+  );
 });

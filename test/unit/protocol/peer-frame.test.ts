@@ -37,7 +37,10 @@ function encode(list: readonly Frame[]): Uint8Array {
   return concat(list.flatMap(({ type, head, payload }) => [writer.encodeFrame(type, head, payload.length), payload]));
 }
 
-function parse(bytes: Uint8Array, cuts: readonly number[] = []): { frames: Frame[]; error: unknown; allocated: number } {
+function parse(
+  bytes: Uint8Array,
+  cuts: readonly number[] = [],
+): { frames: Frame[]; error: unknown; allocated: number } {
   const seen: Frame[] = [];
   let allocated = 0;
   const parser = new PeerFrameParser({
@@ -111,7 +114,11 @@ describe('peer frame', () => {
   });
 
   test('dropped, repeated and swapped frames are refused', () => {
-    const one = (n: number): Frame => ({ type: PeerFrameType.control, head: Uint8Array.of(n), payload: new Uint8Array(0) });
+    const one = (n: number): Frame => ({
+      type: PeerFrameType.control,
+      head: Uint8Array.of(n),
+      payload: new Uint8Array(0),
+    });
     const whole = encode([one(1), one(2), one(3)]);
     const size = whole.length / 3;
     const slice = (i: number): Uint8Array => whole.subarray(i * size, (i + 1) * size);
@@ -141,7 +148,9 @@ describe('peer frame', () => {
   });
 
   test('heads beyond the bound are a fault of this program', () => {
-    expect(() => new PeerFrameWriter().encodeFrame(PeerFrameType.control, new Uint8Array(MAX_PEER_HEAD_BYTES + 1))).toThrow(/too large/);
+    expect(() =>
+      new PeerFrameWriter().encodeFrame(PeerFrameType.control, new Uint8Array(MAX_PEER_HEAD_BYTES + 1)),
+    ).toThrow(/too large/);
   });
 });
 
@@ -217,7 +226,13 @@ describe('peer handshake', () => {
     const dialer = side('dialer', { formedWith });
     const acceptor = side('acceptor');
     converse(dialer, acceptor);
-    expect(acceptor.peer).toEqual({ clusterId: 'x', brokerName: 'a', replicaId: 1, incarnation: 'incarnation of dialer', formedWith });
+    expect(acceptor.peer).toEqual({
+      clusterId: 'x',
+      brokerName: 'a',
+      replicaId: 1,
+      incarnation: 'incarnation of dialer',
+      formedWith,
+    });
     expect(dialer.peer).toMatchObject({ replicaId: 2, formedWith: null });
     acceptor.channel.receive(dialer.channel.writer.encodeFrame(PeerFrameType.timeoutNow, Uint8Array.of(5)));
     dialer.channel.receive(acceptor.channel.writer.encodeFrame(PeerFrameType.timeoutNow, Uint8Array.of(6)));
@@ -227,7 +242,9 @@ describe('peer handshake', () => {
 
   test('whoever reaches another replica than it looks for proves nothing: there it would take the place of a good link', () => {
     const acceptor = side('acceptor');
-    expect(() => converse(side('dialer', {}, 'secret', 1, 3), acceptor)).toThrow('replica 2 answers at the address of replica 3');
+    expect(() => converse(side('dialer', {}, 'secret', 1, 3), acceptor)).toThrow(
+      'replica 2 answers at the address of replica 3',
+    );
     expect(acceptor.peer).toBeNull();
     const found = side('acceptor');
     converse(side('dialer', {}, 'secret', 1, 2), found);
@@ -273,7 +290,9 @@ describe('peer handshake', () => {
   test('frames before the handshake has ended are refused', () => {
     const acceptor = side('acceptor');
     const writer = new PeerFrameWriter();
-    expect(() => acceptor.channel.receive(writer.encodeFrame(PeerFrameType.voteRequest, new Uint8Array(40)))).toThrow(/unexpected frame/);
+    expect(() => acceptor.channel.receive(writer.encodeFrame(PeerFrameType.voteRequest, new Uint8Array(40)))).toThrow(
+      /unexpected frame/,
+    );
   });
 
   test('any flipped bit in the handshake ends it on one side', () => {

@@ -11,13 +11,24 @@ const BINDING = Uint8Array.of(1, 2, 3);
 const { PeerChannel: Released } = await releasedModule<{ PeerChannel: Channel }>('protocol/peer-frame-handshake.js');
 
 /** @returns why the dialer or the acceptor ended the handshake; null: both are ready */
-function refusal(dialer: Partial<PeerChannelOptions>, acceptor: Partial<PeerChannelOptions>, Dialer = PeerChannel, Acceptor = PeerChannel) {
+function refusal(
+  dialer: Partial<PeerChannelOptions>,
+  acceptor: Partial<PeerChannelOptions>,
+  Dialer = PeerChannel,
+  Acceptor = PeerChannel,
+) {
   const ready: string[] = [];
   const queue: (() => void)[] = [];
   const side = (role: 'dialer' | 'acceptor', Class: Channel, options: Partial<PeerChannelOptions>): PeerChannel =>
     new Class({
       role,
-      own: { clusterId: 'x', brokerName: 'a', replicaId: role === 'dialer' ? 1 : 2, incarnation: role, formedWith: null },
+      own: {
+        clusterId: 'x',
+        brokerName: 'a',
+        replicaId: role === 'dialer' ? 1 : 2,
+        incarnation: role,
+        formedWith: null,
+      },
       secret: '',
       random: { u32: () => 1, unit: () => 0.5, fill: (bytes) => void bytes.fill(role === 'dialer' ? 1 : 2) },
       send: (bytes) => queue.push(() => (role === 'dialer' ? accepts : dials).receive(bytes)),
@@ -53,7 +64,8 @@ describe('a change of the peer secret in three rolling restarts', () => {
     const pairs = steps.flatMap((from, at) => steps.map((to, toAt) => ({ from, to, apart: Math.abs(at - toAt) })));
     test.each(pairs)('$from dials $to', ({ from, to, apart }) => {
       const isFine = refusal(settings(from), settings(to)) === null;
-      // Steps that follow each other run side by side. Of other steps, those pairs connect in which the dialer has the acceptor's secret.
+      // Steps that follow each other run side by side. Of other steps, those pairs connect in which the dialer has the
+      // acceptor's secret.
       expect(isFine).toBe(from.includes(to[0]));
       if (apart <= 1) expect(isFine).toBe(true);
     });
@@ -64,10 +76,13 @@ describe('a change of the peer secret in three rolling restarts', () => {
     { released: 'old', today: ['old', 'new'] },
     { released: 'new', today: ['new', 'old'] },
     { released: 'new', today: ['new'] },
-  ] as const)('a replica of commit 33f687c with the secret $released connects in both directions with $today', ({ released, today }) => {
-    expect(refusal({ secret: released }, settings(today), Released)).toBeNull();
-    expect(refusal(settings(today), { secret: released }, PeerChannel, Released)).toBeNull();
-  });
+  ] as const)(
+    'a replica of commit 33f687c with the secret $released connects in both directions with $today',
+    ({ released, today }) => {
+      expect(refusal({ secret: released }, settings(today), Released)).toBeNull();
+      expect(refusal(settings(today), { secret: released }, PeerChannel, Released)).toBeNull();
+    },
+  );
 
   test('a third secret is refused', () => {
     expect(refusal(settings(['old', 'new']), settings(['third']))).toContain('different secret');

@@ -18,9 +18,12 @@ const valueArbitrary = fc.string({ unit: 'binary', maxLength: 500 });
 describe('properties region', () => {
   test('round trip', () => {
     fc.assert(
-      fc.property(fc.uniqueArray(fc.tuple(nameArbitrary, valueArbitrary), { selector: ([name]) => name, maxLength: 20 }), (list) => {
-        expect([...decodeProperties(encodeProperties(list))]).toEqual(list);
-      }),
+      fc.property(
+        fc.uniqueArray(fc.tuple(nameArbitrary, valueArbitrary), { selector: ([name]) => name, maxLength: 20 }),
+        (list) => {
+          expect([...decodeProperties(encodeProperties(list))]).toEqual(list);
+        },
+      ),
     );
   });
 

@@ -54,7 +54,10 @@ const message = (body: string, more: Partial<BatchMessage> = {}): BatchMessage =
 
 const GOLDEN_BATCHES: Record<string, { messages: BatchMessage[]; header: BatchHeader }> = {
   'record-batch-v1-plain': { messages: [message('one')], header },
-  'record-batch-v1-one-way': { messages: [message(''), message('two', { bornTimeMs: 1_700_000_000_250 })], header: oneWay },
+  'record-batch-v1-one-way': {
+    messages: [message(''), message('two', { bornTimeMs: 1_700_000_000_250 })],
+    header: oneWay,
+  },
   'record-batch-v1-delayed': {
     messages: [message('later')],
     header: { ...header, deferral: { flag: BatchFlag.deliverAt, delay: 1_800_000_000_000 } },
@@ -109,7 +112,9 @@ describe('record batch v1: bytes', () => {
     expect([bytes.readUInt32LE(24), bytes.readUInt32LE(28), bytes.readBigUInt64LE(32)]).toEqual([7, 0, 41n]);
     expect(bytes.subarray(40, 48).toString('hex')).toBe('fedcba9876543210');
     expect([bytes.readBigUInt64LE(48), bytes.readBigUInt64LE(56)]).toEqual([1000n, 1_700_000_000_000n]);
-    expect([bytes.readUInt32LE(64), bytes.readUInt32LE(68), bytes.readUInt32LE(72), bytes.readUInt32LE(76)]).toEqual([19, 3, 3, 0]);
+    expect([bytes.readUInt32LE(64), bytes.readUInt32LE(68), bytes.readUInt32LE(72), bytes.readUInt32LE(76)]).toEqual([
+      19, 3, 3, 0,
+    ]);
     const unit = [0, 4, 8, 12, 16, 20, 24, 28].map((at) => bytes.readUInt32LE(80 + at));
     expect(unit).toEqual([3, 19, tagHash('TagA'), crc32(Buffer.from('k')), 0, 0, 0, 1]);
     expect(bytes.subarray(112).toString('latin1')).toBe('\x04\x04\x00TAGSTagA\x04\x01\x00KEYSkabc');
@@ -128,39 +133,46 @@ describe('record batch v1: bytes', () => {
     const both = Buffer.concat([one, two]);
     const at = one.length;
     expect([batchCount(both, at), batchFirstSequence(both, at), batchHasSequence(both, at)]).toEqual([2, 42, true]);
-    expect([batchProducerId(both, at), batchProducerEpoch(both, at)]).toEqual([header.producerId, header.producerEpoch]);
+    expect([batchProducerId(both, at), batchProducerEpoch(both, at)]).toEqual([
+      header.producerId,
+      header.producerEpoch,
+    ]);
   });
 });
 
 describe('record batch v1: round trip', () => {
   test('what was encoded is read', () => {
     fc.assert(
-      fc.property(fc.array(messageArbitrary, { minLength: 1, maxLength: 12 }), fc.nat(40), (messages, headroomBytes) => {
-        const { bytes } = encodeBatch(messages, header, headroomBytes);
-        expect(bytes.length).toBeLessThanOrEqual(80 + messages.reduce((sum, one) => sum + batchedSizeBound(one), 0));
-        const reader = new BatchReader(bytes, 500);
-        expect(reader.count).toBe(messages.length);
-        const bornTimeMs = (messages[0] as BatchMessage).bornTimeMs;
-        messages.forEach((sent, i) => {
-          expect(reader.offset(i)).toBe(500 + i);
-          expect(new Uint8Array(reader.body(i))).toEqual(sent.body);
-          expect(reader.bornTimeMs(i)).toBe(Math.max(sent.bornTimeMs, bornTimeMs));
-          expect(parseMessageId(reader.messageId(i))).toEqual({ high: header.idHigh, low: 1000 + i });
-          const expected = new Map<string, string>();
-          const add = (name: string, value: string): unknown =>
-            expected.has(name) || expected.set(Buffer.from(name).toString(), Buffer.from(value).toString());
-          if (sent.tag !== undefined) add('TAGS', sent.tag);
-          if (sent.keys !== undefined && sent.keys.length > 0) add('KEYS', sent.keys.join(' '));
-          if (sent.shardingKey !== undefined) add('__SHARDINGKEY', sent.shardingKey);
-          for (const [name, value] of (sent.properties as [string, string][] | undefined) ?? []) add(name, value);
-          expect(reader.properties(i)).toEqual(expected);
-          expect(reader.tag(i)).toBe(expected.get('TAGS'));
-          expect(reader.keys(i)).toEqual(sent.keys ?? []);
-          expect(reader.tagHash(i)).toBe(sent.tag === undefined ? 0 : tagHash(sent.tag));
-          expect(reader.keyHash(i)).toBe(sent.keys?.[0] === undefined ? 0 : keyHash(sent.keys[0]));
-          expect(reader.property(i, 'absent')).toBeUndefined();
-        });
-      }),
+      fc.property(
+        fc.array(messageArbitrary, { minLength: 1, maxLength: 12 }),
+        fc.nat(40),
+        (messages, headroomBytes) => {
+          const { bytes } = encodeBatch(messages, header, headroomBytes);
+          expect(bytes.length).toBeLessThanOrEqual(80 + messages.reduce((sum, one) => sum + batchedSizeBound(one), 0));
+          const reader = new BatchReader(bytes, 500);
+          expect(reader.count).toBe(messages.length);
+          const bornTimeMs = (messages[0] as BatchMessage).bornTimeMs;
+          messages.forEach((sent, i) => {
+            expect(reader.offset(i)).toBe(500 + i);
+            expect(new Uint8Array(reader.body(i))).toEqual(sent.body);
+            expect(reader.bornTimeMs(i)).toBe(Math.max(sent.bornTimeMs, bornTimeMs));
+            expect(parseMessageId(reader.messageId(i))).toEqual({ high: header.idHigh, low: 1000 + i });
+            const expected = new Map<string, string>();
+            const add = (name: string, value: string): unknown =>
+              expected.has(name) || expected.set(Buffer.from(name).toString(), Buffer.from(value).toString());
+            if (sent.tag !== undefined) add('TAGS', sent.tag);
+            if (sent.keys !== undefined && sent.keys.length > 0) add('KEYS', sent.keys.join(' '));
+            if (sent.shardingKey !== undefined) add('__SHARDINGKEY', sent.shardingKey);
+            for (const [name, value] of (sent.properties as [string, string][] | undefined) ?? []) add(name, value);
+            expect(reader.properties(i)).toEqual(expected);
+            expect(reader.tag(i)).toBe(expected.get('TAGS'));
+            expect(reader.keys(i)).toEqual(sent.keys ?? []);
+            expect(reader.tagHash(i)).toBe(sent.tag === undefined ? 0 : tagHash(sent.tag));
+            expect(reader.keyHash(i)).toBe(sent.keys?.[0] === undefined ? 0 : keyHash(sent.keys[0]));
+            expect(reader.property(i, 'absent')).toBeUndefined();
+          });
+        },
+      ),
       { numRuns: 300 },
     );
   });
@@ -199,30 +211,36 @@ describe('record batch v1: damage', () => {
 
   test('every truncation and extension is found', () => {
     const { bytes } = encodeBatch([message('abc')], header);
-    for (let size = 0; size < bytes.length; size++) expect(checkBatch(bytes.subarray(0, size), DEFAULT_BATCH_LIMITS)).toBe('CORRUPT_BATCH');
+    for (let size = 0; size < bytes.length; size++)
+      expect(checkBatch(bytes.subarray(0, size), DEFAULT_BATCH_LIMITS)).toBe('CORRUPT_BATCH');
     expect(checkBatch(Buffer.concat([bytes, Buffer.alloc(1)]), DEFAULT_BATCH_LIMITS)).toBe('CORRUPT_BATCH');
   });
 
   test('no header or index field under a valid checksum leads out of bounds', () => {
     fc.assert(
-      fc.property(fc.array(messageArbitrary, { minLength: 1, maxLength: 4 }), fc.nat(), fc.nat(0xffff_ffff), (messages, where, value) => {
-        const { bytes } = encodeBatch(messages, header);
-        const words = unitAt(0, messages.length) / 4;
-        writeU32(bytes, 4 * (where % words), value);
-        sealBatch(bytes);
-        if (checkBatch(bytes, DEFAULT_BATCH_LIMITS) !== null) return;
-        const reader = new BatchReader(bytes, 0);
-        let total = 0;
-        for (let i = 0; i < reader.count; i++) {
-          total += reader.body(i).length;
-          try {
-            reader.properties(i);
-          } catch (error) {
-            expect((error as LedgerError).code).toBe('CORRUPT_BATCH');
+      fc.property(
+        fc.array(messageArbitrary, { minLength: 1, maxLength: 4 }),
+        fc.nat(),
+        fc.nat(0xffff_ffff),
+        (messages, where, value) => {
+          const { bytes } = encodeBatch(messages, header);
+          const words = unitAt(0, messages.length) / 4;
+          writeU32(bytes, 4 * (where % words), value);
+          sealBatch(bytes);
+          if (checkBatch(bytes, DEFAULT_BATCH_LIMITS) !== null) return;
+          const reader = new BatchReader(bytes, 0);
+          let total = 0;
+          for (let i = 0; i < reader.count; i++) {
+            total += reader.body(i).length;
+            try {
+              reader.properties(i);
+            } catch (error) {
+              expect((error as LedgerError).code).toBe('CORRUPT_BATCH');
+            }
           }
-        }
-        expect(total).toBe(messages.reduce((sum, one) => sum + one.body.length, 0));
-      }),
+          expect(total).toBe(messages.reduce((sum, one) => sum + one.body.length, 0));
+        },
+      ),
       { numRuns: 500 },
     );
   });
@@ -294,7 +312,10 @@ describe('record batch v1: damage', () => {
   });
 
   test('malformed properties harm their message alone', () => {
-    const { bytes } = encodeBatch([message('a', { properties: Uint8Array.of(200, 0, 0) }), message('b', { tag: 't' })], header);
+    const { bytes } = encodeBatch(
+      [message('a', { properties: Uint8Array.of(200, 0, 0) }), message('b', { tag: 't' })],
+      header,
+    );
     const reader = new BatchReader(bytes, 0);
     expect(() => reader.properties(0)).toThrow('CORRUPT_BATCH');
     expect(() => reader.property(0, 'TAGS')).toThrow('CORRUPT_BATCH');
@@ -318,7 +339,14 @@ describe('record batch v1: damage', () => {
 });
 
 describe('record batch v1: limits', () => {
-  const limits = { maxMessageBytes: 10, maxPropertiesBytes: 20, maxBatchBytes: 400, maxCount: 3, maxCodec: 0, knownFlags: 1 };
+  const limits = {
+    maxMessageBytes: 10,
+    maxPropertiesBytes: 20,
+    maxBatchBytes: 400,
+    maxCount: 3,
+    maxCodec: 0,
+    knownFlags: 1,
+  };
 
   test('message, properties, batch and count limits, at the client and at the broker', () => {
     const cases: [BatchMessage[], boolean][] = [
@@ -353,7 +381,9 @@ describe('record batch v1: limits', () => {
     expect(checkBatch(bytes, DEFAULT_BATCH_LIMITS)).toBeNull();
     expect(bytes.length).toBeLessThanOrEqual(DEFAULT_BATCH_LIMITS.maxBatchBytes);
     expect(checkMessage({ ...largest, tag: 't'.repeat(32_761) }, DEFAULT_BATCH_LIMITS)).toBe('MESSAGE_TOO_LARGE');
-    expect(checkMessage({ body: new Uint8Array(body.length + 1), bornTimeMs: 1 }, DEFAULT_BATCH_LIMITS)).toBe('MESSAGE_TOO_LARGE');
+    expect(checkMessage({ body: new Uint8Array(body.length + 1), bornTimeMs: 1 }, DEFAULT_BATCH_LIMITS)).toBe(
+      'MESSAGE_TOO_LARGE',
+    );
   });
 
   test('a property beyond its size field is refused, not cut', () => {
@@ -385,7 +415,9 @@ describe('tag bloom', () => {
 
   test('tells most other tags from a single one', () => {
     const bloom = tagBloom(encodeBatch([message('', { tag: 'TagA' })], header).bytes);
-    const passed = Array.from({ length: 1000 }, (_, i) => tagBloomMatches(bloom, [tagHash(`Tag${i}`)])).filter(Boolean).length;
+    const passed = Array.from({ length: 1000 }, (_, i) => tagBloomMatches(bloom, [tagHash(`Tag${i}`)])).filter(
+      Boolean,
+    ).length;
     expect(passed).toBeLessThan(60);
   });
 

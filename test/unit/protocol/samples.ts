@@ -1,4 +1,11 @@
-import { Op, type Pushes, PushKind, type Requests, type Responses, type SendOp } from '../../../src/protocol/operations.ts';
+import {
+  Op,
+  type Pushes,
+  PushKind,
+  type Requests,
+  type Responses,
+  type SendOp,
+} from '../../../src/protocol/operations.ts';
 
 /** One body for each operation, with all fields of its first version. Fields added later are optional and left out. */
 const route = { brokerName: 'a', term: 3, leader: 2, replicas: [{ replicaId: 1, endpoint: 'ws://h:7460' }] };
@@ -47,8 +54,22 @@ const scheduleDefinition = {
   message: { bodyBase64: 'Z28=', tag: 'a', keys: ['k'], properties: [{ name: 'p', value: 'v' }] },
 } as const;
 const scheduleProgress = { isPaused: false, lastDueMs: 0, nextDueMs: 1_800_000_000_000, waitingRuns: 1 } as const;
-const schedule = { ...scheduleDefinition, ...scheduleProgress, isMoving: false, overdueMs: 0, upcomingMs: [1_800_000_000_000] } as const;
-const quota = { kind: 'client', name: 'a-*', each: true, bytesPerSecond: 9, messagesPerSecond: -1, connections: 2, topics: -1 } as const;
+const schedule = {
+  ...scheduleDefinition,
+  ...scheduleProgress,
+  isMoving: false,
+  overdueMs: 0,
+  upcomingMs: [1_800_000_000_000],
+} as const;
+const quota = {
+  kind: 'client',
+  name: 'a-*',
+  each: true,
+  bytesPerSecond: 9,
+  messagesPerSecond: -1,
+  connections: 2,
+  topics: -1,
+} as const;
 
 const user = {
   name: 'billing',
@@ -147,7 +168,14 @@ export const REQUESTS: { readonly [O in keyof Requests]: Requests[O] } = {
   [Op.deadLetterMarks]: { group: 'g', from: 0, to: 9 },
   [Op.topicReadable]: { topic: 't' },
   [Op.keyTopics]: { key: 'k', isDedupKey: false, fromTimeMs: 1, toTimeMs: 2 ** 52, from: 0 },
-  [Op.messageQuery]: { topic: 't', key: 'k', fromTimeMs: 1, toTimeMs: 2 ** 52, max: 32, before: { position: 2 ** 40, messageIndex: 3 } },
+  [Op.messageQuery]: {
+    topic: 't',
+    key: 'k',
+    fromTimeMs: 1,
+    toTimeMs: 2 ** 52,
+    max: 32,
+    before: { position: 2 ** 40, messageIndex: 3 },
+  },
   [Op.groupLag]: { group: 'g', topic: '' },
   [Op.pop]: {
     group: 'g',
@@ -163,7 +191,12 @@ export const REQUESTS: { readonly [O in keyof Requests]: Requests[O] } = {
     tagHashes: [7],
   },
   [Op.popAck]: { group: 'g', topic: 't', receipts: [{ queueId: 3, checkpoint: 2 ** 40, offset: 9 }] },
-  [Op.popAckRanges]: { group: 'g', topic: 't', ranges: [{ queueId: 3, checkpoint: 2 ** 40, offset: 9, count: 4 }], mayWait: true },
+  [Op.popAckRanges]: {
+    group: 'g',
+    topic: 't',
+    ranges: [{ queueId: 3, checkpoint: 2 ** 40, offset: 9, count: 4 }],
+    mayWait: true,
+  },
   [Op.popChange]: { group: 'g', topic: 't', queueId: 3, checkpoint: 2 ** 40, offset: 9, invisibleMs: 0 },
   [Op.popBackOff]: { group: 'g', topic: 't', queueId: 3, checkpoint: 2 ** 40, offset: 9, forMs: 30_000 },
   [Op.popEnd]: { group: 'g', topic: 't' },
@@ -185,8 +218,17 @@ export const REQUESTS: { readonly [O in keyof Requests]: Requests[O] } = {
   [Op.groupResume]: { group: 'g' },
   [Op.groupBackOff]: { group: 'g', forMs: 30_000 },
   [Op.groupLimit]: { group: 'g', limit: groupLimit },
-  [Op.groupFairLimit]: { group: 'g', limit: { ...groupLimit, perKey: { concurrency: 5, messages: 100, perMs: 60_000 } } },
-  [Op.groupFair]: { group: 'g', topic: 't', parts: 2, isFair: true, perKey: { concurrency: 5, rate: { messages: 100, perMs: 60_000 } } },
+  [Op.groupFairLimit]: {
+    group: 'g',
+    limit: { ...groupLimit, perKey: { concurrency: 5, messages: 100, perMs: 60_000 } },
+  },
+  [Op.groupFair]: {
+    group: 'g',
+    topic: 't',
+    parts: 2,
+    isFair: true,
+    perKey: { concurrency: 5, rate: { messages: 100, perMs: 60_000 } },
+  },
   [Op.groupKeys]: { group: 'g', topic: 't' },
   [Op.groupControls]: { group: 'g', after: '' },
   [Op.scheduleSet]: { ...scheduleDefinition, moved: scheduleProgress },
@@ -236,16 +278,34 @@ export const REQUESTS: { readonly [O in keyof Requests]: Requests[O] } = {
     kind: 'result',
     notes: [{ queueId: 3, checkpoint: 7, offset: 9, id: '0'.repeat(32), json: '1' }],
   },
-  [Op.jobList]: { topic: 't', group: 'g', state: 'deadLetter', limit: 50, after: [-1_800_000_000_000, -7], tag: 'a', error: '503' },
+  [Op.jobList]: {
+    topic: 't',
+    group: 'g',
+    state: 'deadLetter',
+    limit: 50,
+    after: [-1_800_000_000_000, -7],
+    tag: 'a',
+    error: '503',
+  },
   [Op.jobCount]: { topic: 't', group: 'g' },
   [Op.jobRun]: { id: 'AB'.repeat(16), topic: 't', group: 'g' },
   [Op.jobRetriesRun]: { topic: 't', group: 'g', upTo: 9 },
-  [Op.jobRemoveAll]: { topic: 't', group: 'g', state: 'waiting', orderingKey: 'k', isTrial: false, after: [1, 9, 0, 8, 2, 7] },
+  [Op.jobRemoveAll]: {
+    topic: 't',
+    group: 'g',
+    state: 'waiting',
+    orderingKey: 'k',
+    isTrial: false,
+    after: [1, 9, 0, 8, 2, 7],
+  },
   [Op.delayCancel]: { id: 'AB'.repeat(16), topic: 't' },
   [Op.delayList]: { maxBuckets: 10 },
   [Op.transactionEnd]: { ...transaction, producerGroup: 'p', outcome: 'commit', source: 'producer' },
   [Op.producerHeartbeat]: { group: 'p' },
-  [Op.transactionOutcomes]: { producerGroup: 'p', outcomes: [true, false].map((commit) => ({ ...transaction, commit })) },
+  [Op.transactionOutcomes]: {
+    producerGroup: 'p',
+    outcomes: [true, false].map((commit) => ({ ...transaction, commit })),
+  },
   [Op.transactionGet]: transaction,
   [Op.transactionList]: { producerGroup: '', after: -1, limit: 1_000 },
 };
@@ -264,7 +324,12 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
   [Op.relay]: { nonce: 'bg==' },
   [Op.ping]: {},
   [Op.route]: { brokers: [route], topics: [topicRoute] },
-  [Op.pull]: { minOffset: 0, maxOffset: 9, nextOffset: 5, batches: [{ baseOffset: 4, logTimeMs: 1, position: 2 ** 50, sizeBytes: 3 }] },
+  [Op.pull]: {
+    minOffset: 0,
+    maxOffset: 9,
+    nextOffset: 5,
+    batches: [{ baseOffset: 4, logTimeMs: 1, position: 2 ** 50, sizeBytes: 3 }],
+  },
   [Op.offsetCommit]: { errors: [0, 32] },
   [Op.offsetFetch]: { offsets: [-1, 5] },
   [Op.groupJoin]: assignment,
@@ -282,7 +347,11 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
   [Op.topicList]: { topics: [{ ...topicRoute, replication: 2, queues: [{ queueId: 0, minOffset: 0, maxOffset: 5 }] }] },
   [Op.moveStatus]: { workers: [{ group: 'g', isMarked: true }], unfinished: 3, lastParcel: 1, hasParcel: false },
   [Op.moveExpect]: {},
-  [Op.moveJobsOut]: { parcel: { number: 2, to: 'b', jobs: [{ queueId: 1, sizeBytes: 120 }] }, next: { list: 2, unit: 4 }, left: 1 },
+  [Op.moveJobsOut]: {
+    parcel: { number: 2, to: 'b', jobs: [{ queueId: 1, sizeBytes: 120 }] },
+    next: { list: 2, unit: 4 },
+    left: 1,
+  },
   [Op.moveJobsIn]: {},
   [Op.moveKeysOut]: { keys: [{ digest: [1, 2, 3, 4], msgId: '0'.repeat(32), untilMs: 9 }] },
   [Op.moveKeysIn]: {},
@@ -383,7 +452,19 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
   [Op.groupFairLimit]: { isKnown: true },
   [Op.groupFair]: { isKnown: true },
   [Op.groupKeys]: {
-    keys: [{ key: 'k', isKeyless: false, queueId: 3, offset: 9, oldestAgeMs: 70, waiting: 8, inProgress: 5, retrying: 1, heldBy: 'rate' }],
+    keys: [
+      {
+        key: 'k',
+        isKeyless: false,
+        queueId: 3,
+        offset: 9,
+        oldestAgeMs: 70,
+        waiting: 8,
+        inProgress: 5,
+        retrying: 1,
+        heldBy: 'rate',
+      },
+    ],
     keyCount: 2,
     unread: 6,
   },
@@ -417,12 +498,22 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
   [Op.dropsClear]: {},
   [Op.groupForget]: { offsets: 4, messages: 9 },
   [Op.deadLettersPurge]: { messages: 3 },
-  [Op.archiveSync]: { logTimeMs: 2 ** 41, isDone: false, progress: { history: 'h', lagMs: 1, lagBytes: 2, gaps: 3, error: 'e' } },
+  [Op.archiveSync]: {
+    logTimeMs: 2 ** 41,
+    isDone: false,
+    progress: { history: 'h', lagMs: 1, lagBytes: 2, gaps: 3, error: 'e' },
+  },
   [Op.clusterResume]: { held: { restoredToMs: 2 ** 41, missing: [2] }, overdue: 3 },
   [Op.siteStanding]: { generation: 2, isStopped: false, challenge: 'c', proof: { generation: 2, signatures: ['s'] } },
-  [Op.dedupKeyNewest]: { job: { msgId: 'AB'.repeat(16), storedMs: 1_700_000_000_000, hadKeyMs: 1_700_000_001_000 }, deletedUntilMs: 0 },
+  [Op.dedupKeyNewest]: {
+    job: { msgId: 'AB'.repeat(16), storedMs: 1_700_000_000_000, hadKeyMs: 1_700_000_001_000 },
+    deletedUntilMs: 0,
+  },
   [Op.dedupKeyGet]: { stored: { msgId: 'AB'.repeat(16), untilMs: 1_700_000_000_000 } },
-  [Op.jobState]: { groups: [{ group: 'g', state: 'retrying', attempts: 2, dueAtMs: 1_700_000_000_000 }], hasMore: false },
+  [Op.jobState]: {
+    groups: [{ group: 'g', state: 'retrying', attempts: 2, dueAtMs: 1_700_000_000_000 }],
+    hasMore: false,
+  },
   [Op.jobRemove]: { isRemoved: true },
   [Op.jobQueueRegister]: { isKnown: false, isRegistered: true },
   [Op.jobQueueHealth]: {
@@ -449,7 +540,18 @@ export const RESPONSES: { readonly [O in Exclude<keyof Responses, SendOp>]: Resp
   [Op.jobFailures]: { failures: [{ timeMs: 5, worker: 'w', reason: 'Error: no' }] },
   [Op.jobQueueList]: { queues: [{ topic: 't', group: 'g', isRegistered: true }], next: 'h' },
   [Op.jobList]: {
-    jobs: [{ place: [5, 0, 7], msgId: 'AB'.repeat(16), queueId: 0, offset: 7, keys: ['k'], bodyBytes: 0, sinceMs: 1, attempts: 2 }],
+    jobs: [
+      {
+        place: [5, 0, 7],
+        msgId: 'AB'.repeat(16),
+        queueId: 0,
+        offset: 7,
+        keys: ['k'],
+        bodyBytes: 0,
+        sinceMs: 1,
+        attempts: 2,
+      },
+    ],
     next: [5, 0, 7],
   },
   [Op.jobCount]: { waiting: 1, inProgress: 2, retrying: 3, delayed: 4, deadLetter: 5, isComplete: true },

@@ -12,7 +12,10 @@ test.each(['x', 'pass word,=~', 'y'.repeat(256)])('brokers with the same secret 
 
 test('no one else reads it, it fits one user only, and equal passwords look different', () => {
   const opener = new SigningKey('secret');
-  const [sealed, again] = [0, 1].map(() => sealPassword(opener.publicKey, 'billing', 'password', random)) as [string, string];
+  const [sealed, again] = [0, 1].map(() => sealPassword(opener.publicKey, 'billing', 'password', random)) as [
+    string,
+    string,
+  ];
   expect(again).not.toBe(sealed);
   expect(new SigningKey('other').open('billing', sealed)).toBeNull();
   expect(opener.open('till', sealed)).toBeNull();

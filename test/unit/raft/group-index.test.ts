@@ -48,7 +48,11 @@ const command = fc.oneof(
     arbitrary: fc.record({
       kind: fc.constant('summary' as const),
       groups: fc.array(
-        fc.record({ entries: fc.integer({ min: 1, max: 5 }), blocks: fc.integer({ min: 1, max: 6 }), newTerm: fc.boolean() }),
+        fc.record({
+          entries: fc.integer({ min: 1, max: 5 }),
+          blocks: fc.integer({ min: 1, max: 6 }),
+          newTerm: fc.boolean(),
+        }),
         {
           minLength: 1,
           maxLength: 12,
@@ -69,11 +73,13 @@ function check(index: GroupIndex, model: Model): void {
   for (let at = Math.max(0, model.startIndex - 1); at <= model.lastIndex + 1; at += 1) {
     expect(index.termAt(at)).toBe(model.termAt(at));
     const known = index.groupContaining(at);
-    if (known !== null) expect(known).toEqual(model.groups.find((group) => group.firstIndex <= at && at <= group.lastIndex));
+    if (known !== null)
+      expect(known).toEqual(model.groups.find((group) => group.firstIndex <= at && at <= group.lastIndex));
     else if (at > model.startIndex && at <= model.lastIndex) expect(at).toBeLessThan(index.exactFirstIndex);
 
     if (at <= model.startIndex || at > model.lastIndex) continue;
-    for (const mark of index.summary(at, model.lastIndex)?.marks ?? []) expect(mark.position).toBe(starts.get(mark.firstIndex)?.position);
+    for (const mark of index.summary(at, model.lastIndex)?.marks ?? [])
+      expect(mark.position).toBe(starts.get(mark.firstIndex)?.position);
     const boundary = index.groupStartAtOrBelow(at);
     expect(boundary.index).toBeLessThanOrEqual(at);
     const group = starts.get(boundary.index);
@@ -102,61 +108,75 @@ function check(index: GroupIndex, model: Model): void {
 describe('group index', () => {
   test('answers like an array of all groups, within its bounds', () => {
     fc.assert(
-      fc.property(fc.array(command, { minLength: 1, maxLength: 60 }), fc.constantFrom(4, 8, 64), (commands, exactGroups) => {
-        const limits = { exactGroups, markStrideBytes: 6 * BLOCK, maxMarks: 4 };
-        const index = new GroupIndex({ startIndex: 0, startTerm: 0, startPosition: 0 }, limits);
-        const model = new Model();
-        for (const step of commands) {
-          if (step.kind === 'append') {
-            const group: GroupMeta = {
-              firstIndex: index.lastIndex + 1,
-              lastIndex: index.lastIndex + step.entries,
-              term: Math.max(1, index.lastTerm + (step.newTerm ? 1 : 0)),
-              position: index.endPosition + (step.gap > 6 ? step.gap * BLOCK : 0),
-              sizeBytes: step.blocks * BLOCK,
-            };
-            index.append(group);
-            model.groups.push(group);
-          } else if (step.kind === 'truncate') {
-            const at = model.groups.length - step.back;
-            const first = model.groups[at]?.firstIndex;
-            if (first === undefined || (first < index.exactFirstIndex && index.boundaryAtOrBelow(first) !== first)) continue;
-            index.truncateFrom(first);
-            model.groups.length = at;
-          } else if (step.kind === 'summary') {
-            // Builds the groups as an index in an earlier life had them.
-            const start = { startIndex: index.lastIndex, startTerm: index.lastTerm, startPosition: index.endPosition };
-            const earlier = new GroupIndex(start, limits);
-            for (const { entries, blocks, newTerm } of step.groups) {
+      fc.property(
+        fc.array(command, { minLength: 1, maxLength: 60 }),
+        fc.constantFrom(4, 8, 64),
+        (commands, exactGroups) => {
+          const limits = { exactGroups, markStrideBytes: 6 * BLOCK, maxMarks: 4 };
+          const index = new GroupIndex({ startIndex: 0, startTerm: 0, startPosition: 0 }, limits);
+          const model = new Model();
+          for (const step of commands) {
+            if (step.kind === 'append') {
               const group: GroupMeta = {
-                firstIndex: earlier.lastIndex + 1,
-                lastIndex: earlier.lastIndex + entries,
-                term: Math.max(1, earlier.lastTerm + (newTerm ? 1 : 0)),
-                position: earlier.endPosition,
-                sizeBytes: blocks * BLOCK,
+                firstIndex: index.lastIndex + 1,
+                lastIndex: index.lastIndex + step.entries,
+                term: Math.max(1, index.lastTerm + (step.newTerm ? 1 : 0)),
+                position: index.endPosition + (step.gap > 6 ? step.gap * BLOCK : 0),
+                sizeBytes: step.blocks * BLOCK,
               };
-              earlier.append(group);
+              index.append(group);
               model.groups.push(group);
+            } else if (step.kind === 'truncate') {
+              const at = model.groups.length - step.back;
+              const first = model.groups[at]?.firstIndex;
+              if (first === undefined || (first < index.exactFirstIndex && index.boundaryAtOrBelow(first) !== first))
+                continue;
+              index.truncateFrom(first);
+              model.groups.length = at;
+            } else if (step.kind === 'summary') {
+              // Builds the groups as an index in an earlier life had them.
+              const start = {
+                startIndex: index.lastIndex,
+                startTerm: index.lastTerm,
+                startPosition: index.endPosition,
+              };
+              const earlier = new GroupIndex(start, limits);
+              for (const { entries, blocks, newTerm } of step.groups) {
+                const group: GroupMeta = {
+                  firstIndex: earlier.lastIndex + 1,
+                  lastIndex: earlier.lastIndex + entries,
+                  term: Math.max(1, earlier.lastTerm + (newTerm ? 1 : 0)),
+                  position: earlier.endPosition,
+                  sizeBytes: blocks * BLOCK,
+                };
+                earlier.append(group);
+                model.groups.push(group);
+              }
+              const summary = earlier.summary(start.startIndex + 1, earlier.lastIndex);
+              if (summary === null) throw new Error('the first group of a log is known');
+              index.appendSummary(summary, earlier.endPosition + step.gap * BLOCK);
+            } else if (step.kind === 'cut') {
+              const group = model.groups[step.at % Math.max(1, model.groups.length)];
+              if (group === undefined) continue;
+              model.groups.splice(0, model.groups.indexOf(group) + 1);
+              model.startIndex = group.lastIndex;
+              model.startTerm = group.term;
+              model.startPosition = model.groups[0]?.position ?? index.endPosition;
+              index.trimTo(group.lastIndex, group.term, model.startPosition);
+            } else {
+              const at = index.lastIndex + step.ahead;
+              index.reset(at, index.lastTerm + 1, index.endPosition + step.ahead * BLOCK);
+              Object.assign(model, {
+                groups: [],
+                startIndex: at,
+                startTerm: index.startTerm,
+                startPosition: index.startPosition,
+              });
             }
-            const summary = earlier.summary(start.startIndex + 1, earlier.lastIndex);
-            if (summary === null) throw new Error('the first group of a log is known');
-            index.appendSummary(summary, earlier.endPosition + step.gap * BLOCK);
-          } else if (step.kind === 'cut') {
-            const group = model.groups[step.at % Math.max(1, model.groups.length)];
-            if (group === undefined) continue;
-            model.groups.splice(0, model.groups.indexOf(group) + 1);
-            model.startIndex = group.lastIndex;
-            model.startTerm = group.term;
-            model.startPosition = model.groups[0]?.position ?? index.endPosition;
-            index.trimTo(group.lastIndex, group.term, model.startPosition);
-          } else {
-            const at = index.lastIndex + step.ahead;
-            index.reset(at, index.lastTerm + 1, index.endPosition + step.ahead * BLOCK);
-            Object.assign(model, { groups: [], startIndex: at, startTerm: index.startTerm, startPosition: index.startPosition });
           }
-        }
-        check(index, model);
-      }),
+          check(index, model);
+        },
+      ),
       { numRuns: 500 },
     );
   });
@@ -179,8 +199,8 @@ describe('group index', () => {
     expect(index.groupContaining(1)).toBeNull();
   });
 
-  // With groups of 10 KB, the index has fewer exact groups than a segment. Without a mark at the segment's head, a start would read
-  // every header.
+  // With groups of 10 KB, the index has fewer exact groups than a segment. Without a mark at the segment's head, a
+  // start would read every header.
   test('a segment has a summary however many groups came after its head, and however often marks were thinned', () => {
     const index = new GroupIndex(
       { startIndex: 0, startTerm: 0, startPosition: BLOCK },

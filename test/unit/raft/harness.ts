@@ -2,7 +2,15 @@ import { expect } from 'vitest';
 import { GroupIndex } from '../../../src/raft/group-index.ts';
 import type { MembershipAt } from '../../../src/raft/memberships.ts';
 import { Raft } from '../../../src/raft/raft.ts';
-import type { Effects, GroupMeta, HardState, Membership, Message, RaftConfig, ReplicaId } from '../../../src/raft/types.ts';
+import type {
+  Effects,
+  GroupMeta,
+  HardState,
+  Membership,
+  Message,
+  RaftConfig,
+  ReplicaId,
+} from '../../../src/raft/types.ts';
 
 export const BLOCK = 4096;
 
@@ -68,8 +76,8 @@ export function lastIndexOf(log: StoredLog): number {
 }
 
 /**
- * A correct driver for one replica. Its disk completes writes only on command, and a crash loses all others. It asserts that no message is
- * sent before the data that it refers to is durable.
+ * A correct driver for one replica. Its disk completes writes only on command, and a crash loses all others. It asserts
+ * that no message is sent before the data that it refers to is durable.
  */
 export class Replica {
   readonly config: RaftConfig;
@@ -108,7 +116,13 @@ export class Replica {
     limits?: { exactGroups: number; markStrideBytes: number; maxMarks: number },
   ) {
     this.config = config;
-    this.durable = { startIndex: 0, startTerm: 0, startPosition: 0, base: { index: 0, membership: config.membership }, groups: [] };
+    this.durable = {
+      startIndex: 0,
+      startTerm: 0,
+      startPosition: 0,
+      base: { index: 0, membership: config.membership },
+      groups: [],
+    };
     this.#send = send;
     this.#onCommit = onCommit;
     this.#limits = limits;
@@ -119,7 +133,11 @@ export class Replica {
     this.log = new GroupIndex({ startIndex, startTerm, startPosition }, this.#limits);
     for (const group of groups) this.log.append(group);
     this.memory = { startIndex, startTerm, startPosition, base, groups: [...groups] };
-    const memberships = { membership: base.membership, membershipIndex: base.index, laterMemberships: membershipsIn(groups) };
+    const memberships = {
+      membership: base.membership,
+      membershipIndex: base.index,
+      laterMemberships: membershipsIn(groups),
+    };
     this.raft = new Raft({ ...this.config, ...memberships }, this.durableHardState, this.log, startIndex);
     this.applied = startIndex;
     this.alive = true;
@@ -155,10 +173,18 @@ export class Replica {
 
   /** Proposes a membership change: one entry in its own group. */
   change(membership: Membership): boolean {
-    return this.raft.mayChangeMembership && this.propose(1, 1, `change.${this.raft.term}.${this.log.lastIndex + 1}`, membership);
+    return (
+      this.raft.mayChangeMembership &&
+      this.propose(1, 1, `change.${this.raft.term}.${this.log.lastIndex + 1}`, membership)
+    );
   }
 
-  propose(entries = 1, blocks = 1, tag = `${this.config.id}.${this.raft.term}.${++this.#proposals}`, membership?: Membership): boolean {
+  propose(
+    entries = 1,
+    blocks = 1,
+    tag = `${this.config.id}.${this.raft.term}.${++this.#proposals}`,
+    membership?: Membership,
+  ): boolean {
     if (this.raft.role !== 'leader') return false;
     const firstIndex = this.log.lastIndex + 1;
     const group: TaggedGroup = {
@@ -259,14 +285,17 @@ export class Replica {
     for (const { truncateFrom, groups } of effects.store) {
       if (truncateFrom !== null) {
         truncateLog(this.memory, truncateFrom);
-        for (const write of this.#writes) if ((write.groups.at(-1)?.lastIndex ?? 0) >= truncateFrom) write.overtaken = true;
+        for (const write of this.#writes)
+          if ((write.groups.at(-1)?.lastIndex ?? 0) >= truncateFrom) write.overtaken = true;
       }
       this.memory.groups.push(...(groups as TaggedGroup[]));
       this.#writes.push({ truncateFrom, groups: groups as TaggedGroup[], overtaken: false });
     }
     for (const message of effects.messages) {
       const filled =
-        message.type === 'appendRequest' ? { ...message, groups: this.#range(message.firstIndex, message.lastIndex) } : message;
+        message.type === 'appendRequest'
+          ? { ...message, groups: this.#range(message.firstIndex, message.lastIndex) }
+          : message;
       this.#outgoing.push({ message: filled, afterHardState: this.#hardStatesIssued });
     }
     this.#release();
@@ -289,7 +318,10 @@ export class Replica {
     while (this.#outgoing.length > 0 && (this.#outgoing[0] as Outgoing).afterHardState <= this.#hardStatesDurable) {
       const { message } = this.#outgoing.shift() as Outgoing;
       this.#checkDurable(message);
-      const payload = message.type === 'snapshotRequest' ? { startPosition: this.memory.startPosition, base: this.memory.base } : null;
+      const payload =
+        message.type === 'snapshotRequest'
+          ? { startPosition: this.memory.startPosition, base: this.memory.base }
+          : null;
       this.#send(message, payload);
     }
   }
@@ -298,7 +330,9 @@ export class Replica {
   #checkDurable(message: Message): void {
     const { term, votedFor } = this.durableHardState;
     if (message.type === 'preVoteRequest' || message.type === 'preVoteResponse') return;
-    expect(term, `${message.type} speaks of term ${message.term} before it is durable`).toBeGreaterThanOrEqual(message.term);
+    expect(term, `${message.type} speaks of term ${message.term} before it is durable`).toBeGreaterThanOrEqual(
+      message.term,
+    );
     if (message.type === 'voteResponse' && message.granted && term === message.term) expect(votedFor).toBe(message.to);
     if (message.type === 'voteRequest' && term === message.term) expect(votedFor).toBe(message.from);
     if (message.type === 'appendResponse' && message.success) {

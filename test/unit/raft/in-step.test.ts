@@ -10,7 +10,9 @@ test('a follower is in step when it holds what its leader knew to be committed, 
   scenario.elect(1);
   scenario.settle();
   const follower = scenario.at(3).raft;
-  expect([1, 2, 3].map((id) => [scenario.at(id).raft.isVoter, scenario.at(id).raft.holdsCommitted])).toEqual(Array(3).fill([true, true]));
+  expect([1, 2, 3].map((id) => [scenario.at(id).raft.isVoter, scenario.at(id).raft.holdsCommitted])).toEqual(
+    Array(3).fill([true, true]),
+  );
 
   const { term, commitIndex } = follower;
   expect(follower.confirmedIndex).toBe(commitIndex);
@@ -56,8 +58,9 @@ function ledThroughTwenty(): { scenario: Scenario; lastIndex: number } {
 }
 
 /**
- * The leader has not heard from the follower in its term when the connection ends. If it restarted at the log's first entry, a follower
- * that lacks only a little would get the whole retained log, gigabytes, before it counted for a commit again.
+ * The leader has not heard from the follower in its term when the connection ends. If it restarted at the log's first
+ * entry, a follower that lacks only a little would get the whole retained log, gigabytes, before it counted for a
+ * commit again.
  */
 test('a follower that was cut off when its leader came gets what it lacks afterwards, not the whole log', () => {
   const { scenario, lastIndex } = ledThroughTwenty();
@@ -74,8 +77,9 @@ test('a follower that was cut off when its leader came gets what it lacks afterw
 });
 
 /**
- * A write from the old leader completes when the follower knows the new leader but has not got an append from it. If the follower then
- * acknowledged index 0, the leader would take that for the response to its first probe, and restart at the log's first entry.
+ * A write from the old leader completes when the follower knows the new leader but has not got an append from it. If
+ * the follower then acknowledged index 0, the leader would take that for the response to its first probe, and restart
+ * at the log's first entry.
  */
 test('a follower acknowledges nothing to a new leader before it has heard of its log', () => {
   const { scenario, lastIndex } = ledThroughTwenty();
@@ -99,5 +103,7 @@ test('a follower acknowledges nothing to a new leader before it has heard of its
   scenario.deliver(3, 2);
   scenario.deliver(2, 3);
   scenario.deliver(3, 2);
-  expect(inFlight(scenario, 'appendRequest').filter(({ from }) => from === 2)).toMatchObject([{ prevIndex: lastIndex + 1 }]);
+  expect(inFlight(scenario, 'appendRequest').filter(({ from }) => from === 2)).toMatchObject([
+    { prevIndex: lastIndex + 1 },
+  ]);
 });

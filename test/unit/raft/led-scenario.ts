@@ -18,5 +18,7 @@ export function led(size = 3, options: Record<string, number> = {}): Scenario {
 
 /** Messages of one type that are in flight. */
 export function inFlight<T extends Message['type']>(scenario: Scenario, type: T): Extract<Message, { type: T }>[] {
-  return scenario.flying.map(({ message }) => message).filter((message): message is Extract<Message, { type: T }> => message.type === type);
+  return scenario.flying
+    .map(({ message }) => message)
+    .filter((message): message is Extract<Message, { type: T }> => message.type === type);
 }

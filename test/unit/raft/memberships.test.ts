@@ -22,8 +22,9 @@ describe('memberships', () => {
   });
 
   /**
-   * A former leader has appended a change that no other replica has, and returns after the others have truncated their logs. The snapshot
-   * that it gets names no membership, because the group has never changed its own. Its uncommitted change must not stay in force.
+   * A former leader has appended a change that no other replica has, and returns after the others have truncated their
+   * logs. The snapshot that it gets names no membership, because the group has never changed its own. Its uncommitted
+   * change must not stay in force.
    */
   test('a state from the leader that names no membership takes an uncommitted change away with the log', () => {
     const formed: Membership = { voters: [1, 2, 3], learners: [], outgoing: null };

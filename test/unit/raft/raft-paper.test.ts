@@ -5,7 +5,10 @@ import { BLOCK } from './harness.ts';
 import { cluster, inFlight, led } from './led-scenario.ts';
 import { Scenario } from './scenario.ts';
 
-/** One test per claim. "Paper": Ongaro and Ousterhout (extended version), section 5. "Thesis": Ongaro, 3.10, 4.2, 6.2, 6.4, 9.6. */
+/**
+ * One test per claim. "Paper": Ongaro and Ousterhout (extended version), section 5. "Thesis": Ongaro, 3.10, 4.2, 6.2,
+ * 6.4, 9.6.
+ */
 
 describe('paper 5.1 basics', () => {
   test('a replica starts as follower and stays one while it hears a leader', () => {
@@ -272,7 +275,15 @@ describe('paper 5.3 log replication', () => {
 
   test('an acknowledgement of what was never sent is ignored', () => {
     const scenario = led();
-    const ack = { type: 'appendResponse', to: 1, term: 1, success: true, lastIndex: 99, hintTerm: 0, rejectedIndex: 0 } as const;
+    const ack = {
+      type: 'appendResponse',
+      to: 1,
+      term: 1,
+      success: true,
+      lastIndex: 99,
+      hintTerm: 0,
+      rejectedIndex: 0,
+    } as const;
     scenario.at(1).step({ ...ack, from: 2 });
     scenario.at(1).step({ ...ack, from: 3 });
     expect(scenario.at(1).raft.commitIndex).toBe(1);
@@ -397,7 +408,11 @@ describe('thesis', () => {
     expect(scenario.at(1).raft.canPropose(BLOCK)).toBe(false);
     scenario.at(1).carryOut();
     scenario.settle();
-    expect([scenario.at(2).raft.role, scenario.at(1).raft.leader, scenario.at(3).raft.leader]).toEqual(['leader', 2, 2]);
+    expect([scenario.at(2).raft.role, scenario.at(1).raft.leader, scenario.at(3).raft.leader]).toEqual([
+      'leader',
+      2,
+      2,
+    ]);
   });
 
   test('3.10 transfer: a lost order to campaign is repeated after a heartbeat', () => {
@@ -434,8 +449,12 @@ describe('thesis', () => {
 
   test('4.2.3 a replica that cannot hear the leader does not depose it, whatever its term', () => {
     const scenario = led();
-    scenario.at(2).step({ type: 'voteRequest', from: 3, to: 2, term: 50, lastIndex: 99, lastTerm: 49, transfer: false });
-    scenario.at(1).step({ type: 'voteRequest', from: 3, to: 1, term: 50, lastIndex: 99, lastTerm: 49, transfer: false });
+    scenario
+      .at(2)
+      .step({ type: 'voteRequest', from: 3, to: 2, term: 50, lastIndex: 99, lastTerm: 49, transfer: false });
+    scenario
+      .at(1)
+      .step({ type: 'voteRequest', from: 3, to: 1, term: 50, lastIndex: 99, lastTerm: 49, transfer: false });
     expect([scenario.at(1).raft.term, scenario.at(2).raft.term]).toEqual([1, 1]);
   });
 

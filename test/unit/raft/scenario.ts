@@ -13,8 +13,8 @@ const ELECTION_DUE_MS = 1500;
 const RESET_DUE_MS = 500;
 
 /**
- * A cluster that acts only on command and records what it does. Transcripts control it through text commands, other tests through
- * method calls.
+ * A cluster that acts only on command and records what it does. Transcripts control it through text commands, other
+ * tests through method calls.
  */
 export class Scenario {
   readonly replicas = new Map<ReplicaId, Replica>();
@@ -34,11 +34,14 @@ export class Scenario {
     const nonMembers = nonMember === undefined ? [] : Array.from({ length: 6 - nonMember }, (_, at) => nonMember + at);
     for (const id of [...voters, ...membership.learners, ...nonMembers]) {
       const known = nonMembers.includes(id) ? nobody : membership;
-      const replica = new Replica(configOf(id, { membership: known, random: () => 0.5, ...overrides }), (message, payload) => {
-        const lost = this.#isCut(message.from, message.to);
-        this.lines.push(`${message.from} -> ${message.to} ${describeMessage(message)}${lost ? ' (lost)' : ''}`);
-        if (!lost) this.flying.push({ message, payload });
-      });
+      const replica = new Replica(
+        configOf(id, { membership: known, random: () => 0.5, ...overrides }),
+        (message, payload) => {
+          const lost = this.#isCut(message.from, message.to);
+          this.lines.push(`${message.from} -> ${message.to} ${describeMessage(message)}${lost ? ' (lost)' : ''}`);
+          if (!lost) this.flying.push({ message, payload });
+        },
+      );
       replica.onEffects = (effects) => this.lines.push(...describeEffects(id, effects));
       this.replicas.set(id, replica);
       replica.start(this.nowMs);
@@ -58,7 +61,8 @@ export class Scenario {
   /** Advances time and ticks the replicas `ids`, or all if there are none. */
   wait(ms: number, ...ids: ReplicaId[]): void {
     this.nowMs += ms;
-    for (const [id, replica] of this.replicas) if (!this.#down.has(id) && (ids.length === 0 || ids.includes(id))) replica.tick(this.nowMs);
+    for (const [id, replica] of this.replicas)
+      if (!this.#down.has(id) && (ids.length === 0 || ids.includes(id))) replica.tick(this.nowMs);
   }
 
   cut(one: ReplicaId, ...others: ReplicaId[]): void {
@@ -85,7 +89,10 @@ export class Scenario {
     this.at(id).start(this.nowMs);
   }
 
-  /** Delivers messages that are in flight now (optionally of one direction, at most `count`), but not those that they cause. */
+  /**
+   * Delivers messages that are in flight now (optionally of one direction, at most `count`), but not those that they
+   * cause.
+   */
   deliver(from?: ReplicaId, to?: ReplicaId, count = Number.POSITIVE_INFINITY): void {
     const chosen = this.flying.filter(
       ({ message }) => (from === undefined || message.from === from) && (to === undefined || message.to === to),
@@ -103,7 +110,8 @@ export class Scenario {
   }
 
   sync(...ids: ReplicaId[]): void {
-    for (const [id, replica] of this.replicas) if (!this.#down.has(id) && (ids.length === 0 || ids.includes(id))) replica.syncAll();
+    for (const [id, replica] of this.replicas)
+      if (!this.#down.has(id) && (ids.length === 0 || ids.includes(id))) replica.syncAll();
   }
 
   /** Syncs all disks and delivers all messages until none is in flight. */
@@ -116,15 +124,20 @@ export class Scenario {
     throw new Error('the scenario does not settle');
   }
 
-  /** Makes `id` campaign first: after a connection reset by the leader, which all replicas see, or, without a leader, by its timeout. */
+  /**
+   * Makes `id` campaign first: after a connection reset by the leader, which all replicas see, or, without a leader, by
+   * its timeout.
+   */
   due(id: ReplicaId): void {
     const candidate = this.at(id);
     if (candidate.raft.leader === 0) {
       this.nowMs += ELECTION_DUE_MS;
-      for (const [other, replica] of this.replicas) if (other !== id && !this.#down.has(other)) replica.tick(this.nowMs - 1);
+      for (const [other, replica] of this.replicas)
+        if (other !== id && !this.#down.has(other)) replica.tick(this.nowMs - 1);
     } else {
       this.nowMs += RESET_DUE_MS;
-      for (const [other, replica] of this.replicas) if (!this.#down.has(other)) replica.raft.peerReset(replica.raft.leader);
+      for (const [other, replica] of this.replicas)
+        if (!this.#down.has(other)) replica.raft.peerReset(replica.raft.leader);
     }
     candidate.tick(this.nowMs);
   }
@@ -188,13 +201,17 @@ export class Scenario {
         continue;
       }
       const { raft, log } = replica;
-      const runs = replica.memory.groups.map((group) => `${group.firstIndex}-${group.lastIndex}@${group.term}`).join(' ');
+      const runs = replica.memory.groups
+        .map((group) => `${group.firstIndex}-${group.lastIndex}@${group.term}`)
+        .join(' ');
       this.lines.push(
         `${id} ${raft.role} term ${raft.term} leader ${raft.leader} commit ${raft.commitIndex} stored ${raft.storedIndex} log ${log.startIndex}|${runs}`,
       );
       if (raft.membershipIndex > 0) this.lines.push(`  ${describeMembership(raft.membership)}`);
       for (const peer of raft.progress()) {
-        this.lines.push(`  ${peer.id} ${peer.state} match ${peer.matchIndex} next ${peer.nextIndex} inflight ${peer.inflightMessages}`);
+        this.lines.push(
+          `  ${peer.id} ${peer.state} match ${peer.matchIndex} next ${peer.nextIndex} inflight ${peer.inflightMessages}`,
+        );
       }
     }
   }
@@ -259,14 +276,18 @@ function describeMessage(message: Message): string {
 function describeEffects(id: ReplicaId, effects: Effects): string[] {
   const lines: string[] = [];
   if (effects.roleChange !== null) {
-    lines.push(`${id} is ${effects.roleChange.role} term ${effects.roleChange.term} leader ${effects.roleChange.leader}`);
+    lines.push(
+      `${id} is ${effects.roleChange.role} term ${effects.roleChange.term} leader ${effects.roleChange.leader}`,
+    );
   }
-  if (effects.hardState !== null) lines.push(`${id} hard state term ${effects.hardState.term} vote ${effects.hardState.votedFor}`);
+  if (effects.hardState !== null)
+    lines.push(`${id} hard state term ${effects.hardState.term} vote ${effects.hardState.votedFor}`);
   for (const { truncateFrom, groups } of effects.store) {
     lines.push(`${id} store${truncateFrom === null ? '' : ` cut from ${truncateFrom},`} ${describeGroups(groups)}`);
   }
   if (effects.commitIndex !== null) lines.push(`${id} commit ${effects.commitIndex}`);
-  for (const { context, index } of effects.reads) lines.push(`${id} read ${context} ${index === null ? 'refused' : `at ${index}`}`);
+  for (const { context, index } of effects.reads)
+    lines.push(`${id} read ${context} ${index === null ? 'refused' : `at ${index}`}`);
   if (effects.install !== null)
     lines.push(`${id} install ${effects.install.index}@${effects.install.lastTerm} from ${effects.install.from}`);
   return lines;

@@ -6,7 +6,8 @@ import { Scenario } from './scenario.ts';
 const DIRECTORY = join(import.meta.dirname, 'transcripts');
 
 /**
- * A transcript is text: `# …` is a comment, `> command` runs a command, and the indented lines below it are the recorded effects.
+ * A transcript is text: `# …` is a comment, `> command` runs a command, and the indented lines below it are the
+ * recorded effects.
  * `>> command` runs a command without recording. UPDATE_TRANSCRIPTS=1 rewrites the files; review the diff.
  */
 function replay(text: string): string {

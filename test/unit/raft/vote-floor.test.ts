@@ -42,8 +42,9 @@ describe('vote floor: what a replica acknowledged and lost', () => {
   });
 
   /**
-   * All others report correctly that the lost entry is on none of their disks, and the floor is lifted. But the leader's disk is only slow.
-   * If it counted the acknowledgement from before the loss, it would commit an entry that is on no other disk.
+   * All others report correctly that the lost entry is on none of their disks, and the floor is lifted. But the
+   * leader's disk is only slow. If it counted the acknowledgement from before the loss, it would commit an entry that
+   * is on no other disk.
    */
   test('a leader does not count what a follower acknowledged before its connection was lost', () => {
     const scenario = led();

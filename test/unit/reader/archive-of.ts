@@ -8,7 +8,11 @@ const GROUPS_PER_CHUNK = 20;
 const OVERLAP = 3;
 
 /** Archives the committed log of a source in small chunks that overlap, as those of two leaders do. */
-export async function archiveOf(source: LogSource, store: ObjectStore, name = '20270101-000000-00001'): Promise<History> {
+export async function archiveOf(
+  source: LogSource,
+  store: ObjectStore,
+  name = '20270101-000000-00001',
+): Promise<History> {
   const { brokerName, segmentBytes } = source;
   const history = new History(store, { clusterId: 'shop', brokerName, name }, { segmentBytes, term: 1, epoch: 0 });
   await history.putInfo();

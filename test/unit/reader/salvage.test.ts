@@ -45,7 +45,16 @@ test.each<Command>([
   const batch = makeBatch();
   const copy = { position: 2 * BLOCK_BYTES + GROUP_HEADER_BYTES, sizeBytes: ENTRY_HEADER_BYTES + batch.length };
   const origin = { originTopicId: 1, originQueueId: 0, originOffset: 0 };
-  const reference = { ...copy, ...origin, messageIndex: WHOLE_BATCH, count: 1, attempts: 0, topicId: 1, queueId: 0, tagBloom: 0 };
+  const reference = {
+    ...copy,
+    ...origin,
+    messageIndex: WHOLE_BATCH,
+    count: 1,
+    attempts: 0,
+    topicId: 1,
+    queueId: 0,
+    tagBloom: 0,
+  };
   const move = encodeDelivery(encodeCommand(command), [reference]);
   const salvage = await Salvage.open(afterDamage([EntryType.relocated, batch], [EntryType.delivery, move]));
   expect((await salvage.read().next()).value).toMatchObject({ isUncertain: true, waiting: { dueMs } });
@@ -56,9 +65,26 @@ test('after damage, the line of a committed message keeps a time that is still a
   const batch = makeBatch({ half: 'shop', producerId: 1, deferral: { flag: BatchFlag.deliverAt, delay: deliverAtMs } });
   const half = { position: 2 * BLOCK_BYTES + GROUP_HEADER_BYTES, sizeBytes: ENTRY_HEADER_BYTES + batch.length };
   const origin = { originTopicId: 0, originQueueId: 0, originOffset: 0 };
-  const reference = { ...half, ...origin, messageIndex: WHOLE_BATCH, count: 1, attempts: 0, topicId: 1, queueId: 0, tagBloom: 0 };
-  const end = encodeCommand({ type: 'transactionEnd', transaction: half.position, messageId: 'a', producerGroup: 'shop', commit: true });
-  const salvage = await Salvage.open(afterDamage([EntryType.relocated, batch], [EntryType.delivery, encodeDelivery(end, [reference])]));
+  const reference = {
+    ...half,
+    ...origin,
+    messageIndex: WHOLE_BATCH,
+    count: 1,
+    attempts: 0,
+    topicId: 1,
+    queueId: 0,
+    tagBloom: 0,
+  };
+  const end = encodeCommand({
+    type: 'transactionEnd',
+    transaction: half.position,
+    messageId: 'a',
+    producerGroup: 'shop',
+    commit: true,
+  });
+  const salvage = await Salvage.open(
+    afterDamage([EntryType.relocated, batch], [EntryType.delivery, encodeDelivery(end, [reference])]),
+  );
 
   const { value: found } = await salvage.read().next();
   expect([...new LineMaker().linesOf(found)]).toMatchObject([{ value: { deliverAtMs, uncertain: true } }]);

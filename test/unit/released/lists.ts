@@ -16,7 +16,9 @@ export const fileOf = (list: string): string => join(import.meta.dirname, `${lis
 export const pinnedLines = (list: string): string[] => readFileSync(fileOf(list), 'utf8').match(/.+/g) ?? [];
 
 async function commands(root: string): Promise<string[]> {
-  const { COMMANDS, createProgram }: typeof import('../../../src/cli/program.ts') = await import(join(root, 'src/cli/program.ts'));
+  const { COMMANDS, createProgram }: typeof import('../../../src/cli/program.ts') = await import(
+    join(root, 'src/cli/program.ts')
+  );
   const { stdin, stdout, stderr } = process;
   const program = await createProgram({ env: {}, stdin, stdout, stderr, exit: 0 }, Object.keys(COMMANDS));
   return commandLines(program, 'ledgermq');
@@ -49,7 +51,9 @@ function optionFacts({ long, short, required, optional, variadic, argChoices = [
 }
 
 async function settings(root: string): Promise<string[]> {
-  const { CONFIG_KEYS, environmentOf, settingOf }: typeof import('../../../src/config.ts') = await import(join(root, 'src/config.ts'));
+  const { CONFIG_KEYS, environmentOf, settingOf }: typeof import('../../../src/config.ts') = await import(
+    join(root, 'src/config.ts')
+  );
   return CONFIG_KEYS.flatMap((key) => {
     const setting = settingOf(key);
     const choices = setting.kind === 'choice' ? setting.choices : [];
@@ -63,7 +67,9 @@ async function settings(root: string): Promise<string[]> {
 
 async function metrics(root: string): Promise<string[]> {
   const path = join(root, 'src/metrics/definitions.ts');
-  const { BASE_LABELS, METRIC_NAMES, metricOf }: typeof import('../../../src/metrics/definitions.ts') = await import(path);
+  const { BASE_LABELS, METRIC_NAMES, metricOf }: typeof import('../../../src/metrics/definitions.ts') = await import(
+    path
+  );
   const lines = BASE_LABELS.map((label) => `*: label ${label}`);
   for (const name of METRIC_NAMES) {
     const { type, labels, deprecatedName } = metricOf(name);
@@ -90,7 +96,13 @@ function chartValues(root: string): string[] {
 }
 
 function valueLines(schema: Schema, path: string): string[] {
-  const { type = [], enum: choices = [], properties = {}, additionalProperties: others = type === 'object', items } = schema;
+  const {
+    type = [],
+    enum: choices = [],
+    properties = {},
+    additionalProperties: others = type === 'object',
+    items,
+  } = schema;
   const accepted = [type, choices.map((choice) => JSON.stringify(choice))].flat();
   const lines = accepted.map((value) => `${path}: accepts ${value}`);
 

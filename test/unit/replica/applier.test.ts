@@ -24,7 +24,10 @@ function rig(
   };
   const coldReads: [number, number][] = [];
   let damage: Promise<void> | null = null;
-  /** Makes the next read from files find damage. It waits until the returned function is called with the result of the repair. */
+  /**
+   * Makes the next read from files find damage. It waits until the returned function is called with the result of the
+   * repair.
+   */
   const repair = (): ((outcome: 'mended' | 'rejected') => void) => {
     let end = (_outcome: 'mended' | 'rejected'): void => undefined;
     damage = new Promise((resolve, reject) => {
@@ -95,21 +98,24 @@ function rig(
 const upTo = (last: number, first = 1): number[] => Array.from({ length: last - first + 1 }, (_, at) => first + at);
 
 describe('applier', () => {
-  test.each([1, 100])('waits before a new segment, and then goes on; entries are in memory from %i on', async (hotFrom) => {
-    const saved = Promise.withResolvers<void>();
-    let lag: Promise<void> | null = saved.promise;
-    const segmentStarts = vi.fn();
-    const { clock, applier, applied } = rig({ hotFrom, segmentStarts, segmentWaits: () => lag });
-    applier.commit(4);
-    await clock.run(100);
-    applier.commit(6);
-    await clock.run(100);
-    expect([applied, segmentStarts.mock.calls.length]).toEqual([[1, 2], 0]);
-    lag = null;
-    saved.resolve();
-    await clock.run(100);
-    expect([applied, segmentStarts.mock.calls.length]).toEqual([upTo(6), 1]);
-  });
+  test.each([1, 100])(
+    'waits before a new segment, and then goes on; entries are in memory from %i on',
+    async (hotFrom) => {
+      const saved = Promise.withResolvers<void>();
+      let lag: Promise<void> | null = saved.promise;
+      const segmentStarts = vi.fn();
+      const { clock, applier, applied } = rig({ hotFrom, segmentStarts, segmentWaits: () => lag });
+      applier.commit(4);
+      await clock.run(100);
+      applier.commit(6);
+      await clock.run(100);
+      expect([applied, segmentStarts.mock.calls.length]).toEqual([[1, 2], 0]);
+      lag = null;
+      saved.resolve();
+      await clock.run(100);
+      expect([applied, segmentStarts.mock.calls.length]).toEqual([upTo(6), 1]);
+    },
+  );
 
   test('applies each entry once and in order, also when a commit arrives from inside a callback', async () => {
     const { clock, applier, applied, announced, listen } = rig();
@@ -155,7 +161,8 @@ describe('applier', () => {
     const steps = (function* () {
       for (; state.steps < 3; state.steps++) yield step();
     })();
-    const prepare = (entry: { index: number }) => (state.isDue && entry.index === index && steps.next().done !== true ? steps : null);
+    const prepare = (entry: { index: number }) =>
+      state.isDue && entry.index === index && steps.next().done !== true ? steps : null;
     return { state, prepare };
   }
 

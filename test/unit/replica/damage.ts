@@ -24,7 +24,12 @@ export function groupsOf(group: Group, id: number): FoundGroup[] {
       const header = bytes.length < GROUP_HEADER_BYTES ? 'short' : readGroupHeader(bytes);
       if (typeof header === 'string') break;
       const { sizeBytes } = header;
-      found.push({ path, at, sizeBytes, isMembership: bytes[GROUP_HEADER_BYTES + Entry.type] === EntryType.membership });
+      found.push({
+        path,
+        at,
+        sizeBytes,
+        isMembership: bytes[GROUP_HEADER_BYTES + Entry.type] === EntryType.membership,
+      });
       at += sizeBytes;
     }
     if (found.length > 0) return found;
@@ -32,7 +37,10 @@ export function groupsOf(group: Group, id: number): FoundGroup[] {
   return [];
 }
 
-/** Whether the replica's start has found that its log lost acknowledged entries, which neither the ring nor a peer has restored. */
+/**
+ * Whether the replica's start has found that its log lost acknowledged entries, which neither the ring nor a peer has
+ * restored.
+ */
 export function startedUnderFloor(group: Group, id: number): boolean {
   return (group.servers.get(id)?.recovered?.log.recovery.voteFloor ?? 0) > 0;
 }

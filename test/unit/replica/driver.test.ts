@@ -16,7 +16,9 @@ describe('driver of the Raft core', () => {
     expect(acks(rig.sent)).toEqual([]);
     await rig.clock.run(50);
     expect(rig.durable.settled).toBe(true);
-    expect(acks(rig.sent).map(({ success, lastIndex }) => ({ success, lastIndex }))).toEqual([{ success: true, lastIndex: 1 }]);
+    expect(acks(rig.sent).map(({ success, lastIndex }) => ({ success, lastIndex }))).toEqual([
+      { success: true, lastIndex: 1 },
+    ]);
   });
 
   test('damaged groups never reach the core', async () => {

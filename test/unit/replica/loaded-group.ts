@@ -13,7 +13,10 @@ import { toyWorld } from '../../sim/toy.ts';
 
 const MIB = 1024 * 1024;
 const PORT = 7460;
-/** Proposed values count up from here. They are retention settings, so large that the log is never truncated because of them. */
+/**
+ * Proposed values count up from here. They are retention settings, so large that the log is never truncated because of
+ * them.
+ */
 export const FIRST_VALUE = 2 ** 50;
 
 function configOf(replicaId: number, ids: readonly number[], more: Partial<BrokerConfig>): BrokerConfig {
@@ -88,8 +91,8 @@ export class Group {
   }
 
   /**
-   * @param own settings of this replica besides the common ones, the newest feature level of its release, and the duration of each change
-   * of its meta.json
+   * @param own settings of this replica besides the common ones, the newest feature level of its release, and the
+   * duration of each change of its meta.json
    */
   start(
     id: number,
@@ -101,7 +104,8 @@ export class Group {
     const events: string[] = [];
     this.events.set(id, events);
     machine.start((machineIo) => {
-      const io = own.metaDelayMs === undefined ? machineIo : { ...machineIo, disk: slowMetaDisk(machineIo, own.metaDelayMs) };
+      const io =
+        own.metaDelayMs === undefined ? machineIo : { ...machineIo, disk: slowMetaDisk(machineIo, own.metaDelayMs) };
       const server = new Server(configOf(id, ids, { ...this.#config, ...own.config }), io, {
         hotTail: { chunkBytes: 8 * MIB, maxChunks: 3 },
         limits: { retentionCheckMs: 1_000 },
@@ -114,11 +118,15 @@ export class Group {
     });
   }
 
-  /** Adds a machine. @param copyOf its data directory is a copy of this replica's, as a snapshot of the volume gives it */
+  /**
+   * Adds a machine.
+   * @param copyOf its data directory is a copy of this replica's, as a snapshot of the volume gives it
+   */
   async outsider(host: string, copyOf?: number): Promise<Outsider> {
     const machine = this.#world.process(host);
     const source = copyOf === undefined ? null : this.disk(copyOf);
-    const files = source?.paths('/data').map((path) => ({ path, bytes: source.visibleBytes(path) as Uint8Array })) ?? [];
+    const files =
+      source?.paths('/data').map((path) => ({ path, bytes: source.visibleBytes(path) as Uint8Array })) ?? [];
     await this.act(machine, async (disk) => {
       for (const { path, bytes } of files) {
         await disk.mkdir(dirname(path));
@@ -133,8 +141,17 @@ export class Group {
   }
 
   /** @param hosts the setting replicas, as hosts by id */
-  startOutsider(outsider: Outsider, id: number, hosts: Readonly<Record<number, string>>, more: Partial<BrokerConfig> = {}): void {
-    const replicas = Object.entries(hosts).map(([replicaId, host]) => ({ replicaId: Number(replicaId), host, port: PORT }));
+  startOutsider(
+    outsider: Outsider,
+    id: number,
+    hosts: Readonly<Record<number, string>>,
+    more: Partial<BrokerConfig> = {},
+  ): void {
+    const replicas = Object.entries(hosts).map(([replicaId, host]) => ({
+      replicaId: Number(replicaId),
+      host,
+      port: PORT,
+    }));
     const own = { host: outsider.machine.name, advertisedHost: hosts[id] as string, replicas };
     outsider.events.length = 0;
     outsider.machine.start((io) => {
@@ -204,7 +221,12 @@ export class Group {
       const body = encodeCommand({ type: 'setSetting', name: this.#setting, value: FIRST_VALUE + ++this.#counter });
       const index = replica.propose(EntryType.command, 0, 0, readU32(body, 0), body);
       if (typeof index === 'number') {
-        this.#waiting.push({ index, term: replica.status().term, server: this.leader as Server, value: FIRST_VALUE + this.#counter });
+        this.#waiting.push({
+          index,
+          term: replica.status().term,
+          server: this.leader as Server,
+          value: FIRST_VALUE + this.#counter,
+        });
       }
     }
   }

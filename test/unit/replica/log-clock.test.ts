@@ -34,7 +34,8 @@ describe('log time', () => {
     expect(log.skewMs()).toBe(3_599_900);
   });
 
-  // Each of them took the other's clock for the median and its own for wrong, and they passed the leadership back and forth for ever.
+  // Each of them took the other's clock for the median and its own for wrong, and they passed the leadership back and
+  // forth for ever.
   test('of two replicas whose clocks run slow alike, neither finds its own behind; one that is behind by the newest message does', () => {
     const clock = handClock(10_000_000);
     const log = new LogClock(clock);

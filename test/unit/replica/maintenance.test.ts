@@ -7,7 +7,10 @@ import type { ReplicaRole } from '../../../src/replica/types.ts';
 import { ManualClock } from '../../tools/support/manual-clock.ts';
 import { configOf } from '../raft/harness.ts';
 
-/** A follower whose election is a minute away, and whose disk counts as stuck after 600 ms. All times count from its start. */
+/**
+ * A follower whose election is a minute away, and whose disk counts as stuck after 600 ms. All times count from its
+ * start.
+ */
 function rig(more: Partial<ReplicaPorts> = {}) {
   const clock = new ManualClock();
   const startMs = clock.monotonicMs();
@@ -24,7 +27,17 @@ function rig(more: Partial<ReplicaPorts> = {}) {
   const ticks: number[] = [];
   const events: string[] = [];
   const onEvent = (name: string): number => events.push(`${name} at ${clock.monotonicMs() - startMs}`);
-  const ports = { id: 1, clock, raft, log, links: { identityOf: () => null }, tickMs: 25, electionTimeoutMs: 600, onEvent, ...more };
+  const ports = {
+    id: 1,
+    clock,
+    raft,
+    log,
+    links: { identityOf: () => null },
+    tickMs: 25,
+    electionTimeoutMs: 600,
+    onEvent,
+    ...more,
+  };
   const parts = {
     driver: { run: () => {} },
     handOvers: { dueMs: Number.POSITIVE_INFINITY, due: () => null },

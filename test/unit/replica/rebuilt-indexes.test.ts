@@ -6,9 +6,10 @@ import { ManualClock } from '../../tools/support/manual-clock.ts';
 /**
  * Seen: searches silently missed messages after the rebuild of a damaged key index.
  *
- * Mechanism: for the rebuild the replica replayed its log from the beginning. While it waited for the commit index, it flushed the derived
- * files "up to the durable end". So the header of the nearly empty index claimed to cover the whole log. Then the replica was killed. The
- * next start found a newer snapshot and an index that claimed to cover it, and did not rebuild the missing part.
+ * Mechanism: for the rebuild the replica replayed its log from the beginning. While it waited for the commit index, it
+ * flushed the derived files "up to the durable end". So the header of the nearly empty index claimed to cover the whole
+ * log. Then the replica was killed. The next start found a newer snapshot and an index that claimed to cover it, and
+ * did not rebuild the missing part.
  *
  * Prevented: a flush covers only entries that are both durable and applied.
  */

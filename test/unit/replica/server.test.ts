@@ -38,7 +38,11 @@ function group(seed: number) {
     await world.scheduler.run(nowUs);
   };
   const start = (config: BrokerConfig): { server: Server | null; refused: string; events: string[] } => {
-    const started: { server: Server | null; refused: string; events: string[] } = { server: null, refused: '', events: [] };
+    const started: { server: Server | null; refused: string; events: string[] } = {
+      server: null,
+      refused: '',
+      events: [],
+    };
     machine(config.replicaId).start((io) => {
       started.server = new Server(config, io, {
         hotTail: { chunkBytes: 8 * MIB, maxChunks: 3 },
@@ -114,7 +118,8 @@ describe('server of one replica', () => {
   test('a group whose directories were all lost is formed again above the terms in which the cluster knows it', async () => {
     const { run, start, empty } = group(5);
     const other = start({ ...configOf(4, [4]), brokerName: 'other', seeds: 'r1:7460' });
-    const known = () => other.server?.gossip?.groups().find(({ brokerName }) => brokerName === configOf(1, [1]).brokerName);
+    const known = () =>
+      other.server?.gossip?.groups().find(({ brokerName }) => brokerName === configOf(1, [1]).brokerName);
     let servers = [1, 2, 3].map((id) => start(configOf(id, [1, 2, 3])));
     await run(4000);
     for (let change = 0; change < 3; change++) {

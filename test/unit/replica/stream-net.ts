@@ -65,7 +65,11 @@ export class StreamNet implements Net {
     throw new Error('no datagrams here');
   }
 
-  async listenStream(_host: string, port: number, accept: (connection: StreamConnection) => StreamHandlers): Promise<Listener> {
+  async listenStream(
+    _host: string,
+    port: number,
+    accept: (connection: StreamConnection) => StreamHandlers,
+  ): Promise<Listener> {
     if (this.listenMs > 0) await new Promise<void>((resolve) => void this.#clock.setTimer(this.listenMs, resolve));
     this.listeners.set(port, accept);
     return {

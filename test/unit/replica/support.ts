@@ -96,7 +96,9 @@ export async function driverRig(options: { maxChunks?: number } = {}): Promise<D
 }
 
 /** The log of another replica, which creates groups for the replica under test. */
-export async function leaderLog(clock: ManualClock): Promise<{ log: CommitLog; group(term: number, sizeBytes?: number): ClosedGroup }> {
+export async function leaderLog(
+  clock: ManualClock,
+): Promise<{ log: CommitLog; group(term: number, sizeBytes?: number): ClosedGroup }> {
   const disk = new MemoryDisk({ clock, random: seededRandom(2) });
   const log = await during(
     clock,

@@ -1,4 +1,6 @@
-/** Seen: `ledgermq verify` ended with INTERNAL, because retention deleted the entries that a replica was about to hash. */
+/**
+ * Seen: `ledgermq verify` ended with INTERNAL, because retention deleted the entries that a replica was about to hash.
+ */
 import { expect, test } from 'vitest';
 import { verifyReplicas } from '../../../src/cli/commands/verify-replicas.ts';
 import type { AdminSession } from '../../../src/cli/connection/admin-session.ts';
@@ -22,24 +24,34 @@ async function coldLog(): Promise<CommitLog> {
   return (await openLog(world, { segmentBytes: SEGMENT_BYTES })).log;
 }
 
-test.each(['before it is asked', 'while it hashes'])('one replica trims its log %s: the rest is compared', async (when) => {
-  const logs = [await coldLog(), await coldLog()] as const;
-  const cut = () => logs[1].trimTo(2 * SEGMENT_BYTES);
-  const hashRange = logs[1].hashRange.bind(logs[1]);
-  if (when === 'while it hashes') logs[1].hashRange = (from, to) => cut().then(() => hashRange(from, to));
-  const status = { firstIndex: 1, commitIndex: ENTRIES, appliedIndex: ENTRIES, durableIndex: ENTRIES };
-  const askReplica = async (at: 0 | 1, _op: number, request: VerifyChainRequest) => {
-    if (when === 'before it is asked') await cut();
-    return { body: await verifyChain(logs[at], state, () => ENTRIES, request) };
-  };
-  const replicas = [0, 1].map((at) => ({ replicaId: at + 1, endpoint: at, status }));
-  const session = { replicas: async () => replicas, broker: () => ({ replicas }), core: { askReplica } } as unknown as AdminSession;
-  const result = await verifyReplicas(session, 'a', 1_000);
-  expect(logs[1].firstIndex).toBeGreaterThan(1);
-  expect(result).toMatchObject({ identical: true, fromIndex: logs[1].firstIndex, toIndex: ENTRIES });
-});
+test.each(['before it is asked', 'while it hashes'])(
+  'one replica trims its log %s: the rest is compared',
+  async (when) => {
+    const logs = [await coldLog(), await coldLog()] as const;
+    const cut = () => logs[1].trimTo(2 * SEGMENT_BYTES);
+    const hashRange = logs[1].hashRange.bind(logs[1]);
+    if (when === 'while it hashes') logs[1].hashRange = (from, to) => cut().then(() => hashRange(from, to));
+    const status = { firstIndex: 1, commitIndex: ENTRIES, appliedIndex: ENTRIES, durableIndex: ENTRIES };
+    const askReplica = async (at: 0 | 1, _op: number, request: VerifyChainRequest) => {
+      if (when === 'before it is asked') await cut();
+      return { body: await verifyChain(logs[at], state, () => ENTRIES, request) };
+    };
+    const replicas = [0, 1].map((at) => ({ replicaId: at + 1, endpoint: at, status }));
+    const session = {
+      replicas: async () => replicas,
+      broker: () => ({ replicas }),
+      core: { askReplica },
+    } as unknown as AdminSession;
+    const result = await verifyReplicas(session, 'a', 1_000);
+    expect(logs[1].firstIndex).toBeGreaterThan(1);
+    expect(result).toMatchObject({ identical: true, fromIndex: logs[1].firstIndex, toIndex: ENTRIES });
+  },
+);
 
-/** A group of one replica that fails the first request for hashes. @param isTrimmed whether it has trimmed its log by then */
+/**
+ * A group of one replica that fails the first request for hashes.
+ * @param isTrimmed whether it has trimmed its log by then
+ */
 async function failingOnce(isTrimmed: boolean): Promise<{ log: CommitLog; session: AdminSession }> {
   const log = await coldLog();
   let hasFailed = false;
@@ -49,7 +61,12 @@ async function failingOnce(isTrimmed: boolean): Promise<{ log: CommitLog; sessio
     if (isTrimmed) await log.trimTo(2 * SEGMENT_BYTES);
     throw new LedgerError('INTERNAL', 'RangeError: index 1 is not in the log');
   };
-  const status = () => ({ firstIndex: log.firstIndex, commitIndex: ENTRIES, appliedIndex: ENTRIES, durableIndex: ENTRIES });
+  const status = () => ({
+    firstIndex: log.firstIndex,
+    commitIndex: ENTRIES,
+    appliedIndex: ENTRIES,
+    durableIndex: ENTRIES,
+  });
   const replicas = () => [{ replicaId: 1, endpoint: 0, status: status() }];
   const session = { replicas: async () => replicas(), broker: () => ({ replicas: replicas() }), core: { askReplica } };
   return { log, session: session as unknown as AdminSession };
@@ -57,7 +74,11 @@ async function failingOnce(isTrimmed: boolean): Promise<{ log: CommitLog; sessio
 
 test('a replica of an older release fails because of a trim: the rest is compared', async () => {
   const { log, session } = await failingOnce(true);
-  expect(await verifyReplicas(session, 'a', 1_000)).toMatchObject({ identical: true, fromIndex: log.firstIndex, toIndex: ENTRIES });
+  expect(await verifyReplicas(session, 'a', 1_000)).toMatchObject({
+    identical: true,
+    fromIndex: log.firstIndex,
+    toIndex: ENTRIES,
+  });
   expect(log.firstIndex).toBeGreaterThan(1);
 });
 

@@ -50,5 +50,10 @@ test('a broker without rows gets as many as can be queued', () => {
 });
 
 test('the comparison stops at the first row that cannot be queued, and still asks for the rows of later ranges', () => {
-  expect(compared(2 * MAX_QUEUED_ROWS, 7)).toEqual({ lookups: MAX_QUEUED_ROWS + 1, sent: MAX_QUEUED_ROWS, dropped: 1, wanted: [7] });
+  expect(compared(2 * MAX_QUEUED_ROWS, 7)).toEqual({
+    lookups: MAX_QUEUED_ROWS + 1,
+    sent: MAX_QUEUED_ROWS,
+    dropped: 1,
+    wanted: [7],
+  });
 });

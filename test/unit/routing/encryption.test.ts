@@ -12,7 +12,9 @@ import { FIRST_CONFIDENTIAL_KIND, ItemKind } from '../../../src/routing/record-c
 import { releasedModule } from '../../tools/support/released-module.ts';
 import { cluster, type Node, SeededRandom, settle, World } from './world.ts';
 
-const { GossipRouting: Released } = await releasedModule<{ GossipRouting: typeof GossipRouting }>('routing/gossip-routing.js');
+const { GossipRouting: Released } = await releasedModule<{ GossipRouting: typeof GossipRouting }>(
+  'routing/gossip-routing.js',
+);
 
 const RELEASED = { featureLevel: 6, Routing: Released };
 const TODAY = { featureLevel: ENCRYPTION_LEVEL, Routing: GossipRouting };
@@ -52,7 +54,9 @@ describe('an encrypted datagram', () => {
   test('has a key by HKDF of the secret, the cluster and the salt that it carries', () => {
     const bytes = datagram(codec());
     const salt = bytes.subarray(10, 26);
-    const key = new Uint8Array(hkdfSync('sha256', 'old', 'ledgermq gossip 2', Buffer.concat([Buffer.from('x'), salt]), 32));
+    const key = new Uint8Array(
+      hkdfSync('sha256', 'old', 'ledgermq gossip 2', Buffer.concat([Buffer.from('x'), salt]), 32),
+    );
     const nonce = Buffer.concat([bytes.subarray(6, 10), new Uint8Array(8)]);
     const decipher = createDecipheriv('aes-256-gcm', key, nonce).setAuthTag(bytes.subarray(-16));
     const plain = Buffer.concat([decipher.update(bytes.subarray(26, -16)), decipher.final()]);
@@ -187,39 +191,51 @@ describe('a cluster of brokers', () => {
     const before = { record: row?.record, heardFrom: row?.heardFrom, taken: first.routing.gossip.counts.recordsTaken };
     expect(recorded.length).toBeGreaterThan(10);
     for (const bytes of recorded) hear?.(bytes, 'elsewhere', 1);
-    expect({ record: row?.record, heardFrom: row?.heardFrom, taken: first.routing.gossip.counts.recordsTaken }).toEqual(before);
+    expect({ record: row?.record, heardFrom: row?.heardFrom, taken: first.routing.gossip.counts.recordsTaken }).toEqual(
+      before,
+    );
     expect(row?.record.term).toBe(6);
   });
 
   const CHANGES: readonly (readonly [what: string, steps: readonly PeerSecrets[]])[] = [
     [
       'from one secret to another',
-      [{ secret: 'old' }, { secret: 'old', secretAlso: 'new' }, { secret: 'new', secretAlso: 'old' }, { secret: 'new' }],
+      [
+        { secret: 'old' },
+        { secret: 'old', secretAlso: 'new' },
+        { secret: 'new', secretAlso: 'old' },
+        { secret: 'new' },
+      ],
     ],
     [
       'from no secret to the first one',
       [{ secret: '' }, { secret: '', secretAlso: 'new' }, { secret: 'new', secretAlso: '' }, { secret: 'new' }],
     ],
   ];
-  test.each(CHANGES)('changes %s in three rolling restarts, without a broker that others miss', (_, [start, ...steps]) => {
-    const world = new World(52);
-    const nodes = cluster(world, 6, { ...start, featureLevel: ENCRYPTION_LEVEL });
-    const [released] = nodes as [Node];
-    released.options = { ...released.options, ...RELEASED };
-    settle(world, nodes);
-    for (const step of steps) {
-      for (const node of nodes) {
-        node.routing.stop();
-        node.crash();
-        const { secretAlso: _, ...options } = node.options;
-        node.options = { ...options, ...TODAY, ...step };
-        node.start();
-        expect(world.until(5_000, () => nodes.every((one) => one.routing.gossip.liveCount === nodes.length))).toBe(true);
+  test.each(CHANGES)(
+    'changes %s in three rolling restarts, without a broker that others miss',
+    (_, [start, ...steps]) => {
+      const world = new World(52);
+      const nodes = cluster(world, 6, { ...start, featureLevel: ENCRYPTION_LEVEL });
+      const [released] = nodes as [Node];
+      released.options = { ...released.options, ...RELEASED };
+      settle(world, nodes);
+      for (const step of steps) {
+        for (const node of nodes) {
+          node.routing.stop();
+          node.crash();
+          const { secretAlso: _, ...options } = node.options;
+          node.options = { ...options, ...TODAY, ...step };
+          node.start();
+          expect(world.until(5_000, () => nodes.every((one) => one.routing.gossip.liveCount === nodes.length))).toBe(
+            true,
+          );
+        }
+        world.run(10_000);
+        expect(nodes.map(({ routing }) => routing.gossip.counts.refused.mac)).toEqual([0, 0, 0, 0, 0, 0]);
       }
-      world.run(10_000);
-      expect(nodes.map(({ routing }) => routing.gossip.counts.refused.mac)).toEqual([0, 0, 0, 0, 0, 0]);
-    }
-  });
+    },
+  );
 
   test('that sends only encrypted datagrams also finds its members so, and hears no others', () => {
     const world = new World(53);
@@ -251,7 +267,10 @@ describe('a cluster of brokers', () => {
     for (const from of nodes) {
       for (const to of nodes) {
         const seen = versions.get(`${from.host} → ${to.host}`);
-        if (from !== to) expect([...(seen ?? [])], `${from.host} → ${to.host}`).toEqual([old.includes(from) || old.includes(to) ? 1 : 2]);
+        if (from !== to)
+          expect([...(seen ?? [])], `${from.host} → ${to.host}`).toEqual([
+            old.includes(from) || old.includes(to) ? 1 : 2,
+          ]);
       }
     }
     expect(refused()).toEqual(before);

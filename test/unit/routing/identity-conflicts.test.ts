@@ -2,8 +2,10 @@ import { describe, expect, test } from 'vitest';
 import { cluster, Node, PORT, settle, World } from './world.ts';
 
 const ALARM = 'two replicas under one name';
-const alarmsOf = (node: Node): readonly object[] => node.events.filter(({ name }) => name === ALARM).map(({ fields }) => fields);
-const conflicts = (nodes: readonly Node[]): number => nodes.reduce((sum, { routing }) => sum + routing.gossip.counts.conflicts, 0);
+const alarmsOf = (node: Node): readonly object[] =>
+  node.events.filter(({ name }) => name === ALARM).map(({ fields }) => fields);
+const conflicts = (nodes: readonly Node[]): number =>
+  nodes.reduce((sum, { routing }) => sum + routing.gossip.counts.conflicts, 0);
 
 /** A process with the configuration of `of`, on another host. */
 function duplicateOf(world: World, of: Node, host: string): Node {
@@ -41,7 +43,11 @@ describe('two processes under one name', () => {
     for (let life = 0; life < 3; life++) {
       duplicate.start(recordAt(known, '10.0.0.9'));
       // Each start of the duplicate begins a new term, so its term soon exceeds that of the known group.
-      duplicate.routing.publishGroup({ ...group, term: 9 + life, voters: [{ replicaId: 1, host: '10.0.0.9', port: PORT }] });
+      duplicate.routing.publishGroup({
+        ...group,
+        term: 9 + life,
+        voters: [{ replicaId: 1, host: '10.0.0.9', port: PORT }],
+      });
       world.run(20_000);
       for (const node of others) {
         const route = node.routing.route([]).brokers.find(({ brokerName }) => brokerName === 'g01');
@@ -118,7 +124,9 @@ describe('two processes under one name', () => {
     moved.start(own);
     const others = nodes.filter((node) => node !== moved);
     const isRouted = (node: Node): boolean =>
-      node.routing.route([]).brokers.some(({ replicas }) => replicas.some(({ endpoint }) => endpoint === 'ws://10.0.0.9:7460'));
+      node.routing
+        .route([])
+        .brokers.some(({ replicas }) => replicas.some(({ endpoint }) => endpoint === 'ws://10.0.0.9:7460'));
     expect(world.until(10_000, () => others.every(isRouted))).toBe(true);
     world.run(60_000);
     expect(conflicts(nodes)).toBe(0);

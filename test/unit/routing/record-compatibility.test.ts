@@ -1,5 +1,12 @@
 import { describe, expect, test } from 'vitest';
-import { decodeBroker, decodeGroup, decodeTopic, encodeBroker, encodeGroup, encodeTopic } from '../../../src/routing/record-codec.ts';
+import {
+  decodeBroker,
+  decodeGroup,
+  decodeTopic,
+  encodeBroker,
+  encodeGroup,
+  encodeTopic,
+} from '../../../src/routing/record-codec.ts';
 import type { AppliedTopic, BrokerRecord, GroupRecord } from '../../../src/routing/records.ts';
 
 const BROKER: BrokerRecord = {

@@ -1,7 +1,14 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { type MemberRow, MemberTable } from '../../../src/routing/member-table.ts';
-import { decodeBroker, decodeGroup, decodeTopic, encodeBroker, encodeGroup, encodeTopic } from '../../../src/routing/record-codec.ts';
+import {
+  decodeBroker,
+  decodeGroup,
+  decodeTopic,
+  encodeBroker,
+  encodeGroup,
+  encodeTopic,
+} from '../../../src/routing/record-codec.ts';
 import { compareGroups, MAX_APPLIED_TOPICS, RecordTable } from '../../../src/routing/record-table.ts';
 import type { AppliedTopic, BrokerRecord, GroupRecord } from '../../../src/routing/records.ts';
 
@@ -47,7 +54,13 @@ const broker = (replicaId: number, version: number): BrokerRecord => ({
   priority: 7,
 });
 
-type Merge = { readonly kind: number; readonly which: number; readonly x: number; readonly y: number; readonly z: number };
+type Merge = {
+  readonly kind: number;
+  readonly which: number;
+  readonly x: number;
+  readonly y: number;
+  readonly z: number;
+};
 class Tables {
   readonly records = new RecordTable();
   readonly members = new MemberTable(() => {});
@@ -63,11 +76,15 @@ class Tables {
   }
   get all() {
     return {
-      groups: [...this.records.groups].map(([key, { record }]) => [key, record] as const).sort(([p], [q]) => (p < q ? -1 : 1)),
+      groups: [...this.records.groups]
+        .map(([key, { record }]) => [key, record] as const)
+        .sort(([p], [q]) => (p < q ? -1 : 1)),
       topics: [...this.records.topics]
         .flatMap(([key, rows]) => [...rows].map(([name, { applied }]) => [`${key}/${name}`, applied] as const))
         .sort(([p], [q]) => (p < q ? -1 : 1)),
-      members: [...this.members.values()].map(({ key, record }) => [key, record] as const).sort(([p], [q]) => (p < q ? -1 : 1)),
+      members: [...this.members.values()]
+        .map(({ key, record }) => [key, record] as const)
+        .sort(([p], [q]) => (p < q ? -1 : 1)),
     };
   }
 }
@@ -82,35 +99,41 @@ describe('merging', () => {
       y: fc.nat(4),
       z: fc.nat(12),
     });
-    const run = fc.property(fc.array(merge, { minLength: 400, maxLength: 600 }), fc.infiniteStream(fc.nat()), (list, order) => {
-      const one = new Tables();
-      const other = new Tables();
-      const newest = new Map<string, GroupRecord>();
-      const indexes = new Map<string, number>();
-      const versions = new Map<string, number>();
-      for (const each of list) {
-        one.merge(each);
-        for (const [key, { record }] of one.records.groups) {
-          const before = newest.get(key);
-          if (before !== undefined && compareGroups(record, before) < 0) throw new Error(`group ${key} went back`);
-          newest.set(key, record);
-        }
-        for (const [key, rows] of one.records.topics) {
-          for (const [name, { applied }] of rows) {
-            if (applied.logIndex < (indexes.get(key + name) ?? -1)) throw new Error(`topic ${name} went back`);
-            indexes.set(key + name, applied.logIndex);
+    const run = fc.property(
+      fc.array(merge, { minLength: 400, maxLength: 600 }),
+      fc.infiniteStream(fc.nat()),
+      (list, order) => {
+        const one = new Tables();
+        const other = new Tables();
+        const newest = new Map<string, GroupRecord>();
+        const indexes = new Map<string, number>();
+        const versions = new Map<string, number>();
+        for (const each of list) {
+          one.merge(each);
+          for (const [key, { record }] of one.records.groups) {
+            const before = newest.get(key);
+            if (before !== undefined && compareGroups(record, before) < 0) throw new Error(`group ${key} went back`);
+            newest.set(key, record);
+          }
+          for (const [key, rows] of one.records.topics) {
+            for (const [name, { applied }] of rows) {
+              if (applied.logIndex < (indexes.get(key + name) ?? -1)) throw new Error(`topic ${name} went back`);
+              indexes.set(key + name, applied.logIndex);
+            }
+          }
+          for (const { key, record } of one.members.values()) {
+            if (record.version < (versions.get(key) ?? -1)) throw new Error(`broker ${key} went back`);
+            versions.set(key, record.version);
           }
         }
-        for (const { key, record } of one.members.values()) {
-          if (record.version < (versions.get(key) ?? -1)) throw new Error(`broker ${key} went back`);
-          versions.set(key, record.version);
-        }
-      }
-      const shuffled = list.map((each) => ({ each, key: order.next().value as number })).sort((p, q) => p.key - q.key);
-      for (const { each } of shuffled) other.merge(each);
-      expect(other.all).toEqual(one.all);
-      merges += list.length + shuffled.length;
-    });
+        const shuffled = list
+          .map((each) => ({ each, key: order.next().value as number }))
+          .sort((p, q) => p.key - q.key);
+        for (const { each } of shuffled) other.merge(each);
+        expect(other.all).toEqual(one.all);
+        merges += list.length + shuffled.length;
+      },
+    );
     fc.assert(run, { numRuns: 130 });
     expect(merges).toBeGreaterThanOrEqual(100_000);
   });
@@ -124,7 +147,9 @@ describe('merging', () => {
     expect(table.mergeGroup(group('a', 2, 5, 99))).toBe('older');
     const { record } = topic('a', 't', 4);
     expect(table.mergeTopic(topic('a', 't', 4))).toBe('taken');
-    expect(table.mergeTopicBytes(encodeTopic({ brokerName: 'a', logIndex: 4, record: { ...record, perm: 4 } })).merged).toBe('conflict');
+    expect(
+      table.mergeTopicBytes(encodeTopic({ brokerName: 'a', logIndex: 4, record: { ...record, perm: 4 } })).merged,
+    ).toBe('conflict');
     // The same state at a later index is not a change.
     expect(table.mergeTopic({ brokerName: 'a', logIndex: 40, record })).toBe('known');
     // But after a recovery it is, once: it must win against a record from the lost end of the log.
@@ -176,9 +201,14 @@ describe('merging', () => {
     };
     say('a', 'waits', true);
     say('b', 'waits', false);
-    for (let at = 1; at < MAX_APPLIED_TOPICS / 2; at++) for (const brokerName of ['a', 'b']) say(brokerName, `gone-${at}`, true);
+    for (let at = 1; at < MAX_APPLIED_TOPICS / 2; at++)
+      for (const brokerName of ['a', 'b']) say(brokerName, `gone-${at}`, true);
     expect([table.topicRows, table.forgetsDeleted]).toEqual([MAX_APPLIED_TOPICS, true]);
-    expect([say('a', 'new', false), say('b', 'new', false), say('a', 'newer', false)]).toEqual(['taken', 'taken', 'taken']);
+    expect([say('a', 'new', false), say('b', 'new', false), say('a', 'newer', false)]).toEqual([
+      'taken',
+      'taken',
+      'taken',
+    ]);
     expect(forgotten).toEqual(['a/gone-1', 'b/gone-1', 'a/gone-2', 'b/gone-2']);
     expect(table.forgetsDeleted).toBe(true);
     // Group b, which was away, hears of it.
@@ -194,7 +224,11 @@ describe('merging', () => {
     expect(decodeGroup(longer(Buffer.concat([encodeGroup(plain), noFlags])))).toEqual(plain);
     expect(decodeGroup(longer(encodeGroup(removed)))).toEqual(removed);
     expect(decodeTopic(longer(encodeTopic(topic('a', 't', 7))))).toEqual(topic('a', 't', 7));
-    for (const bytes of [encodeBroker(broker(1, 6)), encodeGroup(group('a', 1, 2, 3)), encodeTopic(topic('a', 't', 7))]) {
+    for (const bytes of [
+      encodeBroker(broker(1, 6)),
+      encodeGroup(group('a', 1, 2, 3)),
+      encodeTopic(topic('a', 't', 7)),
+    ]) {
       const decode = [decodeBroker, decodeGroup, decodeTopic];
       for (let size = 0; size < bytes.length; size += 3) {
         for (const each of decode) expect(() => each(bytes.subarray(0, Math.min(size, 20)))).toThrow();

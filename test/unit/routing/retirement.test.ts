@@ -9,7 +9,15 @@ const NAMES = Array.from({ length: TOPICS }, (_, i) => `t${i}`);
 function startB(world: World, a: Node): Node {
   const b = new Node(world, { brokerName: 'b', replicaId: 1, seeds: [{ host: a.name, port: PORT }] });
   b.start();
-  b.routing.publishGroup({ brokerName: 'b', term: 1, configVersion: 0, logIndex: 1, leader: 1, voters: [], learners: [] });
+  b.routing.publishGroup({
+    brokerName: 'b',
+    term: 1,
+    configVersion: 0,
+    logIndex: 1,
+    leader: 1,
+    voters: [],
+    learners: [],
+  });
   for (const name of NAMES) b.routing.publishTopic({ ...ORDERS, name, placement: [{ brokerName: 'b', queues: 1 }] }, 1);
   return b;
 }

@@ -277,7 +277,9 @@ export function cluster(world: World, brokers: number, options: Partial<NodeOpti
     brokerName: `g${String(Math.floor(at / 3)).padStart(2, '0')}`,
     replicaId: (at % 3) + 1,
   }));
-  const seeds = places.slice(0, 3).map(({ brokerName, replicaId }) => ({ host: `${brokerName}-${replicaId}`, port: PORT }));
+  const seeds = places
+    .slice(0, 3)
+    .map(({ brokerName, replicaId }) => ({ host: `${brokerName}-${replicaId}`, port: PORT }));
   return places.map((place) => new Node(world, { ...place, seeds, ...options }));
 }
 

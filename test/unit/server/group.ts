@@ -10,7 +10,9 @@ import { startServer } from '../../../src/server/start-server.ts';
 import type { Server } from '../../../src/server.ts';
 
 const READY_TIMEOUT_MS = 30_000;
-/** For tests that count at one leader: the replicas share an event loop, and a pause of it must not start an election. */
+/**
+ * For tests that count at one leader: the replicas share an event loop, and a pause of it must not start an election.
+ */
 export const STEADY_LEADER = { electionTimeoutMs: '20s' } as const;
 
 /** Three real replicas in this process, with their admin pages and their logs in memory. */
@@ -20,7 +22,10 @@ export class TestGroup {
   readonly #dir: string;
   readonly #logLevel: string;
   readonly servers = new Map<number, Server>();
-  /** Highest feature level that replicas started from now on support, as in an older release; undefined: that of this release. */
+  /**
+   * Highest feature level that replicas started from now on support, as in an older release; undefined: that of this
+   * release.
+   */
   newestFeatureLevel: number | undefined;
   /** Further settings of replicas started from now on. */
   flags: Readonly<Record<string, string | number>> = {};
@@ -77,12 +82,17 @@ export class TestGroup {
   }
 
   /** Polls the page until `holds` accepts the response. */
-  async until(replicaId: number, path: string, holds: (answer: { status: number; text: string }) => boolean): Promise<string> {
+  async until(
+    replicaId: number,
+    path: string,
+    holds: (answer: { status: number; text: string }) => boolean,
+  ): Promise<string> {
     const deadlineMs = performance.now() + READY_TIMEOUT_MS;
     for (;;) {
       const answer = await this.get(replicaId, path);
       if (holds(answer)) return answer.text;
-      if (performance.now() > deadlineMs) throw new Error(`replica ${replicaId} ${path}: ${answer.status} ${answer.text.slice(0, 4000)}`);
+      if (performance.now() > deadlineMs)
+        throw new Error(`replica ${replicaId} ${path}: ${answer.status} ${answer.text.slice(0, 4000)}`);
       await new Promise((resolve) => setTimeout(resolve, 20));
     }
   }

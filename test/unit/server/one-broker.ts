@@ -38,11 +38,16 @@ export class OneBroker {
   ): Promise<OneBroker> {
     const directory = mkdtempSync(join(tmpdir(), 'ledgermq-one-'));
     const port = await freeBasePort('127.0.0.1', 1);
-    const config = resolveConfig({ flags: { port, dataDir: join(directory, 'data'), segmentBytes: '16MiB', ...settings(directory) } });
+    const config = resolveConfig({
+      flags: { port, dataDir: join(directory, 'data'), segmentBytes: '16MiB', ...settings(directory) },
+    });
     const io = clock === undefined ? nodeIo() : { ...nodeIo(), clock };
     const events: OneBroker['events'] = [];
     const logger = createLogger({ level: 'silent', fields: {}, clock: io.clock, destination: undefined });
-    const server = await startServer({ ...config, ...unchecked }, io, { logger, onEvent: (name, fields) => events.push([name, fields]) });
+    const server = await startServer({ ...config, ...unchecked }, io, {
+      logger,
+      onEvent: (name, fields) => events.push([name, fields]),
+    });
     while (server.broker?.ready !== true) await new Promise((resolve) => setTimeout(resolve, READY_POLL_MS));
     return new OneBroker(directory, config.port, server, events);
   }

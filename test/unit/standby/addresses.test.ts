@@ -8,7 +8,14 @@ import { findAddresses, noteAddress } from '../../../src/standby/addresses.ts';
 import { tempDisk } from '../../tools/support/temp-disk.ts';
 
 const [OLD, NEW] = ['the-old-key-of-this-test-is-long-enough', 'the-new-key-of-this-test-is-long-enough'];
-const CONFIG = { clusterId: 'west', standbyOf: 'east', brokerName: 'a', replicaId: 1, advertisedHost: 'one', port: 7460 } as BrokerConfig;
+const CONFIG = {
+  clusterId: 'west',
+  standbyOf: 'east',
+  brokerName: 'a',
+  replicaId: 1,
+  advertisedHost: 'one',
+  port: 7460,
+} as BrokerConfig;
 
 test("a replica's address needs no key that it had only before its start", async () => {
   const { clock } = nodeIo();

@@ -20,7 +20,11 @@ import {
 import { Register } from '../../../src/standby/register.ts';
 import { MemoryStore } from '../../tools/support/memory-store.ts';
 
-const TAKEOVER = { history: 'h', point: { lastIndex: 1, lastChecksum: 1, endPosition: 1, logTimeMs: 1 }, isComplete: true } as Takeover;
+const TAKEOVER = {
+  history: 'h',
+  point: { lastIndex: 1, lastChecksum: 1, endPosition: 1, logTimeMs: 1 },
+  isComplete: true,
+} as Takeover;
 const TAKEOVERS = new Map([['a', { ...TAKEOVER, term: 1, epoch: 1, isSuspended: false, members: [] }]]);
 const EAST: Standing = { site: 'east', brokerName: 'a', formation: 'first', generation: 0, supersededBy: 0 };
 const stop = (now: Handovers, from = 'east') => withStop(now, from, ['a'], 0, false) ?? expect.unreachable();
@@ -70,7 +74,8 @@ describe('the register', () => {
           const handover = recordOf(now, 'a')?.stop?.handover ?? -1;
           if (kind === 'stop') values.push(withStop(now, 'east', ['a'], 0, false) ?? now);
           if (kind === 'cancel') values.push(withoutStop(now, handover) ?? now);
-          if (kind === 'takeOver' && own.supersededBy === handover) values.push(withTakeovers(now, 'west', handover, TAKEOVERS) ?? now);
+          if (kind === 'takeOver' && own.supersededBy === handover)
+            values.push(withTakeovers(now, 'west', handover, TAKEOVERS) ?? now);
           const duty = dutyOf(values[choice % values.length] as Handovers, own);
           if (duty.kind === 'stop') own = { ...own, supersededBy: duty.handover };
           if (duty.kind === 'reinstate') own = { ...own, supersededBy: 0 };

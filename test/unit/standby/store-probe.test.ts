@@ -1,6 +1,12 @@
 import { describe, expect, test } from 'vitest';
 import { StoreError } from '../../../src/io/object-store.ts';
-import { IGNORES_CONDITION, ignoresCondition, probeStore, SEVERAL_WINNERS, storeWarning } from '../../../src/standby/store-probe.ts';
+import {
+  IGNORES_CONDITION,
+  ignoresCondition,
+  probeStore,
+  SEVERAL_WINNERS,
+  storeWarning,
+} from '../../../src/standby/store-probe.ts';
 import { MemoryStore } from '../../tools/support/memory-store.ts';
 
 const NAMES = { clusterId: 'west', standbyOf: 'east' };

@@ -1,4 +1,10 @@
-import { type Credentials, type PackedUser, packUser, recordOf, type UserRecord } from '../../../protocol/access/user.ts';
+import {
+  type Credentials,
+  type PackedUser,
+  packUser,
+  recordOf,
+  type UserRecord,
+} from '../../../protocol/access/user.ts';
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
@@ -6,8 +12,8 @@ const decoder = new TextDecoder();
 const PERMISSIONS = 8;
 
 /**
- * One version of a user's record, as bytes outside the heap. A record has four objects for each permission, so 10,000 records can be
- * millions of objects, which every full garbage collection has to mark.
+ * One version of a user's record, as bytes outside the heap. A record has four objects for each permission, so 10,000
+ * records can be millions of objects, which every full garbage collection has to mark.
  */
 export class StoredUser {
   /** The packed form as JSON, which gossip compares and sends: equal records have equal bytes in every release. */
@@ -32,7 +38,10 @@ export class StoredUser {
     return recordOf(this.packed());
   }
 
-  /** Does not decode the permissions: the time that they take would reveal to an unauthenticated client that the user exists. */
+  /**
+   * Does not decode the permissions: the time that they take would reveal to an unauthenticated client that the user
+   * exists.
+   */
   credentials(): Credentials {
     const head = decoder.decode(this.bytes.subarray(0, this.#headBytes));
     const { enabled, salt, iterations, passwords, dnsNames } = recordOf(JSON.parse(`${head},[],false]`) as PackedUser);

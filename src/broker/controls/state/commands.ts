@@ -3,7 +3,15 @@ import { LevelOf } from '../../settings/state/feature-level.ts';
 import { command, field, flag, number, text } from '../../state/command.ts';
 
 /** A group, and the fields of a TopicLimit. */
-const LIMIT_FIELDS = { group: text, topic: text, messages: number, perMs: number, concurrency: number, part: number, parts: number };
+const LIMIT_FIELDS = {
+  group: text,
+  topic: text,
+  messages: number,
+  perMs: number,
+  concurrency: number,
+  part: number,
+  parts: number,
+};
 
 /** In `groupFair`: the limit of a key stays as it is. */
 export const UNCHANGED = -1;
@@ -22,14 +30,22 @@ export const CONTROL_COMMANDS = {
     forMs: number,
     isBackOff: flag,
   }),
-  /** `ifDue`: ends only a pause whose time is over. The leader proposes that, and the pause may have been extended meanwhile. */
+  /**
+   * `ifDue`: ends only a pause whose time is over. The leader proposes that, and the pause may have been extended
+   * meanwhile.
+   */
   groupResume: command(182, LevelOf.groupControls, {
     group: text,
     ifDue: flag,
   }),
   groupLimit: command(183, LevelOf.groupControls, LIMIT_FIELDS),
   /** The same, and the group is fair on the topic. The added fields are those of a KeyLimit. */
-  groupFairLimit: command(185, LevelOf.fairKeys, { ...LIMIT_FIELDS, keyConcurrency: number, keyMessages: number, keyPerMs: number }),
+  groupFairLimit: command(185, LevelOf.fairKeys, {
+    ...LIMIT_FIELDS,
+    keyConcurrency: number,
+    keyMessages: number,
+    keyPerMs: number,
+  }),
   /** Switches fairness on or off, and keeps the rest of the limit. `groupLimit` does not end such fairness. */
   groupFair: command(186, LevelOf.fairSwitch, {
     group: text,
@@ -41,8 +57,8 @@ export const CONTROL_COMMANDS = {
     keyPerMs: number,
   }),
   /**
-   * Charges a delivery to the group's rate. It precedes the delivery in the log, so no delivery is committed without it. From feature
-   * level 11 on, −1 is a refund.
+   * Charges a delivery to the group's rate. It precedes the delivery in the log, so no delivery is committed without
+   * it. From feature level 11 on, −1 is a refund.
    */
   groupRateCharge: command(
     184,

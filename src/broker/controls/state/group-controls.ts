@@ -1,5 +1,11 @@
 import type { ErrorCode } from '../../../protocol/errors.ts';
-import type { ControlsNotice, GroupOrder, GroupSettings, KeyLimit, TopicLimit } from '../../../protocol/operations/group-controls.ts';
+import type {
+  ControlsNotice,
+  GroupOrder,
+  GroupSettings,
+  KeyLimit,
+  TopicLimit,
+} from '../../../protocol/operations/group-controls.ts';
 import type { AppliedEntry } from '../../../replica/types.ts';
 import { StateLimits } from '../../limits.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
@@ -12,7 +18,10 @@ import { type GroupLimit, LimitShare } from './limit-share.ts';
 /** The end of a pause that has no time. */
 export const UNTIL_RESUMED = Number.MAX_SAFE_INTEGER;
 
-/** A pause ends by an entry, never by a clock, so all replicas agree on it. The leader proposes that entry at `untilMs` of log time. */
+/**
+ * A pause ends by an entry, never by a clock, so all replicas agree on it. The leader proposes that entry at `untilMs`
+ * of log time.
+ */
 export interface Pause {
   readonly untilMs: number;
   /** A consumer asked for it, not an operator. */
@@ -60,8 +69,8 @@ type PackedControls = readonly [
 ];
 
 /**
- * Settings, pauses and limits of consumer groups. Only groups that have any are in the table. They need not exist: controls can be set
- * before the first consumer starts, and stay when an idle group expires.
+ * Settings, pauses and limits of consumer groups. Only groups that have any are in the table. They need not exist:
+ * controls can be set before the first consumer starts, and stay when an idle group expires.
  */
 export class GroupControls implements StateTable, CommandHandler<typeof CONTROL_COMMANDS> {
   readonly name = 'groupControls';
@@ -99,8 +108,11 @@ export class GroupControls implements StateTable, CommandHandler<typeof CONTROL_
     const found = this.of(group);
     if (found === undefined) return undefined;
     const isLimited = found.limits.size > 0;
-    const isOnlyFair = isLimited && [...found.limits.values()].every(({ limit }) => isUnbounded(limit) && isUnbounded(limit.perKey));
-    return { controls: { ...found.settings, isPaused: found.pause !== null, isLimited, ...(isOnlyFair && { isOnlyFair }) } };
+    const isOnlyFair =
+      isLimited && [...found.limits.values()].every(({ limit }) => isUnbounded(limit) && isUnbounded(limit.perKey));
+    return {
+      controls: { ...found.settings, isPaused: found.pause !== null, isLimited, ...(isOnlyFair && { isOnlyFair }) },
+    };
   }
 
   /** Sorted. */
@@ -117,15 +129,30 @@ export class GroupControls implements StateTable, CommandHandler<typeof CONTROL_
     const { group } = command;
     switch (command.type) {
       case 'groupSettingsSet':
-        return this.#put(group, { ...old, settings: settingsOf([command.maxAttempts, command.retryDelaysMs, command.order]) });
+        return this.#put(group, {
+          ...old,
+          settings: settingsOf([command.maxAttempts, command.retryDelaysMs, command.order]),
+        });
       case 'groupPause': {
-        const pause = { untilMs: command.forMs === 0 ? UNTIL_RESUMED : logTimeMs + command.forMs, isBackOff: command.isBackOff };
-        return pause.isBackOff && pause.untilMs <= (old.pause?.untilMs ?? 0) ? null : this.#put(group, { ...old, pause });
+        const pause = {
+          untilMs: command.forMs === 0 ? UNTIL_RESUMED : logTimeMs + command.forMs,
+          isBackOff: command.isBackOff,
+        };
+        return pause.isBackOff && pause.untilMs <= (old.pause?.untilMs ?? 0)
+          ? null
+          : this.#put(group, { ...old, pause });
       }
       case 'groupResume':
-        return old.pause === null || (command.ifDue && old.pause.untilMs > logTimeMs) ? null : this.#put(group, { ...old, pause: null });
+        return old.pause === null || (command.ifDue && old.pause.untilMs > logTimeMs)
+          ? null
+          : this.#put(group, { ...old, pause: null });
       case 'groupLimit':
-        return this.#limit(group, withKeptFairness(sharedLimitOf(command), old.limits.get(command.topic)?.limit), old, logTimeMs);
+        return this.#limit(
+          group,
+          withKeptFairness(sharedLimitOf(command), old.limits.get(command.topic)?.limit),
+          old,
+          logTimeMs,
+        );
       case 'groupFairLimit': {
         const perKey = { concurrency: command.keyConcurrency, messages: command.keyMessages, perMs: command.keyPerMs };
         return this.#limit(group, { ...sharedLimitOf(command), perKey }, old, logTimeMs);
@@ -146,13 +173,15 @@ export class GroupControls implements StateTable, CommandHandler<typeof CONTROL_
     const before = old.limits.get(topic);
     if (before === undefined && this.#limitCount >= StateLimits.maxGroupLimits) return 'TOO_MANY';
     const share =
-      before?.changedTo(limit, logTimeMs, this.#ports.featureLevel() >= LevelOf.rateChangeWithoutBurst) ?? new LimitShare(limit);
+      before?.changedTo(limit, logTimeMs, this.#ports.featureLevel() >= LevelOf.rateChangeWithoutBurst) ??
+      new LimitShare(limit);
     return this.#put(group, { ...old, limits: new Map(old.limits).set(topic, share) });
   }
 
   #put(group: string, next: Controls): ErrorCode | null {
     const old = this.#byGroup.get(group);
-    if (next.pause === null && next.limits.size === 0 && Object.keys(next.settings).length === 0) this.#byGroup.delete(group);
+    if (next.pause === null && next.limits.size === 0 && Object.keys(next.settings).length === 0)
+      this.#byGroup.delete(group);
     else if (old === undefined && this.#byGroup.size >= StateLimits.maxControlledGroups) return 'TOO_MANY';
     else this.#byGroup.set(group, next);
     this.#limitCount += next.limits.size - (old?.limits.size ?? 0);
@@ -167,7 +196,8 @@ export class GroupControls implements StateTable, CommandHandler<typeof CONTROL_
 
   topicDropped({ name }: TopicState): void {
     if (this.#limitCount === 0) return;
-    for (const [group, controls] of this.#byGroup) if (controls.limits.has(name)) this.#put(group, withoutLimit(controls, name));
+    for (const [group, controls] of this.#byGroup)
+      if (controls.limits.has(name)) this.#put(group, withoutLimit(controls, name));
   }
 
   clear(): void {
@@ -186,7 +216,11 @@ export class GroupControls implements StateTable, CommandHandler<typeof CONTROL_
   unpack(packed: unknown): void {
     for (const [group, settings, pause, packedLimits] of packed as PackedControls[]) {
       const limits = new Map(packedLimits.map((limit) => [limit[0], unpackLimit(limit)]));
-      this.#byGroup.set(group, { settings: settingsOf(settings), pause: pause && { untilMs: pause[0], isBackOff: pause[1] }, limits });
+      this.#byGroup.set(group, {
+        settings: settingsOf(settings),
+        pause: pause && { untilMs: pause[0], isBackOff: pause[1] },
+        limits,
+      });
       this.#limitCount += limits.size;
     }
   }
@@ -202,9 +236,14 @@ function withKeptFairness(limit: TopicLimit, before: GroupLimit | undefined): Gr
   return { ...before, ...limit, parts: isUnbounded(limit) ? before.parts : limit.parts };
 }
 
-function withFairness(command: CommandIn<typeof CONTROL_COMMANDS, 'groupFair'>, before: GroupLimit | undefined): GroupLimit {
+function withFairness(
+  command: CommandIn<typeof CONTROL_COMMANDS, 'groupFair'>,
+  before: GroupLimit | undefined,
+): GroupLimit {
   const { topic, parts, isFair, keyConcurrency, keyMessages, keyPerMs } = command;
-  const shared = sharedLimitOf(before === undefined || isUnbounded(before) ? { topic, ...UNLIMITED, part: 0, parts } : before);
+  const shared = sharedLimitOf(
+    before === undefined || isUnbounded(before) ? { topic, ...UNLIMITED, part: 0, parts } : before,
+  );
   if (!isFair) return shared;
   const perKey = {
     ...(before?.perKey ?? UNLIMITED),
@@ -225,7 +264,11 @@ export function packSettings({ maxAttempts = 0, retryDelaysMs = [], order }: Gro
 }
 
 function settingsOf([maxAttempts, retryDelaysMs, order]: PackedSettings): GroupSettings {
-  return { ...(maxAttempts > 0 && { maxAttempts }), ...(retryDelaysMs.length > 0 && { retryDelaysMs }), ...(order !== '' && { order }) };
+  return {
+    ...(maxAttempts > 0 && { maxAttempts }),
+    ...(retryDelaysMs.length > 0 && { retryDelaysMs }),
+    ...(order !== '' && { order }),
+  };
 }
 
 function packLimit({ limit, bucket }: LimitShare): PackedLimit {
@@ -236,7 +279,18 @@ function packLimit({ limit, bucket }: LimitShare): PackedLimit {
   return keepsFairness ? [...fair, true] : fair;
 }
 
-function unpackLimit([topic, messages, perMs, concurrency, part, parts, debt, chargedMs, ofKey, keepsFairness]: PackedLimit): LimitShare {
+function unpackLimit([
+  topic,
+  messages,
+  perMs,
+  concurrency,
+  part,
+  parts,
+  debt,
+  chargedMs,
+  ofKey,
+  keepsFairness,
+]: PackedLimit): LimitShare {
   const perKey = ofKey && { perKey: { concurrency: ofKey[0], messages: ofKey[1], perMs: ofKey[2] } };
   return new LimitShare(
     { topic, messages, perMs, concurrency, part, parts, ...perKey, ...(keepsFairness && { keepsFairness }) },

@@ -1,14 +1,17 @@
 import type { TopicLimit } from '../../../protocol/operations/group-controls.ts';
 
-/** A limit in the replicated state. `keepsFairness`: `groupFair` has set its `perKey`, so `groupLimit` leaves that alone. */
+/**
+ * A limit in the replicated state. `keepsFairness`: `groupFair` has set its `perKey`, so `groupLimit` leaves that
+ * alone.
+ */
 export type GroupLimit = TopicLimit & { readonly keepsFairness?: true };
 
 /** The allowance of this time may be delivered at once, and at least one message. */
 const BURST_MS = 100;
 
 /**
- * One broker group's share of a limit. The rate is a leaky bucket in whole numbers, so it does not drift: a message adds `perMs × parts` to
- * the debt, and each millisecond of log time removes `messages`.
+ * One broker group's share of a limit. The rate is a leaky bucket in whole numbers, so it does not drift: a message
+ * adds `perMs × parts` to the debt, and each millisecond of log time removes `messages`.
  */
 export class LimitShare {
   readonly limit: GroupLimit;
@@ -30,7 +33,9 @@ export class LimitShare {
   /** Infinity: no limit. The first shares get the remainder of the division. */
   get concurrency(): number {
     const { concurrency, part, parts } = this.limit;
-    return concurrency === 0 ? Number.POSITIVE_INFINITY : Math.floor(concurrency / parts) + (part < concurrency % parts ? 1 : 0);
+    return concurrency === 0
+      ? Number.POSITIVE_INFINITY
+      : Math.floor(concurrency / parts) + (part < concurrency % parts ? 1 : 0);
   }
 
   get hasRate(): boolean {
@@ -49,12 +54,17 @@ export class LimitShare {
 
   /** Number of messages that the rate allows now. */
   allowance(logTimeMs: number): number {
-    return this.hasRate ? Math.floor((this.#capacity - this.#debtAt(logTimeMs)) / this.#cost) : Number.POSITIVE_INFINITY;
+    return this.hasRate
+      ? Math.floor((this.#capacity - this.#debtAt(logTimeMs)) / this.#cost)
+      : Number.POSITIVE_INFINITY;
   }
 
   /** Time until the rate allows this many messages, if none is charged meanwhile and a burst can have so many. */
   waitMs(messages: number, logTimeMs: number): number {
-    return Math.max(0, Math.ceil((this.#debtAt(logTimeMs) + messages * this.#cost - this.#capacity) / this.limit.messages));
+    return Math.max(
+      0,
+      Math.ceil((this.#debtAt(logTimeMs) + messages * this.#cost - this.#capacity) / this.limit.messages),
+    );
   }
 
   /** Time until earlier deliveries have no effect any more. */
@@ -62,7 +72,10 @@ export class LimitShare {
     return Math.ceil(this.#debtAt(logTimeMs) / this.limit.messages);
   }
 
-  /** Whether a charge of this age may be taken back. A later refund would be a second allowance: the rate has renewed the first by then. */
+  /**
+   * Whether a charge of this age may be taken back. A later refund would be a second allowance: the rate has renewed
+   * the first by then.
+   */
   mayRefund(ageMs: number): boolean {
     return this.hasRate && ageMs < Math.max(this.intervalMs, BURST_MS);
   }
@@ -80,15 +93,21 @@ export class LimitShare {
   }
 
   /**
-   * Programs that set or adjust their limit must not gain a burst by that. So an unchanged rate keeps its debt, and the bucket of another
-   * rate begins as full as this one is. With the same debt in messages, a much lower rate would stop the group for many of its periods.
+   * Programs that set or adjust their limit must not gain a burst by that. So an unchanged rate keeps its debt, and the
+   * bucket of another rate begins as full as this one is. With the same debt in messages, a much lower rate would stop
+   * the group for many of its periods.
    * @param keepsLevel false below feature level 9, where another rate begins without debt
    */
   changedTo(limit: GroupLimit, logTimeMs: number, keepsLevel: boolean): LimitShare {
     const next = new LimitShare(limit);
-    if (limit.messages === this.limit.messages && next.#cost === this.#cost) return new LimitShare(limit, ...this.bucket);
+    if (limit.messages === this.limit.messages && next.#cost === this.#cost)
+      return new LimitShare(limit, ...this.bucket);
     if (!keepsLevel || !next.hasRate) return next;
-    return new LimitShare(limit, Math.ceil(Math.min(1, this.#debtAt(logTimeMs) / this.#capacity) * next.#capacity), logTimeMs);
+    return new LimitShare(
+      limit,
+      Math.ceil(Math.min(1, this.#debtAt(logTimeMs) / this.#capacity) * next.#capacity),
+      logTimeMs,
+    );
   }
 
   get #cost(): number {

@@ -18,7 +18,10 @@ import type { DEDUP_COMMANDS, HeldKey } from './commands.ts';
 import { DIGEST_WORDS, digestOf, ID_BYTES, idBytes, idOf, idText, isRepeated } from './digest.ts';
 import { KeyTable, NO_ROW } from './key-table.ts';
 
-/** Expired rows that one entry removes. An entry adds at most half as many, so removal keeps up, and a million rows never go in one turn. */
+/**
+ * Expired rows that one entry removes. An entry adds at most half as many, so removal keeps up, and a million rows
+ * never go in one turn.
+ */
 const REMOVED_PER_ENTRY = 2 * MAX_DEDUP_BATCH_MESSAGES;
 
 interface TopicKeys {
@@ -40,14 +43,15 @@ export interface KeysElsewhere {
 const holderOf = (table: KeyTable, row: number): string => idText(table.messageId(row));
 
 /**
- * The deduplication keys with a window, of all topics, and the guard of the batches that have one (produce/state/guards.ts). The first
- * stored message takes its key until the end of its window, by log time. Until then, further messages of the topic with that key are
- * dropped.
+ * The deduplication keys with a window, of all topics, and the guard of the batches that have one
+ * (produce/state/guards.ts). The first stored message takes its key until the end of its window, by log time. Until
+ * then, further messages of the topic with that key are dropped.
  *
- * A batch takes all its keys or none. If some are taken, the answer names those messages, and the client sends the others again.
+ * A batch takes all its keys or none. If some are taken, the answer names those messages, and the client sends the
+ * others again.
  *
- * Only apply takes keys, so a new leader has nothing to rebuild. Only a release frees a key early (../unique-sends.ts): a full table refuses
- * new ones. An expired row counts as absent at once, and later entries remove it.
+ * Only apply takes keys, so a new leader has nothing to rebuild. Only a release frees a key early (../unique-sends.ts):
+ * a full table refuses new ones. An expired row counts as absent at once, and later entries remove it.
  */
 export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<typeof DEDUP_COMMANDS> {
   readonly name = 'dedupKeys';
@@ -176,7 +180,11 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
     const keys = this.#topics.get(topicId);
     if (keys === undefined) return null;
     const { table, duplicates } = keys;
-    return { keys: table.countOpen(nowMs), maxKeys: largestShare(this.#size - table.size, StateLimits.maxDedupKeys), duplicates };
+    return {
+      keys: table.countOpen(nowMs),
+      maxKeys: largestShare(this.#size - table.size, StateLimits.maxDedupKeys),
+      duplicates,
+    };
   }
 
   /** Ids of the topics that have had a key. */

@@ -1,8 +1,8 @@
 /**
  * The tables forget a key when it is free, so apply also writes it to the key index, where ../newest-jobs.ts finds it.
  *
- * An index entry says: at this position of the log, no newer job had taken the key. Retention deletes the log from its start, so the last
- * entry that is left is never that of an outdated job.
+ * An index entry says: at this position of the log, no newer job had taken the key. Retention deletes the log from its
+ * start, so the last entry that is left is never that of an outdated job.
  */
 import { shortCrc32 } from '../../../base/short-crc.ts';
 import { dedupGroupOf, dedupKeyOf, dedupUntilOf, MAX_DEDUP_BATCH_MESSAGES } from '../../../protocol/dedup.ts';
@@ -42,14 +42,23 @@ export function scopedKeyOf(batch: Uint8Array, i: number): ScopedKey | null {
 export const msgIdOf = (batch: Uint8Array, i: number): string =>
   formatMessageId({ high: batchIdHigh(batch, 0), low: batchIdLow(batch, 0) + i });
 
-export const holderOf = (state: Sources, topicId: number, { key, group }: ScopedKey, nowMs: number): KeyHolder | null =>
+export const holderOf = (
+  state: Sources,
+  topicId: number,
+  { key, group }: ScopedKey,
+  nowMs: number,
+): KeyHolder | null =>
   group === null ? state.dedupKeys.find(topicId, key, nowMs) : state.jobKeys.find(topicId, key, group, nowMs);
 
 /**
  * The hashes to index for a batch. A retry, or a copy that retention has made, counts only if its job has the key now.
  * @param guard which has admitted the batch; null for such a copy
  */
-export function dedupHashesOf(state: Sources, { body, topicId, logTimeMs }: AppliedEntry, guard: BatchGuard | null): number[] {
+export function dedupHashesOf(
+  state: Sources,
+  { body, topicId, logTimeMs }: AppliedEntry,
+  guard: BatchGuard | null,
+): number[] {
   const count = batchCount(body, 0);
   if (state.featureLevel < LevelOf.indexedDedupKeys || count > MAX_DEDUP_BATCH_MESSAGES) return [];
 
@@ -58,7 +67,8 @@ export function dedupHashesOf(state: Sources, { body, topicId, logTimeMs }: Appl
   for (let i = 0; i < count; i++) {
     const scoped = scopedKeyOf(body, i);
     if (scoped === null) continue;
-    if (isNew || holderOf(state, topicId, scoped, logTimeMs)?.msgId === msgIdOf(body, i)) hashes.push(scopedKeyHash(scoped));
+    if (isNew || holderOf(state, topicId, scoped, logTimeMs)?.msgId === msgIdOf(body, i))
+      hashes.push(scopedKeyHash(scoped));
   }
   return hashes;
 }

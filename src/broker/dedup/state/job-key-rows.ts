@@ -3,7 +3,10 @@ import { StateLimits } from '../../limits.ts';
 import { DIGEST_WORDS, hasDigestAt, ID_BYTES } from './digest.ts';
 import { NO_ROW } from './key-table.ts';
 
-/** A row has 64 bytes: the digest of the key, the message id, and these fields, each by its index in the view of its type. */
+/**
+ * A row has 64 bytes: the digest of the key, the message id, and these fields, each by its index in the view of its
+ * type.
+ */
 const ROW_BYTES = 64;
 const [ROW_HALVES, ROW_WORDS, ROW_FLOATS] = [ROW_BYTES / 2, ROW_BYTES / 4, ROW_BYTES / 8];
 const ID_AT_BYTE = 16;
@@ -33,7 +36,15 @@ export interface JobKeyRow {
   place: number;
 }
 
-export const emptyRow = (): JobKeyRow => ({ topicId: 0, queueId: 0, slot: 0, untilMs: 0, expiresAtMs: 0, messageIndex: null, place: 0 });
+export const emptyRow = (): JobKeyRow => ({
+  topicId: 0,
+  queueId: 0,
+  slot: 0,
+  untilMs: 0,
+  expiresAtMs: 0,
+  messageIndex: null,
+  place: 0,
+});
 
 /** The chains of a hash table whose items are the numbers of rows. */
 class Chains {
@@ -78,10 +89,11 @@ class Chains {
 }
 
 /**
- * The rows of job keys, outside the heap. A row is found by its key and, while its job is delayed, by the position of its batch.
+ * The rows of job keys, outside the heap. A row is found by its key and, while its job is delayed, by the position of
+ * its batch.
  *
- * Rows are numbered from 0 without gaps: the last one takes the place of a removed one. The sweep picks rows by number, so their order is
- * part of the state.
+ * Rows are numbered from 0 without gaps: the last one takes the place of a removed one. The sweep picks rows by number,
+ * so their order is part of the state.
  */
 export class JobKeyRows {
   #bytes = new Uint8Array(0);
@@ -181,7 +193,8 @@ export class JobKeyRows {
       this.#link(row);
     }
     // A table that has once had a million rows gives their memory back.
-    if (this.#bytes.length > 16 * ROW_BYTES * Math.max(last, 1_024)) this.#resize(this.#bytes, 2 * Math.max(last, 1_024));
+    if (this.#bytes.length > 16 * ROW_BYTES * Math.max(last, 1_024))
+      this.#resize(this.#bytes, 2 * Math.max(last, 1_024));
   }
 
   /** The table must not change between the steps. */

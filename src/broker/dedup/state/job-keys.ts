@@ -1,13 +1,15 @@
 /**
  * # Keys that follow their job
  *
- * A message with `dedupUntil` is dropped while the last job with its topic, consumer group and key has not finished, or has not started.
- * The key's row has the place of that job, and apply compares it with what the group has done (job-progress.ts). So a reused key costs no
- * read and no further entry, and acknowledgements know nothing of keys.
+ * A message with `dedupUntil` is dropped while the last job with its topic, consumer group and key has not finished, or
+ * has not started. The key's row has the place of that job, and apply compares it with what the group has done
+ * (job-progress.ts). So a reused key costs no read and no further entry, and acknowledgements know nothing of keys.
  *
- * - A delayed job has no offset yet. Its row names its batch, and is told when that is placed, moved within the log, or cancelled.
- * - Nothing reports the end of a job. Apply sweeps instead: it examines a few rows, which the entry's index chooses, and goes on while it
- *   finds ended jobs. The larger their share is, the faster they go. It does so before new keys, and at a command (../key-sweeper.ts).
+ * - A delayed job has no offset yet. Its row names its batch, and is told when that is placed, moved within the log, or
+ *   cancelled.
+ * - Nothing reports the end of a job. Apply sweeps instead: it examines a few rows, which the entry's index chooses,
+ *   and goes on while it finds ended jobs. The larger their share is, the faster they go. It does so before new keys,
+ *   and at a command (../key-sweeper.ts).
  */
 
 import { isWithinShare, largestShare } from '../../../base/fair-share.ts';
@@ -42,7 +44,10 @@ import { emptyRow, JobKeyRows } from './job-key-rows.ts';
 import { type Progress, type ProgressSources, progressOf } from './job-progress.ts';
 import { NO_ROW } from './key-table.ts';
 
-/** A sweep ends after it has met so many unfinished jobs. With two for each new key, at most about a third of the rows are of ended jobs. */
+/**
+ * A sweep ends after it has met so many unfinished jobs. With two for each new key, at most about a third of the rows
+ * are of ended jobs.
+ */
 const MISSES = { perCommand: 512, perMessage: 2, atLimit: 2_048 } as const;
 const MAX_SWEPT_PER_ENTRY = 2_048;
 /** A command is worth it if so many of the sampled rows are of ended jobs. */
@@ -71,7 +76,10 @@ function expiryOf(batch: Uint8Array, i: number): number {
 const isTaken = (progress: Progress, until: DedupUntil): boolean =>
   progress === 'pending' || (progress === 'started' && until === 'finished');
 
-/** The table of these keys, and the guard of their batches. As with other keys (dedup-keys.ts), a batch takes all its keys or none. */
+/**
+ * The table of these keys, and the guard of their batches. As with other keys (dedup-keys.ts), a batch takes all its
+ * keys or none.
+ */
 export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<typeof JOB_KEY_COMMANDS> {
   readonly name = 'jobKeys';
   readonly level = LevelOf.jobKeys;
@@ -107,7 +115,7 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     return isWithinShare(this.#topics.get(topicId)?.size ?? 0, keys, this.size, StateLimits.maxJobKeys);
   }
 
-  // ---- the guard ---------------------------------------------------------------------------------------------------------
+  // ---- the guard ----------------------------------------------------------------------------------------------------
 
   check(batch: GuardedBatch): GuardVerdict {
     return this.judge(batch, false);
@@ -130,7 +138,9 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
       if (this.#state.moves.holderOf(body, i) !== undefined) this.#taken |= 1 << i;
     }
     if (this.#taken !== 0) return 'drop';
-    return newKeys === 0 || ((hasRoom || this.#hasRoom(topicId, newKeys)) && this.#hasSlots(topicId, count)) ? 'admit' : 'TOO_MANY';
+    return newKeys === 0 || ((hasRoom || this.#hasRoom(topicId, newKeys)) && this.#hasSlots(topicId, count))
+      ? 'admit'
+      : 'TOO_MANY';
   }
 
   #hasSlots(topicId: number, count: number): boolean {
@@ -143,7 +153,9 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     const keys = this.#keysOf(topicId);
     const isDelayed = baseOffset < 0;
     const flag = batchFlags(body, 0) & DEFERRED_FLAGS;
-    const dueMs = isDelayed ? Math.max(logTimeMs, this.#state.timers.dueMsOf({ flag, delay: batchDelay(body, 0) }, logTimeMs)) : logTimeMs;
+    const dueMs = isDelayed
+      ? Math.max(logTimeMs, this.#state.timers.dueMsOf({ flag, delay: batchDelay(body, 0) }, logTimeMs))
+      : logTimeMs;
     for (let i = 0; i < batchCount(body, 0); i++) {
       const [digest, group] = [this.#digests[i] as Uint32Array, this.#groups[i] as string];
       const before = this.#find(topicId, group, digest);
@@ -166,7 +178,7 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     return this.#taken;
   }
 
-  // ---- delayed jobs ------------------------------------------------------------------------------------------------------
+  // ---- delayed jobs -------------------------------------------------------------------------------------------------
 
   /** A reference has placed messages in a queue. */
   placed({ position, messageIndex, count, topicId }: DeliveryReference, baseOffset: number): void {
@@ -175,7 +187,8 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     for (const row of this.#rows.delayedAt(position)) {
       const job = this.#rows.read(row, this.#row);
       const distance = (job.messageIndex as number) - first;
-      if (job.topicId === topicId && distance >= 0 && distance < count) this.#rows.move(row, baseOffset + distance, null);
+      if (job.topicId === topicId && distance >= 0 && distance < count)
+        this.#rows.move(row, baseOffset + distance, null);
     }
   }
 
@@ -188,7 +201,9 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
   }
 
   cancelled(position: number, messageIndex: number): void {
-    const row = this.#rows.delayedAt(position).find((each) => this.#rows.read(each, this.#row).messageIndex === messageIndex);
+    const row = this.#rows
+      .delayedAt(position)
+      .find((each) => this.#rows.read(each, this.#row).messageIndex === messageIndex);
     if (row !== undefined) this.#remove(row);
   }
 
@@ -203,7 +218,7 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     return this.#rows.hasDelayed(topicId);
   }
 
-  // ---- the sweep ---------------------------------------------------------------------------------------------------------
+  // ---- the sweep ----------------------------------------------------------------------------------------------------
 
   /** Called before a guarded batch is applied. */
   makeRoom(entry: AppliedEntry): void {
@@ -236,7 +251,7 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     }
   }
 
-  // ---- questions ---------------------------------------------------------------------------------------------------------
+  // ---- questions ----------------------------------------------------------------------------------------------------
 
   /** The unfinished job with a key. @param group null: any @returns null if there is none */
   find(topicId: number, key: Uint8Array, group: string | null, nowMs: number): KeyHolder | null {
@@ -258,7 +273,11 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
   use(topicId: number): DedupUse | null {
     const keys = this.#topics.get(topicId);
     if (keys === undefined) return null;
-    return { keys: keys.size, maxKeys: largestShare(this.size - keys.size, StateLimits.maxJobKeys), duplicates: keys.duplicates };
+    return {
+      keys: keys.size,
+      maxKeys: largestShare(this.size - keys.size, StateLimits.maxJobKeys),
+      duplicates: keys.duplicates,
+    };
   }
 
   /** Ids of the topics that have had such a key. */
@@ -266,7 +285,7 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     return [...this.#topics.keys()];
   }
 
-  // ---- the table ---------------------------------------------------------------------------------------------------------
+  // ---- the table ----------------------------------------------------------------------------------------------------
 
   topicDropped({ id }: TopicState): void {
     this.#topics.delete(id);
@@ -279,7 +298,11 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
 
   *capture(budget: Budget): Task<CapturedTable> {
     const topics = [...this.#topics].map(
-      ([topicId, { duplicates, groups }]): PackedTopic => [topicId, duplicates, ...groups.map(({ name, rows }) => [name, rows] as const)],
+      ([topicId, { duplicates, groups }]): PackedTopic => [
+        topicId,
+        duplicates,
+        ...groups.map(({ name, rows }) => [name, rows] as const),
+      ],
     );
     const rows = CapturedTable.ofBytes(yield* this.#rows.copy(budget));
     return CapturedTable.ofList([CapturedTable.ofRows(topics, (topic) => 3 * topic.length), rows]);

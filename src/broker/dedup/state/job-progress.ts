@@ -16,18 +16,28 @@ export interface ProgressSources {
   readonly pop: PopTable;
 }
 
-/** Compares the place of a job with the cursor and the checkpoints of its group. It reads replicated state only, so apply may call it. */
-export function progressOf({ topics, groups, pop }: ProgressSources, group: string, job: JobKeyRow, logTimeMs: number): Progress {
+/**
+ * Compares the place of a job with the cursor and the checkpoints of its group. It reads replicated state only, so
+ * apply may call it.
+ */
+export function progressOf(
+  { topics, groups, pop }: ProgressSources,
+  group: string,
+  job: JobKeyRow,
+  logTimeMs: number,
+): Progress {
   const { topicId, queueId, place: offset } = job;
   const queue = topics.queue(topicId, queueId);
   if (queue === undefined || job.untilMs <= logTimeMs) return 'ended';
   const unlessExpired = job.expiresAtMs <= logTimeMs ? 'ended' : 'pending';
   if (job.messageIndex !== null) return unlessExpired;
   const popped = pop.queue(group, topicId, queueId);
-  const reached = popped?.isPopping() === true ? popped.cursor : (groups.named(group)?.offsets.get(queueKey(topicId, queueId)) ?? 0);
+  const reached =
+    popped?.isPopping() === true ? popped.cursor : (groups.named(group)?.offsets.get(queueKey(topicId, queueId)) ?? 0);
   const checkpoint = offset < reached ? popped?.checkpointWith(offset) : undefined;
   if (checkpoint?.isHeld === true) return 'started';
   if (offset < queue.minOffset || queue.gaps.has(offset)) return 'ended';
-  if (offset >= reached) return pop.removed.of({ group, topicId, queueId })?.has(offset) === true ? 'ended' : unlessExpired;
+  if (offset >= reached)
+    return pop.removed.of({ group, topicId, queueId })?.has(offset) === true ? 'ended' : unlessExpired;
   return checkpoint !== undefined || popped?.waiting.has(offset) === true ? unlessExpired : 'ended';
 }

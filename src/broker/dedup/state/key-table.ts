@@ -1,7 +1,9 @@
 import { atOnce, type Budget, NO_LIMIT, type Task } from '../../../base/task.ts';
 import { DIGEST_WORDS, hasDigestAt, ID_BYTES } from './digest.ts';
 
-/** A row has ten words of 32 bits: the digest of the key, the message id, and the end of the window as a 64-bit float. */
+/**
+ * A row has ten words of 32 bits: the digest of the key, the message id, and the end of the window as a 64-bit float.
+ */
 const ROW_WORDS = 10;
 const ID_AT_BYTE = 16;
 const ROW_FLOATS = 5;
@@ -12,9 +14,9 @@ export const NO_ROW = -1;
 /**
  * The deduplication keys of one topic, in typed arrays outside the heap: 56 bytes for each row of its capacity.
  *
- * A hash table with chains finds a row by its digest, and a binary heap finds the row that expires first. A key that is taken again gets
- * another row, so rows never change. The order of the heap decides which of the expired rows goes first. So it is part of the state, and
- * a snapshot has the rows in that order. The numbers of the rows are not.
+ * A hash table with chains finds a row by its digest, and a binary heap finds the row that expires first. A key that is
+ * taken again gets another row, so rows never change. The order of the heap decides which of the expired rows goes
+ * first. So it is part of the state, and a snapshot has the rows in that order. The numbers of the rows are not.
  */
 export class KeyTable {
   #words = new Uint32Array(0);
@@ -65,10 +67,13 @@ export class KeyTable {
     return [...this.#words.subarray(row * ROW_WORDS, row * ROW_WORDS + DIGEST_WORDS)];
   }
 
-  /** Up to `max` rows whose windows are open. Expired ones gather at the top of the heap, so it begins at the bottom. */
+  /**
+   * Up to `max` rows whose windows are open. Expired ones gather at the top of the heap, so it begins at the bottom.
+   */
   openRows(max: number, nowMs: number): number[] {
     const rows: number[] = [];
-    for (let at = this.#size - 1; at >= 0 && rows.length < max; at--) if (this.#untilAt(at) > nowMs) rows.push(this.#order[at] as number);
+    for (let at = this.#size - 1; at >= 0 && rows.length < max; at--)
+      if (this.#untilAt(at) > nowMs) rows.push(this.#order[at] as number);
     return rows;
   }
 
@@ -81,13 +86,15 @@ export class KeyTable {
     this.#floats[row * ROW_FLOATS + UNTIL_FLOAT] = untilMs;
     this.#link(row);
     let at = this.#size++;
-    for (; at > 0 && this.#untilAt((at - 1) >> 1) > untilMs; at = (at - 1) >> 1) this.#place(at, this.#order[(at - 1) >> 1] as number);
+    for (; at > 0 && this.#untilAt((at - 1) >> 1) > untilMs; at = (at - 1) >> 1)
+      this.#place(at, this.#order[(at - 1) >> 1] as number);
     this.#place(at, row);
   }
 
   /** Removes any row, by lifting it to the top of the heap. */
   remove(row: number): void {
-    for (let at = this.#places[row] as number; at > 0; at = (at - 1) >> 1) this.#place(at, this.#order[(at - 1) >> 1] as number);
+    for (let at = this.#places[row] as number; at > 0; at = (at - 1) >> 1)
+      this.#place(at, this.#order[(at - 1) >> 1] as number);
     this.#place(0, row);
     this.removeFirst();
   }

@@ -7,8 +7,9 @@ import { CapturedTable } from '../../state/packed-writer.ts';
 import type { MovedPart } from './moved-units.ts';
 
 /**
- * Columns of a cancelled message. The key is the position of its batch plus its index there. An entry has more bytes than messages, so the
- * keys of a batch are neighbours, and lie below those of the next batch. EARLY is 1 if the message was delivered before its time.
+ * Columns of a cancelled message. The key is the position of its batch plus its index there. An entry has more bytes
+ * than messages, so the keys of a batch are neighbours, and lie below those of the next batch. EARLY is 1 if the
+ * message was delivered before its time.
  */
 const [KEY, POSITION, TOPIC_ID, EARLY] = [0, 1, 2, 3];
 const COLUMNS = 4;
@@ -18,7 +19,10 @@ export const NO_TOPIC = 0;
 /** The third and fourth element are written from feature level 10 on. */
 type PackedBatch = [position: number, indexes: readonly number[], topicId?: number, early?: 1];
 
-/** The messages of waiting batches that their timers must leave out: cancelled ones, and those that were run early or moved away. */
+/**
+ * The messages of waiting batches that their timers must leave out: cancelled ones, and those that were run early or
+ * moved away.
+ */
 export class Cancellations {
   #rows = new SortedRows(COLUMNS);
   /** Number of rows by topic id. */
@@ -46,7 +50,8 @@ export class Cancellations {
     const endOfBatch = (from: number): number => {
       const isAlike = (at: number, column: number): boolean => numbers[at + column] === numbers[from + column];
       let end = from + COLUMNS;
-      while (end < numbers.length && isAlike(end, POSITION) && isAlike(end, TOPIC_ID) && isAlike(end, EARLY)) end += COLUMNS;
+      while (end < numbers.length && isAlike(end, POSITION) && isAlike(end, TOPIC_ID) && isAlike(end, EARLY))
+        end += COLUMNS;
       return end;
     };
     return new CapturedTable(function* (out) {
@@ -57,7 +62,8 @@ export class Cancellations {
         const [position, topicId] = [numbers[at + POSITION] as number, numbers[at + TOPIC_ID] as number];
         const isEarly = numbers[at + EARLY] === 1;
         const indexes: number[] = [];
-        for (const end = endOfBatch(at); at < end; at += COLUMNS) indexes.push((numbers[at + KEY] as number) - position);
+        for (const end = endOfBatch(at); at < end; at += COLUMNS)
+          indexes.push((numbers[at + KEY] as number) - position);
         const packed: PackedBatch = topicId === NO_TOPIC ? [position, indexes] : [position, indexes, topicId];
         if (isEarly) packed.push(1);
         out.value(packed, 4 + indexes.length);

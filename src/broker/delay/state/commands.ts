@@ -24,8 +24,8 @@ export const DELAY_COMMANDS = {
     delaysMs: field<readonly number[]>(),
   }),
   /**
-   * Delivers the messages [from, to) of a level, which are due; the references place them. `position` and `dueMs` are those of the last
-   * unit. `released`: pairs [segment base, number of its uses that end].
+   * Delivers the messages [from, to) of a level, which are due; the references place them. `position` and `dueMs` are
+   * those of the last unit. `released`: pairs [segment base, number of its uses that end].
    */
   delayLevelDue: command(
     21,
@@ -43,11 +43,15 @@ export const DELAY_COMMANDS = {
     { work: 'due' },
   ),
   /**
-   * Delivers all timers after the first place in the order of delivery, up to the second one. `asOf` and `asOfLogTimeMs`: the leader's
-   * applied index and log time when it gathered the references. `passed`: pairs [bucket, units].
+   * Delivers all timers after the first place in the order of delivery, up to the second one. `asOf` and
+   * `asOfLogTimeMs`: the leader's applied index and log time when it gathered the references. `passed`: pairs [bucket,
+   * units].
    */
   timersDue: command(22, LevelOf.delays, timersDueFields, { work: 'due' }),
-  /** The same, but a reference whose number in `waitsMs` is above 0 is not placed: it becomes a timer for so much more log time. */
+  /**
+   * The same, but a reference whose number in `waitsMs` is above 0 is not placed: it becomes a timer for so much more
+   * log time.
+   */
   timersPostpone: command(
     24,
     LevelOf.postponedTimers,
@@ -61,13 +65,18 @@ export const DELAY_COMMANDS = {
   timerHold: command(25, LevelOf.postponedTimers, {}),
   /** Cancels a message of the batch that waits at `position`. `level` 0: it waits for a time of its own, `dueMs`. */
   delayCancel: command(23, LevelOf.delays, cancelFields),
-  /** The same with the message's topic, which has a share of a higher limit. It is refused if the unit at `timerPosition` has moved. */
+  /**
+   * The same with the message's topic, which has a share of a higher limit. It is refused if the unit at
+   * `timerPosition` has moved.
+   */
   delayCancelIn: command(202, LevelOf.cancellationShares, cancelInFields),
-  /** Delivers a message before its time: it cancels the timer in the same way, and its one reference places the message. */
+  /**
+   * Delivers a message before its time: it cancels the timer in the same way, and its one reference places the message.
+   */
   delayRun: command(107, LevelOf.earlyRuns, cancelInFields, { work: 'due' }),
   /**
-   * Moves the messages [from, to) of a level to the log's head, where they wait as references. `units` has for each reference: position of
-   * the unit that waited, position of its batch, log time at which it is due.
+   * Moves the messages [from, to) of a level to the log's head, where they wait as references. `units` has for each
+   * reference: position of the unit that waited, position of its batch, log time at which it is due.
    */
   delayLevelCarry: command(72, LevelOf.relocation, {
     level: number,
@@ -79,7 +88,10 @@ export const DELAY_COMMANDS = {
   timersCarry: command(73, LevelOf.relocation, {
     units: field<readonly number[]>(),
   }),
-  /** The same for the first pending timers of buckets. One position for each bucket marks them as moved, so they take no rows. */
+  /**
+   * The same for the first pending timers of buckets. One position for each bucket marks them as moved, so they take no
+   * rows.
+   */
   timersMove: command(141, LevelOf.movedTimers, { units: field<readonly number[]>() }),
   /** `delayLevelCarry` for batches that may have lost their cancelled messages. `moved-units.ts` describes `slices`. */
   delayLevelSlice: command(26, LevelOf.slicedTimers, { level: number, from: number, to: number, ...sliceFields }),

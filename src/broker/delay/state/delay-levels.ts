@@ -5,11 +5,12 @@ import type { QueueState, TopicState, Topics } from '../../topics/state/topics.t
 const FIRST_TABLE = parseDelayLevels(DEFAULT_DELAY_LEVELS) as readonly number[];
 
 /**
- * Messages that are delayed by levels. All messages of a level have the same delay, and log time never goes back, so the first one stored
- * is the first one due. Therefore the units of a level's queue are its timers, and an offset says how far they are delivered.
+ * Messages that are delayed by levels. All messages of a level have the same delay, and log time never goes back, so
+ * the first one stored is the first one due. Therefore the units of a level's queue are its timers, and an offset says
+ * how far they are delivered.
  *
- * When the table of levels changes, waiting messages keep their delays. Until they are delivered, new messages of such a level wait in the
- * timer wheel instead: behind messages with a longer delay they would be late.
+ * When the table of levels changes, waiting messages keep their delays. Until they are delivered, new messages of such
+ * a level wait in the timer wheel instead: behind messages with a longer delay they would be late.
  */
 export class DelayLevels {
   readonly #topics: Topics;

@@ -6,10 +6,15 @@ import { BUCKET_MS, bucketOf, type TimerWheel } from './timer-wheel.ts';
 const HOURS_PER_DAY = 24;
 /** Up to here, a message can be due in every hour. Later hours are *far*. */
 export const NEAR_DAYS = 400;
-/** With the near hours, the far ones of sends and the midnights, this stays below the 65,535 queues that the wheel's topic can have. */
+/**
+ * With the near hours, the far ones of sends and the midnights, this stays below the 65,535 queues that the wheel's
+ * topic can have.
+ */
 const MAX_PROMISED_HOURS = 3 * StateLimits.maxFarHours;
 
-/** `half`: it gets its timer at its commit, which cannot be refused. `moved`: another broker group has acknowledged it. */
+/**
+ * `half`: it gets its timer at its commit, which cannot be refused. `moved`: another broker group has acknowledged it.
+ */
 export type DelayedKind = 'send' | 'half' | 'moved';
 
 export interface DelayLimitsPorts {
@@ -20,8 +25,9 @@ export interface DelayLimitsPorts {
 /**
  * Decides which due times a broker group takes. The leader asks before it proposes a batch, and apply asks again.
  *
- * Each hour in which something is due costs a queue of the wheel. Ten years have too many hours, but few of the far ones are occupied. So
- * their number is limited, and not their distance. The first hour of a day in UTC is always taken, so a refused sender has a way out.
+ * Each hour in which something is due costs a queue of the wheel. Ten years have too many hours, but few of the far
+ * ones are occupied. So their number is limited, and not their distance. The first hour of a day in UTC is always
+ * taken, so a refused sender has a way out.
  */
 export class DelayLimits {
   readonly #wheel: TimerWheel;

@@ -22,7 +22,10 @@ export interface MovedUnit {
   readonly parts: MovedPart[];
 }
 
-/** `slices` has two numbers for each reference: the number of its unit, and `first`. Without it, each unit has one reference. */
+/**
+ * `slices` has two numbers for each reference: the number of its unit, and `first`. Without it, each unit has one
+ * reference.
+ */
 interface MoveCommand {
   readonly units: readonly number[];
   readonly slices?: readonly number[];
@@ -31,7 +34,8 @@ interface MoveCommand {
 /** @returns null if the references do not match the units */
 export function movedUnitsOf({ units, slices }: MoveCommand, placed: PlacedReferences): MovedUnit[] | null {
   const { references } = placed;
-  const isMatch = slices === undefined ? units.length === UNIT_FIELDS * references.length : slices.length === 2 * references.length;
+  const isMatch =
+    slices === undefined ? units.length === UNIT_FIELDS * references.length : slices.length === 2 * references.length;
   if (!isMatch || units.length % UNIT_FIELDS !== 0) return null;
 
   const moved: MovedUnit[] = [];

@@ -6,8 +6,8 @@ export type ByOrigin = ReadonlyMap<number, number>;
 export const NO_RETRIES: ByOrigin = new Map();
 
 /**
- * Counts the timers that are retries, as apply adds and ends them. It is no part of the state. So after a restore it has only the changes
- * since then, until the leader has added the earlier timers (`../../retries/retry-counts.ts`).
+ * Counts the timers that are retries, as apply adds and ends them. It is no part of the state. So after a restore it
+ * has only the changes since then, until the leader has added the earlier timers (`../../retries/retry-counts.ts`).
  */
 export class RetryTally {
   isComplete: boolean;

@@ -1,6 +1,7 @@
 /**
- * Counts the delayed sends that wait, by topic id and without cancelled ones. Like the tally of retries, it is no part of the state. After
- * a restore it has only the changes since then, until the leader has added the earlier timers (`../../diagnosis/delayed-counts.ts`).
+ * Counts the delayed sends that wait, by topic id and without cancelled ones. Like the tally of retries, it is no part
+ * of the state. After a restore it has only the changes since then, until the leader has added the earlier timers
+ * (`../../diagnosis/delayed-counts.ts`).
  */
 export class SendTally {
   isComplete: boolean;

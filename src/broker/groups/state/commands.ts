@@ -19,7 +19,9 @@ export const OFFSET_COMMANDS = {
     {
       work: 'running',
       readsFrom: ({ commits }) =>
-        commits.flatMap(([group, , offsets]) => offsets.map(([topicId, queueId, offset]) => ({ group, topicId, queueId, offset }))),
+        commits.flatMap(([group, , offsets]) =>
+          offsets.map(([topicId, queueId, offset]) => ({ group, topicId, queueId, offset })),
+        ),
     },
   ),
   /** A commit that may also move offsets back. */
@@ -89,7 +91,10 @@ export const GROUP_COMMANDS = {
     },
     { work: 'running', readsFrom: 'anywhere' },
   ),
-  /** The join of a gateway's client. Such members own no queues, may differ in their topics, and may name only topics that are elsewhere. */
+  /**
+   * The join of a gateway's client. Such members own no queues, may differ in their topics, and may name only topics
+   * that are elsewhere.
+   */
   groupJoinClient: command(
     235,
     LevelOf.selfAssignedMembers,
@@ -112,8 +117,9 @@ export const GROUP_COMMANDS = {
   /** From feature level 8 on, the member counts as dead (death-counts.ts). */
   groupExpire: command(7, LevelOf.base, expiryFields),
   /**
-   * Like groupExpire, for a member whose connection was open all the time. Its process hangs, perhaps because of the messages that it was
-   * handling. Leaders propose it only at level 7, but logs of releases up to 0.5.0 have it at all later levels.
+   * Like groupExpire, for a member whose connection was open all the time. Its process hangs, perhaps because of the
+   * messages that it was handling. Leaders propose it only at level 7, but logs of releases up to 0.5.0 have it at all
+   * later levels.
    */
   groupSilence: command(150, LevelOf.hangCounts, expiryFields),
   /** The owner runs nothing but the message at the committed offset. If it dies there, that message is the cause. */
@@ -143,7 +149,10 @@ export const GROUP_COMMANDS = {
     group: text,
     deadLetters: flag,
   }),
-  /** Removes the group's offsets in a topic that it no longer consumes. The results are their number, and that of unfinished messages. */
+  /**
+   * Removes the group's offsets in a topic that it no longer consumes. The results are their number, and that of
+   * unfinished messages.
+   */
   groupForget: command(136, LevelOf.keptBacklogs, { group: text, topicId: number }),
   /** Deletes those of the groups that were not used for `groupIdleMs` and have nothing left to consume. */
   groupsExpire: command(121, LevelOf.groupRemoval, {
@@ -151,7 +160,11 @@ export const GROUP_COMMANDS = {
   }),
 };
 
-const lockFields = { group: text, member: text, queues: field<readonly (readonly [topicId: number, queueId: number])[]>() };
+const lockFields = {
+  group: text,
+  member: text,
+  queues: field<readonly (readonly [topicId: number, queueId: number])[]>(),
+};
 
 export const LOCK_COMMANDS = {
   /** Takes or renews locks. The results are the index of the entry, then an error number for each queue. */

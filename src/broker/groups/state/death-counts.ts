@@ -12,16 +12,24 @@ export interface DeathCount {
   readonly isSuspect: boolean;
 }
 
-type Row = readonly [group: string, key: number, offset: number, owners: number, isIsolated: boolean, isCause: boolean, isSuspect: boolean];
+type Row = readonly [
+  group: string,
+  key: number,
+  offset: number,
+  owners: number,
+  isIsolated: boolean,
+  isCause: boolean,
+  isSuspect: boolean,
+];
 
 /** Above this number the oldest is forgotten. Each takes ≈ 150 bytes. */
 const MAX_COUNTS = 10_000;
 const NONE: DeathCount = { owners: 0, isIsolated: false, isCause: false, isSuspect: false };
 
 /**
- * Counts the owners of a queue that died or hung while the group's offset stood still. A death alone blames no message: the member had several
- * queues and handlers, or was simply killed. So the next owners run messages alone, and report each one first
- * (src/client/consuming/delivery/isolation.ts). A count is void once the offset has moved.
+ * Counts the owners of a queue that died or hung while the group's offset stood still. A death alone blames no message:
+ * the member had several queues and handlers, or was simply killed. So the next owners run messages alone, and report
+ * each one first (src/client/consuming/delivery/isolation.ts). A count is void once the offset has moved.
  */
 export class DeathCounts implements StateTable {
   readonly name = 'deaths';
@@ -46,8 +54,9 @@ export class DeathCounts implements StateTable {
   }
 
   /**
-   * The owner has given the queue up, so the next one runs the message alone again. An ordered consumer waits a minute at a message
-   * that has killed an owner. If each owner began that minute again, short-lived owners would never get past the message.
+   * The owner has given the queue up, so the next one runs the message alone again. An ordered consumer waits a minute
+   * at a message that has killed an owner. If each owner began that minute again, short-lived owners would never get
+   * past the message.
    */
   released(group: string, key: number): void {
     const row = this.#rows.size === 0 ? undefined : this.#rows.get(idOf(group, key));

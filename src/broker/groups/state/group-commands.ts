@@ -44,7 +44,10 @@ export interface GroupCommandPorts {
 /** Above this share of the maximum number of groups or offsets, idle groups give up their place. */
 const CROWDED_SHARE = 0.9;
 
-/** The offsets of each member of a broadcasting group are stored as a group of their own: this prefix and the member's name. */
+/**
+ * The offsets of each member of a broadcasting group are stored as a group of their own: this prefix and the member's
+ * name.
+ */
 export const broadcastPrefixOf = (group: string): string => `${BROADCAST_PREFIX}${group}%`;
 
 /** Applies the commands that change, delete or expire consumer groups. */
@@ -78,7 +81,9 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
         const isCounted = featureLevel() >= LevelOf.deathCounts;
         return changed(
           group,
-          isCounted ? groups.expire(group, member, joinIndex, index, false) : groups.remove(group, member, joinIndex, index),
+          isCounted
+            ? groups.expire(group, member, joinIndex, index, false)
+            : groups.remove(group, member, joinIndex, index),
         );
       }
       case 'groupIsolate':
@@ -87,14 +92,18 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
       case 'groupSilence':
         return changed(command.group, groups.expire(command.group, command.member, command.joinIndex, index, true));
       case 'groupRevokeTimeout':
-        return changed(command.group, groups.revokeTimedOut(command.group, command.topicId, command.queueId, command.epoch, index));
+        return changed(
+          command.group,
+          groups.revokeTimedOut(command.group, command.topicId, command.queueId, command.epoch, index),
+        );
       case 'groupResetOffset': {
         const { group, topicId, queueId, offset } = command;
         const previous = groups.named(group)?.offsets.get(queueKey(topicId, queueId)) ?? -1;
         const error = groups.resetOffset(group, topicId, queueId, offset, index);
         if (error === null) {
           pop.reset(group, topicId, queueId, offset);
-          if (featureLevel() >= LevelOf.groupBeginnings) beginnings.reset(group, [topicId, queueId, offset], previous < 0);
+          if (featureLevel() >= LevelOf.groupBeginnings)
+            beginnings.reset(group, [topicId, queueId, offset], previous < 0);
           groupChanged(group);
         }
         return resultOf(error, [previous]);
@@ -127,7 +136,10 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
     }
   }
 
-  /** Without their cursors, workers that come back are new to the group, and wait for its retries (`../../retries/unfinished-retries.ts`). */
+  /**
+   * Without their cursors, workers that come back are new to the group, and wait for its retries
+   * (`../../retries/unfinished-retries.ts`).
+   */
   #membersChanged(group: string): void {
     const { featureLevel, groupChanged, pop } = this.#ports;
     if (featureLevel() >= LevelOf.streamTakeover) pop.forgetCursors(group);
@@ -158,7 +170,8 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
   #delete({ group: name, deadLetters }: CommandOf<'groupDelete'>, logTimeMs: number): CommandResult {
     const { controls, groups, topics } = this.#ports;
     const group = groups.named(name);
-    if ((group ?? topics.named(dlqTopicOf(name)) ?? controls.of(name)) === undefined) return resultOf('GROUP_NOT_FOUND');
+    if ((group ?? topics.named(dlqTopicOf(name)) ?? controls.of(name)) === undefined)
+      return resultOf('GROUP_NOT_FOUND');
     if (group !== undefined && this.#isHandling(group, logTimeMs)) return resultOf('GROUP_IN_USE');
     controls.dropGroup(name);
     this.#ports.drops.dropGroup(name);
@@ -176,7 +189,8 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
     if (group === undefined || topic === undefined) return resultOf(null, [0, 0]);
     // Broadcasting members do not use the group's offsets.
     const isSubscribed =
-      group.plan.strategy !== 'broadcasting' && [...group.members.values()].some((member) => member.topics.includes(topic.name));
+      group.plan.strategy !== 'broadcasting' &&
+      [...group.members.values()].some((member) => member.topics.includes(topic.name));
     if (isSubscribed || pop.inProgress(name, topicId, logTimeMs).messages > 0) return resultOf('GROUP_IN_USE');
     const own = backlogs.of(group).filter(({ queue }) => queue.topic === topic);
     const messages = own.reduce((sum, backlog) => sum + backlogs.countBefore(backlog, backlog.queue.nextOffset), 0);
@@ -201,8 +215,8 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
   }
 
   /**
-   * Whether the group was idle for `groupIdleMs` and has no backlog: each of its offsets is at the end of its queue, or before the first
-   * retained message. For a group that is already deleted: whether all its dead letters are removed.
+   * Whether the group was idle for `groupIdleMs` and has no backlog: each of its offsets is at the end of its queue, or
+   * before the first retained message. For a group that is already deleted: whether all its dead letters are removed.
    */
   hasExpired(name: string, logTimeMs: number): boolean {
     const { groups, pop, setting, topics } = this.#ports;
@@ -210,7 +224,8 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
     const dead = topics.named(dlqTopicOf(name))?.queues[0];
     if (group === undefined) return dead !== undefined && dead.minOffset >= dead.nextOffset;
     const idleMs = setting('groupIdleMs');
-    if (idleMs === 0 || group.members.size > 0 || group.usedMs + idleMs > logTimeMs || pop.isPopping(name)) return false;
+    if (idleMs === 0 || group.members.size > 0 || group.usedMs + idleMs > logTimeMs || pop.isPopping(name))
+      return false;
     if (this.#ports.controls.isPaused(name) || this.#keepsItsPlace(group)) return false;
     const retry = topics.named(retryTopicOf(name));
     const retried = retry?.queues[0];
@@ -228,7 +243,8 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
   /** A group that expired would begin as a new one, and miss the messages that were sent while it was away. */
   #keepsItsPlace(group: GroupState): boolean {
     const { backlogs, groups, setting } = this.#ports;
-    const isCrowded = groups.size > CROWDED_SHARE * groups.maxGroups || groups.offsetCount > CROWDED_SHARE * StateLimits.maxOffsets;
+    const isCrowded =
+      groups.size > CROWDED_SHARE * groups.maxGroups || groups.offsetCount > CROWDED_SHARE * StateLimits.maxOffsets;
     if (!isCrowded && setting('groupIdleIsSet') === 0 && backlogs.consumesKeptTopic(group)) return true;
     return backlogs.of(group).some(({ isKept }) => isKept);
   }

@@ -8,7 +8,10 @@ export interface OwnedQueue {
   readonly queueId: number;
   /** Name of the member; '' if the queue has no owner. */
   owner: string;
-  /** Token of the entry that set the owner (tokens.ts). It only increases, even if the group is deleted and created again. */
+  /**
+   * Token of the entry that set the owner (tokens.ts). It only increases, even if the group is deleted and created
+   * again.
+   */
   ownerEpoch: number;
   /** Member that should own the queue. Differs from `owner` while the queue is being revoked. */
   target: string;
@@ -31,8 +34,8 @@ const MAX_SHARE_IN_PLACE = 1 / 64;
 const QUEUES_AT_ONCE = 1_024;
 
 /**
- * All leaders compute the same assignment of the queues of all broker groups, and each enforces its own part. So members get fair shares
- * of the whole topic without any communication between the groups.
+ * All leaders compute the same assignment of the queues of all broker groups, and each enforces its own part. So
+ * members get fair shares of the whole topic without any communication between the groups.
  */
 export function sharesOf(assignments: readonly Assigned[], own: string, idOf: (topic: string) => number): Share[] {
   const shares: Share[] = [];
@@ -40,7 +43,8 @@ export function sharesOf(assignments: readonly Assigned[], own: string, idOf: (t
     for (const [name, { placement, owners }] of topics) {
       let first = 0;
       for (const { brokerName, queues } of placement) {
-        if (brokerName === own) shares.push({ topicId: idOf(name), owners: owners.subarray(first, first + queues), members });
+        if (brokerName === own)
+          shares.push({ topicId: idOf(name), owners: owners.subarray(first, first + queues), members });
         first += queues;
       }
     }
@@ -49,8 +53,8 @@ export function sharesOf(assignments: readonly Assigned[], own: string, idOf: (t
 }
 
 /**
- * The changes that one entry makes to the queues of a consumer group. Finding them is long work that changes nothing, so it can be done in
- * steps before the entry. It is valid only for the queues that it was computed from.
+ * The changes that one entry makes to the queues of a consumer group. Finding them is long work that changes nothing,
+ * so it can be done in steps before the entry. It is valid only for the queues that it was computed from.
  */
 export class Rebalance {
   readonly #token: number;
@@ -107,7 +111,8 @@ export class Rebalance {
       const at = owners[queueId] as number;
       const target = at === NOBODY ? '' : (share.members[at] as AssignableMember).name;
       const queue = owned.get(queueKey(topicId, queueId));
-      if (queue === undefined) this.#added.push({ topicId, queueId, owner: target, ownerEpoch: target === '' ? 0 : this.#token, target });
+      if (queue === undefined)
+        this.#added.push({ topicId, queueId, owner: target, ownerEpoch: target === '' ? 0 : this.#token, target });
       else if (queue.target !== target || (queue.owner !== target && !hasOwner(queue, members))) {
         this.#moved.push(queue);
         this.#targets.push(target);
@@ -136,8 +141,10 @@ export class Rebalance {
 }
 
 /** Number of queues that are to be owned, by topic id. */
-const countsOf = (shares: readonly Share[]): Map<number, number> => new Map(shares.map(({ topicId, owners }) => [topicId, owners.length]));
+const countsOf = (shares: readonly Share[]): Map<number, number> =>
+  new Map(shares.map(({ topicId, owners }) => [topicId, owners.length]));
 
 const hasOwner = ({ owner }: OwnedQueue, members: Members): boolean => owner !== '' && members.has(owner);
 
-const isWanted = ({ topicId, queueId }: OwnedQueue, counts: ReadonlyMap<number, number>): boolean => queueId < (counts.get(topicId) ?? 0);
+const isWanted = ({ topicId, queueId }: OwnedQueue, counts: ReadonlyMap<number, number>): boolean =>
+  queueId < (counts.get(topicId) ?? 0);

@@ -57,7 +57,10 @@ function ownedColumns(owned: GroupState['owned']): (number | string)[] {
   return columns;
 }
 
-/** Below level 3, members have no zone, queues, retries or filter hash, and groups have no zones or machine rooms: these are omitted. */
+/**
+ * Below level 3, members have no zone, queues, retries or filter hash, and groups have no zones or machine rooms: these
+ * are omitted.
+ */
 export function* packGroup(out: PackedWriter, group: GroupCopy, level: number): Task {
   const more = level >= LevelOf.assignmentStrategies;
   const hasUse = level >= LevelOf.groupRemoval;
@@ -71,7 +74,10 @@ export function* packGroup(out: PackedWriter, group: GroupCopy, level: number): 
     out.value(more ? [...first, zone, queues, retries, filterHash] : first, 16 + topics.length + 4 * queues.length);
     if (out.shouldYield()) yield;
   }
-  yield* packByKey(out, group.ownedKeys, 8, (key, at) => [key, ...owned.slice(at * OWNED_COLUMNS, (at + 1) * OWNED_COLUMNS)]);
+  yield* packByKey(out, group.ownedKeys, 8, (key, at) => [
+    key,
+    ...owned.slice(at * OWNED_COLUMNS, (at + 1) * OWNED_COLUMNS),
+  ]);
   yield* packByKey(out, group.offsetKeys, 3, (key, at) => [key, group.offsets[at]]);
   if (more) for (const list of [plan.brokerZones, plan.machineRooms]) out.value(list, 1 + list.length);
   if (hasUse) {
@@ -85,7 +91,12 @@ export function* packGroup(out: PackedWriter, group: GroupCopy, level: number): 
  * Writes a list with one row for each key, by ascending key.
  * @param keys without duplicates @param rowOf gets a key and its index in `keys`
  */
-function* packByKey(out: PackedWriter, keys: readonly number[], rowWork: number, rowOf: (key: number, at: number) => unknown): Task {
+function* packByKey(
+  out: PackedWriter,
+  keys: readonly number[],
+  rowWork: number,
+  rowOf: (key: number, at: number) => unknown,
+): Task {
   out.list(keys.length);
   // Sorting bare numbers and then looking each one up can pause, which a sort with a comparison cannot.
   const sorted = keys.length > MAX_SORTED_AT_ONCE ? yield* sortedInSteps(keys, out) : sortedNumbers(keys);
@@ -128,7 +139,8 @@ export type PackedGroup = [
 ];
 
 export function unpackGroup(packed: PackedGroup): GroupState {
-  const [name, epoch, strategy, members, owned, offsets, brokerZones = [], machineRooms = [], usedMs = 0, preset = []] = packed;
+  const [name, epoch, strategy, members, owned, offsets, brokerZones = [], machineRooms = [], usedMs = 0, preset = []] =
+    packed;
   const group = new GroupState(name);
   for (const member of members) group.members.set(member[0], unpackMember(member));
   for (const [key, topicId, queueId, owner, ownerEpoch, target] of owned) {
@@ -143,6 +155,16 @@ export function unpackGroup(packed: PackedGroup): GroupState {
 }
 
 function unpackMember(packed: PackedMember): MemberState {
-  const [name, address, topics, sessionTimeoutMs, joinIndex, zone = '', queues = [], retries = false, filterHash = NO_FILTER_HASH] = packed;
+  const [
+    name,
+    address,
+    topics,
+    sessionTimeoutMs,
+    joinIndex,
+    zone = '',
+    queues = [],
+    retries = false,
+    filterHash = NO_FILTER_HASH,
+  ] = packed;
   return { name, address, topics, sessionTimeoutMs, joinIndex, zone, queues, retries, filterHash };
 }

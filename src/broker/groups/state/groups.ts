@@ -49,8 +49,9 @@ export class GroupState {
   /** Next offset to be consumed, by queue. */
   offsets = new Map<number, number>();
   /**
-   * Queues whose offset was set by an operator and that the group has not begun to consume. Empty below feature level 7: there,
-   * such an offset counts as consumed. In a self-assigned group also those whose reset no member has confirmed yet.
+   * Queues whose offset was set by an operator and that the group has not begun to consume. Empty below feature level
+   * 7: there, such an offset counts as consumed. In a self-assigned group also those whose reset no member has
+   * confirmed yet.
    */
   preset = new Set<number>();
   /** By queue; null if there are none. QueueLocks changes and saves them. */
@@ -85,8 +86,9 @@ const OK = 0;
 /**
  * Consumer groups: members, owners and offsets, all in the log.
  *
- * A queue gets a new owner only after the old one released it, left, expired, or failed to release it in time. Each ownership
- * has its own epoch, and pulls and commits of an earlier epoch are rejected. So a queue never has two valid owners, even if one hangs.
+ * A queue gets a new owner only after the old one released it, left, expired, or failed to release it in time. Each
+ * ownership has its own epoch, and pulls and commits of an earlier epoch are rejected. So a queue never has two valid
+ * owners, even if one hangs.
  */
 export class Groups {
   readonly #topics: Topics;
@@ -105,19 +107,32 @@ export class Groups {
   /** Number of offsets in all groups; at most StateLimits.maxOffsets. */
   #offsetCount = 0;
   /**
-   * By topic id: the name of the only group that may have offsets in the topic; null if there may be several. Deleting a group deletes its
-   * topics for retries and dead letters, and must not search all other groups for offsets there. Not part of the state.
+   * By topic id: the name of the only group that may have offsets in the topic; null if there may be several. Deleting
+   * a group deletes its topics for retries and dead letters, and must not search all other groups for offsets there.
+   * Not part of the state.
    */
   readonly #consumers = new Map<number, string | null>();
   /**
-   * Grows when a group may need messages that counted as consumed: it got a member or an offset, an offset moved back, or the state was
-   * replaced. Not part of the state.
+   * Grows when a group may need messages that counted as consumed: it got a member or an offset, an offset moved back,
+   * or the state was replaced. Not part of the state.
    */
   rewinds = 0;
-  /** Result of the last preparation. Its entry takes it, unless the entry is refused or turns out to be a repetition. */
-  #prepared: { readonly index: number; readonly changes: readonly Change[]; readonly drops?: OffsetDrop[] | undefined } | null = null;
+  /**
+   * Result of the last preparation. Its entry takes it, unless the entry is refused or turns out to be a repetition.
+   */
+  #prepared: {
+    readonly index: number;
+    readonly changes: readonly Change[];
+    readonly drops?: OffsetDrop[] | undefined;
+  } | null = null;
 
-  constructor(topics: Topics, brokerName: string, listener: OffsetListener, featureLevel: () => number, tokens: Tokens) {
+  constructor(
+    topics: Topics,
+    brokerName: string,
+    listener: OffsetListener,
+    featureLevel: () => number,
+    tokens: Tokens,
+  ) {
     this.#tokens = tokens;
     this.#featureLevel = featureLevel;
     this.#topics = topics;
@@ -175,7 +190,10 @@ export class Groups {
     return this.#featureLevel() < LevelOf.manyGroups ? StateLimits.maxGroups : StateLimits.maxGroupsSinceV7;
   }
 
-  /** Error text for clients if the maximum number of groups prevents creating this one; undefined if it exists or can be created. */
+  /**
+   * Error text for clients if the maximum number of groups prevents creating this one; undefined if it exists or can be
+   * created.
+   */
   fullText(name: string): string | undefined {
     if (this.#byName.has(name) || this.#byName.size < this.maxGroups) return undefined;
     return `cannot create consumer group ${name}: the broker group has ${this.maxGroups} consumer groups, the maximum. Delete unused ones (ledgermq group delete NAME), or lower groupIdleHours`;
@@ -231,9 +249,12 @@ export class Groups {
     const known = this.#byName.get(command.group);
     if (known === undefined) return this.#byName.size >= this.maxGroups ? 'TOO_MANY' : null;
     // The holder of a lock may still be at work after its membership has ended.
-    if (known.locks !== null && command.strategy !== 'byClients' && command.strategy !== 'broadcasting') return 'GROUP_MODE_CONFLICT';
+    if (known.locks !== null && command.strategy !== 'byClients' && command.strategy !== 'broadcasting')
+      return 'GROUP_MODE_CONFLICT';
     if (!(agrees(known, command, planOf(command)) && filtersAlike(known, command))) return 'GROUP_MODE_CONFLICT';
-    return !known.members.has(command.member) && known.members.size >= StateLimits.maxMembersPerGroup ? 'TOO_MANY' : null;
+    return !known.members.has(command.member) && known.members.size >= StateLimits.maxMembersPerGroup
+      ? 'TOO_MANY'
+      : null;
   }
 
   /** Does the long work of join(). Like the other preparations, it changes no state. @param index of the entry */
@@ -243,7 +264,12 @@ export class Groups {
     const member = memberOf(command, index);
     if (group !== undefined && this.#settled.isUnmovedBy(group, member, planOf(command))) return;
     const members = new Map(group?.members).set(member.name, member);
-    const change = yield* this.#changeOf({ name: command.group, plan: planOf(command), members }, this.#findTopic, index, budget);
+    const change = yield* this.#changeOf(
+      { name: command.group, plan: planOf(command), members },
+      this.#findTopic,
+      index,
+      budget,
+    );
     this.#prepared = { index, changes: [change] };
   }
 
@@ -253,10 +279,16 @@ export class Groups {
     if (group?.members.has(member) !== true) return;
     const members = new Map(group.members);
     members.delete(member);
-    this.#prepared = { index, changes: [yield* this.#changeOf({ name, plan: group.plan, members }, this.#findTopic, index, budget)] };
+    this.#prepared = {
+      index,
+      changes: [yield* this.#changeOf({ name, plan: group.plan, members }, this.#findTopic, index, budget)],
+    };
   }
 
-  /** Does the long work of dropTopic() and topicChanged(). @param after the topic as the change leaves it; undefined: it is gone */
+  /**
+   * Does the long work of dropTopic() and topicChanged().
+   * @param after the topic as the change leaves it; undefined: it is gone
+   */
   *prepareTopic(topic: string, after: AssignableTopic | undefined, index: number, budget: Budget): Task {
     const find: FindTopic = (name) => (name === topic ? after : this.#findTopic(name));
     const dropped = after === undefined ? this.#topics.named(topic) : undefined;
@@ -288,7 +320,11 @@ export class Groups {
     const { name, members } = after;
     const { parts, memorable } = yield* this.#assignments.of(after, find, budget);
     // A topic that is not here yet is the one that the entry creates.
-    const shares = sharesOf(parts, this.#brokerName, (topic) => this.#topics.named(topic)?.id ?? this.#topics.nextTopicId);
+    const shares = sharesOf(
+      parts,
+      this.#brokerName,
+      (topic) => this.#topics.named(topic)?.id ?? this.#topics.nextTopicId,
+    );
     const owned = this.#byName.get(name)?.owned ?? new Map<number, OwnedQueue>();
     return { name, memorable, rebalance: yield* Rebalance.of(owned, members, shares, this.#tokens.of(index), budget) };
   }
@@ -309,7 +345,8 @@ export class Groups {
   remove(groupName: string, memberName: string, joinIndex: number, index: number): boolean {
     const group = this.#byName.get(groupName);
     const member = group?.members.get(memberName);
-    if (group === undefined || member === undefined || (joinIndex !== 0 && member.joinIndex !== joinIndex)) return false;
+    if (group === undefined || member === undefined || (joinIndex !== 0 && member.joinIndex !== joinIndex))
+      return false;
     group.members.delete(memberName);
     group.epoch = this.#tokens.of(index);
     this.#rebalance(group, index);
@@ -350,7 +387,8 @@ export class Groups {
     const group = this.#byName.get(name);
     if (group === undefined) return 'GROUP_NOT_FOUND';
     const key = queueKey(topicId, queueId);
-    const refusal = ownership(group, member, topicId, queueId, epoch) ?? (group.offsets.get(key) === offset ? null : 'FENCED');
+    const refusal =
+      ownership(group, member, topicId, queueId, epoch) ?? (group.offsets.get(key) === offset ? null : 'FENCED');
     if (refusal === null) this.deathCounts.isolated(name, key, offset, type === 'groupIsolate');
     return refusal;
   }
@@ -374,7 +412,8 @@ export class Groups {
   revokeTimedOut(groupName: string, topicId: number, queueId: number, epoch: number, index: number): boolean {
     const group = this.#byName.get(groupName);
     const queue = group?.owned.get(queueKey(topicId, queueId));
-    if (group === undefined || queue === undefined || queue.ownerEpoch !== epoch || queue.owner === queue.target) return false;
+    if (group === undefined || queue === undefined || queue.ownerEpoch !== epoch || queue.owner === queue.target)
+      return false;
     handOver(group, queue, this.#tokens.of(index));
     return true;
   }
@@ -389,7 +428,12 @@ export class Groups {
     return offsets.map((entry) => this.#commitOne(group, member, entry, mayRewind));
   }
 
-  #commitOne(group: GroupState, member: string, [topicId, queueId, offset, epoch]: QueueOffset, mayRewind = false): number {
+  #commitOne(
+    group: GroupState,
+    member: string,
+    [topicId, queueId, offset, epoch]: QueueOffset,
+    mayRewind = false,
+  ): number {
     const queue = this.#topics.queue(topicId, queueId);
     if (queue === undefined) return ERRORS.QUEUE_NOT_FOUND.number;
     // Each member of a broadcasting group consumes the whole queue at its own pace, so the group has no common offset.
@@ -397,11 +441,13 @@ export class Groups {
     const refusal = ownership(group, member, topicId, queueId, epoch);
     if (refusal !== null) return ERRORS[refusal].number;
     if (offset > queue.nextOffset) return ERRORS.OFFSET_OUT_OF_RANGE.number;
-    // A release without an offset. Storing 0 would make the next owner begin at the first message, whatever it asked for.
+    // A release without an offset. Storing 0 would make the next owner begin at the first message, whatever it asked
+    // for.
     if (offset < 0) return OK;
     const key = queueKey(topicId, queueId);
     const old = group.offsets.get(key);
-    // A self-assigned member has no epoch. It confirms a reset by committing exactly its offset; other commits were made before it.
+    // A self-assigned member has no epoch. It confirms a reset by committing exactly its offset; other commits were
+    // made before it.
     if (isResetPending(group, key) && offset !== old) return ERRORS.FENCED.number;
     group.preset.delete(key);
     if (old === undefined) {
@@ -436,7 +482,10 @@ export class Groups {
     return group === undefined ? [] : [group];
   }
 
-  /** Moves the offset forward or back and starts a new ownership epoch, so that commits sent before the reset are rejected. */
+  /**
+   * Moves the offset forward or back and starts a new ownership epoch, so that commits sent before the reset are
+   * rejected.
+   */
   resetOffset(groupName: string, topicId: number, queueId: number, offset: number, index: number): ErrorCode | null {
     const place = this.#topics.queue(topicId, queueId);
     if (place === undefined) return 'QUEUE_NOT_FOUND';
@@ -470,7 +519,10 @@ export class Groups {
     return count;
   }
 
-  /** Starts a new epoch for every ownership, without changing an owner. @returns sorted names of the groups that have members */
+  /**
+   * Starts a new epoch for every ownership, without changing an owner.
+   * @returns sorted names of the groups that have members
+   */
   renewEpochs(index: number): string[] {
     const token = this.#tokens.of(index);
     const groups = this.#sorted.filter(({ members }) => members.size > 0);
@@ -486,7 +538,8 @@ export class Groups {
     const group = this.#byName.get(name);
     if (group === undefined || group.owned.size === 0) return;
     group.epoch = this.#tokens.of(index);
-    for (const queue of group.owned.values()) if (queue.topicId === topicId && queue.owner !== '') queue.ownerEpoch = group.epoch;
+    for (const queue of group.owned.values())
+      if (queue.topicId === topicId && queue.owner !== '') queue.ownerEpoch = group.epoch;
   }
 
   /** Removes all members of all groups. @returns sorted names of the groups that had any */
@@ -500,7 +553,10 @@ export class Groups {
     return groups.map(({ name }) => name);
   }
 
-  /** Sets the offset of a group without members, forward or back. @returns TOO_MANY at the maximum of groups or offsets */
+  /**
+   * Sets the offset of a group without members, forward or back.
+   * @returns TOO_MANY at the maximum of groups or offsets
+   */
   setOffset(groupName: string, topicId: number, queueId: number, offset: number): ErrorCode | null {
     const key = queueKey(topicId, queueId);
     const isNew = this.#byName.get(groupName)?.offsets.has(key) !== true;
@@ -604,14 +660,18 @@ function agrees(group: GroupState, { type, member, topics }: Join, plan: Assignm
   for (const other of group.members.values()) {
     if (other.name === member) continue;
     if (type === 'groupJoinClient') return samePlan(group.plan, plan);
-    return samePlan(group.plan, plan) && other.topics.length === topics.length && other.topics.every((topic, i) => topic === topics[i]);
+    return (
+      samePlan(group.plan, plan) &&
+      other.topics.length === topics.length &&
+      other.topics.every((topic, i) => topic === topics[i])
+    );
   }
   return true;
 }
 
 /**
- * Whether the join has the same filters as the other members. Queues move between members, and a message that one member filters out
- * counts as consumed by the group. Members without a filter hash are accepted.
+ * Whether the join has the same filters as the other members. Queues move between members, and a message that one
+ * member filters out counts as consumed by the group. Members without a filter hash are accepted.
  */
 function filtersAlike(group: GroupState, command: Join): boolean {
   if (command.type !== 'groupJoinBy' || command.filterHash === NO_FILTER_HASH) return true;
@@ -628,30 +688,45 @@ export const isClaimed = (group: GroupState | undefined): boolean =>
   group !== undefined && (group.members.size > 0 || group.locks !== null);
 
 /** Whether the group has members that share out its queues themselves. */
-export const isSelfAssigned = (group: GroupState): boolean => group.plan.strategy === 'byClients' && group.members.size > 0;
+export const isSelfAssigned = (group: GroupState): boolean =>
+  group.plan.strategy === 'byClients' && group.members.size > 0;
 
 /** Whether an operator has set the offset of the queue, and the self-assigned members may not know it yet. */
-export const isResetPending = (group: GroupState, key: number): boolean => isSelfAssigned(group) && group.preset.has(key);
+export const isResetPending = (group: GroupState, key: number): boolean =>
+  isSelfAssigned(group) && group.preset.has(key);
 
 /**
- * Checks whether the member may consume and commit the queue now. An empty member name may while the group has no members; in a
- * broadcasting group every member may. In a self-assigned group every member may unless another has locked the queue, and so may an
- * empty name: after a reconnect, a gateway knows its client only from the next heartbeat on. @returns null if it may
+ * Checks whether the member may consume and commit the queue now. An empty member name may while the group has no
+ * members; in a broadcasting group every member may. In a self-assigned group every member may unless another has
+ * locked the queue, and so may an empty name: after a reconnect, a gateway knows its client only from the next
+ * heartbeat on.
+ * @returns null if it may
  */
-export function ownership(group: GroupState, member: string, topicId: number, queueId: number, epoch: number): ErrorCode | null {
+export function ownership(
+  group: GroupState,
+  member: string,
+  topicId: number,
+  queueId: number,
+  epoch: number,
+): ErrorCode | null {
   if (member === '') return group.members.size === 0 || isSelfAssigned(group) ? null : 'NOT_OWNER';
   if (!group.members.has(member)) return 'UNKNOWN_MEMBER';
   if (group.plan.strategy === 'broadcasting') return null;
-  if (isSelfAssigned(group)) return (group.locks?.get(queueKey(topicId, queueId))?.holder ?? member) === member ? null : 'NOT_OWNER';
+  if (isSelfAssigned(group))
+    return (group.locks?.get(queueKey(topicId, queueId))?.holder ?? member) === member ? null : 'NOT_OWNER';
   const queue = group.owned.get(queueKey(topicId, queueId));
   if (queue === undefined || queue.owner !== member) return 'NOT_OWNER';
   return queue.ownerEpoch === epoch ? null : 'FENCED';
 }
 
-/** Removes the keys of a topic's queues. Walks the keys or the queues, whichever are fewer. @returns how many it removed */
+/**
+ * Removes the keys of a topic's queues. Walks the keys or the queues, whichever are fewer.
+ * @returns how many it removed
+ */
 function dropQueues(keys: Map<number, number> | Set<number>, { id, queues }: TopicState): number {
   const before = keys.size;
-  if (before > queues.length) for (let queueId = 0; queueId < queues.length; queueId++) keys.delete(queueKey(id, queueId));
+  if (before > queues.length)
+    for (let queueId = 0; queueId < queues.length; queueId++) keys.delete(queueKey(id, queueId));
   else if (before > 0) for (const key of keys.keys()) if (topicIdOf(key) === id) keys.delete(key);
   return before - keys.size;
 }

@@ -15,9 +15,10 @@ interface HangCount {
 const MAX_COUNTS = 10_000;
 
 /**
- * Counts consecutive owners of a queue that hung at the same message while their connection stayed open. The cause is a handler
- * that blocks its process for longer than the session time-out. Such a consumer cannot report the failed attempt, so it is counted here,
- * and the next owner is notified. From feature level 8 on, leaders count a hang as a death instead (death-counts.ts).
+ * Counts consecutive owners of a queue that hung at the same message while their connection stayed open. The cause is a
+ * handler that blocks its process for longer than the session time-out. Such a consumer cannot report the failed
+ * attempt, so it is counted here, and the next owner is notified. From feature level 8 on, leaders count a hang as a
+ * death instead (death-counts.ts).
  */
 export class HangCounts implements StateTable {
   readonly name = 'silences';

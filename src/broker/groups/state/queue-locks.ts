@@ -12,11 +12,13 @@ import type { GroupState, Groups, QueueLock } from './groups.ts';
 type PackedLocks = readonly [group: string, locks: readonly (readonly [key: number, holder: string, index: number])[]];
 
 /**
- * The locks with which RocketMQ's orderly consumers keep each other out of a queue. They are stored in GroupState.locks.
+ * The locks with which RocketMQ's orderly consumers keep each other out of a queue. They are stored in
+ * GroupState.locks.
  *
- * A client works on a queue for 30 s after each renewal, also without a connection. So a lock does not end with its holder's membership,
- * but only when the holder gives it up or stops renewing it. Renewals are entries, and an unlock or an expiry names the last entry that it
- * covers. So neither can end a lock that was renewed meanwhile, and no replica's wall clock has a say.
+ * A client works on a queue for 30 s after each renewal, also without a connection. So a lock does not end with its
+ * holder's membership, but only when the holder gives it up or stops renewing it. Renewals are entries, and an unlock
+ * or an expiry names the last entry that it covers. So neither can end a lock that was renewed meanwhile, and no
+ * replica's wall clock has a say.
  */
 export class QueueLocks implements StateTable, CommandHandler<typeof LOCK_COMMANDS> {
   readonly name = 'queueLocks';
@@ -39,7 +41,8 @@ export class QueueLocks implements StateTable, CommandHandler<typeof LOCK_COMMAN
 
   /** Whether a lock was not renewed after this entry. */
   hasUpTo(index: number): boolean {
-    for (const { locks } of this.#locking) for (const lock of locks?.values() ?? []) if (lock.index <= index) return true;
+    for (const { locks } of this.#locking)
+      for (const lock of locks?.values() ?? []) if (lock.index <= index) return true;
     return false;
   }
 
@@ -63,7 +66,8 @@ export class QueueLocks implements StateTable, CommandHandler<typeof LOCK_COMMAN
   #lock({ group: name, member: holder, queues }: CommandOf<'queuesLock'>, index: number): CommandResult {
     const group = this.#groups.named(name);
     if (group === undefined) return resultOf('GROUP_NOT_FOUND');
-    if (group.members.size > 0 ? group.plan.strategy !== 'byClients' : this.#isPopping(name)) return resultOf('NOT_OWNER');
+    if (group.members.size > 0 ? group.plan.strategy !== 'byClients' : this.#isPopping(name))
+      return resultOf('NOT_OWNER');
     const errors = queues.map(([topicId, queueId]): number => {
       if (this.#topics.queue(topicId, queueId) === undefined) return ERRORS.QUEUE_NOT_FOUND.number;
       const key = queueKey(topicId, queueId);
@@ -113,6 +117,7 @@ export class QueueLocks implements StateTable, CommandHandler<typeof LOCK_COMMAN
 
   unpack(packed: unknown): void {
     for (const [name, locks] of packed as PackedLocks[])
-      for (const [key, holder, index] of locks) this.#put(this.#groups.named(name) as GroupState, key, { holder, index });
+      for (const [key, holder, index] of locks)
+        this.#put(this.#groups.named(name) as GroupState, key, { holder, index });
   }
 }

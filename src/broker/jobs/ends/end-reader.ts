@@ -24,7 +24,10 @@ export interface EndReaderParts {
   readonly recent: RecentJobs;
 }
 
-/** Tells how one job has ended, or where it is. A result answers alone. Only a job without one is traced. Ids are in upper case. */
+/**
+ * Tells how one job has ended, or where it is. A result answers alone. Only a job without one is traced. Ids are in
+ * upper case.
+ */
 export class EndReader {
   readonly #parts: EndReaderParts;
 
@@ -36,7 +39,9 @@ export class EndReader {
   known(topic: TopicState, group: string, id: string, wantsResult: boolean): Finding | undefined {
     const found = this.#parts.recent.find(topic, group, id);
     if (typeof found === 'string') return finishedWith(found, wantsResult);
-    return found !== undefined && this.#parts.places.holds(found, topic, group) ? { state: 'unfinished', place: found } : undefined;
+    return found !== undefined && this.#parts.places.holds(found, topic, group)
+      ? { state: 'unfinished', place: found }
+      : undefined;
   }
 
   /** @throws as Tracer.follow() */
@@ -51,12 +56,18 @@ export class EndReader {
 
   async #traced(topic: TopicState, group: string, id: string, wantsResult: boolean): Promise<Finding> {
     const { context, places, states, tracer } = this.#parts;
-    const [trace, state] = await tracer.follow(topic, parseMessageId(id), [group], (each) => [each, states.of(group, each)] as const);
+    const [trace, state] = await tracer.follow(
+      topic,
+      parseMessageId(id),
+      [group],
+      (each) => [each, states.of(group, each)] as const,
+    );
     if (trace.halfPosition !== undefined && trace.resultGroup === group) return this.#unfinished(trace, group, id);
     if (trace.sightings.length === 0 && trace.isComplete && trace.storedPosition < 0) return this.#absent(wantsResult);
 
     const mayRun = isUnfinished(state) && places.hasGroup(topic, group);
-    // A key can put such a job into a list of `after`, as the original of a duplicate. It has no result, but must be waited for.
+    // A key can put such a job into a list of `after`, as the original of a duplicate. It has no result, but must be
+    // waited for.
     if (trace.resultGroup !== group && (wantsResult || !mayRun)) return { state: 'withoutResult' };
     if (mayRun) return this.#unfinished(trace, group, id);
 
@@ -74,8 +85,9 @@ export class EndReader {
   }
 
   /**
-   * A job whose result went early has usually left the log, too. A caller who wants the result may be asking all broker groups, and needs
-   * `absent`. The worker of a waiting job asks only the right one. It gets `unknown`, whose reason workers of all releases pass on.
+   * A job whose result went early has usually left the log, too. A caller who wants the result may be asking all broker
+   * groups, and needs `absent`. The worker of a waiting job asks only the right one. It gets `unknown`, whose reason
+   * workers of all releases pass on.
    */
   #absent(wantsResult: boolean): EndOfJob {
     const reason = earlyLossReason(this.#parts.context);
@@ -85,7 +97,8 @@ export class EndReader {
   #unfinished(trace: Trace, group: string, id: string): Finding {
     const { context, places, recent } = this.#parts;
     const place = places.in(trace, group);
-    if (place !== null && trace.resultGroup === group && context.leadership.ready) recent.placed(trace.topic, group, id, place);
+    if (place !== null && trace.resultGroup === group && context.leadership.ready)
+      recent.placed(trace.topic, group, id, place);
     return { state: 'unfinished', place };
   }
 }
@@ -101,7 +114,8 @@ function endOf({ state, reason }: State, { isComplete, isRolledBack }: Trace): E
   if (state === 'removed') return { state: 'skipped', reason: 'it was removed' };
   if (state === 'notRetained' && isRolledBack) return { state: 'skipped', reason: 'its transaction was rolled back' };
   if (state === 'expired') return { state: 'skipped', reason: 'it has expired' };
-  if (state === 'finished') return { state: 'skipped', reason: 'it was passed without a run: removed, expired, filtered or skipped' };
+  if (state === 'finished')
+    return { state: 'skipped', reason: 'it was passed without a run: removed, expired, filtered or skipped' };
   if (state === 'unknown' && reason !== undefined) return { state: 'skipped', reason };
   if (isUnfinished({ state })) return { state: 'unknown', reason: 'its group was deleted' };
   return isComplete ? NOT_RETAINED : { state: 'unknown', reason: 'its batch has too many retries to follow' };

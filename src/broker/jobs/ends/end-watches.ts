@@ -59,8 +59,9 @@ const UNREAD = { place: null, holdup: null, isUnfinished: false, readAtMs: 0, pa
 const keyOf = ({ id }: TopicState, group: string, msgId: string): string => `${id} ${msgId} ${group}`;
 
 /**
- * Tells when jobs of this broker group end. A result reports itself. All other ends are found by comparing the jobs' places with the
- * state, so no path of removal, expiry or reset has to know of watches. Their owners bound their number.
+ * Tells when jobs of this broker group end. A result reports itself. All other ends are found by comparing the jobs'
+ * places with the state, so no path of removal, expiry or reset has to know of watches. Their owners bound their
+ * number.
  */
 export class EndWatches {
   /** Checkpoints behind which a watched job has waited in order by key. */
@@ -124,7 +125,8 @@ export class EndWatches {
 
   #visit(watch: Watch): void {
     const { place, topic, group, readAtMs } = watch;
-    if (place === null ? this.#context.clock.monotonicMs() >= readAtMs : !this.#places.holds(place, topic, group)) this.#find(watch);
+    if (place === null ? this.#context.clock.monotonicMs() >= readAtMs : !this.#places.holds(place, topic, group))
+      this.#find(watch);
 
     const holdup = watch.place && this.#places.holdupOf(watch.place, group);
     watch.holdup = holdup?.checkpoint ?? null;

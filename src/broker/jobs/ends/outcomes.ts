@@ -76,7 +76,8 @@ export class Outcomes {
         end = await this.#ends.read(topic, group, id, wantsResults).finally(() => this.#reading--);
       }
       if (end === undefined && ends.length > 0) break;
-      if (end === undefined) throw new LedgerError('BUSY', `${MAX_READING} outcomes are being looked up, the maximum; try again`);
+      if (end === undefined)
+        throw new LedgerError('BUSY', `${MAX_READING} outcomes are being looked up, the maximum; try again`);
       if (end.state === 'unfinished') return { ends, isUnfinished: true };
 
       ends.push(end);

@@ -9,7 +9,9 @@ import type { Readership } from '../readership.ts';
 import type { Sighting, Trace } from '../trace.ts';
 
 /** Where an unfinished job is: in a queue, at a timer, or in an open transaction. */
-export type JobLocation = Pick<Sighting, 'queue' | 'offset' | 'timer' | 'expiresAtMs'> | { readonly halfPosition: number };
+export type JobLocation =
+  | Pick<Sighting, 'queue' | 'offset' | 'timer' | 'expiresAtMs'>
+  | { readonly halfPosition: number };
 
 /** The checkpoint that keeps a job from ending. */
 export interface Holdup {
@@ -33,7 +35,10 @@ export class Places {
     this.#parts = parts;
   }
 
-  /** @returns null if the job has moved on since the trace, or waits where holds() cannot see it, as the retry of a stream does */
+  /**
+   * @returns null if the job has moved on since the trace, or waits where holds() cannot see it, as the retry of a
+   * stream does
+   */
   in(trace: Trace, group: string): JobLocation | null {
     const { halfPosition, topic } = trace;
     if (halfPosition !== undefined) return { halfPosition };

@@ -17,7 +17,10 @@ interface Row<T> {
   readonly bytes: number;
 }
 
-/** Values by job. When the newer generation is full, the older one is dropped. A value that is used moves to the newer one. */
+/**
+ * Values by job. When the newer generation is full, the older one is dropped. A value that is used moves to the newer
+ * one.
+ */
 class Generations<T> {
   #newer = new Map<string, Row<T>>();
   #older = new Map<string, Row<T>>();
@@ -48,8 +51,8 @@ class Generations<T> {
 }
 
 /**
- * The jobs with `keepResult` that the leader has lately stored or was asked for. It may forget any of them. It forgets all at a trim or a
- * reset of offsets, so that it never gives another answer than the log would.
+ * The jobs with `keepResult` that the leader has lately stored or was asked for. It may forget any of them. It forgets
+ * all at a trim or a reset of offsets, so that it never gives another answer than the log would.
  */
 export class RecentJobs {
   readonly #state: BrokerStateMachine;
@@ -78,7 +81,11 @@ export class RecentJobs {
       const { expiresAtMs, isReplay, onlyGroup = group } = propertiesOf(batch, i);
       // A replay may have a result from an earlier run.
       if (isReplay || onlyGroup !== group) continue;
-      this.placed(queue.topic, group, formatMessageId({ high, low: low + i }), { queue, offset: baseOffset + i, expiresAtMs });
+      this.placed(queue.topic, group, formatMessageId({ high, low: low + i }), {
+        queue,
+        offset: baseOffset + i,
+        expiresAtMs,
+      });
     }
   }
 
@@ -89,7 +96,8 @@ export class RecentJobs {
 
   /** Only the results of remembered jobs are kept: those of an old backlog are seldom requested. */
   finished(topic: TopicState, group: string, id: string, json: string): void {
-    if (this.find(topic, group, id) !== undefined) this.#results.set(id, { topic, group, value: json, bytes: JOB_BYTES + 2 * json.length });
+    if (this.find(topic, group, id) !== undefined)
+      this.#results.set(id, { topic, group, value: json, bytes: JOB_BYTES + 2 * json.length });
   }
 
   clear(): void {

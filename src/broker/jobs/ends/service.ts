@@ -12,11 +12,13 @@ import { RecentJobs } from './recent-jobs.ts';
 /**
  * # The ends of jobs
  *
- * A job with `keepResult` is acknowledged by its result. So a job that its group has passed without one has not finished. The log can
- * always tell which it is (`end-reader.ts`), but that takes several reads, and callers ask again and again while they wait.
+ * A job with `keepResult` is acknowledged by its result. So a job that its group has passed without one has not
+ * finished. The log can always tell which it is (`end-reader.ts`), but that takes several reads, and callers ask again
+ * and again while they wait.
  *
- * The leader therefore remembers where recent jobs are, and their results (`recent-jobs.ts`). Whether a job is still at its place needs
- * only the state (`places.ts`). `end-watches.ts` checks that for each awaited job. None of this is replicated.
+ * The leader therefore remembers where recent jobs are, and their results (`recent-jobs.ts`). Whether a job is still at
+ * its place needs only the state (`places.ts`). `end-watches.ts` checks that for each awaited job. None of this is
+ * replicated.
  */
 export class EndService implements Lifecycle {
   readonly outcomes: Outcomes;
@@ -37,8 +39,10 @@ export class EndService implements Lifecycle {
   /** @param baseOffset of a half message, it is the number of its transaction */
   batchApplied({ topicId, queueId, body }: AppliedEntry, baseOffset: number): void {
     const { leadership, state } = this.#context;
-    const queue = leadership.ready && state.notes.hasMarksOf(topicId) ? state.topics.queue(topicId, queueId) : undefined;
-    if (queue !== undefined && (batchFlags(body, 0) & BatchFlag.half) === 0) this.#recent.stored(queue, body, baseOffset);
+    const queue =
+      leadership.ready && state.notes.hasMarksOf(topicId) ? state.topics.queue(topicId, queueId) : undefined;
+    if (queue !== undefined && (batchFlags(body, 0) & BatchFlag.half) === 0)
+      this.#recent.stored(queue, body, baseOffset);
   }
 
   /** Apply has accepted a result. */

@@ -5,14 +5,16 @@ import { isGroupName, MAX_TOPIC_CHARACTERS } from '../../../protocol/names.ts';
 import type { Listener, News, Unwatch } from '../ends/end-watches.ts';
 
 /**
- * Unfinished parts that are watched, besides one for each list. A whole list is watched only while the total stays below the number for
- * its purpose: in `advance` of any need, for a `report` of its count, or for the `rest` of a list whose last part has ended.
+ * Unfinished parts that are watched, besides one for each list. A whole list is watched only while the total stays
+ * below the number for its purpose: in `advance` of any need, for a `report` of its count, or for the `rest` of a list
+ * whose last part has ended.
  */
 const MAX_PARTS = { advance: 30_000, report: 60_000, rest: 100_000 } as const;
 const ID = /^[0-9A-F]{16}00[01][0-9A-F]{13}$/;
 const TOPIC = new RegExp(`^[!-~]{1,${MAX_TOPIC_CHARACTERS}}$`);
 
-const isSound = ({ topic, group, msgId }: NamedJob): boolean => TOPIC.test(topic) && isGroupName(group) && ID.test(msgId);
+const isSound = ({ topic, group, msgId }: NamedJob): boolean =>
+  TOPIC.test(topic) && isGroupName(group) && ID.test(msgId);
 
 /** @param after the property of a job @returns no parts if the group does not obey it, or it is damaged */
 export function partsOf(after: string | undefined, group: string): readonly EarlierJob[] {
@@ -85,7 +87,10 @@ export class PartWatch {
     return first?.isUnfinished === true ? first.part : undefined;
   }
 
-  /** The JSON of a note of the kind `wait`; empty if all parts have ended. @returns undefined if some part has given no news */
+  /**
+   * The JSON of a note of the kind `wait`; empty if all parts have ended.
+   * @returns undefined if some part has given no news
+   */
   note(): string | undefined {
     const [first] = this.#open;
     if (this.#withoutNews > 0 || this.#isClosed) return undefined;

@@ -7,7 +7,10 @@ import { Rounds } from '../ends/rounds.ts';
 
 /** Pauses between the questions for one job. They make up for lost datagrams. */
 const AGAIN = { firstMs: 250, maxMs: 15_000 } as const;
-/** A silent broker group may have left the cluster, which only a worker's look finds out. If it is down, each look holds up a handler. */
+/**
+ * A silent broker group may have left the cluster, which only a worker's look finds out. If it is down, each look holds
+ * up a handler.
+ */
 const SILENCE = { ms: 60_000, jobsPerSecond: 20 } as const;
 /** A living leader that has never answered within this time runs a release without hints. */
 const FIRST_ANSWER_MS = 2_000;
@@ -25,7 +28,8 @@ interface Watch {
   term: number;
 }
 
-export const keyOfJob = ({ brokerName, topic, group, msgId }: NamedJob): string => `${msgId} ${brokerName} ${topic} ${group}`;
+export const keyOfJob = ({ brokerName, topic, group, msgId }: NamedJob): string =>
+  `${msgId} ${brokerName} ${topic} ${group}`;
 
 /** Tells when jobs of other broker groups end, by asking their leaders (`remote-questions.ts`). */
 export class RemoteWatches {
@@ -70,7 +74,16 @@ export class RemoteWatches {
 
   #add(key: string, job: NamedJob): Watch {
     const nowMs = this.#context.clock.monotonicMs();
-    const watch: Watch = { key, job, listeners: new Set(), isUnfinished: false, silentSinceMs: nowMs, askAtMs: 0, pauseMs: 0, term: 0 };
+    const watch: Watch = {
+      key,
+      job,
+      listeners: new Set(),
+      isUnfinished: false,
+      silentSinceMs: nowMs,
+      askAtMs: 0,
+      pauseMs: 0,
+      term: 0,
+    };
     this.#watches.set(key, watch);
     this.#rounds.start();
     this.#visit(watch);
@@ -82,7 +95,8 @@ export class RemoteWatches {
     const nowMs = this.#context.clock.monotonicMs();
     const term = this.#hints.termOf(brokerName);
     // A new leader knows no earlier question.
-    if (term !== 0 && term !== watch.term) Object.assign(watch, { term, silentSinceMs: nowMs, askAtMs: 0, pauseMs: AGAIN.firstMs });
+    if (term !== 0 && term !== watch.term)
+      Object.assign(watch, { term, silentSinceMs: nowMs, askAtMs: 0, pauseMs: AGAIN.firstMs });
 
     const silentMs = nowMs - watch.silentSinceMs;
     if (silentMs >= FIRST_ANSWER_MS && term !== 0 && !this.#answering.has(brokerName)) this.#end(watch, 'unknown');

@@ -27,14 +27,17 @@ const NO_HINTS: JobHintPort = { termOf: () => 0, send: () => undefined, listen: 
 /**
  * # Flows: jobs that wait for other jobs, their *parts*
  *
- * A worker asks for the ends of the parts before it calls the handler (`client/results/earlier-jobs.ts`). Only this *look* lets a job
- * start. If a part is unfinished, the worker returns the job, and it sleeps: its checkpoint has that phase, and the longest invisible time.
+ * A worker asks for the ends of the parts before it calls the handler (`client/results/earlier-jobs.ts`). Only this
+ * *look* lets a job start. If a part is unfinished, the worker returns the job, and it sleeps: its checkpoint has that
+ * phase, and the longest invisible time.
  *
- * The leader reads the list of each sleeping job (`sleepers.ts`), watches the parts (`part-watch.ts`), and makes the job due when they
- * have ended (`wakes.ts`). For parts in another broker group it exchanges datagrams with that group's leader (`remote-watches.ts`).
+ * The leader reads the list of each sleeping job (`sleepers.ts`), watches the parts (`part-watch.ts`), and makes the
+ * job due when they have ended (`wakes.ts`). For parts in another broker group it exchanges datagrams with that group's
+ * leader (`remote-watches.ts`).
  *
- * All of that is only in memory, and decides nothing but the time of the next look. A wake that comes too early costs one look. One that
- * never comes delays the job until its invisible time ends. Below feature level 12 no job sleeps, and workers look at intervals.
+ * All of that is only in memory, and decides nothing but the time of the next look. A wake that comes too early costs
+ * one look. One that never comes delays the job until its invisible time ends. Below feature level 12 no job sleeps,
+ * and workers look at intervals.
  */
 export class FlowService implements Lifecycle {
   readonly sleepers: Sleepers;
@@ -69,7 +72,8 @@ export class FlowService implements Lifecycle {
   async noteOf({ after, sightings }: Trace, group: string): Promise<string | undefined> {
     if (!isAfterFor(after, group)) return undefined;
     let note = await this.#reports.noteOf(after, group);
-    for (const { queue, offset } of sightings) if (offset !== null) note ??= this.sleepers.noteOf(placeOf(group, queue), offset);
+    for (const { queue, offset } of sightings)
+      if (offset !== null) note ??= this.sleepers.noteOf(placeOf(group, queue), offset);
     return note;
   }
 

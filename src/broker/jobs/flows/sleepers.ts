@@ -22,8 +22,8 @@ import { keyOfPlace, type SleepingJob, type Wakes } from './wakes.ts';
 const READ_TOGETHER = 256;
 
 /**
- * A part that a look has seen finished stays so for its job, even if its topic is deleted or its broker group removed. So a job is also
- * woken when leading parts have ended this long ago, and its note does not say so.
+ * A part that a look has seen finished stays so for its job, even if its topic is deleted or its broker group removed.
+ * So a job is also woken when leading parts have ended this long ago, and its note does not say so.
  */
 const UNNOTED_MS = 30_000;
 const MAX_NOTE_READS = 64;
@@ -67,7 +67,10 @@ interface Parts {
 
 const offsetOf = ({ checkpoint }: Sleeper): number => checkpoint.baseOffset;
 
-/** Watches the parts of each sleeping job, and wakes it when they have ended. In any doubt it wakes the job, too: the look decides. */
+/**
+ * Watches the parts of each sleeping job, and wakes it when they have ended. In any doubt it wakes the job, too: the
+ * look decides.
+ */
 export class Sleepers {
   readonly #parts: Parts;
   readonly #sleepers = new Map<string, Sleeper>();
@@ -119,7 +122,8 @@ export class Sleepers {
     const { group, topicId, queueId } = sleeper.queue;
     const [stored, popped] = [state.topics.queue(topicId, queueId), state.pop.queue(group, topicId, queueId)];
     const nowMs = replica.logTimeMs();
-    // With order by key, an unfinished part with the job's own key is behind it, and would never run. The look reports that.
+    // With order by key, an unfinished part with the job's own key is behind it, and would never run. The look reports
+    // that.
     const next = KeyIndex.of(popped)?.rule.isOrdered === true ? watch?.next : undefined;
 
     if (stored === undefined || popped?.checkpoints.get(checkpoint.id) !== checkpoint) this.#forget(sleeper);
@@ -129,10 +133,14 @@ export class Sleepers {
       sleeper.unnotedSinceMs ??= nowMs;
       const isDue = nowMs - sleeper.unnotedSinceMs >= UNNOTED_MS && this.#noteReads < MAX_NOTE_READS;
       if (isDue) void this.#wakeUnlessNoted(sleeper, stored.topic, watch.ended);
-    } else if (this.#parts.watches.aheadOfWatched.has(checkpoint)) this.#checkBlocking(sleeper, stored.topic.name, nowMs);
+    } else if (this.#parts.watches.aheadOfWatched.has(checkpoint))
+      this.#checkBlocking(sleeper, stored.topic.name, nowMs);
   }
 
-  /** A job behind it is awaited, perhaps by one of its own parts. Only a proven cycle is a trouble; a possible one is logged. */
+  /**
+   * A job behind it is awaited, perhaps by one of its own parts. Only a proven cycle is a trouble; a possible one is
+   * logged.
+   */
   #checkBlocking(sleeper: Sleeper, topic: string, nowMs: number): void {
     const { checkpoint } = sleeper;
     const { deadlocked } = this.#parts.context.observations.attempts;
@@ -142,7 +150,10 @@ export class Sleepers {
     if (chain !== 'ends' && nowMs - checkpoint.delivery.sinceMs >= BLOCKING_MS) this.#reportBlocking(sleeper, topic);
   }
 
-  /** Follows each job's next part to the sleeping job that holds it up. @returns `unknown` if that leaves the broker group, or is too far */
+  /**
+   * Follows each job's next part to the sleeping job that holds it up.
+   * @returns `unknown` if that leaves the broker group, or is too far
+   */
   #chainOf(first: Sleeper): 'ends' | 'cycle' | 'unknown' {
     const { context, watches } = this.#parts;
     let sleeper: Sleeper | undefined = first;
@@ -162,7 +173,8 @@ export class Sleepers {
   #reportBlocking({ queue: { group }, msgId }: Sleeper, topic: string): void {
     const { metrics, observations } = this.#parts.context;
     if (observations.warned.add(`flow ${group} ${topic}`, null) > 1) return;
-    const remedy = 'if its flow needs a later job with the same ordering key, it never runs: remove it, and give each step its own key';
+    const remedy =
+      'if its flow needs a later job with the same ordering key, it never runs: remove it, and give each step its own key';
     metrics.event('waiting job blocks its key', { group, topic, msgId, remedy });
   }
 

@@ -4,7 +4,9 @@ import { Rounds } from '../ends/rounds.ts';
 import { type PartPool, PartWatch, partsOf } from './part-watch.ts';
 
 const MAX_LISTS = 1_000;
-/** A progress bar asks again and again, so a list stays watched for this long. No longer: a failed part may be retried. */
+/**
+ * A progress bar asks again and again, so a list stays watched for this long. No longer: a failed part may be retried.
+ */
 const LIFE_MS = 10_000;
 /** The first request for a list waits this long for news of all its parts. */
 const FIRST_NEWS_MS = 1_000;
@@ -17,7 +19,10 @@ interface Report {
   readonly sinceMs: number;
 }
 
-/** Counts the unfinished parts of a job for jobState. The job need not sleep: it may stand in its queue behind its own parts. */
+/**
+ * Counts the unfinished parts of a job for jobState. The job need not sleep: it may stand in its queue behind its own
+ * parts.
+ */
 export class WaitReports {
   readonly #context: BrokerContext;
   readonly #pool: PartPool;

@@ -43,7 +43,10 @@ export class Attempts {
     return count - unfinished;
   }
 
-  /** A stream reports no success. It has finished what it commits, and has not passed over. @returns that number since the last call */
+  /**
+   * A stream reports no success. It has finished what it commits, and has not passed over.
+   * @returns that number since the last call
+   */
   settleCommits(committed: number, lag: number): number {
     const finished = this.settle(Math.max(0, committed - (this.#committed ?? committed)));
     this.#committed = committed;
@@ -71,7 +74,10 @@ export const jobKeyOf = (group: string, msgId: string): string => `${group} ${ms
 
 /** The attempts of all job queues and streams. Those of a deleted group or topic are collected with it. */
 export class AttemptTable {
-  /** Checkpoints of jobs that wait for other jobs without sleeping. A new leader learns of each at its next look, within 30 s. */
+  /**
+   * Checkpoints of jobs that wait for other jobs without sleeping. A new leader learns of each at its next look, within
+   * 30 s.
+   */
   readonly dependent: WeakSet<Checkpoint> = new WeakSet();
   /** Checkpoints of sleeping jobs whose flow needs a job that waits behind them in order by key. */
   readonly deadlocked: WeakSet<Checkpoint> = new WeakSet();

@@ -35,7 +35,12 @@ export function noteFailed(
 }
 
 /** @param topicId where the stream has read the messages: in their own topic, or among its retries */
-export function noteSentBack(context: BrokerContext, group: string, topicId: number, { originTopicId, count }: DeliveryReference): void {
+export function noteSentBack(
+  context: BrokerContext,
+  group: string,
+  topicId: number,
+  { originTopicId, count }: DeliveryReference,
+): void {
   attemptsOf(context, group, originTopicId).fail(count, topicId === originTopicId, context.clock.monotonicMs());
   notePassedOver(context, group, topicId, count);
 }

@@ -62,7 +62,10 @@ export interface Reading {
   readonly hasLimit: boolean;
   /** New jobs can pass a backlog, by fairness between keys or by priority. */
   readonly hasLanes: boolean;
-  /** Set if a schedule keeps skipping, because its last job here is unfinished: when that job has last reported progress. */
+  /**
+   * Set if a schedule keeps skipping, because its last job here is unfinished: when that job has last reported
+   * progress.
+   */
   readonly awaitedProgressMs: number | undefined;
   readonly pause: Pause | null;
 }
@@ -74,13 +77,15 @@ export interface HealthSources {
   readonly stuckSchedules: StuckSchedules;
 }
 
-export const isStream = ({ state }: BrokerContext, group: GroupState): boolean => isClaimed(group) || !state.workerGroups.has(group.name);
+export const isStream = ({ state }: BrokerContext, group: GroupState): boolean =>
+  isClaimed(group) || !state.workerGroups.has(group.name);
 
 /** The topics in which a group is judged. */
 export function* judgedTopicsOf({ scheduler, state }: BrokerContext, group: GroupState): Task<TopicState[]> {
   if (scheduler.shouldYield(1)) yield;
   // Below feature level 10, workers are not registered. They are no stream either.
-  if (!isClaimed(group) && !state.workerGroups.has(group.name) && state.pop.queuesOf(group.name) !== undefined) return [];
+  if (!isClaimed(group) && !state.workerGroups.has(group.name) && state.pop.queuesOf(group.name) !== undefined)
+    return [];
   return (yield* state.backlogs.topicsOf(group, scheduler)).filter(({ internal }) => !internal);
 }
 
@@ -91,18 +96,24 @@ export function* readQueue(sources: HealthSources, group: GroupState, topic: Top
   const { arrived, retrying, heldByKeys, behindFlows, ...jobs } = yield* countJobs(context, group, topic, crashes);
   const attempts = observations.attempts.of(group, topic);
   const ofStream = isStream(context, group);
-  const readsTopic = ({ topics }: KnownConsumer): boolean => topics.has(topic.name) || topics.size === MAX_LISTED_TOPICS;
+  const readsTopic = ({ topics }: KnownConsumer): boolean =>
+    topics.has(topic.name) || topics.size === MAX_LISTED_TOPICS;
   const workers = pops.registry.of(group.name).filter(readsTopic);
   const consumers = ofStream ? group.members.size : workers.length;
 
-  const seal = state.seals.of(topic.id).find((each) => each.waiting.has(group.name) && (ofStream || pops.gate.stopsAt(each, group.name)));
+  const seal = state.seals
+    .of(topic.id)
+    .find((each) => each.waiting.has(group.name) && (ofStream || pops.gate.stopsAt(each, group.name)));
   // A seal does not excuse missing consumers.
   const sealed = seal === undefined || consumers === 0 ? 0 : yield* countSealed(context, group, topic, seal);
 
   const { finished, failed, failedFirst, died, expired, returned } = attempts;
   const { pause = null, limits } = state.controls.of(group.name) ?? {};
   const share = limits?.get(topic.name);
-  const due = Math.max(0, jobs.unfinished - jobs.inProgress - retrying - jobs.postponed - jobs.dependent - behindFlows - heldByKeys);
+  const due = Math.max(
+    0,
+    jobs.unfinished - jobs.inProgress - retrying - jobs.postponed - jobs.dependent - behindFlows - heldByKeys,
+  );
   const isLimited = due > 0 && share !== undefined && pops.gate.useOf(group.name, share).reached !== undefined;
   const ready = pause !== null || isLimited ? 0 : Math.max(0, due - sealed);
   const held = due - ready + heldByKeys;
@@ -119,7 +130,9 @@ export function* readQueue(sources: HealthSources, group: GroupState, topic: Top
     sealed,
     crashes: crashes.description(),
     heldBy: pause !== null ? 'pause' : isLimited ? 'limit' : heldByKeys > 0 ? 'keyLimit' : undefined,
-    hasLimit: [share?.limit, share?.limit.perKey].some((limit) => limit !== undefined && limit.messages + limit.concurrency > 0),
+    hasLimit: [share?.limit, share?.limit.perKey].some(
+      (limit) => limit !== undefined && limit.messages + limit.concurrency > 0,
+    ),
     hasLanes: share?.limit.perKey !== undefined || topic.priorities > 0,
     awaitedProgressMs: stuckSchedules.progressMsIn(topic.id, group.name),
     pause,
@@ -143,7 +156,16 @@ function* finishedIn(context: BrokerContext, group: GroupState, topic: TopicStat
   return context.observations.attempts.of(group, topic).settleCommits(arrived - unfinished, unfinished);
 }
 
-type Count = 'arrived' | 'unfinished' | 'inProgress' | 'retrying' | 'dueRetries' | 'postponed' | 'dependent' | 'heldByKeys' | 'blocked';
+type Count =
+  | 'arrived'
+  | 'unfinished'
+  | 'inProgress'
+  | 'retrying'
+  | 'dueRetries'
+  | 'postponed'
+  | 'dependent'
+  | 'heldByKeys'
+  | 'blocked';
 
 /** `behindFlows` are the jobs behind a sleeping job of their key. They wait by intent, so they are not `blocked`. */
 function* countJobs(
@@ -153,8 +175,19 @@ function* countJobs(
   crashes?: CrashSummary,
 ): Task<Record<Count | 'behindFlows', number>> {
   const { observations, replica, scheduler, state } = context;
-  const sum = { arrived: 0, unfinished: 0, inProgress: 0, retrying: 0, dueRetries: 0, postponed: 0, dependent: 0, heldByKeys: 0 };
-  const blocked = new BlockedKeySummary((checkpoint) => checkpoint.isSleeping && !observations.attempts.deadlocked.has(checkpoint));
+  const sum = {
+    arrived: 0,
+    unfinished: 0,
+    inProgress: 0,
+    retrying: 0,
+    dueRetries: 0,
+    postponed: 0,
+    dependent: 0,
+    heldByKeys: 0,
+  };
+  const blocked = new BlockedKeySummary(
+    (checkpoint) => checkpoint.isSleeping && !observations.attempts.deadlocked.has(checkpoint),
+  );
   for (const queue of topic.queues) {
     if (state.topics.queue(topic.id, queue.queueId) !== queue) break;
     const [popped, logTimeMs] = [state.pop.queue(group.name, topic.id, queue.queueId), replica.logTimeMs()];
@@ -168,7 +201,9 @@ function* countJobs(
         crashes?.add(checkpoint, queue, logTimeMs);
         const isDue = checkpoint.invisibleUntilMs <= logTimeMs;
         if (jobState !== 'waiting') sum[isDue ? 'dueRetries' : jobState] += left;
-        else if (!isDue) sum[checkpoint.isSleeping || observations.attempts.dependent.has(checkpoint) ? 'dependent' : 'postponed'] += left;
+        else if (!isDue)
+          sum[checkpoint.isSleeping || observations.attempts.dependent.has(checkpoint) ? 'dependent' : 'postponed'] +=
+            left;
       }
     }
     if (scheduler.shouldYield(lagCostOf(popped))) yield;

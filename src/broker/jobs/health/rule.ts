@@ -1,17 +1,18 @@
 /**
  * # The health of a job queue or a stream
  *
- * A queue is in trouble when jobs that could run do not, or when it finishes fewer jobs than arrive. The age of its oldest job says
- * nothing: a job may wait by intent for its retry, for other jobs, for a limit, at a seal, or for the end of a pause. So do the jobs
- * behind one that waits for other jobs, unless its flow needs one of them.
+ * A queue is in trouble when jobs that could run do not, or when it finishes fewer jobs than arrive. The age of its
+ * oldest job says nothing: a job may wait by intent for its retry, for other jobs, for a limit, at a seal, or for the
+ * end of a pause. So do the jobs behind one that waits for other jobs, unless its flow needs one of them.
  *
- * A stream is judged like a queue whose jobs are its messages. Its leader sees only commits, so it cannot tell which messages are running.
+ * A stream is judged like a queue whose jobs are its messages. Its leader sees only commits, so it cannot tell which
+ * messages are running.
  *
- * A *fault* is a trouble at once. A *hold* is a pause, limit or seal that lets a queue fall behind. That is their purpose for a while, so
- * a hold is a trouble only after HELD_MS.
+ * A *fault* is a trouble at once. A *hold* is a pause, limit or seal that lets a queue fall behind. That is their
+ * purpose for a while, so a hold is a trouble only after HELD_MS.
  *
- * Only this file decides that. The leader applies it to each queue (watch.ts), and reports the trouble and how long it has lasted
- * (verdict.ts). The alerts, the dashboard and the commands repeat that report.
+ * Only this file decides that. The leader applies it to each queue (watch.ts), and reports the trouble and how long it
+ * has lasted (verdict.ts). The alerts, the dashboard and the commands repeat that report.
  */
 
 import { HEALTH_STEPS, type Trouble } from '../../../protocol/operations/job-health.ts';
@@ -87,7 +88,10 @@ function isDeserted({ consumers, inProgress, isStream, sample }: Reading, earlie
   return consumers + inProgress === 0 && (!isStream || sample.moved === (earlier.at(-1) ?? sample).moved);
 }
 
-/** Jobs wait in a pause without an end, or the backlog behind a limit, back-off or seal grows. A bulk that is worked off is no hold. */
+/**
+ * Jobs wait in a pause without an end, or the backlog behind a limit, back-off or seal grows. A bulk that is worked off
+ * is no hold.
+ */
 export function holdOf(now: Reading, earlier: readonly Sample[]): Hold | null {
   const { sample, pause } = now;
   if (pause !== null && !pause.isBackOff) return pause.untilMs === UNTIL_RESUMED && sample.held > 0 ? 'paused' : null;
@@ -118,7 +122,8 @@ export function failingWorkerOf({ workers, sample }: Reading): string | undefine
   return workers.find(({ failures }) => isCurrent(failures, sample))?.name;
 }
 
-const isCurrent = ({ length, lastMs }: Streak, { atMs }: Sample): boolean => length >= MANY_JOBS && atMs - lastMs < CURRENT_MS;
+const isCurrent = ({ length, lastMs }: Streak, { atMs }: Sample): boolean =>
+  length >= MANY_JOBS && atMs - lastMs < CURRENT_MS;
 
 /** All jobs fail, or retries and dead letters pile up faster than jobs are finished. */
 function isFailing({ sample, attempts: { failures } }: Reading, before: Sample): boolean {
@@ -128,7 +133,8 @@ function isFailing({ sample, attempts: { failures } }: Reading, before: Sample):
 }
 
 /** The count of a stream's retries jumps when a new leader has recounted them. */
-const newRetries = (now: Sample, before: Sample): number => Math.min(now.retrying - before.retrying, now.failed - before.failed);
+const newRetries = (now: Sample, before: Sample): number =>
+  Math.min(now.retrying - before.retrying, now.failed - before.failed);
 
 /** Other jobs are finished, but retries pile up: they are many, or most of them fail again. */
 function isPartlyFailing({ sample, attempts }: Reading, before: Sample, leastJobs: number): boolean {
@@ -164,5 +170,7 @@ function backlogTrouble(reading: Reading, earlier: readonly Sample[], rises: num
     return hasLanes || now.arrived === arrived ? shrinksPerMs > 0 : shrinksPerMs * CATCH_UP_MS >= now.ready;
   };
   // Trouble ends soon when more workers start, but a lull between two bursts must not end it.
-  return isWorkedOffSince(first) || (isWorkedOffSince(recent) && recent.ready - now.ready >= now.ready * REVERSAL) ? null : 'behind';
+  return isWorkedOffSince(first) || (isWorkedOffSince(recent) && recent.ready - now.ready >= now.ready * REVERSAL)
+    ? null
+    : 'behind';
 }

@@ -7,13 +7,19 @@ import { endAt, type Seal } from '../../seals/state/seals.ts';
 import type { TopicState } from '../../topics/state/topics.ts';
 
 /** Counts the messages that wait behind a seal at which their group stops. */
-export function* countSealed({ scheduler, state }: BrokerContext, group: GroupState, topic: TopicState, seal: Seal): Task<number> {
+export function* countSealed(
+  { scheduler, state }: BrokerContext,
+  group: GroupState,
+  topic: TopicState,
+  seal: Seal,
+): Task<number> {
   let count = 0;
   for (const queue of topic.queues) {
     if (state.topics.queue(topic.id, queue.queueId) !== queue) break;
     const popped = state.pop.queue(group.name, topic.id, queue.queueId);
     const index = seal.stragglers.has(group.name) ? KeyIndex.of(popped) : null;
-    if (popped === undefined || index === null) count += Math.min(lagOf(group, queue, state), queue.nextOffset - endAt(seal, queue));
+    if (popped === undefined || index === null)
+      count += Math.min(lagOf(group, queue, state), queue.nextOffset - endAt(seal, queue));
     else {
       const barred = index.countBarred();
       // The keys beyond the cursor are unknown. They count like most of those before it.

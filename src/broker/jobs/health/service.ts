@@ -31,7 +31,8 @@ export class HealthService {
   }
 
   list(request: Request, session: Session): Answer<'jobQueueHealth'> {
-    const partWith = (delayed: DelayedCount | null): ReadyAnswer<'jobQueueHealth'> => inSteps(() => this.#part(session, request, delayed));
+    const partWith = (delayed: DelayedCount | null): ReadyAnswer<'jobQueueHealth'> =>
+      inSteps(() => this.#part(session, request, delayed));
     return request.countsDelayed ? this.#delayed.all().then(partWith) : partWith(null);
   }
 
@@ -56,7 +57,10 @@ export class HealthService {
         // A stream is listed only for its judgement, which bounds their number.
         if (ofStream && this.watch.leavesOut(group, topic)) continue;
         const health = yield* this.#healthOf(group, topic, access.mayInspectGroup(viewer, group.name));
-        queues.push({ ...health, ...(delayed?.isComplete === true && { delayed: delayed.byTopicId.get(topic.id) ?? 0 }) });
+        queues.push({
+          ...health,
+          ...(delayed?.isComplete === true && { delayed: delayed.byTopicId.get(topic.id) ?? 0 }),
+        });
       }
     }
     return { queues };
@@ -93,7 +97,12 @@ type ReportedTrouble = NonNullable<QueueHealth['trouble']>;
 
 function reported({ kind: exactKind, forMs, worker }: ReportedTrouble, namesWorker: boolean): ReportedTrouble {
   const kind = basicKindOf(exactKind);
-  return { kind, ...(kind !== exactKind && { exactKind }), forMs, ...(namesWorker && worker !== undefined && { worker }) };
+  return {
+    kind,
+    ...(kind !== exactKind && { exactKind }),
+    forMs,
+    ...(namesWorker && worker !== undefined && { worker }),
+  };
 }
 
 function reportOf(

@@ -7,8 +7,8 @@ import type { TROUBLE_COMMANDS, TroubleRow } from './commands.ts';
 export const queueKeyOf = (topicId: number, group: string): string => `${topicId} ${group}`;
 
 /**
- * The troubles that have lasted for a while, so that the next leader continues their time. The leader also deletes the rows of queues
- * that are gone (watch.ts).
+ * The troubles that have lasted for a while, so that the next leader continues their time. The leader also deletes the
+ * rows of queues that are gone (watch.ts).
  */
 export class TroubleTable implements StateTable, CommandHandler<typeof TROUBLE_COMMANDS> {
   readonly name = 'queueTroubles';

@@ -4,7 +4,10 @@ import type { Trouble } from '../../../protocol/operations/job-health.ts';
 import type { TroubleRow } from './commands.ts';
 import { HELD_MS } from './rule.ts';
 
-/** From then on a finding survives a lull, and a change of leader. Healthy queues have only shorter ones, so they cause no writes. */
+/**
+ * From then on a finding survives a lull, and a change of leader. Healthy queues have only shorter ones, so they cause
+ * no writes.
+ */
 const LASTING_MS = 60_000;
 /** Readings in a row that may miss a lasting finding. */
 const LULL_STEPS = 3;
@@ -39,7 +42,8 @@ export function inheritedVerdict(row: TroubleRow | undefined): Verdict {
 
 /**
  * The trouble as it would be now, if nothing has changed since its row was written.
- * @param hold the result of possibleHoldOf(). A row outlasts its hold by some readings, and does not say which kind that was
+ * @param hold the result of possibleHoldOf(). A row outlasts its hold by some readings, and does not say which kind
+ * that was
  */
 export function lastKnownTrouble(row: TroubleRow | undefined, hold: Trouble | null, nowMs: number): Verdict['trouble'] {
   const before = inheritedVerdict(row);
@@ -48,12 +52,18 @@ export function lastKnownTrouble(row: TroubleRow | undefined, hold: Trouble | nu
 
 /** @returns null if the next leader needs to know nothing */
 export function rowOf(topicId: number, group: string, verdict: Verdict, nowMs: number): TroubleRow | null {
-  const [fault, hold] = [verdict.fault, verdict.hold].map((span) => (span !== null && nowMs - span.sinceMs >= LASTING_MS ? span : null));
+  const [fault, hold] = [verdict.fault, verdict.hold].map((span) =>
+    span !== null && nowMs - span.sinceMs >= LASTING_MS ? span : null,
+  );
   return (fault ?? hold) ? [topicId, group, fault?.kind ?? '', fault?.sinceMs ?? 0, hold?.sinceMs ?? 0] : null;
 }
 
 /** @param found the results of faultOf() and holdOf() */
-export function nextVerdict(before: Verdict, found: Readonly<Record<'fault' | 'hold', Trouble | null>>, nowMs: number): Verdict {
+export function nextVerdict(
+  before: Verdict,
+  found: Readonly<Record<'fault' | 'hold', Trouble | null>>,
+  nowMs: number,
+): Verdict {
   const [fault, hold] = [continued(before.fault, found.fault, nowMs), continued(before.hold, found.hold, nowMs)];
   const shown = [
     found.fault !== null && before.fault !== null && fault,
@@ -66,7 +76,8 @@ export function nextVerdict(before: Verdict, found: Readonly<Record<'fault' | 'h
 }
 
 function continued(span: Span | null, kind: Trouble | null, nowMs: number): Span | null {
-  if (kind === null) return span === null || span.spareSteps === 0 ? null : { ...span, spareSteps: span.spareSteps - 1 };
+  if (kind === null)
+    return span === null || span.spareSteps === 0 ? null : { ...span, spareSteps: span.spareSteps - 1 };
   const sinceMs = span?.sinceMs ?? nowMs;
   return { kind, sinceMs, spareSteps: nowMs - sinceMs >= LASTING_MS ? LULL_STEPS : 0 };
 }

@@ -15,7 +15,15 @@ import { LevelOf } from '../../settings/state/feature-level.ts';
 import type { TopicState } from '../../topics/state/topics.ts';
 import type { Attempts } from './attempts.ts';
 import type { TroubleRow } from './commands.ts';
-import { type HealthSources, isStream, judgedTopicsOf, type Reading, readQueue, type Sample, settleStream } from './reading.ts';
+import {
+  type HealthSources,
+  isStream,
+  judgedTopicsOf,
+  type Reading,
+  readQueue,
+  type Sample,
+  settleStream,
+} from './reading.ts';
 import { assumeStreak, failingWorkerOf, faultOf, holdOf, risesOf } from './rule.ts';
 import { queueKeyOf } from './state.ts';
 import { inheritedVerdict, nextVerdict, rowOf, type Verdict } from './verdict.ts';
@@ -42,11 +50,17 @@ interface Pass {
   readonly room: Record<'streams' | 'jobs', number>;
 }
 
-/** Judges each job queue and stream at the leader, by rule.ts, and replicates the troubles that last. No job depends on it. */
+/**
+ * Judges each job queue and stream at the leader, by rule.ts, and replicates the troubles that last. No job depends on
+ * it.
+ */
 export class HealthWatch implements Deadline, Lifecycle {
   readonly #sources: HealthSources;
   readonly #commands: PendingCommands;
-  /** A queue that is deleted and made again has other attempts, and so begins anew. null: this leader has not read the queues yet. */
+  /**
+   * A queue that is deleted and made again has other attempts, and so begins anew. null: this leader has not read the
+   * queues yet.
+   */
   #queues: ReadonlyMap<Attempts, WatchedQueue> | null = null;
   #isReading = false;
   dueMs = 0;
@@ -71,7 +85,10 @@ export class HealthWatch implements Deadline, Lifecycle {
   leavesOut(group: GroupState, topic: TopicState): boolean {
     const { observations, state } = this.#sources.context;
     const attempts = observations.attempts.find(group, topic);
-    return !(attempts !== undefined && this.#queues?.has(attempts)) && !state.troubles.rows.has(queueKeyOf(topic.id, group.name));
+    return (
+      !(attempts !== undefined && this.#queues?.has(attempts)) &&
+      !state.troubles.rows.has(queueKeyOf(topic.id, group.name))
+    );
   }
 
   becameReady(): void {
@@ -134,16 +151,26 @@ export class HealthWatch implements Deadline, Lifecycle {
     }
   }
 
-  /** The oldest message of a stream tells the next leader how long it has been behind. So a deserted stream causes no writes. */
+  /**
+   * The oldest message of a stream tells the next leader how long it has been behind. So a deserted stream causes no
+   * writes.
+   */
   #storedPartOf({ fault, hold, trouble, isStream }: WatchedQueue): Verdict {
     const isExact = this.#sources.context.state.featureLevel >= LevelOf.exactTroubles;
-    if (isStream) return { fault: isExact && fault !== null && TROUBLES_WITHOUT_LAG.has(fault.kind) ? fault : null, hold: null, trouble };
+    if (isStream)
+      return {
+        fault: isExact && fault !== null && TROUBLES_WITHOUT_LAG.has(fault.kind) ? fault : null,
+        hold: null,
+        trouble,
+      };
     return { fault: isExact || fault === null ? fault : { ...fault, kind: basicKindOf(fault.kind) }, hold, trouble };
   }
 
   #judge(now: Reading, key: string, nowMs: number): Omit<WatchedQueue, 'group' | 'topic'> {
     const before = this.of(now);
-    const inherited = inheritedVerdict(this.#queues === null ? this.#sources.context.state.troubles.rows.get(key) : undefined);
+    const inherited = inheritedVerdict(
+      this.#queues === null ? this.#sources.context.state.troubles.rows.get(key) : undefined,
+    );
     if (inherited.fault !== null) assumeStreak(now, inherited.fault.kind);
     const earlier = before?.samples.slice(-HEALTH_STEPS) ?? [];
     const rises = risesOf(now, earlier.at(-1), before?.rises ?? 0);
@@ -163,8 +190,12 @@ export class HealthWatch implements Deadline, Lifecycle {
   /** If the entry is refused or lost, the next step finds the same differences. */
   #replicate(wanted: ReadonlyMap<string, TroubleRow>): void {
     const stored = this.#sources.context.state.troubles.rows;
-    const ended = [...stored].flatMap(([key, [topicId, group]]): TroubleRow[] => (wanted.has(key) ? [] : [[topicId, group, '', 0, 0]]));
-    const changed = [...wanted].flatMap(([key, row]) => (row.every((value, at) => value === stored.get(key)?.[at]) ? [] : [row]));
+    const ended = [...stored].flatMap(([key, [topicId, group]]): TroubleRow[] =>
+      wanted.has(key) ? [] : [[topicId, group, '', 0, 0]],
+    );
+    const changed = [...wanted].flatMap(([key, row]) =>
+      row.every((value, at) => value === stored.get(key)?.[at]) ? [] : [row],
+    );
     const rows = [...ended, ...changed].slice(0, ROWS_PER_ENTRY);
     if (rows.length > 0) this.#commands.propose({ type: 'troublesNote', rows }, () => undefined);
   }

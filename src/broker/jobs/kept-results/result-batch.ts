@@ -1,6 +1,7 @@
 /**
- * A kept result is a message. Its key names the job, but for the last digit of the id. The parts of a flow have consecutive ids, so one
- * search of the index serves 16 of them. The body has the position of the note, that digit, and the JSON.
+ * A kept result is a message. Its key names the job, but for the last digit of the id. The parts of a flow have
+ * consecutive ids, so one search of the index serves 16 of them. The body has the position of the note, that digit, and
+ * the JSON.
  */
 import { readU53, writeU53 } from '../../../base/bytes.ts';
 import { messagesWithKey } from '../../../protocol/batch-keys.ts';
@@ -27,7 +28,8 @@ export const sharedKeyOf = (key: string): string => key.slice(0, -1);
 const digitOf = (key: string): number => key.charCodeAt(key.length - 1);
 
 /** About what it adds to a batch. */
-export const sizeOf = ({ key, json }: KeptResult): number => INDEX_UNIT_BYTES + key.length + Body.json + Buffer.byteLength(json);
+export const sizeOf = ({ key, json }: KeptResult): number =>
+  INDEX_UNIT_BYTES + key.length + Body.json + Buffer.byteLength(json);
 
 /** @param results in the order of the log */
 export function* batchesOf(results: readonly KeptResult[], bornTimeMs: number): Generator<Uint8Array> {

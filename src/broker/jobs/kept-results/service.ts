@@ -35,15 +35,18 @@ interface Parts extends ReaderParts {
 /**
  * # Results that outlast the log
  *
- * A result is a note, and retention deletes it with its segment. But a job that waits for it may be delayed for weeks. So:
+ * A result is a note, and retention deletes it with its segment. But a job that waits for it may be delayed for weeks.
+ * So:
  *
  *  1. Apply counts the results of each segment, and lists their entries in the key index (`state.ts`).
- *  2. When the segment is closed, the leader *packs* them: it sends them to a hidden topic, and moves a cursor. A new leader goes on from
- *     the cursor, and may pack one round twice. Large results have their own topic, so that they cannot displace the others.
+ *  2. When the segment is closed, the leader *packs* them: it sends them to a hidden topic, and moves a cursor. A new
+ *     leader goes on from the cursor, and may pack one round twice. Large results have their own topic, so that they
+ *     cannot displace the others.
  *  3. An extended retention keeps these topics, within a quota. Apply counts the results that go before their time.
  *  4. Readers try the notes that are not packed, and then the topics (`kept-reader.ts`).
  *
- * Results yield to messages: packing stops before sends are refused, and only trims that can wait for the archive wait for it.
+ * Results yield to messages: packing stops before sends are refused, and only trims that can wait for the archive wait
+ * for it.
  */
 export class ResultPacker implements Deadline, Lifecycle {
   readonly #parts: Parts;
@@ -148,7 +151,8 @@ export class ResultPacker implements Deadline, Lifecycle {
     const isCurrent = Math.abs(state.retentions.defaultResultBytes - defaultBytes) <= QUOTA_TOLERANCE * defaultBytes;
 
     const find = (): TopicState | undefined => state.topics.hidden().find((topic) => topic.name === name);
-    if (find() === undefined || !isCurrent) await this.#parts.commands.commit({ type: 'resultsOpen', topic: name, defaultBytes });
+    if (find() === undefined || !isCurrent)
+      await this.#parts.commands.commit({ type: 'resultsOpen', topic: name, defaultBytes });
     return find() as TopicState;
   }
 
@@ -157,7 +161,8 @@ export class ResultPacker implements Deadline, Lifecycle {
     const { replica, state } = this.#context;
     for (const batch of batchesOf(results, state.logTimeMs)) {
       const index = replica.propose(EntryType.batch, id, 0, readU32(batch, 0), batch);
-      if (typeof index === 'string') throw new LedgerError(refusalCode(index), `a batch of results was not proposed: ${index}`);
+      if (typeof index === 'string')
+        throw new LedgerError(refusalCode(index), `a batch of results was not proposed: ${index}`);
     }
     await this.#parts.commands.commit({ type: 'resultsPacked', ...cursor });
   }
@@ -165,7 +170,8 @@ export class ResultPacker implements Deadline, Lifecycle {
   #failed(error: unknown, position: number, signal: AbortSignal): false {
     if (error instanceof AssertionError) throw error;
     if (signal.aborted || (error instanceof LedgerError && PASSING.has(error.code))) return false;
-    if (this.#failures++ % MAX_FAILURES === 0) this.#context.metrics.event('results not packed', { position, error: String(error) });
+    if (this.#failures++ % MAX_FAILURES === 0)
+      this.#context.metrics.event('results not packed', { position, error: String(error) });
     return false;
   }
 }

@@ -7,13 +7,20 @@ import type { ExtendedRetentions } from '../../retention/extended/state/retentio
 import type { Segments } from '../../retention/state/segments.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
 import type { CommandsIn } from '../../state/command.ts';
-import { type CommandHandler, type CommandResult, refused, resultOf, type StateTable } from '../../state/state-table.ts';
+import {
+  type CommandHandler,
+  type CommandResult,
+  refused,
+  resultOf,
+  type StateTable,
+} from '../../state/state-table.ts';
 import type { Topics } from '../../topics/state/topics.ts';
 import type { StoredNote } from '../notes/commands.ts';
 import type { KEPT_RESULT_COMMANDS } from './commands.ts';
 
 const MAX_SMALL_BYTES = 1024;
-export const topicFor = (json: string): ResultsTopic => (Buffer.byteLength(json) > MAX_SMALL_BYTES ? LARGE_RESULTS_TOPIC : RESULTS_TOPIC);
+export const topicFor = (json: string): ResultsTopic =>
+  Buffer.byteLength(json) > MAX_SMALL_BYTES ? LARGE_RESULTS_TOPIC : RESULTS_TOPIC;
 
 /** The key index lists the entries with results for each stretch of the log, so that packing reads no others. */
 export const STRETCH_BYTES: number = 1024 * 1024;
@@ -21,7 +28,8 @@ export const STRETCH_BYTES: number = 1024 * 1024;
 export const LISTS_TOPIC_ID = 0;
 /** The entries with results for a topic, or those of them in which apply has refused some. */
 export type EntryList = ResultsTopic | 'refused';
-export const listHash = (list: EntryList, position: number): number => keyHash(`${list} ${Math.floor(position / STRETCH_BYTES)}`);
+export const listHash = (list: EntryList, position: number): number =>
+  keyHash(`${list} ${Math.floor(position / STRETCH_BYTES)}`);
 
 /** The results of one segment that their topic does not have yet. Their entries begin within [from, to). */
 export interface Unpacked {
@@ -45,10 +53,15 @@ type Packed = readonly [
   defaultBytes: number,
   skippedTo: number,
   unpacked: readonly (readonly [topic: ResultsTopic, sinceMs: number, from: number, to: number, count: number])[],
-  lost: readonly [total: number, logTimeMs: number, cause: LostResults['cause'], retentionMs: number, maxBytes: number] | null,
+  lost:
+    | readonly [total: number, logTimeMs: number, cause: LostResults['cause'], retentionMs: number, maxBytes: number]
+    | null,
 ];
 
-/** Which results still have to be packed, and how many have gone early. The packed ones are messages, which retention accounts for. */
+/**
+ * Which results still have to be packed, and how many have gone early. The packed ones are messages, which retention
+ * accounts for.
+ */
 export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_RESULT_COMMANDS> {
   readonly name = 'keptResults';
   readonly level = LevelOf.keptResults;
@@ -82,13 +95,19 @@ export class KeptResultTable implements StateTable, CommandHandler<typeof KEPT_R
     return this.#unpacked[0]?.sinceMs ?? Number.MAX_SAFE_INTEGER;
   }
 
-  /** An operator turns packing off with a quota of one byte. Hours cannot tell: the log may be trimmed long before its own. */
+  /**
+   * An operator turns packing off with a quota of one byte. Hours cannot tell: the log may be trimmed long before its
+   * own.
+   */
   get #isOn(): boolean {
     const { retentions } = this.#tables;
     return !retentions.has(RESULTS_TOPIC) || retentions.ofResults.maxBytes > 1;
   }
 
-  /** Called when an entry with results is applied. @param hasRefused it has further results, which must never be packed */
+  /**
+   * Called when an entry with results is applied.
+   * @param hasRefused it has further results, which must never be packed
+   */
   add(accepted: readonly StoredNote[], hasRefused: boolean, { position, logTimeMs }: AppliedEntry): void {
     if (this.#tables.featureLevel < LevelOf.keptResults || accepted.length === 0) return;
     if (!this.#isOn) {

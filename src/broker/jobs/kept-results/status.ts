@@ -12,7 +12,8 @@ export function resultsStatus({ keptResults, retentions, topics }: BrokerStateMa
   const { retentionMs, maxBytes } = retentions.ofResults;
   const { lost, unpacked } = keptResults;
   const queues = topics.hidden().flatMap((topic) => topic.queues);
-  const isNews = lost !== null && lost.logTimeMs >= sinceMs && maxBytes <= lost.maxBytes && retentionMs >= lost.retentionMs;
+  const isNews =
+    lost !== null && lost.logTimeMs >= sinceMs && maxBytes <= lost.maxBytes && retentionMs >= lost.retentionMs;
   return {
     retentionMs,
     maxBytes,
@@ -24,11 +25,14 @@ export function resultsStatus({ keptResults, retentions, topics }: BrokerStateMa
 }
 
 /** The used part of the quota. */
-export const keptResultBytes = (topics: Topics): number => sum(topics.hidden().map(({ queues }) => queues[0]?.retained?.bytes ?? 0));
+export const keptResultBytes = (topics: Topics): number =>
+  sum(topics.hidden().map(({ queues }) => queues[0]?.retained?.bytes ?? 0));
 
 const sum = (values: readonly number[]): number => values.reduce((a, b) => a + b, 0);
 
-/** Why a job may have no result although it has finished; undefined if no result is missing that should still be there. */
+/**
+ * Why a job may have no result although it has finished; undefined if no result is missing that should still be there.
+ */
 export function earlyLossReason({ replica, state }: BrokerContext): string | undefined {
   const { lost } = state.keptResults;
   if (lost === null || lost.logTimeMs + lost.retentionMs < replica.logTimeMs()) return undefined;

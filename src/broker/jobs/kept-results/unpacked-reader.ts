@@ -60,7 +60,9 @@ export class UnpackedReader {
       const withRefused = new Set(positions.length === 0 ? [] : await this.#listed('refused', begin, end));
 
       while (positions.length > 0) {
-        const reads = positions.splice(0, PARALLEL_READS).map(async (position) => ({ position, entry: await entries.at(position) }));
+        const reads = positions
+          .splice(0, PARALLEL_READS)
+          .map(async (position) => ({ position, entry: await entries.at(position) }));
         for (const { position, entry } of await Promise.all(reads)) {
           if (context.scheduler.shouldYield()) await context.scheduler.pause('background');
           const found = await this.#resultsIn(entry, position, topic, withRefused.has(position));
@@ -79,8 +81,16 @@ export class UnpackedReader {
     return positions.filter((position) => position >= from).reverse();
   }
 
-  /** @returns null if another key has the hash of the list, or if the entry is trimmed. Apply then refuses to move the cursor */
-  async #resultsIn(entry: Uint8Array | null, position: number, topic: ResultsTopic, hasRefused: boolean): Promise<ResultsOfEntry | null> {
+  /**
+   * @returns null if another key has the hash of the list, or if the entry is trimmed. Apply then refuses to move the
+   * cursor
+   */
+  async #resultsIn(
+    entry: Uint8Array | null,
+    position: number,
+    topic: ResultsTopic,
+    hasRefused: boolean,
+  ): Promise<ResultsOfEntry | null> {
     const command = notesIn(entry);
     if (command?.kind !== 'result') return null;
 
@@ -89,7 +99,11 @@ export class UnpackedReader {
     for (const [, , , id, json] of command.notes) {
       if (topicFor(json) !== topic) continue;
       // Apply has indexed only the notes that it accepted.
-      if (hasRefused && !(await positionsWithKey(this.#parts.ids, topicId, noteHash('result', group, id))).includes(position)) continue;
+      if (
+        hasRefused &&
+        !(await positionsWithKey(this.#parts.ids, topicId, noteHash('result', group, id))).includes(position)
+      )
+        continue;
       results.push({ key: resultKey(topicId, group, id), position, json });
     }
     return { position, topicId, results };

@@ -35,7 +35,10 @@ export interface Candidate {
   readonly sinceMs?: number;
 }
 
-/** The candidates of a list after a place, in order. A bare place says that there are no more up to there, so a page can end at it. */
+/**
+ * The candidates of a list after a place, in order. A bare place says that there are no more up to there, so a page can
+ * end at it.
+ */
 export type Candidates = (scope: Scope, after: ListPlace) => AsyncGenerator<Candidate | Pick<Candidate, 'place'>>;
 
 /** Finds messages by their offsets. Use one object for one request: it keeps the last index units of each queue. */

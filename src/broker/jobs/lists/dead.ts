@@ -11,7 +11,8 @@ export async function* deadJobs(scope: Scope, after: ListPlace): AsyncGenerator<
   const queue = context.state.topics.named(dlqTopicOf(group))?.queues[0];
   if (queue === undefined) return;
 
-  // Letters that were retried or removed stay in the queue. They are not read, and the pass ends with the last dead one.
+  // Letters that were retried or removed stay in the queue. They are not read, and the pass ends with the last dead
+  // one.
   const { retries } = context.state;
   let unseen = retries.countDead(group) ?? 0;
   let end = Math.min(queue.nextOffset, -(after[1] ?? Number.NEGATIVE_INFINITY));

@@ -1,12 +1,13 @@
 /**
  * # The list of delayed jobs
  *
- * Timers are indexed by time only, and a bucket of the wheel is not sorted. So each pass reads the levels and the next buckets, keeps the
- * earliest timers after the cursor, and then reads their topics from the log.
+ * Timers are indexed by time only, and a bucket of the wheel is not sorted. So each pass reads the levels and the next
+ * buckets, keeps the earliest timers after the cursor, and then reads their topics from the log.
  *
- * A place is [due time, kind of order, …]. Timers with the same due time are ordered by their message ids, because retention moves
- * timers within the log, and a cursor must survive that. If there are too many of them to read all ids for each page, they are ordered
- * by position. A move only raises positions, so it can repeat such jobs, but never hide one.
+ * A place is [due time, kind of order, …]. Timers with the same due time are ordered by their message ids, because
+ * retention moves timers within the log, and a cursor must survive that. If there are too many of them to read all ids
+ * for each page, they are ordered by position. A move only raises positions, so it can repeat such jobs, but never hide
+ * one.
  */
 import { comparePlaces, type ListPlace } from '../../../protocol/operations/job-lists.ts';
 import { BUCKET_MS, bucketOf } from '../../delay/state/timer-wheel.ts';
@@ -37,7 +38,10 @@ interface Part {
   end: ListPlace;
 }
 
-export async function* delayedJobs(scope: Scope, after: ListPlace): AsyncGenerator<Candidate | Pick<Candidate, 'place'>> {
+export async function* delayedJobs(
+  scope: Scope,
+  after: ListPlace,
+): AsyncGenerator<Candidate | Pick<Candidate, 'place'>> {
   for (let from = after; ; ) {
     const { items, hasMore } = (await earliestTimers(scope, from)).take();
     for (const part of partsOf(items, hasMore, from)) {
@@ -50,12 +54,16 @@ export async function* delayedJobs(scope: Scope, after: ListPlace): AsyncGenerat
 }
 
 /** Reads the levels first: a timer that is moved meanwhile goes to the end of a bucket. */
-async function earliestTimers({ context }: Scope, [fromMs = 0, order = Order.byId, ...rest]: ListPlace): Promise<Earliest<Timer>> {
+async function earliestTimers(
+  { context }: Scope,
+  [fromMs = 0, order = Order.byId, ...rest]: ListPlace,
+): Promise<Earliest<Timer>> {
   const { scheduler, state } = context;
   const { levels, wheel } = state.timers;
   const walk = { scheduler, unitsPerRead: PER_PASS };
   const earliest = new Earliest<Timer>(PER_PASS);
-  const fromPosition = order === Order.byId ? 0 : order === Order.byPosition ? (rest[0] ?? 0) : Number.POSITIVE_INFINITY;
+  const fromPosition =
+    order === Order.byId ? 0 : order === Order.byPosition ? (rest[0] ?? 0) : Number.POSITIVE_INFINITY;
   const isWanted = (dueMs: number, position: number): boolean =>
     (dueMs > fromMs || (dueMs === fromMs && position >= fromPosition)) && earliest.mayKeep(dueMs);
   for (let level = 1; level <= levels.count; level++) {
@@ -74,7 +82,8 @@ async function earliestTimers({ context }: Scope, [fromMs = 0, order = Order.byI
   for (const bucket of wheel.buckets(bucketOf(fromMs))) {
     if (!earliest.mayKeep(bucket * BUCKET_MS)) break;
     if (wheel.pendingIn(bucket) === 0) continue;
-    const waits = (dueMs: number, position: number): boolean => isWanted(dueMs, position) && state.timers.isWaiting(dueMs, position);
+    const waits = (dueMs: number, position: number): boolean =>
+      isWanted(dueMs, position) && state.timers.isWaiting(dueMs, position);
     for await (const units of timersIn(walk, wheel.known(bucket), 0, waits))
       for (const unit of units) earliest.add({ place: [unit.timeMs, unit.position], unit, level: 0 });
   }
@@ -108,12 +117,23 @@ async function* jobsOf({ context, reader, topic }: Scope, { timers }: Part): Asy
   const ids = await waiting.firstIdsOf(own.map(({ reference }) => reference));
   const batches = own.map(({ place: [dueMs, position], order, level, reference }, i) => {
     const timer = { level, position, messages: reference.count };
-    return { place: [dueMs, order, ...(order === Order.byId ? (ids[i] as number[]) : [position])], timeMs: dueMs, timer, reference };
+    return {
+      place: [dueMs, order, ...(order === Order.byId ? (ids[i] as number[]) : [position])],
+      timeMs: dueMs,
+      timer,
+      reference,
+    };
   });
   for (const { place, timeMs, timer, reference } of batches.sort((a, b) => comparePlaces(a.place, b.place))) {
     const queue = topic.queues[reference.queueId];
     const first = reference.messageIndex === WHOLE_BATCH ? 0 : reference.messageIndex;
     for (let messageIndex = first; queue !== undefined && messageIndex < first + reference.count; messageIndex++)
-      yield { place: [...place, messageIndex], queue, offset: null, timer, located: { reference: { ...reference, messageIndex }, timeMs } };
+      yield {
+        place: [...place, messageIndex],
+        queue,
+        offset: null,
+        timer,
+        located: { reference: { ...reference, messageIndex }, timeMs },
+      };
   }
 }

@@ -17,7 +17,9 @@ import { type Failure, failureAt, LetterFailures } from '../failures.ts';
 import type { JobStates, State } from '../job-state.ts';
 import type { Candidate, Located, Scope } from './candidates.ts';
 
-/** Batches that one request keeps. Retries are not in the order of the log, so their list returns to a batch many times. */
+/**
+ * Batches that one request keeps. Retries are not in the order of the log, so their list returns to a batch many times.
+ */
 const MAX_KEPT_BYTES = 4 * 1024 * 1024;
 const LETTERS_PER_READ = 64;
 /** They bound the size of a row, whatever a client has stored. */
@@ -29,7 +31,8 @@ export interface Row {
 }
 
 /** Which jobs of a group and topic are asked for. */
-export type Wanted = Omit<RequestBody<'jobList'>, 'limit' | 'after'> & Pick<RequestBody<'jobRemoveAll'>, 'errorParts' | 'worker'>;
+export type Wanted = Omit<RequestBody<'jobList'>, 'limit' | 'after'> &
+  Pick<RequestBody<'jobRemoveAll'>, 'errorParts' | 'worker'>;
 
 /** A candidate that is asked for. */
 interface Match {
@@ -45,7 +48,10 @@ interface Batch {
   messages: BatchReader;
 }
 
-/** Makes the rows of one request. It leaves out the candidates that are in another state, or that the request does not ask for. */
+/**
+ * Makes the rows of one request. It leaves out the candidates that are in another state, or that the request does not
+ * ask for.
+ */
 export class Rows {
   readonly #scope: Scope;
   readonly #states: JobStates;
@@ -61,7 +67,8 @@ export class Rows {
     this.#states = states;
     this.#request = request;
     this.#letters = new LetterFailures(scope, scope.group, LETTERS_PER_READ);
-    const used = request.state === 'deadLetter' ? undefined : scope.context.observations.filters.of(request.group, request.topic);
+    const used =
+      request.state === 'deadLetter' ? undefined : scope.context.observations.filters.of(request.group, request.topic);
     this.#filter = { tagHashes: used?.tagHashes ?? [], sql: used?.sql === undefined ? null : new SqlFilter(used.sql) };
   }
 
@@ -81,7 +88,10 @@ export class Rows {
     return (await this.#match(candidate)) !== null;
   }
 
-  /** Whether it is in the state, as counts see it: even if it has expired, or the group's filter rejects it. It reads no message. */
+  /**
+   * Whether it is in the state, as counts see it: even if it has expired, or the group's filter rejects it. It reads no
+   * message.
+   */
   counts(candidate: Candidate): boolean {
     return this.#stateOf(candidate, Number.POSITIVE_INFINITY) !== null;
   }
@@ -90,11 +100,15 @@ export class Rows {
     const before = this.#stateOf(candidate, Number.POSITIVE_INFINITY);
     const hasFailure = before !== null && (await this.#hasFailure(before));
     if (hasFailure === false) return null;
-    const located = candidate.located ?? (await this.#scope.locator.locate(candidate.queue, candidate.offset as number));
+    const located =
+      candidate.located ?? (await this.#scope.locator.locate(candidate.queue, candidate.offset as number));
     if (located === null) return null;
     const batch = await this.#batchOf(located.reference);
     const index = located.reference.messageIndex;
-    const state = this.#stateOf(candidate, batch.messages.wholeProperty(index, Property.expiresAtMs) ?? Number.POSITIVE_INFINITY);
+    const state = this.#stateOf(
+      candidate,
+      batch.messages.wholeProperty(index, Property.expiresAtMs) ?? Number.POSITIVE_INFINITY,
+    );
     if (state === null || !this.#isWanted(batch, index)) return null;
     if (hasFailure === true) return { state, located, batch };
     this.#lostErrors++;
@@ -136,7 +150,14 @@ export class Rows {
     }
     const timer = offset === null ? located?.reference : undefined;
     const isCancelled = timer !== undefined && context.state.timers.cancelled.has(timer.position, timer.messageIndex);
-    const state = this.#states.at(group, { queue, offset, timeMs: located?.timeMs ?? 0, attempts: 0, isCancelled, expiresAtMs });
+    const state = this.#states.at(group, {
+      queue,
+      offset,
+      timeMs: located?.timeMs ?? 0,
+      attempts: 0,
+      isCancelled,
+      expiresAtMs,
+    });
     return state.state === this.#request.state ? state : null;
   }
 
@@ -159,7 +180,8 @@ export class Rows {
     const { group, tag, key, orderingKey } = this.#request;
     if (firstWanted(bytes, 0, this.#filter, index, index + 1) < 0) return false;
     if (!messages.hasValidProperties(index)) return (tag ?? key ?? orderingKey) === undefined;
-    const has = (name: string, wanted: string | undefined): boolean => wanted === undefined || messages.property(index, name) === wanted;
+    const has = (name: string, wanted: string | undefined): boolean =>
+      wanted === undefined || messages.property(index, name) === wanted;
     const isForGroup = group === '' || (messages.property(index, Property.onlyGroup) ?? group) === group;
     const hasKey = has(Property.dedupKey, key) || messages.keys(index).includes(key as string);
     return isForGroup && hasKey && has(Property.tags, tag) && has(Property.shardingKey, orderingKey);

@@ -1,10 +1,12 @@
 /**
  * # Lists of jobs
  *
- * Nothing is stored for a list. For each state, one function finds candidates in the order of the list, and gives each a place
- * (`candidates.ts`). Then `job-state.ts` decides the state of each, so a list always agrees with jobState(). The cursor is a place.
+ * Nothing is stored for a list. For each state, one function finds candidates in the order of the list, and gives each
+ * a place (`candidates.ts`). Then `job-state.ts` decides the state of each, so a list always agrees with jobState().
+ * The cursor is a place.
  *
- * A page is no snapshot: it pauses, and reads the files. It ends at its limit of rows or of time, and says how far it has come.
+ * A page is no snapshot: it pauses, and reads the files. It ends at its limit of rows or of time, and says how far it
+ * has come.
  */
 
 import { LedgerError } from '../../../protocol/errors.ts';
@@ -68,7 +70,9 @@ export class JobListService {
   }
 
   /** @throws LedgerError TOPIC_NOT_FOUND, GROUP_NOT_FOUND, GROUP_MODE_CONFLICT, BAD_NAME, BUSY, REPAIRING, NOT_READY */
-  list(request: RequestBody<'jobList'>): Promise<{ readonly response: ResponseBody<'jobList'>; readonly bodies: Uint8Array }> {
+  list(
+    request: RequestBody<'jobList'>,
+  ): Promise<{ readonly response: ResponseBody<'jobList'>; readonly bodies: Uint8Array }> {
     return this.#serve(request, async (scope, endMs) => {
       const { group, state } = request;
       if (state === 'inProgress' || state === 'retrying') this.#readership.checkWorkers(group, scope.topic);
@@ -77,7 +81,10 @@ export class JobListService {
         () => this.#page(scope, request, endMs),
         () => false,
       );
-      return { response: { jobs: rows.map(({ job }) => job), ...cursor }, bodies: Buffer.concat(rows.map(({ bodyStart }) => bodyStart)) };
+      return {
+        response: { jobs: rows.map(({ job }) => job), ...cursor },
+        bodies: Buffer.concat(rows.map(({ bodyStart }) => bodyStart)),
+      };
     });
   }
 
@@ -117,15 +124,22 @@ export class JobListService {
     else this.#readership.checkReads(group, topic);
   }
 
-  async #serve<T>({ topic: name, group }: RequestBody<'jobCount'>, work: (scope: Scope, endMs: number) => Promise<T>): Promise<T> {
+  async #serve<T>(
+    { topic: name, group }: RequestBody<'jobCount'>,
+    work: (scope: Scope, endMs: number) => Promise<T>,
+  ): Promise<T> {
     const { context, reader } = this.#parts;
     const { clock, leadership, limits, state } = context;
     const topic = state.topics.named(name);
     if (topic === undefined) throw topicNotFound(name);
-    if (this.#running >= limits.maxQueries) throw new LedgerError('BUSY', `${this.#running} lists are being read, the maximum; try again`);
+    if (this.#running >= limits.maxQueries)
+      throw new LedgerError('BUSY', `${this.#running} lists are being read, the maximum; try again`);
     this.#running++;
     try {
-      const result = await work({ context, reader, locator: new Locator(reader), group, topic }, clock.monotonicMs() + MAX_READ_MS);
+      const result = await work(
+        { context, reader, locator: new Locator(reader), group, topic },
+        clock.monotonicMs() + MAX_READ_MS,
+      );
       // A replica that has ceased to lead may have replaced its indexes, and half a list would pass for a whole.
       const refusal = leadership.refusal();
       if (refusal !== null) throw refusalError(context, refusal, { topic: name, group });
@@ -144,11 +158,17 @@ export class JobListService {
     const { queueId, offset = -1 } = job;
     const queue = context.state.pop.queue(group, topic.id, queueId);
     const checkpoint = queue?.checkpointWith(offset);
-    if (state !== 'inProgress' && (state !== 'waiting' || (job.dueAtMs === undefined && checkpoint?.isSleeping !== true))) return row;
+    if (
+      state !== 'inProgress' &&
+      (state !== 'waiting' || (job.dueAtMs === undefined && checkpoint?.isSleeping !== true))
+    )
+      return row;
 
     // A job that its handler has postponed waits for no others, whatever the note of an earlier look says.
-    const isDependent = checkpoint !== undefined && (checkpoint.isSleeping || context.observations.attempts.dependent.has(checkpoint));
-    const wait = isDependent || context.state.featureLevel < LevelOf.sleepingJobs ? queue && sleepers.noteOf(queue, offset) : '';
+    const isDependent =
+      checkpoint !== undefined && (checkpoint.isSleeping || context.observations.attempts.dependent.has(checkpoint));
+    const wait =
+      isDependent || context.state.featureLevel < LevelOf.sleepingJobs ? queue && sleepers.noteOf(queue, offset) : '';
     return { ...row, job: { ...job, ...(await notes.of(topic, job.msgId, { group, state }, wait)) } };
   }
 

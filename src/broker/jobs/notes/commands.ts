@@ -7,8 +7,9 @@ export type StoredNote = readonly [queueId: number, checkpoint: number, offset: 
 
 export const NOTE_COMMANDS = {
   /**
-   * Indexes the notes whose receipts are valid; a result also acknowledges its job. The results of the command are the positions of the
-   * other notes. It never shares its entry, and its notes have different hashes. So the index cannot lead to a note that was refused.
+   * Indexes the notes whose receipts are valid; a result also acknowledges its job. The results of the command are the
+   * positions of the other notes. It never shares its entry, and its notes have different hashes. So the index cannot
+   * lead to a note that was refused.
    */
   popNotes: command(
     250,

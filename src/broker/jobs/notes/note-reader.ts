@@ -15,7 +15,10 @@ interface NotesOfEntry extends Pick<CommandOf<'popNotes'>, 'topicId' | 'group' |
   readonly jsonById: ReadonlyMap<string, string>;
 }
 
-/** Finds notes by the key index. It has only hashes, so each hit is compared with the entry. Results outlast their entries. */
+/**
+ * Finds notes by the key index. It has only hashes, so each hit is compared with the entry. Results outlast their
+ * entries.
+ */
 export class NoteReader {
   readonly #parts: ReaderParts;
   readonly #kept: KeptReader;
@@ -27,7 +30,11 @@ export class NoteReader {
     this.#kept = new KeptReader(parts);
   }
 
-  /** @param id in upper case @returns the JSON; undefined if there is no such note @throws LedgerError REPAIRING, INTERNAL */
+  /**
+   * @param id in upper case
+   * @returns the JSON; undefined if there is no such note
+   * @throws LedgerError REPAIRING, INTERNAL
+   */
   async newest(topic: TopicState, group: string, id: string, kind: NoteKind): Promise<string | undefined> {
     if (kind !== 'result') return this.#inLog(topic, group, id, kind, 0);
 
@@ -38,7 +45,13 @@ export class NoteReader {
     return json ?? (sinceMs === 0 ? undefined : this.#inLog(topic, group, id, kind, 0));
   }
 
-  async #inLog(topic: TopicState, group: string, id: string, kind: NoteKind, fromTimeMs: number): Promise<string | undefined> {
+  async #inLog(
+    topic: TopicState,
+    group: string,
+    id: string,
+    kind: NoteKind,
+    fromTimeMs: number,
+  ): Promise<string | undefined> {
     const { context, ids } = this.#parts;
     const hash = noteHash(kind, group, id);
     for (let beforePosition: number | null = Number.MAX_SAFE_INTEGER; beforePosition !== null; ) {

@@ -39,8 +39,9 @@ interface Parts {
 /**
  * # Notes: results, progress, and the place in a list of `after`
  *
- * A worker writes a note to the log under the id of its job. Apply checks the receipt, and puts the entry into the key index (`state.ts`).
- * No job changes and nothing is counted, so a note costs no state. It stays for as long as its segment. Results are then in `kept-results/`.
+ * A worker writes a note to the log under the id of its job. Apply checks the receipt, and puts the entry into the key
+ * index (`state.ts`). No job changes and nothing is counted, so a note costs no state. It stays for as long as its
+ * segment. Results are then in `kept-results/`.
  */
 export class NoteService {
   readonly #parts: Parts;
@@ -60,7 +61,9 @@ export class NoteService {
       session.refuse(requestId, 'BAD_REQUEST', fault);
       return;
     }
-    const notes = request.notes.map(({ queueId, checkpoint, offset, id, json }): StoredNote => [queueId, checkpoint, offset, id, json]);
+    const notes = request.notes.map(
+      ({ queueId, checkpoint, offset, id, json }): StoredNote => [queueId, checkpoint, offset, id, json],
+    );
     const command = (topicId: number): PlainCommand => ({ type: 'popNotes', group, topicId, kind, notes });
     const respond = (expired: readonly number[], isRepeated: boolean): void => {
       if (!isRepeated) this.#written(request, expired);
@@ -68,11 +71,21 @@ export class NoteService {
     };
     if (kind === 'result') {
       const ranges = notes.map(([queueId, checkpoint, offset]): PopRange => [queueId, checkpoint, offset, 1]);
-      this.#parts.pops.acks.acknowledge(session, requestId, key, { group, topic, ranges, mayWait: false, isAlone: true, command, respond });
+      this.#parts.pops.acks.acknowledge(session, requestId, key, {
+        group,
+        topic,
+        ranges,
+        mayWait: false,
+        isAlone: true,
+        command,
+        respond,
+      });
       return;
     }
     const done: CommandDone = (error, expired, _index, before) =>
-      error === null ? respond(expired, before !== null) : refuse(this.#context, session, requestId, error, { group, topic });
+      error === null
+        ? respond(expired, before !== null)
+        : refuse(this.#context, session, requestId, error, { group, topic });
     if (this.#parts.commands.repeated(key, done)) return;
     const topicId = this.#context.state.topics.named(topic)?.id;
     const refusal = popRefusal(this.#context, group) ?? (this.#parts.refusesSends() ? 'DISK_FULL' : null);
@@ -98,7 +111,11 @@ export class NoteService {
     return json === undefined ? {} : { json };
   }
 
-  /** The notes that belong to a state. @param wait replaces the stored note of that kind @throws LedgerError REPAIRING */
+  /**
+   * The notes that belong to a state.
+   * @param wait replaces the stored note of that kind
+   * @throws LedgerError REPAIRING
+   */
   async of(topic: TopicState, id: string, job: JobState, wait?: string): Promise<Pick<NotedState, 'notes'>> {
     const { featureLevel } = this.#context.state;
     if (featureLevel < LevelOf.jobNotes) return {};
@@ -107,13 +124,19 @@ export class NoteService {
     if (job.state === 'waiting') kinds.push('wait');
     const notes: { [Kind in NoteKind]?: string } = {};
     for (const kind of kinds) {
-      const json = kind === 'wait' && wait !== undefined ? wait : await this.#notes.newest(topic, job.group, id.toUpperCase(), kind);
+      const json =
+        kind === 'wait' && wait !== undefined
+          ? wait
+          : await this.#notes.newest(topic, job.group, id.toUpperCase(), kind);
       if (json !== undefined && json !== '') notes[kind] = json;
     }
     return Object.keys(notes).length === 0 ? {} : { notes };
   }
 
-  /** @throws LedgerError TOPIC_NOT_FOUND, BAD_NAME, FEATURE_LEVEL, GROUP_MODE_CONFLICT, TOO_MANY, and any error of a command */
+  /**
+   * @throws LedgerError TOPIC_NOT_FOUND, BAD_NAME, FEATURE_LEVEL, GROUP_MODE_CONFLICT, TOO_MANY, and any error of a
+   * command
+   */
   async mark(session: Session, { topic: name, group }: RequestBody<'jobQueueMark'>): Promise<void> {
     checkUserGroupName(group);
     const { id: topicId } = this.#topicNamed(name);
@@ -133,7 +156,9 @@ export class NoteService {
     const [older] = workers;
     if (older === undefined || workers.some(({ levelForNotes }) => state.featureLevel >= levelForNotes)) return;
 
-    const worker = access.mayInspectGroup(session, group) ? `its worker ${older.name} at ${older.address}` : 'one of its workers';
+    const worker = access.mayInspectGroup(session, group)
+      ? `its worker ${older.name} at ${older.address}`
+      : 'one of its workers';
     const cause = `job queue ${topic} cannot have results or jobs with after, because ${worker} does not know them`;
     throw new LedgerError('GROUP_MODE_CONFLICT', `${cause}: ${remedyForNotes(older.session === null)}`);
   }
@@ -157,7 +182,8 @@ function faultOf({ group, kind, notes }: NotesRequest): string | null {
     if (bytes > MAX_NOTE_BYTES[kind]) return `a ${kind} can have ${MAX_NOTE_BYTES[kind]} bytes at most, not ${bytes}`;
     totalBytes += bytes;
   }
-  if (totalBytes > MAX_NOTES.bytes) return `the notes of a request can have ${MAX_NOTES.bytes} bytes at most, not ${totalBytes}`;
+  if (totalBytes > MAX_NOTES.bytes)
+    return `the notes of a request can have ${MAX_NOTES.bytes} bytes at most, not ${totalBytes}`;
   const hashes = new Set(notes.map(({ id }) => noteHash(kind, group, id)));
   return hashes.size === notes.length ? null : 'two notes have the same hash: send them in separate requests';
 }

@@ -7,7 +7,13 @@ import type { MessageIdIndex } from '../../ports.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
 import type { CommandsIn } from '../../state/command.ts';
 import type { CommandOf } from '../../state/commands.ts';
-import { type CommandHandler, type CommandResult, type PlacedReferences, resultOf, type StateTable } from '../../state/state-table.ts';
+import {
+  type CommandHandler,
+  type CommandResult,
+  type PlacedReferences,
+  resultOf,
+  type StateTable,
+} from '../../state/state-table.ts';
 import type { TopicState, Topics } from '../../topics/state/topics.ts';
 import type { KeptResultTable } from '../kept-results/state.ts';
 import type { NOTE_COMMANDS } from './commands.ts';
@@ -22,8 +28,9 @@ interface Tables {
 type PackedRow = readonly [topicId: number, groups: readonly string[]];
 
 /**
- * The marked job queues: those that may have jobs with `keepResult` or `after`. A worker that does not know notes would finish such a job
- * without its result, or start it early. A mark ends with its topic or its group. The notes themselves are only in the log.
+ * The marked job queues: those that may have jobs with `keepResult` or `after`. A worker that does not know notes would
+ * finish such a job without its result, or start it early. A mark ends with its topic or its group. The notes
+ * themselves are only in the log.
  */
 export class NoteTable implements StateTable, CommandHandler<typeof NOTE_COMMANDS> {
   readonly name = 'markedQueues';
@@ -54,7 +61,11 @@ export class NoteTable implements StateTable, CommandHandler<typeof NOTE_COMMAND
     return resultOf(null);
   }
 
-  #index({ group, topicId, kind, notes }: CommandOf<'popNotes'>, entry: AppliedEntry, placed: PlacedReferences): CommandResult {
+  #index(
+    { group, topicId, kind, notes }: CommandOf<'popNotes'>,
+    entry: AppliedEntry,
+    placed: PlacedReferences,
+  ): CommandResult {
     const ranges = notes.map(([queueId, checkpoint, offset]): PopRange => [queueId, checkpoint, offset, 1]);
     const expired =
       kind === 'result'

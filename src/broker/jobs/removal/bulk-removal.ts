@@ -1,14 +1,15 @@
 /**
  * # Removal of many jobs
  *
- * A removal walks the lists of its states, one after the other (`../lists`). Each request finds the next jobs that match, proposes their
- * removal (`removals.ts`), and says where to go on. The leader remembers nothing, so a new one continues, and a repeated request only
- * finds fewer jobs. Apply checks each job again: one that a worker has taken meanwhile stays.
+ * A removal walks the lists of its states, one after the other (`../lists`). Each request finds the next jobs that
+ * match, proposes their removal (`removals.ts`), and says where to go on. The leader remembers nothing, so a new one
+ * continues, and a repeated request only finds fewer jobs. Apply checks each job again: one that a worker has taken
+ * meanwhile stays.
  *
  * A place is [number of the state, log time at which its walk began, place in its list…].
  *
- * If the queue has moved away, a further step follows the last state. It waits until no delayed job is under way, and names the groups
- * in which the client must look once more.
+ * If the queue has moved away, a further step follows the last state. It waits until no delayed job is under way, and
+ * names the groups in which the client must look once more.
  */
 import { LedgerError } from '../../../protocol/errors.ts';
 import type { ListedState, ListPlace } from '../../../protocol/operations/job-lists.ts';
@@ -79,7 +80,10 @@ export class BulkRemoval {
     const { context, group, topic } = scope;
     if (context.state.featureLevel < LevelOf.bulkRemoval) throw refusalError(context, 'FEATURE_LEVEL', request);
     if (isNarrowed(request) && !context.access.mayRead(session, topic.name))
-      throw new LedgerError('NO_PERMISSION', `a filter reads the jobs, so it needs the permission Sub on topic ${topic.name}`);
+      throw new LedgerError(
+        'NO_PERMISSION',
+        `a filter reads the jobs, so it needs the permission Sub on topic ${topic.name}`,
+      );
     const states = statesOf(request);
     const [number = 0, beganMs = Math.ceil(context.replica.logTimeMs()), ...after] = request.after;
     const state = states[number];
@@ -87,7 +91,8 @@ export class BulkRemoval {
       checkNoParcel(context.state, topic);
       return { removed: 0, running: 0, movedTo: laterHomes(context.state, topic) };
     }
-    if (state === undefined) throw new LedgerError('BAD_REQUEST', 'after is not valid: pass `next` of the previous answer unchanged');
+    if (state === undefined)
+      throw new LedgerError('BAD_REQUEST', 'after is not valid: pass `next` of the previous answer unchanged');
     const walk = { wanted: { ...request, state }, after, beganMs, endMs };
     const { jobs, next, ...passedOver } = await entries.steadily(
       () => this.#find(scope, walk),
@@ -95,7 +100,8 @@ export class BulkRemoval {
     );
     const place = next === null ? [number + 1] : [number, beganMs, ...next];
     const mayHaveLeft = !request.isTrial && states.includes('delayed') && laterHomes(context.state, topic).length > 0;
-    const rest = next !== null || number + 1 < states.length || mayHaveLeft ? { next: place, ...passedOver } : passedOver;
+    const rest =
+      next !== null || number + 1 < states.length || mayHaveLeft ? { next: place, ...passedOver } : passedOver;
     if (state === 'inProgress') return { removed: 0, running: jobs.length, ...rest };
     if (request.isTrial) return { removed: jobs.length, running: 0, ...rest };
     const { removed, mayHaveMissed } = await new Removals(scope, commands)
@@ -120,7 +126,8 @@ export class BulkRemoval {
         if (isLater && scope.topic.priorities === 0) break;
         if (!isLater && (readsJobs ? await rows.has(candidate) : rows.counts(candidate))) jobs.push(candidate);
       }
-      if (jobs.length === MAX_FOUND || clock.monotonicMs() >= untilMs) return { jobs, next: candidate.place, ...rows.passedOver };
+      if (jobs.length === MAX_FOUND || clock.monotonicMs() >= untilMs)
+        return { jobs, next: candidate.place, ...rows.passedOver };
       if (scheduler.shouldYield()) await scheduler.pause('request');
     }
     return { jobs, next: null, ...rows.passedOver };

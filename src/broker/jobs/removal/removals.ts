@@ -35,13 +35,20 @@ export class Removals {
     this.#commands = commands;
   }
 
-  /** Call it in the turn in which the search has ended. @throws LedgerError TOO_MANY, BAD_REQUEST, and any error of a command */
+  /**
+   * Call it in the turn in which the search has ended.
+   * @throws LedgerError TOO_MANY, BAD_REQUEST, and any error of a command
+   */
   async of(state: RemovableState, jobs: readonly Candidate[]): Promise<Removed> {
     const { relocated } = this.#scope.context.state;
     const { changes } = relocated;
     for (let at = 0; at < jobs.length; at += PER_ENTRY) {
       const piece = jobs.slice(at, at + PER_ENTRY);
-      await (state === 'delayed' ? this.#cancel(piece) : state === 'deadLetter' ? this.#delete(piece) : this.#skip(piece));
+      await (state === 'delayed'
+        ? this.#cancel(piece)
+        : state === 'deadLetter'
+          ? this.#delete(piece)
+          : this.#skip(piece));
     }
     return { removed: this.#removed, mayHaveMissed: this.#hasMetDelivered && relocated.changes !== changes };
   }
@@ -73,9 +80,12 @@ export class Removals {
     const { group } = this.#scope;
     const offsets = letters.map(({ offset }) => offset as number);
     const [{ error, results }] = (await this.#propose([{ type: 'deadLetterRemove', group, offsets }])) as [Outcome];
-    const refusal = error ?? results.flatMap((each) => (each === 0 ? [] : errorCodeOf(each))).find((code) => code !== 'MESSAGE_NOT_FOUND');
+    const refusal =
+      error ??
+      results.flatMap((each) => (each === 0 ? [] : errorCodeOf(each))).find((code) => code !== 'MESSAGE_NOT_FOUND');
     const limit = `the broker group marks at most ${StateLimits.maxReplayMarks} dead letters`;
-    if (refusal !== undefined) throw this.#refusal(refusal, `${limit}: \`ledgermq dlq purge ${group}\` deletes them with their marks`);
+    if (refusal !== undefined)
+      throw this.#refusal(refusal, `${limit}: \`ledgermq dlq purge ${group}\` deletes them with their marks`);
     this.#removed += results.filter((each) => each === 0).length;
   }
 
@@ -85,7 +95,12 @@ export class Removals {
     const outcomes = commands.map(
       (command) =>
         new Promise<Outcome>((resolve) =>
-          requests.push({ command, done: (error, results) => resolve({ error, results }), references: [], asked: { key: null } }),
+          requests.push({
+            command,
+            done: (error, results) => resolve({ error, results }),
+            references: [],
+            asked: { key: null },
+          }),
         ),
     );
     this.#commands.proposeTogether(requests);
@@ -94,12 +109,16 @@ export class Removals {
 
   #refusal(code: ErrorCode, tooMany: string): LedgerError {
     const { context, group, topic } = this.#scope;
-    return code === 'TOO_MANY' ? new LedgerError(code, tooMany) : refusalError(context, code, { topic: topic.name, group });
+    return code === 'TOO_MANY'
+      ? new LedgerError(code, tooMany)
+      : refusalError(context, code, { topic: topic.name, group });
   }
 }
 
 export function tooManyRemoved({ brokerName, pop }: BrokerStateMachine, topic: string): string {
-  const limit = pop.removed.countsRuns ? `${StateLimits.maxRemovedRuns} runs of consecutive` : StateLimits.maxRemovedJobs;
+  const limit = pop.removed.countsRuns
+    ? `${StateLimits.maxRemovedRuns} runs of consecutive`
+    : StateLimits.maxRemovedJobs;
   return `broker group ${brokerName} keeps at most ${limit} removed jobs that their groups have not passed, and ${topic} has used up its share: let the workers catch up, or skip the backlog with \`ledgermq group reset-offset\``;
 }
 
@@ -126,5 +145,13 @@ function cancellationOf(job: Candidate, topicId: number): PlainCommand {
       `${limit}, and one was sent in a batch of ${messages}: name another state, and remove it when it waits`,
     );
   }
-  return { type: 'delayCancelIn', position, messageIndex, level, dueMs: level > 0 ? 0 : located.timeMs, topicId, timerPosition };
+  return {
+    type: 'delayCancelIn',
+    position,
+    messageIndex,
+    level,
+    dueMs: level > 0 ? 0 : located.timeMs,
+    topicId,
+    timerPosition,
+  };
 }

@@ -3,7 +3,14 @@ import { StateLimits } from '../../limits.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
 import type { CommandsIn } from '../../state/command.ts';
 import type { CommandHandler, CommandResult, StateTable } from '../../state/state-table.ts';
-import { type QueueState, queueIdOf, queueKey, type TopicState, type Topics, topicIdOf } from '../../topics/state/topics.ts';
+import {
+  type QueueState,
+  queueIdOf,
+  queueKey,
+  type TopicState,
+  type Topics,
+  topicIdOf,
+} from '../../topics/state/topics.ts';
 import type { BEGINNING_COMMANDS, Beginning } from './commands.ts';
 
 type PackedRow = readonly [group: string, beginnings: Beginning[]];
@@ -15,8 +22,9 @@ interface Tables {
 }
 
 /**
- * The offsets at which groups began behind stored messages. An offset alone cannot tell the messages that a group has finished from those
- * that it never got. A row is of no use once retention has deleted those messages, and stays until the table needs room.
+ * The offsets at which groups began behind stored messages. An offset alone cannot tell the messages that a group has
+ * finished from those that it never got. A row is of no use once retention has deleted those messages, and stays until
+ * the table needs room.
  */
 export class GroupBeginnings implements StateTable, CommandHandler<typeof BEGINNING_COMMANDS> {
   readonly name = 'groupBeginnings';

@@ -12,13 +12,23 @@ export const WORKER_COMMANDS = {
 };
 
 export const BEGINNING_COMMANDS = {
-  /** Follows the commit of a group's start offsets. It counts for the queues in which the group has exactly that offset. */
+  /**
+   * Follows the commit of a group's start offsets. It counts for the queues in which the group has exactly that offset.
+   */
   groupBegan: command(174, LevelOf.groupBeginnings, { group: text, beginnings: field<readonly Beginning[]>() }),
 };
 
 export type Run = readonly [from: number, count: number];
 
 export const REMOVAL_COMMANDS = {
-  /** A `popRemove` for each offset. It passes over the jobs that run or have ended. Its result is the number of jobs that it has removed. */
-  popRemoveRuns: command(165, LevelOf.bulkRemoval, { group: text, topicId: number, queueId: number, runs: field<readonly Run[]>() }),
+  /**
+   * A `popRemove` for each offset. It passes over the jobs that run or have ended. Its result is the number of jobs
+   * that it has removed.
+   */
+  popRemoveRuns: command(165, LevelOf.bulkRemoval, {
+    group: text,
+    topicId: number,
+    queueId: number,
+    runs: field<readonly Run[]>(),
+  }),
 };

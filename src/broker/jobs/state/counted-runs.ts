@@ -5,7 +5,10 @@ const BLOCK = 4_096;
 /** A row is [number of the block, its offsets that are in the set]. */
 const COUNT = 1;
 
-/** Runs that are also counted by blocks of offsets. Each lag subtracts the removed jobs, so it must not take a step for each of their runs. */
+/**
+ * Runs that are also counted by blocks of offsets. Each lag subtracts the removed jobs, so it must not take a step for
+ * each of their runs.
+ */
 export class CountedRuns extends OffsetRuns {
   readonly #blocks = new SortedRows(2);
 
@@ -39,7 +42,8 @@ export class CountedRuns extends OffsetRuns {
   }
 
   #recount(block: number): void {
-    if (this.#blocks.has(block)) this.#blocks.update(block, COUNT, this.#countWithin(block * BLOCK, (block + 1) * BLOCK));
+    if (this.#blocks.has(block))
+      this.#blocks.update(block, COUNT, this.#countWithin(block * BLOCK, (block + 1) * BLOCK));
   }
 
   #countWithin(from: number, to: number): number {

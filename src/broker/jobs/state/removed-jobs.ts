@@ -19,8 +19,8 @@ const ALL = Number.MAX_SAFE_INTEGER;
 const keyOf = ({ group, topicId, queueId }: PopQueueAddress): string => `${topicId} ${queueId} ${group}`;
 
 /**
- * The messages that were removed for a pop group. The group's cursor passes them as if they were acknowledged. After that, an offset only
- * tells a removed job from a finished one, and stays until the table needs room.
+ * The messages that were removed for a pop group. The group's cursor passes them as if they were acknowledged. After
+ * that, an offset only tells a removed job from a finished one, and stays until the table needs room.
  */
 export class RemovedJobs implements LargeStateTable {
   readonly name = 'removedJobs';
@@ -129,7 +129,8 @@ export class RemovedJobs implements LargeStateTable {
       const runs = Array.isArray(offsets)
         ? offsets.flatMap((offset) => [offset + 1, offset])
         : new Float64Array(Uint8Array.from(offsets).buffer);
-      for (let at = 0; at < runs.length; at += 2) this.#add({ group, topicId, queueId }, runs[at + 1] as number, runs[at] as number);
+      for (let at = 0; at < runs.length; at += 2)
+        this.#add({ group, topicId, queueId }, runs[at + 1] as number, runs[at] as number);
     }
   }
 }

@@ -23,8 +23,8 @@ export const readsTopic = (group: GroupState | undefined, { id, queues }: TopicS
   group !== undefined && queues.some(({ queueId }) => group.offsets.has(queueKey(id, queueId)));
 
 /**
- * The consumer groups that pop. A group that has got a message shows in the pop table, so only the others need a row here: registered
- * ones, and those whose workers were idle. A row ends with its group.
+ * The consumer groups that pop. A group that has got a message shows in the pop table, so only the others need a row
+ * here: registered ones, and those whose workers were idle. A row ends with its group.
  */
 export class WorkerGroups implements StateTable, CommandHandler<typeof WORKER_COMMANDS> {
   readonly name = 'workerGroups';

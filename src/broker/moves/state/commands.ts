@@ -12,7 +12,12 @@ export const MOVE_COMMANDS = {
     { topicId: number, to: text, above: number, jobs: field<readonly LeavingJob[]>() },
     { work: 'new' },
   ),
-  parcelAnnounce: command(242, LevelOf.queueMoves, { topicId: number, from: text, number, ids: field<readonly string[]>() }),
+  parcelAnnounce: command(242, LevelOf.queueMoves, {
+    topicId: number,
+    from: text,
+    number,
+    ids: field<readonly string[]>(),
+  }),
   parcelConfirm: command(243, LevelOf.queueMoves, { topicId: number, number }),
   /** These broker groups may have keys and unfinished jobs of the topic. */
   formerHomesAdd: command(244, LevelOf.queueMoves, {
@@ -23,5 +28,7 @@ export const MOVE_COMMANDS = {
   /** It has no effect if the group was added again after `sinceMs`. */
   formerHomeDrop: command(245, LevelOf.queueMoves, { topicId: number, brokerName: text, sinceMs: number }),
   /** Until the next such command, these messages are duplicates of messages in another broker group. */
-  duplicatesSet: command(246, LevelOf.queueMoves, { holders: field<readonly (readonly [msgId: string, holder: string])[]>() }),
+  duplicatesSet: command(246, LevelOf.queueMoves, {
+    holders: field<readonly (readonly [msgId: string, holder: string])[]>(),
+  }),
 };

@@ -1,8 +1,18 @@
 import { writeU16, writeU32, writeU53 } from '../../../base/bytes.ts';
-import { Batch, BatchFlag, batchCount, batchFlags, batchProducerEpoch, sealBatch } from '../../../protocol/record-batch.ts';
+import {
+  Batch,
+  BatchFlag,
+  batchCount,
+  batchFlags,
+  batchProducerEpoch,
+  sealBatch,
+} from '../../../protocol/record-batch.ts';
 
 const FLAGS = BatchFlag.noSequence | BatchFlag.deliverAt;
-/** A batch without a sequence has no use for its epoch. A property would not do as the mark: a job may have no room for another. */
+/**
+ * A batch without a sequence has no use for its epoch. A property would not do as the mark: a job may have no room for
+ * another.
+ */
 const MOVED_EPOCH = 0xffff_ffff;
 
 /** The `topicId` of a reference that places nothing, and says that its message has left the broker group. */

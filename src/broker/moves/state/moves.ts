@@ -11,7 +11,13 @@ import type { DeliveryReference } from '../../references/state/delivery.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
 import type { CommandsIn } from '../../state/command.ts';
 import type { CommandOf } from '../../state/commands.ts';
-import { type CommandHandler, type CommandResult, type PlacedReferences, resultOf, type StateTable } from '../../state/state-table.ts';
+import {
+  type CommandHandler,
+  type CommandResult,
+  type PlacedReferences,
+  resultOf,
+  type StateTable,
+} from '../../state/state-table.ts';
 import type { TopicState, Topics } from '../../topics/state/topics.ts';
 import type { MOVE_COMMANDS } from './commands.ts';
 
@@ -47,7 +53,10 @@ type Packed = readonly [
   lenient: number[],
 ];
 
-/** Both ends of the moves of job queues (docs/internals/decisions/0045), and the guard of the jobs that arrive. Its tables go by topic id. */
+/**
+ * Both ends of the moves of job queues (docs/internals/decisions/0045), and the guard of the jobs that arrive. Its
+ * tables go by topic id.
+ */
 export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMANDS>, BatchGuard {
   readonly name = 'queueMoves';
   readonly level = LevelOf.queueMoves;
@@ -92,23 +101,27 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
     return [...(this.#arrivals.get(topicId)?.values() ?? [])];
   }
 
-  /** Whether the topic's parcel has come back to this broker group, because its addressee is lost. Its keys stay here. */
+  /**
+   * Whether the topic's parcel has come back to this broker group, because its addressee is lost. Its keys stay here.
+   */
   #isReturned(topicId: number): boolean {
     const parcel = this.parcels.get(topicId);
     return parcel !== undefined && this.#arrivals.get(topicId)?.get(this.#tables.brokerName)?.number === parcel.number;
   }
 
-  // ---- the guard ---------------------------------------------------------------------------------------------------------
+  // ---- the guard ----------------------------------------------------------------------------------------------------
 
   check(batch: GuardedBatch): GuardVerdict {
     const msgId = msgIdOf(batch.body, 0);
     if (!this.#arrivalsOf(batch.topicId).some(({ awaited }) => awaited.has(msgId))) return 'drop';
 
-    // A refused job would have no timer anywhere. So the room for keys is checked before a parcel is packed, and that may exceed it.
+    // A refused job would have no timer anywhere. So the room for keys is checked before a parcel is packed, and that
+    // may exceed it.
     const { jobKeys } = this.#tables;
     const hasRoom = jobKeys.size < StateLimits.maxJobKeys + MAX_PARCEL_JOBS;
 
-    // The job was acknowledged, so it is stored even if another one has its key, as can happen in a queue that was spread.
+    // The job was acknowledged, so it is stored even if another one has its key, as can happen in a queue that was
+    // spread.
     const verdict = dedupUntilOf(batch.body, 0) === null ? null : jobKeys.judge(batch, hasRoom);
     this.#takesKey = verdict === 'admit' || (verdict === 'drop' && this.#isReturned(batch.topicId));
     return verdict === 'TOO_MANY' ? verdict : 'admit';
@@ -120,10 +133,11 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
     if (this.#takesKey) this.#tables.jobKeys.admitted(entry, baseOffset);
   }
 
-  // ---- commands ----------------------------------------------------------------------------------------------------------
+  // ---- commands -----------------------------------------------------------------------------------------------------
 
   handle(command: CommandsIn<typeof MOVE_COMMANDS>, entry: AppliedEntry, placed: PlacedReferences): CommandResult {
-    if ('topicId' in command && this.#tables.topics.withId(command.topicId) === undefined) return resultOf('TOPIC_NOT_FOUND');
+    if ('topicId' in command && this.#tables.topics.withId(command.topicId) === undefined)
+      return resultOf('TOPIC_NOT_FOUND');
     switch (command.type) {
       case 'parcelPack':
         return resultOf(this.#packParcel(command, entry, placed));
@@ -134,7 +148,8 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
         this.#confirm(command);
         break;
       case 'formerHomesAdd':
-        for (const brokerName of command.brokerNames) rowsOf(this.formerHomes, command.topicId).set(brokerName, entry.logTimeMs);
+        for (const brokerName of command.brokerNames)
+          rowsOf(this.formerHomes, command.topicId).set(brokerName, entry.logTimeMs);
         if (command.isLenient) this.lenient.add(command.topicId);
         else this.lenient.delete(command.topicId);
         break;
@@ -147,7 +162,11 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
     return resultOf(null);
   }
 
-  #packParcel({ topicId, to, above, jobs }: CommandOf<'parcelPack'>, entry: AppliedEntry, placed: PlacedReferences): ErrorCode | null {
+  #packParcel(
+    { topicId, to, above, jobs }: CommandOf<'parcelPack'>,
+    entry: AppliedEntry,
+    placed: PlacedReferences,
+  ): ErrorCode | null {
     if (this.parcels.has(topicId)) return 'NOT_READY';
     if (this.parcels.size >= StateLimits.maxParcels) return 'TOO_MANY';
 
@@ -157,9 +176,11 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
       if (!this.#tables.timers.takeOut(timer, reference, placed.referencePosition(i), entry.logTimeMs)) return [];
       return [[msgIdOf(batch, 0), reference.queueId, new Uint8Array(batch)]];
     });
-    // A group that was restored from a backup has forgotten its last numbers, and `to` would take the parcel for a repetition.
+    // A group that was restored from a backup has forgotten its last numbers, and `to` would take the parcel for a
+    // repetition.
     this.#lastNumber = Math.max(this.#lastNumber, above) + 1;
-    if (taken.length > 0) this.parcels.set(topicId, { number: this.#lastNumber, to, packedMs: entry.logTimeMs, jobs: taken });
+    if (taken.length > 0)
+      this.parcels.set(topicId, { number: this.#lastNumber, to, packedMs: entry.logTimeMs, jobs: taken });
     return null;
   }
 
@@ -171,7 +192,8 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
   #confirm({ topicId, number }: CommandOf<'parcelConfirm'>): void {
     const parcel = this.parcels.get(topicId);
     if (parcel?.number !== number) return;
-    if (!this.#isReturned(topicId)) for (const [msgId, , batch] of parcel.jobs) this.#tables.jobKeys.left(topicId, msgId, batch);
+    if (!this.#isReturned(topicId))
+      for (const [msgId, , batch] of parcel.jobs) this.#tables.jobKeys.left(topicId, msgId, batch);
     this.parcels.delete(topicId);
   }
 
@@ -181,7 +203,7 @@ export class QueueMoves implements StateTable, CommandHandler<typeof MOVE_COMMAN
     if (homes?.size === 0) this.formerHomes.delete(topicId);
   }
 
-  // ---- the table ---------------------------------------------------------------------------------------------------------
+  // ---- the table ----------------------------------------------------------------------------------------------------
 
   topicDropped({ id }: TopicState): void {
     for (const table of [this.parcels, this.#arrivals, this.formerHomes, this.lenient]) table.delete(id);

@@ -7,22 +7,29 @@ export interface GroupOffsets {
   preset: Set<number>;
 }
 
-/** How the deletion of a topic changes one group: it gets these tables, without `keys`. Valid until an offset changes. */
+/**
+ * How the deletion of a topic changes one group: it gets these tables, without `keys`. Valid until an offset changes.
+ */
 export interface OffsetDrop extends Readonly<GroupOffsets> {
   readonly group: GroupOffsets;
   readonly keys: readonly number[];
-  /** Number of offsets that the group loses. Reading it from the tables of 50,000 groups would miss the cache for each. */
+  /**
+   * Number of offsets that the group loses. Reading it from the tables of 50,000 groups would miss the cache for each.
+   */
   readonly count: number;
 }
 
 /**
- * A group that loses more than this share of its offsets gets a copy of the rest. So at most this share of all offsets is deleted
- * one by one, and a small topic causes no copy of a large table.
+ * A group that loses more than this share of its offsets gets a copy of the rest. So at most this share of all offsets
+ * is deleted one by one, and a small topic causes no copy of a large table.
  */
 const MAX_SHARE_DELETED = 1 / 32;
 const NO_KEYS: readonly number[] = [];
 
-/** Finds the offsets that the groups have in the topic. Deleting a million of them would take 200 ms. It changes no state. */
+/**
+ * Finds the offsets that the groups have in the topic. Deleting a million of them would take 200 ms. It changes no
+ * state.
+ */
 export function* offsetDrops(groups: readonly GroupOffsets[], topic: TopicState, budget: Budget): Task<OffsetDrop[]> {
   const drops: OffsetDrop[] = [];
   for (const group of groups) {
@@ -46,7 +53,12 @@ export function applyDrop({ group, keys, offsets, preset }: OffsetDrop): void {
 }
 
 /** Walks the offsets or the queues, whichever are fewer. @param most the search ends when it has found more */
-function* keysIn(offsets: Map<number, number>, { id, queues }: TopicState, most: number, budget: Budget): Task<number[]> {
+function* keysIn(
+  offsets: Map<number, number>,
+  { id, queues }: TopicState,
+  most: number,
+  budget: Budget,
+): Task<number[]> {
   const keys: number[] = [];
   if (offsets.size > queues.length) {
     for (let queueId = 0; queueId < queues.length && keys.length <= most; queueId++) {

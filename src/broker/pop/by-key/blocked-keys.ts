@@ -6,14 +6,22 @@ import type { WaitingRoom } from '../state/waiting-room.ts';
 import { KeyIndex } from './key-index.ts';
 import { needsPreparing } from './keyed-pops.ts';
 
-/** A message that has not failed blocks its key when a consumer has had it, or it has waited for other jobs, for this long. */
+/**
+ * A message that has not failed blocks its key when a consumer has had it, or it has waited for other jobs, for this
+ * long.
+ */
 const SLOW_MS = 30_000;
 
-/** Collects the blocked keys of a group, queue by queue. Only the leader knows them, and only in queues that it has served by key. */
+/**
+ * Collects the blocked keys of a group, queue by queue. Only the leader knows them, and only in queues that it has
+ * served by key.
+ */
 export class BlockedKeySummary {
   keys = 0;
   messages = 0;
-  /** Messages behind excused ones, except in a full queue, where they stop other keys. They are no part of `messages`. */
+  /**
+   * Messages behind excused ones, except in a full queue, where they stop other keys. They are no part of `messages`.
+   */
   excused = 0;
   readonly #isExcused: (checkpoint: Checkpoint) => boolean;
   #fullQueues = 0;
@@ -48,7 +56,8 @@ export class BlockedKeySummary {
     }
     const { size } = popped.waiting;
     // Any backlog fills the room of a queue. That stops other keys only if the waiting messages do not move.
-    const isFull = (index.hasUnread || popped.cursor < queue.nextOffset) && !needsPreparing(queue, popped, popped.cursor, room);
+    const isFull =
+      (index.hasUnread || popped.cursor < queue.nextOffset) && !needsPreparing(queue, popped, popped.cursor, room);
     if (isFull && 2 * (this.messages - before + excused) > size) {
       this.#fullQueues++;
       this.messages += excused;

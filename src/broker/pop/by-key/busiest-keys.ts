@@ -28,7 +28,10 @@ interface Counted {
   unread: number;
 }
 
-/** Lists the ordering keys with the most unfinished messages. The index has only hashes, so each key is read from its oldest message. */
+/**
+ * Lists the ordering keys with the most unfinished messages. The index has only hashes, so each key is read from its
+ * oldest message.
+ */
 export class BusiestKeys {
   readonly #context: BrokerContext;
   readonly #reader: Reader;
@@ -42,7 +45,10 @@ export class BusiestKeys {
     const { group } = request;
     const topic = this.#context.state.topics.named(request.topic);
     if (topic === undefined) throw refusalError(this.#context, 'TOPIC_NOT_FOUND', request);
-    const { rows, keyCount, unread } = await this.#context.scheduler.run(this.#count(group, topic), { priority: 'request', key: session });
+    const { rows, keyCount, unread } = await this.#context.scheduler.run(this.#count(group, topic), {
+      priority: 'request',
+      key: session,
+    });
     const keys: ListedKey[] = [];
     for (const row of rows) if (!session.closed) keys.push(await this.#named(row));
     return { keys, keyCount, unread };
@@ -81,7 +87,9 @@ export class BusiestKeys {
     const message = read && messagesOf(read)(listed.offset);
     if (message === null) return listed;
     const text = textOf(message, Property.shardingKey);
-    const key = text !== null && { key: text.length > MAX_KEY_CHARACTERS ? `${text.slice(0, MAX_KEY_CHARACTERS).toWellFormed()}…` : text };
+    const key = text !== null && {
+      key: text.length > MAX_KEY_CHARACTERS ? `${text.slice(0, MAX_KEY_CHARACTERS).toWellFormed()}…` : text,
+    };
     return { ...listed, ...key, oldestAgeMs: Math.max(0, Math.round(replica.logTimeMs() - message.logTimeMs)) };
   }
 }
@@ -106,6 +114,8 @@ function rowOf(queue: QueueState, index: KeyIndex, key: Key): Row {
     queue,
     size,
     listed:
-      heldBy === null ? listed : { ...listed, heldBy, ...(heldBy === 'retries' && key.hasTooManyPostponed && { arePostponed: true }) },
+      heldBy === null
+        ? listed
+        : { ...listed, heldBy, ...(heldBy === 'retries' && key.hasTooManyPostponed && { arePostponed: true }) },
   };
 }

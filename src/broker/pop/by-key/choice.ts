@@ -30,7 +30,16 @@ export interface Choice {
 export function plainChoice(queue: QueueState, popped: PopQueue, count: number, isValid: () => boolean): Choice {
   const offsets = popped.waiting.lowest(count, MAX_SPAN);
   const nothing = (): void => undefined;
-  return { queue, offsets, best: popped.waiting.first, after: [], isValid, keep: nothing, chargeOnly: nothing, release: nothing };
+  return {
+    queue,
+    offsets,
+    best: popped.waiting.first,
+    after: [],
+    isValid,
+    keep: nothing,
+    chargeOnly: nothing,
+    release: nothing,
+  };
 }
 
 /** A choice from the offers of an index: messages that wait, or retries of one checkpoint. */
@@ -75,7 +84,10 @@ export class KeyChoice implements Choice {
 
   /** Whether one checkpoint could hold the offered job together with the chosen ones. */
   fits({ offset, checkpoint }: Offer): boolean {
-    return this.size === 0 || (checkpoint === this.checkpoint && Math.max(this.#high, offset) - Math.min(this.#low, offset) < MAX_SPAN);
+    return (
+      this.size === 0 ||
+      (checkpoint === this.checkpoint && Math.max(this.#high, offset) - Math.min(this.#low, offset) < MAX_SPAN)
+    );
   }
 
   add(offer: Offer): void {

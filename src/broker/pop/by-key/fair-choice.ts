@@ -20,13 +20,18 @@ export const byBid = ({ offer: a }: Bid, { offer: b }: Bid): number => byOffer(a
 /**
  * Shares out the places of one pop: each goes to the key that then has the fewest jobs in progress, in whichever queue.
  *
- * One answer cannot hold any mix of jobs. It has a limited number of queues, the messages of a queue lie near each other, and a retry
- * comes only with others of its checkpoint. A job that does not fit is passed over, and the next pop begins with it. Its place goes only to
- * a key that has no more jobs in progress than the last one that was due a place. Otherwise it stays empty: a flood, whose jobs always fit
- * together, would get the places of all other keys.
+ * One answer cannot hold any mix of jobs. It has a limited number of queues, the messages of a queue lie near each
+ * other, and a retry comes only with others of its checkpoint. A job that does not fit is passed over, and the next pop
+ * begins with it. Its place goes only to a key that has no more jobs in progress than the last one that was due a
+ * place. Otherwise it stays empty: a flood, whose jobs always fit together, would get the places of all other keys.
  * @param bids made in this turn, at least one @returns a choice for each queue, that of the best bid first
  */
-export function chooseFairly(bids: readonly Bid[], places: number, maxQueues: number, newChoice: (bid: Bid) => KeyChoice): KeyChoice[] {
+export function chooseFairly(
+  bids: readonly Bid[],
+  places: number,
+  maxQueues: number,
+  newChoice: (bid: Bid) => KeyChoice,
+): KeyChoice[] {
   const open = new SortedList(byBid);
   for (const bid of bids) open.add(bid);
   const isRetry = open.first?.offer.checkpoint !== null;
@@ -49,7 +54,9 @@ export function chooseFairly(bids: readonly Bid[], places: number, maxQueues: nu
     else if (offer.inProgress > level) break;
     open.delete(bid);
     const mayOpen = choices.size === 0 || (!isRetry && offer.checkpoint === null && choices.size < maxQueues);
-    const choice = passedKeys.has(offer.key) ? undefined : (choices.get(queue) ?? (mayOpen ? newChoice(bid) : undefined));
+    const choice = passedKeys.has(offer.key)
+      ? undefined
+      : (choices.get(queue) ?? (mayOpen ? newChoice(bid) : undefined));
     if (choice?.fits(offer) === true) {
       choice.add(offer);
       choices.set(queue, choice);

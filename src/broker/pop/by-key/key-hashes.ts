@@ -12,14 +12,28 @@ const READ_BYTES = 2 * 1024 * 1024;
 const NO_SESSION = { closed: false, congested: false } as const;
 
 /** Reads a start of these messages. @param only ascending, and not empty */
-export async function readForKeys(reader: Reader, queue: QueueState, only: readonly number[]): Promise<ReadResult | null> {
+export async function readForKeys(
+  reader: Reader,
+  queue: QueueState,
+  only: readonly number[],
+): Promise<ReadResult | null> {
   const [offset, endOffset] = [only[0] as number, (only.at(-1) as number) + 1];
   const bounds = { maxBytes: READ_BYTES, maxMessages: Number.POSITIVE_INFINITY, maxExcess: 1 };
-  return await reader.read(queue, { offset, endOffset, only, ...bounds, tagHashes: [], sql: null, sharesReads: true, session: NO_SESSION });
+  return await reader.read(queue, {
+    offset,
+    endOffset,
+    only,
+    ...bounds,
+    tagHashes: [],
+    sql: null,
+    sharesReads: true,
+    session: NO_SESSION,
+  });
 }
 
 /**
- * Hashes the ordering keys of the messages that were read. A collision only makes two keys share their order and their limits.
+ * Hashes the ordering keys of the messages that were read. A collision only makes two keys share their order and their
+ * limits.
  * @returns a function that must be called with ascending offsets
  */
 export function keyHashesOf(read: ReadResult): (offset: number) => number {

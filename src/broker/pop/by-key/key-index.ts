@@ -10,7 +10,10 @@ import { KeyRates } from './key-rates.ts';
 import { KeylessTenant } from './keyless-tenant.ts';
 import type { Barrier, ServedRequest } from './pop-order.ts';
 
-/** A fair group keeps the order of keys for this time after a pop has asked for it. Mixed consumers would change the rule at each pop. */
+/**
+ * A fair group keeps the order of keys for this time after a pop has asked for it. Mixed consumers would change the
+ * rule at each pop.
+ */
 const ORDERED_MS = 10_000;
 
 /** Jobs that one call of advance() makes due. After a pause, the time of all retries can be over. */
@@ -40,14 +43,16 @@ const byPlace = (a: Key, b: Key): number => a.rank - b.rank || a.order - b.order
 let lastTicket = 0;
 
 /**
- * The ordering keys of one queue's unfinished messages. This is only the leader's memory, and apply keeps it up to date.
+ * The ordering keys of one queue's unfinished messages. This is only the leader's memory, and apply keeps it up to
+ * date.
  *
- * A message whose key is known is either in the line of its key, or a `Job` (key.ts). The keys of checkpoints are read first, and nothing
- * is offered before all are known. Those of waiting messages are then read in the order of the offsets. So the counts and the head of a
- * known key are final, and the index can serve pops while it is still being read from the log.
+ * A message whose key is known is either in the line of its key, or a `Job` (key.ts). The keys of checkpoints are read
+ * first, and nothing is offered before all are known. Those of waiting messages are then read in the order of the
+ * offsets. So the counts and the head of a known key are final, and the index can serve pops while it is still being
+ * read from the log.
  *
- * Each change of a key ends with #file(), which puts it where its rule says: among the ready keys, among those that wait for a time, or
- * in no list until its next change.
+ * Each change of a key ends with #file(), which puts it where its rule says: among the ready keys, among those that
+ * wait for a time, or in no list until its next change.
  */
 export class KeyIndex implements QueueWatcher {
   expectsTakesTo = 0;
@@ -61,7 +66,10 @@ export class KeyIndex implements QueueWatcher {
   /** The keys that may start a job, best first, and those of them with a retry that is due. */
   readonly #ready = new SortedList(byPlace);
   readonly #retrying = new SortedList(byPlace);
-  /** The keys that wait for their rate, and those that are only kept for it. Their rank is the log time at which that ends. */
+  /**
+   * The keys that wait for their rate, and those that are only kept for it. Their rank is the log time at which that
+   * ends.
+   */
   readonly #timed = new SortedList(byPlace);
   /** The keys that rest, or have too many retries, even if none of their jobs waits. */
   readonly #stopped = new Set<Key>();
@@ -100,7 +108,7 @@ export class KeyIndex implements QueueWatcher {
     return index;
   }
 
-  // ---- rule and time -----------------------------------------------------------------------------------------------------
+  // ---- rule and time ------------------------------------------------------------------------------------------------
 
   /** A new object after each change. */
   get rule(): Rule {
@@ -141,10 +149,15 @@ export class KeyIndex implements QueueWatcher {
 
   #isBarred({ line, isKeyless }: Key): boolean {
     if (this.#barriers.length === 0 || line.length === 0 || isKeyless) return false;
-    return this.#barriers.some(({ end, stragglers }) => line.head >= end && (stragglers === undefined || mayHave(stragglers, line.hash)));
+    return this.#barriers.some(
+      ({ end, stragglers }) => line.head >= end && (stragglers === undefined || mayHave(stragglers, line.hash)),
+    );
   }
 
-  /** Notes what time alone has changed. If that is much, the index stops at an earlier time, which only holds keys back for longer. */
+  /**
+   * Notes what time alone has changed. If that is much, the index stops at an earlier time, which only holds keys back
+   * for longer.
+   */
   advance(logTimeMs: number): void {
     if (logTimeMs <= this.#nowMs) return;
     let left = DUE_AT_ONCE;
@@ -166,10 +179,13 @@ export class KeyIndex implements QueueWatcher {
   /** The log time at which advance() next changes something; Infinity: never. */
   get nextChangeMs(): number {
     const [next] = this.#queue.visibleAfter(this.#nowMs);
-    return Math.min(next?.invisibleUntilMs ?? Number.POSITIVE_INFINITY, this.#timed.first?.rank ?? Number.POSITIVE_INFINITY);
+    return Math.min(
+      next?.invisibleUntilMs ?? Number.POSITIVE_INFINITY,
+      this.#timed.first?.rank ?? Number.POSITIVE_INFINITY,
+    );
   }
 
-  // ---- reading keys ------------------------------------------------------------------------------------------------------
+  // ---- reading keys -------------------------------------------------------------------------------------------------
 
   /** Whether the keys of all messages in checkpoints are read. */
   get knowsStarted(): boolean {
@@ -182,12 +198,15 @@ export class KeyIndex implements QueueWatcher {
 
   /** The messages whose keys must be read next, ascending. */
   unread(count: number): number[] {
-    return this.#unreadStarted.size > 0 ? this.#unreadStarted.lowest(count) : this.#queue.waiting.lowest(count, undefined, this.#readTo);
+    return this.#unreadStarted.size > 0
+      ? this.#unreadStarted.lowest(count)
+      : this.#queue.waiting.lowest(count, undefined, this.#readTo);
   }
 
   /** Call it for a start of the result of unread(), in order. The messages may have moved on since. */
   learn(offset: number, hash: number): void {
-    if (this.#unreadStarted.delete(offset)) this.#settle(this.#keyOf(hash), offset, this.#queue.checkpointWith(offset) as Checkpoint);
+    if (this.#unreadStarted.delete(offset))
+      this.#settle(this.#keyOf(hash), offset, this.#queue.checkpointWith(offset) as Checkpoint);
     else if (offset >= this.#readTo && this.#queue.waiting.has(offset)) {
       const key = this.#keyOf(hash);
       this.#readTo = offset + 1;
@@ -220,7 +239,7 @@ export class KeyIndex implements QueueWatcher {
     return key;
   }
 
-  // ---- choosing ----------------------------------------------------------------------------------------------------------
+  // ---- choosing -----------------------------------------------------------------------------------------------------
 
   get hasReady(): boolean {
     return this.knowsStarted && this.#ready.first !== undefined;
@@ -249,7 +268,14 @@ export class KeyIndex implements QueueWatcher {
     const offset = key && this.#nextOf(key, filter);
     if (key === undefined || offset === undefined) return null;
     const { inProgress, ticket: tenantTicket } = (key.isKeyless && this.#keyless) || key;
-    return { key, offset, checkpoint: this.#jobs.get(offset)?.checkpoint ?? null, inProgress, tenantTicket, ticket: key.ticket };
+    return {
+      key,
+      offset,
+      checkpoint: this.#jobs.get(offset)?.checkpoint ?? null,
+      inProgress,
+      tenantTicket,
+      ticket: key.ticket,
+    };
   }
 
   /** A retry goes before its key's line. Without fairness, the search finds retries as for any pop. */
@@ -277,7 +303,10 @@ export class KeyIndex implements QueueWatcher {
     this.#exempt.add(job);
   }
 
-  /** Unless it was delivered, the job can be chosen again, and its key keeps its place. @param ticket that of its offer */
+  /**
+   * Unless it was delivered, the job can be chosen again, and its key keeps its place.
+   * @param ticket that of its offer
+   */
   release(job: Job, ticket: number): void {
     const { key, offset, checkpoint } = job;
     if (this.#jobs.get(offset) !== job) return;
@@ -315,7 +344,10 @@ export class KeyIndex implements QueueWatcher {
     return this.#jobs.get(offset)?.key.bucket ?? null;
   }
 
-  /** Undoes the charges of jobs that no handler has seen. @param returnedTo id of the checkpoint that their return has made */
+  /**
+   * Undoes the charges of jobs that no handler has seen.
+   * @param returnedTo id of the checkpoint that their return has made
+   */
   refund(offsets: readonly number[], returnedTo: number, deliveredMs: number): void {
     for (const offset of new Set(offsets)) {
       const job = this.#jobs.get(offset);
@@ -328,13 +360,14 @@ export class KeyIndex implements QueueWatcher {
   /** Number of a checkpoint's messages that may be delivered again together, in order by key. */
   firstsIn(checkpoint: Checkpoint, minOffset: number): number {
     if (!this.knowsStarted) return 0;
-    const isFirst = (job: Job | undefined): boolean => job !== undefined && (job.key.isKeyless || job.key.first === job.offset);
+    const isFirst = (job: Job | undefined): boolean =>
+      job !== undefined && (job.key.isKeyless || job.key.first === job.offset);
     const offsets = checkpoint.offsetsLeft().filter((offset) => offset >= minOffset);
     const other = offsets.findIndex((offset) => !isFirst(this.#jobs.get(offset)));
     return other < 0 ? checkpoint.left : other;
   }
 
-  // ---- describing --------------------------------------------------------------------------------------------------------
+  // ---- describing ---------------------------------------------------------------------------------------------------
 
   /** Includes keys without messages, until their rate has recovered. */
   get keys(): ReadonlyMap<number, Key> {
@@ -361,7 +394,10 @@ export class KeyIndex implements QueueWatcher {
     return key?.first === offset && !key.isKeyless ? key.size - 1 : 0;
   }
 
-  /** The checkpoint of the message for which this one waits in order by key; null if it is the first of its key, or that is not known. */
+  /**
+   * The checkpoint of the message for which this one waits in order by key; null if it is the first of its key, or that
+   * is not known.
+   */
   aheadOf(offset: number): Checkpoint | null {
     if (!this.#rule.isOrdered) return null;
     const key = this.#jobs.get(offset)?.key ?? this.#keys.get(this.#lines.hashOf(offset) ?? NO_KEY);
@@ -369,7 +405,7 @@ export class KeyIndex implements QueueWatcher {
     return this.#jobs.get(key.first)?.checkpoint ?? null;
   }
 
-  // ---- following apply ---------------------------------------------------------------------------------------------------
+  // ---- following apply ----------------------------------------------------------------------------------------------
 
   placed(checkpoint: Checkpoint): void {
     for (const offset of checkpoint.offsetsLeft()) {
@@ -394,7 +430,7 @@ export class KeyIndex implements QueueWatcher {
     this.forgetBelow(below, Number.POSITIVE_INFINITY);
   }
 
-  // ---- bookkeeping -------------------------------------------------------------------------------------------------------
+  // ---- bookkeeping --------------------------------------------------------------------------------------------------
 
   /** @returns the key of the message, if it was in a line */
   #leaveLine(offset: number): Key | undefined {
@@ -406,7 +442,12 @@ export class KeyIndex implements QueueWatcher {
 
   /** Gives a message the state that its checkpoint has now. */
   #settle(key: Key, offset: number, checkpoint: Checkpoint): void {
-    this.#set({ key, offset, checkpoint, state: checkpoint.invisibleUntilMs <= this.#nowMs ? 'due' : invisibleState(checkpoint) });
+    this.#set({
+      key,
+      offset,
+      checkpoint,
+      state: checkpoint.invisibleUntilMs <= this.#nowMs ? 'due' : invisibleState(checkpoint),
+    });
   }
 
   #set(job: Job): Job {
@@ -444,10 +485,16 @@ export class KeyIndex implements QueueWatcher {
       const keptMs = key.bucket?.emptyInMs(nowMs) ?? 0;
       this.#place(key, keptMs > 0 ? this.#timed : null, nowMs + keptMs, key.ticket);
       if (keptMs === 0) this.#keys.delete(key.line.hash);
-    } else if (hold === null) this.#place(key, this.#ready, isFair ? key.inProgress : 0, isFair ? key.ticket : key.line.head);
+    } else if (hold === null)
+      this.#place(key, this.#ready, isFair ? key.inProgress : 0, isFair ? key.ticket : key.line.head);
     else if (hold !== 'rate') this.#place(key, null, 0, 0);
     else
-      this.#place(key, this.#timed, nowMs + Math.max(1, this.#rates.bucketOf(key)?.waitMs(key.counts.chosen + 1, nowMs) ?? 0), key.ticket);
+      this.#place(
+        key,
+        this.#timed,
+        nowMs + Math.max(1, this.#rates.bucketOf(key)?.waitMs(key.counts.chosen + 1, nowMs) ?? 0),
+        key.ticket,
+      );
   }
 
   #place(key: Key, list: SortedList<Key> | null, rank: number, order: number): void {
@@ -464,7 +511,10 @@ export class KeyIndex implements QueueWatcher {
   }
 }
 
-/** A late renewal also places a chosen job. It has the time of the earlier delivery, and a charge at that time would grant a second burst. */
+/**
+ * A late renewal also places a chosen job. It has the time of the earlier delivery, and a charge at that time would
+ * grant a second burst.
+ */
 function delivers({ isHeld, delivery }: Checkpoint, chosen: Job): boolean {
   return isHeld && delivery.sinceMs >= (chosen.checkpoint?.invisibleUntilMs ?? 0);
 }

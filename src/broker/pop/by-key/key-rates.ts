@@ -3,8 +3,8 @@ import { LimitShare } from '../../controls/state/limit-share.ts';
 import type { Key } from './key.ts';
 
 /**
- * The rate of each key in a queue. Unlike a group's rate, it is not replicated. So a new index assumes that every key has used its whole
- * allowance at the queue's last delivery: a change of leader then grants no second burst.
+ * The rate of each key in a queue. Unlike a group's rate, it is not replicated. So a new index assumes that every key
+ * has used its whole allowance at the queue's last delivery: a change of leader then grants no second burst.
  */
 export class KeyRates {
   /** The bucket of the keys that have none of their own. null: there is no rate. */

@@ -26,7 +26,10 @@ export interface Rule {
 export type JobState = 'chosen' | 'running' | EndState | 'due';
 export type EndState = 'finishing' | 'retrying' | 'postponed' | 'resting';
 
-/** An unfinished message that has left its key's line. Each change of state makes a new object, so a holder can tell if it is outdated. */
+/**
+ * An unfinished message that has left its key's line. Each change of state makes a new object, so a holder can tell if
+ * it is outdated.
+ */
 export interface Job {
   readonly key: Key;
   readonly offset: number;
@@ -43,7 +46,15 @@ export class Key {
   /** The offsets of its jobs, and of those that are due. */
   readonly started: SortedOffsets = new SortedOffsets();
   readonly due: SortedOffsets = new SortedOffsets();
-  readonly counts: Record<JobState, number> = { chosen: 0, running: 0, finishing: 0, retrying: 0, postponed: 0, resting: 0, due: 0 };
+  readonly counts: Record<JobState, number> = {
+    chosen: 0,
+    running: 0,
+    finishing: 0,
+    retrying: 0,
+    postponed: 0,
+    resting: 0,
+    due: 0,
+  };
   /** What its deliveries have used of the rate. null: this index has seen none. */
   bucket: LimitShare | null = null;
   /** Rises when it is served. So the key with the lowest number has waited longest. */
@@ -93,7 +104,9 @@ export class Key {
     return this.counts.postponed >= StateLimits.maxKeyPostponed;
   }
 
-  /** For order by key: whether nothing that is unfinished precedes the head of the line, except jobs that are finishing. */
+  /**
+   * For order by key: whether nothing that is unfinished precedes the head of the line, except jobs that are finishing.
+   */
   get isHeadNext(): boolean {
     return this.started.size === this.counts.finishing || this.line.head < this.started.first;
   }

@@ -1,12 +1,13 @@
 /**
  * # Pops that look at ordering keys
  *
- * Two modes share this folder, and a group can have both. *Order by key* delivers only the first unfinished message of each key.
- * *Fairness* serves the keys in rotation, and can limit each key's concurrency and rate.
+ * Two modes share this folder, and a group can have both. *Order by key* delivers only the first unfinished message of
+ * each key. *Fairness* serves the keys in rotation, and can limit each key's concurrency and rate.
  *
- *  1. `popLook` moves the cursor of a queue. The messages that it passes wait: the replicated state has their offsets, and nothing else.
- *  2. The leader reads their keys from the log into an index (key-index.ts), which apply tells about each checkpoint and each finished
- *     message. The rule of the index says which keys may start a job (key.ts).
+ *  1. `popLook` moves the cursor of a queue. The messages that it passes wait: the replicated state has their offsets,
+ *     and nothing else.
+ *  2. The leader reads their keys from the log into an index (key-index.ts), which apply tells about each checkpoint
+ *     and each finished message. The rule of the index says which keys may start a job (key.ts).
  *  3. `popPick` moves the chosen messages into a checkpoint. From there on they are like any popped message.
  *
  * The modes differ in three places:
@@ -16,16 +17,18 @@
  *     chooses      the oldest messages of one queue        by tickets, among all queues (fair-choice.ts)
  *     retries      as for any pop                          from the front of their key's line, with `popRescueSome`
  *
- * A fair group without limits for keys skips these steps while it has nothing to choose. A parked pop then takes the jobs in the write group
- * of their sends, and the index learns their keys from its answer (followTakes()).
+ * A fair group without limits for keys skips these steps while it has nothing to choose. A parked pop then takes the
+ * jobs in the write group of their sends, and the index learns their keys from its answer (followTakes()).
  *
  * ## Invariants
  *
  *  - Apply knows no keys. It only checks that picked messages still wait, and a reset makes that false.
  *  - The index follows the applied state. It offers nothing until it knows the key of every message in a checkpoint.
- *  - A job counts as in progress from its choice until its time is over, or the entry that ends its delivery is proposed.
+ *  - A job counts as in progress from its choice until its time is over, or the entry that ends its delivery is
+ *    proposed.
  *    With order by key, a pick names a pending acknowledgement, and apply checks that it has succeeded.
- *  - All that the limits need is in the checkpoints, so a new leader enforces them exactly. Rates are the exception (key-rates.ts).
+ *  - All that the limits need is in the checkpoints, so a new leader enforces them exactly. Rates are the exception
+ *    (key-rates.ts).
  *
  * For pops that ignore keys, waiting messages are the oldest that were never popped.
  */
@@ -46,7 +49,10 @@ import { keyHashesOf, readForKeys } from './key-hashes.ts';
 import { KeyIndex } from './key-index.ts';
 import { endForPop, isKeyed, type ServedRequest } from './pop-order.ts';
 
-/** Messages of one read for keys. The index adds the most in a few milliseconds. The least are read while there is room for few keys. */
+/**
+ * Messages of one read for keys. The index adds the most in a few milliseconds. The least are read while there is room
+ * for few keys.
+ */
 const READ_MESSAGES = { min: 64, max: 4_096 } as const;
 /** Removed jobs that one look passes. Apply takes a step for each. */
 const MAX_PASSED_REMOVED = 4_096;
@@ -75,12 +81,18 @@ export function needsPreparing(
   return room.keysFor(popped) > 0 && (index?.hasUnread === true || (cursor < end && room.messagesFor(popped) > 0));
 }
 
-/** Whether a queue has more messages or keys than the leader has room for. The few places that deliveries free do not change that. */
+/**
+ * Whether a queue has more messages or keys than the leader has room for. The few places that deliveries free do not
+ * change that.
+ */
 export function isOutOfRoom(queue: QueueState, popped: PopQueue, room: WaitingRoom): boolean {
   const index = KeyIndex.of(popped);
   if (index === null) return false;
   const unseen = queue.countBetween(Math.max(popped.cursor, queue.minOffset), queue.nextOffset);
-  return unseen > room.messagesFor(popped) || ((index.hasUnread || unseen > 0) && 16 * room.keysFor(popped) < index.keys.size);
+  return (
+    unseen > room.messagesFor(popped) ||
+    ((index.hasUnread || unseen > 0) && 16 * room.keysFor(popped) < index.keys.size)
+  );
 }
 
 /** Whether retention has deleted messages that wait. Nothing is picked until a look has dropped them. */
@@ -110,12 +122,14 @@ export class KeyedPops {
   }
 
   /**
-   * Does one bounded piece of work, or waits for the one that runs: moves the cursor unless keys are still unread, and reads keys.
+   * Does one bounded piece of work, or waits for the one that runs: moves the cursor unless keys are still unread, and
+   * reads keys.
    * @throws LedgerError FENCED, TOO_MANY, and the errors of reads and proposals
    */
   prepare(source: Source, request: ServedRequest): Promise<void> {
     const name = `${source.queue.topic.id} ${source.queue.queueId} ${source.group}`;
-    const piece = this.#preparing.get(name) ?? this.#prepare(source, request).finally(() => this.#preparing.delete(name));
+    const piece =
+      this.#preparing.get(name) ?? this.#prepare(source, request).finally(() => this.#preparing.delete(name));
     this.#preparing.set(name, piece);
     return piece;
   }
@@ -126,15 +140,29 @@ export class KeyedPops {
     const before = this.#popped(source);
     const isTrimmed = hasTrimmed(queue, before);
     // Apply would forget them all in one turn.
-    if (isTrimmed && KeyIndex.of(before)?.forgetBelow(queue.minOffset, READ_MESSAGES.max) === true) return scheduler.pause('request');
+    if (isTrimmed && KeyIndex.of(before)?.forgetBelow(queue.minOffset, READ_MESSAGES.max) === true)
+      return scheduler.pause('request');
     if (isTrimmed || KeyIndex.of(before)?.hasUnread !== true) {
       // Order by key looks twice as far each time, so it passes a flood in a few entries.
-      const wanted = request.perKey === undefined ? Math.max(MAX_POP_MESSAGES, before?.waiting.size ?? 0) : Number.POSITIVE_INFINITY;
+      const wanted =
+        request.perKey === undefined ? Math.max(MAX_POP_MESSAGES, before?.waiting.size ?? 0) : Number.POSITIVE_INFINITY;
       const removed = state.pop.removed.of(placeOf(group, queue))?.lowest(MAX_PASSED_REMOVED + 1, undefined, from);
       // Apply takes a step for each gap, as for each removed job.
-      const end = Math.min(removed?.[MAX_PASSED_REMOVED] ?? queue.nextOffset, queue.gaps.startAfter(from, MAX_PASSED_REMOVED));
-      const count = isTrimmed ? 0 : Math.min(wanted, end - from, Math.max(0, endForPop(state.seals, queue, request) - from));
-      await this.#commands.commit({ type: 'popLook', group, topicId: queue.topic.id, queueId: queue.queueId, from, count });
+      const end = Math.min(
+        removed?.[MAX_PASSED_REMOVED] ?? queue.nextOffset,
+        queue.gaps.startAfter(from, MAX_PASSED_REMOVED),
+      );
+      const count = isTrimmed
+        ? 0
+        : Math.min(wanted, end - from, Math.max(0, endForPop(state.seals, queue, request) - from));
+      await this.#commands.commit({
+        type: 'popLook',
+        group,
+        topicId: queue.topic.id,
+        queueId: queue.queueId,
+        from,
+        count,
+      });
     }
     if (scheduler.shouldYield()) await scheduler.pause('request');
     const popped = this.#popped(source);
@@ -150,7 +178,10 @@ export class KeyedPops {
     const [first] = stored;
     const read = first === undefined ? null : await readForKeys(this.#reader, queue, stored);
     if (first !== undefined && (read === null || read.nextOffset <= first))
-      throw new LedgerError('NOT_READY', `the message at offset ${state.shift.shifted(first)} cannot be read yet; try again`);
+      throw new LedgerError(
+        'NOT_READY',
+        `the message at offset ${state.shift.shifted(first)} cannot be read yet; try again`,
+      );
     if (scheduler.shouldYield()) await scheduler.pause('request');
     if (KeyIndex.of(popped) !== index) return;
     const hashOf = read === null ? (): number => NO_KEY : keyHashesOf(read);
@@ -161,13 +192,20 @@ export class KeyedPops {
     }
   }
 
-  /** For a pop without fairness. Call it in the turn in which the step `pick` was found, or an earlier choice was still valid. */
+  /**
+   * For a pop without fairness. Call it in the turn in which the step `pick` was found, or an earlier choice was still
+   * valid.
+   */
   choose(source: Source, request: ServedRequest, maxMessages: number): Choice {
     const popped = this.#popped(source) as PopQueue;
     if (!isKeyed(request)) {
       const { controls, pop } = this.#context.state;
-      // Fairness was switched off. Its index would stay until the last waiting message is gone, and name limits that have ended.
-      if (KeyIndex.of(popped)?.rule.limit !== undefined && controls.keyLimit(source.group, source.queue.topic) === undefined)
+      // Fairness was switched off. Its index would stay until the last waiting message is gone, and name limits that
+      // have ended.
+      if (
+        KeyIndex.of(popped)?.rule.limit !== undefined &&
+        controls.keyLimit(source.group, source.queue.topic) === undefined
+      )
         pop.unwatch(popped);
       return plainChoice(source.queue, popped, maxMessages, () => this.#popped(source) === popped);
     }
@@ -192,8 +230,8 @@ export class KeyedPops {
   }
 
   /**
-   * Keeps the indexes of a fair group across takes that are about to be proposed. Otherwise each take would cost a read of the keys of all
-   * jobs in progress. Keys that the answer lacks are read as usual.
+   * Keeps the indexes of a fair group across takes that are about to be proposed. Otherwise each take would cost a read
+   * of the keys of all jobs in progress. Keys that the answer lacks are read as usual.
    * @returns the function that ends the attempt in place of `done`
    */
   followTakes(group: string, takes: readonly Take[], done: Done): Done {

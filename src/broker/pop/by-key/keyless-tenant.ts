@@ -5,7 +5,10 @@ import type { Job, Key } from './key.ts';
 /** A limit belongs to one group and topic, and is another object after each change. */
 const TENANTS = new WeakMap<KeyLimit, KeylessTenant>();
 
-/** The jobs without a key in all queues of a fair group's topic. They are served as one key, or each queue would get a share. */
+/**
+ * The jobs without a key in all queues of a fair group's topic. They are served as one key, or each queue would get a
+ * share.
+ */
 export class KeylessTenant {
   /** As that of a key. */
   ticket = 0;

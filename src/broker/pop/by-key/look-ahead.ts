@@ -30,7 +30,10 @@ interface Follower {
   readonly resting: Map<number, number>;
 }
 
-/** Reads the keys of fair groups up to the end of each queue. A flood is always ready, so pops alone would never look behind it. */
+/**
+ * Reads the keys of fair groups up to the end of each queue. A flood is always ready, so pops alone would never look
+ * behind it.
+ */
 export class LookAhead {
   readonly #parts: Parts;
   /** By topic id and group. */
@@ -64,9 +67,12 @@ export class LookAhead {
     for (const follower of followers) void this.#run(follower);
   }
 
-  /** The group's limits have changed, it has forgotten a topic, or it was deleted. Its next pop tells what applies now. */
+  /**
+   * The group's limits have changed, it has forgotten a topic, or it was deleted. Its next pop tells what applies now.
+   */
   forgetGroup(group: string): void {
-    for (const [topicId, ofTopic] of this.#followers) if (ofTopic.delete(group) && ofTopic.size === 0) this.#followers.delete(topicId);
+    for (const [topicId, ofTopic] of this.#followers)
+      if (ofTopic.delete(group) && ofTopic.size === 0) this.#followers.delete(topicId);
   }
 
   forgetTopic(topicId: number): void {
@@ -107,7 +113,8 @@ export class LookAhead {
       await keyed.prepare(source, request);
     } catch (error) {
       if (error instanceof AssertionError) throw error;
-      if (!(error instanceof LedgerError && error.code === 'FENCED')) resting.set(queue.queueId, context.clock.monotonicMs() + REST_MS);
+      if (!(error instanceof LedgerError && error.code === 'FENCED'))
+        resting.set(queue.queueId, context.clock.monotonicMs() + REST_MS);
     }
     parked.wakeGroup(queue.topic.id, group);
   }

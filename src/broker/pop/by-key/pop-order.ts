@@ -23,7 +23,9 @@ const stopsAt = ({ purpose }: Seal, request: ServedRequest): boolean =>
 
 /** The first seal that holds the pop back. */
 export const sealFor = (seals: Seals, topicId: number, request: ServedRequest): Seal | undefined =>
-  seals.isIdle ? undefined : seals.of(topicId).find((seal) => seal.waiting.has(request.group) && stopsAt(seal, request));
+  seals.isIdle
+    ? undefined
+    : seals.of(topicId).find((seal) => seal.waiting.has(request.group) && stopsAt(seal, request));
 
 /** A seal in one queue. From `end` on, the messages of its stragglers wait; all do while those are unknown. */
 export interface Barrier {
@@ -33,23 +35,33 @@ export interface Barrier {
 const NO_BARRIERS: readonly Barrier[] = [];
 
 /** Oldest first. */
-export function barriersFor(seals: Seals, topicId: number, queueId: number, request: ServedRequest): readonly Barrier[] {
+export function barriersFor(
+  seals: Seals,
+  topicId: number,
+  queueId: number,
+  request: ServedRequest,
+): readonly Barrier[] {
   const { group } = request;
   if (seals.before(group, topicId) === undefined) return NO_BARRIERS;
   return seals
     .of(topicId)
     .filter((seal) => seal.waiting.has(group) && stopsAt(seal, request))
-    .map(({ ends, stragglers }) => ({ end: ends[queueId] ?? 0, stragglers: isKeyed(request) ? stragglers.get(group) : undefined }));
+    .map(({ ends, stragglers }) => ({
+      end: ends[queueId] ?? 0,
+      stragglers: isKeyed(request) ? stragglers.get(group) : undefined,
+    }));
 }
 
 /** The end of the messages that the pop may take, or whose keys it may look at. */
 export function endForPop(seals: Seals, { topic, queueId, nextOffset }: QueueState, request: ServedRequest): number {
-  return barriersFor(seals, topic.id, queueId, request).find(({ stragglers }) => stragglers === undefined)?.end ?? nextOffset;
+  return (
+    barriersFor(seals, topic.id, queueId, request).find(({ stragglers }) => stragglers === undefined)?.end ?? nextOffset
+  );
 }
 
 /**
- * A pop with the order in which it is served. The result has `byKey` if that order is by key; then it is not `ordered`, and `maxMessages`
- * counts as for any other pop.
+ * A pop with the order in which it is served. The result has `byKey` if that order is by key; then it is not `ordered`,
+ * and `maxMessages` counts as for any other pop.
  * @param order the setting of the group, which replaces the consumer's choice
  */
 export function inOrder(asked: PopRequest, order: GroupOrder | undefined, featureLevel: number): PopRequest {

@@ -20,17 +20,21 @@ interface Parts {
 
 /** A connection that is open, or has closed within releaseOnCloseMs. */
 interface Connection {
-  /** The random id of its client; null until it pops. It tells processes apart that are configured with one clientId. */
+  /**
+   * The random id of its client; null until it pops. It tells processes apart that are configured with one clientId.
+   */
   instance: number | null;
   /** The workers that have got jobs through it, or through an earlier connection of its client, with their groups. */
   readonly workers: Map<KnownConsumer, string>;
 }
 
 /**
- * The setting releaseOnCloseMs: ends the reservations of a worker whose connection has closed, unless it connects again in time.
+ * The setting releaseOnCloseMs: ends the reservations of a worker whose connection has closed, unless it connects again
+ * in time.
  *
- * A reservation ends as if its time were over. So the next pop counts an attempt and a death, and a job that crashes its workers becomes a
- * dead letter (`../serving/redelivery.ts`). The leader tracks each job's worker in memory. An untracked job keeps its whole reservation.
+ * A reservation ends as if its time were over. So the next pop counts an attempt and a death, and a job that crashes
+ * its workers becomes a dead letter (`../serving/redelivery.ts`). The leader tracks each job's worker in memory. An
+ * untracked job keeps its whole reservation.
  */
 export class ClosedWorkers {
   readonly #parts: Parts;
@@ -41,7 +45,8 @@ export class ClosedWorkers {
     this.#parts = parts;
     parts.registry.onHeld = (consumer, group) => {
       // The caller of pop() may acknowledge through any connection, and a gateway's consumer has none of its own.
-      if (consumer.kind === 'handler' && consumer.session !== null) this.#connectionOf(consumer.session)?.workers.set(consumer, group);
+      if (consumer.kind === 'handler' && consumer.session !== null)
+        this.#connectionOf(consumer.session)?.workers.set(consumer, group);
     };
   }
 
@@ -82,7 +87,10 @@ export class ClosedWorkers {
     scheduler.spawn(this.#dispose(closed, successor), { priority: 'background', signal: leadership.signal });
   }
 
-  /** Passes the jobs on to the client's next connection, which may close before it has renewed them. Without one, it releases them. */
+  /**
+   * Passes the jobs on to the client's next connection, which may close before it has renewed them. Without one, it
+   * releases them.
+   */
   *#dispose({ workers }: Connection, successor: Connection | undefined): Task {
     const { context, registry } = this.#parts;
     for (const group of new Set(workers.values())) {

@@ -75,8 +75,8 @@ export class KnownConsumer {
 }
 
 /**
- * The pop consumers of each group, and which of them has each delivery. This is only the leader's memory: a new leader learns of a
- * consumer with its next pop or renewal, and of its deliveries when it renews them.
+ * The pop consumers of each group, and which of them has each delivery. This is only the leader's memory: a new leader
+ * learns of a consumer with its next pop or renewal, and of its deliveries when it renews them.
  */
 export class ConsumerRegistry {
   /** Notified when a consumer gets or renews a delivery. */
@@ -149,7 +149,13 @@ export class ConsumerRegistry {
    * Notes that a consumer keeps a message for longer.
    * @param holder of the delivery before the change; undefined if an earlier leader made it
    */
-  kept(holder: KnownConsumer | undefined, session: Session, queue: PopQueue, checkpoint: Checkpoint, invisibleMs: number): void {
+  kept(
+    holder: KnownConsumer | undefined,
+    session: Session,
+    queue: PopQueue,
+    checkpoint: Checkpoint,
+    invisibleMs: number,
+  ): void {
     const consumer = holder?.session === null ? holder : (this.#byGroup.get(queue.group)?.get(session) ?? holder);
     if (consumer === undefined) return;
     this.#hold(consumer, queue, checkpoint);
@@ -173,8 +179,9 @@ export class ConsumerRegistry {
   }
 
   /**
-   * Whether the consumer has died that held a checkpoint until its invisible time ended. Otherwise it has chosen not to acknowledge the
-   * messages. In doubt it has died: that costs a delivery, whereas the other mistake makes dead letters of messages that never ran.
+   * Whether the consumer has died that held a checkpoint until its invisible time ended. Otherwise it has chosen not to
+   * acknowledge the messages. In doubt it has died: that costs a delivery, whereas the other mistake makes dead letters
+   * of messages that never ran.
    */
   hasDied(checkpoint: Checkpoint): boolean {
     const holder = this.holderOf(checkpoint);
@@ -189,7 +196,11 @@ export class ConsumerRegistry {
     if (consumer.isGettingSuspect || consumer.suspect === null) return consumer.isGettingSuspect;
     const { queue, offset } = consumer.suspect;
     for (const checkpoint of queue.checkpoints.values())
-      if (checkpoint.baseOffset === offset && checkpoint.invisibleUntilMs > logTimeMs && this.holderOf(checkpoint) === consumer)
+      if (
+        checkpoint.baseOffset === offset &&
+        checkpoint.invisibleUntilMs > logTimeMs &&
+        this.holderOf(checkpoint) === consumer
+      )
         return true;
     consumer.suspect = null;
     return false;
@@ -208,7 +219,9 @@ export class ConsumerRegistry {
   /** Like of(), with the workers that are connected but silent. */
   withPaused(group: string): KnownConsumer[] {
     const nowMs = this.#clock.monotonicMs();
-    return [...(this.#byGroup.get(group)?.values() ?? [])].filter((consumer) => consumer.isPresent(nowMs) || consumer.isOpenWorker);
+    return [...(this.#byGroup.get(group)?.values() ?? [])].filter(
+      (consumer) => consumer.isPresent(nowMs) || consumer.isOpenWorker,
+    );
   }
 
   /** Forgets the consumers that are gone, unless that was done a short time ago. */
@@ -231,9 +244,15 @@ export class ConsumerRegistry {
 
   #add(group: string, key: Session | string, address: string): KnownConsumer {
     this.sweep();
-    const consumer = typeof key === 'string' ? new KnownConsumer(key, address, null) : new KnownConsumer(key.clientId, key.address, key);
+    const consumer =
+      typeof key === 'string'
+        ? new KnownConsumer(key, address, null)
+        : new KnownConsumer(key.clientId, key.address, key);
     if (this.#size >= MAX_CONSUMERS) return consumer;
-    this.#byGroup.set(group, (this.#byGroup.get(group) ?? new Map<Session | string, KnownConsumer>()).set(key, consumer));
+    this.#byGroup.set(
+      group,
+      (this.#byGroup.get(group) ?? new Map<Session | string, KnownConsumer>()).set(key, consumer),
+    );
     this.#size++;
     return consumer;
   }
@@ -245,6 +264,9 @@ export class ConsumerRegistry {
   }
 
   #expect(consumer: KnownConsumer, withinMs: number): void {
-    consumer.presentUntilMs = Math.max(consumer.presentUntilMs, this.#clock.monotonicMs() + withinMs + POP_CONSUMER_SILENCE_MS);
+    consumer.presentUntilMs = Math.max(
+      consumer.presentUntilMs,
+      this.#clock.monotonicMs() + withinMs + POP_CONSUMER_SILENCE_MS,
+    );
   }
 }

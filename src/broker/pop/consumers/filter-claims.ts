@@ -23,11 +23,12 @@ interface Claim {
 type MixedOrderListener = (request: PopRequest, ordered: Claimant, unordered: Claimant) => void;
 
 /**
- * The filter with which each group pops each topic. A consumer acknowledges what its filter rejects, so two with different filters would
- * discard each other's messages. The first filter holds until its last consumer is gone. Consumers that differ only in `ordered` are
- * served, and reported.
+ * The filter with which each group pops each topic. A consumer acknowledges what its filter rejects, so two with
+ * different filters would discard each other's messages. The first filter holds until its last consumer is gone.
+ * Consumers that differ only in `ordered` are served, and reported.
  *
- * This is only the leader's memory. So a consumer says if it was refused, and a new leader gives the others time to claim first.
+ * This is only the leader's memory. So a consumer says if it was refused, and a new leader gives the others time to
+ * claim first.
  */
 export class FilterClaims {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
@@ -35,7 +36,9 @@ export class FilterClaims {
   readonly #claims = new Map<string, Claim>();
   #claimants = 0;
   #sweepMs = 0;
-  /** By this time, the consumers that an earlier leader served have asked again or are gone. null before the first pop. */
+  /**
+   * By this time, the consumers that an earlier leader served have asked again or are gone. null before the first pop.
+   */
   #completeMs: number | null = null;
 
   constructor(clock: Pick<Clock, 'monotonicMs'>, onMixedOrder: MixedOrderListener) {
@@ -61,7 +64,10 @@ export class FilterClaims {
     if (beforeMs === undefined && this.#claimants >= MAX_CLAIMANTS) return null;
     if (beforeMs === undefined) this.#claimants++;
     // Gateways do not tell when a consumer closes, so its successor waits for this time.
-    claim.claimants.set(id ?? session, Math.max(beforeMs ?? 0, endMs + (id === undefined ? POP_CONSUMER_SILENCE_MS : POLL_GAP_MS)));
+    claim.claimants.set(
+      id ?? session,
+      Math.max(beforeMs ?? 0, endMs + (id === undefined ? POP_CONSUMER_SILENCE_MS : POLL_GAP_MS)),
+    );
     this.#claims.set(key, claim);
     this.#compareOrder(claim, id ?? session, request);
     return null;
@@ -93,7 +99,8 @@ export class FilterClaims {
     if (nowMs < this.#sweepMs) return;
     this.#sweepMs = nowMs + POLL_GAP_MS;
     for (const [key, { claimants }] of this.#claims) {
-      for (const [claimant, untilMs] of claimants) if (!this.#isPresent(claimant, untilMs) && claimants.delete(claimant)) this.#claimants--;
+      for (const [claimant, untilMs] of claimants)
+        if (!this.#isPresent(claimant, untilMs) && claimants.delete(claimant)) this.#claimants--;
       // An empty claim tells a refused consumer that the others have come and gone.
       if (claimants.size === 0 && (this.#isComplete || this.#claims.size > MAX_CLAIMANTS)) this.#claims.delete(key);
     }
@@ -115,7 +122,8 @@ export class FilterClaims {
 }
 
 const keyOf = (group: string, topic: string): string => `${group} ${topic}`;
-const hasTagsOf = (a: Filter, b: Filter): boolean => b.tagHashes.every((hash, i) => a.tagHashes[i] === hash || a.tagHashes.includes(hash));
+const hasTagsOf = (a: Filter, b: Filter): boolean =>
+  b.tagHashes.every((hash, i) => a.tagHashes[i] === hash || a.tagHashes.includes(hash));
 const isSame = (a: Filter, b: Filter): boolean => a.filter === b.filter && hasTagsOf(a, b) && hasTagsOf(b, a);
 
 function filterText({ tagHashes, tags, filter }: Filter): string {

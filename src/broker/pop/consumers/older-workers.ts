@@ -1,4 +1,6 @@
-/** Workers that know no notes would finish a job with `keepResult` without its result, and start one with `after` early. */
+/**
+ * Workers that know no notes would finish a job with `keepResult` without its result, and start one with `after` early.
+ */
 
 import type { PopRequest } from '../../../protocol/operations/pops.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';

@@ -2,8 +2,8 @@ import type { PopTable } from '../state/pop-table.ts';
 import type { KnownConsumer } from './consumer-registry.ts';
 
 /**
- * A push consumer of a fair group gets more messages of a topic only while it has fewer than these. That is three times the handlers that
- * RocketMQ's clients have by default.
+ * A push consumer of a fair group gets more messages of a topic only while it has fewer than these. That is three times
+ * the handlers that RocketMQ's clients have by default.
  */
 export const FAIR_CACHE_MESSAGES = 64;
 
@@ -16,9 +16,9 @@ interface Given {
 }
 
 /**
- * The unfinished messages of RocketMQ's push consumers in fair groups. Such a client fetches until its cache has 1,024 messages, and handles
- * them in order of arrival. The key that is next would wait behind them all. Only the leader can count them, because the client may
- * acknowledge through any gateway.
+ * The unfinished messages of RocketMQ's push consumers in fair groups. Such a client fetches until its cache has 1,024
+ * messages, and handles them in order of arrival. The key that is next would wait behind them all. Only the leader can
+ * count them, because the client may acknowledge through any gateway.
  */
 export class PushCaches {
   readonly #state: Pick<PopTable, 'queue'>;

@@ -32,7 +32,9 @@ export function sendMessages(
   const notice = state.controls.noticeOf(asked.group);
   const maxAttempts = notice?.controls.maxAttempts ?? asked.maxAttempts;
   const isolate =
-    asked.consumer?.kind === 'handler' && given !== undefined && isIsolated(given.attempts, given.delivery.deaths, maxAttempts);
+    asked.consumer?.kind === 'handler' &&
+    given !== undefined &&
+    isIsolated(given.attempts, given.delivery.deaths, maxAttempts);
   const byKey = inOrder(asked, notice?.controls.order, state.featureLevel).byKey !== undefined;
   const hasRanges = asked.maxQueues !== undefined && state.featureLevel >= LevelOf.ackRanges;
   const body = {

@@ -58,8 +58,8 @@ export interface Attempt {
 type Planned = Plan & Chosen & { readonly read: ReadResult };
 
 /**
- * The reads and entries that serve a pop: one method for each step that a search can find. An attempt adds to its reservation and reports
- * an outcome. It never answers, releases or wakes.
+ * The reads and entries that serve a pop: one method for each step that a search can find. An attempt adds to its
+ * reservation and reports an outcome. It never answers, releases or wakes.
  */
 export class PopAttempts {
   readonly #parts: Parts;
@@ -81,7 +81,10 @@ export class PopAttempts {
     else unreachable(source.step);
   }
 
-  /** Delivers messages that the group has never popped. @param toRead more than the pop may get, to pass expired ones */
+  /**
+   * Delivers messages that the group has never popped.
+   * @param toRead more than the pop may get, to pass expired ones
+   */
   #take(attempt: Attempt, toRead = attempt.pop.request.maxMessages): void {
     const { context, reads, deliveries } = this.#parts;
     const { pop, source, reservation, permit, done } = attempt;
@@ -91,7 +94,8 @@ export class PopAttempts {
     reservation.holdUpTo(WHOLE_QUEUE);
     const endOffset = Math.min(from + MAX_POP_MESSAGES, endForPop(context.state.seals, queue, pop.request));
     const removed = context.state.pop.removed.countInRow(placeOf(group, queue), from, endOffset - from);
-    // Apply acknowledges removed jobs, so they need no read. In takes of the pop's own size, thousands would outlast its client's patience.
+    // Apply acknowledges removed jobs, so they need no read. In takes of the pop's own size, thousands would outlast
+    // its client's patience.
     if (removed >= toRead) {
       const command = commandOf(pop.request, [{ queue, from, count: removed }]);
       deliveries.propose(pop, command, [{ queue, read: null, runnable: null, filtered: 0 }], permit, done);
@@ -103,7 +107,12 @@ export class PopAttempts {
       const runnable = this.#runnable(attempt, read, () =>
         Array.from({ length }, (_, i) => from + i).filter((offset) => !queue.gaps.has(offset)),
       );
-      if (runnable !== null && runnable.offsets.length < maxMessages && read.messages >= toRead && length < MAX_POP_MESSAGES) {
+      if (
+        runnable !== null &&
+        runnable.offsets.length < maxMessages &&
+        read.messages >= toRead &&
+        length < MAX_POP_MESSAGES
+      ) {
         this.#take(attempt, 2 * toRead);
         return;
       }
@@ -112,7 +121,13 @@ export class PopAttempts {
     });
   }
 
-  #planTake({ request }: OpenPop, reservation: Reservation, take: Take, read: ReadResult, runnable: Runnable | null): Planned {
+  #planTake(
+    { request }: OpenPop,
+    reservation: Reservation,
+    take: Take,
+    read: ReadResult,
+    runnable: Runnable | null,
+  ): Planned {
     const { queue, from, count } = take;
     const messages = queue.countBetween(from, from + count);
     this.#parts.context.observations.filters.read(request, messages, read.raw !== null);
@@ -121,8 +136,9 @@ export class PopAttempts {
   }
 
   /**
-   * Adds new messages of further queues while the answer has room, and proposes all in one entry. It adds only messages that are in memory:
-   * while it waited for a file, other pops could propose takes behind those that it has planned, and apply would fence them.
+   * Adds new messages of further queues while the answer has room, and proposes all in one entry. It adds only messages
+   * that are in memory: while it waited for a file, other pops could propose takes behind those that it has planned,
+   * and apply would fence them.
    * @param others what a fair group has chosen in further queues
    */
   #fill(attempt: Attempt, first: Planned, others?: readonly Choice[]): void {
@@ -156,14 +172,21 @@ export class PopAttempts {
     return this.#pickFurther(pop, choice, room);
   }
 
-  #takeFurther({ pop, reserve }: Attempt, { queue, from }: PopSource, { messages, offsets, bytes }: Room): Planned | null {
+  #takeFurther(
+    { pop, reserve }: Attempt,
+    { queue, from }: PopSource,
+    { messages, offsets, bytes }: Room,
+  ): Planned | null {
     const read = this.#parts.reads.inMemory(pop, queue, {
       offset: from,
       endOffset: from + offsets,
       maxMessages: messages,
       maxBytes: bytes,
     });
-    return read && this.#planTake(pop, reserve(queue), { queue, from, count: Math.min(offsets, read.wantedEnd - from) }, read, null);
+    return (
+      read &&
+      this.#planTake(pop, reserve(queue), { queue, from, count: Math.min(offsets, read.wantedEnd - from) }, read, null)
+    );
   }
 
   #pickFurther(pop: OpenPop, choice: Choice, { bytes }: Room): Planned | null {
@@ -176,12 +199,20 @@ export class PopAttempts {
 
   /** Takes messages whose sends are not committed yet. */
   #takeAhead({ pop, reservation, reserve, done }: Attempt, takes: readonly Take[]): void {
-    for (const { queue, from, count } of takes) (queue === reservation.queue ? reservation : reserve(queue)).holdUpTo(from + count);
+    for (const { queue, from, count } of takes)
+      (queue === reservation.queue ? reservation : reserve(queue)).holdUpTo(from + count);
     const { deliveries, keyed } = this.#parts;
-    deliveries.proposeAhead(pop, takes, isKeyed(pop.request) ? keyed.followTakes(pop.request.group, takes, done) : done);
+    deliveries.proposeAhead(
+      pop,
+      takes,
+      isKeyed(pop.request) ? keyed.followTakes(pop.request.group, takes, done) : done,
+    );
   }
 
-  /** Delivers messages that are visible again, or makes dead letters of them (redelivery.ts). @param choice in a fair group */
+  /**
+   * Delivers messages that are visible again, or makes dead letters of them (redelivery.ts).
+   * @param choice in a fair group
+   */
   #redeliver(attempt: Attempt, checkpoint: Checkpoint, choice?: Choice): void {
     const { deadLetters, registry, search } = this.#parts;
     const { pop, consumer, source, reservation, done } = attempt;
@@ -196,7 +227,8 @@ export class PopAttempts {
     if (holder !== undefined) registry.expired(holder, count);
     reservation.holdCheckpoint(checkpoint, count < left);
     if (next.isSpent || count === 0) {
-      const report = next.isSpent && next.reason !== undefined ? { reason: next.reason, member: holder?.name ?? '' } : {};
+      const report =
+        next.isSpent && next.reason !== undefined ? { reason: next.reason, member: holder?.name ?? '' } : {};
       deadLetters.move(group, queue, checkpoint, undefined, report).then(() => done(RETRY), failing(done));
       return;
     }
@@ -221,14 +253,21 @@ export class PopAttempts {
     };
     // Retention has deleted the messages, so the entry only ends their checkpoint.
     if (from >= checkpoint.endOffset) propose(checkpoint.endOffset, null);
-    else reads.read(pop, queue, rangeIn(checkpoint, from, end), done, (read) => propose(Math.min(read.nextOffset, end), read));
+    else
+      reads.read(pop, queue, rangeIn(checkpoint, from, end), done, (read) =>
+        propose(Math.min(read.nextOffset, end), read),
+      );
   }
 
   #reviveChosen(attempt: Attempt, checkpoint: Checkpoint, choice: Choice, next: Redelivery): void {
     const { pop, permit, done } = attempt;
     const { queue } = choice;
     const propose = (read: ReadResult | null, runnable: Runnable | null): void => {
-      const command = { type: 'popRescueSome', ...rescueOf(pop.request, queue, checkpoint, next), ...distancesOf(choice.offsets) } as const;
+      const command = {
+        type: 'popRescueSome',
+        ...rescueOf(pop.request, queue, checkpoint, next),
+        ...distancesOf(choice.offsets),
+      } as const;
       this.#parts.deliveries.propose(pop, command, [{ queue, read, runnable, filtered: 0 }], permit, done);
     };
     if ((choice.offsets[0] as number) >= queue.minOffset) this.#readChosen(attempt, choice, propose);
@@ -239,7 +278,10 @@ export class PopAttempts {
     }
   }
 
-  /** Delivers waiting messages (../by-key/keyed-pops.ts). Pops by key reserve single messages, the others the whole queue. */
+  /**
+   * Delivers waiting messages (../by-key/keyed-pops.ts). Pops by key reserve single messages, the others the whole
+   * queue.
+   */
   #pick(attempt: Attempt, toRead = attempt.pop.request.maxMessages): void {
     const { pop, source, reservation, done } = attempt;
     const { maxMessages } = pop.request;
@@ -255,7 +297,11 @@ export class PopAttempts {
     }
     this.#readChosen(attempt, choice, (read, runnable) => {
       const isShort = runnable !== null && runnable.offsets.length < maxMessages;
-      if (isShort && choice.offsets.filter((offset) => offset < read.nextOffset).length === toRead && 2 * toRead <= MAX_POP_MESSAGES) {
+      if (
+        isShort &&
+        choice.offsets.filter((offset) => offset < read.nextOffset).length === toRead &&
+        2 * toRead <= MAX_POP_MESSAGES
+      ) {
         choice.release();
         this.#pick(attempt, 2 * toRead);
       } else this.#fill(attempt, planPick(choice, read, runnable));
@@ -270,16 +316,25 @@ export class PopAttempts {
     const first = choices[0] as KeyChoice;
     for (const choice of choices) reservation.onRelease(() => choice.release());
     if (first.checkpoint !== null) this.#redeliver(attempt, first.checkpoint, first);
-    else this.#readChosen(attempt, first, (read, runnable) => this.#fill(attempt, planPick(first, read, runnable), choices.slice(1)));
+    else
+      this.#readChosen(attempt, first, (read, runnable) =>
+        this.#fill(attempt, planPick(first, read, runnable), choices.slice(1)),
+      );
   }
 
-  /** Number of queues that the answer can have. Jobs that were chosen in further ones would only leave their places empty. */
+  /**
+   * Number of queues that the answer can have. Jobs that were chosen in further ones would only leave their places
+   * empty.
+   */
   #queuesFor({ pop, permit }: Attempt, [best, other]: readonly Bid[]): number {
     const { queues, bytes } = new Room(this.#parts.context, pop.request);
     // An answer names the expired messages of one queue only.
-    if (best === undefined || other === undefined || queues === 1 || permit !== null || hasKeyRate(pop.request)) return 1;
+    if (best === undefined || other === undefined || queues === 1 || permit !== null || hasKeyRate(pop.request))
+      return 1;
     // If the best job must be read from a file, so must most others.
-    return this.#parts.reads.inMemory(pop, best.queue, { ...rangeOf([best.offer.offset]), maxBytes: bytes }) === null ? 1 : queues;
+    return this.#parts.reads.inMemory(pop, best.queue, { ...rangeOf([best.offer.offset]), maxBytes: bytes }) === null
+      ? 1
+      : queues;
   }
 
   /** Reads chosen messages, and releases those that the read has not reached. @param choice not empty */
@@ -318,11 +373,17 @@ export class PopAttempts {
   /** Drops the old pop state of a queue that members have consumed since the last pop. */
   #forget({ source, reservation, done }: Attempt): void {
     reservation.holdUpTo(WHOLE_QUEUE);
-    forgetPops(this.#parts.commands, placeOf(source.group, source.queue), (error) => done(error === null ? RETRY : refusal(error)));
+    forgetPops(this.#parts.commands, placeOf(source.group, source.queue), (error) =>
+      done(error === null ? RETRY : refusal(error)),
+    );
   }
 
   /** Only a rate makes the broker look at single messages. */
-  #runnable({ pop: { request }, source, permit }: Attempt, read: ReadResult, offsets: () => readonly number[]): Runnable | null {
+  #runnable(
+    { pop: { request }, source, permit }: Attempt,
+    read: ReadResult,
+    offsets: () => readonly number[],
+  ): Runnable | null {
     if ((permit === null && !hasKeyRate(request)) || request.skipsExpired !== true) return null;
     const { replica, state } = this.#parts.context;
     const removed = state.pop.removed.of(placeOf(source.group, source.queue));
@@ -343,7 +404,12 @@ const filteredOf = (count: number, read: ReadResult, runnable: Runnable | null):
 
 /** @param offsets ascending, and not empty */
 function rangeOf(offsets: readonly number[]): Range {
-  return { offset: offsets[0] as number, endOffset: (offsets.at(-1) as number) + 1, maxMessages: Number.POSITIVE_INFINITY, only: offsets };
+  return {
+    offset: offsets[0] as number,
+    endOffset: (offsets.at(-1) as number) + 1,
+    maxMessages: Number.POSITIVE_INFINITY,
+    only: offsets,
+  };
 }
 
 /** @param offsets ascending, and not empty */
@@ -378,7 +444,13 @@ function rescueOf(
   return { ...placeOf(request.group, queue), checkpoint: old.id, invisibleMs, attempts, deaths, phase };
 }
 
-function redeliveryCommand(request: PopRequest, queue: QueueState, old: Checkpoint, upTo: number, step: Redelivery): PlainCommand {
+function redeliveryCommand(
+  request: PopRequest,
+  queue: QueueState,
+  old: Checkpoint,
+  upTo: number,
+  step: Redelivery,
+): PlainCommand {
   const { attempts, deaths, phase, ...fields } = rescueOf(request, queue, old, step);
   if (deaths === 0 && old.delivery.deaths === 0) return { type: 'popRevive', ...fields, upTo };
   return { type: 'popRescue', ...fields, upTo, attempts, deaths, phase };

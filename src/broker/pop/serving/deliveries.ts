@@ -43,8 +43,9 @@ interface Given {
 }
 
 /**
- * Proposes the entry that moves messages into checkpoints, and reports what it has given to the pop. A pop has one such entry, however
- * many queues it takes from. So its checkpoints share an id, and the entry's remembered answer leads a repeated pop to all of them.
+ * Proposes the entry that moves messages into checkpoints, and reports what it has given to the pop. A pop has one such
+ * entry, however many queues it takes from. So its checkpoints share an id, and the entry's remembered answer leads a
+ * repeated pop to all of them.
  */
 export class PopDeliveries {
   readonly #parts: Parts;
@@ -73,19 +74,29 @@ export class PopDeliveries {
     });
   }
 
-  /** For messages whose sends are not committed yet. They are read afterwards. Apply fences a take if its sends have stored fewer. */
+  /**
+   * For messages whose sends are not committed yet. They are read afterwards. Apply fences a take if its sends have
+   * stored fewer.
+   */
   proposeAhead(pop: OpenPop, takes: readonly Take[], done: Done): void {
     const queues = takes.map(({ queue }) => queue);
     // The usual search meets an error again, if it lasts.
     const failed = (): void => done(RETRY);
-    this.#propose(pop, commandOf(pop.request, takes), takes, failed, (index) => this.#read(pop, this.#given(pop, queues, index), done));
+    this.#propose(pop, commandOf(pop.request, takes), takes, failed, (index) =>
+      this.#read(pop, this.#given(pop, queues, index), done),
+    );
   }
 
-  /** Serves a repeated pop whose first answer was lost. It gets the same messages, unless they are visible again or acknowledged. */
+  /**
+   * Serves a repeated pop whose first answer was lost. It gets the same messages, unless they are visible again or
+   * acknowledged.
+   */
   repeat(pop: OpenPop, { index, note: [topicId = 0, ...queueIds] }: StoredResult, done: Done): void {
     const { state, replica } = this.#parts.context;
     const queues = queueIds.flatMap((queueId) => state.topics.queue(topicId, queueId) ?? []);
-    const given = this.#given(pop, queues, index).filter(({ checkpoint }) => checkpoint.invisibleUntilMs > replica.logTimeMs());
+    const given = this.#given(pop, queues, index).filter(
+      ({ checkpoint }) => checkpoint.invisibleUntilMs > replica.logTimeMs(),
+    );
     pop.earlier = null;
     pop.redo = true;
     this.#read(pop, given, done);
@@ -127,7 +138,10 @@ export class PopDeliveries {
     });
   }
 
-  /** Reads the messages of checkpoints, one after the other. Those that cannot be read, or do not fit into the answer, are returned. */
+  /**
+   * Reads the messages of checkpoints, one after the other. Those that cannot be read, or do not fit into the answer,
+   * are returned.
+   */
   #read(pop: OpenPop, given: readonly Given[], done: Done): void {
     const { context, reads, receipts } = this.#parts;
     const { group, topic } = pop.request;
@@ -145,7 +159,10 @@ export class PopDeliveries {
       const from = Math.max(checkpoint.firstLeft(), queue.minOffset);
       const endAt = (end: number): void => {
         if (checkpoint.leftFrom(end) === 0) readFrom(at + 1);
-        else receipts.giveBack([{ ...placeOf(group, queue), checkpoint: id, from: end, to }], topic, () => readFrom(at + 1));
+        else
+          receipts.giveBack([{ ...placeOf(group, queue), checkpoint: id, from: end, to }], topic, () =>
+            readFrom(at + 1),
+          );
       };
       const failed = (why: Refusal): void => {
         failure ??= why;
@@ -163,8 +180,8 @@ export class PopDeliveries {
   }
 
   /**
-   * The `rate` of a repeated answer, which has one queue if there is a rate. Without it, the consumer would run messages that were too near
-   * their expiry to be charged when they were first delivered.
+   * The `rate` of a repeated answer, which has one queue if there is a rate. Without it, the consumer would run
+   * messages that were too near their expiry to be charged when they were first delivered.
    */
   #rateOf({ asked }: OpenPop, { queue, checkpoint }: Given, read: ReadResult): PopResponse['rate'] | null {
     const { context, reads } = this.#parts;

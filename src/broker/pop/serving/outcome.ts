@@ -6,7 +6,10 @@ import type { QueueState, TopicState } from '../../topics/state/topics.ts';
 /** How a search or an attempt ends. Only the service acts on it. */
 export type Outcome = Deliver | Retry | Park | Refusal;
 
-/** Called exactly once. It is no promise, so that a pop from memory is proposed in the step of its search, and answered in that of apply. */
+/**
+ * Called exactly once. It is no promise, so that a pop from memory is proposed in the step of its search, and answered
+ * in that of apply.
+ */
 export type Done = (outcome: Outcome) => void;
 
 /** An applied entry has made these messages invisible for the pop. */

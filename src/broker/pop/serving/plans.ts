@@ -6,7 +6,10 @@ import type { QueueState } from '../../topics/state/topics.ts';
 import type { PopPick, PopTake } from '../state/commands.ts';
 import { maxBytesOf } from './pop-reads.ts';
 
-/** Messages of one queue that a pop is about to get for the first time: from the cursor on, or among those that wait for their key. */
+/**
+ * Messages of one queue that a pop is about to get for the first time: from the cursor on, or among those that wait for
+ * their key.
+ */
 export type Plan = Take | KeyedTake;
 
 export interface Take {
@@ -48,7 +51,10 @@ export class Room {
   }
 }
 
-/** The entry that carries out the plans. A single plan gets the command that all feature levels know, if that can express it. */
+/**
+ * The entry that carries out the plans. A single plan gets the command that all feature levels know, if that can
+ * express it.
+ */
 export function commandOf({ group, invisibleMs }: PopRequest, plans: readonly Plan[]): PlainCommand {
   const takes: PopTake[] = [];
   const picks: PopPick[] = [];

@@ -11,7 +11,10 @@ import type { Checkpoint } from '../state/checkpoints.ts';
 import type { OpenPop } from '../waiting/open-pop.ts';
 import { type Refusal, refusal, TAKEN } from './outcome.ts';
 
-const NOT_READING = refusal('BUSY', 'the client is not reading its answers fast enough (setting maxConnectionBufferBytes); try again');
+const NOT_READING = refusal(
+  'BUSY',
+  'the client is not reading its answers fast enough (setting maxConnectionBufferBytes); try again',
+);
 /** The reader opens no segment for such a session. */
 const WITHOUT_FILES = { closed: true, congested: false } as const;
 
@@ -21,7 +24,10 @@ export interface Range extends Pick<ReadRange, 'offset' | 'maxMessages' | 'only'
   readonly maxBytes?: number;
 }
 
-/** Reads messages with the filter and the limits of a pop. A read may end before its range does: at its limits, or where files begin. */
+/**
+ * Reads messages with the filter and the limits of a pop. A read may end before its range does: at its limits, or where
+ * files begin.
+ */
 export class PopReads {
   readonly #context: BrokerContext;
   readonly #reader: Reader;
@@ -34,7 +40,13 @@ export class PopReads {
   }
 
   /** Calls either `failed` or `then`; at once if the messages are in memory. */
-  read(pop: OpenPop, queue: QueueState, range: Range, failed: (why: Refusal) => void, then: (read: ReadResult) => void): void {
+  read(
+    pop: OpenPop,
+    queue: QueueState,
+    range: Range,
+    failed: (why: Refusal) => void,
+    then: (read: ReadResult) => void,
+  ): void {
     const ended = (read: ReadResult | null): void => {
       if (read === null) failed(NOT_READING);
       else if (read.nextOffset <= range.offset) failed(TAKEN);
@@ -48,7 +60,8 @@ export class PopReads {
   /** @returns null if the first message is not in memory, or exceeds `maxBytes` */
   inMemory({ request }: OpenPop, queue: QueueState, range: Range & { readonly maxBytes: number }): ReadResult | null {
     const read = this.#begin(request, queue, range, WITHOUT_FILES);
-    if (!(read instanceof Promise)) return read.nextOffset > range.offset && bytesOf(read) <= range.maxBytes ? read : null;
+    if (!(read instanceof Promise))
+      return read.nextOffset > range.offset && bytesOf(read) <= range.maxBytes ? read : null;
     // A later pop meets the error again.
     read.catch(failing(() => undefined));
     return null;
@@ -58,7 +71,12 @@ export class PopReads {
     return { tagHashes, sql: filter === undefined ? null : this.#sqlFilters.get(filter) };
   }
 
-  #begin(request: PopRequest, queue: QueueState, range: Range, session: ReadRange['session']): ReturnType<Reader['read']> {
+  #begin(
+    request: PopRequest,
+    queue: QueueState,
+    range: Range,
+    session: ReadRange['session'],
+  ): ReturnType<Reader['read']> {
     const { offset, endOffset, maxMessages, only, maxBytes = maxBytesOf(this.#context, request) } = range;
     const { tagHashes, sql } = this.filterOf(request);
     const headroomBytes = popHeadroomBytes;
@@ -78,7 +96,8 @@ export class PopReads {
   }
 }
 
-export const maxBytesOf = ({ limits }: BrokerContext, { maxBytes }: PopRequest): number => Math.min(maxBytes, limits.maxPullBytes);
+export const maxBytesOf = ({ limits }: BrokerContext, { maxBytes }: PopRequest): number =>
+  Math.min(maxBytes, limits.maxPullBytes);
 export const bytesOf = ({ raw, headroomBytes }: ReadResult): number => (raw === null ? 0 : raw.length - headroomBytes);
 
 /** The messages [from, end) of a checkpoint. They are named one by one if most of its range are others. */

@@ -11,7 +11,9 @@ import { LevelOf } from '../../settings/state/feature-level.ts';
 import type { QueueState, TopicState } from '../../topics/state/topics.ts';
 import { queueKey } from '../../topics/state/topics.ts';
 
-/** Start offsets in one entry. The leader applies an entry and builds the next one in the same turn of the event loop. */
+/**
+ * Start offsets in one entry. The leader applies an entry and builds the next one in the same turn of the event loop.
+ */
 const OFFSETS_PER_ENTRY = 2_000;
 
 type Done = (error: ErrorCode | null) => void;
@@ -21,7 +23,9 @@ interface Start {
   readonly topic: TopicState;
   readonly group: string;
   readonly from: 'first' | 'last' | 'young';
-  /** The end of each queue. They are read in one step, so the group begins at the same point of the log in all queues. */
+  /**
+   * The end of each queue. They are read in one step, so the group begins at the same point of the log in all queues.
+   */
   readonly ends: readonly number[];
   /** True for the queues in which the group had begun before. */
   readonly known: readonly boolean[];
@@ -33,18 +37,23 @@ interface Start {
 }
 
 /**
- * Start offsets of groups that pop with `from: 'last'`: the end of each queue at the first pop, or its begin if the queue is young and the
- * pop asks for that. They are committed before the pop waits. If each try looked up the end instead, it would move past every new message.
+ * Start offsets of groups that pop with `from: 'last'`: the end of each queue at the first pop, or its begin if the
+ * queue is young and the pop asks for that. They are committed before the pop waits. If each try looked up the end
+ * instead, it would move past every new message.
  *
- * A large topic needs several entries, and no such pop is served before the last one is applied. Another leader may have to finish them.
- * It takes the highest queue with an offset for the border, so that queue is committed first, and added queues in ascending order.
+ * A large topic needs several entries, and no such pop is served before the last one is applied. Another leader may
+ * have to finish them. It takes the highest queue with an offset for the border, so that queue is committed first, and
+ * added queues in ascending order.
  */
 export class PopStarts {
   readonly #context: BrokerContext;
   readonly #commands: PendingCommands;
   /** Pending commits, by group and topic. A second commit would begin after the messages that came since the first. */
   readonly #waiting = new Map<string, Done[]>();
-  /** Number of queues that a topic had when a group had begun in all of them. A group loses its offsets in a topic only all at once. */
+  /**
+   * Number of queues that a topic had when a group had begun in all of them. A group loses its offsets in a topic only
+   * all at once.
+   */
   readonly #begun = new WeakMap<TopicState, WeakMap<GroupState, number>>();
 
   constructor(context: BrokerContext, commands: PendingCommands) {
@@ -53,8 +62,8 @@ export class PopStarts {
   }
 
   /**
-   * Retention keeps a backlog only in the queues in which its group has an offset, so a start from `first` is committed, too. The pop need
-   * not wait for that. After a failure, the next pop tries again.
+   * Retention keeps a backlog only in the queues in which its group has an offset, so a start from `first` is
+   * committed, too. The pop need not wait for that. After a failure, the next pop tries again.
    */
   commitFirst(topic: TopicState, request: PopRequest): void {
     if (this.#context.state.featureLevel < LevelOf.keptBacklogs || this.areKnown(topic, request.group)) return;
@@ -64,9 +73,14 @@ export class PopStarts {
   /** Whether the group has begun in every queue of the topic. */
   areKnown(topic: TopicState, name: string): boolean {
     const group = this.#context.state.groups.named(name);
-    if (group?.offsets.has(queueKey(topic.id, 0)) === true && this.#begun.get(topic)?.get(group) === topic.queues.length) return true;
+    if (
+      group?.offsets.has(queueKey(topic.id, 0)) === true &&
+      this.#begun.get(topic)?.get(group) === topic.queues.length
+    )
+      return true;
     if (!topic.queues.every(({ queueId }) => this.#isKnown(topic, name, queueId))) return false;
-    if (group !== undefined) this.#begun.set(topic, (this.#begun.get(topic) ?? new WeakMap()).set(group, topic.queues.length));
+    if (group !== undefined)
+      this.#begun.set(topic, (this.#begun.get(topic) ?? new WeakMap()).set(group, topic.queues.length));
     return true;
   }
 
@@ -109,7 +123,8 @@ export class PopStarts {
     }
     const propose = (found: readonly number[]): void => {
       if (start.from === 'young')
-        for (const [i, queue] of queues.entries()) this.#context.observations.skipped.note(group, queue, found[i] as number);
+        for (const [i, queue] of queues.entries())
+          this.#context.observations.skipped.note(group, queue, found[i] as number);
       const places = queues.map(({ queueId }, i): QueueOffset => [topic.id, queueId, found[i] as number, 0]);
       this.#commands.propose({ type: 'offsetCommit', commits: [[group, '', places]] }, (error, results) => {
         const refused = results.find((result) => result !== 0);
@@ -121,7 +136,10 @@ export class PopStarts {
     };
     const offsets = this.#offsets(start, queues);
     if (offsets.every((offset) => typeof offset === 'number')) propose(offsets);
-    else Promise.all(offsets).then(propose, (error: unknown) => done(error instanceof LedgerError ? error.code : 'INTERNAL'));
+    else
+      Promise.all(offsets).then(propose, (error: unknown) =>
+        done(error instanceof LedgerError ? error.code : 'INTERNAL'),
+      );
   }
 
   /** Offsets alone do not show that a group pops, and its workers may stay idle. */
@@ -134,7 +152,8 @@ export class PopStarts {
   #nextQueues(start: Start): QueueState[] {
     const { topic, group, known, border } = start;
     const isKnown = (queueId: number): boolean => this.#isKnown(topic, group, queueId);
-    // Checked after each entry, also the last one: the group may have been deleted before it, and the entry has created it again.
+    // Checked after each entry, also the last one: the group may have been deleted before it, and the entry has created
+    // it again.
     const queueIds = isKnown(border) ? [] : [border];
     for (; start.next < known.length && queueIds.length < OFFSETS_PER_ENTRY; start.next++)
       if (start.next !== border && !known[start.next] && !isKnown(start.next)) queueIds.push(start.next);

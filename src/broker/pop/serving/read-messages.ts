@@ -15,15 +15,23 @@ export interface ReadMessage {
   readonly logTimeMs: number;
 }
 
-/** @returns a function that must be called with ascending offsets. It gives null for a message that the read has left out */
+/**
+ * @returns a function that must be called with ascending offsets. It gives null for a message that the read has left
+ * out
+ */
 export function messagesOf({ batches, raw: bytes, headroomBytes }: ReadResult): (offset: number) => ReadMessage | null {
   let next = 0;
   let at = headroomBytes;
   return (offset) => {
-    for (let batch = batches[next]; bytes !== null && batch !== undefined && batch.baseOffset <= offset; batch = batches[++next]) {
+    for (
+      let batch = batches[next];
+      bytes !== null && batch !== undefined && batch.baseOffset <= offset;
+      batch = batches[++next]
+    ) {
       const { baseOffset, reference, sizeBytes, logTimeMs } = batch;
       const count = reference === undefined ? batchCount(bytes, at) : (reference.count ?? 1);
-      if (offset < baseOffset + count) return { bytes, at, index: offset - baseOffset + (reference?.messageIndex ?? 0), logTimeMs };
+      if (offset < baseOffset + count)
+        return { bytes, at, index: offset - baseOffset + (reference?.messageIndex ?? 0), logTimeMs };
       at += sizeBytes;
     }
     return null;

@@ -1,12 +1,13 @@
 /**
  * Decides what becomes of messages that are visible again.
  *
- * A message that kills its process takes with it all others that the consumer holds, and they come back together. Three rules find it:
+ * A message that kills its process takes with it all others that the consumer holds, and they come back together. Three
+ * rules find it:
  *
- *  1. A message with which two consumers have died is a suspect. A consumer gets one suspect at a time, so suspects don't kill each other.
- *     Other messages continue beside it, and a single crash costs nothing.
- *  2. The last attempt of a suspect is isolated. A handler consumer lets its other handlers end, and reports when it begins. For the other
- *     kinds, the delivery is the beginning.
+ *  1. A message with which two consumers have died is a suspect. A consumer gets one suspect at a time, so suspects
+ *     don't kill each other. Other messages continue beside it, and a single crash costs nothing.
+ *  2. The last attempt of a suspect is isolated. A handler consumer lets its other handlers end, and reports when it
+ *     begins. For the other kinds, the delivery is the beginning.
  *  3. Only a death in isolation makes a dead letter. After any other, the last attempt is repeated.
  */
 import { CONSUMER_DIED } from '../../../protocol/operations/retries.ts';
@@ -40,13 +41,21 @@ export interface Spent {
 }
 
 /** @param hasDied whether the consumer has died, if one held the checkpoint */
-export function nextStep({ attempts, delivery, isHeld }: Checkpoint, maxAttempts: number, hasDied: boolean): Redelivery | Spent {
+export function nextStep(
+  { attempts, delivery, isHeld }: Checkpoint,
+  maxAttempts: number,
+  hasDied: boolean,
+): Redelivery | Spent {
   // Below feature level 8, a message that waited for its retry looks like one whose consumer has died.
   const isKnown = delivery.sinceMs !== 0;
   const isDeath = isKnown && isHeld && hasDied;
   const wasLast = attempts + 1 >= maxAttempts;
   if (wasLast && (!isDeath || delivery.phase === Phase.isolated)) {
-    const reason = isDeath ? CONSUMER_DIED : isHeld ? 'it was not acknowledged within its invisible time' : 'its last attempt failed';
+    const reason = isDeath
+      ? CONSUMER_DIED
+      : isHeld
+        ? 'it was not acknowledged within its invisible time'
+        : 'its last attempt failed';
     return { isSpent: true, reason: isKnown ? reason : undefined };
   }
   const deaths = isDeath ? delivery.deaths + 1 : isHeld ? 0 : delivery.deaths;
@@ -55,8 +64,8 @@ export function nextStep({ attempts, delivery, isHeld }: Checkpoint, maxAttempts
 }
 
 /**
- * Additional invisible time for a suspect of a gateway's consumer. Each broker group gives such a consumer one suspect, and without this
- * the suspects that died together would always come back together.
+ * Additional invisible time for a suspect of a gateway's consumer. Each broker group gives such a consumer one suspect,
+ * and without this the suspects that died together would always come back together.
  */
 export function spreadMs({ id }: Checkpoint, invisibleMs: number): number {
   const fraction = (Math.imul(id, 0x9e37_79b1) >>> 0) / 2 ** 32;

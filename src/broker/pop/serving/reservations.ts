@@ -12,8 +12,8 @@ interface Holdings {
   /** By queueKey(): the last reservation of new messages. The next take begins at its cursor. */
   readonly queues: Map<number, Reservation>;
   /**
-   * By queueKey(): the ids of reserved checkpoints, each with whether some of its messages stay visible. A pop's checkpoints in several
-   * queues have the same id.
+   * By queueKey(): the ids of reserved checkpoints, each with whether some of its messages stay visible. A pop's
+   * checkpoints in several queues have the same id.
    */
   readonly checkpoints: Map<number, Map<number, boolean>>;
 }
@@ -60,7 +60,10 @@ export class Reservation {
     this.#releases.push(release);
   }
 
-  /** @param isDelivered if not, the takes that were proposed behind this one will be fenced, so their cursor is void, too */
+  /**
+   * @param isDelivered if not, the takes that were proposed behind this one will be fenced, so their cursor is void,
+   * too
+   */
   release(isDelivered: boolean): void {
     assert(!this.#isReleased, 'a reservation is released once');
     this.#isReleased = true;
@@ -72,8 +75,8 @@ export class Reservation {
 }
 
 /**
- * The messages for which an entry is being prepared or is pending. Searches leave them out. This is only the leader's memory, and it only
- * saves work: apply fences a second entry for the same messages.
+ * The messages for which an entry is being prepared or is pending. Searches leave them out. This is only the leader's
+ * memory, and it only saves work: apply fences a second entry for the same messages.
  */
 export class Reservations {
   readonly #byGroup = new Map<string, Holdings>();
@@ -104,7 +107,9 @@ export class Reservations {
 
   /** Ids of the reserved checkpoints of which some messages stay visible. */
   splitting(group: string, queue: QueueState): number[] {
-    return [...(this.#byGroup.get(group)?.checkpoints.get(keyOf(queue)) ?? [])].flatMap(([id, isSplit]) => (isSplit ? [id] : []));
+    return [...(this.#byGroup.get(group)?.checkpoints.get(keyOf(queue)) ?? [])].flatMap(([id, isSplit]) =>
+      isSplit ? [id] : [],
+    );
   }
 
   /** An operator has moved the group, so its pending takes will be fenced. */

@@ -5,8 +5,8 @@ import type { ReadonlyOffsets } from '../by-key/sorted-offsets.ts';
 import { messagesOf, type ReadMessage, textOf } from './read-messages.ts';
 
 /**
- * If messages arrive faster than a rate allows, the oldest that has not expired is always about to, and would do so on its way to the
- * consumer. So the end of a message's life counts as expired: this fraction, and at most this time.
+ * If messages arrive faster than a rate allows, the oldest that has not expired is always about to, and would do so on
+ * its way to the consumer. So the end of a message's life counts as expired: this fraction, and at most this time.
  */
 const MARGIN = { fraction: 0.1, maxMs: 100 } as const;
 const TIME = /^\d{1,15}$/;
@@ -26,14 +26,22 @@ interface GroupFilter extends BatchFilter {
 }
 
 /** Counts the messages that pass the filter and have not expired. @param offsets ascending */
-export function runnableIn(read: ReadResult, offsets: Iterable<number>, filter: GroupFilter, max: number, logTimeMs: number): Runnable {
+export function runnableIn(
+  read: ReadResult,
+  offsets: Iterable<number>,
+  filter: GroupFilter,
+  max: number,
+  logTimeMs: number,
+): Runnable {
   const messageAt = messagesOf(read);
   const expired: number[] = [];
   const runnable: number[] = [];
   for (const offset of offsets) {
     const message = messageAt(offset);
-    if (message === null || firstWanted(message.bytes, message.at, filter, message.index, message.index + 1) < 0) continue;
-    const isForGroup = filter.removed?.has(offset) !== true && (textOf(message, Property.onlyGroup) ?? filter.group) === filter.group;
+    if (message === null || firstWanted(message.bytes, message.at, filter, message.index, message.index + 1) < 0)
+      continue;
+    const isForGroup =
+      filter.removed?.has(offset) !== true && (textOf(message, Property.onlyGroup) ?? filter.group) === filter.group;
     if (!isForGroup || isExpired(message, logTimeMs)) expired.push(offset);
     else if (runnable.length === max) return { offsets: runnable, expired, endOffset: offset };
     else runnable.push(offset);

@@ -26,8 +26,8 @@ interface Rotation {
   nextNew: number;
   nextDue: number;
   /**
-   * Messages that may be delivered again before new ones are served: as many as the last take had. Counting pops would not do, since a
-   * pop gets many new messages but only one retry.
+   * Messages that may be delivered again before new ones are served: as many as the last take had. Counting pops would
+   * not do, since a pop gets many new messages but only one retry.
    */
   credit: number;
 }
@@ -47,16 +47,16 @@ interface Search {
 }
 
 /**
- * A queue that could not be read is skipped for this time. Otherwise it could be tried first each time and keep pops from the messages in
- * other queues.
+ * A queue that could not be read is skipped for this time. Otherwise it could be tried first each time and keep pops
+ * from the messages in other queues.
  */
 export const REST_MS = 1_000;
 /** From this fraction of a limit on checkpoints, retries that are due go before new messages. */
 const CROWDED = 0.75;
 
 /**
- * Chooses the queues that serve a pop: find() the first, and further() those that fill its answer. Queues rotate, and reserved messages
- * are left out.
+ * Chooses the queues that serve a pop: find() the first, and further() those that fill its answer. Queues rotate, and
+ * reserved messages are left out.
  */
 export class PopSearch {
   readonly #state: BrokerStateMachine;
@@ -76,11 +76,12 @@ export class PopSearch {
   }
 
   /**
-   * Messages that are visible again and new ones alternate, so that neither kind starves the other. With priorities, they do so
-   * only within the highest priority that has any. In a fair group, the tickets of the keys decide instead.
+   * Messages that are visible again and new ones alternate, so that neither kind starves the other. With priorities,
+   * they do so only within the highest priority that has any. In a fair group, the tickets of the keys decide instead.
    * @param withoutSuspects the consumer has a suspect already (redelivery.ts)
-   * @returns without a source, the log time at which messages become visible again in the requested queues, except those that are being
-   * delivered again already, or at which a rest is over; Infinity: none are invisible, and no queue rests
+   * @returns without a source, the log time at which messages become visible again in the requested queues, except
+   * those that are being delivered again already, or at which a rest is over; Infinity: none are invisible, and no
+   * queue rests
    */
   find(topic: TopicState, request: ServedRequest, logTimeMs: number, withoutSuspects = false): PopSource | number {
     const { group } = request;
@@ -102,13 +103,14 @@ export class PopSearch {
       const popped = this.#state.pop.queue(request.group, topic.id, queue.queueId);
       return popped !== undefined && countHeldByKeys(queue, popped, logTimeMs) > 0;
     };
-    const found = (request.perKey === undefined ? this.#findDue(search, 0) : this.#findBids(search)) ?? this.#findNew(search, 0);
+    const found =
+      (request.perKey === undefined ? this.#findDue(search, 0) : this.#findBids(search)) ?? this.#findNew(search, 0);
     return found !== null || topic.queues.some(isHeldByKeys) ? 0 : nextLookMs(search);
   }
 
   /**
-   * The sources of new messages that may join those of the first. The caller reserves the messages of each before it asks for the next, and
-   * stops at one that it cannot use. The next pop begins there.
+   * The sources of new messages that may join those of the first. The caller reserves the messages of each before it
+   * asks for the next, and stops at one that it cannot use. The next pop begins there.
    */
   *further({ group, queue: first }: PopSource, request: ServedRequest, logTimeMs: number): Iterable<PopSource> {
     const { topic } = first;
@@ -129,11 +131,17 @@ export class PopSearch {
   }
 
   /**
-   * Where a pop can take messages before they are stored: in the queues in which its group has taken all others. There are none unless the
-   * pop would get those messages whatever they contain. A fair group must also ask leavesNoChoice().
+   * Where a pop can take messages before they are stored: in the queues in which its group has taken all others. There
+   * are none unless the pop would get those messages whatever they contain. A fair group must also ask
+   * leavesNoChoice().
    * @param growing the queues for which sends are proposed
    */
-  *ahead(topic: TopicState, growing: Iterable<QueueState>, request: ServedRequest, logTimeMs: number): Iterable<Omit<Take, 'count'>> {
+  *ahead(
+    topic: TopicState,
+    growing: Iterable<QueueState>,
+    request: ServedRequest,
+    logTimeMs: number,
+  ): Iterable<Omit<Take, 'count'>> {
     const { group, queueId, ordered, tagHashes, filter } = request;
     if (ordered || isLimitedByKey(request) || tagHashes.length > 0 || filter !== undefined) return;
     const search = topic.priorities === 0 ? null : this.#begin(topic, request, logTimeMs, false);
@@ -141,20 +149,23 @@ export class PopSearch {
       if (search !== null && this.#holdsUpLower(search, queue)) return;
       const popped = this.#state.pop.queue(group, topic.id, queue.queueId);
       const initial = request.from === 'first' ? queue.minOffset : WHOLE_QUEUE;
-      const from = this.#reservations.cursor(group, queue) ?? this.#state.pop.cursor(group, topic.id, queue.queueId, initial);
+      const from =
+        this.#reservations.cursor(group, queue) ?? this.#state.pop.cursor(group, topic.id, queue.queueId, initial);
       const isCaughtUp = from >= queue.nextOffset && from !== WHOLE_QUEUE && (popped?.waiting.size ?? 0) === 0;
       if (isCaughtUp && (queueId < 0 || queueId === queue.queueId)) yield { queue, from };
     }
   }
 
   /**
-   * Whether a fair group may take arriving messages without their keys: none can belong to a key that is held back, and no other job of the
-   * queue could start in their place.
+   * Whether a fair group may take arriving messages without their keys: none can belong to a key that is held back, and
+   * no other job of the queue could start in their place.
    * @param taken number of them in this queue; may be 0 @param end where the queue is going to end
    */
   leavesNoChoice(queue: QueueState, taken: number, end: number, request: ServedRequest, logTimeMs: number): boolean {
     const { group } = request;
-    const from = this.#reservations.cursor(group, queue) ?? this.#state.pop.cursor(group, queue.topic.id, queue.queueId, queue.minOffset);
+    const from =
+      this.#reservations.cursor(group, queue) ??
+      this.#state.pop.cursor(group, queue.topic.id, queue.queueId, queue.minOffset);
     if (from + taken !== end) return false;
     const popped = this.#state.pop.queue(group, queue.topic.id, queue.queueId);
     if (popped === undefined || (taken === 0 && !popped.isPopping())) return true;
@@ -190,12 +201,18 @@ export class PopSearch {
 
   /** Whether a queue has messages that must be delivered before those of a lower priority. */
   #holdsUpLower(search: Search, queue: QueueState): boolean {
-    return this.#newIn(search, queue) !== null || this.#findDue(search, 0) !== null || this.#isAboutToFree(search.request.group, queue);
+    return (
+      this.#newIn(search, queue) !== null ||
+      this.#findDue(search, 0) !== null ||
+      this.#isAboutToFree(search.request.group, queue)
+    );
   }
 
   #findInRotation(search: Search, rotation: Rotation): PopSource | null {
     const due = this.#findDue(search, rotation.nextDue);
-    return due !== null && (rotation.credit > 0 || this.#isCrowded(due)) ? due : (this.#findNew(search, rotation.nextNew) ?? due);
+    return due !== null && (rotation.credit > 0 || this.#isCrowded(due))
+      ? due
+      : (this.#findNew(search, rotation.nextNew) ?? due);
   }
 
   #findHighest(search: Search, rotation: Rotation): PopSource | null {
@@ -208,8 +225,8 @@ export class PopSearch {
   }
 
   /**
-   * Whether another pop holds up messages of the queue that it may not take. Its end wakes the parked pops. If they went on to a lower
-   * priority, a backlog that is read from files would get only the share of one consumer.
+   * Whether another pop holds up messages of the queue that it may not take. Its end wakes the parked pops. If they
+   * went on to a lower priority, a backlog that is read from files would get only the share of one consumer.
    */
   #isAboutToFree(group: string, queue: QueueState): boolean {
     if (this.#reservations.cursor(group, queue) === WHOLE_QUEUE) return true;
@@ -224,19 +241,23 @@ export class PopSearch {
     const bids: Bid[] = [];
     for (const queue of queues) {
       const popped = this.#state.pop.queue(group, queue.topic.id, queue.queueId);
-      if (popped?.isPopping() !== true || hasTrimmed(queue, popped) || (resting?.get(queue.queueId) ?? nowMs) > nowMs) continue;
+      if (popped?.isPopping() !== true || hasTrimmed(queue, popped) || (resting?.get(queue.queueId) ?? nowMs) > nowMs)
+        continue;
       const index = this.#indexOf(popped, search);
       const skipped = this.#skipped(queue, popped, search);
       // No key would ever offer it.
       const empty = popped.firstIfEmpty(logTimeMs);
-      if (empty !== null && !skipped.has(empty.id)) return { group, queue, from: 0, step: 'redeliver', checkpoint: empty };
+      if (empty !== null && !skipped.has(empty.id))
+        return { group, queue, from: 0, step: 'redeliver', checkpoint: empty };
       const prefersRetries = popped.hasExpired(logTimeMs) && this.#isCrowded({ group, queue });
       const filter = { skipped, onlyRetries: prefersRetries && index.offer({ skipped, onlyRetries: true }) !== null };
       const offer = index.offer(filter);
       if (offer !== null) bids.push({ queue, index, filter, offer });
     }
     const [best] = bids.sort(byBid);
-    return best === undefined ? null : { group, queue: best.queue, from: 0, step: 'chooseFairly', checkpoint: null, bids };
+    return best === undefined
+      ? null
+      : { group, queue: best.queue, from: 0, step: 'chooseFairly', checkpoint: null, bids };
   }
 
   #indexOf(popped: PopQueue, { request, logTimeMs }: Pick<Search, 'request' | 'logTimeMs'>): KeyIndex {
@@ -274,8 +295,10 @@ export class PopSearch {
       }
       const popped = ofGroup?.get(queueKey(queue.topic.id, queue.queueId));
       const found = this.#unpopped(queue, popped, search);
-      if (found !== null) return this.#isOvertaken(found, popped) ? { ...found, step: 'forget', checkpoint: null } : found;
-      if (popped !== undefined) search.visibleMs = Math.min(search.visibleMs, this.#nextVisibleMs(queue, popped, search));
+      if (found !== null)
+        return this.#isOvertaken(found, popped) ? { ...found, step: 'forget', checkpoint: null } : found;
+      if (popped !== undefined)
+        search.visibleMs = Math.min(search.visibleMs, this.#nextVisibleMs(queue, popped, search));
     }
     return null;
   }
@@ -286,7 +309,10 @@ export class PopSearch {
     return KeyIndex.of(popped)?.nextChangeMs ?? Number.POSITIVE_INFINITY;
   }
 
-  /** Whether members have consumed the queue since the last pop. A take from the old cursor would move their committed offset back. */
+  /**
+   * Whether members have consumed the queue since the last pop. A take from the old cursor would move their committed
+   * offset back.
+   */
   #isOvertaken({ group, queue, from }: PopSource, popped: PopQueue | undefined): boolean {
     const committed = this.#state.groups.named(group)?.offsets.get(queueKey(queue.topic.id, queue.queueId)) ?? 0;
     return committed > from && (popped?.checkpoints.size ?? 0) === 0;
@@ -301,11 +327,15 @@ export class PopSearch {
     const waitsForKey = (checkpoint: Checkpoint): boolean =>
       checksKeys && checkpoint.left > 0 && (KeyIndex.of(popped)?.firstsIn(checkpoint, queue.minOffset) ?? 0) === 0;
     const isWithheld = (checkpoint: Checkpoint): boolean =>
-      checkpoint.invisibleUntilMs <= logTimeMs && ((withoutSuspects && mayBeSuspect(checkpoint)) || waitsForKey(checkpoint));
+      checkpoint.invisibleUntilMs <= logTimeMs &&
+      ((withoutSuspects && mayBeSuspect(checkpoint)) || waitsForKey(checkpoint));
     return { has: (id) => reserved.has(id) || isWithheld(checkpoints.get(id) as Checkpoint) };
   }
 
-  /** Each failed message has a checkpoint. If most messages fail, new ones must wait before the limits refuse their retries. */
+  /**
+   * Each failed message has a checkpoint. If most messages fail, new ones must wait before the limits refuse their
+   * retries.
+   */
   #isCrowded({ group, queue }: Pick<PopSource, 'group' | 'queue'>): boolean {
     return this.#state.pop.fullness(group, queue.topic.id, queue.queueId) >= CROWDED;
   }
@@ -313,7 +343,8 @@ export class PopSearch {
   /** Counts the messages of a delivery towards the share of their kind. */
   count({ group, queue, checkpoint }: PopSource, messages: number): void {
     const rotation = this.#rotations.get(group)?.get(queue.topic);
-    if (rotation !== undefined) rotation.credit = checkpoint === null ? messages : Math.max(0, rotation.credit - messages);
+    if (rotation !== undefined)
+      rotation.credit = checkpoint === null ? messages : Math.max(0, rotation.credit - messages);
   }
 
   /** The next search for new messages begins at this queue again. */
@@ -322,7 +353,10 @@ export class PopSearch {
     if (rotation !== undefined) rotation.nextNew = queue.queueId;
   }
 
-  /** Skips a queue for REST_MS after it could not be read: damage is being repaired, or there are too many reads at once. */
+  /**
+   * Skips a queue for REST_MS after it could not be read: damage is being repaired, or there are too many reads at
+   * once.
+   */
   rest(group: string, queue: QueueState): void {
     const now = this.#clock.monotonicMs();
     // The entry of a queue that is never popped again would stay. A pass in each call would take quadratic time.
@@ -349,31 +383,49 @@ export class PopSearch {
     const { pop } = this.#state;
     const topicId = queue.topic.id;
     const reservedTo = this.#reservations.cursor(group, queue);
-    if (isKeyed(request) || (popped?.waiting.size ?? 0) > 0) return this.#waiting(queue, popped, search, reservedTo !== undefined);
+    if (isKeyed(request) || (popped?.waiting.size ?? 0) > 0)
+      return this.#waiting(queue, popped, search, reservedTo !== undefined);
     if ((reservedTo ?? Math.max(popped?.cursor ?? 0, queue.minOffset)) >= queue.nextOffset) return null;
     if (ordered && (reservedTo !== undefined || (popped?.first() ?? null) !== null)) return null;
     const initial = from === 'first' ? queue.minOffset : queue.nextOffset;
-    const cursor = reservedTo === undefined ? pop.cursor(group, topicId, queue.queueId, initial) : queue.gaps.skip(reservedTo);
-    return cursor < endForPop(this.#state.seals, queue, request) ? { group, queue, from: cursor, step: 'take', checkpoint: null } : null;
+    const cursor =
+      reservedTo === undefined ? pop.cursor(group, topicId, queue.queueId, initial) : queue.gaps.skip(reservedTo);
+    return cursor < endForPop(this.#state.seals, queue, request)
+      ? { group, queue, from: cursor, step: 'take', checkpoint: null }
+      : null;
   }
 
-  /** The same for a pop that looks at keys, and for a queue in which messages wait. @param isBusy the queue is reserved */
+  /**
+   * The same for a pop that looks at keys, and for a queue in which messages wait.
+   * @param isBusy the queue is reserved
+   */
   #waiting(queue: QueueState, popped: PopQueue | undefined, search: Search, isBusy: boolean): PopSource | null {
     const { request } = search;
     const { group, ordered, perKey } = request;
     const { pop } = this.#state;
-    const from = pop.cursor(group, queue.topic.id, queue.queueId, request.from === 'first' ? queue.minOffset : queue.nextOffset);
+    const from = pop.cursor(
+      group,
+      queue.topic.id,
+      queue.queueId,
+      request.from === 'first' ? queue.minOffset : queue.nextOffset,
+    );
     const isTrimmed = hasTrimmed(queue, popped);
     let step: KeyedStep | null = null;
     if (isKeyed(request)) {
-      const index = popped !== undefined && (popped.isPopping() || popped.watcher !== null) ? this.#indexOf(popped, search) : null;
+      const index =
+        popped !== undefined && (popped.isPopping() || popped.watcher !== null) ? this.#indexOf(popped, search) : null;
       if (perKey === undefined && index?.hasReady === true && !isTrimmed) step = 'pick';
-      else if (!isBusy && needsPreparing(queue, popped, from, pop.room, endForPop(this.#state.seals, queue, request))) step = 'prepare';
-    } else if (popped !== undefined && !isBusy && !(ordered && popped.first() !== null)) step = isTrimmed ? 'prepare' : 'pick';
+      else if (!isBusy && needsPreparing(queue, popped, from, pop.room, endForPop(this.#state.seals, queue, request)))
+        step = 'prepare';
+    } else if (popped !== undefined && !isBusy && !(ordered && popped.first() !== null))
+      step = isTrimmed ? 'prepare' : 'pick';
     return step === null ? null : { group, queue, from, checkpoint: null, step };
   }
 
-  /** Call it when a group may have been deleted, or its first take has failed. Short-lived groups would otherwise fill the leader's memory. */
+  /**
+   * Call it when a group may have been deleted, or its first take has failed. Short-lived groups would otherwise fill
+   * the leader's memory.
+   */
   forgetIfMissing(group: string): void {
     if (this.#state.groups.named(group) === undefined) this.#rotations.delete(group);
   }

@@ -19,8 +19,8 @@ interface Run {
 }
 
 /**
- * Popped messages that were never acknowledged because their consumer crashed. A group accepts no members while it has such messages, and
- * otherwise only another pop would finish them.
+ * Popped messages that were never acknowledged because their consumer crashed. A group accepts no members while it has
+ * such messages, and otherwise only another pop would finish them.
  */
 export class AbandonedPops {
   readonly #context: BrokerContext;
@@ -41,7 +41,8 @@ export class AbandonedPops {
   }
 
   /**
-   * Forgets the group's pops if the invisible time of all of them is over; the group continues at its committed offsets.
+   * Forgets the group's pops if the invisible time of all of them is over; the group continues at its committed
+   * offsets.
    * @param done called in any case
    */
   forget(group: string, done: () => void): void {
@@ -62,7 +63,10 @@ export class AbandonedPops {
     else scheduler.spawn(this.#search(run, scheduler), { priority: 'request' });
   }
 
-  /** Finds the queues with expired deliveries or waiting messages, and begins the rounds unless a consumer may still be handling a message. */
+  /**
+   * Finds the queues with expired deliveries or waiting messages, and begins the rounds unless a consumer may still be
+   * handling a message.
+   */
   *#search(run: Run, budget: Budget): Task {
     const { leadership, replica, state } = this.#context;
     const logTimeMs = replica.logTimeMs();
@@ -78,7 +82,11 @@ export class AbandonedPops {
 
   #round(run: Run, queues: readonly PopQueue[], from: number): void {
     const round = queues.slice(from, from + QUEUES_PER_ROUND);
-    if (round.length === 0 || this.#reservations.hasAny(run.group) || run.invisibleUntilMs > this.#context.replica.logTimeMs()) {
+    if (
+      round.length === 0 ||
+      this.#reservations.hasAny(run.group) ||
+      run.invisibleUntilMs > this.#context.replica.logTimeMs()
+    ) {
       this.#end(run);
       return;
     }
@@ -103,8 +111,8 @@ export class AbandonedPops {
 }
 
 /**
- * Forgets what the group popped from a queue; the group continues there at its committed offset. `done` gets FENCED if a consumer may still
- * be handling messages.
+ * Forgets what the group popped from a queue; the group continues there at its committed offset. `done` gets FENCED if
+ * a consumer may still be handling messages.
  */
 export function forgetPops(
   commands: PendingCommands,

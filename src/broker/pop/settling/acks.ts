@@ -50,10 +50,11 @@ interface Held {
 }
 
 /**
- * Acknowledgements. Most cost no write group of their own: if no program awaits them, their entry waits in the open group for another one.
+ * Acknowledgements. Most cost no write group of their own: if no program awaits them, their entry waits in the open
+ * group for another one.
  *
- * Those that free an ordering key, or a place under a limit, are proposed at once, and pops may use what they free from then on. The next
- * take then shares their write group.
+ * Those that free an ordering key, or a place under a limit, are proposed at once, and pops may use what they free from
+ * then on. The next take then shares their write group.
  */
 export class PopAcks {
   readonly #parts: Parts;
@@ -62,7 +63,12 @@ export class PopAcks {
     this.#parts = parts;
   }
 
-  single(session: Session, requestId: number, { group, topic, receipts }: RequestBody<'popAck'>, key: RequestKey | null): void {
+  single(
+    session: Session,
+    requestId: number,
+    { group, topic, receipts }: RequestBody<'popAck'>,
+    key: RequestKey | null,
+  ): void {
     this.acknowledge(session, requestId, key, {
       group,
       topic,
@@ -80,10 +86,16 @@ export class PopAcks {
     const { group, topic, mayWait } = request;
     const messages = request.ranges.reduce((sum, { count }) => sum + count, 0);
     if (messages > MAX_POP_RECEIPTS) {
-      session.refuse(requestId, 'BAD_REQUEST', `one request can acknowledge ${MAX_POP_RECEIPTS} messages at most, not ${messages}`);
+      session.refuse(
+        requestId,
+        'BAD_REQUEST',
+        `one request can acknowledge ${MAX_POP_RECEIPTS} messages at most, not ${messages}`,
+      );
       return;
     }
-    const ranges = request.ranges.map(({ queueId, checkpoint, offset, count }): PopRange => [queueId, checkpoint, offset, count]);
+    const ranges = request.ranges.map(
+      ({ queueId, checkpoint, offset, count }): PopRange => [queueId, checkpoint, offset, count],
+    );
     this.acknowledge(session, requestId, key, {
       group,
       topic,
@@ -118,7 +130,11 @@ export class PopAcks {
       return;
     }
     const held = this.#held(acks, topicId);
-    if (acks.isAlone !== true && !gate.limitsConcurrency(group, topic) && !held.some(({ queue }) => KeyIndex.of(queue) !== null)) {
+    if (
+      acks.isAlone !== true &&
+      !gate.limitsConcurrency(group, topic) &&
+      !held.some(({ queue }) => KeyIndex.of(queue) !== null)
+    ) {
       const isOrdered = context.state.controls.of(group)?.settings.order !== undefined;
       gathered.propose(acks.command(topicId), done, [], { key, mayWait: acks.mayWait && !isOrdered });
       return;
@@ -141,19 +157,31 @@ export class PopAcks {
       if (holder !== undefined) holder.acknowledged += count;
       noteFinished(context, group, topicId, count, holder);
       noteAttemptEnd(context, group, checkpoint, count);
-      held.push({ queue, checkpoint, from: Math.max(offset, checkpoint.baseOffset), to: Math.min(offset + count, checkpoint.endOffset) });
+      held.push({
+        queue,
+        checkpoint,
+        from: Math.max(offset, checkpoint.baseOffset),
+        to: Math.min(offset + count, checkpoint.endOffset),
+      });
     }
     return held;
   }
 
-  /** Lets pops use the keys and places of messages whose acknowledgement is in the log. @returns the function to call when it has ended */
+  /**
+   * Lets pops use the keys and places of messages whose acknowledgement is in the log.
+   * @returns the function to call when it has ended
+   */
   #free(held: readonly Held[]): () => void {
     const { context, gate } = this.#parts;
-    // Below this level, apply cannot check that the acknowledgement has succeeded before it delivers the key's next message.
+    // Below this level, apply cannot check that the acknowledgement has succeeded before it delivers the key's next
+    // message.
     const freesKeys = context.state.featureLevel >= LevelOf.keyHandover;
     const ends = held.flatMap(({ queue, checkpoint, from, to }) => {
       const index = freesKeys ? KeyIndex.of(queue) : null;
-      return [gate.finishing(checkpoint, from, to), ...(index === null ? [] : [index.ending(checkpoint, from, to, 'finishing')])];
+      return [
+        gate.finishing(checkpoint, from, to),
+        ...(index === null ? [] : [index.ending(checkpoint, from, to, 'finishing')]),
+      ];
     });
     return () => {
       for (const end of ends) end();

@@ -36,13 +36,20 @@ export class PopDeadLetters {
    * Ends a checkpoint whose messages are visible again. Those that are not acknowledged become dead letters.
    * @throws LedgerError FENCED if it has ended meanwhile, REPAIRING, NOT_READY
    */
-  async move(group: string, queue: QueueState, checkpoint: Checkpoint, asked?: Asked, report: Report = {}): Promise<void> {
+  async move(
+    group: string,
+    queue: QueueState,
+    checkpoint: Checkpoint,
+    asked?: Asked,
+    report: Report = {},
+  ): Promise<void> {
     const { reason, member = '' } = report;
     if (checkpoint.left > MESSAGES_WITHOUT_TURN) await this.#turnFor(group, queue, checkpoint);
     const references = await deadLetterReferences(queue, checkpoint, checkpoint.offsetsLeft(), this.#reader, report);
     const place = { group, topicId: queue.topic.id, queueId: queue.queueId, checkpoint: checkpoint.id };
     const { featureLevel } = this.#context.state;
-    const isInCommand = reason !== undefined && featureLevel >= LevelOf.deadLetterReasons && featureLevel < LevelOf.reasonsInReferences;
+    const isInCommand =
+      reason !== undefined && featureLevel >= LevelOf.deadLetterReasons && featureLevel < LevelOf.reasonsInReferences;
     await this.#commit(
       isInCommand ? { type: 'popBuryFor', ...place, member, reason } : { type: 'popBury', ...place },
       references,
@@ -52,8 +59,17 @@ export class PopDeadLetters {
     if (checkpoint.left > 0) this.#note(group, queue, references);
   }
 
-  /** Makes a dead letter of one message that its consumer has, in one entry. @throws LedgerError RECEIPT_EXPIRED, REPAIRING, NOT_READY */
-  async giveUp(receipt: PopReceipt, queue: QueueState, checkpoint: Checkpoint, asked: Asked, report: Report): Promise<void> {
+  /**
+   * Makes a dead letter of one message that its consumer has, in one entry.
+   * @throws LedgerError RECEIPT_EXPIRED, REPAIRING, NOT_READY
+   */
+  async giveUp(
+    receipt: PopReceipt,
+    queue: QueueState,
+    checkpoint: Checkpoint,
+    asked: Asked,
+    report: Report,
+  ): Promise<void> {
     const [group, , , , offset] = receipt;
     const references = await deadLetterReferences(queue, checkpoint, [offset], this.#reader, report);
     await this.#commit({ type: 'popGiveUp', receipt }, references, report, asked);
@@ -67,9 +83,16 @@ export class PopDeadLetters {
     asked?: Asked,
   ): Promise<void> {
     if (this.#commands.mayBeTrimmed(references))
-      throw new LedgerError('NOT_READY', 'retention is removing the part of the log that has these messages; try again');
+      throw new LedgerError(
+        'NOT_READY',
+        'retention is removing the part of the log that has these messages; try again',
+      );
     const isStored = reason !== undefined && this.#context.state.featureLevel >= LevelOf.reasonsInReferences;
-    await this.#commands.commit(command, isStored ? references.map((each) => ({ ...each, why: { member, reason } })) : references, asked);
+    await this.#commands.commit(
+      command,
+      isStored ? references.map((each) => ({ ...each, why: { member, reason } })) : references,
+      asked,
+    );
   }
 
   #note(group: string, { topic }: QueueState, { length: messages }: readonly DeliveryReference[]): void {
@@ -85,13 +108,16 @@ export class PopDeadLetters {
     if (refusal !== null) throw refusalError(this.#context, refusal, { group });
     // The queue must not be read if its topic was deleted meanwhile.
     if (this.#context.state.pop.queue(group, topic.id, queueId)?.checkpoints.has(checkpoint.id) !== true)
-      throw new LedgerError('FENCED', 'the message was acknowledged or delivered again before it could become a dead letter');
+      throw new LedgerError(
+        'FENCED',
+        'the message was acknowledged or delivered again before it could become a dead letter',
+      );
   }
 }
 
 /**
- * A reference for each of these messages of a checkpoint that is retained and not acknowledged. The command that applies the references sets their
- * target queue, and identifies each message by its origin.
+ * A reference for each of these messages of a checkpoint that is retained and not acknowledged. The command that
+ * applies the references sets their target queue, and identifies each message by its origin.
  * @throws LedgerError REPAIRING, OFFSET_OUT_OF_RANGE
  */
 async function deadLetterReferences(
@@ -107,7 +133,13 @@ async function deadLetterReferences(
   for (const offset of offsets) {
     const reference = checkpoint.isAcked(offset) ? null : await sources.of(offset);
     if (reference !== null)
-      references.push({ ...reference, attempts, originTopicId: queue.topic.id, originQueueId: queue.queueId, originOffset: offset });
+      references.push({
+        ...reference,
+        attempts,
+        originTopicId: queue.topic.id,
+        originQueueId: queue.queueId,
+        originOffset: offset,
+      });
   }
   return references;
 }

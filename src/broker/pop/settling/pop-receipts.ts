@@ -1,6 +1,11 @@
 import type { ErrorCode } from '../../../protocol/errors.ts';
 import { checkUserGroupName } from '../../../protocol/names.ts';
-import type { PopChangeRequest, PopReceiptFields, PopRenewRequest, PopRequest } from '../../../protocol/operations/pops.ts';
+import type {
+  PopChangeRequest,
+  PopReceiptFields,
+  PopRenewRequest,
+  PopRequest,
+} from '../../../protocol/operations/pops.ts';
 import { Op, type RequestBody } from '../../../protocol/operations.ts';
 import type { RequestKey } from '../../../protocol/request-key.ts';
 import { refuse, refuseWith } from '../../answers.ts';
@@ -67,8 +72,15 @@ export class PopReceipts {
     return checkpoint === undefined ? undefined : registry.holderOf(checkpoint);
   }
 
-  /** Call it before a change of the invisible time. @returns the function to call with the checkpoint that the message has afterwards */
-  #keeping(session: Session, request: PopChangeRequest | PopRenewRequest, sender?: KnownConsumer): (id: number) => void {
+  /**
+   * Call it before a change of the invisible time.
+   * @returns the function to call with the checkpoint that the message has afterwards
+   */
+  #keeping(
+    session: Session,
+    request: PopChangeRequest | PopRenewRequest,
+    sender?: KnownConsumer,
+  ): (id: number) => void {
     const { group, topic, queueId, checkpoint, invisibleMs } = request;
     const { context, registry } = this.#parts;
     const topicId = context.state.topics.named(topic)?.id ?? 0;
@@ -84,14 +96,19 @@ export class PopReceipts {
     const { context, commands, parked } = this.#parts;
     const { group, topic, count } = request;
     const isReturn = request.begun === false;
-    const sleeps = isReturn && request.isWaiting === true && (count ?? 1) === 1 && context.state.featureLevel >= LevelOf.sleepingJobs;
+    const sleeps =
+      isReturn &&
+      request.isWaiting === true &&
+      (count ?? 1) === 1 &&
+      context.state.featureLevel >= LevelOf.sleepingJobs;
     const invisibleMs = sleeps ? MAX_INVISIBLE_MS : request.invisibleMs;
     const kept = this.#keeping(session, request);
     const done = (error: ErrorCode | null, _results: readonly number[], index: number): void => {
       if (error === null) kept(context.state.tokens.of(index));
       if (error === null && isReturn) noteReturned(context, request, context.state.tokens.of(index));
       if (error !== null) refuse(this.#parts.context, session, requestId, error, request);
-      else if (isReturn) session.respond(Op.popChange, requestId, { checkpoint: 0, ...(count !== undefined && { count }) });
+      else if (isReturn)
+        session.respond(Op.popChange, requestId, { checkpoint: 0, ...(count !== undefined && { count }) });
       else session.respond(Op.popChange, requestId, { checkpoint: context.state.tokens.of(index) });
       parked.visibleIn(topic, group, invisibleMs);
       this.#parts.gate.settled(group, topic);
@@ -105,20 +122,33 @@ export class PopReceipts {
     }
     const [, topicId, queueId, checkpoint, offset] = receipt;
     const returned = { group, topicId, queueId, checkpoint, from: offset, to: offset + (count ?? 1), invisibleMs };
-    const command: PlainCommand = isReturn ? { type: sleeps ? 'popSleep' : 'popReturn', ...returned } : this.#changeOf(receipt, request);
+    const command: PlainCommand = isReturn
+      ? { type: sleeps ? 'popSleep' : 'popReturn', ...returned }
+      : this.#changeOf(receipt, request);
     const isFailure = !isReturn && command.type !== 'popChange' && request.state !== 'isolated';
     if (isFailure) this.#noteFailure(receipt);
     if (isReturn && request.isWaiting === true) this.#parts.gate.refund(topic, receipt);
     if (isFailure) commands.propose(command, this.#ending(receipt, 1, 'retrying', done), [], { key });
     else if (!isReturn) commands.propose(command, done, [], { key });
-    else commands.propose(command, this.#ending(receipt, count ?? 1, 'postponed', this.#refunding(receipt, request, done)), [], { key });
+    else
+      commands.propose(
+        command,
+        this.#ending(receipt, count ?? 1, 'postponed', this.#refunding(receipt, request, done)),
+        [],
+        { key },
+      );
   }
 
   /**
-   * Refunds unstarted jobs to the rates of their keys. Otherwise a job would lose an interval each time that it meets a busy worker.
+   * Refunds unstarted jobs to the rates of their keys. Otherwise a job would lose an interval each time that it meets a
+   * busy worker.
    * @returns the callback for the entry of the return
    */
-  #refunding([group, topicId, queueId, id]: PopReceipt, { unstarted }: PopChangeRequest, done: CommandDone): CommandDone {
+  #refunding(
+    [group, topicId, queueId, id]: PopReceipt,
+    { unstarted }: PopChangeRequest,
+    done: CommandDone,
+  ): CommandDone {
     const { pop, tokens } = this.#parts.context.state;
     const popped = pop.queue(group, topicId, queueId);
     const deliveredMs = popped?.checkpoints.get(id)?.delivery.sinceMs;
@@ -130,10 +160,16 @@ export class PopReceipts {
   }
 
   /**
-   * A worker reports a failure and pops at once. If the job still counted as in progress, a slower key would get the free handler.
+   * A worker reports a failure and pops at once. If the job still counted as in progress, a slower key would get the
+   * free handler.
    * @returns the callback for the entry that ends the delivery, which must be proposed now
    */
-  #ending([group, topicId, queueId, id, offset]: PopReceipt, count: number, state: EndState, done: CommandDone): CommandDone {
+  #ending(
+    [group, topicId, queueId, id, offset]: PopReceipt,
+    count: number,
+    state: EndState,
+    done: CommandDone,
+  ): CommandDone {
     const popped = this.#parts.context.state.pop.queue(group, topicId, queueId);
     const checkpoint = popped?.checkpoints.get(id);
     const end = checkpoint && KeyIndex.of(popped)?.ending(checkpoint, offset, offset + count, state);
@@ -156,7 +192,8 @@ export class PopReceipts {
     const [group, topicId, queueId, id] = receipt;
     const untilMs = state.pop.queue(group, topicId, queueId)?.checkpoints.get(id)?.invisibleUntilMs ?? 0;
     const meant = said ?? (invisibleMs === 0 || replica.logTimeMs() + invisibleMs < untilMs ? 'failed' : 'working');
-    if (meant === 'working' || state.featureLevel < LevelOf.popPhases) return { type: 'popChange', receipt, invisibleMs };
+    if (meant === 'working' || state.featureLevel < LevelOf.popPhases)
+      return { type: 'popChange', receipt, invisibleMs };
     if (meant === 'failed' && reason !== undefined && state.featureLevel >= LevelOf.failureReasons)
       return { type: 'popFail', receipt, invisibleMs, member, reason };
     return { type: 'popChangePhase', receipt, invisibleMs, phase: Phase[meant] };
@@ -175,7 +212,13 @@ export class PopReceipts {
     const receipt = this.#receipt(group, topic, request);
     const returned = { group, queueId, checkpoint, from: offset, to: offset + 1, invisibleMs };
     if (typeof receipt === 'string') refuse(context, session, requestId, receipt, request);
-    else commands.propose({ type: 'popBackOff', topicId: receipt[1], ...returned }, this.#ending(receipt, 1, 'resting', done), [], { key });
+    else
+      commands.propose(
+        { type: 'popBackOff', topicId: receipt[1], ...returned },
+        this.#ending(receipt, 1, 'resting', done),
+        [],
+        { key },
+      );
   }
 
   renew(session: Session, requestId: number, request: PopRenewRequest): void {
@@ -184,7 +227,8 @@ export class PopReceipts {
     const command = this.#renewal(request);
     if (invisibleMs > MAX_INVISIBLE_MS) session.refuse(requestId, 'BAD_REQUEST', tooLongText(invisibleMs));
     else if (typeof command === 'string') refuse(context, session, requestId, command, request);
-    else if (!isHeard && !consumers.isAlive(group, consumer)) session.respond(Op.popRenew, requestId, { isRenewed: false });
+    else if (!isHeard && !consumers.isAlive(group, consumer))
+      session.respond(Op.popRenew, requestId, { isRenewed: false });
     else {
       // Not after apply, which could undo a popEnd that follows this request.
       if (worker === 'open') registry.working(session, group, topic);
@@ -192,7 +236,10 @@ export class PopReceipts {
       commands.propose(command, (error) => {
         if (error !== null) return refuse(context, session, requestId, error, request);
         kept(request.checkpoint);
-        session.respond(Op.popRenew, requestId, { isRenewed: true, ...(worker !== undefined && { lost: this.#lostOf(request) }) });
+        session.respond(Op.popRenew, requestId, {
+          isRenewed: true,
+          ...(worker !== undefined && { lost: this.#lostOf(request) }),
+        });
       });
     }
   }
@@ -213,7 +260,8 @@ export class PopReceipts {
     const topicId = context.state.topics.named(topic)?.id;
     const left = offsets.length - this.#lostOf(request).length;
     if (topicId === undefined || left === 0) return 'RECEIPT_EXPIRED';
-    // An answer that was lost behind a proxy would stay invisible as long as its consumer lives. One settled message shows that it arrived.
+    // An answer that was lost behind a proxy would stay invisible as long as its consumer lives. One settled message
+    // shows that it arrived.
     if (left === offsets.length && consumers.mayHaveMissed(group, consumer, ageMs)) return 'RECEIPT_EXPIRED';
     return { type: 'popRenew', group, topicId, queueId, checkpoint, invisibleMs };
   }
@@ -238,7 +286,8 @@ export class PopReceipts {
   #deadLetterOnce(request: RequestBody<'popDeadLetter'>, key: RequestKey | null): Promise<void> {
     if (key === null) return this.#deadLetter(request, key);
     const name = `${key.client} ${key.number}`;
-    const moved = this.#deadLettering.get(name) ?? this.#deadLetter(request, key).finally(() => this.#deadLettering.delete(name));
+    const moved =
+      this.#deadLettering.get(name) ?? this.#deadLetter(request, key).finally(() => this.#deadLettering.delete(name));
     this.#deadLettering.set(name, moved);
     return moved;
   }
@@ -250,10 +299,12 @@ export class PopReceipts {
     if (typeof receipt === 'string') throw refusalError(context, receipt, request);
     const queue = context.state.topics.queue(receipt[1], queueId);
     const checkpoint = context.state.pop.queue(group, receipt[1], queueId)?.checkpoints.get(request.checkpoint);
-    if (queue === undefined || checkpoint?.contains(offset) !== true) throw refusalError(context, 'RECEIPT_EXPIRED', request);
+    if (queue === undefined || checkpoint?.contains(offset) !== true)
+      throw refusalError(context, 'RECEIPT_EXPIRED', request);
     this.#noteFailure(receipt);
     try {
-      if (context.state.featureLevel >= LevelOf.reasonsInReferences) await deadLetters.giveUp(receipt, queue, checkpoint, { key }, request);
+      if (context.state.featureLevel >= LevelOf.reasonsInReferences)
+        await deadLetters.giveUp(receipt, queue, checkpoint, { key }, request);
       else await this.#deadLetterInTwoEntries(receipt, queue, request, key);
     } finally {
       // Wakes pops that wait for the next message in order, or for this one if it could not be moved.
@@ -263,8 +314,8 @@ export class PopReceipts {
   }
 
   /**
-   * The message gets a checkpoint of its own, which then ends like one that has had all its attempts. If the leader changes in between, the
-   * message is delivered again.
+   * The message gets a checkpoint of its own, which then ends like one that has had all its attempts. If the leader
+   * changes in between, the message is delivered again.
    */
   async #deadLetterInTwoEntries(
     receipt: PopReceipt,
@@ -275,22 +326,30 @@ export class PopReceipts {
     const { deadLetters, reservations } = this.#parts;
     const reservation = reservations.open(request.group, queue);
     try {
-      await deadLetters.move(request.group, queue, await this.#separate(receipt, request, reservation), { key }, request);
+      await deadLetters.move(
+        request.group,
+        queue,
+        await this.#separate(receipt, request, reservation),
+        { key },
+        request,
+      );
     } finally {
       reservation.release(false);
     }
   }
 
   /**
-   * Moves a message to a visible checkpoint of its own. That is reserved before it exists: an earlier entry of the same commit can wake a
-   * pop, which would get the message.
+   * Moves a message to a visible checkpoint of its own. That is reserved before it exists: an earlier entry of the same
+   * commit can wake a pop, which would get the message.
    */
   #separate(receipt: PopReceipt, request: RequestBody<'popDeadLetter'>, reservation: Reservation): Promise<Checkpoint> {
     const { context, commands } = this.#parts;
     const [group, topicId, queueId] = receipt;
     return new Promise((resolve, reject) => {
       const proposed = commands.propose({ type: 'popChange', receipt, invisibleMs: 0 }, (error, _results, index) => {
-        const checkpoint = context.state.pop.queue(group, topicId, queueId)?.checkpoints.get(context.state.tokens.of(index));
+        const checkpoint = context.state.pop
+          .queue(group, topicId, queueId)
+          ?.checkpoints.get(context.state.tokens.of(index));
         if (error === null && checkpoint !== undefined) resolve(checkpoint);
         else reject(refusalError(context, error ?? 'RECEIPT_EXPIRED', request));
       });
@@ -298,7 +357,10 @@ export class PopReceipts {
     });
   }
 
-  /** Returns the messages of an answer that this pop's consumer has not got, perhaps through another gateway. They wake the pop. */
+  /**
+   * Returns the messages of an answer that this pop's consumer has not got, perhaps through another gateway. They wake
+   * the pop.
+   */
   returnMissed(request: PopRequest, key: RequestKey | null): void {
     const { context, consumers } = this.#parts;
     const isHeld = ({ group, topicId, queueId, checkpoint }: Delivered): boolean =>
@@ -318,7 +380,11 @@ export class PopReceipts {
     }
   }
 
-  #receipt(group: string, topicName: string, { queueId, checkpoint, offset }: PopReceiptFields): PopReceipt | ErrorCode {
+  #receipt(
+    group: string,
+    topicName: string,
+    { queueId, checkpoint, offset }: PopReceiptFields,
+  ): PopReceipt | ErrorCode {
     const { context } = this.#parts;
     const refusal = popRefusal(context, group);
     if (refusal !== null) return refusal;
@@ -328,7 +394,8 @@ export class PopReceipts {
   }
 }
 
-const tooLongText = (invisibleMs: number): string => `invisibleMs can be ${MAX_INVISIBLE_MS} at most, not ${invisibleMs}`;
+const tooLongText = (invisibleMs: number): string =>
+  `invisibleMs can be ${MAX_INVISIBLE_MS} at most, not ${invisibleMs}`;
 
 /** Why this replica cannot serve pops of the group now; null if it can. */
 export function popRefusal({ leadership, state }: BrokerContext, group: string): ErrorCode | null {

@@ -2,7 +2,10 @@ import type { QueueState } from '../../topics/state/topics.ts';
 import { type Checkpoint, Phase } from '../state/checkpoints.ts';
 import type { PopQueue } from '../state/pop-queue.ts';
 
-/** The messages of a queue that consumers have returned for a time. They are unfinished, but more consumers would not help. */
+/**
+ * The messages of a queue that consumers have returned for a time. They are unfinished, but more consumers would not
+ * help.
+ */
 export interface Postponed {
   readonly messages: number;
   /** First offset that is neither done nor postponed. */
@@ -13,7 +16,11 @@ export const isPostponed = ({ delivery, invisibleUntilMs }: Checkpoint, logTimeM
   delivery.phase >= Phase.returned && invisibleUntilMs > logTimeMs;
 
 /** @returns null if no message is postponed */
-export function postponedIn(popped: PopQueue | undefined, { minOffset }: QueueState, logTimeMs: number): Postponed | null {
+export function postponedIn(
+  popped: PopQueue | undefined,
+  { minOffset }: QueueState,
+  logTimeMs: number,
+): Postponed | null {
   if (popped === undefined || popped.checkpoints.size === popped.heldCount) return null;
   let messages = 0;
   let firstOther = Math.min(popped.cursor, popped.waiting.first);

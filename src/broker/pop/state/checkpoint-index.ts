@@ -15,8 +15,9 @@ interface OfGroup {
 }
 
 /**
- * The checkpoints by topic and group: those that consumers hold, and the number of the others. The limits read only this, however many
- * queues the topic has and however many messages wait for a retry. The index follows from the checkpoints, and is not saved.
+ * The checkpoints by topic and group: those that consumers hold, and the number of the others. The limits read only
+ * this, however many queues the topic has and however many messages wait for a retry. The index follows from the
+ * checkpoints, and is not saved.
  */
 export class CheckpointIndex {
   readonly #byTopic = new Map<number, Map<string, OfGroup>>();
@@ -46,8 +47,16 @@ export class CheckpointIndex {
     return this.#byTopic.get(topicId)?.get(group)?.retries ?? 0;
   }
 
-  /** A message whose invisible time has ended does not count: any consumer can get it. @param countOf the messages of a checkpoint that count */
-  inProgress(group: string, topicId: number, logTimeMs: number, countOf = ({ left }: Checkpoint): number => left): InProgress {
+  /**
+   * A message whose invisible time has ended does not count: any consumer can get it.
+   * @param countOf the messages of a checkpoint that count
+   */
+  inProgress(
+    group: string,
+    topicId: number,
+    logTimeMs: number,
+    countOf = ({ left }: Checkpoint): number => left,
+  ): InProgress {
     let messages = 0;
     let firstEndMs = Number.POSITIVE_INFINITY;
     for (const checkpoint of this.#byTopic.get(topicId)?.get(group)?.held ?? []) {

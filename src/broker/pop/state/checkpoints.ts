@@ -12,14 +12,20 @@ export const Phase = {
   failed: 2,
   /** A consumer has returned them unprocessed. */
   returned: 3,
-  /** The same for one message. In a fair group, its ordering key starts nothing while it is invisible. From feature level 10 on. */
+  /**
+   * The same for one message. In a fair group, its ordering key starts nothing while it is invisible. From feature
+   * level 10 on.
+   */
   resting: 4,
   /** One job, returned until the jobs in its `after` have ended. From feature level 12 on. */
   sleeping: 5,
 } as const;
 export type PhaseNumber = (typeof Phase)[keyof typeof Phase];
 
-/** The state of one delivery. The checkpoints that a renewal or a split makes share the object, so it identifies the delivery. */
+/**
+ * The state of one delivery. The checkpoints that a renewal or a split makes share the object, so it identifies the
+ * delivery.
+ */
 export interface DeliveryState {
   readonly phase: PhaseNumber;
   /** Log time of the delivery; 0: it was made below feature level 8. */
@@ -33,7 +39,10 @@ export interface DeliveryState {
 /** A delivery below feature level 8, where snapshots have no room for its state. */
 export const plainDelivery = (): DeliveryState => ({ phase: Phase.held, sinceMs: 0, deaths: 0 });
 
-/** Messages [baseOffset, baseOffset + count) of one queue that one delivery made invisible, except those that were acknowledged. */
+/**
+ * Messages [baseOffset, baseOffset + count) of one queue that one delivery made invisible, except those that were
+ * acknowledged.
+ */
 export class Checkpoint {
   /** Token of the entry that made it (tokens.ts). */
   readonly id: number;
@@ -142,7 +151,8 @@ export class Checkpoint {
   /** The messages that are not acknowledged, in ascending order. */
   offsetsLeft(): number[] {
     const offsets: number[] = [];
-    for (let offset = this.#firstLeft; offsets.length < this.left; offset++) if (!this.isAcked(offset)) offsets.push(offset);
+    for (let offset = this.#firstLeft; offsets.length < this.left; offset++)
+      if (!this.isAcked(offset)) offsets.push(offset);
     return offsets;
   }
 
@@ -165,7 +175,15 @@ export class Checkpoint {
 
   /** The same delivery, with another time. */
   renewed(invisibleUntilMs: number): Checkpoint {
-    return new Checkpoint(this.id, this.baseOffset, this.count, invisibleUntilMs, this.attempts, this.delivery, this.ackedWords);
+    return new Checkpoint(
+      this.id,
+      this.baseOffset,
+      this.count,
+      invisibleUntilMs,
+      this.attempts,
+      this.delivery,
+      this.ackedWords,
+    );
   }
 
   /** The part from an offset on. */
@@ -173,7 +191,14 @@ export class Checkpoint {
     return this.#part(this.id, offset, this.endOffset, this.invisibleUntilMs, this.attempts, this.delivery);
   }
 
-  #part(id: number, from: number, to: number, invisibleUntilMs: number, attempts: number, delivery: DeliveryState): Checkpoint {
+  #part(
+    id: number,
+    from: number,
+    to: number,
+    invisibleUntilMs: number,
+    attempts: number,
+    delivery: DeliveryState,
+  ): Checkpoint {
     const part = new Checkpoint(id, from, to - from, invisibleUntilMs, attempts, delivery);
     for (let offset = from; offset < to; offset++) if (this.isAcked(offset)) part.ack(offset);
     return part;

@@ -11,14 +11,25 @@ export type PopTake = readonly [queueId: number, from: number, count: number];
 /** The fields of a popPick, and the offsets of messages that must be finished before it. */
 export type PopPick = readonly [queueId: number, from: number, distances: readonly number[], after: readonly number[]];
 
-const RETURN_FIELDS = { group: text, topicId: number, queueId: number, checkpoint: number, from: number, to: number, invisibleMs: number };
+const RETURN_FIELDS = {
+  group: text,
+  topicId: number,
+  queueId: number,
+  checkpoint: number,
+  from: number,
+  to: number,
+  invisibleMs: number,
+};
 
 /**
- * A checkpoint is identified by the token of the entry that made it. Each delivery makes a checkpoint, so a receipt of an earlier delivery
- * of the same messages is not found.
+ * A checkpoint is identified by the token of the entry that made it. Each delivery makes a checkpoint, so a receipt of
+ * an earlier delivery of the same messages is not found.
  */
 export const POP_COMMANDS = {
-  /** Makes messages from the cursor on invisible. `from` is the cursor from which the leader read: if it has changed, nothing is taken. */
+  /**
+   * Makes messages from the cursor on invisible. `from` is the cursor from which the leader read: if it has changed,
+   * nothing is taken.
+   */
   popTake: command(
     50,
     LevelOf.pops,
@@ -33,8 +44,8 @@ export const POP_COMMANDS = {
     { work: 'new', readsFrom: ({ group, topicId, queueId, from }) => [{ group, topicId, queueId, offset: from }] },
   ),
   /**
-   * Delivers messages again that were not acknowledged in time: up to `upTo`, they move to a checkpoint of this entry. Messages that the
-   * leader could not read along with them stay in the old one.
+   * Delivers messages again that were not acknowledged in time: up to `upTo`, they move to a checkpoint of this entry.
+   * Messages that the leader could not read along with them stay in the old one.
    */
   popRevive: command(
     51,
@@ -49,7 +60,9 @@ export const POP_COMMANDS = {
     },
     { work: 'new' },
   ),
-  /** Like popRevive, for messages with which a consumer has died. The leader decides on the state of the next delivery. */
+  /**
+   * Like popRevive, for messages with which a consumer has died. The leader decides on the state of the next delivery.
+   */
   popRescue: command(
     59,
     LevelOf.deathCounts,
@@ -67,8 +80,8 @@ export const POP_COMMANDS = {
     { work: 'new' },
   ),
   /**
-   * Like popRescue, for the messages at these ascending distances from `from`. In a fair group, the keys of a checkpoint are served
-   * one by one. Messages that retention has deleted end instead.
+   * Like popRescue, for the messages at these ascending distances from `from`. In a fair group, the keys of a
+   * checkpoint are served one by one. Messages that retention has deleted end instead.
    */
   popRescueSome: command(
     104,
@@ -88,8 +101,8 @@ export const POP_COMMANDS = {
     { work: 'new' },
   ),
   /**
-   * For order by key and fairness: moves the cursor like popTake, as far as there is room, and lets the messages wait. It also drops the waiting
-   * messages that retention has deleted.
+   * For order by key and fairness: moves the cursor like popTake, as far as there is room, and lets the messages wait.
+   * It also drops the waiting messages that retention has deleted.
    */
   popLook: command(
     65,
@@ -103,7 +116,10 @@ export const POP_COMMANDS = {
     },
     { work: 'new' },
   ),
-  /** Delivers the waiting messages at these ascending distances from `from`. If one of them does not wait, nothing is delivered. */
+  /**
+   * Delivers the waiting messages at these ascending distances from `from`. If one of them does not wait, nothing is
+   * delivered.
+   */
   popPick: command(
     66,
     LevelOf.popsByKey,
@@ -117,7 +133,10 @@ export const POP_COMMANDS = {
     },
     { work: 'new' },
   ),
-  /** A popTake or popPick in each of several queues. Each succeeds or fails alone. The command fails if all do, with the first error. */
+  /**
+   * A popTake or popPick in each of several queues. Each succeeds or fails alone. The command fails if all do, with the
+   * first error.
+   */
   popTakeMany: command(
     101,
     LevelOf.multiQueuePops,
@@ -128,7 +147,10 @@ export const POP_COMMANDS = {
       takes: field<readonly PopTake[]>(),
       picks: field<readonly PopPick[]>(),
     },
-    { work: 'new', readsFrom: ({ group, topicId, takes }) => takes.map(([queueId, offset]) => ({ group, topicId, queueId, offset })) },
+    {
+      work: 'new',
+      readsFrom: ({ group, topicId, takes }) => takes.map(([queueId, offset]) => ({ group, topicId, queueId, offset })),
+    },
   ),
   /** The results are the positions of the messages whose receipts have expired, counted through all ranges. */
   popAckRanges: command(102, LevelOf.ackRanges, {
@@ -139,7 +161,10 @@ export const POP_COMMANDS = {
   popAck: command(52, LevelOf.pops, {
     receipts: field<readonly PopReceipt[]>(),
   }),
-  /** Keeps one message invisible until `invisibleMs` after this entry, under a checkpoint of its own. Its consumer still has it. */
+  /**
+   * Keeps one message invisible until `invisibleMs` after this entry, under a checkpoint of its own. Its consumer still
+   * has it.
+   */
   popChange: command(
     53,
     LevelOf.pops,
@@ -155,7 +180,10 @@ export const POP_COMMANDS = {
     invisibleMs: number,
     phase: field<PhaseNumber>(),
   }),
-  /** The same for a failure, with its error and the client that reported it. Only the log keeps these (jobs/failures.ts). */
+  /**
+   * The same for a failure, with its error and the client that reported it. Only the log keeps these
+   * (jobs/failures.ts).
+   */
   popFail: command(106, LevelOf.failureReasons, {
     receipt: field<PopReceipt>(),
     invisibleMs: number,
@@ -175,7 +203,10 @@ export const POP_COMMANDS = {
     },
     { work: 'running' },
   ),
-  /** Ends the invisible time of a checkpoint, unless a renewal has changed it from `invisibleUntilMs`. Its receipts stay valid. */
+  /**
+   * Ends the invisible time of a checkpoint, unless a renewal has changed it from `invisibleUntilMs`. Its receipts stay
+   * valid.
+   */
   popExpire: command(109, LevelOf.popExpiry, {
     group: text,
     topicId: number,
@@ -184,8 +215,9 @@ export const POP_COMMANDS = {
     invisibleUntilMs: number,
   }),
   /**
-   * Returns the messages of [from, to) that are not acknowledged, as if they had not been delivered: no consumer has begun to handle them.
-   * They are visible `invisibleMs` after this entry, under a checkpoint of their own, for which there are no receipts.
+   * Returns the messages of [from, to) that are not acknowledged, as if they had not been delivered: no consumer has
+   * begun to handle them. They are visible `invisibleMs` after this entry, under a checkpoint of their own, for which
+   * there are no receipts.
    */
   popReturn: command(55, LevelOf.popReturns, RETURN_FIELDS),
   /** The same, with the phase `resting`. */
@@ -193,8 +225,8 @@ export const POP_COMMANDS = {
   /** The same, with the phase `sleeping`. */
   popSleep: command(253, LevelOf.sleepingJobs, RETURN_FIELDS),
   /**
-   * Joins the jobs that still sleep into one returned checkpoint, which is visible `invisibleMs` after this entry. They have equal attempts
-   * and deaths, and are listed by offset.
+   * Joins the jobs that still sleep into one returned checkpoint, which is visible `invisibleMs` after this entry. They
+   * have equal attempts and deaths, and are listed by offset.
    */
   popWake: command(255, LevelOf.sleepingJobs, {
     group: text,
@@ -204,15 +236,19 @@ export const POP_COMMANDS = {
     invisibleMs: number,
   }),
   /**
-   * Forgets what the group popped from a queue, unless some of it is still invisible. The next pop begins at the group's offset at that
-   * time. An offset in the command would undo acknowledgements, or an operator's reset, that were applied shortly before it.
+   * Forgets what the group popped from a queue, unless some of it is still invisible. The next pop begins at the
+   * group's offset at that time. An offset in the command would undo acknowledgements, or an operator's reset, that
+   * were applied shortly before it.
    */
   popForget: command(56, LevelOf.popForgetting, {
     group: text,
     topicId: number,
     queueId: number,
   }),
-  /** Finishes a message without a delivery, unless a consumer has it. One that the cursor has not passed is skipped then. */
+  /**
+   * Finishes a message without a delivery, unless a consumer has it. One that the cursor has not passed is skipped
+   * then.
+   */
   popRemove: command(163, LevelOf.jobRemoval, {
     group: text,
     topicId: number,
@@ -237,7 +273,10 @@ export const POP_COMMANDS = {
     member: text,
     reason: text,
   }),
-  /** Ends a message that its consumer has given up. The reference places it in the group's dead letters, unless retention has deleted it. */
+  /**
+   * Ends a message that its consumer has given up. The reference places it in the group's dead letters, unless
+   * retention has deleted it.
+   */
   popGiveUp: command(105, LevelOf.reasonsInReferences, {
     receipt: field<PopReceipt>(),
   }),

@@ -74,7 +74,8 @@ export class OffsetRuns {
   }
 
   *#from(from: number): Iterable<number> {
-    for (const [start, end] of this.runs(from)) for (let offset = Math.max(start, from); offset < end; offset++) yield offset;
+    for (const [start, end] of this.runs(from))
+      for (let offset = Math.max(start, from); offset < end; offset++) yield offset;
   }
 
   /** Adds [from, to), of which none is in the set. */

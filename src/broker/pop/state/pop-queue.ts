@@ -12,7 +12,10 @@ const NO_OFFSETS: ReadonlyRuns = new OffsetRuns();
 
 /** Follows the unfinished messages of a queue during apply. It must not change the state. */
 export interface QueueWatcher {
-  /** A take of messages below this offset keeps the watcher. Any other take shows that the group ignores keys now, and removes it. */
+  /**
+   * A take of messages below this offset keeps the watcher. Any other take shows that the group ignores keys now, and
+   * removes it.
+   */
   readonly expectsTakesTo: number;
   /** The checkpoint has its unacknowledged messages from now on. */
   placed(checkpoint: Checkpoint): void;
@@ -24,7 +27,11 @@ export interface QueueWatcher {
 
 /** How commands name a PopQueue. */
 export type PopQueueAddress = Pick<PopQueue, 'group' | 'topicId' | 'queueId'>;
-export const placeOf = (group: string, { topic, queueId }: QueueState): PopQueueAddress => ({ group, topicId: topic.id, queueId });
+export const placeOf = (group: string, { topic, queueId }: QueueState): PopQueueAddress => ({
+  group,
+  topicId: topic.id,
+  queueId,
+});
 
 const COPIED_AT_ONCE = 256;
 
@@ -32,8 +39,8 @@ const byTime = (a: Checkpoint, b: Checkpoint): number => a.invisibleUntilMs - b.
 const byOffset = (a: Checkpoint, b: Checkpoint): number => a.firstLeft() - b.firstLeft() || a.id - b.id;
 
 /**
- * The pop state of one group in one queue. Each message that waits for a retry has a checkpoint, so these can be many: they are kept in
- * order, and neither a pop nor an acknowledgement reads them all.
+ * The pop state of one group in one queue. Each message that waits for a retry has a checkpoint, so these can be many:
+ * they are kept in order, and neither a pop nor an acknowledgement reads them all.
  */
 export class PopQueue {
   readonly group: string;
@@ -103,7 +110,10 @@ export class PopQueue {
     return this.#checkpoints;
   }
 
-  /** The checkpoints that are invisible until this time or longer, earliest first. The queue may change during the iteration. */
+  /**
+   * The checkpoints that are invisible until this time or longer, earliest first. The queue may change during the
+   * iteration.
+   */
   *byTimeFrom(timeMs: number): Generator<Checkpoint> {
     let isBefore = ({ invisibleUntilMs }: Checkpoint): boolean => invisibleUntilMs < timeMs;
     for (;;) {
@@ -179,7 +189,10 @@ export class PopQueue {
     return (this.#byTime.first?.invisibleUntilMs ?? Number.POSITIVE_INFINITY) <= logTimeMs;
   }
 
-  /** Whether the invisible time of any checkpoint still lasts. That of a sleeping job does not count: no consumer has chosen it. */
+  /**
+   * Whether the invisible time of any checkpoint still lasts. That of a sleeping job does not count: no consumer has
+   * chosen it.
+   */
   hasInvisible(logTimeMs: number): boolean {
     if (this.#sleepingCount === this.#checkpoints.size) return false;
     for (const { isSleeping } of this.visibleAfter(logTimeMs)) if (!isSleeping) return true;
@@ -208,15 +221,19 @@ export class PopQueue {
     return done - (this.waiting.size - this.waiting.countBelow(minOffset));
   }
 
-  /** The checkpoint that has been visible again for longest. @param skip ids of checkpoints that are being delivered again already */
+  /**
+   * The checkpoint that has been visible again for longest.
+   * @param skip ids of checkpoints that are being delivered again already
+   */
   expired(logTimeMs: number, skip: Skipped): Checkpoint | null {
     const oldest = this.hasExpired(logTimeMs) ? this.#earliestExcept(skip) : null;
     return oldest !== null && oldest.invisibleUntilMs <= logTimeMs ? oldest : null;
   }
 
   /**
-   * The checkpoint with the first message that is not done. Its baseOffset does not tell, since a postponed message moves to a checkpoint
-   * of its own. Checkpoints without unacknowledged messages do not count; one can exist after acknowledgements during its redelivery.
+   * The checkpoint with the first message that is not done. Its baseOffset does not tell, since a postponed message
+   * moves to a checkpoint of its own. Checkpoints without unacknowledged messages do not count; one can exist after
+   * acknowledgements during its redelivery.
    */
   first(): Checkpoint | null {
     return this.#allByOffset().find(({ left }) => left > 0) ?? null;
@@ -228,7 +245,10 @@ export class PopQueue {
     return first?.left === 0 && first.invisibleUntilMs <= logTimeMs ? first : null;
   }
 
-  /** For consumption in order, where messages are delivered again before any later ones: the first checkpoint, if it is visible again. */
+  /**
+   * For consumption in order, where messages are delivered again before any later ones: the first checkpoint, if it is
+   * visible again.
+   */
   firstIfExpired(logTimeMs: number, skip: Skipped): Checkpoint | null {
     const first = this.first() ?? this.expired(logTimeMs, skip);
     return first !== null && first.invisibleUntilMs <= logTimeMs && !skip.has(first.id) ? first : null;
@@ -291,9 +311,20 @@ export class PopQueue {
     queue.cursor = cursor;
     queue.lastDeliveryMs = Number.POSITIVE_INFINITY;
     for (const packed of checkpoints) {
-      const [id, baseOffset, count, invisibleUntilMs, attempts, acked, phase = Phase.held, sinceMs = 0, deaths = 0, failurePosition] =
-        packed;
-      const delivery = failurePosition === undefined ? { phase, sinceMs, deaths } : { phase, sinceMs, deaths, failurePosition };
+      const [
+        id,
+        baseOffset,
+        count,
+        invisibleUntilMs,
+        attempts,
+        acked,
+        phase = Phase.held,
+        sinceMs = 0,
+        deaths = 0,
+        failurePosition,
+      ] = packed;
+      const delivery =
+        failurePosition === undefined ? { phase, sinceMs, deaths } : { phase, sinceMs, deaths, failurePosition };
       queue.put(new Checkpoint(id, baseOffset, count, invisibleUntilMs, attempts, delivery, acked));
     }
     return queue;
@@ -322,6 +353,7 @@ export type PackedPopQueue = readonly [
   checkpoints: readonly PackedCheckpoint[],
   // From feature level 8 on: the distances of the waiting messages from the cursor, if there are any.
   waiting?: readonly number[],
-  // From feature level 10 on, that list is empty. This one has two numbers for each run: its distance from the cursor, and its length.
+  // From feature level 10 on, that list is empty. This one has two numbers for each run: its distance from the cursor,
+  // and its length.
   runs?: readonly number[],
 ];

@@ -14,7 +14,13 @@ import type { CommandsIn } from '../../state/command.ts';
 import type { CommandOf } from '../../state/commands.ts';
 import { CapturedTable } from '../../state/packed-writer.ts';
 import { PreparedDrop } from '../../state/prepared-drop.ts';
-import { type CommandHandler, type CommandResult, type LargeStateTable, type PlacedReferences, refused } from '../../state/state-table.ts';
+import {
+  type CommandHandler,
+  type CommandResult,
+  type LargeStateTable,
+  type PlacedReferences,
+  refused,
+} from '../../state/state-table.ts';
 import type { Tokens } from '../../state/tokens.ts';
 import { copyWithoutTopic, removeTopicOfGroups, type WithoutTopic } from '../../topics/state/topic-keys.ts';
 import type { TopicState, Topics } from '../../topics/state/topics.ts';
@@ -34,14 +40,20 @@ export interface PopState {
   /** Whether members or locks claim the queues of the group. Such a group cannot pop. */
   isClaimed(group: string): boolean;
   committedOffset(group: string, topicId: number, queueId: number): number | undefined;
-  /** Commits an offset: where members would continue, and from where the group's lag is counted. @returns an error, or null */
+  /**
+   * Commits an offset: where members would continue, and from where the group's lag is counted.
+   * @returns an error, or null
+   */
   setOffset(group: string, topicId: number, queueId: number, offset: number): ErrorCode | null;
   placeReference(reference: DeliveryReference, position: number, logTimeMs: number): number;
   /** Lets the key index of a topic find an entry. */
   indexKey(topicId: number, hash: number, entry: AppliedEntry): void;
 }
 
-/** When deliveries have stopped at a limit, those in progress can still fail. If that were refused, their retries would come early. */
+/**
+ * When deliveries have stopped at a limit, those in progress can still fail. If that were refused, their retries would
+ * come early.
+ */
 const SPLIT_HEADROOM = 1.25;
 /** How far the queues below popCheckpointFloor may exceed the total. */
 const FLOOR_HEADROOM = 1.2;
@@ -51,9 +63,9 @@ const DONE: CommandResult = { error: 0, results: [] };
 const checkpointsIn = ({ checkpoints }: PopQueue): number => checkpoints.size;
 
 /**
- * Pop consumption (RocketMQ 5's pop mode): no consumer owns a queue. Each delivery makes its messages invisible for a time, and those that
- * are not acknowledged by then are delivered again. This state is replicated, so a new leader neither forgets an acknowledgement nor makes
- * a message visible early.
+ * Pop consumption (RocketMQ 5's pop mode): no consumer owns a queue. Each delivery makes its messages invisible for a
+ * time, and those that are not acknowledged by then are delivered again. This state is replicated, so a new leader
+ * neither forgets an acknowledgement nor makes a message visible early.
  */
 export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMMANDS> {
   readonly name = 'pop';
@@ -96,7 +108,9 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     return this.#byGroup.get(group);
   }
 
-  /** Whether the group has popped messages that are not done: still invisible, or visible again and not popped since. */
+  /**
+   * Whether the group has popped messages that are not done: still invisible, or visible again and not popped since.
+   */
   isPopping(group: string): boolean {
     for (const queue of this.#byGroup.get(group)?.values() ?? []) if (queue.isPopping()) return true;
     return false;
@@ -109,7 +123,12 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
   }
 
   /** The messages that are with consumers. Below feature level 8, those that wait for a retry count, too. */
-  inProgress(group: string, topicId: number, logTimeMs: number, countOf?: (checkpoint: Checkpoint) => number): InProgress {
+  inProgress(
+    group: string,
+    topicId: number,
+    logTimeMs: number,
+    countOf?: (checkpoint: Checkpoint) => number,
+  ): InProgress {
     return this.#index.inProgress(group, topicId, logTimeMs, countOf);
   }
 
@@ -134,12 +153,13 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
   }
 
   /**
-   * Where the next pop begins: after the popped messages, else at the committed offset, else at `initial`; never before the first retained
-   * message, and never in a gap.
+   * Where the next pop begins: after the popped messages, else at the committed offset, else at `initial`; never before
+   * the first retained message, and never in a gap.
    */
   cursor(group: string, topicId: number, queueId: number, initial: number): number {
     const stored = this.#state.topics.queue(topicId, queueId);
-    const cursor = this.queue(group, topicId, queueId)?.cursor ?? this.#state.committedOffset(group, topicId, queueId) ?? initial;
+    const cursor =
+      this.queue(group, topicId, queueId)?.cursor ?? this.#state.committedOffset(group, topicId, queueId) ?? initial;
     return stored?.gaps.skip(Math.max(cursor, stored.minOffset)) ?? cursor;
   }
 
@@ -202,7 +222,8 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const passed = [...this.removed.between(queue, from, queue.cursor)];
     for (const [start, end] of this.#gapsIn(queue, from, queue.cursor))
       for (let offset = start; offset < end; offset++) passed.push(offset);
-    if (passed.length > 0) this.#ackAll(passed.map((offset) => [queue.group, queue.topicId, queue.queueId, id, offset]));
+    if (passed.length > 0)
+      this.#ackAll(passed.map((offset) => [queue.group, queue.topicId, queue.queueId, id, offset]));
     return DONE;
   }
 
@@ -212,13 +233,17 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     return gaps === undefined || gaps.end <= from ? [] : gaps.between(from, to);
   }
 
-  #takeMany({ group, topicId, invisibleMs, takes, picks }: CommandOf<'popTakeMany'>, entry: AppliedEntry): CommandResult {
+  #takeMany(
+    { group, topicId, invisibleMs, takes, picks }: CommandOf<'popTakeMany'>,
+    entry: AppliedEntry,
+  ): CommandResult {
     const results = takes.map(([queueId, from, count]) =>
       this.#take({ type: 'popTake', group, topicId, queueId, from, count, invisibleMs }, entry),
     );
     for (const [queueId, from, distances, after] of picks) {
       const queue = this.queue(group, topicId, queueId);
-      const isUnfinished = (offset: number): boolean => queue?.checkpointWith(offset) !== undefined || queue?.waiting.has(offset) === true;
+      const isUnfinished = (offset: number): boolean =>
+        queue?.checkpointWith(offset) !== undefined || queue?.waiting.has(offset) === true;
       if (after.some(isUnfinished)) results.push(refused('FENCED'));
       else results.push(this.#pick({ type: 'popPick', group, topicId, queueId, from, distances, invisibleMs }, entry));
     }
@@ -238,7 +263,9 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     if (type === 'popTake' && this.fullness(group, topicId, queueId) >= 1) return 'TOO_MANY';
     if (queue !== undefined) return queue;
     if (this.#queues >= StateLimits.maxPopQueues) return 'TOO_MANY';
-    return this.#state.setOffset(group, topicId, queueId, from) ?? this.#add(new PopQueue(group, topicId, queueId, from));
+    return (
+      this.#state.setOffset(group, topicId, queueId, from) ?? this.#add(new PopQueue(group, topicId, queueId, from))
+    );
   }
 
   /** How near a queue is to the limits on checkpoints. From 1 on, it delivers no new messages. */
@@ -246,7 +273,8 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const { maxPopCheckpoints, maxPopCheckpointsPerQueue, maxPopRetries, popCheckpointFloor } = StateLimits;
     const queue = this.queue(group, topicId, queueId);
     const inQueue = this.deliveryCount(queue) / maxPopCheckpointsPerQueue;
-    const hasFloor = this.#state.featureLevel() >= LevelOf.checkpointFloor && this.#checkpoints < FLOOR_HEADROOM * maxPopCheckpoints;
+    const hasFloor =
+      this.#state.featureLevel() >= LevelOf.checkpointFloor && this.#checkpoints < FLOOR_HEADROOM * maxPopCheckpoints;
     if (hasFloor && (queue?.checkpoints.size ?? 0) < popCheckpointFloor) return inQueue;
     if (this.#checkpoints >= maxPopCheckpoints) return 1;
     return Math.max(this.#checkpoints / maxPopCheckpoints, inQueue, this.retryCount(group, topicId) / maxPopRetries);
@@ -268,7 +296,8 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
 
   /** Whether a part of a delivery may get a checkpoint of its own. */
   #maySplit(queue: PopQueue, phase: PhaseNumber): boolean {
-    if (this.#countsRetriesApart && phase >= Phase.failed) return this.#checkpoints < SPLIT_HEADROOM * StateLimits.maxPopCheckpoints;
+    if (this.#countsRetriesApart && phase >= Phase.failed)
+      return this.#checkpoints < SPLIT_HEADROOM * StateLimits.maxPopCheckpoints;
     return this.deliveryCount(queue) < StateLimits.maxPopCheckpointsPerQueue;
   }
 
@@ -291,17 +320,24 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     return DONE;
   }
 
-  #pick({ group, topicId, queueId, from, distances, invisibleMs }: CommandOf<'popPick'>, entry: AppliedEntry): CommandResult {
+  #pick(
+    { group, topicId, queueId, from, distances, invisibleMs }: CommandOf<'popPick'>,
+    entry: AppliedEntry,
+  ): CommandResult {
     const queue = this.queue(group, topicId, queueId);
     const offsets = distances.map((distance) => from + distance);
-    if (queue === undefined || offsets.length === 0 || !offsets.every((offset) => queue.waiting.has(offset))) return refused('FENCED');
+    if (queue === undefined || offsets.length === 0 || !offsets.every((offset) => queue.waiting.has(offset)))
+      return refused('FENCED');
     if (this.fullness(group, topicId, queueId) >= 1) return refused('TOO_MANY');
     queue.pick(offsets);
     queue.lastDeliveryMs = entry.logTimeMs;
     this.room.update(queue);
     const [id, count] = [this.#state.tokens.of(entry.index), (distances.at(-1) as number) + 1];
     const delivery = this.#delivery(Phase.held, entry.logTimeMs, 0);
-    this.#put(queue, new Checkpoint(id, from, count, entry.logTimeMs + invisibleMs, 0, delivery, ackedExcept(distances)));
+    this.#put(
+      queue,
+      new Checkpoint(id, from, count, entry.logTimeMs + invisibleMs, 0, delivery, ackedExcept(distances)),
+    );
     return DONE;
   }
 
@@ -309,7 +345,8 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const { group, topicId, queueId, checkpoint: id, upTo, invisibleMs } = command;
     const queue = this.queue(group, topicId, queueId);
     const checkpoint = queue?.checkpoints.get(id);
-    if (queue === undefined || checkpoint === undefined || checkpoint.invisibleUntilMs > entry.logTimeMs) return refused('FENCED');
+    if (queue === undefined || checkpoint === undefined || checkpoint.invisibleUntilMs > entry.logTimeMs)
+      return refused('FENCED');
     this.#remove(queue, checkpoint);
     const minOffset = this.#state.topics.queue(topicId, queueId)?.minOffset ?? 0;
     if (checkpoint.endOffset <= minOffset) {
@@ -320,10 +357,15 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     queue.lastDeliveryMs = entry.logTimeMs;
     const end = Math.min(upTo, checkpoint.endOffset);
     const { attempts, deaths, phase } =
-      command.type === 'popRescue' ? command : { attempts: checkpoint.attempts + 1, deaths: checkpoint.delivery.deaths, phase: Phase.held };
+      command.type === 'popRescue'
+        ? command
+        : { attempts: checkpoint.attempts + 1, deaths: checkpoint.delivery.deaths, phase: Phase.held };
     const delivery = this.#delivery(phase, entry.logTimeMs, deaths);
     if (end > checkpoint.baseOffset)
-      this.#put(queue, checkpoint.again(this.#state.tokens.of(entry.index), end, entry.logTimeMs + invisibleMs, attempts, delivery));
+      this.#put(
+        queue,
+        checkpoint.again(this.#state.tokens.of(entry.index), end, entry.logTimeMs + invisibleMs, attempts, delivery),
+      );
     const rest = end < checkpoint.endOffset ? checkpoint.from(Math.max(end, checkpoint.baseOffset)) : null;
     if (rest !== null && rest.left > 0) this.#put(queue, rest);
     return DONE;
@@ -333,7 +375,8 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const { group, topicId, queueId, checkpoint: id, from, distances, invisibleMs, attempts, deaths, phase } = command;
     const queue = this.queue(group, topicId, queueId);
     const checkpoint = queue?.checkpoints.get(id);
-    if (queue === undefined || checkpoint === undefined || checkpoint.invisibleUntilMs > entry.logTimeMs) return refused('FENCED');
+    if (queue === undefined || checkpoint === undefined || checkpoint.invisibleUntilMs > entry.logTimeMs)
+      return refused('FENCED');
     const minOffset = this.#state.topics.queue(topicId, queueId)?.minOffset ?? 0;
     const moved: number[] = [];
     for (const distance of distances) {
@@ -346,7 +389,10 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
       const [token, count] = [this.#state.tokens.of(entry.index), (moved.at(-1) as number) + 1];
       const delivery = this.#delivery(phase, entry.logTimeMs, deaths);
       queue.lastDeliveryMs = entry.logTimeMs;
-      this.#put(queue, new Checkpoint(token, from, count, entry.logTimeMs + invisibleMs, attempts, delivery, ackedExcept(moved)));
+      this.#put(
+        queue,
+        new Checkpoint(token, from, count, entry.logTimeMs + invisibleMs, attempts, delivery, ackedExcept(moved)),
+      );
     }
     this.#moved(queue);
     return DONE;
@@ -356,7 +402,8 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const touched = new Set<PopQueue>();
     const errors = receipts.map(([group, topicId, queueId, id, offset]) => {
       const queue = this.queue(group, topicId, queueId);
-      if (queue === undefined || !this.#ack(queue, queue.checkpoints.get(id), offset)) return ERRORS.RECEIPT_EXPIRED.number;
+      if (queue === undefined || !this.#ack(queue, queue.checkpoints.get(id), offset))
+        return ERRORS.RECEIPT_EXPIRED.number;
       touched.add(queue);
       return 0;
     });
@@ -384,7 +431,8 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
   #ack(queue: PopQueue, checkpoint: Checkpoint | undefined, offset: number): boolean {
     // The messages were delivered again, or are done. For the client this is the same.
     if (checkpoint === undefined || !checkpoint.contains(offset)) return false;
-    // The message is done, or has a newer receipt. Then it could be delivered again even though this acknowledgement had succeeded.
+    // The message is done, or has a newer receipt. Then it could be delivered again even though this acknowledgement
+    // had succeeded.
     if (!queue.ack(checkpoint, offset)) return false;
     if (checkpoint.left === 0) this.#remove(queue, checkpoint);
     queue.watcher?.finished(offset);
@@ -399,23 +447,40 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
       return refused('RECEIPT_EXPIRED');
     const { attempts, delivery: old, isHeld } = checkpoint;
     const isFailure = command.type === 'popFail';
-    const phase = isFailure ? Phase.failed : command.type === 'popChangePhase' ? command.phase : isHeld ? old.phase : Phase.held;
+    const phase = isFailure
+      ? Phase.failed
+      : command.type === 'popChangePhase'
+        ? command.phase
+        : isHeld
+          ? old.phase
+          : Phase.held;
     if (checkpoint.left > 1 && !this.#maySplit(queue, phase)) return refused('TOO_MANY');
     queue.ack(checkpoint, offset);
     if (checkpoint.left === 0) this.#remove(queue, checkpoint);
     // A message whose consumer could report a failure does not kill its consumers.
-    const inPhase = phase === old.phase ? old : this.#delivery(phase, old.sinceMs, phase === Phase.failed ? 0 : old.deaths);
+    const inPhase =
+      phase === old.phase ? old : this.#delivery(phase, old.sinceMs, phase === Phase.failed ? 0 : old.deaths);
     if (isFailure && this.#state.featureLevel() >= LevelOf.failureHistory)
       this.#state.indexKey(topicId, failureHash(group, queueId, offset), entry);
     const delivery = isFailure ? { ...inPhase, failurePosition: entry.position } : inPhase;
     this.#put(
       queue,
-      new Checkpoint(this.#state.tokens.of(entry.index), offset, 1, entry.logTimeMs + command.invisibleMs, attempts, delivery),
+      new Checkpoint(
+        this.#state.tokens.of(entry.index),
+        offset,
+        1,
+        entry.logTimeMs + command.invisibleMs,
+        attempts,
+        delivery,
+      ),
     );
     return DONE;
   }
 
-  #renew({ group, topicId, queueId, checkpoint: id, invisibleMs }: CommandOf<'popRenew'>, entry: AppliedEntry): CommandResult {
+  #renew(
+    { group, topicId, queueId, checkpoint: id, invisibleMs }: CommandOf<'popRenew'>,
+    entry: AppliedEntry,
+  ): CommandResult {
     const queue = this.queue(group, topicId, queueId);
     const checkpoint = queue?.checkpoints.get(id);
     if (queue === undefined || checkpoint === undefined) return refused('RECEIPT_EXPIRED');
@@ -424,7 +489,10 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     return DONE;
   }
 
-  #expire({ group, topicId, queueId, checkpoint: id, invisibleUntilMs }: CommandOf<'popExpire'>, entry: AppliedEntry): CommandResult {
+  #expire(
+    { group, topicId, queueId, checkpoint: id, invisibleUntilMs }: CommandOf<'popExpire'>,
+    entry: AppliedEntry,
+  ): CommandResult {
     const queue = this.queue(group, topicId, queueId);
     const checkpoint = queue?.checkpoints.get(id);
     if (queue === undefined || checkpoint?.invisibleUntilMs !== invisibleUntilMs) return refused('FENCED');
@@ -438,10 +506,22 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const phase = PHASE_OF_RETURN[command.type];
     const queue = this.queue(group, topicId, queueId);
     const checkpoint = queue?.checkpoints.get(id);
-    if (queue === undefined || checkpoint === undefined || from < checkpoint.baseOffset || to > checkpoint.endOffset || to < from)
+    if (
+      queue === undefined ||
+      checkpoint === undefined ||
+      from < checkpoint.baseOffset ||
+      to > checkpoint.endOffset ||
+      to < from
+    )
       return refused('RECEIPT_EXPIRED');
     const delivery = this.#delivery(phase, checkpoint.delivery.sinceMs, checkpoint.delivery.deaths);
-    const returned = checkpoint.returned(this.#state.tokens.of(entry.index), from, to, entry.logTimeMs + invisibleMs, delivery);
+    const returned = checkpoint.returned(
+      this.#state.tokens.of(entry.index),
+      from,
+      to,
+      entry.logTimeMs + invisibleMs,
+      delivery,
+    );
     if (returned.left === 0) return refused('RECEIPT_EXPIRED');
     if (checkpoint.left > returned.left && !this.#maySplit(queue, phase)) return refused('TOO_MANY');
     for (let offset = from; offset < to; offset++) queue.ack(checkpoint, offset);
@@ -450,9 +530,14 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     return DONE;
   }
 
-  #wake({ group, topicId, queueId, checkpoints, invisibleMs }: CommandOf<'popWake'>, entry: AppliedEntry): CommandResult {
+  #wake(
+    { group, topicId, queueId, checkpoints, invisibleMs }: CommandOf<'popWake'>,
+    entry: AppliedEntry,
+  ): CommandResult {
     const queue = this.queue(group, topicId, queueId);
-    const sleeping = [...new Set(checkpoints)].flatMap((id) => queue?.checkpoints.get(id) ?? []).filter(({ isSleeping }) => isSleeping);
+    const sleeping = [...new Set(checkpoints)]
+      .flatMap((id) => queue?.checkpoints.get(id) ?? [])
+      .filter(({ isSleeping }) => isSleeping);
     if (queue === undefined || sleeping[0] === undefined) return DONE;
 
     for (const checkpoint of sleeping) {
@@ -463,7 +548,10 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const distances = sleeping.map(({ baseOffset }) => baseOffset - from);
     const [id, count] = [this.#state.tokens.of(entry.index), (distances.at(-1) as number) + 1];
     const delivery = this.#delivery(Phase.returned, old.sinceMs, old.deaths);
-    this.#put(queue, new Checkpoint(id, from, count, entry.logTimeMs + invisibleMs, attempts, delivery, ackedExcept(distances)));
+    this.#put(
+      queue,
+      new Checkpoint(id, from, count, entry.logTimeMs + invisibleMs, attempts, delivery, ackedExcept(distances)),
+    );
     return DONE;
   }
 
@@ -475,11 +563,16 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     return DONE;
   }
 
-  #deadLetter(command: CommandOf<'popBury'> | CommandOf<'popBuryFor'>, entry: AppliedEntry, placed: PlacedReferences): CommandResult {
+  #deadLetter(
+    command: CommandOf<'popBury'> | CommandOf<'popBuryFor'>,
+    entry: AppliedEntry,
+    placed: PlacedReferences,
+  ): CommandResult {
     const { group, topicId, queueId, checkpoint: id } = command;
     const queue = this.queue(group, topicId, queueId);
     const checkpoint = queue?.checkpoints.get(id);
-    if (queue === undefined || checkpoint === undefined || checkpoint.invisibleUntilMs > entry.logTimeMs) return refused('FENCED');
+    if (queue === undefined || checkpoint === undefined || checkpoint.invisibleUntilMs > entry.logTimeMs)
+      return refused('FENCED');
     const dead = this.#state.topics.internal(dlqTopicOf(group), 1);
     let moved = 0;
     placed.references.forEach((reference, i) => {
@@ -505,7 +598,11 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     if (queue === undefined || !this.#ack(queue, queue.checkpoints.get(id), offset)) return refused('RECEIPT_EXPIRED');
     const dead = this.#state.topics.internal(dlqTopicOf(group), 1);
     for (const reference of placed.references)
-      this.#state.placeReference({ ...reference, topicId: dead.id, queueId: 0 }, placed.referencePosition(0), entry.logTimeMs);
+      this.#state.placeReference(
+        { ...reference, topicId: dead.id, queueId: 0 },
+        placed.referencePosition(0),
+        entry.logTimeMs,
+      );
     this.#moved(queue);
     return DONE;
   }
@@ -516,7 +613,8 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     if (this.#state.topics.queue(topicId, queueId) === undefined) return refused('TOPIC_NOT_FOUND');
     if (this.#state.isClaimed(group)) return refused('GROUP_MODE_CONFLICT');
     if (this.removed.of(command)?.has(offset) === true) return DONE;
-    if (offset >= this.cursor(group, topicId, queueId, 0)) return this.removed.add(command, offset) ? DONE : refused('TOO_MANY');
+    if (offset >= this.cursor(group, topicId, queueId, 0))
+      return this.removed.add(command, offset) ? DONE : refused('TOO_MANY');
     const queue = this.queue(group, topicId, queueId);
     const checkpoint = queue?.checkpointWith(offset);
     const isRunning = checkpoint?.isHeld === true && checkpoint.invisibleUntilMs > entry.logTimeMs;
@@ -592,14 +690,17 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
   topicDropped(topic: TopicState, index?: number): void {
     this.#index.dropTopic(topic.id);
     this.room.dropIf(({ topicId }) => topicId === topic.id);
-    const { byGroup, queues, size } = this.#prepared.take(index) ?? removeTopicOfGroups(this.#byGroup, topic, checkpointsIn);
+    const { byGroup, queues, size } =
+      this.#prepared.take(index) ?? removeTopicOfGroups(this.#byGroup, topic, checkpointsIn);
     this.#byGroup = byGroup;
     this.#queues -= queues;
     this.#checkpoints -= size;
   }
 
   withSleepers(): PopQueue[] {
-    return [...this.#byGroup.values()].flatMap((queues) => [...queues.values()].filter(({ sleepingCount }) => sleepingCount > 0));
+    return [...this.#byGroup.values()].flatMap((queues) =>
+      [...queues.values()].filter(({ sleepingCount }) => sleepingCount > 0),
+    );
   }
 
   /** Sorted by group and queue. */

@@ -26,8 +26,8 @@ class QueueCounts {
 }
 
 /**
- * The room that all groups and queues share: for waiting messages, and for keys in the leader's indexes. Apply depends only on the first.
- * The counts follow from the queues, and are not saved.
+ * The room that all groups and queues share: for waiting messages, and for keys in the leader's indexes. Apply depends
+ * only on the first. The counts follow from the queues, and are not saved.
  */
 export class WaitingRoom {
   readonly #featureLevel: () => number;
@@ -56,8 +56,12 @@ export class WaitingRoom {
   /** Number of further messages that may wait in a queue. */
   messagesFor(queue: PopQueue | undefined): number {
     const inQueue = queue?.waiting.size ?? 0;
-    if (this.#isLarge) return Math.max(inQueue === 0 ? 1 : 0, shareOf(StateLimits.maxPopWaiting, inQueue, this.messageCount));
-    return Math.max(0, Math.min(ROOM_BELOW_V10.inQueue - inQueue, shareOf(ROOM_BELOW_V10.inAll, inQueue, this.messageCount)));
+    if (this.#isLarge)
+      return Math.max(inQueue === 0 ? 1 : 0, shareOf(StateLimits.maxPopWaiting, inQueue, this.messageCount));
+    return Math.max(
+      0,
+      Math.min(ROOM_BELOW_V10.inQueue - inQueue, shareOf(ROOM_BELOW_V10.inAll, inQueue, this.messageCount)),
+    );
   }
 
   /** Number of further keys that the index of a queue may have. */

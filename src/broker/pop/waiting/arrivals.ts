@@ -15,8 +15,8 @@ interface Batch extends Readonly<Size> {
 }
 
 /**
- * The batches that are proposed but not applied, for topics at which pops wait. They tell where each queue is going to end. That is a
- * forecast: a batch may be a repetition, and other entries may place messages before it.
+ * The batches that are proposed but not applied, for topics at which pops wait. They tell where each queue is going to
+ * end. That is a forecast: a batch may be a repetition, and other entries may place messages before it.
  */
 export class Arrivals {
   /** In log order. */
@@ -50,7 +50,10 @@ export class Arrivals {
     this.#batches.push(batch);
   }
 
-  /** Notes a batch that is left out. Until it is applied, a take could overtake it with a lower priority, or against fairness. */
+  /**
+   * Notes a batch that is left out. Until it is applied, a take could overtake it with a lower priority, or against
+   * fairness.
+   */
   miss(topic: TopicState, index: number): void {
     this.#missed.set(topic, index);
   }
@@ -75,7 +78,10 @@ export class Arrivals {
     if (count > 0) this.#batches.splice(0, count);
   }
 
-  /** @param starts where the pop may begin to take, best first @returns the takes of arriving messages for which there is room */
+  /**
+   * @param starts where the pop may begin to take, best first
+   * @returns the takes of arriving messages for which there is room
+   */
   takes(starts: Iterable<Omit<Take, 'count'>>, room: Room): Take[] {
     const takes: Take[] = [];
     for (const { queue, from } of starts) {

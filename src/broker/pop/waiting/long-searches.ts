@@ -13,8 +13,8 @@ export const isLongSearch = ({ queues }: TopicState, { queueId, from }: PopReque
   (queueId < 0 || from === 'last') && queues.length >= MIN_QUEUES;
 
 /**
- * Pops that search many queues, and so wait for budget. Topics rotate. The limits of connections do not bound these searches: those of
- * a closed connection stay until they are next.
+ * Pops that search many queues, and so wait for budget. Topics rotate. The limits of connections do not bound these
+ * searches: those of a closed connection stay until they are next.
  */
 export class LongSearches {
   readonly #context: BrokerContext;
@@ -40,7 +40,9 @@ export class LongSearches {
     return true;
   }
 
-  /** For a pop that add() has not accepted. An empty answer would tell a first pop from `last` that its group has begun. */
+  /**
+   * For a pop that add() has not accepted. An empty answer would tell a first pop from `last` that its group has begun.
+   */
   get refusal(): Refusal {
     const max = this.#context.limits.maxQueuedPopSearches;
     return refusal('BUSY', `${max} pops wait to search large topics, the maximum; try again, or run fewer consumers`);

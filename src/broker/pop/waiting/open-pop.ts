@@ -66,7 +66,14 @@ export class OpenPop implements GatedPop {
   /** Times that it has prepared a queue by reading keys without finding a message. */
   preparations = 0;
 
-  constructor(session: Session, requestId: number, request: PopRequest, arrivedMs: number, endMs: number, key: RequestKey | null = null) {
+  constructor(
+    session: Session,
+    requestId: number,
+    request: PopRequest,
+    arrivedMs: number,
+    endMs: number,
+    key: RequestKey | null = null,
+  ) {
     this.session = session;
     this.requestId = requestId;
     this.asked = request;

@@ -34,15 +34,19 @@ class Alarm implements Deadline {
 }
 
 /**
- * Parked pops by topic and group, since any queue of a topic may serve them. One message wakes one pop of a group, not all. An event of one
- * group looks at no other group's pops: with thousands of groups on a topic, that would take quadratic time.
+ * Parked pops by topic and group, since any queue of a topic may serve them. One message wakes one pop of a group, not
+ * all. An event of one group looks at no other group's pops: with thousands of groups on a topic, that would take
+ * quadratic time.
  */
 export class ParkedPops {
   readonly #context: BrokerContext;
   readonly #resume: Resume;
   readonly #byTopic = new Map<number, Map<string, ParkingLot>>();
   readonly #ofGroup = new Map<string, Set<ParkingLot>>();
-  /** When messages become visible again, by topic id and group. With an alarm for each pop, thousands would search at that time. */
+  /**
+   * When messages become visible again, by topic id and group. With an alarm for each pop, thousands would search at
+   * that time.
+   */
   readonly #visible = new Map<string, Alarm>();
   readonly #grown = new Set<number>();
   readonly #changedGroups = new Set<string>();
@@ -61,7 +65,10 @@ export class ParkedPops {
     return this.#size;
   }
 
-  /** @param visibleInMs ms until messages become visible again for it @returns false if too many pops are parked, or its time is over */
+  /**
+   * @param visibleInMs ms until messages become visible again for it
+   * @returns false if too many pops are parked, or its time is over
+   */
   park(pop: OpenPop, topic: TopicState, visibleInMs: number): boolean {
     const { limits, clock, deadlines } = this.#context;
     const leftMs = pop.endMs - clock.monotonicMs();
@@ -114,7 +121,8 @@ export class ParkedPops {
 
   wakeGrown(): void {
     if (this.#changedGroups.size + this.#grown.size === 0) return;
-    for (const group of this.#changedGroups) for (const lot of this.#ofGroup.get(group) ?? []) this.#dueGroups.set(lot, ALL);
+    for (const group of this.#changedGroups)
+      for (const lot of this.#ofGroup.get(group) ?? []) this.#dueGroups.set(lot, ALL);
     for (const topicId of this.#grown) this.#dueTopics.add(topicId);
     this.#changedGroups.clear();
     this.#grown.clear();
@@ -132,7 +140,10 @@ export class ParkedPops {
     this.#wake(topicId, group, ALL);
   }
 
-  /** An acknowledgement may have freed a queue or a key for the next delivery in order, or a consumer for the next suspect. */
+  /**
+   * An acknowledgement may have freed a queue or a key for the next delivery in order, or a consumer for the next
+   * suspect.
+   */
   wakeOrdered(topic: string, group: string): void {
     this.#wake(
       this.#context.state.topics.named(topic)?.id ?? 0,
@@ -170,8 +181,8 @@ export class ParkedPops {
   }
 
   /**
-   * Only one wake runs, over several turns if the pops are many. A pop that is refused while it is being woken wakes the others: nested,
-   * these calls would take quadratic time and exhaust the stack.
+   * Only one wake runs, over several turns if the pops are many. A pop that is refused while it is being woken wakes
+   * the others: nested, these calls would take quadratic time and exhaust the stack.
    */
   #beginWaking(): void {
     if (this.#waking) return;

@@ -31,7 +31,8 @@ import type { Producers } from './producers.ts';
 
 const NO_OFFSET = -1;
 /** Offset reported for a batch that is not placed yet: the transaction's number for a half message, else NO_OFFSET. */
-const deferredOffset = (flag: number, { position }: AppliedEntry): number => (flag === BatchFlag.half ? position : NO_OFFSET);
+const deferredOffset = (flag: number, { position }: AppliedEntry): number =>
+  flag === BatchFlag.half ? position : NO_OFFSET;
 const numberOf = (code: ErrorCode | null): number => (code === null ? 0 : ERRORS[code].number);
 
 /** The parts of the state machine that batches use. */
@@ -53,9 +54,9 @@ export interface PlacementPorts {
 /**
  * Applies batches, and places their messages in queues: at once, or later by a reference to the batch.
  *
- * It also writes the ConsumeQueues and the message index, but no decision depends on them. A batch costs its header, its sequence, one
- * ConsumeQueue unit and one index entry, however many messages it holds (tags and keys each walk its units once), and an index entry for
- * each key.
+ * It also writes the ConsumeQueues and the message index, but no decision depends on them. A batch costs its header,
+ * its sequence, one ConsumeQueue unit and one index entry, however many messages it holds (tags and keys each walk its
+ * units once), and an index entry for each key.
  */
 export class BatchPlacement {
   readonly #topics: Topics;
@@ -88,7 +89,8 @@ export class BatchPlacement {
     this.#ids = ports.ids;
     this.#digest = ports.digest;
     this.#listener = ports.listener;
-    for (const flag of [BatchFlag.delayLevel, BatchFlag.deliverAt, BatchFlag.delayMs]) this.#deferred.set(flag, ports.timers);
+    for (const flag of [BatchFlag.delayLevel, BatchFlag.deliverAt, BatchFlag.delayMs])
+      this.#deferred.set(flag, ports.timers);
     this.#deferred.set(BatchFlag.half, ports.transactions);
   }
 
@@ -119,10 +121,21 @@ export class BatchPlacement {
   #isNext(entry: AppliedEntry, queue: QueueState, count: number): boolean {
     const { body } = entry;
     if (!batchHasSequence(body, 0)) return true;
-    const verdict = this.#producers.check(queue, batchProducerId(body, 0), batchProducerEpoch(body, 0), batchFirstSequence(body, 0), count);
+    const verdict = this.#producers.check(
+      queue,
+      batchProducerId(body, 0),
+      batchProducerEpoch(body, 0),
+      batchFirstSequence(body, 0),
+      count,
+    );
     if (verdict.error === null && !verdict.duplicate) return true;
     if (verdict.duplicate) this.duplicates++;
-    this.#batchDone(entry, numberOf(verdict.error), verdict.baseOffset, verdict.duplicate ? verdict.logTimeMs : entry.logTimeMs);
+    this.#batchDone(
+      entry,
+      numberOf(verdict.error),
+      verdict.baseOffset,
+      verdict.duplicate ? verdict.logTimeMs : entry.logTimeMs,
+    );
     return false;
   }
 
@@ -130,7 +143,15 @@ export class BatchPlacement {
   #advanceSequence({ body, logTimeMs }: AppliedEntry, queue: QueueState, count: number, baseOffset: number): void {
     if (!batchHasSequence(body, 0)) return;
     const producerId = batchProducerId(body, 0);
-    this.#producers.accept(queue, producerId, batchProducerEpoch(body, 0), batchFirstSequence(body, 0), count, baseOffset, logTimeMs);
+    this.#producers.accept(
+      queue,
+      producerId,
+      batchProducerEpoch(body, 0),
+      batchFirstSequence(body, 0),
+      count,
+      baseOffset,
+      logTimeMs,
+    );
   }
 
   /** @returns null if the guarded batch is dropped or refused; its result is reported then */
@@ -146,7 +167,10 @@ export class BatchPlacement {
     return null;
   }
 
-  /** @returns false when the batch was rejected: its sequence must not advance then, so that the producer may send it again */
+  /**
+   * @returns false when the batch was rejected: its sequence must not advance then, so that the producer may send it
+   * again
+   */
   #defer(flag: number, entry: AppliedEntry, queue: QueueState, count: number): boolean {
     const taker = this.#deferred.get(flag);
     assert(taker !== undefined, `batches of flag ${flag} are known to this release`);
@@ -181,13 +205,20 @@ export class BatchPlacement {
     const { body, position, logTimeMs } = entry;
     const baseOffset = queue.nextOffset;
     queue.nextOffset += count;
-    queue.openIndex().append(baseOffset, position, logTimeMs, ENTRY_HEADER_BYTES + body.length, count, tagBloom(body, 0));
+    queue
+      .openIndex()
+      .append(baseOffset, position, logTimeMs, ENTRY_HEADER_BYTES + body.length, count, tagBloom(body, 0));
     this.index(entry);
     this.#batchDone(entry, 0, baseOffset, logTimeMs);
   }
 
   /** Indexes the batch's message ids and keys: once where it is stored, and again where its bytes are copied to. */
-  index({ body, topicId, position, logTimeMs }: Pick<AppliedEntry, 'body' | 'topicId' | 'position' | 'logTimeMs'>): void {
+  index({
+    body,
+    topicId,
+    position,
+    logTimeMs,
+  }: Pick<AppliedEntry, 'body' | 'topicId' | 'position' | 'logTimeMs'>): void {
     this.#ids.putIds(batchIdHigh(body, 0), batchIdLow(body, 0), batchCount(body, 0), position, logTimeMs);
     batchKeyHashes(body, 0, this.#keyHashes);
     if (this.#keyHashes.length > 0) this.#ids.putKeys(topicId, this.#keyHashes, position, logTimeMs);

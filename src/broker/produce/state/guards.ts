@@ -6,18 +6,20 @@ import { isMovedJob } from '../../moves/state/moved-batch.ts';
 import { LevelOf } from '../../settings/state/feature-level.ts';
 
 /*
- * A guarded batch is an ordinary batch in an entry of the type `guarded` (feature level 8). A property of each message states a condition,
- * and the table of a feature decides about it at apply. The decision and the placement are one step, so no change of leader can come
- * between them. The broker never rewrites a batch, so it is stored only if all its messages meet their conditions.
+ * A guarded batch is an ordinary batch in an entry of the type `guarded` (feature level 8). A property of each message
+ * states a condition, and the table of a feature decides about it at apply. The decision and the placement are one
+ * step, so no change of leader can come between them. The broker never rewrites a batch, so it is stored only if all
+ * its messages meet their conditions.
  *
- * Readers get the usual bytes, and a dropped batch is in no queue and no index. In an entry of the type `batch` the same property has no
- * effect, so a copy of a stored message is never judged again.
+ * Readers get the usual bytes, and a dropped batch is in no queue and no index. In an entry of the type `batch` the
+ * same property has no effect, so a copy of a stored message is never judged again.
  */
 
 /**
  * - `admit`: the batch is placed, or waits for its delay.
- * - `drop`: it is not stored, and its base offset names the messages that are dropped; its sender may put the others into another batch.
- *   The producer's sequence advances and a resend gets the same answer, so no late copy of the batch can be stored.
+ * - `drop`: it is not stored, and its base offset names the messages that are dropped; its sender may put the others
+ *   into another batch. The producer's sequence advances and a resend gets the same answer, so no late copy of the
+ *   batch can be stored.
  * - An error: it is refused, and nothing changes.
  */
 export type GuardVerdict = 'admit' | 'drop' | ErrorCode;
@@ -25,7 +27,9 @@ export type GuardVerdict = 'admit' | 'drop' | ErrorCode;
 /** What a guard may know about a batch. The leader knows it before apply, too. */
 export type GuardedBatch = Pick<AppliedEntry, 'body' | 'topicId' | 'logTimeMs'>;
 
-/** The condition of a feature. It is asked after the batch's queue was found and its producer's sequence was checked. */
+/**
+ * The condition of a feature. It is asked after the batch's queue was found and its producer's sequence was checked.
+ */
 export interface BatchGuard {
   /** Name of the reserved property that states the condition. */
   readonly property: string;
@@ -41,7 +45,10 @@ export interface BatchGuard {
    * @param baseOffset in its queue; −1 if it is delayed
    */
   admitted(entry: AppliedEntry, baseOffset: number): void;
-  /** The batch that check() has just judged is dropped. @returns the bitmap of the messages that fail; without this method, the first */
+  /**
+   * The batch that check() has just judged is dropped.
+   * @returns the bitmap of the messages that fail; without this method, the first
+   */
   dropped?(entry: AppliedEntry): number;
 }
 
@@ -57,7 +64,10 @@ export class BatchGuards {
     this.#featureLevel = featureLevel;
   }
 
-  /** Adds a guard of feature level 10, whose messages may also have the properties of other guards. The one added first decides. */
+  /**
+   * Adds a guard of feature level 10, whose messages may also have the properties of other guards. The one added first
+   * decides.
+   */
   addOverriding(guard: BatchGuard): void {
     this.#overriding.push(guard);
   }
@@ -67,11 +77,13 @@ export class BatchGuards {
   }
 
   /**
-   * The guard that decides about a batch, and the value of its property in the first message. Null if that message has the property of
-   * none, or of several: so a client that may use one guard cannot reach another one. Also null if the batch has too many messages.
+   * The guard that decides about a batch, and the value of its property in the first message. Null if that message has
+   * the property of none, or of several: so a client that may use one guard cannot reach another one. Also null if the
+   * batch has too many messages.
    */
   of(batch: Uint8Array): { readonly guard: BatchGuard; readonly value: Uint8Array } | null {
-    if (isMovedJob(batch) && this.#featureLevel() >= LevelOf.queueMoves) return { guard: this.#ofMovedJobs, value: batch };
+    if (isMovedJob(batch) && this.#featureLevel() >= LevelOf.queueMoves)
+      return { guard: this.#ofMovedJobs, value: batch };
     if (this.#featureLevel() >= LevelOf.jobKeys)
       for (const guard of this.#overriding) {
         const value = findMessageProperty(batch, 0, guard.property);
@@ -94,7 +106,15 @@ export class BatchGuards {
   }
 }
 
-/** The caller has checked the feature level. The result arrives at `ApplyListener.onBatch`. @returns the index of the entry */
-export function proposeGuarded(replica: ReplicaApi, topicId: number, queueId: number, batch: Uint8Array): number | ProposeRefusal {
+/**
+ * The caller has checked the feature level. The result arrives at `ApplyListener.onBatch`.
+ * @returns the index of the entry
+ */
+export function proposeGuarded(
+  replica: ReplicaApi,
+  topicId: number,
+  queueId: number,
+  batch: Uint8Array,
+): number | ProposeRefusal {
   return replica.propose(EntryType.guarded, topicId, queueId, batchChecksum(batch, 0), batch);
 }

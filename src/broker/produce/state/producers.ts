@@ -18,7 +18,10 @@ export interface SequencedQueue {
   producers: Map<number, ProducerState>;
 }
 
-/** Shared by all queues without a producer, and always empty. A map for each would be most of the cost of creating a queue. */
+/**
+ * Shared by all queues without a producer, and always empty. A map for each would be most of the cost of creating a
+ * queue.
+ */
 export const NO_PRODUCERS: Map<number, ProducerState> = new Map();
 
 function putInQueue(state: ProducerState): void {
@@ -96,10 +99,11 @@ export interface Verdict {
 }
 
 /**
- * Detects duplicate batches. Apply decides from the log alone: a retry may reach another leader, and only the log knows what the previous
- * leader stored.
+ * Detects duplicate batches. Apply decides from the log alone: a retry may reach another leader, and only the log knows
+ * what the previous leader stored.
  *
- * Producer states expire and are evicted in the order of last use, which is the order of the log. So the list is part of the state.
+ * Producer states expire and are evicted in the order of last use, which is the order of the log. So the list is part
+ * of the state.
  */
 export class Producers {
   #oldest: ProducerState | null = null;
@@ -144,8 +148,8 @@ export class Producers {
       return;
     }
     const oldestKept = results[(Math.max(0, written - KEPT) % KEPT) * COLUMNS + FIRST] as number;
-    // A batch older than the retained results was stored, but its offset is forgotten. A range that overlaps them with other bounds is
-    // not a retry, so it is rejected.
+    // A batch older than the retained results was stored, but its offset is forgotten. A range that overlaps them with
+    // other bounds is not a retry, so it is rejected.
     verdict.error = firstSequence + count <= oldestKept ? 'DUPLICATE_FORGOTTEN' : 'OUT_OF_SEQUENCE';
   }
 
@@ -186,13 +190,13 @@ export class Producers {
   }
 
   /**
-   * Whether a state certainly survives the next `entries` entries, if none has a later log time than `logTimeMs`: it neither expires nor
-   * is evicted before they are applied.
+   * Whether a state certainly survives the next `entries` entries, if none has a later log time than `logTimeMs`: it
+   * neither expires nor is evicted before they are applied.
    */
   outlasts(state: ProducerState, entries: number, logTimeMs: number): boolean {
     if (state.isExpired(logTimeMs)) return false;
-    // Each entry takes at most one free place or evicts one older state. Every use after this state's last one may have made another
-    // state newer.
+    // Each entry takes at most one free place or evicts one older state. Every use after this state's last one may have
+    // made another state newer.
     const older = this.#size - 1 - (this.#uses - state.use);
     return entries <= StateLimits.maxProducerStates - this.#size + Math.max(0, older);
   }
@@ -206,8 +210,8 @@ export class Producers {
   }
 
   /**
-   * All states, the least recently used first. Their sequences and results never change afterwards: the next batch of a producer replaces
-   * its state with a copy. So a snapshot can pack them while entries are applied.
+   * All states, the least recently used first. Their sequences and results never change afterwards: the next batch of a
+   * producer replaces its state with a copy. So a snapshot can pack them while entries are applied.
    */
   *capture(budget: Budget): Task<ProducerState[]> {
     this.#capturedUses = this.#uses;
@@ -236,7 +240,8 @@ export class Producers {
 
   #forget(state: ProducerState): void {
     const { queue } = state;
-    // Deleting the last key would make V8 allocate a new table for the map. That is slow when 100,000 states expire with one entry.
+    // Deleting the last key would make V8 allocate a new table for the map. That is slow when 100,000 states expire
+    // with one entry.
     if (queue.producers.size === 1) queue.producers = NO_PRODUCERS;
     else queue.producers.delete(state.producerId);
     this.#unlink(state);

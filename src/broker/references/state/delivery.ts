@@ -6,11 +6,13 @@ import { ENTRY_HEADER_BYTES } from '../../../log/layout.ts';
 import { encodeReason, REASON_MAGIC, type Reason } from './stored-reason.ts';
 
 /**
- * DeliveryEntry by reference: a message is stored once, and a reference of a later `delivery` entry places it in a queue.
+ * DeliveryEntry by reference: a message is stored once, and a reference of a later `delivery` entry places it in a
+ * queue.
  *
- * The body of a `delivery` entry is [CRC-32 u32][size of the command u32][command, encoded by commands.ts][references, 64 bytes each]. The
- * ConsumeQueue unit of a message that a reference placed has the position of the reference. So units stay in log order, and a ConsumeQueue
- * can be truncated, flushed and rebuilt by position. The size in a unit tells whether it points at a reference: every entry is longer.
+ * The body of a `delivery` entry is [CRC-32 u32][size of the command u32][command, encoded by commands.ts][references,
+ * 64 bytes each]. The ConsumeQueue unit of a message that a reference placed has the position of the reference. So
+ * units stay in log order, and a ConsumeQueue can be truncated, flushed and rebuilt by position. The size in a unit
+ * tells whether it points at a reference: every entry is longer.
  *
  * From feature level 11 on, the reasons of dead letters follow the references. Apply does not read them.
  */
@@ -54,7 +56,9 @@ export interface DeliveryReference {
   readonly sizeBytes: number;
   /** Index of the (first) message in its batch, or WHOLE_BATCH. */
   readonly messageIndex: number;
-  /** Number of messages that the reference places: 1, all of the batch, or a series of retries (reference-series.ts). */
+  /**
+   * Number of messages that the reference places: 1, all of the batch, or a series of retries (reference-series.ts).
+   */
   readonly count: number;
   /** Queue that the reference places them in. */
   readonly topicId: number;
@@ -67,8 +71,8 @@ export interface DeliveryReference {
   readonly originOffset: number;
   readonly tagBloom: number;
   /**
-   * From feature level 13 on: the bucket of the wheel in which this reference was to wait, so that a lookup need not search them all. It
-   * is only a hint, and stays when the reference is postponed or delivered.
+   * From feature level 13 on: the bucket of the wheel in which this reference was to wait, so that a lookup need not
+   * search them all. It is only a hint, and stays when the reference is postponed or delivered.
    */
   readonly bucket?: number;
   /** For a dead letter that is being proposed, from feature level 11 on: its entry stores this. */
@@ -84,7 +88,12 @@ export interface ReasonPlace {
   readonly sizeBytes: number;
 }
 
-export function encodeReference(reference: DeliveryReference, into: Uint8Array, at: number, reason?: ReasonPlace): void {
+export function encodeReference(
+  reference: DeliveryReference,
+  into: Uint8Array,
+  at: number,
+  reason?: ReasonPlace,
+): void {
   writeU32(into, at + Reference.magic, REFERENCE_MAGIC);
   writeU16(into, at + Reference.version, VERSION);
   writeU16(into, at + Reference.attempts, reference.attempts);

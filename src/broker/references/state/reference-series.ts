@@ -1,8 +1,8 @@
 import { type DeliveryReference, WHOLE_BATCH } from './delivery.ts';
 
 /**
- * Whether the reference places a series: `count` neighbouring messages of one batch, whose indexes and origin offsets rise by one. Only
- * retry queues have such references, from `LevelOf.retrySeries` on.
+ * Whether the reference places a series: `count` neighbouring messages of one batch, whose indexes and origin offsets
+ * rise by one. Only retry queues have such references, from `LevelOf.retrySeries` on.
  */
 export function placesSeries({ messageIndex, count }: DeliveryReference): boolean {
   return count > 1 && messageIndex !== WHOLE_BATCH;
@@ -10,13 +10,20 @@ export function placesSeries({ messageIndex, count }: DeliveryReference): boolea
 
 /** The reference for `count` messages of a series, after the first `skipped`. */
 export function partOfSeries(reference: DeliveryReference, skipped: number, count: number): DeliveryReference {
-  return { ...reference, messageIndex: reference.messageIndex + skipped, originOffset: reference.originOffset + skipped, count };
+  return {
+    ...reference,
+    messageIndex: reference.messageIndex + skipped,
+    originOffset: reference.originOffset + skipped,
+    count,
+  };
 }
 
 /**
- * Counts the references of single messages that can be sent as one series, `first` included. They deliver neighbours of one batch, which
- * is usual when a service that the handler needs was down. The reader then gets one batch, instead of one with a checksum for each message.
- * @param referenceAt the reference that is so many offsets after the first; null if there is none, or if it must not join
+ * Counts the references of single messages that can be sent as one series, `first` included. They deliver neighbours of
+ * one batch, which is usual when a service that the handler needs was down. The reader then gets one batch, instead of
+ * one with a checksum for each message.
+ * @param referenceAt the reference that is so many offsets after the first; null if there is none, or if it must not
+ * join
  */
 export function seriesLength(
   first: DeliveryReference,

@@ -53,10 +53,19 @@ export class BacklogService {
   /** Called for each pull and pop. The first consumer after a drop gets a warning. */
   reportDrops(session: Session, { group, topic }: { readonly group: string; readonly topic: string }): void {
     const record = this.#context.state.drops.of(group)?.get(topic);
-    if (record === undefined || record.reported === record.messages || this.#reported.has(record) || !this.#context.leadership.ready)
+    if (
+      record === undefined ||
+      record.reported === record.messages ||
+      this.#reported.has(record) ||
+      !this.#context.leadership.ready
+    )
       return;
     this.#reported.add(record);
-    session.push(PushKind.groupWarning, { group, topic, text: dropText({ ...record, messages: record.messages - record.reported }) });
+    session.push(PushKind.groupWarning, {
+      group,
+      topic,
+      text: dropText({ ...record, messages: record.messages - record.reported }),
+    });
     // If this fails, the next leader reports the drop again.
     this.#commands.propose({ type: 'dropsReported', group, topic, messages: record.messages }, () => undefined);
   }
@@ -90,19 +99,28 @@ export class BacklogService {
 
   clearDrops({ group }: RequestBody<'dropsClear'>): Answer<'dropsClear'> {
     checkGroupName(group);
-    return change({ command: { type: 'dropsClear', group }, logged: ['drops clear', { group }], subject: { group }, response: () => ({}) });
+    return change({
+      command: { type: 'dropsClear', group },
+      logged: ['drops clear', { group }],
+      subject: { group },
+      response: () => ({}),
+    });
   }
 
   forget({ group, topic }: RequestBody<'groupForget'>): Answer<'groupForget'> {
     checkGroupName(group);
     // Without its offset, the group would get all its retained retries again.
     if (isRetryTopic(topic))
-      throw new LedgerError('BAD_REQUEST', 'a group cannot forget its retries: skip them with `ledgermq group reset-offset`');
+      throw new LedgerError(
+        'BAD_REQUEST',
+        'a group cannot forget its retries: skip them with `ledgermq group reset-offset`',
+      );
     const inUse = `consumer group ${group} still consumes ${topic}: stop these consumers, or remove the topic from their subscriptions`;
     const topicId = this.#context.state.topics.named(topic)?.id ?? NO_TOPIC;
     return change({
       // Only the leader knows the workers, so apply cannot check this.
-      command: () => (this.#workers(group, topic).length > 0 ? 'GROUP_IN_USE' : { type: 'groupForget', group, topicId }),
+      command: () =>
+        this.#workers(group, topic).length > 0 ? 'GROUP_IN_USE' : { type: 'groupForget', group, topicId },
       logged: ['group forget', { group, topic }],
       subject: { group, topic },
       cause: (code) => (code === 'GROUP_IN_USE' ? inUse : undefined),

@@ -35,7 +35,10 @@ interface Tally {
 const lengthOf = ({ queue, from }: Backlog): number => queue.nextOffset - from;
 const nameOf = ({ group, topic, pinsDisk }: OldBacklog): string => `${group} ${topic} ${pinsDisk}`;
 
-/** Finds, at the leader, the kept backlogs that are older than the retention or pin a crowded disk. A forgotten group shows up here. */
+/**
+ * Finds, at the leader, the kept backlogs that are older than the retention or pin a crowded disk. A forgotten group
+ * shows up here.
+ */
 export class BacklogWatch implements Deadline, Lifecycle {
   readonly #context: BrokerContext;
   readonly #disks: DiskGuard;
@@ -72,8 +75,15 @@ export class BacklogWatch implements Deadline, Lifecycle {
       .then(async (found) => {
         if (signal.aborted) return;
         const known = new Set(observations.oldBacklogs.map(nameOf));
-        for (const { group, topic, messages, ageMs, pinsDisk } of found.filter((backlog) => !known.has(nameOf(backlog))))
-          metrics.event(pinsDisk ? 'backlog fills the disks' : 'backlog older than retention', { group, topic, messages, ageMs });
+        for (const { group, topic, messages, ageMs, pinsDisk } of found.filter(
+          (backlog) => !known.has(nameOf(backlog)),
+        ))
+          metrics.event(pinsDisk ? 'backlog fills the disks' : 'backlog older than retention', {
+            group,
+            topic,
+            messages,
+            ageMs,
+          });
         observations.oldBacklogs = found;
         const unread = await findUnreadTopics(this.#context);
         if (!signal.aborted) observations.unreadTopics = unread;
@@ -112,7 +122,9 @@ export class BacklogWatch implements Deadline, Lifecycle {
       if (lengthOf(backlog) > lengthOf(tally.longest)) tally.longest = backlog;
     };
     await scheduler.run(state.backlogs.each(moment, scheduler, visit), { priority: 'background' });
-    const worst = [...tallies.values()].sort((a, b) => Number(b.pinsDisk) - Number(a.pinsDisk) || this.#keptBy(b) - this.#keptBy(a));
+    const worst = [...tallies.values()].sort(
+      (a, b) => Number(b.pinsDisk) - Number(a.pinsDisk) || this.#keptBy(b) - this.#keptBy(a),
+    );
     const found: OldBacklog[] = [];
     for (const tally of worst.slice(0, MAX_DIAGNOSED)) found.push(await this.#described(tally, moment.logTimeMs));
     return found;
@@ -133,7 +145,8 @@ export class BacklogWatch implements Deadline, Lifecycle {
     let oldestMs = logTimeMs;
     for (const { queue, from } of backlogs) oldestMs = Math.min(oldestMs, await this.#timeOf(queue, from));
     const { group, queue, from, popped } = longest;
-    const isOneJob = popped !== null && messages < OLD_JOB_SHARE * lengthOf(longest) && !(pinsDisk && this.#isThinned(queue));
+    const isOneJob =
+      popped !== null && messages < OLD_JOB_SHARE * lengthOf(longest) && !(pinsDisk && this.#isThinned(queue));
     const ageMs = Math.floor(logTimeMs - oldestMs);
     return {
       group,
@@ -155,7 +168,10 @@ export class BacklogWatch implements Deadline, Lifecycle {
     return borders;
   }
 
-  /** Backlogs pin the log if they take too much of it to be copied, or are the largest part of what does. Those in its older half count. */
+  /**
+   * Backlogs pin the log if they take too much of it to be copied, or are the largest part of what does. Those in its
+   * older half count.
+   */
   async #pinning(kept: KeptOffsets): Promise<Borders> {
     const { observations, scheduler, state } = this.#context;
     const { starts } = state.segments;
@@ -168,7 +184,8 @@ export class BacklogWatch implements Deadline, Lifecycle {
     const largest = [...shares.values()].reduce((a, b) => Math.max(a, b), 0);
     for (const [topic, share] of shares) {
       if (share < PINNING_SHARE * largest) continue;
-      for (const queue of topic.queues) borders.set(queue, Math.max(queue.logMinOffset, ends.get(topic.id)?.[queue.queueId] ?? 0));
+      for (const queue of topic.queues)
+        borders.set(queue, Math.max(queue.logMinOffset, ends.get(topic.id)?.[queue.queueId] ?? 0));
     }
     return borders;
   }

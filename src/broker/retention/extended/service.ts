@@ -22,7 +22,8 @@ export class ExtendedRetentionService {
     const fault = retentionFault(retention);
     if (fault !== null) throw new LedgerError('BAD_REQUEST', fault);
     const { name, retentionMs, maxBytes } = retention;
-    if (name === LARGE_RESULTS_TOPIC) throw new LedgerError('BAD_REQUEST', `large results share the retention ${RESULTS_TOPIC}: set that`);
+    if (name === LARGE_RESULTS_TOPIC)
+      throw new LedgerError('BAD_REQUEST', `large results share the retention ${RESULTS_TOPIC}: set that`);
     return change({
       command: { type: 'retentionSet', name, retentionMs, maxBytes },
       logged: ['retention set', { name, retentionMs, maxBytes }],
@@ -32,7 +33,11 @@ export class ExtendedRetentionService {
   }
 
   remove({ name }: RequestBody<'retentionRemove'>): Answer<'retentionRemove'> {
-    return change({ command: { type: 'retentionRemove', name }, logged: ['retention remove', { name }], response: () => ({}) });
+    return change({
+      command: { type: 'retentionRemove', name },
+      logged: ['retention remove', { name }],
+      response: () => ({}),
+    });
   }
 
   list(): Answer<'retentionList'> {

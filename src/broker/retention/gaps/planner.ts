@@ -6,15 +6,19 @@ import type { KeptOffsets } from '../backlog/state/backlogs.ts';
 import type { Gaps } from './state/gaps.ts';
 import { thinned } from './state/thinned.ts';
 
-/** The backlogs that are worth thinning: between which offsets that spares copies, and the gaps that each queue then has. */
+/**
+ * The backlogs that are worth thinning: between which offsets that spares copies, and the gaps that each queue then
+ * has.
+ */
 export type PlannedGaps = ReadonlyMap<QueueState, { readonly from: number; readonly to: number; readonly gaps: Gaps }>;
 export const NO_PLANNED_GAPS: PlannedGaps = new Map();
 
 export const gapsOf = (queue: QueueState, planned: PlannedGaps): Gaps => planned.get(queue)?.gaps ?? queue.gaps;
 
 /**
- * Finds out, at the leader, which finished jobs a trim need not copy for a backlog. An extended retention may keep some of them. That
- * depends on the trim, so they count among its other costs (`../trim-costs.ts`), and the relocation spares them.
+ * Finds out, at the leader, which finished jobs a trim need not copy for a backlog. An extended retention may keep some
+ * of them. That depends on the trim, so they count among its other costs (`../trim-costs.ts`), and the relocation
+ * spares them.
  */
 export class GapPlanner {
   readonly #context: BrokerContext;

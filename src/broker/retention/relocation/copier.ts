@@ -17,7 +17,10 @@ export const WINDOW_ENTRIES = 256;
 /** For each copy: its fields in the command, and its part of the padding of a window. */
 const FIELD_BYTES = 32;
 
-/** Space that the copies of so many batches, out of a log of this size, may take beyond what they replace: references and padding. */
+/**
+ * Space that the copies of so many batches, out of a log of this size, may take beyond what they replace: references
+ * and padding.
+ */
 export const growthOf = (batches: number, logBytes: number): number =>
   batches * (REFERENCE_BYTES + FIELD_BYTES) + (logBytes / WINDOW_BYTES) * BLOCK_BYTES;
 
@@ -82,13 +85,19 @@ export class Copier {
       // All are proposed in one turn, so they share a write. Each write is padded to 4 KiB.
       const positions = await Promise.all(entries.map((entry) => this.#append(entry)));
       window.forEach(({ position: name }, i) => {
-        copies.set(name, { position: positions[i] as number, storedMs: readU53(entries[i] as Uint8Array, Entry.logTimeMs) });
+        copies.set(name, {
+          position: positions[i] as number,
+          storedMs: readU53(entries[i] as Uint8Array, Entry.logTimeMs),
+        });
       });
     }
     return copies;
   }
 
-  /** Copies batches whole or reduced, as reducedBytes() decides. @returns for each need the references that replace its own */
+  /**
+   * Copies batches whole or reduced, as reducedBytes() decides.
+   * @returns for each need the references that replace its own
+   */
   async copyNeeded(needs: readonly Need[]): Promise<Map<Need, readonly Copied[]>> {
     const { scheduler } = this.#context;
     const copied = new Map<Need, readonly Copied[]>();
@@ -156,7 +165,8 @@ export class Copier {
     const body = reduced ?? entry.subarray(ENTRY_HEADER_BYTES);
     const checksum = reduced === undefined ? readU32(entry, Entry.bodyChecksum) : batchChecksum(reduced, 0);
     const index = this.#context.replica.propose(EntryType.relocated, topicId, queueId, checksum, body);
-    if (typeof index === 'string') throw new LedgerError(refusalCode(index), `the copy of an entry was not proposed: ${index}`);
+    if (typeof index === 'string')
+      throw new LedgerError(refusalCode(index), `the copy of an entry was not proposed: ${index}`);
 
     const applied = Promise.withResolvers<number>();
     this.#inFlight.set(index, applied);
@@ -168,7 +178,9 @@ export class Copier {
   /** @throws LedgerError */
   async commit(command: PlainCommand, references: readonly DeliveryReference[] = []): Promise<void> {
     if (this.isEnded) throw ended();
-    const error = await new Promise<LedgerError['code'] | null>((resolve) => this.#commands.propose(command, resolve, references));
+    const error = await new Promise<LedgerError['code'] | null>((resolve) =>
+      this.#commands.propose(command, resolve, references),
+    );
     if (error !== null) throw new LedgerError(error, `the command ${command.type} was refused`);
   }
 }

@@ -1,7 +1,8 @@
 import { SortedRows } from '../../../base/sorted-rows.ts';
 
 /**
- * The batches that the leader still has to copy before a trim. They can be too many for a Map, which grows and shrinks in one long step.
+ * The batches that the leader still has to copy before a trim. They can be too many for a Map, which grows and shrinks
+ * in one long step.
  */
 export class NeededBatches {
   /** Rows [name, size of the entry]. */

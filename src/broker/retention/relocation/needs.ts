@@ -1,7 +1,8 @@
 /**
- * What a copy must keep of a batch. A dead letter, a sleeping job or a reminder can wait for weeks, and must not keep the finished or
- * cancelled messages that were sent with it. So a copy can be *reduced* to *slices* (`src/protocol/batch-part.ts`). Each is a batch of
- * consecutive messages, with their ids, keys and properties. Slices are not compressed, so the whole batch may take less space.
+ * What a copy must keep of a batch. A dead letter, a sleeping job or a reminder can wait for weeks, and must not keep
+ * the finished or cancelled messages that were sent with it. So a copy can be *reduced* to *slices*
+ * (`src/protocol/batch-part.ts`). Each is a batch of consecutive messages, with their ids, keys and properties. Slices
+ * are not compressed, so the whole batch may take less space.
  */
 
 import { ENTRY_HEADER_BYTES } from '../../../log/layout.ts';
@@ -35,7 +36,10 @@ const MAX_GROWTH = 4;
 /** The most references that the copies can take. One entry must have all those of a batch. */
 export const referenceCountOf = ({ slices }: Need): number => slices?.length ?? 1;
 
-/** The most slices that gaps may make of one batch. With an extended retention, each would take one of the state's units. */
+/**
+ * The most slices that gaps may make of one batch. With an extended retention, each would take one of the state's
+ * units.
+ */
 export function maxSlicesIn({ topic }: QueueState, { featureLevel, retentions }: BrokerStateMachine): number {
   if (featureLevel < LevelOf.slicedBatches) return 0;
   return retentions.of(topic) === undefined ? BATCHES_PER_RUN : 1;
@@ -88,14 +92,16 @@ export function* inEntries<T extends Need>(needs: readonly T[]): Generator<T[]> 
 }
 
 /** By the position at which each batch was stored first. */
-export const byBatch = <T extends Need>(needs: readonly T[]): Map<number, T[]> => Map.groupBy(needs, ({ reference }) => reference.position);
+export const byBatch = <T extends Need>(needs: readonly T[]): Map<number, T[]> =>
+  Map.groupBy(needs, ({ reference }) => reference.position);
 
 const isWhole = ({ slices }: Need): boolean => slices === undefined;
 
 /**
  * @param needs all of one batch
  * @param batch its bytes, at least up to the index unit behind the last message that is needed
- * @returns the space that the reduced copies take, with the references that they add; null if the whole batch is to be copied
+ * @returns the space that the reduced copies take, with the references that they add; null if the whole batch is to be
+ * copied
  */
 export function reducedBytes(needs: readonly Need[], batch: Uint8Array): number | null {
   if (needs.some(isWhole)) return null;
@@ -109,10 +115,13 @@ export function reducedBytes(needs: readonly Need[], batch: Uint8Array): number 
 }
 
 /**
- * Slices that end cancellations may take more space than their batch. A compressed batch grows by much, so it stays whole until half of it
- * is cancelled. Its cancellations are then fewer than the messages that wait.
+ * Slices that end cancellations may take more space than their batch. A compressed batch grows by much, so it stays
+ * whole until half of it is cancelled. Its cancellations are then fewer than the messages that wait.
  */
-function limitOfSlices({ reference: { sizeBytes, count }, slices = [], endsCancellations }: Need, batch: Uint8Array): number {
+function limitOfSlices(
+  { reference: { sizeBytes, count }, slices = [], endsCancellations }: Need,
+  batch: Uint8Array,
+): number {
   if (endsCancellations !== true) return sizeBytes;
   const waiting = slices.reduce((sum, { from, to }) => sum + to - from, 0);
   if (batchCodec(batch, 0) !== Codec.none && waiting > count / 2) return sizeBytes;
@@ -143,6 +152,8 @@ export async function copyBytesOf(needs: readonly Need[], references: WaitingRef
     const end = sharing.reduce((most, { slices }) => Math.max(most, slices?.at(-1)?.to ?? 0), 0);
     return { position, sizeBytes: Math.min(unitAt(0, end + 1), sizeBytes - ENTRY_HEADER_BYTES) };
   });
-  await references.readStarts(starts, (i, start) => share(reducible[i] as Need[], reducedBytes(reducible[i] as Need[], start)));
+  await references.readStarts(starts, (i, start) =>
+    share(reducible[i] as Need[], reducedBytes(reducible[i] as Need[], start)),
+  );
   return shares;
 }

@@ -51,21 +51,27 @@ interface Found {
 }
 
 /**
- * Finds, at the leader, what still refers to the log before a position: the units of delayed messages, and references in queues. The event
- * loop can run other work between reads.
+ * Finds, at the leader, what still refers to the log before a position: the units of delayed messages, and references
+ * in queues. The event loop can run other work between reads.
  */
 export class RelocationScan {
   readonly #context: BrokerContext;
   readonly #references: WaitingReferences;
   readonly #before: number;
   readonly #retainedFrom: number;
-  /** From feature level 10 on, timers need no rows in the table of relocated batches, and those of deleted topics are dropped. */
+  /**
+   * From feature level 10 on, timers need no rows in the table of relocated batches, and those of deleted topics are
+   * dropped.
+   */
   readonly #movesTimers: boolean;
   /** From feature level 13 on, cancelled messages are not copied. */
   readonly slicesTimers: boolean;
   readonly #units = new UnitBatch(UNITS_PER_READ);
 
-  /** @param before where the log is to begin @param retainedFrom where the retained messages of queues begin; both are bases of segments */
+  /**
+   * @param before where the log is to begin
+   * @param retainedFrom where the retained messages of queues begin; both are bases of segments
+   */
   constructor(context: BrokerContext, references: WaitingReferences, before: number, retainedFrom: number) {
     this.#context = context;
     this.#references = references;
@@ -109,7 +115,12 @@ export class RelocationScan {
       deliveredBytes += named(name, sizeBytes);
     });
     const [largest] = [...byTopic].reduce((a, b) => (b[1] > a[1] ? b : a), [0, 0]);
-    return { waitingBytes, waitingTopic: topics.withId(largest)?.name ?? '', deliveredBytes, hasRows: rows <= relocated.freeBatchRows };
+    return {
+      waitingBytes,
+      waitingTopic: topics.withId(largest)?.name ?? '',
+      deliveredBytes,
+      hasRows: rows <= relocated.freeBatchRows,
+    };
   }
 
   /** @param visit called for each half message in that part of the log */
@@ -124,8 +135,8 @@ export class RelocationScan {
   }
 
   /**
-   * The first units of a level in that part of the log; null if there are none. Ends at the first message that is due soon, and then sets
-   * `soon`.
+   * The first units of a level in that part of the log; null if there are none. Ends at the first message that is due
+   * soon, and then sets `soon`.
    */
   async level(level: number): Promise<{ readonly relocated: RelocatedLevel | null; readonly soon: boolean }> {
     const { levels } = this.#context.state.timers;
@@ -140,12 +151,16 @@ export class RelocationScan {
       soon ||= this.#isSoon(dueMs);
       return soon ? 'end' : dueMs;
     });
-    return { relocated: found.units.length === 0 ? null : { level, from, units: await this.#withReferences(found) }, soon };
+    return {
+      relocated: found.units.length === 0 ? null : { level, from, units: await this.#withReferences(found) },
+      soon,
+    };
   }
 
   /**
-   * Hands over the timers in that part of the log, in rounds. A round of far buckets has each bucket's pending timers in order and without a
-   * gap, so one position can mark them as moved. Near buckets may have timers that are due soon, which are left out.
+   * Hands over the timers in that part of the log, in rounds. A round of far buckets has each bucket's pending timers
+   * in order and without a gap, so one position can mark them as moved. Near buckets may have timers that are due soon,
+   * which are left out.
    * @returns false if timers were left out
    */
   async timers(move: (timers: readonly RelocatedUnit[], isNear: boolean) => Promise<void>): Promise<boolean> {
@@ -177,7 +192,8 @@ export class RelocationScan {
   }
 
   /**
-   * Batches in that part of the log that keep their names, because references point at them that are retained or that wait.
+   * Batches in that part of the log that keep their names, because references point at them that are retained or that
+   * wait.
    * @param visit called with the name and the size of each
    */
   async names(visit: Visit): Promise<void> {
@@ -197,7 +213,8 @@ export class RelocationScan {
       for (const queue of topic.queues) {
         const references = { queue, from: await firstOffsetFrom(queue, this.#retainedFrom), isPending: isReference };
         await this.#eachRead([references], end, async ({ units }) => {
-          for (const { position: name, sizeBytes } of await this.#references.of(units)) if (this.#liesBefore(name)) visit(name, sizeBytes);
+          for (const { position: name, sizeBytes } of await this.#references.of(units))
+            if (this.#liesBefore(name)) visit(name, sizeBytes);
         });
         // A queue without retained units is not read, and so gives the event loop no turn.
         if (scheduler.shouldYield()) await scheduler.pause('background');
@@ -205,20 +222,27 @@ export class RelocationScan {
     }
   }
 
-  /** Visits the waiting references in the whole log. @param withBatches also the delayed batches in the part before the trim */
-  async #eachWaiting(withBatches: boolean, visit: (units: readonly RelocatedUnit[]) => void | Promise<void>): Promise<void> {
+  /**
+   * Visits the waiting references in the whole log.
+   * @param withBatches also the delayed batches in the part before the trim
+   */
+  async #eachWaiting(
+    withBatches: boolean,
+    visit: (units: readonly RelocatedUnit[]) => void | Promise<void>,
+  ): Promise<void> {
     if (!this.#context.state.timers.referenceCounts.referBefore(this.#before)) return;
     const queues = [...this.#levels(), ...this.#buckets()].map((waiting): WaitingQueue => {
       const isPending: UnitTest = (units, i) =>
-        (isReference(units, i) || (withBatches && (units.position[i] as number) < this.#before)) && waiting.isPending(units, i);
+        (isReference(units, i) || (withBatches && (units.position[i] as number) < this.#before)) &&
+        waiting.isPending(units, i);
       return { ...waiting, isPending };
     });
     await this.#eachRead(queues, Number.POSITIVE_INFINITY, async (found) => visit(await this.#withReferences(found)));
   }
 
   /**
-   * Visits the pending units before `end`, as many at a time as one read takes. Small queues share a visit, because their references
-   * are often neighbours in the log. The times are due times only in the wheel.
+   * Visits the pending units before `end`, as many at a time as one read takes. Small queues share a visit, because
+   * their references are often neighbours in the log. The times are due times only in the wheel.
    */
   async #eachRead(queues: readonly WaitingQueue[], end: number, visit: (found: Found) => Promise<void>): Promise<void> {
     const found: Found = { units: [], dueMs: [] };
@@ -244,7 +268,10 @@ export class RelocationScan {
     return this.#movesTimers && this.#context.state.topics.withId(topicId) === undefined;
   }
 
-  /** A batch that was never delivered has no other reference, so it can change its name. Retries share their batch with other messages. */
+  /**
+   * A batch that was never delivered has no other reference, so it can change its name. Retries share their batch with
+   * other messages.
+   */
   #takesBatch(position: number, reference: DeliveryReference): boolean {
     const isOnlyReference = this.#movesTimers && reference.attempts === 0 && reference.messageIndex === WHOLE_BATCH;
     const isCopied = reference.position === position || (isOnlyReference && this.#liesBefore(reference.position));
@@ -252,8 +279,8 @@ export class RelocationScan {
   }
 
   /**
-   * The cancelled messages that a move of this timer leaves out. Such a timer takes its batch wherever that lies: otherwise the two could
-   * be moved by different trims for ever.
+   * The cancelled messages that a move of this timer leaves out. Such a timer takes its batch wherever that lies:
+   * otherwise the two could be moved by different trims for ever.
    */
   #cancelledIn(reference: DeliveryReference): readonly number[] | undefined {
     const { relocated, timers } = this.#context.state;
@@ -290,15 +317,21 @@ export class RelocationScan {
   /** Ascending. */
   *#buckets(): Generator<WaitingQueue & { readonly bucket: number }> {
     const { timers } = this.#context.state;
-    const isPending: UnitTest = (units, i) => timers.isWaiting(units.logTimeMs[i] as number, units.position[i] as number);
+    const isPending: UnitTest = (units, i) =>
+      timers.isWaiting(units.logTimeMs[i] as number, units.position[i] as number);
     for (const bucket of timers.wheel.buckets()) {
       const queue = timers.wheel.known(bucket);
-      if (queue !== undefined && timers.wheel.pendingIn(bucket) > 0) yield { bucket, queue, from: queue.minOffset, isPending };
+      if (queue !== undefined && timers.wheel.pendingIn(bucket) > 0)
+        yield { bucket, queue, from: queue.minOffset, isPending };
     }
   }
 
   /** @param choose returns the unit's due time; null: skips it; 'end': stops */
-  async #gather(queue: QueueState, from: number, choose: (units: UnitBatch, i: number) => number | null | 'end'): Promise<Found> {
+  async #gather(
+    queue: QueueState,
+    from: number,
+    choose: (units: UnitBatch, i: number) => number | null | 'end',
+  ): Promise<Found> {
     const found: Found = { units: [], dueMs: [] };
     await this.#visit(queue, from, (units, i) => {
       if (found.units.length >= UNITS_PER_ROUND) return false;
@@ -331,7 +364,11 @@ export class RelocationScan {
   }
 
   /** @param visit called for each unit from an offset on; returns false to stop */
-  async #visit(queue: QueueState, from: number, visit: (units: UnitBatch, i: number) => boolean | Promise<boolean>): Promise<void> {
+  async #visit(
+    queue: QueueState,
+    from: number,
+    visit: (units: UnitBatch, i: number) => boolean | Promise<boolean>,
+  ): Promise<void> {
     for (let offset = from; offset < queue.nextOffset; ) {
       await this.#context.scheduler.pause('background');
       const length = await queue.index.readUnits(offset, UNITS_PER_READ, this.#units);

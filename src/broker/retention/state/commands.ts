@@ -9,7 +9,10 @@ export interface TrimReason {
   readonly isForced: boolean;
 }
 const reasonFields = { cause: field<DropCause>(), isForced: flag };
-/** For commands without a reason. A leader proposes them only below feature level 9, so no backlog is kept when they are applied. */
+/**
+ * For commands without a reason. A leader proposes them only below feature level 9, so no backlog is kept when they are
+ * applied.
+ */
 export const UNCHECKED: TrimReason = { cause: 'age', isForced: true };
 /** For segments that a follower has deleted because its disk was full. */
 export const LOST: TrimReason = { cause: 'disk', isForced: true };
@@ -20,9 +23,9 @@ export const TRIM_COMMANDS = {
     position: number,
   }),
   /**
-   * The same, after the leader has copied everything to the log's head that is still needed: everything before `position` that entries up
-   * to index `asOf` refer to. Queues do not retain messages before `expired` any more, though their bytes may stay. `expired` is the base
-   * of that segment or of a later one.
+   * The same, after the leader has copied everything to the log's head that is still needed: everything before
+   * `position` that entries up to index `asOf` refer to. Queues do not retain messages before `expired` any more,
+   * though their bytes may stay. `expired` is the base of that segment or of a later one.
    */
   cutCarried: command(70, LevelOf.relocation, {
     position: number,
@@ -40,45 +43,69 @@ export const TRIM_COMMANDS = {
     wanted: field<readonly number[]>(),
   }),
   /**
-   * The log before `position` is gone, and nothing was copied (`../lost-start.ts`). A forced trim that also gives up the delayed messages and
-   * transactions there. `timers`: pairs [bucket of the wheel, its lost units].
+   * The log before `position` is gone, and nothing was copied (`../lost-start.ts`). A forced trim that also gives up
+   * the delayed messages and transactions there. `timers`: pairs [bucket of the wheel, its lost units].
    */
   trimLost: command(142, LevelOf.lostStart, { position: number, timers: field<readonly number[]>() }),
 };
 
-export const isTrim = (one: { readonly type: string }): one is CommandsIn<typeof TRIM_COMMANDS> => one.type in TRIM_COMMANDS;
+export const isTrim = (one: { readonly type: string }): one is CommandsIn<typeof TRIM_COMMANDS> =>
+  one.type in TRIM_COMMANDS;
 
 export const RELOCATE_COMMANDS = {
   /**
-   * Batches that references in queues point at were copied to the log's head. [position where it was stored first, position of its copy,
-   * log time at which it was stored, …]
+   * Batches that references in queues point at were copied to the log's head. [position where it was stored first,
+   * position of its copy, log time at which it was stored, …]
    */
   carry: command(71, LevelOf.relocation, {
     batches: field<readonly number[]>(),
   }),
 };
 
-/** `wantedFrom`: the first offset that an extended retention was to keep. What the entry deletes from there on counts as dropped. */
+/**
+ * `wantedFrom`: the first offset that an extended retention was to keep. What the entry deletes from there on counts as
+ * dropped.
+ */
 const wantedFields = { wantedFrom: number };
 const retainFields = { topicId: number, queueId: number, from: number, logTimesMs: field<readonly number[]>() };
 
 export const RETAIN_COMMANDS = {
   /**
-   * Retains messages of a queue over a trim. The references point at their copies at the log's head, and are in the order of the
-   * queue, from offset `from` on. `logTimesMs`: when each was stored first.
+   * Retains messages of a queue over a trim. The references point at their copies at the log's head, and are in the
+   * order of the queue, from offset `from` on. `logTimesMs`: when each was stored first.
    */
   keep: command(77, LevelOf.extendedRetention, retainFields),
-  /** The same for any topic, with the reason of the trim. If it leaves out messages, it deletes the earlier copies as that trim would. */
+  /**
+   * The same for any topic, with the reason of the trim. If it leaves out messages, it deletes the earlier copies as
+   * that trim would.
+   */
   retain: command(132, LevelOf.keptBacklogs, { ...retainFields, ...reasonFields }),
-  /** The same where gaps lie between the batches, or an extended retention ends early. `offsets`: where each batch begins. */
-  retainSome: command(144, LevelOf.gaps, { ...retainFields, ...reasonFields, offsets: field<readonly number[]>(), ...wantedFields }),
+  /**
+   * The same where gaps lie between the batches, or an extended retention ends early. `offsets`: where each batch
+   * begins.
+   */
+  retainSome: command(144, LevelOf.gaps, {
+    ...retainFields,
+    ...reasonFields,
+    offsets: field<readonly number[]>(),
+    ...wantedFields,
+  }),
   /** Deletes the dead letters of a group. The result is their number. */
   deadLettersPurge: command(137, LevelOf.keptBacklogs, { group: text }),
 };
 
 export const GAP_COMMANDS = {
-  /** Deletes the messages before `to` that every group has finished (`../gaps/state/gap-table.ts`). Results: the queue's gaps and messages. */
-  thin: command(143, LevelOf.gaps, { topicId: number, queueId: number, to: number, ...wantedFields, cause: reasonFields.cause }),
+  /**
+   * Deletes the messages before `to` that every group has finished (`../gaps/state/gap-table.ts`). Results: the queue's
+   * gaps and messages.
+   */
+  thin: command(143, LevelOf.gaps, {
+    topicId: number,
+    queueId: number,
+    to: number,
+    ...wantedFields,
+    cause: reasonFields.cause,
+  }),
 };
 
 /** Whether a command can delete messages ahead of its trim: it makes gaps, or copies that replace earlier ones. */
@@ -91,10 +118,16 @@ export const POLICY_COMMANDS = {
 
 export const EXPIRY_COMMANDS = {
   /**
-   * The messages [from, to) of a queue have expired. Moves a stopped group whose backlog begins among them to `to`. The result is the
-   * number of its unfinished messages there.
+   * The messages [from, to) of a queue have expired. Moves a stopped group whose backlog begins among them to `to`. The
+   * result is the number of its unfinished messages there.
    */
-  backlogExpire: command(140, LevelOf.backlogExpiry, { group: text, topicId: number, queueId: number, from: number, to: number }),
+  backlogExpire: command(140, LevelOf.backlogExpiry, {
+    group: text,
+    topicId: number,
+    queueId: number,
+    from: number,
+    to: number,
+  }),
 };
 
 export const DROP_COMMANDS = {

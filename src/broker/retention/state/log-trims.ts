@@ -102,7 +102,9 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
 
   #isAllowed(command: TrimCommand): boolean {
     if (command.type === 'trimLost') return true;
-    return command.type === 'cut' ? this.mayTrim(command.position) : this.#ports.relocated.mayTrim(command.position, command.asOf);
+    return command.type === 'cut'
+      ? this.mayTrim(command.position)
+      : this.#ports.relocated.mayTrim(command.position, command.asOf);
   }
 
   /** Whether a place of the trim was merged after the leader's plan. Its copies are right for no other place. */
@@ -116,8 +118,10 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
     const { relocated, segments } = this.#ports;
     yield* segments.prepareTrim(command.position, expiredOf(command), budget);
     yield* relocated.prepareTrim(command.position, index, budget);
-    // A segment can begin between preparation and apply. Its note leaves the first offsets as they are only if `expired` is noted already.
-    if (segments.isStart(expiredOf(command))) this.#prepared = { index, effect: yield* this.#effectOf(command, logTimeMs, budget) };
+    // A segment can begin between preparation and apply. Its note leaves the first offsets as they are only if
+    // `expired` is noted already.
+    if (segments.isStart(expiredOf(command)))
+      this.#prepared = { index, effect: yield* this.#effectOf(command, logTimeMs, budget) };
   }
 
   /** It changes no state. */
@@ -135,7 +139,9 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
       const copies = retained.rests.has(queue) ? retained.rests.get(queue) : queue.retained;
       return Math.min(logMinOffsetOf(queue), copies?.begin ?? Number.POSITIVE_INFINITY);
     };
-    yield* backlogs.each(moment, budget, (backlog) => losses.add(backlog, backlogs.countBefore(backlog, minOffsetOf(backlog.queue))));
+    yield* backlogs.each(moment, budget, (backlog) =>
+      losses.add(backlog, backlogs.countBefore(backlog, minOffsetOf(backlog.queue))),
+    );
     if (featureLevel() < LevelOf.retentionDrops) return { retained, losses };
 
     const wanted = new Map(retained.crowdedOut);

@@ -1,6 +1,6 @@
 /**
- * Which place to give up when the log has too many at which it can be trimmed. The log between two places is a *span*, and a trim deletes
- * whole spans. So the spans should stay equally small.
+ * Which place to give up when the log has too many at which it can be trimmed. The log between two places is a *span*,
+ * and a trim deletes whole spans. So the spans should stay equally small.
  */
 
 export interface Span {
@@ -11,8 +11,9 @@ export interface Span {
 }
 
 /**
- * Finds the two neighbours with the smallest share of the log. Both sizes count. By entries alone, quiet days would become one span; by
- * length alone, a peak would be divided as coarsely as padding. Of 64 spans, the pair has at most a sixteenth of each sum.
+ * Finds the two neighbours with the smallest share of the log. Both sizes count. By entries alone, quiet days would
+ * become one span; by length alone, a peak would be divided as coarsely as padding. Of 64 spans, the pair has at most a
+ * sixteenth of each sum.
  * @param spans at least two
  * @returns the index of the first of them
  */
@@ -24,7 +25,10 @@ export function smallestPair(spans: readonly Span[]): number {
   return pairs.indexOf(pairs.reduce((a, b) => Math.min(a, b)));
 }
 
-/** Both lists and the result are pairs [queue key, next offset], ascending by key. For a queue in both, the later offset counts. */
+/**
+ * Both lists and the result are pairs [queue key, next offset], ascending by key. For a queue in both, the later offset
+ * counts.
+ */
 export function mergedOffsets(earlier: readonly number[], later: readonly number[]): number[] {
   const merged: number[] = [];
   let [i, j] = [0, 0];

@@ -11,7 +11,9 @@ import type { QueueState, TopicState, Topics } from '../../topics/state/topics.t
 import { queueIdOf, queueKey, topicIdOf } from '../../topics/state/topics.ts';
 import { mergedOffsets, smallestPair } from './merging.ts';
 
-/** A log from before feature level 10 can have thousands of places. It loses them gradually, so that no turn gets long. */
+/**
+ * A log from before feature level 10 can have thousands of places. It loses them gradually, so that no turn gets long.
+ */
 const MAX_MERGES_PER_SEGMENT = 2;
 
 /** A place at which the log can be trimmed: the start of a segment, with the state of the queues there. */
@@ -22,7 +24,8 @@ export interface SegmentStart {
   /** Size of the entries since the place before. Entries below feature level 10 are not counted. */
   readonly entryBytes: number;
   /**
-   * A PackedStart. Over days and many queues these are millions of numbers; kept packed, they need not be packed again for each snapshot.
+   * A PackedStart. Over days and many queues these are millions of numbers; kept packed, they need not be packed again
+   * for each snapshot.
    */
   readonly packed: Uint8Array;
 }
@@ -41,14 +44,18 @@ export type SegmentBases = Pick<Segments, 'baseOf'>;
 /**
  * Records where the log may be trimmed, and each queue's minimum offset after that.
  *
- * Each new segment is such a place, and notes the queues that grew since the previous one. Applying the notes in order up to a place gives
- * every queue's next offset there, which is the first offset whose batch is in that segment or later.
+ * Each new segment is such a place, and notes the queues that grew since the previous one. Applying the notes in order
+ * up to a place gives every queue's next offset there, which is the first offset whose batch is in that segment or
+ * later.
  *
- * A replica keeps a snapshot for each place, and each snapshot has all notes. So from feature level 10 on the number of places is limited:
- * beyond it, one is merged into the next (`merging.ts`). Places only vanish, and alike on all replicas.
+ * A replica keeps a snapshot for each place, and each snapshot has all notes. So from feature level 10 on the number of
+ * places is limited: beyond it, one is merged into the next (`merging.ts`). Places only vanish, and alike on all
+ * replicas.
  */
 export class Segments {
-  /** The part of the state that feature level 10 added: [entry bytes since the last place, those of each place, bases]. */
+  /**
+   * The part of the state that feature level 10 added: [entry bytes since the last place, those of each place, bases].
+   */
   readonly spans: StateTable = {
     name: 'spans',
     level: LevelOf.boundedPlaces,
@@ -76,7 +83,10 @@ export class Segments {
   #bases: number[] = [];
   /** Size of the entries since the last place. */
   #entryBytes = 0;
-  /** Result of prepareTrim(). It is valid for any entry while the log's start and the last segment start that it read are the same. */
+  /**
+   * Result of prepareTrim(). It is valid for any entry while the log's start and the last segment start that it read
+   * are the same.
+   */
   #prepared: { readonly last: SegmentStart | undefined; readonly offsets: Offsets }[] = [];
   /** The log's start. */
   startPosition = 0;
@@ -107,7 +117,9 @@ export class Segments {
     return this.#bases;
   }
 
-  /** Start of the segment that holds a retained position. Merges do not change it, so tables can count references by it. */
+  /**
+   * Start of the segment that holds a retained position. Merges do not change it, so tables can count references by it.
+   */
   baseOf(position: number): number {
     return greatestUpTo(this.#bases, position) ?? this.startPosition;
   }
@@ -117,7 +129,10 @@ export class Segments {
     return this.#starts.findLast((start) => start.position <= position)?.position ?? this.startPosition;
   }
 
-  /** Call it before the feature level changes. A group without topics, such as a new one, has no jobs that the key index could lack. */
+  /**
+   * Call it before the feature level changes. A group without topics, such as a new one, has no jobs that the key index
+   * could lack.
+   */
   beforeRaise(level: number, logTimeMs: number): void {
     const beginsIndex = this.#featureLevel() < LevelOf.indexedDedupKeys && level >= LevelOf.indexedDedupKeys;
     const [topic] = this.#topics.all();
@@ -152,11 +167,16 @@ export class Segments {
 
   #merge(): void {
     const starts = this.#starts;
-    const logBytesOf = (at: number): number => (starts[at] as SegmentStart).position - (starts[at - 1]?.position ?? this.startPosition);
+    const logBytesOf = (at: number): number =>
+      (starts[at] as SegmentStart).position - (starts[at - 1]?.position ?? this.startPosition);
     const at = smallestPair(starts.map(({ entryBytes }, each) => ({ entryBytes, logBytes: logBytesOf(each) })));
     const [dropped, next] = starts.slice(at, at + 2) as [SegmentStart, SegmentStart];
     const offsets = mergedOffsets(offsetsOf(dropped), offsetsOf(next));
-    this.#starts = starts.toSpliced(at, 2, startOf([next.position, next.logTimeMs, offsets], dropped.entryBytes + next.entryBytes));
+    this.#starts = starts.toSpliced(
+      at,
+      2,
+      startOf([next.position, next.logTimeMs, offsets], dropped.entryBytes + next.entryBytes),
+    );
   }
 
   /** Whether the log may be trimmed to this position: it must be a place that is neither removed nor merged. */
@@ -185,8 +205,8 @@ export class Segments {
   }
 
   /**
-   * @param expired must be one for which isStart() is true: `position` or a later one. Queues begin there, except those of topics for
-   *   which `waits` returns true: these begin at `position`
+   * @param expired must be one for which isStart() is true: `position` or a later one. Queues begin there, except those
+   *   of topics for which `waits` returns true: these begin at `position`
    */
   trimRelocated(position: number, expired: number, waits: (topic: TopicState) => boolean): void {
     const ofWaiting = this.#offsetsAt(Math.min(position, expired));
@@ -209,15 +229,24 @@ export class Segments {
     }
   }
 
-  /** @returns a function for the logMinOffset that trimRelocated() would give a queue. Call prepareTrim() before, or this can take long */
-  afterTrimRelocated(position: number, expired: number, waits: (topic: TopicState) => boolean): (queue: QueueState) => number {
+  /**
+   * @returns a function for the logMinOffset that trimRelocated() would give a queue. Call prepareTrim() before, or
+   * this can take long
+   */
+  afterTrimRelocated(
+    position: number,
+    expired: number,
+    waits: (topic: TopicState) => boolean,
+  ): (queue: QueueState) => number {
     const ofWaiting = this.#offsetsAt(Math.min(position, expired));
     const ofOthers = this.#offsetsAt(expired);
     return ({ topic, queueId, logMinOffset }) =>
       Math.max(logMinOffset, (waits(topic) ? ofWaiting : ofOthers).get(topic.id)?.[queueId] ?? 0);
   }
 
-  /** First offset of each queue if the log were trimmed to `position`. Queues that are missing keep their first offset. */
+  /**
+   * First offset of each queue if the log were trimmed to `position`. Queues that are missing keep their first offset.
+   */
   *offsetsAt(position: number, budget: Budget): Task<Offsets> {
     const found = new Map<number, number[]>();
     for (const start of this.#upTo(position)) {

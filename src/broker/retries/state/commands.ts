@@ -1,7 +1,10 @@
 import { LevelOf } from '../../settings/state/feature-level.ts';
 import { command, field, flag, number, text } from '../../state/command.ts';
 
-/** [offset in the queue, delay level, delay ms]. Level −1 makes a dead letter; a delay above 0 counts in place of the level. */
+/**
+ * [offset in the queue, delay level, delay ms]. Level −1 makes a dead letter; a delay above 0 counts in place of the
+ * level.
+ */
 export type SentBack = readonly [offset: number, delayLevel: number, delayMs: number];
 
 const sendBackFields = {
@@ -32,8 +35,8 @@ export const RETRY_COMMANDS = {
     { work: 'new' },
   ),
   /**
-   * Like `sendBack`, but without dead letters, and reference i may stand for a series: its `count` offsets from that of message i on.
-   * Applied completely or refused with NOT_READY, so it has no results.
+   * Like `sendBack`, but without dead letters, and reference i may stand for a series: its `count` offsets from that of
+   * message i on. Applied completely or refused with NOT_READY, so it has no results.
    */
   sendBackSeries: command(162, LevelOf.retrySeries, sendBackFields, { work: 'new' }),
   /** Like `sendBack`, but also takes messages below the committed offset. */

@@ -10,8 +10,9 @@ import type { Topics } from '../../topics/state/topics.ts';
 type PackedReason = readonly [group: string, offset: number, member: string, reason: string];
 
 /**
- * The reasons of dead letters that were made below feature level 11, by the letter's offset in `%DLQ%group`, oldest first. At the maximum,
- * the oldest reason is dropped, but its letter stays. From that level on, the table only shrinks: see `../letter-reasons.ts`.
+ * The reasons of dead letters that were made below feature level 11, by the letter's offset in `%DLQ%group`, oldest
+ * first. At the maximum, the oldest reason is dropped, but its letter stays. From that level on, the table only
+ * shrinks: see `../letter-reasons.ts`.
  */
 export class DeadLetterReasons implements LargeStateTable {
   readonly name = 'deadLetterReasons';
@@ -25,8 +26,15 @@ export class DeadLetterReasons implements LargeStateTable {
     this.#reasons.delete(oldest as string);
   }
 
-  /** Reasons of the letters at offsets from `from` to before `to`, for at most MAX_LIST offsets: one answer has room for them. */
-  of(group: string, from: number, to: number): { readonly offset: number; readonly member: string; readonly reason: string }[] {
+  /**
+   * Reasons of the letters at offsets from `from` to before `to`, for at most MAX_LIST offsets: one answer has room for
+   * them.
+   */
+  of(
+    group: string,
+    from: number,
+    to: number,
+  ): { readonly offset: number; readonly member: string; readonly reason: string }[] {
     const found: { offset: number; member: string; reason: string }[] = [];
     for (let offset = from; this.#reasons.size > 0 && offset < Math.min(to, from + MAX_LIST); offset++) {
       const known = this.#reasons.get(keyOf(group, offset));
@@ -41,7 +49,9 @@ export class DeadLetterReasons implements LargeStateTable {
       if (offset < (topics.named(dlqTopicOf(group))?.queues[0]?.minOffset ?? 0)) this.#reasons.delete(key);
   }
 
-  /** Drops the topic's reasons. If it is created again, its offsets begin at 0, and old reasons would match new letters. */
+  /**
+   * Drops the topic's reasons. If it is created again, its offsets begin at 0, and old reasons would match new letters.
+   */
   topicDropped({ name }: { readonly name: string }): void {
     for (const [key, [group]] of this.#reasons) if (dlqTopicOf(group) === name) this.#reasons.delete(key);
   }

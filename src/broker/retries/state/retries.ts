@@ -15,7 +15,13 @@ import type { CommandOf, PlainCommand } from '../../state/commands.ts';
 import type { PackedReader } from '../../state/packed-reader.ts';
 import { CapturedTable } from '../../state/packed-writer.ts';
 import { PreparedDrop } from '../../state/prepared-drop.ts';
-import { type CommandHandler, type CommandResult, type LargeStateTable, type PlacedReferences, refused } from '../../state/state-table.ts';
+import {
+  type CommandHandler,
+  type CommandResult,
+  type LargeStateTable,
+  type PlacedReferences,
+  refused,
+} from '../../state/state-table.ts';
 import { copyWithoutTopic, removeTopicOfGroups, type WithoutTopic } from '../../topics/state/topic-keys.ts';
 import { type QueueState, queueKey, type TopicState, type Topics } from '../../topics/state/topics.ts';
 import type { RETRY_COMMANDS } from './commands.ts';
@@ -26,7 +32,12 @@ import { OffsetRanges } from './offset-ranges.ts';
 export interface ReferenceDeferral {
   /** @param dueMs log time */
   deferReference(reference: DeliveryReference, referencePosition: number, dueMs: number, entry: AppliedEntry): void;
-  deferReferenceAtLevel(reference: DeliveryReference, referencePosition: number, level: number, entry: AppliedEntry): void;
+  deferReferenceAtLevel(
+    reference: DeliveryReference,
+    referencePosition: number,
+    level: number,
+    entry: AppliedEntry,
+  ): void;
 }
 
 /** The parts of the state that retries depend on. */
@@ -42,14 +53,14 @@ export interface RetryPorts {
 }
 
 /**
- * Columns of a mark: the offset of the dead letter, how often it was retried or replayed, and the log time in ms of the last time. A mark
- * without replays is that of a removed letter. A letter counts as dead only while it has no mark.
+ * Columns of a mark: the offset of the dead letter, how often it was retried or replayed, and the log time in ms of the
+ * last time. A mark without replays is that of a removed letter. A letter counts as dead only while it has no mark.
  */
 const [OFFSET, REPLAYS, LAST_REPLAY_MS] = [0, 1, 2];
 const MARK_COLUMNS = 3;
 /**
- * A deleted letter is still found while the log has its entry, and would pass for dead without its mark. So its mark stays until the table
- * is filled to this share.
+ * A deleted letter is still found while the log has its entry, and would pass for dead without its mark. So its mark
+ * stays until the table is filled to this share.
  */
 const LASTING_MARKS_SHARE = 0.1;
 
@@ -59,9 +70,18 @@ type PackedRetries = readonly [
   marks: readonly (readonly [string, ...(readonly [number, number, number])[]])[],
 ];
 
-export type SendBackCommand = CommandOf<'sendBack'> | CommandOf<'sendBackFor'> | CommandOf<'sendBackSeries'> | CommandOf<'sendBackLate'>;
+export type SendBackCommand =
+  | CommandOf<'sendBack'>
+  | CommandOf<'sendBackFor'>
+  | CommandOf<'sendBackSeries'>
+  | CommandOf<'sendBackLate'>;
 
-const SEND_BACKS: ReadonlySet<string> = new Set<SendBackCommand['type']>(['sendBack', 'sendBackFor', 'sendBackSeries', 'sendBackLate']);
+const SEND_BACKS: ReadonlySet<string> = new Set<SendBackCommand['type']>([
+  'sendBack',
+  'sendBackFor',
+  'sendBackSeries',
+  'sendBackLate',
+]);
 export const isSendBack = (command: PlainCommand): command is SendBackCommand => SEND_BACKS.has(command.type);
 
 const OK = 0;
@@ -112,13 +132,14 @@ function* copyMarks(group: string, marks: SortedRows, budget: Budget): Task<Capt
 /**
  * Retries and dead letters in the replicated state.
  *
- * A consumer sends back a message that it could not process. The message's offset then counts as consumed, and a reference that refers to
- * the same entry delivers the message again later in the group's %RETRY% queue, or at once as a dead letter in %DLQ%. One log entry does
- * both, so the message cannot be lost in between.
+ * A consumer sends back a message that it could not process. The message's offset then counts as consumed, and a
+ * reference that refers to the same entry delivers the message again later in the group's %RETRY% queue, or at once as
+ * a dead letter in %DLQ%. One log entry does both, so the message cannot be lost in between.
  *
- * The table records which offsets above the committed one were sent back. This prevents a second copy when a send-back is repeated
- * because its answer was lost, or when the queue's next owner gets the message again before the offset is committed. Below the committed
- * offset, a send-back is taken for such a repetition, unless it says that it may be late: RocketMQ's clients can commit first.
+ * The table records which offsets above the committed one were sent back. This prevents a second copy when a send-back
+ * is repeated because its answer was lost, or when the queue's next owner gets the message again before the offset is
+ * committed. Below the committed offset, a send-back is taken for such a repetition, unless it says that it may be
+ * late: RocketMQ's clients can commit first.
  */
 export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COMMANDS>, OffsetListener {
   readonly name = 'retries';
@@ -156,10 +177,14 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   }
 
   /**
-   * Replay marks of the dead letters at offsets from `from` to before `to`, by offset. Covers at most MAX_LIST offsets, so that they fit
-   * one response.
+   * Replay marks of the dead letters at offsets from `from` to before `to`, by offset. Covers at most MAX_LIST offsets,
+   * so that they fit one response.
    */
-  marks(group: string, from: number, to: number): { readonly offset: number; readonly replays: number; readonly lastReplayMs: number }[] {
+  marks(
+    group: string,
+    from: number,
+    to: number,
+  ): { readonly offset: number; readonly replays: number; readonly lastReplayMs: number }[] {
     return Array.from(this.#marks.get(group)?.between(from, Math.min(to, from + MAX_LIST)) ?? [], (mark) => ({
       offset: mark[OFFSET] as number,
       replays: mark[REPLAYS] as number,
@@ -183,7 +208,9 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   }
 
   prepare(command: CommandsIn<typeof RETRY_COMMANDS>, index: number, budget: Budget): Task | null {
-    return command.type === 'retryTopicMake' && !command.dead ? this.#ports.groups().prepareRetryTopic(command.group, index, budget) : null;
+    return command.type === 'retryTopicMake' && !command.dead
+      ? this.#ports.groups().prepareRetryTopic(command.group, index, budget)
+      : null;
   }
 
   /** A group has at most two internal topics, of one queue each, so the number of groups bounds theirs. */
@@ -191,7 +218,8 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     const groups = this.#ports.groups();
     if (groups.named(group) === undefined) return refused('GROUP_NOT_FOUND');
     this.#ports.topics.internal(dead ? dlqTopicOf(group) : retryTopicOf(group), 1);
-    // Members get the retry queue now, not when the first retry is due: one that learned of it late would consume that retry late.
+    // Members get the retry queue now, not when the first retry is due: one that learned of it late would consume that
+    // retry late.
     if (!dead && groups.retryTopicMade(group, index)) this.#ports.groupChanged(group);
     return { error: OK, results: NONE };
   }
@@ -212,8 +240,10 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
       if (isLate ? command.type !== 'sendBackLate' : this.isSentBack(group.name, key, offset)) return OK;
       if (!isLate && !this.#hasCapacity(group.name, key, 1)) return ERRORS.TOO_MANY.number;
       const reference = placed.references[i] as DeliveryReference;
-      // The topic was created before this command was proposed, and a group's internal topics live as long as the group.
-      if (this.#ports.topics.queue(reference.topicId, reference.queueId) === undefined) return ERRORS.QUEUE_NOT_FOUND.number;
+      // The topic was created before this command was proposed, and a group's internal topics live as long as the
+      // group.
+      if (this.#ports.topics.queue(reference.topicId, reference.queueId) === undefined)
+        return ERRORS.QUEUE_NOT_FOUND.number;
       if (!isLate) this.#remember(group.name, key, offset, 1);
       if (delayLevel >= 0) this.#defer(reference, placed.referencePosition(i), entry, delayLevel, delayMs);
       else {
@@ -227,8 +257,8 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   }
 
   /**
-   * A reference cannot be divided once it is in the log. So the command is applied only if each of its messages is to be retried. Otherwise
-   * it changes nothing, and the leader proposes a reference for each message.
+   * A reference cannot be divided once it is in the log. So the command is applied only if each of its messages is to
+   * be retried. Otherwise it changes nothing, and the leader proposes a reference for each message.
    */
   #sendBackSeries(
     { group, messages }: CommandOf<'sendBackSeries'>,
@@ -252,7 +282,13 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     return { error: OK, results: NONE };
   }
 
-  #defer(reference: DeliveryReference, position: number, entry: AppliedEntry, delayLevel: number, delayMs: number): void {
+  #defer(
+    reference: DeliveryReference,
+    position: number,
+    entry: AppliedEntry,
+    delayLevel: number,
+    delayMs: number,
+  ): void {
     if (delayMs > 0) this.#ports.deferral().deferReference(reference, position, entry.logTimeMs + delayMs, entry);
     else this.#ports.deferral().deferReferenceAtLevel(reference, position, delayLevel, entry);
   }
@@ -292,7 +328,12 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   /** Whether the group has a dead letter at this offset that was not retried, replayed or removed. */
   isDead(group: string, offset: number): boolean {
     const queue = this.#lettersOf(group);
-    return queue !== undefined && offset >= queue.minOffset && offset < queue.nextOffset && this.#marks.get(group)?.has(offset) !== true;
+    return (
+      queue !== undefined &&
+      offset >= queue.minOffset &&
+      offset < queue.nextOffset &&
+      this.#marks.get(group)?.has(offset) !== true
+    );
   }
 
   /** Number of the letters for which isDead() holds; null if the group has never had one. */
@@ -303,7 +344,9 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
 
   /** The marks of the group's deleted letters make room for a new one. */
   hasRoomForMark(group: string): boolean {
-    return this.#markCount < StateLimits.maxReplayMarks || this.countSettled(group) < (this.#marks.get(group)?.size ?? 0);
+    return (
+      this.#markCount < StateLimits.maxReplayMarks || this.countSettled(group) < (this.#marks.get(group)?.size ?? 0)
+    );
   }
 
   /** @param offset of a letter that is dead, and for which there is room */
@@ -357,11 +400,13 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     const marks = this.#marks.get(group) ?? new SortedRows(MARK_COLUMNS);
     this.#marks.set(group, marks);
     const hasRoom = this.#markCount < LASTING_MARKS_SHARE * StateLimits.maxReplayMarks;
-    if (!hasRoom || this.#ports.featureLevel() < LevelOf.lastingMarks) this.#markCount -= marks.deleteBelow(queue.minOffset);
+    if (!hasRoom || this.#ports.featureLevel() < LevelOf.lastingMarks)
+      this.#markCount -= marks.deleteBelow(queue.minOffset);
     const results = offsets.map((offset) => {
       if (offset < queue.minOffset || offset >= queue.nextOffset) return ERRORS.MESSAGE_NOT_FOUND.number;
       const replays = marks.get(offset, REPLAYS);
-      if (type === 'deadLetterRemove' && replays !== undefined) return replays === 0 ? OK : ERRORS.MESSAGE_NOT_FOUND.number;
+      if (type === 'deadLetterRemove' && replays !== undefined)
+        return replays === 0 ? OK : ERRORS.MESSAGE_NOT_FOUND.number;
       if (replays === undefined && this.#markCount >= StateLimits.maxReplayMarks) return ERRORS.TOO_MANY.number;
       if (replays === undefined) this.#markCount++;
       marks.set([offset, type === 'deadLetterRemove' ? 0 : (replays ?? 0) + 1, logTimeMs]);
@@ -388,7 +433,8 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   unpack(packed: unknown): void {
     const [sentBack, marks] = packed as PackedRetries;
     for (const [group, ...queues] of sentBack) {
-      for (const [key, ...offsets] of queues) for (const offset of offsets) this.#remember(group, key as number, offset, 1);
+      for (const [key, ...offsets] of queues)
+        for (const offset of offsets) this.#remember(group, key as number, offset, 1);
     }
     for (const [group, ...noted] of marks) {
       const own = this.#marks.get(group) ?? new SortedRows(MARK_COLUMNS);

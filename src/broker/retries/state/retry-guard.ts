@@ -16,8 +16,9 @@ interface Sources {
 }
 
 /**
- * Guards the copy by which a dead letter is retried. One entry stores the copy, marks the letter and takes the job's unique key again, or
- * does none of these. So a letter is retried once, however many clients try it, and never beside a newer job with its key.
+ * Guards the copy by which a dead letter is retried. One entry stores the copy, marks the letter and takes the job's
+ * unique key again, or does none of these. So a letter is retried once, however many clients try it, and never beside a
+ * newer job with its key.
  */
 export class RetryGuard implements BatchGuard {
   readonly property = Property.retriedLetter;
@@ -54,10 +55,15 @@ export class RetryGuard implements BatchGuard {
   /** The client has written the offset into the batch, so it is still shifted. */
   #letterOf(batch: Uint8Array): ReturnType<typeof retriedLetterOf> {
     const letter = retriedLetterOf(batch);
-    return letter && { ...letter, offset: this.#state.shift.plain(letter.offset, 'message', dlqTopicOf(letter.group), 0) };
+    return (
+      letter && { ...letter, offset: this.#state.shift.plain(letter.offset, 'message', dlqTopicOf(letter.group), 0) }
+    );
   }
 
-  /** A key that only has a window says nothing about running jobs, and neither does one that follows the job in another group. */
+  /**
+   * A key that only has a window says nothing about running jobs, and neither does one that follows the job in another
+   * group.
+   */
   #keysOf(batch: Uint8Array, group: string): BatchGuard | null {
     if (dedupGroupOf(batch, 0) !== group) return null;
     return findMessageProperty(batch, 0, Property.dedupUntil) === null ? this.#state.dedupKeys : this.#state.jobKeys;

@@ -5,7 +5,10 @@ const named = { topicId: number, name: text };
 const definition = { timing: text, message: text };
 const progress = { isPaused: flag, lastDueMs: number, nextDueMs: number, waitingRuns: number };
 
-/** The fields are those of a ScheduleRow. A command with a `revision` has times that the leader computed from that revision. */
+/**
+ * The fields are those of a ScheduleRow. A command with a `revision` has times that the leader computed from that
+ * revision.
+ */
 export const SCHEDULE_COMMANDS = {
   /** `nextDueMs` applies only if the timing is new. */
   scheduleSet: command(190, LevelOf.schedules, { ...named, ...definition, nextDueMs: number }),

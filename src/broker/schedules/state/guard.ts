@@ -5,7 +5,10 @@ import type { Schedules } from './schedules.ts';
 
 const decoder = new TextDecoder();
 
-/** Places the message of an occurrence and records the occurrence in the apply of one entry, so no failure can separate them. */
+/**
+ * Places the message of an occurrence and records the occurrence in the apply of one entry, so no failure can separate
+ * them.
+ */
 export class OccurrenceGuard implements BatchGuard {
   readonly property = OCCURRENCE_PROPERTY;
   readonly #schedules: Schedules;

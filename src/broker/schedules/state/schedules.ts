@@ -38,7 +38,8 @@ type ScheduleCommand = CommandsIn<typeof SCHEDULE_COMMANDS>;
 const UNUSED = { isPaused: false, isMoving: false, lastDueMs: 0, runsAsked: 0, runsStored: 0 } as const;
 
 const keyOf = (topicId: number, name: string): string => `${topicId} ${name}`;
-const sizeOf = (row: ScheduleRow | undefined): number => (row === undefined ? 0 : row.timing.length + row.message.length);
+const sizeOf = (row: ScheduleRow | undefined): number =>
+  row === undefined ? 0 : row.timing.length + row.message.length;
 
 /** Whether the row waits for a time of its calendar. */
 export const isRunning = (row: ScheduleRow): boolean => !row.isPaused && !row.isMoving && row.nextDueMs !== 0;
@@ -123,7 +124,11 @@ export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDUL
     }
   }
 
-  #set({ type: _, ...wanted }: CommandOf<'scheduleSet'>, row: ScheduleRow | undefined, revision: number): ErrorCode | null {
+  #set(
+    { type: _, ...wanted }: CommandOf<'scheduleSet'>,
+    row: ScheduleRow | undefined,
+    revision: number,
+  ): ErrorCode | null {
     if (row === undefined) return this.#put({ ...UNUSED, ...wanted, revision });
     const hasSameTiming = row.timing === wanted.timing;
     if (hasSameTiming && row.message === wanted.message) return null;
@@ -136,7 +141,8 @@ export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDUL
     const key = keyOf(row.topicId, row.name);
     const old = this.#rows.get(key);
     const sizeBytes = this.#sizeBytes + sizeOf(row) - sizeOf(old);
-    if (sizeBytes > StateLimits.maxScheduleBytes || (old === undefined && this.#rows.size >= StateLimits.maxSchedules)) return 'TOO_MANY';
+    if (sizeBytes > StateLimits.maxScheduleBytes || (old === undefined && this.#rows.size >= StateLimits.maxSchedules))
+      return 'TOO_MANY';
     this.#rows.set(key, row);
     this.#sizeBytes = sizeBytes;
     return null;
@@ -168,11 +174,13 @@ export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDUL
 }
 
 function packRow(row: ScheduleRow): PackedRow {
-  const { topicId, name, timing, message, revision, isPaused, isMoving, lastDueMs, nextDueMs, runsAsked, runsStored } = row;
+  const { topicId, name, timing, message, revision, isPaused, isMoving, lastDueMs, nextDueMs, runsAsked, runsStored } =
+    row;
   return [topicId, name, timing, message, revision, isPaused, isMoving, lastDueMs, nextDueMs, runsAsked, runsStored];
 }
 
 function unpackRow(packed: PackedRow): ScheduleRow {
-  const [topicId, name, timing, message, revision, isPaused, isMoving, lastDueMs, nextDueMs, runsAsked, runsStored] = packed;
+  const [topicId, name, timing, message, revision, isPaused, isMoving, lastDueMs, nextDueMs, runsAsked, runsStored] =
+    packed;
   return { topicId, name, timing, message, revision, isPaused, isMoving, lastDueMs, nextDueMs, runsAsked, runsStored };
 }

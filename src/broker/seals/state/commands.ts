@@ -13,7 +13,10 @@ export const SEAL_COMMANDS = {
     purpose: field<SealPurpose>(),
     isLenient: flag,
   }),
-  /** The consumer group may pass these seals; without any, some of its keys may. Its fencing tokens continue above `token`. */
+  /**
+   * The consumer group may pass these seals; without any, some of its keys may. Its fencing tokens continue above
+   * `token`.
+   */
   sealsPass: command(224, LevelOf.seals, {
     group: text,
     seals: field<readonly (readonly [topicId: number, version: number])[]>(),

@@ -15,7 +15,8 @@ export function filterOf(hashes: readonly number[]): KeyFilter {
   return filter;
 }
 
-export const mayHave = (filter: KeyFilter, hash: number): boolean => MULTIPLIERS.every((each) => (filter & bitOf(hash, each)) !== 0n);
+export const mayHave = (filter: KeyFilter, hash: number): boolean =>
+  MULTIPLIERS.every((each) => (filter & bitOf(hash, each)) !== 0n);
 
 /** As the ids of a leader's note. */
 export function idsOfFilter(filter: KeyFilter): string[] {

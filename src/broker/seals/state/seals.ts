@@ -16,8 +16,8 @@ import type { KeyFilter } from './key-filter.ts';
 /** A topic that waits for its next record. `version` and `layout` are those of the present one. */
 type Sealing = readonly [version: number, layout: string, purpose: SealPurpose, sinceMs: number, isLenient: boolean];
 /**
- * The last sealed change of a topic. `closedBy` is the purpose of the one that has closed it in this broker group. `strictlyClosed` are the
- * broker groups that have been closed since a change that was not lenient.
+ * The last sealed change of a topic. `closedBy` is the purpose of the one that has closed it in this broker group.
+ * `strictlyClosed` are the broker groups that have been closed since a change that was not lenient.
  */
 type Change = readonly [sealedVersion: number, closedBy: SealPurpose | null, strictlyClosed: readonly string[]];
 
@@ -36,7 +36,10 @@ export interface Seal {
   /** The other broker groups that have sealed. */
   readonly peers: readonly string[];
   readonly waiting: Set<string>;
-  /** By consumer group, in all broker groups (../stragglers.ts). Other keys need not wait. Only a leader knows them: no part of the state. */
+  /**
+   * By consumer group, in all broker groups (../stragglers.ts). Other keys need not wait. Only a leader knows them: no
+   * part of the state.
+   */
   readonly stragglers: Map<string, KeyFilter>;
 }
 
@@ -67,7 +70,9 @@ interface SealPorts {
 
 /** Broadcasting members have no common offsets, which could tell when they have finished. */
 export const consumes = ({ offsets, plan }: GroupState, { id, queues }: TopicState): boolean =>
-  plan.strategy !== 'broadcasting' && offsets.size > 0 && queues.some(({ queueId }) => offsets.has(queueKey(id, queueId)));
+  plan.strategy !== 'broadcasting' &&
+  offsets.size > 0 &&
+  queues.some(({ queueId }) => offsets.has(queueKey(id, queueId)));
 
 /** Readers that neither own nor lock a queue have no order and no fencing tokens. */
 function hasSoleReader(group: GroupState | undefined, { topic, queueId }: QueueState): boolean {
@@ -75,7 +80,10 @@ function hasSoleReader(group: GroupState | undefined, { topic, queueId }: QueueS
   return !isSelfAssigned(group) || group.locks?.has(queueKey(topic.id, queueId)) === true;
 }
 
-/** Keeps the order of keys while a topic's queues change. docs/internals/decisions/0044-seals.md has the steps. All maps are by topic id. */
+/**
+ * Keeps the order of keys while a topic's queues change. docs/internals/decisions/0044-seals.md has the steps. All maps
+ * are by topic id.
+ */
 export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
   readonly name = 'seals';
   readonly level = LevelOf.seals;
@@ -179,7 +187,10 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     else this.#seals.delete(topicId);
   }
 
-  /** Any later record ends the sealing: it has the new placement, or reopens the old one. @returns whether it has moved keys under a seal */
+  /**
+   * Any later record ends the sealing: it has the new placement, or reopens the old one.
+   * @returns whether it has moved keys under a seal
+   */
   topicChanged(topic: TopicState): boolean {
     const { brokerName, controls, groups } = this.#ports;
     const { id: topicId, placement, queues } = topic;
@@ -202,7 +213,8 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     const ends = queues.map(({ nextOffset }) => nextOffset);
     const peers = placement.flatMap((place) => (place.brokerName === brokerName ? [] : place.brokerName));
     const waits = (group: GroupState): boolean =>
-      consumes(group, topic) && (!isLenient || this.#holdsAllGroups || controls.of(group.name)?.settings.order === 'key');
+      consumes(group, topic) &&
+      (!isLenient || this.#holdsAllGroups || controls.of(group.name)?.settings.order === 'key');
     const waiting = new Set(groups.consumersOf(topic).flatMap((group) => (waits(group) ? group.name : [])));
     this.#set(topicId, [
       ...this.of(topicId),
@@ -212,7 +224,10 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     return true;
   }
 
-  /** A stopped consumer group must not make changes fail. It loses little with the oldest lenient seal: the later ones lift its tokens. */
+  /**
+   * A stopped consumer group must not make changes fail. It loses little with the oldest lenient seal: the later ones
+   * lift its tokens.
+   */
   #dropSurplus(topicId: number): void {
     const seals = this.of(topicId);
     const surplus = seals.length > StateLimits.maxSealsPerTopic ? seals.find(({ isLenient }) => isLenient) : undefined;

@@ -6,7 +6,10 @@ export const SETTING_COMMANDS = {
     name: text,
     value: number,
   }),
-  /** Requires the level that it sets, so that a release that does not support that level stops here instead of applying later entries. */
+  /**
+   * Requires the level that it sets, so that a release that does not support that level stops here instead of applying
+   * later entries.
+   */
   featureLevelRaise: command(13, LevelOf.base, {
     level: number,
   }),

@@ -9,8 +9,8 @@ interface Setting {
 }
 
 /**
- * Settings of the broker group. They are changed through the log, so every replica has the same values. Names and ranges belong to the
- * feature level.
+ * Settings of the broker group. They are changed through the log, so every replica has the same values. Names and
+ * ranges belong to the feature level.
  */
 export const SETTINGS = {
   /** Messages older than this may be deleted, ms of log time. The default is RocketMQ's 72 h. 0 = never by age. */
@@ -19,17 +19,23 @@ export const SETTINGS = {
   retentionBytes: { initial: 0, min: 0, max: Number.MAX_SAFE_INTEGER },
   /** Time from a half message to the first check of its transaction, ms of log time. */
   transactionTimeoutMs: { initial: 6_000, min: 0, max: 72 * 3_600_000 },
-  /** Time between checks, and from the last check to the rollback. The default is that of RocketMQ 4; RocketMQ 5 has 30 s. */
+  /**
+   * Time between checks, and from the last check to the rollback. The default is that of RocketMQ 4; RocketMQ 5 has 30
+   * s.
+   */
   transactionCheckIntervalMs: { initial: 60_000, min: 100, max: 72 * 3_600_000 },
   /** Checks before the transaction is rolled back. */
   transactionCheckMax: { initial: 15, min: 0, max: 10_000 },
   /** Index in GROUP_MARKS (protocol/group-mark.ts). */
   groupMark: { initial: 0, min: 0, max: 2 },
-  /** A consumer group is deleted when it was unused for this long and has nothing left to consume; ms of log time. 0 = never. */
+  /**
+   * A consumer group is deleted when it was unused for this long and has nothing left to consume; ms of log time. 0 =
+   * never.
+   */
   groupIdleMs: { initial: 30 * 24 * 3_600_000, min: 0, max: Number.MAX_SAFE_INTEGER, level: LevelOf.groupRemoval },
   /**
-   * 1: the group was created with DISK_THRESHOLDS (retention/disk-thresholds.ts). Groups created by earlier releases keep their own
-   * limits.
+   * 1: the group was created with DISK_THRESHOLDS (retention/disk-thresholds.ts). Groups created by earlier releases
+   * keep their own limits.
    */
   diskThresholds: { initial: 0, min: 0, max: 1, level: LevelOf.diskThresholds },
   /** Index in POLICY_SETTINGS (retention/backlog/state/policies.ts). */

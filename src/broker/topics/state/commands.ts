@@ -21,7 +21,10 @@ const recordFields = {
   name: text,
   incarnation: number,
   version: number,
-  /** Sorted; perm −1 means that of the topic. Includes the queues of other broker groups, since every leader assigns over all of them. */
+  /**
+   * Sorted; perm −1 means that of the topic. Includes the queues of other broker groups, since every leader assigns
+   * over all of them.
+   */
   places: field<Places>(),
   perm: number,
   messageType: field<'normal' | 'fifo'>(),
@@ -49,16 +52,20 @@ export const TOPIC_COMMANDS = {
   }),
   topicPut: command(14, LevelOf.topicRecords, recordFields),
   /**
-   * Changes a record that the sender has read from this broker group: refused if the topic was deleted or changed meanwhile. topicPut,
-   * which only passes a record on, is never refused for that.
+   * Changes a record that the sender has read from this broker group: refused if the topic was deleted or changed
+   * meanwhile. topicPut, which only passes a record on, is never refused for that.
    */
   topicChange: command(17, LevelOf.topicChanges, recordFields),
   /** topicPut, or with `isKnown` topicChange, for a topic with priorities. */
   priorityTopicPut: command(220, LevelOf.priorities, { ...recordFields, priorities: number, isKnown: flag }),
-  /** topicChange that also gives the incarnation `replaces` that of the record, so that two topics of one name become one. */
+  /**
+   * topicChange that also gives the incarnation `replaces` that of the record, so that two topics of one name become
+   * one.
+   */
   topicMerge: command(221, LevelOf.topicMerges, { ...recordFields, replaces: number }),
   /**
-   * Removes the record of a deleted topic: all broker groups of its placement have applied the tombstone of that incarnation and version.
+   * Removes the record of a deleted topic: all broker groups of its placement have applied the tombstone of that
+   * incarnation and version.
    */
   topicForget: command(15, LevelOf.topicRecords, {
     name: text,
@@ -69,5 +76,8 @@ export const TOPIC_COMMANDS = {
 
 export const FOREIGN_TOPIC_COMMANDS = {
   /** Stores `records`, and then removes those with the names in `ended`. */
-  foreignTopics: command(222, LevelOf.foreignTopics, { records: field<readonly PackedRecord[]>(), ended: field<readonly string[]>() }),
+  foreignTopics: command(222, LevelOf.foreignTopics, {
+    records: field<readonly PackedRecord[]>(),
+    ended: field<readonly string[]>(),
+  }),
 };

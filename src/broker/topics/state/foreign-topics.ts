@@ -8,7 +8,10 @@ import { unpackRecord } from './topic-records.ts';
 
 type Listener = (name: string, record: TopicRecord | null) => void;
 
-/** The records of the topics that have queues only in other broker groups. `routing/topic-memory.ts` says what they are for. */
+/**
+ * The records of the topics that have queues only in other broker groups. `routing/topic-memory.ts` says what they are
+ * for.
+ */
 export class ForeignTopics implements StateTable, CommandHandler<typeof FOREIGN_TOPIC_COMMANDS> {
   readonly name = 'foreignTopics';
   readonly level = LevelOf.foreignTopics;

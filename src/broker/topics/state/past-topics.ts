@@ -9,9 +9,10 @@ type PackedPast = [name: string, incarnation: number, version: number];
 const EVERY_VERSION = Number.MAX_SAFE_INTEGER;
 
 /**
- * Incarnations of topics that ended here and whose tombstones are forgotten. Gossip is only in memory. When a whole cluster restarts, a
- * replica that has not yet applied the end of its own log announces the topic from its snapshot. Without this table, that record would
- * create the topic again, empty. Above the limit the oldest incarnations are forgotten.
+ * Incarnations of topics that ended here and whose tombstones are forgotten. Gossip is only in memory. When a whole
+ * cluster restarts, a replica that has not yet applied the end of its own log announces the topic from its snapshot.
+ * Without this table, that record would create the topic again, empty. Above the limit the oldest incarnations are
+ * forgotten.
  */
 export class PastTopics implements StateTable {
   readonly name = 'pastTopics';
@@ -29,16 +30,16 @@ export class PastTopics implements StateTable {
   }
 
   /**
-   * Whether the record describes a topic that has ended here. A deleted record never counts as past: its sender may still wait for a
-   * confirmation.
+   * Whether the record describes a topic that has ended here. A deleted record never counts as past: its sender may
+   * still wait for a confirmation.
    */
   has({ name, incarnation, version, deleted }: TopicRecord): boolean {
     return !deleted && version <= (this.#versions.get(keyOf(name, incarnation))?.[2] ?? 0);
   }
 
   /**
-   * Whether a topic that this group no longer has was deleted; one that only left this group still exists elsewhere. A topic that existed
-   * only here leaves no tombstone, since no other group had to learn of its deletion.
+   * Whether a topic that this group no longer has was deleted; one that only left this group still exists elsewhere. A
+   * topic that existed only here leaves no tombstone, since no other group had to learn of its deletion.
    */
   wasDeleted({ name, incarnation, placement }: TopicRecord): boolean {
     const past = this.#versions.get(keyOf(name, incarnation));

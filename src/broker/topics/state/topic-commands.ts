@@ -23,7 +23,9 @@ export interface TopicPorts {
   prepare(name: string, after: AssignableTopic | undefined, index: number, budget: Budget): Task;
 }
 
-/** Applies commands that create, change and delete topics: those of this broker group alone, and cluster-wide records. */
+/**
+ * Applies commands that create, change and delete topics: those of this broker group alone, and cluster-wide records.
+ */
 export class TopicCommands implements CommandHandler<typeof TOPIC_COMMANDS> {
   readonly #ports: TopicPorts;
 
@@ -89,7 +91,8 @@ export class TopicCommands implements CommandHandler<typeof TOPIC_COMMANDS> {
     const { topics } = this.#ports;
     const before = topics.named(command.name);
     let error: ErrorCode | null = null;
-    // Internal topics (retries, dead letters, delayed messages) belong to the broker group; clients may not change them.
+    // Internal topics (retries, dead letters, delayed messages) belong to the broker group; clients may not change
+    // them.
     if (before?.internal === true) error = 'BAD_NAME';
     else if (command.type === 'topicCreate') error = topics.create(command, index);
     else if (command.type === 'topicUpdate') error = topics.update(command, index);

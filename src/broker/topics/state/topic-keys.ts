@@ -27,11 +27,17 @@ export function removeTopic<T>(byQueue: Map<number, T>, { id, queues }: TopicSta
     removed(value);
   };
   if (byQueue.size <= queues.length) byQueue.forEach(remove);
-  else for (let queueId = 0; queueId < queues.length; queueId++) remove(byQueue.get(queueKey(id, queueId)), queueKey(id, queueId));
+  else
+    for (let queueId = 0; queueId < queues.length; queueId++)
+      remove(byQueue.get(queueKey(id, queueId)), queueKey(id, queueId));
 }
 
 /** Removes a topic's queues from the table itself, in one step. */
-export function removeTopicOfGroups<T>(byGroup: ByGroup<T>, topic: TopicState, sizeOf: (value: T) => number): WithoutTopic<T> {
+export function removeTopicOfGroups<T>(
+  byGroup: ByGroup<T>,
+  topic: TopicState,
+  sizeOf: (value: T) => number,
+): WithoutTopic<T> {
   const left = { byGroup, queues: 0, size: 0 };
   const count = (value: T): void => {
     left.queues++;
@@ -45,7 +51,8 @@ export function removeTopicOfGroups<T>(byGroup: ByGroup<T>, topic: TopicState, s
 }
 
 /**
- * Gives the result of removeTopicOfGroups() as a copy. Groups that have none of the topic's queues share their maps with the original.
+ * Gives the result of removeTopicOfGroups() as a copy. Groups that have none of the topic's queues share their maps
+ * with the original.
  * @returns null if removeTopicOfGroups() is quick
  */
 export function* copyWithoutTopic<T>(
@@ -70,7 +77,8 @@ export function* copyWithoutTopic<T>(
       left.size += sizeOf(value);
     }
     left.queues += dropped;
-    if (dropped < byQueue.size) left.byGroup.set(group, dropped === 0 ? byQueue : yield* ofOtherTopics(byQueue, topic.id, budget));
+    if (dropped < byQueue.size)
+      left.byGroup.set(group, dropped === 0 ? byQueue : yield* ofOtherTopics(byQueue, topic.id, budget));
     if (budget.shouldYield(1)) yield;
   }
   return left;

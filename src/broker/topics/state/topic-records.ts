@@ -18,21 +18,42 @@ export const placeOf = (placement: readonly TopicShare[], brokerName: string): T
   placement.find((place) => place.brokerName === brokerName);
 
 /** Permissions of a group's queues of a topic: read 4 | write 2. */
-export const permOf = (topicPerm: number, place: TopicShare | undefined): number => topicPerm & (place?.perm ?? topicPerm);
+export const permOf = (topicPerm: number, place: TopicShare | undefined): number =>
+  topicPerm & (place?.perm ?? topicPerm);
 
 /** A command that has a whole record. */
 export type RecordCommand = CommandOf<'topicPut' | 'topicChange' | 'priorityTopicPut' | 'topicMerge'>;
 
 export function recordOfPut(command: RecordCommand): TopicRecord {
   const { name, incarnation, version, perm, messageType, replication, deleted } = command;
-  const record = { name, incarnation, version, placement: placesFrom(command.places), perm, messageType, replication, deleted };
+  const record = {
+    name,
+    incarnation,
+    version,
+    placement: placesFrom(command.places),
+    perm,
+    messageType,
+    replication,
+    deleted,
+  };
   return command.type === 'priorityTopicPut' ? { ...record, priorities: command.priorities } : record;
 }
 
 export function putOfRecord(record: TopicRecord): CommandOf<'topicPut' | 'priorityTopicPut'> {
   const { name, incarnation, version, perm, messageType, replication, deleted, priorities } = record;
-  const fields = { name, incarnation, version, places: placesOf(record.placement), perm, messageType, replication, deleted };
-  return priorities === undefined ? { type: 'topicPut', ...fields } : { type: 'priorityTopicPut', ...fields, priorities, isKnown: false };
+  const fields = {
+    name,
+    incarnation,
+    version,
+    places: placesOf(record.placement),
+    perm,
+    messageType,
+    replication,
+    deleted,
+  };
+  return priorities === undefined
+    ? { type: 'topicPut', ...fields }
+    : { type: 'priorityTopicPut', ...fields, priorities, isKnown: false };
 }
 
 /** For a requester that has seen this incarnation here. */
@@ -75,7 +96,9 @@ export function placesOf(placement: readonly TopicShare[]): CommandOf<'topicPut'
 }
 
 export function placesFrom(places: CommandOf<'topicPut'>['places']): TopicShare[] {
-  return places.map(([brokerName, queues, perm]) => (perm === TOPIC_PERM ? { brokerName, queues } : { brokerName, queues, perm }));
+  return places.map(([brokerName, queues, perm]) =>
+    perm === TOPIC_PERM ? { brokerName, queues } : { brokerName, queues, perm },
+  );
 }
 
 export function recordOfRequest(request: RequestBody<'topicPut'>): TopicRecord {
@@ -125,7 +148,8 @@ export const versionAfter = ({ version }: TopicRecord): number => Math.min(versi
 const MAX_PUT_VERSION = 2 ** 52;
 
 /**
- * Checks made before a record is proposed. Apply does not repeat them, because replicas of the previous release do not have these limits.
+ * Checks made before a record is proposed. Apply does not repeat them, because replicas of the previous release do not
+ * have these limits.
  * @returns null when the record may be proposed
  */
 export function putFault(record: TopicRecord): ErrorCode | null {
@@ -139,19 +163,23 @@ export function putFault(record: TopicRecord): ErrorCode | null {
 export function recordFault(record: TopicRecord): ErrorCode | null {
   if (nameRefusal(() => checkTopicName(record.name)) !== null) return 'BAD_NAME';
   const { incarnation, version, placement, perm, replication } = record;
-  const counted = Number.isSafeInteger(incarnation) && incarnation >= 1 && Number.isSafeInteger(version) && version >= 1;
+  const counted =
+    Number.isSafeInteger(incarnation) && incarnation >= 1 && Number.isSafeInteger(version) && version >= 1;
   const known = record.messageType === 'normal' || record.messageType === 'fifo';
-  const replicated = Number.isInteger(replication) && replication >= ReplicationMode.leader && replication <= ReplicationMode.all;
+  const replicated =
+    Number.isInteger(replication) && replication >= ReplicationMode.leader && replication <= ReplicationMode.all;
   if (!counted || !known || !replicated || !isPerm(perm)) return 'BAD_REQUEST';
   if (placement.length === 0 || placement.length > StateLimits.maxPlaces) return 'BAD_REQUEST';
   const { priorities = MIN_PRIORITIES } = record;
-  if (priorities < MIN_PRIORITIES || priorities > MAX_PRIORITIES || prioritiesFault(record.name, record) !== null) return 'BAD_REQUEST';
+  if (priorities < MIN_PRIORITIES || priorities > MAX_PRIORITIES || prioritiesFault(record.name, record) !== null)
+    return 'BAD_REQUEST';
   return placement.every(isPlaceAt) ? null : 'BAD_REQUEST';
 }
 
 /** Requires places sorted by name without duplicates, so that equal placements are equal lists. */
 function isPlaceAt({ brokerName, queues, perm }: TopicShare, at: number, places: readonly TopicShare[]): boolean {
-  if (brokerName === '' || !Number.isInteger(queues) || queues < 1 || queues > StateLimits.maxQueuesPerTopic) return false;
+  if (brokerName === '' || !Number.isInteger(queues) || queues < 1 || queues > StateLimits.maxQueuesPerTopic)
+    return false;
   if (perm !== undefined && !isPerm(perm)) return false;
   return at === 0 || (places[at - 1] as TopicShare).brokerName < brokerName;
 }

@@ -2,14 +2,17 @@ import { LevelOf } from '../../settings/state/feature-level.ts';
 import { command, field, flag, number, text } from '../../state/command.ts';
 
 /**
- * An outcome in `transactionOutcomes`. The numbers are on disk. A commit has no reference if the leader knew no such half message, usually
- * because the transaction had ended.
+ * An outcome in `transactionOutcomes`. The numbers are on disk. A commit has no reference if the leader knew no such
+ * half message, usually because the transaction had ended.
  */
 export const Outcome = { rollback: 0, commitWithReference: 1, commitWithoutReference: 2 } as const;
 export type Outcome = (typeof Outcome)[keyof typeof Outcome];
 
 export const TRANSACTION_COMMANDS = {
-  /** Ends a transaction: its first outcome counts. A commit is a delivery, with a reference that places the message in its queue. */
+  /**
+   * Ends a transaction: its first outcome counts. A commit is a delivery, with a reference that places the message in
+   * its queue.
+   */
   transactionEnd: command(30, LevelOf.transactions, {
     /** Position of the half message's entry when it was stored. */
     transaction: number,
@@ -33,7 +36,9 @@ export const TRANSACTION_COMMANDS = {
     },
     { work: 'new' },
   ),
-  /** Rolls back transactions that have had all their checks. The references place them in TRANS_CHECK_MAX_TIME_TOPIC. */
+  /**
+   * Rolls back transactions that have had all their checks. The references place them in TRANS_CHECK_MAX_TIME_TOPIC.
+   */
   transactionsExpire: command(32, LevelOf.transactions, {
     transactions: field<readonly number[]>(),
   }),

@@ -25,7 +25,10 @@ const scratch = Buffer.alloc(4_096);
 
 const SPACE = 0x20;
 
-/** Copies a text into `scratch` without allocating. @returns the index after it; −1 if it is not ASCII or does not fit */
+/**
+ * Copies a text into `scratch` without allocating.
+ * @returns the index after it; −1 if it is not ASCII or does not fit
+ */
 function layAscii(text: string, at: number): number {
   if (at + text.length > scratch.length) return -1;
   for (let i = 0; i < text.length; i++) {
@@ -36,7 +39,10 @@ function layAscii(text: string, at: number): number {
   return at + text.length;
 }
 
-/** Checksum that an answer has to match, so that a client does not end another group's transaction with a wrong position. */
+/**
+ * Checksum that an answer has to match, so that a client does not end another group's transaction with a wrong
+ * position.
+ */
 export function proofOf(messageId: string, producerGroup: string): number {
   const groupAt = layAscii(messageId, 0) + 1;
   const end = groupAt === 0 ? -1 : layAscii(producerGroup, groupAt);
@@ -51,11 +57,13 @@ export function proofOf(messageId: string, producerGroup: string): number {
 }
 
 /**
- * Outcomes of transactions. A repeated answer gets the result of the first one, and a contradicting answer is rejected. Outcomes expire
- * after a day of log time; if there are too many, the oldest are dropped. They are in log order, which is also the order of their times.
+ * Outcomes of transactions. A repeated answer gets the result of the first one, and a contradicting answer is rejected.
+ * Outcomes expire after a day of log time; if there are too many, the oldest are dropped. They are in log order, which
+ * is also the order of their times.
  *
- * They are rows of numbers in one array, and a full table drops its oldest row for each new one. A Map would be rebuilt again and again
- * for that. Instead, the rows of a hash bucket form a chain from the newest to the oldest, which ends at the first row that was dropped.
+ * They are rows of numbers in one array, and a full table drops its oldest row for each new one. A Map would be rebuilt
+ * again and again for that. Instead, the rows of a hash bucket form a chain from the newest to the oldest, which ends
+ * at the first row that was dropped.
  */
 export class EndedTransactions {
   #numbers = new Float64Array(FIRST_CAPACITY * COLUMNS);
@@ -78,7 +86,8 @@ export class EndedTransactions {
 
   get(transaction: number): EndedTransaction | undefined {
     let row = this.#newestOf[this.#bucketOf(transaction)] as number;
-    while (row >= this.#oldest && this.#value(row, Column.transaction) !== transaction) row = this.#previous[row] as number;
+    while (row >= this.#oldest && this.#value(row, Column.transaction) !== transaction)
+      row = this.#previous[row] as number;
     if (row < this.#oldest) return undefined;
     return {
       how: this.#value(row, Column.how) as Ended,
@@ -104,7 +113,8 @@ export class EndedTransactions {
 
   /** Amortised cost: each outcome is dropped once. */
   expire(logTimeMs: number): void {
-    while (this.size > 0 && this.#value(this.#oldest, Column.endedMs) + StateLimits.endedTransactionMs < logTimeMs) this.#oldest++;
+    while (this.size > 0 && this.#value(this.#oldest, Column.endedMs) + StateLimits.endedTransactionMs < logTimeMs)
+      this.#oldest++;
   }
 
   clear(): void {
@@ -159,7 +169,9 @@ export class EndedTransactions {
     return this.#numbers.subarray(this.#at(this.#oldest), this.#at(this.#next));
   }
 
-  /** Multiplicative hashing, which uses the highest bits: transactions are positions, whose lowest bits are often equal. */
+  /**
+   * Multiplicative hashing, which uses the highest bits: transactions are positions, whose lowest bits are often equal.
+   */
   #bucketOf(transaction: number): number {
     return Math.imul(transaction ^ (transaction / 2 ** 32), 0x9e37_79b1) >>> (Math.clz32(this.#newestOf.length) + 1);
   }

@@ -30,16 +30,16 @@ export interface HalfHeader {
 const SECONDS = /^\d{1,9}$/;
 
 /**
- * The producer group that was read last. Half messages arrive in runs of one producer, and a shared string is decoded, checked and hashed
- * once for the run.
+ * The producer group that was read last. Half messages arrive in runs of one producer, and a shared string is decoded,
+ * checked and hashed once for the run.
  */
 let lastGroup = { bytes: new Uint8Array(0), name: '' };
 /** The last name that checkGroupName() accepted. */
 let lastValidName = '';
 
 /**
- * A half batch has one message, with a sequence and the name of its producer group. It is one transaction, which is stored once however
- * often it is sent. Called before the proposal and at apply, which must agree.
+ * A half batch has one message, with a sequence and the name of its producer group. It is one transaction, which is
+ * stored once however often it is sent. Called before the proposal and at apply, which must agree.
  * @param body a checked batch
  * @returns its header, or why it is refused
  */
@@ -49,7 +49,8 @@ export function readHalf(body: Uint8Array): HalfHeader | ErrorCode {
   const from = unitAt(0, 1) + readU32(body, unit + Unit.propertiesAt);
   const to = from + readU32(body, unit + Unit.propertiesBytes);
   if (to > unitAt(0, 1) + batchPropertiesBytes(body, 0)) return 'CORRUPT_BATCH';
-  // Malformed properties count only if they come before a wanted one, or may hide it. Entries in logs were applied by this rule.
+  // Malformed properties count only if they come before a wanted one, or may hide it. Entries in logs were applied by
+  // this rule.
   const plain = findPropertyRange(body, from, to, Property.producerGroup);
   const delay = plain === null ? halfDelayOf(body) : null;
   const group = delay === null ? plain : findPropertyRange(body, from, to, Property.delayedProducerGroup);
@@ -57,7 +58,8 @@ export function readHalf(body: Uint8Array): HalfHeader | ErrorCode {
   const producerGroup = groupAt(body, group.from, group.to);
   if (producerGroup === '' || producerGroup.length > MAX_GROUP_CHARACTERS) return 'BAD_REQUEST';
   const immunity = findPropertyRange(body, from, to, Property.checkImmunitySeconds);
-  if (immunity === null) return arePropertiesValid(body, from, to) ? { producerGroup, checkImmunityMs: null, delay } : 'CORRUPT_BATCH';
+  if (immunity === null)
+    return arePropertiesValid(body, from, to) ? { producerGroup, checkImmunityMs: null, delay } : 'CORRUPT_BATCH';
   const seconds = textAt(body, immunity.from, immunity.to);
   return { producerGroup, checkImmunityMs: SECONDS.test(seconds) ? Number(seconds) * 1_000 : null, delay };
 }
@@ -67,7 +69,12 @@ export function halfMessageId(body: Uint8Array): string {
 }
 
 /** Checks a half batch before it is proposed, so that an invalid one does not cost a log entry. */
-export function halfRefusal(body: Uint8Array, featureLevel: number, limits: DelayLimits, logTimeMs: number): ErrorCode | null {
+export function halfRefusal(
+  body: Uint8Array,
+  featureLevel: number,
+  limits: DelayLimits,
+  logTimeMs: number,
+): ErrorCode | null {
   const half = readHalf(body);
   if (typeof half === 'string') return half;
   if (half.delay !== null) {

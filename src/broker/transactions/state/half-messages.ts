@@ -25,7 +25,10 @@ export interface HalfMessage {
   nextCheckMs: number;
 }
 
-/** `dues` has pairs [transaction, due time] of 8 bytes each. It is missing without delayed messages, so always below feature level 8. */
+/**
+ * `dues` has pairs [transaction, due time] of 8 bytes each. It is missing without delayed messages, so always below
+ * feature level 8.
+ */
 export type PackedHalfMessages = [numbers: Uint8Array, producerGroups: string[], messageIds: string, dues?: Uint8Array];
 
 const COLUMNS = 10;
@@ -68,14 +71,17 @@ export class HalfMessages implements PendingReferences {
     return false;
   }
 
-  /** Whether the entry at a position has the bytes of an open transaction. A copy is not found by its number, so this may pass over all. */
+  /**
+   * Whether the entry at a position has the bytes of an open transaction. A copy is not found by its number, so this
+   * may pass over all.
+   */
   isOpenAt(position: number): boolean {
     return this.#byTransaction.has(position) || [...this.all()].some((half) => half.position === position);
   }
 
   /**
-   * A producer group may have as many half messages as there are free places: one group alone fills half of the table, two fill a third
-   * each. So a group that never answers leaves capacity for the others, without fixed shares.
+   * A producer group may have as many half messages as there are free places: one group alone fills half of the table,
+   * two fill a third each. So a group that never answers leaves capacity for the others, without fixed shares.
    */
   hasCapacityFor(producerGroup: string): boolean {
     return this.ofGroup(producerGroup) < StateLimits.maxHalfMessages - this.size;
@@ -98,7 +104,10 @@ export class HalfMessages implements PendingReferences {
     this.#ofGroup.clear();
   }
 
-  /** [numbers of 8 bytes, producer groups, message ids in one string]: encoding many of them as lists would block the event loop. */
+  /**
+   * [numbers of 8 bytes, producer groups, message ids in one string]: encoding many of them as lists would block the
+   * event loop.
+   */
   *pack(budget: Budget): Task<PackedHalfMessages> {
     const groupAt = new Map<string, number>();
     const numbers = new Float64Array(this.size * COLUMNS);

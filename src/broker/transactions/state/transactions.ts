@@ -56,7 +56,10 @@ export interface TransactionsListener {
   onHalfMessagesGone(halfMessages: readonly HalfMessage[]): void;
 }
 
-/** Time of the outcome `gone`. Log time is not known at a deletion. The time of the newest outcome keeps the outcomes in order. */
+/**
+ * Time of the outcome `gone`. Log time is not known at a deletion. The time of the newest outcome keeps the outcomes in
+ * order.
+ */
 const goneMs = (half: HalfMessage, ended: EndedTransactions): number => Math.max(ended.newestMs, half.storedMs);
 
 function addOutcome(ended: EndedTransactions, half: HalfMessage, how: Ended, offset: number, endedMs: number): void {
@@ -94,10 +97,10 @@ export function referenceOfCommit(half: HalfMessage): DeliveryReference {
 }
 
 /**
- * The replicated part of transactions. A half message is in the log and in this table, but in no queue. The first outcome in the log ends
- * its transaction. A commit has the reference that places the message in its queue, so committed messages are in the order of their
- * commits. A message with a delay gets a timer at its commit instead. The number and the times of checks are replicated, too: a new
- * leader continues where the old one stopped.
+ * The replicated part of transactions. A half message is in the log and in this table, but in no queue. The first
+ * outcome in the log ends its transaction. A commit has the reference that places the message in its queue, so
+ * committed messages are in the order of their commits. A message with a delay gets a timer at its commit instead. The
+ * number and the times of checks are replicated, too: a new leader continues where the old one stopped.
  */
 export class Transactions implements LargeStateTable, CommandHandler<typeof TRANSACTION_COMMANDS>, DeferredBatches {
   readonly name = 'transactions';
@@ -181,12 +184,18 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     const header = readHalf(body);
     if (typeof header === 'string') return ERRORS[header].number;
     const { producerGroup, checkImmunityMs, delay } = header;
-    if (delay !== null && !this.#ports.timers.limits.allows(dueOf(delay.flag, delay.delay, logTimeMs), logTimeMs, 'half'))
+    if (
+      delay !== null &&
+      !this.#ports.timers.limits.allows(dueOf(delay.flag, delay.delay, logTimeMs), logTimeMs, 'half')
+    )
       return ERRORS.BAD_DELAY.number;
     if (!this.halfMessages.hasCapacityFor(producerGroup)) return ERRORS.TOO_MANY.number;
     // Creates the topic early: the leader needs its id to propose discarded messages.
     this.#ports.topics.internal(DISCARDED_HALF_MESSAGES_TOPIC, 1);
-    const waitMs = Math.min(checkImmunityMs ?? this.#ports.setting('transactionTimeoutMs'), StateLimits.maxCheckImmunityMs);
+    const waitMs = Math.min(
+      checkImmunityMs ?? this.#ports.setting('transactionTimeoutMs'),
+      StateLimits.maxCheckImmunityMs,
+    );
     const half: HalfMessage = {
       transaction: position,
       position,
@@ -206,7 +215,11 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     return 0;
   }
 
-  handle(command: CommandsIn<typeof TRANSACTION_COMMANDS>, entry: AppliedEntry, placed: PlacedReferences): CommandResult {
+  handle(
+    command: CommandsIn<typeof TRANSACTION_COMMANDS>,
+    entry: AppliedEntry,
+    placed: PlacedReferences,
+  ): CommandResult {
     this.ended.expire(entry.logTimeMs);
     switch (command.type) {
       case 'transactionEnd': {
@@ -233,7 +246,15 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     for (let i = 0; i < transactions.length; i++) {
       const commit = outcomes[i] !== Outcome.rollback;
       const referenceAt = outcomes[i] === Outcome.commitWithReference ? nextReference++ : null;
-      const ended = this.#end(transactions[i] as number, messageIds[i] as string, producerGroup, commit, entry, placed, referenceAt);
+      const ended = this.#end(
+        transactions[i] as number,
+        messageIds[i] as string,
+        producerGroup,
+        commit,
+        entry,
+        placed,
+        referenceAt,
+      );
       if (typeof ended === 'number') results.push(0, ended);
       else results.push(ERRORS[ended].number, NO_OFFSET);
     }
@@ -297,13 +318,23 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
    * Rolls back transactions that got no answer, and places their messages in a topic where an operator finds them.
    * @returns for each 1 if it was rolled back, else 0
    */
-  #expire({ transactions }: CommandOf<'transactionsExpire'>, { logTimeMs }: AppliedEntry, placed: PlacedReferences): CommandResult {
+  #expire(
+    { transactions }: CommandOf<'transactionsExpire'>,
+    { logTimeMs }: AppliedEntry,
+    placed: PlacedReferences,
+  ): CommandResult {
     const max = this.#ports.setting('transactionCheckMax');
     return done(
       ...transactions.map((transaction, i) => {
         const half = this.halfMessages.get(transaction);
         const reference = placed.references[i];
-        if (half === undefined || half.checks < max || half.nextCheckMs > logTimeMs || reference?.position !== half.position) return 0;
+        if (
+          half === undefined ||
+          half.checks < max ||
+          half.nextCheckMs > logTimeMs ||
+          reference?.position !== half.position
+        )
+          return 0;
         this.#ports.placeReference(reference, placed.referencePosition(i), logTimeMs);
         this.#finish(half, Ended.rolledBack, NO_OFFSET, logTimeMs);
         return 1;

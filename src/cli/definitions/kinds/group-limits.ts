@@ -1,5 +1,11 @@
 import type { GroupLimit, KeyLimit } from '../../../client/admin/group-controls-types.ts';
-import { GROUP_LIMIT, groupLimitOf, KEY_LIMIT, limitsNothing, storedLimitOf } from '../../../client/admin/group-limits.ts';
+import {
+  GROUP_LIMIT,
+  groupLimitOf,
+  KEY_LIMIT,
+  limitsNothing,
+  storedLimitOf,
+} from '../../../client/admin/group-limits.ts';
 import { text } from '../../../client/options/field.ts';
 import { Shape } from '../../../client/options/shape.ts';
 import { checkTopicName, checkUserGroupName } from '../../../protocol/names.ts';
@@ -38,7 +44,9 @@ export const LIMITS_OF_GROUPS: Kind<Definition, ExistingLimit> = {
   nameOf: ({ group, topic }) => `limit of group ${group} on ${topic}`,
   async list(target) {
     const { controls } = await listControls(target);
-    const shares = controls.flatMap(({ group, limits }) => limits.map(({ inProgress: _, reached: __, ...limit }) => ({ group, ...limit })));
+    const shares = controls.flatMap(({ group, limits }) =>
+      limits.map(({ inProgress: _, reached: __, ...limit }) => ({ group, ...limit })),
+    );
     const topics = [...new Set(shares.map(({ topic }) => topic))];
     const described = topics.length === 0 ? [] : await target.session.topics().describe(topics);
     // Each broker group that has the topic enforces a share.

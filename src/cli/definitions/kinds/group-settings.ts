@@ -21,7 +21,8 @@ export const SETTINGS_OF_GROUPS: Kind<Definition> = {
     read(value) {
       const { group, ...settings } = SHAPE.read(value);
       checkUserGroupName(group);
-      if (Object.keys(settings).length === 0) throw invalid('it has no setting; leave it out, and --prune removes those of the group');
+      if (Object.keys(settings).length === 0)
+        throw invalid('it has no setting; leave it out, and --prune removes those of the group');
       return { group, ...GROUP_SETTINGS.read(settings) };
     },
   },

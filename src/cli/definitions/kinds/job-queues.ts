@@ -21,11 +21,15 @@ const SHAPE = new Shape<Partial<QueueNames> & { topic: string }>(
 /** All groups of workers, once for each broker group that knows them. */
 export async function listJobQueues({ session }: Target): Promise<JobQueueRow[]> {
   const port = session.groups();
-  const { answers } = needAll(await askAll(await port.brokerNames(), (brokerName) => jobQueuesAt(port, brokerName, ADMIN_TIMEOUT_MS)));
+  const { answers } = needAll(
+    await askAll(await port.brokerNames(), (brokerName) => jobQueuesAt(port, brokerName, ADMIN_TIMEOUT_MS)),
+  );
   return answers.flatMap(({ body }) => body);
 }
 
-/** A group that does not say where it begins must be the first one of its topic, unless it has read the topic before. */
+/**
+ * A group that does not say where it begins must be the first one of its topic, unless it has read the topic before.
+ */
 async function needToBeFirst({ topic, group }: QueueNames, { session, outlook }: Target): Promise<void> {
   const { answers, failed } = await askAll((await outlook.presentTopic(topic))?.brokerNames ?? [], (brokerName) =>
     session
@@ -83,7 +87,8 @@ export const JOB_QUEUES: Kind<QueueNames> = {
     };
   },
   remove({ definition: { topic, group } }, { session, isForced }) {
-    if (!isForced) throw invalid('the group would forget which jobs it has finished, and lose its backlog; add --force');
+    if (!isForced)
+      throw invalid('the group would forget which jobs it has finished, and lose its backlog; add --force');
     return async () => void (await forgetTopic(session.groups(), group, topic));
   },
 };

@@ -1,6 +1,13 @@
 import { quotaFault } from '../../../broker/quotas/state.ts';
 import { ADMIN_TIMEOUT_MS } from '../../../client/admin/every-group.ts';
-import { type QuotaLimits, type QuotaSubject, quotaOf, quotas, removeQuota, setQuota } from '../../../client/admin/quotas.ts';
+import {
+  type QuotaLimits,
+  type QuotaSubject,
+  quotaOf,
+  quotas,
+  removeQuota,
+  setQuota,
+} from '../../../client/admin/quotas.ts';
 import { flag, text, whole } from '../../../client/options/field.ts';
 import { Shape } from '../../../client/options/shape.ts';
 import type { Quota } from '../../../protocol/operations/quotas.ts';
@@ -21,8 +28,14 @@ const SHAPE = new Shape<QuotaLimits & { client?: string; namespace?: string }>('
 });
 
 function definitionOf({ kind, name, each, bytesPerSecond, messagesPerSecond, connections, topics }: Quota): Definition {
-  const limits = Object.entries({ bytesPerSecond, messagesPerSecond, connections, topics }).filter(([, limit]) => limit >= 0);
-  return { ...(kind === 'client' ? { client: name } : { namespace: name }), ...(each ? { each } : {}), ...Object.fromEntries(limits) };
+  const limits = Object.entries({ bytesPerSecond, messagesPerSecond, connections, topics }).filter(
+    ([, limit]) => limit >= 0,
+  );
+  return {
+    ...(kind === 'client' ? { client: name } : { namespace: name }),
+    ...(each ? { each } : {}),
+    ...Object.fromEntries(limits),
+  };
 }
 
 function quotaIn(given: QuotaLimits & { readonly client?: string; readonly namespace?: string }): Quota {

@@ -20,7 +20,9 @@ const SHAPE = new Shape<LongerRetention>(
 async function mayHaveMessages(name: string, { session }: Target): Promise<boolean> {
   if (name === ALL_DEAD_LETTERS || name === RESULTS_TOPIC) return true;
   const { answers } = needAll(await session.leaders(Op.topicList, { topics: [name] }));
-  return answers.flatMap(({ body }) => body.topics).some(({ queues }) => queues.some(({ minOffset, maxOffset }) => maxOffset > minOffset));
+  return answers
+    .flatMap(({ body }) => body.topics)
+    .some(({ queues }) => queues.some(({ minOffset, maxOffset }) => maxOffset > minOffset));
 }
 
 /** Of each broker group. */
@@ -66,7 +68,9 @@ export const RETENTIONS: Kind<LongerRetention, Existing<LongerRetention> & { rea
     const { session, isForced } = target;
     const lower = isForced ? [] : await lowerLimits(wanted, target);
     if (lower.length > 0 && (await mayHaveMessages(wanted.name, target)))
-      throw new NeedsForce(`lowering ${lower.join(' and ')} can delete messages; check the units (m is minutes), or add --force`);
+      throw new NeedsForce(
+        `lowering ${lower.join(' and ')} can delete messages; check the units (m is minutes), or add --force`,
+      );
     return async () => void needAll(await setRetention(session.groups(), wanted, ADMIN_TIMEOUT_MS));
   },
   remove({ definition, keptMessages }, { session, isForced }) {

@@ -14,7 +14,10 @@ import { duration } from '../fields.ts';
 import { invalid, type Kind, needAll, type Target } from '../kind.ts';
 import { needTopic } from '../needs.ts';
 
-type FileMessage = Omit<ScheduledMessage, 'topic' | 'body'> & { readonly body?: ScheduledMessage['body']; readonly bodyBase64?: string };
+type FileMessage = Omit<ScheduledMessage, 'topic' | 'body'> & {
+  readonly body?: ScheduledMessage['body'];
+  readonly bodyBase64?: string;
+};
 type Definition = Pick<
   Schedule,
   'name' | 'topic' | 'cron' | 'timeZone' | 'everyMs' | 'startAt' | 'endAt' | 'missed' | 'skipIfUnfinishedIn'
@@ -51,9 +54,17 @@ const SHAPE = new Shape<Definition>(
   { required: ['name', 'topic'], known: { every: 'everyMs', pattern: 'cron', tz: 'timeZone', body: 'message.body' } },
 );
 
-function clientForm({ name: _name, topic, message: { body, bodyBase64, ...message } = {}, ...times }: Definition): ScheduleDefinition {
+function clientForm({
+  name: _name,
+  topic,
+  message: { body, bodyBase64, ...message } = {},
+  ...times
+}: Definition): ScheduleDefinition {
   if (body !== undefined && bodyBase64 !== undefined) throw invalid('give either message.body or message.bodyBase64');
-  return { ...times, message: { topic, body: body ?? Buffer.from(bodyBase64 ?? '', 'base64'), ...message } } as ScheduleDefinition;
+  return {
+    ...times,
+    message: { topic, body: body ?? Buffer.from(bodyBase64 ?? '', 'base64'), ...message },
+  } as ScheduleDefinition;
 }
 
 /** Fills in the defaults and fixes the order of fields, so that equal schedules have equal entries. */
@@ -61,14 +72,40 @@ function fileForm(name: string, definition: ScheduleDefinition): Definition {
   const { topic, timing, message: template } = wireDefinition(definition);
   const { startAtMs, endAtMs, ...times } = timing;
   const { topic: _topic, body, ...message } = messageOf(topic, template);
-  const span = { ...(startAtMs !== undefined && { startAt: startAtMs }), ...(endAtMs !== undefined && { endAt: endAtMs }) };
+  const span = {
+    ...(startAtMs !== undefined && { startAt: startAtMs }),
+    ...(endAtMs !== undefined && { endAt: endAtMs }),
+  };
   return { name, topic, ...times, ...span, message: { ...bodyFields(body), ...message } };
 }
 
-function definitionOf({ name, topic, cron, timeZone, everyMs, startAt, endAt, missed, skipIfUnfinishedIn, message }: Schedule): Definition {
+function definitionOf({
+  name,
+  topic,
+  cron,
+  timeZone,
+  everyMs,
+  startAt,
+  endAt,
+  missed,
+  skipIfUnfinishedIn,
+  message,
+}: Schedule): Definition {
   if (message === null)
-    throw new LedgerError('NO_PERMISSION', `the message of schedule ${name} needs Pub on ${topic}; choose sections with --only`);
-  return fileForm(name, { cron, timeZone, everyMs, startAt, endAt, missed, skipIfUnfinishedIn, message } as ScheduleDefinition);
+    throw new LedgerError(
+      'NO_PERMISSION',
+      `the message of schedule ${name} needs Pub on ${topic}; choose sections with --only`,
+    );
+  return fileForm(name, {
+    cron,
+    timeZone,
+    everyMs,
+    startAt,
+    endAt,
+    missed,
+    skipIfUnfinishedIn,
+    message,
+  } as ScheduleDefinition);
 }
 
 const adminOf = ({ session }: Target): ScheduleAdmin => new ScheduleAdmin(session.groups(), ADMIN_TIMEOUT_MS);

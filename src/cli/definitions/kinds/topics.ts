@@ -1,6 +1,11 @@
 import { assertApplied } from '../../../client/admin/topic-admin.ts';
 import { homeOf } from '../../../client/admin/topic-home.ts';
-import { DEFAULT_TOPIC_QUEUES, fixedPrioritiesText, isOnlyOpenIn, newestRecord } from '../../../client/admin/topic-plan.ts';
+import {
+  DEFAULT_TOPIC_QUEUES,
+  fixedPrioritiesText,
+  isOnlyOpenIn,
+  newestRecord,
+} from '../../../client/admin/topic-plan.ts';
 import { unfencedText } from '../../../client/admin/topic-records.ts';
 import { either, recordOf, text, whole, word } from '../../../client/options/field.ts';
 import { Shape } from '../../../client/options/shape.ts';
@@ -18,8 +23,8 @@ import { listJobQueues } from './job-queues.ts';
 interface Definition {
   readonly name: string;
   /**
-   * By broker group, or one number for each group that has the topic. A new topic is in all groups, and a new job queue in one.
-   * Missing: the default for a new topic, and any for an existing one.
+   * By broker group, or one number for each group that has the topic. A new topic is in all groups, and a new job queue
+   * in one. Missing: the default for a new topic, and any for an existing one.
    */
   readonly queues?: number | Readonly<Record<string, number>>;
   readonly perm: string;
@@ -53,7 +58,9 @@ const SHAPE = new Shape<Partial<Definition> & { name: string }>(
 
 const byGroup = (placement: readonly TopicShare[]): Record<string, number> =>
   Object.fromEntries(
-    placement.toSorted((a, b) => (a.brokerName < b.brokerName ? -1 : 1)).map(({ brokerName, queues }) => [brokerName, queues]),
+    placement
+      .toSorted((a, b) => (a.brokerName < b.brokerName ? -1 : 1))
+      .map(({ brokerName, queues }) => [brokerName, queues]),
   );
 
 function placementOf({ queues }: Definition, existing: readonly TopicShare[]): readonly TopicShare[] {
@@ -63,8 +70,9 @@ function placementOf({ queues }: Definition, existing: readonly TopicShare[]): r
 }
 
 /**
- * The queues that an existing topic is to have. A file may be older than the drain or the removal of a broker group that it names. The topic
- * gets no queues there again, and keeps those that it got in their place. The same holds after a move.
+ * The queues that an existing topic is to have. A file may be older than the drain or the removal of a broker group
+ * that it names. The topic gets no queues there again, and keeps those that it got in their place. The same holds after
+ * a move.
  */
 async function nextPlacementOf(
   wanted: Definition,
@@ -83,7 +91,10 @@ async function nextPlacementOf(
   return [...placement.filter((place) => isOpen(place) || isIn(existing, place)), ...replacements];
 }
 
-/** With `keepsQueues`, raises `queues` to what the topic has. @returns `wanted` itself if the topic has no more than that */
+/**
+ * With `keepsQueues`, raises `queues` to what the topic has.
+ * @returns `wanted` itself if the topic has no more than that
+ */
 function withPresentQueues(wanted: Definition, existing: readonly TopicShare[], { keepsQueues }: Target): Definition {
   const queues = byGroup(placementOf(wanted, existing));
   const isLarger = (place: TopicShare): boolean => place.queues > (queues[place.brokerName] ?? 0);
@@ -94,12 +105,16 @@ function withPresentQueues(wanted: Definition, existing: readonly TopicShare[], 
   return { ...wanted, queues: { ...queues, ...byGroup(kept) } };
 }
 
-async function newPlacementOf(wanted: Definition, { session, outlook, isJobQueue }: Target): Promise<readonly TopicShare[]> {
+async function newPlacementOf(
+  wanted: Definition,
+  { session, outlook, isJobQueue }: Target,
+): Promise<readonly TopicShare[]> {
   const { name, priorities, queues = priorities ?? DEFAULT_TOPIC_QUEUES } = wanted;
   if (typeof queues !== 'number') return placementOf(wanted, []);
   const closed = await outlook.closedGroups();
   const open = session.brokers.map(({ brokerName }) => brokerName).filter((brokerName) => !closed.has(brokerName));
-  if (open.length === 0) throw invalid("all broker groups are drained; to use one again, run 'ledgermq cluster drain NAME --undo'");
+  if (open.length === 0)
+    throw invalid("all broker groups are drained; to use one again, run 'ledgermq cluster drain NAME --undo'");
   return (isJobQueue(name) ? [homeOf(name, open)] : open).map((brokerName) => ({ brokerName, queues }));
 }
 
@@ -108,7 +123,8 @@ function growth(placement: readonly TopicShare[], existing: readonly TopicShare[
   const [now, then] = [byGroup(existing), byGroup(placement)];
   const known = session.brokers.map(({ brokerName }) => brokerName);
   const unknown = placement.find(({ brokerName }) => !known.includes(brokerName));
-  if (unknown !== undefined) throw invalid(`there is no broker group ${unknown.brokerName}; this cluster has ${known.join(', ')}`);
+  if (unknown !== undefined)
+    throw invalid(`there is no broker group ${unknown.brokerName}; this cluster has ${known.join(', ')}`);
   const shrinks = existing.find(({ brokerName, queues }) => (then[brokerName] ?? 0) < queues);
   if (shrinks !== undefined)
     throw invalid(
@@ -121,18 +137,26 @@ const isUsed = (topic: TopicDescription): boolean =>
   topic.movedAway !== undefined || topic.queues.some(({ maxOffset }) => maxOffset > shiftOf(topic));
 
 /** The places that the file names, and that an interrupted change has left closed. */
-async function unopenedOf({ queues }: Definition, topic: Topic | undefined, { outlook }: Target): Promise<TopicShare[]> {
+async function unopenedOf(
+  { queues }: Definition,
+  topic: Topic | undefined,
+  { outlook }: Target,
+): Promise<TopicShare[]> {
   if (topic === undefined || typeof queues !== 'object') return [];
   const drained = await outlook.closedGroups();
   const named = topic.placement.filter((place) => queues[place.brokerName] === place.queues);
-  return named.filter(({ brokerName, perm }) => perm === Perm.read && !drained.has(brokerName) && !topic.usedIn.includes(brokerName));
+  return named.filter(
+    ({ brokerName, perm }) => perm === Perm.read && !drained.has(brokerName) && !topic.usedIn.includes(brokerName),
+  );
 }
 
 async function needOpen(places: readonly TopicShare[], { outlook }: Target): Promise<void> {
   const closed = await outlook.closedGroups();
   const name = places.find(({ brokerName }) => closed.has(brokerName))?.brokerName;
   if (name !== undefined)
-    throw invalid(`broker group ${name} is ${closed.get(name)}; to use it again, run 'ledgermq cluster drain ${name} --undo'`);
+    throw invalid(
+      `broker group ${name} is ${closed.get(name)}; to use it again, run 'ledgermq cluster drain ${name} --undo'`,
+    );
 }
 
 export const TOPICS: Kind<Definition, Topic> = {
@@ -195,7 +219,9 @@ export const TOPICS: Kind<Definition, Topic> = {
       target.warn(
         `topic ${wanted.name} is in ${used}, not ${named}: "queues" names a broker group that is drained, removed or unknown, or one that the queue has left`,
       );
-    const opened = (await unopenedOf(given, existing, target)).map(({ brokerName }) => `queues in ${brokerName}: closed → open`);
+    const opened = (await unopenedOf(given, existing, target)).map(
+      ({ brokerName }) => `queues in ${brokerName}: closed → open`,
+    );
     return changedFields(
       { ...definition, ...wanted, queues, priorities: wanted.priorities ?? 0 },
       { ...definition, queues: byGroup(placement), priorities: definition.priorities ?? 0 },
@@ -208,7 +234,9 @@ export const TOPICS: Kind<Definition, Topic> = {
       throw invalid(fixedPrioritiesText({ topic: name, ...prioritiesField(existing.definition.priorities) }));
     const settings = { perm: parsePerm(wanted.perm), messageType, priorities };
     const replication = wanted.replication === undefined ? undefined : parseReplication(wanted.replication);
-    const placement = await (existing === undefined ? newPlacementOf(wanted, target) : nextPlacementOf(wanted, existing.placement, target));
+    const placement = await (existing === undefined
+      ? newPlacementOf(wanted, target)
+      : nextPlacementOf(wanted, existing.placement, target));
     const unopened = await unopenedOf(given, existing, target);
     const places = [...growth(placement, existing?.placement ?? [], target), ...unopened];
     if (typeof queues === 'object') await needOpen(places, target);

@@ -16,7 +16,9 @@ interface Rights {
   readonly permissions: readonly Permission[];
 }
 
-/** Without a password, an existing user keeps its passwords and `rocketmqClients`, which depends on how they are stored. */
+/**
+ * Without a password, an existing user keeps its passwords and `rocketmqClients`, which depends on how they are stored.
+ */
 interface Definition extends Rights {
   readonly name: string;
   readonly rocketmqClients: boolean;
@@ -50,11 +52,20 @@ function rightsOf({ type, enabled, dnsNames, permissions }: Rights): Rights {
 }
 
 /** @returns the password that must be set; undefined if the file has none, or if the user has it already */
-async function newPassword(wanted: Definition, existing: Existing<Definition> | undefined, target: Target): Promise<string | undefined> {
+async function newPassword(
+  wanted: Definition,
+  existing: Existing<Definition> | undefined,
+  target: Target,
+): Promise<string | undefined> {
   const password = await target.secret({ file: wanted.passwordFile, variable: wanted.passwordVariable });
   if (password !== undefined) checkPassword(password);
   if (password === undefined || existing?.definition.rocketmqClients !== wanted.rocketmqClients) return password;
-  const { body } = await target.session.leader(Op.userList, { name: wanted.name, after: '', keys: true }, undefined, ADMIN_TIMEOUT_MS);
+  const { body } = await target.session.leader(
+    Op.userList,
+    { name: wanted.name, after: '', keys: true },
+    undefined,
+    ADMIN_TIMEOUT_MS,
+  );
   const user = body.users[0]?.user;
   if (user === undefined || user.passwords.length === 0) return password;
   const { storedKey } = verifierOf(await scramKeys(password, user.salt, user.iterations));
@@ -65,10 +76,12 @@ async function newPassword(wanted: Definition, existing: Existing<Definition> | 
 async function needSigningKey({ session }: Target): Promise<void> {
   const { answers } = needAll(await session.leaders(Op.userList, { name: ADMIN, after: '', keys: false }));
   const keys = new Set(answers.map(({ body }) => body.passwordKey));
-  if (keys.size > 1 || keys.has('')) throw invalid('rocketmqClients needs the setting signingKeyFile, with the same file at all brokers');
+  if (keys.size > 1 || keys.has(''))
+    throw invalid('rocketmqClients needs the setting signingKeyFile, with the same file at all brokers');
 }
 
-const lockedOut = (): Error => invalid('this command runs as that user, and would lock itself out; log in as another super user');
+const lockedOut = (): Error =>
+  invalid('this command runs as that user, and would lock itself out; log in as another super user');
 
 export const USERS: Kind<Definition> = {
   section: 'users',
@@ -95,23 +108,30 @@ export const USERS: Kind<Definition> = {
   },
   async differences(wanted, existing, target) {
     const password = await newPassword(wanted, existing, target);
-    return [...changedFields(rightsOf(wanted), rightsOf(existing.definition)), ...(password === undefined ? [] : ['password'])];
+    return [
+      ...changedFields(rightsOf(wanted), rightsOf(existing.definition)),
+      ...(password === undefined ? [] : ['password']),
+    ];
   },
   async put(wanted, existing, target) {
     const { name, type, enabled, dnsNames, rocketmqClients } = wanted;
     const users = usersOf(target.session.core, target.session.groups());
     const password = await newPassword(wanted, existing, target);
     const keepsNames = existing?.definition.dnsNames.every((each) => dnsNames.includes(each)) ?? true;
-    if (name === target.caller && (type !== 'super' || !enabled || !keepsNames || password !== undefined)) throw lockedOut();
+    if (name === target.caller && (type !== 'super' || !enabled || !keepsNames || password !== undefined))
+      throw lockedOut();
     if (rocketmqClients && password !== undefined) await needSigningKey(target);
     if (existing === undefined && password === undefined && dnsNames.length === 0)
       target.warn(`user ${name} cannot log in until it has a password: add passwordFile or passwordVariable`);
     return async () => {
       const login = password === undefined ? {} : { password, rocketmqClients };
       needAll(
-        await (existing === undefined ? users.create(name, { ...rightsOf(wanted), ...login }) : users.update(name, rightsOf(wanted))),
+        await (existing === undefined
+          ? users.create(name, { ...rightsOf(wanted), ...login })
+          : users.update(name, rightsOf(wanted))),
       );
-      if (existing !== undefined && password !== undefined) needAll(await users.setPassword(name, password, { rocketmqClients }));
+      if (existing !== undefined && password !== undefined)
+        needAll(await users.setPassword(name, password, { rocketmqClients }));
     };
   },
   remove({ definition: { name } }, { session, caller }) {

@@ -10,7 +10,10 @@ import { type Attempt, attemptAt, without } from './attempt.ts';
 import { countAttempt, type Outcomes } from './outcomes.ts';
 import type { WaitingAttempts } from './waiting-attempts.ts';
 
-/** Plus the failed attempts. Each death stops the queue for a while, so this is one level more than after an ordinary failure. */
+/**
+ * Plus the failed attempts. Each death stops the queue for a while, so this is one level more than after an ordinary
+ * failure.
+ */
 const LEVEL_AFTER_DEATH = 3;
 /** An ordered queue waits at a message that stops its process, so that the other queues can continue. */
 const PAUSE_AFTER_DEATH: RetryRequest = { ...retryAtLevel(0), delayMs: 60_000 };
@@ -24,8 +27,8 @@ export interface AdmissionPorts {
 }
 
 /**
- * The checks before each attempt, for handlers and loops alike. Each one deals with the messages that must not reach the program now,
- * and returns the rest, or null if none is left.
+ * The checks before each attempt, for handlers and loops alike. Each one deals with the messages that must not reach
+ * the program now, and returns the rest, or null if none is left.
  */
 export class Admission {
   readonly #settings: ConsumerSettings;
@@ -76,7 +79,10 @@ export class Admission {
     const damaged = attempt.messages.filter(({ decodable }) => !decodable);
     // A damaged compressed batch loses up to 65,535 messages at once: send them back in full requests, not one by one.
     const messages = [...damaged, ...attempt.queue.takeUndecodable(MAX_SENT_BACK - 1)];
-    this.#giveUp({ ...attempt, messages }, new LedgerError('CORRUPT_BATCH', `cannot decode message ${messages[0]?.msgId}`));
+    this.#giveUp(
+      { ...attempt, messages },
+      new LedgerError('CORRUPT_BATCH', `cannot decode message ${messages[0]?.msgId}`),
+    );
     return restOf(attempt, damaged);
   }
 
@@ -92,7 +98,10 @@ export class Admission {
     return restOf(attempt, invalid);
   }
 
-  /** A message that has stopped earlier owners would stop this one, too. Their attempts count as failed, since they could not report them. */
+  /**
+   * A message that has stopped earlier owners would stop this one, too. Their attempts count as failed, since they
+   * could not report them.
+   */
   #harmless(attempt: Attempt): Attempt | null {
     const { queue, messages, failures } = attempt;
     const first = messages[0] as ReceivedMessage;
@@ -105,7 +114,11 @@ export class Admission {
     const failed = attemptAt(queue, [first], failures + killedOwners);
     const retry = this.#settings.ordered ? PAUSE_AFTER_DEATH : retryAtLevel(LEVEL_AFTER_DEATH + first.reconsumeTimes);
     const cause = 'its handler ends the process, or blocks it for longer than the session timeout';
-    this.#ports.outcomes.report(failed, retry, new Error(`message ${first.msgId} ran alone when ${CONSUMER_DIED}: ${cause}`));
+    this.#ports.outcomes.report(
+      failed,
+      retry,
+      new Error(`message ${first.msgId} ran alone when ${CONSUMER_DIED}: ${cause}`),
+    );
     this.#ports.outcomes.fail(failed, retry, CONSUMER_DIED);
     return restOf(attempt, [first]);
   }

@@ -25,7 +25,10 @@ export function mostAttempts(messages: readonly ReceivedMessage[]): number {
   return most;
 }
 
-export function without(messages: readonly ReceivedMessage[], taken: readonly ReceivedMessage[]): readonly ReceivedMessage[] {
+export function without(
+  messages: readonly ReceivedMessage[],
+  taken: readonly ReceivedMessage[],
+): readonly ReceivedMessage[] {
   if (taken.length === 0) return messages;
   if (taken === messages) return [];
   const set = new Set(taken);

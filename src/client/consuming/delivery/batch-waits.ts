@@ -8,7 +8,9 @@ export interface BatchWaitPorts {
   offer(queue: ProcessQueue): void;
 }
 
-/** The option batchWaitMs: holds a queue back until it has a full batch, or its first message has waited for that time. */
+/**
+ * The option batchWaitMs: holds a queue back until it has a full batch, or its first message has waited for that time.
+ */
 export class BatchWaits {
   readonly #clock: Clock;
   readonly #settings: Pick<ConsumerSettings, 'batchSize' | 'batchWaitMs'>;
@@ -25,7 +27,8 @@ export class BatchWaits {
   /** @returns whether the queue must wait. It is then offered again in time */
   holdsBack(queue: ProcessQueue): boolean {
     const { batchSize, batchWaitMs } = this.#settings;
-    if (batchWaitMs === 0 || queue.readyCount >= Math.min(batchSize, queue.allowance) || this.#ports.isFull(queue)) return false;
+    if (batchWaitMs === 0 || queue.readyCount >= Math.min(batchSize, queue.allowance) || this.#ports.isFull(queue))
+      return false;
 
     const leftMs = (queue.next?.receivedMs ?? 0) + batchWaitMs - this.#clock.monotonicMs();
     if (leftMs < 1) return false;

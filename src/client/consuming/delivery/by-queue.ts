@@ -1,6 +1,9 @@
 import type { ProcessQueue } from '../process-queue.ts';
 
-/** Things that wait, in order of arrival within each queue. Those of a lost queue are dropped: its next owner has the messages. */
+/**
+ * Things that wait, in order of arrival within each queue. Those of a lost queue are dropped: its next owner has the
+ * messages.
+ */
 export class ByQueue<T> {
   readonly #queues = new Map<ProcessQueue, T[]>();
 

@@ -17,11 +17,11 @@ export interface FreshMessagePorts {
 }
 
 /**
- * Gives a retry in place its messages as they were sent. The last attempt may have changed their `data`, and a branch of it may still
- * run. So the retry gets other objects, with memory of their own.
+ * Gives a retry in place its messages as they were sent. The last attempt may have changed their `data`, and a branch
+ * of it may still run. So the retry gets other objects, with memory of their own.
  *
- * A first attempt gets a view of the received bytes, because a copy would slow every message. If it has written into them, only the
- * brokers still have the body.
+ * A first attempt gets a view of the received bytes, because a copy would slow every message. If it has written into
+ * them, only the brokers still have the body.
  */
 export class FreshMessages {
   readonly #clock: Clock;
@@ -76,7 +76,11 @@ export class FreshMessages {
   }
 
   /** Adds the successors of the changed messages to `fresh`. */
-  async #reread(queue: ProcessQueue, changed: ReadonlySet<ReceivedMessage>, fresh: Map<ReceivedMessage, ReceivedMessage>): Promise<void> {
+  async #reread(
+    queue: ProcessQueue,
+    changed: ReadonlySet<ReceivedMessage>,
+    fresh: Map<ReceivedMessage, ReceivedMessage>,
+  ): Promise<void> {
     let missing = [...changed].sort((a, b) => a.offset - b.offset);
     while (missing.length > 0 && this.#isWanted(queue)) {
       const answers = await this.#ports.reread(queue, missing);

@@ -6,11 +6,14 @@ import type { HandlerRunner } from './handler-runner.ts';
 
 /** A single death may have any cause, and must not slow the next owner down. */
 const DEATHS_OF_SUSPECT = 2;
-/** Messages run alone for this long, and at least as many as otherwise run at once: one of those was running at the death. */
+/**
+ * Messages run alone for this long, and at least as many as otherwise run at once: one of those was running at the
+ * death.
+ */
 const AFTER_DEATHS_MS = 10_000;
 /**
- * A handler that takes longer ends the isolation, because it may never end. The time doubles with each further death, so that a message
- * which takes long to kill its process is still found.
+ * A handler that takes longer ends the isolation, because it may never end. The time doubles with each further death,
+ * so that a message which takes long to kill its process is still found.
  */
 const FIRST_PATIENCE_MS = 20_000;
 const MAX_PATIENCE_MS = 3 * 3_600_000;
@@ -28,12 +31,13 @@ export interface IsolationPorts {
 }
 
 /**
- * Finds a message that kills or blocks its process. Both count as a death here. A death alone blames no message: the owner ran several,
- * or its machine was lost.
+ * Finds a message that kills or blocks its process. Both count as a death here. A death alone blames no message: the
+ * owner ran several, or its machine was lost.
  *
- * A queue is a suspect if owners have died twice at the same offset. The consumer then runs one message of the suspects at a time, and
- * nothing else. It reports each to the broker before, and commits after it. So a further death names the message, and the next owner
- * counts it as failed instead of running it. Only this class sets the allowances of a consumer's queues.
+ * A queue is a suspect if owners have died twice at the same offset. The consumer then runs one message of the suspects
+ * at a time, and nothing else. It reports each to the broker before, and commits after it. So a further death names the
+ * message, and the next owner counts it as failed instead of running it. Only this class sets the allowances of a
+ * consumer's queues.
  */
 export class Isolation {
   readonly #core: Pick<ClientCore, 'io' | 'sleep' | 'within'>;
@@ -54,12 +58,18 @@ export class Isolation {
   }
 
   /** Call it for each queue that the consumer gets. */
-  assigned(queue: ProcessQueue, { deadOwners = 0, silentOwners = 0, isCause = false, isSuspect = false }: AssignedQueue): void {
+  assigned(
+    queue: ProcessQueue,
+    { deadOwners = 0, silentOwners = 0, isCause = false, isSuspect = false }: AssignedQueue,
+  ): void {
     const deaths = deadOwners + silentOwners;
     // Brokers up to 0.5.0 count hangs apart, and name no cause for them. Without this guess, the hangs would never end.
     if (isCause || silentOwners > DEATHS_OF_SUSPECT) queue.killedOwners = deaths;
     if (deaths >= DEATHS_OF_SUSPECT || isCause || isSuspect) this.#dormant.add(queue);
-    this.#patienceMs = Math.min(MAX_PATIENCE_MS, Math.max(this.#patienceMs, FIRST_PATIENCE_MS * 2 ** (deaths - DEATHS_OF_SUSPECT)));
+    this.#patienceMs = Math.min(
+      MAX_PATIENCE_MS,
+      Math.max(this.#patienceMs, FIRST_PATIENCE_MS * 2 ** (deaths - DEATHS_OF_SUSPECT)),
+    );
     if (this.#runsAlone || this.#dormant.has(queue)) void this.#allow(queue, 0);
   }
 
@@ -76,7 +86,10 @@ export class Isolation {
     this.#endDrain?.();
   }
 
-  /** Lets so many messages of the queue start. @returns resolves when they have all ended; never if the allowance is replaced first */
+  /**
+   * Lets so many messages of the queue start.
+   * @returns resolves when they have all ended; never if the allowance is replaced first
+   */
   #allow(queue: ProcessQueue, messages: number): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
     queue.allowance = messages;
@@ -105,7 +118,8 @@ export class Isolation {
 
     this.#suspects.clear();
     this.#runsAlone = false;
-    for (const queue of queues.values()) if (!this.#dormant.has(queue)) void this.#allow(queue, Number.POSITIVE_INFINITY);
+    for (const queue of queues.values())
+      if (!this.#dormant.has(queue)) void this.#allow(queue, Number.POSITIVE_INFINITY);
   }
 
   /** Waits for the handlers of these queues. If that takes too long, the suspects are cleared. */
@@ -125,7 +139,8 @@ export class Isolation {
   /** The suspects rotate. One that has no more messages is cleared. */
   #next(): ProcessQueue | null {
     for (const queue of this.#suspects) {
-      if (queue.state !== 'active' || (queue.heldMessages === 0 && queue.doneOffset > queue.assignedOffset)) this.#suspects.delete(queue);
+      if (queue.state !== 'active' || (queue.heldMessages === 0 && queue.doneOffset > queue.assignedOffset))
+        this.#suspects.delete(queue);
       // Behind a message that waits for a retry, the committed offset would name the wrong one.
       else if (queue.startedCount === 0 && this.#ports.runner.wouldStart(queue)) {
         this.#suspects.delete(queue);
@@ -156,7 +171,8 @@ export class Isolation {
     await this.#drain([queue]);
     await commit(queue);
 
-    // A commit behind the message ends the report. One that waits for a retry, or still runs, must not be blamed for the next ones.
+    // A commit behind the message ends the report. One that waits for a retry, or still runs, must not be blamed for
+    // the next ones.
     const isReported = queue.committedOffset <= offset && queue.state !== 'lost' && !this.#isClosed;
     if (isReported) await report(queue, { offset, isOver: true }).catch(() => undefined);
     return hasStarted;

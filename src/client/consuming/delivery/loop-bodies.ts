@@ -1,6 +1,6 @@
 /**
- * close() waits until each loop has finished its step. If that step awaits close() itself, each would wait for the other. So the
- * asynchronous context of a loop's body names its step.
+ * close() waits until each loop has finished its step. If that step awaits close() itself, each would wait for the
+ * other. So the asynchronous context of a loop's body names its step.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Loops, MessageLoop } from './loops.ts';
@@ -23,7 +23,10 @@ export function enter(step: LoopStep): void {
   current.enterWith([...outer, step]);
 }
 
-/** Lets close() go on without the messages of the loops that have called it. They come again unless the loop continues in time. */
+/**
+ * Lets close() go on without the messages of the loops that have called it. They come again unless the loop continues
+ * in time.
+ */
 export function excuseCallers(loops: Loops): void {
   for (const step of current.getStore() ?? []) {
     if (step.loops === loops && !step.isOver) for (const { queue, messages } of step.loop.held) queue.rest(messages);

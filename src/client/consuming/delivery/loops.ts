@@ -121,7 +121,10 @@ export class Loops {
     return null;
   }
 
-  /** Undecodable messages need no loop: their admission sends them to the dead letters. All other attempts have one message. */
+  /**
+   * Undecodable messages need no loop: their admission sends them to the dead letters. All other attempts have one
+   * message.
+   */
   #collectDue(): void {
     for (const attempt of this.#ports.waiting.takeAll()) {
       if (attempt.messages[0]?.decodable) this.#again.add(attempt.queue, attempt);
@@ -134,7 +137,10 @@ export class Loops {
     return this.#ports.admission.admit(attempt);
   }
 
-  /** Messages of a revoking queue stay until it is lost or kept. With `ordered`, only one loop at a time has messages of a queue. */
+  /**
+   * Messages of a revoking queue stay until it is lost or kept. With `ordered`, only one loop at a time has messages of
+   * a queue.
+   */
   #mayHave({ held }: MessageLoop, queue: ProcessQueue): boolean {
     if (queue.state !== 'active') return false;
     return !this.#settings.ordered || !queue.busy || held.some((attempt) => attempt.queue === queue);

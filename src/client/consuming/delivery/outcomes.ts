@@ -4,7 +4,14 @@ import { isLastAttempt, type Verdict } from '../../attempts/verdict.ts';
 import { backoffMs } from '../../backoff.ts';
 import type { ReceivedMessage } from '../../message.ts';
 import type { ConsumerSettings } from '../consumer-settings.ts';
-import { type FailureSeams, failedAttempt, MIN_SUSPEND_MS, type RetryRequest, suspendedMs, type TakeFailed } from '../failed-messages.ts';
+import {
+  type FailureSeams,
+  failedAttempt,
+  MIN_SUSPEND_MS,
+  type RetryRequest,
+  suspendedMs,
+  type TakeFailed,
+} from '../failed-messages.ts';
 import type { ProcessQueue } from '../process-queue.ts';
 import { type Attempt, attemptAt, mostAttempts, without } from './attempt.ts';
 import type { WaitingAttempts } from './waiting-attempts.ts';
@@ -20,8 +27,8 @@ export interface OutcomePorts {
 }
 
 /**
- * Carries out the verdicts on a stream's messages. A failed message goes where the seams say, or is retried in place after a delay. It is
- * never skipped: until it is processed or sent back, the queue's committed offset stays before it.
+ * Carries out the verdicts on a stream's messages. A failed message goes where the seams say, or is retried in place
+ * after a delay. It is never skipped: until it is processed or sent back, the queue's committed offset stays before it.
  */
 export class Outcomes {
   readonly #settings: ConsumerSettings;
@@ -75,7 +82,10 @@ export class Outcomes {
     if (firstRetry !== null) this.fail(attemptAt(queue, repeated, failures + 1), firstRetry, null);
   }
 
-  /** After a handler has sorted its batch, messages with one verdict need not be neighbours. In order, only neighbours go together. */
+  /**
+   * After a handler has sorted its batch, messages with one verdict need not be neighbours. In order, only neighbours
+   * go together.
+   */
   #byVerdict(messages: Messages, verdicts: readonly Verdict[]): Iterable<readonly [Verdict, Messages]> {
     if (!this.#settings.ordered) return Map.groupBy(messages, (_, index) => verdicts[index] as Verdict);
 
@@ -89,7 +99,8 @@ export class Outcomes {
   }
 
   /**
-   * Sends back the messages of a call that has run out of time. Its handler still runs, so they cannot be retried in place.
+   * Sends back the messages of a call that has run out of time. Its handler still runs, so they cannot be retried in
+   * place.
    * @param then gets the messages that the brokers did not take
    */
   sendBackLate(attempt: Attempt, retry: RetryRequest, error: unknown, then: (kept: Messages) => void): Promise<void> {
@@ -101,7 +112,10 @@ export class Outcomes {
     });
   }
 
-  /** Calls onError. The messages count the failed attempt already. @param retry null: they are finished despite the error */
+  /**
+   * Calls onError. The messages count the failed attempt already.
+   * @param retry null: they are finished despite the error
+   */
   report({ queue, messages }: Attempt, retry: RetryRequest | null, error: unknown): void {
     const { onError } = this.#settings;
     const attempt = messages[0]?.reconsumeTimes ?? 1;
@@ -146,13 +160,14 @@ export class Outcomes {
   #delayMs({ failures }: Attempt, { delayMs, suspendMs }: RetryRequest): number {
     const { ordered, inPlaceBackoff, groupSettings } = this.#settings;
     if (delayMs === null && suspendMs !== null && ordered) return suspendedMs(suspendMs);
-    const wantedMs = delayMs ?? retryDelayOf(groupSettings, failures) ?? backoffMs(inPlaceBackoff, failures - 1, this.#ports.random);
+    const wantedMs =
+      delayMs ?? retryDelayOf(groupSettings, failures) ?? backoffMs(inPlaceBackoff, failures - 1, this.#ports.random);
     return Math.max(ordered ? MIN_SUSPEND_MS : 1, wantedMs);
   }
 
   /**
-   * Finishes the messages that `take` takes over, and calls `then` with the others, never at once. An async function would keep the
-   * handler's error alive until then, and the collector would copy thousands of stack traces.
+   * Finishes the messages that `take` takes over, and calls `then` with the others, never at once. An async function
+   * would keep the handler's error alive until then, and the collector would copy thousands of stack traces.
    */
   #give(
     take: TakeFailed,
@@ -173,7 +188,14 @@ export class Outcomes {
 
     try {
       const { delayLevel, delayMs } = retry;
-      const taken = take({ queue: queue.queue, messages, attempts: mostAttempts(messages), delayLevel, delayMs, error });
+      const taken = take({
+        queue: queue.queue,
+        messages,
+        attempts: mostAttempts(messages),
+        delayLevel,
+        delayMs,
+        error,
+      });
       return Promise.resolve(taken).then(answered, refused);
     } catch (refusal) {
       return Promise.resolve(refusal).then(refused);

@@ -8,8 +8,9 @@ interface Topic {
 }
 
 /**
- * The queues that have messages for a handler. The topic with the fewest running handlers goes first; equal topics, and the queues of one
- * topic, rotate. If all queues rotated, a quick topic would get only one message for each round of a slow topic's handlers.
+ * The queues that have messages for a handler. The topic with the fewest running handlers goes first; equal topics, and
+ * the queues of one topic, rotate. If all queues rotated, a quick topic would get only one message for each round of a
+ * slow topic's handlers.
  */
 export class ReadyQueues {
   readonly #topics = new Map<string, Topic>();

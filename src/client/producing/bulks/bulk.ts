@@ -4,14 +4,16 @@ import { isTransient } from '../../client-core.ts';
 import type { AnyMessage, Message, SendResult } from '../../types.ts';
 
 /*
- * The weight of a message estimates its cost: 1, and 1 for each KiB. A message whose delay differs from that of the message before it
- * needs a batch of its own.
+ * The weight of a message estimates its cost: 1, and 1 for each KiB. A message whose delay differs from that of the
+ * message before it needs a batch of its own.
  */
 const BYTES_PER_WEIGHT = 1_024;
 const OWN_BATCH_WEIGHT = 8;
 /** The weight of one part. Two parts are under way, so that the brokers work while an answer travels. */
 const PART = { least: 8, first: 1_024, most: 4_096 } as const;
-/** A part should be stored within this share of its timeout, and within a second, because other sends wait behind it. */
+/**
+ * A part should be stored within this share of its timeout, and within a second, because other sends wait behind it.
+ */
 const AIM = { shareOfTimeout: 1 / 8, mostMs: 1_000 } as const;
 
 /** Refusals that the remaining messages would get, too. */
@@ -42,8 +44,8 @@ export interface BulkLoad {
 }
 
 /**
- * Sends the messages of one call in parts. The timeout of a message begins when it is sent, so a part must be small enough to be stored
- * in time: its size follows the speed of the parts before it. Only the parts under way are encoded.
+ * Sends the messages of one call in parts. The timeout of a message begins when it is sent, so a part must be small
+ * enough to be stored in time: its size follows the speed of the parts before it. Only the parts under way are encoded.
  */
 export class Bulk<Item> {
   /** One for each message; complete when `settled` has resolved. */
@@ -70,7 +72,10 @@ export class Bulk<Item> {
     return this.#sent;
   }
 
-  /** Sends the first part at once. @returns when no message waits any more: null, or the error of the messages that were given up */
+  /**
+   * Sends the first part at once.
+   * @returns when no message waits any more: null, or the error of the messages that were given up
+   */
   async send(): Promise<LedgerError | null> {
     // Many calls at the same time begin with small parts.
     this.#partWeight = Math.max(PART.least, Math.min(PART.first, PART.most - this.#load.weight));
@@ -131,7 +136,9 @@ export class Bulk<Item> {
 function weightOf(message: Message, before: Message): number {
   const { body, delayMs, deliverAt, delayTimeLevel } = message;
   const sharesBatch =
-    delayMs === before.delayMs && deliverAt?.valueOf() === before.deliverAt?.valueOf() && delayTimeLevel === before.delayTimeLevel;
+    delayMs === before.delayMs &&
+    deliverAt?.valueOf() === before.deliverAt?.valueOf() &&
+    delayTimeLevel === before.delayTimeLevel;
   // The producer has not checked the body yet.
   return (sharesBatch ? 1 : OWN_BATCH_WEIGHT) + Math.floor((body?.length ?? 0) / BYTES_PER_WEIGHT);
 }
@@ -143,5 +150,9 @@ function isCommon(error: unknown): error is LedgerError {
 /** The code must not leave open whether the message is stored. */
 function notSent({ words: { call, item } }: BulkTarget<never>, cause: LedgerError): LedgerError {
   const code = COMMON_FAILURES.has(cause.code) ? cause.code : 'RETRIES_EXHAUSTED';
-  return new LedgerError(code, `the ${item} was not sent, because an earlier ${item} of ${call} has failed: ${cause.detail}`, [cause]);
+  return new LedgerError(
+    code,
+    `the ${item} was not sent, because an earlier ${item} of ${call} has failed: ${cause.detail}`,
+    [cause],
+  );
 }

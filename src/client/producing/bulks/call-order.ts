@@ -24,8 +24,9 @@ export interface OrderedTarget<Item> extends BulkTarget<Item> {
 }
 
 /**
- * Keeps the order of the calls of one producer, or of a client's job queues, although a bulk is sent in parts. A call that shares a key
- * with unsent messages waits until their call has sent all, and fails if that gives up. Other calls go ahead.
+ * Keeps the order of the calls of one producer, or of a client's job queues, although a bulk is sent in parts. A call
+ * that shares a key with unsent messages waits until their call has sent all, and fails if that gives up. Other calls
+ * go ahead.
  */
 export class CallOrder {
   readonly #clock: Clock;
@@ -51,8 +52,15 @@ export class CallOrder {
     return this.#lastSendings.size > 0 && this.#earlier(target, [item]).size > 0;
   }
 
-  /** Calls `send` when the earlier calls with the keys of `item` have sent all. @throws LedgerError BUSY if too many calls wait */
-  behind<Item extends Keyed, Result>(target: OrderedTarget<Item>, item: Item, send: () => Promise<Result>): Promise<Result> {
+  /**
+   * Calls `send` when the earlier calls with the keys of `item` have sent all.
+   * @throws LedgerError BUSY if too many calls wait
+   */
+  behind<Item extends Keyed, Result>(
+    target: OrderedTarget<Item>,
+    item: Item,
+    send: () => Promise<Result>,
+  ): Promise<Result> {
     return new Promise((resolve, reject) => {
       const sending = failureOf(this.#admit(target, [item])).then((failure) => {
         if (failure === null) resolve(send());
@@ -64,10 +72,16 @@ export class CallOrder {
   }
 
   /** @returns the result of each message @throws LedgerError BUSY if too many calls wait */
-  async many<Item extends Keyed>(target: OrderedTarget<Item>, items: readonly Item[]): Promise<PromiseSettledResult<SendResult>[]> {
+  async many<Item extends Keyed>(
+    target: OrderedTarget<Item>,
+    items: readonly Item[],
+  ): Promise<PromiseSettledResult<SendResult>[]> {
     const earlier = this.#admit(target, items);
     const bulk = new Bulk(this.#clock, this.#ofClient, target, items);
-    const sending = earlier.size === 0 ? bulk.send() : failureOf(earlier).then((failure) => (failure ? bulk.giveUp(failure) : bulk.send()));
+    const sending =
+      earlier.size === 0
+        ? bulk.send()
+        : failureOf(earlier).then((failure) => (failure ? bulk.giveUp(failure) : bulk.send()));
 
     if (bulk.sent < items.length) await this.#hold(this.#keysOf(target, items.slice(bulk.sent)), sending);
     await bulk.settled;
@@ -78,7 +92,10 @@ export class CallOrder {
   #admit<Item extends Keyed>(target: OrderedTarget<Item>, items: readonly Item[]): ReadonlySet<Sending> {
     const earlier = this.#earlier(target, items);
     if (earlier.size > 0 && this.#sendings.size >= PRODUCER_DEFAULTS.maxWaitingSends)
-      throw new LedgerError('BUSY', `${this.#sendings.size} calls wait behind ${target.words.call}: wait for earlier calls`);
+      throw new LedgerError(
+        'BUSY',
+        `${this.#sendings.size} calls wait behind ${target.words.call}: wait for earlier calls`,
+      );
     return earlier;
   }
 
@@ -99,7 +116,9 @@ export class CallOrder {
     for (const key of keys) if (this.#lastSendings.get(key) === sending) this.#lastSendings.delete(key);
   }
 
-  /** The topic alone is the key that all its messages share, when their own keys do not tell which of them are ordered. */
+  /**
+   * The topic alone is the key that all its messages share, when their own keys do not tell which of them are ordered.
+   */
   #keysOf<Item extends Keyed>(target: OrderedTarget<Item>, items: readonly Item[]): string[] {
     const keys = new Set<string>();
     for (const item of items) {
@@ -115,7 +134,10 @@ export class CallOrder {
   }
 }
 
-/** A call fails with the one before it. To try after that has given up would take a further timeout for each call in the line. */
+/**
+ * A call fails with the one before it. To try after that has given up would take a further timeout for each call in the
+ * line.
+ */
 async function failureOf(earlier: ReadonlySet<Sending>): Sending {
   return (await Promise.all(earlier)).find((each) => each !== null) ?? null;
 }

@@ -8,7 +8,9 @@ export class PartlySentError extends LedgerError {
 
   /** @internal @param results with at least one failure @param list the name of the call's argument */
   constructor(results: readonly PromiseSettledResult<SendResult>[], list = 'messages') {
-    const failures = results.flatMap((result, at) => (result.status === 'rejected' ? [{ at, reason: result.reason as unknown }] : []));
+    const failures = results.flatMap((result, at) =>
+      result.status === 'rejected' ? [{ at, reason: result.reason as unknown }] : [],
+    );
     const first = asLedgerError(failures[0]?.reason);
     const counts = `${failures.length} of ${results.length} ${list} have failed, and the others are stored; \`results\` tells which`;
     super(first.code, `${counts}. ${list}[${failures[0]?.at}]: ${first.detail}`, [first], first.retryAfterMs);

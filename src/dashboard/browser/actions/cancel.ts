@@ -12,7 +12,11 @@ interface CancelProps {
   readonly notify: (notice: Notice) => void;
 }
 
-export function CancelDialog({ message: { msgId, topic, dueMs, keys, size }, onClose, notify }: CancelProps): JSX.Element {
+export function CancelDialog({
+  message: { msgId, topic, dueMs, keys, size },
+  onClose,
+  notify,
+}: CancelProps): JSX.Element {
   const { isRunning, error, run } = useAction();
   const cancel = (): void =>
     run('cancelDelayed', { msgId, topic }, ({ message }) => {

@@ -18,12 +18,17 @@ interface EditProps {
 }
 
 /**
- * Corrects one dead letter, then continues as any other replay. Only fields that were changed are sent. The typed text stays when the dialog
- * is closed, such as by Escape.
+ * Corrects one dead letter, then continues as any other replay. Only fields that were changed are sent. The typed text
+ * stays when the dialog is closed, such as by Escape.
  */
 export function EditDialog({ page, draft, onDraft, onClose, refresh, notify }: EditProps): JSX.Element {
   const { group, letter, content } = page;
-  const before = { body: content.text ?? '', topic: letter.topic ?? '', tag: letter.tag ?? '', keys: letter.keys.join('\n') };
+  const before = {
+    body: content.text ?? '',
+    topic: letter.topic ?? '',
+    tag: letter.tag ?? '',
+    keys: letter.keys.join('\n'),
+  };
   const [typed, setTyped] = useState(draft);
   const now = typed ?? before;
   const change = (next: Fields | null): void => {
@@ -45,7 +50,15 @@ export function EditDialog({ page, draft, onDraft, onClose, refresh, notify }: E
       setIsReady(false);
     };
     const correction = { changes: changesOf(before, now), onBack };
-    return h(ReplayDialog, { group, letters: [letter], correction, onClose, refresh, notify, onDone: () => onDraft(null) });
+    return h(ReplayDialog, {
+      group,
+      letters: [letter],
+      correction,
+      onClose,
+      refresh,
+      notify,
+      onDone: () => onDraft(null),
+    });
   }
   const set =
     (name: keyof typeof before) =>
@@ -61,7 +74,13 @@ export function EditDialog({ page, draft, onDraft, onClose, refresh, notify }: E
         typed === null ? null : h('button', { key: 'undo', type: 'button', onClick: undo }, 'Undo all changes'),
         h(
           'button',
-          { key: 'next', type: 'button', class: 'main', disabled: now.topic.trim() === '', onClick: () => setIsReady(true) },
+          {
+            key: 'next',
+            type: 'button',
+            class: 'main',
+            disabled: now.topic.trim() === '',
+            onClick: () => setIsReady(true),
+          },
           'Continue',
         ),
       ],

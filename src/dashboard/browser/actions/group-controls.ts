@@ -3,7 +3,14 @@ import { useState } from 'preact/hooks';
 import type { GroupLimitUse, KeyLimit } from '../../../client/admin/group-controls-types.ts';
 import type { Actions } from '../../api/actions.ts';
 import type { GroupPage } from '../../api/groups.ts';
-import { DELAYS_FORMS, DURATION_FORMS, delaysMsOf, durationMsOf, RATE_FORMS, rateOf } from '../../texts/control-input.ts';
+import {
+  DELAYS_FORMS,
+  DURATION_FORMS,
+  delaysMsOf,
+  durationMsOf,
+  RATE_FORMS,
+  rateOf,
+} from '../../texts/control-input.ts';
 import { delaysText, rateText } from '../../texts/control-texts.ts';
 import { Dialog, Failed, useAction } from '../dialog.ts';
 import { Name } from '../elements.ts';
@@ -19,7 +26,8 @@ export interface ControlDialogProps {
 }
 
 /** The words for what is controlled, and for what it gets. */
-const wordsOf = ({ pop }: GroupPage): readonly [whole: string, item: string] => (pop === null ? ['group', 'message'] : ['queue', 'job']);
+const wordsOf = ({ pop }: GroupPage): readonly [whole: string, item: string] =>
+  pop === null ? ['group', 'message'] : ['queue', 'job'];
 
 export function PauseDialog(props: ControlDialogProps): JSX.Element {
   const { group } = props.page;
@@ -29,7 +37,11 @@ export function PauseDialog(props: ControlDialogProps): JSX.Element {
   return h(
     ControlDialog<'pauseGroup'>,
     { ...props, verb: 'Pause', button: `Pause ${whole}`, action: 'pauseGroup', request },
-    h('p', null, `No further ${item} is handed out. Running handlers finish, and no attempt is counted. Retention continues.`),
+    h(
+      'p',
+      null,
+      `No further ${item} is handed out. Running handlers finish, and no attempt is counted. Retention continues.`,
+    ),
     time.input('For how long; empty: until it is resumed'),
   );
 }
@@ -38,7 +50,13 @@ export function ResumeDialog(props: ControlDialogProps): JSX.Element {
   const [whole] = wordsOf(props.page);
   return h(
     ControlDialog<'resumeGroup'>,
-    { ...props, verb: 'Resume', button: `Resume ${whole}`, action: 'resumeGroup', request: { group: props.page.group } },
+    {
+      ...props,
+      verb: 'Resume',
+      button: `Resume ${whole}`,
+      action: 'resumeGroup',
+      request: { group: props.page.group },
+    },
     h('p', null, `The ${whole} works off its backlog, as fast as its handlers and limits allow.`),
   );
 }
@@ -69,7 +87,11 @@ export function SettingsDialog(props: ControlDialogProps): JSX.Element {
   return h(
     ControlDialog<'setGroupSettings'>,
     { ...props, verb: 'Settings of', button: 'Save settings', action: 'setGroupSettings', request },
-    h('p', null, 'Settings replace the options in the application, also while it runs. Where a field is empty, its options apply.'),
+    h(
+      'p',
+      null,
+      'Settings replace the options in the application, also while it runs. Where a field is empty, its options apply.',
+    ),
     attempts.input(`Attempts at a ${wordsOf(props.page)[1]} before it is a dead letter`),
     delays.input('Delays before the retries; the last one repeats'),
     h(
@@ -78,7 +100,10 @@ export function SettingsDialog(props: ControlDialogProps): JSX.Element {
       'Order',
       h(
         'select',
-        { value: order ?? '', onChange: (event: Event) => setOrder(ORDERS[(event.target as HTMLSelectElement).selectedIndex]?.[0]) },
+        {
+          value: order ?? '',
+          onChange: (event: Event) => setOrder(ORDERS[(event.target as HTMLSelectElement).selectedIndex]?.[0]),
+        },
         ORDERS.map(([value = '', title]) => h('option', { key: value, value }, title)),
       ),
     ),
@@ -89,12 +114,20 @@ export function LimitDialog(props: ControlDialogProps): JSX.Element {
   const { topic, before, choice } = useTopic(props.page, (limit) => own.set(limit));
   const own = useAmounts(before);
   // Fairness that came with the earlier limit would end with it.
-  const fairness = before.fair === true && before.keepsFairness !== true && { fair: true, ...(before.perKey && { perKey: before.perKey }) };
+  const fairness = before.fair === true &&
+    before.keepsFairness !== true && { fair: true, ...(before.perKey && { perKey: before.perKey }) };
   const limit = { ...own.value, ...fairness };
-  const request = own.value === null ? null : { group: props.page.group, topic, ...(Object.keys(limit).length > 0 && { limit }) };
+  const request =
+    own.value === null ? null : { group: props.page.group, topic, ...(Object.keys(limit).length > 0 && { limit }) };
   return h(
     ControlDialog<'limitGroup'>,
-    { ...props, verb: 'Limit', button: own.value === undefined ? 'Save without a limit' : 'Save limit', action: 'limitGroup', request },
+    {
+      ...props,
+      verb: 'Limit',
+      button: own.value === undefined ? 'Save without a limit' : 'Save limit',
+      action: 'limitGroup',
+      request,
+    },
     h('p', null, "The limit is for all workers and RocketMQ's clients of the group together. Fairness stays as it is."),
     choice,
     own.rate.input('Deliveries, like 100/s; empty: any number'),
@@ -110,8 +143,18 @@ export function FairnessDialog(props: ControlDialogProps): JSX.Element {
   const request = isFair && perKey.value === null ? null : { group: props.page.group, topic, fairness };
   return h(
     ControlDialog<'setFairness'>,
-    { ...props, verb: 'Fairness of', button: isFair ? 'Save fairness' : 'Switch fairness off', action: 'setFairness', request },
-    h('p', null, "It also applies to the jobs that already wait. The group's own rate and concurrency stay as they are."),
+    {
+      ...props,
+      verb: 'Fairness of',
+      button: isFair ? 'Save fairness' : 'Switch fairness off',
+      action: 'setFairness',
+      request,
+    },
+    h(
+      'p',
+      null,
+      "It also applies to the jobs that already wait. The group's own rate and concurrency stay as they are.",
+    ),
     choice,
     h(
       'label',
@@ -131,7 +174,10 @@ interface ChosenTopic {
   readonly choice: JSX.Element;
 }
 
-function useTopic({ controls, topics: read, remedy }: GroupPage, onChosen: (limit: ChosenTopic['before']) => void): ChosenTopic {
+function useTopic(
+  { controls, topics: read, remedy }: GroupPage,
+  onChosen: (limit: ChosenTopic['before']) => void,
+): ChosenTopic {
   const limitOf = (name: string): ChosenTopic['before'] => controls?.limits.find((each) => each.topic === name) ?? {};
   const topics = [...new Set([...(controls?.limits ?? []).map((limit) => limit.topic), ...read])];
   const [topic, setTopic] = useState(remedy?.topic || (topics[0] ?? ''));
@@ -198,7 +244,11 @@ function ControlDialog<A extends ControlAction>(props: FrameProps<A>): JSX.Eleme
     {
       title: [`${verb} `, h(Name, { text: page.group })],
       onClose,
-      buttons: h('button', { type: 'button', class: 'main', disabled: request === null || isRunning, onClick: submit }, button),
+      buttons: h(
+        'button',
+        { type: 'button', class: 'main', disabled: request === null || isRunning, onClick: submit },
+        button,
+      ),
     },
     children,
     h(Failed, { error }),
@@ -226,7 +276,14 @@ function useField<T>(initial: string, read: (text: string) => T | null, forms: s
       'label',
       { class: 'field' },
       label,
-      h('input', { value: text, maxLength: 400, autocomplete: 'off', spellcheck: false, 'aria-invalid': value === null, onInput }),
+      h('input', {
+        value: text,
+        maxLength: 400,
+        autocomplete: 'off',
+        spellcheck: false,
+        'aria-invalid': value === null,
+        onInput,
+      }),
       value === null ? h('small', null, `Use ${forms}.`) : null,
     );
   return { value, set, input };

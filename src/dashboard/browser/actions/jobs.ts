@@ -32,7 +32,8 @@ interface OneJob extends Omit<JobList, 'answer'> {
   readonly job: Pick<JobRow, 'msgId' | 'keys' | 'bodyStart' | 'reason' | 'dueMs'>;
 }
 
-const flagsOf = ({ group, answer }: Omit<OneJob, 'job'>): string => `--topic ${shellWord(answer.topic)} --group ${shellWord(group)}`;
+const flagsOf = ({ group, answer }: Omit<OneJob, 'job'>): string =>
+  `--topic ${shellWord(answer.topic)} --group ${shellWord(group)}`;
 
 /** “Run now”, “Remove” and “End”, as far as the state of the list allows them. */
 export function JobButtons({ job, isSmall, ...list }: OneJob & { readonly isSmall: boolean }): JSX.Element {
@@ -99,7 +100,8 @@ export function RunAllButton({ narrowing, ...list }: JobList & { readonly narrow
     action: 'runRetries',
     answer: list.answer,
     command: `ledgermq group retry ${shellWord(list.group)} --topic ${shellWord(list.answer.topic)}${narrowingFlags(narrowing)}`,
-    dialog: (onClose) => (isAll ? h(RunAllDialog, { ...list, onClose }) : h(RunMatchingDialog, { ...list, narrowing, onClose })),
+    dialog: (onClose) =>
+      isAll ? h(RunAllDialog, { ...list, onClose }) : h(RunMatchingDialog, { ...list, narrowing, onClose }),
   });
 }
 
@@ -133,11 +135,17 @@ function RunDialog({ job, ...props }: OneJob & Pick<DialogProps, 'onClose'>): JS
   const { group, answer, onClose } = props;
   const { isRunning, error, run } = useAction();
   const start = (): void =>
-    run('runJob', { group, topic: answer.topic, msgId: job.msgId }, ({ message }) => finish(props, { text: message, severity: 'good' }));
+    run('runJob', { group, topic: answer.topic, msgId: job.msgId }, ({ message }) =>
+      finish(props, { text: message, severity: 'good' }),
+    );
   return h(
     Dialog,
     { title: 'Run a job now', onClose, buttons: mainButton('Run 1 job', isRunning, start) },
-    h('p', null, answer.state === 'delayed' ? 'The job enters its queue now, for all groups that read the topic.' : RETRY_TEXT),
+    h(
+      'p',
+      null,
+      answer.state === 'delayed' ? 'The job enters its queue now, for all groups that read the topic.' : RETRY_TEXT,
+    ),
     factsOf(job),
     h(Failed, { error }),
   );
@@ -147,11 +155,16 @@ function RemoveDialog({ job, ...props }: OneJob & Pick<DialogProps, 'onClose'>):
   const { group, answer, onClose } = props;
   const { isRunning, error, run } = useAction();
   const remove = (): void =>
-    run('removeJob', { group, topic: answer.topic, msgId: job.msgId }, ({ message }) => finish(props, { text: message, severity: 'good' }));
+    run('removeJob', { group, topic: answer.topic, msgId: job.msgId }, ({ message }) =>
+      finish(props, { text: message, severity: 'good' }),
+    );
   const effect =
     answer.state === 'delayed'
       ? 'The job is cancelled for all groups that read the topic.'
-      : [h(Name, { text: group }), ' will never get this job. It does not become a dead letter. Other groups still get it.'];
+      : [
+          h(Name, { text: group }),
+          ' will never get this job. It does not become a dead letter. Other groups still get it.',
+        ];
   return h(
     Dialog,
     {
@@ -170,7 +183,9 @@ function EndDialog({ job, ...props }: OneJob & Pick<DialogProps, 'onClose'>): JS
   const { group, answer, onClose } = props;
   const { isRunning, error, run } = useAction();
   const end = (): void =>
-    run('endJob', { group, topic: answer.topic, msgId: job.msgId }, ({ message }) => finish(props, { text: message, severity: 'good' }));
+    run('endJob', { group, topic: answer.topic, msgId: job.msgId }, ({ message }) =>
+      finish(props, { text: message, severity: 'good' }),
+    );
   return h(
     Dialog,
     {
@@ -179,9 +194,21 @@ function EndDialog({ job, ...props }: OneJob & Pick<DialogProps, 'onClose'>): JS
       cancel: 'Let it run',
       buttons: h('button', { type: 'button', class: 'danger', disabled: isRunning, onClick: end }, 'End 1 job'),
     },
-    h('p', null, 'The job is removed, without a retry or a dead letter. Jobs that wait for it count it as failed. There is no way back.'),
-    h('p', null, 'Its worker aborts the handler’s signal, by default within 10 s. A handler that ignores the signal keeps running.'),
-    h('p', null, 'Such a handler keeps its slot until consumeTimeoutMs, by default 15 minutes. To free it sooner, restart the worker.'),
+    h(
+      'p',
+      null,
+      'The job is removed, without a retry or a dead letter. Jobs that wait for it count it as failed. There is no way back.',
+    ),
+    h(
+      'p',
+      null,
+      'Its worker aborts the handler’s signal, by default within 10 s. A handler that ignores the signal keeps running.',
+    ),
+    h(
+      'p',
+      null,
+      'Such a handler keeps its slot until consumeTimeoutMs, by default 15 minutes. To free it sooner, restart the worker.',
+    ),
     factsOf(job),
     h(Failed, { error }),
   );
@@ -190,7 +217,8 @@ function EndDialog({ job, ...props }: OneJob & Pick<DialogProps, 'onClose'>): JS
 function RunAllDialog(props: DialogProps): JSX.Element {
   const { group, answer, onClose } = props;
   const { isRunning, error, run } = useAction();
-  const start = (): void => run('runRetries', { group, topic: answer.topic }, (result) => finish(props, startedNotice(result)));
+  const start = (): void =>
+    run('runRetries', { group, topic: answer.topic }, (result) => finish(props, startedNotice(result)));
   const label = `Run ${formatNumberOf(answer.counts?.retrying ?? 0, 'job')}`;
   return h(
     Dialog,
@@ -200,7 +228,10 @@ function RunAllDialog(props: DialogProps): JSX.Element {
   );
 }
 
-/** The retries that match. All are chosen before the first one runs, so that one that fails again is not started a second time. */
+/**
+ * The retries that match. All are chosen before the first one runs, so that one that fails again is not started a
+ * second time.
+ */
 interface Matches {
   readonly places: readonly JobPlace[];
   readonly failed: readonly FailedGroup[];
@@ -209,7 +240,11 @@ interface Matches {
   readonly hasMore: boolean;
 }
 
-function useMatches(request: Actions['previewRun']['request'], isOpen: RefObject<boolean>, run: Running['run']): Matches {
+function useMatches(
+  request: Actions['previewRun']['request'],
+  isOpen: RefObject<boolean>,
+  run: Running['run'],
+): Matches {
   const [matches, setMatches] = useState<Matches>({ places: [], failed: [], isDone: false, hasMore: false });
   const search = (before: readonly JobPlace[], cursor: { readonly cursor?: string }): void =>
     run('previewRun', { ...request, ...cursor }, ({ places: found, next, failed }) => {
@@ -265,7 +300,9 @@ function RunMatchingDialog({ narrowing, ...props }: DialogProps & { readonly nar
     h('p', null, RETRY_TEXT),
     hasMore ? h('p', { class: 'warning' }, 'Further retries match. Repeat this afterwards for them.') : null,
     isDone || error !== null ? null : h('p', { class: 'secondary', role: 'status' }, 'Searching …'),
-    progress === null ? null : h('p', { role: 'status' }, `${formatCount(progress.sent)} of ${formatCount(places.length)} done`),
+    progress === null
+      ? null
+      : h('p', { role: 'status' }, `${formatCount(progress.sent)} of ${formatCount(places.length)} done`),
     h(Failed, { error }),
   );
 }

@@ -2,8 +2,8 @@ const LINE_END = /\r\n|\r|\n/;
 const LINE_ENDS = /\r\n|\r|\n/g;
 
 /**
- * Gives an edited text the line ends of the original, because a text field turns all of them into LF. Lines before and after the change keep
- * their own; added lines get those of their neighbours.
+ * Gives an edited text the line ends of the original, because a text field turns all of them into LF. Lines before and
+ * after the change keep their own; added lines get those of their neighbours.
  */
 export function withLineEndsOf(original: string, edited: string): string {
   const before = original.split(LINE_END);

@@ -42,7 +42,11 @@ export function RemovalDialog({ noun, step, children, ...props }: RemovalProps):
   const [removed, setRemoved] = useState<Walked | null>(null);
   const walk = (isPreview: boolean, before: Walked, show: (walked: Walked) => void, from = {}): void =>
     step(run, isPreview, from, ({ removed: count, replayed = 0, next, failed }) => {
-      const sums = { count: before.count + count, replayed: before.replayed + replayed, failed: [...before.failed, ...failed] };
+      const sums = {
+        count: before.count + count,
+        replayed: before.replayed + replayed,
+        failed: [...before.failed, ...failed],
+      };
       const walked = { ...sums, isDone: next.length === 0 };
       show(walked);
       if (!walked.isDone && isOpen.current) walk(isPreview, walked, show, { places: next });
@@ -72,13 +76,19 @@ export function RemovalDialog({ noun, step, children, ...props }: RemovalProps):
       title: `Remove ${noun}s`,
       onClose: props.onClose,
       cancel: isRemoving ? 'Stop' : 'Keep them',
-      buttons: h('button', { type: 'button', class: 'danger', disabled, onClick: start }, `Remove ${formatNumberOf(counted.count, noun)}`),
+      buttons: h(
+        'button',
+        { type: 'button', class: 'danger', disabled, onClick: start },
+        `Remove ${formatNumberOf(counted.count, noun)}`,
+      ),
     },
     children,
     counted.replayed === 0 ? null : h('p', null, replayedText(counted)),
     counted.isDone || error !== null ? null : h('p', { class: 'secondary', role: 'status' }, 'Counting …'),
     counted.failed.length === 0 ? null : h('p', { class: 'warning' }, missedText(counted)),
-    removed === null ? null : h('p', { role: 'status' }, `${formatCount(removed.count)} of ${formatCount(counted.count)} removed`),
+    removed === null
+      ? null
+      : h('p', { role: 'status' }, `${formatCount(removed.count)} of ${formatCount(counted.count)} removed`),
     h(Failed, { error }),
   );
 }

@@ -50,13 +50,23 @@ interface DeadProps extends Omit<DialogProps, 'answer'> {
 export function RemoveDeadLettersDialog({ letters, filter, ...props }: DeadProps): JSX.Element {
   const { group } = props;
   const isChosen = letters.length > 0;
-  const choice = isChosen ? { letters: letters.map(({ brokerName, offset, replays }) => ({ brokerName, offset, replays })) } : { filter };
+  const choice = isChosen
+    ? { letters: letters.map(({ brokerName, offset, replays }) => ({ brokerName, offset, replays })) }
+    : { filter };
   const step: RemovalProps['step'] = (run, isPreview, from, done) =>
     run(isPreview ? 'previewRemoveDead' : 'removeDead', { group, ...choice, ...from }, done);
   return h(
     RemovalDialog,
     { ...props, noun: 'dead letter', step },
-    h('p', null, 'These dead letters of ', h(Name, { text: group }), ' are deleted.', !isChosen && LATECOMERS, ' There is no way back.'),
+    h(
+      'p',
+      null,
+      'These dead letters of ',
+      h(Name, { text: group }),
+      ' are deleted.',
+      !isChosen && LATECOMERS,
+      ' There is no way back.',
+    ),
     !isChosen && facts(['Topic', filter.topic], ['Filter', filter.text]),
   );
 }

@@ -38,10 +38,18 @@ interface Correction {
 }
 
 /**
- * Names the consumer groups that will receive the messages. By default it retries: only the group that failed gets them, and only those
- * that are still dead.
+ * Names the consumer groups that will receive the messages. By default it retries: only the group that failed gets
+ * them, and only those that are still dead.
  */
-export function ReplayDialog({ group, letters, onClose, refresh, notify, onDone, correction }: ReplayProps): JSX.Element {
+export function ReplayDialog({
+  group,
+  letters,
+  onClose,
+  refresh,
+  notify,
+  onDone,
+  correction,
+}: ReplayProps): JSX.Element {
   const [isRepeating, setIsRepeating] = useState(false);
   const [typed, setTyped] = useState('');
   const changes = correction?.changes;
@@ -50,18 +58,32 @@ export function ReplayDialog({ group, letters, onClose, refresh, notify, onDone,
   const mayRetry = ownGroupOnly && edited.length === 0;
   const retry = mayRetry && !isRepeating;
   const chosen = isList(letters)
-    ? letters.flatMap(({ brokerName, offset, replays }) => (retry && replays > 0 ? [] : { brokerName, offset, replays }))
+    ? letters.flatMap(({ brokerName, offset, replays }) =>
+        retry && replays > 0 ? [] : { brokerName, offset, replays },
+      )
     : null;
   const newTopic = changes?.topic === undefined ? {} : { topic: changes.topic };
   const choice =
-    chosen === null ? { filter: { ...letters, ...(retry && { notReplayed: true }) } as DeadLetterFilter } : { letters: chosen };
-  const { answer: plan, error: failure } = usePreview('previewReplay', chosen?.length === 0 ? null : { group, ...choice, ...newTopic });
+    chosen === null
+      ? { filter: { ...letters, ...(retry && { notReplayed: true }) } as DeadLetterFilter }
+      : { letters: chosen };
+  const { answer: plan, error: failure } = usePreview(
+    'previewReplay',
+    chosen?.length === 0 ? null : { group, ...choice, ...newTopic },
+  );
   const { isRunning, error, run } = useAction();
-  const isSure = plan !== null && plan.count > 0 && (plan.count <= MANY || typed.replaceAll(/\D/g, '') === String(plan.count));
+  const isSure =
+    plan !== null && plan.count > 0 && (plan.count <= MANY || typed.replaceAll(/\D/g, '') === String(plan.count));
   const replay = (): void =>
     run(
       'replay',
-      { group, letters: chosen ?? plan?.letters ?? [], ownGroupOnly, ...(retry && { retry }), ...(changes && { changes }) },
+      {
+        group,
+        letters: chosen ?? plan?.letters ?? [],
+        ownGroupOnly,
+        ...(retry && { retry }),
+        ...(changes && { changes }),
+      },
       (result) => {
         const [refused] = result.refused;
         if (correction !== undefined && refused !== undefined) return correction.onBack(refused);
@@ -85,7 +107,11 @@ export function ReplayDialog({ group, letters, onClose, refresh, notify, onDone,
     },
     plan === null
       ? failure === null
-        ? h('p', { class: 'secondary' }, chosen?.length === 0 ? 'These were replayed before.' : 'Looking up who reads the topics …')
+        ? h(
+            'p',
+            { class: 'secondary' },
+            chosen?.length === 0 ? 'These were replayed before.' : 'Looking up who reads the topics …',
+          )
         : null
       : h(Receivers, { plan, onlyGroup: ownGroupOnly ? group : null }),
     check('Only for this group', ownGroupOnly, setOwnGroupOnly),
@@ -109,25 +135,43 @@ export function ReplayDialog({ group, letters, onClose, refresh, notify, onDone,
 }
 
 function check(label: string, checked: boolean, set: (checked: boolean) => void): JSX.Element {
-  return h('label', { class: 'check' }, h('input', { type: 'checkbox', checked, onChange: () => set(!checked) }), label);
+  return h(
+    'label',
+    { class: 'check' },
+    h('input', { type: 'checkbox', checked, onChange: () => set(!checked) }),
+    label,
+  );
 }
 
 function isList(letters: ReplayProps['letters']): letters is readonly DeadLetterChoice[] {
   return Array.isArray(letters);
 }
 
-function Receivers({ plan, onlyGroup }: { readonly plan: ReplayPreview; readonly onlyGroup: string | null }): JSX.Element {
+function Receivers({
+  plan,
+  onlyGroup,
+}: {
+  readonly plan: ReplayPreview;
+  readonly onlyGroup: string | null;
+}): JSX.Element {
   const { refused, count, again, hasMore } = plan;
-  const topics = plan.topics.map((each) => ({ ...each, groups: each.groups?.filter((name) => name === (onlyGroup ?? name)) ?? null }));
+  const topics = plan.topics.map((each) => ({
+    ...each,
+    groups: each.groups?.filter((name) => name === (onlyGroup ?? name)) ?? null,
+  }));
   const others =
-    onlyGroup === null ? 'Every group that reads a topic gets them' : 'Other groups skip them, unless they use LedgerMQ before 0.3.0';
+    onlyGroup === null
+      ? 'Every group that reads a topic gets them'
+      : 'Other groups skip them, unless they use LedgerMQ before 0.3.0';
   return h(
     'div',
     { class: 'stack' },
     count + refused.length === 0
       ? h('p', null, 'No dead letter matches.')
       : h('p', null, `They are sent to their topics again. ${others}. The dead letters stay in the list.`),
-    again === 0 ? null : h('p', { class: 'warning' }, `${formatCount(again)} of these ${again === 1 ? 'was' : 'were'} replayed before.`),
+    again === 0
+      ? null
+      : h('p', { class: 'warning' }, `${formatCount(again)} of these ${again === 1 ? 'was' : 'were'} replayed before.`),
     hasMore ? h('p', null, 'These are the newest. There may be older ones: replay those afterwards.') : null,
     h(
       'ul',
@@ -148,7 +192,12 @@ function Receivers({ plan, onlyGroup }: { readonly plan: ReplayPreview; readonly
     ),
     refused.length === 0
       ? null
-      : h('p', { class: 'warning' }, `${formatCount(refused.length)} cannot be replayed: `, h(Name, { text: refused[0]?.message ?? '' })),
+      : h(
+          'p',
+          { class: 'warning' },
+          `${formatCount(refused.length)} cannot be replayed: `,
+          h(Name, { text: refused[0]?.message ?? '' }),
+        ),
   );
 }
 

@@ -16,7 +16,8 @@ const COLUMNS: readonly Column<QueueMovePreview>[] = [
   { id: 'skips', title: 'Skipped', isNumber: true, cell: ({ skips }) => formatCount(skips) },
 ];
 
-const JOB_WARNING = 'All jobs from that point on run from their first attempt, also those that are finished or running.';
+const JOB_WARNING =
+  'All jobs from that point on run from their first attempt, also those that are finished or running.';
 
 interface EffectProps {
   readonly group: string;
@@ -28,7 +29,10 @@ interface EffectProps {
 
 /** The label of the button that moves a job queue. */
 export function jobVerbOf({ repeats, skips }: ResetPreview): string {
-  const parts = [skips > 0 && `skip ${formatNumberOf(skips, 'job')}`, repeats > 0 && `run ${formatNumberOf(repeats, 'job')} again`];
+  const parts = [
+    skips > 0 && `skip ${formatNumberOf(skips, 'job')}`,
+    repeats > 0 && `run ${formatNumberOf(repeats, 'job')} again`,
+  ];
   const text = parts.filter((part) => part !== false).join(' and ') || 'continue there';
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
@@ -54,7 +58,11 @@ export function Effect({ group, plan, hasJobs, isSkip = false }: EffectProps): J
     h('p', null, h('strong', null, h(Name, { text: group }), ` ${effect}.`), ` ${othersText(plan, hasJobs, isSkip)}`),
     failed.length === 0
       ? null
-      : h('p', { class: 'warning' }, `Without ${failed.map(({ brokerName }) => brokerName).join(', ')}, which did not answer.`),
+      : h(
+          'p',
+          { class: 'warning' },
+          `Without ${failed.map(({ brokerName }) => brokerName).join(', ')}, which did not answer.`,
+        ),
     hasJobs ? null : h(Table<QueueMovePreview>, { caption: 'Queues', columns: COLUMNS, rows: queues, keyOf }),
   );
 }

@@ -92,9 +92,16 @@ export function ResetDialog({ page, shown, isSkip, onClose, refresh, notify }: R
     h(
       'div',
       { class: 'filters' },
-      h(Choice, { label: 'Topic', value: topic, values: topics.map((name): [string, string] => [name, name]), onChange: onTopic }),
+      h(Choice, {
+        label: 'Topic',
+        value: topic,
+        values: topics.map((name): [string, string] => [name, name]),
+        onChange: onTopic,
+      }),
       hasJobs ? null : h(QueueChoice, { queue, choices, onChange: setQueue }),
-      isSkip ? null : h(Choice, { label: 'Continue at', value: kind, values: kinds, onChange: (value) => setKind(value as Kind) }),
+      isSkip
+        ? null
+        : h(Choice, { label: 'Continue at', value: kind, values: kinds, onChange: (value) => setKind(value as Kind) }),
       kind === 'time' ? h(TimeField, { value: time, isUtc, onInput: setTime }) : null,
       kind === 'offset' ? h(OffsetField, { value: offset, onInput: setOffset }) : null,
     ),
@@ -121,7 +128,9 @@ function ConfirmButton({ plan, hasJobs, isSkip, isRunning, onClick }: ConfirmPro
 function verbOf(plan: ResetPreview | null, hasJobs: boolean, isSkip: boolean): string {
   if (plan === null) return isSkip ? 'Skip' : hasJobs ? 'Rewind' : 'Reset';
   if (hasJobs) return isSkip ? `Skip ${formatNumberOf(plan.skips, 'job')}` : jobVerbOf(plan);
-  return isSkip ? `Skip ${formatNumberOf(plan.skips, 'message')}` : `Reset ${formatNumberOf(plan.queues.length, 'queue')}`;
+  return isSkip
+    ? `Skip ${formatNumberOf(plan.skips, 'message')}`
+    : `Reset ${formatNumberOf(plan.queues.length, 'queue')}`;
 }
 
 function targetOf(kind: Kind, timeMs: number | null, offset: string, hasQueue: boolean): Request['to'] | null {
@@ -163,12 +172,22 @@ interface FieldProps {
 }
 
 function TimeField({ value, isUtc, onInput }: FieldProps & { readonly isUtc: boolean }): JSX.Element {
-  const input = h('input', { type: 'datetime-local', step: 1, value, onInput: (event: Event) => onInput(textIn(event)) });
+  const input = h('input', {
+    type: 'datetime-local',
+    step: 1,
+    value,
+    onInput: (event: Event) => onInput(textIn(event)),
+  });
   return h('label', null, `Time (${isUtc ? 'UTC' : 'local'})`, input);
 }
 
 function OffsetField({ value, onInput }: FieldProps): JSX.Element {
-  return h('label', null, 'Offset', h('input', { inputMode: 'numeric', value, onInput: (event: Event) => onInput(textIn(event)) }));
+  return h(
+    'label',
+    null,
+    'Offset',
+    h('input', { inputMode: 'numeric', value, onInput: (event: Event) => onInput(textIn(event)) }),
+  );
 }
 
 function textIn(event: Event): string {

@@ -23,15 +23,26 @@ export function resetNotice(place: ResetPlace, result: ResetResult, done = moved
 }
 
 const movedText = ({ hasJobs }: ResetPlace, { moved }: ResetResult, verb: string): string =>
-  hasJobs ? (moved > 0 ? 'the workers continue at the new place' : 'nothing has moved') : `${formatNumberOf(moved, 'queue')} ${verb}`;
+  hasJobs
+    ? moved > 0
+      ? 'the workers continue at the new place'
+      : 'nothing has moved'
+    : `${formatNumberOf(moved, 'queue')} ${verb}`;
 
 function noticeOf({ group, topic, hasJobs }: ResetPlace, done: string, { kept, failed }: ResetResult): Notice {
   const parts = [
     `${group}, ${topic}: ${done}.`,
-    kept.length === 0 ? '' : hasJobs ? PARTLY_MOVED : `${formatNumberOf(kept.length, 'queue')} stayed: ${kept[0]?.reason}`,
+    kept.length === 0
+      ? ''
+      : hasJobs
+        ? PARTLY_MOVED
+        : `${formatNumberOf(kept.length, 'queue')} stayed: ${kept[0]?.reason}`,
     failed.length === 0 ? '' : `No answer from ${failed.map(({ brokerName }) => brokerName).join(', ')}.`,
   ];
-  return { text: parts.filter((part) => part !== '').join(' '), severity: kept.length + failed.length === 0 ? 'good' : 'warning' };
+  return {
+    text: parts.filter((part) => part !== '').join(' '),
+    severity: kept.length + failed.length === 0 ? 'good' : 'warning',
+  };
 }
 
 function withRestore(place: ResetPlace, notice: Notice, queues: readonly QueueMove[]): Notice {
@@ -60,7 +71,9 @@ function RestoreDialog({ place, queues, onClose, onDone }: RestoreProps): JSX.El
       const failed = [...(plan?.failed ?? []), ...result.failed];
       // Nothing else knows the previous offsets, so those that were not restored are offered again.
       const kept = new Set(result.kept.map(keyOf));
-      const missing = queues.filter((queue) => kept.has(keyOf(queue)) || failed.some(({ brokerName }) => brokerName === queue.brokerName));
+      const missing = queues.filter(
+        (queue) => kept.has(keyOf(queue)) || failed.some(({ brokerName }) => brokerName === queue.brokerName),
+      );
       onDone();
       notify(withRestore(place, noticeOf(place, movedText(place, result, 'restored'), { ...result, failed }), missing));
       refresh();
@@ -69,12 +82,26 @@ function RestoreDialog({ place, queues, onClose, onDone }: RestoreProps): JSX.El
   return h(
     Dialog,
     {
-      title: [hasJobs ? 'Undo the move of ' : 'Restore the offsets of ', h(Name, { text: group }), ' in ', h(Name, { text: topic })],
+      title: [
+        hasJobs ? 'Undo the move of ' : 'Restore the offsets of ',
+        h(Name, { text: group }),
+        ' in ',
+        h(Name, { text: topic }),
+      ],
       onClose,
       buttons: h(
         'button',
-        { type: 'button', class: 'danger', disabled: plan === null || plan.queues.length === 0 || isRunning, onClick: restore },
-        plan === null ? 'Restore' : hasJobs ? jobVerbOf(plan) : `Restore ${formatNumberOf(plan.queues.length, 'queue')}`,
+        {
+          type: 'button',
+          class: 'danger',
+          disabled: plan === null || plan.queues.length === 0 || isRunning,
+          onClick: restore,
+        },
+        plan === null
+          ? 'Restore'
+          : hasJobs
+            ? jobVerbOf(plan)
+            : `Restore ${formatNumberOf(plan.queues.length, 'queue')}`,
       ),
     },
     plan === null ? null : h(Effect, { group, plan, hasJobs }),

@@ -9,7 +9,10 @@ import { ActionButton, type ViewProps } from '../view.ts';
 const WORDS = {
   pause: ['Pause', 'It stores no message until it is resumed. Messages that are stored already are still delivered.'],
   resume: ['Resume', 'It continues with its next time from now. Times during the pause are not made up for.'],
-  run: ['Run', 'It stores one extra message now, which every consumer group of the topic gets. Its times stay as they are.'],
+  run: [
+    'Run',
+    'It stores one extra message now, which every consumer group of the topic gets. Its times stay as they are.',
+  ],
 } as const;
 
 interface ScheduleProps extends Omit<ViewProps<'schedules'>, 'place'> {
@@ -30,7 +33,13 @@ export function ScheduleButton(props: ScheduleProps): JSX.Element {
   });
 }
 
-function ScheduleDialog({ schedule, change, onClose, refresh, notify }: ScheduleProps & { readonly onClose: () => void }): JSX.Element {
+function ScheduleDialog({
+  schedule,
+  change,
+  onClose,
+  refresh,
+  notify,
+}: ScheduleProps & { readonly onClose: () => void }): JSX.Element {
   const { isRunning, error, run } = useAction();
   const { topic, name } = schedule;
   const [verb, effect] = WORDS[change];
@@ -45,7 +54,11 @@ function ScheduleDialog({ schedule, change, onClose, refresh, notify }: Schedule
     {
       title: [`${verb} `, h(Name, { text: name }), ' of ', h(Name, { text: topic })],
       onClose,
-      buttons: h('button', { type: 'button', class: 'main', disabled: isRunning, onClick: confirm }, `${verb} schedule`),
+      buttons: h(
+        'button',
+        { type: 'button', class: 'main', disabled: isRunning, onClick: confirm },
+        `${verb} schedule`,
+      ),
     },
     h('p', null, effect),
     h(Failed, { error }),

@@ -21,12 +21,16 @@ interface SendProps {
 export function SendDialog({ topic, onClose, notify }: SendProps): JSX.Element {
   const [fields, setFields] = useState({ body: '', tag: '', key: '', orderingKey: '' });
   const { isRunning, error, run } = useAction();
-  const bound = (name: keyof typeof fields): { value: string; spellcheck: boolean; onInput: (event: Event) => void } => ({
+  const bound = (
+    name: keyof typeof fields,
+  ): { value: string; spellcheck: boolean; onInput: (event: Event) => void } => ({
     value: fields[name],
     spellcheck: false,
     onInput: (event) => setFields({ ...fields, [name]: (event.currentTarget as HTMLInputElement).value }),
   });
-  const given = Object.fromEntries(OPTIONAL.map(([name]) => [name, fields[name].trim()]).filter(([, value]) => value !== ''));
+  const given = Object.fromEntries(
+    OPTIONAL.map(([name]) => [name, fields[name].trim()]).filter(([, value]) => value !== ''),
+  );
   const send = (): void =>
     run('sendMessage', { topic, body: fields.body, ...given }, ({ message, msgId }) => {
       notify({ text: message, severity: 'good', isForNextPage: true });
@@ -42,7 +46,9 @@ export function SendDialog({ topic, onClose, notify }: SendProps): JSX.Element {
     },
     h('p', null, 'This is a real message: every consumer group that reads the topic processes it.'),
     h('label', { class: 'field' }, 'Body', h('textarea', { rows: 6, ...bound('body') })),
-    OPTIONAL.map(([name, label]) => h('label', { key: name, class: 'field' }, `${label} (optional)`, h('input', bound(name)))),
+    OPTIONAL.map(([name, label]) =>
+      h('label', { key: name, class: 'field' }, `${label} (optional)`, h('input', bound(name))),
+    ),
     h(Failed, { error }),
   );
 }

@@ -38,30 +38,50 @@ export function SkipOneButton({ answer, isSmall, ...props }: SkipOneButtonProps)
 /** Moves a group past the message that holds up a queue, if that is still its next one. */
 function SkipOneDialog({ group, message, onClose, refresh, notify }: SkipOneProps): JSX.Element {
   const { topic, brokerName, queueId, offset } = message;
-  const preview = usePreview('previewReset', { group, topic, to: { offset: offset + 1 }, queue: { brokerName, queueId } });
+  const preview = usePreview('previewReset', {
+    group,
+    topic,
+    to: { offset: offset + 1 },
+    queue: { brokerName, queueId },
+  });
   const { isRunning, error, run } = useAction();
   const move = preview.answer?.queues[0];
   // Without a commit, the group is at the first stored message, and the preview has no counts.
   const isNext = move !== undefined && (move.from === null || move.skips === 1);
   const skip = (): void =>
-    run('reset', { group, topic, queues: [{ brokerName, queueId, from: move?.from ?? null, to: offset + 1 }] }, (result) => {
-      const done = `${formatNumberOf(result.moved, 'message')} skipped at offset ${formatCount(offset)} of ${brokerName}/${queueId}`;
-      notify(resetNotice({ group, topic, notify, refresh }, result, done));
-      refresh();
-      onClose();
-    });
+    run(
+      'reset',
+      { group, topic, queues: [{ brokerName, queueId, from: move?.from ?? null, to: offset + 1 }] },
+      (result) => {
+        const done = `${formatNumberOf(result.moved, 'message')} skipped at offset ${formatCount(offset)} of ${brokerName}/${queueId}`;
+        notify(resetNotice({ group, topic, notify, refresh }, result, done));
+        refresh();
+        onClose();
+      },
+    );
   const place = h(Name, { text: `${topic} ${brokerName}/${queueId}` });
   return h(
     Dialog,
     {
       title: ['Skip one message for ', h(Name, { text: group })],
       onClose,
-      buttons: h('button', { type: 'button', class: 'danger', disabled: !isNext || isRunning, onClick: skip }, 'Skip 1 message'),
+      buttons: h(
+        'button',
+        { type: 'button', class: 'danger', disabled: !isNext || isRunning, onClick: skip },
+        'Skip 1 message',
+      ),
     },
     h(
       'p',
       null,
-      h('strong', null, h(Name, { text: group }), ` will never process the message at offset ${formatCount(offset)} of `, place, '.'),
+      h(
+        'strong',
+        null,
+        h(Name, { text: group }),
+        ` will never process the message at offset ${formatCount(offset)} of `,
+        place,
+        '.',
+      ),
     ),
     h(
       'p',
@@ -71,7 +91,11 @@ function SkipOneDialog({ group, message, onClose, refresh, notify }: SkipOneProp
     preview.answer?.members === 0 ? h('p', { class: 'warning' }, POP_WARNING) : null,
     preview.answer === null || isNext
       ? null
-      : h('p', { class: 'warning' }, move === undefined ? `${brokerName} does not answer.` : 'The group is no longer at this message.'),
+      : h(
+          'p',
+          { class: 'warning' },
+          move === undefined ? `${brokerName} does not answer.` : 'The group is no longer at this message.',
+        ),
     h(Failed, { error: preview.error ?? error }),
   );
 }

@@ -132,13 +132,23 @@ export function DeleteTopicDialog({ topic, onClose, notify }: DeleteProps): JSX.
               : 'These consumer groups read the topic:',
         ),
     plan?.groups?.length
-      ? h(Table<TopicGroupRow>, { caption: 'Consumer groups', columns: READERS, rows: plan.groups, keyOf: ({ group }) => group })
+      ? h(Table<TopicGroupRow>, {
+          caption: 'Consumer groups',
+          columns: READERS,
+          rows: plan.groups,
+          keyOf: ({ group }) => group,
+        })
       : null,
     h(
       'label',
       { class: 'field' },
       h('span', null, 'Type the name of the topic to delete it'),
-      h('input', { value: typed, autocomplete: 'off', spellcheck: false, onInput: (event: Event) => setTyped(textIn(event)) }),
+      h('input', {
+        value: typed,
+        autocomplete: 'off',
+        spellcheck: false,
+        onInput: (event: Event) => setTyped(textIn(event)),
+      }),
     ),
     h(Failed, { error: error ?? refusal }),
   );

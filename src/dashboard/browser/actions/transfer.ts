@@ -31,7 +31,11 @@ export function TransferDialog({
     {
       title: ['Make ', name, ' the leader of ', h(Name, { text: brokerName })],
       onClose,
-      buttons: h('button', { type: 'button', class: 'danger', disabled: isRunning, onClick: transfer }, 'Transfer leadership'),
+      buttons: h(
+        'button',
+        { type: 'button', class: 'danger', disabled: isRunning, onClick: transfer },
+        'Transfer leadership',
+      ),
     },
     h(
       'p',

@@ -4,7 +4,8 @@ import { formatCount, formatNumberOf, UNKNOWN } from '../../texts/format.ts';
 import { Link, Name, Panel } from '../elements.ts';
 import { type Column, Table } from '../list.ts';
 
-const placeOf = ({ topic, brokerName, queueId, offset }: BlockedKeyRow): string => `${topic} ${brokerName}/${queueId} at ${offset}`;
+const placeOf = ({ topic, brokerName, queueId, offset }: BlockedKeyRow): string =>
+  `${topic} ${brokerName}/${queueId} at ${offset}`;
 
 const COLUMNS: readonly Column<BlockedKeyRow>[] = [
   { id: 'key', title: 'Ordering key', cell: ({ key }) => (key === null ? UNKNOWN : h(Name, { text: key })) },
@@ -26,7 +27,9 @@ export function BlockedKeys({ blocked: { keys, longest } }: { readonly blocked: 
       'div',
       null,
       h(Table<BlockedKeyRow>, { caption: 'Blocked keys', columns: COLUMNS, rows: longest, keyOf: placeOf }),
-      longest.length < keys ? h('div', { class: 'more' }, `The longest ${longest.length} of ${formatNumberOf(keys, 'key')}`) : null,
+      longest.length < keys
+        ? h('div', { class: 'more' }, `The longest ${longest.length} of ${formatNumberOf(keys, 'key')}`)
+        : null,
     ),
   );
 }

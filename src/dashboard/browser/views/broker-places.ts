@@ -13,7 +13,12 @@ const MAX_IN_ROW = 3;
 export function BrokerBadge({ brokerName, isClosed }: BrokerPlace): JSX.Element {
   const name = h(Name, { text: brokerName });
   return isClosed
-    ? h('span', { class: 'badge closed', title: 'This broker group refuses sends to these queues, and still delivers' }, name, ' closed')
+    ? h(
+        'span',
+        { class: 'badge closed', title: 'This broker group refuses sends to these queues, and still delivers' },
+        name,
+        ' closed',
+      )
     : h('span', { class: 'badge', title: 'Broker group' }, name);
 }
 
@@ -24,11 +29,17 @@ function InRow({ brokerGroups }: Placed): JSX.Element {
     'span',
     { class: 'places' },
     shown.map((place) => h(BrokerBadge, place)),
-    others.length > 0 && h('span', { title: others.map(({ brokerName }) => brokerName).join(', ') }, `+${others.length}`),
+    others.length > 0 &&
+      h('span', { title: others.map(({ brokerName }) => brokerName).join(', ') }, `+${others.length}`),
   );
 }
 
-export const BROKER_GROUPS: Column<Placed> = { id: 'brokerGroups', title: 'Broker group', sorts: false, cell: (row) => h(InRow, row) };
+export const BROKER_GROUPS: Column<Placed> = {
+  id: 'brokerGroups',
+  title: 'Broker group',
+  sorts: false,
+  cell: (row) => h(InRow, row),
+};
 
 /** For the title of a page. */
 export function BrokerPlaces({ brokerGroups }: Placed): JSX.Element | null {

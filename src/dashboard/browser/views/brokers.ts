@@ -7,7 +7,11 @@ import { type Column, Filter, List } from '../list.ts';
 import { ActionButton, type ViewProps } from '../view.ts';
 
 const COLUMNS: readonly Column<ReplicaRow>[] = [
-  { id: 'brokerName', title: 'Replica', cell: ({ brokerName, replicaId }) => h(Name, { text: `${brokerName}-${replicaId}` }) },
+  {
+    id: 'brokerName',
+    title: 'Replica',
+    cell: ({ brokerName, replicaId }) => h(Name, { text: `${brokerName}-${replicaId}` }),
+  },
   { id: 'role', title: 'Role', cell: ({ role }) => (role === 'leader' ? h('strong', null, role) : role) },
   {
     id: 'healthy',
@@ -20,7 +24,12 @@ const COLUMNS: readonly Column<ReplicaRow>[] = [
         h('span', { class: 'wraps' }, fault ?? 'healthy'),
       ),
   },
-  { id: 'behind', title: h('span', { class: 'wraps' }, 'Entries behind'), isNumber: true, cell: ({ behind }) => formatCount(behind) },
+  {
+    id: 'behind',
+    title: h('span', { class: 'wraps' }, 'Entries behind'),
+    isNumber: true,
+    cell: ({ behind }) => formatCount(behind),
+  },
   {
     id: 'silentMs',
     title: h('span', { class: 'wraps' }, 'Last contact'),
@@ -48,7 +57,13 @@ const COLUMNS: readonly Column<ReplicaRow>[] = [
       ),
     hasValue: ({ logDiskBytes }) => logDiskBytes !== null,
   },
-  { id: 'bytesPerS', title: 'Written/s', isMinor: true, isNumber: true, cell: ({ bytesPerS }) => formatBytes(bytesPerS) },
+  {
+    id: 'bytesPerS',
+    title: 'Written/s',
+    isMinor: true,
+    isNumber: true,
+    cell: ({ bytesPerS }) => formatBytes(bytesPerS),
+  },
   {
     id: 'featureLevel',
     isMinor: true,
@@ -94,7 +109,11 @@ export function BrokersView({ answer, place, refresh, notify }: ViewProps<'broke
         columns: [...COLUMNS, lead],
         list: answer,
         keyOf: ({ brokerName, replicaId }) => `${brokerName}/${replicaId}`,
-        empty: h(Empty, { title: 'No replica answers', text: 'Are the brokers running?', command: 'ledgermq cluster status' }),
+        empty: h(Empty, {
+          title: 'No replica answers',
+          text: 'Are the brokers running?',
+          command: 'ledgermq cluster status',
+        }),
       }),
     ),
   );

@@ -53,7 +53,10 @@ export function DeadLetterView({ answer, refresh, notify }: ViewProps<'deadLette
     ),
     h(
       Panel,
-      { title: 'Last error', tools: h(Link, { path: ['message'], query: { id: letter.msgId, group } }, 'Show the original') },
+      {
+        title: 'Last error',
+        tools: h(Link, { path: ['message'], query: { id: letter.msgId, group } }, 'Show the original'),
+      },
       reason === null
         ? h('p', { class: 'pad secondary' }, 'The handler did not report why it failed.')
         : h(Preformatted, { title: 'Last error', text: reason }),

@@ -67,8 +67,17 @@ function columnsFor(group: string): readonly Column<DeadLetterRow>[] {
       cell: ({ diedMs, brokerName, offset }) =>
         h(Link, { path: ['dead-letters', group, brokerName, String(offset)] }, h(Time, { ms: diedMs })),
     },
-    { id: 'topic', title: 'Topic', cell: ({ topic }) => (topic === null ? 'deleted' : h(NameLink, { page: 'topics', name: topic })) },
-    { id: 'keys', title: 'Keys', cell: ({ keys }) => h(Name, { text: keys.join(', ') }), hasValue: ({ keys }) => keys.length > 0 },
+    {
+      id: 'topic',
+      title: 'Topic',
+      cell: ({ topic }) => (topic === null ? 'deleted' : h(NameLink, { page: 'topics', name: topic })),
+    },
+    {
+      id: 'keys',
+      title: 'Keys',
+      cell: ({ keys }) => h(Name, { text: keys.join(', ') }),
+      hasValue: ({ keys }) => keys.length > 0,
+    },
     { id: 'tag', title: 'Tag', cell: ({ tag }) => h(Name, { text: tag ?? '' }), hasValue: ({ tag }) => tag !== null },
     BODY_COLUMN,
     {
@@ -89,7 +98,10 @@ interface ListProps extends ViewProps<'deadLetters'> {
   readonly topic?: string | undefined;
 }
 
-/** The dead letters of one group, on their page and in its tab. The selection survives refreshes and other pages of the list. */
+/**
+ * The dead letters of one group, on their page and in its tab. The selection survives refreshes and other pages of the
+ * list.
+ */
 export function DeadLetterList(props: ListProps): JSX.Element {
   const { answer, place, group, topic } = props;
   const { rows, total, next } = answer;
@@ -161,7 +173,8 @@ function Acts({ answer, place, refresh, notify, group, topic, letters, onDone }:
       action: 'replay',
       answer,
       command: `ledgermq dlq retry ${flags}`,
-      dialog: (onClose) => h(ReplayDialog, { group, letters: letters.length > 0 ? letters : filter, onClose, refresh, notify, onDone }),
+      dialog: (onClose) =>
+        h(ReplayDialog, { group, letters: letters.length > 0 ? letters : filter, onClose, refresh, notify, onDone }),
     }),
     h(ActionButton, {
       label: `Remove ${which}…`,
@@ -210,7 +223,9 @@ function Footer({ answer, place, isFiltered, selectedCount, onClear }: FooterPro
     'div',
     { class: 'more' },
     h('span', null, `${counts}, newest first`),
-    selectedCount === 0 ? null : h('button', { type: 'button', class: 'small', onClick: onClear }, `Clear selection of ${selectedCount}`),
+    selectedCount === 0
+      ? null
+      : h('button', { type: 'button', class: 'small', onClick: onClear }, `Clear selection of ${selectedCount}`),
     cursor === undefined ? null : h(Link, { path, query: { ...place.query, cursor: null } }, 'Newest'),
     next === null ? null : h(Link, { path, query: { ...place.query, cursor: next } }, 'Older'),
   );

@@ -12,7 +12,12 @@ const named = (page: string, name: string): JSX.Element | null => (name === '' ?
 const SUBJECTS: readonly Column<Refused | HandlerError>[] = [
   { id: 'topic', title: 'Topic', cell: ({ topic }) => named('topics', topic), hasValue: ({ topic }) => topic !== '' },
   { id: 'group', title: 'Group', cell: ({ group }) => named('groups', group), hasValue: ({ group }) => group !== '' },
-  { id: 'client', title: 'Client', cell: ({ client }) => h(Name, { text: client }), hasValue: ({ client }) => client !== '' },
+  {
+    id: 'client',
+    title: 'Client',
+    cell: ({ client }) => h(Name, { text: client }),
+    hasValue: ({ client }) => client !== '',
+  },
 ];
 const LAST: Column<Refused | HandlerError> = {
   id: 'agoMs',
@@ -34,7 +39,13 @@ const REFUSALS: readonly Column<Refused>[] = [
 const HANDLER_ERRORS: readonly Column<HandlerError>[] = [
   ...SUBJECTS,
   LAST,
-  { id: 'reason', title: 'Error', isText: true, cell: ({ reason }) => h(Name, { text: reason }), hasValue: ({ reason }) => reason !== '' },
+  {
+    id: 'reason',
+    title: 'Error',
+    isText: true,
+    cell: ({ reason }) => h(Name, { text: reason }),
+    hasValue: ({ reason }) => reason !== '',
+  },
 ];
 
 export function EvidencePanels({ refusals, handlerErrors }: Evidence): JSX.Element {
@@ -48,6 +59,11 @@ export function EvidencePanels({ refusals, handlerErrors }: Evidence): JSX.Eleme
   );
 }
 
-function panelOf<T>(title: string, columns: readonly Column<T>[], rows: readonly T[], keyOf: (row: T) => string): JSX.Element | null {
+function panelOf<T>(
+  title: string,
+  columns: readonly Column<T>[],
+  rows: readonly T[],
+  keyOf: (row: T) => string,
+): JSX.Element | null {
   return rows.length === 0 ? null : h(Panel, { title }, h(Table<T>, { caption: title, columns, rows, keyOf }));
 }

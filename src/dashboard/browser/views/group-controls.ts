@@ -33,7 +33,15 @@ interface ButtonProps extends ViewProps<'group'> {
   readonly isDisabled?: boolean;
 }
 
-function ControlButton({ answer, refresh, notify, place: _, command: [name, flags = ''], dialog, ...button }: ButtonProps): JSX.Element {
+function ControlButton({
+  answer,
+  refresh,
+  notify,
+  place: _,
+  command: [name, flags = ''],
+  dialog,
+  ...button
+}: ButtonProps): JSX.Element {
   return h(ActionButton, {
     ...button,
     answer,
@@ -44,16 +52,37 @@ function ControlButton({ answer, refresh, notify, place: _, command: [name, flag
 
 export function PauseButton(props: ViewProps<'group'>): JSX.Element {
   return (props.answer.controls?.pause ?? null) === null
-    ? h(ControlButton, { ...props, label: 'Pause…', action: 'pauseGroup', command: ['pause', '--for 10m'], dialog: PauseDialog })
-    : h(ControlButton, { ...props, label: 'Resume…', action: 'resumeGroup', command: ['resume'], dialog: ResumeDialog });
+    ? h(ControlButton, {
+        ...props,
+        label: 'Pause…',
+        action: 'pauseGroup',
+        command: ['pause', '--for 10m'],
+        dialog: PauseDialog,
+      })
+    : h(ControlButton, {
+        ...props,
+        label: 'Resume…',
+        action: 'resumeGroup',
+        command: ['resume'],
+        dialog: ResumeDialog,
+      });
 }
 
-export function RemedyButton({ remedy: { act, topic }, ...props }: ViewProps<'group'> & { readonly remedy: Remedy }): JSX.Element | null {
+export function RemedyButton({
+  remedy: { act, topic },
+  ...props
+}: ViewProps<'group'> & { readonly remedy: Remedy }): JSX.Element | null {
   const { path, query } = props.place;
   const flag = `--topic ${shellWord(topic)}`;
   switch (act) {
     case 'resume':
-      return h(ControlButton, { ...props, label: 'End the pause…', action: 'resumeGroup', command: ['resume'], dialog: ResumeDialog });
+      return h(ControlButton, {
+        ...props,
+        label: 'End the pause…',
+        action: 'resumeGroup',
+        command: ['resume'],
+        dialog: ResumeDialog,
+      });
     case 'limit':
       return h(ControlButton, {
         ...props,
@@ -63,7 +92,13 @@ export function RemedyButton({ remedy: { act, topic }, ...props }: ViewProps<'gr
         dialog: LimitDialog,
       });
     case 'fair':
-      return h(ControlButton, { ...props, label: 'Make it fair…', action: 'setFairness', command: ['fair', flag], dialog: FairnessDialog });
+      return h(ControlButton, {
+        ...props,
+        label: 'Make it fair…',
+        action: 'setFairness',
+        command: ['fair', flag],
+        dialog: FairnessDialog,
+      });
     case 'retry':
       // That list has the button which runs them.
       return query['state'] === 'retrying'
@@ -111,7 +146,12 @@ export function Controls(props: ViewProps<'group'>): JSX.Element {
     { title: 'Settings and limits', tools },
     controls === null
       ? h('div', { class: 'more' }, 'None are set: the options in the application apply.')
-      : h(Table<Row>, { caption: 'Settings and limits', columns: COLUMNS, rows: controlRows(controls), keyOf: ([name]) => name }),
+      : h(Table<Row>, {
+          caption: 'Settings and limits',
+          columns: COLUMNS,
+          rows: controlRows(controls),
+          keyOf: ([name]) => name,
+        }),
     controls?.isUneven === true ? h('div', { class: 'more' }, UNEVEN_TEXT) : null,
   );
 }

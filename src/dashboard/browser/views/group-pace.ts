@@ -29,10 +29,13 @@ const UNITS = [
 function inOneUnit(plot: PlotData | null): Pick<Parameters<typeof Plot>[0], 'plot' | 'format'> {
   const longestMs = Math.max(0, ...(plot?.series ?? []).flatMap(({ values }) => values.map((ms) => ms ?? 0)));
   const [unit, unitMs] = UNITS.find(([, ms]) => longestMs >= 3 * ms) ?? ['ms', 1];
-  const series = plot?.series.map(({ label, values }) => ({ label, values: values.map((ms) => ms && ms / unitMs) })) ?? [];
+  const series =
+    plot?.series.map(({ label, values }) => ({ label, values: values.map((ms) => ms && ms / unitMs) })) ?? [];
   return {
     plot: plot && { ...plot, series },
     format: (value) =>
-      value === null || (value > 0 && value < 1) ? formatDuration(value && value * unitMs) : `${formatRate(value)} ${unit}`,
+      value === null || (value > 0 && value < 1)
+        ? formatDuration(value && value * unitMs)
+        : `${formatRate(value)} ${unit}`,
   };
 }

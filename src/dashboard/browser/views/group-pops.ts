@@ -49,7 +49,12 @@ export function PopConsumers({
       : h(
           'div',
           null,
-          h(Table<PopConsumerRow>, { caption: 'Workers', columns: CONSUMERS, rows: consumers, keyOf: ({ consumer }) => consumer }),
+          h(Table<PopConsumerRow>, {
+            caption: 'Workers',
+            columns: CONSUMERS,
+            rows: consumers,
+            keyOf: ({ consumer }) => consumer,
+          }),
           consumers.length < consumerCount
             ? h('div', { class: 'more' }, `${consumers.length} of ${formatNumberOf(consumerCount, 'worker')}`)
             : null,

@@ -20,7 +20,10 @@ export function StreamTiles({ page }: { readonly page: GroupPage }): JSX.Element
   return h(Fragment, null, h(Tiles, { tiles: counts }), h(Tiles, { tiles: rates }));
 }
 
-/** The figures that the tabs of the jobs do not have. Those count one topic, and get no rate from brokers of an earlier release. */
+/**
+ * The figures that the tabs of the jobs do not have. Those count one topic, and get no rate from brokers of an earlier
+ * release.
+ */
 export function QueueTiles({ page, pop }: { readonly page: GroupPage; readonly pop: GroupPops }): JSX.Element {
   const { pace, queue, topics } = page;
   const tiles: Tile[] = [
@@ -42,7 +45,10 @@ function lagTile({ lag, trend, isPartial }: GroupPage, title: string, noun: stri
   return [title, formatAtLeast(lag, isPartial), lag === 0 || trend === null ? unit : h(TrendText, { trend })];
 }
 
-const oldestTile = ({ lag, oldestMs }: GroupPage, title: string): Tile => [title, lag === 0 ? UNKNOWN : formatDuration(oldestMs)];
+const oldestTile = ({ lag, oldestMs }: GroupPage, title: string): Tile => [
+  title,
+  lag === 0 ? UNKNOWN : formatDuration(oldestMs),
+];
 
 function timeTile(title: string, ms: number | null | undefined, note: string): Tile {
   return typeof ms === 'number' ? [title, formatDuration(ms), note] : [title, UNKNOWN];
@@ -56,7 +62,11 @@ function deadTile({ group, deadLetters, isPartial }: GroupPage, title: string): 
 /** Leads to the messages that fail. */
 function retriesTile({ group, retries, recentRetries }: GroupPage): Tile {
   const link = h(Link, { path: ['messages'], query: { topic: `%RETRY%${group}` } }, formatCount(recentRetries));
-  return ['Retries in 10 min', recentRetries === 0 ? '0' : link, retries ? `${formatCount(retries)} due now` : undefined];
+  return [
+    'Retries in 10 min',
+    recentRetries === 0 ? '0' : link,
+    retries ? `${formatCount(retries)} due now` : undefined,
+  ];
 }
 
 function occasionalTiles({ retrying, expired, filtered, isPartial }: GroupPage): Tile[] {
@@ -88,5 +98,9 @@ function goneTile({ pace }: GroupPage): Tile {
   const title = 'Backlog gone';
   if (pace === null) return [title, UNKNOWN];
   if (pace.goneInMs === 0) return [title, UNKNOWN, 'no backlog'];
-  return [title, pace.goneInMs === null ? 'never' : `in ${formatDuration(Math.max(pace.goneInMs, 1_000))}`, 'at this rate'];
+  return [
+    title,
+    pace.goneInMs === null ? 'never' : `in ${formatDuration(Math.max(pace.goneInMs, 1_000))}`,
+    'at this rate',
+  ];
 }

@@ -24,14 +24,26 @@ const QUEUES: readonly Column<GroupQueueRow>[] = [
   { id: 'queueId', title: 'Queue', cell: (row) => h(QueueLink, row) },
   { id: 'lag', title: 'Lag', isNumber: true, cell: ({ lag }) => formatCount(lag) },
   { id: 'oldestMs', title: 'Oldest message', isNumber: true, cell: (row) => (row.lag === 0 ? '' : h(OldestLink, row)) },
-  { id: 'committed', title: 'Committed', isMinor: true, isNumber: true, cell: ({ committed }) => formatCount(committed) },
+  {
+    id: 'committed',
+    title: 'Committed',
+    isMinor: true,
+    isNumber: true,
+    cell: ({ committed }) => formatCount(committed),
+  },
   { id: 'end', title: 'End', isMinor: true, isNumber: true, cell: ({ end }) => formatCount(end) },
   {
     id: 'owner',
     title: 'Owner',
-    cell: ({ owner, lag }) => (owner !== null ? h(Name, { text: owner }) : lag > 0 ? h(Status, { severity: 'warning' }, 'none') : UNKNOWN),
+    cell: ({ owner, lag }) =>
+      owner !== null ? h(Name, { text: owner }) : lag > 0 ? h(Status, { severity: 'warning' }, 'none') : UNKNOWN,
   },
-  { id: 'address', title: 'Address', isMinor: true, cell: ({ address }) => (address === null ? UNKNOWN : h(Name, { text: address })) },
+  {
+    id: 'address',
+    title: 'Address',
+    isMinor: true,
+    cell: ({ address }) => (address === null ? UNKNOWN : h(Name, { text: address })),
+  },
 ];
 
 /** Pop consumers own no queues. */
@@ -39,7 +51,10 @@ const POPPED_QUEUES = QUEUES.filter(({ id }) => id !== 'owner' && id !== 'addres
 const JOB_TITLES: Readonly<Record<string, string>> = { lag: 'Unfinished', oldestMs: 'Oldest job' };
 const JOB_QUEUES = POPPED_QUEUES.map((column) => ({ ...column, title: JOB_TITLES[column.id] ?? column.title }));
 
-/** RocketMQ's classic consumers share out the queues themselves. The broker knows only those that an orderly consumer has locked. */
+/**
+ * RocketMQ's classic consumers share out the queues themselves. The broker knows only those that an orderly consumer
+ * has locked.
+ */
 const LOCKED_QUEUES: readonly Column<GroupQueueRow>[] = [
   ...POPPED_QUEUES,
   { id: 'owner', title: 'Locked by', cell: ({ owner }) => (owner === null ? UNKNOWN : h(Name, { text: owner })) },
@@ -92,7 +107,11 @@ export function GroupView(props: ViewProps<'group'>): JSX.Element {
     h(Queues, props),
     pop === null ? h(Members, { page: answer }) : null,
     pop === null && hasJobs
-      ? h(Folded, { title: 'Unfinished messages', tools: h(TopicChoice, props), isLinked: 'state' in place.query }, h(Jobs, props))
+      ? h(
+          Folded,
+          { title: 'Unfinished messages', tools: h(TopicChoice, props), isLinked: 'state' in place.query },
+          h(Jobs, props),
+        )
       : null,
     h(Controls, props),
   );
@@ -130,7 +149,9 @@ function Queues({ answer: { group, pop, strategy, queues }, place }: ViewProps<'
       command: `ledgermq consume orders --group ${shellWord(group)}`,
     }),
   });
-  return pop === null ? h(Panel, { title: 'Queues', tools }, list) : h(Folded, { title: 'Where the jobs are stored', tools }, list);
+  return pop === null
+    ? h(Panel, { title: 'Queues', tools }, list)
+    : h(Folded, { title: 'Where the jobs are stored', tools }, list);
 }
 
 function Filters({ filters }: Pick<GroupPage, 'filters'>): JSX.Element {
@@ -156,14 +177,22 @@ function Members({ page }: { readonly page: GroupPage }): JSX.Element {
           null,
           h(Table<GroupMember>, { caption: 'Members', columns: MEMBERS, rows: members, keyOf: ({ member }) => member }),
           members.length < memberCount
-            ? h('div', { class: 'more' }, `The ${members.length} members with the largest lag, of ${formatNumberOf(memberCount, 'member')}`)
+            ? h(
+                'div',
+                { class: 'more' },
+                `The ${members.length} members with the largest lag, of ${formatNumberOf(memberCount, 'member')}`,
+              )
             : null,
         ),
   );
 }
 
 /** Leads to the newest messages of a queue: they show whether one ordering key fills it. */
-function QueueLink({ topic, brokerName, queueId }: Pick<GroupQueueRow, 'topic' | 'brokerName' | 'queueId'>): JSX.Element {
+function QueueLink({
+  topic,
+  brokerName,
+  queueId,
+}: Pick<GroupQueueRow, 'topic' | 'brokerName' | 'queueId'>): JSX.Element {
   const queue = `${brokerName}/${queueId}`;
   return h(Link, { path: ['messages'], query: { topic, queue } }, h(Name, { text: queue }));
 }
@@ -175,7 +204,12 @@ function OldestLink({ topic, brokerName, queueId, end, lag, doneAhead = 0, oldes
 }
 
 /** What can be done about the message that blocks a queue. */
-function Unblock({ answer, message, refresh, notify }: ViewProps<'group'> & { readonly message: MessagePlace }): JSX.Element {
+function Unblock({
+  answer,
+  message,
+  refresh,
+  notify,
+}: ViewProps<'group'> & { readonly message: MessagePlace }): JSX.Element {
   return h(
     'div',
     { class: 'acts' },
@@ -184,7 +218,13 @@ function Unblock({ answer, message, refresh, notify }: ViewProps<'group'> & { re
   );
 }
 
-function ResetButton({ isSkip, answer, place, refresh, notify }: ViewProps<'group'> & { readonly isSkip: boolean }): JSX.Element {
+function ResetButton({
+  isSkip,
+  answer,
+  place,
+  refresh,
+  notify,
+}: ViewProps<'group'> & { readonly isSkip: boolean }): JSX.Element {
   const [skip, reset] = answer.pop === null ? ['Skip all messages…', 'Reset offsets…'] : ['Skip all jobs…', 'Rewind…'];
   const shown = shownTopic(answer, place);
   return h(ActionButton, {

@@ -25,14 +25,21 @@ const columnsOf = (isPartial: boolean): readonly Column<ListedGroup>[] => [
     cell: ({ retrying }) => (retrying === undefined ? '' : formatAtLeast(retrying, isPartial)),
     hasValue: ({ retrying }) => retrying !== undefined,
   },
-  { id: 'oldestMs', title: 'Oldest message', isNumber: true, cell: ({ lag, oldestMs }) => (lag === 0 ? '' : formatDuration(oldestMs)) },
+  {
+    id: 'oldestMs',
+    title: 'Oldest message',
+    isNumber: true,
+    cell: ({ lag, oldestMs }) => (lag === 0 ? '' : formatDuration(oldestMs)),
+  },
   { id: 'trend', title: 'Trend', cell: ({ lag, trend }) => (lag === 0 ? '' : h(TrendText, { trend })) },
   {
     id: 'members',
     title: 'Members',
     isNumber: true,
     cell: ({ members, lag }) =>
-      members === 0 && lag > 0 && !isPartial ? h(Status, { severity: 'warning' }, 'none') : formatAtLeast(members, isPartial),
+      members === 0 && lag > 0 && !isPartial
+        ? h(Status, { severity: 'warning' }, 'none')
+        : formatAtLeast(members, isPartial),
   },
   {
     id: 'deadLetters',
@@ -49,7 +56,11 @@ export function GroupsView({ answer, place }: ViewProps<'groups'>): JSX.Element 
   return h(
     'div',
     { class: 'stack' },
-    h(Head, { title: 'Consumer groups' }, answer.total === 0 ? undefined : h(Filter, { place, label: 'Filter by name' })),
+    h(
+      Head,
+      { title: 'Consumer groups' },
+      answer.total === 0 ? undefined : h(Filter, { place, label: 'Filter by name' }),
+    ),
     h(
       'div',
       { class: 'panel' },

@@ -19,16 +19,28 @@ function textColumn(id: 'tag' | 'orderingKey' | 'worker', title: string): Column
 const LABELS: readonly Column<JobRow>[] = [
   textColumn('tag', 'Tag'),
   textColumn('orderingKey', 'Ordering key'),
-  { id: 'priority', title: 'Priority', isNumber: true, cell: ({ priority }) => priority, hasValue: ({ priority }) => priority !== null },
+  {
+    id: 'priority',
+    title: 'Priority',
+    isNumber: true,
+    cell: ({ priority }) => priority,
+    hasValue: ({ priority }) => priority !== null,
+  },
   BODY_COLUMN,
 ];
 const WORKER = textColumn('worker', 'Worker');
-const ATTEMPTS: Column<JobRow> = { id: 'attempts', title: 'Attempts', isNumber: true, cell: ({ attempts }) => formatCount(attempts) };
+const ATTEMPTS: Column<JobRow> = {
+  id: 'attempts',
+  title: 'Attempts',
+  isNumber: true,
+  cell: ({ attempts }) => formatCount(attempts),
+};
 export const LAST_ERROR: Column<Pick<JobRow, 'reason'>> = {
   id: 'reason',
   title: 'Last error',
   isText: true,
-  cell: ({ reason }) => (reason === null ? '' : h('span', { class: 'reason', title: reason }, h(Name, { text: firstLineOf(reason) }))),
+  cell: ({ reason }) =>
+    reason === null ? '' : h('span', { class: 'reason', title: reason }, h(Name, { text: firstLineOf(reason) })),
   hasValue: ({ reason }) => reason !== null,
 };
 
@@ -56,8 +68,15 @@ const WAITS_FOR: Column<JobRow> = {
   hasValue: ({ waitsFor }) => waitsFor !== undefined,
 };
 
-/** The columns of a list of jobs, without its buttons. @param places of the queue; if it has several, each job shows its own */
-export function jobColumns(group: string, { state, nowMs }: JobsPage, places: readonly BrokerPlace[] = []): readonly Column<JobRow>[] {
+/**
+ * The columns of a list of jobs, without its buttons.
+ * @param places of the queue; if it has several, each job shows its own
+ */
+export function jobColumns(
+  group: string,
+  { state, nowMs }: JobsPage,
+  places: readonly BrokerPlace[] = [],
+): readonly Column<JobRow>[] {
   const age = (title: string): Column<JobRow> => ({
     id: 'sinceMs',
     title,
@@ -86,8 +105,15 @@ export function jobColumns(group: string, { state, nowMs }: JobsPage, places: re
 }
 
 /** Names a job by its keys, or else by its id. */
-export function JobLink({ group, job }: { readonly group: string; readonly job: Pick<JobRow, 'msgId' | 'keys'> }): JSX.Element {
+export function JobLink({
+  group,
+  job,
+}: {
+  readonly group: string;
+  readonly job: Pick<JobRow, 'msgId' | 'keys'>;
+}): JSX.Element {
   const { msgId, keys } = job;
-  const name = keys.length > 0 ? h(Name, { text: keys.join(', ') }) : h('span', { class: 'mono' }, `…${msgId.slice(-ID_DIGITS)}`);
+  const name =
+    keys.length > 0 ? h(Name, { text: keys.join(', ') }) : h('span', { class: 'mono' }, `…${msgId.slice(-ID_DIGITS)}`);
   return h(Link, { path: [group === '' ? 'message' : 'job'], query: { id: msgId, group } }, name);
 }

@@ -29,15 +29,31 @@ export function Failures({ group, jobs: { topic, state }, total, place }: Failur
     `${subject} ${size}`,
   );
   if (answer === null)
-    return h('div', { class: 'failures' }, error === null ? h('p', { class: 'secondary' }, 'Counting the errors …') : h(Failed, { error }));
+    return h(
+      'div',
+      { class: 'failures' },
+      error === null ? h('p', { class: 'secondary' }, 'Counting the errors …') : h(Failed, { error }),
+    );
   const { errors, workers, searched, isComplete } = answer;
   if (errors.length + workers.length === 0) return null;
   const among = isComplete ? '' : ` among the first ${formatCount(searched)}`;
   return h(
     'div',
     { class: 'failures' },
-    h(Ranking, { title: `Most frequent errors${among}`, name: isDead ? 'filter' : 'error', rows: errors, searched, place }),
-    h(Ranking, { title: 'Workers of the last attempt', name: isDead ? 'filter' : 'worker', rows: workers, searched, place }),
+    h(Ranking, {
+      title: `Most frequent errors${among}`,
+      name: isDead ? 'filter' : 'error',
+      rows: errors,
+      searched,
+      place,
+    }),
+    h(Ranking, {
+      title: 'Workers of the last attempt',
+      name: isDead ? 'filter' : 'worker',
+      rows: workers,
+      searched,
+      place,
+    }),
   );
 }
 
@@ -59,7 +75,11 @@ function Ranking({ title, name, rows, searched, place }: RankingProps): JSX.Elem
       { key: text },
       h(
         'button',
-        { type: 'button', 'aria-pressed': isChosen, onClick: () => changeQuery({ [name]: isChosen ? null : text, cursor: null }) },
+        {
+          type: 'button',
+          'aria-pressed': isChosen,
+          onClick: () => changeQuery({ [name]: isChosen ? null : text, cursor: null }),
+        },
         h('i', { style: { width: `${(100 * count) / searched}%` } }),
         h('strong', null, formatCount(count)),
         h(Name, { text }),

@@ -22,7 +22,8 @@ const COLUMNS: readonly Column<PartRow>[] = [
   {
     id: 'state',
     title: 'State',
-    cell: ({ group, state }) => (state === 'skipped' ? h(Status, { severity: 'bad' }, state) : h(State, { job: { group, state } })),
+    cell: ({ group, state }) =>
+      state === 'skipped' ? h(Status, { severity: 'bad' }, state) : h(State, { job: { group, state } }),
   },
   PROGRESS,
   LAST_ERROR,
@@ -37,12 +38,17 @@ interface PartsProps {
 /** The jobs that a job waits for, or has waited for. It asks for its own data. */
 export function Parts({ id, group, waitsFor }: PartsProps): JSX.Element {
   const [page, setPage] = useState(1);
-  const { answer, error } = useFeed({ page: 'parts', subject: id, query: { id, group, page }, everyMs: REFRESH_MS }, `${id} ${page}`);
+  const { answer, error } = useFeed(
+    { page: 'parts', subject: id, query: { id, group, page }, everyMs: REFRESH_MS },
+    `${id} ${page}`,
+  );
   return h(
     Panel,
     { title: 'Parts', tools: waitsFor && h(Ended, waitsFor) },
     error !== null && h('div', { class: 'pad' }, h(Failed, { error })),
-    answer === null ? error === null && h('p', { class: 'pad secondary' }, 'Loading …') : h(Rows, { answer, onPage: setPage }),
+    answer === null
+      ? error === null && h('p', { class: 'pad secondary' }, 'Loading …')
+      : h(Rows, { answer, onPage: setPage }),
   );
 }
 
@@ -56,13 +62,20 @@ function Ended({ jobs, remaining }: JobWait): JSX.Element | null {
   );
 }
 
-function Rows({ answer, onPage }: { readonly answer: PartsPage; readonly onPage: (page: number) => void }): JSX.Element {
+function Rows({
+  answer,
+  onPage,
+}: {
+  readonly answer: PartsPage;
+  readonly onPage: (page: number) => void;
+}): JSX.Element {
   const { rows, page, pages, total, isComplete } = answer;
   return h(
     'div',
     { class: 'jobs' },
     h(Table<PartRow>, { caption: 'Parts', columns: COLUMNS, rows, keyOf: ({ number }) => String(number) }),
-    !isComplete && h('p', { class: 'more' }, 'Not all parts could be searched, so later pages may have failed ones, too.'),
+    !isComplete &&
+      h('p', { class: 'more' }, 'Not all parts could be searched, so later pages may have failed ones, too.'),
     pages > 1 && h(Pager, { list: { page, pages, matching: total }, onPage }),
   );
 }

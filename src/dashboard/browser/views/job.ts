@@ -24,7 +24,11 @@ interface JobProps extends ViewProps<'message'> {
 type Failure = Omit<JobFailure, 'timeMs'> & { readonly timeMs: number | null };
 
 const FAILURES: readonly Column<Failure>[] = [
-  { id: 'timeMs', title: h(TimeTitle, { text: 'Failed' }), cell: ({ timeMs }) => (timeMs === null ? 'last' : h(Time, { ms: timeMs })) },
+  {
+    id: 'timeMs',
+    title: h(TimeTitle, { text: 'Failed' }),
+    cell: ({ timeMs }) => (timeMs === null ? 'last' : h(Time, { ms: timeMs })),
+  },
   { id: 'worker', title: 'Worker', cell: ({ worker }) => h(Name, { text: worker }) },
   { id: 'reason', title: 'Error', isText: true, cell: ({ reason }) => h(Name, { text: reason }) },
 ];
@@ -60,7 +64,12 @@ export function JobView(props: JobProps): JSX.Element {
       h(
         Panel,
         { title: 'Failed attempts' },
-        h(Table<Failure>, { caption: 'Failed attempts', columns: FAILURES, rows: failures, keyOf: ({ timeMs }) => String(timeMs) }),
+        h(Table<Failure>, {
+          caption: 'Failed attempts',
+          columns: FAILURES,
+          rows: failures,
+          keyOf: ({ timeMs }) => String(timeMs),
+        }),
       ),
     h(FactsAndContent, { facts, content: answer.content }),
     (answer.jobs?.groups.length ?? 0) > 1 && h('div', { class: 'panel' }, h(MessageGroups, props)),
@@ -73,7 +82,9 @@ function failuresOf({ state, reason, consumer = '' }: JobState, retried: readonl
 }
 
 function Note({ title, value }: { readonly title: string; readonly value: unknown }): JSX.Element | null {
-  return value === undefined ? null : h(Panel, { title }, h(Preformatted, { title, text: JSON.stringify(value, null, 2) }));
+  return value === undefined
+    ? null
+    : h(Panel, { title }, h(Preformatted, { title, text: JSON.stringify(value, null, 2) }));
 }
 
 /** A bar, with the further fields of the value below it. */
@@ -91,7 +102,12 @@ function ProgressNote({ value }: { readonly value: unknown }): JSX.Element {
   );
 }
 
-function Acts({ answer, job: { group, state, letter, reason, dueAtMs }, refresh, notify }: JobProps): JSX.Element | null {
+function Acts({
+  answer,
+  job: { group, state, letter, reason, dueAtMs },
+  refresh,
+  notify,
+}: JobProps): JSX.Element | null {
   const { message } = answer;
   if (letter !== undefined)
     return h(
@@ -101,5 +117,12 @@ function Acts({ answer, job: { group, state, letter, reason, dueAtMs }, refresh,
     );
   if (state !== 'waiting' && state !== 'retrying' && state !== 'delayed' && state !== 'inProgress') return null;
   const job = { ...message, reason: reason ?? null, dueMs: dueAtMs ?? null };
-  return h(JobButtons, { group, answer: { ...answer, topic: message.topic, state }, job, refresh, notify, isSmall: false });
+  return h(JobButtons, {
+    group,
+    answer: { ...answer, topic: message.topic, state },
+    job,
+    refresh,
+    notify,
+    isSmall: false,
+  });
 }

@@ -32,11 +32,15 @@ const TABS: Readonly<Record<State, { readonly title: string; readonly order: str
   deadLetter: { title: 'Dead letters', order: 'Newest first', none: 'There are no dead letters' },
   finished: { title: 'Finished', order: 'Last added first', none: 'The log has no finished job' },
 };
-/** The brokers don't know which messages the members of a stream have begun, and their retries are in a topic of the group. */
+/**
+ * The brokers don't know which messages the members of a stream have begun, and their retries are in a topic of the
+ * group.
+ */
 const STREAM_STATES: readonly State[] = ['waiting', 'delayed', 'deadLetter'];
 
 /** Finished jobs are not counted. */
-const countOf = ({ state, counts }: Pick<JobsPage, 'state' | 'counts'>): number => (state === 'finished' ? 0 : (counts?.[state] ?? 0));
+const countOf = ({ state, counts }: Pick<JobsPage, 'state' | 'counts'>): number =>
+  state === 'finished' ? 0 : (counts?.[state] ?? 0);
 const hasErrors = (state: State): boolean => state === 'retrying' || state === 'deadLetter';
 
 /** The jobs of a group in one of its topics, with a tab for each state. It asks for its own data. */
@@ -46,16 +50,21 @@ export function Jobs({ answer: page, place, refresh: refreshPage, notify }: View
   const topic = shownTopic(page, place);
   const narrowing = narrowingOf(place);
   const query = { group, topic, state, ...(state !== 'deadLetter' && { cursor, ...narrowing }) };
-  const { answer, error, ...feed } = useFeed({ page: 'jobs', subject: topic, query, everyMs: REFRESH_MS }, addressOf([], query));
+  const { answer, error, ...feed } = useFeed(
+    { page: 'jobs', subject: topic, query, everyMs: REFRESH_MS },
+    addressOf([], query),
+  );
   // The default tab is chosen only once, so that a refresh of the counts does not switch tabs under the reader.
   useEffect(() => {
     if (answer !== null && state === undefined) changeQuery({ topic, state: answer.state });
   }, [answer, state]);
   // A search ends at its limit of time, often before its first match.
   useEffect(() => {
-    if (answer?.rows.length === 0 && answer.next !== null && answer.state !== 'deadLetter') changeQuery({ cursor: answer.next });
+    if (answer?.rows.length === 0 && answer.next !== null && answer.state !== 'deadLetter')
+      changeQuery({ cursor: answer.next });
   }, [answer]);
-  if (answer === null) return error === null ? h('p', { class: 'pad secondary' }, 'Loading …') : h(Unlisted, { ...page, error });
+  if (answer === null)
+    return error === null ? h('p', { class: 'pad secondary' }, 'Loading …') : h(Unlisted, { ...page, error });
   const refresh = (): void => {
     feed.refresh();
     refreshPage();
@@ -78,7 +87,10 @@ export function Jobs({ answer: page, place, refresh: refreshPage, notify }: View
     isSummed ? h(Failures, { group, jobs: answer, total: count, place }) : null,
     answer.state === 'deadLetter' && answer.isReadable
       ? h(DeadJobs, { list, place, topic: page.topics.length > 1 ? answer.topic : undefined })
-      : [!isEmpty && h(Tools, { list, place, narrowing, isStream }), h(Rows, { list, place, isStream, brokerGroups: page.brokerGroups })],
+      : [
+          !isEmpty && h(Tools, { list, place, narrowing, isStream }),
+          h(Rows, { list, place, isStream, brokerGroups: page.brokerGroups }),
+        ],
   );
 }
 
@@ -100,9 +112,16 @@ function DeadJobs({ list, place, topic }: ListProps & { readonly topic: string |
 }
 
 /** Brokers of an earlier release have no lists, but count the jobs of all topics of a group. */
-function Unlisted({ pop, deadLetters, error }: Pick<GroupPage, 'pop' | 'deadLetters'> & { readonly error: RequestError }): JSX.Element {
+function Unlisted({
+  pop,
+  deadLetters,
+  error,
+}: Pick<GroupPage, 'pop' | 'deadLetters'> & { readonly error: RequestError }): JSX.Element {
   const counts =
-    pop && (['waiting', 'inProgress', 'retrying'] as const).map((state) => [TABS[state].title, formatCount(pop[state])] as const);
+    pop &&
+    (['waiting', 'inProgress', 'retrying'] as const).map(
+      (state) => [TABS[state].title, formatCount(pop[state])] as const,
+    );
   return h(
     'div',
     { class: 'pad stack' },
@@ -116,7 +135,8 @@ export function TopicChoice({ answer, place }: Pick<ViewProps<'group'>, 'answer'
   const topic = shownTopic(answer, place);
   if (answer.topics.length < 2)
     return h('span', { class: 'secondary' }, 'of ', h(Link, { path: ['topics', topic] }, h(Name, { text: topic })));
-  const onChange = (event: Event): void => changeQuery({ topic: (event.currentTarget as HTMLSelectElement).value, cursor: null });
+  const onChange = (event: Event): void =>
+    changeQuery({ topic: (event.currentTarget as HTMLSelectElement).value, cursor: null });
   return h(
     'select',
     { 'aria-label': 'Topic', value: topic, onChange },
@@ -125,7 +145,13 @@ export function TopicChoice({ answer, place }: Pick<ViewProps<'group'>, 'answer'
 }
 
 /** The delayed messages of a topic, which are in none of its queues yet. */
-export function DelayedMessages({ topic, place }: { readonly topic: string; readonly place: PageAddress }): JSX.Element | null {
+export function DelayedMessages({
+  topic,
+  place,
+}: {
+  readonly topic: string;
+  readonly place: PageAddress;
+}): JSX.Element | null {
   const query = { topic, cursor: place.query['delayedCursor'] };
   const { answer, error } = useFeed({ page: 'jobs', subject: topic, query, everyMs: 6 * REFRESH_MS }, place);
   // Brokers of an earlier release have no such list.
@@ -135,7 +161,9 @@ export function DelayedMessages({ topic, place }: { readonly topic: string; read
   return h(
     Panel,
     { title },
-    answer.rows.length === 0 ? null : h(Table<JobRow>, { caption: title, columns: jobColumns('', answer), rows: answer.rows, keyOf }),
+    answer.rows.length === 0
+      ? null
+      : h(Table<JobRow>, { caption: title, columns: jobColumns('', answer), rows: answer.rows, keyOf }),
     h(Pages, { answer, place, name: 'delayedCursor' }),
   );
 }
@@ -160,12 +188,25 @@ interface TabsProps {
   readonly finishedPerMin?: number | null | undefined;
 }
 
-function Tabs({ answer: { state: shown, counts, areCountsComplete, failed }, place, states, finishedPerMin }: TabsProps): JSX.Element {
+function Tabs({
+  answer: { state: shown, counts, areCountsComplete, failed },
+  place,
+  states,
+  finishedPerMin,
+}: TabsProps): JSX.Element {
   const tab = (state: State): JSX.Element => {
     const count = countOf({ state, counts });
     const isLowerBound = !areCountsComplete && (failed.length > 0 || state === 'delayed' || state === 'deadLetter');
-    const href = addressOf(place.path, { ...place.query, state, cursor: null, error: null, worker: null, filter: null });
-    const kind = count === 0 ? 'secondary' : state === 'retrying' ? 'warning' : state === 'deadLetter' ? 'bad' : undefined;
+    const href = addressOf(place.path, {
+      ...place.query,
+      state,
+      cursor: null,
+      error: null,
+      worker: null,
+      filter: null,
+    });
+    const kind =
+      count === 0 ? 'secondary' : state === 'retrying' ? 'warning' : state === 'deadLetter' ? 'bad' : undefined;
     return h(
       'a',
       { key: state, href, 'aria-current': state === shown ? 'true' : undefined },
@@ -195,7 +236,8 @@ function Tools({ list, place, narrowing, isStream }: ToolsProps): JSX.Element | 
   const fields = [
     field('key', 'Key'),
     field('tag', 'Tag'),
-    (narrowing.orderingKey !== undefined || rows.some(({ orderingKey }) => orderingKey !== null)) && field('orderingKey', 'Ordering key'),
+    (narrowing.orderingKey !== undefined || rows.some(({ orderingKey }) => orderingKey !== null)) &&
+      field('orderingKey', 'Ordering key'),
     (hasErrors(state) || state === 'inProgress') && field('worker', 'Worker'),
     hasErrors(state) && field('error', 'Error contains'),
   ];
@@ -218,7 +260,8 @@ interface RowsProps extends ListProps, Pick<GroupPage, 'brokerGroups'> {
 function Rows({ list, place, isStream, brokerGroups }: RowsProps): JSX.Element {
   const { group, answer } = list;
   const { state, rows } = answer;
-  const hasButtons = state === 'delayed' || state === 'retrying' || ((state === 'waiting' || state === 'inProgress') && !isStream);
+  const hasButtons =
+    state === 'delayed' || state === 'retrying' || ((state === 'waiting' || state === 'inProgress') && !isStream);
   const buttons: Column<JobRow> = {
     id: 'actions',
     title: h('span', { class: 'hidden' }, 'Actions'),
@@ -228,7 +271,9 @@ function Rows({ list, place, isStream, brokerGroups }: RowsProps): JSX.Element {
   return h(
     'div',
     { class: 'jobs' },
-    rows.length === 0 ? h(NoRows, { list, place }) : h(Table<JobRow>, { caption: TABS[state].title, columns, rows, keyOf }),
+    rows.length === 0
+      ? h(NoRows, { list, place })
+      : h(Table<JobRow>, { caption: TABS[state].title, columns, rows, keyOf }),
     h(Pages, { answer, place, name: 'cursor' }),
   );
 }
@@ -237,10 +282,19 @@ function NoRows({ list: { group, answer }, place }: ListProps): JSX.Element {
   const { topic, state, counts, isReadable, next, allowed } = answer;
   if (!isReadable && (state === 'finished' || counts?.[state] !== 0)) {
     const command =
-      state === 'finished' ? 'ledgermq dashboard' : `ledgermq group jobs ${shellWord(group)} --topic ${shellWord(topic)} --state ${state}`;
+      state === 'finished'
+        ? 'ledgermq dashboard'
+        : `ledgermq group jobs ${shellWord(group)} --topic ${shellWord(topic)} --state ${state}`;
     return allowed.length === 0
-      ? h(Empty, { title: 'This port shows no jobs', text: 'Without a login, it shows names and numbers only. Use a terminal:', command })
-      : h(Empty, { title: 'You may not read these jobs', text: `Their keys, bodies and errors need the permission Sub on ${topic}.` });
+      ? h(Empty, {
+          title: 'This port shows no jobs',
+          text: 'Without a login, it shows names and numbers only. Use a terminal:',
+          command,
+        })
+      : h(Empty, {
+          title: 'You may not read these jobs',
+          text: `Their keys, bodies and errors need the permission Sub on ${topic}.`,
+        });
   }
   const isFirst = place.query['cursor'] === undefined;
   if (next !== null) return h(Empty, { title: 'Searching …' });
@@ -253,7 +307,11 @@ function NoRows({ list: { group, answer }, place }: ListProps): JSX.Element {
 }
 
 /** @param name of the setting in the address that has the cursor */
-function Pages({ answer: { state, next }, place, name }: Omit<TabsProps, 'states'> & { readonly name: string }): JSX.Element | null {
+function Pages({
+  answer: { state, next },
+  place,
+  name,
+}: Omit<TabsProps, 'states'> & { readonly name: string }): JSX.Element | null {
   const { path, query } = place;
   if (next === null && query[name] === undefined) return null;
   return h(

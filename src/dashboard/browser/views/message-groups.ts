@@ -9,21 +9,36 @@ import { type Column, Table } from '../list.ts';
 import { useTimeFormat } from '../settings.ts';
 import type { ViewProps } from '../view.ts';
 
-const SEVERITIES: { readonly [State in JobState['state']]?: Severity } = { finished: 'good', retrying: 'warning', deadLetter: 'bad' };
+const SEVERITIES: { readonly [State in JobState['state']]?: Severity } = {
+  finished: 'good',
+  retrying: 'warning',
+  deadLetter: 'bad',
+};
 
-/** What has become of a message in each consumer group. Where the brokers cannot tell, it shows how far the group has committed. */
-export function MessageGroups({ answer, refresh, notify }: Pick<ViewProps<'message'>, 'answer' | 'refresh' | 'notify'>): JSX.Element {
+/**
+ * What has become of a message in each consumer group. Where the brokers cannot tell, it shows how far the group has
+ * committed.
+ */
+export function MessageGroups({
+  answer,
+  refresh,
+  notify,
+}: Pick<ViewProps<'message'>, 'answer' | 'refresh' | 'notify'>): JSX.Element {
   const { message, knowsGroups, jobs } = answer;
   const { isUtc, nowMs } = useTimeFormat();
   const rows = statesOf(jobs?.groups ?? [], message.consumers);
   if (rows.length === 0)
-    return h(Empty, { title: knowsGroups ? 'No consumer group reads this topic' : 'The groups that read this topic are not known yet' });
+    return h(Empty, {
+      title: knowsGroups ? 'No consumer group reads this topic' : 'The groups that read this topic are not known yet',
+    });
   const detailsOf = ({ group, job }: GroupState): JSX.Element =>
     h(
       'div',
       { class: 'state' },
       job === undefined ? null : h(Name, { text: jobDetails(job, (ms) => formatTime(ms, isUtc, nowMs)) }),
-      job?.waitsFor === undefined ? null : h(Link, { path: ['message'], query: { id: job.waitsFor.next.msgId } }, 'Show that job'),
+      job?.waitsFor === undefined
+        ? null
+        : h(Link, { path: ['message'], query: { id: job.waitsFor.next.msgId } }, 'Show that job'),
       isNext(message.consumers.find((consumer) => consumer.group === group))
         ? h(SkipOneButton, { answer, group, message, refresh, notify, isSmall: true })
         : null,
@@ -37,7 +52,9 @@ export function MessageGroups({ answer, refresh, notify }: Pick<ViewProps<'messa
     'div',
     null,
     h(Table<GroupState>, { caption: 'Consumer groups', columns, rows, keyOf: ({ group }) => group }),
-    jobs?.hasMore === true ? h('div', { class: 'more' }, 'Further groups read this topic: ledgermq message status --group') : null,
+    jobs?.hasMore === true
+      ? h('div', { class: 'more' }, 'Further groups read this topic: ledgermq message status --group')
+      : null,
   );
 }
 
@@ -58,7 +75,10 @@ export function statesOf(jobs: readonly JobState[], consumers: readonly Consumed
 
 export function State({ job: { group, state, letter } }: { readonly job: JobState }): JSX.Element {
   const [text, severity] = [JOB_STATE_TEXTS[state], SEVERITIES[state]];
-  const label = letter === undefined ? text : h(Link, { path: ['dead-letters', group, letter.brokerName, String(letter.offset)] }, text);
+  const label =
+    letter === undefined
+      ? text
+      : h(Link, { path: ['dead-letters', group, letter.brokerName, String(letter.offset)] }, text);
   return severity === undefined ? h('span', null, label) : h(Status, { severity }, label);
 }
 

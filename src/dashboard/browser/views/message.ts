@@ -19,15 +19,25 @@ function useFacts(answer: MessagePage): Facts {
     ['Topic', h(NameLink, { page: 'topics', name: topic })],
     ['Broker group', h(Name, { text: brokerName })],
     dueMs === null
-      ? [job === undefined ? 'Queue, offset' : 'Place', h(Name, { text: `${brokerName}/${queueId}, ${formatCount(offset)}` })]
+      ? [
+          job === undefined ? 'Queue, offset' : 'Place',
+          h(Name, { text: `${brokerName}/${queueId}, ${formatCount(offset)}` }),
+        ]
       : [`Due (${zone})`, h(Time, { ms: dueMs })],
     [`Sent (${zone})`, h(Time, { ms: bornMs })],
     [`Stored (${zone})`, h(Time, { ms: storedMs })],
-    ...(expiresMs === undefined ? [] : [[`${expiresMs <= nowMs ? 'Expired' : 'Expires'} (${zone})`, h(Time, { ms: expiresMs })] as const]),
+    ...(expiresMs === undefined
+      ? []
+      : [[`${expiresMs <= nowMs ? 'Expired' : 'Expires'} (${zone})`, h(Time, { ms: expiresMs })] as const]),
     ...(answer.priority === undefined ? [] : [['Priority', String(answer.priority)] as const]),
     ...(schedule === undefined
       ? []
-      : [['Schedule', h(Link, { path: ['schedules'], query: { filter: schedule } }, h(Name, { text: schedule }))] as const]),
+      : [
+          [
+            'Schedule',
+            h(Link, { path: ['schedules'], query: { filter: schedule } }, h(Name, { text: schedule })),
+          ] as const,
+        ]),
     ['Keys', h(Name, { text: keys.join(', ') || '–' })],
     ...(answer.dedupKey === undefined ? [] : [['Deduplication key', h(Name, { text: answer.dedupKey })] as const]),
     ['Ordering key', h(Name, { text: orderingKey ?? '–' })],

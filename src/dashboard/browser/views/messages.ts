@@ -68,7 +68,8 @@ export function MessagesView({ answer, place }: ViewProps<'messages'>): JSX.Elem
   const { rows, searched, next } = answer;
   const { query } = place;
   const { topic, key = query['id'], queue, from, to, cursor } = query;
-  const showsDelayed = topic !== undefined && !topic.startsWith('%') && (key ?? queue ?? from ?? to ?? cursor) === undefined;
+  const showsDelayed =
+    topic !== undefined && !topic.startsWith('%') && (key ?? queue ?? from ?? to ?? cursor) === undefined;
   const isAsked = (query['id'] ?? query['key'] ?? query['topic']) !== undefined;
   return h(
     'div',
@@ -102,7 +103,9 @@ export function MessagesView({ answer, place }: ViewProps<'messages'>): JSX.Elem
               : h(
                   'div',
                   { class: 'more' },
-                  query['cursor'] === undefined ? null : h(Link, { path: ['messages'], query: { ...query, cursor: null } }, 'Newest'),
+                  query['cursor'] === undefined
+                    ? null
+                    : h(Link, { path: ['messages'], query: { ...query, cursor: null } }, 'Newest'),
                   next === null
                     ? 'These are the oldest.'
                     : h(Link, { path: ['messages'], query: { ...query, cursor: next } }, 'Older messages'),
@@ -189,7 +192,11 @@ function Nothing({
     ),
     (query['id'] ?? query['key']) === undefined
       ? null
-      : h('p', { class: 'secondary' }, 'If send() reported a duplicate, its id was never stored: search for its dedupKey.'),
+      : h(
+          'p',
+          { class: 'secondary' },
+          'If send() reported a duplicate, its id was never stored: search for its dedupKey.',
+        ),
   );
 }
 
@@ -202,7 +209,9 @@ function Consumers({ row }: { readonly row: MessageRow }): JSX.Element {
     states
       .slice(0, SHOWN_GROUPS)
       .map(({ group, state }) => h('li', { key: group }, h(NameLink, { page: 'groups', name: group }), ': ', state)),
-    rest > 0 ? h('li', null, h(Link, { path: ['message'], query: { ...placeOf(row) } }, formatNumberOf(rest, 'more group'))) : null,
+    rest > 0
+      ? h('li', null, h(Link, { path: ['message'], query: { ...placeOf(row) } }, formatNumberOf(rest, 'more group')))
+      : null,
   );
 }
 

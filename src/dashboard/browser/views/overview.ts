@@ -13,14 +13,17 @@ const BROKER_GROUPS: readonly Column<BrokerGroupSummary>[] = [
   {
     id: 'brokerName',
     title: 'Broker group',
-    cell: ({ brokerName }) => h(Link, { path: ['brokers'], query: { filter: brokerName } }, h(Name, { text: brokerName })),
+    cell: ({ brokerName }) =>
+      h(Link, { path: ['brokers'], query: { filter: brokerName } }, h(Name, { text: brokerName })),
   },
   {
     id: 'leader',
     title: 'Leader',
     cell: ({ brokerName, leader, isLeaderUnknown }) => {
       if (leader !== null) return h(Name, { text: `${brokerName}-${leader}` });
-      return isLeaderUnknown ? h(Status, { severity: 'warning' }, 'cannot verify') : h(Status, { severity: 'bad' }, 'none');
+      return isLeaderUnknown
+        ? h(Status, { severity: 'warning' }, 'cannot verify')
+        : h(Status, { severity: 'bad' }, 'none');
     },
   },
   {
@@ -52,7 +55,13 @@ const BROKER_GROUPS: readonly Column<BrokerGroupSummary>[] = [
     cell: ({ sends }) => formatCount(sends?.count ?? null),
     hasValue: hasSends,
   },
-  { id: 'p99Ms', title: '99% answered in', isNumber: true, cell: ({ sends }) => latencyText(sends), hasValue: hasSends },
+  {
+    id: 'p99Ms',
+    title: '99% answered in',
+    isNumber: true,
+    cell: ({ sends }) => latencyText(sends),
+    hasValue: hasSends,
+  },
   { id: 'refused', title: 'Of these refused', cell: ({ sends }) => refusedText(sends), hasValue: hasSends },
 ];
 
@@ -66,7 +75,9 @@ function latencyText(sends: Sends | null): string {
 }
 
 function refusedText(sends: Sends | null): string {
-  return sends === null ? UNKNOWN : sends.refused.map(({ code, count }) => `${formatCount(count)} ${code}`).join(', ') || 'none';
+  return sends === null
+    ? UNKNOWN
+    : sends.refused.map(({ code, count }) => `${formatCount(count)} ${code}`).join(', ') || 'none';
 }
 
 /** A shorter lower bound only says when the page was opened, and would make an old problem look new. */
@@ -79,9 +90,18 @@ function ageText({ forMs, mayBeOlder }: Problem): string {
 
 /** One list. It also has the groups that have not been behind for long enough to raise an alert. */
 function problemsOf({ problems, toWatch }: OverviewPage): Problem[] {
-  const ofGroups = toWatch.map((row) => ({ ...groupProblem(row, row.cause), ...(row.trouble && { severity: severityOf(row.trouble) }) }));
-  const others = problems.filter((problem) => !ofGroups.some(({ kind, object }) => kind === problem.kind && object === problem.object));
-  return [...others.filter(({ severity }) => severity === 'bad'), ...ofGroups, ...others.filter(({ severity }) => severity !== 'bad')];
+  const ofGroups = toWatch.map((row) => ({
+    ...groupProblem(row, row.cause),
+    ...(row.trouble && { severity: severityOf(row.trouble) }),
+  }));
+  const others = problems.filter(
+    (problem) => !ofGroups.some(({ kind, object }) => kind === problem.kind && object === problem.object),
+  );
+  return [
+    ...others.filter(({ severity }) => severity === 'bad'),
+    ...ofGroups,
+    ...others.filter(({ severity }) => severity !== 'bad'),
+  ];
 }
 
 /** Says first what is wrong. */
@@ -119,7 +139,13 @@ export function OverviewView({ answer }: ViewProps<'overview'>): JSX.Element {
 }
 
 /** @param watched number of consumer groups that are behind or fail, listed or not */
-function Problems({ problems, watched }: { readonly problems: readonly Problem[]; readonly watched: number }): JSX.Element {
+function Problems({
+  problems,
+  watched,
+}: {
+  readonly problems: readonly Problem[];
+  readonly watched: number;
+}): JSX.Element {
   const more = watched - problems.filter(({ kind }) => kind === 'noMembers' || kind === 'consumerLag').length;
   return h(
     Panel,
@@ -165,7 +191,13 @@ function Notes({ advice }: { readonly advice: readonly string[] }): JSX.Element 
   return h(Panel, { title: 'Notes' }, h('ul', { class: 'notes secondary' }, notes));
 }
 
-function Healthy({ checked, isFilling }: { readonly checked: readonly string[]; readonly isFilling: boolean }): JSX.Element {
+function Healthy({
+  checked,
+  isFilling,
+}: {
+  readonly checked: readonly string[];
+  readonly isFilling: boolean;
+}): JSX.Element {
   return h(
     'section',
     { class: 'panel healthy', 'aria-label': 'Problems' },

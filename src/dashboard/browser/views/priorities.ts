@@ -8,7 +8,12 @@ const COLUMNS: readonly Column<PriorityRow>[] = [
   { id: 'group', title: 'Consumer group', cell: ({ group }) => h(NameLink, { page: 'groups', name: group }) },
   { id: 'priority', title: 'Priority', isNumber: true, cell: ({ priority }) => String(priority) },
   { id: 'lag', title: 'Lag', isNumber: true, cell: ({ lag }) => formatCount(lag) },
-  { id: 'oldestMs', title: 'Oldest message', isNumber: true, cell: ({ lag, oldestMs }) => (lag === 0 ? '' : formatDuration(oldestMs)) },
+  {
+    id: 'oldestMs',
+    title: 'Oldest message',
+    isNumber: true,
+    cell: ({ lag, oldestMs }) => (lag === 0 ? '' : formatDuration(oldestMs)),
+  },
 ];
 
 /** Shows whether low priorities starve. */
@@ -18,6 +23,11 @@ export function PriorityBacklog({ rows }: { readonly rows: readonly PriorityRow[
   return h(
     Panel,
     { title },
-    h(Table<PriorityRow>, { caption: title, columns: COLUMNS, rows, keyOf: ({ group, priority }) => `${priority} ${group}` }),
+    h(Table<PriorityRow>, {
+      caption: title,
+      columns: COLUMNS,
+      rows,
+      keyOf: ({ group, priority }) => `${priority} ${group}`,
+    }),
   );
 }

@@ -37,7 +37,8 @@ function columnsOf(isPartial: boolean): readonly Column<PlacedQueue>[] {
     id,
     title,
     isNumber: true,
-    cell: (row) => (row[id] ? h(Link, { path: ['jobs', row.group], query: { state } }, figure(row[id])) : figure(row[id])),
+    cell: (row) =>
+      row[id] ? h(Link, { path: ['jobs', row.group], query: { state } }, figure(row[id])) : figure(row[id]),
   });
   return [
     { id: 'group', title: 'Queue', cell: ({ group }) => h(NameLink, { page: 'jobs', name: group }) },
@@ -47,8 +48,18 @@ function columnsOf(isPartial: boolean): readonly Column<PlacedQueue>[] {
     count('retrying', 'Retrying'),
     count('delayed', 'Delayed'),
     count('deadLetters', 'Dead', 'deadLetter'),
-    { id: 'finishedPerMin', title: 'Finished/min', isNumber: true, cell: ({ finishedPerMin }) => figure(finishedPerMin) },
-    { id: 'failedPerMin', title: 'Failed/min', isNumber: true, cell: ({ failedPerMin }) => figure(failedPerMin, 'bad') },
+    {
+      id: 'finishedPerMin',
+      title: 'Finished/min',
+      isNumber: true,
+      cell: ({ finishedPerMin }) => figure(finishedPerMin),
+    },
+    {
+      id: 'failedPerMin',
+      title: 'Failed/min',
+      isNumber: true,
+      cell: ({ failedPerMin }) => figure(failedPerMin, 'bad'),
+    },
     { id: 'workers', title: 'Workers', isNumber: true, cell: ({ workers }) => figure(workers) },
     BROKER_GROUPS,
     { id: 'plot', title: 'Last 5 min', sorts: false, isMinor: true, cell: (queue) => h(Bars, queue) },
@@ -63,7 +74,11 @@ function Bars({ finished, failed }: QueueRow): JSX.Element {
   const totals = finished.map((count, at) => count + (failed[at] ?? 0));
   const most = Math.max(1, ...totals);
   const pathOf = (counts: readonly number[]): string =>
-    counts.map((count, at) => `M${(steps - counts.length + at) * width + 1} ${height}v${-Math.ceil((count * height) / most)}`).join('');
+    counts
+      .map(
+        (count, at) => `M${(steps - counts.length + at) * width + 1} ${height}v${-Math.ceil((count * height) / most)}`,
+      )
+      .join('');
   return h(
     'svg',
     { class: 'bars', width: steps * width, height, 'aria-hidden': true },
@@ -82,7 +97,10 @@ export function QueuesView({ answer, place }: ViewProps<'queues'>): JSX.Element 
     h(
       Head,
       { title: 'Jobs' },
-      total > 0 && [h('span', { class: 'secondary' }, summary), h(Filter, { place, label: 'Filter by name or broker group' })],
+      total > 0 && [
+        h('span', { class: 'secondary' }, summary),
+        h(Filter, { place, label: 'Filter by name or broker group' }),
+      ],
     ),
     h(
       'div',

@@ -9,7 +9,12 @@ import type { ViewProps } from '../view.ts';
 const COLUMNS: readonly Column<ScheduleRow>[] = [
   { id: 'name', title: 'Schedule', cell: ({ name }) => h(Name, { text: name }) },
   { id: 'topic', title: 'Topic', cell: ({ topic }) => h(NameLink, { page: 'topics', name: topic }) },
-  { id: 'times', title: 'Times', sorts: false, cell: ({ times }) => h('span', { class: 'mono' }, h(Name, { text: times })) },
+  {
+    id: 'times',
+    title: 'Times',
+    sorts: false,
+    cell: ({ times }) => h('span', { class: 'mono' }, h(Name, { text: times })),
+  },
   { id: 'state', title: 'State', isText: true, cell: stateCell },
   { id: 'lastMs', title: h(TimeTitle, { text: 'Last' }), cell: ({ lastMs }) => h(Time, { ms: lastMs }) },
   { id: 'nextMs', title: h(TimeTitle, { text: 'Next' }), cell: ({ nextMs }) => h(Time, { ms: nextMs }) },
@@ -18,7 +23,9 @@ const COLUMNS: readonly Column<ScheduleRow>[] = [
 function stateCell({ state, overdueMs, problem }: ScheduleRow): ComponentChildren {
   const word = state === 'overdue' ? `overdue by ${formatDuration(overdueMs)}` : state;
   if (problem !== null) return [h(Status, { severity: 'warning' }, word), h('div', null, h(Name, { text: problem }))];
-  return state === 'ended' || state === 'paused' ? word : h(Status, { severity: state === 'active' ? 'good' : 'warning' }, word);
+  return state === 'ended' || state === 'paused'
+    ? word
+    : h(Status, { severity: state === 'active' ? 'good' : 'warning' }, word);
 }
 
 export function SchedulesView({ place, ...props }: ViewProps<'schedules'>): JSX.Element {

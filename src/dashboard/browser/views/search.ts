@@ -11,7 +11,11 @@ const REFRESH_MS = 30_000;
 
 type Hit = ViewProps<'search'>['answer']['hits'][number];
 const COLUMNS: readonly Column<Hit>[] = [
-  { id: 'name', title: 'Name', cell: ({ kind, name }) => h(NameLink, { page: kind === 'group' ? 'groups' : 'topics', name }) },
+  {
+    id: 'name',
+    title: 'Name',
+    cell: ({ kind, name }) => h(NameLink, { page: kind === 'group' ? 'groups' : 'topics', name }),
+  },
   { id: 'kind', title: 'Kind', cell: ({ kind }) => (kind === 'group' ? 'consumer group' : 'topic') },
 ];
 
@@ -29,7 +33,12 @@ export function SearchView({ answer: { hits, messageId, allowed }, place }: View
       { title: 'Topics and groups' },
       hits.length === 0
         ? h('p', { class: 'more' }, 'None has this in its name.')
-        : h(Table<Hit>, { caption: 'Found names', columns: COLUMNS, rows: hits, keyOf: ({ kind, name }) => `${kind} ${name}` }),
+        : h(Table<Hit>, {
+            caption: 'Found names',
+            columns: COLUMNS,
+            rows: hits,
+            keyOf: ({ kind, name }) => `${kind} ${name}`,
+          }),
     ),
     findsMessages ? h(Messages, { text, place }) : null,
   );

@@ -37,7 +37,12 @@ export function TopicView({ answer, place, notify }: ViewProps<'topic'>): JSX.El
     { class: 'stack' },
     h(TopicHead, { answer, notify }),
     answer.findings.map(({ title, remedy }) =>
-      h('div', { key: title, class: 'strip cause' }, h('strong', null, title), h('span', null, h(Sentence, { text: remedy }))),
+      h(
+        'div',
+        { key: title, class: 'strip cause' },
+        h('strong', null, title),
+        h('span', null, h(Sentence, { text: remedy })),
+      ),
     ),
     answer.isUnordered ? h(Unordered, { topic }) : null,
     h(Tiles, {
@@ -45,7 +50,9 @@ export function TopicView({ answer, place, notify }: ViewProps<'topic'>): JSX.El
         ['Incoming', formatRate(messagesPerS), 'messages/s'],
         ['Stored', formatCount(messages), 'messages'],
         delayedTile(answer),
-        ...(answer.openTransactions === 0 ? [] : [['In open transactions', formatCount(answer.openTransactions), 'messages'] as const]),
+        ...(answer.openTransactions === 0
+          ? []
+          : [['In open transactions', formatCount(answer.openTransactions), 'messages'] as const]),
         ['Consumer groups', formatCount(groups?.length)],
         ['Queues', formatCount(queues.total)],
       ],
@@ -63,7 +70,10 @@ export function TopicView({ answer, place, notify }: ViewProps<'topic'>): JSX.El
         columns: QUEUES,
         list: queues,
         keyOf: ({ brokerName, queueId }) => `${brokerName}/${queueId}`,
-        empty: h(Empty, { title: 'This topic has no queues', command: `ledgermq topic update ${shellWord(topic)} --queues 8` }),
+        empty: h(Empty, {
+          title: 'This topic has no queues',
+          command: `ledgermq topic update ${shellWord(topic)} --queues 8`,
+        }),
       }),
     ),
     h(
@@ -121,7 +131,8 @@ function delayedTile({
 }
 
 function typeText({ messageType, priorities }: ViewProps<'topic'>['answer']): string {
-  if (priorities !== undefined) return `with a priority from 0 to ${priorities.count - 1}, which is the number of their queue`;
+  if (priorities !== undefined)
+    return `with a priority from 0 to ${priorities.count - 1}, which is the number of their queue`;
   return messageType === 'fifo' ? 'with an ordering key' : 'any';
 }
 
@@ -152,7 +163,12 @@ function Unordered({ topic }: { readonly topic: string }): JSX.Element {
 function Readers({ topic, groups }: Pick<ViewProps<'topic'>['answer'], 'topic' | 'groups'>): JSX.Element {
   if (groups === null) return h('p', { class: 'pad secondary' }, 'The groups that read this topic are not known yet.');
   return groups.length > 0
-    ? h(Table<TopicGroupRow>, { caption: 'Consumer groups', columns: READERS, rows: groups, keyOf: ({ group }) => group })
+    ? h(Table<TopicGroupRow>, {
+        caption: 'Consumer groups',
+        columns: READERS,
+        rows: groups,
+        keyOf: ({ group }) => group,
+      })
     : h(Empty, {
         title: 'No consumer group reads this topic',
         text: 'This command starts a consumer and prints the messages:',

@@ -8,7 +8,12 @@ import { changeQuery } from '../navigation.ts';
 import { ActionButton, type ViewProps } from '../view.ts';
 import { BROKER_GROUPS } from './broker-places.ts';
 
-const PERMISSIONS: Readonly<Record<string, string>> = { rw: 'read, write', r: 'read only', w: 'write only', '–': 'none' };
+const PERMISSIONS: Readonly<Record<string, string>> = {
+  rw: 'read, write',
+  r: 'read only',
+  w: 'write only',
+  '–': 'none',
+};
 
 const COLUMNS: readonly Column<TopicRow>[] = [
   { id: 'topic', title: 'Topic', cell: ({ topic }) => h(NameLink, { page: 'topics', name: topic }) },

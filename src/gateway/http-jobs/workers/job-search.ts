@@ -18,7 +18,10 @@ import { receiptOf, type Take } from './take.ts';
 const MAX_POP_BYTES = 1024 * 1024;
 /** A take whose time is over looks past jobs that wait for others, or have expired, this often. */
 const MAX_LOOKS = 32;
-/** Takes visit the broker groups of a spread queue in rotation. Many takes cover all of them anyway, so each stays longer. */
+/**
+ * Takes visit the broker groups of a spread queue in rotation. Many takes cover all of them anyway, so each stays
+ * longer.
+ */
 const VISIT_MS = { forEachTake: 50, most: 5_000 } as const;
 
 const ignore = (): void => undefined;
@@ -54,9 +57,14 @@ export class JobSearch {
   async #rotate(take: Take): Promise<PoppedMessage[]> {
     const { route } = await this.#core.router.find(this.#queue.name, this.#core.requestTimeoutMs);
     const sources = route.placement.map(({ brokerName }) => this.#sourceOf(brokerName));
-    const pop = (source: PopSource, _max: number, waitMs: number): Promise<PoppedMessage[] | null> => this.#visit(source, take, waitMs);
+    const pop = (source: PopSource, _max: number, waitMs: number): Promise<PoppedMessage[] | null> =>
+      this.#visit(source, take, waitMs);
     const onAbsent = (brokerName: string): void => void take.absent.add(brokerName);
-    const rotation = new PopRotation(this.#core, { pop, isClosed: () => take.signal.aborted, onError: ignore, onAbsent }, this.#memory);
+    const rotation = new PopRotation(
+      this.#core,
+      { pop, isClosed: () => take.signal.aborted, onError: ignore, onAbsent },
+      this.#memory,
+    );
     return rotation.pop(sources, take.max, take.untilMs);
   }
 
@@ -78,10 +86,15 @@ export class JobSearch {
     const consumer = { kind: 'push', id: worker, address, isHttp: true } as const;
     const end = (): void => this.#endPops(source, worker);
     signal.addEventListener('abort', end);
-    return source.pop(max, waitMs, { consumer, invisibleMs, maxAttempts }).finally(() => signal.removeEventListener('abort', end));
+    return source
+      .pop(max, waitMs, { consumer, invisibleMs, maxAttempts })
+      .finally(() => signal.removeEventListener('abort', end));
   }
 
-  /** A pop that stayed at the leader would use up the queue's rate, even if its job is returned. Other takes of that name pop again. */
+  /**
+   * A pop that stayed at the leader would use up the queue's rate, even if its job is returned. Other takes of that
+   * name pop again.
+   */
   #endPops({ brokerName, topic }: PopSource, consumer: string): void {
     const key = `${brokerName} ${consumer}`;
     if (this.#ending.has(key)) return;
@@ -93,9 +106,12 @@ export class JobSearch {
     });
   }
 
-  /** The worker never sees the other jobs, so their own state must say what is wrong. If that fails, they come again. */
+  /**
+   * The worker never sees the other jobs, so their own state must say what is wrong. If that fails, they come again.
+   */
   #runnable(popped: readonly PoppedMessage[], take: Take): Promise<PoppedMessage[]> {
-    for (const job of popped) if (!job.decodable) job.deadLetter('its body or its properties cannot be decoded').catch(ignore);
+    for (const job of popped)
+      if (!job.decodable) job.deadLetter('its body or its properties cannot be decoded').catch(ignore);
 
     const onError: ErrorListener = (error, failed) => {
       if (failed === undefined || errorOf(error).code !== 'NO_PERMISSION') return;

@@ -26,8 +26,8 @@ const NAMES = Object.keys(FIELDS) as readonly (keyof Receipt)[];
 const receiptFields = map(FIELDS);
 
 /**
- * All that any broker needs to serve an attempt. It has no signature, because it gives no right: the leader checks each request against
- * its user's permissions. The checksum keeps a damaged receipt from ending another job.
+ * All that any broker needs to serve an attempt. It has no signature, because it gives no right: the leader checks each
+ * request against its user's permissions. The checksum keeps a damaged receipt from ending another job.
  */
 export type Receipt = Value<typeof receiptFields>;
 
@@ -41,8 +41,10 @@ export function formatReceipt(receipt: Receipt): string {
 /** @throws LedgerError BAD_REQUEST */
 export function parseReceipt(text: string, topic: string): Receipt {
   const receipt = decoded(text);
-  if (receipt === null) throw bad(`${shown(text)} is no receipt, or is damaged: use the field "receipt" of a job from take, unchanged`);
-  if (receipt.topic !== topic) throw bad(`this receipt is from queue ${receipt.topic}, not from ${topic}: correct the path`);
+  if (receipt === null)
+    throw bad(`${shown(text)} is no receipt, or is damaged: use the field "receipt" of a job from take, unchanged`);
+  if (receipt.topic !== topic)
+    throw bad(`this receipt is from queue ${receipt.topic}, not from ${topic}: correct the path`);
   return receipt;
 }
 

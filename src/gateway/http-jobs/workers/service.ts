@@ -37,11 +37,12 @@ interface QueueParts {
 /**
  * # Workers over HTTP
  *
- * A take is a pop (`job-search.ts`). Each of its jobs gets a receipt with all that later requests need (`receipt.ts`, `attempts.ts`). So this
- * broker remembers nothing about a job, and a balancer may send each request to another one. Only the worker renews its job.
+ * A take is a pop (`job-search.ts`). Each of its jobs gets a receipt with all that later requests need (`receipt.ts`,
+ * `attempts.ts`). So this broker remembers nothing about a job, and a balancer may send each request to another one.
+ * Only the worker renews its job.
  *
- * A popped job is in the answer, or is returned without an attempt. Takes have bounds of their own, so they keep out neither senders nor
- * the requests that end an attempt.
+ * A popped job is in the answer, or is returned without an attempt. Takes have bounds of their own, so they keep out
+ * neither senders nor the requests that end an attempt.
  */
 export class WorkerService {
   readonly #clock: Clock;
@@ -55,7 +56,12 @@ export class WorkerService {
     this.#waiting = new HostShares(maxWaiting);
   }
 
-  async take(queue: JobQueue, { address, headers }: JobHead, query: WorkerQuery, { signal }: Wait): Promise<HttpAnswer> {
+  async take(
+    queue: JobQueue,
+    { address, headers }: JobHead,
+    query: WorkerQuery,
+    { signal }: Wait,
+  ): Promise<HttpAnswer> {
     const host = hostOf(address);
     const waitMs = waitMsOf(headers, DEFAULT_WAIT_MS);
     const { invisibleMs, maxAttempts } = POP_CONSUMER_DEFAULTS;
@@ -63,7 +69,18 @@ export class WorkerService {
     const waits = waitMs > 0 && this.#waiting.take(host);
     const untilMs = this.#clock.monotonicMs() + (waits ? waitMs : 0);
     const absent = new Set<string>();
-    const take = { max: 1, invisibleMs, maxAttempts, worker: `http@${host}`, ...query, queue, address, untilMs, signal, absent };
+    const take = {
+      max: 1,
+      invisibleMs,
+      maxAttempts,
+      worker: `http@${host}`,
+      ...query,
+      queue,
+      address,
+      untilMs,
+      signal,
+      absent,
+    };
 
     try {
       const answer = await this.#unlessEnded(this.#take(take), signal);
@@ -79,7 +96,13 @@ export class WorkerService {
   }
 
   /** Serves `renew`, `finish`, `fail` and `return`. */
-  async report(queue: JobQueue, { verb, address }: JobHead, query: WorkerQuery, receipt: Receipt, body: Uint8Array): Promise<HttpAnswer> {
+  async report(
+    queue: JobQueue,
+    { verb, address }: JobHead,
+    query: WorkerQuery,
+    receipt: Receipt,
+    body: Uint8Array,
+  ): Promise<HttpAnswer> {
     const { attempts } = this.#partsOf(queue);
     try {
       if (verb === 'renew') await attempts.renew(receipt, address, body);
@@ -90,7 +113,11 @@ export class WorkerService {
     } catch (error) {
       if (!(await hasEnded(queue, receipt, errorOf(error)))) throw error;
       const causes = `It was finished, failed, returned or removed, or another worker took it after ${receipt.invisibleMs} ms without a renewal`;
-      throw new HttpRefusal(410, 'RECEIPT_EXPIRED', `this attempt at job ${receipt.msgId} has ended: stop working on it. ${causes}`);
+      throw new HttpRefusal(
+        410,
+        'RECEIPT_EXPIRED',
+        `this attempt at job ${receipt.msgId} has ended: stop working on it. ${causes}`,
+      );
     }
   }
 
@@ -124,7 +151,9 @@ export class WorkerService {
   async #describe(jobs: readonly PoppedMessage[], take: Take): Promise<string[]> {
     const texts = await describeJobs(jobs, take);
     const { attempts } = this.#partsOf(take.queue);
-    const late = jobs.filter(({ receivedMs }) => this.#clock.monotonicMs() - receivedMs > take.invisibleMs * LATE_SHARE);
+    const late = jobs.filter(
+      ({ receivedMs }) => this.#clock.monotonicMs() - receivedMs > take.invisibleMs * LATE_SHARE,
+    );
     await Promise.all(late.map((job) => attempts.renew(receiptOf(job, take), take.address)));
     return texts;
   }
@@ -134,7 +163,10 @@ export class WorkerService {
     const { length } = bytes;
     if (length <= SMALL_ANSWER_BYTES) return { ...NO_JOBS, body: bytes };
     if (!this.#unsent.take(host, length))
-      throw new LedgerError('BUSY', `workers have not yet read ${this.#unsent.total} bytes of jobs from this broker; try again`);
+      throw new LedgerError(
+        'BUSY',
+        `workers have not yet read ${this.#unsent.total} bytes of jobs from this broker; try again`,
+      );
 
     const body = inOnePart(bytes, () => this.#unsent.give(host, length));
     return { status: 200, headers: { ...NO_JOBS.headers, 'content-length': String(length) }, body };
@@ -151,7 +183,8 @@ export class WorkerService {
   }
 }
 
-const absenceText = (brokerName: string): string => `broker group ${brokerName} does not answer, so its jobs wait until it is back`;
+const absenceText = (brokerName: string): string =>
+  `broker group ${brokerName} does not answer, so its jobs wait until it is back`;
 
 /** If this fails, the jobs come again when their reservation ends. */
 const giveBack = (jobs: readonly PoppedMessage[], delayMs = 0): Promise<void> =>
@@ -167,5 +200,7 @@ async function* inOnePart(bytes: Uint8Array, onEnd: () => void): AsyncGenerator<
 }
 
 async function hasEnded({ core }: JobQueue, { brokerName, topic }: Receipt, { code }: LedgerError): Promise<boolean> {
-  return code === 'NO_ROUTE' ? hasLeft(core, brokerName, topic) : code === 'RECEIPT_EXPIRED' || code === 'TOPIC_NOT_FOUND';
+  return code === 'NO_ROUTE'
+    ? hasLeft(core, brokerName, topic)
+    : code === 'RECEIPT_EXPIRED' || code === 'TOPIC_NOT_FOUND';
 }

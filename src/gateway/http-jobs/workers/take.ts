@@ -35,8 +35,20 @@ export function receiptOf(job: PoppedMessage, { queue, invisibleMs, maxAttempts,
   const { brokerName, msgId, attempts } = job;
   const { controls } = job.delivery;
   const isLast = attempts + 1 >= (controls?.maxAttempts ?? maxAttempts);
-  const delayMs = retryDelayOf(controls ?? {}, attempts + 1) ?? Math.round(backoffMs(retryBackoffOf({ group }), attempts, core.io.random));
-  return { topic, group, brokerName, ...job.receipt, msgId, keeps: keptOf(job), invisibleMs, retryMs: isLast ? null : delayMs, worker };
+  const delayMs =
+    retryDelayOf(controls ?? {}, attempts + 1) ??
+    Math.round(backoffMs(retryBackoffOf({ group }), attempts, core.io.random));
+  return {
+    topic,
+    group,
+    brokerName,
+    ...job.receipt,
+    msgId,
+    keeps: keptOf(job),
+    invisibleMs,
+    retryMs: isLast ? null : delayMs,
+    worker,
+  };
 }
 
 function keptOf({ keepsResult, keepsValue }: PoppedMessage): Receipt['keeps'] {
@@ -44,15 +56,30 @@ function keptOf({ keepsResult, keepsValue }: PoppedMessage): Receipt['keeps'] {
   return keepsResult ? 'state' : 'nothing';
 }
 
-/** @returns the JSON of as many leading jobs as fit into an answer @throws LedgerError if a broker group does not answer */
+/**
+ * @returns the JSON of as many leading jobs as fit into an answer
+ * @throws LedgerError if a broker group does not answer
+ */
 export async function describeJobs(jobs: readonly PoppedMessage[], take: Take): Promise<string[]> {
   const progress = await Promise.all(jobs.map(progressOf));
   const texts: string[] = [];
   let size = 0;
   for (const [at, job] of jobs.entries()) {
     const { msgId, attempts, tag, orderingKey, properties } = job;
-    const fields = { receipt: formatReceipt(receiptOf(job, take)), msgId, attempt: attempts + 1, tag, orderingKey, properties };
-    const text = JSON.stringify({ ...fields, ...contentOf(job), progress: progress[at], earlier: await earlierOf(job) });
+    const fields = {
+      receipt: formatReceipt(receiptOf(job, take)),
+      msgId,
+      attempt: attempts + 1,
+      tag,
+      orderingKey,
+      properties,
+    };
+    const text = JSON.stringify({
+      ...fields,
+      ...contentOf(job),
+      progress: progress[at],
+      earlier: await earlierOf(job),
+    });
     texts.push(text);
     size += text.length;
     if (size >= MAX_BYTES) break;
@@ -62,7 +89,9 @@ export async function describeJobs(jobs: readonly PoppedMessage[], take: Take): 
 
 function contentOf({ body, charset = 'utf-8' }: PoppedMessage): { body: string } | { base64: string } {
   const text = declaredText(body, charset);
-  return text === null ? { base64: Buffer.from(body.buffer, body.byteOffset, body.length).toString('base64') } : { body: text };
+  return text === null
+    ? { base64: Buffer.from(body.buffer, body.byteOffset, body.length).toString('base64') }
+    : { body: text };
 }
 
 /** A first attempt can have progress, too: a return counts none. */

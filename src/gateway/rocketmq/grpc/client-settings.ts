@@ -60,15 +60,21 @@ export async function complete(settings: Settings, call: ClientCall): Promise<vo
     pubSub.value.fifo = fifo;
     pubSub.value.receiveBatchSize = RECEIVE_BATCH;
     pubSub.value.longPollingTimeout = create(DurationSchema, duration(LONG_POLL_MS));
-    if (fifo) settings.backoffPolicy = policyInOrder((await call.cluster.groupSettings(nameOf(pubSub.value.group))) ?? {}, userAgent);
-    else if (userAgent?.language === Language.NODE_JS) settings.backoffPolicy = exponential(MAX_DELIVERIES, CONSUMING_IN_NODE, userAgent);
+    if (fifo)
+      settings.backoffPolicy = policyInOrder(
+        (await call.cluster.groupSettings(nameOf(pubSub.value.group))) ?? {},
+        userAgent,
+      );
+    else if (userAgent?.language === Language.NODE_JS)
+      settings.backoffPolicy = exponential(MAX_DELIVERIES, CONSUMING_IN_NODE, userAgent);
     else settings.backoffPolicy = CONSUMING;
   }
 }
 
 /**
- * The delay after a push consumer has failed at a message of a group with controls. Clients use the gateway for such a retry unless they
- * consume a fifo topic, so it is exact in every language, and follows a change of the settings at once.
+ * The delay after a push consumer has failed at a message of a group with controls. Clients use the gateway for such a
+ * retry unless they consume a fifo topic, so it is exact in every language, and follows a change of the settings at
+ * once.
  */
 export function retryMsOf(group: GroupSettings, failures: number): number {
   const usual = group.order === undefined ? RETRY_DELAYS_MS : [CONSUMING_IN_ORDER.initialMs];
@@ -76,7 +82,10 @@ export function retryMsOf(group: GroupSettings, failures: number): number {
 }
 
 /** Consumers of fifo topics retry by themselves, so they must know the group's settings. */
-export function policyInOrder({ maxAttempts = MAX_DELIVERIES, retryDelaysMs }: GroupSettings, client: UA | undefined): RetryPolicy {
+export function policyInOrder(
+  { maxAttempts = MAX_DELIVERIES, retryDelaysMs }: GroupSettings,
+  client: UA | undefined,
+): RetryPolicy {
   if (retryDelaysMs === undefined) return exponential(maxAttempts, CONSUMING_IN_ORDER, client);
   if (client?.language !== Language.NODE_JS)
     return create(RetryPolicySchema, {
@@ -88,7 +97,11 @@ export function policyInOrder({ maxAttempts = MAX_DELIVERIES, retryDelaysMs }: G
   return exponential(maxAttempts, { initialMs, maxMs: Math.max(...retryDelaysMs), multiplier }, client);
 }
 
-function exponential(maxAttempts: number, { initialMs, maxMs, multiplier }: Backoff, client: UA | undefined): RetryPolicy {
+function exponential(
+  maxAttempts: number,
+  { initialMs, maxMs, multiplier }: Backoff,
+  client: UA | undefined,
+): RetryPolicy {
   // That client reads the seconds of these waits, and then waits as many milliseconds.
   const factor = client?.language === Language.NODE_JS && isEarly(client.version) ? 1_000 : 1;
   const value = { initial: duration(initialMs * factor), max: duration(maxMs * factor), multiplier };
@@ -96,8 +109,8 @@ function exponential(maxAttempts: number, { initialMs, maxMs, multiplier }: Back
 }
 
 /**
- * Whether a client for Node.js, up to version 1.0.8, makes this call. While it starts, it asks for the routes of its topics one after the
- * other. It drops settings that arrive before the last route, and then waits for them.
+ * Whether a client for Node.js, up to version 1.0.8, makes this call. While it starts, it asks for the routes of its
+ * topics one after the other. It drops settings that arrive before the last route, and then waits for them.
  */
 export function dropsSettings(call: GrpcCall): boolean {
   return call.metadata('x-mq-language') === 'HTTP' && isEarly(call.metadata('x-mq-client-version') ?? '');

@@ -26,7 +26,10 @@ const SILENCE_MS = 120_000;
 const LOOK_MS = 30_000;
 /** Time in which a client has read the answer with a route. */
 const ROUTED_MS = 100;
-/** After these times, a client that may have dropped its settings gets them again: it may get its routes from other gateways. */
+/**
+ * After these times, a client that may have dropped its settings gets them again: it may get its routes from other
+ * gateways.
+ */
 const RESENDS_MS = [250, 500, 1_000, 2_000, 4_000, 8_000, 16_000, 32_000];
 /** Further clients are refused: each one has a stream and settings in memory. */
 const MAX_CLIENTS = 20_000;
@@ -129,13 +132,17 @@ export class Clients {
   /** The client that makes a call. @throws GrpcError if it does not say who it is */
   of(call: GrpcCall, { owner }: GatewayCluster): RocketMqClient {
     const clientId = call.metadata('x-mq-client-id') ?? '';
-    if (clientId === '') throw new GrpcError(GrpcStatus.invalidArgument, 'the field x-mq-client-id of the metadata is missing');
+    if (clientId === '')
+      throw new GrpcError(GrpcStatus.invalidArgument, 'the field x-mq-client-id of the metadata is missing');
     const nowMs = this.#clock.monotonicMs();
     const key = keyOf({ clientId, owner });
     let client = this.#clients.get(key);
     if (client === undefined) {
       if (this.#clients.size >= MAX_CLIENTS)
-        throw new GrpcError(GrpcStatus.resourceExhausted, `this broker already has ${MAX_CLIENTS} clients: use another one`);
+        throw new GrpcError(
+          GrpcStatus.resourceExhausted,
+          `this broker already has ${MAX_CLIENTS} clients: use another one`,
+        );
       client = new KnownClient(clientId, owner, nowMs);
       this.#clients.set(key, client);
     }
@@ -150,7 +157,10 @@ export class Clients {
     );
   }
 
-  async *telemetry(requests: AsyncIterable<Request<'telemetry'>>, call: ClientCall): AsyncGenerator<Response<'telemetry'>> {
+  async *telemetry(
+    requests: AsyncIterable<Request<'telemetry'>>,
+    call: ClientCall,
+  ): AsyncGenerator<Response<'telemetry'>> {
     const client = call.client as KnownClient;
     const stream = new Outbox<Response<'telemetry'>>();
     client.opened(stream);
@@ -182,10 +192,12 @@ export class Clients {
     // The connection to the cluster may be a new one, for example after a change of the password.
     if (client.settings !== null) this.#publishes(client.settings, call);
     if (client.settings !== null || client.isAsked) return { status: OK };
-    // The client then sends its settings again. They are lost when this broker restarts. It is asked only once, since its stream may end at
-    // another gateway.
+    // The client then sends its settings again. They are lost when this broker restarts. It is asked only once, since
+    // its stream may end at another gateway.
     client.isAsked = true;
-    return { status: { code: Code.UNRECOGNIZED_CLIENT_TYPE, message: 'this broker does not know the settings of the client' } };
+    return {
+      status: { code: Code.UNRECOGNIZED_CLIENT_TYPE, message: 'this broker does not know the settings of the client' },
+    };
   }
 
   async notifyClientTermination(
@@ -214,7 +226,8 @@ export class Clients {
     try {
       const settings = command.value;
       await complete(settings, call);
-      if (client.settings === null && dropsSettings(call)) for (const afterMs of RESENDS_MS) this.#resend(client, afterMs);
+      if (client.settings === null && dropsSettings(call))
+        for (const afterMs of RESENDS_MS) this.#resend(client, afterMs);
       client.settings = settings;
       client.command({ case: 'settings', value: settings });
       this.#publishes(settings, call);
@@ -230,7 +243,8 @@ export class Clients {
 
   #resend(client: RocketMqClient, afterMs: number): void {
     this.#clock.setTimer(afterMs, () => {
-      if (client.settings !== null && !client.gone.aborted) client.command({ case: 'settings', value: client.settings });
+      if (client.settings !== null && !client.gone.aborted)
+        client.command({ case: 'settings', value: client.settings });
     });
   }
 

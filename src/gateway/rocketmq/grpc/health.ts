@@ -15,8 +15,8 @@ const NOT_SERVING = response(2);
 const SERVICE_UNKNOWN = response(3);
 
 /**
- * gRPC's standard health service, for load balancers. It needs no login. A gateway serves until its broker stops: it passes calls on to the
- * leaders, so the state of its own replica does not matter.
+ * gRPC's standard health service, for load balancers. It needs no login. A gateway serves until its broker stops: it
+ * passes calls on to the leaders, so the state of its own replica does not matter.
  */
 export class Health {
   /** For grpcServer(). */
@@ -34,7 +34,8 @@ export class Health {
   }
 
   async #check(request: Uint8Array): Promise<Uint8Array> {
-    if (!isKnown(request)) throw new GrpcError(GrpcStatus.notFound, `the only service of this server is ${MessagingService.typeName}`);
+    if (!isKnown(request))
+      throw new GrpcError(GrpcStatus.notFound, `the only service of this server is ${MessagingService.typeName}`);
     return this.#isServing ? SERVING : NOT_SERVING;
   }
 
@@ -66,7 +67,10 @@ function isKnown(request: Uint8Array): boolean {
       else reader.skip(type, field);
     }
   } catch (error) {
-    throw new GrpcError(GrpcStatus.invalidArgument, `the health request cannot be decoded: ${(error as Error).message}`);
+    throw new GrpcError(
+      GrpcStatus.invalidArgument,
+      `the health request cannot be decoded: ${(error as Error).message}`,
+    );
   }
   return KNOWN_SERVICES.includes(service);
 }

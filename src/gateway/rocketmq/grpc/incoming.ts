@@ -6,18 +6,31 @@ import { MAX_PRIORITIES } from '../../../protocol/priorities.ts';
 import { Property } from '../../../protocol/properties.ts';
 import { messageIdOf, userPropertiesOf } from '../message-fields.ts';
 import { resourceOf } from '../names.ts';
-import { DigestType, Encoding, type MessageSchema, MessageType, type SystemPropertiesSchema } from './definition/rocketmq-v2_pb.ts';
+import {
+  DigestType,
+  Encoding,
+  type MessageSchema,
+  MessageType,
+  type SystemPropertiesSchema,
+} from './definition/rocketmq-v2_pb.ts';
 import { timestamp } from './times.ts';
 
 type Fields<Schema extends DescMessage> = Exclude<MessageInitShape<Schema>, { readonly $typeName: string }>;
 type SystemProperties = Fields<typeof SystemPropertiesSchema>;
 /** A stored message, as a RocketMQ client gets it. */
-export type IncomingMessage = Fields<typeof MessageSchema> & { readonly body: Uint8Array; readonly systemProperties: SystemProperties };
+export type IncomingMessage = Fields<typeof MessageSchema> & {
+  readonly body: Uint8Array;
+  readonly systemProperties: SystemProperties;
+};
 /** What a delivery adds to a message. */
 export type DeliveryProperties = Pick<SystemProperties, 'receiptHandle' | 'deliveryAttempt' | 'invisibleDuration'>;
 
 /** Converts a stored message for a RocketMQ client, whichever client sent it. @param namespace that of the client */
-export function incoming(message: ReceivedMessage, namespace: string, delivery: DeliveryProperties = {}): IncomingMessage {
+export function incoming(
+  message: ReceivedMessage,
+  namespace: string,
+  delivery: DeliveryProperties = {},
+): IncomingMessage {
   const { tag, orderingKey, body, offset, queueId, brokerName, origin, deliverAtMs, priority } = message;
   const traceContext = message.property(Property.traceContext);
   const isDead = origin !== null && isDlqTopic(message.queue.topic);
@@ -43,7 +56,9 @@ export function incoming(message: ReceivedMessage, namespace: string, delivery: 
       ...(deliverAtMs === undefined ? {} : { deliveryTimestamp: timestamp(deliverAtMs) }),
       ...(priority === undefined ? {} : { priority: Math.min(priority, MAX_PRIORITIES - 1) }),
       ...(traceContext === undefined ? {} : { traceContext }),
-      ...(isDead ? { deadLetterQueue: { topic: resourceOf(message.topic, namespace).name, messageId: messageIdOf(message) } } : {}),
+      ...(isDead
+        ? { deadLetterQueue: { topic: resourceOf(message.topic, namespace).name, messageId: messageIdOf(message) } }
+        : {}),
       ...delivery,
     },
   };

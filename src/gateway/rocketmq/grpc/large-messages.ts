@@ -23,12 +23,16 @@ export function languageOf(call: Pick<GrpcCall, 'metadata'>): Language | undefin
 }
 
 /**
- * Returns a message in a form that the client can receive. One answer that is too large makes it drop the whole stream, with all other
- * messages in it.
+ * Returns a message in a form that the client can receive. One answer that is too large makes it drop the whole stream,
+ * with all other messages in it.
  * @param otherBytes size of the answer's other fields
  * @returns null if there is no such form
  */
-export async function fitted(message: IncomingMessage, language: Language | undefined, otherBytes = 0): Promise<IncomingMessage | null> {
+export async function fitted(
+  message: IncomingMessage,
+  language: Language | undefined,
+  otherBytes = 0,
+): Promise<IncomingMessage | null> {
   const isLimited = language === Language.NODE_JS || language === Language.RUST;
   if (!isLimited || message.body.length < SMALL_BODY_BYTES || fits(message, otherBytes)) return message;
   // It would give the compressed bytes to the application.

@@ -1,4 +1,11 @@
-import { create, type DescMethod, fromBinary, type MessageInitShape, type MessageShape, toBinary } from '@bufbuild/protobuf';
+import {
+  create,
+  type DescMethod,
+  fromBinary,
+  type MessageInitShape,
+  type MessageShape,
+  toBinary,
+} from '@bufbuild/protobuf';
 import { type GrpcCall, GrpcError, type GrpcMethod, GrpcStatus } from '../../../io/grpc.ts';
 import type { CallCounts } from '../call-counts.ts';
 import { CodeSchema, MessagingService } from './definition/rocketmq-v2_pb.ts';
@@ -30,7 +37,8 @@ type AnyHandler<C> = (request: unknown, call: C) => unknown;
 const CODE_NAMES = new Map(CodeSchema.values.map(({ number, name }) => [number, name]));
 const STATUS_NAMES = new Map<unknown, string>(Object.entries(GrpcStatus).map(([name, status]) => [status, name]));
 const codeName = (code: number | undefined): string => CODE_NAMES.get(code ?? 0) ?? 'OTHER';
-const statusName = (error: unknown): string => STATUS_NAMES.get(error instanceof GrpcError && error.status) ?? 'internal';
+const statusName = (error: unknown): string =>
+  STATUS_NAMES.get(error instanceof GrpcError && error.status) ?? 'internal';
 
 /**
  * Decodes the requests and encodes the answers of all methods.
@@ -50,7 +58,10 @@ export function grpcMethods<C>(
     const unary = async (bytes: Uint8Array, call: GrpcCall): Promise<Uint8Array> => {
       const startedMs = counts.nowMs();
       try {
-        const answer = (await enter(call).then((entered) => handler(decode(bytes, call), entered), refusal)) as AnyAnswer;
+        const answer = (await enter(call).then(
+          (entered) => handler(decode(bytes, call), entered),
+          refusal,
+        )) as AnyAnswer;
         const encoded = encode(answer);
         counts.count(name, codeName(answer.status?.code), startedMs);
         return encoded;
@@ -60,12 +71,18 @@ export function grpcMethods<C>(
       }
     };
     const refusals = (error: unknown): Answers => [refusal(error)];
-    const serverStream = async function* (requests: AsyncIterable<Uint8Array>, call: GrpcCall): AsyncGenerator<Uint8Array> {
+    const serverStream = async function* (
+      requests: AsyncIterable<Uint8Array>,
+      call: GrpcCall,
+    ): AsyncGenerator<Uint8Array> {
       const startedMs = counts.nowMs();
       let code: number | undefined;
       try {
         const request = decode(await only(requests), call);
-        for await (const answer of await enter(call).then((entered) => handler(request, entered) as Answers, refusals)) {
+        for await (const answer of await enter(call).then(
+          (entered) => handler(request, entered) as Answers,
+          refusals,
+        )) {
           if (answer.content?.case === 'status') code = (answer.content.value as AnyAnswer['status'])?.code;
           yield encode(answer);
         }
@@ -76,7 +93,10 @@ export function grpcMethods<C>(
       }
     };
     // Telemetry is open as long as the client lives, so it is not counted.
-    const bothStream = async function* (requests: AsyncIterable<Uint8Array>, call: GrpcCall): AsyncGenerator<Uint8Array> {
+    const bothStream = async function* (
+      requests: AsyncIterable<Uint8Array>,
+      call: GrpcCall,
+    ): AsyncGenerator<Uint8Array> {
       let isRefused = false;
       const answers = enter(call).then(
         (entered) =>
@@ -95,7 +115,10 @@ export function grpcMethods<C>(
     };
     const isUnary = methodKind === 'unary';
     const stream = methodKind === 'server_streaming' ? serverStream : bothStream;
-    methods.set(`/${MessagingService.typeName}/${name}`, isUnary ? { kind: 'unary', answer: unary } : { kind: 'stream', answer: stream });
+    methods.set(
+      `/${MessagingService.typeName}/${name}`,
+      isUnary ? { kind: 'unary', answer: unary } : { kind: 'stream', answer: stream },
+    );
   }
   return methods;
 }
@@ -115,7 +138,10 @@ function codecOf({ name, input, output }: DescMethod): Codec {
       fillNamespace(request as object, call);
       return request;
     } catch (error) {
-      throw new GrpcError(GrpcStatus.invalidArgument, `the request of ${name} cannot be decoded: ${(error as Error).message}`);
+      throw new GrpcError(
+        GrpcStatus.invalidArgument,
+        `the request of ${name} cannot be decoded: ${(error as Error).message}`,
+      );
     }
   };
   const encode = (answer: unknown): Uint8Array => toBinary(output, create(output, answer as Record<string, unknown>));

@@ -11,8 +11,8 @@ interface Naming {
 }
 
 /**
- * Gives the namespace of the call to each topic and group of a request that has none. The client for Node.js has it in the metadata of all
- * calls, but in few requests: it would send to one topic and read another.
+ * Gives the namespace of the call to each topic and group of a request that has none. The client for Node.js has it in
+ * the metadata of all calls, but in few requests: it would send to one topic and read another.
  */
 export function fillNamespace(request: Naming, call: Pick<GrpcCall, 'metadata'>): void {
   const namespace = call.metadata('x-mq-namespace') ?? '';
@@ -23,6 +23,7 @@ export function fillNamespace(request: Naming, call: Pick<GrpcCall, 'metadata'>)
 function resourcesOf({ topic, group, messageQueue, messages = [], command }: Naming): (Resource | undefined)[] {
   const pubSub = command?.case === 'settings' ? command.value.pubSub : undefined;
   if (pubSub?.case === 'publishing') return pubSub.value.topics;
-  if (pubSub?.case === 'subscription') return [pubSub.value.group, ...pubSub.value.subscriptions.map((entry) => entry.topic)];
+  if (pubSub?.case === 'subscription')
+    return [pubSub.value.group, ...pubSub.value.subscriptions.map((entry) => entry.topic)];
   return [topic, group, messageQueue?.topic, ...messages.map((message) => message.topic)];
 }

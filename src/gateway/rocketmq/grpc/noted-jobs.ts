@@ -8,8 +8,16 @@ import { isDlqTopic } from '../../../protocol/names.ts';
 import type { GatewayCluster } from '../cluster.ts';
 import { retryMsOf } from './client-settings.ts';
 
-/** Holds back the jobs that wait for others, and gives those with `keepResult` an empty result. @returns the jobs that can run now */
-export async function runnableJobs(cluster: GatewayCluster, group: string, topic: string, jobs: PoppedMessage[]): Promise<PoppedMessage[]> {
+/**
+ * Holds back the jobs that wait for others, and gives those with `keepResult` an empty result.
+ * @returns the jobs that can run now
+ */
+export async function runnableJobs(
+  cluster: GatewayCluster,
+  group: string,
+  topic: string,
+  jobs: PoppedMessage[],
+): Promise<PoppedMessage[]> {
   // A dead letter whose part has failed would be appended to the topic that is being read, again and again.
   if (isDlqTopic(topic)) return jobs;
 

@@ -17,11 +17,17 @@ const MAX_RECOVERY_MS = 3_600_000;
  * @param from address of the client
  * @throws RefusedRequest
  */
-export async function outgoing(given: GrpcMessage, from: string, nowMs: number, maxBodyBytes: number): Promise<OutgoingMessage> {
+export async function outgoing(
+  given: GrpcMessage,
+  from: string,
+  nowMs: number,
+  maxBodyBytes: number,
+): Promise<OutgoingMessage> {
   const { systemProperties: system, userProperties } = given;
   const topic = nameOf(given.topic);
   refusedAs(Code.ILLEGAL_TOPIC, () => checkSendTopicName(topic));
-  if (system === undefined || system.messageId.trim() === '') throw new RefusedRequest(Code.ILLEGAL_MESSAGE_ID, 'the message has no id');
+  if (system === undefined || system.messageId.trim() === '')
+    throw new RefusedRequest(Code.ILLEGAL_MESSAGE_ID, 'the message has no id');
   const { tag, keys, messageId, messageGroup, messageType } = system;
   if (messageType === MessageType.LITE || (system.liteTopic ?? '') !== '')
     throw new RefusedRequest(
@@ -72,12 +78,17 @@ async function bodyOf({ body, systemProperties }: GrpcMessage, maxBytes: number)
   return systemProperties?.bodyEncoding === Encoding.GZIP ? decompressed(body, 'zlib', maxBytes) : body;
 }
 
-/** Publishers of a topic answer for each other's transactions there, so the topic is the name of their producer group. */
+/**
+ * Publishers of a topic answer for each other's transactions there, so the topic is the name of their producer group.
+ */
 function halfProperties(topic: string, recoveryMs: number | undefined): [string, string][] {
   refusedAs(Code.ILLEGAL_TOPIC, () => checkGroupName(topic));
   const group: [string, string] = [Property.producerGroup, topic];
   if (recoveryMs === undefined) return [group];
   if (recoveryMs > MAX_RECOVERY_MS)
-    throw new RefusedRequest(Code.BAD_REQUEST, `the time before the first check must be at most ${MAX_RECOVERY_MS} ms, not ${recoveryMs}`);
+    throw new RefusedRequest(
+      Code.BAD_REQUEST,
+      `the time before the first check must be at most ${MAX_RECOVERY_MS} ms, not ${recoveryMs}`,
+    );
   return [group, [Property.checkImmunitySeconds, String(Math.ceil(recoveryMs / 1_000))]];
 }

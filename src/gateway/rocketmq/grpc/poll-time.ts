@@ -9,8 +9,9 @@ const MIN_ANSWER_MS = 500;
 const REQUEST_TIMEOUT_MS = 3_000;
 
 /**
- * How long a receive call may wait for messages. A client's deadline is the time of its poll and its request timeout. Early clients, such as
- * Java 5.0.3, send only that sum. Like RocketMQ, the gateway leaves them half of the request timeout for the answer.
+ * How long a receive call may wait for messages. A client's deadline is the time of its poll and its request timeout.
+ * Early clients, such as Java 5.0.3, send only that sum. Like RocketMQ, the gateway leaves them half of the request
+ * timeout for the answer.
  */
 export function pollMsOf(
   { longPollingTimeout }: Pick<Request<'receiveMessage'>, 'longPollingTimeout'>,

@@ -1,6 +1,6 @@
 /**
- * A simple consumer has one receive call open at a time, and names one broker group in it. If only that group were asked, a message in
- * another one would wait until the consumer has polled each of the first group's queues in vain.
+ * A simple consumer has one receive call open at a time, and names one broker group in it. If only that group were
+ * asked, a message in another one would wait until the consumer has polled each of the first group's queues in vain.
  */
 
 import { PopRotation } from '../../../client/pop/pop-rotation.ts';
@@ -11,7 +11,10 @@ import { Perm } from '../../../protocol/perm.ts';
 import type { GatewayCluster } from '../cluster.ts';
 import type { ClientCall } from './client-call.ts';
 
-/** The broker groups from which a simple consumer receives. It reads an ordered topic where it says. @throws LedgerError TOPIC_NOT_FOUND */
+/**
+ * The broker groups from which a simple consumer receives. It reads an ordered topic where it says.
+ * @throws LedgerError TOPIC_NOT_FOUND
+ */
 export async function groupsToReceiveFrom(cluster: GatewayCluster, topic: string, named: string): Promise<string[]> {
   if (await cluster.isOrdered(topic)) return [named];
   const { router } = cluster.core;
@@ -21,7 +24,8 @@ export async function groupsToReceiveFrom(cluster: GatewayCluster, topic: string
 }
 
 /**
- * Asks the sources in rotation until one has messages. The first is drawn at random, so that a backlog in one does not starve the others.
+ * Asks the sources in rotation until one has messages. The first is drawn at random, so that a backlog in one does not
+ * starve the others.
  * @param pop waits at one source, and returns no messages if none came in that time @param endMs monotonic
  */
 export function popAnywhere(

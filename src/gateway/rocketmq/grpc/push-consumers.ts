@@ -1,6 +1,6 @@
 /**
- * What this gateway reports to the leaders about push consumers. Behind a load balancer, the gateway that renews a consumer's messages may
- * get none of its further calls, so it relies on what the other gateways report.
+ * What this gateway reports to the leaders about push consumers. Behind a load balancer, the gateway that renews a
+ * consumer's messages may get none of its further calls, so it relies on what the other gateways report.
  *
  * Behind a proxy, a gateway cannot tell whether an answer has arrived. So messages that a consumer got within 5 s
  * before its connection broke come again after a minute, unless it has settled one of them. If the proxy spreads a
@@ -23,5 +23,6 @@ export function numberOf(id: string): number {
 export function reportConsumer({ client, cluster: { core } }: ClientCall, group: string, isBroken: boolean): void {
   const request = { group, consumer: numberOf(client.clientId), isBroken };
   // Brokers of earlier releases do not know this request. After other errors, the next heartbeat follows.
-  for (const { brokerName } of core.router.brokers) core.askLeader(brokerName, Op.popHeartbeat, request, TIMEOUT_MS).catch(() => undefined);
+  for (const { brokerName } of core.router.brokers)
+    core.askLeader(brokerName, Op.popHeartbeat, request, TIMEOUT_MS).catch(() => undefined);
 }

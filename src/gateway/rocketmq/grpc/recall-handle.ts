@@ -23,6 +23,9 @@ export function parseRecallHandle(text: string): Recalled {
   const fields = Buffer.from(text, 'base64url').toString().split(' ');
   const [version, topic = '', brokerName = '', deliverAt = '', messageId = '', msgId = ''] = fields;
   if (version !== VERSION || msgId === '')
-    throw new LedgerError('BAD_REQUEST', `${JSON.stringify(text.slice(0, 200))} is not a recall handle of this cluster`);
+    throw new LedgerError(
+      'BAD_REQUEST',
+      `${JSON.stringify(text.slice(0, 200))} is not a recall handle of this cluster`,
+    );
   return { topic, brokerName, deliverAtMs: Number(deliverAt), messageId, msgId };
 }

@@ -4,7 +4,13 @@ import { Perm } from '../../../protocol/perm.ts';
 import { nameOf } from '../names.ts';
 import { routeOf } from '../routes.ts';
 import type { ClientCall } from './client-call.ts';
-import { AddressScheme, type EndpointsSchema, type MessageQueueSchema, MessageType, Permission } from './definition/rocketmq-v2_pb.ts';
+import {
+  AddressScheme,
+  type EndpointsSchema,
+  type MessageQueueSchema,
+  MessageType,
+  Permission,
+} from './definition/rocketmq-v2_pb.ts';
 import type { Request, Response } from './methods.ts';
 import { OK, statusOf } from './status.ts';
 
@@ -22,15 +28,19 @@ const ACCEPTED: Readonly<Record<TopicRoute['messageType'] | 'priority', MessageT
 };
 
 /**
- * Tells clients where the queues of a topic are. For each queue they get the addresses that they use already, since any broker passes
- * requests on. So they work through port mappings, services and load balancers, and need one connection.
+ * Tells clients where the queues of a topic are. For each queue they get the addresses that they use already, since any
+ * broker passes requests on. So they work through port mappings, services and load balancers, and need one connection.
  */
 export class Routes {
   readonly #own: Endpoints;
 
   /** @param host address for clients that do not say which one they use */
   constructor(host: string, port: number) {
-    const scheme = /^[\d.]+$/.test(host) ? AddressScheme.IPv4 : host.includes(':') ? AddressScheme.IPv6 : AddressScheme.DOMAIN_NAME;
+    const scheme = /^[\d.]+$/.test(host)
+      ? AddressScheme.IPv4
+      : host.includes(':')
+        ? AddressScheme.IPv6
+        : AddressScheme.DOMAIN_NAME;
     this.#own = { scheme, addresses: [{ host, port }] };
   }
 
@@ -46,7 +56,10 @@ export class Routes {
     }
   }
 
-  async queryAssignment(request: Request<'queryAssignment'>, { cluster }: ClientCall): Promise<Response<'queryAssignment'>> {
+  async queryAssignment(
+    request: Request<'queryAssignment'>,
+    { cluster }: ClientCall,
+  ): Promise<Response<'queryAssignment'>> {
     try {
       const route = await routeOf(cluster, nameOf(request.topic));
       // Every member gets every queue: pops need no owner. Ordered messages are popped queue by queue.

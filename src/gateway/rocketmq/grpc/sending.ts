@@ -18,7 +18,10 @@ type Entry = NonNullable<Response<'sendMessage'>['entries']>[number];
 /** Clients give up after 3 s. */
 const RECALL_TIMEOUT_MS = 2_500;
 const ROUTE_WAIT_MS = 2_500;
-/** For all compressed bodies of a request together. They are expanded before permissions are checked, and can grow a thousandfold. */
+/**
+ * For all compressed bodies of a request together. They are expanded before permissions are checked, and can grow a
+ * thousandfold.
+ */
 const MAX_EXPANDED_BYTES = 64 * 1024 * 1024;
 
 /** Stores the messages of RocketMQ's clients. */
@@ -32,9 +35,13 @@ export class Sending {
   }
 
   async sendMessage({ messages }: Request<'sendMessage'>, call: ClientCall): Promise<Response<'sendMessage'>> {
-    if (messages.length === 0) return { status: { code: Code.MESSAGE_CORRUPTED, message: 'the request has no message' } };
-    const compressed = messages.filter(({ systemProperties }) => systemProperties?.bodyEncoding === Encoding.GZIP).length;
-    const maxBodyBytes = compressed <= 1 ? this.#maxBodyBytes : Math.min(this.#maxBodyBytes, Math.floor(MAX_EXPANDED_BYTES / compressed));
+    if (messages.length === 0)
+      return { status: { code: Code.MESSAGE_CORRUPTED, message: 'the request has no message' } };
+    const compressed = messages.filter(
+      ({ systemProperties }) => systemProperties?.bodyEncoding === Encoding.GZIP,
+    ).length;
+    const maxBodyBytes =
+      compressed <= 1 ? this.#maxBodyBytes : Math.min(this.#maxBodyBytes, Math.floor(MAX_EXPANDED_BYTES / compressed));
     // Bodies that must be decompressed take longer, and messages of one group must keep their order.
     const converted = await Promise.allSettled(messages.map((message) => this.#converted(message, call, maxBodyBytes)));
     const entries = await Promise.all(
@@ -47,7 +54,10 @@ export class Sending {
   }
 
   /** Cancels a delayed message. */
-  async recallMessage({ topic, recallHandle }: Request<'recallMessage'>, { cluster }: ClientCall): Promise<Response<'recallMessage'>> {
+  async recallMessage(
+    { topic, recallHandle }: Request<'recallMessage'>,
+    { cluster }: ClientCall,
+  ): Promise<Response<'recallMessage'>> {
     try {
       const { messageId, msgId } = parseRecallHandle(recallHandle);
       await cancelDelayed(groupsOf(cluster.core), msgId, nameOf(topic), RECALL_TIMEOUT_MS);
@@ -57,7 +67,11 @@ export class Sending {
     }
   }
 
-  async #converted(given: Message, { cluster, remoteAddress }: ClientCall, maxBodyBytes: number): Promise<OutgoingMessage> {
+  async #converted(
+    given: Message,
+    { cluster, remoteAddress }: ClientCall,
+    maxBodyBytes: number,
+  ): Promise<OutgoingMessage> {
     // The broker would refuse the whole batch, which has messages of other clients too.
     if (given.body.length > this.#maxBodyBytes)
       throw new RefusedRequest(
@@ -69,12 +83,19 @@ export class Sending {
     const { topic } = message.message;
     const { route } = router.topic(topic) ?? (await router.findToSend(topic, ROUTE_WAIT_MS));
     if (route.messageType === 'fifo' && given.systemProperties?.messageType !== MessageType.FIFO)
-      throw new RefusedRequest(Code.MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, `topic ${topic} takes only FIFO messages, with a message group`);
+      throw new RefusedRequest(
+        Code.MESSAGE_PROPERTY_CONFLICT_WITH_TYPE,
+        `topic ${topic} takes only FIFO messages, with a message group`,
+      );
     if (message.message.orderingKey !== undefined) cluster.noteMessageGroup(topic);
     return { ...message, message: { ...message.message, ...priorityIn(route, given.systemProperties?.priority) } };
   }
 
-  async #entry(messageId: string, converted: PromiseSettledResult<OutgoingMessage>, { client, cluster }: ClientCall): Promise<Entry> {
+  async #entry(
+    messageId: string,
+    converted: PromiseSettledResult<OutgoingMessage>,
+    { client, cluster }: ClientCall,
+  ): Promise<Entry> {
     try {
       if (converted.status === 'rejected') throw converted.reason;
       const message = converted.value;
@@ -101,6 +122,10 @@ function resultOf(
   const { deliverAt } = message;
   const recalled = { topic, brokerName, deliverAtMs: Number(deliverAt), messageId, msgId };
   const recallHandle = deliverAt === undefined || duplicate === true ? '' : formatRecallHandle(recalled);
-  if (isHalf) return { transactionId: formatTransactionId({ brokerName, transaction: offset ?? 0, messageId: msgId }), recallHandle };
+  if (isHalf)
+    return {
+      transactionId: formatTransactionId({ brokerName, transaction: offset ?? 0, messageId: msgId }),
+      recallHandle,
+    };
   return { transactionId: messageId, offset: BigInt(offset ?? 0), recallHandle };
 }

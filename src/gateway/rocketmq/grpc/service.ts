@@ -33,7 +33,9 @@ export class RocketMqService {
   readonly #receiving: Receiving;
 
   constructor({ clock, host, port, maxBodyBytes, senders, producerGroups, clusterOf }: ServiceOptions) {
-    const transactions: Transactions = new Transactions(producerGroups, (topic, cluster) => clients.publishersOf(topic, cluster));
+    const transactions: Transactions = new Transactions(producerGroups, (topic, cluster) =>
+      clients.publishersOf(topic, cluster),
+    );
     const clients = new Clients(clock, { onPublisher: (call, topics) => transactions.published(call, topics) });
     const sending = new Sending(senders, maxBodyBytes);
     const receiving = new Receiving(clock);

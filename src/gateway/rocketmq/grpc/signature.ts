@@ -6,16 +6,24 @@ import { Code } from './definition/rocketmq-v2_pb.ts';
 import { RefusedRequest } from './status.ts';
 
 /** Some clients write region and service behind the access key. The hexadecimal digits are in upper or lower case. */
-const AUTHORIZATION = /^MQv2-HMAC-SHA1 Credential=([^,/]*)[^,]*, *SignedHeaders=x-mq-date-time, *Signature=([\da-f]{40})$/i;
+const AUTHORIZATION =
+  /^MQv2-HMAC-SHA1 Credential=([^,/]*)[^,]*, *SignedHeaders=x-mq-date-time, *Signature=([\da-f]{40})$/i;
 const COMPACT_TIME = /^(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z$/;
 /** The form of the client for Rust, with the offset of its zone. */
 const RFC_3339_TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:\d\d)$/i;
 /** Characters of a time that an error repeats. */
 const MAX_QUOTED = 64;
-/** The clients for Java and Python write the time of their own zone, up to 14 hours ahead of UTC. So a signature is valid for a day. */
+/**
+ * The clients for Java and Python write the time of their own zone, up to 14 hours ahead of UTC. So a signature is
+ * valid for a day.
+ */
 const MAX_OFFSET_MS = 15 * 3_600_000;
 
-const GRPC_LOGIN: LoginForm<GrpcCall> = { credentialsOption: 'sessionCredentials', tlsOption: 'sslEnabled, enableSsl', signatureOf };
+const GRPC_LOGIN: LoginForm<GrpcCall> = {
+  credentialsOption: 'sessionCredentials',
+  tlsOption: 'sslEnabled, enableSsl',
+  signatureOf,
+};
 const CODES: Readonly<Record<RefusedLogin['kind'], Code>> = {
   denied: Code.UNAUTHORIZED,
   full: Code.TOO_MANY_REQUESTS,
@@ -37,7 +45,10 @@ function signatureOf(call: Pick<GrpcCall, 'metadata'>, nowMs: number): Signature
   if (authorization === '') return null;
   const [, user, digest] = AUTHORIZATION.exec(authorization) ?? [];
   if (user === undefined || digest === undefined)
-    throw refused('', 'the field authorization has another form than RocketMQ clients of version 5 give it (MQv2-HMAC-SHA1 …)');
+    throw refused(
+      '',
+      'the field authorization has another form than RocketMQ clients of version 5 give it (MQv2-HMAC-SHA1 …)',
+    );
   // Some clients also sign if they have no credentials.
   if (user === '') return null;
   const dateTime = call.metadata('x-mq-date-time') ?? '';
@@ -53,7 +64,11 @@ function checkTime(user: string, text: string, nowMs: number): void {
   const now = new Date(nowMs).toISOString();
   const compactNow = now.replace(/\.\d+|[:-]/g, '');
   if (Number.isNaN(signedMs))
-    throw refused(user, 'the signed time has an unknown form', `${signed}; x-mq-date-time must have the form ${compactNow} or ${now}`);
+    throw refused(
+      user,
+      'the signed time has an unknown form',
+      `${signed}; x-mq-date-time must have the form ${compactNow} or ${now}`,
+    );
   throw refused(
     user,
     'the clock of the client is wrong',

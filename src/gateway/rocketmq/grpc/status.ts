@@ -8,8 +8,8 @@ export type Status = MessageInitShape<typeof StatusSchema>;
 export const OK: Status = { code: Code.OK, message: 'OK' };
 
 /**
- * RocketMQ's code for each error of the cluster. Errors that are missing here are INTERNAL_SERVER_ERROR: after it, clients try again. They
- * try again later after TOO_MANY_REQUESTS, and never after the codes from 40000 to 42899.
+ * RocketMQ's code for each error of the cluster. Errors that are missing here are INTERNAL_SERVER_ERROR: after it,
+ * clients try again. They try again later after TOO_MANY_REQUESTS, and never after the codes from 40000 to 42899.
  */
 const CODES: Readonly<Partial<Record<ErrorCode, Code>>> = {
   BAD_REQUEST: Code.BAD_REQUEST,
@@ -66,5 +66,7 @@ export function statusOf(thrown: unknown): Status {
 /** One status for several results: their own if all have the same code. */
 export function statusOfAll(statuses: readonly Status[]): Status {
   const [first = OK] = statuses;
-  return statuses.every(({ code }) => code === first.code) ? first : { code: Code.MULTIPLE_RESULTS, message: 'the results differ' };
+  return statuses.every(({ code }) => code === first.code)
+    ? first
+    : { code: Code.MULTIPLE_RESULTS, message: 'the results differ' };
 }

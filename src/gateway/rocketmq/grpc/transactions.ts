@@ -15,12 +15,18 @@ const END_TIMEOUT_MS = 2_500;
 /** Space for the fields of a check other than its message. */
 const COMMAND_BYTES = 512;
 
-/** A client that has ended transactions itself is asked for further ones only until this check. After that, all publishers are asked. */
+/**
+ * A client that has ended transactions itself is asked for further ones only until this check. After that, all
+ * publishers are asked.
+ */
 const CHECKS_OF_ONE = 3;
 /** Maximum number of clients that are asked for the same transaction at once. */
 const MAX_ASKED = 16;
 
-/** Ends the transactions of RocketMQ's clients, and asks them for outcomes that are missing. The name of a topic is that of its producer group. */
+/**
+ * Ends the transactions of RocketMQ's clients, and asks them for outcomes that are missing. The name of a topic is that
+ * of its producer group.
+ */
 export class Transactions implements Producers {
   readonly #publishersOf: (topic: string, cluster: GatewayCluster) => RocketMqClient[];
   readonly #groups: ProducerGroups;
@@ -40,7 +46,10 @@ export class Transactions implements Producers {
     for (const topic of topics) this.#groups.join(cluster, topic);
   }
 
-  async endTransaction(request: Request<'endTransaction'>, { client, cluster }: ClientCall): Promise<Response<'endTransaction'>> {
+  async endTransaction(
+    request: Request<'endTransaction'>,
+    { client, cluster }: ClientCall,
+  ): Promise<Response<'endTransaction'>> {
     const { resolution, source, transactionId } = request;
     this.#able.add(client);
     if (resolution === TransactionResolution.TRANSACTION_RESOLUTION_UNSPECIFIED) return { status: OK };
@@ -71,8 +80,13 @@ export class Transactions implements Producers {
     const clients = this.#publishersOf(topic, cluster);
     const transactionId = formatTransactionId(open);
     for (const client of this.#asked(clients, check)) {
-      const half = await fitted(incoming(message, namespaceOf(client, topic)), client.settings?.userAgent?.language, COMMAND_BYTES);
-      if (half !== null) client.command({ case: 'recoverOrphanedTransactionCommand', value: { message: half, transactionId } });
+      const half = await fitted(
+        incoming(message, namespaceOf(client, topic)),
+        client.settings?.userAgent?.language,
+        COMMAND_BYTES,
+      );
+      if (half !== null)
+        client.command({ case: 'recoverOrphanedTransactionCommand', value: { message: half, transactionId } });
     }
   }
 

@@ -6,7 +6,10 @@ import type { BrokerRoute } from '../../../protocol/operations/routes.ts';
 import type { RemotingRequest } from './request.ts';
 import { hostBytesOf } from './stored-message.ts';
 
-/** A replica that has just started loads its gateway and catches up. On a busy machine that takes longer than a send may. */
+/**
+ * A replica that has just started loads its gateway and catches up. On a busy machine that takes longer than a send
+ * may.
+ */
 export const WARM_UP_MS = 20_000;
 
 type Asker = Pick<RemotingRequest, 'cluster' | 'connection'>;
@@ -20,8 +23,8 @@ export interface BrokerData {
 }
 
 /**
- * The one address under which a client reaches each broker group. It must lead to a replica of that group, because many requests do not
- * name the group. Any replica will do, since it passes requests on to its leader.
+ * The one address under which a client reaches each broker group. It must lead to a replica of that group, because many
+ * requests do not name the group. Any replica will do, since it passes requests on to its leader.
  */
 export class BrokerAddresses {
   readonly #setting: string;
@@ -38,8 +41,8 @@ export class BrokerAddresses {
   }
 
   /**
-   * Without a setting, the host of the client selects a running replica by rendezvous hashing. So all brokers give the same answer, an
-   * election moves no client, and the death of a replica stops only its share of the clients.
+   * Without a setting, the host of the client selects a running replica by rendezvous hashing. So all brokers give the
+   * same answer, an election moves no client, and the death of a replica stops only its share of the clients.
    * @returns `host:port`; null if no replica of the group is known
    */
   addressOf(brokerName: string, { cluster, connection }: Asker): string | null {
@@ -70,8 +73,8 @@ export class BrokerAddresses {
   }
 
   /**
-   * The address of a broker group as messages and their ids have it. Clients connect to it to look up a message by its id. It has no space
-   * for a name, so the address of this end of the connection takes the place of one.
+   * The address of a broker group as messages and their ids have it. Clients connect to it to look up a message by its
+   * id. It has no space for a name, so the address of this end of the connection takes the place of one.
    */
   storeHost(brokerName: string, asker: Asker): Buffer {
     const last = this.#lastStoreHost.get(asker.connection);
@@ -85,7 +88,8 @@ export class BrokerAddresses {
   /** Leaves out the replicas that have appeared lately. Those that ran at the first call count as warm. */
   #warm(brokerName: string, running: BrokerRoute['replicas'], nowMs: number): BrokerRoute['replicas'] {
     const before = this.#warmFromMs.get(brokerName);
-    const fromMsOf = (replicaId: number): number => (before === undefined ? nowMs : (before.get(replicaId) ?? nowMs + WARM_UP_MS));
+    const fromMsOf = (replicaId: number): number =>
+      before === undefined ? nowMs : (before.get(replicaId) ?? nowMs + WARM_UP_MS);
     this.#warmFromMs.set(brokerName, new Map(running.map(({ replicaId }) => [replicaId, fromMsOf(replicaId)])));
     return running.filter(({ replicaId }) => fromMsOf(replicaId) <= nowMs);
   }

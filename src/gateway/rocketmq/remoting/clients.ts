@@ -34,7 +34,10 @@ export class Clients implements RemotingPart {
     return [...alike.values()].flatMap((list) => list.slice(0, 1).map((first) => ({ ...first, count: list.length })));
   }
 
-  /** The answer does not offer heartbeats without subscriptions, so each heartbeat is complete, whichever broker gets it. */
+  /**
+   * The answer does not offer heartbeats without subscriptions, so each heartbeat is complete, whichever broker gets
+   * it.
+   */
   async #heartbeat(request: RemotingRequest): Promise<Answer> {
     const { connection, language } = request;
     const heartbeat = heartbeatOf(Fields.ofJson(request.body));
@@ -68,7 +71,9 @@ function heartbeatOf(body: Fields): Heartbeat {
       ResponseCode.INVALID_PARAMETER,
       `the client has ${producers.length} producer groups and ${consumers.length} consumer groups; the limit is ${MAX_GROUPS} of each`,
     );
-  const producerGroups = producers.map((producer) => producer.text('groupName')).filter((group) => group !== INNER_PRODUCER);
+  const producerGroups = producers
+    .map((producer) => producer.text('groupName'))
+    .filter((group) => group !== INNER_PRODUCER);
   return { clientId: clientIdOf(body), producerGroups, consumers };
 }
 

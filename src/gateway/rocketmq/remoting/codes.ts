@@ -1,7 +1,10 @@
 import { asLedgerError, type ErrorCode, LedgerError } from '../../../protocol/errors.ts';
 import { RefusedLogin } from '../logins.ts';
 
-/** Requests of RocketMQ's remoting protocol. The names label the metrics. A request is served if a part of the service has a handler. */
+/**
+ * Requests of RocketMQ's remoting protocol. The names label the metrics. A request is served if a part of the service
+ * has a handler.
+ */
 export const RequestCode = {
   sendMessage: 10,
   pullMessage: 11,
@@ -89,8 +92,8 @@ export class RemotingError extends Error {
 }
 
 /**
- * The code for each error of the cluster; SYSTEM_ERROR for the others. Producers try another queue after the codes 1, 2, 14, 16 and 17, so
- * an error that may pass must have one of these.
+ * The code for each error of the cluster; SYSTEM_ERROR for the others. Producers try another queue after the codes 1,
+ * 2, 14, 16 and 17, so an error that may pass must have one of these.
  */
 const CODES: Readonly<Partial<Record<ErrorCode, ResponseCode>>> = {
   BAD_REQUEST: ResponseCode.INVALID_PARAMETER,
@@ -124,10 +127,14 @@ export function isRefusal(error: unknown): boolean {
 
 /** The answer for an error, with the text that a native client would get. */
 export function refusalOf(error: unknown): { readonly code: ResponseCode; readonly remark: string } {
-  if (!isRefusal(error)) return { code: ResponseCode.SYSTEM_ERROR, remark: 'the broker failed; its log has the reason' };
+  if (!isRefusal(error))
+    return { code: ResponseCode.SYSTEM_ERROR, remark: 'the broker failed; its log has the reason' };
   if (error instanceof RemotingError) return { code: error.code, remark: error.message };
   if (error instanceof RefusedLogin)
-    return { code: error.kind === 'denied' ? ResponseCode.NO_PERMISSION : ResponseCode.SYSTEM_BUSY, remark: error.message };
+    return {
+      code: error.kind === 'denied' ? ResponseCode.NO_PERMISSION : ResponseCode.SYSTEM_BUSY,
+      remark: error.message,
+    };
   const { code, message } = asLedgerError(error);
   return { code: CODES[code] ?? ResponseCode.SYSTEM_ERROR, remark: message };
 }

@@ -22,13 +22,18 @@ export interface ConnectionOptions {
   readonly onRefused: (reason: string) => void;
 }
 
-/** Nothing more is read from a client that has this many unanswered requests. A consumer has one for each of its queues. */
+/**
+ * Nothing more is read from a client that has this many unanswered requests. A consumer has one for each of its queues.
+ */
 export const MAX_OPEN_REQUESTS = 16_384;
 /** Likewise for the size of these requests, and for that of the answers which the client has not read. */
 export const MAX_OPEN_BYTES = 8 * 1024 * 1024;
 /** Pulls that were waiting are answered even if the client reads nothing. Beyond this size, it is disconnected. */
 export const MAX_UNREAD_BYTES = 128 * 1024 * 1024;
-/** The limits on open requests and unread answers until a request is admitted. A refusal is many times larger than a small request. */
+/**
+ * The limits on open requests and unread answers until a request is admitted. A refusal is many times larger than a
+ * small request.
+ */
 export const MAX_UNADMITTED_REQUESTS = 16;
 export const MAX_UNADMITTED_BYTES = 64 * 1024;
 /** RocketMQ 5.3.3. Clients use only the features that a broker of this version has. */
@@ -73,7 +78,10 @@ export class RemotingConnection implements ByteStreamHandlers {
     return this.#isAdmitted;
   }
 
-  /** Calls `listener` when the connection has closed; at once if it has already. @returns a function that unsubscribes it */
+  /**
+   * Calls `listener` when the connection has closed; at once if it has already.
+   * @returns a function that unsubscribes it
+   */
   whenClosed(listener: () => void): () => void {
     if (this.#isClosed) listener();
     else this.#closeListeners.add(listener);
@@ -130,7 +138,11 @@ export class RemotingConnection implements ByteStreamHandlers {
   get #isFull(): boolean {
     const maxRequests = this.#isAdmitted ? MAX_OPEN_REQUESTS : MAX_UNADMITTED_REQUESTS;
     const maxUnreadBytes = this.#isAdmitted ? MAX_OPEN_BYTES : MAX_UNADMITTED_BYTES;
-    return this.#openRequests >= maxRequests || this.#openBytes >= MAX_OPEN_BYTES || this.#stream.bufferedBytes >= maxUnreadBytes;
+    return (
+      this.#openRequests >= maxRequests ||
+      this.#openBytes >= MAX_OPEN_BYTES ||
+      this.#stream.bufferedBytes >= maxUnreadBytes
+    );
   }
 
   /** Also runs after the connection has closed: a client may leave right after its last one-way send. */
@@ -174,15 +186,25 @@ export class RemotingConnection implements ByteStreamHandlers {
     });
   }
 
-  #write(code: number, flag: number, opaque: number, isBinary: boolean, { remark = '', fields = {}, body }: Answer): void {
+  #write(
+    code: number,
+    flag: number,
+    opaque: number,
+    isBinary: boolean,
+    { remark = '', fields = {}, body }: Answer,
+  ): void {
     if (this.#isClosed) return;
     this.#hadTraffic = true;
     const bytes = typeof body === 'string' ? Buffer.from(body) : body;
     this.#stream.write(
-      encodeHead({ isBinary, code, language: 'JAVA', version: VERSION, opaque, flag, remark, fields }, bytes?.length ?? 0),
+      encodeHead(
+        { isBinary, code, language: 'JAVA', version: VERSION, opaque, flag, remark, fields },
+        bytes?.length ?? 0,
+      ),
     );
     if (bytes !== undefined && bytes.length > 0) this.#stream.write(bytes);
-    if (this.#stream.bufferedBytes > MAX_UNREAD_BYTES) this.#refuse(`the client has not read ${MAX_UNREAD_BYTES} bytes of answers`);
+    if (this.#stream.bufferedBytes > MAX_UNREAD_BYTES)
+      this.#refuse(`the client has not read ${MAX_UNREAD_BYTES} bytes of answers`);
   }
 
   #refuse(reason: string): void {

@@ -1,9 +1,9 @@
 /**
  * RocketMQ's classic consumers. They ask for the members of their group, share out the queues themselves, and pull.
  *
- * Members, locks and offsets are in the log of each broker group, so clients at different brokers see the same ones, also after a failover.
- * The gateway knows only which consumer a connection belongs to (members.ts). A client that has reconnected says that with its next
- * heartbeat, up to 30 s later; until then it is served without a name.
+ * Members, locks and offsets are in the log of each broker group, so clients at different brokers see the same ones,
+ * also after a failover. The gateway knows only which consumer a connection belongs to (members.ts). A client that has
+ * reconnected says that with its next heartbeat, up to 30 s later; until then it is served without a name.
  */
 import type { MessageQueue } from '../../../client/message-queue.ts';
 import type { Clock, Timer } from '../../../io/clock.ts';
@@ -32,7 +32,10 @@ import {
 import { checkOrigin, placeIn, retryLimitOf, sendBack } from './send-backs.ts';
 import { committedOffsets, type QueueRange, queueRange, startOffset } from './start-offsets.ts';
 
-/** mqadmin, RocketMQ's dashboard and its exporter read single messages under this name. They share no queues, so they need not join. */
+/**
+ * mqadmin, RocketMQ's dashboard and its exporter read single messages under this name. They share no queues, so they
+ * need not join.
+ */
 const TOOLS_GROUP = 'TOOLS_CONSUMER';
 const SWEEP_MS = 5_000;
 
@@ -74,7 +77,9 @@ export class Consuming implements RemotingPart {
   }
 
   heartbeat({ clientId, consumers }: Heartbeat, request: RemotingRequest): Promise<void> {
-    const declarations = consumers.map((fields) => declarationOf(clientId, fields)).filter(({ group }) => group !== TOOLS_GROUP);
+    const declarations = consumers
+      .map((fields) => declarationOf(clientId, fields))
+      .filter(({ group }) => group !== TOOLS_GROUP);
     return this.#members.heard(request, declarations);
   }
 
@@ -88,7 +93,13 @@ export class Consuming implements RemotingPart {
     const place = await placeOf(request.cluster, brokerName, commitLogOffset);
     const committer = this.#committer({ ...request, brokerName }, send.topic.slice(RETRY_TOPIC_PREFIX.length));
     const [attempts, limit] = [send.reconsumeTimes, retryLimitOf(send.maxReconsumeTimes)];
-    const message = { offset: place.offset, delayLevel: attempts >= limit ? -1 : 0, delayMs: 0, attempts, mayBeLate: true };
+    const message = {
+      offset: place.offset,
+      delayLevel: attempts >= limit ? -1 : 0,
+      delayMs: 0,
+      attempts,
+      mayBeLate: true,
+    };
     await sendBack(committer, place, message, limit);
     const msgId = offsetMessageId(this.#addresses.storeHost(brokerName, request), commitLogOffset);
     return { fields: { msgId, queueId: '0', queueOffset: '0' } };
@@ -133,10 +144,12 @@ export class Consuming implements RemotingPart {
       return (await cluster.core.askLeader(brokerName, Op.groupMembers, { group }, REQUEST_TIMEOUT_MS)).body.members;
     };
     let members = await ask();
-    // A client asks as soon as one broker group has accepted it, while its first heartbeat to the others is still on its way.
+    // A client asks as soon as one broker group has accepted it, while its first heartbeat to the others is still on
+    // its way.
     if (members.length === 0 && (await this.#members.hears(request, group))) members = await ask();
     // With an empty list, a client would drop its queues.
-    if (members.length === 0) throw new RemotingError(ResponseCode.SYSTEM_ERROR, `no consumer for this group, ${group}`);
+    if (members.length === 0)
+      throw new RemotingError(ResponseCode.SYSTEM_ERROR, `no consumer for this group, ${group}`);
     return { body: JSON.stringify({ consumerIdList: members }) };
   }
 
@@ -156,7 +169,8 @@ export class Consuming implements RemotingPart {
     const { fields } = request;
     const [topic, queueId, offset] = [fields.text('topic'), fields.integer('queueId'), fields.integer('commitOffset')];
     // Clients commit −1 for a queue in which they have not begun.
-    const failure = offset < 0 ? undefined : await this.#commits.commit(this.#committer(request), { topic, queueId, offset });
+    const failure =
+      offset < 0 ? undefined : await this.#commits.commit(this.#committer(request), { topic, queueId, offset });
     if (failure !== undefined && !isNotYetCreated(failure, topic)) throw failure;
     return {};
   }
@@ -170,8 +184,20 @@ export class Consuming implements RemotingPart {
     const committer = this.#committer(request, fields.text('group'));
     // A client that gives up closes its connection, and so leaves its group.
     const member = timeoutMs > REQUEST_TIMEOUT_MS ? '' : committer.member;
-    const message = { offset: place.offset, delayLevel: fields.integer('delayLevel', 0), delayMs: 0, attempts: 1, mayBeLate: true };
-    await sendBack({ ...committer, member }, place, message, retryLimitOf(fields.integer('maxReconsumeTimes', -1)), timeoutMs);
+    const message = {
+      offset: place.offset,
+      delayLevel: fields.integer('delayLevel', 0),
+      delayMs: 0,
+      attempts: 1,
+      mayBeLate: true,
+    };
+    await sendBack(
+      { ...committer, member },
+      place,
+      message,
+      retryLimitOf(fields.integer('maxReconsumeTimes', -1)),
+      timeoutMs,
+    );
     return {};
   }
 }
@@ -182,12 +208,14 @@ const queueOf = ({ brokerName, fields }: RemotingRequest): MessageQueue => ({
   queueId: fields.integer('queueId'),
 });
 
-const rangeOf = (request: RemotingRequest, timeMs = 0): Promise<QueueRange> => queueRange(request.cluster, queueOf(request), timeMs);
+const rangeOf = (request: RemotingRequest, timeMs = 0): Promise<QueueRange> =>
+  queueRange(request.cluster, queueOf(request), timeMs);
 
 /** The first offset at or after a time; with the boundary UPPER, the last one at or before it. */
 async function searchOffset(request: RemotingRequest): Promise<Answer> {
   const timeMs = Math.max(0, request.fields.integer('timestamp'));
-  if (request.fields.text('boundaryType', '').toUpperCase() !== 'UPPER') return offsetAnswer((await rangeOf(request, timeMs)).timeOffset);
+  if (request.fields.text('boundaryType', '').toUpperCase() !== 'UPPER')
+    return offsetAnswer((await rangeOf(request, timeMs)).timeOffset);
   const { minOffset, timeOffset } = await rangeOf(request, timeMs + 1);
   return offsetAnswer(Math.max(minOffset, timeOffset - 1));
 }

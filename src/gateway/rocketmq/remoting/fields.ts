@@ -7,8 +7,8 @@ const MAX_QUOTED = 64;
 const INTEGER = /^-?\d{1,19}$/;
 
 /**
- * Reads the fields of a header, or of an object in a JSON body. A field without a fallback is required. All methods throw RemotingError,
- * which names the field.
+ * Reads the fields of a header, or of an object in a JSON body. A field without a fallback is required. All methods
+ * throw RemotingError, which names the field.
  */
 export class Fields {
   readonly #values: Readonly<Record<string, unknown>>;
@@ -19,7 +19,8 @@ export class Fields {
 
   /** Parses a body that is a JSON object. */
   static ofJson(body: Buffer): Fields {
-    if (body.length > MAX_JSON_BYTES) throw invalid(`the body has ${body.length} bytes; the limit is ${MAX_JSON_BYTES}`);
+    if (body.length > MAX_JSON_BYTES)
+      throw invalid(`the body has ${body.length} bytes; the limit is ${MAX_JSON_BYTES}`);
     let value: unknown;
     try {
       value = JSON.parse(body.toString());

@@ -30,7 +30,8 @@ export interface Frame {
 export const FrameFlag = { response: 1, oneWay: 2 } as const;
 
 /** In the order of their numbers in binary headers. */
-export const LANGUAGES: readonly string[] = 'JAVA CPP DOTNET PYTHON DELPHI ERLANG RUBY OTHER HTTP GO PHP OMS RUST NODE_JS'.split(' ');
+export const LANGUAGES: readonly string[] =
+  'JAVA CPP DOTNET PYTHON DELPHI ERLANG RUBY OTHER HTTP GO PHP OMS RUST NODE_JS'.split(' ');
 
 /** Holds the 32 KiB of a message's properties, even if JSON escapes each byte. */
 export const MAX_HEADER_BYTES = 256 * 1024;
@@ -47,7 +48,10 @@ const EMPTY: Buffer = Buffer.alloc(0);
 /** The bytes are not a frame. The next frame cannot be found after this, so the connection must end. */
 export class FrameError extends Error {}
 
-/** Cuts a byte stream into frames. Its memory grows only with the bytes that have arrived, whatever length a frame claims. */
+/**
+ * Cuts a byte stream into frames. Its memory grows only with the bytes that have arrived, whatever length a frame
+ * claims.
+ */
 export class FrameReader {
   readonly #maxFrameBytes: number;
   #bytes = EMPTY;
@@ -109,7 +113,8 @@ function decodeFrame(bytes: Buffer, from: number, to: number): Frame {
   const headerBytes = bytes.readUIntBE(from + LENGTH_BYTES + 1, 3);
   const bodyAt = from + PREFIX_BYTES + headerBytes;
   if (bodyAt > to) throw new FrameError('a header is longer than its frame');
-  if (headerBytes > MAX_HEADER_BYTES) throw new FrameError(`a header has ${headerBytes} bytes; the limit is ${MAX_HEADER_BYTES}`);
+  if (headerBytes > MAX_HEADER_BYTES)
+    throw new FrameError(`a header has ${headerBytes} bytes; the limit is ${MAX_HEADER_BYTES}`);
   const body = bodyAt === to ? EMPTY : bytes.subarray(bodyAt, to);
   if (format === JSON_FORMAT) return decodeJson(bytes.toString('utf8', from + PREFIX_BYTES, bodyAt), body);
   if (format === BINARY_FORMAT) return decodeBinary(bytes.subarray(from + PREFIX_BYTES, bodyAt), body);
@@ -168,11 +173,19 @@ function decodeBinary(header: Buffer, body: Buffer): Frame {
   };
   const int = (sizeBytes: number): number => header.readIntBE(skip(sizeBytes), sizeBytes);
   const text = (lengthBytes: number): string => header.toString('utf8', skip(int(lengthBytes)), at);
-  const [code, language, version, opaque, flag, remark] = [int(2), LANGUAGES[int(1)] ?? 'OTHER', int(2), int(4), int(4), text(4)];
+  const [code, language, version, opaque, flag, remark] = [
+    int(2),
+    LANGUAGES[int(1)] ?? 'OTHER',
+    int(2),
+    int(4),
+    int(4),
+    text(4),
+  ];
   if (int(4) !== header.length - at) throw new FrameError('the fields of a binary header do not end with it');
   const fields: [string, string][] = [];
   while (at < header.length)
-    if (fields.push([text(2), text(4)]) > MAX_FIELDS) throw new FrameError(`a header has more than ${MAX_FIELDS} fields`);
+    if (fields.push([text(2), text(4)]) > MAX_FIELDS)
+      throw new FrameError(`a header has more than ${MAX_FIELDS} fields`);
   return { isBinary: true, code, language, version, opaque, flag, remark, fields: Object.fromEntries(fields), body };
 }
 
@@ -186,7 +199,15 @@ export function encodeHead(frame: Omit<Frame, 'body'>, bodyBytes: number): Buffe
 }
 
 function jsonHead({ code, language, version, opaque, flag, remark, fields }: Omit<Frame, 'body'>): Buffer {
-  const text = JSON.stringify({ code, language, version, opaque, flag, remark: remark === '' ? undefined : remark, extFields: fields });
+  const text = JSON.stringify({
+    code,
+    language,
+    version,
+    opaque,
+    flag,
+    remark: remark === '' ? undefined : remark,
+    extFields: fields,
+  });
   const head = Buffer.allocUnsafe(PREFIX_BYTES + Buffer.byteLength(text));
   head.write(text, PREFIX_BYTES);
   return head;
@@ -194,7 +215,10 @@ function jsonHead({ code, language, version, opaque, flag, remark, fields }: Omi
 
 function binaryHead({ code, language, version, opaque, flag, remark, fields }: Omit<Frame, 'body'>): Buffer {
   const entries = Object.entries(fields);
-  const fieldsBytes = entries.reduce((sum, [name, value]) => sum + 2 + Buffer.byteLength(name) + 4 + Buffer.byteLength(value), 0);
+  const fieldsBytes = entries.reduce(
+    (sum, [name, value]) => sum + 2 + Buffer.byteLength(name) + 4 + Buffer.byteLength(value),
+    0,
+  );
   const head = Buffer.allocUnsafe(PREFIX_BYTES + 2 + 1 + 2 + 4 + 4 + 4 + Buffer.byteLength(remark) + 4 + fieldsBytes);
   let at = PREFIX_BYTES;
   const int = (value: number, sizeBytes: number): void => {

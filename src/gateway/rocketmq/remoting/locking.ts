@@ -8,10 +8,10 @@ import { REQUEST_TIMEOUT_MS, type RemotingRequest } from './request.ts';
 /**
  * The locks of orderly consumers.
  *
- * Clients do not wait for an unlock, and may lock the queue again on another connection before it takes effect. So an unlock covers only
- * the locks up to the last answer that its own connection got. It leaves a later lock to expire: that costs time, but never order.
- * Requests do not name a lock. So a renewal and an unlock that both arrive late on a closed connection can end the
- * client's newer lock. The client notices that at its next renewal.
+ * Clients do not wait for an unlock, and may lock the queue again on another connection before it takes effect. So an
+ * unlock covers only the locks up to the last answer that its own connection got. It leaves a later lock to expire:
+ * that costs time, but never order. Requests do not name a lock. So a renewal and an unlock that both arrive late on a
+ * closed connection can end the client's newer lock. The client notices that at its next renewal.
  */
 export class Locking {
   readonly #commits: OffsetCommits;
@@ -25,11 +25,17 @@ export class Locking {
   async lock(request: RemotingRequest): Promise<Answer> {
     const { cluster, connection } = request;
     const { brokerName, ...locks } = locksOf(request);
-    const reply = await unless('GROUP_NOT_FOUND', cluster.core.askLeader(brokerName, Op.groupLock, locks, REQUEST_TIMEOUT_MS));
+    const reply = await unless(
+      'GROUP_NOT_FOUND',
+      cluster.core.askLeader(brokerName, Op.groupLock, locks, REQUEST_TIMEOUT_MS),
+    );
     // The client's first heartbeat is still on its way. Its join makes it ask again.
     if (reply === null) return { body: JSON.stringify({ lockOKMQSet: [] }) };
     const { index, errors } = reply.body;
-    this.#answered.set(connection, (this.#answered.get(connection) ?? new Map<string, number>()).set(brokerName, index));
+    this.#answered.set(
+      connection,
+      (this.#answered.get(connection) ?? new Map<string, number>()).set(brokerName, index),
+    );
     const locked = locks.queues.filter((_, at) => errors[at] === 0);
     return { body: JSON.stringify({ lockOKMQSet: locked.map((queue) => ({ brokerName, ...queue })) }) };
   }
@@ -41,7 +47,8 @@ export class Locking {
     const upToIndex = this.#answered.get(connection)?.get(brokerName);
     if (upToIndex === undefined) return {};
     // The next holder must find the last offset of this one.
-    for (const member of [locks.member, '']) await this.#commits.settled({ cluster, brokerName, group: locks.group, member });
+    for (const member of [locks.member, ''])
+      await this.#commits.settled({ cluster, brokerName, group: locks.group, member });
     await cluster.core.askLeader(brokerName, Op.groupUnlock, { ...locks, upToIndex }, REQUEST_TIMEOUT_MS);
     return {};
   }

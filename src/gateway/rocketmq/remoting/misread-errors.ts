@@ -1,5 +1,6 @@
 /**
- * Errors that a released client takes for an answer. Most clients understand a timeout and ask again, so these errors are not sent.
+ * Errors that a released client takes for an answer. Most clients understand a timeout and ask again, so these errors
+ * are not sent.
  *
  * | request                | client         | takes any error for  | and then                                |
  * | ---------------------- | -------------- | -------------------- | --------------------------------------- |
@@ -9,8 +10,9 @@
  *
  * Only clients that are known to read an error correctly get it.
  *
- * The client for C++ takes a timeout for an error of the broker, so silence does not help it. It gets its own value for an unknown offset.
- * Its releases 1.x also commit past a message whose send-back has failed, so the gateway goes on trying after the client has given up.
+ * The client for C++ takes a timeout for an error of the broker, so silence does not help it. It gets its own value for
+ * an unknown offset. Its releases 1.x also commit past a message whose send-back has failed, so the gateway goes on
+ * trying after the client has given up.
  */
 import { RequestCode, ResponseCode } from './codes.ts';
 import type { Answer } from './connection.ts';
@@ -31,7 +33,8 @@ export function safeAnswer(request: Frame, answer: Answer): Answer | null {
   return request.code === RequestCode.queryConsumerOffset ? UNKNOWN_OFFSET_IN_CPP : answer;
 }
 
-export const sendBackTimeoutMs = (language: string): number => (language === 'CPP' ? SEND_BACK_OF_CPP_MS : REQUEST_TIMEOUT_MS);
+export const sendBackTimeoutMs = (language: string): number =>
+  language === 'CPP' ? SEND_BACK_OF_CPP_MS : REQUEST_TIMEOUT_MS;
 
 function wouldBeMisread({ code, language, version }: Frame, { code: result = ResponseCode.SUCCESS }: Answer): boolean {
   if (result === ResponseCode.SUCCESS) return false;

@@ -1,5 +1,12 @@
 import { type ErrorCode, LedgerError } from '../../../protocol/errors.ts';
-import { checkGroupName, checkTopicName, isDlqTopic, isRetryTopic, RETRY_TOPIC_PREFIX, topicNotFound } from '../../../protocol/names.ts';
+import {
+  checkGroupName,
+  checkTopicName,
+  isDlqTopic,
+  isRetryTopic,
+  RETRY_TOPIC_PREFIX,
+  topicNotFound,
+} from '../../../protocol/names.ts';
 import { Perm } from '../../../protocol/perm.ts';
 import type { GatewayCluster } from '../cluster.ts';
 import { type ClientRoute, routeOf, routeToAllGroups } from '../routes.ts';
@@ -50,7 +57,13 @@ export class NameService implements RemotingPart {
     }));
     const brokerNames = placement.map(({ brokerName }) => brokerName);
     // The client for Go splits this text by itself, and fails at white space.
-    return { body: JSON.stringify({ queueDatas, brokerDatas: this.#addresses.brokerDatas(brokerNames, request), filterServerTable: {} }) };
+    return {
+      body: JSON.stringify({
+        queueDatas,
+        brokerDatas: this.#addresses.brokerDatas(brokerNames, request),
+        filterServerTable: {},
+      }),
+    };
   }
 }
 
@@ -66,7 +79,10 @@ async function findRoute(cluster: GatewayCluster, topic: string): Promise<Client
   if (topic === TEMPLATE_TOPIC) {
     const route = await routeToAllGroups(cluster, TEMPLATE_QUEUES, READ_WRITE);
     if (core.connections.all.some(({ hello }) => hello?.autoCreateTopics === true)) return route;
-    throw new RemotingError(ResponseCode.TOPIC_NOT_EXIST, 'sends create no topics here (autoCreateTopics): use `ledgermq topic create`');
+    throw new RemotingError(
+      ResponseCode.TOPIC_NOT_EXIST,
+      'sends create no topics here (autoCreateTopics): use `ledgermq topic create`',
+    );
   }
   // The router keeps the route of a deleted topic.
   if (core.router.topic(topic) !== undefined) {
@@ -79,8 +95,8 @@ async function findRoute(cluster: GatewayCluster, topic: string): Promise<Client
 }
 
 /**
- * In RocketMQ, the cluster and each broker have a topic of their name, and createTopic() finds the brokers by its route. The route has
- * the queues of the template, so that a send can still create a real topic with that name.
+ * In RocketMQ, the cluster and each broker have a topic of their name, and createTopic() finds the brokers by its
+ * route. The route has the queues of the template, so that a send can still create a real topic with that name.
  * @param error why there is no route of a topic; thrown for all other names
  */
 async function routeOfBrokers(cluster: GatewayCluster, name: string, error: unknown): Promise<ClientRoute> {

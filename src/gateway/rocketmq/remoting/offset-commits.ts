@@ -29,11 +29,12 @@ interface Round {
   readonly done: Promise<ReadonlyMap<string, Error>>;
 }
 
-const keyOf = ({ cluster, brokerName, group, member }: Committer): string => `${cluster.owner}\n${brokerName}\n${group}\n${member}`;
+const keyOf = ({ cluster, brokerName, group, member }: Committer): string =>
+  `${cluster.owner}\n${brokerName}\n${group}\n${member}`;
 
 /**
- * Clients commit with each pull, and the last commit wins even if it is lower. So only one request is under way for a consumer, and the
- * next one has the last offset of each queue.
+ * Clients commit with each pull, and the last commit wins even if it is lower. So only one request is under way for a
+ * consumer, and the next one has the last offset of each queue.
  */
 export class OffsetCommits {
   readonly #last = new Map<string, Round>();
@@ -42,7 +43,10 @@ export class OffsetCommits {
   async commit(committer: Committer, offset: Offset): Promise<Error | undefined> {
     const key = keyOf(committer);
     const last = this.#last.get(key);
-    const round = last === undefined || last.isSent || last.offsets.size >= MAX_OFFSETS_PER_COMMIT ? this.#begin(committer, last) : last;
+    const round =
+      last === undefined || last.isSent || last.offsets.size >= MAX_OFFSETS_PER_COMMIT
+        ? this.#begin(committer, last)
+        : last;
     const queue = `${offset.topic} ${offset.queueId}`;
     round.offsets.set(queue, offset);
     return (await round.done).get(queue);
@@ -73,7 +77,9 @@ async function send({ cluster, brokerName, group, member }: Committer, byQueue: 
     const request = { group, member, epoch: 0, offsets: [...byQueue.values()], rewinds: true };
     const { body } = await cluster.core.askLeader(brokerName, Op.offsetCommit, request, COMMIT_TIMEOUT_MS);
     return new Map(
-      body.errors.flatMap((error, at) => (error === 0 ? [] : [[queues[at] as string, itemError(body, error, 'cannot commit')] as const])),
+      body.errors.flatMap((error, at) =>
+        error === 0 ? [] : [[queues[at] as string, itemError(body, error, 'cannot commit')] as const],
+      ),
     );
   } catch (error) {
     return new Map(queues.map((queue) => [queue, error as Error]));

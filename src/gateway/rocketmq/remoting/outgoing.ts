@@ -76,17 +76,24 @@ export function plainBodyOf({ body, sysFlag }: Send, maxBytes: number): Buffer |
   if ((sysFlag & SysFlag.compressed) === 0) return body;
   const codec = CODECS[(sysFlag >> 8) & 0x7];
   if (codec === undefined)
-    throw illegal("the body is compressed with LZ4 or an unknown method: set the client's compressType to ZLIB or ZSTD");
+    throw illegal(
+      "the body is compressed with LZ4 or an unknown method: set the client's compressType to ZLIB or ZSTD",
+    );
   return decompressed(body, codec, maxBytes);
 }
 
-/** Splits the body of a batch: (size i32, 8 unused bytes, flag i32, length i32, body, length i16, properties)… @throws RemotingError */
+/**
+ * Splits the body of a batch: (size i32, 8 unused bytes, flag i32, length i32, body, length i16, properties)…
+ * @throws RemotingError
+ */
 export function splitBatch(bytes: Buffer): Content[] {
   const contents: Content[] = [];
-  const damaged = (): RemotingError => illegal(`message ${contents.length + 1} of the batch is cut off or has a wrong length`);
+  const damaged = (): RemotingError =>
+    illegal(`message ${contents.length + 1} of the batch is cut off or has a wrong length`);
   let at = 0;
   do {
-    if (contents.length === MAX_BATCH_MESSAGES) throw illegal(`a batch may have at most ${MAX_BATCH_MESSAGES} messages: split it`);
+    if (contents.length === MAX_BATCH_MESSAGES)
+      throw illegal(`a batch may have at most ${MAX_BATCH_MESSAGES} messages: split it`);
     const bodyAt = at + BATCH_HEAD_BYTES;
     if (bodyAt > bytes.length) throw damaged();
     const bodyEnd = bodyAt + bytes.readUInt32BE(bodyAt - 4);
@@ -108,8 +115,10 @@ export function halfGroupOf(send: Send, { properties }: Content = send): string 
 }
 
 /**
- * Converts a message. Reserved properties that describe an earlier delivery are dropped: applications often send on what they received.
- * @param queue chosen by the client. A priority or a deduplication key overrides it, since each of them has a queue of its own
+ * Converts a message. Reserved properties that describe an earlier delivery are dropped: applications often send on
+ * what they received.
+ * @param queue chosen by the client. A priority or a deduplication key overrides it, since each of them has a queue of
+ * its own
  * @throws RemotingError, LedgerError
  */
 export function outgoing(
@@ -137,7 +146,11 @@ export function outgoing(
     const immunitySeconds = wholeOf(given, Property.checkImmunitySeconds) ?? -1;
     if (immunitySeconds >= 0) reserved.push([Property.checkImmunitySeconds, String(immunitySeconds)]);
   }
-  const [tag, keys, orderingKey] = [given.get(Property.tags), given.get(Property.keys), given.get(Property.shardingKey)];
+  const [tag, keys, orderingKey] = [
+    given.get(Property.tags),
+    given.get(Property.keys),
+    given.get(Property.shardingKey),
+  ];
   const userFields = fieldsOfUserProperties(Object.fromEntries(own));
   const message: Message = {
     topic: send.topic,
@@ -155,7 +168,9 @@ export function outgoing(
 }
 
 /** Of several delays, the same one counts as in RocketMQ. */
-function delayOf(properties: ReadonlyMap<string, string>): Pick<Message, 'delayTimeLevel' | 'delayMs' | 'deliverAt'> | undefined {
+function delayOf(
+  properties: ReadonlyMap<string, string>,
+): Pick<Message, 'delayTimeLevel' | 'delayMs' | 'deliverAt'> | undefined {
   const delayTimeLevel = wholeOf(properties, Property.delayLevel) ?? 0;
   if (delayTimeLevel > 0) return { delayTimeLevel };
   const seconds = wholeOf(properties, 'TIMER_DELAY_SEC');
@@ -168,6 +183,7 @@ function delayOf(properties: ReadonlyMap<string, string>): Pick<Message, 'delayT
 function wholeOf(properties: ReadonlyMap<string, string>, name: string): number | undefined {
   const text = properties.get(name);
   if (text === undefined) return undefined;
-  if (!WHOLE.test(text)) throw illegal(`the property ${name} must be an integer, not ${JSON.stringify(text.slice(0, 64))}`);
+  if (!WHOLE.test(text))
+    throw illegal(`the property ${name} must be an integer, not ${JSON.stringify(text.slice(0, 64))}`);
   return Number(text);
 }

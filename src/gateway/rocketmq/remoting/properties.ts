@@ -4,15 +4,19 @@ import { Property, type PropertyList } from '../../../protocol/properties.ts';
 export const FLAG_PROPERTY = '__FLAG';
 
 /**
- * Each delivered message has its place in this property. When a send-back fails, and when an orderly consumer gives up, the client sends a
- * copy with all properties to its topic of retries, at any broker group. The copy has no other trace of where the message is.
+ * Each delivered message has its place in this property. When a send-back fails, and when an orderly consumer gives up,
+ * the client sends a copy with all properties to its topic of retries, at any broker group. The copy has no other trace
+ * of where the message is.
  */
 export const PLACE_PROPERTY = '__LEDGERMQ_AT';
 
 /** RocketMQ's clients from 5.4 on set it with setPriority(). */
 export const PRIORITY_PROPERTY = '_SYS_MSG_PRIORITY_';
 
-/** Reserved properties that applications set. They travel with the message; all others belong to one delivery, or become fields. */
+/**
+ * Reserved properties that applications set. They travel with the message; all others belong to one delivery, or become
+ * fields.
+ */
 export const CARRIED_PROPERTIES: readonly string[] = [
   Property.traceContext,
   ...['BUYER_ID', 'CORRELATION_ID', 'INSTANCE_ID', 'MSG_TYPE', 'REPLY_TO_CLIENT', 'TTL'],
@@ -21,7 +25,10 @@ export const CARRIED_PROPERTIES: readonly string[] = [
 const AFTER_NAME = '\u0001';
 const AFTER_VALUE = '\u0002';
 
-/** Reads the text in which the protocol has the properties of a message. As in RocketMQ, one without a name or value does not count. */
+/**
+ * Reads the text in which the protocol has the properties of a message. As in RocketMQ, one without a name or value
+ * does not count.
+ */
 export function parseProperties(text: string): Map<string, string> {
   const properties = new Map<string, string>();
   for (const pair of text.split(AFTER_VALUE)) {

@@ -3,13 +3,19 @@ import { ReceivedBatch } from '../../../client/message.ts';
 import type { MessageQueue } from '../../../client/message-queue.ts';
 import type { Op } from '../../../protocol/operations.ts';
 
-/** A pause, a reset, a lock and a withdrawn permission are checked by the leader. So they take effect this much later at most. */
+/**
+ * A pause, a reset, a lock and a withdrawn permission are checked by the leader. So they take effect this much later at
+ * most.
+ */
 export const FRESH_MS = 1_000;
 const MAX_MESSAGES = 1_024;
 /** Over all consumers. Beyond it, the rest of an answer is dropped and pulled again. */
 const MAX_BYTES = 64 * 1024 * 1024;
 
-/** An answer of the leader, from which a client takes its messages in several pulls. Batches are opened when they are reached. */
+/**
+ * An answer of the leader, from which a client takes its messages in several pulls. Batches are opened when they are
+ * reached.
+ */
 export class Fetched {
   readonly reply: Reply<typeof Op.pull>;
   readonly topicNumber: number;
@@ -22,7 +28,13 @@ export class Fetched {
   #opened = 0;
   #openedBytes = 0;
 
-  constructor(reply: Reply<typeof Op.pull>, queue: MessageQueue, offset: number, topicNumber: number, arrivedMs: number) {
+  constructor(
+    reply: Reply<typeof Op.pull>,
+    queue: MessageQueue,
+    offset: number,
+    topicNumber: number,
+    arrivedMs: number,
+  ) {
     this.reply = reply;
     this.topicNumber = topicNumber;
     this.arrivedMs = arrivedMs;
@@ -39,7 +51,10 @@ export class Fetched {
     return this.reply.raw.length + (this.#batch?.memoryBytes ?? 0);
   }
 
-  /** Messages for the next request: twice as many as were used, so a slow consumer wastes little and a fast one seldom waits. */
+  /**
+   * Messages for the next request: twice as many as were used, so a slow consumer wastes little and a fast one seldom
+   * waits.
+   */
   get nextSize(): number {
     return Math.min(MAX_MESSAGES, 2 * (this.offset - this.#firstOffset));
   }
@@ -62,7 +77,9 @@ export class Fetched {
   }
 }
 
-/** Clients pull 32 messages at a time. The gateway asks the leader for more, and keeps the rest for their next pulls. */
+/**
+ * Clients pull 32 messages at a time. The gateway asks the leader for more, and keeps the rest for their next pulls.
+ */
 export class ReadAhead {
   /** By reader and queue, oldest first. */
   readonly #kept = new Map<string, { readonly fetched: Fetched; readonly sizeBytes: number }>();
@@ -80,7 +97,8 @@ export class ReadAhead {
     const sizeBytes = fetched.memoryBytes;
     this.#kept.set(key, { fetched, sizeBytes });
     this.#sizeBytes += sizeBytes;
-    if (this.#sizeBytes > MAX_BYTES) for (const oldest of this.#kept.keys()) if (this.take(oldest) && this.#sizeBytes <= MAX_BYTES) break;
+    if (this.#sizeBytes > MAX_BYTES)
+      for (const oldest of this.#kept.keys()) if (this.take(oldest) && this.#sizeBytes <= MAX_BYTES) break;
   }
 
   sweep(nowMs: number): void {

@@ -21,7 +21,10 @@ export interface RemotingRequest {
   readonly body: Buffer;
 }
 
-/** Handlers are called in the order of a connection's requests. A RemotingError or LedgerError that they throw becomes the answer. */
+/**
+ * Handlers are called in the order of a connection's requests. A RemotingError or LedgerError that they throw becomes
+ * the answer.
+ */
 export type Handler = (request: RemotingRequest) => Answer | Promise<Answer>;
 export type Handlers = Readonly<Partial<Record<RequestName, Handler>>>;
 
@@ -64,7 +67,10 @@ export interface RemotingPart {
   heartbeat?(heartbeat: Heartbeat, request: RemotingRequest): void | Promise<void>;
   /** As heartbeat(). A client that dies sends nothing: see RemotingConnection.whenClosed(). */
   unregister?(farewell: Farewell, request: RemotingRequest): void | Promise<void>;
-  /** A consumer gives a message back by sending it to the topic of its group's retries. The answer needs msgId, queueId and queueOffset. */
+  /**
+   * A consumer gives a message back by sending it to the topic of its group's retries. The answer needs msgId, queueId
+   * and queueOffset.
+   */
   sendToRetryTopic?(send: Send, request: RemotingRequest): Promise<Answer>;
   /** The broker stops. A connection is closed when it has no open request, so long polls must end now. */
   drain?(): void;

@@ -23,7 +23,10 @@ export const placeProperty = (brokerName: string, commitLogOffset: bigint): read
 ];
 
 /** @throws RemotingError if no consumer has received the message */
-export function placeIn(properties: ReadonlyMap<string, string>): { readonly brokerName: string; readonly commitLogOffset: bigint } {
+export function placeIn(properties: ReadonlyMap<string, string>): {
+  readonly brokerName: string;
+  readonly commitLogOffset: bigint;
+} {
   const [, brokerName, offset] = PLACE.exec(properties.get(PLACE_PROPERTY) ?? '') ?? [];
   if (brokerName !== undefined && offset !== undefined) return { brokerName, commitLogOffset: BigInt(offset) };
   throw new RemotingError(
@@ -33,7 +36,8 @@ export function placeIn(properties: ReadonlyMap<string, string>): { readonly bro
 }
 
 /**
- * The same commit-log offset names a message in each broker group, and not all clients say which group they mean. The id tells them apart.
+ * The same commit-log offset names a message in each broker group, and not all clients say which group they mean. The
+ * id tells them apart.
  * @throws RemotingError if the message at the place certainly is not the one that the request names
  */
 export async function checkOrigin({ cluster, fields }: RemotingRequest, place: MessagePlace): Promise<void> {
@@ -49,9 +53,17 @@ export async function checkOrigin({ cluster, fields }: RemotingRequest, place: M
 }
 
 /** @returns null if the message cannot be read, which must not prevent its retry */
-async function idAt({ core }: GatewayCluster, { brokerName, topic, queueId, offset }: MessagePlace): Promise<string | null> {
+async function idAt(
+  { core }: GatewayCluster,
+  { brokerName, topic, queueId, offset }: MessagePlace,
+): Promise<string | null> {
   try {
-    const { body, raw } = await core.askLeader(brokerName, Op.messageGet, { id: '', topic, queueId, offset }, READ_TIMEOUT_MS);
+    const { body, raw } = await core.askLeader(
+      brokerName,
+      Op.messageGet,
+      { id: '', topic, queueId, offset },
+      READ_TIMEOUT_MS,
+    );
     return messageIdOf(foundMessage(brokerName, body, raw).message);
   } catch (error) {
     if (error instanceof LedgerError) return null;
@@ -63,8 +75,8 @@ async function idAt({ core }: GatewayCluster, { brokerName, topic, queueId, offs
 export const retryLimitOf = (asked = -1): number => (asked < 0 ? DEFAULT_RETRIES : Math.min(asked, MAX_U16));
 
 /**
- * Has a message delivered again later, or makes it a dead letter. The group's own limit wins over `maxReconsumeTimes`. Safe to repeat
- * until the group has committed past the message.
+ * Has a message delivered again later, or makes it a dead letter. The group's own limit wins over `maxReconsumeTimes`.
+ * Safe to repeat until the group has committed past the message.
  */
 export async function sendBack(
   { cluster, brokerName, group, member }: Committer,
@@ -81,7 +93,8 @@ export async function sendBack(
   };
   const request = { group, member, topic, queueId, epoch: 0, maxReconsumeTimes, messages: [message], mayBeLate };
   const { body } = await cluster.core.askLeader(brokerName, Op.sendBack, request, timeoutMs).catch((error: unknown) => {
-    // The consumer has left while the request waited for a leader. It may have committed past the message, so the retry must not be lost.
+    // The consumer has left while the request waited for a leader. It may have committed past the message, so the retry
+    // must not be lost.
     if (!(error instanceof LedgerError) || error.code !== 'UNKNOWN_MEMBER' || member === '') throw error;
     return cluster.core.askLeader(brokerName, Op.sendBack, { ...request, member: '' }, timeoutMs);
   });

@@ -10,7 +10,16 @@ import type { BrokerAddresses } from './addresses.ts';
 import { commitLogOffsetOf, offsetMessageId, topicNumberOf, unqueuedOffsetOf } from './commit-log-offset.ts';
 import type { Answer, RemotingConnection } from './connection.ts';
 import { TRACE_TOPIC } from './name-service.ts';
-import { halfGroupOf, illegal, LONG_NAMES, outgoing, plainBodyOf, SHORT_NAMES, sendOf, splitBatch } from './outgoing.ts';
+import {
+  halfGroupOf,
+  illegal,
+  LONG_NAMES,
+  outgoing,
+  plainBodyOf,
+  SHORT_NAMES,
+  sendOf,
+  splitBatch,
+} from './outgoing.ts';
 import { type Handlers, REQUEST_TIMEOUT_MS, type RemotingPart, type RemotingRequest, type Send } from './request.ts';
 import type { Transactions } from './transactions.ts';
 
@@ -31,8 +40,8 @@ interface Submitted {
 }
 
 /**
- * Stores the messages of producers, in the queue that they chose. A repeated send is stored again, as in RocketMQ: it cannot be told from
- * an application that sends one Message object twice, which also keeps its unique key.
+ * Stores the messages of producers, in the queue that they chose. A repeated send is stored again, as in RocketMQ: it
+ * cannot be told from an application that sends one Message object twice, which also keeps its unique key.
  */
 export class Sending implements RemotingPart {
   readonly handlers: Handlers = {
@@ -41,7 +50,10 @@ export class Sending implements RemotingPart {
     sendBatchMessage: (request) => this.#send({ ...sendOf(request, SHORT_NAMES), isBatch: true }, request),
   };
   readonly #options: SendingOptions;
-  /** The last send of each connection. The next one waits until it is submitted, so that it cannot overtake a body that is being expanded. */
+  /**
+   * The last send of each connection. The next one waits until it is submitted, so that it cannot overtake a body that
+   * is being expanded.
+   */
   readonly #last = new WeakMap<RemotingConnection, Promise<Submitted>>();
 
   constructor(options: SendingOptions) {
@@ -61,7 +73,8 @@ export class Sending implements RemotingPart {
 
   #sendToRetryTopic(send: Send, request: RemotingRequest): Promise<Answer> {
     const part = this.#options.parts().find(({ sendToRetryTopic }) => sendToRetryTopic !== undefined);
-    if (part?.sendToRetryTopic === undefined) throw illegal(`${send.topic} takes only messages that a consumer of its group has received`);
+    if (part?.sendToRetryTopic === undefined)
+      throw illegal(`${send.topic} takes only messages that a consumer of its group has received`);
     return part.sendToRetryTopic(send, request);
   }
 
@@ -81,9 +94,16 @@ export class Sending implements RemotingPart {
     const [first] = messages;
     const { senders } = this.#options;
     if (!send.isBatch && first !== undefined)
-      return { answer: senders.send(cluster, first).then((result) => this.#answer([result], send, topicNumber, request)) };
-    if (messages.some(({ isHalf }) => isHalf)) throw illegal('a batch cannot have transactional messages: send them one by one');
-    return { answer: senders.sendBatch(cluster, topic, messages).then((results) => this.#answer(results, send, topicNumber, request)) };
+      return {
+        answer: senders.send(cluster, first).then((result) => this.#answer([result], send, topicNumber, request)),
+      };
+    if (messages.some(({ isHalf }) => isHalf))
+      throw illegal('a batch cannot have transactional messages: send them one by one');
+    return {
+      answer: senders
+        .sendBatch(cluster, topic, messages)
+        .then((results) => this.#answer(results, send, topicNumber, request)),
+    };
   }
 
   /** @param topicNumber in the broker group that the client chose */
@@ -92,13 +112,16 @@ export class Sending implements RemotingPart {
     const { brokerName, queueId, offset, msgId } = results[0] as SendResult;
     const halfGroup = send.isBatch ? null : halfGroupOf(send);
     // The offset of a half message is the number of its transaction, which the client repeats with the outcome.
-    if (halfGroup !== null) transactions.begun({ brokerName, transaction: offset ?? 0, messageId: msgId }, halfGroup, request);
+    if (halfGroup !== null)
+      transactions.begun({ brokerName, transaction: offset ?? 0, messageId: msgId }, halfGroup, request);
     const storeHost = addresses.storeHost(brokerName, request);
     const hasPlace = halfGroup === null && brokerName === request.brokerName;
     const ids = results.map((result) =>
       offsetMessageId(
         storeHost,
-        hasPlace && result.offset !== null ? commitLogOffsetOf(topicNumber, queueId, result.offset) : unqueuedOffsetOf(result.msgId),
+        hasPlace && result.offset !== null
+          ? commitLogOffsetOf(topicNumber, queueId, result.offset)
+          : unqueuedOffsetOf(result.msgId),
       ),
     );
     const fields = {
@@ -108,18 +131,26 @@ export class Sending implements RemotingPart {
       MSG_REGION: 'DefaultRegion',
       TRACE_ON: 'false',
     };
-    return { fields: halfGroup === null ? fields : { ...fields, transactionId: send.properties.get(Property.uniqueKey) ?? msgId } };
+    return {
+      fields:
+        halfGroup === null ? fields : { ...fields, transactionId: send.properties.get(Property.uniqueKey) ?? msgId },
+    };
   }
 }
 
 /** @throws RemotingError */
 function checkSupported({ topic, properties }: Send): void {
-  if (topic === TRACE_TOPIC) throw illegal("LedgerMQ does not store RocketMQ's message traces: switch enableMsgTrace off in the client");
+  if (topic === TRACE_TOPIC)
+    throw illegal("LedgerMQ does not store RocketMQ's message traces: switch enableMsgTrace off in the client");
   if (isDlqTopic(topic))
-    throw illegal('only brokers write dead letters: let the consumer fail the message, with delayLevelWhenNextConsume -1');
+    throw illegal(
+      'only brokers write dead letters: let the consumer fail the message, with delayLevelWhenNextConsume -1',
+    );
   // A consumer would do the work, and its reply would never arrive.
   if (properties.has('REPLY_TO_CLIENT') && properties.has('CORRELATION_ID'))
-    throw illegal('request() is not supported, and nothing was stored: use send(), and let the consumer send its reply to a topic');
+    throw illegal(
+      'request() is not supported, and nothing was stored: use send(), and let the consumer send its reply to a topic',
+    );
 }
 
 /** @throws LedgerError QUEUE_NOT_FOUND */
@@ -135,7 +166,10 @@ function queueOf(route: TopicRoute, { topic, queueId }: Send, { brokerName, clus
 
 const isLed = ({ core }: GatewayCluster, brokerName: string): boolean => core.router.leader(brokerName)?.ready === true;
 
-/** Waits out an election. If it takes too long, nothing was sent, so the client's next attempt causes no duplicate. @throws LedgerError NO_ROUTE */
+/**
+ * Waits out an election. If it takes too long, nothing was sent, so the client's next attempt causes no duplicate.
+ * @throws LedgerError NO_ROUTE
+ */
 async function untilLed(cluster: GatewayCluster, brokerName: string, untilMs: number): Promise<void> {
   const { core } = cluster;
   const led = Promise.withResolvers<void>();

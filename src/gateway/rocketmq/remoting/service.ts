@@ -1,8 +1,9 @@
 /**
  * RocketMQ's remoting protocol, which its classic clients speak. One port is their name server and their broker.
  *
- * `connection.ts` cuts the bytes of a client into frames. This file finds the login of each request and calls its handler. The handlers
- * belong to parts, one for each feature, which translate requests for the cluster's own client. Requests without a handler are refused.
+ * `connection.ts` cuts the bytes of a client into frames. This file finds the login of each request and calls its
+ * handler. The handlers belong to parts, one for each feature, which translate requests for the cluster's own client.
+ * Requests without a handler are refused.
  */
 import { hostOf } from '../../../base/host-port.ts';
 import { Admission } from '../../../io/admission.ts';
@@ -52,7 +53,9 @@ export interface RemotingOptions {
   readonly onRefused: (host: string, reason: string) => void;
 }
 
-/** The limit of RocketMQ's clients. Up to it, a body that is too large gets an answer instead of a closed connection. */
+/**
+ * The limit of RocketMQ's clients. Up to it, a body that is too large gets an answer instead of a closed connection.
+ */
 const CLIENTS_FRAME_BYTES = 16 * 1024 * 1024;
 /** A client that has reacted to all answers is silent for this time. */
 const QUIET_MS = 25;
@@ -76,14 +79,27 @@ export class RemotingService {
     const addresses = new BrokerAddresses(options.addresses, options.brokerName);
     const transactions = new Transactions(options.producerGroups, addresses);
     const sending = new Sending({ senders: options.senders, addresses, transactions, parts: () => this.#parts });
-    const mqadmin = [new ClusterCommands(addresses), TOPIC_COMMANDS, TOPIC_UPDATES, GROUP_COMMANDS, new MessageCommands(addresses)];
-    this.#parts = [new NameService(addresses), sending, transactions, new Consuming(options.clock, addresses), ...mqadmin];
+    const mqadmin = [
+      new ClusterCommands(addresses),
+      TOPIC_COMMANDS,
+      TOPIC_UPDATES,
+      GROUP_COMMANDS,
+      new MessageCommands(addresses),
+    ];
+    this.#parts = [
+      new NameService(addresses),
+      sending,
+      transactions,
+      new Consuming(options.clock, addresses),
+      ...mqadmin,
+    ];
     this.#options = options;
     this.#clients = new Clients(this.#parts);
     this.#admission = new Admission(options.maxUnauthenticated);
     this.#calls = new CallCounts(options.clock);
     for (const { handlers } of [this.#clients, ...this.#parts])
-      for (const [name, handle] of Object.entries(handlers)) this.#handlers.set(RequestCode[name as RequestName], { name, handle });
+      for (const [name, handle] of Object.entries(handlers))
+        this.#handlers.set(RequestCode[name as RequestName], { name, handle });
   }
 
   accept(stream: ByteStream): RemotingConnection {
@@ -116,8 +132,9 @@ export class RemotingService {
   }
 
   /**
-   * Closes each connection in a pause between its requests. A request that crosses the close gets no answer, and a producer that is refused
-   * uses up its attempts on the same connection. So only connections without a pause get refusals, until their open requests are answered.
+   * Closes each connection in a pause between its requests. A request that crosses the close gets no answer, and a
+   * producer that is refused uses up its attempts on the same connection. So only connections without a pause get
+   * refusals, until their open requests are answered.
    */
   async drain(): Promise<void> {
     this.#state = 'draining';
@@ -152,7 +169,11 @@ export class RemotingService {
       if (!isRefusal(error)) this.#options.onError(error);
       answer = refusalOf(error);
     }
-    this.#calls.count(handler?.name ?? 'other', RESPONSE_NAMES.get(answer.code ?? ResponseCode.SUCCESS) ?? 'OTHER', startedMs);
+    this.#calls.count(
+      handler?.name ?? 'other',
+      RESPONSE_NAMES.get(answer.code ?? ResponseCode.SUCCESS) ?? 'OTHER',
+      startedMs,
+    );
     return safeAnswer(frame, answer);
   }
 
@@ -160,7 +181,8 @@ export class RemotingService {
   #checkStillServed({ code, flag, language, version }: Frame): void {
     // A one-way request would be lost.
     if (this.#state === 'serving' || (flag & FrameFlag.oneWay) !== 0) return;
-    if (language === 'JAVA' && version >= GO_AWAY_VERSION) throw new RemotingError(ResponseCode.GO_AWAY, 'this broker is stopping');
+    if (language === 'JAVA' && version >= GO_AWAY_VERSION)
+      throw new RemotingError(ResponseCode.GO_AWAY, 'this broker is stopping');
     // Consumers pause only after a refusal.
     if (this.#state === 'refusing' || code === RequestCode.pullMessage || code === RequestCode.litePullMessage)
       throw new RemotingError(ResponseCode.SERVICE_NOT_AVAILABLE, 'this broker is stopping');
@@ -172,7 +194,8 @@ export class RemotingService {
     cluster: GatewayCluster,
   ): RemotingRequest {
     const hasShortNames = code === RequestCode.sendMessageV2 || code === RequestCode.sendBatchMessage;
-    const brokerName = (hasShortNames && fields['n']) || fields['bname'] || fields['brokerName'] || this.#options.brokerName;
+    const brokerName =
+      (hasShortNames && fields['n']) || fields['bname'] || fields['brokerName'] || this.#options.brokerName;
     const isOneWay = (flag & FrameFlag.oneWay) !== 0;
     return { connection, cluster, brokerName, language, version, isOneWay, fields: new Fields(fields), body };
   }

@@ -18,12 +18,16 @@ function signatureOf({ fields, body, version }: Frame): Signature | null {
   const { AccessKey: user = '', Signature: text = '' } = fields;
   if (user === '') return null;
   const given = Buffer.from(text, 'base64');
-  if (given.length !== DIGEST_BYTES) throw refused(user, 'the request has an access key, but no signature of the form HmacSHA1');
+  if (given.length !== DIGEST_BYTES)
+    throw refused(user, 'the request has an access key, but no signature of the form HmacSHA1');
   const names = Object.keys(fields).filter((name) => name !== 'Signature');
   const fits = (secret: string, signed: readonly string[]): boolean => {
     const values = signed.toSorted().map((name) => fields[name]);
     return timingSafeEqual(createHmac('sha1', secret).update(values.join('')).update(body).digest(), given);
   };
-  const earlier = version <= LAST_VERSION_WITH_LATE_FIELD && LATE_FIELD in fields ? names.filter((name) => name !== LATE_FIELD) : null;
+  const earlier =
+    version <= LAST_VERSION_WITH_LATE_FIELD && LATE_FIELD in fields
+      ? names.filter((name) => name !== LATE_FIELD)
+      : null;
   return { user, fits: (secret) => fits(secret, names) || (earlier !== null && fits(secret, earlier)) };
 }

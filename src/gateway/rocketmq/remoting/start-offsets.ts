@@ -1,9 +1,9 @@
 /**
  * Where a group begins in a queue in which it has no offset.
  *
- * A group that has an offset anywhere in a topic reads the other queues from their first message: they were added later, and its lag
- * counts them so. A new group that begins at the end therefore commits its start in all queues at once. Clients would take seconds for
- * that, in which a second member would take the remaining queues for added ones.
+ * A group that has an offset anywhere in a topic reads the other queues from their first message: they were added
+ * later, and its lag counts them so. A new group that begins at the end therefore commits its start in all queues at
+ * once. Clients would take seconds for that, in which a second member would take the remaining queues for added ones.
  */
 import type { MessageQueue } from '../../../client/message-queue.ts';
 import { isRetryTopic } from '../../../protocol/names.ts';
@@ -38,7 +38,9 @@ export function wantedStartOf(consumer: Fields): WantedStart {
   const from = consumer.constant('consumeFromWhere', CONSUME_FROM);
   if (from === 'CONSUME_FROM_TIMESTAMP') return 'time';
   // Pull consumers for Java name the last offset, whatever their setting is.
-  return from === 'CONSUME_FROM_LAST_OFFSET' && consumer.constant('consumeType', CONSUME_TYPES) === 'CONSUME_PASSIVELY' ? 'end' : 'unknown';
+  return from === 'CONSUME_FROM_LAST_OFFSET' && consumer.constant('consumeType', CONSUME_TYPES) === 'CONSUME_PASSIVELY'
+    ? 'end'
+    : 'unknown';
 }
 
 /** @returns null if the client must apply its consumeFromWhere */
@@ -53,7 +55,9 @@ export async function startOffset(
   // As in RocketMQ, a young queue is read from its first message.
   if (isRetryTopic(topic) || (youngOffset === shift && wanted !== 'time')) return minOffset;
   const { placement } = await routeOf(cluster, topic);
-  const parts = placement.map(({ brokerName, queues }): Part => ({ topic, brokerName, queueIds: [...new Array(queues).keys()] }));
+  const parts = placement.map(
+    ({ brokerName, queues }): Part => ({ topic, brokerName, queueIds: [...new Array(queues).keys()] }),
+  );
   const committed = await Promise.all(parts.map((part) => committedOffsets(cluster, group, part, part.queueIds)));
   if (committed.flat().some((offset) => offset >= 0)) {
     // Another member may just have committed the group's start.
@@ -73,7 +77,12 @@ async function commitStarts(cluster: GatewayCluster, group: string, parts: reado
     });
   const starts = await Promise.all(parts.map((part) => Promise.all(startsOf(part))));
   const commits = parts.map(({ brokerName }, at) =>
-    cluster.core.askLeader(brokerName, Op.offsetCommit, { group, member: '', epoch: 0, offsets: starts[at] ?? [] }, REQUEST_TIMEOUT_MS),
+    cluster.core.askLeader(
+      brokerName,
+      Op.offsetCommit,
+      { group, member: '', epoch: 0, offsets: starts[at] ?? [] },
+      REQUEST_TIMEOUT_MS,
+    ),
   );
   await Promise.all(commits);
 }
@@ -89,9 +98,15 @@ export async function committedOffsets(
   return (await core.askLeader(brokerName, Op.offsetFetch, { group, queues }, REQUEST_TIMEOUT_MS)).body.offsets;
 }
 
-export async function queueRange({ core }: GatewayCluster, { topic, brokerName, queueId }: MessageQueue, timeMs = 0): Promise<QueueRange> {
+export async function queueRange(
+  { core }: GatewayCluster,
+  { topic, brokerName, queueId }: MessageQueue,
+  timeMs = 0,
+): Promise<QueueRange> {
   try {
-    return (await core.askLeader(brokerName, Op.queueRange, { topic, queueId, timeMs, young: true }, REQUEST_TIMEOUT_MS)).body;
+    return (
+      await core.askLeader(brokerName, Op.queueRange, { topic, queueId, timeMs, young: true }, REQUEST_TIMEOUT_MS)
+    ).body;
   } catch (error) {
     if (isNotYetCreated(error, topic)) return NO_RANGE;
     throw error;

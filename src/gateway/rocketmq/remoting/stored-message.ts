@@ -29,10 +29,14 @@ const NO_HOST = Buffer.alloc(8);
 const INT32 = /^-?\d{1,10}$/;
 
 /**
- * Encodes a message as RocketMQ stores it and sends it to clients, whichever client it came from. A response has such records back to back.
+ * Encodes a message as RocketMQ stores it and sends it to clients, whichever client it came from. A response has such
+ * records back to back.
  * @throws LedgerError CORRUPT_BATCH unless the message is `decodable`
  */
-export function encodeMessage(message: ReceivedMessage, { commitLogOffset, storeHost, properties = [] }: GatewayFields): Buffer {
+export function encodeMessage(
+  message: ReceivedMessage,
+  { commitLogOffset, storeHost, properties = [] }: GatewayFields,
+): Buffer {
   const { body, queue } = message;
   const { [FLAG_PROPERTY]: flagText = '0', ...own } = userPropertiesOf(message);
   const isFlag = INT32.test(flagText) && (Number(flagText) | 0) === Number(flagText);
@@ -92,15 +96,22 @@ function systemProperties(message: ReceivedMessage): (readonly [string, string])
   if (message.topic === message.queue.topic) return list;
   // The client shows a retry with this topic in place of the one that it was read from.
   list.push([Property.retryTopic, message.topic], [Property.originMessageId, messageId]);
-  if (isDlqTopic(message.queue.topic)) list.push([Property.dlqOriginTopic, message.topic], [Property.dlqOriginMessageId, messageId]);
+  if (isDlqTopic(message.queue.topic))
+    list.push([Property.dlqOriginTopic, message.topic], [Property.dlqOriginMessageId, messageId]);
   return list;
 }
 
-/** A message may fill the limit by itself. Then some of its properties give way, since a longer text would break the whole response. */
+/**
+ * A message may fill the limit by itself. Then some of its properties give way, since a longer text would break the
+ * whole response.
+ */
 function fittingText(properties: PropertyList): string {
   const text = formatProperties(properties);
   if (text.length * 3 <= MAX_PROPERTIES_BYTES || Buffer.byteLength(text) <= MAX_PROPERTIES_BYTES) return text;
-  const sized = properties.map((property) => ({ property, sizeBytes: Buffer.byteLength(formatProperties([property])) }));
+  const sized = properties.map((property) => ({
+    property,
+    sizeBytes: Buffer.byteLength(formatProperties([property])),
+  }));
   // Those of the gateway are at the end, and get their space first.
   let freeBytes = MAX_PROPERTIES_BYTES - formatProperties([[OMITTED_PROPERTY, String(properties.length)]]).length;
   const kept: (readonly [string, string])[] = [];
@@ -112,7 +123,10 @@ function fittingText(properties: PropertyList): string {
   return formatProperties([...kept.reverse(), [OMITTED_PROPERTY, String(properties.length - kept.length)]]);
 }
 
-/** `host:port` as 8 bytes. @returns null unless the host is an IPv4 address: the client for Go reads no other in a message id */
+/**
+ * `host:port` as 8 bytes.
+ * @returns null unless the host is an IPv4 address: the client for Go reads no other in a message id
+ */
 export function hostBytesOf(address: string): Buffer | null {
   const parts = IPV4_ADDRESS.exec(address);
   if (parts === null) return null;

@@ -19,8 +19,8 @@ const RENEW_BEFORE_MS = 5 * 60_000;
 const MIN_KEEP_MS = 10_000;
 
 /**
- * Credentials from exactly one source. No other is tried. `container` and `instance` ask a service only if the environment points to it,
- * and never through a proxy.
+ * Credentials from exactly one source. No other is tried. `container` and `instance` ask a service only if the
+ * environment points to it, and never through a proxy.
  */
 export class CredentialSource {
   readonly #fetch: () => Promise<Fetched>;
@@ -32,7 +32,8 @@ export class CredentialSource {
     this.#fetch = async (): Promise<Fetched> => {
       try {
         const fetched = await fetchFrom(source, region, env);
-        if (!fetched.accessKeyId || !fetched.secretAccessKey) throw new Error('an access key id and a secret access key are needed');
+        if (!fetched.accessKeyId || !fetched.secretAccessKey)
+          throw new Error('an access key id and a secret access key are needed');
         return fetched;
       } catch (error) {
         throw new Error(`no credentials from ${source}: ${(error as Error).message}`, { cause: error });
@@ -60,7 +61,8 @@ export class CredentialSource {
 }
 
 function fetchFrom(source: string, region: string, env: Environment): Fetched | Promise<Fetched> {
-  if (source.startsWith('file:')) return fromFile(readSecretFile(source.slice('file:'.length)), env['AWS_PROFILE'] ?? 'default');
+  if (source.startsWith('file:'))
+    return fromFile(readSecretFile(source.slice('file:'.length)), env['AWS_PROFILE'] ?? 'default');
   if (source === 'web-identity') return fromWebIdentity(region, env);
   if (source === 'container') return fromContainer(env);
   if (source === 'instance') return fromInstance(env);
@@ -89,7 +91,9 @@ function fromFile(text: string, profile: string): Fetched {
   }
   const [accessKeyId, secretAccessKey] = [values.get('aws_access_key_id'), values.get('aws_secret_access_key')];
   if (accessKeyId === undefined || secretAccessKey === undefined)
-    throw new Error(`write the lines aws_access_key_id=… and aws_secret_access_key=… into the file, at its top or below [${profile}]`);
+    throw new Error(
+      `write the lines aws_access_key_id=… and aws_secret_access_key=… into the file, at its top or below [${profile}]`,
+    );
   return { accessKeyId, secretAccessKey, sessionToken: values.get('aws_session_token') };
 }
 
@@ -149,12 +153,15 @@ function fromJson(json: string): Fetched {
 }
 
 async function ask(call: Omit<HttpCall, 'maxBytes' | 'timeoutMs'>): Promise<string> {
-  const { status, body } = await httpCall({ ...call, maxBytes: 64 * 1024, timeoutMs: 10_000 }).catch((error: NodeJS.ErrnoException) => {
-    // The caller's message names only the store, which may well be reachable.
-    const remedy = 'check that firewalls and network policies admit this address';
-    throw new Error(`cannot ask ${call.url.origin}: ${error.message || error.code}; ${remedy}`, { cause: error });
-  });
+  const { status, body } = await httpCall({ ...call, maxBytes: 64 * 1024, timeoutMs: 10_000 }).catch(
+    (error: NodeJS.ErrnoException) => {
+      // The caller's message names only the store, which may well be reachable.
+      const remedy = 'check that firewalls and network policies admit this address';
+      throw new Error(`cannot ask ${call.url.origin}: ${error.message || error.code}; ${remedy}`, { cause: error });
+    },
+  );
   const text = body.toString();
-  if (status !== 200) throw new Error(`${call.url.origin} answers ${[status, ...xmlTexts(text, 'Message')].join(': ')}`);
+  if (status !== 200)
+    throw new Error(`${call.url.origin} answers ${[status, ...xmlTexts(text, 'Message')].join(': ')}`);
   return text;
 }

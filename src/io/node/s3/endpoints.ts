@@ -13,7 +13,11 @@ const awsDomain = (region: string): string => (region.startsWith('cn-') ? 'amazo
 
 const firstSet = (env: Environment, ...names: string[]): string | undefined => names.find((name) => env[name]?.trim());
 
-/** @param endpoint '': that of the environment, else AWS @returns a URL without a slash at its end @throws StoreError */
+/**
+ * @param endpoint '': that of the environment, else AWS
+ * @returns a URL without a slash at its end
+ * @throws StoreError
+ */
 export function bucketUrl(bucket: string, endpoint: string, region: string, env: Environment): string {
   const variable = endpoint === '' ? firstSet(env, 'AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL') : undefined;
   // AWS's certificate does not cover a host name that begins with a bucket with dots.
@@ -30,7 +34,10 @@ export const stsUrl = (region: string, env: Environment): URL =>
 
 /** Where a container gets its credentials. @throws Error unless the environment says so */
 export function containerUrl(env: Environment): URL {
-  const [full, path] = [env['AWS_CONTAINER_CREDENTIALS_FULL_URI']?.trim(), env['AWS_CONTAINER_CREDENTIALS_RELATIVE_URI']?.trim()];
+  const [full, path] = [
+    env['AWS_CONTAINER_CREDENTIALS_FULL_URI']?.trim(),
+    env['AWS_CONTAINER_CREDENTIALS_RELATIVE_URI']?.trim(),
+  ];
   if (full) return new URL(full);
   if (path?.startsWith('/')) return new URL(`${ECS_AGENT}${path}`);
   throw new Error('set the environment variable AWS_CONTAINER_CREDENTIALS_FULL_URI; on ECS, give the task a role');
@@ -38,16 +45,27 @@ export function containerUrl(env: Environment): URL {
 
 const exemptions = (env: Environment): string[] => (env['no_proxy'] || env['NO_PROXY'] || '').split(/[\s,]+/);
 
-/** Node's agent does not know networks like 10.0.0.0/8. As in curl and Go, they match an address in the URL; a name is not resolved. */
+/**
+ * Node's agent does not know networks like 10.0.0.0/8. As in curl and Go, they match an address in the URL; a name is
+ * not resolved.
+ */
 function isInExemptNetwork({ hostname }: URL, env: Environment): boolean {
   const address = hostname.replace(/^\[(.*)\]$/, '$1');
-  return familyOf(address) !== null && new NetworkList(exemptions(env).flatMap((entry) => networkOf(entry) ?? [])).has(address);
+  return (
+    familyOf(address) !== null &&
+    new NetworkList(exemptions(env).flatMap((entry) => networkOf(entry) ?? [])).has(address)
+  );
 }
 
-/** The variable that names a proxy for this URL's protocol; undefined if none does, or if NO_PROXY has the URL's network. */
+/**
+ * The variable that names a proxy for this URL's protocol; undefined if none does, or if NO_PROXY has the URL's
+ * network.
+ */
 export function proxyVariable(url: URL, env: Environment): string | undefined {
   if (isInExemptNetwork(url, env)) return undefined;
-  return url.protocol === 'https:' ? firstSet(env, 'https_proxy', 'HTTPS_PROXY') : firstSet(env, 'http_proxy', 'HTTP_PROXY');
+  return url.protocol === 'https:'
+    ? firstSet(env, 'https_proxy', 'HTTPS_PROXY')
+    : firstSet(env, 'http_proxy', 'HTTP_PROXY');
 }
 
 /** Connects through the environment's proxy, unless NO_PROXY has the host. @throws StoreError */

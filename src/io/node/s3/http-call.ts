@@ -24,10 +24,17 @@ const STEP_BYTES = 64 * 1024;
 /** Socket buffers take megabytes at once, and hide how they drain. They get time to do that at this rate. */
 const DRAIN_BYTES_PER_MS = 250;
 
-/** Makes one request and reads its whole answer. Follows no redirect. Rejects with the socket's error, or when a limit is exceeded. */
+/**
+ * Makes one request and reads its whole answer. Follows no redirect. Rejects with the socket's error, or when a limit
+ * is exceeded.
+ */
 export function httpCall({ method, url, headers, body, agent, maxBytes, timeoutMs }: HttpCall): Promise<HttpAnswer> {
   return new Promise((resolve, reject) => {
-    const request = (url.protocol === 'https:' ? httpsRequest : httpModule().request)(url, { method, headers, agent: agent ?? false });
+    const request = (url.protocol === 'https:' ? httpsRequest : httpModule().request)(url, {
+      method,
+      headers,
+      agent: agent ?? false,
+    });
     const beganMs = performance.now();
     let isSending = true;
     let timer: NodeJS.Timeout | undefined;
@@ -39,7 +46,10 @@ export function httpCall({ method, url, headers, body, agent, maxBytes, timeoutM
     };
     const allow = (allowedMs: number): void => {
       clearTimeout(timer);
-      timer = setTimeout(() => fail(new Error(`no answer and no progress for ${Math.round(allowedMs / 1_000)} s`)), allowedMs);
+      timer = setTimeout(
+        () => fail(new Error(`no answer and no progress for ${Math.round(allowedMs / 1_000)} s`)),
+        allowedMs,
+      );
     };
     allow(timeoutMs);
     request.on('error', fail);
@@ -69,7 +79,12 @@ export function httpCall({ method, url, headers, body, agent, maxBytes, timeoutM
   });
 }
 
-function send(request: ClientRequest, body: Uint8Array | undefined, from: number, onSent: (sentBytes: number) => void): void {
+function send(
+  request: ClientRequest,
+  body: Uint8Array | undefined,
+  from: number,
+  onSent: (sentBytes: number) => void,
+): void {
   const to = from + STEP_BYTES;
   if (body === undefined || to >= body.length) request.end(body?.subarray(from));
   else

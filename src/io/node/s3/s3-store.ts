@@ -5,7 +5,14 @@ import { createRequire } from 'node:module';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { assert } from '../../../base/assert.ts';
 import { printable } from '../../../base/printable.ts';
-import { BUCKET_IN_HOST, bucketOf, MAX_OBJECT_BYTES, type ObjectStore, type StoreAddress, StoreError } from '../../object-store.ts';
+import {
+  BUCKET_IN_HOST,
+  bucketOf,
+  MAX_OBJECT_BYTES,
+  type ObjectStore,
+  type StoreAddress,
+  StoreError,
+} from '../../object-store.ts';
 import { CredentialSource, type Credentials } from './credentials.ts';
 import { agentFor, bucketUrl, type Environment, proxyVariable } from './endpoints.ts';
 import { type HttpAnswer, type HttpCall, httpCall, xmlTexts } from './http-call.ts';
@@ -13,7 +20,14 @@ import { type HttpAnswer, type HttpCall, httpCall, xmlTexts } from './http-call.
 /** The part of `aws4` that is used. The package has no types. */
 interface Signer {
   sign(
-    request: { method: string; host: string; path: string; service: 's3'; region: string; headers: OutgoingHttpHeaders },
+    request: {
+      method: string;
+      host: string;
+      path: string;
+      service: 's3';
+      region: string;
+      headers: OutgoingHttpHeaders;
+    },
     credentials: Credentials,
   ): { readonly headers: OutgoingHttpHeaders };
 }
@@ -24,17 +38,31 @@ interface S3Request extends Pick<HttpCall, 'method' | 'body' | 'headers'> {
 }
 
 export interface Retries {
-  /** Pauses before further attempts. Until the server has answered once, only the first two are used: its address may be wrong. */
+  /**
+   * Pauses before further attempts. Until the server has answered once, only the first two are used: its address may be
+   * wrong.
+   */
   readonly pausesMs: readonly number[];
   onPause?(problem: string): void;
 }
 
 const TIMEOUT_MS = 30_000;
-/** Pauses before further attempts after a failure that may pass. A broker then reports it, and begins again by itself. */
+/**
+ * Pauses before further attempts after a failure that may pass. A broker then reports it, and begins again by itself.
+ */
 const RETRY_MS = [100, 1_000];
 /** For a command, which would lose hours of work: about two minutes. */
-export const PATIENT_RETRY_MS: readonly number[] = [100, 500, 1_000, 2_000, 4_000, 8_000, 15_000, 30_000, 30_000, 30_000];
-const PASSING_CODES = ['ExpiredToken', 'RequestTimeout', 'BadDigest', 'SlowDown', 'OperationAborted', 'ConditionalRequestConflict'];
+export const PATIENT_RETRY_MS: readonly number[] = [
+  100, 500, 1_000, 2_000, 4_000, 8_000, 15_000, 30_000, 30_000, 30_000,
+];
+const PASSING_CODES = [
+  'ExpiredToken',
+  'RequestTimeout',
+  'BadDigest',
+  'SlowDown',
+  'OperationAborted',
+  'ConditionalRequestConflict',
+];
 const MAX_QUOTED = 300;
 /** More names than a segment can have chunks. */
 const MAX_LISTED = 1_000_000;
@@ -57,7 +85,8 @@ const REMEDIES: Readonly<Record<string, string>> = {
 };
 
 /** Percent-encoding as signatures need it. */
-const encoded = (text: string): string => encodeURIComponent(text).replace(/[!'()*]/g, (mark) => `%${mark.charCodeAt(0).toString(16)}`);
+const encoded = (text: string): string =>
+  encodeURIComponent(text).replace(/[!'()*]/g, (mark) => `%${mark.charCodeAt(0).toString(16)}`);
 
 /** Node's errors quote the URL of a proxy. */
 const withoutLogins = (text: string): string => text.replace(/\/\/\S*@/g, '//');
@@ -112,7 +141,12 @@ export class S3Store implements ObjectStore {
   }
 
   async create(name: string, bytes: Uint8Array): Promise<boolean> {
-    const request = { method: 'PUT', path: this.#pathOf(name), body: bytes, headers: { 'if-none-match': '*' } } as const;
+    const request = {
+      method: 'PUT',
+      path: this.#pathOf(name),
+      body: bytes,
+      headers: { 'if-none-match': '*' },
+    } as const;
     return (await this.#call('write', name, request)) !== null;
   }
 
@@ -128,9 +162,12 @@ export class S3Store implements ObjectStore {
       const from = token ? `&continuation-token=${encoded(token)}` : after && `&start-after=${encoded(prefix + after)}`;
       const path = `/?list-type=2&delimiter=%2F&prefix=${encoded(prefix)}${from}`;
       const xml = (await this.#call('list', folder, { method: 'GET', path }))?.toString() ?? '';
-      if (!xml.includes('</ListBucketResult>')) throw this.#error('list', folder, `the answer is not that of S3; ${WRONG_ENDPOINT}`);
-      for (const key of [...xmlTexts(xml, 'Key'), ...xmlTexts(xml, 'Prefix')]) names.add(key.slice(prefix.length).replace(/\/$/, ''));
-      if (names.size > MAX_LISTED) throw this.#error('list', folder, `it has more than ${MAX_LISTED} objects, so it is not an archive's`);
+      if (!xml.includes('</ListBucketResult>'))
+        throw this.#error('list', folder, `the answer is not that of S3; ${WRONG_ENDPOINT}`);
+      for (const key of [...xmlTexts(xml, 'Key'), ...xmlTexts(xml, 'Prefix')])
+        names.add(key.slice(prefix.length).replace(/\/$/, ''));
+      if (names.size > MAX_LISTED)
+        throw this.#error('list', folder, `it has more than ${MAX_LISTED} objects, so it is not an archive's`);
       token = xmlTexts(xml, 'IsTruncated')[0] === 'true' ? xmlTexts(xml, 'NextContinuationToken')[0] : undefined;
     } while (token);
     // The answer repeats the prefix that was asked for, which is the empty name here.
@@ -165,7 +202,8 @@ export class S3Store implements ObjectStore {
         if (request.method === 'PUT' ? answer.status === 412 && request.headers : code === 'NoSuchKey') return null;
         if (answer.status === 403 || code === 'ExpiredToken') this.#credentials.forget();
         problem = describeRefusal(answer.status, code, xml, request.headers !== undefined);
-        mayPass = (answer.status >= 500 && answer.status !== 501) || answer.status === 429 || PASSING_CODES.includes(code);
+        mayPass =
+          (answer.status >= 500 && answer.status !== 501) || answer.status === 429 || PASSING_CODES.includes(code);
         // Further attempts would not renew credentials that the first ones have not.
         if (code === 'ExpiredToken' && attempt >= RETRY_MS.length) mayPass = false;
       }
@@ -181,7 +219,8 @@ export class S3Store implements ObjectStore {
 
   async #send({ method, path, body, headers: conditions }: S3Request): Promise<HttpAnswer> {
     const url = new URL(`${this.#bucketUrl}${path}`);
-    // The signed MD5 protects the body. Not every server checks a SHA-256, and buckets with an object lock demand the MD5.
+    // The signed MD5 protects the body. Not every server checks a SHA-256, and buckets with an object lock demand the
+    // MD5.
     const ofBody = body && {
       'content-length': body.length,
       'content-md5': createHash('md5').update(body).digest('base64'),
@@ -199,7 +238,15 @@ export class S3Store implements ObjectStore {
       await this.#credentials.get(),
     );
     if (this.#closing.signal.aborted) throw new Error('the store is closed');
-    return await httpCall({ method, url, headers, body, agent: this.#agent, maxBytes: MAX_OBJECT_BYTES, timeoutMs: TIMEOUT_MS });
+    return await httpCall({
+      method,
+      url,
+      headers,
+      body,
+      agent: this.#agent,
+      maxBytes: MAX_OBJECT_BYTES,
+      timeoutMs: TIMEOUT_MS,
+    });
   }
 
   #error(verb: string, name: string, problem: string): StoreError {

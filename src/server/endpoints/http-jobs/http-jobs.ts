@@ -45,7 +45,9 @@ const LAST_LOGINS_MS = 1_000;
 /** After that, requests have this long to arrive on the connections that were accepted. */
 const LAST_REQUESTS_MS = 250;
 
-/** The routes for jobs on the client port. This thread only bounds the requests, and passes their bytes to another one. */
+/**
+ * The routes for jobs on the client port. This thread only bounds the requests, and passes their bytes to another one.
+ */
 export class HttpJobs {
   readonly #config: BrokerConfig;
   readonly #clock: Clock;
@@ -110,8 +112,8 @@ export class HttpJobs {
   };
 
   /**
-   * Closes the port, ends the waits, and serves the requests that have arrived. A proxy takes a refused connection to another broker,
-   * but it passes the 503 for a POST on to its client.
+   * Closes the port, ends the waits, and serves the requests that have arrived. A proxy takes a refused connection to
+   * another broker, but it passes the 503 for a POST on to its client.
    */
   async drain(port: Pick<NativeGateway, 'stopAccepting'> | undefined): Promise<void> {
     const endMs = this.#clock.monotonicMs() + this.#config.drainTimeoutMs;
@@ -146,8 +148,13 @@ export class HttpJobs {
     const refusal = this.#refusal(request);
     if (refusal !== null || !this.#requests.take(host)) {
       const error =
-        refusal ?? new LedgerError('TOO_MANY', `too many HTTP requests are open, of which a broker allows ${this.#requests.capacity}`);
-      if (error.code !== 'NOT_READY') this.#event('client refused', { code: error.code, address: host, detail: error.detail });
+        refusal ??
+        new LedgerError(
+          'TOO_MANY',
+          `too many HTTP requests are open, of which a broker allows ${this.#requests.capacity}`,
+        );
+      if (error.code !== 'NOT_READY')
+        this.#event('client refused', { code: error.code, address: host, detail: error.detail });
       this.#send(response, problem(error));
       return;
     }
@@ -162,29 +169,45 @@ export class HttpJobs {
 
   #headOf({ method = 'GET', headers, socket }: IncomingMessage, route: JobRoute): JobHead {
     const peer = { address: remoteAddressOf(socket), isEncrypted: 'encrypted' in socket };
-    const passed = Object.fromEntries(JOB_HEADERS.filter((name) => name in headers).map((name) => [name, String(headers[name])]));
-    return { ...route, method, headers: passed, ...(this.#config.trustedProxies === '' ? peer : this.#proxies.browserOf(peer, headers)) };
+    const passed = Object.fromEntries(
+      JOB_HEADERS.filter((name) => name in headers).map((name) => [name, String(headers[name])]),
+    );
+    return {
+      ...route,
+      method,
+      headers: passed,
+      ...(this.#config.trustedProxies === '' ? peer : this.#proxies.browserOf(peer, headers)),
+    };
   }
 
   #refusal({ method, headers }: IncomingMessage): LedgerError | null {
     const { httpJobs, maxMessageBytes } = this.#config;
-    if (httpJobs === 'off') return new LedgerError('NO_PERMISSION', 'this broker takes no jobs over HTTP (setting httpJobs)');
+    if (httpJobs === 'off')
+      return new LedgerError('NO_PERMISSION', 'this broker takes no jobs over HTTP (setting httpJobs)');
     if (this.#state === 'closed') return new LedgerError('NOT_READY', 'the broker is stopping');
     const remedy = this.#remedyForPage(method, headers);
-    if (remedy !== null) return new LedgerError('NO_PERMISSION', `LedgerMQ takes no requests from web pages: ${remedy}`);
+    if (remedy !== null)
+      return new LedgerError('NO_PERMISSION', `LedgerMQ takes no requests from web pages: ${remedy}`);
     if ((headers['content-encoding'] ?? 'identity').toLowerCase() !== 'identity')
-      return new HttpRefusal(415, 'BAD_REQUEST', 'send the body without Content-Encoding; large jobs are compressed when they are stored');
+      return new HttpRefusal(
+        415,
+        'BAD_REQUEST',
+        'send the body without Content-Encoding; large jobs are compressed when they are stored',
+      );
     return Number(headers['content-length']) > maxMessageBytes ? tooLarge(maxMessageBytes) : null;
   }
 
   /**
-   * Browsers name the page in each request that changes something. A page whose name was pointed at this machine (DNS rebinding) can read
-   * without that, unless it needs a password. Only then does the user agent count, which programs such as PowerShell share with browsers.
+   * Browsers name the page in each request that changes something. A page whose name was pointed at this machine (DNS
+   * rebinding) can read without that, unless it needs a password. Only then does the user agent count, which programs
+   * such as PowerShell share with browsers.
    * @returns null if the request is from no page
    */
   #remedyForPage(method: string | undefined, headers: IncomingHttpHeaders): string | null {
     if (headers.origin !== undefined || headers['sec-fetch-site'] !== undefined) return 'call it from your server';
-    return (method === 'GET' || method === 'HEAD') && this.#config.clientAccess !== 'enforce' ? this.#guard.refusal(headers) : null;
+    return (method === 'GET' || method === 'HEAD') && this.#config.clientAccess !== 'enforce'
+      ? this.#guard.refusal(headers)
+      : null;
   }
 
   /** Only a client that was served keeps its connection. A body in parts is left to the caller. */
@@ -192,7 +215,8 @@ export class HttpJobs {
     const { req: request } = response;
     const { socket } = request;
     const hasRoom = this.#keptOpen.has(socket) || this.#keptOpen.size < this.#requests.capacity / 2;
-    if (status >= 400 || !hasRoom || this.#state !== 'open' || socket.destroyed) response.setHeader('connection', 'close');
+    if (status >= 400 || !hasRoom || this.#state !== 'open' || socket.destroyed)
+      response.setHeader('connection', 'close');
     else if (!this.#keptOpen.has(socket)) {
       this.#keptOpen.add(socket);
       socket.once('close', () => this.#keptOpen.delete(socket));

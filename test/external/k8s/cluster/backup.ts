@@ -19,11 +19,16 @@ export function backupAndRestore(): void {
     afterAll(() => store?.stop());
 
     original.scenario('turn the archive on', async () => {
-      const installed = original.run('helm install ledgermq ./k8s -n ledgermq --create-namespace --wait --set replicas=1');
+      const installed = original.run(
+        'helm install ledgermq ./k8s -n ledgermq --create-namespace --wait --set replicas=1',
+      );
       store = await S3Server.start(original.path('store'), OWN_ADDRESS);
       await installed;
       copyFileSync(store.credentials.replace('file:', ''), original.path('s3-credentials'));
-      writeFileSync(original.path('archive.yaml'), JSON.stringify({ archive: { url: store.url('ledgermq'), endpoint: store.endpoint } }));
+      writeFileSync(
+        original.path('archive.yaml'),
+        JSON.stringify({ archive: { url: store.url('ledgermq'), endpoint: store.endpoint } }),
+      );
       await original.ledgermq('topic create orders --queues 1');
       await original.ledgermq('send orders --body before');
       await original.run(`${turnOn(0)}\n${turnOn(1)}`);
@@ -32,7 +37,8 @@ export function backupAndRestore(): void {
     });
 
     restored.scenario('restore it with a Job', async () => {
-      for (const file of ['archive.yaml', 'archive-key', 's3-credentials']) copyFileSync(original.path(file), restored.path(file));
+      for (const file of ['archive.yaml', 'archive-key', 's3-credentials'])
+        copyFileSync(original.path(file), restored.path(file));
       const [install = '', createSecret = ''] = restore(0).split('\n');
       await restored.run(install);
       expect(await restored.refusal(restore(2))).toContain('group a is not restored yet');

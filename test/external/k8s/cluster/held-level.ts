@@ -61,7 +61,9 @@ export function heldLevel(site: Site): void {
     expect(await jobs()).toBe(before);
     await upgrade({ secretName: 'second' });
     await site.settled(1);
-    await site.kubectl('exec ledgermq-a-0 -- env LEDGERMQ_USER=shop LEDGERMQ_PASSWORD_FILE=/passwords/shop ledgermq topic list');
+    await site.kubectl(
+      'exec ledgermq-a-0 -- env LEDGERMQ_USER=shop LEDGERMQ_PASSWORD_FILE=/passwords/shop ledgermq topic list',
+    );
   });
 
   site.scenario('an added broker group takes the level of the cluster', async () => {

@@ -32,7 +32,10 @@ export function firstRelease(site: Site): void {
     const secret = (): Promise<string> => site.kubectl("get secret ledgermq-peers -o 'jsonpath={.data}'");
     const before = [await site.podIds(), await site.claims(), await secret()];
     for (const replicas of [5, 3]) {
-      const upgrade = runbook('kubernetes-operating.md', 'Change the number of replicas')(0).replace('replicas=5', `replicas=${replicas}`);
+      const upgrade = runbook(
+        'kubernetes-operating.md',
+        'Change the number of replicas',
+      )(0).replace('replicas=5', `replicas=${replicas}`);
       await site.run(await stepsFor(site, upgrade));
       await site.run(upgrade);
       await site.settled(replicas);
@@ -42,7 +45,10 @@ export function firstRelease(site: Site): void {
   });
 }
 
-/** A release whose upgrade has a setting with which no broker starts. It has ids as on OpenShift, and its secret is from the chart's Job. */
+/**
+ * A release whose upgrade has a setting with which no broker starts. It has ids as on OpenShift, and its secret is from
+ * the chart's Job.
+ */
 export function badUpgrade(site: Site): void {
   site.scenario('a wrong setting stops only one pod, and helm rollback brings it back', async () => {
     await secretFromJob(site);
@@ -51,12 +57,19 @@ export function badUpgrade(site: Site): void {
     // With access to Kubernetes, the chart needs neither the Job nor its role.
     expect(await site.run('helm get hooks ledgermq -n ledgermq')).not.toContain('kind: Role');
     const load = await Load.start(site);
-    const untouched = async () => [(await site.podIds()).slice(0, 2), await site.kubectl("get configmap ledgermq-a -o 'jsonpath={.data}'")];
+    const untouched = async () => [
+      (await site.podIds()).slice(0, 2),
+      await site.kubectl("get configmap ledgermq-a -o 'jsonpath={.data}'"),
+    ];
     const before = await untouched();
     const crash = () =>
-      until('the last pod to refuse the setting', async () => /MAX_MESSAGE_BYTES/.test(await site.kubectl('logs ledgermq-a-2')));
+      until('the last pod to refuse the setting', async () =>
+        /MAX_MESSAGE_BYTES/.test(await site.kubectl('logs ledgermq-a-2')),
+      );
     const partition = (at: number) =>
-      site.kubectl(`patch statefulset ledgermq-a -p '{"spec":{"updateStrategy":{"rollingUpdate":{"partition":${at}}}}}'`);
+      site.kubectl(
+        `patch statefulset ledgermq-a -p '{"spec":{"updateStrategy":{"rollingUpdate":{"partition":${at}}}}}'`,
+      );
 
     const upgrade = 'helm upgrade ledgermq ./k8s -n ledgermq --reset-then-reuse-values --set';
     expect(await site.refusal(`${upgrade} fullnameOverride=other`)).toContain('Set fullnameOverride=ledgermq');
@@ -84,7 +97,10 @@ export function lateRollback(site: Site): void {
     const load = await Load.start(site);
     const untouched = (await site.podIds()).slice(0, 2);
     await site.run('helm upgrade ledgermq ./k8s -n ledgermq --set image.tag=released');
-    await until('the older image to crash', async () => ((await site.pods())[2]?.status.containerStatuses?.[0]?.restartCount ?? 0) > 0);
+    await until(
+      'the older image to crash',
+      async () => ((await site.pods())[2]?.status.containerStatuses?.[0]?.restartCount ?? 0) > 0,
+    );
     await site.run(forward);
     await site.settled(3);
     expect((await site.podIds()).slice(0, 2)).toEqual(untouched);
@@ -123,7 +139,9 @@ export function secureRelease(site: Site): void {
     await site.settled(2);
     await site.knowsGroups(2);
     await site.kubectl('wait --for=condition=Complete job -l app.kubernetes.io/component=definitions --timeout=5m');
-    await site.kubectl('exec ledgermq-a-0 -- env LEDGERMQ_USER=shop LEDGERMQ_PASSWORD_FILE=/passwords/shop ledgermq topic list');
+    await site.kubectl(
+      'exec ledgermq-a-0 -- env LEDGERMQ_USER=shop LEDGERMQ_PASSWORD_FILE=/passwords/shop ledgermq topic list',
+    );
     expect(await site.run(TEST)).toContain('hello from helm-test');
   });
 

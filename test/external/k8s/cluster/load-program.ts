@@ -1,6 +1,6 @@
 /**
- * Runs in a pod, with the client of the image. Sends about 20 numbered messages a second, consumes them, and keeps an account of each.
- * `GET /` returns the account, and `GET /reset` also starts its counts again.
+ * Runs in a pod, with the client of the image. Sends about 20 numbered messages a second, consumes them, and keeps an
+ * account of each. `GET /` returns the account, and `GET /reset` also starts its counts again.
  */
 import { createServer } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -25,7 +25,14 @@ const unconsumed = new Set<number>();
 /** Queue and offset at which each message was first seen, by the producer or the consumer. */
 const places = new Map<number, string>();
 const lastOfKey = new Map<string, number>();
-const noCounts = () => ({ failures: [] as string[], storedTwice: 0, fabricated: 0, outOfOrder: 0, redelivered: 0, longestSendMs: 0 });
+const noCounts = () => ({
+  failures: [] as string[],
+  storedTwice: 0,
+  fabricated: 0,
+  outOfOrder: 0,
+  redelivered: 0,
+  longestSendMs: 0,
+});
 let counts = noCounts();
 
 function seen(number: number, { brokerName, queueId, offset }: Place): void {
@@ -74,7 +81,13 @@ async function sendAll(key: string): Promise<never> {
 createServer((request, response) => {
   // Sets keep their order of insertion, so the first number is the lowest.
   const [[firstUnacknowledged = sent], [firstUnconsumed = sent]] = [unacknowledged, unconsumed];
-  const account: Account = { ...counts, failures: counts.failures.slice(0, 5), sent, firstUnacknowledged, firstUnconsumed };
+  const account: Account = {
+    ...counts,
+    failures: counts.failures.slice(0, 5),
+    sent,
+    firstUnacknowledged,
+    firstUnconsumed,
+  };
   if (request.url === '/reset') counts = noCounts();
   response.end(JSON.stringify(account));
 }).listen(8080);

@@ -44,11 +44,18 @@ export class Load {
     return Load.#start(site, topic, [endpointOf(site, 'ws')], {}, variables);
   }
 
-  /** Uses the topic `orders` with TLS, as the user `shop`. Each site's directory must have `ca.crt`. @param others its standby */
+  /**
+   * Uses the topic `orders` with TLS, as the user `shop`. Each site's directory must have `ca.crt`.
+   * @param others its standby
+   */
   static startWithLogin(site: Site, password: string, ...others: Site[]): Promise<Load> {
     const sites = [site, ...others];
     const files = { password, 'ca.crt': sites.map((each) => readFileSync(each.path('ca.crt'), 'utf8')).join('') };
-    const variables = { LEDGERMQ_USER: 'shop', LEDGERMQ_PASSWORD_FILE: '/load/password', LEDGERMQ_CA_FILE: '/load/ca.crt' };
+    const variables = {
+      LEDGERMQ_USER: 'shop',
+      LEDGERMQ_PASSWORD_FILE: '/load/password',
+      LEDGERMQ_CA_FILE: '/load/ca.crt',
+    };
     return Load.#start(
       site,
       'orders',
@@ -58,7 +65,13 @@ export class Load {
     );
   }
 
-  static async #start(site: Site, topic: string, endpoints: readonly string[], files: object, variables: Variables): Promise<Load> {
+  static async #start(
+    site: Site,
+    topic: string,
+    endpoints: readonly string[],
+    files: object,
+    variables: Variables,
+  ): Promise<Load> {
     const metadata = { name: `load-${topic}` };
     const data = { ...files, 'load.mts': readFileSync(join(import.meta.dirname, 'load-program.ts'), 'utf8') };
     const container = {
@@ -103,10 +116,12 @@ export class Load {
     const goal = (await this.#account()).sent + FURTHER_MESSAGES;
     await until(`the messages up to ${goal}`, async () => {
       const account = await this.#account();
-      if (Math.min(account.firstUnacknowledged, account.firstUnconsumed) < goal) throw new Error(JSON.stringify(account));
+      if (Math.min(account.firstUnacknowledged, account.firstUnconsumed) < goal)
+        throw new Error(JSON.stringify(account));
       return true;
     });
-    const { sent, failures, storedTwice, fabricated, outOfOrder, redelivered, longestSendMs } = await this.#account('reset');
+    const { sent, failures, storedTwice, fabricated, outOfOrder, redelivered, longestSendMs } =
+      await this.#account('reset');
     expect({ failures, storedTwice, fabricated }).toEqual({ failures: [], storedTwice: 0, fabricated: 0 });
     if (!keysMoved) expect(outOfOrder, 'messages out of order').toBe(0);
     const messages = sent - this.#checked;

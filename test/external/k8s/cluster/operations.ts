@@ -75,7 +75,8 @@ export class Operations {
     await site.run(APPLY);
     const duration = secondsSince(startedMs);
     await site.settled(3);
-    for (const pod of await site.pods()) expect(await site.kubectl(`exec ${nameOf(pod)} -- ledgermq --version`)).toContain(VERSION);
+    for (const pod of await site.pods())
+      expect(await site.kubectl(`exec ${nameOf(pod)} -- ledgermq --version`)).toContain(VERSION);
     expect(await site.incarnations()).toEqual(data);
     // Before Kubernetes 1.35, pods have the label only with a feature gate.
     for (const { metadata } of await site.pods()) {
@@ -99,7 +100,9 @@ export class Operations {
     const data = before ?? (await site.incarnations());
     await site.run(runbook('kubernetes-operating.md', 'Replace a volume')(0).replaceAll('ledgermq-a-1', pod));
     await site.settled(3);
-    const changed = (await site.incarnations()).flatMap((id, ordinal) => (id === data[ordinal] ? [] : [`ledgermq-a-${ordinal}`]));
+    const changed = (await site.incarnations()).flatMap((id, ordinal) =>
+      id === data[ordinal] ? [] : [`ledgermq-a-${ordinal}`],
+    );
     expect(changed).toEqual([pod]);
     await until('identical replicas', () => site.ledgermq('verify').then(() => true));
     return this.#load.check();
@@ -171,7 +174,8 @@ export class Operations {
   async #drain(): Promise<string> {
     const site = this.#site;
     const [data, { pod, node, other }] = [await site.incarnations(), await this.#victim()];
-    const block = (index: number): string => runbook('kubernetes-operating.md', 'Take a node out')(index).replaceAll('NODE', node);
+    const block = (index: number): string =>
+      runbook('kubernetes-operating.md', 'Take a node out')(index).replaceAll('NODE', node);
     const [drain = '', uncordon = ''] = block(0).split('\n');
     try {
       await site.run(drain);
@@ -199,7 +203,9 @@ export class Operations {
       await until(`${pod} to wait for its zone`, () => this.#isPending(pod));
       const measured = await this.#replaceVolume(pod, data);
       expect((await site.pods()).map(({ spec }) => spec.nodeName)).not.toContain(node);
-      expect(await site.refusal('kubectl -n ledgermq exec ledgermq-a-0 -- ledgermq cluster check')).toMatch(/share a (machine|zone)/);
+      expect(await site.refusal('kubectl -n ledgermq exec ledgermq-a-0 -- ledgermq cluster check')).toMatch(
+        /share a (machine|zone)/,
+      );
       return measured;
     } finally {
       await site.run(`${taint}-`);
@@ -211,7 +217,10 @@ export class Operations {
   }
 }
 
-/** Runs the command of the preStop hook in the leader's pod. In a deletion its failure would not show: SIGTERM hands over, too. */
+/**
+ * Runs the command of the preStop hook in the leader's pod. In a deletion its failure would not show: SIGTERM hands
+ * over, too.
+ */
 export async function expectHookTransfers(site: Site, brokers: number): Promise<void> {
   const hook = await site.kubectl("get pod ledgermq-a-0 -o 'jsonpath={..preStop.exec.command[2]}'");
   // The pod may lose leadership by itself before the command arrives, and then has nothing to transfer.

@@ -36,7 +36,8 @@ export function clientsOutside(site: Site): void {
     using dashboard = site.start(`${block(3)} --port 0`, variables);
     const { origin, hash } = new URL(await dashboard.printed(/Open (\S+)\n/));
     const headers = { authorization: `Bearer ${hash.replace('#token=', '')}` };
-    const page = async <Page>(path: string): Promise<Page> => (await fetch(`${origin}/ui/api/${path}`, { headers })).json() as Page;
+    const page = async <Page>(path: string): Promise<Page> =>
+      (await fetch(`${origin}/ui/api/${path}`, { headers })).json() as Page;
     let id: string | undefined;
     await until('the message on the dashboard', async () => {
       id = (await page<MessagesPage>('messages?topic=greetings')).rows[0]?.msgId;
@@ -59,7 +60,10 @@ export function clientsOutside(site: Site): void {
         -addext subjectAltName=DNS:${INGRESS_HOST}
       kubectl -n ledgermq create secret tls mq-tls --cert mq.crt --key mq.key`);
     await site.run(runbook('kubernetes.md', 'An ingress')(0).replace('mq.example.com', INGRESS_HOST));
-    await expectServes(site, 'ingress', { LEDGERMQ_ENDPOINT: `wss://${INGRESS_HOST}/ledgermq`, LEDGERMQ_CA_FILE: site.path('mq.crt') });
+    await expectServes(site, 'ingress', {
+      LEDGERMQ_ENDPOINT: `wss://${INGRESS_HOST}/ledgermq`,
+      LEDGERMQ_CA_FILE: site.path('mq.crt'),
+    });
   });
 }
 
@@ -68,8 +72,14 @@ export function secureClientOutside(site: Site): void {
     const block = runbook('kubernetes.md', 'Port forwarding');
     using portForward = site.start(onFreePort(block(0)));
     const address = `localhost:${await portOf(portForward)}`;
-    await until('the leaders of all groups', () => site.run(block(1).replace('localhost:7460', address)).then(() => true));
+    await until('the leaders of all groups', () =>
+      site.run(block(1).replace('localhost:7460', address)).then(() => true),
+    );
     const login = { LEDGERMQ_USER: 'admin', LEDGERMQ_PASSWORD_FILE: site.path('admin.password') };
-    await expectServes(site, 'secure', { ...login, LEDGERMQ_ENDPOINT: `wss://${address}`, LEDGERMQ_CA_FILE: site.path('ledgermq-ca.crt') });
+    await expectServes(site, 'secure', {
+      ...login,
+      LEDGERMQ_ENDPOINT: `wss://${address}`,
+      LEDGERMQ_CA_FILE: site.path('ledgermq-ca.crt'),
+    });
   });
 }

@@ -28,7 +28,10 @@ export async function fitOverlay(site: Site, groups: readonly string[]): Promise
   editOverlay(site, (prod) => {
     prod.resources = groups.map((group) => (group === 'a' ? '../../base' : `group-${group}`));
   });
-  patchSets(site, '/spec/template/spec/containers/0/resources', { requests: { cpu: '100m', memory: '128Mi' }, limits: { memory: '1Gi' } });
+  patchSets(site, '/spec/template/spec/containers/0/resources', {
+    requests: { cpu: '100m', memory: '128Mi' },
+    limits: { memory: '1Gi' },
+  });
   patchSets(site, '/spec/volumeClaimTemplates/0/spec/resources/requests/storage', '2Gi');
   if ((await site.kubectl('get storageclass ledgermq --ignore-not-found')) !== '') return;
   patchSets(site, '/spec/volumeClaimTemplates/0/spec/storageClassName');

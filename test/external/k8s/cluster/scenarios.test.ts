@@ -18,7 +18,9 @@ describe('on Kubernetes', () => {
     const labels = "kubectl get nodes -o 'jsonpath={.items[*].metadata.labels.topology\\.kubernetes\\.io/zone}'";
     const zones = new Set((await new Shell(labels, ROOT).done).split(' '));
     if (zones.size < 3)
-      throw new Error('the cluster needs nodes in three zones (topology.kubernetes.io/zone): see test/external/k8s/README.md');
+      throw new Error(
+        'the cluster needs nodes in three zones (topology.kubernetes.io/zone): see test/external/k8s/README.md',
+      );
   }, PATIENCE_MS);
 
   const operations = new Operations(new Site('operations').use());

@@ -27,7 +27,8 @@ export async function makeUser(site: Site): Promise<string> {
 }
 
 async function expectLoginRequired(site: Site): Promise<void> {
-  const anonymous = 'kubectl -n ledgermq exec ledgermq-a-0 -- env -u LEDGERMQ_USER -u LEDGERMQ_PASSWORD_FILE ledgermq topic list';
+  const anonymous =
+    'kubectl -n ledgermq exec ledgermq-a-0 -- env -u LEDGERMQ_USER -u LEDGERMQ_PASSWORD_FILE ledgermq topic list';
   expect(await site.refusal(anonymous)).toMatch(/log ?in/);
 }
 
@@ -59,7 +60,8 @@ export function securedLater(site: Site): void {
     await site.run(INSTALL);
     await site.settled(3);
     load = await Load.start(site, 'plain');
-    const secret = async (): Promise<object> => JSON.parse(await site.kubectl("get secret ledgermq-peers -o 'jsonpath={.data}'")) as object;
+    const secret = async (): Promise<object> =>
+      JSON.parse(await site.kubectl("get secret ledgermq-peers -o 'jsonpath={.data}'")) as object;
     const former = await secret();
     const durations: string[] = [];
     for (const step of [0, 1, 2].map(runbook('kubernetes-operating.md', 'Another peer secret'))) {
@@ -92,10 +94,14 @@ export function securedLater(site: Site): void {
   site.scenario('renew the certificate', async () => {
     const pods = await site.pods();
     const loaded = (): Promise<number[]> =>
-      Promise.all(pods.map(async (pod) => (await site.kubectl(`logs ${nameOf(pod)}`)).split('"certificate loaded"').length));
+      Promise.all(
+        pods.map(async (pod) => (await site.kubectl(`logs ${nameOf(pod)}`)).split('"certificate loaded"').length),
+      );
     const before = await loaded();
     await site.run(`${certificate(1)}\n${runbook('kubernetes-operating.md', 'Renew a certificate')(0)}`);
-    await until('all brokers to load it', async () => (await loaded()).every((count, at) => count > (before[at] as number)));
+    await until('all brokers to load it', async () =>
+      (await loaded()).every((count, at) => count > (before[at] as number)),
+    );
     await site.settled(3);
     return load.check();
   });

@@ -26,7 +26,10 @@ export class Shell implements Disposable {
   #output = '';
   #hasEnded = false;
 
-  /** The script sees the cluster that was named for the tests, and never the one of the contributor's KUBECONFIG or ~/.kube/config. */
+  /**
+   * The script sees the cluster that was named for the tests, and never the one of the contributor's KUBECONFIG or
+   * ~/.kube/config.
+   */
   constructor(script: string, cwd: string, variables: Variables = {}) {
     const { PATH, HOME, KUBECACHEDIR, LEDGERMQ_TEST_KUBECONFIG: KUBECONFIG } = process.env;
     if (!KUBECONFIG?.startsWith('/'))
@@ -34,7 +37,12 @@ export class Shell implements Disposable {
         'run `test/external/k8s/cluster.sh test`, or set LEDGERMQ_TEST_KUBECONFIG to an absolute path: see test/external/k8s/README.md',
       );
     const env = { PATH, HOME, KUBECACHEDIR, KUBECONFIG, ...variables };
-    const child = spawn('bash', ['-e', '-o', 'pipefail', '-c', script], { cwd, env, detached: true, stdio: ['ignore', 'pipe', 'pipe'] });
+    const child = spawn('bash', ['-e', '-o', 'pipefail', '-c', script], {
+      cwd,
+      env,
+      detached: true,
+      stdio: ['ignore', 'pipe', 'pipe'],
+    });
     this.#pid = child.pid;
     child.stdout.setEncoding('utf8').on('data', (text: string) => {
       this.#stdout += text;

@@ -8,9 +8,16 @@ import { ROOT } from '../tools.ts';
 import { PATIENCE_MS, Shell, ShellError, until, type Variables } from './shell.ts';
 
 export interface Pod {
-  readonly metadata: { readonly name: string; readonly uid: string; readonly labels: Labels; readonly deletionTimestamp?: string };
+  readonly metadata: {
+    readonly name: string;
+    readonly uid: string;
+    readonly labels: Labels;
+    readonly deletionTimestamp?: string;
+  };
   readonly spec: { readonly nodeName?: string };
-  readonly status: { readonly containerStatuses?: readonly { readonly ready: boolean; readonly restartCount: number }[] };
+  readonly status: {
+    readonly containerStatuses?: readonly { readonly ready: boolean; readonly restartCount: number }[];
+  };
 }
 
 export interface ReplicaStatus {
@@ -30,8 +37,8 @@ for pod in $(kubectl -n ledgermq get pods -o name); do
 done`;
 
 /**
- * One installation of LedgerMQ: a namespace of its own, and a working directory with a copy of k8s/. Commands are written as in the docs,
- * for the namespace `ledgermq`, and run in the site's namespace instead.
+ * One installation of LedgerMQ: a namespace of its own, and a working directory with a copy of k8s/. Commands are
+ * written as in the docs, for the namespace `ledgermq`, and run in the site's namespace instead.
  */
 export class Site {
   readonly namespace: string;
@@ -68,14 +75,19 @@ export class Site {
     }
   }
 
-  /** Defines a test. If it fails, it prints the state of the namespace. @param body may return measurements, which are printed */
+  /**
+   * Defines a test. If it fails, it prints the state of the namespace.
+   * @param body may return measurements, which are printed
+   */
   scenario(title: string, body: () => Promise<unknown>): void {
     test(title, { timeout: 3 * PATIENCE_MS }, async () => {
       if (this.#failed !== null) throw new Error(`not run, because "${this.#failed}" failed`);
       const startedMs = performance.now();
       try {
         const measured = await body();
-        const restarted = (await this.pods()).filter(({ status }) => (status.containerStatuses?.[0]?.restartCount ?? 0) > 0);
+        const restarted = (await this.pods()).filter(
+          ({ status }) => (status.containerStatuses?.[0]?.restartCount ?? 0) > 0,
+        );
         expect(restarted.map(nameOf), 'brokers that crashed').toEqual([]);
         process.stdout.write(`${title}: ${secondsSince(startedMs)}${measured === undefined ? '' : `; ${measured}`}\n`);
       } catch (error) {
@@ -130,7 +142,9 @@ export class Site {
 
   /** @returns the brokers' pods, ordered by name */
   async pods(): Promise<Pod[]> {
-    return (JSON.parse(await this.kubectl('get pods -l app.kubernetes.io/component=broker -o json')) as { items: Pod[] }).items;
+    return (
+      JSON.parse(await this.kubectl('get pods -l app.kubernetes.io/component=broker -o json')) as { items: Pod[] }
+    ).items;
   }
 
   /** @returns ids that change when a pod is replaced */
@@ -144,18 +158,26 @@ export class Site {
 
   /** @returns the id of each data directory of group a, which shows whether a replica has kept its data */
   async incarnations(): Promise<string[]> {
-    const files = await Promise.all([0, 1, 2].map((ordinal) => this.kubectl(`exec ledgermq-a-${ordinal} -- cat /data/meta.json`)));
+    const files = await Promise.all(
+      [0, 1, 2].map((ordinal) => this.kubectl(`exec ledgermq-a-${ordinal} -- cat /data/meta.json`)),
+    );
     return files.map((text) => (JSON.parse(text) as { incarnation: string }).incarnation);
   }
 
-  /** Waits until there are exactly so many brokers, all of them ready, and all those of group a vote. @returns the pod of its leader */
+  /**
+   * Waits until there are exactly so many brokers, all of them ready, and all those of group a vote.
+   * @returns the pod of its leader
+   */
   async settled(brokers: number): Promise<string> {
     let leader: ReplicaStatus | undefined;
     await until(`${brokers} ready brokers that vote`, async () => {
       const pods = await this.pods();
-      const isReady = ({ metadata, status }: Pod): boolean => !metadata.deletionTimestamp && status.containerStatuses?.[0]?.ready === true;
+      const isReady = ({ metadata, status }: Pod): boolean =>
+        !metadata.deletionTimestamp && status.containerStatuses?.[0]?.ready === true;
       if (pods.length !== brokers || !pods.every(isReady)) return false;
-      const { replicas } = JSON.parse(await this.ledgermq('raft status --json --group a')) as { replicas: ReplicaStatus[] };
+      const { replicas } = JSON.parse(await this.ledgermq('raft status --json --group a')) as {
+        replicas: ReplicaStatus[];
+      };
       leader = replicas.find(({ role }) => role === 'leader');
       const ids = pods.filter((pod) => nameOf(pod).startsWith('ledgermq-a-')).map((_, ordinal) => ordinal + 1);
       return String(leader?.voters) === String(ids) && leader?.learners?.length === 0;

@@ -18,7 +18,8 @@ const UPGRADE = 'helm upgrade ledgermq ./k8s -n ledgermq --reset-then-reuse-valu
 const JOB_LOG = runbook('kubernetes.md', 'Topics and users')(0);
 const VALUES = { groups: ['a', 'b'], security: { enabled: true }, definitions: { topics: [{ name: 'mails' }] } };
 
-const untilFollows = (site: Site): Promise<void> => until('the site to follow', () => site.run(STATUS).then(() => true));
+const untilFollows = (site: Site): Promise<void> =>
+  until('the site to follow', () => site.run(STATUS).then(() => true));
 
 /** Two secure sites with two broker groups each. East has one replica of each, so that the cores can carry both. */
 export function twoSites(): void {
@@ -69,7 +70,9 @@ export function twoSites(): void {
       expect(await east.run(JOB_LOG)).toContain(': superseded');
       expect(await east.refusal(TEST)).toContain('neither serves nor follows');
       // The names of the pods may still lead to their former addresses.
-      await until('both groups to answer', async () => /a +superseded.*b +superseded/s.test(await east.run(`${STATUS} || true`)));
+      await until('both groups to answer', async () =>
+        /a +superseded.*b +superseded/s.test(await east.run(`${STATUS} || true`)),
+      );
       expect(await east.run(REJOIN)).toContain('group b follows site west');
       await untilFollows(east);
     });
@@ -77,7 +80,9 @@ export function twoSites(): void {
     west.scenario("a pod of the site that serves replays from the other site's archive", async () => {
       const source = `--from ${store?.url('sites')} --cluster-id ledgermq`;
       for (const group of VALUES.groups)
-        await west.ledgermq(`archive replay mails --into letters ${source} --broker-group ${group} --progress-file /tmp/mails-${group}`);
+        await west.ledgermq(
+          `archive replay mails --into letters ${source} --broker-group ${group} --progress-file /tmp/mails-${group}`,
+        );
       expect(await west.ledgermq('message export letters')).toContain('"archived"');
     });
 
@@ -96,9 +101,14 @@ export function twoSites(): void {
 /** @returns the password of the user `shop` */
 async function installFirst(east: Site, store: S3Server): Promise<string> {
   writeFileSync(east.path('my-values.yaml'), JSON.stringify(VALUES));
-  writeFileSync(east.path('archive.yaml'), JSON.stringify({ archive: { url: store.url('sites'), endpoint: store.endpoint } }));
+  writeFileSync(
+    east.path('archive.yaml'),
+    JSON.stringify({ archive: { url: store.url('sites'), endpoint: store.endpoint } }),
+  );
   copyFileSync(store.credentials.replace('file:', ''), east.path('s3-credentials'));
-  await east.run('helm install ledgermq ./k8s -n ledgermq --create-namespace -f my-values.yaml -f archive.yaml --set replicas=1');
+  await east.run(
+    'helm install ledgermq ./k8s -n ledgermq --create-namespace -f my-values.yaml -f archive.yaml --set replicas=1',
+  );
   await east.run(runbook('kubernetes.md', 'Turn it on')(0));
   await makeCertificate(east);
   await east.settled(2);

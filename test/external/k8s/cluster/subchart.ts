@@ -7,7 +7,11 @@ import type { Site } from './site.ts';
 
 const logs = runbook('kubernetes.md', 'Topics and users')(0);
 const UPGRADE = 'helm upgrade shop ./shop -n ledgermq --wait --wait-for-jobs --timeout 6m -f values.json';
-const MAILS = { topics: [{ name: 'mails' }], jobQueues: [{ topic: 'mails' }], groupSettings: [{ group: 'mails', maxAttempts: 5 }] };
+const MAILS = {
+  topics: [{ name: 'mails' }],
+  jobQueues: [{ topic: 'mails' }],
+  groupSettings: [{ group: 'mails', maxAttempts: 5 }],
+};
 
 /** A worker that is ready only when its queue exists. */
 const WORKER = {
@@ -20,7 +24,11 @@ const WORKER = {
       {
         name: 'worker',
         image: `ledgermq:${VERSION}`,
-        command: ['sh', '-c', 'until ledgermq topic describe mails; do sleep 5; done; touch /tmp/ready; sleep infinity'],
+        command: [
+          'sh',
+          '-c',
+          'until ledgermq topic describe mails; do sleep 5; done; touch /tmp/ready; sleep infinity',
+        ],
         env: [{ name: 'LEDGERMQ_ENDPOINT', value: 'ws://ledgermq:7460' }],
         readinessProbe: { exec: { command: ['test', '-e', '/tmp/ready'] }, periodSeconds: 2 },
       },
@@ -32,16 +40,23 @@ function writeParent(site: Site): void {
   const dependencies = [{ name: 'ledgermq', version: '*' }];
   cpSync(site.path('k8s'), site.path('shop/charts/ledgermq'), { recursive: true });
   mkdirSync(site.path('shop/templates'));
-  writeFileSync(site.path('shop/Chart.yaml'), JSON.stringify({ apiVersion: 'v2', name: 'shop', version: '1.0.0', dependencies }));
+  writeFileSync(
+    site.path('shop/Chart.yaml'),
+    JSON.stringify({ apiVersion: 'v2', name: 'shop', version: '1.0.0', dependencies }),
+  );
   writeFileSync(site.path('shop/templates/worker.yaml'), JSON.stringify(WORKER));
 }
 
 /** The chart with definitions, inside the chart of an application. */
 export function subchart(site: Site): void {
   const setValues = (values: object): void =>
-    writeFileSync(site.path('values.json'), JSON.stringify({ ledgermq: { fullnameOverride: 'ledgermq', replicas: 1, ...values } }));
+    writeFileSync(
+      site.path('values.json'),
+      JSON.stringify({ ledgermq: { fullnameOverride: 'ledgermq', replicas: 1, ...values } }),
+    );
   const jobs = (): Promise<string> => site.kubectl("get jobs -o 'jsonpath={.items[*].metadata.uid}'");
-  const exported = async (): Promise<unknown> => JSON.parse(await site.ledgermq('definitions export --only topics,groupSettings'));
+  const exported = async (): Promise<unknown> =>
+    JSON.parse(await site.ledgermq('definitions export --only topics,groupSettings'));
 
   site.scenario('as a subchart, helm install --wait ends although a worker needs the definitions', async () => {
     writeParent(site);
@@ -65,7 +80,10 @@ export function subchart(site: Site): void {
 
     setValues({ definitions: { ...MAILS, topics: [...MAILS.topics, { name: 'texts' }] }, podLabels });
     await site.run(UPGRADE);
-    expect(await exported()).toMatchObject({ topics: [{ queues: 16 }, { name: 'texts' }], groupSettings: [{ maxAttempts: 5 }] });
+    expect(await exported()).toMatchObject({
+      topics: [{ queues: 16 }, { name: 'texts' }],
+      groupSettings: [{ maxAttempts: 5 }],
+    });
   });
 
   site.scenario('a refused definition fails the upgrade, and the next one tries it again', async () => {

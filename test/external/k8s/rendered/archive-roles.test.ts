@@ -28,7 +28,9 @@ test.each([
   const objects = await chartObjects(`${ARCHIVE},archive.credentials=instance,${values}`);
   const env = expect.arrayContaining([{ name: VARIABLE, value: `http://${ADDRESS}` }]);
 
-  expect(objects.filter((object) => object.kind === kind)).toMatchObject([{ spec: { template: { spec: { containers: [{ env }] } } } }]);
+  expect(objects.filter((object) => object.kind === kind)).toMatchObject([
+    { spec: { template: { spec: { containers: [{ env }] } } } },
+  ]);
 });
 
 test('the network policy admits the metadata service beside the networks of the store', async () => {

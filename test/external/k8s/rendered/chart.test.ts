@@ -3,7 +3,15 @@ import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { CONFIG_KEYS, environmentOf, resolveConfig } from '../../../../src/config.ts';
 import { tempDisk } from '../../../tools/support/temp-disk.ts';
-import { type Container, isConfigMap, isNetworkPolicy, isService, isStatefulSet, type KubeObject, type PodSpec } from '../objects.ts';
+import {
+  type Container,
+  isConfigMap,
+  isNetworkPolicy,
+  isService,
+  isStatefulSet,
+  type KubeObject,
+  type PodSpec,
+} from '../objects.ts';
 import { chartObjects, objectsOf, parseObjects, ROOT } from '../tools.ts';
 
 const PRODUCTION = '-f k8s/values-production.yaml --skip-tests --set secrets.create=false';
@@ -12,7 +20,8 @@ const ARCHIVE = `${PRODUCTION} --set archive.url=s3://backups/ledgermq,archive.r
 
 const variablesOf = (env: Container['env'] = []): Record<string, unknown> =>
   Object.fromEntries(env.map(({ name, value, valueFrom }) => [name, value ?? valueFrom]));
-const brokerOf = (objects: readonly KubeObject[]): Container | undefined => objects.find(isStatefulSet)?.spec.template.spec.containers[0];
+const brokerOf = (objects: readonly KubeObject[]): Container | undefined =>
+  objects.find(isStatefulSet)?.spec.template.spec.containers[0];
 
 type PodTemplate = { readonly metadata: Pick<KubeObject['metadata'], 'labels'>; readonly spec: PodSpec };
 
@@ -23,13 +32,18 @@ const podsOf = (objects: readonly KubeObject[]): PodTemplate[] =>
 
 /** All kinds of pods that the chart has: for brokers, restores, secrets and the test. */
 async function podsWith(flags: string): Promise<PodTemplate[]> {
-  const objects = await Promise.all([flags, `${flags} --set restore.enabled=true,restore.from=s3://b`].map((all) => chartObjects(all)));
+  const objects = await Promise.all(
+    [flags, `${flags} --set restore.enabled=true,restore.from=s3://b`].map((all) => chartObjects(all)),
+  );
   const pods = podsOf(objects.flat());
   expect(pods).toHaveLength(6);
   return pods;
 }
 
-/** @returns the objects by kind and name, without what only one of the two tools writes, and with each pod's settings in place */
+/**
+ * @returns the objects by kind and name, without what only one of the two tools writes, and with each pod's settings in
+ * place
+ */
 function comparable(objects: readonly KubeObject[]): Record<string, unknown> {
   const maps = new Map(objects.filter(isConfigMap).map(({ metadata, data }) => [metadata.name, data]));
   const revive = (key: string, value: unknown): unknown => {
@@ -46,7 +60,8 @@ function comparable(objects: readonly KubeObject[]): Record<string, unknown> {
     );
     return isOfTool || isDefault ? undefined : value;
   };
-  const isSettings = (object: KubeObject): boolean => isConfigMap(object) && !object.metadata.labels?.['grafana_dashboard'];
+  const isSettings = (object: KubeObject): boolean =>
+    isConfigMap(object) && !object.metadata.labels?.['grafana_dashboard'];
   return Object.fromEntries(
     objects
       .filter((object) => object.kind !== 'Namespace' && !isSettings(object))
@@ -55,7 +70,8 @@ function comparable(objects: readonly KubeObject[]): Record<string, unknown> {
   );
 }
 
-const ofKind = (objects: readonly KubeObject[], kind: string): KubeObject[] => objects.filter((object) => object.kind === kind);
+const ofKind = (objects: readonly KubeObject[], kind: string): KubeObject[] =>
+  objects.filter((object) => object.kind === kind);
 
 describe('the chart and the kustomizations make the same objects', () => {
   test.each([
@@ -71,16 +87,19 @@ describe('the chart and the kustomizations make the same objects', () => {
     expect(comparable(await chartObjects(flags))).toEqual(comparable(expected.flat()));
   });
 
-  test.each(['https://git.example/mq', 'https://git.example/mq/'])('the prefix %s changes only the links to runbooks', async (prefix) => {
-    const rulesWith = async (flags: string): Promise<string> =>
-      JSON.stringify(ofKind(await chartObjects(`--set monitoring.enabled=true ${flags}`), 'PrometheusRule'));
-    const plain = await rulesWith('');
+  test.each(['https://git.example/mq', 'https://git.example/mq/'])(
+    'the prefix %s changes only the links to runbooks',
+    async (prefix) => {
+      const rulesWith = async (flags: string): Promise<string> =>
+        JSON.stringify(ofKind(await chartObjects(`--set monitoring.enabled=true ${flags}`), 'PrometheusRule'));
+      const plain = await rulesWith('');
 
-    expect(plain).toContain('"runbook_url":"docs/');
-    expect(await rulesWith(`--set monitoring.runbookPrefix=${prefix}`)).toBe(
-      plain.replaceAll('"runbook_url":"', '"runbook_url":"https://git.example/mq/'),
-    );
-  });
+      expect(plain).toContain('"runbook_url":"docs/');
+      expect(await rulesWith(`--set monitoring.runbookPrefix=${prefix}`)).toBe(
+        plain.replaceAll('"runbook_url":"', '"runbook_url":"https://git.example/mq/'),
+      );
+    },
+  );
 
   test('the certificate for cert-manager', async () => {
     const expected = parseObjects(readFileSync(join(ROOT, 'k8s', 'cert-manager.yaml'), 'utf8')).slice(-1);
@@ -92,14 +111,19 @@ describe('the chart and the kustomizations make the same objects', () => {
 describe('the chart', () => {
   test('gives each setting the name of its variable', async () => {
     const isFree = (key: string): boolean =>
-      !/Tls$|^(brokerName|replicaId|dataDir|host|port|replicas|machine|zone|clientAccess|advertised.*|peerSecret.*|standbyOf)$/.test(key);
+      !/Tls$|^(brokerName|replicaId|dataDir|host|port|replicas|machine|zone|clientAccess|advertised.*|peerSecret.*|standbyOf)$/.test(
+        key,
+      );
     const keys = CONFIG_KEYS.filter(isFree);
     const broker = brokerOf(await chartObjects(keys.map((key) => `--set settings.${key}=${key}`).join(' ')));
     expect(variablesOf(broker?.env)).toMatchObject(Object.fromEntries(keys.map((key) => [environmentOf(key), key])));
   });
 
   test('writes large numbers in full, and starts a rollout for another setting', async () => {
-    const [before, after] = await Promise.all([chartObjects(), chartObjects('--set-json settings.retentionBytes=10737418240')]);
+    const [before, after] = await Promise.all([
+      chartObjects(),
+      chartObjects('--set-json settings.retentionBytes=10737418240'),
+    ]);
     expect(variablesOf(brokerOf(after)?.env)).toMatchObject({ LEDGERMQ_RETENTION_BYTES: '10737418240' });
     expect(after.find(isStatefulSet)?.spec.template).not.toEqual(before.find(isStatefulSet)?.spec.template);
   });
@@ -114,14 +138,19 @@ describe('the chart', () => {
     'lets extra.envFrom replace settings, and gives other settings another ConfigMap%s',
     async (values) => {
       const mapFor = async (hours: string): Promise<string | undefined> => {
-        const objects = await chartObjects(`--set extra.envFrom[0].secretRef.name=own,settings.retentionHours=${hours}${values}`);
+        const objects = await chartObjects(
+          `--set extra.envFrom[0].secretRef.name=own,settings.retentionHours=${hours}${values}`,
+        );
         const map = objects.filter(isConfigMap).at(-1);
         expect(map).toMatchObject({
           metadata: { annotations: { 'helm.sh/hook': expect.stringContaining('pre-upgrade') } },
           data: { LEDGERMQ_CLUSTER_ID: 'ledgermq', LEDGERMQ_RETENTION_HOURS: hours },
         });
         const [container] = podsOf(objects)[0]?.spec.containers ?? [];
-        expect(container?.envFrom).toEqual([{ configMapRef: { name: map?.metadata.name } }, { secretRef: { name: 'own' } }]);
+        expect(container?.envFrom).toEqual([
+          { configMapRef: { name: map?.metadata.name } },
+          { secretRef: { name: 'own' } },
+        ]);
         expect(container?.env?.filter(({ value }) => value !== undefined)).toEqual([]);
         return map?.metadata.name;
       };
@@ -147,7 +176,9 @@ describe('the chart', () => {
     ['image.repository=own:5000/mq', 'own:5000/mq:1'],
     ['image.repository=own.example/mq,image.registry=new.example/', 'new.example/mq:1'],
   ])('prefers the registry of %s to the global one', async (values, image) => {
-    expect(brokerOf(await chartObjects(`--set ${values},image.tag=1,global.imageRegistry=all.example`))).toMatchObject({ image });
+    expect(brokerOf(await chartObjects(`--set ${values},image.tag=1,global.imageRegistry=all.example`))).toMatchObject({
+      image,
+    });
   });
 
   test('renders the same objects each time without a cluster, and leaves the secrets to a Job', async () => {
@@ -165,21 +196,33 @@ describe('the chart', () => {
     const objects = await chartObjects(
       `--set service.type=${type},service.externalTrafficPolicy=Local,networkPolicy.clientNetworks={10.0.0.0/8}`,
     );
-    expect(objects.find(isService)?.spec).toEqual({ type, selector: expect.anything(), ports: expect.anything(), ...fields });
+    expect(objects.find(isService)?.spec).toEqual({
+      type,
+      selector: expect.anything(),
+      ports: expect.anything(),
+      ...fields,
+    });
   });
 
-  test.each(['openShift=true', 'podSecurityContext.runAsUser=null,podSecurityContext.runAsGroup=null,podSecurityContext.fsGroup=null'])(
-    'leaves the ids of all pods to the platform with %s',
-    async (values) => {
-      for (const { spec } of await podsWith(`--set ${values}`))
-        expect(Object.keys(spec.securityContext ?? {})).toEqual(['fsGroupChangePolicy', 'runAsNonRoot', 'seccompProfile']);
-    },
-  );
+  test.each([
+    'openShift=true',
+    'podSecurityContext.runAsUser=null,podSecurityContext.runAsGroup=null,podSecurityContext.fsGroup=null',
+  ])('leaves the ids of all pods to the platform with %s', async (values) => {
+    for (const { spec } of await podsWith(`--set ${values}`))
+      expect(Object.keys(spec.securityContext ?? {})).toEqual([
+        'fsGroupChangePolicy',
+        'runAsNonRoot',
+        'seccompProfile',
+      ]);
+  });
 
   test('gives labels, registry and security context to all pods', async () => {
-    const image = 'image.repository=team/mq,image.tag=1,global.imageRegistry=new.example,global.imagePullSecrets={pull}';
+    const image =
+      'image.repository=team/mq,image.tag=1,global.imageRegistry=new.example,global.imagePullSecrets={pull}';
     const labels = '--set-json podLabels={"team":"shop","app.kubernetes.io/name":"other"}';
-    for (const { metadata, spec } of await podsWith(`${labels} --set ${image},securityContext.readOnlyRootFilesystem=false`)) {
+    for (const { metadata, spec } of await podsWith(
+      `${labels} --set ${image},securityContext.readOnlyRootFilesystem=false`,
+    )) {
       expect(metadata.labels).toMatchObject({ team: 'shop', 'app.kubernetes.io/name': 'ledgermq' });
       const securityContext = { readOnlyRootFilesystem: false, allowPrivilegeEscalation: false };
       expect(spec).toMatchObject({
@@ -199,9 +242,16 @@ describe('the chart', () => {
   test('works as a subchart with an alias and a condition', async () => {
     const { directory } = tempDisk();
     const dependencies = [{ name: 'ledgermq', version: '*', alias: 'mq', condition: 'mq.enabled' }];
-    writeFileSync(join(directory, 'Chart.yaml'), JSON.stringify({ apiVersion: 'v2', name: 'shop', version: '1.0.0', dependencies }));
+    writeFileSync(
+      join(directory, 'Chart.yaml'),
+      JSON.stringify({ apiVersion: 'v2', name: 'shop', version: '1.0.0', dependencies }),
+    );
     cpSync(join(ROOT, 'k8s'), join(directory, 'charts', 'ledgermq'), { recursive: true });
-    const objects = await chartObjects('--set mq.enabled=true,mq.nameOverride=mq,global.imageRegistry=r.example', 'shop', directory);
+    const objects = await chartObjects(
+      '--set mq.enabled=true,mq.nameOverride=mq,global.imageRegistry=r.example',
+      'shop',
+      directory,
+    );
     expect(comparable(objects)).toEqual(comparable(await chartObjects('--set image.registry=r.example', 'shop-mq')));
   });
 
@@ -239,7 +289,13 @@ describe('the chart', () => {
   });
 
   test('gives each Job of a drill its options and valid settings, and no archive to write', async () => {
-    const restore = { enabled: true, from: 's3://backups/x', time: '2026-05-01T14:29:59Z', histories: { b: 'h' }, replace: true };
+    const restore = {
+      enabled: true,
+      from: 's3://backups/x',
+      time: '2026-05-01T14:29:59Z',
+      histories: { b: 'h' },
+      replace: true,
+    };
     const objects = await chartObjects(
       `--set groups={a,b},security.enabled=true,secrets.create=false --set-json restore=${JSON.stringify(restore)}`,
     );
@@ -248,19 +304,27 @@ describe('the chart', () => {
       ['--from=s3://backups/x', '--time=2026-05-01T14:29:59Z', '--replace'],
       ['--from=s3://backups/x', '--history=h', '--time=2026-05-01T14:29:59Z', '--replace'],
     ]);
-    const config = resolveConfig({ env: { ...objects.find(isConfigMap)?.data, LEDGERMQ_PEER_SECRET: 'secret' }, flags: { replicaId: 1 } });
+    const config = resolveConfig({
+      env: { ...objects.find(isConfigMap)?.data, LEDGERMQ_PEER_SECRET: 'secret' },
+      flags: { replicaId: 1 },
+    });
     expect(config).toMatchObject({ archiveUrl: '', archiveKeyFile: '/run/secrets/ledgermq-archive/key' });
   });
 
   test('lets a restore keep the offsets', async () => {
-    const objects = await chartObjects('--set secrets.create=false,restore.enabled=true,restore.from=s3://b,restore.keepOffsets=true');
+    const objects = await chartObjects(
+      '--set secrets.create=false,restore.enabled=true,restore.from=s3://b,restore.keepOffsets=true',
+    );
     expect(ofKind(objects, 'Job')).toMatchObject([
       { spec: { template: { spec: { containers: [{ args: ['--from=s3://b', '--keep-offsets'] }] } } } },
     ]);
   });
 
   test('names everything after the release, so that two of them fit into a namespace', async () => {
-    const objects = await chartObjects('--set security.enabled=true,ingress.enabled=true,ingress.host=mq.example,groups={a,b}', 'other');
+    const objects = await chartObjects(
+      '--set security.enabled=true,ingress.enabled=true,ingress.host=mq.example,groups={a,b}',
+      'other',
+    );
     expect(objects.filter(({ metadata }) => !metadata.name.startsWith('other'))).toEqual([]);
     expect(JSON.stringify(objects)).not.toMatch(/ledgermq-|\/\/ledgermq/);
   });

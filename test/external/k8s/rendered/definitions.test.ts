@@ -19,7 +19,10 @@ async function jobOf(definitions: object, flags = ''): Promise<Job> {
 const containerOf = (job: Job): Container => job.spec.template.spec.containers[0] as Container;
 
 test('an ordinary Job applies the definitions, as they are written', async () => {
-  const definitions = { jobQueues: [{ topic: 'mails' }], schedules: [{ name: 'n', message: { body: "it's_$(HOME)" } }] };
+  const definitions = {
+    jobQueues: [{ topic: 'mails' }],
+    schedules: [{ name: 'n', message: { body: "it's_$(HOME)" } }],
+  };
   const job = await jobOf(definitions);
   expect(job.metadata).not.toHaveProperty(['annotations', 'helm.sh/hook']);
   // The next upgrade would create a deleted Job again.
@@ -50,14 +53,25 @@ test("of the brokers' additions, the Job gets only those with passwords", async 
   const additions = async (password: object): Promise<unknown> => {
     const users = ['shop', 'billing'].map((name) => ({ name, ...password }));
     const job = await jobOf({ users }, `--set-json extra=${JSON.stringify(extra)}`);
-    return [containerOf(job).envFrom, job.spec.template.spec.volumes?.slice(2), containerOf(job).volumeMounts?.slice(2)];
+    return [
+      containerOf(job).envFrom,
+      job.spec.template.spec.volumes?.slice(2),
+      containerOf(job).volumeMounts?.slice(2),
+    ];
   };
   expect(await additions({})).toEqual([undefined, [], []]);
   expect(await additions({ passwordVariable: 'SHOP' })).toEqual([extra.envFrom, [], []]);
-  expect(await additions({ passwordFile: '/passwords/shop' })).toEqual([undefined, [extra.volumes[0]], [extra.volumeMounts[0]]]);
+  expect(await additions({ passwordFile: '/passwords/shop' })).toEqual([
+    undefined,
+    [extra.volumes[0]],
+    [extra.volumeMounts[0]],
+  ]);
 });
 
-/** Runs the Job's script. @param program stands in for `ledgermq`, and adds a byte to the file `attempts` for each one */
+/**
+ * Runs the Job's script.
+ * @param program stands in for `ledgermq`, and adds a byte to the file `attempts` for each one
+ */
 async function runWith(program: string, flags = '') {
   const { directory } = tempDisk();
   for (const [name, script] of Object.entries({ ledgermq: `[ "$3" = --help ] && exit\n${program}`, sleep: '' }))
@@ -85,15 +99,21 @@ test.each([
   expect(ran).toEqual({ status: attempts === 1 ? code : 0, log: expect.stringContaining(text), attempts });
 });
 
-test.each(['raft', 'definitions'])('the Job outlasts a login that is refused to `%s` for a while, but not for ever', async (command) => {
-  const refusal = 'AUTHENTICATION_FAILED: the user does not exist';
-  expect(await runJob(command, 24, 1, refusal)).toMatchObject({ status: 0 });
-  const log = expect.stringContaining('the password in the secret ledgermq-admin');
-  expect(await runJob(command, 50, 1, refusal)).toEqual({ status: 2, log, attempts: 25 });
-});
+test.each(['raft', 'definitions'])(
+  'the Job outlasts a login that is refused to `%s` for a while, but not for ever',
+  async (command) => {
+    const refusal = 'AUTHENTICATION_FAILED: the user does not exist';
+    expect(await runJob(command, 24, 1, refusal)).toMatchObject({ status: 0 });
+    const log = expect.stringContaining('the password in the secret ledgermq-admin');
+    expect(await runJob(command, 50, 1, refusal)).toEqual({ status: 2, log, attempts: 25 });
+  },
+);
 
 test('the Job waits without a limit for brokers that do not know their users yet', async () => {
-  expect(await runJob('raft', 50, 3, 'NOT_READY: this broker has just started')).toMatchObject({ status: 0, attempts: 51 });
+  expect(await runJob('raft', 50, 3, 'NOT_READY: this broker has just started')).toMatchObject({
+    status: 0,
+    attempts: 51,
+  });
 });
 
 test('an older image gets no flags that it does not know', async () => {

@@ -58,7 +58,10 @@ describe.each(Object.entries(RENDERED))('%s, rendered', (kustomization, groups) 
 
   test('every variable is a setting', () => {
     const known = CONFIG_KEYS.map(environmentOf);
-    const named = sets.flatMap((set) => [...Object.keys(settingsOf(set)), ...(container(set).env ?? []).map(({ name }) => name)]);
+    const named = sets.flatMap((set) => [
+      ...Object.keys(settingsOf(set)),
+      ...(container(set).env ?? []).map(({ name }) => name),
+    ]);
     expect(unknownVariables(Object.fromEntries(named.map((name) => [name, ''])), known)).toEqual([]);
     expect(named.filter((name) => name.startsWith('LEDGERMQ_')).length).toBeGreaterThan(5);
   });
@@ -74,7 +77,11 @@ describe.each(Object.entries(RENDERED))('%s, rendered', (kustomization, groups) 
         expect(config.advertisedHost).toBe(`${set.metadata.name}-${ordinal}.${set.spec.serviceName}.ledgermq.svc`);
         expect(config.replicas).toHaveLength(forming + Number(ordinal >= forming));
         const own = config.replicas.find(({ replicaId }) => replicaId === ordinal + 1);
-        expect(own).toEqual({ replicaId: ordinal + 1, host: `${set.metadata.name}-${ordinal}.${set.spec.serviceName}`, port: config.port });
+        expect(own).toEqual({
+          replicaId: ordinal + 1,
+          host: `${set.metadata.name}-${ordinal}.${set.spec.serviceName}`,
+          port: config.port,
+        });
         expect(env['LEDGERMQ_SEEDS']?.includes(own?.host as string) ?? false).toBe(false);
       }
     }
@@ -92,7 +99,11 @@ describe.each(Object.entries(RENDERED))('%s, rendered', (kustomization, groups) 
       const antiAffinity = affinity?.podAntiAffinity?.requiredDuringSchedulingIgnoredDuringExecution ?? [];
       expect(antiAffinity.map(({ topologyKey }) => topologyKey)).toEqual(['kubernetes.io/hostname']);
       const [zones] = topologySpreadConstraints;
-      expect(zones).toMatchObject({ topologyKey: 'topology.kubernetes.io/zone', maxSkew: 1, nodeTaintsPolicy: 'Honor' });
+      expect(zones).toMatchObject({
+        topologyKey: 'topology.kubernetes.io/zone',
+        maxSkew: 1,
+        nodeTaintsPolicy: 'Honor',
+      });
       if (groups > 1) expect(zones?.whenUnsatisfiable).toBe('DoNotSchedule');
       const selectors = [
         set.spec.selector.matchLabels,
@@ -110,11 +121,17 @@ describe.each(Object.entries(RENDERED))('%s, rendered', (kustomization, groups) 
 
   test('classic clients get a service with the ready pods of each group, unless a setting names other addresses', () => {
     for (const set of sets) {
-      const configWith = (more: object) => configurationOf(set.metadata.name, 0, container(set), { ...settingsOf(set), ...more }).config;
+      const configWith = (more: object) =>
+        configurationOf(set.metadata.name, 0, container(set), { ...settingsOf(set), ...more }).config;
       const { remotingAddresses, brokerName } = configWith({});
       const address = remotingAddresses.replace('{group}', brokerName);
-      const service = objects.filter(isService).find(({ metadata }) => address === `${metadata.name}.ledgermq.svc:7463`);
-      expect(service?.spec).toEqual({ selector: set.spec.selector.matchLabels, ports: [expect.objectContaining({ port: 7463 })] });
+      const service = objects
+        .filter(isService)
+        .find(({ metadata }) => address === `${metadata.name}.ledgermq.svc:7463`);
+      expect(service?.spec).toEqual({
+        selector: set.spec.selector.matchLabels,
+        ports: [expect.objectContaining({ port: 7463 })],
+      });
       expect(configWith({ LEDGERMQ_REMOTING_ADDRESSES: 'mq.example:1' }).remotingAddresses).toBe('mq.example:1');
     }
   });
@@ -130,10 +147,16 @@ describe.each(Object.entries(RENDERED))('%s, rendered', (kustomization, groups) 
     for (const set of sets) {
       const [name] = settingsOf(set)['LEDGERMQ_DISCOVERY_ADDRESS']?.split(':') ?? [];
       const { spec } = objects.filter(isService).find(({ metadata }) => metadata.name === name) ?? {};
-      expect(spec).toMatchObject({ publishNotReadyAddresses: true, ports: [{ targetPort: 'gossip', protocol: 'UDP' }] });
+      expect(spec).toMatchObject({
+        publishNotReadyAddresses: true,
+        ports: [{ targetPort: 'gossip', protocol: 'UDP' }],
+      });
       expect(spec?.clusterIP).toBeUndefined();
       expect(selects(spec?.selector ?? { no: 'service' }, set.spec.template.metadata.labels)).toBe(true);
-      expect(container(set).env).toContainEqual({ name: 'LEDGERMQ_ADVERTISED_IP', valueFrom: { fieldRef: { fieldPath: 'status.podIP' } } });
+      expect(container(set).env).toContainEqual({
+        name: 'LEDGERMQ_ADVERTISED_IP',
+        valueFrom: { fieldRef: { fieldPath: 'status.podIP' } },
+      });
     }
   });
 
@@ -141,8 +164,11 @@ describe.each(Object.entries(RENDERED))('%s, rendered', (kustomization, groups) 
     const protocols = kustomization.includes('secure')
       ? { client: 'kubernetes.io/wss', admin: 'https', rocketmq: 'https' }
       : { client: 'kubernetes.io/ws', admin: 'http', rocketmq: 'kubernetes.io/h2c' };
-    const ports = objects.filter(isService).flatMap(({ spec }) => spec.ports.map(({ name, appProtocol }) => [name, appProtocol]));
-    for (const port of ports) expect(Object.entries({ ...protocols, peers: 'tcp', gossip: 'udp', remoting: 'tcp' })).toContainEqual(port);
+    const ports = objects
+      .filter(isService)
+      .flatMap(({ spec }) => spec.ports.map(({ name, appProtocol }) => [name, appProtocol]));
+    for (const port of ports)
+      expect(Object.entries({ ...protocols, peers: 'tcp', gossip: 'udp', remoting: 'tcp' })).toContainEqual(port);
   });
 
   test('the client service and the network policy are for the pods of every group', () => {
@@ -151,7 +177,9 @@ describe.each(Object.entries(RENDERED))('%s, rendered', (kustomization, groups) 
     expect(policies).toHaveLength(1);
     for (const set of sets) {
       expect(selects(client?.spec.selector ?? { no: 'service' }, set.spec.template.metadata.labels)).toBe(true);
-      expect(selects(policies[0]?.spec.podSelector.matchLabels ?? { no: 'policy' }, set.spec.template.metadata.labels)).toBe(true);
+      expect(
+        selects(policies[0]?.spec.podSelector.matchLabels ?? { no: 'policy' }, set.spec.template.metadata.labels),
+      ).toBe(true);
     }
     // Must be unset: otherwise the service would send clients to pods that are not ready.
     expect(client?.spec.publishNotReadyAddresses).toBeUndefined();
@@ -178,7 +206,9 @@ describe.each(Object.entries(RENDERED))('%s, rendered', (kustomization, groups) 
         // By number: OpenShift reads a named port in a policy as all ports.
         const namesOf = ({ ports }: { readonly ports: readonly PolicyPort[] }): unknown[] =>
           ports.map(
-            (one) => broker.ports.find((each) => each.containerPort === one.port && (each.protocol ?? 'TCP') === one.protocol)?.name,
+            (one) =>
+              broker.ports.find((each) => each.containerPort === one.port && (each.protocol ?? 'TCP') === one.protocol)
+                ?.name,
           );
         expect(spec.ingress.map(namesOf)).toEqual([['client', 'rocketmq', 'remoting'], ['peers', 'gossip'], ['admin']]);
         expect(spec.egress.map(namesOf)[0]).toEqual(['client', 'peers', 'gossip']);
@@ -189,14 +219,20 @@ describe.each(Object.entries(RENDERED))('%s, rendered', (kustomization, groups) 
   test("brokers can reach name servers, also OpenShift's", () => {
     const both = (port: number): PolicyPort[] => ['UDP', 'TCP'].map((protocol) => ({ protocol, port }));
     const openShift = { namespaceSelector: { matchLabels: { 'kubernetes.io/metadata.name': 'openshift-dns' } } };
-    expect(objects.find(isNetworkPolicy)?.spec.egress.slice(1, 3)).toEqual([{ ports: both(53) }, { to: [openShift], ports: both(5353) }]);
+    expect(objects.find(isNetworkPolicy)?.spec.egress.slice(1, 3)).toEqual([
+      { ports: both(53) },
+      { to: [openShift], ports: both(5353) },
+    ]);
   });
 
   test('probes ask paths that are served, each for its own question', () => {
     const served = readFileSync(join(ROOT, 'src', 'gateway', 'admin-http.ts'), 'utf8');
     for (const set of sets) {
       const { startupProbe, readinessProbe, livenessProbe } = container(set);
-      const asked = [startupProbe, readinessProbe, livenessProbe].map((probe) => [probe?.httpGet.path, probe?.httpGet.port]);
+      const asked = [startupProbe, readinessProbe, livenessProbe].map((probe) => [
+        probe?.httpGet.path,
+        probe?.httpGet.port,
+      ]);
       expect(asked).toEqual([
         ['/startupz', 'admin'],
         ['/readyz', 'admin'],
@@ -214,12 +250,18 @@ describe.each(Object.entries(RENDERED))('%s, rendered', (kustomization, groups) 
       const settings = settingsOf(set);
       const { startupProbe, readinessProbe, livenessProbe, volumeMounts = [] } = container(set);
       const scheme = ['optional', 'required'].includes(settings['LEDGERMQ_ADMIN_TLS'] ?? 'off') ? 'HTTPS' : undefined;
-      expect([startupProbe, readinessProbe, livenessProbe].map((probe) => probe?.httpGet.scheme)).toEqual([scheme, scheme, scheme]);
+      expect([startupProbe, readinessProbe, livenessProbe].map((probe) => probe?.httpGet.scheme)).toEqual([
+        scheme,
+        scheme,
+        scheme,
+      ]);
       const files = Object.entries(settings).flatMap(([name, value]) => (name.endsWith('_FILE') ? [value] : []));
       expect(files.length > 0).toBe(scheme !== undefined);
       const mounted = (set.spec.template.spec.volumes ?? []).flatMap(({ name, projected }) => {
         const mountPath = volumeMounts.find((mount) => mount.name === name)?.mountPath;
-        const names = projected?.sources.flatMap(({ secret }) => secret.items?.map(({ path }) => path) ?? ['tls.crt', 'tls.key', 'ca.crt']);
+        const names = projected?.sources.flatMap(
+          ({ secret }) => secret.items?.map(({ path }) => path) ?? ['tls.crt', 'tls.key', 'ca.crt'],
+        );
         return (names ?? []).map((each) => `${mountPath}/${each}`);
       });
       expect(files.filter((file) => !mounted.includes(file))).toEqual([]);
@@ -253,7 +295,9 @@ describe.each(Object.entries(RENDERED))('%s, rendered', (kustomization, groups) 
       expect(spec.automountServiceAccountToken).toBe(false);
       // Kubernetes would set LEDGERMQ_PORT for the service `ledgermq`, which the broker would read as a setting.
       expect(spec.enableServiceLinks).toBe(false);
-      expect(container(set).volumeMounts?.find(({ name }) => name === 'data')?.mountPath).toBe(settingsOf(set)['LEDGERMQ_DATA_DIR']);
+      expect(container(set).volumeMounts?.find(({ name }) => name === 'data')?.mountPath).toBe(
+        settingsOf(set)['LEDGERMQ_DATA_DIR'],
+      );
     }
   });
 });
@@ -264,7 +308,9 @@ test('the component for OpenShift leaves the ids of user and group to the cluste
   const k8s = relative(realpathSync(overlay), join(ROOT, 'k8s'));
   const kustomization = { resources: [`${k8s}/overlays/secure`], components: [`${k8s}/components/openshift`] };
   writeFileSync(join(overlay, 'kustomization.yaml'), JSON.stringify(kustomization));
-  const fields = (await objectsOf(overlay)).filter(isStatefulSet).map(({ spec }) => Object.keys(spec.template.spec.securityContext ?? {}));
+  const fields = (await objectsOf(overlay))
+    .filter(isStatefulSet)
+    .map(({ spec }) => Object.keys(spec.template.spec.securityContext ?? {}));
   expect(fields).toEqual(new Array(3).fill(['fsGroupChangePolicy', 'runAsNonRoot', 'seccompProfile']));
 });
 
@@ -273,7 +319,12 @@ function configurationOf(set: string, ordinal: number, container: Container, set
   const scratch = mkdtempSync(join(tmpdir(), 'ledgermq-pod-'));
   try {
     writeFileSync(join(scratch, 'ledgermq'), FAKE_PROGRAM, { mode: 0o755 });
-    const env = { ...settings, PATH: `${scratch}:/usr/bin:/bin`, POD_NAME: `${set}-${ordinal}`, POD_NAMESPACE: 'ledgermq' };
+    const env = {
+      ...settings,
+      PATH: `${scratch}:/usr/bin:/bin`,
+      POD_NAME: `${set}-${ordinal}`,
+      POD_NAMESPACE: 'ledgermq',
+    };
     const [program, ...words] = [...container.command, ...(container.args ?? [])] as [string, ...string[]];
     const [command, ...given] = execFileSync(program, words, { env, encoding: 'utf8' }).trim().split('\n');
     expect(command).toBe('broker');

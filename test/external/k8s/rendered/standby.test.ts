@@ -19,7 +19,9 @@ beforeAll(async () => {
 });
 
 function podOf(kind: 'Job' | 'Pod', all = objects): PodSpec {
-  const { spec } = all.find((object) => object.kind === kind) as KubeObject & { spec: PodSpec & { template?: { spec: PodSpec } } };
+  const { spec } = all.find((object) => object.kind === kind) as KubeObject & {
+    spec: PodSpec & { template?: { spec: PodSpec } };
+  };
   return spec.template?.spec ?? spec;
 }
 
@@ -30,13 +32,19 @@ test('the brokers name the other site, and may ask the admin ports of their own'
   for (const { spec } of objects.filter(isStatefulSet))
     expect(variablesOf(spec.template.spec.containers[0])).toMatchObject({ LEDGERMQ_STANDBY_OF: 'east' });
   const { podSelector, egress } = objects.find(isNetworkPolicy)?.spec ?? {};
-  expect(egress).toContainEqual({ to: [{ podSelector }], ports: expect.arrayContaining([{ protocol: 'TCP', port: 7462 }]) });
+  expect(egress).toContainEqual({
+    to: [{ podSelector }],
+    ports: expect.arrayContaining([{ protocol: 'TCP', port: 7462 }]),
+  });
 });
 
 test.each(['Job', 'Pod'] as const)("the %s gets the admin ports and their token, but not the archive's key", (kind) => {
   const { containers, volumes } = podOf(kind);
   const urls = (set: string) => [0, 1, 2].map((pod) => `https://${set}-${pod}.${set}.ledgermq.svc:7462`);
-  expect(JSON.parse(variablesOf(containers[0])['ADMIN_PORTS'] ?? '')).toEqual({ a: urls('ledgermq-a'), b: urls('ledgermq-b') });
+  expect(JSON.parse(variablesOf(containers[0])['ADMIN_PORTS'] ?? '')).toEqual({
+    a: urls('ledgermq-a'),
+    b: urls('ledgermq-b'),
+  });
   expect(JSON.stringify(volumes)).toContain('ledgermq-metrics');
   expect(JSON.stringify(volumes)).not.toContain('archive');
 });
@@ -60,7 +68,8 @@ const REPORTS: Readonly<Record<string, Report | undefined>> = {
 
 /**
  * Runs a pod's script against admin ports that give these reports, with a stand-in for `ledgermq`.
- * @param site such as `leader member / following`, for two groups. A replica `down` ends its connections, and `late` only its first
+ * @param site such as `leader member / following`, for two groups. A replica `down` ends its connections, and `late`
+ * only its first
  */
 async function run(kind: 'Job' | 'Pod', site: string) {
   let lateCalls = 0;
@@ -75,7 +84,8 @@ async function run(kind: 'Job' | 'Pod', site: string) {
   const ports = site.split(' / ').map((group, at) => ['ab'[at], group.split(' ').map((name) => `${origin}/${name}`)]);
   const { directory } = tempDisk();
   const programs = { ledgermq: ': >asked; echo "hello from $2"', sleep: '', seq: 'echo 1 2' };
-  for (const [name, script] of Object.entries(programs)) writeFileSync(join(directory, name), `#!/bin/sh\n${script}\n`, { mode: 0o700 });
+  for (const [name, script] of Object.entries(programs))
+    writeFileSync(join(directory, name), `#!/bin/sh\n${script}\n`, { mode: 0o700 });
   writeFileSync(join(directory, 'token'), 'secret\n');
   const container = podOf(kind).containers[0] as Container;
   const env = {
@@ -96,7 +106,11 @@ describe('the Job', () => {
   test.each(['following following down', 'loading empty', 'cutOff', 'superseded member', 'leader / following'])(
     'succeeds without the brokers, and says so, at a site with: %s',
     async (site) => {
-      expect(await run('Job', site)).toEqual({ status: 0, isClient: false, log: expect.stringContaining('are not applied') });
+      expect(await run('Job', site)).toEqual({
+        status: 0,
+        isClient: false,
+        log: expect.stringContaining('are not applied'),
+      });
     },
   );
 

@@ -1,16 +1,21 @@
 /**
  * Compares the public types of a release with today's, by a generated program that has one assignment for each member.
  *
- * Whole types cannot be compared: a class with private fields is unlike any copy of it, and one added method would show in every type that
- * mentions the class. So each public type `X` of the release is renamed to `ReleasedX`, and the name `X` then means today's type, as it
- * does in a user's program after the upgrade.
+ * Whole types cannot be compared: a class with private fields is unlike any copy of it, and one added method would show
+ * in every type that mentions the class. So each public type `X` of the release is renamed to `ReleasedX`, and the name
+ * `X` then means today's type, as it does in a user's program after the upgrade.
  */
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import ts from 'typescript';
 import { compile, STRICT } from '../compile.ts';
 
-const ENTRY_POINTS = { index: 'ledgermq', server: 'ledgermq/server', testing: 'ledgermq/testing', nestjs: 'ledgermq/nestjs' };
+const ENTRY_POINTS = {
+  index: 'ledgermq',
+  server: 'ledgermq/server',
+  testing: 'ledgermq/testing',
+  nestjs: 'ledgermq/nestjs',
+};
 /** Types whose values programs write, and not only read. A new required field breaks these programs. */
 const WRITTEN =
   /(Options|Query|Definition|Changes?|Message|Context|Store|Handler|Listener|Selector|Function|Callback|Credentials|Logger|Api|Times)$|^(Postgres|Redis|Sqlite|Subscription|NewUser|CheckLocal|IdempotenceKey)/;
@@ -22,7 +27,10 @@ const isType = (node: ts.Node): node is TypeDeclaration =>
   ts.isClassDeclaration(node) || ts.isInterfaceDeclaration(node) || ts.isTypeAliasDeclaration(node);
 const assigning = (from: string, to: string): string => `(value: ${from}): ${to} => value;`;
 
-/** @param dir the release's declarations, which are changed @returns the compiler's message for each use that no longer compiles */
+/**
+ * @param dir the release's declarations, which are changed
+ * @returns the compiler's message for each use that no longer compiles
+ */
 export function brokenUses(dir: string): Map<string, string> {
   const entries = Object.entries(ENTRY_POINTS).flatMap(([name, module]) => {
     const file = join(dir, `${name}.d.ts`);
@@ -68,7 +76,12 @@ export function brokenUses(dir: string): Map<string, string> {
   return new Map(compile([file]).map(({ line, text }) => [uses[line - 1]?.[0] as string, text]));
 }
 
-function* usesOf(checker: ts.TypeChecker, node: TypeDeclaration, todayName: string, releasedName: string): Generator<[string, string]> {
+function* usesOf(
+  checker: ts.TypeChecker,
+  node: TypeDeclaration,
+  todayName: string,
+  releasedName: string,
+): Generator<[string, string]> {
   const name = node.name?.text as string;
   const required = node.typeParameters?.filter((parameter) => parameter.default === undefined) ?? [];
   const given = required.length === 0 ? '' : `<${required.map(() => 'any').join()}>`;
@@ -82,11 +95,17 @@ function* usesOf(checker: ts.TypeChecker, node: TypeDeclaration, todayName: stri
   }
   for (const member of checker.getTypeAtLocation(node).getProperties()) {
     if (!/^[a-z]\w*$/i.test(member.name)) continue;
-    yield [`read ${name}.${member.name}`, assigning(`${today}['${member.name}']`, `Strict<${released}['${member.name}']>`)];
+    yield [
+      `read ${name}.${member.name}`,
+      assigning(`${today}['${member.name}']`, `Strict<${released}['${member.name}']>`),
+    ];
   }
   if (ts.isInterfaceDeclaration(node) && WRITTEN.test(name)) yield [`write ${name}`, assigning(released, today)];
   if (ts.isClassDeclaration(node) && /^Ledger|(Error|Marks|Store)$/.test(name)) {
     const construct = `new (...given: ConstructorParameters<typeof ${releasedName}>) => unknown`;
-    yield [`new ${name}`, assigning(`typeof ${todayName}`, `(${construct}) & Omit<typeof ${releasedName}, 'prototype'>`)];
+    yield [
+      `new ${name}`,
+      assigning(`typeof ${todayName}`, `(${construct}) & Omit<typeof ${releasedName}, 'prototype'>`),
+    ];
   }
 }

@@ -11,14 +11,18 @@ import type { Stage } from './stage.ts';
 
 /** Runs a command of `ledgermq` against the simulated cluster. `URL` stands for its archive. @returns all its output */
 export async function runCommand(stage: Stage, args: readonly string[]): Promise<string> {
-  const { stdout, stderr } = await (args.includes('URL') ? stage.inRealTime(() => onArchive(stage, args)) : onBrokers(stage, args));
+  const { stdout, stderr } = await (args.includes('URL')
+    ? stage.inRealTime(() => onArchive(stage, args))
+    : onBrokers(stage, args));
   return stdout + stderr;
 }
 
 /** The command gets the simulator's network and clock. */
 async function onBrokers(stage: Stage, args: readonly string[]): Promise<Ran> {
   // Simulated minutes would pass while its modules are loaded.
-  await stage.inRealTime(() => Promise.all([cli([...args, '--help']), import('../../../../src/cli/commands/page-answers.ts')]));
+  await stage.inRealTime(() =>
+    Promise.all([cli([...args, '--help']), import('../../../../src/cli/commands/page-answers.ts')]),
+  );
 
   const restore = together(
     patch(AdminSession, 'connect', (connect) => () => connect(stage.clientOptions)),

@@ -5,14 +5,20 @@ import { NonRetryableError } from '../../../../src/index.ts';
 import { fail, HOUR, type Incident, type Scene, type Subject } from './incident.ts';
 import { MINUTE, type Stage } from './stage.ts';
 
-const retriesEvery = (ms: number) => ({ maxAttempts: 24, retryBackoffBaseMs: ms, retryBackoffCapMs: ms, retryJitter: false });
+const retriesEvery = (ms: number) => ({
+  maxAttempts: 24,
+  retryBackoffBaseMs: ms,
+  retryBackoffCapMs: ms,
+  retryJitter: false,
+});
 const PATIENT = { consumeTimeoutMs: 2 * HOUR };
 const IN_TROUBLE = { jobs: ['ConsumerLag'], stream: ['StreamFails'] };
 const HEALTHY = { alerts: [], health: /^Healthy$/ };
 const DYING = { alerts: ['DeadLetters'], health: /New dead letters/, problem: /New dead letters/ };
 
 const oneIn = (many: number) => (count: number) => ({ tag: count % many === 0 ? 'bad' : 'good' });
-const ifBad = (act: () => void | Promise<void>) => (message: ReceivedMessage) => (message.tag === 'bad' ? act() : undefined);
+const ifBad = (act: () => void | Promise<void>) => (message: ReceivedMessage) =>
+  message.tag === 'bad' ? act() : undefined;
 
 function reportProgress({ name }: Subject, { client, sleep }: Stage, steps: number, stepMs: number): Promise<unknown> {
   return client.jobs(name).work(
@@ -67,20 +73,31 @@ export const SICK: Scene = {
       problem: /Schedule skips/,
       async begin(it, { client }) {
         await it.consume(fail, retriesEvery(HOUR));
-        await client.admin().setSchedule('stock', { everyMs: 15_000, skipIfUnfinishedIn: it.name, message: { topic: it.name, body: 'x' } });
+        await client.admin().setSchedule('stock', {
+          everyMs: 15_000,
+          skipIfUnfinishedIn: it.name,
+          message: { topic: it.name, body: 'x' },
+        });
       },
     },
-    aRareTagFails: { ...oneTagFails, begin: (it) => it.consume(ifBad(fail), retriesEvery(45_000)).then(() => it.flow(oneIn(14), 2_000)) },
+    aRareTagFails: {
+      ...oneTagFails,
+      begin: (it) => it.consume(ifBad(fail), retriesEvery(45_000)).then(() => it.flow(oneIn(14), 2_000)),
+    },
     allMatchesFail: {
       ...allFail,
       only: 'stream',
       begin: (it) => it.consume(fail, { filter: 'bad', ...retriesEvery(HOUR) }).then(() => it.flow(oneIn(4))),
     },
-    lastAttemptsFail: { ...DYING, begin: (it) => it.consume(ifBad(fail), { maxAttempts: 2 }).then(() => it.flow(oneIn(10))) },
+    lastAttemptsFail: {
+      ...DYING,
+      begin: (it) => it.consume(ifBad(fail), { maxAttempts: 2 }).then(() => it.flow(oneIn(10))),
+    },
     someAreNotRetryable: {
       ...DYING,
       cause: /new dead letters/,
-      begin: (it) => it.consume(ifBad(() => Promise.reject(new NonRetryableError('declined')))).then(() => it.flow(oneIn(10))),
+      begin: (it) =>
+        it.consume(ifBad(() => Promise.reject(new NonRetryableError('declined')))).then(() => it.flow(oneIn(10))),
     },
     someTimeOut: {
       ...DYING,
@@ -104,7 +121,8 @@ export const SICK: Scene = {
       cause: /ttlMs/,
       problem: /expire/,
       finishedPerMin: 4,
-      begin: (it, { sleep }) => it.consume(() => sleep(20_000), { concurrency: 1 }).then(() => it.flow(() => ({ ttlMs: 10_000 }))),
+      begin: (it, { sleep }) =>
+        it.consume(() => sleep(20_000), { concurrency: 1 }).then(() => it.flow(() => ({ ttlMs: 10_000 }))),
     },
     handlersAreTooSlow: {
       alerts: ['ConsumerLag'],
@@ -114,7 +132,8 @@ export const SICK: Scene = {
     handlersHang: {
       alerts: ['ConsumerLag'],
       health: /Stalled/,
-      begin: (it, { sleep }) => it.consume(() => sleep(HOUR), { concurrency: 1, ...PATIENT }).then(() => it.flow(undefined, MINUTE)),
+      begin: (it, { sleep }) =>
+        it.consume(() => sleep(HOUR), { concurrency: 1, ...PATIENT }).then(() => it.flow(undefined, MINUTE)),
     },
     longJobsPileUp: {
       only: 'jobs',
@@ -137,22 +156,36 @@ export const WELL: Scene = {
   incidents: {
     allSucceed,
     nothingWaits: { ...HEALTHY, begin: (it) => it.desert() },
-    oneWaitsForItsRetry: { ...HEALTHY, begin: (it) => it.consume(ifBad(fail), retriesEvery(HOUR)).then(() => it.flow(oneIn(1_000))) },
+    oneWaitsForItsRetry: {
+      ...HEALTHY,
+      begin: (it) => it.consume(ifBad(fail), retriesEvery(HOUR)).then(() => it.flow(oneIn(1_000))),
+    },
     allRetriesSucceed: {
       ...HEALTHY,
       begin: (it) =>
-        it.consume(({ reconsumeTimes }) => (reconsumeTimes === 0 ? fail() : undefined), retriesEvery(10_000)).then(() => it.flow()),
+        it
+          .consume(({ reconsumeTimes }) => (reconsumeTimes === 0 ? fail() : undefined), retriesEvery(10_000))
+          .then(() => it.flow()),
     },
     aBurstHasFailed: {
       ...HEALTHY,
-      begin: (it) => it.consume(ifBad(fail), retriesEvery(HOUR)).then(() => it.flow((count) => ({ tag: count < 20 ? 'bad' : 'good' }))),
+      begin: (it) =>
+        it
+          .consume(ifBad(fail), retriesEvery(HOUR))
+          .then(() => it.flow((count) => ({ tag: count < 20 ? 'bad' : 'good' }))),
     },
-    aFewExpire: { ...HEALTHY, begin: (it) => it.consume(() => {}).then(() => it.flow((count) => (count % 5 === 0 ? { ttlMs: 1 } : {}))) },
+    aFewExpire: {
+      ...HEALTHY,
+      begin: (it) => it.consume(() => {}).then(() => it.flow((count) => (count % 5 === 0 ? { ttlMs: 1 } : {}))),
+    },
     slowHandlersKeepUp: {
       ...HEALTHY,
       begin: (it, { sleep }) => it.consume(() => sleep(30_000), { concurrency: 10 }).then(() => it.flow()),
     },
-    delaysPass: { ...HEALTHY, begin: (it) => it.consume(() => {}).then(() => it.flow(() => ({ delayMs: 6 * MINUTE }), MINUTE)) },
+    delaysPass: {
+      ...HEALTHY,
+      begin: (it) => it.consume(() => {}).then(() => it.flow(() => ({ delayMs: 6 * MINUTE }), MINUTE)),
+    },
     longJobsReportProgress: {
       ...HEALTHY,
       only: 'jobs',

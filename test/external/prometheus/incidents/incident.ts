@@ -14,7 +14,10 @@ export interface Incident {
   readonly alerts: readonly string[] | Readonly<Record<Kind, readonly string[]>>;
   /** Those that end before the run does. */
   readonly ends?: readonly string[];
-  /** What the pages say at the end: the group's health and likely cause, and the title of a problem that has lasted for most of the run. */
+  /**
+   * What the pages say at the end: the group's health and likely cause, and the title of a problem that has lasted for
+   * most of the run.
+   */
   readonly health?: RegExp;
   readonly cause?: RegExp;
   readonly problem?: RegExp;
@@ -50,7 +53,10 @@ export class Subject {
     this.#producer = stage.client.producer({ compressType: 'none' });
   }
 
-  async consume(handler: (message: ReceivedMessage) => void | Promise<void>, more: object = {}): Promise<{ close(): Promise<unknown> }> {
+  async consume(
+    handler: (message: ReceivedMessage) => void | Promise<void>,
+    more: object = {},
+  ): Promise<{ close(): Promise<unknown> }> {
     const { client } = this.#stage;
     const options = { onError: () => {}, ...more };
     if (this.#kind === 'jobs') return client.jobs(this.name).work(handler, options);

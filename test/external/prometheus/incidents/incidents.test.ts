@@ -25,9 +25,12 @@ vi.setConfig({ testTimeout: 600_000 });
 
 const KINDS: readonly Kind[] = ['jobs', 'stream'];
 const ONLY_FOR: Readonly<Record<string, Kind>> = { StreamFails: 'stream', ResultsLost: 'jobs' };
-const RULES = new Map(alerts().flatMap((rule) => (isAboutMessages(rule.alert) ? [[rule.alert.replace('LedgerMQ', ''), rule]] : [])));
+const RULES = new Map(
+  alerts().flatMap((rule) => (isAboutMessages(rule.alert) ? [[rule.alert.replace('LedgerMQ', ''), rule]] : [])),
+);
 const DEAD_LETTERS = 'ALERTS{alertstate="firing", alertname="LedgerMQDeadLetters"}';
-const KEDA_QUERY: string = parse(readFileSync(join(ROOT, 'k8s/examples/keda-workers.yaml'), 'utf8')).spec.triggers[0].metadata.query;
+const KEDA_QUERY: string = parse(readFileSync(join(ROOT, 'k8s/examples/keda-workers.yaml'), 'utf8')).spec.triggers[0]
+  .metadata.query;
 
 interface Case extends Incident {
   readonly name: string;
@@ -52,31 +55,46 @@ async function checkPages(cases: readonly Case[], { page }: Stage, minutes: numb
     const group = await page('group', { group: name });
     const judged = group.queue ?? group.stream;
     const listed = groups.rows.find((row) => row.group === name)?.health;
-    if (health) for (const row of [judged, listed]) expect.soft(String(row && healthText(row, false)), name).toMatch(health);
+    if (health)
+      for (const row of [judged, listed]) expect.soft(String(row && healthText(row, false)), name).toMatch(health);
     if (cause) expect.soft(String(group.cause), name).toMatch(cause);
-    if (finishedPerMin !== undefined) expect.soft(truePace(group)?.finishedPerS, name).toBeLessThanOrEqual(finishedPerMin / 60);
-    if (schedule) expect.soft(String(schedules.rows.find(({ topic }) => topic === name)?.problem), name).toMatch(schedule);
+    if (finishedPerMin !== undefined)
+      expect.soft(truePace(group)?.finishedPerS, name).toBeLessThanOrEqual(finishedPerMin / 60);
+    if (schedule)
+      expect.soft(String(schedules.rows.find(({ topic }) => topic === name)?.problem), name).toMatch(schedule);
 
     const own = problems.filter(({ object }) => object === name);
     if (raised.length === 0) expect.soft(own, name).toEqual([]);
-    if (problem) expect.soft(own.find(({ title }) => problem.test(title))?.forMs ?? 0, name).toBeGreaterThan(0.75 * minutes * MINUTE);
+    if (problem)
+      expect
+        .soft(own.find(({ title }) => problem.test(title))?.forMs ?? 0, name)
+        .toBeGreaterThan(0.75 * minutes * MINUTE);
   }
 }
 
 async function checkAlerts(cases: readonly Case[], recording: Recording): Promise<void> {
   const firing = `ALERTS{alertstate="firing", alertname=~"LedgerMQ(${[...RULES.keys()].join('|')})"}`;
   const samples = await recording.query(`${firing} or 0 * max_over_time(${firing}[1h])`);
-  const line = (group: string, alert: string, hasEnded: boolean): string => `${group}: ${alert}${hasEnded ? ', ended' : ''}`;
-  const fired = samples.map(({ labels, value }) => line(labels['consumer_group'] ?? 'cluster', labels['alertname'] ?? '', value === 0));
+  const line = (group: string, alert: string, hasEnded: boolean): string =>
+    `${group}: ${alert}${hasEnded ? ', ended' : ''}`;
+  const fired = samples.map(({ labels, value }) =>
+    line(labels['consumer_group'] ?? 'cluster', labels['alertname'] ?? '', value === 0),
+  );
   const expected = cases.flatMap(({ name, alerts: raised, ends = [] }) =>
     raised.map((alert) =>
-      line(RULES.get(alert)?.expr.includes('consumer_group') ? name : 'cluster', `LedgerMQ${alert}`, ends.includes(alert)),
+      line(
+        RULES.get(alert)?.expr.includes('consumer_group') ? name : 'cluster',
+        `LedgerMQ${alert}`,
+        ends.includes(alert),
+      ),
     ),
   );
   expect.soft(new Set(fired)).toEqual(new Set(expected));
 
   for (const { name, demand } of cases.filter((each) => each.demand !== undefined))
-    expect.soft(await recording.query(KEDA_QUERY.replaceAll(/billing|orders/g, name)), name).toEqual([{ labels: {}, value: demand }]);
+    expect
+      .soft(await recording.query(KEDA_QUERY.replaceAll(/billing|orders/g, name)), name)
+      .toEqual([{ labels: {}, value: demand }]);
 }
 
 test('each alert has an incident in a job queue and in a stream, unless alert-subjects.ts says that it is not about messages', () => {
@@ -87,15 +105,18 @@ test('each alert has an incident in a job queue and in a stream, unless alert-su
   expect(new Set(caused)).toEqual(new Set(needed));
 });
 
-test.each(Object.entries(SCENES))('%s: the alerts and the pages name each incident, and nothing else', async (_, scene) => {
-  const cases = casesOf(scene);
-  const begin = async (stage: Stage): Promise<void> => {
-    for (const { name } of cases) await stage.client.admin().createTopic(name, { queues: 1 });
-    await Promise.all(cases.map((each) => each.begin(new Subject(each.name, each.kind, stage), stage)));
-    scene.begin?.(stage);
-  };
-  await checkAlerts(cases, await record(scene, begin, (stage) => checkPages(cases, stage, scene.minutes)));
-});
+test.each(Object.entries(SCENES))(
+  '%s: the alerts and the pages name each incident, and nothing else',
+  async (_, scene) => {
+    const cases = casesOf(scene);
+    const begin = async (stage: Stage): Promise<void> => {
+      for (const { name } of cases) await stage.client.admin().createTopic(name, { queues: 1 });
+      await Promise.all(cases.map((each) => each.begin(new Subject(each.name, each.kind, stage), stage)));
+      scene.begin?.(stage);
+    };
+    await checkAlerts(cases, await record(scene, begin, (stage) => checkPages(cases, stage, scene.minutes)));
+  },
+);
 
 /** The query of a tile on Grafana's dashboard of consumer groups. */
 function tileOf(title: string, group: string): string {
@@ -123,7 +144,9 @@ test('a restart of the leader ends neither the alert for a dead letter nor its c
 
   expect.soft(await recording.query(tileOf('Dead letters that wait', 'orders'))).toEqual([{ labels: {}, value: 1 }]);
   for (const platform of ['servers', 'kubernetes'] as const)
-    expect.soft(await recording.query(DEAD_LETTERS, platform), platform).toMatchObject([{ labels: { consumer_group: 'orders' } }]);
+    expect
+      .soft(await recording.query(DEAD_LETTERS, platform), platform)
+      .toMatchObject([{ labels: { consumer_group: 'orders' } }]);
 });
 
 test('a missed scrape does not make an old dead letter look new', async () => {

@@ -65,7 +65,9 @@ export class Recording {
     const scratch = mkdtempSync(join(tmpdir(), 'ledgermq-incidents-'));
     const file = join(scratch, 'test.json');
     writeFileSync(file, JSON.stringify({ rule_files: [RULES_FILE], evaluation_interval: interval, tests }));
-    const { exit, output } = await promtool(['test', 'rules', file]).finally(() => rmSync(scratch, { recursive: true }));
+    const { exit, output } = await promtool(['test', 'rules', file]).finally(() =>
+      rmSync(scratch, { recursive: true }),
+    );
     if (exit === 0) return [];
 
     const samples = [...(output.split('got:')[1] ?? '').matchAll(/\{(.*?)\} ([\d.E+-]+)/g)];
@@ -86,14 +88,19 @@ export class Recording {
         const labelled = series.replace('{', `{job="ledgermq",namespace="ledgermq",${target},`);
         const known = stored.get(labelled) ?? [];
         // promtool's clock begins at 0.
-        known[round] = nameOf(series).endsWith('_timestamp_seconds') ? String(Number(value) - WALL_EPOCH_MS / 1_000) : value;
+        known[round] = nameOf(series).endsWith('_timestamp_seconds')
+          ? String(Number(value) - WALL_EPOCH_MS / 1_000)
+          : value;
         stored.set(labelled, known);
       }
     }
 
     return [...stored].map(([series, values]) => ({
       series,
-      values: Array.from({ length: this.#rounds }, (_, at) => values[at] ?? (values[at - 1] === undefined ? '_' : 'stale')).join(' '),
+      values: Array.from(
+        { length: this.#rounds },
+        (_, at) => values[at] ?? (values[at - 1] === undefined ? '_' : 'stale'),
+      ).join(' '),
     }));
   }
 }

@@ -82,7 +82,11 @@ export class Routine {
     await this.#web?.close();
 
     this.#web = this.#stage.connect();
-    const own = { messageModel: 'broadcasting', offsetStore: 'broker', instanceName: `web-${++this.#webPods}` } as const;
+    const own = {
+      messageModel: 'broadcasting',
+      offsetStore: 'broker',
+      instanceName: `web-${++this.#webPods}`,
+    } as const;
     await this.#web.consumer({ group: 'web', topic: 'prices', handler: () => {}, ...own }).start();
     await this.#stage.sleep(SCRAPE_MS);
   }

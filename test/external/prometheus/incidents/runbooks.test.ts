@@ -30,7 +30,9 @@ const isMetric = (name: string): boolean => name === 'up' || /^(ledgermq|rocketm
 /** The events, metrics and commands that an alert's runbook names under "Look". */
 function namedBy(alert: string): string[] {
   const look = /^\*\*Look\*\*.*/m.exec(runbookOf(`LedgerMQ${alert}`))?.[0] ?? '';
-  return [...look.matchAll(/`(.+?)`/g)].map(([, name = '']) => name).filter((name) => name in EVENTS || isMetric(name) || isCommand(name));
+  return [...look.matchAll(/`(.+?)`/g)]
+    .map(([, name = '']) => name)
+    .filter((name) => name in EVENTS || isMetric(name) || isCommand(name));
 }
 
 async function lookAt(name: string, stage: Stage, recording: Recording): Promise<string> {

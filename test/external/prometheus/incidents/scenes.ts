@@ -23,8 +23,14 @@ const RETENTION: Scene = {
   minutes: 13,
   config: SMALL_LOG,
   incidents: {
-    allAreConsumed: { alerts: [], begin: (it) => it.consume(() => {}).then(() => it.flow(() => ({ body: NOISE }), 20_000)) },
-    aBacklogIsKept: { alerts: ['BacklogOld', 'ConsumerLag', 'ConsumersGone'], begin: (it) => it.desert().then(() => it.send()) },
+    allAreConsumed: {
+      alerts: [],
+      begin: (it) => it.consume(() => {}).then(() => it.flow(() => ({ body: NOISE }), 20_000)),
+    },
+    aBacklogIsKept: {
+      alerts: ['BacklogOld', 'ConsumerLag', 'ConsumersGone'],
+      begin: (it) => it.desert().then(() => it.send()),
+    },
     aBacklogIsDropped: {
       alerts: ['MessagesLost'],
       cause: /deleted/,
@@ -102,7 +108,10 @@ const FROZEN_DISK: Scene = {
 /** An alert without a consumer group is about its whole scene. So its healthy case is in another one. */
 export const SCENES: Readonly<Record<string, Scene>> = {
   'sick consumers': SICK,
-  'healthy consumers': { ...WELL, incidents: { ...WELL.incidents, checksCommit: { alerts: [], begin: transaction(() => 'commit') } } },
+  'healthy consumers': {
+    ...WELL,
+    incidents: { ...WELL.incidents, checksCommit: { alerts: [], begin: transaction(() => 'commit') } },
+  },
   'changing leaders': CHANGING_LEADERS,
   'undelivered messages': UNDELIVERED,
   'the last check': {

@@ -34,7 +34,11 @@ export async function unscraped(replicas: readonly Replica[], during: Promise<vo
 }
 
 /** Runs a cluster, and scrapes it between `begin` and `end`. */
-export async function record(run: Run, begin: (stage: Stage) => Promise<void>, end: (stage: Stage) => Promise<void>): Promise<Recording> {
+export async function record(
+  run: Run,
+  begin: (stage: Stage) => Promise<void>,
+  end: (stage: Stage) => Promise<void>,
+): Promise<Recording> {
   const stage = new Stage(run);
   const recording = new Recording();
   await stage.play(async () => {

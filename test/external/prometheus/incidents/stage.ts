@@ -23,7 +23,11 @@ import { Replica } from './replica.ts';
 
 const PORT = 7460;
 const POLL_MS = 100;
-const SECURE = { clientAccess: 'enforce', clientTls: 'required', peerSecret: 'the secret of all simulated brokers' } as const;
+const SECURE = {
+  clientAccess: 'enforce',
+  clientTls: 'required',
+  peerSecret: 'the secret of all simulated brokers',
+} as const;
 export const MINUTE = 60_000;
 
 export interface Setting {
@@ -57,18 +61,37 @@ export class Stage {
     this.store = new SimStore(this.#scheduler.prng.fork());
 
     for (const [brokerName, size] of Object.entries(setting.groups ?? { a: 1 })) {
-      const replicas = Array.from({ length: size }, (_, at) => ({ replicaId: at + 1, host: `${brokerName}${at + 1}`, port: PORT }));
+      const replicas = Array.from({ length: size }, (_, at) => ({
+        replicaId: at + 1,
+        host: `${brokerName}${at + 1}`,
+        port: PORT,
+      }));
       const seeds = this.replicas.map(({ machine }) => `${machine.name}:${PORT}`);
       for (const replica of replicas) {
-        const flags = { ...replica, replicas, seeds, clusterId: 'ledgermq', brokerName, dataDir: '/data', segmentBytes: '16MiB' };
+        const flags = {
+          ...replica,
+          replicas,
+          seeds,
+          clusterId: 'ledgermq',
+          brokerName,
+          dataDir: '/data',
+          segmentBytes: '16MiB',
+        };
         const config = { ...resolveConfig({ flags }), ...(setting.isSecure && SECURE), ...setting.config };
         this.replicas.push(this.newReplica(replica.host, config));
       }
     }
 
     this.#io = this.#machine('application').start(() => {});
-    const endpoints = this.replicas.map(({ machine }) => `${setting.isSecure ? 'wss' : 'ws'}://${machine.name}:${PORT}`);
-    this.clientOptions = { endpoints, logger: false, io: this.#io, ...(setting.isSecure && { credentials: CREDENTIALS }) };
+    const endpoints = this.replicas.map(
+      ({ machine }) => `${setting.isSecure ? 'wss' : 'ws'}://${machine.name}:${PORT}`,
+    );
+    this.clientOptions = {
+      endpoints,
+      logger: false,
+      io: this.#io,
+      ...(setting.isSecure && { credentials: CREDENTIALS }),
+    };
   }
 
   get client(): LedgerClient {
@@ -173,6 +196,8 @@ export class Stage {
   }
 
   #machine(host: string): SimProcess {
-    return new SimProcess(++this.#machines, host, this.#scheduler, this.net, this.newDisk(host), (_, error) => this.fail(error));
+    return new SimProcess(++this.#machines, host, this.#scheduler, this.net, this.newDisk(host), (_, error) =>
+      this.fail(error),
+    );
   }
 }

@@ -95,7 +95,8 @@ async function consume({ client, kind, endpoints, group, topic, filter, sql, fai
   };
   if (kind === 'push') {
     const messageListener = {
-      consume: async (message: MessageView): Promise<ConsumeResult> => (received(message) ? ConsumeResult.SUCCESS : ConsumeResult.FAILURE),
+      consume: async (message: MessageView): Promise<ConsumeResult> =>
+        received(message) ? ConsumeResult.SUCCESS : ConsumeResult.FAILURE,
     };
     const consumer = new PushConsumer({ ...options, messageListener });
     await consumer.startup();

@@ -50,13 +50,17 @@ function openKysely(connection) {
 }
 
 async function openTypeOrm({ host, user }) {
-  const entity = new EntitySchema({ name: 'orders', columns: { id: { type: 'text', primary: true }, total: { type: 'int' } } });
+  const entity = new EntitySchema({
+    name: 'orders',
+    columns: { id: { type: 'text', primary: true }, total: { type: 'int' } },
+  });
   const dataSource = await new DataSource({ type: 'postgres', host, username: user, entities: [entity] }).initialize();
   return {
     transaction: (work) => dataSource.transaction(work),
     run: (tx, statement) => tx.query(statement),
     save: (tx, order) => tx.insert(entity, order),
-    saveOn: (client, order) => Object.assign(dataSource.createQueryRunner(), { databaseConnection: client }).manager.save(entity, order),
+    saveOn: (client, order) =>
+      Object.assign(dataSource.createQueryRunner(), { databaseConnection: client }).manager.save(entity, order),
     close: () => dataSource.destroy(),
   };
 }
@@ -72,4 +76,10 @@ function openPrisma(connection) {
   };
 }
 
-export const LIBRARIES = { Drizzle: openDrizzle, Knex: openKnex, Kysely: openKysely, TypeORM: openTypeOrm, Prisma: openPrisma };
+export const LIBRARIES = {
+  Drizzle: openDrizzle,
+  Knex: openKnex,
+  Kysely: openKysely,
+  TypeORM: openTypeOrm,
+  Prisma: openPrisma,
+};

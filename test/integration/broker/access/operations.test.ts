@@ -1,6 +1,13 @@
 import { describe, expect, test } from 'vitest';
 import { ACTIONS } from '../../../../src/protocol/access/actions.ts';
-import { isSend, OPERATIONS, Op, type OperationName, type RequestOp, type Requests } from '../../../../src/protocol/operations.ts';
+import {
+  isSend,
+  OPERATIONS,
+  Op,
+  type OperationName,
+  type RequestOp,
+  type Requests,
+} from '../../../../src/protocol/operations.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import type { FakeSession } from '../../../tools/support/fake-session.ts';
 import { SecuredBroker } from '../../../unit/broker/access/secured.ts';
@@ -50,7 +57,9 @@ const RIGHTS: { readonly [K in OperationName]: Right } = {
     ['Sub Topic:t', 'Sub Group:g'],
     ['Sub Topic:t', 'Get Group:g'],
   ],
-  jobCount: ['Pub', 'Sub', 'Get'].flatMap((action) => ['Sub', 'Get'].map((own) => [`${action} Topic:t`, `${own} Group:g`])),
+  jobCount: ['Pub', 'Sub', 'Get'].flatMap((action) =>
+    ['Sub', 'Get'].map((own) => [`${action} Topic:t`, `${own} Group:g`]),
+  ),
   jobRun: [['Pub Topic:t', 'Sub Group:g']],
   jobRetriesRun: [['Pub Topic:t', 'Sub Group:g']],
   jobRemoveAll: [['Pub Topic:t', 'Sub Group:g']],
@@ -176,9 +185,17 @@ async function ask(name: OperationName, user: string, entries: readonly string[]
   if (entries !== null) broker.put(user, entries);
   const session = harness.session(user);
   const op = Op[name] as RequestOp;
-  const stored = name === 'transactionOutcomes' ? { outcomes: [{ transaction, messageId, commit: true }] } : { transaction, messageId };
+  const stored =
+    name === 'transactionOutcomes'
+      ? { outcomes: [{ transaction, messageId, commit: true }] }
+      : { transaction, messageId };
   const body = { ...REQUESTS[op], ...(SPECIAL[name] ?? (name.startsWith('transaction') ? stored : {})) };
-  const requestId = harness.request(session, op, body as unknown as Requests[typeof op], isSend(op) ? Uint8Array.of(1, 2, 3) : undefined);
+  const requestId = harness.request(
+    session,
+    op,
+    body as unknown as Requests[typeof op],
+    isSend(op) ? Uint8Array.of(1, 2, 3) : undefined,
+  );
   for (let turn = 0; turn < TURNS; turn++) {
     harness.clock.advance(turn === 0 ? 200 : 0);
     harness.replica.settle();
@@ -197,7 +214,8 @@ function storeHalf({ harness }: SecuredBroker, admin: FakeSession, name: Operati
   return half;
 }
 
-const isRefused = (answer: unknown): boolean => answer === 'NO_PERMISSION' || (Array.isArray(answer) && answer[0] === 13);
+const isRefused = (answer: unknown): boolean =>
+  answer === 'NO_PERMISSION' || (Array.isArray(answer) && answer[0] === 13);
 const names = Object.keys(OPERATIONS) as OperationName[];
 const guarded = names.flatMap((name) => {
   const right = RIGHTS[name];

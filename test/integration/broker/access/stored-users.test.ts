@@ -33,7 +33,10 @@ const permission: fc.Arbitrary<Permission> = fc.record(
   },
   { noNullPrototype: true },
 );
-const password = fc.record({ storedKey: text, serverKey: text, sealed: text }, { requiredKeys: ['storedKey', 'serverKey'] });
+const password = fc.record(
+  { storedKey: text, serverKey: text, sealed: text },
+  { requiredKeys: ['storedKey', 'serverKey'] },
+);
 const user: fc.Arbitrary<UserRecord> = fc.record({
   name: fc.constantFrom(...NAMES),
   version: fc.constantFrom(1, 2, 3, 2 ** 52),
@@ -80,7 +83,9 @@ test('changes and restores give the records, results and bytes of a plain Map', 
         const now = model.get(record.name) as UserRecord;
         expect(users.get(record.name)).toEqual(now.deleted ? undefined : now);
         const { enabled, salt, iterations, passwords, dnsNames } = now;
-        expect(users.credentials(record.name)).toEqual(now.deleted ? undefined : { enabled, salt, iterations, passwords, dnsNames });
+        expect(users.credentials(record.name)).toEqual(
+          now.deleted ? undefined : { enabled, salt, iterations, passwords, dnsNames },
+        );
         expect(Buffer.from(users.encoded(record.name) as Uint8Array).toString()).toBe(JSON.stringify(packUser(now)));
       }
     }),
@@ -113,7 +118,10 @@ test('a failed login decodes no permissions', () => {
   const packed = vi.spyOn(StoredUser.prototype, 'packed');
   const connection = { address: '127.0.0.1:1' };
   expect(logins.begin({ mechanism: EXTERNAL, data: 'user-0' }, connection)).toBeNull();
-  const login = logins.begin({ mechanism: SCRAM, data: 'n,,n=user-0,r=abcdefghijklmnopqrstuvwx' }, connection) as OpenLogin;
+  const login = logins.begin(
+    { mechanism: SCRAM, data: 'n,,n=user-0,r=abcdefghijklmnopqrstuvwx' },
+    connection,
+  ) as OpenLogin;
   expect(login.finish(`c=biws,${login.first.split(',')[0]},p=${Buffer.alloc(32).toString('base64')}`)).toBeNull();
   expect(logins.signingPasswords('user-0').passwords).toEqual([]);
   expect([logins.counts.failed, packed.mock.calls.length]).toEqual([2, 0]);
@@ -134,5 +142,6 @@ test('of many users that are logged in, only a few stay decoded, and all keep th
   setFlagsFromString('--expose-gc');
   (runInNewContext('gc') as () => void)();
   expect(entries.filter((entry) => entry.deref() !== undefined).length).toBeLessThan(20);
-  for (const session of sessions) expect(['orders-99', 'orders-100'].map((topic) => access.maySend(session, topic))).toEqual([true, false]);
+  for (const session of sessions)
+    expect(['orders-99', 'orders-100'].map((topic) => access.maySend(session, topic))).toEqual([true, false]);
 });

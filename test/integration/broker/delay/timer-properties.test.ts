@@ -14,13 +14,24 @@ const anyDelay: fc.Arbitrary<Delay> = fc.oneof(
   fc.record({ delayMs: fc.integer({ min: 8_000_000, max: 17_000_000 }) }),
 );
 const anyStep = fc.oneof(
-  { weight: 6, arbitrary: fc.record({ what: fc.constant('send' as const), delay: anyDelay, count: fc.integer({ min: 1, max: 3 }) }) },
+  {
+    weight: 6,
+    arbitrary: fc.record({
+      what: fc.constant('send' as const),
+      delay: anyDelay,
+      count: fc.integer({ min: 1, max: 3 }),
+    }),
+  },
   { weight: 4, arbitrary: fc.record({ what: fc.constant('pass' as const), ms: fc.integer({ min: 1, max: 4_000 }) }) },
   { weight: 1, arbitrary: fc.record({ what: fc.constant('pass' as const), ms: fc.constantFrom(600_000, 3_600_000) }) },
   // An entry is proposed but not committed. Time passes, and then another leader takes over, with or without the entry.
   {
     weight: 2,
-    arbitrary: fc.record({ what: fc.constant('leader' as const), ms: fc.integer({ min: 0, max: 3_000 }), keeps: fc.boolean() }),
+    arbitrary: fc.record({
+      what: fc.constant('leader' as const),
+      ms: fc.integer({ min: 0, max: 3_000 }),
+      keeps: fc.boolean(),
+    }),
   },
   { weight: 1, arbitrary: fc.record({ what: fc.constant('save' as const) }) },
   { weight: 1, arbitrary: fc.record({ what: fc.constant('restart' as const), cold: fc.boolean() }) },
@@ -46,8 +57,13 @@ class Run {
         this.timers.send(step.delay, { count: step.count, idLow: this.#idLow });
         this.#idLow += step.count;
         const entry = replica.entry(replica.positions.length);
-        const delayMs = 'level' in step.delay ? (LEVEL_MS[step.delay.level - 1] as number) : (step.delay as { delayMs: number }).delayMs;
-        expect(entry.body[10]).toBe(BatchFlag.noSequence | ('level' in step.delay ? BatchFlag.delayLevel : BatchFlag.delayMs));
+        const delayMs =
+          'level' in step.delay
+            ? (LEVEL_MS[step.delay.level - 1] as number)
+            : (step.delay as { delayMs: number }).delayMs;
+        expect(entry.body[10]).toBe(
+          BatchFlag.noSequence | ('level' in step.delay ? BatchFlag.delayLevel : BatchFlag.delayMs),
+        );
         this.expected.set(entry.position, { dueMs: entry.logTimeMs + delayMs, count: step.count });
         return;
       }
@@ -58,7 +74,8 @@ class Run {
         this.timers.broker.clock.advance(step.ms);
         await new Promise(setImmediate);
         replica.follow(++this.#term);
-        if (!step.keeps && replica.positions.length > replica.appliedIndex()) replica.truncateFrom(replica.appliedIndex() + 1);
+        if (!step.keeps && replica.positions.length > replica.appliedIndex())
+          replica.truncateFrom(replica.appliedIndex() + 1);
         replica.leadReady(++this.#term);
         return this.timers.settle();
       }

@@ -33,7 +33,11 @@ function start(level: number = FEATURE_LEVELS.v3): BrokerHarness {
   return broker;
 }
 
-const joinOf = (member: string, strategy: AllocateStrategy, more: Partial<GroupJoinRequest> = {}): GroupJoinRequest => ({
+const joinOf = (
+  member: string,
+  strategy: AllocateStrategy,
+  more: Partial<GroupJoinRequest> = {},
+): GroupJoinRequest => ({
   group: 'g',
   member,
   topics: ['T'],
@@ -42,7 +46,9 @@ const joinOf = (member: string, strategy: AllocateStrategy, more: Partial<GroupJ
   ...more,
 });
 const refusalOrIds = (answer: unknown): unknown =>
-  typeof answer === 'string' ? answer : (answer as { queues: { queueId: number }[] }).queues.map(({ queueId }) => queueId);
+  typeof answer === 'string'
+    ? answer
+    : (answer as { queues: { queueId: number }[] }).queues.map(({ queueId }) => queueId);
 
 describe('a group and its strategy', () => {
   test('below feature level 3 only sticky is taken, with a code that says so', () => {
@@ -70,11 +76,17 @@ describe('a group and its strategy', () => {
       joinOf('b@1', 'broadcasting'),
       joinOf('b@1', 'byMachineRoom', { ...rooms, machineRooms: ['west'] }),
       joinOf('b@1', 'byMachineRoom', { ...rooms, brokerZones: zones.slice(1) }),
-      joinOf('b@1', 'byMachineRoom', { ...rooms, brokerZones: [{ brokerName: 'x', zone: 'west' }, zones[1] as (typeof zones)[1]] }),
+      joinOf('b@1', 'byMachineRoom', {
+        ...rooms,
+        brokerZones: [{ brokerName: 'x', zone: 'west' }, zones[1] as (typeof zones)[1]],
+      }),
     ];
     for (const other of others) expect(broker.ask(b, Op.groupJoin, other)).toBe('GROUP_MODE_CONFLICT');
     // The same preferences in another order do not conflict.
-    const same = joinOf('b@1', 'byMachineRoom', { brokerZones: zones.toReversed(), machineRooms: ['east', 'west', 'west'] });
+    const same = joinOf('b@1', 'byMachineRoom', {
+      brokerZones: zones.toReversed(),
+      machineRooms: ['east', 'west', 'west'],
+    });
     expect(refusalOrIds(broker.ask(b, Op.groupJoin, same))).toEqual([]);
     expect(broker.ask(a, Op.groupJoin, joinOf('a@1', 'averagely'))).toBe('GROUP_MODE_CONFLICT');
     broker.ask(b, Op.groupLeave, { group: 'g', member: 'b@1' });
@@ -88,7 +100,9 @@ describe('a group and its strategy', () => {
   test('byConfig: a queue that no member wants any more is let go, and is nobody’s', () => {
     const broker = start();
     const session = broker.session();
-    const wish = (...ids: number[]) => ({ queues: ids.map((queueId) => ({ topic: 'T', brokerName: 'broker-a', queueId })) });
+    const wish = (...ids: number[]) => ({
+      queues: ids.map((queueId) => ({ topic: 'T', brokerName: 'broker-a', queueId })),
+    });
     expect(refusalOrIds(broker.ask(session, Op.groupJoin, joinOf('a@1', 'byConfig', wish(2, 0))))).toEqual([0, 2]);
     const again = broker.ask(session, Op.groupJoin, joinOf('a@1', 'byConfig', wish(0)));
     expect(again.revoking).toEqual([{ topic: 'T', queueId: 2 }]);
@@ -97,7 +111,9 @@ describe('a group and its strategy', () => {
     expect(broker.ask(session, Op.groupRelease, { group: 'g', member: 'a@1', queues })).toEqual({});
     const owned = [...(broker.machine.groups.named('g')?.owned.values() ?? [])];
     expect(owned.map(({ owner }) => owner)).toEqual(['a@1', '', '', '']);
-    expect(session.answers.get(broker.pull(session, { group: 'g', member: 'a@1', queueId: 2, epoch }))).toBe('NOT_OWNER');
+    expect(session.answers.get(broker.pull(session, { group: 'g', member: 'a@1', queueId: 2, epoch }))).toBe(
+      'NOT_OWNER',
+    );
   });
 
   test('joins that name too much or the same group twice are refused', () => {
@@ -136,7 +152,9 @@ describe('broadcasting at the broker', () => {
       expect(session.answers.get(id)).toEqual({ errors: [ERRORS.GROUP_MODE_CONFLICT.number] });
     }
     const [session] = sessions;
-    expect(session.answers.get(broker.pull(session, { group: 'g', member: 'stranger', epoch: 0 }))).toBe('UNKNOWN_MEMBER');
+    expect(session.answers.get(broker.pull(session, { group: 'g', member: 'stranger', epoch: 0 }))).toBe(
+      'UNKNOWN_MEMBER',
+    );
     expect(broker.ask(session, Op.groupJoin, joinOf('m3', 'sticky'))).toBe('GROUP_MODE_CONFLICT');
     expect(broker.machine.groups.named('g')?.offsets.size).toBe(0);
   });
@@ -209,16 +227,23 @@ describe('several broker groups and one strategy', () => {
           for (const brokerName of brokerNames) {
             const group = new Group(brokerName);
             group.apply(putOfRecord(topic));
-            // Group a applied all joins and leaves, the others only the joins of the remaining members, in another order.
+            // Group a applied all joins and leaves, the others only the joins of the remaining members, in another
+            // order.
             if (brokerName === 'a') {
               for (const { kind, member } of steps) {
-                group.apply(kind === 'join' ? joinBy(member) : { type: 'groupLeave', group: 'g', member: `m${member}` });
+                group.apply(
+                  kind === 'join' ? joinBy(member) : { type: 'groupLeave', group: 'g', member: `m${member}` },
+                );
               }
             } else {
-              const shuffled = [...members].map((member) => ({ member, at: noise.next().value as number })).sort((x, y) => x.at - y.at);
+              const shuffled = [...members]
+                .map((member) => ({ member, at: noise.next().value as number }))
+                .sort((x, y) => x.at - y.at);
               for (const { member } of shuffled) group.apply(joinBy(member));
             }
-            const owned = [...(group.machine.groups.named('g')?.owned.values() ?? [])].sort((x, y) => x.queueId - y.queueId);
+            const owned = [...(group.machine.groups.named('g')?.owned.values() ?? [])].sort(
+              (x, y) => x.queueId - y.queueId,
+            );
             targets.push(...owned.map(({ target }) => target));
 
             const restored = new BrokerStateMachine({ brokerName, queues: new MemoryQueues(), ids: new MemoryIds() });
@@ -253,7 +278,11 @@ describe('a group and its filters', () => {
     const [a, b] = [broker.session(), broker.session()];
     const join = (session: FakeSession, member: string, filterHash?: number): unknown =>
       refusalOrIds(
-        broker.ask(session, Op.groupJoin, joinOf(member, 'sticky', { retries: true, ...(filterHash === undefined ? {} : { filterHash }) })),
+        broker.ask(
+          session,
+          Op.groupJoin,
+          joinOf(member, 'sticky', { retries: true, ...(filterHash === undefined ? {} : { filterHash }) }),
+        ),
       );
     expect(join(a, 'a@1', 7)).toEqual([0, 1, 2, 3]);
     expect(join(a, 'a@1', 8)).toEqual([0, 1, 2, 3]);
@@ -263,9 +292,15 @@ describe('a group and its filters', () => {
     expect(join(b, 'b@1', 9)).toBe('GROUP_MODE_CONFLICT');
     expect(join(b, 'b@1', 8)).not.toBe('GROUP_MODE_CONFLICT');
     // The members' filter hashes are part of the snapshot.
-    const restored = new BrokerStateMachine({ brokerName: 'broker-a', queues: new MemoryQueues(), ids: new MemoryIds() });
+    const restored = new BrokerStateMachine({
+      brokerName: 'broker-a',
+      queues: new MemoryQueues(),
+      ids: new MemoryIds(),
+    });
     restored.restore(broker.machine.snapshot());
-    expect([...(restored.groups.named('g')?.members.values() ?? [])].map(({ name, filterHash }) => [name, filterHash])).toEqual([
+    expect(
+      [...(restored.groups.named('g')?.members.values() ?? [])].map(({ name, filterHash }) => [name, filterHash]),
+    ).toEqual([
       ['a@1', 8],
       ['b@1', 8],
       ['old@1', -1],
@@ -273,11 +308,14 @@ describe('a group and its filters', () => {
   });
 
   test('the hash is of what is written, whatever its order, and not of functions', () => {
-    const hash = (...subscriptions: Subscription[]): number => filterHash(consumerSettings({ group: 'g', subscriptions }).filters);
+    const hash = (...subscriptions: Subscription[]): number =>
+      filterHash(consumerSettings({ group: 'g', subscriptions }).filters);
     const paid = hash({ topic: 't', filter: 'a || b' }, { topic: 'u', sql: 'x = 1' });
     expect(hash({ topic: 'u', sql: 'x = 1' }, { topic: 't', filter: 'b||a' })).toBe(paid);
     expect(hash({ topic: 't', filter: 'a || b' }, { topic: 'u', sql: 'x = 2' })).not.toBe(paid);
-    expect([hash({ topic: 't' }), hash({ topic: 't', filter: '*' }), hash({ topic: 't', filter: () => true })]).toEqual([0, 0, 0]);
+    expect([hash({ topic: 't' }), hash({ topic: 't', filter: '*' }), hash({ topic: 't', filter: () => true })]).toEqual(
+      [0, 0, 0],
+    );
   });
 });
 

@@ -3,7 +3,11 @@ import { describe, expect, test } from 'vitest';
 import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
 import { BrokerStateMachine } from '../../../../src/broker/state/state-machine.ts';
 import { ERRORS } from '../../../../src/protocol/errors.ts';
-import { POP_CONSUMER_SILENCE_MS, type PopRequest, type PopResponse } from '../../../../src/protocol/operations/pops.ts';
+import {
+  POP_CONSUMER_SILENCE_MS,
+  type PopRequest,
+  type PopResponse,
+} from '../../../../src/protocol/operations/pops.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { tagHash } from '../../../../src/protocol/tag-hash.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
@@ -17,7 +21,12 @@ const TURNS = 20;
 
 /** A leader at the newest level, topic T. */
 function start(queues = 2): BrokerHarness {
-  const broker = new BrokerHarness({}, undefined, {}, { featureLevel: { announcedLevel: () => NEWEST_FEATURE_LEVEL, autoRaise: true } });
+  const broker = new BrokerHarness(
+    {},
+    undefined,
+    {},
+    { featureLevel: { announcedLevel: () => NEWEST_FEATURE_LEVEL, autoRaise: true } },
+  );
   broker.replica.leadReady();
   broker.replica.settle();
   broker.ask(broker.session(), Op.topicCreate, { topic: 'T', queues, perm: 6, messageType: 'normal', replication: 2 });
@@ -121,31 +130,41 @@ describe('pop', () => {
     expect(offsetsOf(await pop(broker, a))).toEqual([8, 9]);
   });
 
-  // The end must be looked up only once: a retry that looks it up again skips every new message. Other tests begin at the first one.
-  test.each([0, 30_000])('a new group that begins at the end gets what comes from its first pop on (waits %i ms)', async (waitMs) => {
-    const broker = start(2);
-    fill(broker, 0, 5);
-    const [session, other] = [broker.session(), broker.session()];
-    const request = { from: 'last', waitMs } as const;
-    const parked = [session, other].map((each) => [each, broker.request(each, Op.pop, popRequest(request))] as const);
-    for (const [each, id] of parked)
-      expect(await answered(broker, each, id)).toEqual(waitMs === 0 ? expect.objectContaining({ count: 0 }) : undefined);
-    fill(broker, 0, 1, 5);
-    fill(broker, 1, 1, 6);
-    const popped: PopResponse[] = [];
-    for (const [each, id] of parked)
-      popped.push(waitMs === 0 ? await pop(broker, each, request) : ((await answered(broker, each, id)) as PopResponse));
-    expect(
-      popped.map(({ queueId, baseOffset, count }) => [queueId, baseOffset, count]).sort(([a], [b]) => (a as number) - (b as number)),
-    ).toEqual([
-      [0, 5, 1],
-      [1, 0, 1],
-    ]);
-    // An added queue is read from its first message, although the group began at the end of the others.
-    broker.ask(session, Op.topicUpdate, { topic: 'T', queues: 3, perm: -1, replication: -1 });
-    fill(broker, 2, 2, 7);
-    expect(await pop(broker, session, request)).toMatchObject({ queueId: 2, baseOffset: 0, count: 2 });
-  });
+  // The end must be looked up only once: a retry that looks it up again skips every new message. Other tests begin at
+  // the first one.
+  test.each([0, 30_000])(
+    'a new group that begins at the end gets what comes from its first pop on (waits %i ms)',
+    async (waitMs) => {
+      const broker = start(2);
+      fill(broker, 0, 5);
+      const [session, other] = [broker.session(), broker.session()];
+      const request = { from: 'last', waitMs } as const;
+      const parked = [session, other].map((each) => [each, broker.request(each, Op.pop, popRequest(request))] as const);
+      for (const [each, id] of parked)
+        expect(await answered(broker, each, id)).toEqual(
+          waitMs === 0 ? expect.objectContaining({ count: 0 }) : undefined,
+        );
+      fill(broker, 0, 1, 5);
+      fill(broker, 1, 1, 6);
+      const popped: PopResponse[] = [];
+      for (const [each, id] of parked)
+        popped.push(
+          waitMs === 0 ? await pop(broker, each, request) : ((await answered(broker, each, id)) as PopResponse),
+        );
+      expect(
+        popped
+          .map(({ queueId, baseOffset, count }) => [queueId, baseOffset, count])
+          .sort(([a], [b]) => (a as number) - (b as number)),
+      ).toEqual([
+        [0, 5, 1],
+        [1, 0, 1],
+      ]);
+      // An added queue is read from its first message, although the group began at the end of the others.
+      broker.ask(session, Op.topicUpdate, { topic: 'T', queues: 3, perm: -1, replication: -1 });
+      fill(broker, 2, 2, 7);
+      expect(await pop(broker, session, request)).toMatchObject({ queueId: 2, baseOffset: 0, count: 2 });
+    },
+  );
 
   test('an offset that was set before the first pop changes nothing in the other queues', async () => {
     const broker = start(3);
@@ -206,8 +225,16 @@ describe('pop', () => {
       const popped = await pop(broker, session, { attempt: { consumer: CONSUMER, id: 1 } });
       const place = { group: 'g', topic: 'T', queueId: 0, checkpoint: popped.checkpoint, offsets: [0, 1] };
       const renew = (more: object = {}): unknown =>
-        broker.ask(session, Op.popRenew, { ...place, invisibleMs: 3 * INVISIBLE_MS, consumer: CONSUMER, isHeard: true, ageMs: 0, ...more });
-      const heartbeat = (isBroken: boolean): unknown => broker.ask(session, Op.popHeartbeat, { group: 'g', consumer: CONSUMER, isBroken });
+        broker.ask(session, Op.popRenew, {
+          ...place,
+          invisibleMs: 3 * INVISIBLE_MS,
+          consumer: CONSUMER,
+          isHeard: true,
+          ageMs: 0,
+          ...more,
+        });
+      const heartbeat = (isBroken: boolean): unknown =>
+        broker.ask(session, Op.popHeartbeat, { group: 'g', consumer: CONSUMER, isBroken });
       return { broker, session, popped, renew, heartbeat };
     }
 
@@ -252,7 +279,12 @@ describe('pop', () => {
       fill(broker, 0, 2);
       const session = broker.session();
       const request = popRequest({ attempt: { consumer: CONSUMER, id: 1 } });
-      const ask = () => answered(broker, session, broker.request(session, Op.pop, request, undefined, { client: 1, number: 1, open: 1 }));
+      const ask = () =>
+        answered(
+          broker,
+          session,
+          broker.request(session, Op.pop, request, undefined, { client: 1, number: 1, open: 1 }),
+        );
       const first = (await ask()) as PopResponse;
       expect(await ask()).toMatchObject({ checkpoint: first.checkpoint });
       expect(ack(broker, session, first, [0, 1])).toEqual([0, 0]);
@@ -338,7 +370,9 @@ describe('pop', () => {
     ack(broker, session, await pop(broker, session, { ordered: true }), [3]);
     expect(await pop(broker, session, { ordered: true })).toMatchObject({ checkpoint: 0 });
     expect(broker.machine.pop.checkpointCount).toBe(0);
-    expect(broker.machine.groups.named('g')?.offsets.get((broker.machine.topics.named('T')?.id as number) * 65_536)).toBe(4);
+    expect(
+      broker.machine.groups.named('g')?.offsets.get((broker.machine.topics.named('T')?.id as number) * 65_536),
+    ).toBe(4);
   });
 
   test('a group that was consumed by members meanwhile is popped from where they came to', async () => {
@@ -349,14 +383,21 @@ describe('pop', () => {
     fill(broker, 0, 5);
     const { queues } = broker.join(session, 'g', 'm@1');
     const epoch = queues[0]?.epoch as number;
-    broker.request(session, Op.offsetCommit, { group: 'g', member: 'm@1', epoch, offsets: [{ topic: 'T', queueId: 0, offset: 6 }] });
+    broker.request(session, Op.offsetCommit, {
+      group: 'g',
+      member: 'm@1',
+      epoch,
+      offsets: [{ topic: 'T', queueId: 0, offset: 6 }],
+    });
     broker.clock.advance(100);
     broker.replica.settle();
     broker.ask(session, Op.groupLeave, { group: 'g', member: 'm@1' });
     const popped = await pop(broker, session);
     expect(offsetsOf(popped)).toEqual([6]);
     ack(broker, session, popped, [6]);
-    expect(broker.machine.groups.named('g')?.offsets.get((broker.machine.topics.named('T')?.id as number) * 65_536)).toBe(7);
+    expect(
+      broker.machine.groups.named('g')?.offsets.get((broker.machine.topics.named('T')?.id as number) * 65_536),
+    ).toBe(7);
   });
 
   test('an operator who moves a group back in that moment is not overruled', async () => {
@@ -367,7 +408,12 @@ describe('pop', () => {
     fill(broker, 0, 5);
     const { queues } = broker.join(session, 'g', 'm@1');
     const epoch = queues[0]?.epoch as number;
-    broker.request(session, Op.offsetCommit, { group: 'g', member: 'm@1', epoch, offsets: [{ topic: 'T', queueId: 0, offset: 6 }] });
+    broker.request(session, Op.offsetCommit, {
+      group: 'g',
+      member: 'm@1',
+      epoch,
+      offsets: [{ topic: 'T', queueId: 0, offset: 6 }],
+    });
     broker.clock.advance(100);
     broker.replica.settle();
     broker.ask(session, Op.groupLeave, { group: 'g', member: 'm@1' });
@@ -379,7 +425,9 @@ describe('pop', () => {
   test('a parked pop that asks for one queue does not speak for those that ask for another', async () => {
     const broker = start(2);
     const [first, second] = [broker.session(), broker.session()];
-    const parked = [first, second].map((session, queueId) => broker.request(session, Op.pop, popRequest({ queueId, waitMs: 30_000 })));
+    const parked = [first, second].map((session, queueId) =>
+      broker.request(session, Op.pop, popRequest({ queueId, waitMs: 30_000 })),
+    );
     fill(broker, 1, 1);
     expect(await answered(broker, second, parked[1] as number)).toMatchObject({ queueId: 1, count: 1 });
     expect(first.answers.size).toBe(0);
@@ -453,7 +501,9 @@ describe('pop', () => {
       const session = broker.session();
       const popped = broker.request(session, Op.pop, popRequest({ ordered }));
       // Both entries are applied in one run: the leader is notified of the first one after the second is applied.
-      expect(broker.ask(session, Op.groupResetOffset, { group: 'g', topic: 'T', queueId: 0, offset: 0 })).toEqual({ previous: 0 });
+      expect(broker.ask(session, Op.groupResetOffset, { group: 'g', topic: 'T', queueId: 0, offset: 0 })).toEqual({
+        previous: 0,
+      });
       expect(offsetsOf(session.answers.get(popped) as PopResponse)).toEqual([0, 1]);
       // The reset has ended the first delivery, so the pop has made another, whose receipt is valid.
       const { checkpoint } = session.answers.get(popped) as PopResponse;
@@ -473,7 +523,8 @@ describe('pop', () => {
     const last = broker.request(fresh, Op.pop, { ...request, group: 'h', from: 'last' });
     const unmoved = broker.request(other, Op.pop, { ...request, group: 'i', from: 'last' });
     broker.replica.settle();
-    for (const group of ['g', 'h']) broker.ask(other, Op.groupResetOffset, { group, topic: 'T', queueId: 1, offset: 1 });
+    for (const group of ['g', 'h'])
+      broker.ask(other, Op.groupResetOffset, { group, topic: 'T', queueId: 1, offset: 1 });
     expect(offsetsOf((await answered(broker, popping, parked)) as PopResponse)).toEqual([1]);
     expect(offsetsOf((await answered(broker, fresh, last)) as PopResponse)).toEqual([1]);
     expect(other.answers.has(unmoved)).toBe(false);
@@ -482,13 +533,17 @@ describe('pop', () => {
   test('parked pops hear that their topic was deleted, all of them, though it is made again at once', () => {
     const broker = start(1);
     const sessions = [broker.session(), broker.session(), broker.session()];
-    const parked = sessions.map((session) => broker.request(session, Op.pop, popRequest({ waitMs: 30_000, from: 'last' })));
+    const parked = sessions.map((session) =>
+      broker.request(session, Op.pop, popRequest({ waitMs: 30_000, from: 'last' })),
+    );
     broker.replica.settle();
     const operator = broker.session();
     broker.request(operator, Op.topicDelete, { topic: 'T' });
     broker.request(operator, Op.topicCreate, { topic: 'T', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
     broker.replica.settle();
-    expect(sessions.map((session, i) => session.answers.get(parked[i] as number))).toEqual(parked.map(() => 'TOPIC_NOT_FOUND'));
+    expect(sessions.map((session, i) => session.answers.get(parked[i] as number))).toEqual(
+      parked.map(() => 'TOPIC_NOT_FOUND'),
+    );
   });
 
   test('a message that had all its attempts goes to the dead letters, with its origin; what was acknowledged of the same pop does not', async () => {
@@ -510,7 +565,9 @@ describe('pop', () => {
       ],
     });
     expect(pulledIds(session, dead)).toEqual([40, 42]);
-    expect(broker.machine.groups.named('g')?.offsets.get((broker.machine.topics.named('T')?.id as number) * 65_536)).toBe(3);
+    expect(
+      broker.machine.groups.named('g')?.offsets.get((broker.machine.topics.named('T')?.id as number) * 65_536),
+    ).toBe(3);
   });
 
   // Otherwise messages that no handler has seen become dead letters, for example during rolling restarts.
@@ -519,7 +576,15 @@ describe('pop', () => {
     fill(broker, 0, 3);
     const session = broker.session();
     const giveBack = (offset: number, { checkpoint }: PopResponse) =>
-      broker.ask(session, Op.popChange, { group: 'g', topic: 'T', queueId: 0, checkpoint, offset, invisibleMs: 0, begun: false });
+      broker.ask(session, Op.popChange, {
+        group: 'g',
+        topic: 'T',
+        queueId: 0,
+        checkpoint,
+        offset,
+        invisibleMs: 0,
+        begun: false,
+      });
     let popped = await pop(broker, session, { maxAttempts: 2 });
     ack(broker, session, popped, [0, 2]);
     let given = 0;
@@ -582,8 +647,16 @@ describe('pop', () => {
     const session = broker.session();
     const place = { group: 'g', topic: 'T', queueId: 0, checkpoint: (await pop(broker, session)).checkpoint };
     await answered(broker, session, broker.request(session, Op.popDeadLetter, { ...place, offset: 0 }));
-    await answered(broker, session, broker.request(session, Op.popDeadLetter, { ...place, offset: 1, reason: 'Error: down', member: 'm' }));
-    const marks = await answered(broker, session, broker.request(session, Op.deadLetterMarks, { group: 'g', from: 0, to: 2 }));
+    await answered(
+      broker,
+      session,
+      broker.request(session, Op.popDeadLetter, { ...place, offset: 1, reason: 'Error: down', member: 'm' }),
+    );
+    const marks = await answered(
+      broker,
+      session,
+      broker.request(session, Op.deadLetterMarks, { group: 'g', from: 0, to: 2 }),
+    );
     expect(marks).toEqual({ marks: [], reasons: [{ offset: 1, member: 'm', reason: 'Error: down' }] });
   });
 
@@ -621,7 +694,10 @@ describe('pop', () => {
     const broker = start(1);
     const [leaving, other] = [broker.session(), broker.session()];
     const request = popRequest({ waitMs: 30_000 });
-    const parked = [broker.request(leaving, Op.pop, request), broker.request(other, Op.pop, { ...request, group: 'h' })];
+    const parked = [
+      broker.request(leaving, Op.pop, request),
+      broker.request(other, Op.pop, { ...request, group: 'h' }),
+    ];
     const elsewhere = broker.request(leaving, Op.pop, { ...request, group: 'h' });
     expect(broker.ask(leaving, Op.popEnd, { group: 'g', topic: 'T' })).toEqual({});
     expect(leaving.answers.get(parked[0] as number)).toMatchObject({ checkpoint: 0 });
@@ -635,7 +711,8 @@ describe('pop', () => {
     expect([offsetsOf(popped), popped.attempts]).toEqual([[0, 1], 0]);
   });
 
-  // A pop of one message must not get everything that an earlier pop left: each delivery would cost all of it an attempt.
+  // A pop of one message must not get everything that an earlier pop left: each delivery would cost all of it an
+  // attempt.
   test.each([1, 6])(
     'what comes again comes in the numbers that are asked for, not in those of the pop before (batches of %i)',
     async (count) => {
@@ -686,7 +763,8 @@ describe('pop', () => {
   // Messages that the filter skips must not count towards maxMessages: a pop of one message would skip only one.
   test('what no tag of the filter matches costs one pop, not one for each message', async () => {
     const broker = start(1);
-    for (let sent = 0; sent < 100; sent++) broker.sent(broker.session(), 'T', 0, makeBatch({ tags: [sent === 90 ? 'rare' : 'x'] }));
+    for (let sent = 0; sent < 100; sent++)
+      broker.sent(broker.session(), 'T', 0, makeBatch({ tags: [sent === 90 ? 'rare' : 'x'] }));
     const session = broker.session();
     const wanted = { maxMessages: 1, tagHashes: [tagHash('rare')] };
     const popped = await pop(broker, session, wanted);
@@ -696,7 +774,8 @@ describe('pop', () => {
 
   test('an expression over properties holds for pops, too', async () => {
     const broker = start(1);
-    for (const amount of ['1', '500', '2']) broker.sent(broker.session(), 'T', 0, makeBatch({ properties: [[['amount', amount]]] }));
+    for (const amount of ['1', '500', '2'])
+      broker.sent(broker.session(), 'T', 0, makeBatch({ properties: [[['amount', amount]]] }));
     const session = broker.session();
     expect(await pop(broker, session, { filter: 'amount > 100' })).toMatchObject({ batches: [{ baseOffset: 1 }] });
     expect(await pop(broker, session, { filter: 'amount >' })).toBe('BAD_FILTER');
@@ -793,7 +872,11 @@ describe('pop', () => {
   test('whatever is popped, acknowledged, given up, forgotten, restored and failed over: no message is invisible for two consumers at once, and none is lost', async () => {
     const step = fc.oneof(
       fc.record({ kind: fc.constant('send' as const), queueId: fc.nat(1), count: fc.integer({ min: 1, max: 40 }) }),
-      fc.record({ kind: fc.constant('pop' as const), maxMessages: fc.integer({ min: 1, max: 40 }), ordered: fc.boolean() }),
+      fc.record({
+        kind: fc.constant('pop' as const),
+        maxMessages: fc.integer({ min: 1, max: 40 }),
+        ordered: fc.boolean(),
+      }),
       fc.record({ kind: fc.constant('ack' as const), which: fc.nat(), bits: fc.nat() }),
       fc.record({
         kind: fc.constant('change' as const),
@@ -835,7 +918,11 @@ describe('pop', () => {
           } else if (one.kind === 'time') broker.replica.passTime(one.ms);
           else if (one.kind === 'lead') broker.replica.leadReady();
           else if (one.kind === 'restore') {
-            const copy = new BrokerStateMachine({ brokerName: 'broker-a', queues: broker.queues, ids: new MemoryIds() });
+            const copy = new BrokerStateMachine({
+              brokerName: 'broker-a',
+              queues: broker.queues,
+              ids: new MemoryIds(),
+            });
             expect(copy.restore(broker.machine.snapshot())).toBe(true);
             expect(copy.snapshot()).toEqual(broker.machine.snapshot());
           } else if (live.length > 0) {

@@ -1,4 +1,7 @@
-/** A trim has the same effect with and without its preparation, and both follow the rules for dropping retained messages. */
+/**
+ * A trim has the same effect with and without its preparation, and both follow the rules for dropping retained
+ * messages.
+ */
 
 import fc from 'fast-check';
 import { afterEach, expect, test, vi } from 'vitest';
@@ -21,7 +24,9 @@ const unit = fc.record({
   sizeBytes: fc.integer({ min: 1, max: 9 }),
   ageMs: fc.integer({ min: 0, max: 5 }),
 });
-const retention = fc.option(fc.record({ retentionMs: fc.integer({ min: 1, max: 8 }), maxBytes: fc.integer({ min: 1, max: 60 }) }));
+const retention = fc.option(
+  fc.record({ retentionMs: fc.integer({ min: 1, max: 8 }), maxBytes: fc.integer({ min: 1, max: 60 }) }),
+);
 const queue = fc.record({ units: fc.array(unit, { maxLength: 8 }), gap: fc.constantFrom(0, 0, 0, 1) });
 const scenario = fc.record({
   retentions: fc.tuple(retention, retention),
@@ -34,11 +39,22 @@ type Scenario = typeof scenario extends fc.Arbitrary<infer T> ? T : never;
 
 function build({ retentions, queues }: Scenario): BrokerStateMachine {
   const state = stateWith(2, 3);
-  state.retentions.unpack(retentions.flatMap((one, i) => (one === null ? [] : [[`t${i}`, one.retentionMs, one.maxBytes]])));
+  state.retentions.unpack(
+    retentions.flatMap((one, i) => (one === null ? [] : [[`t${i}`, one.retentionMs, one.maxBytes]])),
+  );
   const pairs = queuesOf(state).map((one, i) => [one, queues[i] as Scenario['queues'][number]] as const);
   for (const [one, { units }] of pairs.toReversed()) {
-    const rows = units.flatMap(({ position, sizeBytes, ageMs }, i) => [i, 1, position, position, sizeBytes, 0, NOW_MS - ageMs]);
-    if (rows.length > 0) state.retained.unpack([[queueKey(one.topic.id, one.queueId), new Uint8Array(Float64Array.from(rows).buffer)]]);
+    const rows = units.flatMap(({ position, sizeBytes, ageMs }, i) => [
+      i,
+      1,
+      position,
+      position,
+      sizeBytes,
+      0,
+      NOW_MS - ageMs,
+    ]);
+    if (rows.length > 0)
+      state.retained.unpack([[queueKey(one.topic.id, one.queueId), new Uint8Array(Float64Array.from(rows).buffer)]]);
   }
   for (const segment of [1, 2, 3]) {
     for (const [one, { units, gap }] of pairs) one.nextOffset = units.length + gap * (segment - 1);
@@ -52,8 +68,14 @@ const ownBytes = (units: readonly RetainedUnit[], at: number): number =>
 const bytesOf = (units: readonly RetainedUnit[]): number => units.reduce((sum, _, at) => sum + ownBytes(units, at), 0);
 
 /** The rule for quotas, by sorting all units. */
-function newest(queues: (readonly RetainedUnit[])[], budget: number, cost: typeof ownBytes): (readonly RetainedUnit[])[] {
-  const all = queues.flatMap((units, id) => units.map(({ logTimeMs }, at) => ({ id, at, logTimeMs, cost: cost(units, at) })));
+function newest(
+  queues: (readonly RetainedUnit[])[],
+  budget: number,
+  cost: typeof ownBytes,
+): (readonly RetainedUnit[])[] {
+  const all = queues.flatMap((units, id) =>
+    units.map(({ logTimeMs }, at) => ({ id, at, logTimeMs, cost: cost(units, at) })),
+  );
   all.sort((x, y) => y.logTimeMs - x.logTimeMs || x.id - y.id || y.at - x.at);
   const staying = all.filter((_, at) => all.slice(0, at + 1).reduce((sum, one) => sum + one.cost, 0) <= budget);
   return queues.map((units, id) => units.slice(units.length - staying.filter((one) => one.id === id).length));
@@ -104,7 +126,10 @@ test('a trim leaves the same retained messages, snapshot and digest with and wit
 
 /** One queue with retained batches of 1 byte, of which 10 fit into the quota. */
 function aboveQuota(count: number): BrokerStateMachine {
-  const units = times(count, () => ({ position: 0, sizeBytes: 1, ageMs: 0 })).map((one, i) => ({ ...one, position: 3 * SEGMENT + i }));
+  const units = times(count, () => ({ position: 0, sizeBytes: 1, ageMs: 0 })).map((one, i) => ({
+    ...one,
+    position: 3 * SEGMENT + i,
+  }));
   const queues = times(6, (i) => ({ units: i === 0 ? units : [], gap: 0 as const }));
   return build({ retentions: [{ retentionMs: 1_000, maxBytes: 10 }, null], queues, maxUnits: 0, expired: 1 });
 }
@@ -139,7 +164,9 @@ test.each([0, 7, 8, 40_000])('the note of a segment has the %i queues that grew'
   for (const one of grown) one.nextOffset = 1 + one.queueId ** 3;
   state.onSegmentStart(5 * SEGMENT);
   const offsets = grown.flatMap(({ topic, queueId, nextOffset }) => [queueKey(topic.id, queueId), nextOffset]);
-  expect(Buffer.compare(state.segments.starts[0]?.packed ?? Buffer.of(), plainPackr.pack([5 * SEGMENT, NOW_MS, offsets]))).toBe(0);
+  expect(
+    Buffer.compare(state.segments.starts[0]?.packed ?? Buffer.of(), plainPackr.pack([5 * SEGMENT, NOW_MS, offsets])),
+  ).toBe(0);
   expect(grown.every((one) => one.notedOffset === one.nextOffset)).toBe(true);
 });
 
@@ -150,7 +177,16 @@ test('the sums of a retained queue follow its units when some are replaced', () 
       const retained = new RetainedQueue(new RunReader());
       for (const { at, units } of puts) {
         const from = at % (retained.end + 1);
-        retained.put(units.map((one, i) => ({ ...one, baseOffset: from + i, count: 1, referencePosition: 0, tagBloom: 0, logTimeMs: 0 })));
+        retained.put(
+          units.map((one, i) => ({
+            ...one,
+            baseOffset: from + i,
+            count: 1,
+            referencePosition: 0,
+            tagBloom: 0,
+            logTimeMs: 0,
+          })),
+        );
         expect([retained.bytes, retained.messages]).toEqual([bytesOf(retained.units), retained.units.length]);
       }
     }),

@@ -31,7 +31,11 @@ const failed = (offsets: readonly number[], over: Partial<SentBackMessage> = {})
   offsets.map((offset) => ({ offset, delayLevel: 0, delayMs: DELAY_MS, attempts: 1, ...over }));
 
 function batch(first: number, count: number): Uint8Array {
-  const messages = range(first, first + count).map((i) => ({ body: Buffer.from(`${i}`.padEnd(200)), bornTimeMs: 1, tag: `t${i % 3}` }));
+  const messages = range(first, first + count).map((i) => ({
+    body: Buffer.from(`${i}`.padEnd(200)),
+    bornTimeMs: 1,
+    tag: `t${i % 3}`,
+  }));
   const header = { producerId: 0, producerEpoch: 0, firstSequence: 0, idHigh: new Uint8Array(8), idLow: first };
   return encodeBatch(messages, header, 0, 0, count, Buffer.allocUnsafeSlow, null).bytes.slice();
 }
@@ -49,7 +53,8 @@ function start(level: number = FEATURE_LEVELS.v7, count = COUNT, batches = 2) {
   for (const i of range(0, batches)) broker.sent(session, 'T', 0, batch(i * count, count));
   const member = { group: 'g', member: 'm' };
   const join = { ...member, topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 60_000, retries: true } as const;
-  const epochOf = (topic: string): number => broker.ask(session, Op.groupJoin, join).queues.find((q) => q.topic === topic)?.epoch ?? -1;
+  const epochOf = (topic: string): number =>
+    broker.ask(session, Op.groupJoin, join).queues.find((q) => q.topic === topic)?.epoch ?? -1;
   const turn = async (): Promise<void> => {
     await new Promise((resolve) => setImmediate(resolve));
     broker.replica.settle();
@@ -70,7 +75,11 @@ function start(level: number = FEATURE_LEVELS.v7, count = COUNT, batches = 2) {
     return errors;
   };
   const commit = (offset: number): void => {
-    broker.request(session, Op.offsetCommit, { ...member, epoch: epochOf('T'), offsets: [{ topic: 'T', queueId: 0, offset }] });
+    broker.request(session, Op.offsetCommit, {
+      ...member,
+      epoch: epochOf('T'),
+      offsets: [{ topic: 'T', queueId: 0, offset }],
+    });
     broker.clock.advance(200);
     broker.replica.settle();
   };
@@ -91,10 +100,19 @@ function start(level: number = FEATURE_LEVELS.v7, count = COUNT, batches = 2) {
       at += sizeBytes;
       return range(baseOffset, received.endOffset).map((offset) => {
         const message = received.at(offset);
-        return { offset, origin: message.origin?.offset, attempts: message.reconsumeTimes, body: Number(message.text()) };
+        return {
+          offset,
+          origin: message.origin?.offset,
+          attempts: message.reconsumeTimes,
+          body: Number(message.text()),
+        };
       });
     });
-    return { messages, counts: body.batches.map(({ reference }) => reference?.count ?? 1), nextOffset: body.nextOffset };
+    return {
+      messages,
+      counts: body.batches.map(({ reference }) => reference?.count ?? 1),
+      nextOffset: body.nextOffset,
+    };
   };
   /** Pulls up to the end of the queue. */
   const drain = async (request: Partial<PullRequest> = {}) => {
@@ -141,7 +159,9 @@ describe('neighbours that are retried at the same time', () => {
 
   test('wait at the level that each asked for', async () => {
     const { broker, fail, pass, bodies } = start();
-    await fail([[...failed(range(0, 4), { delayLevel: 1, delayMs: 0 }), ...failed(range(4, 9), { delayLevel: 2, delayMs: 0 })]]);
+    await fail([
+      [...failed(range(0, 4), { delayLevel: 1, delayMs: 0 }), ...failed(range(4, 9), { delayLevel: 2, delayMs: 0 })],
+    ]);
     await pass(broker.machine.timers.levels.delayMs(1));
     expect(await bodies()).toEqual(range(0, 4));
     await pass(broker.machine.timers.levels.delayMs(2));
@@ -168,7 +188,9 @@ describe('neighbours that are retried at the same time', () => {
     const { fail, commit, pass, bodies } = start();
     await fail([failed([39])]);
     commit(2);
-    const requests = [range(0, 4), range(8, 12), range(6, 10), [14, 15, 16, 15, 16, 17]].map((offsets) => failed(offsets));
+    const requests = [range(0, 4), range(8, 12), range(6, 10), [14, 15, 16, 15, 16, 17]].map((offsets) =>
+      failed(offsets),
+    );
     expect(await fail(requests)).toEqual(requests.map((messages) => messages.map(() => 0)));
     await pass(2 * DELAY_MS);
     expect((await bodies()).sort((a, b) => a - b)).toEqual([2, 3, ...range(6, 12), ...range(14, 18), 39]);
@@ -203,26 +225,36 @@ describe('neighbours that are retried at the same time', () => {
   });
 
   // A reader of retries and dead letters needs no permission on their topic.
-  test.each([HOT, COLD])('come without the rest of their batch, even if that is small; in memory from %d', async (hotFrom) => {
-    const { broker, session, answer, fail, pass } = start();
-    await fail([failed(range(1, COUNT))]);
-    await pass(DELAY_MS);
-    broker.replica.hotFrom = hotFrom;
-    const request = broker.pull(session, { topic: RETRY, series: true, maxMessages: COUNT });
-    await answer(request);
-    const raw = session.raws.get(request) as Uint8Array;
-    expect([batchIdLow(raw, 0), batchCount(raw, 0)]).toEqual([1, COUNT - 1]);
-  });
+  test.each([HOT, COLD])(
+    'come without the rest of their batch, even if that is small; in memory from %d',
+    async (hotFrom) => {
+      const { broker, session, answer, fail, pass } = start();
+      await fail([failed(range(1, COUNT))]);
+      await pass(DELAY_MS);
+      broker.replica.hotFrom = hotFrom;
+      const request = broker.pull(session, { topic: RETRY, series: true, maxMessages: COUNT });
+      await answer(request);
+      const raw = session.raws.get(request) as Uint8Array;
+      expect([batchIdLow(raw, 0), batchCount(raw, 0)]).toEqual([1, COUNT - 1]);
+    },
+  );
 
-  test.each([HOT, COLD])('are examined in bounded numbers by a pull with a filter; in memory from %d', async (hotFrom) => {
-    const { broker, fail, pass, pull } = start(FEATURE_LEVELS.v7, 1_000, 1);
-    await fail([failed(range(0, 1_000))]);
-    await pass(DELAY_MS);
-    broker.replica.hotFrom = hotFrom;
-    expect((await pull({ tagHashes: [tagHash('t1')] })).nextOffset).toBe(512);
-  });
+  test.each([HOT, COLD])(
+    'are examined in bounded numbers by a pull with a filter; in memory from %d',
+    async (hotFrom) => {
+      const { broker, fail, pass, pull } = start(FEATURE_LEVELS.v7, 1_000, 1);
+      await fail([failed(range(0, 1_000))]);
+      await pass(DELAY_MS);
+      broker.replica.hotFrom = hotFrom;
+      expect((await pull({ tagHashes: [tagHash('t1')] })).nextOffset).toBe(512);
+    },
+  );
 
-  const run = fc.record({ from: fc.nat(2 * COUNT), count: fc.integer({ min: 1, max: 25 }), delayLevel: fc.constantFrom(0, 0, 0, -1) });
+  const run = fc.record({
+    from: fc.nat(2 * COUNT),
+    count: fc.integer({ min: 1, max: 25 }),
+    delayLevel: fc.constantFrom(0, 0, 0, -1),
+  });
   const request = fc
     .array(run, { minLength: 1, maxLength: 3 })
     .map((runs) => runs.flatMap(({ from, count, delayLevel }) => failed(range(from, from + count), { delayLevel })));
@@ -234,27 +266,38 @@ describe('neighbours that are retried at the same time', () => {
     wanted: fc.constantFrom({}, {}, { tagHashes: [tagHash('t1')] }, { filter: "TAGS = 't2'" }),
   });
 
-  test.each([HOT, COLD])('are answered, read and retried again exactly as with a reference each; in memory from %d', async (hotFrom) => {
-    const requests = fc.array(request, { minLength: 1, maxLength: 3 });
-    const property = fc.asyncProperty(requests, requests, reading, async (first, again, { wanted, ...read }) => {
-      const history = async (level: number): Promise<unknown[]> => {
-        const { broker, fail, pass, drain } = start(level);
-        broker.replica.hotFrom = hotFrom;
-        const seen: unknown[] = [await fail([failed([2 * COUNT - 1])])];
-        for (const messages of first) seen.push(await fail([messages]));
-        await pass(DELAY_MS);
-        for (const messages of again) seen.push(await fail([messages], RETRY));
-        await pass(DELAY_MS);
-        seen.push(await drain({ ...read, ...wanted }), await drain({ topic: DLQ }), packedForm(broker.machine.retries));
-        const replayed = new BrokerStateMachine({ brokerName: 'broker-a', queues: new MemoryQueues(), ids: new MemoryIds() });
-        broker.replica.replay(replayed, 1, broker.replica.appliedIndex());
-        expect(replayed.snapshot()).toEqual(broker.machine.snapshot());
-        return seen;
-      };
-      expect(await history(FEATURE_LEVELS.v7)).toEqual(await history(FEATURE_LEVELS.v6));
-    });
-    await fc.assert(property, { numRuns: 40 });
-  });
+  test.each([HOT, COLD])(
+    'are answered, read and retried again exactly as with a reference each; in memory from %d',
+    async (hotFrom) => {
+      const requests = fc.array(request, { minLength: 1, maxLength: 3 });
+      const property = fc.asyncProperty(requests, requests, reading, async (first, again, { wanted, ...read }) => {
+        const history = async (level: number): Promise<unknown[]> => {
+          const { broker, fail, pass, drain } = start(level);
+          broker.replica.hotFrom = hotFrom;
+          const seen: unknown[] = [await fail([failed([2 * COUNT - 1])])];
+          for (const messages of first) seen.push(await fail([messages]));
+          await pass(DELAY_MS);
+          for (const messages of again) seen.push(await fail([messages], RETRY));
+          await pass(DELAY_MS);
+          seen.push(
+            await drain({ ...read, ...wanted }),
+            await drain({ topic: DLQ }),
+            packedForm(broker.machine.retries),
+          );
+          const replayed = new BrokerStateMachine({
+            brokerName: 'broker-a',
+            queues: new MemoryQueues(),
+            ids: new MemoryIds(),
+          });
+          broker.replica.replay(replayed, 1, broker.replica.appliedIndex());
+          expect(replayed.snapshot()).toEqual(broker.machine.snapshot());
+          return seen;
+        };
+        expect(await history(FEATURE_LEVELS.v7)).toEqual(await history(FEATURE_LEVELS.v6));
+      });
+      await fc.assert(property, { numRuns: 40 });
+    },
+  );
 });
 
 describe('a pop on a retry topic', () => {
@@ -264,74 +307,86 @@ describe('a pop on a retry topic', () => {
     acks: fc.nat(0xffff),
     waits: fc.boolean(),
   });
-  const wanted = fc.constantFrom({}, {}, { tagHashes: [tagHash('t1')] }, { filter: "TAGS = 't2'" }, { tagHashes: [tagHash('none')] });
-  test.each([HOT, COLD])('gives, revives and dead-letters shared references like single ones; in memory from %d', async (hotFrom) => {
-    let given = 0;
-    let dead = 0;
-    const property = fc.asyncProperty(
-      fc.array(step, { minLength: 3, maxLength: 10 }),
-      wanted,
-      fc.boolean(),
-      async (steps, filter, ordered) => {
-        const history = async (level: number) => {
-          const { broker, session, answer, fail, pass, drain } = start(level);
-          await fail([[...failed([0]), ...failed(range(2, 9)), ...failed([10]), ...failed(range(11, 35), { attempts: 2 })]]);
-          expect(broker.machine.timers.wheel.pending).toBe(level === 7 ? 5 : 33);
-          await pass(DELAY_MS);
-          broker.replica.hotFrom = hotFrom;
-          const seen: unknown[] = [];
-          for (const { maxMessages, maxBytes, acks, waits } of steps) {
-            const request = {
-              group: 'p',
-              topic: RETRY,
-              queueId: -1,
-              maxMessages,
-              maxBytes,
-              invisibleMs: 1_000,
-              waitMs: 0,
-              from: 'first' as const,
-              ordered,
-              maxAttempts: 2,
-              tagHashes: [],
-              ...filter,
-            };
-            const id = broker.request(session, Op.pop, request);
-            const popped = (await answer(id)) as PopResponse;
-            expect(popped.batches).toBeDefined();
-            const raw = session.raws.get(id) as Uint8Array;
-            let at = 0;
-            const messages = popped.batches.map(({ baseOffset, logTimeMs, sizeBytes, reference }) => {
-              expect(reference?.count).toBeUndefined();
-              const received = new ReceivedBatch(
-                raw.subarray(at, at + sizeBytes),
-                { topic: RETRY, brokerName: 'b', queueId: 0 },
-                baseOffset,
-                logTimeMs,
-                reference,
-              );
-              at += sizeBytes;
-              const message = received.at(baseOffset);
-              expect(Number(message.text())).toBe(message.origin?.offset);
-              return { offset: baseOffset, body: Number(message.text()), attempts: message.reconsumeTimes };
-            });
-            given += messages.length;
-            seen.push([popped.baseOffset, popped.count, popped.attempts, popped.acked, messages]);
-            const receipts = messages
-              .filter((_, i) => (acks >> (i % 16)) & 1)
-              .map(({ offset }) => ({ queueId: 0, checkpoint: popped.checkpoint, offset }));
-            if (receipts.length > 0) seen.push(await answer(broker.request(session, Op.popAck, { group: 'p', topic: RETRY, receipts })));
-            if (waits) await pass(1_000);
-          }
-          const letters = await drain({ topic: '%DLQ%p' });
-          dead += letters.length;
-          return [seen, letters];
-        };
-        expect(await history(FEATURE_LEVELS.v7)).toEqual(await history(FEATURE_LEVELS.v6));
-      },
-    );
-    await fc.assert(property, { numRuns: 25 });
-    expect(Math.min(given, dead)).toBeGreaterThan(0);
-  });
+  const wanted = fc.constantFrom(
+    {},
+    {},
+    { tagHashes: [tagHash('t1')] },
+    { filter: "TAGS = 't2'" },
+    { tagHashes: [tagHash('none')] },
+  );
+  test.each([HOT, COLD])(
+    'gives, revives and dead-letters shared references like single ones; in memory from %d',
+    async (hotFrom) => {
+      let given = 0;
+      let dead = 0;
+      const property = fc.asyncProperty(
+        fc.array(step, { minLength: 3, maxLength: 10 }),
+        wanted,
+        fc.boolean(),
+        async (steps, filter, ordered) => {
+          const history = async (level: number) => {
+            const { broker, session, answer, fail, pass, drain } = start(level);
+            await fail([
+              [...failed([0]), ...failed(range(2, 9)), ...failed([10]), ...failed(range(11, 35), { attempts: 2 })],
+            ]);
+            expect(broker.machine.timers.wheel.pending).toBe(level === 7 ? 5 : 33);
+            await pass(DELAY_MS);
+            broker.replica.hotFrom = hotFrom;
+            const seen: unknown[] = [];
+            for (const { maxMessages, maxBytes, acks, waits } of steps) {
+              const request = {
+                group: 'p',
+                topic: RETRY,
+                queueId: -1,
+                maxMessages,
+                maxBytes,
+                invisibleMs: 1_000,
+                waitMs: 0,
+                from: 'first' as const,
+                ordered,
+                maxAttempts: 2,
+                tagHashes: [],
+                ...filter,
+              };
+              const id = broker.request(session, Op.pop, request);
+              const popped = (await answer(id)) as PopResponse;
+              expect(popped.batches).toBeDefined();
+              const raw = session.raws.get(id) as Uint8Array;
+              let at = 0;
+              const messages = popped.batches.map(({ baseOffset, logTimeMs, sizeBytes, reference }) => {
+                expect(reference?.count).toBeUndefined();
+                const received = new ReceivedBatch(
+                  raw.subarray(at, at + sizeBytes),
+                  { topic: RETRY, brokerName: 'b', queueId: 0 },
+                  baseOffset,
+                  logTimeMs,
+                  reference,
+                );
+                at += sizeBytes;
+                const message = received.at(baseOffset);
+                expect(Number(message.text())).toBe(message.origin?.offset);
+                return { offset: baseOffset, body: Number(message.text()), attempts: message.reconsumeTimes };
+              });
+              given += messages.length;
+              seen.push([popped.baseOffset, popped.count, popped.attempts, popped.acked, messages]);
+              const receipts = messages
+                .filter((_, i) => (acks >> (i % 16)) & 1)
+                .map(({ offset }) => ({ queueId: 0, checkpoint: popped.checkpoint, offset }));
+              if (receipts.length > 0)
+                seen.push(await answer(broker.request(session, Op.popAck, { group: 'p', topic: RETRY, receipts })));
+              if (waits) await pass(1_000);
+            }
+            const letters = await drain({ topic: '%DLQ%p' });
+            dead += letters.length;
+            return [seen, letters];
+          };
+          expect(await history(FEATURE_LEVELS.v7)).toEqual(await history(FEATURE_LEVELS.v6));
+        },
+      );
+      await fc.assert(property, { numRuns: 25 });
+      expect(Math.min(given, dead)).toBeGreaterThan(0);
+    },
+  );
 });
 
 test.each(
@@ -345,7 +400,14 @@ test.each(
 )('a refused series, leadership lost after %d turns (entries kept: %s)', async (turns, kept) => {
   const { broker, session, fail, pass, bodies } = start();
   await fail([failed([5])]);
-  const join = { group: 'g', member: 'm', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 60_000, retries: true } as const;
+  const join = {
+    group: 'g',
+    member: 'm',
+    topics: ['T'],
+    strategy: 'sticky',
+    sessionTimeoutMs: 60_000,
+    retries: true,
+  } as const;
   const epoch = broker.ask(session, Op.groupJoin, join).queues.find((q) => q.topic === 'T')?.epoch ?? -1;
   broker.request(session, Op.sendBack, {
     group: 'g',
@@ -373,24 +435,34 @@ test.each(
   expect(broker.machine.timers.wheel.joinedRetries).toBe(0);
 });
 
-test.each([[[] as number[]], [[5]]])('attempts with one key, at once and later, get one answer; sent back before: %j', async (before) => {
-  const { broker, session, answer, fail, pass, bodies } = start();
-  await fail([failed([39, ...before])]);
-  const join = { group: 'g', member: 'm', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 60_000, retries: true } as const;
-  const epoch = broker.ask(session, Op.groupJoin, join).queues.find((q) => q.topic === 'T')?.epoch ?? -1;
-  const body = {
-    group: 'g',
-    member: 'm',
-    topic: 'T',
-    queueId: 0,
-    epoch,
-    maxReconsumeTimes: 16,
-    messages: failed([...range(2, 9), 99, ...range(18, 23)]),
-  };
-  const send = () => broker.request(session, Op.sendBack, body, undefined, { client: 7, number: 1, open: 1 });
-  const errors = body.messages.map(({ offset }) => (offset === 99 ? ERRORS.MESSAGE_NOT_FOUND.number : 0));
-  for (const id of [send(), send()]) expect(await answer(id)).toEqual({ errors });
-  expect(await answer(send())).toEqual({ errors });
-  await pass(2 * DELAY_MS);
-  expect((await bodies()).sort((a, b) => a - b)).toEqual([...range(2, 9), ...range(18, 23), 39]);
-});
+test.each([[[] as number[]], [[5]]])(
+  'attempts with one key, at once and later, get one answer; sent back before: %j',
+  async (before) => {
+    const { broker, session, answer, fail, pass, bodies } = start();
+    await fail([failed([39, ...before])]);
+    const join = {
+      group: 'g',
+      member: 'm',
+      topics: ['T'],
+      strategy: 'sticky',
+      sessionTimeoutMs: 60_000,
+      retries: true,
+    } as const;
+    const epoch = broker.ask(session, Op.groupJoin, join).queues.find((q) => q.topic === 'T')?.epoch ?? -1;
+    const body = {
+      group: 'g',
+      member: 'm',
+      topic: 'T',
+      queueId: 0,
+      epoch,
+      maxReconsumeTimes: 16,
+      messages: failed([...range(2, 9), 99, ...range(18, 23)]),
+    };
+    const send = () => broker.request(session, Op.sendBack, body, undefined, { client: 7, number: 1, open: 1 });
+    const errors = body.messages.map(({ offset }) => (offset === 99 ? ERRORS.MESSAGE_NOT_FOUND.number : 0));
+    for (const id of [send(), send()]) expect(await answer(id)).toEqual({ errors });
+    expect(await answer(send())).toEqual({ errors });
+    await pass(2 * DELAY_MS);
+    expect((await bodies()).sort((a, b) => a - b)).toEqual([...range(2, 9), ...range(18, 23), 39]);
+  },
+);

@@ -15,7 +15,10 @@ const SEGMENT = 4_096;
 const times = <T>(length: number, make: (i: number) => T): T[] => Array.from({ length }, (_, i) => make(i));
 const options = () => ({ brokerName: 'a', queues: new MemoryQueues(), ids: new MemoryIds(), budget: yieldEvery(250) });
 
-/** Today's state machine, and as its model that of the first release, whose tables are plain Maps. Each entry begins a segment. */
+/**
+ * Today's state machine, and as its model that of the first release, whose tables are plain Maps. Each entry begins a
+ * segment.
+ */
 class Pair {
   today = new BrokerStateMachine(options());
   model: BrokerStateMachine = new ReleasedStateMachine(options());
@@ -39,7 +42,8 @@ class Pair {
     const place = { index, term: 1, position: SEGMENT * index, logTimeMs: 2 ** 41 + index, topicId: 0, queueId: 0 };
     const entry = { ...place, type: EntryType.command, body: encodeCommand(command) };
     for (const machine of this.both) machine.onSegmentStart(entry.position);
-    if (isPrepared) for (let steps = this.today.prepare(entry); steps !== null; steps = this.today.prepare(entry)) atOnce(steps);
+    if (isPrepared)
+      for (let steps = this.today.prepare(entry); steps !== null; steps = this.today.prepare(entry)) atOnce(steps);
     return entry;
   }
 
@@ -63,7 +67,10 @@ class Pair {
     this.model.restore(ofToday);
   }
 
-  /** Compares the digests and what `read` finds. @returns a check of the snapshots of this moment, to be made after later entries */
+  /**
+   * Compares the digests and what `read` finds.
+   * @returns a check of the snapshots of this moment, to be made after later entries
+   */
   compare(read: (machine: BrokerStateMachine) => unknown): () => void {
     expect(this.today.digest()).toBe(this.model.digest());
     expect(JSON.stringify(read(this.today))).toBe(JSON.stringify(read(this.model)));
@@ -97,10 +104,14 @@ test('relocated batches: copies, moves, trims and restores give the lookups, dig
         const some = times(count, (i) => (first + i * stride) % head);
         const before = pair.model.relocated.size;
         if (kind === 'carry') {
-          // A leader never gives two names one place, and never names a place that is trimmed. Replicas must agree even then.
+          // A leader never gives two names one place, and never names a place that is trimmed. Replicas must agree even
+          // then.
           const from = flag ? head : head - SEGMENT;
           const places = times(count, (i) => from + ((first + i * 7) % SEGMENT));
-          pair.apply({ type: 'carry', batches: some.flatMap((name, i) => [name, places[i] as number, 2 ** 40 + first + i]) });
+          pair.apply({
+            type: 'carry',
+            batches: some.flatMap((name, i) => [name, places[i] as number, 2 ** 40 + first + i]),
+          });
           for (const position of [...some, ...places]) positions.add(position);
         } else if (kind === 'move') {
           pair.change(({ relocated }) => {
@@ -115,7 +126,12 @@ test('relocated batches: copies, moves, trims and restores give the lookups, dig
         return pair.compare(({ relocated }) => [
           // The model has the earlier name.
           'capacity' in relocated ? relocated.capacity : relocated.freeBatchRows,
-          Array.from(positions, (at) => [relocated.placeOf(at), relocated.nameAt(at), relocated.baseOf(at), relocated.isMoved(at)]),
+          Array.from(positions, (at) => [
+            relocated.placeOf(at),
+            relocated.nameAt(at),
+            relocated.baseOf(at),
+            relocated.isMoved(at),
+          ]),
         ]);
       });
       for (const check of checks) check();
@@ -131,7 +147,8 @@ test('replay marks: replays, retention and restores give the lists, digest and b
   fc.assert(
     fc.property(stepsOf('mark', 'mark', 'mark', 'mark', 'expire', 'exchange'), (steps) => {
       const pair = new Pair();
-      const lettersOf = ({ topics }: BrokerStateMachine, group: string) => topics.named(`%DLQ%${group}`)?.queues[0] as QueueState;
+      const lettersOf = ({ topics }: BrokerStateMachine, group: string) =>
+        topics.named(`%DLQ%${group}`)?.queues[0] as QueueState;
       pair.apply({ type: 'topicCreate', name: 't', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
       for (const group of ['h', 'g']) {
         pair.apply({ type: 'groupResetOffset', group, topicId: 1, queueId: 0, offset: 0 });
@@ -150,7 +167,10 @@ test('replay marks: replays, retention and restores give the lists, digest and b
           });
         }
         mostMarks = Math.max(mostMarks, pair.model.retries.marks(group, 0, LETTERS).length);
-        return pair.compare(({ retries }) => [retries.marks(group, 0, LETTERS), retries.marks(group, first >> 1, (first >> 1) + count)]);
+        return pair.compare(({ retries }) => [
+          retries.marks(group, 0, LETTERS),
+          retries.marks(group, first >> 1, (first >> 1) + count),
+        ]);
       });
       for (const check of checks) check();
     }),

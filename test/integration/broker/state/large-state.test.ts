@@ -2,7 +2,11 @@ import fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
 import { atOnce, NO_LIMIT } from '../../../../src/base/task.ts';
 import { assignInSteps } from '../../../../src/broker/groups/state/assignment/assign.ts';
-import type { AssignableMember, AssignableQueue, AssignmentPlan } from '../../../../src/broker/groups/state/assignment/types.ts';
+import type {
+  AssignableMember,
+  AssignableQueue,
+  AssignmentPlan,
+} from '../../../../src/broker/groups/state/assignment/types.ts';
 import { Rebalance } from '../../../../src/broker/groups/state/group-rebalance.ts';
 import type { GroupState } from '../../../../src/broker/groups/state/groups.ts';
 import { NEWEST_FEATURE_LEVEL } from '../../../../src/broker/settings/state/feature-level.ts';
@@ -51,7 +55,10 @@ class Pair {
   apply(entry: Entry, pause?: () => void): void {
     const index = this.today.appliedIndex + 1;
     const place = { index, term: 1, position: 4096 * index, logTimeMs: 1_700_000_000_000 + index };
-    const content = 'type' in entry ? { type: EntryType.command, topicId: 0, queueId: 0, body: encodeCommand(entry) } : this.#batch(entry);
+    const content =
+      'type' in entry
+        ? { type: EntryType.command, topicId: 0, queueId: 0, body: encodeCommand(entry) }
+        : this.#batch(entry);
     const whole = { ...place, ...content };
     for (let steps = pause && this.today.prepare(whole); steps; steps = this.today.prepare(whole)) {
       do pause?.();
@@ -69,7 +76,16 @@ class Pair {
 function join(member: string, strategy: AllocateStrategy = 'sticky', zone = '', queueId = 0): Command {
   const wishes = { zone, queues: [['t0', 'a', queueId] as const], retries: queueId > 0, filterHash: 0 };
   const plan = { strategy, brokerZones: [['a', 'east'] as const], machineRooms: ['east'] };
-  return { type: 'groupJoinBy', group: 'g0', member, address: 'x', topics: ['t0', 't1'], sessionTimeoutMs: 10_000, ...wishes, ...plan };
+  return {
+    type: 'groupJoinBy',
+    group: 'g0',
+    member,
+    address: 'x',
+    topics: ['t0', 't1'],
+    sessionTimeoutMs: 10_000,
+    ...wishes,
+    ...plan,
+  };
 }
 
 const small = fc.nat({ max: 2 });
@@ -83,15 +99,29 @@ const strategy = fc.constantFrom(...ALLOCATE_STRATEGIES);
 
 const entryOf = (usual: AllocateStrategy): fc.Arbitrary<Entry> =>
   fc.oneof(
-    { weight: 6, arbitrary: fc.tuple(member, zone, small).map(([name, at, queueId]) => join(name, usual, at, queueId)) },
+    {
+      weight: 6,
+      arbitrary: fc.tuple(member, zone, small).map(([name, at, queueId]) => join(name, usual, at, queueId)),
+    },
     { weight: 4, arbitrary: fc.record({ topicId, queueId: small, producerId: fc.integer({ min: 1, max: 2 }) }) },
     fc.tuple(member, strategy).map(([name, other]) => join(name, other)),
     fc.tuple(topic, queues).map(([name, count]) => create(name, count)),
-    fc.tuple(topic, queues).map(([name, count]): Command => ({ type: 'topicUpdate', name, queues: count, perm: -1, replication: -1 })),
+    fc
+      .tuple(topic, queues)
+      .map(([name, count]): Command => ({ type: 'topicUpdate', name, queues: count, perm: -1, replication: -1 })),
     topic.map((name): Command => ({ type: 'topicDelete', name })),
     member.map((name): Command => ({ type: 'groupLeave', group: 'g0', member: name })),
     fc.constant<Command>({ type: 'retryTopicMake', group: 'g0', dead: false }),
-    { weight: 5, arbitrary: fc.record({ type: fc.constant('groupResetOffset' as const), group, topicId, queueId: small, offset: small }) },
+    {
+      weight: 5,
+      arbitrary: fc.record({
+        type: fc.constant('groupResetOffset' as const),
+        group,
+        topicId,
+        queueId: small,
+        offset: small,
+      }),
+    },
   );
 
 describe('beside the first release', () => {
@@ -100,30 +130,45 @@ describe('beside the first release', () => {
     const names = ['plumless', 'buckeroo', 'ü'.repeat(300), ...Array.from({ length: 150 }, (_, i) => `client-${i}`)];
     const counts = fc.tuple(fc.nat({ max: 200 }), fc.nat({ max: 20 }));
     fc.assert(
-      fc.property(strategy, fc.integer({ min: 0, max: names.length }), counts, fc.string(), (chosen, memberCount, [a, b], name) => {
-        const members = names
-          .slice(0, memberCount)
-          .sort()
-          .map((each, i): AssignableMember => ({ name: each, zone: i % 3 === 0 ? 'east' : '', queues: [[name, 'a', i >> 1]] }));
-        const plan: AssignmentPlan = { strategy: chosen, brokerZones: [['a', 'east']], machineRooms: ['east'] };
-        // A broker group that occurs twice gives queues with equal scores.
-        const placement = [
-          { brokerName: 'a', queues: a },
-          { brokerName: 'b', queues: b },
-          { brokerName: 'a', queues: b },
-        ];
-        const all = placement.flatMap(({ brokerName, queues: length }) =>
-          Array.from({ length }, (_, queueId) => ({ brokerName, queueId })),
-        );
-        const owners = atOnce(assignInSteps(NO_LIMIT, [{ name, placement }], members, plan)).topics.get(name)?.owners ?? [];
-        expect(Array.from(owners, (at) => members[at]?.name ?? '')).toEqual(releasedAssign(name, all, members, plan));
-      }),
+      fc.property(
+        strategy,
+        fc.integer({ min: 0, max: names.length }),
+        counts,
+        fc.string(),
+        (chosen, memberCount, [a, b], name) => {
+          const members = names
+            .slice(0, memberCount)
+            .sort()
+            .map(
+              (each, i): AssignableMember => ({
+                name: each,
+                zone: i % 3 === 0 ? 'east' : '',
+                queues: [[name, 'a', i >> 1]],
+              }),
+            );
+          const plan: AssignmentPlan = { strategy: chosen, brokerZones: [['a', 'east']], machineRooms: ['east'] };
+          // A broker group that occurs twice gives queues with equal scores.
+          const placement = [
+            { brokerName: 'a', queues: a },
+            { brokerName: 'b', queues: b },
+            { brokerName: 'a', queues: b },
+          ];
+          const all = placement.flatMap(({ brokerName, queues: length }) =>
+            Array.from({ length }, (_, queueId) => ({ brokerName, queueId })),
+          );
+          const owners =
+            atOnce(assignInSteps(NO_LIMIT, [{ name, placement }], members, plan)).topics.get(name)?.owners ?? [];
+          expect(Array.from(owners, (at) => members[at]?.name ?? '')).toEqual(releasedAssign(name, all, members, plan));
+        },
+      ),
       { numRuns: 400 },
     );
   });
 
   test('the same entries give the same digest and bytes, also when snapshots are packed after later entries', () => {
-    const history = strategy.chain((usual) => fc.array(fc.tuple(entryOf(usual), fc.boolean()), { minLength: 15, maxLength: 40 }));
+    const history = strategy.chain((usual) =>
+      fc.array(fc.tuple(entryOf(usual), fc.boolean()), { minLength: 15, maxLength: 40 }),
+    );
     fc.assert(
       fc.property(history, fc.constantFrom(1, 250, 10_000), (entries, rowsPerStep) => {
         const pair = new Pair(FIRST_RELEASE.level, rowsPerStep);
@@ -140,17 +185,31 @@ describe('beside the first release', () => {
   });
 
   const joining = (name: string, other: object = {}): Command =>
-    ({ ...join(name, 'byConfig', '', Number(name.at(-1))), topics: ['%DLQ%g1', 't0', 't1'], retries: false, ...other }) as Command;
+    ({
+      ...join(name, 'byConfig', '', Number(name.at(-1))),
+      topics: ['%DLQ%g1', 't0', 't1'],
+      retries: false,
+      ...other,
+    }) as Command;
   test.each<[string, Command[], Command]>([
     ['it wants other queues', [], joining('m0', { queues: [['t0', 'a', 4]] })],
     ['it handles retries', [], joining('m0', { retries: true })],
-    ['it is alone and has another strategy', [{ type: 'groupLeave', group: 'g0', member: 'm1' }], joining('m0', { strategy: 'sticky' })],
+    [
+      'it is alone and has another strategy',
+      [{ type: 'groupLeave', group: 'g0', member: 'm1' }],
+      joining('m0', { strategy: 'sticky' }),
+    ],
     ['a topic of dead letters was made', [{ type: 'retryTopicMake', group: 'g1', dead: true }], joining('m0')],
   ])('a member that joins again moves queues if %s', (_, before, again) => {
     const pair = new Pair(FIRST_RELEASE.level);
     pair.apply(create('t0', 5));
     pair.apply({ type: 'groupResetOffset', group: 'g1', topicId: 1, queueId: 0, offset: 0 });
-    for (const entry of [joining('m0'), { type: 'retryTopicMake', group: 'g0', dead: false } as const, joining('m1'), ...before])
+    for (const entry of [
+      joining('m0'),
+      { type: 'retryTopicMake', group: 'g0', dead: false } as const,
+      joining('m1'),
+      ...before,
+    ])
       pair.apply(entry);
     pair.apply(again, () => undefined);
     expect(pair.today.groups.named('g0')?.epoch).toBe(pair.today.appliedIndex);
@@ -176,7 +235,15 @@ describe('beside the first release', () => {
       const pair = new Pair(level);
       pair.apply(create('t0', QUEUES));
       for (const name of ['m1', 'm0']) {
-        pair.apply({ type: 'groupJoin', group: 'g0', member: name, address: 'x', topics: ['t0'], strategy: 'sticky', sessionTimeoutMs: 1 });
+        pair.apply({
+          type: 'groupJoin',
+          group: 'g0',
+          member: name,
+          address: 'x',
+          topics: ['t0'],
+          strategy: 'sticky',
+          sessionTimeoutMs: 1,
+        });
       }
       const shuffled = Array.from({ length: QUEUES }, (_, i) => [1, (i * 7_919) % QUEUES, 0, 0] as const);
       pair.apply({
@@ -206,8 +273,18 @@ describe('beside the first release', () => {
   test('many invisible and sent-back messages take many steps, between which acknowledgements change nothing', () => {
     const pair = new Pair(FIRST_RELEASE.level);
     const numbers = (length: number): number[] => Array.from({ length }, (_, i) => (i * 7_919) % length);
-    const checkpoints = numbers(20_000).map((id) => [id, 40 * id, id % 2 === 0 ? 1 : 40, 2 ** 41, 1, id % 2 === 0 ? [0] : [2 ** 31, 5]]);
-    const sentBack = ['h', 'g'].map((name) => [name, ...numbers(5).map((key) => [key, ...numbers(8_000).map((n) => n * 2 ** 20)])]);
+    const checkpoints = numbers(20_000).map((id) => [
+      id,
+      40 * id,
+      id % 2 === 0 ? 1 : 40,
+      2 ** 41,
+      1,
+      id % 2 === 0 ? [0] : [2 ** 31, 5],
+    ]);
+    const sentBack = ['h', 'g'].map((name) => [
+      name,
+      ...numbers(5).map((key) => [key, ...numbers(8_000).map((n) => n * 2 ** 20)]),
+    ]);
     const marks = ['h', 'g'].map((name) => [name, ...numbers(100).map((offset) => [offset, 1, 2 ** 41])]);
     for (const { pop, retries } of [pair.today, pair.released]) {
       pop.unpack([
@@ -223,7 +300,8 @@ describe('beside the first release', () => {
     let count = 0;
     let step = steps.next();
     for (; step.done !== true; step = steps.next()) {
-      for (const checkpoint of pair.today.pop.all()[0]?.checkpoints.values() ?? []) checkpoint.ack(checkpoint.baseOffset);
+      for (const checkpoint of pair.today.pop.all()[0]?.checkpoints.values() ?? [])
+        checkpoint.ack(checkpoint.baseOffset);
       pair.today.retries.clear();
       count++;
     }
@@ -238,11 +316,16 @@ describe('beside the first release', () => {
     const bytesOf = (rows: number[][]): Uint8Array => new Uint8Array(Float64Array.from(rows.flat()).buffer);
     for (const { relocated, retained, timers, transactions } of [pair.today, pair.released]) {
       relocated.unpack([bytesOf(positions.map((at) => [at, 2 * at, 5])), [4_096], [8_192, 1], bytesOf([positions])]);
-      retained.unpack([1, 0].map((queueId) => [65_536 + queueId, bytesOf(positions.map((at, i) => [i, 1, at, at, 100, 0, 5]))]));
+      retained.unpack(
+        [1, 0].map((queueId) => [65_536 + queueId, bytesOf(positions.map((at, i) => [i, 1, at, at, 100, 0, 5]))]),
+      );
       // As in a log, the entries lie further apart than they have messages.
       timers.cancelled.unpack(positions.map((at) => [128 * at, [0, 3]]));
       const halves = bytesOf(positions.map((at) => [at, at, 100, 1, 0, 0, at % 2, 5, 0, 6]));
-      transactions.unpack([[halves, ['p', 'q'], 'a'.repeat(32 * positions.length)], bytesOf(positions.map((at) => [at, 1, 5, 0, 0]))]);
+      transactions.unpack([
+        [halves, ['p', 'q'], 'a'.repeat(32 * positions.length)],
+        bytesOf(positions.map((at) => [at, 1, 5, 0, 0])),
+      ]);
     }
     const expected = pair.released.snapshot();
     const steps = pair.today.snapshotInSteps();
@@ -255,7 +338,15 @@ describe('beside the first release', () => {
 });
 
 describe('preparing an entry', () => {
-  const put = { name: 't0', incarnation: 1, version: 100, perm: 6, messageType: 'normal', replication: 2, deleted: false } as const;
+  const put = {
+    name: 't0',
+    incarnation: 1,
+    version: 100,
+    perm: 6,
+    messageType: 'normal',
+    replication: 2,
+    deleted: false,
+  } as const;
   const changes: [string, Command][] = [
     ['a join', join('m9')],
     ['the first join', { ...join('m9'), group: 'another' } as Command],
@@ -278,36 +369,39 @@ describe('preparing an entry', () => {
     ],
   ];
 
-  test.each(changes)('%s: the steps change nothing, and leave neither an assignment to compute nor queues to add', (_, command) => {
-    // A retry topic leaves the assignment of the other topics as it is, which is little work.
-    const pair = new Pair(FIRST_RELEASE.level, command.type === 'retryTopicMake' ? 50 : 1_500);
-    pair.apply(create('t0', 5_000));
-    for (const name of ['m0', 'm1']) pair.apply(join(name));
-    const before = pair.released.snapshot();
-    const imul = vi.spyOn(Math, 'imul');
-    const apply = pair.today.apply.bind(pair.today);
-    let hashings = -1;
-    let mapCalls = -1;
-    pair.today.apply = (entry) => {
-      imul.mockClear();
-      const spies = (['get', 'set', 'delete'] as const).map((name) => vi.spyOn(Map.prototype, name));
-      apply(entry);
-      mapCalls = spies.reduce((sum, { mock }) => sum + mock.calls.length, 0);
-      for (const spy of spies) spy.mockRestore();
-      hashings = imul.mock.calls.length;
-      imul.mockRestore();
-    };
-    let pauses = 0;
-    pair.apply(command, () => {
-      pauses++;
-      expect(Buffer.compare(pair.today.snapshot(), before)).toBe(0);
-    });
-    expect(pauses).toBeGreaterThan(2);
-    // The digest takes a few.
-    expect(hashings).toBeLessThan(50);
-    expect(mapCalls).toBeLessThan(100);
-    expect(Buffer.compare(pair.today.snapshot(), pair.released.snapshot())).toBe(0);
-  });
+  test.each(changes)(
+    '%s: the steps change nothing, and leave neither an assignment to compute nor queues to add',
+    (_, command) => {
+      // A retry topic leaves the assignment of the other topics as it is, which is little work.
+      const pair = new Pair(FIRST_RELEASE.level, command.type === 'retryTopicMake' ? 50 : 1_500);
+      pair.apply(create('t0', 5_000));
+      for (const name of ['m0', 'm1']) pair.apply(join(name));
+      const before = pair.released.snapshot();
+      const imul = vi.spyOn(Math, 'imul');
+      const apply = pair.today.apply.bind(pair.today);
+      let hashings = -1;
+      let mapCalls = -1;
+      pair.today.apply = (entry) => {
+        imul.mockClear();
+        const spies = (['get', 'set', 'delete'] as const).map((name) => vi.spyOn(Map.prototype, name));
+        apply(entry);
+        mapCalls = spies.reduce((sum, { mock }) => sum + mock.calls.length, 0);
+        for (const spy of spies) spy.mockRestore();
+        hashings = imul.mock.calls.length;
+        imul.mockRestore();
+      };
+      let pauses = 0;
+      pair.apply(command, () => {
+        pauses++;
+        expect(Buffer.compare(pair.today.snapshot(), before)).toBe(0);
+      });
+      expect(pauses).toBeGreaterThan(2);
+      // The digest takes a few.
+      expect(hashings).toBeLessThan(50);
+      expect(mapCalls).toBeLessThan(100);
+      expect(Buffer.compare(pair.today.snapshot(), pair.released.snapshot())).toBe(0);
+    },
+  );
 
   test('a topic with many subscribed groups: the steps change nothing, and the entry is quick for each group', () => {
     const pair = new Pair(FIRST_RELEASE.level);
@@ -333,21 +427,26 @@ describe('preparing an entry', () => {
     expect(Buffer.compare(pair.today.snapshot(), pair.released.snapshot())).toBe(0);
   });
 
-  test.each<Command>([create('t1', 65_535), { type: 'topicUpdate', name: 't0', queues: 65_535, perm: -1, replication: -1 }])(
-    'a $type that will be refused costs no assignment',
-    (command) => {
-      const pair = new Pair(FIRST_RELEASE.level, 300);
-      for (const each of [create('t0', 8), create('other', 40_000), join('m0')]) pair.apply(each);
-      const pause = vi.fn();
-      pair.apply(command, pause);
-      expect([pair.today.topics.queueCount, pause.mock.calls.length]).toEqual([40_008, 0]);
-    },
-  );
+  test.each<Command>([
+    create('t1', 65_535),
+    { type: 'topicUpdate', name: 't0', queues: 65_535, perm: -1, replication: -1 },
+  ])('a $type that will be refused costs no assignment', (command) => {
+    const pair = new Pair(FIRST_RELEASE.level, 300);
+    for (const each of [create('t0', 8), create('other', 40_000), join('m0')]) pair.apply(each);
+    const pause = vi.fn();
+    pair.apply(command, pause);
+    expect([pair.today.topics.queueCount, pause.mock.calls.length]).toEqual([40_008, 0]);
+  });
 });
 
 test('users with many permissions are packed in many steps, as they were when the snapshot began', () => {
   const machineOf = () =>
-    new BrokerStateMachine({ brokerName: 'a', queues: new MemoryQueues(), ids: new MemoryIds(), budget: yieldEvery(10_000) });
+    new BrokerStateMachine({
+      brokerName: 'a',
+      queues: new MemoryQueues(),
+      ids: new MemoryIds(),
+      budget: yieldEvery(10_000),
+    });
   const [machine, restored] = [machineOf(), machineOf()];
   const place = { index: 1, term: 1, position: 4096, logTimeMs: 1, topicId: 0, queueId: 0, type: EntryType.command };
   machine.apply({ ...place, body: encodeCommand({ type: 'featureLevelRaise', level: NEWEST_FEATURE_LEVEL }) });
@@ -363,16 +462,19 @@ test('users with many permissions are packed in many steps, as they were when th
   expect(recordsOf(restored.users)).toEqual(expected);
 });
 
-test.each([0, 15, 16, 255, 256, 65_535, 65_536])('a list and a binary of length %i are written as the packer writes them', (length) => {
-  const out = new PackedWriter(NO_LIMIT);
-  const numbers = Array.from({ length }, (_, i) => i);
-  out.list(2);
-  out.list(length);
-  for (const number of numbers) out.value(number);
-  out.binary(length);
-  atOnce(out.packed(Uint8Array.from(numbers)));
-  expect(Buffer.compare(atOnce(out.finish()), plainPackr.pack([numbers, Uint8Array.from(numbers)]))).toBe(0);
-});
+test.each([0, 15, 16, 255, 256, 65_535, 65_536])(
+  'a list and a binary of length %i are written as the packer writes them',
+  (length) => {
+    const out = new PackedWriter(NO_LIMIT);
+    const numbers = Array.from({ length }, (_, i) => i);
+    out.list(2);
+    out.list(length);
+    for (const number of numbers) out.value(number);
+    out.binary(length);
+    atOnce(out.packed(Uint8Array.from(numbers)));
+    expect(Buffer.compare(atOnce(out.finish()), plainPackr.pack([numbers, Uint8Array.from(numbers)]))).toBe(0);
+  },
+);
 
 test('a queue gets its index with its first message, and a reader of a deleted queue leaves that of its successor alone', () => {
   const broker = BrokerHarness.ready({ T: 1_000 });
@@ -392,8 +494,20 @@ describe('the leader of a large group', () => {
     const broker = BrokerHarness.ready({ T: 20_000 });
     const sessions = Array.from({ length: 8 }, () => broker.session());
     const enter = (member: string, session = broker.session()) =>
-      broker.ask(session, Op.groupJoin, { group: 'g', member, topics: ['T'], strategy: 'averagely', sessionTimeoutMs: 60_000 });
-    broker.replica.propose(EntryType.command, 0, 0, 0, encodeCommand({ type: 'featureLevelRaise', level: FIRST_RELEASE.level }));
+      broker.ask(session, Op.groupJoin, {
+        group: 'g',
+        member,
+        topics: ['T'],
+        strategy: 'averagely',
+        sessionTimeoutMs: 60_000,
+      });
+    broker.replica.propose(
+      EntryType.command,
+      0,
+      0,
+      0,
+      encodeCommand({ type: 'featureLevelRaise', level: FIRST_RELEASE.level }),
+    );
     broker.replica.settle();
     sessions.forEach((session, i) => {
       enter(`m${i}`, session);

@@ -16,7 +16,15 @@ type Step =
 
 const at = fc.nat(30);
 const step: fc.Arbitrary<Step> = fc.oneof(
-  { weight: 4, arbitrary: fc.record({ do: fc.constant('half' as const), queueId: fc.nat(1), group: fc.nat(1), immunity: fc.nat(20) }) },
+  {
+    weight: 4,
+    arbitrary: fc.record({
+      do: fc.constant('half' as const),
+      queueId: fc.nat(1),
+      group: fc.nat(1),
+      immunity: fc.nat(20),
+    }),
+  },
   { weight: 1, arbitrary: fc.record({ do: fc.constant('again' as const), at }) },
   {
     weight: 6,
@@ -74,7 +82,8 @@ class Model {
     else if (next.do === 'list') this.#endAll(next);
     else if (sent.length > 0) {
       const one = sent[next.at % sent.length] as Sent;
-      if (next.do === 'again') expect(broker.half({ ...one.sequence, half: one.half.producerGroup }, 'T', one.queueId)).toEqual(one.half);
+      if (next.do === 'again')
+        expect(broker.half({ ...one.sequence, half: one.half.producerGroup }, 'T', one.queueId)).toEqual(one.half);
       else for (let i = 0; i < next.times; i++) this.#end(one, next.outcome);
     }
     this.#noteDiscarded();
@@ -105,7 +114,8 @@ class Model {
       `g${group}`,
     );
     chosen.forEach(({ one, commit }, i) => {
-      if (one.half.producerGroup === `g${group}`) this.#answered(one, commit ? 'commit' : 'rollback', answers[i] as number | string);
+      if (one.half.producerGroup === `g${group}`)
+        this.#answered(one, commit ? 'commit' : 'rollback', answers[i] as number | string);
       else expect(answers[i]).toBe('TRANSACTION_NOT_FOUND');
     });
   }

@@ -18,7 +18,15 @@ describe('a short report', () => {
   afterAll(() => rmSync(parent, { recursive: true, force: true }));
 
   test('is what bench prints without a subcommand, and leaves nothing behind', () => {
-    expect(report.rows.map(({ mode }) => mode)).toEqual(['sync-1', 'sync-16', 'sync-64', 'async-1024', 'batch-64', 'consume', 'e2e-1024']);
+    expect(report.rows.map(({ mode }) => mode)).toEqual([
+      'sync-1',
+      'sync-16',
+      'sync-64',
+      'async-1024',
+      'batch-64',
+      'consume',
+      'e2e-1024',
+    ]);
     expect(report.low_rate).toMatchObject({ mode: 'e2e-rate-200', errors: 0 });
     expect(report.curve).toHaveLength(5);
     // On a busy machine, a row this short may see no acknowledgement.
@@ -29,10 +37,23 @@ describe('a short report', () => {
   });
 
   test('has the limits of the machine, and what each row used', () => {
-    const { large_writes: large, small_writes: small, loopback_mb_per_s: loopback, core_mb_per_s: core } = report.limits;
-    for (const rate of [large.holes_mb_per_s, large.written_mb_per_s, small.holes_mb_per_s, small.written_mb_per_s, loopback, core])
+    const {
+      large_writes: large,
+      small_writes: small,
+      loopback_mb_per_s: loopback,
+      core_mb_per_s: core,
+    } = report.limits;
+    for (const rate of [
+      large.holes_mb_per_s,
+      large.written_mb_per_s,
+      small.holes_mb_per_s,
+      small.written_mb_per_s,
+      loopback,
+      core,
+    ])
       expect(rate).toBeGreaterThan(0);
-    if (process.platform === 'linux') for (const { usage } of [...report.rows, ...report.curve]) expect(usage.busiest_loop).not.toBeNull();
+    if (process.platform === 'linux')
+      for (const { usage } of [...report.rows, ...report.curve]) expect(usage.busiest_loop).not.toBeNull();
   });
 
   test('names each row with its evidence in the text', () => {
@@ -51,10 +72,22 @@ describe('a short report', () => {
       busiest_loop: { of: 'load', cpu: 0.5 },
       written_bytes: 1,
     } as const;
-    const row: Row = { ...(report.rows[0] as Row), msgs_per_s: 100, limit_msgs_per_s: { disk: 100, network: 900, processor: 900 }, usage };
+    const row: Row = {
+      ...(report.rows[0] as Row),
+      msgs_per_s: 100,
+      limit_msgs_per_s: { disk: 100, network: 900, processor: 900 },
+      usage,
+    };
     const machine = { ...report.machine, cores: 2, host_cores: 2, file_system: 'ext4' };
     const sound: Report = { ...report, machine, rows: [row], low_rate: row, curve: [] };
-    const blind = { ...usage, cpu_others: null, cpu_stolen: null, io_wait: null, busiest_loop: null, written_bytes: null };
+    const blind = {
+      ...usage,
+      cpu_others: null,
+      cpu_stolen: null,
+      io_wait: null,
+      busiest_loop: null,
+      written_bytes: null,
+    };
     const cases: [Partial<Report>, string][] = [
       [{ machine: { ...machine, file_system: 'tmpfs' } }, 'is in memory'],
       [{ machine: { ...machine, host_cores: 8 } }, '2 of 8 cores'],
@@ -67,8 +100,11 @@ describe('a short report', () => {
       [{ rows: [{ ...row, usage: blind }] }, '/proc'],
     ];
     expect(warningsOf(sound)).toEqual([]);
-    for (const [change, words] of cases) expect(warningsOf({ ...sound, ...change })).toEqual([expect.stringContaining(words)]);
-    expect(reportText({ ...sound, rows: [{ ...row, usage: blind, written_per_byte: null }] })).toMatch(/ 90% +- +- +-\n/);
+    for (const [change, words] of cases)
+      expect(warningsOf({ ...sound, ...change })).toEqual([expect.stringContaining(words)]);
+    expect(reportText({ ...sound, rows: [{ ...row, usage: blind, written_per_byte: null }] })).toMatch(
+      / 90% +- +- +-\n/,
+    );
   });
 });
 

@@ -130,11 +130,23 @@ describe('administration', () => {
     const list = answering(Op.topicList, { topics: [TOPIC] });
     const brokerGroups = [{ brokerName: 'a', isClosed: false }];
     expect(json(await ask(list, ['topic', 'list', '--json']))).toEqual({
-      topics: [{ topic: 'orders', queues: 2, messageType: 'normal', perm: 'rw', replication: 'quorum', messages: 17, brokerGroups }],
+      topics: [
+        {
+          topic: 'orders',
+          queues: 2,
+          messageType: 'normal',
+          perm: 'rw',
+          replication: 'quorum',
+          messages: 17,
+          brokerGroups,
+        },
+      ],
     });
     await brokers?.close();
     const table = await ask(list, ['topic', 'list']);
-    expect(table.stdout).toBe('TOPIC   QUEUES  TYPE    PERM  REPLICATION  MESSAGES\norders       2  normal  rw    quorum             17\n');
+    expect(table.stdout).toBe(
+      'TOPIC   QUEUES  TYPE    PERM  REPLICATION  MESSAGES\norders       2  normal  rw    quorum             17\n',
+    );
     await brokers?.close();
     expect((await ask(list, ['topic', 'list', '--wide'])).stdout).toBe(
       'TOPIC   QUEUES  TYPE    PERM  REPLICATION  MESSAGES  BROKER GROUPS\norders       2  normal  rw    quorum             17  a\n',
@@ -145,7 +157,12 @@ describe('administration', () => {
       return request.op === Op.topicPut ? { replication: 2 } : undefined;
     };
     const created = await ask(script, ['topic', 'create', 'orders', '--queues', '2', '--json']);
-    expect(json(created)).toMatchObject({ topic: 'orders', queues: 2, perm: 'rw', groups: [{ brokerName: 'a', error: null }] });
+    expect(json(created)).toMatchObject({
+      topic: 'orders',
+      queues: 2,
+      perm: 'rw',
+      groups: [{ brokerName: 'a', error: null }],
+    });
     await brokers?.close();
     // A group of feature level 1 knows its own topics only.
     const older: Script = (_replica, request) => {
@@ -153,12 +170,16 @@ describe('administration', () => {
       if (request.op === Op.topicPut) return 'FEATURE_LEVEL';
       return request.op === Op.topicCreate ? TOPIC : undefined;
     };
-    expect(json(await ask(older, ['topic', 'create', 'orders', '--queues', '2', '--json']))).toMatchObject({ queues: 2 });
+    expect(json(await ask(older, ['topic', 'create', 'orders', '--queues', '2', '--json']))).toMatchObject({
+      queues: 2,
+    });
   });
 
   test('the table of groups ends with the lag, unless it is wide', async () => {
     const list = answering(Op.groupList, { groups: [{ group: 'billing', epoch: 2, members: 1, lag: 9 }] });
-    expect((await ask(list, ['group', 'list'])).stdout).toBe('GROUP    MEMBERS  EPOCH  LAG\nbilling        1      2    9\n');
+    expect((await ask(list, ['group', 'list'])).stdout).toBe(
+      'GROUP    MEMBERS  EPOCH  LAG\nbilling        1      2    9\n',
+    );
     await brokers?.close();
     expect((await ask(list, ['group', 'list', '--wide'])).stdout).toMatch(/LAG {2}JOBS IN\nbilling .* 9 {2}-\n$/);
   });
@@ -178,7 +199,9 @@ describe('administration', () => {
       (brokers as FakeBrokers).leader = 3;
       return 'NOT_LEADER';
     };
-    expect(json(await ask(script, ['group', 'list', '--json']))).toEqual({ groups: [{ group: 'billing', epoch: 2, members: 1, lag: 9 }] });
+    expect(json(await ask(script, ['group', 'list', '--json']))).toEqual({
+      groups: [{ group: 'billing', epoch: 2, members: 1, lag: 9 }],
+    });
     expect(brokers?.asked).toEqual([
       [2, Op.groupList],
       [3, Op.groupList],
@@ -212,7 +235,9 @@ describe('administration', () => {
   });
 
   test('group describe counts one member in the singular', async () => {
-    expect((await ask(answering(Op.groupDescribe, GROUP), ['group', 'describe', 'billing'])).stdout).toContain(', 1 member, ');
+    expect((await ask(answering(Op.groupDescribe, GROUP), ['group', 'describe', 'billing'])).stdout).toContain(
+      ', 1 member, ',
+    );
   });
 
   test('topic create says which broker group is down and got no queues', async () => {
@@ -243,9 +268,16 @@ describe('administration', () => {
       const queues = GROUP.queues.filter((queue) => topic === '' || queue.topic === topic);
       return { logTimeMs: 50_000, queues: queues.map((queue) => ({ ...queue, oldestTimeMs: 20_000 + queue.lag })) };
     };
-    expect(json(await ask(script, ['group', 'lag', 'billing', '--json']))).toMatchObject({ group: 'billing', lag: 9, ageMs: 29_997 });
+    expect(json(await ask(script, ['group', 'lag', 'billing', '--json']))).toMatchObject({
+      group: 'billing',
+      lag: 9,
+      ageMs: 29_997,
+    });
     await brokers?.close();
-    expect(json(await ask(script, ['group', 'lag', 'billing', '--topic', 'orders', '--json']))).toMatchObject({ lag: 6, ageMs: 29_994 });
+    expect(json(await ask(script, ['group', 'lag', 'billing', '--topic', 'orders', '--json']))).toMatchObject({
+      lag: 6,
+      ageMs: 29_994,
+    });
     await brokers?.close();
     expect((await ask(answering(Op.groupDescribe, GROUP), ['group', 'describe', 'billing'])).stdout).toContain('lag 9');
   });
@@ -256,11 +288,25 @@ describe('administration', () => {
       if (op === Op.groupList) return { groups: [{ group: 'billing', epoch: 2, members: 1, lag: 9 }] };
       if (op === Op.groupDescribe) return { ...GROUP, strategy: 'sticky' };
       if (op === Op.delayList)
-        return { logTimeMs: 9, levels: [], timers: 2, nextDueMs: 20, nearTimers: 2, cancelledMessages: 0, buckets: [], bucketCount: 1 };
+        return {
+          logTimeMs: 9,
+          levels: [],
+          timers: 2,
+          nextDueMs: 20,
+          nearTimers: 2,
+          cancelledMessages: 0,
+          buckets: [],
+          bucketCount: 1,
+        };
       if (op === Op.transactionList) return { logTimeMs: 9, total: 1, halves: [HALF] };
       if (op !== Op.clusterStatus) return undefined;
       const replicas = brokers?.endpoints.map((endpoint, at) => ({ replicaId: at + 1, endpoint }));
-      const groups = ['a', 'b'].map((brokerName) => ({ brokerName, term: 4, leader: brokerName === 'a' ? 2 : 0, replicas }));
+      const groups = ['a', 'b'].map((brokerName) => ({
+        brokerName,
+        term: 4,
+        leader: brokerName === 'a' ? 2 : 0,
+        replicas,
+      }));
       return { clusterId: 'fake', brokers: groups, self: raftStatus(replicaId, 2) };
     };
     brokers = await fakeBrokers(script);
@@ -273,7 +319,9 @@ describe('administration', () => {
       'delay list': 'groups',
       'transaction list': 'transactions',
     };
-    const ran = await Promise.all(Object.keys(shown).map((command) => cli([...command.split(' '), '--json', '--endpoint', endpoint])));
+    const ran = await Promise.all(
+      Object.keys(shown).map((command) => cli([...command.split(' '), '--json', '--endpoint', endpoint])),
+    );
     for (const [at, field] of Object.values(shown).entries()) {
       expect(ran[at]).toMatchObject({ exit: 1, stderr: expect.stringContaining('broker group b') });
       const document = JSON.parse(ran[at]?.stdout ?? '');
@@ -298,7 +346,16 @@ describe('administration', () => {
     [3, 2, '3 timers in 2 time buckets, the next one due -\nFROM'],
   ])('the total of delay list agrees with its rows (%i in %i buckets)', async (timers, bucketCount, text) => {
     const buckets = [{ fromMs: 0, toMs: 1, timers: 2 }];
-    const body = { logTimeMs: 0, levels: [], timers, nextDueMs: -1, nearTimers: 0, cancelledMessages: 0, buckets, bucketCount };
+    const body = {
+      logTimeMs: 0,
+      levels: [],
+      timers,
+      nextDueMs: -1,
+      nearTimers: 0,
+      cancelledMessages: 0,
+      buckets,
+      bucketCount,
+    };
     expect((await ask(answering(Op.delayList, body), ['delay', 'list'])).stdout).toContain(text);
   });
 
@@ -324,7 +381,8 @@ describe('administration', () => {
   });
 
   test('command line: what the broker calls malformed was typed: exit code 2', async () => {
-    const refusing: Script = (_replica, { op }) => ([Op.quotaSet, Op.retentionSet].includes(op as never) ? 'BAD_REQUEST' : undefined);
+    const refusing: Script = (_replica, { op }) =>
+      [Op.quotaSet, Op.retentionSet].includes(op as never) ? 'BAD_REQUEST' : undefined;
     for (const args of [
       ['quota', 'set', '--namespace', 'n', '--connections', '3'],
       ['retention', 'set', 'a b', '--hours', '1', '--max-bytes', '1'],
@@ -377,7 +435,16 @@ describe('administration', () => {
       if (request.op === Op.groupLag) return { logTimeMs: 0, queues };
       return request.op === Op.groupResetOffset ? 'BUSY' : undefined;
     };
-    const ran = await ask(script, ['group', 'reset-offset', 'billing', '--topic', 'orders', '--to', '-1h', '--dry-run']);
+    const ran = await ask(script, [
+      'group',
+      'reset-offset',
+      'billing',
+      '--topic',
+      'orders',
+      '--to',
+      '-1h',
+      '--dry-run',
+    ]);
     expect(ran.exit).toBe(0);
     expect(ran.stdout).toBe(
       [
@@ -407,7 +474,9 @@ describe('administration', () => {
   const chain = (request: { fromIndex: number; toIndex: number }, hash: number, digest = 7): VerifyChainResponse => ({
     ...request,
     slices:
-      request.toIndex < request.fromIndex ? [] : [{ firstIndex: request.fromIndex, lastIndex: request.toIndex, position: 4096, hash }],
+      request.toIndex < request.fromIndex
+        ? []
+        : [{ firstIndex: request.fromIndex, lastIndex: request.toIndex, position: 4096, hash }],
     stateDigest: digest,
     digestIndex: 100,
   });
@@ -421,10 +490,13 @@ describe('administration', () => {
   });
 
   test('command line: verify exits 1 with the first difference of the log, or of the state', async () => {
-    const log: Script = (replicaId, request) => (request.op === Op.verifyChain ? chain(request.body, replicaId === 3 ? 6 : 5) : undefined);
+    const log: Script = (replicaId, request) =>
+      request.op === Op.verifyChain ? chain(request.body, replicaId === 3 ? 6 : 5) : undefined;
     const ran = await ask(log, ['verify']);
     expect(ran.exit).toBe(1);
-    expect(ran.stdout).toContain('DIFFER: log entries 1 … 100 at position 4096: replica 1 has 00000005, replica 3 has 00000006');
+    expect(ran.stdout).toContain(
+      'DIFFER: log entries 1 … 100 at position 4096: replica 1 has 00000005, replica 3 has 00000006',
+    );
     await brokers?.close();
     const state: Script = (replicaId, request) =>
       request.op === Op.verifyChain ? chain(request.body, 5, replicaId === 2 ? 8 : 7) : undefined;
@@ -444,9 +516,16 @@ describe('administration', () => {
     const script: Script = (replicaId, request) => {
       if (request.op !== Op.verifyChain) return undefined;
       const digest = digests[replicaId - 1];
-      return { ...chain(request.body, 5), digestIndex: 100 + replicaId, ...(digest && { checkpoint: { index: 90, digest } }) };
+      return {
+        ...chain(request.body, 5),
+        digestIndex: 100 + replicaId,
+        ...(digest && { checkpoint: { index: 90, digest } }),
+      };
     };
-    expect(await ask(script, ['verify', '--timeout', '0.2'])).toMatchObject({ exit, stdout: expect.stringContaining(text) });
+    expect(await ask(script, ['verify', '--timeout', '0.2'])).toMatchObject({
+      exit,
+      stdout: expect.stringContaining(text),
+    });
   });
 
   test('verify exits 3 for a group that has left the routes, and for a replica that is alone of its group', async () => {
@@ -455,7 +534,11 @@ describe('administration', () => {
       brokers: [{ brokerName: 'a', term: 4, leader: 0, replicas }],
       self: raftStatus(replicaId, 0),
     });
-    const down = await ask((id, { op }) => (op === Op.clusterStatus ? cluster(id, []) : undefined), ['verify', '--timeout', '0.2'], 0);
+    const down = await ask(
+      (id, { op }) => (op === Op.clusterStatus ? cluster(id, []) : undefined),
+      ['verify', '--timeout', '0.2'],
+      0,
+    );
     expect(down).toMatchObject({ exit: 3, stdout: '' });
     // No advice to start a cluster, because there is one.
     expect(down.stderr).toBe('ledgermq: cannot compare: no replica of broker group a answers\n');
@@ -472,7 +555,9 @@ describe('administration', () => {
 
   test('verify compares no replica that is behind: it waits, then exits 4', async () => {
     const script: Script = (replicaId, request) =>
-      request.op === Op.raftStatus && replicaId === 3 ? raftStatus(3, 2, { appliedIndex: 80, durableIndex: 80 }) : undefined;
+      request.op === Op.raftStatus && replicaId === 3
+        ? raftStatus(3, 2, { appliedIndex: 80, durableIndex: 80 })
+        : undefined;
     const ran = await ask(script, ['verify', '--timeout', '0.2']);
     expect(ran).toMatchObject({ exit: 4, stdout: '' });
     expect(ran.stderr).toContain('replica 3 is behind: it has applied entry 80 of 100');

@@ -20,8 +20,13 @@ const MAIN = join(import.meta.dirname, '../../../../src/cli/main.ts');
 
 /** @returns the modes of a directory and of everything in it, without repetitions */
 function modesIn(directory: string): string[] {
-  const paths = [directory, ...readdirSync(directory, { recursive: true }).map((name) => join(directory, String(name)))];
-  const modes = paths.flatMap((path) => statSync(path, { throwIfNoEntry: false }) ?? []).map(({ mode }) => (mode & 0o777).toString(8));
+  const paths = [
+    directory,
+    ...readdirSync(directory, { recursive: true }).map((name) => join(directory, String(name))),
+  ];
+  const modes = paths
+    .flatMap((path) => statSync(path, { throwIfNoEntry: false }) ?? [])
+    .map(({ mode }) => (mode & 0o777).toString(8));
   return [...new Set(modes)].sort();
 }
 
@@ -43,7 +48,14 @@ describe.skipIf(process.platform === 'win32')('modes', () => {
     async (umask, modes) => {
       const dataDir = join(tempDisk().directory, 'data');
       const port = await freeBasePort('127.0.0.1', 1);
-      const args = [MAIN, 'broker', '--stop-with-stdin', `--port=${port}`, `--data-dir=${dataDir}`, '--segment-bytes=16MiB'];
+      const args = [
+        MAIN,
+        'broker',
+        '--stop-with-stdin',
+        `--port=${port}`,
+        `--data-dir=${dataDir}`,
+        '--segment-bytes=16MiB',
+      ];
       const broker: ChildProcess = withUmask(Number.parseInt(umask, 8), () =>
         spawn(process.execPath, [...args, '--auto-create-topics=on'], { stdio: ['pipe', 'ignore', 'inherit'] }),
       );
@@ -65,13 +77,17 @@ describe.skipIf(process.platform === 'win32')('modes', () => {
     const former = process.umask(0);
     onTestFinished(() => void process.umask(former));
     await disk.mkdir(join(directory, 'offsets/billing'));
-    await (await disk.open(join(directory, 'offsets/billing/offsets.json'), { access: 'readwrite', create: true })).close();
+    await (
+      await disk.open(join(directory, 'offsets/billing/offsets.json'), { access: 'readwrite', create: true })
+    ).close();
     expect(modesIn(join(directory, 'offsets'))).toEqual(['660', '770']);
   });
 
   test('saved contexts are for their user alone', async () => {
     const { directory } = tempDisk();
-    await cli(['context', 'set', 'prod', '--endpoint', 'ws://127.0.0.1:1'], { XDG_CONFIG_HOME: join(directory, 'config') });
+    await cli(['context', 'set', 'prod', '--endpoint', 'ws://127.0.0.1:1'], {
+      XDG_CONFIG_HOME: join(directory, 'config'),
+    });
     expect(modesIn(join(directory, 'config'))).toEqual(['600', '700']);
   });
 });
@@ -114,7 +130,9 @@ describe.runIf(process.platform === 'linux')('warnings', () => {
     const set = ['context', 'set', 'prod', '--endpoint', 'ws://127.0.0.1:1', '--user', 'ann', '--password-file', file];
     const env = { XDG_CONFIG_HOME: directory };
     expect((await cli(set, env)).stderr).toContain(`chmod o= ${file}`);
-    expect((await cli(['context', 'list'], { ...env, LEDGERMQ_PASSWORD_FILE: file })).stderr).toContain(`chmod o= ${file}`);
+    expect((await cli(['context', 'list'], { ...env, LEDGERMQ_PASSWORD_FILE: file })).stderr).toContain(
+      `chmod o= ${file}`,
+    );
   });
 });
 
@@ -122,7 +140,9 @@ describe('exit code 2, after which systemd does not start the broker again', () 
   const pair = authority().issue({ names: ['127.0.0.1'] });
 
   /** Runs `ledgermq broker` as a process, with usable TLS files unless `flags` names others. */
-  async function started(flags: (path: (name: string) => string) => Promise<string[]> | string[]): Promise<[number, string]> {
+  async function started(
+    flags: (path: (name: string) => string) => Promise<string[]> | string[],
+  ): Promise<[number, string]> {
     const { directory } = tempDisk();
     const path = (name: string): string => join(directory, name);
     for (const [name, text] of Object.entries({ ...pair, empty: '' })) writeFileSync(path(name), text);
@@ -147,21 +167,30 @@ describe('exit code 2, after which systemd does not start the broker again', () 
   ])(
     '--%s names %s',
     async (flag, name, message) => {
-      expect(await started((path) => [`--${flag}=${path(name)}`])).toEqual([Exit.usage, expect.stringMatching(message)]);
+      expect(await started((path) => [`--${flag}=${path(name)}`])).toEqual([
+        Exit.usage,
+        expect.stringMatching(message),
+      ]);
     },
     30_000,
   );
 
   test('the directory belongs to another replica', async () => {
     const ran = await started(async (path) => {
-      await createMeta(new NodeDisk(), path('data'), { clusterId: 'other', brokerName: 'a', replicaId: 1 }, '0'.repeat(32));
+      await createMeta(
+        new NodeDisk(),
+        path('data'),
+        { clusterId: 'other', brokerName: 'a', replicaId: 1 },
+        '0'.repeat(32),
+      );
       return [];
     });
     expect(ran).toEqual([Exit.usage, expect.stringContaining('belongs to clusterId "other"')]);
   }, 30_000);
 
   test('missing rights have this code, and faults that may pass do not', () => {
-    const exitFor = (error: Error): unknown => exitOf(withExitCode(explainStart(error, { host: 'h', port: 80, dataDir: '/data' })));
+    const exitFor = (error: Error): unknown =>
+      exitOf(withExitCode(explainStart(error, { host: 'h', port: 80, dataDir: '/data' })));
     const onDisk = (code: string): unknown => exitFor(new DiskError(code, 'open', '/data/meta.json'));
     const onPort = (code: string): unknown => exitFor(Object.assign(new Error(code), { code, syscall: 'listen' }));
     expect([onDisk('EACCES'), onDisk('EROFS'), onPort('EACCES')]).toEqual([Exit.usage, Exit.usage, Exit.usage]);
@@ -173,7 +202,14 @@ describe('exit code 2, after which systemd does not start the broker again', () 
 test('a broker ends with an error after a deletion in its directory, although no write fails', async () => {
   const dataDir = join(tempDisk().directory, 'data');
   const port = await freeBasePort('127.0.0.1', 1);
-  const args = [MAIN, 'broker', `--port=${port}`, `--data-dir=${dataDir}`, '--segment-bytes=16MiB', '--auto-create-topics=on'];
+  const args = [
+    MAIN,
+    'broker',
+    `--port=${port}`,
+    `--data-dir=${dataDir}`,
+    '--segment-bytes=16MiB',
+    '--auto-create-topics=on',
+  ];
   const broker = spawn(process.execPath, args, { stdio: ['ignore', 'ignore', 'pipe'] });
   onTestFinished(() => void broker.kill('SIGKILL'));
   await using client = new LedgerClient({ endpoints: `ws://127.0.0.1:${port}`, logger: false });

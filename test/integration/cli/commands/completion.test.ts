@@ -26,10 +26,14 @@ describe('ledgermq completion', () => {
   test.each(['zsh', 'fish'])('%s knows the same commands', async (shell) => {
     const { exit, stdout } = await cli(['completion', shell]);
     expect(exit).toBe(0);
-    for (const path of ['ledgermq', 'ledgermq topic create', 'ledgermq dlq replay']) expect(stdout).toContain(`'${path}'`);
+    for (const path of ['ledgermq', 'ledgermq topic create', 'ledgermq dlq replay'])
+      expect(stdout).toContain(`'${path}'`);
   });
 
   test('another shell is wrong usage, and the error lists the supported ones', async () => {
-    expect(await cli(['completion', 'tcsh'])).toMatchObject({ exit: 2, stderr: expect.stringContaining('bash, zsh, fish') as string });
+    expect(await cli(['completion', 'tcsh'])).toMatchObject({
+      exit: 2,
+      stderr: expect.stringContaining('bash, zsh, fish') as string,
+    });
   });
 });

@@ -32,13 +32,19 @@ const FILE = {
   users: [{ ...USER, passwordFile: 'billing-password' }],
 };
 
-async function started(): Promise<{ broker: SecureBroker; run(command: string, file: object, ...flags: string[]): Promise<Ran> }> {
+async function started(): Promise<{
+  broker: SecureBroker;
+  run(command: string, file: object, ...flags: string[]): Promise<Ran>;
+}> {
   const broker = await SecureBroker.start();
   onTestFinished(() => broker.stop());
   writeFileSync(broker.path('billing-password'), 'first\n', { mode: 0o600 });
   const run = (command: string, file: object, ...flags: string[]): Promise<Ran> => {
     writeFileSync(broker.path('definitions.json'), JSON.stringify(file));
-    return cli(['definitions', command, broker.path('definitions.json'), ...flags], { ...broker.env, SECOND: 'second' });
+    return cli(['definitions', command, broker.path('definitions.json'), ...flags], {
+      ...broker.env,
+      SECOND: 'second',
+    });
   };
   return { broker, run };
 }
@@ -60,7 +66,12 @@ test('a file is applied once, exported without passwords, and changes show as dr
     groupSettings: [{ group: 'mailer', maxAttempts: 5, retryDelaysMs: [1_000, 2_000] }],
     groupLimits: [{ group: 'mailer', topic: 'orders', messages: 100, perMs: 60_000 }],
     schedules: [
-      { everyMs: 86_400_000, startAt: Date.UTC(2100, 0, 1), missed: 'once', message: { body: '{"n":1}', ttlMs: 3_600_000, ...STATE_ONLY } },
+      {
+        everyMs: 86_400_000,
+        startAt: Date.UTC(2100, 0, 1),
+        missed: 'once',
+        message: { body: '{"n":1}', ttlMs: 3_600_000, ...STATE_ONLY },
+      },
     ],
     users: [USER],
   });
@@ -79,7 +90,9 @@ test('a file is applied once, exported without passwords, and changes show as dr
     exit: 1,
     stderr: expect.stringContaining('--only'),
   });
-  expect((await broker.cli('definitions', 'export', '--context', 'billing', '--only', 'topics')).stdout).toContain('"orders"');
+  expect((await broker.cli('definitions', 'export', '--context', 'billing', '--only', 'topics')).stdout).toContain(
+    '"orders"',
+  );
 });
 
 test('nothing is changed if one change is not allowed', SLOW, async () => {
@@ -107,21 +120,41 @@ test('nothing is changed if one change is not allowed', SLOW, async () => {
     'user boss: this command runs as',
   ])
     expect(refused.stderr).toContain(reason);
-  expect((await run('apply', { users: [{ name: 'boss' }] }, '--context', 'boss')).stderr).toContain('would lock itself out');
+  expect((await run('apply', { users: [{ name: 'boss' }] }, '--context', 'boss')).stderr).toContain(
+    'would lock itself out',
+  );
   expect((await broker.cli('definitions', 'export')).stdout).toBe(before);
 
-  const none = { topics: [], quotas: [], retentions: [], backlogs: [], groupSettings: [], groupLimits: [], schedules: [] };
+  const none = {
+    topics: [],
+    quotas: [],
+    retentions: [],
+    backlogs: [],
+    groupSettings: [],
+    groupLimits: [],
+    schedules: [],
+  };
   expect((await run('apply', none, '--prune', '--force')).exit).toBe(0);
-  expect(JSON.parse((await broker.cli('definitions', 'export')).stdout)).toMatchObject({ ...none, users: [{ name: 'boss' }] });
+  expect(JSON.parse((await broker.cli('definitions', 'export')).stdout)).toMatchObject({
+    ...none,
+    users: [{ name: 'boss' }],
+  });
 });
 
 test('shortening the retention of a topic with messages needs --force', SLOW, async () => {
   const { broker, run } = await started();
   const apply = (retentionMs: string, maxBytes: number, ...flags: string[]): Promise<Ran> =>
-    run('apply', { topics: [{ name: 'audit', queues: 1 }], retentions: [{ name: 'audit', retentionMs, maxBytes }] }, ...flags);
+    run(
+      'apply',
+      { topics: [{ name: 'audit', queues: 1 }], retentions: [{ name: 'audit', retentionMs, maxBytes }] },
+      ...flags,
+    );
   expect([(await apply('90d', 900)).exit, (await apply('30d', 900)).exit]).toEqual([0, 0]);
   await broker.client.producer().send({ topic: 'audit', body: 'x' });
-  expect(await apply('6m', 900)).toMatchObject({ exit: 2, stderr: expect.stringContaining('retentionMs from 2592000000 to 360000') });
+  expect(await apply('6m', 900)).toMatchObject({
+    exit: 2,
+    stderr: expect.stringContaining('retentionMs from 2592000000 to 360000'),
+  });
   expect(await apply('30d', 50)).toMatchObject({ exit: 2, stderr: expect.stringContaining('maxBytes from 900 to 50') });
   expect([(await apply('60d', 900)).exit, (await apply('6m', 50, '--force')).exit]).toEqual([0, 0]);
 });
@@ -147,66 +180,81 @@ test('--partial makes the changes that need no --force, and fails with the other
   expect(await exported()).toMatchObject(fileOf(9e9, 'keep', 3));
 });
 
-test('--keep-queues keeps further queues and broker groups, adds missing queues, and opens no drained group', SLOW, async () => {
-  const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
-  onTestFinished(() => cluster.stop());
-  const { endpoints } = cluster.local;
-  using session = await AdminSession.connect({ endpoints });
-  await until('both groups are known', () => session.brokers.length === 2);
-  const apply = async (queues: number | object) => {
-    const file = JSON.stringify({ topics: [{ name: 'orders', queues }] });
-    expect(await cli(['definitions', 'apply', '-', '--keep-queues', '--endpoint', String(endpoints)], {}, file)).toMatchObject({ exit: 0 });
-    return (await session.topics().describe(['orders']))[0]?.placement;
-  };
+test(
+  '--keep-queues keeps further queues and broker groups, adds missing queues, and opens no drained group',
+  SLOW,
+  async () => {
+    const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
+    onTestFinished(() => cluster.stop());
+    const { endpoints } = cluster.local;
+    using session = await AdminSession.connect({ endpoints });
+    await until('both groups are known', () => session.brokers.length === 2);
+    const apply = async (queues: number | object) => {
+      const file = JSON.stringify({ topics: [{ name: 'orders', queues }] });
+      expect(
+        await cli(['definitions', 'apply', '-', '--keep-queues', '--endpoint', String(endpoints)], {}, file),
+      ).toMatchObject({ exit: 0 });
+      return (await session.topics().describe(['orders']))[0]?.placement;
+    };
 
-  await apply({ a: 1, b: 8 });
-  expect(await apply({ a: 2 })).toMatchObject([{ queues: 2 }, { queues: 8 }]);
-  expect(await apply(4)).toMatchObject([{ queues: 4 }, { queues: 8 }]);
-  await cluster.cli('cluster', 'drain', 'a');
-  expect(await apply(6)).toMatchObject([{ queues: 4, perm: 4 }, { queues: 8 }]);
-});
+    await apply({ a: 1, b: 8 });
+    expect(await apply({ a: 2 })).toMatchObject([{ queues: 2 }, { queues: 8 }]);
+    expect(await apply(4)).toMatchObject([{ queues: 4 }, { queues: 8 }]);
+    await cluster.cli('cluster', 'drain', 'a');
+    expect(await apply(6)).toMatchObject([{ queues: 4, perm: 4 }, { queues: 8 }]);
+  },
+);
 
-test('with two broker groups, placements are kept, a group that differs is mended, and messages keep their queues', SLOW, async () => {
-  const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
-  onTestFinished(() => cluster.stop());
-  const { endpoints } = cluster.local;
-  const piped = (input: string, ...args: string[]): Promise<Ran> => cli([...args, '-', '--endpoint', String(endpoints)], {}, input);
-  using session = await AdminSession.connect({ endpoints });
-  await until('both groups are known', () => session.brokers.length === 2);
-  const topics = [
-    { name: 'copy', queues: { a: 1, b: 3 } },
-    { name: 'even', queues: 2 },
-    { name: 'one', queues: { b: 1 } },
-  ];
-  const file = JSON.stringify({
-    topics,
-    groupLimits: [{ group: 'g', topic: 'one', concurrency: 2 }],
-    quotas: [{ client: 'x', connections: 1 }],
-  });
-  expect((await piped(file, 'definitions', 'apply')).exit).toBe(0);
-  expect(JSON.parse((await cluster.cli('definitions', 'export', '--only', 'topics')).stdout)).toMatchObject({ topics });
-  await session.leader(Op.quotaRemove, { kind: 'client', name: 'x' }, 'b');
-  expect((await piped(file, 'definitions', 'apply')).stdout).toBe('~ quota of client x\n    broker groups differ\n');
-  expect((await piped(file, 'definitions', 'diff')).exit).toBe(0);
-  await cluster.cli('topic', 'update', 'one', '--group', 'a', '--queues', '1');
-  expect((await piped(file, 'definitions', 'diff', '--only', 'groupLimits')).exit).toBe(0);
-  await session.leader(
-    Op.groupLimit,
-    { group: 'g', limit: { topic: 'one', messages: 0, perMs: 1, concurrency: 0, part: 0, parts: 1 } },
-    'a',
-  );
-  expect((await piped(file, 'definitions', 'apply', '--only', 'groupLimits')).stdout).toContain('on one\n    broker groups differ');
-  expect((await piped(file, 'definitions', 'diff', '--only', 'groupLimits')).exit).toBe(0);
+test(
+  'with two broker groups, placements are kept, a group that differs is mended, and messages keep their queues',
+  SLOW,
+  async () => {
+    const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
+    onTestFinished(() => cluster.stop());
+    const { endpoints } = cluster.local;
+    const piped = (input: string, ...args: string[]): Promise<Ran> =>
+      cli([...args, '-', '--endpoint', String(endpoints)], {}, input);
+    using session = await AdminSession.connect({ endpoints });
+    await until('both groups are known', () => session.brokers.length === 2);
+    const topics = [
+      { name: 'copy', queues: { a: 1, b: 3 } },
+      { name: 'even', queues: 2 },
+      { name: 'one', queues: { b: 1 } },
+    ];
+    const file = JSON.stringify({
+      topics,
+      groupLimits: [{ group: 'g', topic: 'one', concurrency: 2 }],
+      quotas: [{ client: 'x', connections: 1 }],
+    });
+    expect((await piped(file, 'definitions', 'apply')).exit).toBe(0);
+    expect(JSON.parse((await cluster.cli('definitions', 'export', '--only', 'topics')).stdout)).toMatchObject({
+      topics,
+    });
+    await session.leader(Op.quotaRemove, { kind: 'client', name: 'x' }, 'b');
+    expect((await piped(file, 'definitions', 'apply')).stdout).toBe('~ quota of client x\n    broker groups differ\n');
+    expect((await piped(file, 'definitions', 'diff')).exit).toBe(0);
+    await cluster.cli('topic', 'update', 'one', '--group', 'a', '--queues', '1');
+    expect((await piped(file, 'definitions', 'diff', '--only', 'groupLimits')).exit).toBe(0);
+    await session.leader(
+      Op.groupLimit,
+      { group: 'g', limit: { topic: 'one', messages: 0, perMs: 1, concurrency: 0, part: 0, parts: 1 } },
+      'a',
+    );
+    expect((await piped(file, 'definitions', 'apply', '--only', 'groupLimits')).stdout).toContain(
+      'on one\n    broker groups differ',
+    );
+    expect((await piped(file, 'definitions', 'diff', '--only', 'groupLimits')).exit).toBe(0);
 
-  const places = [
-    { brokerName: 'a', queueId: 0 },
-    { brokerName: 'b', queueId: 0 },
-    { brokerName: 'b', queueId: 2 },
-  ];
-  await piped(places.map((place) => JSON.stringify({ ...place, body: 'x' })).join('\n'), 'message', 'import', 'copy');
-  expect(linesIn((await cluster.cli('message', 'export', 'copy')).stdout)).toMatchObject(places);
-  expect(linesIn((await cluster.cli('message', 'export', 'copy', '--broker-group', 'b')).stdout)).toHaveLength(2);
-});
+    const places = [
+      { brokerName: 'a', queueId: 0 },
+      { brokerName: 'b', queueId: 0 },
+      { brokerName: 'b', queueId: 2 },
+    ];
+    await piped(places.map((place) => JSON.stringify({ ...place, body: 'x' })).join('\n'), 'message', 'import', 'copy');
+    expect(linesIn((await cluster.cli('message', 'export', 'copy')).stdout)).toMatchObject(places);
+    expect(linesIn((await cluster.cli('message', 'export', 'copy', '--broker-group', 'b')).stdout)).toHaveLength(2);
+  },
+);
 
 test('operators register job queues, also for a user who may only send', SLOW, async () => {
   const { broker, run } = await started();
@@ -221,7 +269,8 @@ test('operators register job queues, also for a user who may only send', SLOW, a
   await using sender = new LedgerClient({ ...where, credentials: { user: 'web', password: 'second' }, logger });
   for (const queue of ['mails', 'texts', 'texts']) await sender.jobs(queue).add('hello');
   expect(warnings).toEqual([expect.stringContaining('ledgermq topic create texts --workers texts')]);
-  for (const queue of ['mails', 'texts']) await expect(sender.jobs(queue).work(() => {})).rejects.toMatchObject({ code: 'NO_PERMISSION' });
+  for (const queue of ['mails', 'texts'])
+    await expect(sender.jobs(queue).work(() => {})).rejects.toMatchObject({ code: 'NO_PERMISSION' });
   await using stranger = new LedgerClient({ ...where, credentials: { user: 'web', password: 'wrong' }, logger: false });
   await expect(stranger.jobs('texts').work(() => {})).rejects.toMatchObject({ code: 'AUTHENTICATION_FAILED' });
 
@@ -235,7 +284,10 @@ test('operators register job queues, also for a user who may only send', SLOW, a
     { topic: 'texts', group: 'audit', consumeFromWhere: 'first' },
     { topic: 'texts', group: 'texts', consumeFromWhere: 'first' },
   ]);
-  expect(await run('apply', file, '--prune')).toMatchObject({ exit: 2, stderr: expect.stringContaining('add --force') });
+  expect(await run('apply', file, '--prune')).toMatchObject({
+    exit: 2,
+    stderr: expect.stringContaining('add --force'),
+  });
   await run('apply', file, '--prune', '--force');
   expect((await run('diff', file)).stdout).toBe('no differences\n');
 });
@@ -246,7 +298,10 @@ test('a topic that has grown keeps its queues if the file gives no number', SLOW
   await broker.cli('topic', 'update', 'grown', '--queues', '16');
   const topics = [{ name: 'grown', perm: 'r' }, { name: 'small' }];
   expect(await run('apply', { topics })).toMatchObject({ exit: 0, stdout: '~ topic grown\n    perm: "rw" → "r"\n' });
-  expect(JSON.parse((await broker.cli('definitions', 'export')).stdout).topics).toMatchObject([{ queues: 16 }, { queues: 1 }]);
+  expect(JSON.parse((await broker.cli('definitions', 'export')).stdout).topics).toMatchObject([
+    { queues: 16 },
+    { queues: 1 },
+  ]);
 });
 
 test('more queues for a job queue name the keys that move', SLOW, async () => {
@@ -254,7 +309,10 @@ test('more queues for a job queue name the keys that move', SLOW, async () => {
   await run('apply', { topics: [{ name: 'mails' }], jobQueues: [{ topic: 'mails' }] });
   await broker.client.jobs('mails').add('hello', { orderingKey: 'ann' });
   const grown = await run('apply', { topics: [{ name: 'mails', queues: 9 }] });
-  expect(grown).toMatchObject({ exit: 0, stderr: expect.stringContaining('moves the keys of unfinished jobs in mails') });
+  expect(grown).toMatchObject({
+    exit: 0,
+    stderr: expect.stringContaining('moves the keys of unfinished jobs in mails'),
+  });
 });
 
 test('the first check finds what the brokers would refuse after earlier changes of the file', SLOW, async () => {
@@ -285,13 +343,21 @@ test('with two broker groups, a new job queue is in one, unless the file names b
   const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
   onTestFinished(() => cluster.stop());
   const apply = (file: object, ...flags: string[]): Promise<Ran> =>
-    cli(['definitions', 'apply', '-', ...flags, '--endpoint', String(cluster.local.endpoints)], {}, JSON.stringify(file));
+    cli(
+      ['definitions', 'apply', '-', ...flags, '--endpoint', String(cluster.local.endpoints)],
+      {},
+      JSON.stringify(file),
+    );
   const file = {
     topics: [{ name: 'events' }, { name: 'mails', queues: 2 }, { name: 'spread', queues: { a: 2, b: 2 } }],
     jobQueues: [{ topic: 'mails' }, { topic: 'spread' }],
   };
   const limited = (topic: string): object => ({ ...file, groupLimits: [{ group: topic, topic, concurrency: 1 }] });
-  expect(await apply(limited('spread'))).toMatchObject({ exit: 2, stdout: '', stderr: expect.stringContaining('at least 2') });
+  expect(await apply(limited('spread'))).toMatchObject({
+    exit: 2,
+    stdout: '',
+    stderr: expect.stringContaining('at least 2'),
+  });
   expect(await apply(file, '--only', 'topics')).toMatchObject({ exit: 0 });
   expect(await apply(limited('mails'))).toMatchObject({ exit: 0 });
   expect((await cluster.client().admin().topics(['mails']))[0]?.placement).toHaveLength(1);
@@ -316,7 +382,8 @@ test('an export stays applicable while a broker group is drained and removed', S
   const files = [await exported(), await exported('--only', 'topics')];
   // Without the section of job queues, one number would spread the queue.
   expect(files.map((file) => JSON.parse(file).topics[1].queues)).toEqual([8, { b: 8 }]);
-  const apply = (file?: string) => cli(['definitions', 'apply', '-', '--endpoint', String(cluster.local.endpoints)], {}, file);
+  const apply = (file?: string) =>
+    cli(['definitions', 'apply', '-', '--endpoint', String(cluster.local.endpoints)], {}, file);
   for (const step of ['drain', 'remove']) {
     await cluster.json('cluster', step, 'b');
     files.push(await exported());

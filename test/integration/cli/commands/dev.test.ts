@@ -37,7 +37,10 @@ describe('dev', () => {
 
   test('command line: dev has the dashboard of its cluster below its base port, says when it is ready, and a SIGINT that comes twice stops everything cleanly', async () => {
     const { child, ready, pids } = await start();
-    expect(ready).toMatchObject({ event: 'ready', endpoints: [expect.any(String), expect.any(String), expect.any(String)] });
+    expect(ready).toMatchObject({
+      event: 'ready',
+      endpoints: [expect.any(String), expect.any(String), expect.any(String)],
+    });
     expect(ready['admin']).toHaveLength(3);
     const [page, token] = String(ready['dashboard']).split('#token=');
     expect(page).toBe(`http://127.0.0.1:${Number(ready['basePort']) - 1}/`);
@@ -71,7 +74,11 @@ describe('dev', () => {
       `ledgermq: ${path} is in use by another ledgermq process; stop that process first, or choose another directory\n`;
     const replica = join(dir, 'a-1');
     try {
-      expect(await cli(['dev', '--base-port', '0', '--dir', dir])).toEqual({ exit: 1, stdout: '', stderr: refused(dir) });
+      expect(await cli(['dev', '--base-port', '0', '--dir', dir])).toEqual({
+        exit: 1,
+        stdout: '',
+        stderr: refused(dir),
+      });
       expect(await cli(['broker', '--data-dir', replica])).toEqual({ exit: 1, stdout: '', stderr: refused(replica) });
       const recover = ['raft', 'recover', '--data-dir', replica, '--reason', 'test'];
       expect(await cli(recover)).toEqual({ exit: 1, stdout: '', stderr: refused(replica) });
@@ -87,7 +94,9 @@ describe('dev', () => {
     writeFileSync(join(dir, 'a-1', 'meta.json'), JSON.stringify({ formatVersion: 1, formedWith: { 1: incarnation } }));
     const ran = await cli(['dev', '--base-port', '0', '--dir', dir]);
     expect(ran).toMatchObject({ exit: 2, stdout: '' });
-    expect(ran.stderr).toBe(`ledgermq: ${dir} has the data of a broker group with 1 replica: use --replicas 1, or another --dir\n`);
+    expect(ran.stderr).toBe(
+      `ledgermq: ${dir} has the data of a broker group with 1 replica: use --replicas 1, or another --dir\n`,
+    );
   });
 
   test('command line: dev with a setting that no replica accepts names the cause and ends', async () => {
@@ -95,7 +104,9 @@ describe('dev', () => {
     try {
       const ran = await cli(['dev', '--replicas', '1', '--base-port', '0', '--dir', dir]);
       expect(ran).toMatchObject({ exit: 2, stdout: '' });
-      expect(ran.stderr).toContain('ledgermq: no replica can start: the configuration has errors:\n  LEDGERMQ_SEGMENT_BYTES: "1 byte"');
+      expect(ran.stderr).toContain(
+        'ledgermq: no replica can start: the configuration has errors:\n  LEDGERMQ_SEGMENT_BYTES: "1 byte"',
+      );
     } finally {
       vi.unstubAllEnvs();
     }
@@ -103,7 +114,8 @@ describe('dev', () => {
 
   test('command line: raft recover leaves the directory to whoever starts the replica', async () => {
     writeFileSync(join(dir, 'meta.json'), '{}');
-    for (let i = 0; i < 2; i++) expect(await cli(['raft', 'recover', '--data-dir', dir, '--reason', 'test'])).toMatchObject({ exit: 0 });
+    for (let i = 0; i < 2; i++)
+      expect(await cli(['raft', 'recover', '--data-dir', dir, '--reason', 'test'])).toMatchObject({ exit: 0 });
   });
 
   test('replicas end by themselves when their parent was killed with -9', async () => {
@@ -126,8 +138,21 @@ describe('dev', () => {
       'ledgermq: BAD_NAME: the topic name "no good" has characters that are not allowed; allowed are letters, digits, % | - _\n',
     );
     expect(misnamed.exit).toBe(2);
-    const missing = await cli(['consume', 'none', '--group', 'g', '--max', '1', '--timeout', '3', '--endpoint', endpoint]);
-    expect(missing.stderr).toBe('ledgermq: TOPIC_NOT_FOUND: no topic "none"; trying again\ntimed out: 0 of 1 messages received\n');
+    const missing = await cli([
+      'consume',
+      'none',
+      '--group',
+      'g',
+      '--max',
+      '1',
+      '--timeout',
+      '3',
+      '--endpoint',
+      endpoint,
+    ]);
+    expect(missing.stderr).toBe(
+      'ledgermq: TOPIC_NOT_FOUND: no topic "none"; trying again\ntimed out: 0 of 1 messages received\n',
+    );
     expect(missing.exit).toBe(4);
     await ask('topic', 'create', 'orders', '--queues', '1');
     expect(await ask('send', 'orders', '--body', 'before')).toMatchObject({ queueId: 0, offset: 0 });
@@ -138,9 +163,13 @@ describe('dev', () => {
     expect(await ask('send', 'orders', '--body', 'after')).toMatchObject({ queueId: 0, offset: 1 });
     await cluster.restart(first);
     expect(await ask('verify')).toMatchObject({ identical: true });
-    expect(await ask('consume', 'orders', '--group', 'g', '--from', 'first', '--max', '1', '--timeout', '30')).toMatchObject({
+    expect(
+      await ask('consume', 'orders', '--group', 'g', '--from', 'first', '--max', '1', '--timeout', '30'),
+    ).toMatchObject({
       body: 'before',
     });
-    expect(await ask('consume', 'orders', '--group', 'g', '--max', '1', '--timeout', '30')).toMatchObject({ body: 'after' });
+    expect(await ask('consume', 'orders', '--group', 'g', '--max', '1', '--timeout', '30')).toMatchObject({
+      body: 'after',
+    });
   });
 });

@@ -35,12 +35,15 @@ describe('evidence, with users and TLS', SLOW, () => {
       credentials: { user: 'shop', password: PASSWORD },
       logger: false,
     });
-    for (const topic of ['orders', 'hidden']) await expect(shop.producer().send({ topic, body: 'x' })).rejects.toThrow('NO_PERMISSION');
+    for (const topic of ['orders', 'hidden'])
+      await expect(shop.producer().send({ topic, body: 'x' })).rejects.toThrow('NO_PERMISSION');
     shop.producer().sendOneWay({ topic: 'orders', body: 'x' });
     await expect
       .poll(() => json('topic activity orders'), WAIT)
       .toMatchObject({
-        refusals: [{ code: 'NO_PERMISSION', user: 'shop', count: 2, detail: expect.stringContaining('Pub on Topic:orders') }],
+        refusals: [
+          { code: 'NO_PERMISSION', user: 'shop', count: 2, detail: expect.stringContaining('Pub on Topic:orders') },
+        ],
       });
     expect(await json('cluster check')).toMatchObject({ brokerGroups: [{ sends: { failed: 1 } }] });
     expect((await json('topic activity orders --context other')).refusals[0]).toMatchObject({
@@ -89,42 +92,61 @@ describe('evidence, with users and TLS', SLOW, () => {
     expect((await curious.leader(Op.diagnose, {})).body).toMatchObject({ refusals: [] });
   });
 
-  test.each(['consumer', 'popConsumer'] as const)('%s: the error that a test message causes is the likely cause', async (kind) => {
-    await create(kind);
-    await using consumer = broker.client[kind]({
-      group: kind,
-      topic: kind,
-      onError: () => {},
-      handler: (message: { text(): string }) => Promise.reject(new TypeError(`no price in ${message.text()}`)),
-    });
-    await consumer.start();
-    using session = await broker.session();
-    await answerAction(sourcesOf(clusterOf(session.core, [])), { act: 'sendMessage', topic: kind, body: 'test' });
-    await expect
-      .poll(() => json(`group explain ${kind}`), WAIT)
-      .toMatchObject({ cause: expect.stringMatching(/^The handler .*TypeError: no price in test/), refusals: [] });
-    const file = broker.path('password');
-    await broker.cli('user', 'create', kind, '--password-file', file, '--allow', `Get Topic:${kind}`, '--allow', `Get Group:${kind}`);
-    await broker.login('monitor', kind, file);
-    expect(await json(`group explain ${kind} --context monitor`)).toMatchObject({ handlerErrors: [{ topic: kind, reason: '' }] });
-  });
+  test.each(['consumer', 'popConsumer'] as const)(
+    '%s: the error that a test message causes is the likely cause',
+    async (kind) => {
+      await create(kind);
+      await using consumer = broker.client[kind]({
+        group: kind,
+        topic: kind,
+        onError: () => {},
+        handler: (message: { text(): string }) => Promise.reject(new TypeError(`no price in ${message.text()}`)),
+      });
+      await consumer.start();
+      using session = await broker.session();
+      await answerAction(sourcesOf(clusterOf(session.core, [])), { act: 'sendMessage', topic: kind, body: 'test' });
+      await expect
+        .poll(() => json(`group explain ${kind}`), WAIT)
+        .toMatchObject({ cause: expect.stringMatching(/^The handler .*TypeError: no price in test/), refusals: [] });
+      const file = broker.path('password');
+      await broker.cli(
+        'user',
+        'create',
+        kind,
+        '--password-file',
+        file,
+        '--allow',
+        `Get Topic:${kind}`,
+        '--allow',
+        `Get Group:${kind}`,
+      );
+      await broker.login('monitor', kind, file);
+      expect(await json(`group explain ${kind} --context monitor`)).toMatchObject({
+        handlerErrors: [{ topic: kind, reason: '' }],
+      });
+    },
+  );
 
   test('delayed sends are counted by topic, without cancelled ones', async () => {
     await Promise.all([create('later'), create('elsewhere')]);
     const producer = broker.client.producer();
     const message = { topic: 'later', body: 'x', delayMs: 3_600_000 };
     await Promise.all(
-      [message, message, { ...message, topic: 'elsewhere' }, { topic: 'later', body: 'x', delayTimeLevel: 18 }].map((each) =>
-        producer.send(each),
+      [message, message, { ...message, topic: 'elsewhere' }, { topic: 'later', body: 'x', delayTimeLevel: 18 }].map(
+        (each) => producer.send(each),
       ),
     );
     await broker.client.admin().cancelDelayed((await producer.send(message)).msgId, 'later');
-    await expect.poll(() => json('topic activity later'), WAIT).toMatchObject({ delayed: { messages: 3, isComplete: true } });
+    await expect
+      .poll(() => json('topic activity later'), WAIT)
+      .toMatchObject({ delayed: { messages: 3, isComplete: true } });
   });
 
   test('commands for the whole cluster name a broker group that only topics know, and fail until it is removed', async () => {
     using session = await broker.session();
-    const { record } = await session.topics().create('spread', { queues: 1, perm: 6, messageType: 'normal', replication: 0 });
+    const { record } = await session
+      .topics()
+      .create('spread', { queues: 1, perm: 6, messageType: 'normal', replication: 0 });
     await session.leader(Op.topicPut, {
       ...record,
       version: record.version + 1,
@@ -147,9 +169,15 @@ describe('evidence, with users and TLS', SLOW, () => {
       'verify',
     ];
     for (const line of lines)
-      expect(await broker.cli(...line.split(' ')), line).toMatchObject({ exit: 1, stderr: expect.stringContaining('group b') });
+      expect(await broker.cli(...line.split(' ')), line).toMatchObject({
+        exit: 1,
+        stderr: expect.stringContaining('group b'),
+      });
     expect((await broker.cli('archive', 'sync')).stderr).toContain('group b');
-    expect(await broker.cli('cluster', 'remove', 'b', '--force')).toMatchObject({ exit: 0, stdout: 'removed b: 1 topics changed\n' });
+    expect(await broker.cli('cluster', 'remove', 'b', '--force')).toMatchObject({
+      exit: 0,
+      stdout: 'removed b: 1 topics changed\n',
+    });
     expect(await broker.client.producer().send({ topic: 'spread', body: 'x' })).toMatchObject({ brokerName: 'a' });
     expect(await broker.cli('quota', 'list')).toMatchObject({ exit: 0 });
   });

@@ -13,7 +13,9 @@ const group = (line: string): Promise<Ran> => cli(['group', ...line.split(' '), 
 
 test('set changes only the settings that it names, and warns of a group that nobody has used', async () => {
   expect((await group('set new --max-attempts 3 --retry-delays 1s,10s')).stderr).toContain('check its name');
-  expect((await group('set new --order queue --max-attempts default')).stdout).toMatch(/retry delays +1s,10s\n.*order +queue/);
+  expect((await group('set new --order queue --max-attempts default')).stdout).toMatch(
+    /retry delays +1s,10s\n.*order +queue/,
+  );
   const { groups } = JSON.parse((await group('controls --json')).stdout);
   expect(groups).toMatchObject([{ group: 'new', pause: null }]);
   expect(groups[0].settings).toEqual({ retryDelaysMs: [1_000, 10_000], order: 'queue' });
@@ -26,7 +28,9 @@ test('explain names a limit, and a pause before it', async () => {
   await client.producer().sendBatch(['a', 'b', 'c'].map((body) => ({ topic: 'mails', body })));
   expect((await group('limit mailer --topic mails --rate 1/h --concurrency 5')).stdout).toContain('1/h and 5 at once');
   expect(await client.popConsumer({ group: 'mailer', topic: 'mails' }).pop()).toHaveLength(1);
-  expect((await group('explain mailer')).stdout).toMatch(/likely cause +The queue is limited to a rate of 1\/h on mails/);
+  expect((await group('explain mailer')).stdout).toMatch(
+    /likely cause +The queue is limited to a rate of 1\/h on mails/,
+  );
   expect(await group('pause mailer')).toMatchObject({ exit: 0, stderr: '' });
   expect((await group('explain mailer')).stdout).toMatch(/likely cause +The queue is paused until it is resumed/);
   await group('resume mailer');
@@ -39,20 +43,26 @@ test('limit warns if the group may be a stream, whose consumers it would keep ou
   await client.jobs('ledger', { group: 'workers' }).register();
   await group('reset-offset reader --topic ledger --to first');
 
-  expect((await group('limit reader --rate 5/s')).stderr).toContain('`ledgermq group limit reader --topic ledger --remove`');
+  expect((await group('limit reader --rate 5/s')).stderr).toContain(
+    '`ledgermq group limit reader --topic ledger --remove`',
+  );
   expect((await group('limit workers --rate 5/s')).stderr).toBe('');
 });
 
 test('limit needs no topic if the group has only one', async () => {
   await using client = new LedgerClient({ endpoints: broker.endpoint });
   const limitedTopics = async (line: string): Promise<string[]> =>
-    JSON.parse((await group(`${line} --json`)).stdout).controls?.limits.map(({ topic }: { topic: string }) => topic) ?? [];
+    JSON.parse((await group(`${line} --json`)).stdout).controls?.limits.map(({ topic }: { topic: string }) => topic) ??
+    [];
   const consume = async (topic: string): Promise<void> => {
     await client.admin().createTopic(topic, { queues: 1 });
     await client.producer().send({ topic, body: 'a' });
     expect(await client.popConsumer({ group: 'printer', topic }).pop()).toHaveLength(1);
   };
-  expect(await group('limit printer --rate 5/s')).toMatchObject({ exit: 2, stderr: expect.stringContaining('no topic yet') });
+  expect(await group('limit printer --rate 5/s')).toMatchObject({
+    exit: 2,
+    stderr: expect.stringContaining('no topic yet'),
+  });
 
   await cli(['topic', 'create', 'idle', '--workers', '--endpoint', broker.endpoint]);
   expect(await limitedTopics('limit idle --rate 5/s')).toEqual(['idle']);
@@ -76,7 +86,9 @@ test('describe shows the controls of a group, if it has any', async () => {
   await group('pause texter');
   await group('set texter --max-attempts 3');
   expect((await group('describe texter')).stdout).toMatch(/paused +until it is resumed\n\s*max attempts +3\n/);
-  expect(JSON.parse((await group('describe texter --json')).stdout).controls).toMatchObject({ pause: { leftMs: null } });
+  expect(JSON.parse((await group('describe texter --json')).stdout).controls).toMatchObject({
+    pause: { leftMs: null },
+  });
 });
 
 test('explain shows a group that has nothing but controls', async () => {
@@ -94,7 +106,9 @@ test('explain shows a group that has nothing but controls', async () => {
 test('with order by key, explain names a blocked key and lists it', async () => {
   await using client = new LedgerClient({ endpoints: broker.endpoint });
   await client.admin().createTopic('accounts', { queues: 1 });
-  await client.producer().sendBatch(['a', 'b', 'c'].map((body) => ({ topic: 'accounts', body, orderingKey: 'account-7' })));
+  await client
+    .producer()
+    .sendBatch(['a', 'b', 'c'].map((body) => ({ topic: 'accounts', body, orderingKey: 'account-7' })));
   expect((await group('set sync --order key')).stdout).toMatch(/order +key/);
   const popped = await client.popConsumer({ group: 'sync', topic: 'accounts', invisibleMs: 7_200_000 }).pop();
   expect(popped).toHaveLength(1);

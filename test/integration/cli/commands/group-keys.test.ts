@@ -8,7 +8,9 @@ test('an operator finds a flooding key, limits it, and exports that; a user who 
   const limit = (...flags: string[]) => broker.cli('group', 'limit', 'hooks', '--topic', 'hooks', ...flags);
   await broker.cli('topic', 'create', 'hooks');
   const hooks = broker.client.jobs('hooks');
-  await hooks.addMany([...Array.from({ length: 150 }, () => 'acme\u001b[2J'), 'tiny'].map((orderingKey) => ({ body: 'x', orderingKey })));
+  await hooks.addMany(
+    [...Array.from({ length: 150 }, () => 'acme\u001b[2J'), 'tiny'].map((orderingKey) => ({ body: 'x', orderingKey })),
+  );
   expect((await broker.cli('group', 'keys', 'hooks')).stderr).toContain('group fair hooks --topic hooks');
 
   await limit('--rate', '100/s');
@@ -16,7 +18,10 @@ test('an operator finds a flooding key, limits it, and exports that; a user who 
     stdout: expect.stringContaining('fair, each key 600/m and 2 at once'),
     stderr: expect.stringContaining('the earlier limit had --rate 100/s, which has ended'),
   });
-  expect(await limit('--key-rate', '1/h')).toMatchObject({ exit: 2, stderr: expect.stringContaining('at least one message a minute') });
+  expect(await limit('--key-rate', '1/h')).toMatchObject({
+    exit: 2,
+    stderr: expect.stringContaining('at least one message a minute'),
+  });
   expect(await limit('--fair', '--remove')).toMatchObject({ exit: 2 });
 
   const { promise: released, resolve } = Promise.withResolvers<void>();
@@ -45,7 +50,11 @@ test('an operator finds a flooding key, limits it, and exports that; a user who 
   await broker.cli('user', 'create', 'watcher', '--password-file', broker.path('watcher'), ...allowed);
   await broker.login('watcher', 'watcher', broker.path('watcher'));
   const watch = (...args: string[]) => broker.cli('group', ...args, '--context', 'watcher');
-  expect(await watch('keys', 'hooks')).toMatchObject({ exit: 1, stdout: '', stderr: expect.stringContaining('NO_PERMISSION') });
+  expect(await watch('keys', 'hooks')).toMatchObject({
+    exit: 1,
+    stdout: '',
+    stderr: expect.stringContaining('NO_PERMISSION'),
+  });
   const explained = await watch('explain', 'hooks', '--json');
   expect(JSON.parse(explained.stdout)).toMatchObject({ lag: 150, busiestKeys: [] });
   expect(explained.stdout).not.toContain('acme');
@@ -56,23 +65,34 @@ test("an operator's fairness keeps the rate, and outlasts definitions that do no
   onTestFinished(() => broker.stop());
   const file = broker.path('limits.json');
   const definitions = async (limits: object[], ...args: string[]) => {
-    writeFileSync(file, JSON.stringify({ groupLimits: limits.map((limit) => ({ group: 'hooks', topic: 'hooks', ...limit })) }));
+    writeFileSync(
+      file,
+      JSON.stringify({ groupLimits: limits.map((limit) => ({ group: 'hooks', topic: 'hooks', ...limit })) }),
+    );
     return (await broker.cli('definitions', ...args, file)).exit;
   };
   const controls = async (): Promise<string> => (await broker.cli('group', 'controls', 'hooks')).stdout;
   await broker.cli('topic', 'create', 'hooks');
   await definitions([{ messages: 100 }], 'apply');
-  expect((await broker.cli('group', 'fair', 'hooks', '--key-concurrency', '5')).stdout).toContain('100/s, fair, each key 5 at once;');
+  expect((await broker.cli('group', 'fair', 'hooks', '--key-concurrency', '5')).stdout).toContain(
+    '100/s, fair, each key 5 at once;',
+  );
   expect(await broker.cli('group', 'fair', 'hooks', '--off', '--key-rate', '1/s')).toMatchObject({ exit: 2 });
   expect(await definitions([{ messages: 100 }], 'diff')).toBe(0);
   expect((await broker.cli('definitions', 'export', '--only', 'groupLimits')).stdout).toContain('perKey');
   await definitions([{ messages: 50 }], 'apply');
   expect(await controls()).toContain('50/s, fair, each key 5 at once;');
   await definitions([], 'apply', '--prune');
-  expect([await definitions([], 'diff'), await controls()]).toEqual([0, expect.stringMatching(/ fair, each key 5 at once;/)]);
+  expect([await definitions([], 'diff'), await controls()]).toEqual([
+    0,
+    expect.stringMatching(/ fair, each key 5 at once;/),
+  ]);
   expect((await broker.cli('group', 'fair', 'hooks', '--key-concurrency', 'none')).stdout).toMatch(/ fair;/);
   await definitions([{ messages: 50, fair: false }], 'apply');
-  expect([await definitions([{ messages: 50, fair: false }], 'diff'), await controls()]).toEqual([0, expect.stringContaining(' 50/s;')]);
+  expect([await definitions([{ messages: 50, fair: false }], 'diff'), await controls()]).toEqual([
+    0,
+    expect.stringContaining(' 50/s;'),
+  ]);
 }, 60_000);
 
 test('an operator removes a flood; the whole queue needs --all, and a filter needs the right to read', async () => {
@@ -80,7 +100,9 @@ test('an operator removes a flood; the whole queue needs --all, and a filter nee
   onTestFinished(() => broker.stop());
   const remove = (...flags: string[]) => broker.cli('group', 'remove-jobs', 'hooks', ...flags);
   await broker.cli('topic', 'create', 'hooks');
-  await broker.client.jobs('hooks').addMany(['acme', 'tiny', 'acme'].map((orderingKey) => ({ body: 'x', orderingKey })));
+  await broker.client
+    .jobs('hooks')
+    .addMany(['acme', 'tiny', 'acme'].map((orderingKey) => ({ body: 'x', orderingKey })));
   expect([(await remove()).exit, (await remove('--ordering-key', '')).exit]).toEqual([2, 2]);
   expect((await remove('--all', '--dry-run')).stdout).toBe('hooks: 3 jobs of hooks would be removed\n');
   expect((await remove('--ordering-key', 'acme')).stdout).toBe('hooks: 2 jobs of hooks removed\n');
@@ -89,8 +111,15 @@ test('an operator removes a flood; the whole queue needs --all, and a filter nee
   const allowed = ['Pub Topic:hooks', 'Sub Group:hooks'].flatMap((entry) => ['--allow', entry]);
   await broker.cli('user', 'create', 'sender', '--password-file', broker.path('sender'), ...allowed);
   await broker.login('sender', 'sender', broker.path('sender'));
-  expect(await remove('--tag', 'x', '--context', 'sender')).toMatchObject({ exit: 1, stderr: expect.stringContaining('Sub on topic') });
-  expect(JSON.parse((await remove('--all', '--json', '--context', 'sender')).stdout)).toMatchObject({ removed: 1, running: 0, failed: [] });
+  expect(await remove('--tag', 'x', '--context', 'sender')).toMatchObject({
+    exit: 1,
+    stderr: expect.stringContaining('Sub on topic'),
+  });
+  expect(JSON.parse((await remove('--all', '--json', '--context', 'sender')).stdout)).toMatchObject({
+    removed: 1,
+    running: 0,
+    failed: [],
+  });
 }, 60_000);
 
 test('a command that takes the name of the group for its topic says so if there is no such topic', async () => {

@@ -6,7 +6,10 @@ test('an operator sees progress, results and what a job waits for, and removes a
   onTestFinished(() => broker.stop());
   const printed = async (...args: string[]): Promise<string> => (await broker.cli(...args)).stdout;
   for (const queue of ['parts', 'albums']) await broker.cli('topic', 'create', queue, '--workers');
-  const [parts, albums] = [broker.client.jobs('parts', { keepResult: true }), broker.client.jobs('albums', { keepResult: true })];
+  const [parts, albums] = [
+    broker.client.jobs('parts', { keepResult: true }),
+    broker.client.jobs('albums', { keepResult: true }),
+  ];
   const [quick, slow] = [await parts.add('quick'), await parts.add('slow')];
   const album = await albums.add('x', { after: [quick, slow] });
   const [running, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];

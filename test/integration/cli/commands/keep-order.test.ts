@@ -9,11 +9,15 @@ test('--keep-order names the producers that it cannot stop, group explain shows 
   await client.admin().createTopic(topic, { queues: 1 }, ['a', 'b']);
   const producer = client.producer();
   const sendTo = (brokerName: string) => producer.send({ topic, body: '', queue: { topic, brokerName, queueId: 0 } });
-  for (const brokerName of ['a', 'b']) await client.admin().resetOffset('billing', { topic, brokerName, queueId: 0 }, 0);
+  for (const brokerName of ['a', 'b'])
+    await client.admin().resetOffset('billing', { topic, brokerName, queueId: 0 }, 0);
   await sendTo('a');
 
   const updated = await cluster.cli('topic', 'update', topic, '--queues', '2', '--keep-order');
-  expect(updated).toMatchObject({ exit: 0, stderr: expect.stringMatching(/^warning: .* of orders may have lost their order.*: chooser /) });
+  expect(updated).toMatchObject({
+    exit: 0,
+    stderr: expect.stringMatching(/^warning: .* of orders may have lost their order.*: chooser /),
+  });
 
   await sendTo('b');
   const begun: string[] = [];
@@ -24,7 +28,9 @@ test('--keep-order names the producers that it cannot stop, group explain shows 
     return ended;
   };
   await client.consumer({ group: 'billing', topic, ordered: true, handler }).start();
-  await expect.poll(async () => (await cluster.cli('group', 'explain', 'billing')).stdout).toContain('group end-wait billing');
+  await expect
+    .poll(async () => (await cluster.cli('group', 'explain', 'billing')).stdout)
+    .toContain('group end-wait billing');
   await expect.poll(() => begun).toEqual(['a']);
 
   expect(await cluster.cli('group', 'end-wait', 'billing')).toMatchObject({
@@ -34,7 +40,10 @@ test('--keep-order names the producers that it cannot stop, group explain shows 
   });
   await expect.poll(() => begun).toEqual(['a', 'b']);
   expect(await cluster.json('group', 'end-wait', 'billing')).toEqual({ group: 'billing', topics: [], failed: [] });
-  expect(await cluster.cli('group', 'end-wait', 'typo')).toMatchObject({ exit: 1, stderr: expect.stringContaining('typo does not exist') });
+  expect(await cluster.cli('group', 'end-wait', 'typo')).toMatchObject({
+    exit: 1,
+    stderr: expect.stringContaining('typo does not exist'),
+  });
 });
 
 test('below feature level 13, commands move keys as before, and warn of the fencing tokens', async () => {
@@ -44,7 +53,9 @@ test('below feature level 13, commands move keys as before, and warn of the fenc
   for (const topic of ['orders', 'refunds']) await cluster.json('topic', 'create', topic, '--queues', '1');
   const warning = (topics: string) => ({
     exit: 0,
-    stderr: expect.stringMatching(`^warning: keys of ${topics} have moved, .* below feature level 13.* fencing tokens .*\n$`),
+    stderr: expect.stringMatching(
+      `^warning: keys of ${topics} have moved, .* below feature level 13.* fencing tokens .*\n$`,
+    ),
   });
 
   expect(await cluster.cli('topic', 'update', 'orders', '--queues', '2')).toMatchObject(warning('orders'));

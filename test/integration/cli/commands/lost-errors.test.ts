@@ -24,7 +24,10 @@ test('calls and commands that filter by error report the retries whose error is 
   await worker.close();
 
   for (const command of [['jobs', '--state', 'retrying'], ['retry'], ['remove-jobs']])
-    expect(await group(...command, 'mails', '--error', '404')).toMatchObject({ exit: 0, stderr: expect.stringMatching(PASSED_OVER) });
+    expect(await group(...command, 'mails', '--error', '404')).toMatchObject({
+      exit: 0,
+      stderr: expect.stringMatching(PASSED_OVER),
+    });
   expect((await mails.list({ state: 'retrying', error: '503' })).jobs).toHaveLength(1);
   expect(await mails.runRetries({ error: '503' })).toEqual({ started: 1, failed: [] });
   expect(await mails.removeAll({ error: '404' })).toEqual({ removed: 0, running: 0, failed: [] });

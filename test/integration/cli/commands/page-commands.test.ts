@@ -10,7 +10,8 @@ beforeAll(async () => {
   await using client = new LedgerClient({ endpoints: broker.endpoint });
   await client.admin().createTopic('orders', { queues: 1 });
   ids = [];
-  for (const key of ['o-1', 'o-2', 'o-3']) ids.push((await client.producer().send({ topic: 'orders', body: key, keys: [key] })).msgId);
+  for (const key of ['o-1', 'o-2', 'o-3'])
+    ids.push((await client.producer().send({ topic: 'orders', body: key, keys: [key] })).msgId);
   await client.admin().resetOffsets('billing', 'orders', { offset: 1 });
   await client.admin().resetOffsets('mail', 'orders', 'last');
 });
@@ -20,18 +21,26 @@ const run = (command: string): Promise<Ran> => cli([...command.split(' '), '--en
 const json = async (command: string): Promise<unknown> => JSON.parse((await run(`${command} --json`)).stdout);
 
 test('command line: cluster check shows the sends of each broker group', async () => {
-  expect(await json('cluster check')).toMatchObject({ brokerGroups: [{ brokerName: 'a', leader: 1, sends: { count: 3, failed: 0 } }] });
+  expect(await json('cluster check')).toMatchObject({
+    brokerGroups: [{ brokerName: 'a', leader: 1, sends: { count: 3, failed: 0 } }],
+  });
   expect((await run('cluster check')).stdout).toMatch(/^a +1 +1\/1 +\d+ +3 /m);
 });
 
 test('command line: group explain says why a group is behind', async () => {
   expect((await run('group explain billing')).stdout).toMatch(/^lag +2.*likely cause +No consumer is connected/s);
-  expect(await run('group explain other')).toMatchObject({ exit: 1, stderr: expect.stringContaining('no consumer group "other"') });
+  expect(await run('group explain other')).toMatchObject({
+    exit: 1,
+    stderr: expect.stringContaining('no consumer group "other"'),
+  });
 });
 
 test('command line: topic activity names the groups that read a topic', async () => {
   expect((await run('topic activity orders')).stdout).toMatch(/3 messages stored.*billing +0 +2 .*mail +0 +0 /s);
-  expect(await run('topic activity other')).toMatchObject({ exit: 1, stderr: expect.stringContaining('no topic "other"') });
+  expect(await run('topic activity other')).toMatchObject({
+    exit: 1,
+    stderr: expect.stringContaining('no topic "other"'),
+  });
 });
 
 test('command line: message list and message status show the state in each group', async () => {
@@ -40,7 +49,10 @@ test('command line: message list and message status show the state in each group
   });
   expect((await run('message list orders')).stdout).toMatch(/o-3 .*billing: waiting behind 1, mail: committed/);
   expect((await run(`message status ${ids[0]}`)).stdout).toMatch(/offset 0.*billing +committed/s);
-  expect(await run('message status o-1')).toMatchObject({ exit: 2, stderr: expect.stringContaining('not a message id') });
+  expect(await run('message status o-1')).toMatchObject({
+    exit: 2,
+    stderr: expect.stringContaining('not a message id'),
+  });
   expect(await run('message list orders --queue 0')).toMatchObject({ exit: 2 });
 });
 
@@ -49,7 +61,9 @@ test('command line: dlq list finds dead letters by their last error', async () =
   await client.admin().createTopic('signups', { queues: 1 });
   for (const body of ['No Address', 'timeout']) await client.producer().send({ topic: 'signups', body });
   const handler = (message: { text(): string }): Promise<void> => Promise.reject(new Error(message.text()));
-  await client.consumer({ group: 'mailer', topics: ['signups'], maxReconsumeTimes: 0, onError: () => undefined, handler }).start();
+  await client
+    .consumer({ group: 'mailer', topics: ['signups'], maxReconsumeTimes: 0, onError: () => undefined, handler })
+    .start();
   await expect.poll(() => json('dlq list mailer'), { timeout: 20_000 }).toMatchObject({ letters: [{}, {}] });
   expect(await json('dlq list mailer --reason address')).toMatchObject({ letters: [{ body: 'No Address' }] });
 });

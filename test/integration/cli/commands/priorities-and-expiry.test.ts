@@ -21,7 +21,9 @@ function saved(name: string, content: string): string {
 beforeAll(async () => {
   broker = await SecureBroker.start();
   await output('topic', 'create', 'mails', '--priorities', '4');
-  urgentId = JSON.parse(await output('send', 'mails', '--body', 'urgent', '--priority', '3', '--ttl', '1h', '--json')).msgId;
+  urgentId = JSON.parse(
+    await output('send', 'mails', '--body', 'urgent', '--priority', '3', '--ttl', '1h', '--json'),
+  ).msgId;
   await output('send', 'mails', '--body', 'old', '--expires-at', '1h ago');
 }, SLOW.timeout);
 afterAll(() => broker.stop());
@@ -40,7 +42,9 @@ test('topic create accepts an existing topic unless a given option differs', SLO
 
 test('with --delay, the time to live begins when the message is due', SLOW, async () => {
   await output('topic', 'create', 'later');
-  const { msgId, offset } = JSON.parse(await output('send', 'later', '--body', 'x', '--delay', '2h', '--ttl', '1h', '--json'));
+  const { msgId, offset } = JSON.parse(
+    await output('send', 'later', '--body', 'x', '--delay', '2h', '--ttl', '1h', '--json'),
+  );
   const { expiresAtMs, bornTimeMs } = JSON.parse(await output('message', 'get', msgId, '--json'));
   expect([offset, Math.round((expiresAtMs - bornTimeMs) / HOUR_MS)]).toEqual([null, 3]);
 });
@@ -49,7 +53,10 @@ test.each([
   [['send', 'mails', '--body', 'x', '--delay', '60'], /a duration with a unit/],
   [['send', 'mails', '--body', 'x', '--delay', '1m', '--deliver-at', '+1m'], /only one of --delay/],
   [['send', 'mails', '--body', 'x', '--ttl', '60'], /a duration with a unit/],
-  [['send', 'mails', '--body', 'x', '--ttl', '1m', '--delay-level', '2'], /--ttl cannot be combined with --delay-level/],
+  [
+    ['send', 'mails', '--body', 'x', '--ttl', '1m', '--delay-level', '2'],
+    /--ttl cannot be combined with --delay-level/,
+  ],
   [['send', 'mails', '--body', 'x', '--priority', '4'], /priorities 0 to 3, not 4/],
   [['topic', 'create', 'other', '--priorities', '4', '--queues', '8'], /--priorities.*--queues/],
 ])('%j is refused', SLOW, async (args, reason) => {
@@ -59,13 +66,20 @@ test.each([
 
 test('export, import and a replay from the log keep both, also for expired messages', SLOW, async () => {
   const fieldsOf = async (topic: string): Promise<unknown[]> =>
-    (await broker.exported(topic)).map(({ body, priority, expiresAtMs, queueId }) => ({ body, priority, expiresAtMs, queueId }));
+    (await broker.exported(topic)).map(({ body, priority, expiresAtMs, queueId }) => ({
+      body,
+      priority,
+      expiresAtMs,
+      queueId,
+    }));
   const lines = (await broker.exported('mails')).map(({ brokerName: _, queueId: __, ...line }) => JSON.stringify(line));
   expect(lines).toHaveLength(2);
   await output('topic', 'create', 'copy', '--priorities', '5');
   await output('message', 'import', 'copy', saved('mails.jsonl', lines.join('\n')));
   expect(await fieldsOf('copy')).toEqual(await fieldsOf('mails'));
-  expect((await broker.cli('message', 'import', 'copy', saved('high.jsonl', '{"body":"x","priority":5}'))).stderr).toMatch(/0 to 4, not 5/);
+  expect(
+    (await broker.cli('message', 'import', 'copy', saved('high.jsonl', '{"body":"x","priority":5}'))).stderr,
+  ).toMatch(/0 to 4, not 5/);
 
   await output(
     'archive',
@@ -84,7 +98,8 @@ test('export, import and a replay from the log keep both, also for expired messa
 });
 
 test('definitions have the priorities, create them, and cannot change them', SLOW, async () => {
-  const file = (priorities?: number): string => saved('topics.json', JSON.stringify({ topics: [{ name: 'defined', priorities }] }));
+  const file = (priorities?: number): string =>
+    saved('topics.json', JSON.stringify({ topics: [{ name: 'defined', priorities }] }));
   await output('definitions', 'apply', file(3));
   await output('definitions', 'apply', file(3));
   const { topics } = JSON.parse(await output('definitions', 'export'));

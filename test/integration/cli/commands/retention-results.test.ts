@@ -12,7 +12,8 @@ test('the retention of results warns of likely mistakes, and shows its default b
     return stderr;
   };
 
-  for (const name of ['%RESULT%', '%results%', 'RESULTS']) expect(await warningsOf(name, '2400', '8GiB')).toContain('mean %RESULTS%?');
+  for (const name of ['%RESULT%', '%results%', 'RESULTS'])
+    expect(await warningsOf(name, '2400', '8GiB')).toContain('mean %RESULTS%?');
   expect(await warningsOf('%RESULTS%', '2400', '8')).toContain('Give --max-bytes a unit');
   expect(await warningsOf('%RESULTS%', '1', '8GiB')).toContain('keeps results with its log for 72 h');
   expect(await warningsOf('%RESULTS%', '1', '1')).toBe('');

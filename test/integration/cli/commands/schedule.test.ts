@@ -10,10 +10,13 @@ beforeAll(async () => {
 afterAll(() => cluster.stop());
 
 /** Words are separated by spaces; an underscore stands for a space within one. */
-const schedule = (line: string): Promise<Ran> => cluster.cli('schedule', ...line.split(' ').map((word) => word.replaceAll('_', ' ')));
+const schedule = (line: string): Promise<Ran> =>
+  cluster.cli('schedule', ...line.split(' ').map((word) => word.replaceAll('_', ' ')));
 
 test('set prints the next five times in the zone of the schedule', async () => {
-  const { stdout } = await schedule('set weekly --topic jobs --cron 30_2_*_*_sunday --time-zone America/Halifax --body go');
+  const { stdout } = await schedule(
+    'set weekly --topic jobs --cron 30_2_*_*_sunday --time-zone America/Halifax --body go',
+  );
   expect(stdout.match(/Sun \d{4}-\d\d-\d\d 0[23]:[03]0:00 -0[34]:00\n/g), stdout).toHaveLength(5);
   expect((await schedule('pause weekly')).stdout).toMatch(/state +paused/);
   await schedule('set weekly --topic other --every 1w');
@@ -25,8 +28,12 @@ test('set prints the next five times in the zone of the schedule', async () => {
     state: 'active',
     message: { body: 'go' },
   });
-  for (const topic of ['jobs', 'other']) expect((await schedule(`remove weekly --topic ${topic}`)).stdout).toContain('removed');
-  expect(await schedule('run weekly')).toMatchObject({ exit: 1, stderr: expect.stringContaining('SCHEDULE_NOT_FOUND') });
+  for (const topic of ['jobs', 'other'])
+    expect((await schedule(`remove weekly --topic ${topic}`)).stdout).toContain('removed');
+  expect(await schedule('run weekly')).toMatchObject({
+    exit: 1,
+    stderr: expect.stringContaining('SCHEDULE_NOT_FOUND'),
+  });
 });
 
 test.each([
@@ -37,11 +44,24 @@ test.each([
   [' --cron @daily --time-zone CEST', 'Europe/Berlin'],
   [' --cron @daily --priority 1', 'has no priorities'],
 ])('set%s is a usage error', async (flags, remedy) => {
-  expect(await schedule(`set s --topic jobs${flags}`)).toMatchObject({ exit: 2, stderr: expect.stringContaining(remedy) });
+  expect(await schedule(`set s --topic jobs${flags}`)).toMatchObject({
+    exit: 2,
+    stderr: expect.stringContaining(remedy),
+  });
 });
 
 test('drain moves a schedule, and the stopped replica shows its message', async () => {
-  const { brokerName: source } = await cluster.json('schedule', 'set', 'far', '--topic', 'jobs', '--every', '1d', '--start-at', '+30d');
+  const { brokerName: source } = await cluster.json(
+    'schedule',
+    'set',
+    'far',
+    '--topic',
+    'jobs',
+    '--every',
+    '1d',
+    '--start-at',
+    '+30d',
+  );
   expect((await cluster.cli('cluster', 'drain', source as string)).stdout).toContain('1 schedules moved');
   const { brokerName } = await cluster.json('schedule', 'run', 'far');
   expect(brokerName).not.toBe(source);

@@ -15,8 +15,20 @@ test('the status of the site that serves only warns of a standby that has not be
   const paired = { clusterId: 'east', standbyOf: 'west', archiveUrl, archiveKeyFile: 'none' };
   await using _east = await OneBroker.start(() => ({ ...paired, port, dataDir: join(directory, 'data') }));
 
-  const site = ['--cluster-id', 'east', '--standby-of', 'west', '--archive-url', archiveUrl, '--archive-key-file', 'none'];
+  const site = [
+    '--cluster-id',
+    'east',
+    '--standby-of',
+    'west',
+    '--archive-url',
+    archiveUrl,
+    '--archive-key-file',
+    'none',
+  ];
   const status = () => cli(['standby', 'status', ...site]);
   await expect.poll(async () => (await status()).stdout, LONG).toContain('serving');
-  expect(await status()).toMatchObject({ exit: 0, stderr: expect.stringContaining('warning: no replica of site west has written') });
+  expect(await status()).toMatchObject({
+    exit: 0,
+    stderr: expect.stringContaining('warning: no replica of site west has written'),
+  });
 });

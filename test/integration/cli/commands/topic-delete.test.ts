@@ -31,7 +31,8 @@ test('topic delete counts the unfinished messages of each group, and the delayed
   expect(await run('topic delete orders')).toEqual({
     exit: 0,
     stdout: 'deleted orders\n',
-    stderr: 'deleted with the topic: 1 delayed message, 5 unfinished messages of group audit, 1 unfinished message of group billing\n',
+    stderr:
+      'deleted with the topic: 1 delayed message, 5 unfinished messages of group audit, 1 unfinished message of group billing\n',
   });
 });
 
@@ -43,7 +44,9 @@ test('it tells messages that no group reads from finished ones', async () => {
   expect((await run('topic delete done --json')).stderr).toBe('the topic had no unfinished messages\n');
 });
 
-test('it reports no deletion that was refused, and no count of groups that are hidden', { timeout: 90_000 }, async () => {
+test('it reports no deletion that was refused, and no count of groups that are hidden', {
+  timeout: 90_000,
+}, async () => {
   const secure = await SecureBroker.start();
   onTestFinished(() => secure.stop());
   const file = secure.path('other-password');
@@ -58,6 +61,10 @@ test('it reports no deletion that was refused, and no count of groups that are h
     return (await secure.cli('topic', 'delete', 'orders', '--context', user)).stderr;
   };
 
-  expect(await deleteAs('reader', 'Sub,Get Topic:orders', 'Sub,Get Group:billing')).toMatch(/^(?!.*deleted with).*NO_PERMISSION/s);
-  expect(await deleteAs('owner', 'All Topic:orders', 'All Group:mine')).toContain('of the consumer groups that you may see');
+  expect(await deleteAs('reader', 'Sub,Get Topic:orders', 'Sub,Get Group:billing')).toMatch(
+    /^(?!.*deleted with).*NO_PERMISSION/s,
+  );
+  expect(await deleteAs('owner', 'All Topic:orders', 'All Group:mine')).toContain(
+    'of the consumer groups that you may see',
+  );
 });

@@ -9,9 +9,14 @@ async function withDelayedJobs(length: number) {
   onTestFinished(() => cluster.stop());
   await cluster.json('topic', 'create', 'q', '--workers', '--group', 'a');
   const client = cluster.client({ logger: false });
-  await client
-    .jobs('q')
-    .addMany(Array.from({ length }, (_, i) => ({ body: 'x', delayMs: 3_600_000, dedupKey: `k${i}`, dedupUntil: 'finished' as const })));
+  await client.jobs('q').addMany(
+    Array.from({ length }, (_, i) => ({
+      body: 'x',
+      delayMs: 3_600_000,
+      dedupKey: `k${i}`,
+      dedupUntil: 'finished' as const,
+    })),
+  );
   return { cluster, client };
 }
 
@@ -22,9 +27,13 @@ test.each(['topic move q --to b', 'cluster drain a --keep-order', 'cluster remov
     const others = process.listeners('SIGTERM');
     const { askLeader } = ClientCore.prototype;
     let inHand = 0;
-    const spy = vi.spyOn(ClientCore.prototype, 'askLeader').mockImplementation(async function (this: ClientCore, ...request) {
+    const spy = vi.spyOn(ClientCore.prototype, 'askLeader').mockImplementation(async function (
+      this: ClientCore,
+      ...request
+    ) {
       const reply = await askLeader.apply(this, request);
-      if (request[1] === Op.moveJobsOut) inHand ||= (reply.body as ResponseBody<'moveJobsOut'>).parcel?.jobs.length ?? 0;
+      if (request[1] === Op.moveJobsOut)
+        inHand ||= (reply.body as ResponseBody<'moveJobsOut'>).parcel?.jobs.length ?? 0;
       if (inHand > 0) for (const each of process.listeners('SIGTERM')) if (!others.includes(each)) each('SIGTERM');
       return reply;
     });
@@ -34,7 +43,9 @@ test.each(['topic move q --to b', 'cluster drain a --keep-order', 'cluster remov
     using session = await AdminSession.connect({ endpoints: cluster.local.endpoints });
     expect((await session.leader(Op.moveStatus, { topic: 'q' }, 'a')).body.hasParcel).toBe(false);
     expect(await cluster.json('delay', 'list')).toMatchObject({ groups: [{}, { timers: inHand }] });
-    expect(await cluster.json('topic', 'move', 'q', '--to', 'b')).toMatchObject({ moved: { delayedJobs: 1_100 - inHand } });
+    expect(await cluster.json('topic', 'move', 'q', '--to', 'b')).toMatchObject({
+      moved: { delayedJobs: 1_100 - inHand },
+    });
   },
 );
 

@@ -37,10 +37,13 @@ test('a stopped group misses nothing in a further broker group, and cluster chec
 test('a job queue gets one broker group, and another one in a drain, which first names the queues whose keys move', async () => {
   const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
   onTestFinished(() => cluster.stop());
-  const atTerminal = (answer: string, ...args: string[]) => cli(args, { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, answer, true);
+  const atTerminal = (answer: string, ...args: string[]) =>
+    cli(args, { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, answer, true);
   const client = cluster.client({ logger: false });
   const openGroups = async (topic: string) =>
-    (await client.admin().topics([topic]))[0]?.placement.flatMap(({ brokerName, perm }) => (perm === undefined ? brokerName : []));
+    (await client.admin().topics([topic]))[0]?.placement.flatMap(({ brokerName, perm }) =>
+      perm === undefined ? brokerName : [],
+    );
   await cluster.json('topic', 'create', 'mails', '--workers');
   await cluster.json('topic', 'create', 'wide', '--workers', '--spread');
   for (const topic of ['unique', 'long']) await cluster.json('topic', 'create', topic, '--workers', '--spread');
@@ -81,10 +84,16 @@ test('a job queue gets one broker group, and another one in a drain, which first
     'warning: a dedupKey that is taken in unique can be stored again in another broker group\nmoved 1 delayed job\n',
   );
   expect([await openGroups('mails'), await openGroups('wide')]).toEqual([['a'], ['a', 'b']]);
-  expect(await cluster.json('topic', 'move', 'mails', '--to', 'b')).toMatchObject({ moved: { schedules: 1, delayedJobs: 2 } });
+  expect(await cluster.json('topic', 'move', 'mails', '--to', 'b')).toMatchObject({
+    moved: { schedules: 1, delayedJobs: 2 },
+  });
   for (const home of ['a', 'b']) {
     const file = JSON.stringify({ topics: [{ name: 'mails', queues: { [home]: 10 } }] });
-    const applied = await cli(['definitions', 'apply', '-'], { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, file);
+    const applied = await cli(
+      ['definitions', 'apply', '-'],
+      { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() },
+      file,
+    );
     expect(applied).toMatchObject({ exit: 0, stdout: 'no changes\n' });
     expect(applied.stderr.includes('one that the queue has left')).toBe(home === 'a');
   }
@@ -102,7 +111,9 @@ test('when its lost broker group is given up, a job queue goes on in another one
   // Group a learns of the queue by gossip, and can replace only what it knows.
   const knownToA = async () => {
     using session = await AdminSession.connect({ endpoints: cluster.local.endpoints });
-    return (await session.leader(Op.topicList, { topics: [], confinedTo: 'b' }, 'a')).body.confined?.map(({ topic }) => topic);
+    return (await session.leader(Op.topicList, { topics: [], confinedTo: 'b' }, 'a')).body.confined?.map(
+      ({ topic }) => topic,
+    );
   };
   await expect.poll(knownToA, wait).toEqual(['mails']);
   await cluster.local.kill(1, 'b');
@@ -120,7 +131,11 @@ test('when its lost broker group is given up, a job queue goes on in another one
   await expect.poll(() => ran, wait).toEqual(['next']);
   // Both need an answer of every broker group in the routes.
   const definitions = JSON.stringify({ groupLimits: [{ group: 'mails', topic: 'mails', concurrency: 1 }] });
-  const applied = await cli(['definitions', 'apply', '-'], { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, definitions);
+  const applied = await cli(
+    ['definitions', 'apply', '-'],
+    { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() },
+    definitions,
+  );
   expect(applied).toMatchObject({ exit: 0 });
   await expect(cluster.client().jobs('other').add('x')).rejects.toMatchObject({ code: 'TOPIC_NOT_FOUND' });
 }, 180_000);
@@ -138,7 +153,10 @@ test('running clients follow a lost job queue that no other broker group knew, o
   await cluster.local.restart(1, undefined, 'a');
 
   const removed = await cluster.cli('cluster', 'remove', 'b', '--force');
-  expect(removed).toMatchObject({ exit: 0, stderr: expect.stringContaining('its clients fail until you create it again') });
+  expect(removed).toMatchObject({
+    exit: 0,
+    stderr: expect.stringContaining('its clients fail until you create it again'),
+  });
   expect(removed.stderr).not.toContain('mails');
   await cluster.json('topic', 'create', 'mails', '--workers');
   await cluster.client().jobs('mails').add('next');
@@ -149,7 +167,8 @@ test('running clients follow a lost job queue that no other broker group knew, o
 test('a drain and a removal first name the dead letters that would go with the broker group', async () => {
   const cluster = await TestCluster.start({}, { groups: 2, replicas: 1 });
   onTestFinished(() => cluster.stop());
-  const declining = (...args: string[]) => cli(args, { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, 'n\n', true);
+  const declining = (...args: string[]) =>
+    cli(args, { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, 'n\n', true);
   await declining('topic', 'create', 'mails', '--workers', '--group', 'a');
   const mails = cluster.client({ logger: false }).jobs('mails');
   await mails.add('ann');
@@ -160,8 +179,13 @@ test('a drain and a removal first name the dead letters that would go with the b
   const stderr = expect.stringContaining('broker group a has dead letters of the consumer groups mails (1)');
   expect(await declining('cluster', 'drain', 'a')).toMatchObject({ exit: 0, stderr });
   expect(await declining('cluster', 'remove', 'a')).toMatchObject({ exit: 1, stderr });
-  expect(await declining('dlq', 'replay', 'mails', '--all', '--not-replayed', '--own-group-only')).toMatchObject({ exit: 0 });
-  expect(await declining('cluster', 'remove', 'a')).toMatchObject({ exit: 0, stderr: expect.not.stringContaining('dead letters') });
+  expect(await declining('dlq', 'replay', 'mails', '--all', '--not-replayed', '--own-group-only')).toMatchObject({
+    exit: 0,
+  });
+  expect(await declining('cluster', 'remove', 'a')).toMatchObject({
+    exit: 0,
+    stderr: expect.not.stringContaining('dead letters'),
+  });
   expect(await mails.counts()).toMatchObject({ waiting: 1, deadLetter: 0 });
 });
 
@@ -176,7 +200,10 @@ test('a drain and a removal warn of results, whose default retention is no defin
   await worker.close();
 
   const stdout = expect.not.stringContaining('RESULTS');
-  expect(await cli(['retention', 'list'], env)).toMatchObject({ stdout, stderr: expect.stringContaining('default at a: 1800 h') });
+  expect(await cli(['retention', 'list'], env)).toMatchObject({
+    stdout,
+    stderr: expect.stringContaining('default at a: 1800 h'),
+  });
   expect(await cli(['definitions', 'export'], env)).toMatchObject({ exit: 0, stdout });
   const shorter = JSON.stringify({ retentions: [{ name: '%RESULTS%', retentionMs: '75m', maxBytes: '2GiB' }] });
   expect((await cli(['definitions', 'apply', '-'], env, shorter)).stderr).toContain('lowering retentionMs');
@@ -196,7 +223,13 @@ test('more queues come with a warning, but no question, only for a stream whose 
   const topic = 'orders';
   await client.admin().createTopic(topic, { queues: 1 });
   await producer.send({ topic, body: 'consumed', orderingKey: 'ann' });
-  const consumer = client.consumer({ topic, group: 'billing', ordered: true, consumeFromWhere: 'first', handler: () => {} });
+  const consumer = client.consumer({
+    topic,
+    group: 'billing',
+    ordered: true,
+    consumeFromWhere: 'first',
+    handler: () => {},
+  });
   await consumer.start();
   await expect.poll(async () => (await client.admin().backlog('billing')).lag, { timeout: 30_000 }).toBe(0);
   await consumer.close();
@@ -222,10 +255,14 @@ test('a repeat of definitions apply opens the queues that an interrupted one has
 
   const openAfterApply = async () => {
     const file = JSON.stringify({ topics: [{ name: 'events', queues: { a: 8, b: 8 } }] });
-    expect(await cli(['definitions', 'apply', '-'], { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, file)).toMatchObject({
+    expect(
+      await cli(['definitions', 'apply', '-'], { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, file),
+    ).toMatchObject({
       exit: 0,
     });
-    return (await topics.describe(['events']))[0]?.placement.flatMap(({ brokerName, perm }) => (perm === undefined ? brokerName : []));
+    return (await topics.describe(['events']))[0]?.placement.flatMap(({ brokerName, perm }) =>
+      perm === undefined ? brokerName : [],
+    );
   };
   expect(await openAfterApply()).toEqual(['a', 'b']);
   await cluster.json('cluster', 'drain', 'b');
@@ -252,7 +289,9 @@ test('a change of broker groups warns, without asking, of the deduplication keys
 
   expect.soft(await warned('topic', 'update', 'events', '--queues', '9')).toBeUndefined();
   expect.soft(await warned('topic', 'update', 'plain', '--group', 'b', '--queues', '8')).toBeUndefined();
-  expect.soft(await warned('topic', 'update', 'events', '--group', 'b', '--queues', '8', '--keep-order')).toBe('events');
+  expect
+    .soft(await warned('topic', 'update', 'events', '--group', 'b', '--queues', '8', '--keep-order'))
+    .toBe('events');
   expect.soft(await warned('cluster', 'drain', 'a', '--keep-order')).toBe('events');
   expect.soft(await warned('cluster', 'drain', 'a', '--undo', '--keep-order')).toBeUndefined();
   expect.soft(await warned('cluster', 'drain', 'a')).toBe('events, mails');
@@ -272,7 +311,9 @@ test('a repeat of definitions apply that opens queues in another broker group wa
   onTestFinished(() => rmSync(dir, { recursive: true }));
   const file = join(dir, 'topics.json');
   writeFileSync(file, JSON.stringify({ topics: [{ name: 'mails', queues: { a: 8, b: 8 } }] }));
-  expect(await cli(['definitions', 'apply', file], { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, 'n\n', true)).toMatchObject({
+  expect(
+    await cli(['definitions', 'apply', file], { LEDGERMQ_ENDPOINT: cluster.local.endpoints.join() }, 'n\n', true),
+  ).toMatchObject({
     exit: 0,
     stderr: expect.stringContaining('dedupKey can be stored again'),
   });

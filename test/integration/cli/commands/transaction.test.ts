@@ -11,8 +11,12 @@ test('rollback --group ends the open transactions of one producer group', async 
   };
   await Promise.all([begin('retired', 100), begin('live', 1)]);
   const rollback = (...args: string[]) => broker.cli('transaction', 'rollback', ...args);
-  for (const args of [[], ['--group', ''], ['id', '--group', 'retired']]) expect(await rollback(...args)).toMatchObject({ exit: 2 });
+  for (const args of [[], ['--group', ''], ['id', '--group', 'retired']])
+    expect(await rollback(...args)).toMatchObject({ exit: 2 });
   expect((await rollback('--group', 'retired')).stdout.match(/orders/g)).toHaveLength(100);
   expect(await broker.client.admin().pendingTransactions()).toMatchObject([{ producerGroup: 'live' }]);
-  expect(await rollback('--group', 'retired')).toMatchObject({ exit: 0, stderr: expect.stringContaining('no open transaction') });
+  expect(await rollback('--group', 'retired')).toMatchObject({
+    exit: 0,
+    stderr: expect.stringContaining('no open transaction'),
+  });
 });

@@ -12,7 +12,8 @@ describe('ledgermq user', () => {
   });
   afterAll(() => broker.stop());
 
-  const user = (args: readonly string[], input = ''): Promise<Ran> => cli(['user', ...args, '--endpoint', broker.endpoint], {}, input);
+  const user = (args: readonly string[], input = ''): Promise<Ran> =>
+    cli(['user', ...args, '--endpoint', broker.endpoint], {}, input);
   const json = async (...args: string[]): Promise<{ readonly [name: string]: unknown }> => {
     const ran = await user([...args, '--json']);
     expect(ran).toMatchObject({ exit: 0, stderr: '' });
@@ -28,23 +29,43 @@ describe('ledgermq user', () => {
     expect(listed.stdout).toContain('Allow Sub Topic:orders* from 10.0.0.0/8; Allow Sub Group:billing from 10.0.0.0/8');
 
     const asked = ['explain', 'billing', '--topic', 'orders', '--action'];
-    expect((await user([...asked, 'Sub', '--from', '10.1.2.3'])).stdout).toBe('allowed: Allow Sub Topic:orders* from 10.0.0.0/8\n');
+    expect((await user([...asked, 'Sub', '--from', '10.1.2.3'])).stdout).toBe(
+      'allowed: Allow Sub Topic:orders* from 10.0.0.0/8\n',
+    );
     expect((await user([...asked, 'Pub'])).stdout).toBe('refused: no entry matches Pub on Topic:orders\n');
-    expect(await user([...asked, 'Sub'])).toMatchObject({ exit: 2, stderr: expect.stringContaining("depends on the client's address") });
+    expect(await user([...asked, 'Sub'])).toMatchObject({
+      exit: 2,
+      stderr: expect.stringContaining("depends on the client's address"),
+    });
 
-    await user(['update', 'billing', '--revoke', 'topic:orders*', '--allow', 'Pub,Sub Topic:orders', '--allow', 'Get Topic:orders']);
+    await user([
+      'update',
+      'billing',
+      '--revoke',
+      'topic:orders*',
+      '--allow',
+      'Pub,Sub Topic:orders',
+      '--allow',
+      'Get Topic:orders',
+    ]);
     const { users } = await json('list', 'billing');
     expect(users).toMatchObject([
       {
         version: 2,
         passwords: 1,
-        permissions: [{ resource: 'Group:billing' }, { resource: 'Topic:orders', actions: ['Pub', 'Sub', 'Get'], sources: [] }],
+        permissions: [
+          { resource: 'Group:billing' },
+          { resource: 'Topic:orders', actions: ['Pub', 'Sub', 'Get'], sources: [] },
+        ],
       },
     ]);
     expect(await json('delete', 'billing')).toMatchObject({ name: 'billing', version: 3, failed: [] });
     expect(await json('list')).toEqual({ users: [] });
     expect(await json('list', '--deleted')).toMatchObject({ users: [{ name: 'billing', permissions: [] }] });
-    expect(await user(['update', 'billing'])).toMatchObject({ exit: 1, stderr: expect.stringContaining('there is no user billing') });
+    expect(await user(['update', 'billing'])).toMatchObject({
+      exit: 1,
+      stderr: expect.stringContaining('there is no user billing'),
+    });
   });
 
   test.each([

@@ -17,7 +17,11 @@ describe('local cluster', () => {
 
   test('a replica that ends at once fails the start with its own words; nothing is left running', async () => {
     const events: ClusterEvent[] = [];
-    const start = LocalCluster.start({ dir, settings: { electionTimeoutMs: 50 }, onEvent: (event) => events.push(event) });
+    const start = LocalCluster.start({
+      dir,
+      settings: { electionTimeoutMs: 50 },
+      onEvent: (event) => events.push(event),
+    });
     await expect(start).rejects.toThrow(/no replica can start[\s\S]*more than a third of electionTimeoutMs/);
     const pids = events.flatMap((event) => (event.event === 'started' ? [event.pid] : []));
     expect(pids).toHaveLength(3);
@@ -75,7 +79,10 @@ describe('local cluster', () => {
     for (const port of ['CLIENT', 'PEER', 'ADMIN']) vi.stubEnv(`LEDGERMQ_${port}_TLS`, 'required');
     try {
       await using cluster = await LocalCluster.start({ dir, replicas: 1 });
-      expect([...cluster.endpoints, ...cluster.admin]).toEqual([expect.stringMatching(/^wss:/), expect.stringMatching(/^https:/)]);
+      expect([...cluster.endpoints, ...cluster.admin]).toEqual([
+        expect.stringMatching(/^wss:/),
+        expect.stringMatching(/^https:/),
+      ]);
       await using client = new LedgerClient({ endpoints: cluster.endpoints });
       const { brokers } = await client.admin().clusterStatus();
       expect(brokers.flatMap(({ replicas }) => replicas.map(({ endpoint }) => endpoint))).toEqual(cluster.endpoints);

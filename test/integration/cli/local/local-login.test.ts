@@ -13,12 +13,16 @@ import { BrokerAccess } from '../../../../src/server/security/broker-access.ts';
 import { tempDisk } from '../../../tools/support/temp-disk.ts';
 
 beforeEach(() => {
-  for (const variable of ['LEDGERMQ_USER', 'LEDGERMQ_PASSWORD_FILE', 'LEDGERMQ_ADMIN_PASSWORD_FILE']) vi.stubEnv(variable, undefined);
+  for (const variable of ['LEDGERMQ_USER', 'LEDGERMQ_PASSWORD_FILE', 'LEDGERMQ_ADMIN_PASSWORD_FILE'])
+    vi.stubEnv(variable, undefined);
   vi.stubEnv('LEDGERMQ_CLIENT_ACCESS', 'Enforce');
 });
 afterEach(() => vi.unstubAllEnvs());
 
-/** Accepts only logins of the administrator, and knows two broker groups. @returns its address, and the users that asked for routes */
+/**
+ * Accepts only logins of the administrator, and knows two broker groups.
+ * @returns its address, and the users that asked for routes
+ */
 async function guardedReplica(adminPasswordFile: string): Promise<{ endpoint: string; asked: (string | undefined)[] }> {
   const io = nodeIo();
   const config = {
@@ -49,7 +53,12 @@ async function guardedReplica(adminPasswordFile: string): Promise<{ endpoint: st
     },
     host: '127.0.0.1',
     port: 0,
-    logins: new Logins(new Accounts({ get: () => undefined }, options.admin, options.decoyKey), options.mode, io.random, () => undefined),
+    logins: new Logins(
+      new Accounts({ get: () => undefined }, options.admin, options.decoyKey),
+      options.mode,
+      io.random,
+      () => undefined,
+    ),
   });
   onTestFinished(() => gateway.close());
   return { endpoint: `ws://127.0.0.1:${gateway.port}`, asked };
@@ -69,7 +78,9 @@ test('the start of several groups asks their replicas as the administrator', asy
 test('several groups without any user are not started if clients must log in, and the error says what to do', async () => {
   const events: unknown[] = [];
   const start = LocalCluster.start({ dir: tempDisk().directory, groups: 2, onEvent: (event) => events.push(event) });
-  await expect(start).rejects.toThrow(/must log in \(clientAccess=enforce\), but it has no administrator: .* LEDGERMQ_ADMIN_PASSWORD_FILE/);
+  await expect(start).rejects.toThrow(
+    /must log in \(clientAccess=enforce\), but it has no administrator: .* LEDGERMQ_ADMIN_PASSWORD_FILE/,
+  );
   expect(events).toEqual([]);
 });
 

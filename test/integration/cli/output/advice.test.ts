@@ -40,7 +40,9 @@ describe('a name that does not exist', () => {
 
   test('a group without dead letters gets no warning, also one that only pops', async () => {
     await using client = new LedgerClient({ endpoints: broker.endpoint });
-    await new Promise((handler) => client.popConsumer({ group: 'poppers', topic: 'orders', consumeFromWhere: 'first', handler }).start());
+    await new Promise((handler) =>
+      client.popConsumer({ group: 'poppers', topic: 'orders', consumeFromWhere: 'first', handler }).start(),
+    );
     for (const group of ['workers', 'poppers'])
       expect(await ran(`dlq list ${group} --topic orders`)).toMatchObject({ exit: 0, stderr: '' });
   });

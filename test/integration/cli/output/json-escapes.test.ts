@@ -15,7 +15,10 @@ beforeAll(async () => {
   const mails = client.jobs('mails');
   await mails.work(() => Promise.reject(new NonRetryableError(TEXT)), { onError: () => {} });
   await client.producer().send({ topic: 'mails', body: TEXT });
-  await vi.waitFor(async () => expect(await client.admin().countJobs('mails', 'mails')).toMatchObject({ deadLetter: 1 }), 30_000);
+  await vi.waitFor(
+    async () => expect(await client.admin().countJobs('mails', 'mails')).toMatchObject({ deadLetter: 1 }),
+    30_000,
+  );
   await run(`schedule set digest --topic mails --cron @yearly --body ${TEXT}`);
 });
 afterAll(() => broker[Symbol.asyncDispose]());
@@ -42,7 +45,9 @@ test.each([
 
 test("the dashboard's export escapes it", async () => {
   await using stack = new AsyncDisposableStack();
-  const { url } = stack.adopt(await openDashboard({ endpoints: [broker.endpoint] }, 0), (dashboard) => dashboard.close());
+  const { url } = stack.adopt(await openDashboard({ endpoints: [broker.endpoint] }, 0), (dashboard) =>
+    dashboard.close(),
+  );
   const headers = { authorization: `Bearer ${url.split('#token=')[1]}` };
   expectEscaped(await (await fetch(new URL('ui/api/export?group=mails', url), { headers })).text());
 });
@@ -50,6 +55,9 @@ test("the dashboard's export escapes it", async () => {
 test("a broker's log escapes it", () => {
   const lines: string[] = [];
   const destination = { write: (line: string) => void lines.push(line) };
-  createLogger({ level: 'info', fields: {}, clock: { wallMs: () => 0 }, destination }).info({ client: TEXT }, 'connected');
+  createLogger({ level: 'info', fields: {}, clock: { wallMs: () => 0 }, destination }).info(
+    { client: TEXT },
+    'connected',
+  );
   expectEscaped(lines.join(''));
 });

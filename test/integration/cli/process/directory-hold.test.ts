@@ -7,7 +7,9 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { holdDirectory } from '../../../../src/cli/process/directory-hold.ts';
 
 const MODULE = join(import.meta.dirname, '../../../../src/cli/process/directory-hold.ts');
-/** Holds a directory until it is killed. The garbage collector runs first, so a hold without a reference would be lost. */
+/**
+ * Holds a directory until it is killed. The garbage collector runs first, so a hold without a reference would be lost.
+ */
 const HOLDER = `const { holdDirectory } = await import(process.argv[1]);
   await holdDirectory(process.argv[2]);
   for (let i = 0; i < 3; i++) { await new Promise(setImmediate); gc(); }
@@ -28,7 +30,16 @@ describe('the hold on a directory', () => {
   });
 
   const startHolder = async (...before: string[]): Promise<ChildProcess> => {
-    const [program, ...words] = [...before, process.execPath, '--expose-gc', '--input-type=module', '-e', HOLDER, MODULE, dir];
+    const [program, ...words] = [
+      ...before,
+      process.execPath,
+      '--expose-gc',
+      '--input-type=module',
+      '-e',
+      HOLDER,
+      MODULE,
+      dir,
+    ];
     holder = spawn(program as string, words, { stdio: ['ignore', 'pipe', 'inherit'] });
     await once(holder.stdout as NodeJS.ReadableStream, 'data');
     return holder;

@@ -15,7 +15,8 @@ async function startGroup() {
   const dir = mkdtempSync(join(tmpdir(), 'ledgermq-recover-'));
   const [dataDir, backup] = [join(dir, 'data'), join(dir, 'backup')];
   const replicas: LocalReplica[] = [];
-  const stop = (signal: 'SIGKILL' | 'SIGTERM' = 'SIGKILL') => Promise.all(replicas.splice(0).map((replica) => replica.end(signal, 30_000)));
+  const stop = (signal: 'SIGKILL' | 'SIGTERM' = 'SIGKILL') =>
+    Promise.all(replicas.splice(0).map((replica) => replica.end(signal, 30_000)));
   onTestFinished(async () => {
     await stop();
     rmSync(dir, { recursive: true, force: true, maxRetries: 5 });
@@ -23,7 +24,15 @@ async function startGroup() {
   const usualPort = await freeBasePort('127.0.0.1', 1);
   const start = async (port = usualPort) => {
     const args = ['--port', String(port), '--data-dir', dataDir, '--segment-bytes', '16MiB'];
-    const replica = new LocalReplica({ brokerName: 'a', replicaId: 1, host: '127.0.0.1', port, dataDir, args, env: {} });
+    const replica = new LocalReplica({
+      brokerName: 'a',
+      replicaId: 1,
+      host: '127.0.0.1',
+      port,
+      dataDir,
+      args,
+      env: {},
+    });
     replicas.push(replica);
     replica.spawn(() => undefined);
     await until('the replica is ready', () => replica.isReady(), 30_000);
@@ -37,7 +46,9 @@ async function startGroup() {
     await stop();
     rmSync(dataDir, { recursive: true });
     cpSync(backup, dataDir, { recursive: true });
-    expect(await cli(['raft', 'recover', '--data-dir', dataDir, '--reason', 'restored from backup', ...flags])).toMatchObject({ exit: 0 });
+    expect(
+      await cli(['raft', 'recover', '--data-dir', dataDir, '--reason', 'restored from backup', ...flags]),
+    ).toMatchObject({ exit: 0 });
   };
   const { endpoint } = await start();
   return { endpoint, port: usualPort, dataDir, start, stop, stopAndBackUp, stopAndRecover };
@@ -66,7 +77,8 @@ test('after a backup is restored with raft recover, a consumer that kept running
   await group.stopAndBackUp();
   const replica = await group.start();
   // Each reset gives the owner a new token.
-  for (let i = 0; i < 30; i++) await client.admin().resetOffset('balances', { topic: 'payments', brokerName: 'a', queueId: 0 }, 0);
+  for (let i = 0; i < 30; i++)
+    await client.admin().resetOffset('balances', { topic: 'payments', brokerName: 'a', queueId: 0 }, 0);
   // In a group that was never recovered, no token is above the last index.
   const lost = Number((await replica.status())?.['lastIndex']);
 
@@ -119,7 +131,8 @@ test('after raft recover, classic clients, commands and exports have shifted off
     return await connection.ask(...request);
   };
   const queue = { consumerGroup: 'classic', topic: 'orders', queueId: 0 };
-  const pull = (queueOffset: number) => classic('pullMessage', { ...queue, queueOffset, maxMsgNums: 8, sysFlag: 4, subscription: '*' });
+  const pull = (queueOffset: number) =>
+    classic('pullMessage', { ...queue, queueOffset, maxMsgNums: 8, sysFlag: 4, subscription: '*' });
   for (const body of ['one', 'two']) await send(body);
   const [two] = decodeMessages((await pull(1)).body);
   await group.stopAndBackUp();
@@ -131,21 +144,34 @@ test('after raft recover, classic clients, commands and exports have shifted off
   const idle = await pull(3);
   const shift = (await send('three')) - 2;
   expect(shift).toBeGreaterThan(0);
-  expect(idle).toMatchObject({ code: ResponseCode.PULL_RETRY_IMMEDIATELY, fields: { nextBeginOffset: `${shift + 2}` } });
+  expect(idle).toMatchObject({
+    code: ResponseCode.PULL_RETRY_IMMEDIATELY,
+    fields: { nextBeginOffset: `${shift + 2}` },
+  });
   const [three] = decodeMessages((await pull(3)).body);
   expect([two?.body, three?.body]).toEqual(['two', 'three']);
   expect((await classic('queryConsumerOffset', queue)).fields['offset']).toBe(`${shift}`);
   await classic('updateConsumerOffset', { ...queue, commitOffset: 1 });
   for (const message of [two, three]) {
-    const answer = await classic('consumerSendMsgBack', { group: 'classic', offset: message?.commitLogOffset ?? 0n, delayLevel: -1 });
+    const answer = await classic('consumerSendMsgBack', {
+      group: 'classic',
+      offset: message?.commitLogOffset ?? 0n,
+      delayLevel: -1,
+    });
     expect(answer.code, answer.remark).toBe(ResponseCode.SUCCESS);
   }
 
   expect((await run('message get --topic orders --queue 0 --offset 1')).stdout).toContain(`${shift + 1}`);
-  expect((await run('message get --topic orders --queue 0 --offset 2')).stderr).toContain('without the message at this offset');
-  expect((await run(`message get --topic orders --queue 0 --offset ${shift + 9}`)).stderr).toContain(`gets offset ${shift + 3}`);
+  expect((await run('message get --topic orders --queue 0 --offset 2')).stderr).toContain(
+    'without the message at this offset',
+  );
+  expect((await run(`message get --topic orders --queue 0 --offset ${shift + 9}`)).stderr).toContain(
+    `gets offset ${shift + 3}`,
+  );
   await client.admin().resetOffsets('audit', 'orders', 'last');
-  expect((await client.admin().resetOffsets('audit', 'orders', { offset: 1 })).queues).toMatchObject([{ offset: shift + 1, repeats: 2 }]);
+  expect((await client.admin().resetOffsets('audit', 'orders', { offset: 1 })).queues).toMatchObject([
+    { offset: shift + 1, repeats: 2 },
+  ]);
 
   const letters = (await run('message export %DLQ%classic')).stdout;
   expect(
@@ -187,10 +213,20 @@ test('after raft recover, earlier places of dead letters stay valid, and an iter
     const producer = client.producer();
     const sent = await Promise.all(bodies.map((body) => producer.send({ topic: 'orders', body })));
     const handler = () => Promise.reject(new Error('declined'));
-    const options = { group: 'billing', topic: 'orders', ordered: true, maxReconsumeTimes: 0, onError: () => undefined };
+    const options = {
+      group: 'billing',
+      topic: 'orders',
+      ordered: true,
+      maxReconsumeTimes: 0,
+      onError: () => undefined,
+    };
     await using consumer = client.consumer({ ...options, consumeFromWhere: 'first', handler });
     await consumer.start();
-    await until('they are dead', async () => (await dead.newest({ limit: 1 })).letters[0]?.msgId === sent.at(-1)?.msgId, 60_000);
+    await until(
+      'they are dead',
+      async () => (await dead.newest({ limit: 1 })).letters[0]?.msgId === sent.at(-1)?.msgId,
+      60_000,
+    );
   };
   const bodiesOf = (letters: readonly DeadLetter[]) => letters.map(({ message }) => message.text());
   const at = (offset: number) => ({ brokerName: 'a', offset });
@@ -230,5 +266,8 @@ test('after raft recover, an interrupted export names the cause, and does not en
   await group.start();
   await client.producer().send({ topic: 'orders', body: 'two' });
 
-  expect(await run()).toMatchObject({ exit: 1, stderr: expect.stringContaining('recovered, restored or promoted since the export began') });
+  expect(await run()).toMatchObject({
+    exit: 1,
+    stderr: expect.stringContaining('recovered, restored or promoted since the export began'),
+  });
 }, 90_000);

@@ -6,7 +6,13 @@ import { type Cluster, simulate } from '../../jobs/cluster.ts';
 const RUN_MS = 30_000;
 
 /** A new client has the newest route. */
-async function send({ client }: Cluster, body: string, brokerName: string, queueId = 0, topic = 'prices'): Promise<void> {
+async function send(
+  { client }: Cluster,
+  body: string,
+  brokerName: string,
+  queueId = 0,
+  topic = 'prices',
+): Promise<void> {
   await using sender = client();
   await sender.producer().send({ topic, body, queue: { topic, brokerName, queueId } });
 }
@@ -41,63 +47,74 @@ async function runWith(
   return seen.sort((a, b) => a.localeCompare(b));
 }
 
-describe.each(['broker', 'file', 'store without hasTopic()'])('a broadcasting consumer with its offsets in a %s', (kind) => {
-  const run = runWith.bind(null, kind);
+describe.each(['broker', 'file', 'store without hasTopic()'])(
+  'a broadcasting consumer with its offsets in a %s',
+  (kind) => {
+    const run = runWith.bind(null, kind);
 
-  test('reads the queues and broker groups that were added while it was stopped, but not the past of a further topic', () =>
-    simulate(1, ['a', 'b'], async (cluster) => {
-      const admin = cluster.client().admin();
-      await admin.createTopic('prices', { queues: 1 }, ['a']);
-      await admin.createTopic('stock', { queues: 1 }, ['a']);
-      await send(cluster, 'before the first start', 'a');
-      expect(await run(cluster)).toEqual([]);
+    test('reads the queues and broker groups that were added while it was stopped, but not the past of a further topic', () =>
+      simulate(1, ['a', 'b'], async (cluster) => {
+        const admin = cluster.client().admin();
+        await admin.createTopic('prices', { queues: 1 }, ['a']);
+        await admin.createTopic('stock', { queues: 1 }, ['a']);
+        await send(cluster, 'before the first start', 'a');
+        expect(await run(cluster)).toEqual([]);
 
-      await admin.updateTopic('prices', { queues: 2 }, ['a', 'b']);
-      await send(cluster, 'old queue', 'a');
-      await send(cluster, 'added queue', 'a', 1);
-      await send(cluster, 'added group', 'b');
-      await send(cluster, 'further topic', 'a', 0, 'stock');
+        await admin.updateTopic('prices', { queues: 2 }, ['a', 'b']);
+        await send(cluster, 'old queue', 'a');
+        await send(cluster, 'added queue', 'a', 1);
+        await send(cluster, 'added group', 'b');
+        await send(cluster, 'further topic', 'a', 0, 'stock');
 
-      expect(await run(cluster, { topics: ['prices', 'stock'] })).toEqual(['added group', 'added queue', 'old queue']);
-      expect(await run(cluster)).toEqual([]);
-      const skipped = kind === 'file' ? [] : ['prices', 'stock'];
-      expect(cluster.warnings).toEqual(skipped.map((topic) => expect.stringContaining(`skips the stored messages of ${topic}`)));
-    }));
+        expect(await run(cluster, { topics: ['prices', 'stock'] })).toEqual([
+          'added group',
+          'added queue',
+          'old queue',
+        ]);
+        expect(await run(cluster)).toEqual([]);
+        const skipped = kind === 'file' ? [] : ['prices', 'stock'];
+        expect(cluster.warnings).toEqual(
+          skipped.map((topic) => expect.stringContaining(`skips the stored messages of ${topic}`)),
+        );
+      }));
 
-  test('begins at its time in an added queue, too', () =>
-    simulate(1, ['a'], async (cluster) => {
-      const admin = cluster.client().admin();
-      await admin.createTopic('prices', { queues: 1 });
-      await run(cluster);
+    test('begins at its time in an added queue, too', () =>
+      simulate(1, ['a'], async (cluster) => {
+        const admin = cluster.client().admin();
+        await admin.createTopic('prices', { queues: 1 });
+        await run(cluster);
 
-      await admin.updateTopic('prices', { queues: 2 });
-      await send(cluster, 'early', 'a', 1);
-      await cluster.sleep(2_000);
-      const timeMs = cluster.options.io.clock.wallMs() - 1_000;
-      await send(cluster, 'late', 'a', 1);
+        await admin.updateTopic('prices', { queues: 2 });
+        await send(cluster, 'early', 'a', 1);
+        await cluster.sleep(2_000);
+        const timeMs = cluster.options.io.clock.wallMs() - 1_000;
+        await send(cluster, 'late', 'a', 1);
 
-      expect(await run(cluster, { consumeFromWhere: { timeMs } })).toEqual(['late']);
-    }));
+        expect(await run(cluster, { consumeFromWhere: { timeMs } })).toEqual(['late']);
+      }));
 
-  test.each(['returns', 'stays away'])('gets only the new messages if a broker group is away at its first start, and %s', (end) =>
-    simulate(1, ['a', 'b'], async (cluster) => {
-      await cluster.client().admin().createTopic('prices', { queues: 1 });
-      for (const brokerName of ['a', 'b']) await send(cluster, 'old', brokerName);
-      await cluster.sleep(2_000);
-      cluster.kill('b');
+    test.each(['returns', 'stays away'])(
+      'gets only the new messages if a broker group is away at its first start, and %s',
+      (end) =>
+        simulate(1, ['a', 'b'], async (cluster) => {
+          await cluster.client().admin().createTopic('prices', { queues: 1 });
+          for (const brokerName of ['a', 'b']) await send(cluster, 'old', brokerName);
+          await cluster.sleep(2_000);
+          cluster.kill('b');
 
-      const seen = await run(cluster, { sessionTimeoutMs: 2_000, heartbeatIntervalMs: 500 }, async () => {
-        await send(cluster, 'new at a', 'a');
-        if (end === 'stays away') return;
-        await cluster.sleep(RUN_MS);
-        cluster.start('b');
-        await send(cluster, 'new at b', 'b');
-      });
+          const seen = await run(cluster, { sessionTimeoutMs: 2_000, heartbeatIntervalMs: 500 }, async () => {
+            await send(cluster, 'new at a', 'a');
+            if (end === 'stays away') return;
+            await cluster.sleep(RUN_MS);
+            cluster.start('b');
+            await send(cluster, 'new at b', 'b');
+          });
 
-      expect(seen).toEqual(end === 'returns' ? ['new at a', 'new at b'] : ['new at a']);
-    }),
-  );
-});
+          expect(seen).toEqual(end === 'returns' ? ['new at a', 'new at b'] : ['new at a']);
+        }),
+    );
+  },
+);
 
 describe('a broadcasting consumer with a file reads a topic whole that, while it was stopped, was', () => {
   const run = (cluster: Cluster) => runWith('file', cluster);
@@ -127,21 +144,24 @@ test('a store without hasTopic() gets no offset for a topic that does not exist'
     expect(offsetStore.save).not.toHaveBeenCalled();
   }));
 
-describe.each(['broker', 'store without hasTopic()'])('a topic is created while a consumer with a %s is stopped', (kind) => {
-  test.each([
-    [{}, [], [expect.stringMatching(/web-1 of group web .* skips the stored messages of prices.*consumeFromWhere/)]],
-    [{ consumeFromWhere: 'first' }, ['0', '1'], []],
-    [{ consumeFromWhere: 'last' }, [], []],
-  ] as const)('with %o it gets %o, and only the default warns', (start, bodies, warnings) =>
-    simulate(1, ['a'], async (cluster) => {
-      const run = () => runWith(kind, cluster, { ...start, onError: () => {} });
-      await run();
-      await cluster.client().admin().createTopic('prices', { queues: 2 });
-      for (const queueId of [0, 1]) await send(cluster, String(queueId), 'a', queueId);
+describe.each(['broker', 'store without hasTopic()'])(
+  'a topic is created while a consumer with a %s is stopped',
+  (kind) => {
+    test.each([
+      [{}, [], [expect.stringMatching(/web-1 of group web .* skips the stored messages of prices.*consumeFromWhere/)]],
+      [{ consumeFromWhere: 'first' }, ['0', '1'], []],
+      [{ consumeFromWhere: 'last' }, [], []],
+    ] as const)('with %o it gets %o, and only the default warns', (start, bodies, warnings) =>
+      simulate(1, ['a'], async (cluster) => {
+        const run = () => runWith(kind, cluster, { ...start, onError: () => {} });
+        await run();
+        await cluster.client().admin().createTopic('prices', { queues: 2 });
+        for (const queueId of [0, 1]) await send(cluster, String(queueId), 'a', queueId);
 
-      expect(await run()).toEqual(bodies);
-      expect(await run()).toEqual([]);
-      expect(cluster.warnings).toEqual(warnings);
-    }),
-  );
-});
+        expect(await run()).toEqual(bodies);
+        expect(await run()).toEqual([]);
+        expect(cluster.warnings).toEqual(warnings);
+      }),
+    );
+  },
+);

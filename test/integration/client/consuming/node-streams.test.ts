@@ -63,14 +63,19 @@ describe('before the first message', () => {
     expect(await warningsOf(read)).toEqual([]);
   });
 
-  test.each([{ stackTraceLimit: 0 }, { prepareStackTrace: () => 'hidden' }])('the warning needs and changes no %o', async (own) => {
-    const { stackTraceLimit, prepareStackTrace } = Error;
-    onTestFinished(() => void Object.assign(Error, { stackTraceLimit, prepareStackTrace }));
-    Object.assign(Error, own);
+  test.each([{ stackTraceLimit: 0 }, { prepareStackTrace: () => 'hidden' }])(
+    'the warning needs and changes no %o',
+    async (own) => {
+      const { stackTraceLimit, prepareStackTrace } = Error;
+      onTestFinished(() => void Object.assign(Error, { stackTraceLimit, prepareStackTrace }));
+      Object.assign(Error, own);
 
-    expect(await warningsOf((source) => pipeline(source, sink()))).toEqual([WARNING]);
-    expect([Error.stackTraceLimit, Error.prepareStackTrace]).toEqual(Object.values({ stackTraceLimit, prepareStackTrace, ...own }));
-  });
+      expect(await warningsOf((source) => pipeline(source, sink()))).toEqual([WARNING]);
+      expect([Error.stackTraceLimit, Error.prepareStackTrace]).toEqual(
+        Object.values({ stackTraceLimit, prepareStackTrace, ...own }),
+      );
+    },
+  );
 });
 
 test.each([

@@ -5,7 +5,10 @@ import type { SendRequest, SendResponse } from '../../../../src/protocol/operati
 import { producerTo } from '../../../tools/support/fake-router.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';
 
-/** A leader behind a slow connection: frames are transferred one after another, and a response after its deadline is ignored. */
+/**
+ * A leader behind a slow connection: frames are transferred one after another, and a response after its deadline is
+ * ignored.
+ */
 class SlowLine {
   readonly ready = true;
   readonly hello = { sendWindowBytes: 1 << 24 };
@@ -95,37 +98,40 @@ test.each([
   { line: 'a slow line', bytesPerMs: 5_000, latencyMs: 2, maxWaitMs: 1_000 },
   { line: 'a fast line', bytesPerMs: 40_000, latencyMs: 2, maxWaitMs: 300 },
   { line: 'a distant broker', bytesPerMs: 40_000, latencyMs: 150, maxWaitMs: 750 },
-])('small messages wait little behind many large ones, and the line stays busy: $line', async ({ bytesPerMs, latencyMs, maxWaitMs }) => {
-  const clock = new ManualClock();
-  const producer = producerTo(clock, new Map([['a', new SlowLine(clock, bytesPerMs, latencyMs)]]), { queues: 9 });
-  const send = (queueId: number, bytes: number) =>
-    producer.send({ topic: 't', body: new Uint8Array(bytes), queue: { topic: 't', brokerName: 'a', queueId } });
-  let isOver = false;
-  let storedBytes = 0;
-  const loop = async (queueId: number): Promise<void> => {
-    while (!isOver) {
-      await send(queueId, 100_000);
-      storedBytes += 100_000;
+])(
+  'small messages wait little behind many large ones, and the line stays busy: $line',
+  async ({ bytesPerMs, latencyMs, maxWaitMs }) => {
+    const clock = new ManualClock();
+    const producer = producerTo(clock, new Map([['a', new SlowLine(clock, bytesPerMs, latencyMs)]]), { queues: 9 });
+    const send = (queueId: number, bytes: number) =>
+      producer.send({ topic: 't', body: new Uint8Array(bytes), queue: { topic: 't', brokerName: 'a', queueId } });
+    let isOver = false;
+    let storedBytes = 0;
+    const loop = async (queueId: number): Promise<void> => {
+      while (!isOver) {
+        await send(queueId, 100_000);
+        storedBytes += 100_000;
+      }
+    };
+    const loops = Array.from({ length: 300 }, (_, i) => loop(i % 8));
+    await clock.run(6_000);
+    storedBytes = 0;
+    const waitsMs: number[] = [];
+    for (let i = 0; i < 100; i++) {
+      const sentMs = clock.monotonicMs();
+      void send(8, 10).then(() => waitsMs.push(clock.monotonicMs() - sentMs));
+      await clock.run(10);
     }
-  };
-  const loops = Array.from({ length: 300 }, (_, i) => loop(i % 8));
-  await clock.run(6_000);
-  storedBytes = 0;
-  const waitsMs: number[] = [];
-  for (let i = 0; i < 100; i++) {
-    const sentMs = clock.monotonicMs();
-    void send(8, 10).then(() => waitsMs.push(clock.monotonicMs() - sentMs));
-    await clock.run(10);
-  }
-  const usedPart = storedBytes / (1_000 * bytesPerMs);
-  await clock.run(1_000);
-  expect(waitsMs).toHaveLength(100);
-  expect(Math.max(...waitsMs)).toBeLessThan(maxWaitMs);
-  expect(usedPart).toBeGreaterThan(0.95);
-  isOver = true;
-  await clock.run(10_000);
-  await Promise.all(loops);
-});
+    const usedPart = storedBytes / (1_000 * bytesPerMs);
+    await clock.run(1_000);
+    expect(waitsMs).toHaveLength(100);
+    expect(Math.max(...waitsMs)).toBeLessThan(maxWaitMs);
+    expect(usedPart).toBeGreaterThan(0.95);
+    isOver = true;
+    await clock.run(10_000);
+    await Promise.all(loops);
+  },
+);
 
 // If one queue gets a whole burst, its messages wait for its in-flight window, while the other queues are idle.
 test('a burst of large messages is spread over the queues', async () => {
@@ -137,13 +143,15 @@ test('a burst of large messages is spread over the queues', async () => {
   }
   await clock.run(10_000);
   expect(queueIds).toHaveLength(160);
-  for (let queueId = 0; queueId < 8; queueId++) expect(queueIds.filter((id) => id === queueId).length).toBeGreaterThan(10);
+  for (let queueId = 0; queueId < 8; queueId++)
+    expect(queueIds.filter((id) => id === queueId).length).toBeGreaterThan(10);
 });
 
 test('a pause of the broker, which delays all frames in flight, does not shrink the window; a broker that stays slow does', () => {
   const window = new SendWindow(10_000);
   const frameBytes = 1_000_000;
-  const answer = (sentAtMs: number, nowMs: number): void => window.answered(frameBytes, 8 * frameBytes, sentAtMs, nowMs);
+  const answer = (sentAtMs: number, nowMs: number): void =>
+    window.answered(frameBytes, 8 * frameBytes, sentAtMs, nowMs);
   answer(0, 5);
   for (let sentAtMs = 10; sentAtMs < 18; sentAtMs++) answer(sentAtMs, 2_000);
   for (let sentAtMs = 2_000; sentAtMs < 2_008; sentAtMs++) answer(sentAtMs, sentAtMs + 5);

@@ -4,7 +4,8 @@ import { expect, test } from 'vitest';
 import { BufferShare, SendBuffer } from '../../../../src/client/producing/send-buffer.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';
 
-// The buffer must release sends that no longer wait, even while others still do. Otherwise it keeps each of their messages.
+// The buffer must release sends that no longer wait, even while others still do. Otherwise it keeps each of their
+// messages.
 test('a producer that stays above its bound keeps what waits, not what waited', async () => {
   const clock = new ManualClock();
   const buffer = new SendBuffer(
@@ -24,7 +25,14 @@ test('a producer that stays above its bound keeps what waits, not what waited', 
     const message = { id };
     if (id < 2_000) settled.push(new WeakRef(message));
     const enter = (): void => void entered.push(message.id);
-    buffer.wait(share, { sizeBytes: 10, count: 1, calledAt: 0, destination: () => share, enter, expire: () => undefined });
+    buffer.wait(share, {
+      sizeBytes: 10,
+      count: 1,
+      calledAt: 0,
+      destination: () => share,
+      enter,
+      expire: () => undefined,
+    });
   };
   expect(buffer.take(share, 10, 1)).toBe(true);
   for (let id = 0; id < 10_000; id++) {

@@ -1,6 +1,12 @@
 import { describe, expect, test } from 'vitest';
 import { z } from 'zod';
-import { defineTopic, type LedgerClient, PartlySentError, type Producer, type SendResult } from '../../../../src/index.ts';
+import {
+  defineTopic,
+  type LedgerClient,
+  PartlySentError,
+  type Producer,
+  type SendResult,
+} from '../../../../src/index.ts';
 import { type Cluster, simulate } from '../../jobs/cluster.ts';
 
 /** More than the first two parts of a bulk. */
@@ -12,7 +18,10 @@ const longList = () => range(LONG).map(() => EVENT);
 const placeOf = ({ brokerName, queueId }: SendResult): string => `${brokerName}/${queueId}`;
 const errorOf = (call: Promise<unknown>) => call.catch((error: unknown) => error) as Promise<PartlySentError>;
 
-function scenario(run: (producer: Producer, app: LedgerClient, cluster: Cluster) => Promise<void>, brokerNames = ['a']): Promise<void> {
+function scenario(
+  run: (producer: Producer, app: LedgerClient, cluster: Cluster) => Promise<void>,
+  brokerNames = ['a'],
+): Promise<void> {
   return simulate(1, brokerNames, async (cluster) => {
     const app = cluster.client();
     for (const topic of ['orders', 'orders-replies', 'audit']) await app.admin().createTopic(topic, { queues: 4 });
@@ -39,7 +48,9 @@ describe('sendMany()', () => {
         expect(many).toHaveLength(100_000);
         expect(many.filter((result, n) => placeOf(result) !== placeOf(single[n % keys] as SendResult))).toEqual([]);
         const queues = [...Map.groupBy([...single, ...many], placeOf).values()];
-        expect(queues.map((results) => results.findIndex(({ offset }, at) => offset !== at))).toEqual(Array(12).fill(-1));
+        expect(queues.map((results) => results.findIndex(({ offset }, at) => offset !== at))).toEqual(
+          Array(12).fill(-1),
+        );
       },
       ['a', 'b', 'c'],
     ));
@@ -65,14 +76,19 @@ describe('sendMany()', () => {
     scenario(async (producer) => {
       expect(await producer.sendMany([])).toEqual([]);
       await expect(producer.sendMany(EVENT as never)).rejects.toThrow('messages must be a list of messages');
-      await expect(producer.sendMany([EVENT, null as never])).rejects.toThrow('messages[1] must be an object like { topic, body }');
+      await expect(producer.sendMany([EVENT, null as never])).rejects.toThrow(
+        'messages[1] must be an object like { topic, body }',
+      );
       expect(await producer.send(EVENT)).toMatchObject({ offset: 0 });
     }));
 
   test.each<[string, (producer: Producer) => Promise<unknown>]>([
     ['send()', (producer) => producer.send(EVENT)],
     ['send() with the key as its argument', (producer) => producer.send({ topic: 'orders', body: 'x' }, 'acme')],
-    ['send() with a callback', (producer) => new Promise((resolve) => producer.send(EVENT, (_error, result) => resolve(result)))],
+    [
+      'send() with a callback',
+      (producer) => new Promise((resolve) => producer.send(EVENT, (_error, result) => resolve(result))),
+    ],
     ['sendBatch()', (producer) => producer.sendBatch([EVENT])],
     ['sendMany()', (producer) => producer.sendMany([EVENT])],
     ['request()', (producer) => errorOf(producer.request(EVENT, { timeoutMs: 2_000 }))],
@@ -88,7 +104,12 @@ describe('sendMany()', () => {
   test('lets a message with another key or topic pass, and an invalid one fail', () =>
     scenario(async (producer) => {
       const many = producer.sendMany([...longList(), ...longList(), ...longList()]);
-      const others = [{ ...EVENT, orderingKey: 'other' }, { ...EVENT, topic: 'audit' }, null as never, { ...EVENT, body: new Map() }];
+      const others = [
+        { ...EVENT, orderingKey: 'other' },
+        { ...EVENT, topic: 'audit' },
+        null as never,
+        { ...EVENT, body: new Map() },
+      ];
 
       const first = await Promise.race([many, Promise.allSettled(others.map((message) => producer.send(message)))]);
 
@@ -115,7 +136,10 @@ describe('sendMany()', () => {
       const many = errorOf(producer.sendMany(longList()));
       const behind = await new Promise((resolve) => producer.send(EVENT, resolve));
 
-      const reason = { code: 'RETRIES_EXHAUSTED', message: expect.stringContaining('an earlier message of sendMany() has failed') };
+      const reason = {
+        code: 'RETRIES_EXHAUSTED',
+        message: expect.stringContaining('an earlier message of sendMany() has failed'),
+      };
       expect(behind).toMatchObject(reason);
       expect((await many).results.at(-1)).toMatchObject({ reason });
     }));
@@ -136,7 +160,9 @@ describe('sendBatch() stores its messages in one queue', () => {
       const results = await producer.sendBatch(fields.map((each) => ({ topic: 'orders', body: 'x', ...each })));
 
       expect(new Set(results.map(placeOf)).size).toBe(1);
-      expect(warnings).toEqual(named.map((field) => expect.stringMatching(`to orders .* differ in ${field}.*use sendMany`)));
+      expect(warnings).toEqual(
+        named.map((field) => expect.stringMatching(`to orders .* differ in ${field}.*use sendMany`)),
+      );
     }),
   );
 });

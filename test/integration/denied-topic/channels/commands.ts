@@ -17,7 +17,8 @@ const both = (t: Target) => `${t.group} --topic ${t.topic}`;
 const job = (t: Target) => `${t.id} --topic ${t.topic} --group ${t.group}`;
 const letters = (t: Target) => `${t.group} --all`;
 const schedule = (t: Target) => `${SCHEDULE} --topic ${t.topic}`;
-const transaction = (t: Target) => formatTransactionId({ messageId: t.id, transaction: t.transaction, brokerName: 'a' });
+const transaction = (t: Target) =>
+  formatTransactionId({ messageId: t.id, transaction: t.transaction, brokerName: 'a' });
 
 const READS = {
   'cluster status': reads(nothing),
@@ -116,7 +117,10 @@ const UNTRIED = {
     ...below('retention', 'set remove backlog'),
     ...below('quota', 'set remove'),
   ],
-  'sends the requests of other commands': [...below('bench', 'report produce consume e2e'), ...below('definitions', 'diff apply')],
+  'sends the requests of other commands': [
+    ...below('bench', 'report produce consume e2e'),
+    ...below('definitions', 'diff apply'),
+  ],
   'serves the pages of the dashboard': ['dashboard'],
 };
 

@@ -17,7 +17,8 @@ const id = (t: Target) => ({ id: t.id });
 const spot = (t: Target) => ({ ...topic(t), brokerName: t.brokerName, queueId: t.queueId, offset: t.offset });
 const job = (t: Target) => ({ ...both(t), msgId: t.id });
 const letters = (t: Target) => ({ ...group(t), letters: [{ brokerName: 'a', offset: 0, replays: 0 }] });
-const inState = (states: readonly string[], more = {}) => states.map((state) => (t: Target) => ({ ...both(t), state, ...more }));
+const inState = (states: readonly string[], more = {}) =>
+  states.map((state) => (t: Target) => ({ ...both(t), state, ...more }));
 const removals = inState(['waiting', 'retrying', 'delayed'], { narrowing: {} });
 
 const PAGES = {
@@ -79,7 +80,18 @@ const ACTIONS = {
 export const dashboard: Channel = {
   requestNames: ['metrics', ...PAGE_NAMES, ...DOWNLOADS, ...ACTION_NAMES],
   probes: { ...PAGES, ...ACTIONS },
-  revealing: ['group', 'topic', 'jobs', 'failures', 'messages', 'message', 'body', 'deadLetters', 'deadLetter', 'export'],
+  revealing: [
+    'group',
+    'topic',
+    'jobs',
+    'failures',
+    'messages',
+    'message',
+    'body',
+    'deadLetters',
+    'deadLetter',
+    'export',
+  ],
 
   async connect(company, user) {
     const root = `http://127.0.0.1:${company.port + 2}`;
@@ -89,10 +101,13 @@ export const dashboard: Channel = {
         headers: { 'content-type': 'application/json', cookie },
         body: JSON.stringify(body),
       });
-    const cookie = (await post('login', { user, password: PASSWORD })).headers.get('set-cookie')?.split(';')[0] as string;
+    const cookie = (await post('login', { user, password: PASSWORD })).headers
+      .get('set-cookie')
+      ?.split(';')[0] as string;
 
     const ask = async (name: string, request: object): Promise<string> => {
-      const path = name === 'metrics' ? name : `ui/api/${name}?${new URLSearchParams(request as Record<string, string>)}`;
+      const path =
+        name === 'metrics' ? name : `ui/api/${name}?${new URLSearchParams(request as Record<string, string>)}`;
       const answer = await (name in PAGES
         ? fetch(`${root}/${path}`, { headers: { cookie } })
         : post('act', { act: name, ...request }, cookie));

@@ -52,7 +52,13 @@ const PROBES = {
   })),
   recallMessage: changes((t) => ({
     ...topic(t),
-    recallHandle: formatRecallHandle({ topic: t.topic, brokerName: t.brokerName, deliverAtMs: 2 ** 42, messageId: t.id, msgId: t.id }),
+    recallHandle: formatRecallHandle({
+      topic: t.topic,
+      brokerName: t.brokerName,
+      deliverAtMs: 2 ** 42,
+      messageId: t.id,
+      msgId: t.id,
+    }),
   })),
   endTransaction: changes((t) => ({
     ...topic(t),
@@ -70,7 +76,10 @@ function loginOf(user: string, clientId: string): Metadata {
   const metadata = new Metadata();
   metadata.set('x-mq-client-id', clientId);
   metadata.set('x-mq-date-time', time);
-  metadata.set('authorization', `MQv2-HMAC-SHA1 Credential=${user}, SignedHeaders=x-mq-date-time, Signature=${signature}`);
+  metadata.set(
+    'authorization',
+    `MQv2-HMAC-SHA1 Credential=${user}, SignedHeaders=x-mq-date-time, Signature=${signature}`,
+  );
   return metadata;
 }
 

@@ -25,7 +25,14 @@ const jobForms = (method: string, query = '') => [
 const attempt = (verb: string) =>
   changes((t): Request => {
     const delivery = { topic: t.topic, group: t.group, brokerName: t.brokerName, queueId: 0, checkpoint: t.checkpoint };
-    const job = { offset: t.sentOffset, msgId: t.id, keeps: 'nothing', invisibleMs: 60_000, retryMs: null, worker: 'worker' } as const;
+    const job = {
+      offset: t.sentOffset,
+      msgId: t.id,
+      keeps: 'nothing',
+      invisibleMs: 60_000,
+      retryMs: null,
+      worker: 'worker',
+    } as const;
     return { path: `${encodeURIComponent(t.topic)}/attempts/${formatReceipt({ ...delivery, ...job })}/${verb}` };
   });
 

@@ -33,14 +33,23 @@ const spot = (t: Target) => ({ ...queue(t), offset: t.offset });
 const job = (t: Target) => ({ ...both(t), id: t.id });
 const receipt = (t: Target) => ({ queueId: 0, checkpoint: t.checkpoint, offset: t.sentOffset });
 const delivery = (t: Target) => ({ ...both(t), ...receipt(t) });
-const transaction = (t: Target) => ({ ...cluster(t), transaction: t.transaction, messageId: t.id, producerGroup: PRODUCER_GROUP });
+const transaction = (t: Target) => ({
+  ...cluster(t),
+  transaction: t.transaction,
+  messageId: t.id,
+  producerGroup: PRODUCER_GROUP,
+});
 const schedule = (t: Target) => ({ ...topic(t), name: SCHEDULE });
 const queues = (t: Target) => ({ ...group(t), ...MEMBER, queues: [{ ...queue(t), epoch: 0, offset: t.offset + 1 }] });
 const asMember = (t: Target) => ({ group: `${t.group}-members`, ...MEMBER, joins: true });
 const letters = (t: Target) => ({ ...group(t), offsets: [0] });
 const pull = (t: Target) => ({ ...spot(t), ...MEMBER, maxBytes: 2 ** 20, maxMessages: 100, tagHashes: [] });
 
-const record = (t: Target) => ({ ...topic(t), topicId: t.topicNumber, placement: [{ brokerName: t.brokerName, queues: 2 }] });
+const record = (t: Target) => ({
+  ...topic(t),
+  topicId: t.topicNumber,
+  placement: [{ brokerName: t.brokerName, queues: 2 }],
+});
 
 const sendOf = (properties: (t: Target) => [string, string][]) =>
   changes((t: Target): Request => ({ ...cluster(t), parts: [queue(t)], properties: properties(t) }));
@@ -82,7 +91,9 @@ const READS = {
     (t) => ({ ...spot(t), id: '' }),
   ),
   messageQuery: reads((t) => ({ ...topic(t), ...ALL_TIME, key: t.key, before: undefined, delayed: true })),
-  keyTopics: reads(...[false, true].map((isDedupKey) => (t: Target) => ({ ...cluster(t), ...ALL_TIME, key: t.key, isDedupKey }))),
+  keyTopics: reads(
+    ...[false, true].map((isDedupKey) => (t: Target) => ({ ...cluster(t), ...ALL_TIME, key: t.key, isDedupKey })),
+  ),
   dedupKeyGet: reads((t) => ({ ...topic(t), key: t.key })),
   dedupKeyNewest: reads((t) => ({ ...both(t), key: t.key })),
   delayList: reads((t) => ({ ...cluster(t), countsWaiting: true })),
@@ -98,12 +109,15 @@ const READS = {
   jobFailures: reads((t) => ({ ...spot(t), ...group(t) })),
   jobNote: reads(...['result', 'progress'].map((kind) => (t: Target) => ({ ...job(t), kind }))),
   jobOutcomes: reads((t) => ({ ...both(t), ids: [t.id] })),
-  jobList: reads(...[...LISTED_STATES, 'finished'].map((state) => (t: Target) => ({ ...both(t), ...NO_FILTER, state })), (t) => ({
-    ...topic(t),
-    ...NO_FILTER,
-    group: '',
-    state: 'delayed',
-  })),
+  jobList: reads(
+    ...[...LISTED_STATES, 'finished'].map((state) => (t: Target) => ({ ...both(t), ...NO_FILTER, state })),
+    (t) => ({
+      ...topic(t),
+      ...NO_FILTER,
+      group: '',
+      state: 'delayed',
+    }),
+  ),
   jobCount: reads(both),
   jobQueueList: reads(cluster),
   jobQueueHealth: reads(group),
@@ -233,8 +247,27 @@ export const native: Channel = {
   requestNames: Object.keys(OPERATIONS),
   probes: { hello: HANDSHAKE, authenticate: HANDSHAKE, relay: HANDSHAKE, ...READS, ...CHANGES },
   revealing: [
-    ...['pull', 'pop', 'messageGet', 'messageQuery', 'dedupKeyGet', 'dedupKeyNewest', 'scheduleList', 'moveJobsOut', 'deadLetterMarks'],
-    ...['transactionGet', 'transactionList', 'jobState', 'jobFailures', 'jobNote', 'jobOutcomes', 'jobList', 'groupKeys'],
+    ...[
+      'pull',
+      'pop',
+      'messageGet',
+      'messageQuery',
+      'dedupKeyGet',
+      'dedupKeyNewest',
+      'scheduleList',
+      'moveJobsOut',
+      'deadLetterMarks',
+    ],
+    ...[
+      'transactionGet',
+      'transactionList',
+      'jobState',
+      'jobFailures',
+      'jobNote',
+      'jobOutcomes',
+      'jobList',
+      'groupKeys',
+    ],
     PUSH,
   ],
   isExhaustive: true,
@@ -248,11 +281,21 @@ export const native: Channel = {
 
       const op = Op[name as OperationName] as RequestOp;
       const sent = isSend(op) ? makeBatch({ properties: [properties] }) : undefined;
-      const parts = sent && { parts: (fields['parts'] as object[]).map((part) => ({ ...part, sizeBytes: sent.length })) };
-      const request = Object.entries({ ...REQUESTS[op], ...fields, ...parts }).filter(([, value]) => value !== undefined);
+      const parts = sent && {
+        parts: (fields['parts'] as object[]).map((part) => ({ ...part, sizeBytes: sent.length })),
+      };
+      const request = Object.entries({ ...REQUESTS[op], ...fields, ...parts }).filter(
+        ([, value]) => value !== undefined,
+      );
 
       try {
-        const { body, raw } = await core.askLeader(fields.brokerName, op, Object.fromEntries(request) as never, 30_000, sent && { sent });
+        const { body, raw } = await core.askLeader(
+          fields.brokerName,
+          op,
+          Object.fromEntries(request) as never,
+          30_000,
+          sent && { sent },
+        );
         return JSON.stringify(body) + (op === Op.jobList ? Buffer.from(raw).toString('latin1') : textOfBatches(raw));
       } catch (error) {
         if (!(error instanceof LedgerError)) throw error;
@@ -260,7 +303,8 @@ export const native: Channel = {
       }
     };
     const close = async (): Promise<string> => {
-      // Checks of a transaction go to the members in rotation. When one that has joined later is asked, this one has had its turn.
+      // Checks of a transaction go to the members in rotation. When one that has joined later is asked, this one has
+      // had its turn.
       const { promise: isAsked, resolve } = Promise.withResolvers();
       const later = company.core('admin', { onPush: (_link, _kind, body) => resolve(body) });
       await later.askLeader('a', Op.producerHeartbeat, { group: PRODUCER_GROUP, waitForOutcome: true });

@@ -16,7 +16,11 @@ const CLIENT = 'client';
 const FROM_BROKERS = 'only brokers send it';
 /** One message without properties, in the form of a batch. */
 const BATCH = Buffer.from([0, 0, 0, 23, ...new Array(15).fill(0), 1, 65, 0, 0]);
-const FAILED: readonly number[] = [ResponseCode.SYSTEM_BUSY, ResponseCode.SERVICE_NOT_AVAILABLE, ResponseCode.REQUEST_CODE_NOT_SUPPORTED];
+const FAILED: readonly number[] = [
+  ResponseCode.SYSTEM_BUSY,
+  ResponseCode.SERVICE_NOT_AVAILABLE,
+  ResponseCode.REQUEST_CODE_NOT_SUPPORTED,
+];
 
 const cluster = (t: Target) => ({ bname: t.brokerName });
 const topic = (t: Target) => ({ ...cluster(t), topic: t.topic });
@@ -29,7 +33,11 @@ const topicConfig = (t: Target) => ({ topicName: t.topic, readQueueNums: 2, writ
 const groupConfig = (t: Target) => ({ groupName: t.group, consumeEnable: false });
 const order = (t: Target) => ({ namespace: 'ORDER_TOPIC_CONFIG', key: t.topic, value: 'a:1' });
 const locks = (t: Target) => ({
-  body: { consumerGroup: t.group, clientId: CLIENT, mqSet: [{ topic: t.topic, brokerName: t.brokerName, queueId: t.queueId }] },
+  body: {
+    consumerGroup: t.group,
+    clientId: CLIENT,
+    mqSet: [{ topic: t.topic, brokerName: t.brokerName, queueId: t.queueId }],
+  },
 });
 
 const PROBES: Channel['probes'] = {
@@ -89,7 +97,10 @@ const PROBES: Channel['probes'] = {
   updateAndCreateTopicList: changes((t) => ({ ...cluster(t), body: { topicConfigList: [topicConfig(t)] } })),
   deleteTopicInBroker: changes(topic),
   updateAndCreateSubscriptionGroup: changes((t) => ({ ...cluster(t), body: groupConfig(t) })),
-  updateAndCreateSubscriptionGroupList: changes((t) => ({ ...cluster(t), body: { groupConfigList: [groupConfig(t)] } })),
+  updateAndCreateSubscriptionGroupList: changes((t) => ({
+    ...cluster(t),
+    body: { groupConfigList: [groupConfig(t)] },
+  })),
   deleteSubscriptionGroup: changes((t) => ({ ...cluster(t), groupName: t.group })),
 };
 
@@ -104,7 +115,8 @@ export const remoting: Channel = {
     const client = new TestClient(company.port + 3, { login: [user, PASSWORD] });
     const ask = async (name: string, { body, ...fields }: Request): Promise<string> => {
       const answer = await client.ask(name as RequestName, fields as TestFields, body);
-      if (FAILED.includes(answer.code) || answer.remark.includes('the broker failed')) throw new Error(`${name}: ${answer.remark}`);
+      if (FAILED.includes(answer.code) || answer.remark.includes('the broker failed'))
+        throw new Error(`${name}: ${answer.remark}`);
       return textOf(answer);
     };
     const close = async (): Promise<string> => {

@@ -14,7 +14,10 @@ export const resolved = (node: { $ref?: string }) =>
 /** A schema without references, whose objects allow no further field. */
 function strict(node: object): z.core.JSONSchema.JSONSchema {
   const { allOf, ...own } = resolved(node);
-  const schema = allOf === undefined ? own : { ...resolved(allOf[0]), required: [...resolved(allOf[0]).required, ...allOf[1].required] };
+  const schema =
+    allOf === undefined
+      ? own
+      : { ...resolved(allOf[0]), required: [...resolved(allOf[0]).required, ...allOf[1].required] };
   if (schema.items !== undefined) return { ...schema, items: strict(schema.items) };
   if (schema.properties === undefined) return schema;
   const properties = Object.entries<object>(schema.properties).map(([name, each]) => [name, strict(each)]);
@@ -23,7 +26,8 @@ function strict(node: object): z.core.JSONSchema.JSONSchema {
 
 function describedAnswer(method: string, path: string, status: number) {
   if (status >= 400) return API.components.responses.Problem;
-  const matches = (template: string) => new RegExp(`^${template.replace(/\{\w+\}/g, '[^/]+')}(\\?|$)`).test(`/v1/queues/${path}`);
+  const matches = (template: string) =>
+    new RegExp(`^${template.replace(/\{\w+\}/g, '[^/]+')}(\\?|$)`).test(`/v1/queues/${path}`);
   return resolved(API.paths[Object.keys(API.paths).find(matches) as string][method.toLowerCase()].responses[status]);
 }
 
@@ -36,15 +40,17 @@ interface Options {
 /** Makes a request, and checks its answer against the OpenAPI file. @param line such as `POST mails/jobs?tag=a` */
 export async function call(port: number, line: string, { body, headers = {}, auth }: Options = {}) {
   const [method = '', path = ''] = line.split(' ');
-  const answer = await new Promise<{ status: number; headers: IncomingHttpHeaders; text: string }>((resolve, reject) => {
-    const options = { host: '127.0.0.1', port, method, path: `/v1/queues/${path}`, headers, auth, agent: false };
-    request(options, async (response) => {
-      const text = Buffer.concat(await response.toArray()).toString();
-      resolve({ status: response.statusCode as number, headers: response.headers, text });
-    })
-      .on('error', reject)
-      .end(body ?? (method === 'POST' ? '{}' : undefined));
-  });
+  const answer = await new Promise<{ status: number; headers: IncomingHttpHeaders; text: string }>(
+    (resolve, reject) => {
+      const options = { host: '127.0.0.1', port, method, path: `/v1/queues/${path}`, headers, auth, agent: false };
+      request(options, async (response) => {
+        const text = Buffer.concat(await response.toArray()).toString();
+        resolve({ status: response.statusCode as number, headers: response.headers, text });
+      })
+        .on('error', reject)
+        .end(body ?? (method === 'POST' ? '{}' : undefined));
+    },
+  );
   const json = answer.text === '' ? undefined : JSON.parse(answer.text);
   const described = describedAnswer(method, path, answer.status);
   const { 'LedgerMQ-Warning': warning, ...always } = described.headers ?? {};

@@ -13,9 +13,11 @@ const MAY_SEND = { resource: 'Topic:mails', actions: ['Pub'] };
 let broker: OneBroker;
 let admin: LedgerClient;
 
-const add = (auth: string | undefined, headers = {}) => call(broker.port, 'POST mails/jobs', { headers, ...(auth && { auth }) });
+const add = (auth: string | undefined, headers = {}) =>
+  call(broker.port, 'POST mails/jobs', { headers, ...(auth && { auth }) });
 const from = (address: string, scheme = 'https') => ({ 'x-forwarded-for': address, 'x-forwarded-proto': scheme });
-const eventsOf = (name: string, user: string) => broker.events.filter(([found, fields]) => found === name && fields['user'] === user);
+const eventsOf = (name: string, user: string) =>
+  broker.events.filter(([found, fields]) => found === name && fields['user'] === user);
 const createUser = (name: string, sources?: string[]) =>
   admin
     .admin()
@@ -39,7 +41,10 @@ afterAll(async () => {
 
 test('a request without a login is asked for one', async () => {
   for (const headers of [{}, { authorization: 'Bearer token' }])
-    expect(await add(undefined, headers)).toMatchObject({ status: 401, headers: { 'www-authenticate': expect.stringMatching(/^Basic /) } });
+    expect(await add(undefined, headers)).toMatchObject({
+      status: 401,
+      headers: { 'www-authenticate': expect.stringMatching(/^Basic /) },
+    });
 }, 60_000);
 
 test('a user who may only send logs in once, adds jobs, and nothing else', async () => {
@@ -48,7 +53,10 @@ test('a user who may only send logs in once, adds jobs, and nothing else', async
   expect(status).toBe(201);
   const logins = eventsOf('login', 'shop').length;
   for (const line of [`GET mails/jobs/${json.msgId}`, `DELETE mails/jobs/${json.msgId}`])
-    expect(await call(broker.port, line, { auth: 'shop:pass: word' })).toMatchObject({ status: 403, json: { code: 'NO_PERMISSION' } });
+    expect(await call(broker.port, line, { auth: 'shop:pass: word' })).toMatchObject({
+      status: 403,
+      json: { code: 'NO_PERMISSION' },
+    });
   expect(eventsOf('login', 'shop')).toHaveLength(logins);
 
   const waited = await add('shop:pass: word', { prefer: 'wait=60' });
@@ -72,7 +80,9 @@ test('permissions and the log see the address of the client, whose password need
 test('wrong logins get one answer and are logged, also if they must wait', async () => {
   await createUser('known');
   expect(await add('known:pass: word')).toMatchObject({ status: 201 });
-  const guesses = Array.from({ length: 40 }, (_, at) => add(`${at % 2 === 0 ? 'known' : 'nobody'}:guess ${at}`, from('203.0.113.9')));
+  const guesses = Array.from({ length: 40 }, (_, at) =>
+    add(`${at % 2 === 0 ? 'known' : 'nobody'}:guess ${at}`, from('203.0.113.9')),
+  );
   await Promise.race(guesses);
   expect(await add('known:pass: word', from('10.0.0.1'))).toMatchObject({ status: 201 });
   const answers = Map.groupBy(await Promise.all(guesses), ({ status }) => status);
@@ -98,7 +108,12 @@ test('a job whose password changes during its upload gets 401, not a timeout', a
   await createUser('slow');
   const auth = 'slow:pass: word';
   await add(auth);
-  const { socket, answer } = beginUpload(broker.port, 'mails/jobs', `authorization: Basic ${btoa(auth)}`, 'content-length: 2');
+  const { socket, answer } = beginUpload(
+    broker.port,
+    'mails/jobs',
+    `authorization: Basic ${btoa(auth)}`,
+    'content-length: 2',
+  );
   await add(auth);
   await admin.admin().users().setPassword('slow', 'another');
   await expect.poll(() => eventsOf('login failed', 'slow'), { timeout: 60_000 }).not.toEqual([]);
@@ -113,7 +128,10 @@ test('a sender is told that its queue is not registered', async () => {
     .users()
     .create('sender', { password: 'secret', permissions: [{ resource: 'Topic:*', actions: ['Pub'] }] });
   const { status, headers } = await call(broker.port, 'POST bare/jobs', { auth: 'sender:secret' });
-  expect([status, headers['ledgermq-warning']]).toEqual([201, expect.stringMatching(/not registered.*topic create bare --workers bare/)]);
+  expect([status, headers['ledgermq-warning']]).toEqual([
+    201,
+    expect.stringMatching(/not registered.*topic create bare --workers bare/),
+  ]);
   expect((await add('sender:secret')).headers).not.toHaveProperty('ledgermq-warning');
 }, 60_000);
 
@@ -133,7 +151,10 @@ test.each([
     await admin.admin().createTopic(name);
     const jobs = admin.jobs(name);
     const { msgId } = await jobs.add('private');
-    await using _worker = await jobs.work((job) => Promise.reject(new Error(job.text())), { maxAttempts: 1, onError() {} });
+    await using _worker = await jobs.work((job) => Promise.reject(new Error(job.text())), {
+      maxAttempts: 1,
+      onError() {},
+    });
     await jobs.idle();
 
     const { json, text } = await call(broker.port, `GET ${name}/jobs/${msgId}`, { auth: `${name}:secret` });
@@ -173,11 +194,14 @@ test('many hosts share a login, and each keeps its own rights and its address in
     ['POST granted/take', '10.0.9.94', 200],
   ] as const)
     expect(await call(broker.port, line, { auth, headers: from(host) })).toMatchObject({ status });
-  for (const _ of ['outdated scope', 'new scopes']) expect(await statuses()).toEqual(hosts.map((_, at) => (at % 2 === 0 ? 201 : 403)));
+  for (const _ of ['outdated scope', 'new scopes'])
+    expect(await statuses()).toEqual(hosts.map((_, at) => (at % 2 === 0 ? 201 : 403)));
   expect(logged('access refused')).toEqual(expect.arrayContaining(hosts.filter((_, at) => at % 2 === 1)));
 
   const { json } = await add(auth, from('10.0.9.98'));
-  expect(await call(broker.port, `DELETE mails/jobs/${json.msgId}`, { auth, headers: from('10.0.9.98') })).toMatchObject({ status: 204 });
+  expect(
+    await call(broker.port, `DELETE mails/jobs/${json.msgId}`, { auth, headers: from('10.0.9.98') }),
+  ).toMatchObject({ status: 204 });
   expect(broker.events.findLast(([name]) => name.includes('remove'))?.[1]).toMatchObject({ address: '10.0.9.98:0' });
 
   await admin.admin().users().setPassword('fleet', 'another');

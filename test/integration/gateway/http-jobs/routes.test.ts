@@ -28,11 +28,15 @@ test('the OpenAPI file has the options of each route', () => {
   const described: Record<string, Set<string>> = {};
   for (const [path, { parameters, ...operations }] of Object.entries<{ parameters: object[] }>(API.paths))
     for (const [method, operation] of Object.entries<{ parameters?: object[] }>(operations)) {
-      const query = [...parameters, ...(operation.parameters ?? [])].map(resolved).filter((each) => each.in === 'query');
+      const query = [...parameters, ...(operation.parameters ?? [])]
+        .map(resolved)
+        .filter((each) => each.in === 'query');
       const route = path.includes('/jobs') ? method.toUpperCase() : (path.split('/').at(-1) as string);
       described[route] = new Set([...(described[route] ?? []), ...query.map(({ name }) => name)]);
     }
-  expect(described).toEqual(Object.fromEntries(Object.entries(QUERIES).map(([route, readers]) => [route, new Set(Object.keys(readers))])));
+  expect(described).toEqual(
+    Object.fromEntries(Object.entries(QUERIES).map(([route, readers]) => [route, new Set(Object.keys(readers))])),
+  );
 
   const { body, base64, ...ofBulks } = API.components.schemas.BulkJob.properties;
   expect(new Set(['group', ...Object.keys(ofBulks)])).toEqual(described['POST']);
@@ -72,11 +76,17 @@ test('a request waits for the result, or says that the job goes on', async () =>
   const headers = { prefer: 'respond-async, wait=60' };
   expect(await http(`GET ${path}`, { headers })).toMatchObject({ status: 200, json: { state: 'finished', result: 3 } });
   expect((await http(`GET ${path}`)).json).toEqual({ msgId: early.json.msgId, state: 'finished', result: 3 });
-  expect(await http('POST sums/jobs', { body: '[3,4]', headers })).toMatchObject({ status: 200, json: { state: 'finished', result: 7 } });
+  expect(await http('POST sums/jobs', { body: '[3,4]', headers })).toMatchObject({
+    status: 200,
+    json: { state: 'finished', result: 7 },
+  });
   const stateOnly = await http('POST sums/jobs?keepResult=state', { body: '[5,6]', headers });
   expect(stateOnly.json).toEqual({ msgId: expect.any(String), duplicate: false, state: 'finished' });
   const failed = await http('POST sums/jobs', { body: '[]', headers });
-  expect(failed).toMatchObject({ status: 200, json: { state: 'deadLetter', reason: expect.stringContaining('empty array') } });
+  expect(failed).toMatchObject({
+    status: 200,
+    json: { state: 'deadLetter', reason: expect.stringContaining('empty array') },
+  });
   expect(await http(`GET sums/jobs/${NO_JOB}`, { headers })).toMatchObject({ status: 404 });
 }, 60_000);
 
@@ -109,10 +119,18 @@ test.each<[string, Record<string, string>, number, RegExp]>([
   ['POST refused/jobs', { 'content-encoding': 'gzip' }, 415, /Content-Encoding/],
   ['POST refused/jobs', { origin: 'http://localhost' }, 403, /web pages/],
   [`GET refused/jobs/${NO_JOB}`, { 'sec-fetch-site': 'cross-site' }, 403, /web pages/],
-  [`GET refused/jobs/${NO_JOB}`, { host: 'rebound.example.com', 'user-agent': 'Mozilla/5.0' }, 403, /web pages.*adminHosts/],
+  [
+    `GET refused/jobs/${NO_JOB}`,
+    { host: 'rebound.example.com', 'user-agent': 'Mozilla/5.0' },
+    403,
+    /web pages.*adminHosts/,
+  ],
 ])('%s with %j gets %i', async (line, headers, status, detail) => {
   await client.jobs('refused').register();
-  expect(await http(line, { headers })).toMatchObject({ status, json: { status, detail: expect.stringMatching(detail) } });
+  expect(await http(line, { headers })).toMatchObject({
+    status,
+    json: { status, detail: expect.stringMatching(detail) },
+  });
   expect(await client.jobs('refused').counts()).toMatchObject({ waiting: 0, delayed: 0 });
 });
 
@@ -124,10 +142,13 @@ test.each([
   expect(await http('POST programs/jobs', { headers })).toMatchObject({ status: 201 });
 });
 
-test.each([{}, { 'transfer-encoding': 'chunked' }])('a client that sends too much, with %j, reads why', async (headers) => {
-  const answer = await http('POST large/jobs', { body: new Uint8Array(12 * 1024 * 1024), headers });
-  expect(answer).toMatchObject({ status: 413, json: { code: 'MESSAGE_TOO_LARGE' } });
-});
+test.each([{}, { 'transfer-encoding': 'chunked' }])(
+  'a client that sends too much, with %j, reads why',
+  async (headers) => {
+    const answer = await http('POST large/jobs', { body: new Uint8Array(12 * 1024 * 1024), headers });
+    expect(answer).toMatchObject({ status: 413, json: { code: 'MESSAGE_TOO_LARGE' } });
+  },
+);
 
 test('a body beyond the limit is refused before it is sent', async () => {
   expect(await beginUpload(broker.port, 'large/jobs', 'content-length: 99999999999').answer).toMatch(/ 413 /);
@@ -135,7 +156,11 @@ test('a body beyond the limit is refused before it is sent', async () => {
 
 test('broken uploads store nothing, and give their places back', async () => {
   for (let count = 0; count < 30; count++) {
-    const { socket } = beginUpload(broker.port, 'broken/jobs', count % 2 === 0 ? 'content-length: 100' : 'transfer-encoding: chunked');
+    const { socket } = beginUpload(
+      broker.port,
+      'broken/jobs',
+      count % 2 === 0 ? 'content-length: 100' : 'transfer-encoding: chunked',
+    );
     await once(socket.resume().end('5\r\nhello\r\n'), 'close');
   }
   await expect.poll(async () => (await http('POST broken/jobs')).status, WAIT).toBe(201);
@@ -172,7 +197,9 @@ test('a flood of waiting requests is refused before it adds jobs, and a stopping
 
 test('a client that leaves while it waits frees its place, and its job stays', async () => {
   await client.jobs('left').register();
-  const uploads = Array.from({ length: 9 }, () => beginUpload(broker.port, 'left/jobs', 'content-length: 2', 'prefer: wait=60'));
+  const uploads = Array.from({ length: 9 }, () =>
+    beginUpload(broker.port, 'left/jobs', 'content-length: 2', 'prefer: wait=60'),
+  );
   for (const { socket } of uploads) socket.write('{}');
   await expect.poll(() => client.jobs('left').counts(), WAIT).toMatchObject({ waiting: 9 });
   const statusOfWait = async () => (await http(`GET left/jobs/${NO_JOB}`, { headers: { prefer: 'wait=1' } })).status;
@@ -184,7 +211,10 @@ test('a client that leaves while it waits frees its place, and its job stays', a
 
 test('the routes can be closed, and other paths answer a balancer', async () => {
   await using closed = await OneBroker.start(() => ({ httpJobs: 'off' }));
-  expect(await call(closed.port, 'POST mails/jobs')).toMatchObject({ status: 403, json: { detail: expect.stringContaining('httpJobs') } });
+  expect(await call(closed.port, 'POST mails/jobs')).toMatchObject({
+    status: 403,
+    json: { detail: expect.stringContaining('httpJobs') },
+  });
   expect(await (await fetch(`http://127.0.0.1:${broker.port}/v1/queues`)).text()).toContain('is ready');
   expect(broker.events.filter(([name]) => name === 'http jobs ended')).toEqual([]);
 }, 60_000);

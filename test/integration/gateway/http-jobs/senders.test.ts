@@ -41,7 +41,9 @@ test('jobs that a quota would delay beyond their timeout get 429', async () => {
 test('beyond a quota, a job with handling=strict gets 429 and is not stored, and other queues go on', async () => {
   await client.admin().setQuota({ namespace: 'shop' }, { bytesPerSecond: 1_000 });
   // The next job would wait for 25 s, which its timeout allows.
-  expect(await http('POST shop%25mails/jobs', { body: crypto.getRandomValues(new Uint8Array(25_000)) })).toMatchObject({ status: 201 });
+  expect(await http('POST shop%25mails/jobs', { body: crypto.getRandomValues(new Uint8Array(25_000)) })).toMatchObject({
+    status: 201,
+  });
   const refused = await http('POST shop%25mails/jobs', { headers: STRICT });
   expect(refused).toMatchObject({ status: 429, json: { code: 'QUOTA_EXCEEDED' } });
   expect(Number(refused.headers['retry-after'])).toBeGreaterThan(1);
@@ -52,7 +54,9 @@ test('beyond a quota, a job with handling=strict gets 429 and is not stored, and
 test('a bulk waits for its quota, even with handling=strict', async () => {
   await client.admin().setQuota({ namespace: 'news' }, { bytesPerSecond: 1_000 });
   await http('POST news%25mails/jobs', { body: crypto.getRandomValues(new Uint8Array(4_000)) });
-  expect(await http('POST news%25mails/bulk', { body: '{"jobs":[{"body":1}]}', headers: STRICT })).toMatchObject({ status: 200 });
+  expect(await http('POST news%25mails/bulk', { body: '{"jobs":[{"body":1}]}', headers: STRICT })).toMatchObject({
+    status: 200,
+  });
 }, 60_000);
 
 const NAME = '"Müller €"';
@@ -94,7 +98,11 @@ test('commands, pages and logs show a job in its charset, and --json keeps its b
   expect(await printed('group jobs shown --state waiting')).toContain(NAME);
 
   const { message } = (await client.jobs('shown').get(msgId)) ?? {};
-  expect(message && [contentOf(message).text, bodyStartOf(message)?.text, message.toJSON()['body']]).toEqual([NAME, NAME, NAME]);
+  expect(message && [contentOf(message).text, bodyStartOf(message)?.text, message.toJSON()['body']]).toEqual([
+    NAME,
+    NAME,
+    NAME,
+  ]);
 
   const [{ receipt }] = (await http('POST shown/take')).json.jobs;
   await http(`POST shown/attempts/${receipt}/fail?retry=false`);
@@ -113,7 +121,9 @@ test('the charset stays with a job that has a result and a key, also in the retr
     { maxAttempts: 1, onError() {} },
   );
   const headers = { ...typed('; charset=latin1'), prefer: 'wait=60', 'idempotency-key': 'k' };
-  expect(await http('POST retried/jobs', { body: IN_WINDOWS_1252, headers })).toMatchObject({ json: { state: 'deadLetter' } });
+  expect(await http('POST retried/jobs', { body: IN_WINDOWS_1252, headers })).toMatchObject({
+    json: { state: 'deadLetter' },
+  });
   await jobs.retryAll();
   await jobs.idle();
   expect(seen).toEqual(['Müller €', 'Müller €']);
@@ -121,7 +131,10 @@ test('the charset stays with a job that has a result and a key, also in the retr
 
 test('JSON in an unknown encoding gets a warning, or 415 if its sender asks for that', async () => {
   const add = (headers: Record<string, string>) => http('POST unread/jobs', { body: IN_WINDOWS_1252, headers });
-  expect(await add(typed(''))).toMatchObject({ status: 201, headers: { 'ledgermq-warning': expect.stringContaining('not UTF-8') } });
+  expect(await add(typed(''))).toMatchObject({
+    status: 201,
+    headers: { 'ledgermq-warning': expect.stringContaining('not UTF-8') },
+  });
   expect(await add({ ...typed(''), prefer: 'handling=strict' })).toMatchObject({ status: 415 });
   expect(await add({ 'content-type': 'image/png', prefer: 'handling=strict' })).toMatchObject({ status: 201 });
   expect(await client.jobs('unread').counts()).toMatchObject({ waiting: 2 });

@@ -23,7 +23,9 @@ test('a stopping broker closes its port, and serves the connections that it has 
   };
   await expect.poll(dial, { timeout: 20_000 }).toBe('ECONNREFUSED');
 
-  kept.socket.write('POST /v1/queues/mails/jobs HTTP/1.1\r\nhost: localhost\r\nprefer: wait=60\r\ncontent-length: 0\r\n\r\n');
+  kept.socket.write(
+    'POST /v1/queues/mails/jobs HTTP/1.1\r\nhost: localhost\r\nprefer: wait=60\r\ncontent-length: 0\r\n\r\n',
+  );
   expect(String(await once(kept.socket, 'data'))).toMatch(/ 202 .*connection: close/is);
   slow.socket.write('{}');
   expect(await slow.answer).toMatch(/ 201 /);

@@ -1,4 +1,7 @@
-/** What workers need of sockets and logins. Their other rules are tested in simulated time, in test/integration/jobs/http. */
+/**
+ * What workers need of sockets and logins. Their other rules are tested in simulated time, in
+ * test/integration/jobs/http.
+ */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
@@ -75,9 +78,15 @@ test('a user who may not read the topic finds and removes a job by its key', asy
 
 test('a job fails with the reason if its worker may not see the jobs before it', async () => {
   await createUser('cutter', 'Sub', 'Topic:cuts', 'Group:cuts');
-  const job = await client.jobs('cuts').add('x', { after: [await client.jobs('secret').add('x', { keepResult: true })] });
-  expect((await post('cuts/take?maxAttempts=1', 'cutter', { headers: { prefer: 'wait=0' } })).json).toEqual({ jobs: [] });
-  await expect.poll(() => client.jobs('cuts').state(job), WAIT).toMatchObject({ reason: expect.stringMatching(/NO_PERMISSION.*secret/) });
+  const job = await client
+    .jobs('cuts')
+    .add('x', { after: [await client.jobs('secret').add('x', { keepResult: true })] });
+  expect((await post('cuts/take?maxAttempts=1', 'cutter', { headers: { prefer: 'wait=0' } })).json).toEqual({
+    jobs: [],
+  });
+  await expect
+    .poll(() => client.jobs('cuts').state(job), WAIT)
+    .toMatchObject({ reason: expect.stringMatching(/NO_PERMISSION.*secret/) });
 }, 120_000);
 
 test.each([
@@ -117,13 +126,20 @@ test('500 idle workers with their own addresses leave room for senders, and a st
     while (!isStopping) {
       const { status, json } = await post('idle/take', 'idle', { headers });
       expect(status, json.detail).toBe(200);
-      if (json.jobs.length > 0) return void (await post(`idle/attempts/${json.jobs[0].receipt}/finish`, 'idle', { headers, body: '7' }));
+      if (json.jobs.length > 0)
+        return void (await post(`idle/attempts/${json.jobs[0].receipt}/finish`, 'idle', { headers, body: '7' }));
     }
   };
   const workers = Array.from({ length: 500 }, (_, at) => work(at));
-  await Promise.race([...workers, expect.poll(async () => (await workersOf('idle')).length, WAIT).toBe(workers.length)]);
+  await Promise.race([
+    ...workers,
+    expect.poll(async () => (await workersOf('idle')).length, WAIT).toBe(workers.length),
+  ]);
 
-  expect((await post('idle/jobs', 'admin', { headers: { prefer: 'wait=60' } })).json).toMatchObject({ state: 'finished', result: 7 });
+  expect((await post('idle/jobs', 'admin', { headers: { prefer: 'wait=60' } })).json).toMatchObject({
+    state: 'finished',
+    result: 7,
+  });
   isStopping = true;
   await broker.server.drain();
   await Promise.all(workers);

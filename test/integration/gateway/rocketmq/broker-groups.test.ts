@@ -32,14 +32,20 @@ async function start({ client, options }: Cluster, messageType: 'normal' | 'fifo
   const receiving = new Receiving(options.io.clock);
   const [group, topic] = [{ name: 'billing' }, { name: 'orders' }];
   const poll = { batchSize: 1, longPollingTimeout: duration(POLL_MS), invisibleDuration: duration(30_000) };
-  const request = create(ReceiveMessageRequestSchema, { group, messageQueue: { topic, id: 0, broker: { name: 'a' } }, ...poll });
+  const request = create(ReceiveMessageRequestSchema, {
+    group,
+    messageQueue: { topic, id: 0, broker: { name: 'a' } },
+    ...poll,
+  });
   const receive = async (): Promise<string[]> => {
     const texts: string[] = [];
     for await (const { content } of receiving.receiveMessage(request, call)) {
       if (content?.case !== 'message') continue;
       texts.push(Buffer.from(content.value.body ?? []).toString());
       const entries = [{ receiptHandle: content.value.systemProperties?.receiptHandle ?? '' }];
-      expect((await receiving.ackMessage(create(AckMessageRequestSchema, { group, topic, entries }), call)).status?.code).toBe(Code.OK);
+      expect(
+        (await receiving.ackMessage(create(AckMessageRequestSchema, { group, topic, entries }), call)).status?.code,
+      ).toBe(Code.OK);
     }
     return texts;
   };

@@ -26,17 +26,27 @@ async function serve(answer: GrpcMethod, bounds: Partial<typeof BOUNDS> = {}): P
   client = new Client(`127.0.0.1:${listener.port}`, credentials.createInsecure());
 }
 
-const unary = (answer: (request: Uint8Array, call: GrpcCall) => Promise<Uint8Array>): Promise<void> => serve({ kind: 'unary', answer });
+const unary = (answer: (request: Uint8Array, call: GrpcCall) => Promise<Uint8Array>): Promise<void> =>
+  serve({ kind: 'unary', answer });
 
 function ask(request: Buffer, path = '/test/Method', timeoutMs = 10_000, metadata = new Metadata()): Promise<Buffer> {
   return new Promise((resolve, reject) => {
-    client.makeUnaryRequest(path, asIs, asIs, request, metadata, { deadline: Date.now() + timeoutMs }, (error, answer) =>
-      error === null ? resolve(answer as Buffer) : reject(error),
+    client.makeUnaryRequest(
+      path,
+      asIs,
+      asIs,
+      request,
+      metadata,
+      { deadline: Date.now() + timeoutMs },
+      (error, answer) => (error === null ? resolve(answer as Buffer) : reject(error)),
     );
   });
 }
 
-/** A connection of plain HTTP/2, which does nothing by itself: like a proxy, it neither cancels calls nor connects again. */
+/**
+ * A connection of plain HTTP/2, which does nothing by itself: like a proxy, it neither cancels calls nor connects
+ * again.
+ */
 async function bare(): Promise<{ readonly session: ClientHttp2Session; readonly socket: Socket; freeze(): void }> {
   const socket = connectTcp({ port: listener.port, host: '127.0.0.1', noDelay: true }).on('error', () => undefined);
   sockets.push(socket);
@@ -48,13 +58,20 @@ async function bare(): Promise<{ readonly session: ClientHttp2Session; readonly 
   return { session, socket, freeze: () => void far.unpipe(socket).resume() };
 }
 
-function open(session: ClientHttp2Session, text: string, headers: Readonly<Record<string, string>> = {}): ClientHttp2Stream {
-  const stream = session.request({ ':method': 'POST', ':path': '/test/Method', ...headers }).on('error', () => undefined);
+function open(
+  session: ClientHttp2Session,
+  text: string,
+  headers: Readonly<Record<string, string>> = {},
+): ClientHttp2Stream {
+  const stream = session
+    .request({ ':method': 'POST', ':path': '/test/Method', ...headers })
+    .on('error', () => undefined);
   stream.write(grpcFrame(Buffer.from(text)));
   return stream;
 }
 
-const closed = (closing: ClientHttp2Stream | Socket): Promise<unknown> => new Promise((resolve) => closing.once('close', resolve));
+const closed = (closing: ClientHttp2Stream | Socket): Promise<unknown> =>
+  new Promise((resolve) => closing.once('close', resolve));
 
 /** Resolves with the gRPC status when both sides of the call are closed. */
 async function statusOf(stream: ClientHttp2Stream): Promise<number> {
@@ -103,7 +120,10 @@ test('refusals have the status that the client understands', async () => {
   await unary(async () => {
     throw new GrpcError(GrpcStatus.unauthenticated, 'no login: größer');
   });
-  await expect(ask(Buffer.from('x'))).rejects.toMatchObject({ code: status.UNAUTHENTICATED, details: 'no login: größer' });
+  await expect(ask(Buffer.from('x'))).rejects.toMatchObject({
+    code: status.UNAUTHENTICATED,
+    details: 'no login: größer',
+  });
   await expect(ask(Buffer.from('x'), '/test/Other')).rejects.toMatchObject({ code: status.UNIMPLEMENTED });
   await expect(ask(Buffer.alloc(1_000_001))).rejects.toMatchObject({ code: status.RESOURCE_EXHAUSTED });
 });

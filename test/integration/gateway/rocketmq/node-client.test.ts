@@ -26,7 +26,9 @@ beforeAll(async () => {
     maxBodyBytes: 4 << 20,
     maxConnections: 100,
   };
-  gateway = await RocketMqGateway.listen({ ...settings, endpoints: [broker.endpoint] }, io, (error) => errors.push(error));
+  gateway = await RocketMqGateway.listen({ ...settings, endpoints: [broker.endpoint] }, io, (error) =>
+    errors.push(error),
+  );
   native = new LedgerClient({ endpoints: broker.endpoint });
   options = { endpoints: `127.0.0.1:${port}`, namespace: '', requestTimeout: 60_000, logger: SILENT as never };
 });
@@ -39,7 +41,10 @@ afterAll(async () => {
 });
 
 async function freePort({ net }: ReturnType<typeof nodeIo>): Promise<number> {
-  const listener = await net.listenStream('127.0.0.1', 0, () => ({ onData: () => undefined, onClose: () => undefined }));
+  const listener = await net.listenStream('127.0.0.1', 0, () => ({
+    onData: () => undefined,
+    onClose: () => undefined,
+  }));
   await listener.close();
   return listener.port;
 }
@@ -47,11 +52,22 @@ async function freePort({ net }: ReturnType<typeof nodeIo>): Promise<number> {
 test('a message of the RocketMQ client reaches a native consumer whole', async () => {
   const producer = new Producer({ ...options, topics: ['orders'] });
   await producer.startup();
-  const sent = { topic: 'orders', tag: 'paid', keys: ['order-7'], messageGroup: 'customer-3', body: Buffer.from('größer') };
+  const sent = {
+    topic: 'orders',
+    tag: 'paid',
+    keys: ['order-7'],
+    messageGroup: 'customer-3',
+    body: Buffer.from('größer'),
+  };
   const receipt = await producer.send({ ...sent, properties: new Map([['region', 'eu']]) });
   await producer.shutdown();
   for await (const message of native.consumer({ group: 'native', topics: ['orders'] })) {
-    expect(message).toMatchObject({ tag: 'paid', keys: ['order-7'], orderingKey: 'customer-3', properties: { region: 'eu' } });
+    expect(message).toMatchObject({
+      tag: 'paid',
+      keys: ['order-7'],
+      orderingKey: 'customer-3',
+      properties: { region: 'eu' },
+    });
     expect(message.text()).toBe('größer');
     expect(message.property('UNIQ_KEY')).toBe(receipt.messageId);
     break;
@@ -93,7 +109,12 @@ test('a push consumer gets each message once', async () => {
       return ConsumeResult.SUCCESS;
     },
   };
-  const consumer = new PushConsumer({ ...options, consumerGroup: 'push', subscriptions: new Map([['jobs', '*']]), messageListener });
+  const consumer = new PushConsumer({
+    ...options,
+    consumerGroup: 'push',
+    subscriptions: new Map([['jobs', '*']]),
+    messageListener,
+  });
   await consumer.startup();
   await Promise.all(bodies.map((body) => producer.send({ topic: 'jobs', body: Buffer.from(body) })));
   await all.promise;

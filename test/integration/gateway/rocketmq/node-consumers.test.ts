@@ -1,5 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ConsumeResult, FilterExpression, type MessageView, Producer, PushConsumer, SimpleConsumer } from 'rocketmq-client-nodejs';
+import {
+  ConsumeResult,
+  FilterExpression,
+  type MessageView,
+  Producer,
+  PushConsumer,
+  SimpleConsumer,
+} from 'rocketmq-client-nodejs';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { startTestGateway, type TestGateway } from '../../../unit/gateway/rocketmq/test-gateway.ts';
 
@@ -24,7 +31,12 @@ type Consume = (message: MessageView) => Promise<ConsumeResult> | ConsumeResult;
 
 async function push(consumerGroup: string, topic: string, consume: Consume): Promise<PushConsumer> {
   const messageListener = { consume: async (message: MessageView) => consume(message) };
-  const consumer = new PushConsumer({ ...gateway.options, consumerGroup, subscriptions: new Map([[topic, '*']]), messageListener });
+  const consumer = new PushConsumer({
+    ...gateway.options,
+    consumerGroup,
+    subscriptions: new Map([[topic, '*']]),
+    messageListener,
+  });
   await consumer.startup();
   return consumer;
 }
@@ -101,7 +113,10 @@ test.concurrent(
 test.concurrent(
   'consumers filter by tags and by SQL92',
   async () => {
-    const [byTag, bySql] = [new FilterExpression('red || blue'), new FilterExpression("amount > 5 AND region = 'eu'", 2)].map(
+    const [byTag, bySql] = [
+      new FilterExpression('red || blue'),
+      new FilterExpression("amount > 5 AND region = 'eu'", 2),
+    ].map(
       (filter, i) =>
         new SimpleConsumer({
           ...gateway.options,
@@ -128,7 +143,10 @@ test.concurrent(
       }
       return new Set(bodies);
     };
-    expect(await Promise.all([got(byTag, 2), got(bySql, 2)])).toEqual([new Set(['blue', 'red']), new Set(['black', 'blue'])]);
+    expect(await Promise.all([got(byTag, 2), got(bySql, 2)])).toEqual([
+      new Set(['blue', 'red']),
+      new Set(['black', 'blue']),
+    ]);
     await Promise.all([byTag.shutdown(), bySql.shutdown()]);
   },
   LATE_MS,
@@ -140,7 +158,12 @@ test.concurrent(
     const member = gateway.native.consumer({ group: 'mixed', topics: ['mixed'], handler: () => undefined });
     await member.start();
     const subscriptions = new Map([['mixed', '*']]);
-    const consumer = new SimpleConsumer({ ...gateway.options, consumerGroup: 'mixed', subscriptions, awaitDuration: 5_000 });
+    const consumer = new SimpleConsumer({
+      ...gateway.options,
+      consumerGroup: 'mixed',
+      subscriptions,
+      awaitDuration: 5_000,
+    });
     await consumer.startup();
     await expect(consumer.receive(1, 10_000)).rejects.toThrow(/consumer group mixed has members .* use another group/);
     await member.close();
@@ -148,9 +171,16 @@ test.concurrent(
     const [message] = (await consumer.receive(1, 10_000)) as [MessageView];
     expect(message.body.toString()).toBe('now');
     const refused = Promise.withResolvers<unknown>();
-    const late = gateway.native.consumer({ group: 'mixed', topics: ['mixed'], handler: () => undefined, onError: refused.resolve });
+    const late = gateway.native.consumer({
+      group: 'mixed',
+      topics: ['mixed'],
+      handler: () => undefined,
+      onError: refused.resolve,
+    });
     await late.start();
-    expect(await refused.promise).toMatchObject({ message: expect.stringMatching(/RocketMQ's gRPC clients .* use another group/) });
+    expect(await refused.promise).toMatchObject({
+      message: expect.stringMatching(/RocketMQ's gRPC clients .* use another group/),
+    });
     await late.close();
     await consumer.ack(message);
     await consumer.shutdown();

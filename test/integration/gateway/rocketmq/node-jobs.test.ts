@@ -20,7 +20,12 @@ const producerOf = (topic: string): Promise<Producer> =>
   started(new Producer({ ...gateway.options, requestTimeout: 20_000, topics: [topic] }));
 
 async function received(topic: string, count: number): Promise<MessageView[]> {
-  const options = { ...gateway.options, requestTimeout: 20_000, consumerGroup: topic, subscriptions: new Map([[topic, '*']]) };
+  const options = {
+    ...gateway.options,
+    requestTimeout: 20_000,
+    consumerGroup: topic,
+    subscriptions: new Map([[topic, '*']]),
+  };
   const consumer = await started(new SimpleConsumer(options));
   const messages: MessageView[] = [];
   while (messages.length < count) {
@@ -36,7 +41,8 @@ test('priorities pass both ways, the highest comes first, and one above the top 
   const topic = 'mails';
   await gateway.native.admin().createTopic(topic, { priorities: 4 });
   const producer = await producerOf(topic);
-  for (const priority of [0, 1, 99]) await producer.send({ topic, body: Buffer.from(`sent with ${priority}`), priority });
+  for (const priority of [0, 1, 99])
+    await producer.send({ topic, body: Buffer.from(`sent with ${priority}`), priority });
   await gateway.native.producer().send({ topic, body: 'native', priority: 2 });
   expect((await received(topic, 4)).map(({ body, priority }) => [body.toString(), priority])).toEqual([
     ['sent with 99', 3],
@@ -50,7 +56,11 @@ test('one job is unique until its group has finished it, and a removed one is sk
   const [topic, admin] = ['reports', gateway.native.admin()];
   await admin.createTopic(topic, { queues: 1 });
   const producer = await producerOf(topic);
-  const unique = { LEDGERMQ_DEDUP_KEY: 'k', LEDGERMQ_DEDUP_WINDOW_MS: `${HOUR_MS}`, LEDGERMQ_DEDUP_UNTIL_FINISHED_BY: topic };
+  const unique = {
+    LEDGERMQ_DEDUP_KEY: 'k',
+    LEDGERMQ_DEDUP_WINDOW_MS: `${HOUR_MS}`,
+    LEDGERMQ_DEDUP_UNTIL_FINISHED_BY: topic,
+  };
   const send = (body: string): Promise<unknown> =>
     producer.send({ topic, body: Buffer.from(body), properties: new Map(Object.entries(unique)) });
   await send('first');
@@ -69,10 +79,17 @@ test('a property sets the time to live, and the gateway skips what has expired',
   const send = (ttl: string): Promise<unknown> =>
     producer.send({ topic, body: Buffer.from('valid'), properties: new Map([['LEDGERMQ_TTL_MS', ttl]]) });
   await expect(send('1h')).rejects.toThrow(/LEDGERMQ_TTL_MS must be a whole number of ms/);
-  const { brokerName } = await gateway.native.producer().send({ topic, body: 'expired', expiresAt: Date.now() - HOUR_MS });
+  const { brokerName } = await gateway.native
+    .producer()
+    .send({ topic, body: 'expired', expiresAt: Date.now() - HOUR_MS });
   await send(String(HOUR_MS));
   expect((await received(topic, 1)).map(({ body }) => body.toString())).toEqual(['valid']);
-  const { expiresAtMs = 0, storeTimeMs } = await gateway.native.admin().message({ topic, brokerName, queueId: 0, offset: 1 });
+  const { expiresAtMs = 0, storeTimeMs } = await gateway.native
+    .admin()
+    .message({ topic, brokerName, queueId: 0, offset: 1 });
   expect(Math.round((expiresAtMs - storeTimeMs) / HOUR_MS)).toBe(1);
-  await vi.waitFor(async () => expect(await gateway.native.admin().describeGroup(topic)).toMatchObject([{ expired: 1 }]), 20_000);
+  await vi.waitFor(
+    async () => expect(await gateway.native.admin().describeGroup(topic)).toMatchObject([{ expired: 1 }]),
+    20_000,
+  );
 });

@@ -19,7 +19,10 @@ async function started<T extends Producer | SimpleConsumer>(client: T): Promise<
   return client;
 }
 
-/** Stores `large` between two small messages. @returns the bodies that the client for Node.js gets, up to the last one */
+/**
+ * Stores `large` between two small messages.
+ * @returns the bodies that the client for Node.js gets, up to the last one
+ */
 async function receivedAround(topic: string, large: Buffer): Promise<Buffer[]> {
   const producer = gateway.native.producer();
   for (const body of ['first', large, 'last']) await producer.send({ topic, body });

@@ -76,20 +76,33 @@ async function producerOf(user: string, more: object = {}): Promise<Producer> {
 }
 
 const consumerOf = (user: string, group: string): SimpleConsumer =>
-  new SimpleConsumer({ ...optionsOf(user), consumerGroup: group, subscriptions: new Map([[TOPIC, '*']]), awaitDuration: 5_000 });
+  new SimpleConsumer({
+    ...optionsOf(user),
+    consumerGroup: group,
+    subscriptions: new Map([[TOPIC, '*']]),
+    awaitDuration: 5_000,
+  });
 
 describe('the client for Node.js', () => {
   test('learns why its login fails', async () => {
-    const producers = [optionsOf(), optionsOf('shop', 'guessed'), optionsOf('stranger'), optionsOf('native'), optionsOf('visitor')].map(
-      (options) => new Producer({ ...options, topics: [TOPIC] }),
+    const producers = [
+      optionsOf(),
+      optionsOf('shop', 'guessed'),
+      optionsOf('stranger'),
+      optionsOf('native'),
+      optionsOf('visitor'),
+    ].map((options) => new Producer({ ...options, topics: [TOPIC] }));
+    const [without, wrong, unknown, native, visitor] = await Promise.all(
+      producers.map((producer) => refusalOf(producer.startup())),
     );
-    const [without, wrong, unknown, native, visitor] = await Promise.all(producers.map((producer) => refusalOf(producer.startup())));
     expect(without).toMatch(/40100.*requires a login.*sessionCredentials/);
     expect(wrong).toMatch(/40100.*--rocketmq-clients, and the secret its password/);
     for (const same of [unknown, native]) expect(same?.replace(/.*40100/, '')).toBe(wrong?.replace(/.*40100/, ''));
     expect(visitor).toMatch(/40300.*user "visitor" from 127\.0\.0\.1 has no permission/);
     await Promise.all(producers.map((producer) => producer.shutdown()));
-    const reasons = broker.events.filter(([name]) => name === 'login failed').map(([, { user, reason }]) => `${user}: ${reason}`);
+    const reasons = broker.events
+      .filter(([name]) => name === 'login failed')
+      .map(([, { user, reason }]) => `${user}: ${reason}`);
     expect(new Set(reasons)).toEqual(
       new Set([
         ': the client did not log in',
@@ -135,7 +148,9 @@ describe('the client for Node.js', () => {
     );
     const other = consumerOf('billing', 'audit');
     await other.startup();
-    expect(await refusalOf(other.receive(1, 10_000))).toMatch(/40300.*user "billing" .* no permission Sub on Group:audit/);
+    expect(await refusalOf(other.receive(1, 10_000))).toMatch(
+      /40300.*user "billing" .* no permission Sub on Group:audit/,
+    );
     await Promise.all([producer, reader, transactional, pushed, writer, other].map((client) => client.shutdown()));
   });
 

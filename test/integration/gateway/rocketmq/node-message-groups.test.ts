@@ -29,10 +29,23 @@ async function started<T extends Producer | SimpleConsumer>(client: T): Promise<
   return client;
 }
 
-const options = () => ({ endpoints: `127.0.0.1:${broker.port + 4}`, namespace: '', logger: SILENT as never, requestTimeout: 20_000 });
+const options = () => ({
+  endpoints: `127.0.0.1:${broker.port + 4}`,
+  namespace: '',
+  logger: SILENT as never,
+  requestTimeout: 20_000,
+});
 const reader = (topic: string): Promise<SimpleConsumer> =>
-  started(new SimpleConsumer({ ...options(), consumerGroup: topic, awaitDuration: 1_000, subscriptions: new Map([[topic, '*']]) }));
-const warned = (): unknown[] => broker.events.filter(([name]) => name === 'message groups are not ordered').map(([, { topic }]) => topic);
+  started(
+    new SimpleConsumer({
+      ...options(),
+      consumerGroup: topic,
+      awaitDuration: 1_000,
+      subscriptions: new Map([[topic, '*']]),
+    }),
+  );
+const warned = (): unknown[] =>
+  broker.events.filter(([name]) => name === 'message groups are not ordered').map(([, { topic }]) => topic);
 
 async function pageOf(topic: string): Promise<unknown> {
   return (await fetch(`http://127.0.0.1:${broker.port + 2}/ui/api/topic?topic=${topic}`)).json();
@@ -41,14 +54,18 @@ async function pageOf(topic: string): Promise<unknown> {
 test('sends are accepted with one warning, and after a change of the type the messages come in order', async () => {
   const producer = await started(new Producer({ ...options(), topics: ['plain', 'steps'] }));
   await producer.send({ topic: 'plain', body: Buffer.from('no group') });
-  for (const step of ['1', '2', '3']) await producer.send({ topic: 'steps', messageGroup: 'k', body: Buffer.from(step) });
+  for (const step of ['1', '2', '3'])
+    await producer.send({ topic: 'steps', messageGroup: 'k', body: Buffer.from(step) });
   await expect.poll(warned, SOON).toEqual(['steps']);
   expect(await pageOf('steps')).toMatchObject({ isUnordered: true });
   expect(await pageOf('plain')).toMatchObject({ isUnordered: false });
   const topic = (...args: string[]) => cli(['topic', ...args, '--endpoint', broker.endpoint]);
   expect((await topic('describe', 'steps')).stderr).toContain('topic update steps --message-type fifo');
 
-  expect(await topic('update', 'steps', '--message-type', 'fifo')).toMatchObject({ exit: 0, stdout: expect.stringContaining('fifo') });
+  expect(await topic('update', 'steps', '--message-type', 'fifo')).toMatchObject({
+    exit: 0,
+    stdout: expect.stringContaining('fifo'),
+  });
   expect((await topic('describe', 'steps')).stderr).toBe('');
   const consumer = await reader('steps');
   const [first] = await consumer.receive(1);

@@ -19,7 +19,9 @@ async function started<T extends Producer | PushConsumer | SimpleConsumer>(clien
 
 const inShop = (): TestGateway['options'] => ({ ...gateway.options, namespace: 'shop' });
 const reader = (consumerGroup: string, topic: string): Promise<SimpleConsumer> =>
-  started(new SimpleConsumer({ ...inShop(), consumerGroup, awaitDuration: 2_000, subscriptions: new Map([[topic, '*']]) }));
+  started(
+    new SimpleConsumer({ ...inShop(), consumerGroup, awaitDuration: 2_000, subscriptions: new Map([[topic, '*']]) }),
+  );
 
 test('a consumer gets and acknowledges what a producer of its namespace sent, and nothing else', async () => {
   await gateway.native.producer().send({ topic: 'orders', body: 'without a namespace' });
@@ -48,7 +50,9 @@ test('a push consumer gets an ordered topic that exists only in its namespace', 
 
 test('the dead letters of a group are read in its namespace, by either name', async () => {
   await gateway.native.producer().send({ topic: 'shop%jobs', body: 'bad' });
-  const [popped] = await gateway.native.popConsumer({ group: 'shop%workers', topic: 'shop%jobs', consumeFromWhere: 'first' }).pop(1);
+  const [popped] = await gateway.native
+    .popConsumer({ group: 'shop%workers', topic: 'shop%jobs', consumeFromWhere: 'first' })
+    .pop(1);
   await popped?.deadLetter();
   for (const [at, topic] of ['%DLQ%workers', '%DLQ%shop%workers'].entries()) {
     const consumer = await reader(`inspector${at}`, topic);

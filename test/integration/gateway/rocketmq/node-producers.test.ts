@@ -15,8 +15,16 @@ beforeAll(async () => {
 });
 afterAll(() => gateway.stop());
 
-async function producerOf(topic: string, options = gateway.options, check?: (message: MessageView) => Promise<number>): Promise<Producer> {
-  const producer = new Producer({ ...options, topics: [topic], ...(check === undefined ? {} : { checker: { check } }) });
+async function producerOf(
+  topic: string,
+  options = gateway.options,
+  check?: (message: MessageView) => Promise<number>,
+): Promise<Producer> {
+  const producer = new Producer({
+    ...options,
+    topics: [topic],
+    ...(check === undefined ? {} : { checker: { check } }),
+  });
   await producer.startup();
   return producer;
 }
@@ -24,7 +32,12 @@ async function producerOf(topic: string, options = gateway.options, check?: (mes
 /** The next messages of a topic. */
 async function received(topic: string, count: number): Promise<MessageView[]> {
   const subscriptions = new Map([[topic, '*']]);
-  const consumer = new SimpleConsumer({ ...gateway.options, consumerGroup: topic, subscriptions, awaitDuration: 5_000 });
+  const consumer = new SimpleConsumer({
+    ...gateway.options,
+    consumerGroup: topic,
+    subscriptions,
+    awaitDuration: 5_000,
+  });
   await consumer.startup();
   const messages: MessageView[] = [];
   while (messages.length < count) messages.push(...(await consumer.receive(count, 10_000)));
@@ -58,7 +71,10 @@ test.concurrent(
   'another producer of the topic decides for one that is gone, through another gateway',
   async () => {
     const gone = await producerOf('orphaned', gateway.options, async () => ROLLBACK);
-    const { messageId } = await gone.send({ topic: 'orphaned', keys: ['k'], body: Buffer.from('orphan') }, gone.beginTransaction());
+    const { messageId } = await gone.send(
+      { topic: 'orphaned', keys: ['k'], body: Buffer.from('orphan') },
+      gone.beginTransaction(),
+    );
     await gone.shutdown();
     const asked: [id: string, key: string | undefined, text: string][] = [];
     const heir = await producerOf('orphaned', other, async (message) => {
@@ -94,7 +110,9 @@ test.concurrent(
     const [producer, elsewhere] = [await producerOf('recalled'), await producerOf('recalled', other)];
     const send = (text: string, delay: number) => producer.send({ topic: 'recalled', delay, body: Buffer.from(text) });
     const [unwanted, wanted] = [await send('unwanted', 3_000), await send('wanted', 500)];
-    expect(await elsewhere.recallMessage('recalled', unwanted.recallHandle)).toMatchObject({ messageId: unwanted.messageId });
+    expect(await elsewhere.recallMessage('recalled', unwanted.recallHandle)).toMatchObject({
+      messageId: unwanted.messageId,
+    });
     expect(texts(await received('recalled', 1))).toEqual(['wanted']);
     await expect(elsewhere.recallMessage('recalled', wanted.recallHandle)).rejects.toThrow(/already in its queue/);
     const marker = await send('marker', 3_000);
@@ -117,7 +135,8 @@ test.concurrent(
     expect(messages[0]).toMatchObject({ tag: 'a-b', keys: ['k1', 'k2'], properties });
     expect(messages[0]?.property('UNIQ_KEY')).toBe(messageId);
     expect([...(messages[0]?.body ?? [])]).toEqual([0, 255, 10]);
-    for (const key of sent.keys) expect((await gateway.native.admin().queryMessages({ topic: 'whole', key })).messages).toHaveLength(1);
+    for (const key of sent.keys)
+      expect((await gateway.native.admin().queryMessages({ topic: 'whole', key })).messages).toHaveLength(1);
     const { msgId } = await gateway.native.producer().send({ ...sent, properties, orderingKey: 'o' });
     const [first, second] = (await received('whole', 2)) as [MessageView, MessageView];
     for (const view of [first, second]) {

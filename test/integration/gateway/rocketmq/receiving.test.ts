@@ -21,7 +21,9 @@ import { Op } from '../../../../src/protocol/operations.ts';
 import { startTestBroker, type TestBroker } from '../../../../src/testing.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';
 
-/** The methods themselves, against a real broker: what a client does when its connection breaks is easier to say here. */
+/**
+ * The methods themselves, against a real broker: what a client does when its connection breaks is easier to say here.
+ */
 const POLL_MS = 10_000;
 
 let broker: TestBroker;
@@ -52,7 +54,12 @@ interface TestCall {
 function callOf(clientId = 'client', isReceived = true): TestCall {
   const [ended, gone] = [new AbortController(), new AbortController()];
   const client = { clientId, settings: null, heardMs: 0, gone: gone.signal, command: () => false };
-  const bare = { remoteAddress: '127.0.0.1:1', isEncrypted: false, timeoutMs: POLL_MS + 3_000, metadata: () => undefined };
+  const bare = {
+    remoteAddress: '127.0.0.1:1',
+    isEncrypted: false,
+    timeoutMs: POLL_MS + 3_000,
+    metadata: () => undefined,
+  };
   const received = async (): Promise<boolean> => isReceived;
   return { call: { ...bare, received, signal: ended.signal, client, cluster }, abort: () => ended.abort() };
 }
@@ -82,7 +89,11 @@ async function receive(place: Place, more: object = {}, { call }: TestCall = cal
   for await (const { content } of receiving.receiveMessage(requestOf(place, more), call)) {
     if (content?.case !== 'message') continue;
     const { body = new Uint8Array(), systemProperties: system } = content.value;
-    got.push({ text: Buffer.from(body).toString(), attempt: system?.deliveryAttempt ?? 0, handle: system?.receiptHandle ?? '' });
+    got.push({
+      text: Buffer.from(body).toString(),
+      attempt: system?.deliveryAttempt ?? 0,
+      handle: system?.receiptHandle ?? '',
+    });
   }
   return got;
 }
@@ -92,11 +103,19 @@ const ack = async (place: Place, handles: readonly string[], { call }: TestCall 
   return (await receiving.ackMessage(create(AckMessageRequestSchema, { ...named(place), entries }), call)).status?.code;
 };
 const fail = async (place: Place, receiptHandle: string): Promise<unknown> => {
-  const request = create(ChangeInvisibleDurationRequestSchema, { ...named(place), receiptHandle, invisibleDuration: duration(0) });
+  const request = create(ChangeInvisibleDurationRequestSchema, {
+    ...named(place),
+    receiptHandle,
+    invisibleDuration: duration(0),
+  });
   return (await receiving.changeInvisibleDuration(request, callOf().call)).status?.code;
 };
 const giveUp = async (place: Place, receiptHandle: string): Promise<unknown> => {
-  const request = create(ForwardMessageToDeadLetterQueueRequestSchema, { ...named(place), receiptHandle, deliveryAttempt: 9 });
+  const request = create(ForwardMessageToDeadLetterQueueRequestSchema, {
+    ...named(place),
+    receiptHandle,
+    deliveryAttempt: 9,
+  });
   return (await receiving.forwardMessageToDeadLetterQueue(request, callOf().call)).status?.code;
 };
 async function deadLettersOf(group: string): Promise<(readonly [attempts: number, text: string])[]> {
@@ -115,7 +134,8 @@ async function fill(topic: string, count: number): Promise<void> {
   for (let i = 0; i < count; i++) await producer.send({ topic, orderingKey: 'k', body: `${i}` });
 }
 
-// Otherwise a queue in order would stand still as long as its consumer lives, since the server renews the time of these messages.
+// Otherwise a queue in order would stand still as long as its consumer lives, since the server renews the time of these
+// messages.
 test('a receive that is repeated under its attempt id gets the same messages again', async () => {
   const place = { topic: 'repeated', queueId: 0 };
   await ordered(place.topic, 3);
@@ -138,32 +158,37 @@ test('an answer that is lost with its connection returns its messages', async ()
   const place = { topic: 'lost', queueId: 0 };
   await ordered(place.topic, 3);
   expect(await receive(place, { attemptId: 'a' }, callOf('client', false))).toHaveLength(3);
-  expect((await receive(place, { attemptId: 'b' })).map(({ text, attempt }) => [text, attempt])).toEqual([0, 1, 2].map((i) => [`${i}`, 1]));
+  expect((await receive(place, { attemptId: 'b' })).map(({ text, attempt }) => [text, attempt])).toEqual(
+    [0, 1, 2].map((i) => [`${i}`, 1]),
+  );
 });
 
-test.each(['before there is a message', 'while the messages are sent'])('a client that gives up %s keeps none', async (when) => {
-  const place = { topic: `gone-${when.length}` };
-  await native.admin().createTopic(place.topic, { queues: 1 });
-  // The group begins before the messages are sent.
-  await receive(place, { longPollingTimeout: duration(0) });
-  const gone = callOf('gone');
-  const answers = receiving.receiveMessage(requestOf(place), gone.call);
-  if (when.startsWith('before')) {
-    const answered = answers.next();
-    gone.abort();
-    await fill(place.topic, 3);
-    expect((await answered).value?.content?.value).toMatchObject({ code: Code.MESSAGE_NOT_FOUND });
-  } else {
-    await fill(place.topic, 3);
-    expect((await answers.next()).value?.content?.value).toMatchObject({ code: Code.OK });
-    await answers.next();
-    gone.abort();
-    await answers.return(undefined);
-  }
-  const got: Got[] = [];
-  while (got.length < 3) got.push(...(await receive(place)));
-  expect(got.map(({ text, attempt }) => [text, attempt])).toEqual([0, 1, 2].map((i) => [`${i}`, 1]));
-});
+test.each(['before there is a message', 'while the messages are sent'])(
+  'a client that gives up %s keeps none',
+  async (when) => {
+    const place = { topic: `gone-${when.length}` };
+    await native.admin().createTopic(place.topic, { queues: 1 });
+    // The group begins before the messages are sent.
+    await receive(place, { longPollingTimeout: duration(0) });
+    const gone = callOf('gone');
+    const answers = receiving.receiveMessage(requestOf(place), gone.call);
+    if (when.startsWith('before')) {
+      const answered = answers.next();
+      gone.abort();
+      await fill(place.topic, 3);
+      expect((await answered).value?.content?.value).toMatchObject({ code: Code.MESSAGE_NOT_FOUND });
+    } else {
+      await fill(place.topic, 3);
+      expect((await answers.next()).value?.content?.value).toMatchObject({ code: Code.OK });
+      await answers.next();
+      gone.abort();
+      await answers.return(undefined);
+    }
+    const got: Got[] = [];
+    while (got.length < 3) got.push(...(await receive(place)));
+    expect(got.map(({ text, attempt }) => [text, attempt])).toEqual([0, 1, 2].map((i) => [`${i}`, 1]));
+  },
+);
 
 test('after its last attempt a message is a dead letter at once', async () => {
   const place = { topic: 'failing', group: 'failing' };
@@ -200,19 +225,23 @@ test.each([
   ['normal', ['a1', 'b1']],
   // Such a consumer retries by itself, and handles nothing else of the answer meanwhile.
   ['fifo', ['a1']],
-] as const)("with a group's order by key, a message of a %s topic holds up only its message group", async (messageType, firstTexts) => {
-  const place = { topic: `keyed-${messageType}`, group: `keyed-${messageType}`, queueId: 0 };
-  await native.admin().createTopic(place.topic, { queues: 1, messageType });
-  await native.admin().setGroupSettings(place.group, { order: 'key' });
-  for (const body of ['a1', 'a2', 'b1', 'b2']) await native.producer().send({ topic: place.topic, body, orderingKey: body.charAt(0) });
-  const got = await receive(place);
-  expect(texts(got)).toEqual(firstTexts);
-  if (got.length === 1) got.push(...(await receive(place)));
-  await ack(place, [got[1]?.handle ?? '']);
-  expect(texts(await receive(place))).toEqual(['b2']);
-  await giveUp(place, got[0]?.handle ?? '');
-  expect(texts(await receive(place))).toEqual(['a2']);
-});
+] as const)(
+  "with a group's order by key, a message of a %s topic holds up only its message group",
+  async (messageType, firstTexts) => {
+    const place = { topic: `keyed-${messageType}`, group: `keyed-${messageType}`, queueId: 0 };
+    await native.admin().createTopic(place.topic, { queues: 1, messageType });
+    await native.admin().setGroupSettings(place.group, { order: 'key' });
+    for (const body of ['a1', 'a2', 'b1', 'b2'])
+      await native.producer().send({ topic: place.topic, body, orderingKey: body.charAt(0) });
+    const got = await receive(place);
+    expect(texts(got)).toEqual(firstTexts);
+    if (got.length === 1) got.push(...(await receive(place)));
+    await ack(place, [got[1]?.handle ?? '']);
+    expect(texts(await receive(place))).toEqual(['b2']);
+    await giveUp(place, got[0]?.handle ?? '');
+    expect(texts(await receive(place))).toEqual(['a2']);
+  },
+);
 
 test('a message that its consumer gives up does not stop the queue, and repeating that does no harm', async () => {
   const place = { topic: 'given-up', group: 'given-up', queueId: 0 };
@@ -257,7 +286,9 @@ test('a message that is renewed for one user is not settled with its permissions
   // This user can do nothing.
   const other = new GatewayCluster({ endpoints: broker.endpoint }, 'test', 'other');
   other.close();
-  expect(await ack(place, [got?.handle ?? ''], { call: { ...call, cluster: other }, abort })).toBe(Code.INTERNAL_SERVER_ERROR);
+  expect(await ack(place, [got?.handle ?? ''], { call: { ...call, cluster: other }, abort })).toBe(
+    Code.INTERNAL_SERVER_ERROR,
+  );
   expect(await ack(place, [got?.handle ?? ''])).toBe(Code.OK);
 });
 
@@ -290,7 +321,12 @@ test('an acknowledgement that follows a failed request for a dead letter makes t
 });
 
 test.each([
-  { client: 'names the time of its poll', more: { longPollingTimeout: duration(5_000) }, timeoutMs: 8_000, waitMs: 5_000 },
+  {
+    client: 'names the time of its poll',
+    more: { longPollingTimeout: duration(5_000) },
+    timeoutMs: 8_000,
+    waitMs: 5_000,
+  },
   { client: 'sends only its deadline', timeoutMs: 8_000, waitMs: 6_500 },
   { client: 'has a longer request timeout', timeoutMs: 15_000, requestMs: 10_000, waitMs: 10_000 },
   { client: 'has a distant deadline', timeoutMs: 60_000, waitMs: 20_000 },

@@ -3,7 +3,12 @@ import { create } from '@bufbuild/protobuf';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { GatewayCluster } from '../../../../src/gateway/rocketmq/cluster.ts';
 import type { ClientCall } from '../../../../src/gateway/rocketmq/grpc/client-call.ts';
-import { Code, Encoding, MessageType, SendMessageRequestSchema } from '../../../../src/gateway/rocketmq/grpc/definition/rocketmq-v2_pb.ts';
+import {
+  Code,
+  Encoding,
+  MessageType,
+  SendMessageRequestSchema,
+} from '../../../../src/gateway/rocketmq/grpc/definition/rocketmq-v2_pb.ts';
 import { Sending } from '../../../../src/gateway/rocketmq/grpc/sending.ts';
 import { Senders } from '../../../../src/gateway/rocketmq/senders.ts';
 import { LedgerClient } from '../../../../src/index.ts';
@@ -62,7 +67,10 @@ async function stored(topic: string, count: number): Promise<string[]> {
 }
 
 test('a message that is sent again under its id is stored once', async () => {
-  const [first, second] = await Promise.all([send('again', [{ id: '01', text: 'a' }]), send('again', [{ id: '01', text: 'a' }])]);
+  const [first, second] = await Promise.all([
+    send('again', [{ id: '01', text: 'a' }]),
+    send('again', [{ id: '01', text: 'a' }]),
+  ]);
   expect(first.status).toMatchObject({ code: Code.OK });
   expect([second, await send('again', [{ id: '01', text: 'a' }])]).toEqual([first, first]);
   // Two programs in containers can make the same ids.
@@ -72,7 +80,11 @@ test('a message that is sent again under its id is stored once', async () => {
 
 test('the messages of a request keep their order, compressed or not', async () => {
   const large = 'x'.repeat(300_000);
-  const messages = Array.from({ length: 8 }, (_, i) => ({ id: `1${i}`, text: `${i}${i % 2 === 0 ? large : ''}`, isZipped: i % 2 === 0 }));
+  const messages = Array.from({ length: 8 }, (_, i) => ({
+    id: `1${i}`,
+    text: `${i}${i % 2 === 0 ? large : ''}`,
+    isZipped: i % 2 === 0,
+  }));
   await send('ordered', messages);
   expect((await stored('ordered', 8)).map((text) => text[0])).toEqual([...'01234567']);
 });
@@ -95,7 +107,10 @@ test('a body above the limit is refused alone, and the error names the setting',
   const { entries = [] } = await limited.sendMessage(create(SendMessageRequestSchema, { messages }), call);
   expect(entries.map(({ status }) => status)).toMatchObject([
     { code: Code.OK },
-    { code: Code.MESSAGE_BODY_TOO_LARGE, message: expect.stringMatching(/2049 bytes; the limit is 2048 .*maxMessageBytes/) },
+    {
+      code: Code.MESSAGE_BODY_TOO_LARGE,
+      message: expect.stringMatching(/2049 bytes; the limit is 2048 .*maxMessageBytes/),
+    },
     { code: Code.OK },
   ]);
 });
@@ -113,7 +128,10 @@ test('lite messages are refused, and not stored', async () => {
   }));
   const call = { client: { clientId: 'c1' }, cluster, remoteAddress: '10.0.0.1:1' } as ClientCall;
   const { entries = [] } = await sending.sendMessage(create(SendMessageRequestSchema, { messages }), call);
-  const refused = { code: Code.MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, message: expect.stringContaining('lite topics are not supported') };
+  const refused = {
+    code: Code.MESSAGE_PROPERTY_CONFLICT_WITH_TYPE,
+    message: expect.stringContaining('lite topics are not supported'),
+  };
   expect(entries.map(({ status }) => status)).toMatchObject([refused, refused, { code: Code.OK }]);
   expect(await stored('lite', 1)).toEqual(['2']);
 });

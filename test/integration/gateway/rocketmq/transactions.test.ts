@@ -91,7 +91,9 @@ async function begin(text: string): Promise<string> {
     messageType: MessageType.TRANSACTION,
     orphanedTransactionRecoveryDuration: duration(1_000),
   };
-  const request = create(SendMessageRequestSchema, { messages: [{ topic: { name: TOPIC }, body: Buffer.from(text), systemProperties }] });
+  const request = create(SendMessageRequestSchema, {
+    messages: [{ topic: { name: TOPIC }, body: Buffer.from(text), systemProperties }],
+  });
   const { cluster } = gateways[0] as Gateway;
   const { entries = [] } = await sending.sendMessage(request, {
     client: clientOf('sender'),

@@ -22,7 +22,10 @@ import { Op } from '../../../../src/protocol/operations.ts';
 import { startTestBroker, type TestBroker } from '../../../../src/testing.ts';
 import { ManualClock } from '../../../tools/support/manual-clock.ts';
 
-/** One client behind a load balancer: each call reaches another gateway than the one before. The test advances the gateways' time. */
+/**
+ * One client behind a load balancer: each call reaches another gateway than the one before. The test advances the
+ * gateways' time.
+ */
 type Reply<M extends MethodName> = MessageShape<(typeof MessagingService)['method'][M]['output']>;
 
 /** From a delivery to its first renewal. */
@@ -99,7 +102,8 @@ class Gateway {
     async function* encoded(): AsyncGenerator<Uint8Array> {
       for await (const request of requests) yield toBinary(input, create(input, request));
     }
-    const answers = served.kind === 'stream' ? served.answer(encoded(), call) : [served.answer((await encoded().next()).value, call)];
+    const answers =
+      served.kind === 'stream' ? served.answer(encoded(), call) : [served.answer((await encoded().next()).value, call)];
     for await (const answer of answers) yield fromBinary(output, answer) as Reply<M>;
   }
 
@@ -117,9 +121,18 @@ class Gateway {
   }
 
   /** As a push consumer. */
-  async receive(more: object = {}): Promise<{ readonly text: string; readonly attempt?: number; readonly receiptHandle?: string }[]> {
+  async receive(
+    more: object = {},
+  ): Promise<{ readonly text: string; readonly attempt?: number; readonly receiptHandle?: string }[]> {
     const messageQueue = { topic: { name }, id: 0, broker: { name: 'a' } };
-    const request = { group: { name }, messageQueue, autoRenew: true, batchSize: 32, longPollingTimeout: duration(POLL_MS), ...more };
+    const request = {
+      group: { name },
+      messageQueue,
+      autoRenew: true,
+      batchSize: 32,
+      longPollingTimeout: duration(POLL_MS),
+      ...more,
+    };
     const got = [];
     for await (const { content } of this.stream('receiveMessage', [request])) {
       if (content.case !== 'message') continue;
@@ -191,7 +204,8 @@ test('messages are renewed for a consumer whose heartbeats all reach the other g
   await b.ask('heartbeat', {});
   await b.results(Op.popHeartbeat);
   // For longer than a gateway remembers a silent client.
-  for (let renewals = 0; renewals < 5; renewals++) expect(await a.renewalsIn(renewals === 0 ? 5_000 : RENEWAL_MS)).toEqual(RENEWED);
+  for (let renewals = 0; renewals < 5; renewals++)
+    expect(await a.renewalsIn(renewals === 0 ? 5_000 : RENEWAL_MS)).toEqual(RENEWED);
   expect(await b.ack(slow)).toBe(Code.OK);
 });
 
@@ -233,7 +247,10 @@ test('an answer is not renewed if the stream of its consumer broke at the other 
   await ordered('lost');
   const broken = new AbortController();
   const pubSub = { case: 'subscription', value: { group: { name } } };
-  const { commands, end } = await b.connect({ clientType: ClientType.PUSH_CONSUMER, pubSub }, { signal: broken.signal });
+  const { commands, end } = await b.connect(
+    { clientType: ClientType.PUSH_CONSUMER, pubSub },
+    { signal: broken.signal },
+  );
   await a.receive();
   broken.abort();
   end();
@@ -264,7 +281,9 @@ test('a message that fails for the last time at the other gateway is a dead lett
 test('a transaction is committed through the other gateway', async () => {
   await normal();
   const { transactionId } = (await a.send('paid', { messageType: MessageType.TRANSACTION })) ?? {};
-  expect((await b.ask('endTransaction', { transactionId, resolution: TransactionResolution.COMMIT })).status?.code).toBe(Code.OK);
+  expect(
+    (await b.ask('endTransaction', { transactionId, resolution: TransactionResolution.COMMIT })).status?.code,
+  ).toBe(Code.OK);
   expect(await a.receive()).toMatchObject([{ text: 'paid' }]);
 });
 
@@ -274,7 +293,10 @@ test('a transaction is checked over a stream whose gateway gets no call of the p
   await a.clock.run(600_000);
   expect(a.service.clients.publishersOf(name, a.cluster)).toHaveLength(1);
   expect(a.cluster.neededMs).toBe(a.clock.monotonicMs());
-  const sent = await b.send('open', { messageType: MessageType.TRANSACTION, orphanedTransactionRecoveryDuration: duration(1_000) });
+  const sent = await b.send('open', {
+    messageType: MessageType.TRANSACTION,
+    orphanedTransactionRecoveryDuration: duration(1_000),
+  });
   expect((await commands.next()).value?.command.value).toMatchObject({ transactionId: sent?.transactionId });
 });
 
@@ -282,19 +304,31 @@ test('a delayed message is recalled through the other gateway', async () => {
   await normal();
   const later = { messageType: MessageType.DELAY, deliveryTimestamp: timestamp(Date.now() + 3_600_000) };
   const { recallHandle } = (await a.send('later', later)) ?? {};
-  expect(await b.ask('recallMessage', { recallHandle })).toMatchObject({ status: { code: Code.OK }, messageId: 'later' });
+  expect(await b.ask('recallMessage', { recallHandle })).toMatchObject({
+    status: { code: Code.OK },
+    messageId: 'later',
+  });
 });
 
 test('a transactional message keeps its delivery time, and is recalled after its commit', async () => {
   await normal();
   const later = { messageType: MessageType.TRANSACTION, deliveryTimestamp: timestamp(Date.now() + 3_600_000) };
   const { transactionId, recallHandle } = (await a.send('later', later)) ?? {};
-  expect((await b.ask('endTransaction', { transactionId, resolution: TransactionResolution.COMMIT })).status?.code).toBe(Code.OK);
-  expect(await b.ask('recallMessage', { recallHandle })).toMatchObject({ status: { code: Code.OK }, messageId: 'later' });
+  expect(
+    (await b.ask('endTransaction', { transactionId, resolution: TransactionResolution.COMMIT })).status?.code,
+  ).toBe(Code.OK);
+  expect(await b.ask('recallMessage', { recallHandle })).toMatchObject({
+    status: { code: Code.OK },
+    messageId: 'later',
+  });
 });
 
 test('a client that drops early settings gets them again, though it gets its routes from the other gateway', async () => {
-  const fields: Readonly<Record<string, string>> = { 'x-mq-client-id': name, 'x-mq-language': 'HTTP', 'x-mq-client-version': '1.0.8' };
+  const fields: Readonly<Record<string, string>> = {
+    'x-mq-client-id': name,
+    'x-mq-language': 'HTTP',
+    'x-mq-client-version': '1.0.8',
+  };
   const { commands, end } = await a.connect({}, { metadata: (field) => fields[field] });
   await a.clock.run(1_000);
   end();

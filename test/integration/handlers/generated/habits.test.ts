@@ -2,7 +2,8 @@
  * Composes handlers from habits, and runs each on every kind of consumer that it suits. By the handler's own journal:
  *
  *  1. Every attempt sees what was sent.
- *  2. A message is finished only if its work has succeeded. Otherwise it is a dead letter, or a broadcasting consumer has reported it.
+ *  2. A message is finished only if its work has succeeded. Otherwise it is a dead letter, or a broadcasting consumer
+ *     has reported it.
  *  3. A caller gets the result of its own job, or there was a warning.
  *  4. Once the work succeeds, the consumer reaches the end.
  */
@@ -10,7 +11,19 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { simulate } from '../../jobs/cluster.ts';
 import { BATCH_SIZE, KINDS, type Kind } from '../kinds.ts';
-import { CHANGES, type Ending, endingOf, FILTERS, type Habits, LEAVES_BEHIND, RETURNS, SETTLES, SORTS, TAKES, THROWS } from './habits.ts';
+import {
+  CHANGES,
+  type Ending,
+  endingOf,
+  FILTERS,
+  type Habits,
+  LEAVES_BEHIND,
+  RETURNS,
+  SETTLES,
+  SORTS,
+  TAKES,
+  THROWS,
+} from './habits.ts';
 import type { Fault } from './journal.ts';
 import { type Case, MAX_ATTEMPTS, RETRY_MS, Trial } from './trial.ts';
 
@@ -18,7 +31,10 @@ const CASES = Number(process.env['LEDGERMQ_HANDLERS'] ?? 60);
 
 const anyOf = <T extends object>(table: T) => fc.constantFrom(...(Object.keys(table) as (keyof T)[]));
 
-/** The first habit of a table is the plain one. Half of the handlers have it, so that one odd habit does not hide the others. */
+/**
+ * The first habit of a table is the plain one. Half of the handlers have it, so that one odd habit does not hide the
+ * others.
+ */
 const plainOrAnyOf = <T extends object>(table: T) =>
   fc.oneof({ withCrossShrink: true }, fc.constant(Object.keys(table)[0] as keyof T), anyOf(table));
 
@@ -56,10 +72,20 @@ const fault: fc.Arbitrary<Fault> = fc.oneof(
   { weight: 1, arbitrary: fc.constant({ of: 'nothing' } as const) },
   {
     weight: 3,
-    arbitrary: fc.record({ of: fc.constant('one message'), index: fc.nat(2 * BATCH_SIZE), times: fc.constantFrom(1, 4, 2 * MAX_ATTEMPTS) }),
+    arbitrary: fc.record({
+      of: fc.constant('one message'),
+      index: fc.nat(2 * BATCH_SIZE),
+      times: fc.constantFrom(1, 4, 2 * MAX_ATTEMPTS),
+    }),
   },
   // A batch has shrunk to one message at its fifth attempt.
-  { weight: 3, arbitrary: fc.record({ of: fc.constant('all messages'), forMs: fc.constantFrom(RETRY_MS, 8 * RETRY_MS, 20 * RETRY_MS) }) },
+  {
+    weight: 3,
+    arbitrary: fc.record({
+      of: fc.constant('all messages'),
+      forMs: fc.constantFrom(RETRY_MS, 8 * RETRY_MS, 20 * RETRY_MS),
+    }),
+  },
 );
 
 const circumstances = {
@@ -84,7 +110,9 @@ function suits({ hasBatches, habits }: Case, { traits }: Kind): boolean {
 
 async function brokenPromisesOf(generated: Case): Promise<string[]> {
   const kinds = KINDS.filter((kind) => suits(generated, kind));
-  const broken = await simulate(1, ['a'], (cluster) => Promise.all(kinds.map((kind) => new Trial(generated, kind, cluster).run())));
+  const broken = await simulate(1, ['a'], (cluster) =>
+    Promise.all(kinds.map((kind) => new Trial(generated, kind, cluster).run())),
+  );
   return broken.flat();
 }
 

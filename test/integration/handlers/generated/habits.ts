@@ -2,13 +2,20 @@
  * What handlers do. A generated handler has one habit of each table.
  *
  * These habits are left out, because a consumer cannot see them. The guide names each one:
- *  - It returns results in another order than its list has: as they finish, by group, as a database's rows, as a sorted copy,
- *    or as the list was before it sorted.
+ *  - It returns results in another order than its list has: as they finish, by group, as a database's rows, as a sorted
+ *    copy, or as the list was before it sorted.
  *  - It works from the end of its list, and shortens it with `length--`.
- *  - It hides a failure: it catches the error, does not await the work, nests `Promise.allSettled()`, or returns that for a single message.
- *  - It returns one promise for each sink, and its consumer has had only batches of that size. See `byChance` in handler.ts.
+ *  - It hides a failure: it catches the error, does not await the work, nests `Promise.allSettled()`, or returns that
+ *    for a single message.
+ *  - It returns one promise for each sink, and its consumer has had only batches of that size. See `byChance` in
+ *    handler.ts.
  */
-import { type ConsumeContext, NonRetryableError, type PoppedMessage, type ReceivedMessage } from '../../../../src/index.ts';
+import {
+  type ConsumeContext,
+  NonRetryableError,
+  type PoppedMessage,
+  type ReceivedMessage,
+} from '../../../../src/index.ts';
 import type { Order } from './journal.ts';
 
 export type Message = ReceivedMessage<Order>;
@@ -40,7 +47,9 @@ export const SORTS = {
   'in reverse': (list) => list.reverse(),
 } satisfies Record<string, (list: Message[]) => unknown>;
 
-/** How it removes the messages that need no work from its list. Without that, or besides, it leaves them out of a copy. */
+/**
+ * How it removes the messages that need no work from its list. Without that, or besides, it leaves them out of a copy.
+ */
 export const FILTERS = {
   never: null,
   'a copy': () => {},
@@ -179,17 +188,32 @@ export const RETURNS = {
   'rows in an object': { end: async ({ all }) => ({ rows: await all() }) },
   'rows with a status': { end: async ({ all }) => (await all()).map((row) => ({ status: 'rejected', row })) },
   'Promise.all() over messages': { end: ({ messages, one }) => Promise.all(messages.map(one)) },
-  'Promise.allSettled() over messages': { needsBatches: true, end: ({ messages, one }) => Promise.allSettled(messages.map(one)) },
+  'Promise.allSettled() over messages': {
+    needsBatches: true,
+    end: ({ messages, one }) => Promise.allSettled(messages.map(one)),
+  },
   'a promise for each message': { needsBatches: true, end: ({ messages, one }) => messages.map(one) },
-  'a query for each message': { needsBatches: true, end: ({ messages, one }) => messages.map((message) => lazy(() => one(message))) },
-  'a word for each message': { needsBatches: true, end: ({ messages, one }) => Promise.all(messages.map(one).map(orRetry)) },
+  'a query for each message': {
+    needsBatches: true,
+    end: ({ messages, one }) => messages.map((message) => lazy(() => one(message))),
+  },
+  'a word for each message': {
+    needsBatches: true,
+    end: ({ messages, one }) => Promise.all(messages.map(one).map(orRetry)),
+  },
   'a word': { needsContext: true, end: ({ all }) => orRetry(all()) },
   'Promise.all() over sinks': { sinks: 2, end: ({ all }) => Promise.all([all(0), all(1)]) },
-  'Promise.allSettled() over sinks': { sinks: 2, needsBatches: true, end: ({ all }) => Promise.allSettled([all(0), all(1)]) },
+  'Promise.allSettled() over sinks': {
+    sinks: 2,
+    needsBatches: true,
+    end: ({ all }) => Promise.allSettled([all(0), all(1)]),
+  },
   'a promise for each sink': { sinks: 4, needsBatches: true, end: ({ all }) => [all(0), all(1), all(2), all(3)] },
   'a query': { end: ({ all }) => lazy(all) },
   'an object with a field `then`': { end: ({ allAtOnce }) => new Reminder(allAtOnce()) },
-  'an object without a prototype': { end: ({ allAtOnce }) => Object.assign(Object.create(null), { rows: allAtOnce() }) },
+  'an object without a prototype': {
+    end: ({ allAtOnce }) => Object.assign(Object.create(null), { rows: allAtOnce() }),
+  },
   'a query whose then() runs at once, and can throw': {
     // biome-ignore lint/suspicious/noThenProperty: that is the habit
     end: ({ allAtOnce }) => ({ then: (resolve: (rows: object[]) => void) => resolve(allAtOnce()) }),

@@ -22,8 +22,8 @@ const LATE_MS = 100;
 /** The handler of one consumer. */
 export class Handler {
   /**
-   * The calls in which the list of sinks had the length of the batch, before any call had shown that this is by chance. A consumer cannot
-   * tell such a list from one with an element for each message.
+   * The calls in which the list of sinks had the length of the batch, before any call had shown that this is by chance.
+   * A consumer cannot tell such a list from one with an element for each message.
    */
   readonly byChance: { readonly ids: readonly string[]; readonly hasFirstAttempt: boolean }[] = [];
   readonly #habits: Habits;

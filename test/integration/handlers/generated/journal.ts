@@ -1,4 +1,7 @@
-/** The world of one generated handler: what was sent, the places that it writes to, and its own record of what it has seen and done. */
+/**
+ * The world of one generated handler: what was sent, the places that it writes to, and its own record of what it has
+ * seen and done.
+ */
 import type { ReceivedMessage } from '../../../../src/index.ts';
 
 /** When the work fails. With several sinks, only the last one does. */
@@ -55,7 +58,8 @@ export class Journal {
   begin(messages: readonly ReceivedMessage[]): Call {
     for (const message of messages) {
       const content = readable(message);
-      if (content !== this.sent.get(message.msgId)?.content) this.changed.push(`${this.idOf(message)}: ${content.slice(0, 100)}`);
+      if (content !== this.sent.get(message.msgId)?.content)
+        this.changed.push(`${this.idOf(message)}: ${content.slice(0, 100)}`);
     }
 
     const call = { ids: messages.map((message) => this.idOf(message)), hasFailed: false };

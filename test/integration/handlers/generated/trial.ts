@@ -2,7 +2,14 @@
 import * as openTelemetry from '@opentelemetry/api';
 import { z } from 'zod';
 import { broadcastGroupOf } from '../../../../src/client/consuming/broker-offset-store.ts';
-import { defineTopic, type FailedAttempt, idempotent, LedgerClient, LedgerError, MemoryMarks } from '../../../../src/index.ts';
+import {
+  defineTopic,
+  type FailedAttempt,
+  idempotent,
+  LedgerClient,
+  LedgerError,
+  MemoryMarks,
+} from '../../../../src/index.ts';
 import type { Cluster } from '../../jobs/cluster.ts';
 import type { Call, Kind } from '../kinds.ts';
 import { endingOf, type Habits, type Message } from './habits.ts';
@@ -36,8 +43,8 @@ export class Trial {
   readonly #journal: Journal;
   readonly #handlers: Handler[] = [];
   /**
-   * Orders whose last attempt onError has reported, with that call. A broadcasting consumer drops them. After a deployment they can come
-   * again, if an earlier message has held the offset back.
+   * Orders whose last attempt onError has reported, with that call. A broadcasting consumer drops them. After a
+   * deployment they can come again, if an earlier message has held the offset back.
    */
   readonly #dropped = new Map<string, Recorded | undefined>();
   #hasWarnedOfResults = false;
@@ -46,7 +53,10 @@ export class Trial {
     this.#case = generated;
     this.#kind = kind;
     this.#cluster = cluster;
-    this.#client = new LedgerClient({ ...cluster.options, openTelemetry: generated.wrapper === 'tracing' && openTelemetry });
+    this.#client = new LedgerClient({
+      ...cluster.options,
+      openTelemetry: generated.wrapper === 'tracing' && openTelemetry,
+    });
     this.#journal = new Journal(generated.fault, endingOf(generated.habits).sinks ?? 1, cluster.nowMs);
   }
 
@@ -76,7 +86,10 @@ export class Trial {
     const { name, traits } = this.#kind;
     const note = this.#case.isCompressed ? 'n'.repeat(5_000) : '';
     // The amounts have another order than the messages, and than its reverse.
-    const orders = Array.from({ length: this.#case.messages }, (_, i): Order => ({ id: `#${i + 10}`, total: ((i + 1) * 7) % 17, note }));
+    const orders = Array.from(
+      { length: this.#case.messages },
+      (_, i): Order => ({ id: `#${i + 10}`, total: ((i + 1) * 7) % 17, note }),
+    );
     const messages = orders.map((body) => ({ body, properties: PROPERTIES }));
 
     await this.#client.admin().createTopic(name, { queues: 1 });
@@ -97,7 +110,12 @@ export class Trial {
 
     const delays = { retryBackoffBaseMs: RETRY_MS, retryBackoffCapMs: RETRY_MS, retryJitter: false };
     const options = { ...delays, maxAttempts: MAX_ATTEMPTS, onError: this.#onError };
-    return this.#kind.start(this.#client, this.#case.isTyped ? defineTopic(name, ORDER) : name, this.#wrapped(handler), options);
+    return this.#kind.start(
+      this.#client,
+      this.#case.isTyped ? defineTopic(name, ORDER) : name,
+      this.#wrapped(handler),
+      options,
+    );
   }
 
   get #isIdempotent(): boolean {
@@ -108,7 +126,8 @@ export class Trial {
   #wrapped(handler: Handler): Call {
     const call: Call = (messages, context) => handler.handle(messages as Message[], context);
     // A loop comes back at once, so its outage would never end without a pause.
-    if (this.#kind.traits.includes('loop')) return (...given) => this.#cluster.sleep(RETRY_MS).then(() => call(...given));
+    if (this.#kind.traits.includes('loop'))
+      return (...given) => this.#cluster.sleep(RETRY_MS).then(() => call(...given));
     if (!this.#isIdempotent) return call;
 
     const { io } = this.#cluster.options;
@@ -122,7 +141,8 @@ export class Trial {
   readonly #onError = (error: unknown, failed?: FailedAttempt): void => {
     const ids = failed?.isLastAttempt ? failed.messages.map((message) => this.#journal.idOf(message)) : [];
     for (const id of ids) this.#dropped.set(id, this.#journal.lastCallOf(id));
-    if (failed === undefined && error instanceof LedgerError && /for each job/.test(error.message)) this.#hasWarnedOfResults = true;
+    if (failed === undefined && error instanceof LedgerError && /for each job/.test(error.message))
+      this.#hasWarnedOfResults = true;
   };
 
   /** Waits until the brokers have nothing left for the group. */
@@ -147,17 +167,21 @@ export class Trial {
     const { letters } = await this.#client.admin().deadLetters(this.#kind.name).list();
     for (const { message } of letters) {
       const content = contentOf(message, message.text());
-      if (content !== this.#journal.sent.get(message.msgId)?.content) this.#journal.changed.push(`a dead letter: ${content}`);
+      if (content !== this.#journal.sent.get(message.msgId)?.content)
+        this.#journal.changed.push(`a dead letter: ${content}`);
     }
     return new Set(letters.map(({ message }) => this.#journal.idOf(message)));
   }
 
   #lostWork(dead: ReadonlySet<string>): string[] {
     const journal = this.#journal;
-    const unseen = this.#handlers.flatMap(({ byChance }) => byChance).flatMap((call) => (call.hasFirstAttempt ? call.ids : []));
+    const unseen = this.#handlers
+      .flatMap(({ byChance }) => byChance)
+      .flatMap((call) => (call.hasFirstAttempt ? call.ids : []));
 
     return journal.ids.flatMap((id) => {
-      if (!dead.has(id)) return journal.isDone(id) || unseen.includes(id) ? [] : [`${id} is finished, but its work has not succeeded`];
+      if (!dead.has(id))
+        return journal.isDone(id) || unseen.includes(id) ? [] : [`${id} is finished, but its work has not succeeded`];
       const last = this.#kind.traits.includes('broadcasting') ? this.#dropped.get(id) : journal.lastCallOf(id);
       return last?.hasFailed ? [] : [`${id} was given up, although the work of its last attempt has succeeded`];
     });
@@ -176,7 +200,8 @@ export class Trial {
       // idempotent() passes no value on.
       const isDue = this.#journal.withResult.has(id) && !this.#isIdempotent;
       const hasOwn = named.delete(id);
-      if (named.size > 0 || (isDue && !hasOwn)) wrong.push(`the caller of ${id} gets ${JSON.stringify(result)}, without a warning`);
+      if (named.size > 0 || (isDue && !hasOwn))
+        wrong.push(`the caller of ${id} gets ${JSON.stringify(result)}, without a warning`);
     }
     return wrong;
   }

@@ -7,20 +7,37 @@ scenario('a bulk keeps bodies and options, and its key stores it once', async ({
   const bulk = `{"jobs":[{"body":"text","tag":"t","properties":{"a":"1"},"ttlMs":null},{"body":{"id":9223372036854775807},"dedupKey":7},
     {"base64":"/wA=","keepResult":true},{"body":"","delayMs":"1h","properties":[]}]}`;
   const { jobs } = (await http.call('POST videos/bulk', bulk, KEYED)).json;
-  expect((await http.call('POST videos/bulk', bulk, KEYED)).json.jobs).toEqual(jobs.map((job: object) => ({ ...job, duplicate: true })));
+  expect((await http.call('POST videos/bulk', bulk, KEYED)).json.jobs).toEqual(
+    jobs.map((job: object) => ({ ...job, duplicate: true })),
+  );
   expect(await take('max=9')).toMatchObject([
     { msgId: jobs[0].msgId, body: 'text', tag: 't', properties: { a: '1' } },
     { body: '{"id":9223372036854775807}' },
     { base64: '/wA=' },
   ]);
-  expect((await http.call('GET videos/jobs?dedupKey=import/3')).json).toMatchObject({ msgId: jobs[3].msgId, state: 'delayed' });
+  expect((await http.call('GET videos/jobs?dedupKey=import/3')).json).toMatchObject({
+    msgId: jobs[3].msgId,
+    state: 'delayed',
+  });
   expect((await http.call('GET videos/jobs?dedupKey=7')).json).toMatchObject({ msgId: jobs[1].msgId });
 });
 
 scenario('a bulk with one wrong job stores none', async ({ videos, http }) => {
   const wrongOptions = [
-    ...[{ delayMs: '3661d' }, { deliverAt: '+3661d' }, { delayMs: 1, delayTimeLevel: 1 }, { ttlMs: 0 }, { priority: 1 }, { tag: ['a'] }],
-    ...[{ dedupUntil: 'finished' }, { dedupKey: 'k'.repeat(999) }, { properties: { a: 1 } }, { properties: { TAGS: 'a' } }],
+    ...[
+      { delayMs: '3661d' },
+      { deliverAt: '+3661d' },
+      { delayMs: 1, delayTimeLevel: 1 },
+      { ttlMs: 0 },
+      { priority: 1 },
+      { tag: ['a'] },
+    ],
+    ...[
+      { dedupUntil: 'finished' },
+      { dedupKey: 'k'.repeat(999) },
+      { properties: { a: 1 } },
+      { properties: { TAGS: 'a' } },
+    ],
     ...[{ group: 'g' }, { after: [] }, { base64: 'AA==' }, { body: null }, { body: null, base64: 'no base64!' }],
   ];
   for (const wrong of [null, 'x', ...wrongOptions.map((options) => ({ body: 'x', ...options }))]) {
@@ -56,11 +73,18 @@ scenario(
   'a key finds and removes its newest job, also when it is free again',
   async ({ http, take, report }) => {
     const path = 'videos/jobs?dedupKey=video+7';
-    const add = async (): Promise<string> => (await http.call(`POST ${path}&dedupUntil=finished&keepResult`)).json.msgId;
+    const add = async (): Promise<string> =>
+      (await http.call(`POST ${path}&dedupUntil=finished&keepResult`)).json.msgId;
     const first = await add();
     const [job] = await take();
-    expect(await http.call(`GET ${path}`, '', waiting(1))).toMatchObject({ status: 202, json: { msgId: first, state: 'inProgress' } });
-    expect((await http.call(`DELETE ${path}`)).json).toMatchObject({ status: 409, detail: expect.stringContaining('force=true') });
+    expect(await http.call(`GET ${path}`, '', waiting(1))).toMatchObject({
+      status: 202,
+      json: { msgId: first, state: 'inProgress' },
+    });
+    expect((await http.call(`DELETE ${path}`)).json).toMatchObject({
+      status: 409,
+      detail: expect.stringContaining('force=true'),
+    });
     await report(job, 'finish', 1);
     expect((await http.call(`GET ${path}`)).json).toEqual({ msgId: first, state: 'finished', result: 1 });
 

@@ -8,11 +8,17 @@ scenario('a take registers its queue, waits for 20 s, and gets a job at once', a
   const beganMs = nowMs();
   expect((await http.call('POST videos/take')).json).toEqual({ jobs: [] });
   expect((nowMs() - beganMs) / 1_000).toBeCloseTo(20, 0);
-  expect((await http.call('POST videos/take?group=typo')).json).toMatchObject({ status: 409, detail: expect.stringContaining('?group=') });
+  expect((await http.call('POST videos/take?group=typo')).json).toMatchObject({
+    status: 409,
+    detail: expect.stringContaining('?group='),
+  });
 
   const taken = take('', 2);
   await sleep(1_000);
-  const { json } = await http.call('POST videos/jobs?tag=t&orderingKey=k&properties=a=1=2&properties=b=', Uint8Array.of(255, 0));
+  const { json } = await http.call(
+    'POST videos/jobs?tag=t&orderingKey=k&properties=a=1=2&properties=b=',
+    Uint8Array.of(255, 0),
+  );
   const fields = { attempt: 1, tag: 't', orderingKey: 'k', properties: { a: '1=2', b: '' }, base64: '/wA=' };
   expect(await taken).toEqual([{ receipt: expect.any(String), msgId: json.msgId, ...fields }]);
 });
@@ -31,19 +37,22 @@ scenario('takes whose clients have left use no rate, and others go on', async ({
   expect(await namesake).toMatchObject([{ attempt: 1 }]);
 });
 
-scenario('a job on its way to a client that leaves is returned', async ({ videos, http, take, report, sleep, setRoundTrip }) => {
-  await take();
-  setRoundTrip('a', 200);
-  for (const afterMs of [50, 150, 300]) {
-    await videos.add('x');
-    const left = new AbortController();
-    void sleep(afterMs).then(() => left.abort());
-    expect((await http.call('POST videos/take', '', left)).json).toEqual({ jobs: [] });
-    const [job] = await take();
-    expect(job?.attempt).toBe(1);
-    await report(job, 'finish');
-  }
-});
+scenario(
+  'a job on its way to a client that leaves is returned',
+  async ({ videos, http, take, report, sleep, setRoundTrip }) => {
+    await take();
+    setRoundTrip('a', 200);
+    for (const afterMs of [50, 150, 300]) {
+      await videos.add('x');
+      const left = new AbortController();
+      void sleep(afterMs).then(() => left.abort());
+      expect((await http.call('POST videos/take', '', left)).json).toEqual({ jobs: [] });
+      const [job] = await take();
+      expect(job?.attempt).toBe(1);
+      await report(job, 'finish');
+    }
+  },
+);
 
 scenario('a stopping broker ends its takes although their leader is silent', async ({ http, sleep, kill, nowMs }) => {
   const stop = new AbortController();
@@ -56,22 +65,28 @@ scenario('a stopping broker ends its takes although their leader is silent', asy
   expect(nowMs() - stoppedMs).toBeLessThan(1_100);
 });
 
-scenario('a job whose answer has waited for a leader is reserved anew', async ({ videos, take, sleep, kill, start, setRoundTrip }) => {
-  await take();
-  await videos.add('x');
-  setRoundTrip('a', 200);
-  const taken = take('invisibleMs=15s');
-  await sleep(280);
-  kill('a');
-  await sleep(10_000);
-  start('a');
-  expect(await taken).toHaveLength(1);
-  expect(await take('', 13)).toEqual([]);
-});
+scenario(
+  'a job whose answer has waited for a leader is reserved anew',
+  async ({ videos, take, sleep, kill, start, setRoundTrip }) => {
+    await take();
+    await videos.add('x');
+    setRoundTrip('a', 200);
+    const taken = take('invisibleMs=15s');
+    await sleep(280);
+    kill('a');
+    await sleep(10_000);
+    start('a');
+    expect(await taken).toHaveLength(1);
+    expect(await take('', 13)).toEqual([]);
+  },
+);
 
 scenario('pauses, limits and fairness apply, and a fair worker can hold many jobs', async ({ videos, take }) => {
   await videos.limit({ concurrency: 150, fair: true });
-  await videos.addMany([...times(200, () => ({ body: 'flood', orderingKey: 'flood' })), { body: 'small', orderingKey: 'small' }]);
+  await videos.addMany([
+    ...times(200, () => ({ body: 'flood', orderingKey: 'flood' })),
+    { body: 'small', orderingKey: 'small' },
+  ]);
   await videos.pause();
   expect(await take('', 1)).toEqual([]);
   await videos.resume();
@@ -96,7 +111,8 @@ scenario(
     await admin.setGroupSettings('videos', { order: 'key' });
     await videos.addMany(times(120, (at) => ({ body: `${at}`, orderingKey: `key-${at % 6}` })));
     const runs: { by: string; at: number }[] = [];
-    const run = (by: string, body: string) => sleep(1 + ((Number(body) * 37) % 90)).then(() => runs.push({ by, at: Number(body) }));
+    const run = (by: string, body: string) =>
+      sleep(1 + ((Number(body) * 37) % 90)).then(() => runs.push({ by, at: Number(body) }));
     await videos.work((job) => run('node', job.text()), { concurrency: 1 });
     for (const name of ['x', 'y'])
       new HttpWorker(http, 'videos', 'max=2', async ({ body, attempt }) =>
@@ -118,7 +134,8 @@ scenario(
     await take();
     kill('b');
     const beganMs = nowMs();
-    for (const _ of added.filter(({ brokerName }) => brokerName !== 'b').slice(1)) expect(await take('', 20)).toHaveLength(1);
+    for (const _ of added.filter(({ brokerName }) => brokerName !== 'b').slice(1))
+      expect(await take('', 20)).toHaveLength(1);
     expect(nowMs() - beganMs).toBeLessThan(5_000);
   },
   SPREAD,
@@ -163,24 +180,32 @@ scenario('a text comes without its byte order mark, which parsers of JSON refuse
   expect(await take()).toMatchObject([{ body: '{"name":"müller"}' }]);
 });
 
-scenario('a take looks past waiting jobs, and `earlier` says where further results are', async ({ app, admin, videos, take }) => {
-  await admin.createTopic('parts', SPREAD);
-  const parts = app.jobs('parts', { keepResult: true });
-  const after = await parts.addMany(times(75, (at) => ({ body: `${at}` })));
-  await videos.addMany([...times(3, () => ({ body: 'whole', after, afterFailures: 'run' as const })), { body: 'plain' }]);
-  expect(await take()).toMatchObject([{ body: 'plain' }]);
-
-  await parts.work((job) => (job.text() === '74' ? job.deadLetter('broken') : job.text().padEnd(60_000)));
-  for (let count = 0; count < 3; count++) {
-    const jobs = await take('max=3', 20);
-    expect(jobs.map(({ attempt }) => attempt)).toEqual([1]);
-    expect(jobs[0]?.earlier?.slice(0, 70).map(({ result }) => Number(result))).toEqual(times(70, (at) => at));
-    expect(jobs[0]?.earlier?.slice(70)).toEqual([
-      ...after.slice(70, 74).map(({ msgId }) => ({ msgId, state: 'finished', resultIn: { topic: 'parts', group: 'parts' } })),
-      { msgId: after[74]?.msgId, state: 'deadLetter', reason: 'broken' },
+scenario(
+  'a take looks past waiting jobs, and `earlier` says where further results are',
+  async ({ app, admin, videos, take }) => {
+    await admin.createTopic('parts', SPREAD);
+    const parts = app.jobs('parts', { keepResult: true });
+    const after = await parts.addMany(times(75, (at) => ({ body: `${at}` })));
+    await videos.addMany([
+      ...times(3, () => ({ body: 'whole', after, afterFailures: 'run' as const })),
+      { body: 'plain' },
     ]);
-  }
-});
+    expect(await take()).toMatchObject([{ body: 'plain' }]);
+
+    await parts.work((job) => (job.text() === '74' ? job.deadLetter('broken') : job.text().padEnd(60_000)));
+    for (let count = 0; count < 3; count++) {
+      const jobs = await take('max=3', 20);
+      expect(jobs.map(({ attempt }) => attempt)).toEqual([1]);
+      expect(jobs[0]?.earlier?.slice(0, 70).map(({ result }) => Number(result))).toEqual(times(70, (at) => at));
+      expect(jobs[0]?.earlier?.slice(70)).toEqual([
+        ...after
+          .slice(70, 74)
+          .map(({ msgId }) => ({ msgId, state: 'finished', resultIn: { topic: 'parts', group: 'parts' } })),
+        { msgId: after[74]?.msgId, state: 'deadLetter', reason: 'broken' },
+      ]);
+    }
+  },
+);
 
 scenario('idle workers keep out neither senders nor the workers of a busy queue', async ({ admin, client, sleep }) => {
   await admin.createTopic('idle');

@@ -42,7 +42,10 @@ test('a job of ten years moves with its key, but not to a broker group that does
 
     await move('b');
     expect([await delayed(), await queue.state(lease)]).toEqual([[0, 2, 0], before]);
-    expect([(await queue.add('x', unique('lease'))).duplicate, await queue.remove({ dedupKey: 'lease' })]).toEqual([true, true]);
+    expect([(await queue.add('x', unique('lease'))).duplicate, await queue.remove({ dedupKey: 'lease' })]).toEqual([
+      true,
+      true,
+    ]);
   }));
 
 test('a job that waits for others cannot be delayed until their results are gone', () =>

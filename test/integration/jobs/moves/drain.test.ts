@@ -17,7 +17,12 @@ test('an undo brings back the queues that the drain has moved, and no others', (
     await topics.open('a', true);
     await topics.open(drainedTo);
 
-    expect(await Promise.all(['q', 'spread', 'before', 'after'].map(homes))).toEqual([['a'], ['a', 'b'], ['b'], [chosen]]);
+    expect(await Promise.all(['q', 'spread', 'before', 'after'].map(homes))).toEqual([
+      ['a'],
+      ['a', 'b'],
+      ['b'],
+      [chosen],
+    ]);
     expect(await delayed()).toEqual([1, 0, 0]);
     expect(await queue.schedules()).toMatchObject([{ brokerName: 'a' }]);
   }));
@@ -45,15 +50,17 @@ test('a forced removal saves the delayed jobs of a job queue', () =>
     expect(await queue.state(job)).toMatchObject({ state: 'delayed' });
   }));
 
-test.each(['--keep-order', 'a later move', 'a later --keep-order'])('with %s, a drained job with a result keeps its key', (how) =>
-  inLab(async ({ queue, topics, move, homes }) => {
-    const add = () => queue.add('x', { keepResult: true, ...unique('k') });
-    const job = await add();
-    await topics.drain('a', how === '--keep-order');
-    if (how === 'a later move') await move((await homes()).join());
-    if (how === 'a later --keep-order') await topics.drain('a', true);
-    expect(await add()).toMatchObject({ duplicateOf: job.msgId });
-  }),
+test.each(['--keep-order', 'a later move', 'a later --keep-order'])(
+  'with %s, a drained job with a result keeps its key',
+  (how) =>
+    inLab(async ({ queue, topics, move, homes }) => {
+      const add = () => queue.add('x', { keepResult: true, ...unique('k') });
+      const job = await add();
+      await topics.drain('a', how === '--keep-order');
+      if (how === 'a later move') await move((await homes()).join());
+      if (how === 'a later --keep-order') await topics.drain('a', true);
+      expect(await add()).toMatchObject({ duplicateOf: job.msgId });
+    }),
 );
 
 test('a spread queue moves into one of its groups, and a delayed job joins the later ones of its key', () =>

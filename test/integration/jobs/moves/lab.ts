@@ -51,7 +51,10 @@ async function labOf(cluster: Cluster) {
     /** The delayed messages in each broker group. */
     delayed: () =>
       Promise.all(
-        GROUPS.map(async (name) => (await core.askLeader(name, Op.delayList, { maxBuckets: 0, countsWaiting: true })).body.waiting),
+        GROUPS.map(
+          async (name) =>
+            (await core.askLeader(name, Op.delayList, { maxBuckets: 0, countsWaiting: true })).body.waiting,
+        ),
       ),
     async until(isDone: () => boolean | Promise<boolean>) {
       for (const endMs = cluster.nowMs() + 120_000; !(await isDone()); await cluster.sleep(100))
@@ -61,4 +64,5 @@ async function labOf(cluster: Cluster) {
 }
 
 export type Lab = Awaited<ReturnType<typeof labOf>>;
-export const inLab = (run: (lab: Lab) => Promise<void>, seed = 1) => simulate(seed, GROUPS, async (cluster) => run(await labOf(cluster)));
+export const inLab = (run: (lab: Lab) => Promise<void>, seed = 1) =>
+  simulate(seed, GROUPS, async (cluster) => run(await labOf(cluster)));

@@ -48,11 +48,15 @@ test('full disks take the parcel that is on its way, and no further one', () =>
     expect(await delayed()).toEqual([76, 1_024, 0]);
   }));
 
-test.each(['moveJobsIn', 'moveKeysIn'] as const)('a move that another one overtakes before %s ends, and says so', (step) =>
-  inLab(async (lab) => {
-    await lab.queue.add('x', step === 'moveKeysIn' ? { dedupKey: 'k' } : { delayMs: DAY_MS });
-    await expect(pausing(lab, Op[step], () => lab.move('c')).move('q', 'b')).rejects.toThrow('another command has changed it');
-  }),
+test.each(['moveJobsIn', 'moveKeysIn'] as const)(
+  'a move that another one overtakes before %s ends, and says so',
+  (step) =>
+    inLab(async (lab) => {
+      await lab.queue.add('x', step === 'moveKeysIn' ? { dedupKey: 'k' } : { delayMs: DAY_MS });
+      await expect(pausing(lab, Op[step], () => lab.move('c')).move('q', 'b')).rejects.toThrow(
+        'another command has changed it',
+      );
+    }),
 );
 
 test('a move back completes a parcel that was packed just before it', () =>
@@ -101,7 +105,9 @@ test('a lost broker group is removed although the queue that moved there has no 
 test('a parcel must come from a broker group of its topic', () =>
   inLab(async ({ port }) => {
     const parcel = { topic: 'q', from: 'z', number: 1, jobs: [] };
-    await expect(port.askLeader('a', Op.moveJobsIn, parcel, 1_000)).rejects.toThrow('q has no queues in broker group z');
+    await expect(port.askLeader('a', Op.moveJobsIn, parcel, 1_000)).rejects.toThrow(
+      'q has no queues in broker group z',
+    );
   }));
 
 test('an undo opens a job queue although its new broker group is down, and says how to unite it', () =>

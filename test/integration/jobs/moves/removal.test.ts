@@ -30,7 +30,9 @@ async function keepInvoices({ app, port, topics, sleep }: Lab, retentionMs: numb
   await app.admin().createTopic(topic, { queues: 1 }, ['a', 'b']);
   await port.askLeader('a', Op.retentionSet, { name: topic, retentionMs, maxBytes: 2 ** 30 }, 5_000);
   await app.consumer({ group: 'billing', topic, consumeFromWhere: 'first', handler: () => {} }).start();
-  await Promise.all(range(5).map(() => app.producer().send({ topic, body: 'x', queue: { topic, brokerName: 'a', queueId: 0 } })));
+  await Promise.all(
+    range(5).map(() => app.producer().send({ topic, body: 'x', queue: { topic, brokerName: 'a', queueId: 0 } })),
+  );
   await topics.drain('a');
   await sleep(5_000);
 }
@@ -46,7 +48,9 @@ test('a key stays taken after the removal of its broker group', () =>
 test('a removal waits for keys that have no room elsewhere', () =>
   inLab(async (lab) => {
     await pay(lab);
-    await expect(refusing(lab, 'DISK_FULL', Op.moveKeysIn).remove('a', false)).rejects.toThrow('keys of q cannot leave');
+    await expect(refusing(lab, 'DISK_FULL', Op.moveKeysIn).remove('a', false)).rejects.toThrow(
+      'keys of q cannot leave',
+    );
   }));
 
 test.each([true, false])('a user who may not move jobs removes a group, and is warned if it had keys: %s', (hasKeys) =>

@@ -11,10 +11,14 @@ import { DAY_MS, inLab } from './lab.ts';
 test('removeAll() reports the parcel of an interrupted move', () =>
   inLab(async ({ queue, mortal }) => {
     await queue.add('x', { delayMs: DAY_MS });
-    await expect(mortal((op, body) => op === Op.moveJobsIn && 'number' in body && body.number !== 0).move('q', 'b')).rejects.toThrow();
+    await expect(
+      mortal((op, body) => op === Op.moveJobsIn && 'number' in body && body.number !== 0).move('q', 'b'),
+    ).rejects.toThrow();
 
     const { failed } = await queue.removeAll({ all: true });
-    expect(failed).toMatchObject([{ brokerName: 'a', error: { message: expect.stringContaining('topic move q --to b') } }]);
+    expect(failed).toMatchObject([
+      { brokerName: 'a', error: { message: expect.stringContaining('topic move q --to b') } },
+    ]);
   }));
 
 test('removeAll() follows a delayed job that moves meanwhile', () =>
@@ -27,7 +31,11 @@ test('removeAll() follows a delayed job that moves meanwhile', () =>
       return port.askLeader(...request);
     };
 
-    expect(await new JobRemoval({ ...port, askLeader, brokerNames: async () => ['a'] }, 5_000, 'q', 'q', { all: true }).run()).toEqual({
+    expect(
+      await new JobRemoval({ ...port, askLeader, brokerNames: async () => ['a'] }, 5_000, 'q', 'q', {
+        all: true,
+      }).run(),
+    ).toEqual({
       removed: 1,
       running: 0,
       failed: [],
@@ -43,7 +51,13 @@ test('the steps of a removal on the dashboard follow a delayed job that moves me
 
     let [removed, from] = [0, {} as { places?: RemovalPlaces }];
     while (from.places?.length !== 0) {
-      const request = ACTION_SHAPES.removeJobs.read({ group: 'q', topic: 'q', state: 'delayed', narrowing: {}, ...from });
+      const request = ACTION_SHAPES.removeJobs.read({
+        group: 'q',
+        topic: 'q',
+        state: 'delayed',
+        narrowing: {},
+        ...from,
+      });
       const step = await removeJobs(sources, request);
       removed += step.removed;
       from = { places: step.next };

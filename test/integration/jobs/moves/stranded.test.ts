@@ -14,10 +14,13 @@ test('the parcel of a killed move is a problem, and counts for the alert, until 
   inLab(async ({ queue, mortal, move, port, sleep }) => {
     const lists = vi.spyOn(ScheduleService.prototype, 'list');
     onTestFinished(() => lists.mockRestore());
-    const overdueMs = () => Math.max(...lists.mock.contexts.map((service) => (service as ScheduleService).summary().longestOverdueMs));
+    const overdueMs = () =>
+      Math.max(...lists.mock.contexts.map((service) => (service as ScheduleService).summary().longestOverdueMs));
     const findings = async () => topicFindings(await readDiagnosis(port as unknown as Cluster));
     await queue.add('x', { delayMs: DAY_MS });
-    await expect(mortal((op, body) => op === Op.moveJobsIn && 'number' in body && body.number !== 0).move('q', 'b')).rejects.toThrow();
+    await expect(
+      mortal((op, body) => op === Op.moveJobsIn && 'number' in body && body.number !== 0).move('q', 'b'),
+    ).rejects.toThrow();
     expect(await findings()).toEqual([]);
 
     await sleep(70_000);
@@ -28,21 +31,25 @@ test('the parcel of a killed move is a problem, and counts for the alert, until 
     expect([await findings(), overdueMs()]).toEqual([[], 0]);
   }));
 
-test.each(['scheduleStop', 'scheduleSet'] as const)('a schedule whose move was killed before %s asks for the move, not a drain', (step) =>
-  inLab(async ({ queue, mortal, port, sleep }) => {
-    await queue.setSchedule('digest', { everyMs: 5_000, job: { body: 'x' } });
-    await expect(mortal((op) => op === Op[step]).move('q', 'b')).rejects.toThrow();
-    await sleep(70_000);
+test.each(['scheduleStop', 'scheduleSet'] as const)(
+  'a schedule whose move was killed before %s asks for the move, not a drain',
+  (step) =>
+    inLab(async ({ queue, mortal, port, sleep }) => {
+      await queue.setSchedule('digest', { everyMs: 5_000, job: { body: 'x' } });
+      await expect(mortal((op) => op === Op[step]).move('q', 'b')).rejects.toThrow();
+      await sleep(70_000);
 
-    const { schedules } = await new ScheduleAdmin(port, 1_000).list({ minOverdueMs: 60_000 });
-    expect(scheduleProblems(schedules)).toMatchObject([{ remedy }]);
-  }),
+      const { schedules } = await new ScheduleAdmin(port, 1_000).list({ minOverdueMs: 60_000 });
+      expect(scheduleProblems(schedules)).toMatchObject([{ remedy }]);
+    }),
 );
 
 test('the counts are marked as incomplete while a killed move has delayed jobs in its parcel', () =>
   inLab(async ({ queue, mortal, move }) => {
     await queue.add('x', { delayMs: DAY_MS });
-    await expect(mortal((op, body) => op === Op.moveJobsIn && 'number' in body && body.number !== 0).move('q', 'b')).rejects.toThrow();
+    await expect(
+      mortal((op, body) => op === Op.moveJobsIn && 'number' in body && body.number !== 0).move('q', 'b'),
+    ).rejects.toThrow();
     expect(await queue.counts()).toMatchObject({ isComplete: false });
 
     await move('b');

@@ -37,7 +37,9 @@ test('the queues that wait at a seal do not hide the message that blocks it', ()
     const { cause, blockedAt } = await groupNow(sources, group);
     const { brokerName, queueId, offset } = failing as ReceivedMessage;
     expect(blockedAt).toEqual({ topic, brokerName, queueId, offset });
-    expect(cause?.text).toMatch(new RegExp(`have moved.* offset ${offset} blocks the queue orders ${brokerName}/${queueId}.* or hangs.$`));
+    expect(cause?.text).toMatch(
+      new RegExp(`have moved.* offset ${offset} blocks the queue orders ${brokerName}/${queueId}.* or hangs.$`),
+    );
 
     // The leader judges a stream after a whole minute without a commit.
     await lab.sleep(30_000);

@@ -35,14 +35,19 @@ function labOf(cluster: Cluster) {
     async move(topic: string, to: string) {
       const described = await topics.describe([topic]);
       const record = planUpdate(topic, described, { queues: 2 }, [to]);
-      const others = newestRecord(topic, described).placement.flatMap(({ brokerName }) => (brokerName === to ? [] : brokerName));
+      const others = newestRecord(topic, described).placement.flatMap(({ brokerName }) =>
+        brokerName === to ? [] : brokerName,
+      );
       const final = closedIn({ ...record, version: record.version + 1 }, others);
       await topics.put(closedIn(record, [to]), described);
       await (await TopicSpread.read(port, [final], others))[0]?.copyTo([to]);
       await topics.putSealed(final, described, { purpose: 'move' });
     },
     async explain(group: string, brokerNames: readonly string[]) {
-      const parts = brokerNames.map(async (brokerName) => ({ brokerName, ...(await ask(brokerName, Op.groupDescribe, { group })) }));
+      const parts = brokerNames.map(async (brokerName) => ({
+        brokerName,
+        ...(await ask(brokerName, Op.groupDescribe, { group })),
+      }));
       return withHandover(null, await Promise.all(parts))?.text;
     },
     async restart(brokerName: string, downMs = 300) {
@@ -57,7 +62,10 @@ function labOf(cluster: Cluster) {
   };
 }
 
-export type Handle = (message: ReceivedMessage, context: { fencingToken: number; reconsumeTimes: number }) => Promise<void>;
+export type Handle = (
+  message: ReceivedMessage,
+  context: { fencingToken: number; reconsumeTimes: number },
+) => Promise<void>;
 export type Lab = ReturnType<typeof labOf>;
 export const inLab = (seed: number, run: (lab: Lab) => Promise<void>, settings: object = {}) =>
   simulate(seed, GROUPS, (cluster) => run(labOf(cluster)), settings);

@@ -101,7 +101,9 @@ test('a key keeps its rate and goes on at a seal, while another is unfinished', 
     await grow(lab);
     await add();
     await lab.until(() => startsMs.flat().length === 48, 25_000);
-    expect(Math.min(...startsMs.flatMap((own) => own.slice(1).map((atMs, i) => atMs - (own[i] as number))))).toBeGreaterThan(2_900);
+    expect(
+      Math.min(...startsMs.flatMap((own) => own.slice(1).map((atMs, i) => atMs - (own[i] as number)))),
+    ).toBeGreaterThan(2_900);
   }));
 
 test('a timer and a retry in the old broker group get the rate when they are due', () =>
@@ -186,7 +188,9 @@ test.each(['no change', 'growth with --keep-order'])(
       const { jobs, seen, add, finish } = await open(lab, { concurrency: 2 }, ['a', 'b']);
       if (past !== 'no change') await lab.topics.update('calls', { queues: 4 }, undefined, true);
       await lab.sleep(20_000);
-      await jobs.addMany(range(20).map((i) => ({ body: { ms: 1_000, failures: 0 }, delayMs: 5_000, orderingKey: `k${i}` })));
+      await jobs.addMany(
+        range(20).map((i) => ({ body: { ms: 1_000, failures: 0 }, delayMs: 5_000, orderingKey: `k${i}` })),
+      );
       await lab.topics.drain('a');
       await lab.until(() => [...seen.finished.values()].includes('a'));
       lab.kill('a');
@@ -234,7 +238,8 @@ test('a drain with --keep-order leaves the limit with a group that is down, even
     await lab.sleep(3_000);
     const queue = { topic: 'calls', brokerName: 'b', queueId: 0 };
     const producer = lab.app.producer({ messageQueueSelector: () => queue });
-    for (const _ of range(6)) await producer.send({ topic: 'calls', body: { ms: 600_000, failures: 0 }, delayMs: 5_000 });
+    for (const _ of range(6))
+      await producer.send({ topic: 'calls', body: { ms: 600_000, failures: 0 }, delayMs: 5_000 });
     await lab.topics.drain('b', true);
     await lab.until(() => seen.running === 2);
 
@@ -244,38 +249,40 @@ test('a drain with --keep-order leaves the limit with a group that is down, even
     expect(seen.most).toBe(2);
   }));
 
-test.each(seedsOr([1, 2, 3, 4]))('a limit holds through moves, restarts, and lost, late and repeated notes, seed %i', (seed) =>
-  inLab(seed, async (lab) => {
-    const { random } = lab.options.io;
-    const { listen } = LeaderNotes.prototype;
-    const heard = new Map<string, unknown[]>();
-    vi.spyOn(LeaderNotes.prototype, 'listen').mockImplementation(function (this: LeaderNotes, kind, listener) {
-      const earlier = heard.get(kind + starting) ?? [];
-      heard.set(kind + starting, earlier);
-      listen.call(this, kind, (note) => {
-        earlier.push(note);
-        if (random.unit() < 0.7) listener(note);
-        listener(lab.any(earlier.slice(-20)) as typeof note);
+test.each(seedsOr([1, 2, 3, 4]))(
+  'a limit holds through moves, restarts, and lost, late and repeated notes, seed %i',
+  (seed) =>
+    inLab(seed, async (lab) => {
+      const { random } = lab.options.io;
+      const { listen } = LeaderNotes.prototype;
+      const heard = new Map<string, unknown[]>();
+      vi.spyOn(LeaderNotes.prototype, 'listen').mockImplementation(function (this: LeaderNotes, kind, listener) {
+        const earlier = heard.get(kind + starting) ?? [];
+        heard.set(kind + starting, earlier);
+        listen.call(this, kind, (note) => {
+          earlier.push(note);
+          if (random.unit() < 0.7) listener(note);
+          listener(lab.any(earlier.slice(-20)) as typeof note);
+        });
       });
-    });
-    let starting = '';
-    const restart = async (brokerName: string) => {
-      starting = brokerName;
-      await lab.restart(brokerName);
-      await lab.sleep(3_000);
-    };
-    for (const brokerName of GROUPS) await restart(brokerName);
+      let starting = '';
+      const restart = async (brokerName: string) => {
+        starting = brokerName;
+        await lab.restart(brokerName);
+        await lab.sleep(3_000);
+      };
+      for (const brokerName of GROUPS) await restart(brokerName);
 
-    const concurrency = 1 + (seed % 3);
-    const { seen, add, finish } = await open(lab, { concurrency });
-    for (const to of ['b', 'c', 'a', 'b']) {
-      await Promise.all([add(12, 400), add(3, 700, 2)]);
-      await lab.move('calls', to);
-      await add(5);
-      await lab.sleep(random.u32() % 2_000);
-      await restart(lab.any(GROUPS));
-    }
-    await finish(80, 600_000);
-    expect(seen.most).toBe(concurrency);
-  }),
+      const concurrency = 1 + (seed % 3);
+      const { seen, add, finish } = await open(lab, { concurrency });
+      for (const to of ['b', 'c', 'a', 'b']) {
+        await Promise.all([add(12, 400), add(3, 700, 2)]);
+        await lab.move('calls', to);
+        await add(5);
+        await lab.sleep(random.u32() % 2_000);
+        await restart(lab.any(GROUPS));
+      }
+      await finish(80, 600_000);
+      expect(seen.most).toBe(concurrency);
+    }),
 );

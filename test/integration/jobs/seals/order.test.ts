@@ -16,10 +16,12 @@ afterEach(() => void vi.restoreAllMocks());
 type Reader = (lab: Lab, handler: Handle) => Promise<unknown>;
 
 const READERS = {
-  'ordered stream': ({ app }: Lab, handler: Handle) => app.consumer({ group: topic, topic, ordered: true, handler, ...QUIET }).start(),
+  'ordered stream': ({ app }: Lab, handler: Handle) =>
+    app.consumer({ group: topic, topic, ordered: true, handler, ...QUIET }).start(),
   'workers in order by key': ({ app }: Lab, handler: Handle) =>
     app.jobs(topic).work(handler, { ordered: 'key', concurrency: 100, ...QUIET }),
-  'workers in order by queue': ({ app }: Lab, handler: Handle) => app.jobs(topic).work(handler, { ordered: true, ...QUIET }),
+  'workers in order by queue': ({ app }: Lab, handler: Handle) =>
+    app.jobs(topic).work(handler, { ordered: true, ...QUIET }),
 };
 const CHANGES = {
   'more queues': (topics: Lab['topics']) => topics.update(topic, { queues: 5 }, undefined, true),
@@ -27,7 +29,9 @@ const CHANGES = {
   'a drain': (topics: Lab['topics']) => topics.drain('b', true),
 };
 
-/** The topic is in a and b. Its reader is slow in b, whose tokens are far ahead. A repeated delivery is not recorded. */
+/**
+ * The topic is in a and b. Its reader is slow in b, whose tokens are far ahead. A repeated delivery is not recorded.
+ */
 async function open(lab: Lab, read: Reader = READERS['ordered stream']) {
   const { app, sleep } = lab;
   await app.admin().createTopic(topic, { queues: 2 }, ['a', 'b']);
@@ -50,13 +54,19 @@ async function open(lab: Lab, read: Reader = READERS['ordered stream']) {
   });
   await sleep(1_000);
 
-  const send = (step: number, by = producer) => Promise.all(KEYS.map((orderingKey) => by.send({ topic, orderingKey, body: String(step) })));
+  const send = (step: number, by = producer) =>
+    Promise.all(KEYS.map((orderingKey) => by.send({ topic, orderingKey, body: String(step) })));
   const expectInOrder = async (count: number) => {
     await lab.until(() => places.size >= count * KEYS.length);
     expect([...steps.values()]).toEqual(KEYS.map(() => range(count)));
     expect(fenced).toEqual([]);
   };
-  return { send, hold, expectInOrder, countOf: (step: number) => [...steps.values()].filter((each) => each.includes(step)).length };
+  return {
+    send,
+    hold,
+    expectInOrder,
+    countOf: (step: number) => [...steps.values()].filter((each) => each.includes(step)).length,
+  };
 }
 
 describe.each(Object.entries(READERS))('%s', (_, read) => {
@@ -81,7 +91,9 @@ describe.each(Object.entries(READERS))('%s', (_, read) => {
       await send(1);
       await lab.sleep(10_000);
       expect(countOf(1)).toBe(0);
-      expect(await lab.explain(topic, ['a', 'b'])).toMatch(/older ones in broker group b are finished.*group end-wait orders/);
+      expect(await lab.explain(topic, ['a', 'b'])).toMatch(
+        /older ones in broker group b are finished.*group end-wait orders/,
+      );
 
       expect(await lab.ask('a', Op.groupEndWait, { group: topic })).toEqual({ topics: [topic] });
       await lab.until(() => countOf(1) === KEYS.length, 3_000);
@@ -90,7 +102,10 @@ describe.each(Object.entries(READERS))('%s', (_, read) => {
 });
 
 test.each([
-  ['a stream', ({ app }: Lab, handler: Handle) => app.consumer({ group: topic, topic, concurrency: 100, handler }).start()],
+  [
+    'a stream',
+    ({ app }: Lab, handler: Handle) => app.consumer({ group: topic, topic, concurrency: 100, handler }).start(),
+  ],
   ['workers', ({ app }: Lab, handler: Handle) => app.jobs(topic).work(handler, { concurrency: 100 })],
 ])('%s without order: no wait at a seal', (_, read) =>
   inLab(3, async (lab) => {
@@ -168,7 +183,8 @@ test('while a broker group is down, the change is refused and nothing is sealed'
 test('a producer that has missed the change places its messages again', () =>
   inLab(8, async (lab) => {
     const { send } = await open(lab);
-    const queuesOf = async (sent: ReturnType<typeof send>) => (await sent).map(({ brokerName, queueId }) => brokerName + queueId);
+    const queuesOf = async (sent: ReturnType<typeof send>) =>
+      (await sent).map(({ brokerName, queueId }) => brokerName + queueId);
     await send(0);
     vi.spyOn(Router.prototype, 'pushed').mockReturnValue();
     await CHANGES['more queues'](lab.topics);
@@ -223,7 +239,9 @@ test.each([
 test('a command that wakes up after the reopening changes nothing', () =>
   inLab(7, (lab) =>
     underLoad(lab, undefined, async () => {
-      await expect(CHANGES['more queues'](lab.interrupted((at) => at === 2 && lab.sleep(7_000)))).rejects.toThrow('have not moved');
+      await expect(CHANGES['more queues'](lab.interrupted((at) => at === 2 && lab.sleep(7_000)))).rejects.toThrow(
+        'have not moved',
+      );
       expect((await lab.topics.describe([topic])).map((each) => each.queues.length)).toEqual([2, 2]);
     }),
   ));

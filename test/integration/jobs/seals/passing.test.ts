@@ -12,9 +12,12 @@ const send = ({ app }: Lab, body: string, fields: object = {}) => {
 };
 
 const READERS = {
-  'an ordered stream': ({ app }: Lab, handler: Handle) => app.consumer({ group, topic, filter: 'wanted', ordered: true, handler }),
-  'pops by key': ({ app }: Lab, handler: Handle) => app.popConsumer({ group, topic, filter: 'wanted', ordered: 'key', handler }),
-  'pops by queue': ({ app }: Lab, handler: Handle) => app.popConsumer({ group, topic, filter: 'wanted', ordered: true, handler }),
+  'an ordered stream': ({ app }: Lab, handler: Handle) =>
+    app.consumer({ group, topic, filter: 'wanted', ordered: true, handler }),
+  'pops by key': ({ app }: Lab, handler: Handle) =>
+    app.popConsumer({ group, topic, filter: 'wanted', ordered: 'key', handler }),
+  'pops by queue': ({ app }: Lab, handler: Handle) =>
+    app.popConsumer({ group, topic, filter: 'wanted', ordered: true, handler }),
 };
 
 describe.each(Object.entries(READERS))('%s', (name, read) => {
@@ -38,7 +41,10 @@ describe.each(Object.entries(READERS))('%s', (name, read) => {
 
       await admin.resumeGroup(group);
       await lab.until(() => handled.length >= KEYS.length, 15_000);
-      expect([handled, lab.warnings.filter((text) => !/paused|expired/.test(text))]).toEqual([KEYS.map(() => 'new'), []]);
+      expect([handled, lab.warnings.filter((text) => !/paused|expired/.test(text))]).toEqual([
+        KEYS.map(() => 'new'),
+        [],
+      ]);
     }),
   );
 });
@@ -52,7 +58,10 @@ test('a stream without order handles nothing twice when it passes a seal during 
       await lab.sleep(4_500);
     };
     const join = () =>
-      lab.client().consumer({ group, topic, concurrency: 100, allocateMessageQueueStrategy: 'averagely', handler }).start();
+      lab
+        .client()
+        .consumer({ group, topic, concurrency: 100, allocateMessageQueueStrategy: 'averagely', handler })
+        .start();
     await Promise.all([join(), join()]);
     await lab.sleep(2_000);
     await send(lab, 'old');
@@ -71,7 +80,9 @@ describe('a transaction that is open at the change', () => {
     }).start();
     const producer = lab.app.transactionProducer({ group: 'shop', checkLocalTransaction: () => 'unknown' });
     const commit = () => lab.sleep(openMs).then(() => 'commit' as const);
-    const ended = KEYS.map((orderingKey) => producer.sendInTransaction({ topic, orderingKey, tag: 'wanted', body: 'old' }, commit));
+    const ended = KEYS.map((orderingKey) =>
+      producer.sendInTransaction({ topic, orderingKey, tag: 'wanted', body: 'old' }, commit),
+    );
     await lab.sleep(300);
     return { handled, ended };
   }
@@ -108,7 +119,8 @@ test('sends that are held for a batch in doubt at a dead broker group go on when
   inLab(5, async (lab) => {
     await lab.app.admin().createTopic(topic, { queues: 2 }, ['a', 'b']);
     const producer = lab.app.producer({ deliveryTimeoutMs: 90_000 });
-    const sendAll = () => Promise.allSettled(KEYS.map((orderingKey) => producer.send({ topic, orderingKey, body: '' })));
+    const sendAll = () =>
+      Promise.allSettled(KEYS.map((orderingKey) => producer.send({ topic, orderingKey, body: '' })));
     await sendAll();
     lab.kill('b', 'power');
     void sendAll();

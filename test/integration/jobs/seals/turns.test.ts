@@ -5,9 +5,18 @@ import { inLab, type Lab, range } from './lab.ts';
 
 const RATE = { messages: 5, perMs: 1_000 };
 const BY_PRIORITY = { settings: { priorities: 2 }, bulk: () => ({}), urgent: { priority: 1 } };
-const BY_TENANT = { settings: { queues: 2 }, bulk: (at: number) => ({ orderingKey: `large-${at % 4}` }), urgent: { orderingKey: 'small' } };
+const BY_TENANT = {
+  settings: { queues: 2 },
+  bulk: (at: number) => ({ orderingKey: `large-${at % 4}` }),
+  urgent: { orderingKey: 'small' },
+};
 
-async function drained(lab: Lab, kind: typeof BY_PRIORITY | typeof BY_TENANT, limit: object, workMs = (_: number) => 300) {
+async function drained(
+  lab: Lab,
+  kind: typeof BY_PRIORITY | typeof BY_TENANT,
+  limit: object,
+  workMs = (_: number) => 300,
+) {
   await lab.app.admin().createTopic('mails', kind.settings, ['a']);
   const jobs = lab.app.jobs('mails');
   await jobs.register();
@@ -32,7 +41,11 @@ async function drained(lab: Lab, kind: typeof BY_PRIORITY | typeof BY_TENANT, li
     await lab.sleep(ms);
     return seen.bulk - before;
   }
-  return { seen, bulkIn, addUrgent: (count: number) => jobs.addMany(range(count).map(() => ({ body: 'urgent', ...kind.urgent }))) };
+  return {
+    seen,
+    bulkIn,
+    addUrgent: (count: number) => jobs.addMany(range(count).map(() => ({ body: 'urgent', ...kind.urgent }))),
+  };
 }
 
 const CASES = [
@@ -104,6 +117,8 @@ test('with an order, the backlog of a fair queue stays first, however long it ta
     await add(160, 8);
     await lab.until(() => seen.length === 168, 60_000);
     expect(
-      seen.filter(({ key, number }, at) => seen.slice(0, at).some((earlier) => earlier.key === key && earlier.number > number)),
+      seen.filter(({ key, number }, at) =>
+        seen.slice(0, at).some((earlier) => earlier.key === key && earlier.number > number),
+      ),
     ).toEqual([]);
   }));

@@ -16,7 +16,8 @@ function send({ app }: Lab, body: string) {
   return Promise.all(KEYS.map((orderingKey) => producer.send({ topic, orderingKey, body })));
 }
 
-const queuesOf = async ({ topics }: Lab) => (await topics.describe([topic])).map(({ version, queues }) => [version, queues.length]);
+const queuesOf = async ({ topics }: Lab) =>
+  (await topics.describe([topic])).map(({ version, queues }) => [version, queues.length]);
 
 /** The table of the guide's fencing. */
 function fenced(lab: Lab) {
@@ -36,8 +37,10 @@ function fenced(lab: Lab) {
 }
 
 const READERS = {
-  'ordered streams': (lab: Lab, handler: Handle) => lab.client().consumer({ group, topic, ordered: true, handler }).start(),
-  'workers with order by key': (lab: Lab, handler: Handle) => lab.client().jobs(topic).work(handler, { ordered: 'key' }),
+  'ordered streams': (lab: Lab, handler: Handle) =>
+    lab.client().consumer({ group, topic, ordered: true, handler }).start(),
+  'workers with order by key': (lab: Lab, handler: Handle) =>
+    lab.client().jobs(topic).work(handler, { ordered: 'key' }),
 };
 
 describe.each(Object.entries(READERS))('the fencing of %s refuses no write', (_, read) => {
@@ -73,7 +76,11 @@ test('a drained job queue keeps its tokens rising without the setting `order`, a
     await lab.app.admin().createTopic(topic, { queues: 2 }, ['a']);
     const { writes, handler, round } = fenced(lab);
     await READERS['workers with order by key'](lab, handler);
-    for (const change of [() => lab.topics.update(topic, { queues: 3 }), () => lab.topics.drain('a'), () => lab.topics.open('a')]) {
+    for (const change of [
+      () => lab.topics.update(topic, { queues: 3 }),
+      () => lab.topics.drain('a'),
+      () => lab.topics.open('a'),
+    ]) {
       await round();
       await change();
     }
@@ -115,7 +122,8 @@ describe('behind an older message that does not end', () => {
 
   test('nor does a stream in a broker group that it has just joined', () =>
     inLab(3, async (lab) => {
-      const start = (handler: Handle) => lab.app.consumer({ group, topic, heartbeatIntervalMs: 5_000, handler }).start();
+      const start = (handler: Handle) =>
+        lab.app.consumer({ group, topic, heartbeatIntervalMs: 5_000, handler }).start();
       expect(await waitOf(lab, start, 'b')).toBeLessThan(1_000);
     }));
 
@@ -149,7 +157,9 @@ describe('a topic that cannot be sealed changes all the same, and the outcome sa
     inLab(5, async (lab) => {
       await create(lab);
       lab.kill('b');
-      expect(await lab.topics.update(topic, { queues: 5 })).toMatchObject({ unfenced: expect.stringContaining('b does not answer') });
+      expect(await lab.topics.update(topic, { queues: 5 })).toMatchObject({
+        unfenced: expect.stringContaining('b does not answer'),
+      });
       expect(await queuesOf(lab)).toEqual([[2, 5]]);
     }));
 
@@ -164,7 +174,9 @@ describe('a topic that cannot be sealed changes all the same, and the outcome sa
 
         const outcomes = [await lab.topics.update(topic, { queues: 5 }), ...(await lab.topics.drain('b'))];
         for (const outcome of outcomes) assertApplied(outcome);
-        expect(outcomes.map(({ unfenced }) => unfenced)).toEqual(range(3).map(() => 'broker group b is below feature level 13'));
+        expect(outcomes.map(({ unfenced }) => unfenced)).toEqual(
+          range(3).map(() => 'broker group b is below feature level 13'),
+        );
 
         await lab.app.admin().updateTopic(topic, { queues: 6 });
         expect(lab.warnings).toEqual([expect.stringContaining('fencing tokens may have fallen')]);
@@ -175,7 +187,9 @@ describe('a topic that cannot be sealed changes all the same, and the outcome sa
   test('if the command stalls twice until the topic is reopened', () =>
     inLab(6, async (lab) => {
       await create(lab);
-      const outcome = await lab.interrupted((at) => [2, 7].includes(at) && lab.sleep(2 * SEAL_MS)).update(topic, { queues: 5 });
+      const outcome = await lab
+        .interrupted((at) => [2, 7].includes(at) && lab.sleep(2 * SEAL_MS))
+        .update(topic, { queues: 5 });
       assertApplied(outcome);
       expect(outcome.unfenced).toContain('TOPIC_CONFLICT');
       expect(await queuesOf(lab)).toEqual(range(2).map(() => [5, 5]));

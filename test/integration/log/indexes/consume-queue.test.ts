@@ -5,7 +5,11 @@ import fc from 'fast-check';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { DiskError } from '../../../../src/io/disk.ts';
 import { NodeDisk } from '../../../../src/io/node/disk.ts';
-import { CONSUME_QUEUE_UNIT_BYTES, type ConsumeQueue, UnitBatch } from '../../../../src/log/indexes/consume-queue-types.ts';
+import {
+  CONSUME_QUEUE_UNIT_BYTES,
+  type ConsumeQueue,
+  UnitBatch,
+} from '../../../../src/log/indexes/consume-queue-types.ts';
 import { ConsumeQueues, type ConsumeQueuesOptions } from '../../../../src/log/indexes/consume-queues.ts';
 import { MAX_WINDOWS, WINDOW_UNITS } from '../../../../src/log/indexes/unit-windows.ts';
 import { countingScheduler } from '../../../tools/support/counting-scheduler.ts';
@@ -56,7 +60,9 @@ const endOf = (log: readonly Entry[]): number => {
 
 function apply(queues: ConsumeQueues, log: readonly Entry[], topicId = 1): void {
   for (const e of log) {
-    queues.queue(TOPIC, topicId, e.queueId).append(e.baseOffset, e.position, e.logTimeMs, e.sizeBytes, e.count, e.tagBloom);
+    queues
+      .queue(TOPIC, topicId, e.queueId)
+      .append(e.baseOffset, e.position, e.logTimeMs, e.sizeBytes, e.count, e.tagBloom);
   }
 }
 
@@ -139,47 +145,50 @@ describe('ConsumeQueue', () => {
     expect(await queue.readUnits(queue.nextOffset, 1, units)).toBe(0);
   });
 
-  test.each(['open', 'unread'] as const)('crash, truncation and replay give the units of a queue that never fell (%s)', async (start) => {
-    await fc.assert(
-      fc.asyncProperty(
-        fc.integer({ min: 1, max: 250 }),
-        fc.integer({ min: 1, max: 3 }),
-        fc.array(fc.tuple(fc.double({ min: 0, max: 1, noNaN: true }), fc.double({ min: 0, max: 1, noNaN: true })), {
-          minLength: 1,
-          maxLength: 4,
-        }),
-        fc.nat(),
-        async (entries, queueCount, crashes, seed) => {
-          const { open, damage, [start]: openAgain } = setup();
-          const log = makeLog(entries, queueCount, seed);
-          let applied = 0;
-          let store = await open();
-          for (const [applyTo, cutAt] of crashes) {
-            // Apply further, flush what is durable, crash (memory is gone), restore an older snapshot, replay.
-            const to = Math.max(applied, Math.floor(applyTo * entries));
-            apply(store, log.slice(applied, to));
-            await store.flush(endOf(log.slice(0, to)) - 50);
-            const flushedTo = Math.max(to - 1, 0);
-            const snapshot = Math.floor(cutAt * flushedTo);
-            store = await openAgain();
-            await store.truncateFrom(snapshot === 0 ? 0 : endOf(log.slice(0, snapshot)));
-            for (let queueId = 0; queueId < queueCount; queueId++) {
-              const last = log.slice(0, snapshot).findLast((e) => e.queueId === queueId);
-              const nextOffset = last === undefined ? 0 : last.baseOffset + last.count;
-              expect(store.queue(TOPIC, 1, queueId).restore(0, nextOffset)).toBe(true);
+  test.each(['open', 'unread'] as const)(
+    'crash, truncation and replay give the units of a queue that never fell (%s)',
+    async (start) => {
+      await fc.assert(
+        fc.asyncProperty(
+          fc.integer({ min: 1, max: 250 }),
+          fc.integer({ min: 1, max: 3 }),
+          fc.array(fc.tuple(fc.double({ min: 0, max: 1, noNaN: true }), fc.double({ min: 0, max: 1, noNaN: true })), {
+            minLength: 1,
+            maxLength: 4,
+          }),
+          fc.nat(),
+          async (entries, queueCount, crashes, seed) => {
+            const { open, damage, [start]: openAgain } = setup();
+            const log = makeLog(entries, queueCount, seed);
+            let applied = 0;
+            let store = await open();
+            for (const [applyTo, cutAt] of crashes) {
+              // Apply further, flush what is durable, crash (memory is gone), restore an older snapshot, replay.
+              const to = Math.max(applied, Math.floor(applyTo * entries));
+              apply(store, log.slice(applied, to));
+              await store.flush(endOf(log.slice(0, to)) - 50);
+              const flushedTo = Math.max(to - 1, 0);
+              const snapshot = Math.floor(cutAt * flushedTo);
+              store = await openAgain();
+              await store.truncateFrom(snapshot === 0 ? 0 : endOf(log.slice(0, snapshot)));
+              for (let queueId = 0; queueId < queueCount; queueId++) {
+                const last = log.slice(0, snapshot).findLast((e) => e.queueId === queueId);
+                const nextOffset = last === undefined ? 0 : last.baseOffset + last.count;
+                expect(store.queue(TOPIC, 1, queueId).restore(0, nextOffset)).toBe(true);
+              }
+              applied = snapshot;
             }
-            applied = snapshot;
-          }
-          apply(store, log.slice(applied));
-          for (let queueId = 0; queueId < queueCount; queueId++) {
-            expect(await readAll(store.queue(TOPIC, 1, queueId))).toEqual(log.filter((e) => e.queueId === queueId));
-          }
-          expect(damage).toEqual([]);
-        },
-      ),
-      { numRuns: 40 },
-    );
-  });
+            apply(store, log.slice(applied));
+            for (let queueId = 0; queueId < queueCount; queueId++) {
+              expect(await readAll(store.queue(TOPIC, 1, queueId))).toEqual(log.filter((e) => e.queueId === queueId));
+            }
+            expect(damage).toEqual([]);
+          },
+        ),
+        { numRuns: 40 },
+      );
+    },
+  );
 
   test('nothing is written past the durable end', async () => {
     const { open } = setup();
@@ -435,7 +444,8 @@ describe('ConsumeQueue', () => {
     expect(unitsOnDisk(root)).toBe(0);
     apply(store, whole.slice(log.length));
     await store.flush(endOf(whole));
-    for (const each of [store, await open()]) expect(await readAll(each.queue(TOPIC, 1, 0), nextOffset)).toEqual(whole.slice(log.length));
+    for (const each of [store, await open()])
+      expect(await readAll(each.queue(TOPIC, 1, 0), nextOffset)).toEqual(whole.slice(log.length));
   });
 
   test('a queue whose units are all written again before each trim, as those of relocated timers, keeps at most one dead copy', async () => {
@@ -538,27 +548,30 @@ describe('ConsumeQueue', () => {
     expect(seen).toEqual(log);
   });
 
-  test.each(['file.write', 'open', 'mkdir'])('a full disk (%s) keeps the units in memory; the next flush writes them', async (failing) => {
-    const { disk, directory } = tempDisk();
-    let full = false;
-    const fullDisk = hookedDisk(disk, (operation, path) => {
-      if (full && operation === failing) throw new DiskError('ENOSPC', failing.replace('file.', ''), path);
-    });
-    const options = { disk: fullDisk, directory: join(directory, 'consumequeue'), onDamage: () => undefined };
-    const store = await ConsumeQueues.open(options);
-    const log = makeLog(5);
-    apply(store, log);
-    full = true;
-    await expect(store.flush(endOf(log))).rejects.toThrow('ENOSPC');
-    expect(await readAll(store.queue(TOPIC, 1, 0))).toEqual(log);
-    await store.sync();
-    full = false;
-    await store.flush(endOf(log));
-    await store.sync();
-    await store.close();
-    const again = await ConsumeQueues.open(options);
-    expect(await readAll(again.queue(TOPIC, 1, 0))).toEqual(log);
-  });
+  test.each(['file.write', 'open', 'mkdir'])(
+    'a full disk (%s) keeps the units in memory; the next flush writes them',
+    async (failing) => {
+      const { disk, directory } = tempDisk();
+      let full = false;
+      const fullDisk = hookedDisk(disk, (operation, path) => {
+        if (full && operation === failing) throw new DiskError('ENOSPC', failing.replace('file.', ''), path);
+      });
+      const options = { disk: fullDisk, directory: join(directory, 'consumequeue'), onDamage: () => undefined };
+      const store = await ConsumeQueues.open(options);
+      const log = makeLog(5);
+      apply(store, log);
+      full = true;
+      await expect(store.flush(endOf(log))).rejects.toThrow('ENOSPC');
+      expect(await readAll(store.queue(TOPIC, 1, 0))).toEqual(log);
+      await store.sync();
+      full = false;
+      await store.flush(endOf(log));
+      await store.sync();
+      await store.close();
+      const again = await ConsumeQueues.open(options);
+      expect(await readAll(again.queue(TOPIC, 1, 0))).toEqual(log);
+    },
+  );
 
   test("a failed write is the owner's to hear, and stays", async () => {
     const { disk, directory } = tempDisk();
@@ -566,7 +579,11 @@ describe('ConsumeQueue', () => {
     const failingDisk = hookedDisk(disk, (operation, path) => {
       if (failing && operation === 'file.write') throw new DiskError('EIO', 'write', path);
     });
-    const store = await ConsumeQueues.open({ disk: failingDisk, directory: join(directory, 'consumequeue'), onDamage: () => undefined });
+    const store = await ConsumeQueues.open({
+      disk: failingDisk,
+      directory: join(directory, 'consumequeue'),
+      onDamage: () => undefined,
+    });
     const log = makeLog(5);
     apply(store, log);
     await expect(store.flush(endOf(log))).rejects.toThrow('EIO');
@@ -579,7 +596,8 @@ describe('ConsumeQueue', () => {
     const clock = new FakeClock();
     const store = await setup({ scheduler: countingScheduler(clock, 1_000) }).open();
     const WAITING = 9_000;
-    for (let queueId = 1; queueId <= WAITING; queueId++) store.queue(TOPIC, 1, queueId).append(0, 8_192 + queueId, 1, 1, 1, 0);
+    for (let queueId = 1; queueId <= WAITING; queueId++)
+      store.queue(TOPIC, 1, queueId).append(0, 8_192 + queueId, 1, 1, 1, 0);
     store.queue(TOPIC, 1, 0).append(0, 4_096, 1, 100, 1, 0);
     // Waits for the background work of the start.
     await store.sync();
@@ -602,9 +620,14 @@ describe('ConsumeQueue', () => {
     const { disk, directory } = tempDisk();
     const synced: string[] = [];
     const watched = hookedDisk(disk, (operation, path) => {
-      if (operation === 'file.sync' || operation === 'syncDirectory') synced.push(`${operation} ${path.slice(path.indexOf(TOPIC))}`);
+      if (operation === 'file.sync' || operation === 'syncDirectory')
+        synced.push(`${operation} ${path.slice(path.indexOf(TOPIC))}`);
     });
-    const store = await ConsumeQueues.open({ disk: watched, directory: join(directory, 'consumequeue'), onDamage: () => undefined });
+    const store = await ConsumeQueues.open({
+      disk: watched,
+      directory: join(directory, 'consumequeue'),
+      onDamage: () => undefined,
+    });
     const log = makeLog(5);
     apply(store, log);
     await store.flush(endOf(log));
@@ -622,7 +645,10 @@ describe('a start', () => {
   const log = makeLog(100, QUEUES);
   const of = (entries: readonly Entry[], queueId: number): Entry[] => entries.filter((e) => e.queueId === queueId);
 
-  /** Files with the units of the whole log, and queues that have not read them yet. `operations` lists their use of the disk. */
+  /**
+   * Files with the units of the whole log, and queues that have not read them yet. `operations` lists their use of the
+   * disk.
+   */
   async function restarted(unitsPerFile = 64) {
     const { open, unread } = setup({ unitsPerFile, maxOpenFiles: QUEUES });
     const before = await open();
@@ -640,7 +666,8 @@ describe('a start', () => {
     await store.truncateFrom(endOf(log.slice(0, 50)));
     expect(operations.filter((operation) => operation === 'file.read').length).toBe(QUEUES);
     expect(operations.filter((operation) => /truncate|remove|write/.test(operation))).toEqual([]);
-    for (let id = 0; id < QUEUES; id++) expect(await readAll(store.queue(TOPIC, 1, id))).toEqual(of(log.slice(0, 50), id));
+    for (let id = 0; id < QUEUES; id++)
+      expect(await readAll(store.queue(TOPIC, 1, id))).toEqual(of(log.slice(0, 50), id));
   });
 
   test('without a snapshot reads no file, and new units replace all old ones', async () => {
@@ -658,17 +685,20 @@ describe('a start', () => {
     ['flush', 64],
     ['flush', 4],
     ['truncateFrom', 64],
-  ] as const)('leaves no dropped unit on disk after the next %s, with %i units in a file', async (next, unitsPerFile) => {
-    for (const entries of [1, 21, 50]) {
-      const { open, store } = await restarted(unitsPerFile);
-      const kept = log.slice(0, entries);
-      await store.truncateFrom(endOf(kept));
-      await store[next](endOf(log));
-      await store.trimBefore(0);
-      const again = await open();
-      for (let id = 0; id < QUEUES; id++) expect(await readAll(again.queue(TOPIC, 1, id))).toEqual(of(kept, id));
-    }
-  });
+  ] as const)(
+    'leaves no dropped unit on disk after the next %s, with %i units in a file',
+    async (next, unitsPerFile) => {
+      for (const entries of [1, 21, 50]) {
+        const { open, store } = await restarted(unitsPerFile);
+        const kept = log.slice(0, entries);
+        await store.truncateFrom(endOf(kept));
+        await store[next](endOf(log));
+        await store.trimBefore(0);
+        const again = await open();
+        for (let id = 0; id < QUEUES; id++) expect(await readAll(again.queue(TOPIC, 1, id))).toEqual(of(kept, id));
+      }
+    },
+  );
 
   test('finds the end in a file that takes several reads', async () => {
     const { open, unread } = setup({ unitsPerFile: 10_000 });
@@ -694,7 +724,9 @@ describe('reading ahead', () => {
     await writer.flush(endOf(log));
     await writer.close();
     const count = { reads: 0 };
-    const queues = await open({ disk: hookedDisk(new NodeDisk(), (name) => void (name === 'file.read' && count.reads++)) });
+    const queues = await open({
+      disk: hookedDisk(new NodeDisk(), (name) => void (name === 'file.read' && count.reads++)),
+    });
     onTestFinished(() => queues.close());
     return { queues, queue: queues.queue(TOPIC, 1, 0), count };
   }

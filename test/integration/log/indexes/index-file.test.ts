@@ -32,7 +32,9 @@ function makePuts(count: number, hashes = 20): Put[] {
 }
 
 function expected(puts: readonly Put[], hash: number, from = 0, to = FOREVER, max = 1e9): number[] {
-  const positions = puts.filter((p) => p.hash === hash && p.logTimeMs >= from && p.logTimeMs <= to).map((p) => p.position);
+  const positions = puts
+    .filter((p) => p.hash === hash && p.logTimeMs >= from && p.logTimeMs <= to)
+    .map((p) => p.position);
   return [...new Set(positions.reverse())].slice(0, max);
 }
 
@@ -71,7 +73,8 @@ describe('IndexFile', () => {
     await index.flush(endOf(puts));
     expect(index.unflushedItems).toBe(0);
     for (const store of [index, await open()]) {
-      for (let hash = 0; hash < 21; hash++) expect(await store.find(hash, 0, FOREVER, 1e9)).toEqual(expected(puts, hash));
+      for (let hash = 0; hash < 21; hash++)
+        expect(await store.find(hash, 0, FOREVER, 1e9)).toEqual(expected(puts, hash));
     }
   });
 
@@ -137,7 +140,8 @@ describe('IndexFile', () => {
       [6_000_000, FOREVER, 5],
       [0, 4_000_000, 5],
     ] as const) {
-      for (let hash = 0; hash < 20; hash++) expect(await index.find(hash, from, to, max)).toEqual(expected(puts, hash, from, to, max));
+      for (let hash = 0; hash < 20; hash++)
+        expect(await index.find(hash, from, to, max)).toEqual(expected(puts, hash, from, to, max));
     }
   });
 
@@ -203,7 +207,8 @@ describe('IndexFile', () => {
           }
           apply(index, puts.slice(applied));
           await index.flush(endOf(puts));
-          for (let hash = 0; hash < 20; hash++) expect(await index.find(hash, 0, FOREVER, 1e9)).toEqual(expected(puts, hash));
+          for (let hash = 0; hash < 20; hash++)
+            expect(await index.find(hash, 0, FOREVER, 1e9)).toEqual(expected(puts, hash));
           expect(damage).toEqual([]);
         },
       ),
@@ -223,7 +228,8 @@ describe('IndexFile', () => {
     expect(again.covers(0, durable)).toBe(true);
     expect(again.covers(0, durable + 1)).toBe(false);
     const before = puts.filter((p) => p.position < durable);
-    for (let hash = 0; hash < 20; hash++) expect(await again.find(hash, 0, FOREVER, 1e9)).toEqual(expected(before, hash));
+    for (let hash = 0; hash < 20; hash++)
+      expect(await again.find(hash, 0, FOREVER, 1e9)).toEqual(expected(before, hash));
   });
 
   test('lost and damaged files are noticed, and rebuilt by replay', async () => {
@@ -247,7 +253,8 @@ describe('IndexFile', () => {
         expect(again.covers(0, endOf(puts))).toBe(false);
         await again.truncateFrom(0);
         apply(again, puts);
-        for (let hash = 0; hash < 20; hash++) expect(await again.find(hash, 0, FOREVER, 1e9)).toEqual(expected(puts, hash));
+        for (let hash = 0; hash < 20; hash++)
+          expect(await again.find(hash, 0, FOREVER, 1e9)).toEqual(expected(puts, hash));
       }
     }
   });
@@ -324,7 +331,8 @@ describe('IndexFile', () => {
       if (bad !== 30) continue;
       await again.truncateFrom(synced);
       apply(again, puts.slice(20));
-      for (let hash = 0; hash < 3; hash++) expect(await again.find(hash, 0, FOREVER, 1e9)).toEqual(expected(puts, hash));
+      for (let hash = 0; hash < 3; hash++)
+        expect(await again.find(hash, 0, FOREVER, 1e9)).toEqual(expected(puts, hash));
     }
   });
 
@@ -358,13 +366,18 @@ describe('IndexFile', () => {
     expect(again.covers((puts[120] as Put).position, endOf(puts))).toBe(true);
     expect(again.covers(0, endOf(puts))).toBe(false);
     for (const store of [index, again]) {
-      for (let hash = 0; hash < 20; hash++) expect(await store.find(hash, 0, FOREVER, 1e9)).toEqual(expected(puts.slice(100), hash));
+      for (let hash = 0; hash < 20; hash++)
+        expect(await store.find(hash, 0, FOREVER, 1e9)).toEqual(expected(puts.slice(100), hash));
     }
   });
 
   test('hashes are pinned: they are on disk', () => {
     const high = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);
-    expect([messageIdHash(high, 0, 0), messageIdHash(high, 0, 1), messageIdHash(high, 0, 2 ** 40)]).toMatchInlineSnapshot(`
+    expect([
+      messageIdHash(high, 0, 0),
+      messageIdHash(high, 0, 1),
+      messageIdHash(high, 0, 2 ** 40),
+    ]).toMatchInlineSnapshot(`
       [
         508675210,
         1151373313,
@@ -380,30 +393,33 @@ describe('IndexFile', () => {
     `);
   });
 
-  test.each(['file.write', 'open'])('a full disk (%s) keeps the items in memory; the next flush writes them', async (failing) => {
-    const { disk, directory } = tempDisk();
-    let full = true;
-    const fullDisk = hookedDisk(disk, (operation, path) => {
-      if (full && operation === failing) throw new DiskError('ENOSPC', failing.replace('file.', ''), path);
-    });
-    const options = { disk: fullDisk, directory: join(directory, 'index'), onDamage: () => undefined };
-    const index = await IndexFiles.open(options);
-    const puts = makePuts(3);
-    apply(index, puts);
-    await expect(index.flush(5000)).rejects.toThrow('ENOSPC');
-    // Nothing was written, so there is nothing to sync and no file.
-    await index.sync();
-    full = false;
-    await index.flush(5000);
-    await index.sync();
-    await index.close();
-    const again = await IndexFiles.open(options);
-    expect(again.coveredPosition).toBe(5000);
-    for (const { hash, position } of puts) {
-      const found = await again.find(hash, 0, Number.MAX_SAFE_INTEGER, 10);
-      expect(found).toContain(position);
-    }
-  });
+  test.each(['file.write', 'open'])(
+    'a full disk (%s) keeps the items in memory; the next flush writes them',
+    async (failing) => {
+      const { disk, directory } = tempDisk();
+      let full = true;
+      const fullDisk = hookedDisk(disk, (operation, path) => {
+        if (full && operation === failing) throw new DiskError('ENOSPC', failing.replace('file.', ''), path);
+      });
+      const options = { disk: fullDisk, directory: join(directory, 'index'), onDamage: () => undefined };
+      const index = await IndexFiles.open(options);
+      const puts = makePuts(3);
+      apply(index, puts);
+      await expect(index.flush(5000)).rejects.toThrow('ENOSPC');
+      // Nothing was written, so there is nothing to sync and no file.
+      await index.sync();
+      full = false;
+      await index.flush(5000);
+      await index.sync();
+      await index.close();
+      const again = await IndexFiles.open(options);
+      expect(again.coveredPosition).toBe(5000);
+      for (const { hash, position } of puts) {
+        const found = await again.find(hash, 0, Number.MAX_SAFE_INTEGER, 10);
+        expect(found).toContain(position);
+      }
+    },
+  );
 
   test("a failed write is the owner's to hear, and stays", async () => {
     const { disk, directory } = tempDisk();
@@ -411,7 +427,11 @@ describe('IndexFile', () => {
     const failingDisk = hookedDisk(disk, (operation, path) => {
       if (failing && operation === 'file.write') throw new DiskError('EIO', 'write', path);
     });
-    const index = await IndexFiles.open({ disk: failingDisk, directory: join(directory, 'index'), onDamage: () => undefined });
+    const index = await IndexFiles.open({
+      disk: failingDisk,
+      directory: join(directory, 'index'),
+      onDamage: () => undefined,
+    });
     apply(index, makePuts(3));
     await expect(index.flush(5000)).rejects.toThrow('EIO');
     failing = false;
@@ -429,5 +449,7 @@ test('the items of deleted entries take less than a quarter of the smallest segm
   await index.trimBefore(items);
   await index.close();
 
-  expect(readdirSync(root).reduce((sum, name) => sum + statSync(join(root, name)).size, 0)).toBeLessThan(segmentBytes / 4);
+  expect(readdirSync(root).reduce((sum, name) => sum + statSync(join(root, name)).size, 0)).toBeLessThan(
+    segmentBytes / 4,
+  );
 });

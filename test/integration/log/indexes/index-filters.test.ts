@@ -31,7 +31,9 @@ async function setup({ capacity = ITEMS, maxBytes = FOREVER, maxSteps = FOREVER 
     sizes: { slots: capacity / 4, capacity },
     maxSteps,
     onDamage: (cause) => seen.damage.push(cause),
-    ...(maxBytes > 0 && { filters: { scheduler: countingScheduler({ defer: (work) => void setImmediate(work) }, 1), maxBytes } }),
+    ...(maxBytes > 0 && {
+      filters: { scheduler: countingScheduler({ defer: (work) => void setImmediate(work) }, 1), maxBytes },
+    }),
   });
   onTestFinished(() => index.close());
 
@@ -98,7 +100,9 @@ test('searches find the same with filters and without, whatever happens to the f
 
         for (let each = 0; each <= 30; each++) {
           const before = (each + back) % 2 === 0 ? FOREVER : at + 1;
-          const expected = log.flatMap((keys, i) => (keys.includes(each) && 10 * i >= start && 10 * i < before ? [10 * i] : []));
+          const expected = log.flatMap((keys, i) =>
+            keys.includes(each) && 10 * i >= start && 10 * i < before ? [10 * i] : [],
+          );
           const found = await inPages(index, each, before, max);
           expect(found.filter((position) => position >= start)).toEqual(expected.reverse());
         }

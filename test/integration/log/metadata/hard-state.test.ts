@@ -2,7 +2,12 @@ import { readFileSync } from 'node:fs';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { HardStateCorrupt } from '../../../../src/log/errors.ts';
-import { decodeHardState, encodeHardState, HardStateFile, type StoredHardState } from '../../../../src/log/metadata/hard-state.ts';
+import {
+  decodeHardState,
+  encodeHardState,
+  HardStateFile,
+  type StoredHardState,
+} from '../../../../src/log/metadata/hard-state.ts';
 import { newDisk } from '../../../unit/log/support.ts';
 
 const PATH = '/data/raft/hard-state';
@@ -15,7 +20,13 @@ describe('hard state', () => {
   test('version 1 is pinned by its golden file', () => {
     const golden = readFileSync(new URL('../../../unit/log/golden/hard-state-v1.bin', import.meta.url));
     const slot = new Uint8Array(4096);
-    const state = { term: 7, votedFor: 3, durableEndPosition: 123 * 4096, voteFloor: 99, opaque: new Uint8Array([1, 2, 3]) };
+    const state = {
+      term: 7,
+      votedFor: 3,
+      durableEndPosition: 123 * 4096,
+      voteFloor: 99,
+      opaque: new Uint8Array([1, 2, 3]),
+    };
     encodeHardState(state, 42, slot);
     expect(Buffer.compare(slot, golden)).toBe(0);
     expect(decodeHardState(new Uint8Array(golden))).toEqual({ sequence: 42, opaqueIsWhole: true, state });

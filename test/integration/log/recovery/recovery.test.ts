@@ -17,7 +17,10 @@ import {
 
 const SECTOR_BYTES = 512;
 
-/** Writes `durable` groups, then `last` groups in one disk write, which a power failure tears: only the sectors in `keeps` survive. */
+/**
+ * Writes `durable` groups, then `last` groups in one disk write, which a power failure tears: only the sectors in
+ * `keeps` survive.
+ */
 async function tornWorld(durable: number, last: number, sizeBytes: number, keeps: (sector: number) => boolean) {
   const world = newDisk(11);
   const opened = await openLog(world);
@@ -175,9 +178,18 @@ describe('recovery', () => {
           sizes: fc.array(fc.integer({ min: 4, max: 20_000 }), { minLength: 1, maxLength: 4 }),
         }),
       },
-      { weight: 1, arbitrary: fc.record({ kind: fc.constant('big' as const), size: fc.integer({ min: 500_000, max: 2_000_000 }) }) },
-      { weight: 2, arbitrary: fc.record({ kind: fc.constant('truncate' as const), back: fc.integer({ min: 0, max: 5 }) }) },
-      { weight: 3, arbitrary: fc.record({ kind: fc.constant('wait' as const), turns: fc.integer({ min: 0, max: 12 }) }) },
+      {
+        weight: 1,
+        arbitrary: fc.record({ kind: fc.constant('big' as const), size: fc.integer({ min: 500_000, max: 2_000_000 }) }),
+      },
+      {
+        weight: 2,
+        arbitrary: fc.record({ kind: fc.constant('truncate' as const), back: fc.integer({ min: 0, max: 5 }) }),
+      },
+      {
+        weight: 3,
+        arbitrary: fc.record({ kind: fc.constant('wait' as const), turns: fc.integer({ min: 0, max: 12 }) }),
+      },
       { weight: 2, arbitrary: fc.record({ kind: fc.constant('crash' as const), kill: fc.boolean() }) },
     );
     const property = fc.asyncProperty(
@@ -200,7 +212,8 @@ describe('recovery', () => {
           else if (action.kind === 'big') put(action.size);
           if (action.kind === 'append' || action.kind === 'big') test.log.closeGroup();
           if (action.kind === 'wait')
-            for (let i = 0; i < action.turns; i++) await new Promise<void>((resolve) => world.clock.setTimer(0, resolve));
+            for (let i = 0; i < action.turns; i++)
+              await new Promise<void>((resolve) => world.clock.setTimer(0, resolve));
           if (action.kind === 'truncate') {
             const from = Math.max(1, test.log.lastIndex - action.back);
             const group = test.log.groupAt(from);

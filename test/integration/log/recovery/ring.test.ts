@@ -35,7 +35,11 @@ const ALLOWED = { isAllowed: () => true, hasPeers: () => true };
 type World = ReturnType<typeof newDisk>;
 type Opened = TestLog & { readonly recorder: WriteRecorder };
 
-async function open(world: World, options: Partial<CommitLogOptions> = {}, more: Partial<WriteRecorderOptions> = {}): Promise<Opened> {
+async function open(
+  world: World,
+  options: Partial<CommitLogOptions> = {},
+  more: Partial<WriteRecorderOptions> = {},
+): Promise<Opened> {
   const { disk } = world;
   const recorder = (await WriteRecorder.open({
     disk,
@@ -49,7 +53,10 @@ async function open(world: World, options: Partial<CommitLogOptions> = {}, more:
 }
 
 /** A log with `count` small groups. The first has created the ring, and only the ring has the others. */
-async function withDeferred(count: number, more: Partial<WriteRecorderOptions> = {}): Promise<{ world: World; test: Opened }> {
+async function withDeferred(
+  count: number,
+  more: Partial<WriteRecorderOptions> = {},
+): Promise<{ world: World; test: Opened }> {
   const world = newDisk();
   const test = await open(world, {}, more);
   for (let index = 1; index <= count; index++) await appendDurable(test, index);
@@ -78,7 +85,8 @@ async function readOffline(disk: MemoryDisk): Promise<{ terms: number[]; faults:
 function groupWrites(disk: MemoryDisk): string[] {
   const paths: string[] = [];
   disk.fault = (operation) => {
-    if (isGroupWrite(operation) || (operation.operation === 'write' && operation.path === RING)) paths.push(operation.path);
+    if (isGroupWrite(operation) || (operation.operation === 'write' && operation.path === RING))
+      paths.push(operation.path);
     return null;
   };
   return paths;
@@ -112,7 +120,9 @@ describe('writes with a ring', () => {
 
   test('readers of the files see deferred groups', async () => {
     const { log } = (await withDeferred(5)).test;
-    expect(await log.verifier.readRun(log.verifier.startCursor(), 5, log.verifier.allocateRun())).toMatchObject({ end: { index: 5 } });
+    expect(await log.verifier.readRun(log.verifier.startCursor(), 5, log.verifier.allocateRun())).toMatchObject({
+      end: { index: 5 },
+    });
     expect(await log.coldGroups(4, 5, SEGMENT_BYTES)).toMatchObject({ firstIndex: 4, lastIndex: 5 });
     expect(log.syncedPosition).toBeLessThan(log.durablePosition);
   });
@@ -127,7 +137,11 @@ describe('writes with a ring', () => {
   test('a segment that hangs stops the reports before the ring overwrites a copy that it needs', async () => {
     const [clock, random] = [new LeapingClock(), seededRandom(1)];
     let hangs = false;
-    const disk = new MemoryDisk({ clock, random, latencyMs: (operation) => (hangs && isGroupWrite(operation) ? 60_000 : 0) });
+    const disk = new MemoryDisk({
+      clock,
+      random,
+      latencyMs: (operation) => (hangs && isGroupWrite(operation) ? 60_000 : 0),
+    });
     const test = await open({ disk, clock, random });
     await appendDurable(test, 1);
     hangs = true;
@@ -186,12 +200,21 @@ describe('the change to the ring', () => {
 });
 
 describe('damage', () => {
-  const flip = (disk: MemoryDisk, at: number): void => disk.poke(RING, at, Uint8Array.of((disk.peek(RING, at, 1)[0] as number) ^ 1));
+  const flip = (disk: MemoryDisk, at: number): void =>
+    disk.poke(RING, at, Uint8Array.of((disk.peek(RING, at, 1)[0] as number) ^ 1));
 
   test.each<[string, (disk: MemoryDisk, newest: number) => unknown, number]>([
     ['a flipped bit in the newest record', (disk, newest) => flip(disk, newest + 3000), 4],
-    ['zeros over the two newest records', (disk, newest) => disk.poke(RING, newest - BLOCK_BYTES, new Uint8Array(2 * BLOCK_BYTES)), 3],
-    ['an older record in place of the newest', (disk, newest) => disk.poke(RING, newest, disk.peek(RING, 0, BLOCK_BYTES)), 4],
+    [
+      'zeros over the two newest records',
+      (disk, newest) => disk.poke(RING, newest - BLOCK_BYTES, new Uint8Array(2 * BLOCK_BYTES)),
+      3,
+    ],
+    [
+      'an older record in place of the newest',
+      (disk, newest) => disk.poke(RING, newest, disk.peek(RING, 0, BLOCK_BYTES)),
+      4,
+    ],
     ['a cut before the newest record', (disk, newest) => disk.cut(RING, newest), 4],
     ['a missing file', (disk) => disk.remove(RING), 1],
   ])('%s: the end is unknown until the next write, and older copies are restored', async (_name, damage, lastIndex) => {
@@ -276,7 +299,10 @@ describe('damage', () => {
   test('on a full disk, a ring that is cut gets the space of a spare segment', async () => {
     const { world, disk } = await crashed(5);
     disk.cut(RING, RING_BYTES / 2);
-    await (await disk.open('/data/spare/0', { access: 'readwrite', create: true })).write(new Uint8Array(RING_BYTES), 0);
+    await (await disk.open('/data/spare/0', { access: 'readwrite', create: true })).write(
+      new Uint8Array(RING_BYTES),
+      0,
+    );
     disk.capacityBytes -= (await disk.space()).freeBytes;
     expect((await open(world, { spareDirectory: '/data/spare' })).log.lastIndex).toBe(5);
     expect(disk.peek(RING)).toHaveLength(RING_BYTES);
@@ -294,7 +320,10 @@ describe('damage', () => {
     const { disk, records } = await crashed(5);
     expect(await readOffline(disk)).toEqual({ terms: [1, 1, 1, 1, 1], faults: [] });
     flip(disk, (records.at(-1) as RingRecord).offset);
-    expect(await readOffline(disk)).toEqual({ terms: [1, 1, 1, 1], faults: [expect.stringContaining('the log may lack its end')] });
+    expect(await readOffline(disk)).toEqual({
+      terms: [1, 1, 1, 1],
+      faults: [expect.stringContaining('the log may lack its end')],
+    });
   });
 
   test('a message that looks like a record is not taken for one', async () => {
@@ -315,7 +344,10 @@ describe('damage', () => {
   });
 });
 
-/** A size appends a group. The other steps: wait until nothing is deferred, replace the last two groups, delete the old segments. */
+/**
+ * A size appends a group. The other steps: wait until nothing is deferred, replace the last two groups, delete the old
+ * segments.
+ */
 type Step = number | 'wait' | 'truncate' | 'trim';
 
 interface Scenario {
@@ -328,8 +360,14 @@ const times = (count: number, ...steps: Step[]): Step[] => Array.from({ length: 
 
 const SCENARIOS: Readonly<Record<string, Scenario>> = {
   'the change from last-write': { before: [], steps: [100, 100, 100] },
-  'small and large writes': { before: [100], steps: [100, 5000, LARGE, 100, LARGE, LARGE, 4000, 'wait', 100, MEDIUM, 100, MEDIUM, 100] },
-  truncations: { before: [100], steps: [100, 100, 100, 'truncate', 5000, LARGE, 100, 'truncate', 100, 'truncate', 100] },
+  'small and large writes': {
+    before: [100],
+    steps: [100, 5000, LARGE, 100, LARGE, LARGE, 4000, 'wait', 100, MEDIUM, 100, MEDIUM, 100],
+  },
+  truncations: {
+    before: [100],
+    steps: [100, 100, 100, 'truncate', 5000, LARGE, 100, 'truncate', 100, 'truncate', 100],
+  },
   'the end of a lap': { before: times(13, MEDIUM), steps: [5000, MEDIUM, 100, MEDIUM, 100] },
   'a reused segment': {
     before: [...times(7, MEDIUM), 'trim', ...times(5, MEDIUM)],
@@ -404,10 +442,24 @@ describe('a crash at every disk operation, with torn writes', () => {
         const entry = reported[index - 1] as Reported[number];
         return term === entry.term && Buffer.compare(body, bodyOf(index - 1 + term, entry.sizeBytes).body) === 0;
       });
-      const found = { point, lastIndex: kept.at(-1)?.index ?? 0, isAsReported, isEndKnown: recorder.found.end !== null, ...log.recovery };
-      expect(found).toMatchObject({ point, lastIndex: reported.length, isAsReported: true, isEndKnown: true, isShortened: false });
-      // Zeros that were torn over truncated groups look like damage before intact groups, whether there is a ring or not.
-      if (first.log.lastIndex > reported.length || !steps.includes('truncate')) expect(found).toMatchObject({ point, voteFloor: 0 });
+      const found = {
+        point,
+        lastIndex: kept.at(-1)?.index ?? 0,
+        isAsReported,
+        isEndKnown: recorder.found.end !== null,
+        ...log.recovery,
+      };
+      expect(found).toMatchObject({
+        point,
+        lastIndex: reported.length,
+        isAsReported: true,
+        isEndKnown: true,
+        isShortened: false,
+      });
+      // Zeros that were torn over truncated groups look like damage before intact groups, whether there is a ring or
+      // not.
+      if (first.log.lastIndex > reported.length || !steps.includes('truncate'))
+        expect(found).toMatchObject({ point, voteFloor: 0 });
       await log.close();
     }
     expect(point).toBeGreaterThan(steps.length);

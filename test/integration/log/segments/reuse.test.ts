@@ -33,7 +33,8 @@ const REUSING = { reuse: REUSE, spareDirectory: SPARE, markDirectory: RAFT, hole
 type World = ReturnType<typeof newDisk>;
 
 const pathOf = (position: number): string => `${DIRECTORY}/${segmentName(baseOf(position, SEGMENT_BYTES))}`;
-const pause = ({ clock }: World, delayMs: number) => new Promise<void>((resolve) => void clock.setTimer(delayMs, resolve));
+const pause = ({ clock }: World, delayMs: number) =>
+  new Promise<void>((resolve) => void clock.setTimer(delayMs, resolve));
 const spares = ({ disk }: World) => disk.list(SPARE);
 
 async function open(world: World, options: Partial<CommitLogOptions> = {}, isCurrent = true): Promise<TestLog> {
@@ -54,7 +55,10 @@ async function growTo(log: TestLog, position: number, sizeBytes = 30_000): Promi
 }
 
 /** A log whose first three segments were deleted. */
-async function trimmedLog(world: World, options: Partial<CommitLogOptions> = {}): Promise<TestLog & { start: LogBoundary }> {
+async function trimmedLog(
+  world: World,
+  options: Partial<CommitLogOptions> = {},
+): Promise<TestLog & { start: LogBoundary }> {
   const log = await open(world, options);
   await growTo(log, 3 * SEGMENT_BYTES + 2 * BLOCK_BYTES);
   return { ...log, start: await log.log.trimTo(3 * SEGMENT_BYTES) };
@@ -84,7 +88,8 @@ async function expectWhole({ log }: TestLog, lastIndex = log.lastIndex): Promise
   expect(log.recovery).toMatchObject({ voteFloor: 0, isShortened: false });
   const entries = await entriesOf(log);
   expect(entries).toHaveLength(log.lastIndex - log.firstIndex + 1);
-  for (const { index, body } of entries) expect(Buffer.compare(body, bodyOf(index, body.length).body), `entry ${index}`).toBe(0);
+  for (const { index, body } of entries)
+    expect(Buffer.compare(body, bodyOf(index, body.length).body), `entry ${index}`).toBe(0);
 }
 
 describe('files of deleted segments', () => {
@@ -110,7 +115,9 @@ describe('files of deleted segments', () => {
     expect(await spares(world)).toEqual([]);
     expect(await world.disk.list(RAFT)).toEqual(['last-write']);
     for (const name of await world.disk.list(DIRECTORY)) {
-      const rest = world.disk.peek(`${DIRECTORY}/${name}`).subarray(Math.max(BLOCK_BYTES, log.endPosition - Number(name)));
+      const rest = world.disk
+        .peek(`${DIRECTORY}/${name}`)
+        .subarray(Math.max(BLOCK_BYTES, log.endPosition - Number(name)));
       expect(isZero(rest, 0, rest.length)).toBe(true);
     }
   });
@@ -172,17 +179,20 @@ describe('files of deleted segments', () => {
     await reading;
   });
 
-  test.each(['an operator has deleted the spares', 'they are on another file system'])('the log goes on if %s', async (why) => {
-    const world = newDisk();
-    if (why.includes('file system'))
-      world.disk.fault = ({ operation, path }) => (operation === 'rename' && /\d$/.test(path) ? 'EXDEV' : null);
-    const log = await trimmedLog(world);
-    await world.disk.remove(SPARE);
-    await growTo(log, 7 * SEGMENT_BYTES);
-    expect(log.errors).toEqual([]);
-    expect(log.log.reusedBytes).toBe(0);
-    expect((await world.disk.list(DIRECTORY))[0]).toBe(segmentName(3 * SEGMENT_BYTES));
-  });
+  test.each(['an operator has deleted the spares', 'they are on another file system'])(
+    'the log goes on if %s',
+    async (why) => {
+      const world = newDisk();
+      if (why.includes('file system'))
+        world.disk.fault = ({ operation, path }) => (operation === 'rename' && /\d$/.test(path) ? 'EXDEV' : null);
+      const log = await trimmedLog(world);
+      await world.disk.remove(SPARE);
+      await growTo(log, 7 * SEGMENT_BYTES);
+      expect(log.errors).toEqual([]);
+      expect(log.log.reusedBytes).toBe(0);
+      expect((await world.disk.list(DIRECTORY))[0]).toBe(segmentName(3 * SEGMENT_BYTES));
+    },
+  );
 
   test('a start deletes the spares even if it refuses the log', async () => {
     const world = newDisk();
@@ -214,45 +224,48 @@ describe('old bytes in a reused file', () => {
     ['power loss', 'large', LARGE],
     ['kill and then power loss', 'small', SMALL],
     ['kill and then power loss', 'large', LARGE],
-  ])('%s at any operation, %s writes: what was reported is there, and nothing looks like damage', async (death, _size, sizeBytes) => {
-    let tornOverOld = 0;
-    for (let operation = 1, isOver = false; !isOver; operation++) {
-      const world = newDisk(operation);
-      const { disk } = world;
-      const log = await trimmedLog(world);
-      await growTo(log, 4.6 * SEGMENT_BYTES);
-      let left = operation;
-      isOver = true;
-      disk.fault = (what) => {
-        if (what.operation === 'open' || --left > 0) return null;
-        isOver = false;
-        disk.fault = () => null;
-        if (isGroupWrite(what) && what.path >= pathOf(5 * SEGMENT_BYTES) && what.path !== RECORD) tornOverOld++;
-        if (death === 'power loss') disk.crash();
-        else disk.kill();
-        return null;
-      };
-      void (async () => {
-        // Three groups at a time: the second and the third share a write.
-        while (log.log.endPosition < 6.2 * SEGMENT_BYTES) {
-          for (let group = 0; group < 3; group++) {
-            append(log.log, log.log.lastIndex + 1, sizeBytes * (sizeBytes === SMALL ? 2 : 1));
-            log.log.closeGroup();
+  ])(
+    '%s at any operation, %s writes: what was reported is there, and nothing looks like damage',
+    async (death, _size, sizeBytes) => {
+      let tornOverOld = 0;
+      for (let operation = 1, isOver = false; !isOver; operation++) {
+        const world = newDisk(operation);
+        const { disk } = world;
+        const log = await trimmedLog(world);
+        await growTo(log, 4.6 * SEGMENT_BYTES);
+        let left = operation;
+        isOver = true;
+        disk.fault = (what) => {
+          if (what.operation === 'open' || --left > 0) return null;
+          isOver = false;
+          disk.fault = () => null;
+          if (isGroupWrite(what) && what.path >= pathOf(5 * SEGMENT_BYTES) && what.path !== RECORD) tornOverOld++;
+          if (death === 'power loss') disk.crash();
+          else disk.kill();
+          return null;
+        };
+        void (async () => {
+          // Three groups at a time: the second and the third share a write.
+          while (log.log.endPosition < 6.2 * SEGMENT_BYTES) {
+            for (let group = 0; group < 3; group++) {
+              append(log.log, log.log.lastIndex + 1, sizeBytes * (sizeBytes === SMALL ? 2 : 1));
+              log.log.closeGroup();
+            }
+            await log.until(log.log.lastIndex);
           }
-          await log.until(log.log.lastIndex);
-        }
-      })();
-      await pause(world, 1_000);
-      disk.fault = () => null;
-      if (isOver) disk.crash();
-      const again = await open(world, { start: log.start });
-      await expectWhole(again, log.durable.at(-1)?.index);
-      disk.crash();
-      const third = await open(world, { start: log.start });
-      await expectWhole(third, again.log.lastIndex);
-    }
-    expect(tornOverOld).toBeGreaterThan(2);
-  });
+        })();
+        await pause(world, 1_000);
+        disk.fault = () => null;
+        if (isOver) disk.crash();
+        const again = await open(world, { start: log.start });
+        await expectWhole(again, log.durable.at(-1)?.index);
+        disk.crash();
+        const third = await open(world, { start: log.start });
+        await expectWhole(third, again.log.lastIndex);
+      }
+      expect(tornOverOld).toBeGreaterThan(2);
+    },
+  );
 
   test('power loss at any operation of the recovery after a torn write', async () => {
     let operation = 1;
@@ -352,7 +365,8 @@ describe('old bytes in a reused file', () => {
     world.disk.kill();
     let rewrittenEnd = 0;
     world.disk.fault = ({ operation, path, position, sizeBytes }) => {
-      if (operation === 'write' && path === pathOf(endPosition) && rewrittenEnd === 0) rewrittenEnd = position + sizeBytes;
+      if (operation === 'write' && path === pathOf(endPosition) && rewrittenEnd === 0)
+        rewrittenEnd = position + sizeBytes;
       return null;
     };
     await open(world, { start: log.start });
@@ -365,7 +379,9 @@ describe('old bytes in a reused file', () => {
     for (let i = 0; i < 2; i++) await grow(log, 100_000);
     const older = world.disk.peek(RECORD);
     const truncated = await grow(log, 100_000);
-    await (await world.disk.open(`${RAFT}/reused-${segmentName(5 * SEGMENT_BYTES)}`, { access: 'readwrite', create: true })).close();
+    await (
+      await world.disk.open(`${RAFT}/reused-${segmentName(5 * SEGMENT_BYTES)}`, { access: 'readwrite', create: true })
+    ).close();
     world.disk.kill();
     world.disk.poke(RECORD, 0, older);
     const again = await open(world, { start: log.start });
@@ -391,7 +407,12 @@ describe('old bytes in a reused file', () => {
     const [world, other] = [newDisk(), newDisk()];
     const log = await reusingLog(world);
     const { endPosition, lastIndex } = log.log;
-    const start = { index: 7, term: 1, position: baseOf(endPosition, SEGMENT_BYTES) + BLOCK_BYTES, previousChecksum: 1 };
+    const start = {
+      index: 7,
+      term: 1,
+      position: baseOf(endPosition, SEGMENT_BYTES) + BLOCK_BYTES,
+      previousChecksum: 1,
+    };
     const foreign = await open(other, { start });
     await growTo(foreign, endPosition + 1);
     world.disk.crash();
@@ -402,28 +423,31 @@ describe('old bytes in a reused file', () => {
     await expectWhole(again);
   });
 
-  test.each([0, 1, 2, 3, 4, 5])('do not return when the log is truncated %i operations after it left their file', async (operations) => {
-    const world = newDisk();
-    const log = await reusingLog(world);
-    const kept = log.log.lastIndex;
-    for (let i = 0; i < 2; i++) await grow(log, 100_000);
-    const { promise: truncated, resolve } = Promise.withResolvers<void>();
-    let left = operations;
-    world.disk.fault = () => {
-      if (left-- === 0) queueMicrotask(() => resolve(log.log.truncateFrom(kept + 1)));
-      return null;
-    };
-    append(log.log, kept + 3, 100_000);
-    log.log.closeGroup();
-    expect(baseOf(log.log.endPosition, SEGMENT_BYTES)).toBe(6 * SEGMENT_BYTES);
-    await pause(world, 100);
-    if (left >= 0) resolve(log.log.truncateFrom(kept + 1));
-    await truncated;
-    world.disk.fault = () => null;
-    for (let i = 0; i < 6; i++) await grow(log, 50_000, 2);
-    world.disk.crash();
-    const again = await open(world, { start: log.start });
-    expect(again.log.lastIndex).toBe(kept + 6);
-    await expectWhole(again);
-  });
+  test.each([0, 1, 2, 3, 4, 5])(
+    'do not return when the log is truncated %i operations after it left their file',
+    async (operations) => {
+      const world = newDisk();
+      const log = await reusingLog(world);
+      const kept = log.log.lastIndex;
+      for (let i = 0; i < 2; i++) await grow(log, 100_000);
+      const { promise: truncated, resolve } = Promise.withResolvers<void>();
+      let left = operations;
+      world.disk.fault = () => {
+        if (left-- === 0) queueMicrotask(() => resolve(log.log.truncateFrom(kept + 1)));
+        return null;
+      };
+      append(log.log, kept + 3, 100_000);
+      log.log.closeGroup();
+      expect(baseOf(log.log.endPosition, SEGMENT_BYTES)).toBe(6 * SEGMENT_BYTES);
+      await pause(world, 100);
+      if (left >= 0) resolve(log.log.truncateFrom(kept + 1));
+      await truncated;
+      world.disk.fault = () => null;
+      for (let i = 0; i < 6; i++) await grow(log, 50_000, 2);
+      world.disk.crash();
+      const again = await open(world, { start: log.start });
+      expect(again.log.lastIndex).toBe(kept + 6);
+      await expectWhole(again);
+    },
+  );
 });

@@ -35,19 +35,29 @@ describe('who should lead', () => {
     const own = leader({ belowReserve: true });
     expect(decideHandOver(own, [peer(2), peer(3)])).toEqual({ to: 2, reason: 'disk' });
     expect(decideHandOver(own, [peer(2, { inSync: false }), peer(3)])).toEqual({ to: 3, reason: 'disk' });
-    expect(decideHandOver(own, [peer(2, { health: null }), peer(3, { health: { belowReserve: true, priority: 0 } })])).toBeNull();
+    expect(
+      decideHandOver(own, [peer(2, { health: null }), peer(3, { health: { belowReserve: true, priority: 0 } })]),
+    ).toBeNull();
   });
 
   test('a clock that is off by more than 500 ms: to one whose clock is right', () => {
     expect(decideHandOver(leader({ skewMs: MAX_CLOCK_SKEW_MS }), [peer(2)])).toBeNull();
-    expect(decideHandOver(leader({ skewMs: -501 }), [peer(2, { skewMs: 600 }), peer(3)])).toEqual({ to: 3, reason: 'clock' });
+    expect(decideHandOver(leader({ skewMs: -501 }), [peer(2, { skewMs: 600 }), peer(3)])).toEqual({
+      to: 3,
+      reason: 'clock',
+    });
     expect(decideHandOver(leader({ skewMs: 501 }), [peer(2, { health: null })])).toEqual({ to: 2, reason: 'clock' });
-    expect(decideHandOver(leader({ skewMs: 501 }), [peer(2, { health: { belowReserve: true, priority: 0 } })])).toBeNull();
+    expect(
+      decideHandOver(leader({ skewMs: 501 }), [peer(2, { health: { belowReserve: true, priority: 0 } })]),
+    ).toBeNull();
   });
 
   test('leaderPriority: the highest that is fit; a full disk or a wrong clock outweighs it', () => {
     const high = { belowReserve: false, priority: 2 };
-    expect(decideHandOver(leader({ priority: 1 }), [peer(2), peer(3, { health: high })])).toEqual({ to: 3, reason: 'priority' });
+    expect(decideHandOver(leader({ priority: 1 }), [peer(2), peer(3, { health: high })])).toEqual({
+      to: 3,
+      reason: 'priority',
+    });
     expect(decideHandOver(leader({ priority: 2 }), [peer(3, { health: high })])).toBeNull();
     expect(decideHandOver(leader(), [peer(3, { health: { ...high, belowReserve: true } })])).toBeNull();
     expect(decideHandOver(leader(), [peer(3, { health: high, skewMs: 700 })])).toBeNull();
@@ -103,7 +113,10 @@ describe('who should lead', () => {
 const UNREACHABLE_RESERVE_BYTES = 64 * 1024 * MIB;
 
 /** Three replicas on simulated machines; those in `full` are below their reserve. */
-function group(seed: number, { priorities = [0, 0, 0], full = [] }: { priorities?: readonly number[]; full?: readonly number[] } = {}) {
+function group(
+  seed: number,
+  { priorities = [0, 0, 0], full = [] }: { priorities?: readonly number[]; full?: readonly number[] } = {},
+) {
   const world = toyWorld(seed);
   const ids = [1, 2, 3];
   const machines = ids.map((id) => world.process(`r${id}`));
@@ -146,11 +159,16 @@ function group(seed: number, { priorities = [0, 0, 0], full = [] }: { priorities
     /** The leader with the highest term. */
     leader: (): number => {
       const roles = servers.map((server) => server.replica?.role());
-      const found = roles.filter((role) => role?.role === 'leader').toSorted((a, b) => (b?.term ?? 0) - (a?.term ?? 0))[0];
+      const found = roles
+        .filter((role) => role?.role === 'leader')
+        .toSorted((a, b) => (b?.term ?? 0) - (a?.term ?? 0))[0];
       return found?.leader ?? 0;
     },
     handOvers: (reason: string) =>
-      servers.reduce((sum, server) => sum + (server.replica?.counts.handOvers[reason as 'disk' | 'clock' | 'priority'] ?? 0), 0),
+      servers.reduce(
+        (sum, server) => sum + (server.replica?.counts.handOvers[reason as 'disk' | 'clock' | 'priority'] ?? 0),
+        0,
+      ),
   };
 }
 
@@ -166,7 +184,9 @@ describe('three replicas', () => {
     await run(20_000);
     expect(leader()).not.toBe(first);
     expect(handOvers('clock')).toBe(1);
-    expect(events.filter(({ name }) => name === 'leadership handed over').map(({ fields }) => fields['reason'])).toEqual(['clock']);
+    expect(
+      events.filter(({ name }) => name === 'leadership handed over').map(({ fields }) => fields['reason']),
+    ).toEqual(['clock']);
   });
 
   test('the live replica in sync with the highest leaderPriority leads, and again after it was away', async () => {
@@ -274,7 +294,8 @@ describe('three replicas', () => {
     const old = server(first).replica;
     const term = old?.role().term ?? 0;
     const committed = old?.commitIndex() ?? 0;
-    // Appended just before the pause. The write may complete and followers may respond, but the leader learns of neither until it resumes.
+    // Appended just before the pause. The write may complete and followers may respond, but the leader learns of
+    // neither until it resumes.
     const index = old?.propose(EntryType.noop, 0, 0, 0, new Uint8Array(4)) as number;
     let read: boolean | null = null;
     old?.readBarrier((ok) => {

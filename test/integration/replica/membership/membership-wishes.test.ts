@@ -4,7 +4,10 @@ import type { GroupMembership } from '../../../../src/replica/membership/members
 import type { Server } from '../../../../src/server.ts';
 import { Group } from '../../../unit/replica/loaded-group.ts';
 
-async function started(seed: number, ids: readonly number[]): Promise<{ group: Group; leader: number; followers: number[] }> {
+async function started(
+  seed: number,
+  ids: readonly number[],
+): Promise<{ group: Group; leader: number; followers: number[] }> {
   const group = new Group(seed);
   for (const id of ids) group.start(id, ids);
   await group.run(5000);
@@ -49,7 +52,8 @@ test('a replica that is removed while it is being added stays away: the later wi
   await group.run(500);
   const added = outcome(leaderOf(group)?.addReplica({ replicaId: 4, host: 'r4', port: 7460 }));
   // The leader's next tick may promote the learner, and can come within milliseconds.
-  for (let waited = 0; waited < 2000 && leaderOf(group)?.membership().learners.length === 0; waited++) await group.pass(1);
+  for (let waited = 0; waited < 2000 && leaderOf(group)?.membership().learners.length === 0; waited++)
+    await group.pass(1);
   expect(leaderOf(group)?.membership().learners).toEqual([4]);
   const removed = outcome(leaderOf(group)?.removeReplica(4));
   await group.run(5000);
@@ -60,7 +64,9 @@ test('a replica that is removed while it is being added stays away: the later wi
 
 test('wishes for the same are one: an operator may ask again as often as he likes', async () => {
   const { group } = await started(23, [1, 2, 3]);
-  const wishes = Array.from({ length: 40 }, () => outcome(leaderOf(group)?.addReplica({ replicaId: 4, host: 'r4', port: 7460 })));
+  const wishes = Array.from({ length: 40 }, () =>
+    outcome(leaderOf(group)?.addReplica({ replicaId: 4, host: 'r4', port: 7460 })),
+  );
   await group.run(1000);
   expect(new Set(wishes.map(({ now }) => now))).toEqual(new Set(['waits']));
   group.start(4, [1, 2, 3, 4]);
@@ -113,7 +119,12 @@ test('who was left behind by raft recover and is removed is not taken in again',
 });
 
 test('raft recover takes in again whoever was a member, was becoming one, or was being replaced', () => {
-  const member = (replicaId: number) => ({ replicaId, incarnation: `i${replicaId}`, host: `r${replicaId}`, port: 7460 });
+  const member = (replicaId: number) => ({
+    replicaId,
+    incarnation: `i${replicaId}`,
+    host: `r${replicaId}`,
+    port: 7460,
+  });
   const before: GroupMembership = {
     voters: [1, 2],
     learners: [4],

@@ -173,8 +173,8 @@ describe('membership', () => {
   });
 
   /**
-   * The log of a group that had changed its membership before names voters of the former epoch. A new replica that has read up to there
-   * when it reconnects must not conclude that the group excludes it: it would stop at each start.
+   * The log of a group that had changed its membership before names voters of the former epoch. A new replica that has
+   * read up to there when it reconnects must not conclude that the group excludes it: it would stop at each start.
    */
   test('after raft recover an emptied replica goes on with catching up when it is started again on the way', async () => {
     const group = new Group(9, { catchUpBytesPerSecond: 500_000 });

@@ -28,7 +28,8 @@ test('the original keeps following, and the clone gets nothing and is reported',
   expect(clone.server?.replica?.status().lastIndex).toBe(cloneIndex);
   expect(group.events.get(2)?.filter((name) => name === 'replica runs twice')).toHaveLength(1);
   expect(group.servers.get(2)?.gossipCounters?.counts.conflicts).toBeGreaterThan(0);
-  for (const [at, log] of logs.entries()) expect(log.slice(earlier[at]).length, log.slice(earlier[at]).join()).toBeLessThan(5);
+  for (const [at, log] of logs.entries())
+    expect(log.slice(earlier[at]).length, log.slice(earlier[at]).join()).toBeLessThan(5);
 });
 
 test('a clone that reaches a restarted replica first does not keep the place', async () => {

@@ -102,7 +102,9 @@ const DAMAGES: Readonly<Record<string, (group: Group, id: number, last: number) 
   },
   zeroed: (group, id, last) => {
     const from = groupsOf(group, id).at(-last) as FoundGroup;
-    group.disk(id).damage(from.path, from.at, (bytes) => bytes.fill(0), group.disk(id).visibleSize(from.path) - from.at);
+    group
+      .disk(id)
+      .damage(from.path, from.at, (bytes) => bytes.fill(0), group.disk(id).visibleSize(from.path) - from.at);
   },
   'one block zeroed': (group, id, last) => {
     const from = groupsOf(group, id).at(-last) as FoundGroup;
@@ -127,7 +129,8 @@ async function stoppedWithOneBehind(): Promise<Group> {
   return group;
 }
 
-const reported = (group: Group, id: number): string[] => (group.events.get(id) ?? []).filter((name) => name.startsWith('log end'));
+const reported = (group: Group, id: number): string[] =>
+  (group.events.get(id) ?? []).filter((name) => name.startsWith('log end'));
 
 describe('a log that has lost its end', () => {
   test.each(Object.keys(DAMAGES).flatMap((how) => [1, 40].map((last) => [how, last] as const)))(

@@ -54,7 +54,10 @@ async function store({ clock }: World, { log, hardState }: Recovered, entries: r
   }
 }
 
-/** A replica has crashed with five entries, of which the segment has one. A release that does not see the ring has then stored `entries`. */
+/**
+ * A replica has crashed with five entries, of which the segment has one. A release that does not see the ring has then
+ * stored `entries`.
+ */
 async function afterOlderRun(seed: number, entries: readonly Entry[]): Promise<World> {
   const world = newDisk(seed);
   const { disk } = world;

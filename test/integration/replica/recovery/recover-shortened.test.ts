@@ -61,7 +61,8 @@ function newestSnapshot(group: Group, id: number): number {
 
 /** Runs until the log has passed the index, but has no new snapshot yet. */
 async function pass(group: Group, index: number): Promise<void> {
-  for (let waited = 0; waited < 60_000 && (group.leader?.replica?.appliedIndex() ?? 0) <= index + 20; waited += 200) await group.run(200);
+  for (let waited = 0; waited < 60_000 && (group.leader?.replica?.appliedIndex() ?? 0) <= index + 20; waited += 200)
+    await group.run(200);
   expect(group.leader?.replica?.appliedIndex()).toBeGreaterThan(index);
 }
 

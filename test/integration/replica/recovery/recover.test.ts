@@ -9,7 +9,11 @@ import { Raft } from '../../../../src/raft/raft.ts';
 import type { Message } from '../../../../src/raft/types.ts';
 import type { DerivedFiles } from '../../../../src/replica/derived.ts';
 import { DurableState, NOTHING_STORED } from '../../../../src/replica/durable-state.ts';
-import { readRecoverNote, removeRecoverNote, writeRecoverNote } from '../../../../src/replica/membership/forced-recovery.ts';
+import {
+  readRecoverNote,
+  removeRecoverNote,
+  writeRecoverNote,
+} from '../../../../src/replica/membership/forced-recovery.ts';
 import { encodeSnapshotSlice, SNAPSHOT_SLICE_HEAD_BYTES } from '../../../../src/replica/peers/peer-messages.ts';
 import { type Recovered, recoverReplica } from '../../../../src/replica/recovery/recover.ts';
 import { SnapshotInstaller } from '../../../../src/replica/snapshots/snapshot-transfer.ts';
@@ -78,7 +82,10 @@ function world(random: Random = seededRandom(3)): World {
   return { clock, disk: new MemoryDisk({ clock, random }) };
 }
 
-/** Calls `end` once, at the `step`-th operation that changes the disk. @returns a function that tells whether it was called */
+/**
+ * Calls `end` once, at the `step`-th operation that changes the disk.
+ * @returns a function that tells whether it was called
+ */
 function endAtStep({ disk }: World, step: number, end: () => void): () => boolean {
   let left = step;
   disk.fault = ({ operation }: DiskOperation) => {
@@ -133,7 +140,14 @@ async function fill({ clock }: World, { log }: Recovered, count: number, term = 
 async function save({ clock }: World, { snapshots, log }: Recovered, index: number, position: number, start = 0) {
   const boundary = await during(clock, log.boundaryAt(index));
   const state = new TextEncoder().encode(JSON.stringify({ applied: index, start }));
-  const place = { index, term: 1, position, logTimeMs: 1000, previousChecksum: boundary?.previousChecksum ?? 0, stateDigest: index };
+  const place = {
+    index,
+    term: 1,
+    position,
+    logTimeMs: 1000,
+    previousChecksum: boundary?.previousChecksum ?? 0,
+    stateDigest: index,
+  };
   return during(clock, snapshots.save(place, state));
 }
 
@@ -235,7 +249,10 @@ describe('asynchronous flush', () => {
   });
 });
 
-/** A peer's snapshot at the head of segment 5, and the replica that gets it, with two groups, a recorded durable end and a snapshot. */
+/**
+ * A peer's snapshot at the head of segment 5, and the replica that gets it, with two groups, a recorded durable end and
+ * a snapshot.
+ */
 async function behind(at: World) {
   const peer = world();
   const peerStore = await during(peer.clock, SnapshotStore.open(peer.disk, '/snapshot'));
@@ -295,7 +312,11 @@ async function behind(at: World) {
     const bytes = file.subarray(offset, offset + sizeBytes);
     const head = new Uint8Array(SNAPSHOT_SLICE_HEAD_BYTES);
     const position = headOf(5);
-    encodeSnapshotSlice({ term: 1, index, lastTerm: 1, position, offset, totalBytes: file.length, checksum: crc32(bytes) }, head, 0);
+    encodeSnapshotSlice(
+      { term: 1, index, lastTerm: 1, position, offset, totalBytes: file.length, checksum: crc32(bytes) },
+      head,
+      0,
+    );
     installer.slice(2, head, bytes);
   };
   return { own, meta, file, raft, installer, begin, slice, failures, isInstalled: () => installed };
@@ -327,28 +348,31 @@ test('killed at any step of its first start and its first entry, a replica start
 });
 
 describe('installation of a state from the leader', () => {
-  test.each(['a newer snapshot', 'a stop'])('%s just before the restore lets it end with state and core in step', async (event) => {
-    const at = world();
-    const { own, raft, installer, begin, slice, file, failures, isInstalled } = await behind(at);
-    const seen: unknown[] = [];
-    let stopped = Promise.resolve(true);
-    const load = own.snapshots.load.bind(own.snapshots);
-    own.snapshots.load = (meta) => {
-      seen.push([own.stateMachine.value.applied, raft.commitIndex, isInstalled()]);
-      if (event === 'a stop') stopped = installer.stop().then(isInstalled);
-      else {
-        begin(60);
-        slice(0, 60, 60);
-      }
-      return load(meta);
-    };
-    const before = [own.stateMachine.value.applied, raft.commitIndex, false];
-    begin();
-    slice(0, file.length);
-    await at.clock.run(500);
-    expect(seen).toEqual([before]);
-    expect([own.stateMachine.value.applied, raft.commitIndex, await stopped, failures]).toEqual([50, 50, true, []]);
-  });
+  test.each(['a newer snapshot', 'a stop'])(
+    '%s just before the restore lets it end with state and core in step',
+    async (event) => {
+      const at = world();
+      const { own, raft, installer, begin, slice, file, failures, isInstalled } = await behind(at);
+      const seen: unknown[] = [];
+      let stopped = Promise.resolve(true);
+      const load = own.snapshots.load.bind(own.snapshots);
+      own.snapshots.load = (meta) => {
+        seen.push([own.stateMachine.value.applied, raft.commitIndex, isInstalled()]);
+        if (event === 'a stop') stopped = installer.stop().then(isInstalled);
+        else {
+          begin(60);
+          slice(0, 60, 60);
+        }
+        return load(meta);
+      };
+      const before = [own.stateMachine.value.applied, raft.commitIndex, false];
+      begin();
+      slice(0, file.length);
+      await at.clock.run(500);
+      expect(seen).toEqual([before]);
+      expect([own.stateMachine.value.applied, raft.commitIndex, await stopped, failures]).toEqual([50, 50, true, []]);
+    },
+  );
 
   test('a failure of the restore ends the replica, and the next start finds the new state', async () => {
     const at = world();
@@ -410,8 +434,9 @@ describe('installation of a state from the leader', () => {
   });
 
   /**
-   * The process may be killed between the removal of the note and the sync of its directory. The next process finds no note, catches up and
-   * acknowledges entries. If a power loss then restored the note, the following start would remove the log.
+   * The process may be killed between the removal of the note and the sync of its directory. The next process finds no
+   * note, catches up and acknowledges entries. If a power loss then restored the note, the following start would remove
+   * the log.
    */
   test('killed at any step, what the next start acknowledges outlives a power loss', async () => {
     let step = 1;
@@ -464,8 +489,9 @@ describe('installation of a state from the leader', () => {
   });
 
   /**
-   * If the leader loses leadership while it sends a snapshot, and then deletes the snapshot, the transfer ends without a message. The new
-   * leader may have no reason to send a snapshot. The follower must not ignore its other messages forever.
+   * If the leader loses leadership while it sends a snapshot, and then deletes the snapshot, the transfer ends without
+   * a message. The new leader may have no reason to send a snapshot. The follower must not ignore its other messages
+   * forever.
    */
   test('a transfer that goes on no more is given up, and the leader of now is answered', async () => {
     const at = world();
@@ -505,7 +531,15 @@ describe('installation of a state from the leader', () => {
     });
     for (let i = 0; i < 100; i++) {
       encodeSnapshotSlice(
-        { term: 1, index: 50, lastTerm: 1, position: headOf(5), offset: i * big.length, totalBytes: 2 ** 30, checksum: 1 },
+        {
+          term: 1,
+          index: 50,
+          lastTerm: 1,
+          position: headOf(5),
+          offset: i * big.length,
+          totalBytes: 2 ** 30,
+          checksum: 1,
+        },
         head,
         0,
       );

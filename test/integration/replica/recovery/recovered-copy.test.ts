@@ -40,7 +40,8 @@ async function recoverInPlace(group: Group): Promise<void> {
   group.start(1, ALL);
 }
 
-const routeOf = (server: Server | null | undefined) => server?.gossip?.route([]).brokers.find(({ brokerName }) => brokerName === 'a');
+const routeOf = (server: Server | null | undefined) =>
+  server?.gossip?.route([]).brokers.find(({ brokerName }) => brokerName === 'a');
 
 /** These replicas run, commit entries, and route their clients to their own leader. */
 async function expectWorking(group: Group, ids: readonly number[]): Promise<void> {
@@ -85,7 +86,9 @@ describe('a recovered copy beside its working group', () => {
     const copy = await recoveredCopy(group);
     group.startOutsider(copy, 1, { 1: 'x1', 2: 'r2', 3: 'r3' });
     await group.run(3000);
-    expect(copy.refusal).toMatch(/its broker group still runs: replica 2 answers at r2:7460, and the setting replicas names that address/);
+    expect(copy.refusal).toMatch(
+      /its broker group still runs: replica 2 answers at r2:7460, and the setting replicas names that address/,
+    );
     await expectWorking(group, ALL);
   });
 
@@ -95,7 +98,9 @@ describe('a recovered copy beside its working group', () => {
     await group.decide(1, (disk) => writeRecoverNote(disk, '/data', { reason: 'a mistake' }));
     group.start(1, [1]);
     await group.run(4000);
-    expect(group.refused).toEqual([expect.stringMatching(/has the address of a member.* delete \/data\/raft\/recover/)]);
+    expect(group.refused).toEqual([
+      expect.stringMatching(/has the address of a member.* delete \/data\/raft\/recover/),
+    ]);
     group.kill(1);
     await group.decide(1, (disk) => removeRecoverNote(disk, '/data'));
     group.start(1, ALL);

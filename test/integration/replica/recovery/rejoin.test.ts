@@ -23,7 +23,10 @@ async function formed(seed: number, config: ConstructorParameters<typeof Group>[
   return group;
 }
 
-const metaOf = (group: Group, id: number): { incarnation: string; formatVersion: number; others: { replicaId: number }[] } =>
+const metaOf = (
+  group: Group,
+  id: number,
+): { incarnation: string; formatVersion: number; others: { replicaId: number }[] } =>
   JSON.parse(Buffer.from(group.disk(id).visibleBytes('/data/meta.json') as Uint8Array).toString());
 
 /** Removes all groups from the log's files, and their copies in the ring. */
@@ -42,7 +45,8 @@ function quarantined(group: Group, id: number): Map<string, string> {
   const kept = new Map<string, string>();
   for (const path of group.disk(id).paths('/data/set-aside')) {
     const [, , , incarnation, name] = path.split('/');
-    if (name === 'reason.json') kept.set(incarnation as string, Buffer.from(group.disk(id).visibleBytes(path) as Uint8Array).toString());
+    if (name === 'reason.json')
+      kept.set(incarnation as string, Buffer.from(group.disk(id).visibleBytes(path) as Uint8Array).toString());
   }
   return kept;
 }
@@ -125,7 +129,8 @@ describe('a replica whose directory cannot be relied upon rejoins as a new repli
     const group = await formed(10);
     for (const id of ALL) group.kill(id);
     group.disk(3).damage(`${LOG}/${'0'.repeat(20)}`, 3 * BLOCK_BYTES, (bytes) => bytes.fill(0x77), BLOCK_BYTES);
-    // The disk is frozen until second 7, and it is second 5: the replica is still reading its directory when it is stopped.
+    // The disk is frozen until second 7, and it is second 5: the replica is still reading its directory when it is
+    // stopped.
     group.disk(3).faults.frozenUntilUs = 7_000_000;
     group.start(3, ALL);
     await group.run(100);
@@ -214,7 +219,8 @@ describe('a replica whose directory cannot be relied upon rejoins as a new repli
       loseLog(group, 3);
       const former = metaOf(group, 3).incarnation;
       group.start(3, ALL);
-      for (let waited = 0; waited < 3000 && !group.disk(3).paths('/data/set-aside').length; waited += 1) await group.pass(1);
+      for (let waited = 0; waited < 3000 && !group.disk(3).paths('/data/set-aside').length; waited += 1)
+        await group.pass(1);
       await group.pass(afterMs);
       group.kill(3, afterMs % 2 === 0 ? 'kill' : 'power');
       group.start(3, ALL);
@@ -247,12 +253,17 @@ describe('the group has another log than a replica has committed', () => {
 
 describe('damage that no other replica retains', () => {
   test('a replica that finds it when it starts rejoins as a new replica', async () => {
-    const group = await formed(11, { segmentBytes: 512 * KIB, retentionBytes: 1024 * KIB, snapshotIntervalBytes: 64 * KIB * KIB });
+    const group = await formed(11, {
+      segmentBytes: 512 * KIB,
+      retentionBytes: 1024 * KIB,
+      snapshotIntervalBytes: 64 * KIB * KIB,
+    });
     group.kill(3);
     const path = group.disk(3).paths(LOG)[0] as string;
     // Waits until retention on the other replicas has deleted this segment.
     const raw = path.replace('.zst', '');
-    const isRetained = (): boolean => [1, 2].some((id) => group.disk(id).exists(raw) || group.disk(id).exists(`${raw}.zst`));
+    const isRetained = (): boolean =>
+      [1, 2].some((id) => group.disk(id).exists(raw) || group.disk(id).exists(`${raw}.zst`));
     for (let waited = 0; waited < 60 && isRetained(); waited++) await group.run(1000);
     expect(isRetained()).toBe(false);
     group.disk(3).damage(path, BLOCK_BYTES, (bytes) => bytes.fill(0x77), BLOCK_BYTES);
@@ -285,7 +296,9 @@ describe('damage that no other replica retains', () => {
     expect(group.refused).toEqual([]);
     expect(group.events.get(1)).toContain('log repaired');
     expect(quarantined(group, 1).size).toBe(0);
-    expect((group.disk(1).visibleBytes(path) as Uint8Array).subarray(0, 8 * BLOCK_BYTES)).toEqual(good.subarray(0, 8 * BLOCK_BYTES));
+    expect((group.disk(1).visibleBytes(path) as Uint8Array).subarray(0, 8 * BLOCK_BYTES)).toEqual(
+      good.subarray(0, 8 * BLOCK_BYTES),
+    );
     await group.rest();
     group.expectIdentical();
   });

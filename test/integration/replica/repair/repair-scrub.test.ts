@@ -15,7 +15,11 @@ const BODY_BYTES = 500_000;
 async function replica(forkedFrom = 0, lastBodyBytes = BODY_BYTES, world = newDisk(5)) {
   const opened = await openLog(world);
   for (let i = 1; i <= GROUPS; i++)
-    await appendDurable(opened, forkedFrom > 0 && i >= forkedFrom ? 1000 + i : i, i === GROUPS ? lastBodyBytes : BODY_BYTES);
+    await appendDurable(
+      opened,
+      forkedFrom > 0 && i >= forkedFrom ? 1000 + i : i,
+      i === GROUPS ? lastBodyBytes : BODY_BYTES,
+    );
   const { log } = opened;
   const view: RepairView = {
     verifier: log.verifier,
@@ -35,8 +39,16 @@ function scrubOf(own: TestReplica, peer: TestReplica, passMs = 0) {
     reachable: [2],
     ask: async (_peer: number, kind: RepairKind, a: number, b: number) => {
       const answer: OwnAnswer =
-        kind === RepairKind.hash ? await answerHash(peer.log, a, b, GROUPS) : await answerGroups(peer.view, a, b, () => undefined);
-      return { id: 1, status: answer.status, a: answer.a ?? 0, b: answer.b ?? 0, bytes: answer.bytes ?? new Uint8Array(0) };
+        kind === RepairKind.hash
+          ? await answerHash(peer.log, a, b, GROUPS)
+          : await answerGroups(peer.view, a, b, () => undefined);
+      return {
+        id: 1,
+        status: answer.status,
+        a: answer.a ?? 0,
+        b: answer.b ?? 0,
+        bytes: answer.bytes ?? new Uint8Array(0),
+      };
     },
   };
   const repair = new LogRepair({ clock: own.clock, peers, others: () => [2], bytesPerSecond: 1e12, onEvent });
@@ -223,7 +235,11 @@ describe('scrub', () => {
   test('a peer hashes only what it has whole and committed', async () => {
     const own = await replica();
     const whole = await own.log.hashRange(1, GROUPS);
-    expect(await answerHash(own.log, 1, GROUPS, GROUPS)).toMatchObject({ status: RepairStatus.ok, a: whole.crc, b: whole.sizeBytes });
+    expect(await answerHash(own.log, 1, GROUPS, GROUPS)).toMatchObject({
+      status: RepairStatus.ok,
+      a: whole.crc,
+      b: whole.sizeBytes,
+    });
     expect(await answerHash(own.log, 1, GROUPS, GROUPS - 1)).toMatchObject({ status: RepairStatus.missing });
     expect(await answerHash(own.log, 5, 4, GROUPS)).toMatchObject({ status: RepairStatus.missing });
   });

@@ -30,7 +30,12 @@ const pathOf = (position: number): string => {
   return `${DIRECTORY}/${String(base).padStart(20, '0')}`;
 };
 
-async function change(at: TestReplica, position: number, sizeBytes: number, work: (bytes: Uint8Array) => void): Promise<void> {
+async function change(
+  at: TestReplica,
+  position: number,
+  sizeBytes: number,
+  work: (bytes: Uint8Array) => void,
+): Promise<void> {
   const file = await at.disk.open(pathOf(position), { access: 'readwrite' });
   const bytes = new Uint8Array(sizeBytes);
   await file.read(bytes, position % SMALL_SEGMENT_BYTES);
@@ -55,7 +60,12 @@ async function seconds(at: TestReplica, count: number): Promise<void> {
 const same = (one: TestReplica, other: TestReplica): boolean =>
   bytesOf(one).every((bytes, i) => Buffer.compare(bytes, bytesOf(other)[i] as Uint8Array) === 0);
 
-function repairOf(own: TestReplica, peers: readonly TestReplica[], silent = 0, asked: (peer: number) => Promise<void> = async () => {}) {
+function repairOf(
+  own: TestReplica,
+  peers: readonly TestReplica[],
+  silent = 0,
+  asked: (peer: number) => Promise<void> = async () => {},
+) {
   const events: string[] = [];
   const repair = new LogRepair({
     clock: own.clock,
@@ -104,7 +114,10 @@ describe('repair of the log', () => {
           const offset = Math.floor(at * sizeBytes);
           for (const [i, one] of all.entries()) {
             if (i === keeper) continue;
-            if (kind === 'flip') await change(one, position + offset, 1, (bytes) => bytes.fill((bytes[0] as number) ^ (1 << (offset % 8))));
+            if (kind === 'flip')
+              await change(one, position + offset, 1, (bytes) =>
+                bytes.fill((bytes[0] as number) ^ (1 << (offset % 8))),
+              );
             else if (kind === 'zero') await change(one, position, sizeBytes, (bytes) => bytes.fill(0));
             else {
               const other = placeOf(good, (group + 1) % GROUPS);
@@ -132,7 +145,8 @@ describe('repair of the log', () => {
   test('a group that is damaged on all replicas: the replica stops, and writes nothing', async () => {
     const [own, two, three] = await Promise.all([replica(8), replica(8), replica(8)]);
     const { position } = placeOf(own, 3);
-    for (const one of [own, two, three]) await change(one, position + 5000, 1, (bytes) => bytes.fill(~(bytes[0] as number)));
+    for (const one of [own, two, three])
+      await change(one, position + 5000, 1, (bytes) => bytes.fill(~(bytes[0] as number)));
     const before = bytesOf(own).map((bytes) => bytes.slice());
     const { repair } = repairOf(own, [two, three]);
     const failure = repair.repairRange(own.view, own.log.verifier.startCursor(), own.log.endPosition - 1);
@@ -190,7 +204,9 @@ describe('repair of the log', () => {
     await change(own, position + 5000, 1, (bytes) => bytes.fill(~(bytes[0] as number)));
     const before = bytesOf(own).map((bytes) => bytes.slice());
     const { repair } = repairOf(own, [{ ...other, log, view }]);
-    await expect(repair.repairRange(own.view, own.log.verifier.startCursor(), own.log.endPosition - 1)).rejects.toMatchObject({
+    await expect(
+      repair.repairRange(own.view, own.log.verifier.startCursor(), own.log.endPosition - 1),
+    ).rejects.toMatchObject({
       name: 'LogCorrupt',
     });
     expect(bytesOf(own).map((bytes, i) => Buffer.compare(bytes, before[i] as Uint8Array))).toEqual([0]);
@@ -228,7 +244,8 @@ describe('repair of the log', () => {
     const { position } = placeOf(at, 1);
     await change(at, position + 5000, 1, (bytes) => bytes.fill(~(bytes[0] as number)));
     const found: number[] = [];
-    const ask = (index: number, endPosition: number) => answerGroups(at.view, index, endPosition, (where) => found.push(where));
+    const ask = (index: number, endPosition: number) =>
+      answerGroups(at.view, index, endPosition, (where) => found.push(where));
     expect(await ask(2, position)).toMatchObject({ status: RepairStatus.damaged });
     expect(found).toEqual([position]);
     expect(await ask(5, at.log.endPosition)).toMatchObject({ status: RepairStatus.missing, a: 4 });

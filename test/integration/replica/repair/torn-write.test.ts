@@ -1,14 +1,14 @@
 /**
- * Seen: each of three replicas had a different damaged write group near the end of its log. Every group was intact on two replicas, but no
- * leader lasted.
+ * Seen: each of three replicas had a different damaged write group near the end of its log. Every group was intact on
+ * two replicas, but no leader lasted.
  *
- * Mechanism: if a group that may belong to the last write lacks sectors, the log ends before it, and the replica gets a vote floor: it
- * votes for no shorter log than its own was. Intact groups after the damage were hidden from other replicas and zeroed at a leader's
- * first append, although they could be the last good copy of data that the leader had lost. With two such replicas, the third could not
- * be repaired.
+ * Mechanism: if a group that may belong to the last write lacks sectors, the log ends before it, and the replica gets a
+ * vote floor: it votes for no shorter log than its own was. Intact groups after the damage were hidden from other
+ * replicas and zeroed at a leader's first append, although they could be the last good copy of data that the leader had
+ * lost. With two such replicas, the third could not be repaired.
  *
- * Prevented: a starting replica first asks the others. A group that matches the intact groups after the damage is the missing one, and
- * restores the log. Only if no replica provides it in time does the log end before the damage.
+ * Prevented: a starting replica first asks the others. A group that matches the intact groups after the damage is the
+ * missing one, and restores the log. Only if no replica provides it in time does the log end before the damage.
  */
 import { expect, test } from 'vitest';
 import { answerGroups, LogRepair, type RepairView } from '../../../../src/replica/repair/repair.ts';
@@ -48,7 +48,13 @@ async function start(peer: Awaited<ReturnType<typeof written>> | null) {
       ask: async (_peer, _kind, a, b) => {
         askedMs.push(own.clock.monotonicMs());
         const answer = await answerGroups(peerView(), a, b, () => undefined);
-        return { id: 1, status: answer.status, a: answer.a ?? 0, b: answer.b ?? 0, bytes: answer.bytes ?? new Uint8Array(0) };
+        return {
+          id: 1,
+          status: answer.status,
+          a: answer.a ?? 0,
+          b: answer.b ?? 0,
+          bytes: answer.bytes ?? new Uint8Array(0),
+        };
       },
     },
     others: () => [2],
@@ -70,7 +76,9 @@ test('what looks like a torn last write is repaired by a replica that has what l
   const { log, events } = await start(await written());
   expect(log.recovery).toMatchObject({ voteFloor: 0, tornBytes: 0 });
   expect(log.lastIndex).toBe(GROUPS);
-  expect((await entriesOf(log)).map(({ body }) => body)).toEqual(Array.from({ length: GROUPS }, (_, i) => bodyOf(i + 1).body));
+  expect((await entriesOf(log)).map(({ body }) => body)).toEqual(
+    Array.from({ length: GROUPS }, (_, i) => bodyOf(i + 1).body),
+  );
   expect(events).toEqual(['log repaired']);
 });
 

@@ -48,14 +48,18 @@ describe('feature level of a group', () => {
     }
     for (const id of [1, 2, 3]) await group.until(id, '/metrics', ({ text }) => level(text) === NEWEST_FEATURE_LEVEL);
     expect(group.lines.filter((line) => line.includes('feature level raised')).map((line) => line.trim())).toEqual([
-      expect.stringContaining(`"from":${FIRST_FEATURE_LEVEL},"to":${NEWEST_FEATURE_LEVEL},"by":"all members announce it"`),
+      expect.stringContaining(
+        `"from":${FIRST_FEATURE_LEVEL},"to":${NEWEST_FEATURE_LEVEL},"by":"all members announce it"`,
+      ),
     ]);
 
     await group.servers.get(2)?.stop();
     group.newestFeatureLevel = FIRST_FEATURE_LEVEL;
     await group.start(2);
     const end = await group.servers.get(2)?.ended;
-    expect(end?.message).toContain(`feature level ${NEWEST_FEATURE_LEVEL}, but this release supports only ${FIRST_FEATURE_LEVEL}`);
+    expect(end?.message).toContain(
+      `feature level ${NEWEST_FEATURE_LEVEL}, but this release supports only ${FIRST_FEATURE_LEVEL}`,
+    );
     expect(end?.message).toContain('start the newer release');
   });
 });

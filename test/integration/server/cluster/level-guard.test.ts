@@ -7,7 +7,8 @@ import { Group } from '../../../unit/replica/loaded-group.ts';
 const ALL = [1, 2, 3];
 
 const hasRing = (disk: SimDisk): boolean => disk.paths('/data/raft').includes(RING);
-const formatOf = (disk: SimDisk): number => JSON.parse(Buffer.from(disk.visibleBytes('/data/meta.json') ?? []).toString()).formatVersion;
+const formatOf = (disk: SimDisk): number =>
+  JSON.parse(Buffer.from(disk.visibleBytes('/data/meta.json') ?? []).toString()).formatVersion;
 
 test('the ring is created only when meta.json has the level as its format', async () => {
   const group = new Group(1);
@@ -15,7 +16,8 @@ test('the ring is created only when meta.json has the level as its format', asyn
   const disk = group.disk(3);
   let writesAhead = 0;
   for (let passed = 0; passed < 10_000 && !hasRing(disk); passed += 20) {
-    if (group.servers.get(3)?.stateMachine?.featureLevel === NEWEST_FEATURE_LEVEL && formatOf(disk) === 1) writesAhead++;
+    if (group.servers.get(3)?.stateMachine?.featureLevel === NEWEST_FEATURE_LEVEL && formatOf(disk) === 1)
+      writesAhead++;
     await group.run(20);
   }
   expect(writesAhead).toBeGreaterThan(10);

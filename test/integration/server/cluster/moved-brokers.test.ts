@@ -8,8 +8,13 @@ const RECOVERY_MS = 3_000;
 /** Whether each broker follows a leader, and has the leaders of all groups in its routes. */
 function isWhole({ pods }: PodNetwork): boolean {
   return pods.every(({ server }) => {
-    const led = server.gossip?.route([]).brokers.filter(({ leader, replicas }) => leader !== 0 && replicas.length === 3) ?? [];
-    return (server.replica?.role().leader ?? 0) !== 0 && (server.replica?.commitIndex() ?? 0) > 0 && led.length * 3 === pods.length;
+    const led =
+      server.gossip?.route([]).brokers.filter(({ leader, replicas }) => leader !== 0 && replicas.length === 3) ?? [];
+    return (
+      (server.replica?.role().leader ?? 0) !== 0 &&
+      (server.replica?.commitIndex() ?? 0) > 0 &&
+      led.length * 3 === pods.length
+    );
   });
 }
 

@@ -20,7 +20,10 @@ export interface Pod {
   readonly net: Net;
 }
 
-/** Simulated brokers that get another IP address at each start, a name server that only the test updates, and a load balancer. */
+/**
+ * Simulated brokers that get another IP address at each start, a name server that only the test updates, and a load
+ * balancer.
+ */
 export class PodNetwork {
   /** By short name. */
   readonly dns = new Map<string, string>();
@@ -34,7 +37,10 @@ export class PodNetwork {
     this.#net = new SimNet(this.#scheduler);
   }
 
-  start(name: string, given: { readonly ip?: string; readonly disk?: SimDisk; readonly flags?: Record<string, string> } = {}): Pod {
+  start(
+    name: string,
+    given: { readonly ip?: string; readonly disk?: SimDisk; readonly flags?: Record<string, string> } = {},
+  ): Pod {
     const id = this.#nextId++;
     const { ip = `10.0.0.${id}`, disk = new SimDisk(name, this.#scheduler), flags } = given;
     const [brokerName, replicaId] = name.split('-');
@@ -55,7 +61,9 @@ export class PodNetwork {
         ...flags,
       },
     });
-    const process = new SimProcess(id, ip, this.#scheduler, this.#net, disk, (_process, error) => this.#scheduler.fail(error));
+    const process = new SimProcess(id, ip, this.#scheduler, this.#net, disk, (_process, error) =>
+      this.#scheduler.fail(error),
+    );
     const io = process.start(() => void server.start());
     let net = io.net;
     const withHints = (hints: AddressHints): Net => {
@@ -88,7 +96,8 @@ export class PodNetwork {
     const resolve = (host: string): string[] => [this.dns.get(host.replace(DOMAIN, '')) ?? []].flat();
     // Like Node, a dial takes the first address that accepts it.
     const target = (host: string, port: number): string =>
-      (hints?.addressesOf(host, port, resolve(host)) ?? resolve(host)).find((ip) => this.#net.machineUp(ip)) ?? 'nowhere';
+      (hints?.addressesOf(host, port, resolve(host)) ?? resolve(host)).find((ip) => this.#net.machineUp(ip)) ??
+      'nowhere';
     return {
       listenStream: (...given) => net.listenStream(...given),
       listenFrames: (...given) => net.listenFrames(...given),
@@ -101,7 +110,10 @@ export class PodNetwork {
         const socket = await net.listenDatagrams(...given);
         // The load balancer binds a socket to one pod, which may be the sender.
         const bound = this.#scheduler.prng.pick(this.pods).ip;
-        return { ...socket, send: (bytes, host, port) => socket.send(bytes, host === SERVICE ? bound : (resolve(host)[0] ?? host), port) };
+        return {
+          ...socket,
+          send: (bytes, host, port) => socket.send(bytes, host === SERVICE ? bound : (resolve(host)[0] ?? host), port),
+        };
       },
     };
   }

@@ -10,7 +10,9 @@ const ALL = [1, 2, 3];
 const UNSET = { segmentBytes: 0 };
 const SMALL = { segmentBytes: 256 * KIB };
 
-const sizesIn = (group: Group) => [...new Set([...group.servers.values()].map(({ recovered }) => recovered?.log.verifier.segmentBytes))];
+const sizesIn = (group: Group) => [
+  ...new Set([...group.servers.values()].map(({ recovered }) => recovered?.log.verifier.segmentBytes)),
+];
 
 function start(group: Group, id: number, volumeGib: number, config: Partial<BrokerConfig> = {}, ids = ALL): void {
   group.start(id, ids, { config });
@@ -19,8 +21,10 @@ function start(group: Group, id: number, volumeGib: number, config: Partial<Brok
 
 async function expectWhole(group: Group, segmentBytes: number): Promise<void> {
   const before = group.acknowledged;
-  const isWhole = () => group.voters().length === group.servers.size && [...group.servers.values()].every((one) => one.replica?.caughtUp);
-  for (let passedMs = 0; passedMs < 30_000 && !(isWhole() && group.acknowledged > before); passedMs += 200) await group.run(200);
+  const isWhole = () =>
+    group.voters().length === group.servers.size && [...group.servers.values()].every((one) => one.replica?.caughtUp);
+  for (let passedMs = 0; passedMs < 30_000 && !(isWhole() && group.acknowledged > before); passedMs += 200)
+    await group.run(200);
   await group.rest();
 
   expect(group.refused).toEqual([]);
@@ -64,7 +68,10 @@ describe('a new group', () => {
       expect(group.servers.get(id)?.stateMachine?.featureLevel).toBe(1);
       group.kill(id);
       const formats: number[] = [];
-      await group.decide(id, async (disk) => void formats.push(parseMeta(await readText(disk, '/data/meta.json'), '/data').formatVersion));
+      await group.decide(
+        id,
+        async (disk) => void formats.push(parseMeta(await readText(disk, '/data/meta.json'), '/data').formatVersion),
+      );
       expect(formats).toEqual([format]);
     }
   });
@@ -73,31 +80,35 @@ describe('a new group', () => {
     const group = new Group(1);
     for (const id of ALL) start(group, id, 10, id === 3 ? { segmentBytes: GIB } : {});
     await group.run(3_000);
-    for (const id of ALL) expect(group.events.get(id)).toEqual(expect.arrayContaining(['formed', 'doubtful configuration']));
+    for (const id of ALL)
+      expect(group.events.get(id)).toEqual(expect.arrayContaining(['formed', 'doubtful configuration']));
   });
 
-  test.for(['kill', 'power', 'stop'] as const)('agrees, wherever a %s interrupts a replica that adopts the size', async (death) => {
-    const reached = new Set<string>();
-    for (let afterMs = 0; !reached.has('running'); afterMs++) {
-      const group = new Group(1, UNSET);
-      start(group, 3, 20);
-      await group.pass(1_000);
-      for (const id of [1, 2]) start(group, id, 10);
-      const server = group.servers.get(3) ?? expect.unreachable();
-      for (let passedMs = 0; passedMs < 5_000 && server.missing.length > 0; passedMs += 0.25) await group.pass(0.25);
-      await group.pass(afterMs);
-      const hasLog = group.disk(3).paths('/data/commitlog').length > 0;
-      reached.add(hasLog ? server.state : `no log, ${server.segmentBytes / MIB} MiB`);
+  test.for(['kill', 'power', 'stop'] as const)(
+    'agrees, wherever a %s interrupts a replica that adopts the size',
+    async (death) => {
+      const reached = new Set<string>();
+      for (let afterMs = 0; !reached.has('running'); afterMs++) {
+        const group = new Group(1, UNSET);
+        start(group, 3, 20);
+        await group.pass(1_000);
+        for (const id of [1, 2]) start(group, id, 10);
+        const server = group.servers.get(3) ?? expect.unreachable();
+        for (let passedMs = 0; passedMs < 5_000 && server.missing.length > 0; passedMs += 0.25) await group.pass(0.25);
+        await group.pass(afterMs);
+        const hasLog = group.disk(3).paths('/data/commitlog').length > 0;
+        reached.add(hasLog ? server.state : `no log, ${server.segmentBytes / MIB} MiB`);
 
-      if (death === 'stop') await Promise.all([server.stop(), group.pass(1_000)]);
-      expect(group.events.get(3)).not.toContain('failed');
-      group.kill(3, death === 'power' ? 'power' : 'kill');
-      start(group, 3, 40);
-      await expectWhole(group, 320 * MIB);
-      expect(group.events.get(3)).not.toContain('directory set aside');
-    }
-    expect([...reached]).toEqual(['forming', 'no log, 640 MiB', 'no log, 320 MiB', 'running']);
-  });
+        if (death === 'stop') await Promise.all([server.stop(), group.pass(1_000)]);
+        expect(group.events.get(3)).not.toContain('failed');
+        group.kill(3, death === 'power' ? 'power' : 'kill');
+        start(group, 3, 40);
+        await expectWhole(group, 320 * MIB);
+        expect(group.events.get(3)).not.toContain('directory set aside');
+      }
+      expect([...reached]).toEqual(['forming', 'no log, 640 MiB', 'no log, 320 MiB', 'running']);
+    },
+  );
 });
 
 describe('a group keeps its size', () => {
@@ -148,7 +159,9 @@ describe('a setting that differs from the size of the group', () => {
     group.kill(3);
     start(group, 3, 10, { segmentBytes: GIB });
     await group.run(3_000);
-    expect(group.refused).toEqual([expect.stringContaining('has segments of 256KiB, but the setting segmentBytes is 1GiB')]);
+    expect(group.refused).toEqual([
+      expect.stringContaining('has segments of 256KiB, but the setting segmentBytes is 1GiB'),
+    ]);
     expect(group.events.get(3)).toEqual([]);
   });
 

@@ -15,7 +15,9 @@ const raise = (cluster: Cluster, brokerName: string, level: number) =>
 async function settledLevels(cluster: Cluster) {
   await cluster.sleep(40_000);
   const core = openCore(cluster.options, 'test');
-  return Promise.all(GROUPS.map(async (brokerName) => (await core.askLeader(brokerName, Op.raftStatus, {})).body.featureLevel));
+  return Promise.all(
+    GROUPS.map(async (brokerName) => (await core.askLeader(brokerName, Op.raftStatus, {})).body.featureLevel),
+  );
 }
 
 test('with a held level, new broker groups begin at the lowest level of the others, and stay there', () =>

@@ -35,7 +35,12 @@ class Payroll implements AsyncDisposable {
       if (job.text() === 'secret inProgress') return running.promise;
       throw job.text() === 'secret deadLetter' ? new NonRetryableError('secret error') : new Error('secret error');
     };
-    const retries = { retryBackoffBaseMs: HOUR_MS, retryBackoffCapMs: HOUR_MS, retryJitter: false, onError: () => undefined };
+    const retries = {
+      retryBackoffBaseMs: HOUR_MS,
+      retryBackoffCapMs: HOUR_MS,
+      retryJitter: false,
+      onError: () => undefined,
+    };
     await this.client.popConsumer({ group: 'payroll', topic: 'salaries', handler, ...retries }).start();
     for (const state of ['deadLetter', 'retrying', 'inProgress', 'delayed']) await this.#send(state);
     const begun = { deadLetter: 1, retrying: 1, inProgress: 1 };
@@ -46,7 +51,9 @@ class Payroll implements AsyncDisposable {
 
   async #send(state: string): Promise<void> {
     const message = { topic: 'salaries', body: `secret ${state}`, keys: ['secret-key'], tag: 'secret-tag' };
-    const { msgId } = await this.client.producer().send({ ...message, ...(state === 'delayed' && { delayMs: HOUR_MS }) });
+    const { msgId } = await this.client
+      .producer()
+      .send({ ...message, ...(state === 'delayed' && { delayMs: HOUR_MS }) });
     this.ids.push(msgId);
   }
 
@@ -71,8 +78,13 @@ class Payroll implements AsyncDisposable {
   /** @returns a function that reads a page as this user, or without a login */
   async viewer(user: string | null): Promise<(path: string) => Promise<string>> {
     const api = `http://127.0.0.1:${this.broker.port + 2}/ui/api`;
-    const login = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify({ user, password: PASSWORD }) };
-    const cookie = user === null ? '' : ((await fetch(`${api}/login`, login)).headers.get('set-cookie')?.split(';')[0] ?? '');
+    const login = {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify({ user, password: PASSWORD }),
+    };
+    const cookie =
+      user === null ? '' : ((await fetch(`${api}/login`, login)).headers.get('set-cookie')?.split(';')[0] ?? '');
     return async (path) => (await fetch(`${api}/${path}`, { headers: { cookie } })).text();
   }
 
@@ -96,7 +108,11 @@ describe('with users', PATIENT, () => {
   beforeAll(() => payroll.start(true), PATIENT.timeout);
   afterAll(() => payroll[Symbol.asyncDispose]());
 
-  async function userWith(name: string, onTopic: readonly string[], onGroup: readonly string[]): ReturnType<Payroll['viewer']> {
+  async function userWith(
+    name: string,
+    onTopic: readonly string[],
+    onGroup: readonly string[],
+  ): ReturnType<Payroll['viewer']> {
     const permissions = [
       { resource: 'Topic:salaries', actions: onTopic },
       { resource: 'Group:payroll', actions: onGroup },

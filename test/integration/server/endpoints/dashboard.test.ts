@@ -21,11 +21,19 @@ class Page {
 
   async ask(path: string, init: RequestInit = {}): Promise<Reply> {
     const response = await fetch(`${this.#origin}/ui/api/${path}`, init);
-    return { status: response.status, cookie: response.headers.get('set-cookie'), json: (await response.json()) as Reply['json'] };
+    return {
+      status: response.status,
+      cookie: response.headers.get('set-cookie'),
+      json: (await response.json()) as Reply['json'],
+    };
   }
 
   post(path: string, body: object, cookie = '', headers = {}): Promise<Reply> {
-    return this.ask(path, { method: 'POST', headers: { ...JSON_TYPE, cookie, ...headers }, body: JSON.stringify(body) });
+    return this.ask(path, {
+      method: 'POST',
+      headers: { ...JSON_TYPE, cookie, ...headers },
+      body: JSON.stringify(body),
+    });
   }
 
   async text(path: string): Promise<{ readonly status: number; readonly text: string }> {
@@ -43,11 +51,16 @@ test('without users, the admin port shows names and numbers, but no messages, an
   expect(await page.text('/')).toMatchObject({ status: 200, text: expect.stringContaining('<title>LedgerMQ</title>') });
   expect(await page.text('/livez')).toEqual({ status: 200, text: 'ok\n' });
   const topics = await page.ask('topics');
-  expect(topics).toMatchObject({ status: 200, json: { allowed: [], user: null, rows: [{ topic: 'orders', messages: 1 }] } });
+  expect(topics).toMatchObject({
+    status: 200,
+    json: { allowed: [], user: null, rows: [{ topic: 'orders', messages: 1 }] },
+  });
   expect(await page.ask(`messages?id=${msgId}`)).toMatchObject({
     json: { rows: [{ topic: 'orders', keys: [], bodyStart: null, size: 6 }] },
   });
-  expect(await page.ask(`messages?key=${msgId}&topic=orders`)).toMatchObject({ json: { rows: [{ msgId, keys: [], bodyStart: null }] } });
+  expect(await page.ask(`messages?key=${msgId}&topic=orders`)).toMatchObject({
+    json: { rows: [{ msgId, keys: [], bodyStart: null }] },
+  });
   const hexKey = 'A'.repeat(32);
   await client.producer().send({ topic: 'orders', body: 'secret', keys: [hexKey], dedupKey: hexKey });
   expect(await page.ask(`messages?key=${hexKey}&topic=orders`)).toMatchObject({ json: { rows: [] } });
@@ -60,7 +73,10 @@ test('without users, the admin port shows names and numbers, but no messages, an
     'deadLetters?group=billing',
   ])
     expect(await page.ask(path)).toMatchObject({ status: 403, json: { code: 'READ_ONLY' } });
-  expect(await page.post('act', { act: 'createTopic', topic: 'fresh' })).toMatchObject({ status: 403, json: { code: 'READ_ONLY' } });
+  expect(await page.post('act', { act: 'createTopic', topic: 'fresh' })).toMatchObject({
+    status: 403,
+    json: { code: 'READ_ONLY' },
+  });
   expect((await page.ask('topics')).json['total']).toBe(1);
 });
 
@@ -73,10 +89,18 @@ test('without users, the data of the pages needs the token of the port, however 
   // fetch() would simplify the path.
   const statusOf = (path: string, headers = {}): Promise<number | undefined> =>
     new Promise((resolve, reject) => {
-      get({ host: '127.0.0.1', port: broker.port + 2, path, headers }, (answer) => resolve(answer.resume().statusCode)).on('error', reject);
+      get({ host: '127.0.0.1', port: broker.port + 2, path, headers }, (answer) =>
+        resolve(answer.resume().statusCode),
+      ).on('error', reject);
     });
   expect(await statusOf('/')).toBe(200);
-  for (const path of ['/ui/api/topics', '/ui/./api/topics', '/ui/x/%2e%2e/api/topics', '/ui\\api\\topics', '/prefix/ui/api/topics']) {
+  for (const path of [
+    '/ui/api/topics',
+    '/ui/./api/topics',
+    '/ui/x/%2e%2e/api/topics',
+    '/ui\\api\\topics',
+    '/prefix/ui/api/topics',
+  ]) {
     expect([path, await statusOf(path)]).toEqual([path, 401]);
     expect([path, await statusOf(path, { authorization: 'Bearer sesame' })]).toEqual([path, 200]);
   }
@@ -93,7 +117,10 @@ test('with users, people log in, and the brokers check what they may do', async 
     return { clientAccess: 'enforce', adminPasswordFile, signingKeyFile };
   });
   const page = new Page(broker);
-  await using client = new LedgerClient({ endpoints: broker.endpoint, credentials: { user: 'admin', password: 'top secret' } });
+  await using client = new LedgerClient({
+    endpoints: broker.endpoint,
+    credentials: { user: 'admin', password: 'top secret' },
+  });
   await client.admin().createTopic('orders', { queues: 1 });
   const permissions = [{ resource: 'Topic:*', actions: ['List', 'Get'] }];
   await client.admin().users().create('ann', { password: 'anns', permissions });
@@ -110,7 +137,10 @@ test('with users, people log in, and the brokers check what they may do', async 
   const { cookie } = await page.post('login', { user: 'ann', password: 'anns' });
   expect(cookie).toMatch(/^ledgermq-\d+=[\w-]{32}; Max-Age=43200; HttpOnly; SameSite=Strict$/);
   const [ann = ''] = cookie?.split(';') ?? [];
-  expect(await page.ask('topics', { headers: { cookie: ann } })).toMatchObject({ status: 200, json: { user: 'ann', total: 1 } });
+  expect(await page.ask('topics', { headers: { cookie: ann } })).toMatchObject({
+    status: 200,
+    json: { user: 'ann', total: 1 },
+  });
   expect(await page.post('act', { act: 'createTopic', topic: 'fresh' }, ann)).toMatchObject({
     status: 403,
     json: { code: 'NO_PERMISSION' },
@@ -130,21 +160,32 @@ test('with users, people log in, and the brokers check what they may do', async 
 
   await Promise.all(Array.from({ length: 10 }, () => page.post('login', { user: 'bob', password: 'guessed' })));
   expect(await page.post('login', { user: 'bob', password: 'guessed' })).toMatchObject({ status: 429 });
-  const reasons = broker.events.filter(([name]) => name === 'login failed').map(([, { user, reason }]) => `${user}: ${reason}`);
+  const reasons = broker.events
+    .filter(([name]) => name === 'login failed')
+    .map(([, { user, reason }]) => `${user}: ${reason}`);
   expect(new Set(reasons)).toEqual(
-    new Set(['ann: the password is wrong', 'bob: there is no such user', 'bob: too many logins to the dashboard have failed']),
+    new Set([
+      'ann: the password is wrong',
+      'bob: there is no such user',
+      'bob: too many logins to the dashboard have failed',
+    ]),
   );
 });
 
 /** A broker with users, and a client of its administrator. */
-async function secured(settings: Readonly<Record<string, string>> = {}): Promise<{ broker: OneBroker; page: Page; client: LedgerClient }> {
+async function secured(
+  settings: Readonly<Record<string, string>> = {},
+): Promise<{ broker: OneBroker; page: Page; client: LedgerClient }> {
   const broker = await OneBroker.start((directory) => {
     const [adminPasswordFile, signingKeyFile] = [join(directory, 'password'), join(directory, 'key')];
     writeFileSync(adminPasswordFile, 'top secret');
     writeFileSync(signingKeyFile, 'k'.repeat(64));
     return { clientAccess: 'enforce', adminPasswordFile, signingKeyFile, ...settings };
   });
-  const client = new LedgerClient({ endpoints: broker.endpoint, credentials: { user: 'admin', password: 'top secret' } });
+  const client = new LedgerClient({
+    endpoints: broker.endpoint,
+    credentials: { user: 'admin', password: 'top secret' },
+  });
   onTestFinished(async () => {
     await client.close();
     await broker[Symbol.asyncDispose]();
@@ -163,14 +204,23 @@ test('behind a trusted proxy, failed logins keep out one user at one browser', a
   await Promise.all(Array.from({ length: 10 }, () => login('198.51.100.7', 'ann', 'wrong')));
   expect(await login('198.51.100.7', 'ann', 'anns')).toMatchObject({ status: 429 });
   expect(await login('198.51.100.7', 'admin', 'top secret')).toMatchObject({ status: 200 });
-  expect(await login('2001:db8::1', 'ann', 'anns')).toMatchObject({ status: 200, cookie: expect.stringMatching(/; Secure$/) });
-  expect(broker.events.findLast(([name]) => name === 'dashboard login')?.[1]).toEqual({ user: 'ann', address: '2001:db8::1' });
+  expect(await login('2001:db8::1', 'ann', 'anns')).toMatchObject({
+    status: 200,
+    cookie: expect.stringMatching(/; Secure$/),
+  });
+  expect(broker.events.findLast(([name]) => name === 'dashboard login')?.[1]).toEqual({
+    user: 'ann',
+    address: '2001:db8::1',
+  });
 }, 60_000);
 
 test('without trusted proxies, X-Forwarded-For is ignored', async () => {
   const { broker, page } = await secured();
   await page.post('login', { user: 'admin', password: 'top secret' }, '', { 'x-forwarded-for': '198.51.100.7' });
-  expect(broker.events.find(([name]) => name === 'dashboard login')?.[1]).toEqual({ user: 'admin', address: '127.0.0.1' });
+  expect(broker.events.find(([name]) => name === 'dashboard login')?.[1]).toEqual({
+    user: 'admin',
+    address: '127.0.0.1',
+  });
 });
 
 test('the first request after its user was deleted ends a session, although its lists are fresh', async () => {
@@ -203,26 +253,40 @@ test('a replay into a forbidden topic names the missing permission', async () =>
   const letters = anns.admin().deadLetters('billing');
   for (const changes of [{}, { topic: 'payments' }]) {
     const refusal = { code: 'NO_PERMISSION', message: expect.stringContaining(`Topic:${changes.topic ?? 'orders'}`) };
-    expect((await page.post('act', { act: 'replay', ...request, changes }, cookie)).json).toMatchObject({ refused: [refusal] });
-    await expect(letters.replay(await letters.get({ brokerName: 'a', offset: 0 }), changes)).rejects.toMatchObject(refusal);
+    expect((await page.post('act', { act: 'replay', ...request, changes }, cookie)).json).toMatchObject({
+      refused: [refusal],
+    });
+    await expect(letters.replay(await letters.get({ brokerName: 'a', offset: 0 }), changes)).rejects.toMatchObject(
+      refusal,
+    );
   }
   const letter = await letters.get({ brokerName: 'a', offset: 0 });
   const atOnce = await Promise.allSettled([1, 2, 3].map(() => anns.admin().deadLetters('billing').replay(letter)));
   expect(atOnce).toMatchObject([1, 2, 3].map(() => ({ reason: { code: 'NO_PERMISSION' } })));
   for (const topic of ['%DLQ%billing', 'SCHEDULE_TOPIC_XXXX'])
-    await expect(client.admin().deadLetters('billing').replay(letter, { topic })).rejects.toMatchObject({ code: 'BAD_NAME' });
-  expect((await page.ask('messages?topic=orders', { headers: { cookie } })).json['message']).toContain('has no permission');
+    await expect(client.admin().deadLetters('billing').replay(letter, { topic })).rejects.toMatchObject({
+      code: 'BAD_NAME',
+    });
+  expect((await page.ask('messages?topic=orders', { headers: { cookie } })).json['message']).toContain(
+    'has no permission',
+  );
 }, 60_000);
 
 test('a retry runs a dead letter once, which then no longer counts as dead', async () => {
   const { page, client } = await secured();
   await client.admin().createTopic('orders', { queues: 1 });
   await client.jobs('orders').addMany([{ body: 'a' }, { body: 'b' }]);
-  for (const popped of await client.popConsumer({ group: 'orders', topic: 'orders' }).pop(2, 30_000)) await popped.deadLetter();
+  for (const popped of await client.popConsumer({ group: 'orders', topic: 'orders' }).pop(2, 30_000))
+    await popped.deadLetter();
   const cookie = await sessionOf(page, 'admin', 'top secret');
   const retry = async (replays: number) =>
-    (await page.post('act', { act: 'replay', group: 'orders', letters: [{ brokerName: 'a', offset: 0, replays }], retry: true }, cookie))
-      .json;
+    (
+      await page.post(
+        'act',
+        { act: 'replay', group: 'orders', letters: [{ brokerName: 'a', offset: 0, replays }], retry: true },
+        cookie,
+      )
+    ).json;
   expect(await retry(0)).toMatchObject({ replayed: [{ to: { topic: 'orders', offset: 2 } }], refused: [] });
   expect(await retry(1)).toMatchObject({ replayed: [], refused: [{ code: 'CHANGED' }] });
   await expect

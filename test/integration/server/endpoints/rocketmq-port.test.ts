@@ -10,7 +10,11 @@ import { freeBasePort } from '../../../../src/cli/local/local-ports.ts';
 import { resolveConfig } from '../../../../src/config.ts';
 import { GatewayCluster } from '../../../../src/gateway/rocketmq/cluster.ts';
 import { GATEWAY_AGENT } from '../../../../src/gateway/rocketmq/gateway-counts.ts';
-import { Code, MessagingService, QueryRouteResponseSchema } from '../../../../src/gateway/rocketmq/grpc/definition/rocketmq-v2_pb.ts';
+import {
+  Code,
+  MessagingService,
+  QueryRouteResponseSchema,
+} from '../../../../src/gateway/rocketmq/grpc/definition/rocketmq-v2_pb.ts';
 import { nodeIo } from '../../../../src/io/node/io.ts';
 import type { ReportEvent } from '../../../../src/metrics/events.ts';
 import { RocketMqPort } from '../../../../src/server/endpoints/rocketmq-gateway.ts';
@@ -26,7 +30,11 @@ const PLAIN = credentials.createInsecure();
 const TLS = credentials.createSsl(null, null, null, { rejectUnauthorized: false });
 
 /** Asks for the route of a topic, with gRPC's own client. */
-async function route(broker: OneBroker, secured: ChannelCredentials, host = '127.0.0.1'): Promise<MessageShape<typeof output>> {
+async function route(
+  broker: OneBroker,
+  secured: ChannelCredentials,
+  host = '127.0.0.1',
+): Promise<MessageShape<typeof output>> {
   const client = new Client(`${host}:${broker.port + 4}`, secured);
   const metadata = new Metadata();
   metadata.set('x-mq-client-id', 'test');
@@ -48,18 +56,25 @@ async function route(broker: OneBroker, secured: ChannelCredentials, host = '127
   }
 }
 
-const eventsOf = (broker: OneBroker, event: string) => broker.events.filter(([found]) => found === event).map(([, fields]) => fields);
+const eventsOf = (broker: OneBroker, event: string) =>
+  broker.events.filter(([found]) => found === event).map(([, fields]) => fields);
 
 afterEach(() => vi.unstubAllEnvs());
 
 test('the first clients start the gateway together, with and without TLS, over IPv4 and IPv6', async () => {
-  await using broker = await OneBroker.start(() => ({ host: '::', advertisedHost: '127.0.0.1', autoCreateTopics: 'on' }));
+  await using broker = await OneBroker.start(() => ({
+    host: '::',
+    advertisedHost: '127.0.0.1',
+    autoCreateTopics: 'on',
+  }));
   const ways = [PLAIN, TLS].flatMap((secured) => ['127.0.0.1', '[::1]'].map((host) => [secured, host] as const));
   const answers = await Promise.all(ways.map(([secured, host]) => route(broker, secured, host)));
   expect(answers.map(({ status }) => status?.code)).toEqual(ways.map(() => Code.OK));
   expect(eventsOf(broker, 'rocketmq gateway started')).toEqual([{ port: broker.port + 4 }]);
   const metrics = await (await fetch(`http://127.0.0.1:${broker.port + 2}/metrics`)).text();
-  expect(metricValue(metrics, 'ledgermq_rocketmq_call_milliseconds_count', { method: 'QueryRoute', code: 'OK' })).toBe(ways.length);
+  expect(metricValue(metrics, 'ledgermq_rocketmq_call_milliseconds_count', { method: 'QueryRoute', code: 'OK' })).toBe(
+    ways.length,
+  );
   expect(metricValue(metrics, 'ledgermq_rocketmq_clients', { kind: 'unknown', language: 'unknown' })).toBe(1);
 });
 
@@ -100,7 +115,12 @@ test('with clientTls=required, clients need TLS, and they never get the login of
     vi.stubEnv('LEDGERMQ_CA_FILE', path('ca'));
     vi.stubEnv('LEDGERMQ_USER', 'admin');
     vi.stubEnv('LEDGERMQ_PASSWORD_FILE', path('password'));
-    const tls = { clientTls: 'required', tlsCertFile: path('cert'), tlsKeyFile: path('key'), advertisedHost: 'localhost' };
+    const tls = {
+      clientTls: 'required',
+      tlsCertFile: path('cert'),
+      tlsKeyFile: path('key'),
+      advertisedHost: 'localhost',
+    };
     return { ...tls, clientAccess: 'enforce', adminPasswordFile: path('password'), autoCreateTopics: 'on' };
   });
   const { status } = await route(broker, TLS);
@@ -114,7 +134,13 @@ async function openPorts(flags: Readonly<Record<string, string | number>>, moves
   const [config, io] = [resolveConfig({ flags }), nodeIo()];
   const closed: unknown[] = [];
   const report: ReportEvent = (event, fields) => event === 'rocketmq port closed' && closed.push(fields);
-  const ports = { tls: await BrokerTls.open(config, io, report), access: {}, logins: () => null, hasGateways: () => false, movesSockets };
+  const ports = {
+    tls: await BrokerTls.open(config, io, report),
+    access: {},
+    logins: () => null,
+    hasGateways: () => false,
+    movesSockets,
+  };
   const opened = await RocketMqPort.prepare(config, ports, io, report);
   await opened?.open();
   return { opened, closed, [Symbol.asyncDispose]: async () => opened?.close() };
@@ -133,16 +159,19 @@ test('the ports stay closed if they are switched off, or belong to another repli
   expect(ports.closed).toEqual([closedPort(port + 4, 'replica 2'), closedPort(port + 3, 'replica 2')]);
 });
 
-test.each([true, false])('a port in use is reported once, and served when it is free; sockets can move: %s', async (movesSockets) => {
-  const port = await freeBasePort('127.0.0.1', 1);
-  const other = createServer().listen(port + 3, '127.0.0.1');
-  await once(other, 'listening');
-  await using ports = await openPorts({ port }, movesSockets);
-  await once(other.close(), 'close');
-  const ask = async (): Promise<string> => {
-    await using client = new TestClient(port + 3);
-    return (await client.ask('getRouteInfoByTopic')).remark;
-  };
-  await expect.poll(ask, { timeout: 30_000 }).toBe('the request has no field topic');
-  expect(ports.closed).toEqual([closedPort(port + 3, `127.0.0.1:${port + 3}`)]);
-});
+test.each([true, false])(
+  'a port in use is reported once, and served when it is free; sockets can move: %s',
+  async (movesSockets) => {
+    const port = await freeBasePort('127.0.0.1', 1);
+    const other = createServer().listen(port + 3, '127.0.0.1');
+    await once(other, 'listening');
+    await using ports = await openPorts({ port }, movesSockets);
+    await once(other.close(), 'close');
+    const ask = async (): Promise<string> => {
+      await using client = new TestClient(port + 3);
+      return (await client.ask('getRouteInfoByTopic')).remark;
+    };
+    await expect.poll(ask, { timeout: 30_000 }).toBe('the request has no field topic');
+    expect(ports.closed).toEqual([closedPort(port + 3, `127.0.0.1:${port + 3}`)]);
+  },
+);

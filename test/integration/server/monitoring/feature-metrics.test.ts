@@ -13,7 +13,11 @@ beforeAll(async () => {
   await group.ready();
   client = new LedgerClient({ endpoints: group.endpoints() });
   for (const id of [1, 2, 3]) {
-    const page = await group.until(id, '/metrics', ({ text }) => metricValue(text, 'ledgermq_broker_feature_level') >= 3);
+    const page = await group.until(
+      id,
+      '/metrics',
+      ({ text }) => metricValue(text, 'ledgermq_broker_feature_level') >= 3,
+    );
     if (metricValue(page, 'ledgermq_raft_is_leader') === 1) leader = id;
   }
 });
@@ -61,19 +65,41 @@ describe('metrics of features', () => {
   test('pops: consumers, and messages that wait, are in progress, wait for a retry, are postponed or dead', async () => {
     await client.admin().createTopic('jobs', { queues: 1 });
     await client.producer().sendBatch(Array.from({ length: 10 }, () => ({ topic: 'jobs', body: 'x' })));
-    await using consumer = client.popConsumer({ group: 'workers', topic: 'jobs', consumeFromWhere: 'first', invisibleMs: 600_000 });
+    await using consumer = client.popConsumer({
+      group: 'workers',
+      topic: 'jobs',
+      consumeFromWhere: 'first',
+      invisibleMs: 600_000,
+    });
     const [, , done, dead, failed, postponed] = await consumer.pop(6);
-    await Promise.all([done?.ack(), dead?.deadLetter(), failed?.changeInvisibleTime(300_000), postponed?.giveBack(300_000)]);
+    await Promise.all([
+      done?.ack(),
+      dead?.deadLetter(),
+      failed?.changeInvisibleTime(300_000),
+      postponed?.giveBack(300_000),
+    ]);
     const text = await page();
     const gauge = (name: string, more = {}): number => metricValue(text, name, { consumer_group: 'workers', ...more });
-    const parts = ['rocketmq_consumer_ready', 'rocketmq_consumer_inflight', 'ledgermq_consumer_retrying', 'rocketmq_consumer_lag'];
+    const parts = [
+      'rocketmq_consumer_ready',
+      'rocketmq_consumer_inflight',
+      'ledgermq_consumer_retrying',
+      'rocketmq_consumer_lag',
+    ];
     expect(parts.map((name) => gauge(`${name}_messages`))).toEqual([4, 2, 1, 8]);
     expect(gauge('ledgermq_consumer_postponed_messages')).toBe(1);
-    expect([gauge('ledgermq_consumer_dead_letters'), gauge('rocketmq_consumer_connections', { consume_mode: 'pop' })]).toEqual([1, 1]);
-    expect([gauge('ledgermq_consumer_wait_seconds_count'), gauge('ledgermq_consumer_handling_seconds_count')]).toEqual([6, 3]);
+    expect([
+      gauge('ledgermq_consumer_dead_letters'),
+      gauge('rocketmq_consumer_connections', { consume_mode: 'pop' }),
+    ]).toEqual([1, 1]);
+    expect([gauge('ledgermq_consumer_wait_seconds_count'), gauge('ledgermq_consumer_handling_seconds_count')]).toEqual([
+      6, 3,
+    ]);
     await client.producer().send({ topic: 'jobs', body: 'x' });
     const later = await page();
-    const flows = ['arrived', 'finished'].map((name) => metricValue(later, `ledgermq_consumer_${name}_messages_total`, { topic: 'jobs' }));
+    const flows = ['arrived', 'finished'].map((name) =>
+      metricValue(later, `ledgermq_consumer_${name}_messages_total`, { topic: 'jobs' }),
+    );
     expect(flows).toEqual([1, 0]);
     await client.admin().deleteTopic('jobs');
   });
@@ -86,10 +112,14 @@ describe('metrics of features', () => {
     await client.producer().send({ topic, body: 'x', priority: 2, expiresAt: Date.now() - 3_600_000 });
     await using consumer = client.popConsumer({ group: topic, topic, consumeFromWhere: 'first', invisibleMs: 600_000 });
     expect(await consumer.pop(1)).toMatchObject([{ priority: 1 }]);
-    const lagOf = (text: string, priority: string): number => metricValue(text, 'ledgermq_priority_lag_messages', { topic, priority });
-    const text = await pageAfter((now) => metricValue(now, 'ledgermq_messages_expired_total', { topic }) === 1 && lagOf(now, '2') === 0);
+    const lagOf = (text: string, priority: string): number =>
+      metricValue(text, 'ledgermq_priority_lag_messages', { topic, priority });
+    const text = await pageAfter(
+      (now) => metricValue(now, 'ledgermq_messages_expired_total', { topic }) === 1 && lagOf(now, '2') === 0,
+    );
     expect(['0', '1', '2'].map((priority) => lagOf(text, priority))).toEqual([3, 1, 0]);
-    const ageOf = (priority: string): number => metricValue(text, 'ledgermq_priority_lag_latency_milliseconds', { topic, priority });
+    const ageOf = (priority: string): number =>
+      metricValue(text, 'ledgermq_priority_lag_latency_milliseconds', { topic, priority });
     expect([ageOf('0') > 0, ageOf('2')]).toEqual([true, 0]);
     await client.admin().deleteTopic(topic);
   });
@@ -101,7 +131,8 @@ describe('metrics of features', () => {
     const [failed, done] = await consumer.pop();
     await Promise.all([failed?.changeInvisibleTime(300_000), done?.ack()]);
     const text = await page();
-    const gauge = (name: string): number => metricValue(text, `ledgermq_consumer_blocked_${name}`, { consumer_group: 'sync' });
+    const gauge = (name: string): number =>
+      metricValue(text, `ledgermq_consumer_blocked_${name}`, { consumer_group: 'sync' });
     expect([gauge('keys'), gauge('messages')]).toEqual([1, 2]);
     await client.admin().deleteTopic('keyed');
   });
@@ -141,7 +172,8 @@ describe('metrics of features', () => {
       onError: () => {},
     });
     await consumer.start();
-    const enqueued = (text: string): unknown => metricValue(text, 'rocketmq_timer_enqueue_total', { topic: '%RETRY%failing' });
+    const enqueued = (text: string): unknown =>
+      metricValue(text, 'rocketmq_timer_enqueue_total', { topic: '%RETRY%failing' });
     expect(waiting(await pageAfter((text) => enqueued(text) === 20))).toBe(before + 20);
   });
 
@@ -151,9 +183,14 @@ describe('metrics of features', () => {
     const consumer = client.consumer({ group: 'gone-readers', topics: ['gone'], consumeFromWhere: 'first' });
     for await (const _ of consumer) break;
     await consumer.close();
-    const named = (text: string): Set<string> => new Set([...text.matchAll(/^(\w+?)\{[^\n]*topic="gone"/gm)].map(([, name]) => name ?? ''));
+    const named = (text: string): Set<string> =>
+      new Set([...text.matchAll(/^(\w+?)\{[^\n]*topic="gone"/gm)].map(([, name]) => name ?? ''));
     expect([...named(await page())]).toEqual(
-      expect.arrayContaining(['rocketmq_messages_in_total', 'rocketmq_messages_out_total', 'rocketmq_consumer_lag_messages']),
+      expect.arrayContaining([
+        'rocketmq_messages_in_total',
+        'rocketmq_messages_out_total',
+        'rocketmq_consumer_lag_messages',
+      ]),
     );
     await client.admin().deleteTopic('gone');
     for (const id of [1, 2, 3]) expect([...named(await page(id))]).toEqual([]);
@@ -175,7 +212,10 @@ describe('metrics of features', () => {
     const checkpoints = new Map<number, Set<number>>();
     for (const text of pages) {
       const index = metricValue(text, 'ledgermq_broker_digest_checkpoint_index');
-      checkpoints.set(index, (checkpoints.get(index) ?? new Set()).add(metricValue(text, 'ledgermq_broker_digest_checkpoint')));
+      checkpoints.set(
+        index,
+        (checkpoints.get(index) ?? new Set()).add(metricValue(text, 'ledgermq_broker_digest_checkpoint')),
+      );
     }
     for (const [index, digests] of checkpoints) {
       expect(index).toBeGreaterThanOrEqual(0);

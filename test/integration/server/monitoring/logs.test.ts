@@ -36,7 +36,12 @@ describe('logs of a server', () => {
     const events = group.lines.map((line) => JSON.parse(line) as Record<string, unknown>);
     for (const line of group.lines) expect(line.indexOf('\n')).toBe(line.length - 1);
     for (const event of events) {
-      expect(event).toMatchObject({ level: expect.any(String), time: expect.any(Number), broker: 'a', replica: expect.any(Number) });
+      expect(event).toMatchObject({
+        level: expect.any(String),
+        time: expect.any(Number),
+        broker: 'a',
+        replica: expect.any(Number),
+      });
     }
     for (const name of ['recovered', 'formed', 'role', 'topic put', 'transfer asked for']) {
       expect(events.map(({ event }) => event)).toContain(name);

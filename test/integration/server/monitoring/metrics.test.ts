@@ -46,7 +46,9 @@ describe('metrics of a server', () => {
     const send = (topic: string, count: number) =>
       Promise.all(Array.from({ length: count }, (_, at) => producer.send({ topic, body: `message ${at}` })));
     await send('orders', 100);
-    await Promise.all([1, 2, 3, 4, 5, 5, 5].map((n) => producer.send({ topic: 'doomed', body: 'x', dedupKey: `key ${n}` })));
+    await Promise.all(
+      [1, 2, 3, 4, 5, 5, 5].map((n) => producer.send({ topic: 'doomed', body: 'x', dedupKey: `key ${n}` })),
+    );
     const consumer = client.consumer({ group: 'billing', topics: ['orders'], consumeFromWhere: 'first' });
     let consumed = 0;
     for await (const _ of consumer) if (++consumed === 100) break;
@@ -67,25 +69,37 @@ describe('metrics of a server', () => {
       expect(metricValue(page, 'ledgermq_disk_poisoned')).toBe(0);
       expect(metricValue(page, 'ledgermq_log_recovery_seconds')).toBeGreaterThanOrEqual(0);
       expect(metricValue(page, 'rocketmq_topic_number')).toBe(2);
-      expect(metricValue(page, 'ledgermq_log_size_bytes', { storage_type: 'local', storage_medium: 'disk' })).toBeGreaterThan(4096);
-      expect(metricValue(page, 'rocketmq_storage_size_bytes', { storage_type: 'local', storage_medium: 'disk' })).toBeGreaterThan(4096);
+      expect(
+        metricValue(page, 'ledgermq_log_size_bytes', { storage_type: 'local', storage_medium: 'disk' }),
+      ).toBeGreaterThan(4096);
+      expect(
+        metricValue(page, 'rocketmq_storage_size_bytes', { storage_type: 'local', storage_medium: 'disk' }),
+      ).toBeGreaterThan(4096);
     }
     expect(pages.reduce((sum, page) => sum + metricValue(page, 'ledgermq_raft_is_leader'), 0)).toBe(1);
     const leader = pages.findIndex((page) => metricValue(page, 'ledgermq_raft_is_leader') === 1) + 1;
     const page = pages[leader - 1] as string;
-    expect(metricValue(page, 'rocketmq_messages_in_total', { topic: 'orders', message_type: 'normal', is_system: 'false' })).toBe(100);
+    expect(
+      metricValue(page, 'rocketmq_messages_in_total', { topic: 'orders', message_type: 'normal', is_system: 'false' }),
+    ).toBe(100);
     expect(metricValue(page, 'rocketmq_message_size_count', { topic: 'orders' })).toBe(100);
-    expect(metricValue(page, 'rocketmq_messages_out_total', { topic: 'orders', consumer_group: 'billing' })).toBeGreaterThanOrEqual(100);
+    expect(
+      metricValue(page, 'rocketmq_messages_out_total', { topic: 'orders', consumer_group: 'billing' }),
+    ).toBeGreaterThanOrEqual(100);
     // The loop ended while it handled the hundredth message. That one is not completed, so the group lags by it.
     expect(metricValue(page, 'rocketmq_consumer_lag_messages', { topic: 'orders', consumer_group: 'billing' })).toBe(1);
     expect(
       metricValue(page, 'rocketmq_consumer_lag_latency_milliseconds', { topic: 'orders', consumer_group: 'billing' }),
     ).toBeGreaterThanOrEqual(0);
-    expect(metricValue(page, 'rocketmq_rpc_latency_milliseconds_count', { request_code: 'send', result: 'success' })).toBeGreaterThan(0);
+    expect(
+      metricValue(page, 'rocketmq_rpc_latency_milliseconds_count', { request_code: 'send', result: 'success' }),
+    ).toBeGreaterThan(0);
     expect(metricValue(page, 'rocketmq_rpc_latency_milliseconds_count', { request_code: 'pull' })).toBeGreaterThan(0);
     expect(metricValue(page, 'rocketmq_topic_create_execution_time_milliseconds_count')).toBe(2);
     expect(metricValue(page, 'rocketmq_consumer_group_create_execution_time_milliseconds_count')).toBe(1);
-    expect(metricValue(page, 'rocketmq_producer_connections', { language: 'ledgermq-node', protocol_type: 'native' })).toBe(1);
+    expect(
+      metricValue(page, 'rocketmq_producer_connections', { language: 'ledgermq-node', protocol_type: 'native' }),
+    ).toBe(1);
     expect(metricValue(page, 'rocketmq_broker_permission')).toBe(6);
     expect(metricValue(page, 'ledgermq_gateway_frames_in_total')).toBeGreaterThan(5);
     expect(metricValue(page, 'ledgermq_gateway_bytes_in_total')).toBeGreaterThan(100 * 'message 00'.length);
@@ -107,9 +121,15 @@ describe('metrics of a server', () => {
     await expect(producer.send({ topic: 'doomed', body: 'late' })).rejects.toThrow();
     const { text: after } = await group.get(leader, '/metrics');
     expect(metricValue(after, 'rocketmq_messages_in_total', { topic: 'orders' })).toBe(105);
-    expect(metricValue(after, 'rocketmq_consumer_lag_messages', { topic: 'orders', consumer_group: 'billing' })).toBe(6);
-    expect(metricValue(after, 'rocketmq_consumer_lag_latency_milliseconds', { topic: 'orders' })).toBeGreaterThanOrEqual(0);
-    expect(metricValue(after, 'ledgermq_raft_commit_index')).toBeGreaterThan(metricValue(page, 'ledgermq_raft_commit_index'));
+    expect(metricValue(after, 'rocketmq_consumer_lag_messages', { topic: 'orders', consumer_group: 'billing' })).toBe(
+      6,
+    );
+    expect(
+      metricValue(after, 'rocketmq_consumer_lag_latency_milliseconds', { topic: 'orders' }),
+    ).toBeGreaterThanOrEqual(0);
+    expect(metricValue(after, 'ledgermq_raft_commit_index')).toBeGreaterThan(
+      metricValue(page, 'ledgermq_raft_commit_index'),
+    );
     expect(after).not.toContain('doomed');
   });
 
@@ -143,10 +163,16 @@ describe('metrics of a server', () => {
     await using client = new LedgerClient({ endpoints: group.endpoints(), logger: false });
     await client.admin().createTopic('orders', { queues: 1 });
     for (const body of ['a', 'b']) await client.producer().send({ topic: 'orders', body });
-    await client.consumer({ group: 'sms', topic: 'orders', consumeFromWhere: 'first', handler: () => 'RECONSUME_LATER' }).start();
+    await client
+      .consumer({ group: 'sms', topic: 'orders', consumeFromWhere: 'first', handler: () => 'RECONSUME_LATER' })
+      .start();
     const [id] = [...group.servers].find(([, { broker }]) => broker?.ready === true) as [number, Server];
     const labels = { topic: 'orders', consumer_group: 'sms' };
-    await group.until(id, '/metrics', ({ text }) => metricValue(text, 'ledgermq_consumer_retrying_messages', labels) === 2);
+    await group.until(
+      id,
+      '/metrics',
+      ({ text }) => metricValue(text, 'ledgermq_consumer_retrying_messages', labels) === 2,
+    );
   });
 
   test('metrics: the leader alone shows the quota of results, with its cap before the first packing', async () => {
@@ -168,12 +194,21 @@ describe('metrics of a server', () => {
     for (let at = 0; at < 1000; at++) counters.messagesOut('orders', `made-up-${at}`, 1, 10);
     counters.messagesOut('orders', 'billing', 2, 20);
     expect([...(counters.topicsOut.get('orders')?.keys() ?? [])]).toEqual(['', 'billing']);
-    expect(counters.topicsOut.get('orders')?.get('')).toEqual({ messages: 1000, bytes: 10_000, filtered: 0, filteredBytes: 0, expired: 0 });
+    expect(counters.topicsOut.get('orders')?.get('')).toEqual({
+      messages: 1000,
+      bytes: 10_000,
+      filtered: 0,
+      filteredBytes: 0,
+      expired: 0,
+    });
   });
 
   test('metrics: counters of deleted topics and groups are dropped, also when nobody scrapes', () => {
     let live = 0;
-    const counters = new BrokerCounters({ hasTopic: (topic) => topic === `t-${live}`, hasGroup: () => false }, () => undefined);
+    const counters = new BrokerCounters(
+      { hasTopic: (topic) => topic === `t-${live}`, hasGroup: () => false },
+      () => undefined,
+    );
     for (; live < MAX_SERIES_PER_METRIC + 10; live++) counters.messagesIn(`t-${live}`, 1, 1);
     expect(counters.topicsIn.size).toBeLessThanOrEqual(MAX_SERIES_PER_METRIC);
     counters.groupChanged('gone');

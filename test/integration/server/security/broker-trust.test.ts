@@ -39,7 +39,8 @@ test('the start checks caFile where it is used, and warns if the other brokers c
     return checkTrust(resolveConfig({ flags: { ...own, ...flags }, env }), nodeIo().disk);
   };
   expect(await check({ caFile: path('ca') })).toEqual([]);
-  for (const value of [path('ca'), ca.cert.repeat(20)]) expect(await check({}, { LEDGERMQ_CA_FILE: value })).toEqual([]);
+  for (const value of [path('ca'), ca.cert.repeat(20)])
+    expect(await check({}, { LEDGERMQ_CA_FILE: value })).toEqual([]);
   expect(await check({})).toEqual([expect.stringMatching(/not valid for a2.example.*caFile is not set/)]);
   expect(await check({ caFile: path('other-ca') })).toEqual([expect.stringContaining('caFile does not have the CA')]);
   // One certificate for all replicas needs no CA.
@@ -50,28 +51,37 @@ test('the start checks caFile where it is used, and warns if the other brokers c
   writeFileSync(path('text'), 'hello');
   await expect(check({ caFile: path('text') })).rejects.toThrow('has no certificate');
   expect(await check({ caFile, clientTls: 'off' })).toEqual([]);
-  expect(await check({ caFile, dashboard: 'off', rocketmqClients: 'off' })).toEqual([expect.stringContaining('no such file')]);
+  expect(await check({ caFile, dashboard: 'off', rocketmqClients: 'off' })).toEqual([
+    expect.stringContaining('no such file'),
+  ]);
 });
 
-test.each(['tlsCertFile', 'tlsKeyFile', 'tlsClientCaFile', 'caFile', 'adminPasswordFile', 'adminTokenFile', 'signingKeyFile'])(
-  '%s that may not be read is a fault of the configuration, but an I/O error is not',
-  async (setting) => {
-    const path = files('127.0.0.1');
-    const config = resolveConfig({ flags: { dataDir: path('data'), clientTls: 'required', tlsCertFile: path('1'), [setting]: path('2') } });
-    const failure = (code: string): Promise<unknown> => {
-      const disk = hookedDisk(nodeIo().disk, (_, file) => {
-        if (file === path('2')) throw new DiskError(code, 'open', file);
-      });
-      return startServer(config, { ...nodeIo(), disk }, { logger }).catch((error: unknown) => error);
-    };
-    expect(await failure('EACCES')).toEqual(
-      new ConfigError([
-        `${setting} ${path('2')} cannot be read: the user of this process may not read it; change its owner or permissions`,
-      ]),
-    );
-    expect(await failure('EIO')).toMatchObject({ name: 'ReadFailed' });
-  },
-);
+test.each([
+  'tlsCertFile',
+  'tlsKeyFile',
+  'tlsClientCaFile',
+  'caFile',
+  'adminPasswordFile',
+  'adminTokenFile',
+  'signingKeyFile',
+])('%s that may not be read is a fault of the configuration, but an I/O error is not', async (setting) => {
+  const path = files('127.0.0.1');
+  const config = resolveConfig({
+    flags: { dataDir: path('data'), clientTls: 'required', tlsCertFile: path('1'), [setting]: path('2') },
+  });
+  const failure = (code: string): Promise<unknown> => {
+    const disk = hookedDisk(nodeIo().disk, (_, file) => {
+      if (file === path('2')) throw new DiskError(code, 'open', file);
+    });
+    return startServer(config, { ...nodeIo(), disk }, { logger }).catch((error: unknown) => error);
+  };
+  expect(await failure('EACCES')).toEqual(
+    new ConfigError([
+      `${setting} ${path('2')} cannot be read: the user of this process may not read it; change its owner or permissions`,
+    ]),
+  );
+  expect(await failure('EIO')).toMatchObject({ name: 'ReadFailed' });
+});
 
 test('with a certificate for each broker, replicas are healthy with caFile, and without it unverified, but not down', async () => {
   const path = files('127.0.0.1');
@@ -92,7 +102,9 @@ test('with a certificate for each broker, replicas are healthy with caFile, and 
   const page = async <T>(id: number, name: string): Promise<T> =>
     (await (await fetch(`http://127.0.0.1:${portOf(id) + 2}/ui/api/${name}`)).json()) as T;
   const faults = async (id: number): Promise<unknown> =>
-    (await page<Partial<BrokersPage>>(id, 'brokers')).rows?.toSorted((a, b) => a.replicaId - b.replicaId).map(({ fault }) => fault);
+    (await page<Partial<BrokersPage>>(id, 'brokers')).rows
+      ?.toSorted((a, b) => a.replicaId - b.replicaId)
+      .map(({ fault }) => fault);
 
   await expect.poll(() => faults(1), WAIT).toEqual([null, null, null]);
   // Of these two, at least one cannot verify the leader.
@@ -102,7 +114,10 @@ test('with a certificate for each broker, replicas are healthy with caFile, and 
     const unverified = { kind: 'replicaUnverified', remedy: expect.stringContaining('caFile') };
     await expect
       .poll(() => page<OverviewPage>(id, 'overview'), WAIT)
-      .toMatchObject({ problems: [unverified, unverified], brokerGroups: [{ leader: expect.any(Number), votersUp: 3 }] });
+      .toMatchObject({
+        problems: [unverified, unverified],
+        brokerGroups: [{ leader: expect.any(Number), votersUp: 3 }],
+      });
   }
 
   // The certificate of another CA at one replica.
@@ -125,7 +140,12 @@ function queryRoute(port: number): void {
   onTestFinished(() => session.destroy());
   const message = toBinary(QueryRouteRequestSchema, create(QueryRouteRequestSchema, { topic: { name: 'orders' } }));
   const path = '/apache.rocketmq.v2.MessagingService/QueryRoute';
-  const call = session.request({ ':method': 'POST', ':path': path, 'content-type': 'application/grpc', 'x-mq-client-id': 'test' });
+  const call = session.request({
+    ':method': 'POST',
+    ':path': path,
+    'content-type': 'application/grpc',
+    'x-mq-client-id': 'test',
+  });
   call.on('error', () => undefined).end(Buffer.from([0, 0, 0, 0, message.length, ...message]));
 }
 

@@ -18,15 +18,28 @@ test('the administrator logs in with the password in adminPasswordFile, and metr
     writeFileSync(adminTokenFile, 'abc123\n');
     return { adminPasswordFile, adminTokenFile };
   });
-  await using client = new LedgerClient({ endpoints: broker.endpoint, credentials: { user: 'admin', password: 'top secret' } });
+  await using client = new LedgerClient({
+    endpoints: broker.endpoint,
+    credentials: { user: 'admin', password: 'top secret' },
+  });
   await client.connect();
-  expect(broker.events.find(([name]) => name === 'login')?.[1]).toMatchObject({ user: 'admin', mechanism: 'SCRAM-SHA-256' });
+  expect(broker.events.find(([name]) => name === 'login')?.[1]).toMatchObject({
+    user: 'admin',
+    mechanism: 'SCRAM-SHA-256',
+  });
   await using open = new LedgerClient({ endpoints: broker.endpoint });
   await open.connect();
 
   const get = (path: string, token?: string) =>
-    fetch(`http://127.0.0.1:${broker.port + 2}${path}`, token === undefined ? {} : { headers: { authorization: `Bearer ${token}` } });
-  const statuses = async (path: string) => [(await get(path)).status, (await get(path, 'abc')).status, (await get(path, 'abc123')).status];
+    fetch(
+      `http://127.0.0.1:${broker.port + 2}${path}`,
+      token === undefined ? {} : { headers: { authorization: `Bearer ${token}` } },
+    );
+  const statuses = async (path: string) => [
+    (await get(path)).status,
+    (await get(path, 'abc')).status,
+    (await get(path, 'abc123')).status,
+  ];
   expect(await statuses('/metrics')).toEqual([401, 401, 200]);
   expect(broker.events.filter(([name]) => name === 'login failed').map(([, fields]) => fields)).toEqual([
     { user: '', address: '127.0.0.1', reason: 'a request to the admin port has no token' },
@@ -81,7 +94,9 @@ test('a changed password and a changed token work without a restart, and session
   await expect.poll(() => count('secret changed'), { timeout: 30_000 }).toBe(2);
   await using next = clientWith('second');
   await next.connect();
-  const { status } = await fetch(`http://127.0.0.1:${broker.port + 2}/metrics`, { headers: { authorization: 'Bearer def' } });
+  const { status } = await fetch(`http://127.0.0.1:${broker.port + 2}/metrics`, {
+    headers: { authorization: 'Bearer def' },
+  });
   expect([status, count('login failed')]).toEqual([200, 0]);
   write('third', 'def');
   clock.endHeld();
@@ -105,10 +120,18 @@ test('a client logs in with its certificate, and its session ends when the user 
     users.handle({ type: 'userPut', user: packUser(userOf('billing', { version, dnsNames })), repairs: false });
   put(1, ['billing.example']);
   const endpoints = broker.endpoint.replace('ws:', 'wss:');
-  const options = { endpoints, tls: { ca: ca.cert, ...billing }, credentials: { user: 'billing' }, logger: false } as const;
+  const options = {
+    endpoints,
+    tls: { ca: ca.cert, ...billing },
+    credentials: { user: 'billing' },
+    logger: false,
+  } as const;
   await using client = new LedgerClient(options);
   await client.connect();
-  expect(broker.events.find(([name]) => name === 'login')?.[1]).toMatchObject({ user: 'billing', mechanism: 'EXTERNAL' });
+  expect(broker.events.find(([name]) => name === 'login')?.[1]).toMatchObject({
+    user: 'billing',
+    mechanism: 'EXTERNAL',
+  });
   put(2, ['other.example']);
   await using again = new LedgerClient(options);
   await expect(again.connect()).rejects.toThrow(/AUTHENTICATION_FAILED: .*the login of user "billing" failed/);

@@ -9,7 +9,12 @@ import { userOf } from '../../../tools/support/users.ts';
 /** Reads `Pub,Sub Topic:orders*`, with `Deny` in front if wanted. */
 export function entry(text: string): Permission {
   const [, effect, actions = '', resource = ''] = /^(?:(Deny) )?(\S+) (\S+)$/.exec(text) ?? [];
-  return { resource: resourceOf(resource), actions: actionsOf(actions), sources: [], effect: effect === 'Deny' ? 'Deny' : 'Allow' };
+  return {
+    resource: resourceOf(resource),
+    actions: actionsOf(actions),
+    sources: [],
+    effect: effect === 'Deny' ? 'Deny' : 'Allow',
+  };
 }
 
 /** A ready broker whose access is restricted. */

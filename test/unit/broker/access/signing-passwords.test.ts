@@ -7,7 +7,10 @@ import { userOf } from '../../../tools/support/users.ts';
 
 const KEY = new SigningKey('secret');
 const verifier = { storedKey: '', serverKey: '' };
-const sealed = (password: string, key = KEY) => ({ ...verifier, sealed: sealPassword(key.publicKey, 'u', password, new NodeRandom()) });
+const sealed = (password: string, key = KEY) => ({
+  ...verifier,
+  sealed: sealPassword(key.publicKey, 'u', password, new NodeRandom()),
+});
 const ask = (user: UserRecord | undefined, key: SigningKey | null = KEY) =>
   new Accounts({ get: () => user }, () => null, new Uint8Array(0), key).signingPasswords('u');
 

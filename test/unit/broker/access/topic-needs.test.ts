@@ -16,7 +16,11 @@ const requestOf = ({ incarnation, ...rest }: Put): RequestBody<'topicPut'> => ({
   ...rest,
 });
 
-/** Sends a record as a user with these permissions. @param heard the topic by gossip @param here whether this group has it, too */
+/**
+ * Sends a record as a user with these permissions.
+ * @param heard the topic by gossip
+ * @param here whether this group has it, too
+ */
 function put(permissions: readonly string[], heard: Put | null, here: boolean, sent: Put): unknown {
   const broker = new SecuredBroker();
   const { harness } = broker;
@@ -30,7 +34,14 @@ const SHARED = { incarnation: 7, version: 1, placement: [HERE, THERE] };
 const FOREIGN = { incarnation: 7, version: 1, placement: [THERE] };
 
 test.each([
-  ['drops the only group that has the topic', 'Create', FOREIGN, false, { incarnation: 7, version: 2, placement: [HERE] }, 'NO_PERMISSION'],
+  [
+    'drops the only group that has the topic',
+    'Create',
+    FOREIGN,
+    false,
+    { incarnation: 7, version: 2, placement: [HERE] },
+    'NO_PERMISSION',
+  ],
   // Placed here, because a group without a leader would refuse it for another reason.
   [
     'takes the place of another topic',
@@ -40,9 +51,30 @@ test.each([
     { incarnation: 3, version: 1, placement: [HERE] },
     'TOPIC_CONFLICT',
   ],
-  ['is a later version of an unknown topic', 'Create', null, false, { incarnation: 7, version: 2, placement: [HERE] }, 'NO_PERMISSION'],
-  ['drops one of two groups', 'Update', SHARED, true, { incarnation: 7, version: 2, placement: [HERE] }, 'NO_PERMISSION'],
-  ['merges two topics', 'Update', SHARED, true, { ...SHARED, incarnation: 3, version: 2, replaces: 7 }, 'NO_PERMISSION'],
+  [
+    'is a later version of an unknown topic',
+    'Create',
+    null,
+    false,
+    { incarnation: 7, version: 2, placement: [HERE] },
+    'NO_PERMISSION',
+  ],
+  [
+    'drops one of two groups',
+    'Update',
+    SHARED,
+    true,
+    { incarnation: 7, version: 2, placement: [HERE] },
+    'NO_PERMISSION',
+  ],
+  [
+    'merges two topics',
+    'Update',
+    SHARED,
+    true,
+    { ...SHARED, incarnation: 3, version: 2, replaces: 7 },
+    'NO_PERMISSION',
+  ],
   ['drops this group', 'Update', SHARED, true, { incarnation: 7, version: 2, placement: [THERE] }, 'NO_PERMISSION'],
 ] as const)('a record needs Delete as well if it %s', (_, action, heard, here, sent, refusal) => {
   expect(put([`${action} Topic:*`], heard, here, sent)).toBe(refusal);
@@ -50,7 +82,9 @@ test.each([
 });
 
 test('a user who may not create a topic is told so, also if another group has one of the name', () => {
-  expect(put(['Delete Topic:*'], FOREIGN, false, { incarnation: 3, version: 1, placement: [HERE] })).toBe('NO_PERMISSION');
+  expect(put(['Delete Topic:*'], FOREIGN, false, { incarnation: 3, version: 1, placement: [HERE] })).toBe(
+    'NO_PERMISSION',
+  );
 });
 
 test.each([

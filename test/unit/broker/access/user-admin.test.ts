@@ -17,7 +17,8 @@ function start(level: number = NEWEST_FEATURE_LEVEL) {
   broker.featureLevel.announcedLevel = () => level;
   const session = broker.session();
   broker.ask(session, Op.featureLevelRaise, { level: 0 });
-  const put = (user: UserRecord, kept: readonly number[] = [], keptFrom = '') => broker.ask(session, Op.userPut, { user, kept, keptFrom });
+  const put = (user: UserRecord, kept: readonly number[] = [], keptFrom = '') =>
+    broker.ask(session, Op.userPut, { user, kept, keptFrom });
   const list = (name = '', keys = false, after = '') => broker.ask(session, Op.userList, { name, after, keys });
   return { broker, put, list };
 }
@@ -73,9 +74,13 @@ describe('requests about users', () => {
   test('they only stay from the record that the client saw', () => {
     const { broker, put } = start();
     put(BILLING);
-    expect(put({ ...BILLING, version: 2, passwords: [] }, [0], hashOfUser({ ...BILLING, enabled: false }))).toBe('USER_CONFLICT');
+    expect(put({ ...BILLING, version: 2, passwords: [] }, [0], hashOfUser({ ...BILLING, enabled: false }))).toBe(
+      'USER_CONFLICT',
+    );
     expect(put({ ...BILLING, version: 2, passwords: [] }, [1], hashOfUser(BILLING))).toBe('BAD_REQUEST');
-    expect(put({ ...BILLING, version: 2, passwords: [], salt: 'B'.repeat(24) }, [0], hashOfUser(BILLING))).toBe('BAD_REQUEST');
+    expect(put({ ...BILLING, version: 2, passwords: [], salt: 'B'.repeat(24) }, [0], hashOfUser(BILLING))).toBe(
+      'BAD_REQUEST',
+    );
     expect(put({ ...BILLING, version: 2, passwords: [OLD, NEW] }, [0], hashOfUser(BILLING))).toBe('BAD_REQUEST');
     expect(broker.machine.users.get('billing')).toEqual(BILLING);
   });
@@ -84,7 +89,9 @@ describe('requests about users', () => {
     const { broker, put } = start();
     put(BILLING);
     expect(put({ ...BILLING, version: 2, deleted: true })).toEqual({});
-    expect(broker.machine.users.record('billing')).toEqual(userOf('billing', { version: 2, enabled: false, deleted: true }));
+    expect(broker.machine.users.record('billing')).toEqual(
+      userOf('billing', { version: 2, enabled: false, deleted: true }),
+    );
   });
 
   test.each([

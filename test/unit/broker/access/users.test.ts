@@ -104,7 +104,8 @@ describe('users of a broker group', () => {
     expect(best.version).toBe(5);
     for (let first = 0; first < records.length; first++) {
       const users = new Users();
-      for (let i = 0; i < records.length; i++) expect(tried(users, records[(first + i) % records.length] as UserRecord, true)).toBeNull();
+      for (let i = 0; i < records.length; i++)
+        expect(tried(users, records[(first + i) % records.length] as UserRecord, true)).toBeNull();
       expect(users.record('u')).toEqual(best);
     }
   });
@@ -122,7 +123,8 @@ describe('users of a broker group', () => {
   test('at the bound, the names of deleted users can still be used', () => {
     const users = new Users();
     tried(users, userOf('gone', { deleted: true }));
-    while (users.size < StateLimits.maxUsers) users.handle({ type: 'userPut', user: packUser(userOf(`u${users.size}`)), repairs: false });
+    while (users.size < StateLimits.maxUsers)
+      users.handle({ type: 'userPut', user: packUser(userOf(`u${users.size}`)), repairs: false });
     expect(tried(users, userOf('another'))).toBe('TOO_MANY');
     expect(tried(users, userOf('another'), true)).toBe('TOO_MANY');
     expect(tried(users, userOf('gone', { version: 2 }))).toBeNull();

@@ -80,7 +80,9 @@ describe('a pause', () => {
     broker.pause();
     const told = { group: 'g', controls: { isPaused: true, isLimited: false } };
     expect(broker.worker.pushes).toContainEqual(told);
-    expect(broker.ask(broker.worker, Op.groupHeartbeat, { ...GROUP, member: 'm', epoch })).toMatchObject({ controls: told.controls });
+    expect(broker.ask(broker.worker, Op.groupHeartbeat, { ...GROUP, member: 'm', epoch })).toMatchObject({
+      controls: told.controls,
+    });
     const again = broker.session();
     broker.join(again, 'g', 'm');
     expect(again.pushes).toContainEqual(told);
@@ -97,7 +99,9 @@ describe('a pause', () => {
     const epoch = broker.join(broker.worker, 'g', 'm').queues[0]?.epoch ?? 0;
     broker.pause();
     broker.replica.follow(broker.replica.role().term + 1);
-    expect(broker.worker.answers.get(broker.pull(broker.worker, { ...GROUP, member: 'm', epoch, suggested: true }))).toBe('NOT_LEADER');
+    expect(
+      broker.worker.answers.get(broker.pull(broker.worker, { ...GROUP, member: 'm', epoch, suggested: true })),
+    ).toBe('NOT_LEADER');
   });
 
   test('is pushed to the pop consumers of the group, and to no others', async () => {
@@ -233,7 +237,10 @@ describe('a rate', () => {
     expect(await broker.pop(broker.worker)).toMatchObject({ count: 1 });
     expect(await broker.pop(broker.worker, { skipsExpired: true })).toMatchObject({ count: 0 });
     broker.pass(1_000);
-    expect(await broker.pop(broker.worker, { skipsExpired: true })).toMatchObject({ count: 3, rate: { costMs: 1_000, expired: [1, 2] } });
+    expect(await broker.pop(broker.worker, { skipsExpired: true })).toMatchObject({
+      count: 3,
+      rate: { costMs: 1_000, expired: [1, 2] },
+    });
     expect(await broker.pop(broker.worker, { skipsExpired: true })).toMatchObject({ count: 0 });
   });
 
@@ -255,20 +262,29 @@ describe('a rate', () => {
 describe('a concurrency', () => {
   test.each([
     ['an acknowledgement', (broker, popped) => broker.ack(broker.worker, popped, [0])],
-    ['a failure', (broker, popped) => void broker.change(broker.worker, popped, 0, { state: 'failed', invisibleMs: 60_000 })],
-    ['a return', (broker, popped) => void broker.change(broker.worker, popped, 0, { begun: false, invisibleMs: 60_000 })],
-  ] satisfies [string, (broker: ControlledBroker, popped: PopResponse) => void][])('frees a place at %s', async (_name, settle) => {
-    const broker = filled();
-    broker.limit({ concurrency: 3 });
-    const [first, second] = [broker.beginPop(broker.worker, WAITING), broker.beginPop(broker.worker, WAITING)];
-    const popped = (await broker.popped(first)) as PopResponse;
-    expect(popped.count).toBe(3);
-    broker.change(broker.worker, popped, 1, { state: 'working' });
-    expect(await broker.popped(second)).toBeUndefined();
-    expect(broker.listed()?.limits).toMatchObject([{ reached: 'concurrency', inProgress: 3 }]);
-    settle(broker, popped);
-    expect(await broker.popped(second)).toMatchObject({ baseOffset: 3, count: 1 });
-  });
+    [
+      'a failure',
+      (broker, popped) => void broker.change(broker.worker, popped, 0, { state: 'failed', invisibleMs: 60_000 }),
+    ],
+    [
+      'a return',
+      (broker, popped) => void broker.change(broker.worker, popped, 0, { begun: false, invisibleMs: 60_000 }),
+    ],
+  ] satisfies [string, (broker: ControlledBroker, popped: PopResponse) => void][])(
+    'frees a place at %s',
+    async (_name, settle) => {
+      const broker = filled();
+      broker.limit({ concurrency: 3 });
+      const [first, second] = [broker.beginPop(broker.worker, WAITING), broker.beginPop(broker.worker, WAITING)];
+      const popped = (await broker.popped(first)) as PopResponse;
+      expect(popped.count).toBe(3);
+      broker.change(broker.worker, popped, 1, { state: 'working' });
+      expect(await broker.popped(second)).toBeUndefined();
+      expect(broker.listed()?.limits).toMatchObject([{ reached: 'concurrency', inProgress: 3 }]);
+      settle(broker, popped);
+      expect(await broker.popped(second)).toMatchObject({ baseOffset: 3, count: 1 });
+    },
+  );
 
   test('keeps the places of a dead consumer until its invisible time ends', async () => {
     const broker = filled();
@@ -283,7 +299,9 @@ describe('a concurrency', () => {
   });
 
   test('is divided without a remainder', () => {
-    expect([0, 1, 2].map((part) => new LimitShare({ ...NO_LIMIT, concurrency: 8, part, parts: 3 }).concurrency)).toEqual([3, 3, 2]);
+    expect(
+      [0, 1, 2].map((part) => new LimitShare({ ...NO_LIMIT, concurrency: 8, part, parts: 3 }).concurrency),
+    ).toEqual([3, 3, 2]);
   });
 
   test('and members that own queues exclude each other', () => {
@@ -352,7 +370,9 @@ describe('the table', () => {
 
   test('needs feature level 8', () => {
     const broker = new ControlledBroker(1, 7);
-    expect([broker.set({ maxAttempts: 1 }), broker.pause(), broker.limit({ messages: 1 })]).toEqual(Array(3).fill('FEATURE_LEVEL'));
+    expect([broker.set({ maxAttempts: 1 }), broker.pause(), broker.limit({ messages: 1 })]).toEqual(
+      Array(3).fill('FEATURE_LEVEL'),
+    );
   });
 
   test('is listed in parts, and has a limit', async () => {

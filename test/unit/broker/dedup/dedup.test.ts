@@ -76,7 +76,11 @@ describe('deduplication', () => {
     group.send(keyed('größe 1', undefined, { idLow: 2 ** 40 + 5 }));
     group.send(keyed('größe 1', undefined, { idLow: 6 }));
     expect(group.lookUp('größe 1')).toEqual({ stored: { msgId: '01020304050607080000010000000005', untilMs } });
-    expect([group.lookUp('other'), group.lookUp('größe 1', 'U'), group.lookUp('k', 'missing')]).toEqual([{}, {}, 'TOPIC_NOT_FOUND']);
+    expect([group.lookUp('other'), group.lookUp('größe 1', 'U'), group.lookUp('k', 'missing')]).toEqual([
+      {},
+      {},
+      'TOPIC_NOT_FOUND',
+    ]);
     group.harness.replica.passTime(DEFAULT_DEDUP_WINDOW_MS);
     expect(group.lookUp('größe 1')).toEqual({});
     expect(group.use()).toMatchObject({ keys: 0 });
@@ -173,10 +177,16 @@ describe('deduplication', () => {
     ['a long key', keyed('k'.repeat(257))],
     ['a window of 0', keyed('k', 0)],
     ['a long window', keyed('k', MAX_DEDUP_WINDOW_MS + 1)],
-    ['a window that is no number', makeBatch({ properties: [[...dedupProperties('k', undefined), [Property.dedupWindowMs, '1e3']]] })],
+    [
+      'a window that is no number',
+      makeBatch({ properties: [[...dedupProperties('k', undefined), [Property.dedupWindowMs, '1e3']]] }),
+    ],
     ['33 messages', several(numbered(33))],
     ['a second message without a key', makeBatch({ properties: [dedupProperties('a', 5), []] })],
-    ['a second message with a window of 0', makeBatch({ properties: [dedupProperties('a', 5), dedupProperties('b', 0)] })],
+    [
+      'a second message with a window of 0',
+      makeBatch({ properties: [dedupProperties('a', 5), dedupProperties('b', 0)] }),
+    ],
     ['a transaction', keyed('k', 5, { producerId: 7, deferral: { flag: BatchFlag.half, delay: 0 } })],
   ])('a batch with %s is refused before it is in the log', (_name, batch) => {
     const group = new Group();
@@ -193,7 +203,9 @@ describe('a batch with several keys', () => {
   test('takes each key for the id and the window of its own message', () => {
     const group = new Group();
     const nowMs = group.harness.replica.logTimeMs();
-    expect(group.send(makeBatch({ properties: [dedupProperties('a', 900), dedupProperties('b', 5)], idLow: 0xff }))).toEqual([0, 0]);
+    expect(
+      group.send(makeBatch({ properties: [dedupProperties('a', 900), dedupProperties('b', 5)], idLow: 0xff })),
+    ).toEqual([0, 0]);
     expect([group.lookUp('a'), group.lookUp('b')]).toEqual([
       { stored: { msgId: '010203040506070800000000000000FF', untilMs: nowMs + 900 } },
       { stored: { msgId: '01020304050607080000000000000100', untilMs: nowMs + 5 } },
@@ -216,7 +228,10 @@ describe('a batch with several keys', () => {
     const restored = offlineState('broker-a');
     restored.restore(group.harness.machine.snapshot());
     const queue = restored.topics.named('T')?.queues[0];
-    expect(queue && restored.producers.check(queue, 7, 0, 0, 32)).toMatchObject({ duplicate: true, baseOffset: answer[1] });
+    expect(queue && restored.producers.check(queue, 7, 0, 0, 32)).toMatchObject({
+      duplicate: true,
+      baseOffset: answer[1],
+    });
   });
 
   test('is refused if two of them are equal', () => {

@@ -6,13 +6,19 @@ import { TimerHarness } from './timer-harness.ts';
 const HIGH = '0102030405060708';
 const idOf = (low: number): string => HIGH + low.toString(16).toUpperCase().padStart(16, '0');
 
-async function asked(timers: TimerHarness, op: typeof Op.delayCancel | typeof Op.messageGet | typeof Op.delayList, body: unknown) {
+async function asked(
+  timers: TimerHarness,
+  op: typeof Op.delayCancel | typeof Op.messageGet | typeof Op.delayList,
+  body: unknown,
+) {
   const id = timers.broker.request(timers.session, op, body as never);
   await timers.settle();
   return timers.session.answers.get(id);
 }
-const cancel = (timers: TimerHarness, low: number, topic = 'T') => asked(timers, Op.delayCancel, { id: idOf(low), topic });
-const get = (timers: TimerHarness, low: number) => asked(timers, Op.messageGet, { id: idOf(low), topic: '', queueId: 0, offset: 0 });
+const cancel = (timers: TimerHarness, low: number, topic = 'T') =>
+  asked(timers, Op.delayCancel, { id: idOf(low), topic });
+const get = (timers: TimerHarness, low: number) =>
+  asked(timers, Op.messageGet, { id: idOf(low), topic: '', queueId: 0, offset: 0 });
 
 describe('a delayed message is cancelled', () => {
   for (const [kind, delay] of [
@@ -110,7 +116,13 @@ describe('a delayed message is cancelled', () => {
       levels: unknown[];
       buckets: { fromMs: number; toMs: number }[];
     };
-    expect(listed).toMatchObject({ timers: 2, bucketCount: 2, nearTimers: 2, nextDueMs: now + 60_000, cancelledMessages: 0 });
+    expect(listed).toMatchObject({
+      timers: 2,
+      bucketCount: 2,
+      nearTimers: 2,
+      nextDueMs: now + 60_000,
+      cancelledMessages: 0,
+    });
     expect(listed.levels.slice(0, 2)).toEqual([
       { level: 1, delayMs: 1_000, pending: 0, nextDueMs: -1 },
       { level: 2, delayMs: 5_000, pending: 4, nextDueMs: now + 5_000 },

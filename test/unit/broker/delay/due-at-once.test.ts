@@ -36,7 +36,8 @@ async function dueInLevels(each: number, isCold = false) {
   if (isCold) {
     const readCold = replica.readCold.bind(replica);
     replica.hotFrom = replica.endPosition();
-    replica.readCold = (into, position) => new Promise((resolve) => reads.push(() => resolve(readCold(into, position))));
+    replica.readCold = (into, position) =>
+      new Promise((resolve) => reads.push(() => resolve(readCold(into, position))));
   }
   const deferred: (() => void)[] = [];
   clock.defer = (resume) => void deferred.push(resume);

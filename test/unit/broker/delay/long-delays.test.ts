@@ -90,7 +90,10 @@ describe('with all far hours occupied', () => {
     const further = Math.ceil(last / 24 + 1) * DAY + HOUR;
     const kinds = ['moved', 'half'] as const;
     expect(kinds.map((kind) => limits.allows(further, timers.now, kind))).toEqual([true, false]);
-    expect([1, 2 * StateLimits.maxFarHours + 1].map((jobs) => limits.takesAnyMoved(jobs, timers.now))).toEqual([true, false]);
+    expect([1, 2 * StateLimits.maxFarHours + 1].map((jobs) => limits.takesAnyMoved(jobs, timers.now))).toEqual([
+      true,
+      false,
+    ]);
   });
 
   test('a new leader reads only the first of them, and few stay in memory', async () => {
@@ -127,8 +130,13 @@ test('a far timer that makes room for another does not load due ones again that 
   const slowFrom = replica.positions.at(-2_049) as number;
   const slowRead = Promise.withResolvers<void>();
   const { of } = WaitingReferences.prototype;
-  const reads = vi.spyOn(WaitingReferences.prototype, 'of').mockImplementation(function (this: WaitingReferences, units) {
-    return units.some(({ position }) => position >= slowFrom) ? slowRead.promise.then(() => of.call(this, units)) : of.call(this, units);
+  const reads = vi.spyOn(WaitingReferences.prototype, 'of').mockImplementation(function (
+    this: WaitingReferences,
+    units,
+  ) {
+    return units.some(({ position }) => position >= slowFrom)
+      ? slowRead.promise.then(() => of.call(this, units))
+      : of.call(this, units);
   });
   onTestFinished(() => reads.mockRestore());
   replica.follow(replica.role().term + 1);
@@ -138,7 +146,13 @@ test('a far timer that makes room for another does not load due ones again that 
 
   // A cancellation is in flight, so the first entry is refused, and its timers return to the heap.
   replica.passTime(1);
-  broker.request(session, Op.topicCreate, { topic: 'other', queues: 1, perm: 6, messageType: 'normal', replication: 0 });
+  broker.request(session, Op.topicCreate, {
+    topic: 'other',
+    queues: 1,
+    perm: 6,
+    messageType: 'normal',
+    replication: 0,
+  });
   broker.request(session, Op.delayCancel, { id: idOf(0), topic: 'T' });
   await turns();
   clock.advance(1);
@@ -155,7 +169,8 @@ test('a far timer that makes room for another does not load due ones again that 
   await timers.pass(120_000, 5_000);
 
   const ids: number[] = [];
-  while (ids.length < timers.delivered()) ids.push(...pulledIds(session, broker.pull(session, { topic: 'T', offset: ids.length })));
+  while (ids.length < timers.delivered())
+    ids.push(...pulledIds(session, broker.pull(session, { topic: 'T', offset: ids.length })));
   expect([ids.length, new Set(ids).size]).toEqual([4_096, 4_096]);
 });
 
@@ -223,10 +238,25 @@ describe('a reminder that retention has passed', () => {
   ])('stays in its compressed batch until half of that is cancelled: %i of 20 leave %i', async (cancelled, left) => {
     const log = new FilledLog(FEATURE_LEVELS.v13);
     const noise = (i: number) => createHash('sha512').update(`${i}`).digest();
-    const messages = Array.from({ length: 20 }, (_, i) => ({ body: Buffer.concat([noise(i), Buffer.alloc(300)]), bornTimeMs: log.now }));
+    const messages = Array.from({ length: 20 }, (_, i) => ({
+      body: Buffer.concat([noise(i), Buffer.alloc(300)]),
+      bornTimeMs: log.now,
+    }));
     const deferral = { flag: BatchFlag.delayMs, delay: 30 * DAY };
-    const header = { producerId: 0, producerEpoch: 0, firstSequence: 0, idHigh: Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8), idLow: 0, deferral };
-    log.broker.sent(log.session, 'T', 0, encodeBatch(messages, header, 0, 0, 20, undefined, compressor(1)).bytes.slice());
+    const header = {
+      producerId: 0,
+      producerEpoch: 0,
+      firstSequence: 0,
+      idHigh: Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8),
+      idLow: 0,
+      deferral,
+    };
+    log.broker.sent(
+      log.session,
+      'T',
+      0,
+      encodeBatch(messages, header, 0, 0, 20, undefined, compressor(1)).bytes.slice(),
+    );
     for (let low = 0; low < cancelled; low++) await cancel(log, low);
     await log.fill(6);
     expect([log.start > 0, log.broker.machine.timers.cancelled.messages]).toEqual([true, left]);
@@ -239,7 +269,8 @@ describe('a reminder that retention has passed', () => {
     const { replica } = log.broker;
     log.send({ delayMs: 100 * DAY }, { idLow: 1 });
     const { propose } = replica;
-    replica.propose = (...entry) => (entry[0] === EntryType.delivery ? 'tooManyUncommitted' : propose.apply(replica, entry));
+    replica.propose = (...entry) =>
+      entry[0] === EntryType.delivery ? 'tooManyUncommitted' : propose.apply(replica, entry);
     await log.fill(5);
     await cancel(log, 1);
     replica.propose = propose;
@@ -253,7 +284,8 @@ describe('a reminder that retention has passed', () => {
     log.send({ delayMs: 100 * DAY }, { idLow: 1, count: 2 });
     await cancel(log, 1);
     const { propose } = replica;
-    replica.propose = (...entry) => (entry[0] === EntryType.command ? 'tooManyUncommitted' : propose.apply(replica, entry));
+    replica.propose = (...entry) =>
+      entry[0] === EntryType.command ? 'tooManyUncommitted' : propose.apply(replica, entry);
     await log.fill(6);
     replica.propose = propose;
 

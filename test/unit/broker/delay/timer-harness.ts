@@ -43,7 +43,13 @@ export class TimerHarness {
   command(command: Command, references: readonly DeliveryReference[] = []): void {
     const bare = encodeCommand(command);
     const body = references.length === 0 ? bare : encodeDelivery(bare, references);
-    this.broker.replica.propose(references.length === 0 ? EntryType.command : EntryType.delivery, 0, 0, readU32(body, 0), body);
+    this.broker.replica.propose(
+      references.length === 0 ? EntryType.command : EntryType.delivery,
+      0,
+      0,
+      readU32(body, 0),
+      body,
+    );
     this.broker.replica.settle();
   }
 

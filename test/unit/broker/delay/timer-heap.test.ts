@@ -65,7 +65,8 @@ describe('timers in memory', () => {
             heap.push(heap.allocate(each, i));
             sorted.push([each, i]);
             sorted.sort(byKey);
-          } else if (each === 'first' && sorted.length > 0) expect(Object.values(heap.key(heap.pop()))).toEqual(sorted.shift());
+          } else if (each === 'first' && sorted.length > 0)
+            expect(Object.values(heap.key(heap.pop()))).toEqual(sorted.shift());
           else if (sorted.length > 1) {
             sorted.pop();
             expect(Object.values(heap.dropLast())).toEqual(sorted.at(-1));

@@ -25,7 +25,9 @@ test('a group is warned in the last fifth of the retention, unless its topic is 
   await log.pass(57 * HOUR);
   expect(await remedies(log, 57 * HOUR)).toEqual([]);
   await log.pass(HOUR);
-  expect(await remedies(log, 58 * HOUR)).toEqual([expect.stringMatching(/will soon delete messages of U.*raise retentionHours/)]);
+  expect(await remedies(log, 58 * HOUR)).toEqual([
+    expect.stringMatching(/will soon delete messages of U.*raise retentionHours/),
+  ]);
   expect(await remedies(log, HOUR)).toEqual([]);
   await log.ask(Op.retentionSet, { name: 'U', retentionMs: 30 * DAY, maxBytes: 1 << 30 });
   expect(await remedies(log, 58 * HOUR)).toEqual([]);

@@ -8,7 +8,15 @@ test('the time for which a worker has postponed a job does not count as its wait
   disks.sendJobs(1);
   replica.passTime(2_000);
   const { checkpoint, baseOffset: offset } = await disks.pop();
-  await disks.ask(Op.popChange, { topic: 'jobs', group: 'g', queueId: 0, checkpoint, offset, invisibleMs: 60_000, begun: false });
+  await disks.ask(Op.popChange, {
+    topic: 'jobs',
+    group: 'g',
+    queueId: 0,
+    checkpoint,
+    offset,
+    invisibleMs: 60_000,
+    begun: false,
+  });
   replica.passTime(60_000);
   expect(await disks.pop()).toMatchObject({ count: 1, attempts: 0 });
   expect(counters.jobs.get('g')).toMatchObject({ waitSeconds: { count: 1, sum: expect.closeTo(2, 1) }, retries: 0 });

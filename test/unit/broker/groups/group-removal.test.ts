@@ -28,7 +28,12 @@ function start(level: number = FEATURE_LEVELS.v7): { broker: BrokerHarness; sess
 }
 
 function commit(broker: BrokerHarness, session: FakeSession, group: string, offset: number): unknown {
-  const id = broker.request(session, Op.offsetCommit, { group, member: '', epoch: 0, offsets: [{ topic: 'T', queueId: 0, offset }] });
+  const id = broker.request(session, Op.offsetCommit, {
+    group,
+    member: '',
+    epoch: 0,
+    offsets: [{ topic: 'T', queueId: 0, offset }],
+  });
   broker.clock.advance(1_000);
   broker.replica.settle();
   return session.answers.get(id);
@@ -94,7 +99,13 @@ describe('a consumer group is deleted', () => {
 
   test('not while it has members, who are named', () => {
     const { broker, session } = start();
-    broker.ask(session, Op.groupJoin, { group: 'g', member: 'a@1', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000 });
+    broker.ask(session, Op.groupJoin, {
+      group: 'g',
+      member: 'a@1',
+      topics: ['T'],
+      strategy: 'sticky',
+      sessionTimeoutMs: 10_000,
+    });
     expect(remove(broker, session, 'g')).toBe('GROUP_IN_USE');
     broker.ask(session, Op.groupLeave, { group: 'g', member: 'a@1' });
     expect(remove(broker, session, 'g')).toEqual({ deadLetters: 0 });
@@ -151,7 +162,13 @@ describe('a consumer group expires', () => {
 
   test('not with members, and not when expiry is off', () => {
     const { broker, session } = start();
-    broker.ask(session, Op.groupJoin, { group: 'joined', member: 'a@1', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 300_000 });
+    broker.ask(session, Op.groupJoin, {
+      group: 'joined',
+      member: 'a@1',
+      topics: ['T'],
+      strategy: 'sticky',
+      sessionTimeoutMs: 300_000,
+    });
     apply(broker, { type: 'groupsExpire', groups: ['joined', 'none'] });
     expect(names(broker, 31 * DAY_MS)).toEqual(['joined']);
     apply(broker, { type: 'setSetting', name: 'groupIdleMs', value: 0 });
@@ -173,7 +190,8 @@ test('more groups than there is capacity for: the refusal names the bound and wh
   const { broker, session } = start();
   const offsets = [[1, 0, 1, 0]] as const;
   const commits = Array.from({ length: StateLimits.maxGroupsSinceV7 }, (_, at) => [`job-${at}`, '', offsets] as const);
-  for (let at = 0; at < commits.length; at += 10_000) apply(broker, { type: 'offsetCommit', commits: commits.slice(at, at + 10_000) });
+  for (let at = 0; at < commits.length; at += 10_000)
+    apply(broker, { type: 'offsetCommit', commits: commits.slice(at, at + 10_000) });
   expect(commit(broker, session, 'one-more', 1)).toBe('TOO_MANY');
   expect([...session.details.values()].at(-1)).toMatch(
     /50000 consumer groups, the maximum. Delete unused ones \(ledgermq group delete NAME\)/,

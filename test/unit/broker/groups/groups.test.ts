@@ -10,7 +10,8 @@ import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts'
 import type { FakeSession } from '../../../tools/support/fake-session.ts';
 
 const QUEUES = 6;
-const ids = (queues: readonly { queueId: number }[]): number[] => queues.map(({ queueId }) => queueId).sort((a, b) => a - b);
+const ids = (queues: readonly { queueId: number }[]): number[] =>
+  queues.map(({ queueId }) => queueId).sort((a, b) => a - b);
 
 function start(limits = {}) {
   const broker = BrokerHarness.ready({ T: QUEUES }, limits);
@@ -22,7 +23,8 @@ function start(limits = {}) {
 /** Sends heartbeats every 3 s for `ms`. */
 function beat(broker: BrokerHarness, ms: number, members: readonly [FakeSession, string][]): void {
   for (let passed = 0; passed < ms; passed += 3_000) {
-    for (const [session, member] of members) broker.request(session, Op.groupHeartbeat, { group: 'g', member, epoch: 0 });
+    for (const [session, member] of members)
+      broker.request(session, Op.groupHeartbeat, { group: 'g', member, epoch: 0 });
     broker.clock.advance(Math.min(3_000, ms - passed));
     broker.replica.settle();
   }
@@ -33,7 +35,13 @@ function owners(broker: BrokerHarness): string[] {
   return [...owned.values()].sort((a, b) => a.queueId - b.queueId).map(({ owner }) => owner);
 }
 
-function release(broker: BrokerHarness, session: FakeSession, member: string, assignment: Assignment, offset: number): unknown {
+function release(
+  broker: BrokerHarness,
+  session: FakeSession,
+  member: string,
+  assignment: Assignment,
+  offset: number,
+): unknown {
   const queues = assignment.revoking.map((queue) => {
     const epoch = assignment.queues.find(({ queueId }) => queueId === queue.queueId)?.epoch as number;
     return { ...queue, epoch, offset };
@@ -95,7 +103,12 @@ describe('consumer groups', () => {
     const broker = start();
     const session = broker.session();
     // An offset commit without a member, as by a reset tool, creates the group without members.
-    broker.request(session, Op.offsetCommit, { group: 'g', member: '', epoch: 0, offsets: [{ topic: 'T', queueId: 0, offset: 3 }] });
+    broker.request(session, Op.offsetCommit, {
+      group: 'g',
+      member: '',
+      epoch: 0,
+      offsets: [{ topic: 'T', queueId: 0, offset: 3 }],
+    });
     broker.clock.advance(100);
     broker.replica.settle();
     const queues = [{ topic: 'T', queueId: 0, epoch: 0, offset: 5 }];
@@ -147,7 +160,13 @@ describe('consumer groups', () => {
   test('30 s / 120 s as RocketMQ clients have them', () => {
     const broker = start();
     const session = broker.session();
-    broker.ask(session, Op.groupJoin, { group: 'g', member: 'a@1', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 120_000 });
+    broker.ask(session, Op.groupJoin, {
+      group: 'g',
+      member: 'a@1',
+      topics: ['T'],
+      strategy: 'sticky',
+      sessionTimeoutMs: 120_000,
+    });
     broker.clock.advance(119_999);
     broker.replica.settle();
     expect(broker.machine.groups.named('g')?.members.size).toBe(1);
@@ -231,10 +250,16 @@ describe('consumer groups', () => {
     const { epoch } = broker.join(a, 'g', 'a@1');
     broker.ask(a, Op.topicUpdate, { topic: 'T', queues: 8, perm: -1, replication: -1 });
     expect((a.pushes.at(-1) as Assignment).queues).toHaveLength(8);
-    const { assignment } = broker.ask(a, Op.groupHeartbeat, { group: 'g', member: 'a@1', epoch }) as ResponseBody<'groupHeartbeat'>;
+    const { assignment } = broker.ask(a, Op.groupHeartbeat, {
+      group: 'g',
+      member: 'a@1',
+      epoch,
+    }) as ResponseBody<'groupHeartbeat'>;
     expect(assignment?.queues).toHaveLength(8);
     const current = assignment?.epoch as number;
-    expect(broker.ask(a, Op.groupHeartbeat, { group: 'g', member: 'a@1', epoch: current })).toEqual({ assignment: null });
+    expect(broker.ask(a, Op.groupHeartbeat, { group: 'g', member: 'a@1', epoch: current })).toEqual({
+      assignment: null,
+    });
     broker.ask(a, Op.topicDelete, { topic: 'T' });
     expect((a.pushes.at(-1) as Assignment).queues).toEqual([]);
   });
@@ -305,7 +330,9 @@ describe('consumer groups', () => {
               if (queue !== queueId) return false;
               const probe = broker.session();
               return (
-                typeof probe.answers.get(broker.pull(probe, { group: 'g', member: who, queueId, epoch: epoch as number })) !== 'string'
+                typeof probe.answers.get(
+                  broker.pull(probe, { group: 'g', member: who, queueId, epoch: epoch as number }),
+                ) !== 'string'
               );
             });
             expect(served.length).toBeLessThanOrEqual(1);
@@ -316,7 +343,8 @@ describe('consumer groups', () => {
           24_000,
           [...sessions].map(([name, session]) => [session, name] as [FakeSession, string]),
         );
-        for (const { owner, target } of broker.machine.groups.named('g')?.owned.values() ?? []) expect(owner).toBe(target);
+        for (const { owner, target } of broker.machine.groups.named('g')?.owned.values() ?? [])
+          expect(owner).toBe(target);
       }),
       { numRuns: 40 },
     );

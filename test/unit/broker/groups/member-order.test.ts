@@ -8,7 +8,9 @@ test.each(['leave', 'release'])('a %s does not overtake a send-back', async (kin
   const request = stream.received([{}, {}]);
   const sentBack = stream.broker.request(stream.session, Op.sendBack, request);
   const queues = [{ topic: 'jobs', queueId: 0, epoch: request.epoch, offset: 0 }];
-  expect(await (kind === 'leave' ? stream.ask(Op.groupLeave, MEMBER) : stream.ask(Op.groupRelease, { ...MEMBER, queues }))).toEqual({});
+  expect(
+    await (kind === 'leave' ? stream.ask(Op.groupLeave, MEMBER) : stream.ask(Op.groupRelease, { ...MEMBER, queues })),
+  ).toEqual({});
   expect([stream.session.answers.get(sentBack), await stream.retrying()]).toEqual([{ errors: [0, 0] }, 2]);
 });
 

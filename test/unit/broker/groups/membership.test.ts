@@ -42,7 +42,10 @@ describe('membership changes', () => {
       const broker = BrokerHarness.ready();
       const session = broker.session();
       broker.membershipChange = () => Promise.reject(new LedgerError(code, 'why'));
-      const ids = [broker.request(session, Op.raftAdd, MEMBER), broker.request(session, Op.raftRemove, { replicaId: 4 })];
+      const ids = [
+        broker.request(session, Op.raftAdd, MEMBER),
+        broker.request(session, Op.raftRemove, { replicaId: 4 }),
+      ];
       await turn();
       expect(ids.map((id) => session.answers.get(id))).toEqual([code, code]);
       expect(broker.events.filter((event) => event === 'replica add' || event === 'replica remove')).toHaveLength(2);

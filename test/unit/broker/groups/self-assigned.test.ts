@@ -38,13 +38,27 @@ class Broker extends BrokerHarness {
     return this.gateway.answers.get(this.pull(this.gateway, { group: 'g', member }));
   }
   commit(member: string, offset: number, rewinds = false): unknown {
-    const id = this.request(this.gateway, Op.offsetCommit, { group: 'g', member, epoch: 0, offsets: [{ ...QUEUE, offset }], rewinds });
+    const id = this.request(this.gateway, Op.offsetCommit, {
+      group: 'g',
+      member,
+      epoch: 0,
+      offsets: [{ ...QUEUE, offset }],
+      rewinds,
+    });
     this.pass(1);
     return (this.gateway.answers.get(id) as { errors: number[] }).errors[0];
   }
   /** @returns the response, or the code of the error */
   pop(): unknown {
-    const request = { group: 'g', ...QUEUE, maxMessages: 1, maxBytes: 1_024, waitMs: 0, invisibleMs: 30_000, maxAttempts: 16 };
+    const request = {
+      group: 'g',
+      ...QUEUE,
+      maxMessages: 1,
+      maxBytes: 1_024,
+      waitMs: 0,
+      invisibleMs: 30_000,
+      maxAttempts: 16,
+    };
     return this.ask(this.session(), Op.pop, { ...request, from: 'first', tagHashes: [], ordered: false });
   }
   pass(seconds: number): void {
@@ -76,7 +90,9 @@ describe('a group whose members share out the queues themselves', () => {
   test('accepts the heartbeats of a member that takes retries', () => {
     const broker = new Broker();
     const { epoch } = broker.enter('a');
-    expect(broker.ask(broker.gateway, Op.groupHeartbeat, { group: 'g', member: 'a', epoch, retries: true })).toEqual({ assignment: null });
+    expect(broker.ask(broker.gateway, Op.groupHeartbeat, { group: 'g', member: 'a', epoch, retries: true })).toEqual({
+      assignment: null,
+    });
   });
 
   test('ends the waiting pull of a member that has left without a refusal, and refuses its next one', () => {
@@ -86,12 +102,16 @@ describe('a group whose members share out the queues themselves', () => {
     broker.ask(broker.gateway, Op.groupLeave, { group: 'g', member: 'a' });
     broker.sent(broker.gateway, 'T', 0, makeBatch({ idLow: 9 }));
     broker.pass(5);
-    expect([broker.gateway.answers.get(waiting), broker.pulled('a')]).toMatchObject([{ nextOffset: 5, batches: [] }, 'UNKNOWN_MEMBER']);
+    expect([broker.gateway.answers.get(waiting), broker.pulled('a')]).toMatchObject([
+      { nextOffset: 5, batches: [] },
+      'UNKNOWN_MEMBER',
+    ]);
   });
 
   test('has a lag in the queues that no member reads', () => {
     const broker = new Broker();
-    const lag = (): unknown => broker.ask(broker.gateway, Op.groupDescribe, { group: 'g' }).queues.find(({ topic }) => topic === 'T')?.lag;
+    const lag = (): unknown =>
+      broker.ask(broker.gateway, Op.groupDescribe, { group: 'g' }).queues.find(({ topic }) => topic === 'T')?.lag;
     broker.enter('a', ['elsewhere']);
     expect(lag()).toBeUndefined();
     broker.enter('b');
@@ -116,7 +136,11 @@ describe('the lock of a queue', () => {
     for (const member of ['a', 'b']) broker.enter(member);
     expect(broker.locks('a')).toBe(true);
     broker.unlock('b');
-    expect([broker.locks('b'), broker.pulled('b'), broker.commit('b', 1)]).toEqual([false, 'NOT_OWNER', ERRORS.NOT_OWNER.number]);
+    expect([broker.locks('b'), broker.pulled('b'), broker.commit('b', 1)]).toEqual([
+      false,
+      'NOT_OWNER',
+      ERRORS.NOT_OWNER.number,
+    ]);
     broker.unlock('a');
     expect(broker.locks('b')).toBe(true);
   });
@@ -124,7 +148,8 @@ describe('the lock of a queue', () => {
   test('ends by an unlock only if that names its last renewal, also after a failover', () => {
     const broker = new Broker();
     broker.enter('a');
-    const lock = (): number => broker.ask(broker.gateway, Op.groupLock, { group: 'g', member: 'a', queues: [QUEUE] }).index;
+    const lock = (): number =>
+      broker.ask(broker.gateway, Op.groupLock, { group: 'g', member: 'a', queues: [QUEUE] }).index;
     const [first, second] = [lock(), lock()];
     broker.failOver();
     broker.unlock('a', first);
@@ -139,7 +164,10 @@ describe('the lock of a queue', () => {
     broker.locks('a');
     broker.pass(30);
     expect(broker.ask(broker.gateway, Op.groupMembers, { group: 'g' })).toEqual({ members: [] });
-    expect([broker.join(broker.session(), 'g', 'native'), broker.pop()]).toEqual(['GROUP_MODE_CONFLICT', 'GROUP_MODE_CONFLICT']);
+    expect([broker.join(broker.session(), 'g', 'native'), broker.pop()]).toEqual([
+      'GROUP_MODE_CONFLICT',
+      'GROUP_MODE_CONFLICT',
+    ]);
     broker.pass(32);
     expect(broker.join(broker.session(), 'g', 'native').queues).toHaveLength(2);
   });
@@ -183,7 +211,8 @@ describe('the lock of a queue', () => {
 });
 
 describe('a commit backwards', () => {
-  const stored = (broker: Broker): unknown => broker.ask(broker.gateway, Op.offsetFetch, { group: 'g', queues: [QUEUE] }).offsets[0];
+  const stored = (broker: Broker): unknown =>
+    broker.ask(broker.gateway, Op.offsetFetch, { group: 'g', queues: [QUEUE] }).offsets[0];
 
   test('takes effect only if it asks to, is known to retention, and survives a failover', () => {
     const broker = new Broker(FEATURE_LEVELS.v9);
@@ -199,7 +228,11 @@ describe('a commit backwards', () => {
     const broker = new Broker(FEATURE_LEVELS.v9);
     for (const member of ['a', 'b']) broker.enter(member);
     broker.locks('a');
-    expect([broker.commit('a', 4), broker.commit('b', 2, true), stored(broker)]).toEqual([0, ERRORS.NOT_OWNER.number, 4]);
+    expect([broker.commit('a', 4), broker.commit('b', 2, true), stored(broker)]).toEqual([
+      0,
+      ERRORS.NOT_OWNER.number,
+      4,
+    ]);
   });
 
   test('is refused in a group that pops', () => {
@@ -211,7 +244,11 @@ describe('a commit backwards', () => {
 
   test('is refused below feature level 9', () => {
     const broker = new Broker();
-    expect([broker.commit('', 4, true), broker.commit('', 2, true), stored(broker)]).toEqual([0, ERRORS.FEATURE_LEVEL.number, 4]);
+    expect([broker.commit('', 4, true), broker.commit('', 2, true), stored(broker)]).toEqual([
+      0,
+      ERRORS.FEATURE_LEVEL.number,
+      4,
+    ]);
   });
 });
 

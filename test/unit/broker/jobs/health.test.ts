@@ -27,7 +27,8 @@ class Queue extends PopBroker {
       if (!(job.count > 0)) return;
       const receipt = { ...QUEUE, queueId: 0, checkpoint: job.checkpoint, offset: job.baseOffset };
       if (end === 'finish') this.ack(worker, job);
-      else if (end === 'fail') this.change(worker, job, job.baseOffset, { invisibleMs: HOUR, state: 'failed', reason: '503' });
+      else if (end === 'fail')
+        this.change(worker, job, job.baseOffset, { invisibleMs: HOUR, state: 'failed', reason: '503' });
       else await this.answer(worker, this.request(worker, Op.popDeadLetter, receipt));
     }
   }
@@ -165,7 +166,10 @@ test.each<[string, End[], number]>([
   const { forMs = 0 } = queue.trouble ?? {};
   for (let election = 1; election <= 3; election++) {
     queue.elect();
-    expect(await queue.report()).toMatchObject({ isJudged: false, trouble: { kind, forMs: forMs + (election - 1) * 30_000 } });
+    expect(await queue.report()).toMatchObject({
+      isJudged: false,
+      trouble: { kind, forMs: forMs + (election - 1) * 30_000 },
+    });
     await queue.during(30_000, step);
     expect(queue.trouble).toEqual({ kind, forMs: forMs + election * 30_000 });
   }

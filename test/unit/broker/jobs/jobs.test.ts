@@ -38,7 +38,15 @@ class Jobs extends SmallDisks {
   }
 
   async fail({ checkpoint }: { checkpoint: number }, offset: number): Promise<void> {
-    await this.ask(Op.popChange, { group: 'g', topic: 'jobs', queueId: 0, checkpoint, offset, invisibleMs: 60_000, state: 'failed' });
+    await this.ask(Op.popChange, {
+      group: 'g',
+      topic: 'jobs',
+      queueId: 0,
+      checkpoint,
+      offset,
+      invisibleMs: 60_000,
+      state: 'failed',
+    });
   }
 
   async ack({ checkpoint }: { checkpoint: number }, offset: number): Promise<void> {
@@ -49,7 +57,12 @@ class Jobs extends SmallDisks {
   async send(...all: BatchOptions[]): Promise<unknown[]> {
     const ids = all.map((options) => {
       const batch = makeBatch({ idHigh, ...options });
-      return this.broker.request(this.session, options.properties ? Op.sendUnique : Op.send, sendOf('jobs', batch), batch);
+      return this.broker.request(
+        this.session,
+        options.properties ? Op.sendUnique : Op.send,
+        sendOf('jobs', batch),
+        batch,
+      );
     });
     await this.settle();
     return ids
@@ -90,14 +103,17 @@ describe('the state of a job', () => {
       if (kind === 'id') ids.putIds(idHigh, 0, 1, referencePosition);
       else ids.putReference(position, position);
       expect(await jobs.stateOf(0)).toMatchObject({ state: 'waiting' });
-      expect(await jobs.ask(Op.messageGet, { id: jobOf(0).id, topic: '', queueId: 0, offset: 0 })).toMatchObject({ topic: 'jobs' });
+      expect(await jobs.ask(Op.messageGet, { id: jobOf(0).id, topic: '', queueId: 0, offset: 0 })).toMatchObject({
+        topic: 'jobs',
+      });
     },
   );
 
   test('is refused for a group that does not read the topic', async () => {
     const jobs = new Jobs(1);
     jobs.place('elsewhere', 0, 2);
-    for (const group of ['typo', 'elsewhere']) expect(await jobs.ask(Op.jobState, jobOf(0, group))).toBe('GROUP_NOT_FOUND');
+    for (const group of ['typo', 'elsewhere'])
+      expect(await jobs.ask(Op.jobState, jobOf(0, group))).toBe('GROUP_NOT_FOUND');
     jobs.broker.join(jobs.session, 'members', 'm', ['jobs']);
     expect((await jobs.stateOf(0, 'members'))?.state).toBe('waiting');
   });
@@ -108,13 +124,23 @@ describe('the state of a job', () => {
     jobs.run({ type: 'backlogPolicySet', topic: 'jobs', policy: 'drop' });
     jobs.fill(4);
     await jobs.check(7);
-    expect([jobs.drops, await jobs.stateOf(0), await jobs.stateOf(1)]).toEqual([['g jobs 2 age'], undefined, undefined]);
+    expect([jobs.drops, await jobs.stateOf(0), await jobs.stateOf(1)]).toEqual([
+      ['g jobs 2 age'],
+      undefined,
+      undefined,
+    ]);
   });
 
   test('is not finished after its retry was dropped, although its topic still has it', async () => {
     const jobs = new Jobs(1);
     const member = { group: 'g', member: 'm' };
-    await jobs.ask(Op.groupJoin, { ...member, topics: ['jobs'], strategy: 'byClients', sessionTimeoutMs: 10_000, retries: true });
+    await jobs.ask(Op.groupJoin, {
+      ...member,
+      topics: ['jobs'],
+      strategy: 'byClients',
+      sessionTimeoutMs: 10_000,
+      retries: true,
+    });
     const messages = [{ offset: 0, delayLevel: 1, delayMs: 0, attempts: 1 }];
     await jobs.ask(Op.sendBack, { ...member, topic: 'jobs', queueId: 0, epoch: 0, maxReconsumeTimes: 16, messages });
     await jobs.check(1);
@@ -155,7 +181,9 @@ describe('the state of a job', () => {
     const statesAfter = async (days: number): Promise<unknown[]> => {
       jobs.fill(4);
       await jobs.check(days);
-      return (await Promise.all([jobs.stateOf(0), jobs.stateOf(0, 'slow'), jobs.stateOf(1, 'slow')])).map((job) => job?.state);
+      return (await Promise.all([jobs.stateOf(0), jobs.stateOf(0, 'slow'), jobs.stateOf(1, 'slow')])).map(
+        (job) => job?.state,
+      );
     };
     expect(await statesAfter(7)).toEqual(['deadLetter', expect.stringMatching(/finished|notRetained/), 'waiting']);
     expect(jobs.deletedSegments).toBeGreaterThan(0);
@@ -181,7 +209,12 @@ describe('a dead letter is not dead again', () => {
 
   test('when retention has deleted its finished replay', async () => {
     const jobs = await withLetter();
-    jobs.broker.sent(jobs.session, 'jobs', 0, makeBatch({ idHigh, properties: [[[Property.dlqOriginMessageId, jobOf(0).id]]] }));
+    jobs.broker.sent(
+      jobs.session,
+      'jobs',
+      0,
+      makeBatch({ idHigh, properties: [[[Property.dlqOriginMessageId, jobOf(0).id]]] }),
+    );
     await jobs.ask(Op.deadLetterMark, { group: 'g', offsets: [0] });
     await jobs.ack(await jobs.pop(), 1);
     expect((await jobs.stateOf(0))?.state).toBe('finished');
@@ -249,7 +282,12 @@ describe('removal', () => {
       await jobs.check(1);
       await jobs.ack(await jobs.pop(), 0);
       jobs.fill(2);
-      jobs.run({ type: 'cutCarried', position, expired: jobs.state.segments.bases.at(-1) as number, asOf: jobs.state.appliedIndex });
+      jobs.run({
+        type: 'cutCarried',
+        position,
+        expired: jobs.state.segments.bases.at(-1) as number,
+        asOf: jobs.state.appliedIndex,
+      });
       expect([(await jobs.stateOf(0))?.state, (await jobs.stateOf(1))?.state]).toEqual(['removed', undefined]);
       expect(await jobs.remove(1)).toBe(false);
     },
@@ -274,7 +312,8 @@ describe('removal', () => {
   test('of many jobs in a row costs the next pop one entry, however few it asks for', async () => {
     const jobs = new Jobs(60);
     await jobs.ack(await jobs.pop({ maxMessages: 1 }), 0);
-    for (let offset = 1; offset < 50; offset++) jobs.run({ type: 'popRemove', group: 'g', topicId: 1, queueId: 0, offset });
+    for (let offset = 1; offset < 50; offset++)
+      jobs.run({ type: 'popRemove', group: 'g', topicId: 1, queueId: 0, offset });
     // The id of a checkpoint is the index of its entry.
     const before = await jobs.pop({ group: 'other' });
     const popped = await Promise.all([jobs.pop({ maxMessages: 1 }), jobs.pop({ maxMessages: 1, waitMs: 5_000 })]);
@@ -326,7 +365,11 @@ describe('a key that is unique until finished', () => {
     expect(await jobs.send(unique(3))).toEqual([null]);
     jobs.broker.replica.passTime(60_000);
     await jobs.ack(await jobs.pop(), 0);
-    expect(await jobs.send(unique(4, { producerId: 7 }), { idLow: 5, producerId: 7, sequence: 1 }, unique(6))).toEqual([1, 2, null]);
+    expect(await jobs.send(unique(4, { producerId: 7 }), { idLow: 5, producerId: 7, sequence: 1 }, unique(6))).toEqual([
+      1,
+      2,
+      null,
+    ]);
     await jobs.remove(4);
     expect([await jobs.send(unique(7)), jobs.state.dedupKeys.size]).toEqual([[3], 1]);
     jobs.expectSameElsewhere();
@@ -335,7 +378,9 @@ describe('a key that is unique until finished', () => {
   test('is free when its job has expired without a worker', async () => {
     const jobs = new Jobs(0);
     jobs.place('g', 0);
-    await jobs.send({ properties: [[...UNIQUE, [Property.expiresAtMs, String(jobs.broker.replica.logTimeMs() + 1_000)]]] });
+    await jobs.send({
+      properties: [[...UNIQUE, [Property.expiresAtMs, String(jobs.broker.replica.logTimeMs() + 1_000)]]],
+    });
     expect(await jobs.send(unique(1))).toEqual([null]);
     jobs.broker.replica.passTime(1_000);
     expect([(await jobs.stateOf(0))?.state, await jobs.send(unique(2))]).toEqual(['expired', [1]]);
@@ -344,6 +389,8 @@ describe('a key that is unique until finished', () => {
   test('is refused below feature level 9', async () => {
     const broker = new PopBroker(1, 8);
     const [session, batch] = [broker.session(), makeBatch(unique(0))];
-    expect(await broker.answer(session, broker.request(session, Op.sendUnique, sendOf('T', batch), batch))).toBe('FEATURE_LEVEL');
+    expect(await broker.answer(session, broker.request(session, Op.sendUnique, sendOf('T', batch), batch))).toBe(
+      'FEATURE_LEVEL',
+    );
   });
 });

@@ -57,7 +57,14 @@ class Lists extends SmallDisks {
 
 test('delayed jobs of levels and of the wheel are merged by their due times', async () => {
   const lists = new Lists();
-  const delays = [{ delayMs: DAY }, { level: 5 }, { delayMs: 30_000 }, { level: 3 }, { level: 5 }, { delayMs: 2 * DAY }];
+  const delays = [
+    { delayMs: DAY },
+    { level: 5 },
+    { delayMs: 30_000 },
+    { level: 3 },
+    { level: 5 },
+    { delayMs: 2 * DAY },
+  ];
   for (const [i, delay] of delays.entries()) lists.delay(i, delay);
   lists.delay(9, { level: 4 }, 1, 'clicks');
   await lists.ask(Op.jobRemove, jobOf(0));
@@ -69,7 +76,8 @@ test('more timers with one due time than a pass reads are each listed once', asy
   const deliverAt = lists.state.logTimeMs + DAY;
   // The first pass ends among the timers of the second time, and the next among those of the third.
   const times = [...Array(1_500).fill(0), ...Array(600).fill(1), ...Array(2_100).fill(2)] as number[];
-  for (const [i, ms] of times.entries()) lists.delay(i, { deliverAt: deliverAt + ms }, 1, i % 10 === 0 ? 'jobs' : 'clicks');
+  for (const [i, ms] of times.entries())
+    lists.delay(i, { deliverAt: deliverAt + ms }, 1, i % 10 === 0 ? 'jobs' : 'clicks');
   expect((await lists.pages('delayed', { limit: 70 })).flat()).toEqual(numbers(420).map((i) => 10 * i));
 });
 
@@ -78,7 +86,9 @@ test('more retries than a pass reads are each listed once, by their due times', 
   const count = 2_500;
   lists.broker.sent(lists.session, 'jobs', 0, makeBatch({ idHigh, count, bodyBytes: 1 }));
   const dueOf = (offset: number): number => lists.state.logTimeMs + 1 + (offset % 7);
-  lists.state.pop.unpack([['g', 1, 0, count, numbers(count).map((i) => [count - i, i, 1, dueOf(i), 0, [0], Phase.failed, 1, 0])]]);
+  lists.state.pop.unpack([
+    ['g', 1, 0, count, numbers(count).map((i) => [count - i, i, 1, dueOf(i), 0, [0], Phase.failed, 1, 0])],
+  ]);
   expect((await lists.pages('retrying')).flat()).toEqual(numbers(count).sort((a, b) => dueOf(a) - dueOf(b)));
   expect(await lists.pages('retrying', { tag: 'none' })).toEqual([[]]);
 });
@@ -111,7 +121,12 @@ test('the cursor of delayed jobs survives their move within the log', async () =
 
 test('a search that runs out of time has a cursor, even without rows', async () => {
   const lists = new Lists();
-  lists.broker.sent(lists.session, 'jobs', 0, makeBatch({ idHigh, tags: numbers(40).map((i) => (i === 37 ? 'rare' : 'usual')) }));
+  lists.broker.sent(
+    lists.session,
+    'jobs',
+    0,
+    makeBatch({ idHigh, tags: numbers(40).map((i) => (i === 37 ? 'rare' : 'usual')) }),
+  );
   let nowMs = lists.broker.clock.monotonicMs();
   lists.broker.clock.monotonicMs = () => (nowMs += 100);
   const pages = await lists.pages('waiting', { tag: 'rare' });
@@ -158,7 +173,10 @@ test('a job that ran early stays out of its batch when that is moved, and never 
   const lists = new Lists();
   lists.delay(0, { delayMs: 30 * DAY }, 3);
   await lists.ask(Op.jobRemove, jobOf(2));
-  expect([await lists.ask(Op.jobRun, jobOf(1)), await lists.ask(Op.jobRun, jobOf(2))]).toEqual([{ isStarted: true }, { isStarted: false }]);
+  expect([await lists.ask(Op.jobRun, jobOf(1)), await lists.ask(Op.jobRun, jobOf(2))]).toEqual([
+    { isStarted: true },
+    { isStarted: false },
+  ]);
   lists.expectSameElsewhere();
   lists.state.restore(lists.state.snapshot());
   lists.place('g', 1);
@@ -189,14 +207,22 @@ test('below feature level 10, retries lack their errors, and only they can run e
   lists.delay(1, { delayMs: DAY });
   await lists.fail('503');
   expect((await lists.page('retrying')).jobs.map(({ reason }) => reason)).toEqual([undefined]);
-  expect([await lists.ask(Op.jobRun, jobOf(0)), await lists.ask(Op.jobRun, jobOf(1))]).toEqual([{ isStarted: true }, 'FEATURE_LEVEL']);
+  expect([await lists.ask(Op.jobRun, jobOf(0)), await lists.ask(Op.jobRun, jobOf(1))]).toEqual([
+    { isStarted: true },
+    'FEATURE_LEVEL',
+  ]);
 });
 
 /** @returns the number of removed jobs, or the error */
 async function removeAll(lists: Lists, more: Partial<RequestBody<'jobRemoveAll'>> = {}): Promise<unknown> {
   let removed = 0;
   for (let after: readonly number[] | undefined = []; after !== undefined; ) {
-    const answer: ResponseBody<'jobRemoveAll'> = await lists.ask(Op.jobRemoveAll, { ...JOBS, isTrial: false, ...more, after });
+    const answer: ResponseBody<'jobRemoveAll'> = await lists.ask(Op.jobRemoveAll, {
+      ...JOBS,
+      isTrial: false,
+      ...more,
+      after,
+    });
     if (typeof answer === 'string') return answer;
     removed += answer.removed;
     after = answer.next;
@@ -231,9 +257,14 @@ test('a removal stores runs, which survive a snapshot, and leaves the jobs that 
   const { removed, next = [] } = await lists.ask(Op.jobRemoveAll, { ...request, after: [] });
   lists.broker.replica.passTime(10);
   lists.sendJobs(1);
-  expect(await lists.ask(Op.jobRemoveAll, { ...request, after: next })).toEqual({ removed: 17_000 - removed, running: 0 });
+  expect(await lists.ask(Op.jobRemoveAll, { ...request, after: next })).toEqual({
+    removed: 17_000 - removed,
+    running: 0,
+  });
   lists.expectSameElsewhere();
-  expect([...(lists.state.pop.removed.of({ group: 'g', topicId: 1, queueId: 0 })?.runs() ?? [])]).toEqual([[0, 17_000]]);
+  expect([...(lists.state.pop.removed.of({ group: 'g', topicId: 1, queueId: 0 })?.runs() ?? [])]).toEqual([
+    [0, 17_000],
+  ]);
   expect((await lists.ask(Op.jobCount, JOBS)).waiting).toBe(1);
 });
 
@@ -249,7 +280,8 @@ test('finished jobs are listed newest first, without those that retry or wait, a
   const { checkpoint } = await lists.pop({ maxMessages: 3 });
   await lists.ask(Op.popAck, { ...JOBS, receipts: [2, 3, 4].map((offset) => ({ queueId: 0, checkpoint, offset })) });
   expect(await lists.pages('finished', { limit: 2 })).toEqual([[4, 3], [2]]);
-  const failures = async (): Promise<unknown> => (await lists.ask(Op.jobFailures, { ...JOBS, queueId: 0, offset: 1 })).failures;
+  const failures = async (): Promise<unknown> =>
+    (await lists.ask(Op.jobFailures, { ...JOBS, queueId: 0, offset: 1 })).failures;
   expect(await failures()).toMatchObject([{ reason: 'second', worker: 'w' }]);
   await lists.trim();
   expect(await failures()).toEqual([]);

@@ -19,7 +19,12 @@ export class Notes extends SmallDisks {
 
   add(...lows: number[]): void {
     for (const idLow of lows)
-      this.broker.sent(this.session, 'jobs', 0, makeBatch({ idHigh, idLow, properties: [[[Property.keepResult, 'g']]] }));
+      this.broker.sent(
+        this.session,
+        'jobs',
+        0,
+        makeBatch({ idHigh, idLow, properties: [[[Property.keepResult, 'g']]] }),
+      );
   }
 
   async take() {

@@ -21,15 +21,18 @@ test.each([
   expect((await notes.pop(fields)).count).toBe(1);
 });
 
-test.each([FEATURE_LEVELS.v11, FEATURE_LEVELS.v12])('an older worker beside a current one prevents no mark at level %i', async (level) => {
-  const notes = new Notes(level);
-  await notes.pop({ waitMs: 0, consumer: { kind: 'push', id: 'older' } });
-  await notes.pop({ waitMs: 0, knowsNotes: true });
-  expect(await notes.ask(Op.jobQueueMark, JOBS)).toEqual({});
-  notes.add(0);
-  expect(await notes.ask(Op.pop, pop)).toBe('GROUP_MODE_CONFLICT');
-  expect((await notes.pop({ knowsNotes: true })).count).toBe(1);
-});
+test.each([FEATURE_LEVELS.v11, FEATURE_LEVELS.v12])(
+  'an older worker beside a current one prevents no mark at level %i',
+  async (level) => {
+    const notes = new Notes(level);
+    await notes.pop({ waitMs: 0, consumer: { kind: 'push', id: 'older' } });
+    await notes.pop({ waitMs: 0, knowsNotes: true });
+    expect(await notes.ask(Op.jobQueueMark, JOBS)).toEqual({});
+    notes.add(0);
+    expect(await notes.ask(Op.pop, pop)).toBe('GROUP_MODE_CONFLICT');
+    expect((await notes.pop({ knowsNotes: true })).count).toBe(1);
+  },
+);
 
 test('a mark refuses the pops of an older worker that come after its proposal, but not those of another group', async () => {
   const notes = new Notes();
@@ -38,7 +41,10 @@ test('a mark refuses the pops of an older worker that come after its proposal, b
   expect(await marked).toEqual({});
   notes.add(0);
   await notes.settle();
-  expect([notes.session.answers.get(parked), await notes.ask(Op.pop, pop)]).toEqual(['GROUP_MODE_CONFLICT', 'GROUP_MODE_CONFLICT']);
+  expect([notes.session.answers.get(parked), await notes.ask(Op.pop, pop)]).toEqual([
+    'GROUP_MODE_CONFLICT',
+    'GROUP_MODE_CONFLICT',
+  ]);
   expect((await notes.pop({ group: 'other' })).count).toBe(1);
   expect((await notes.pop({ knowsNotes: true })).count).toBe(1);
   notes.expectSameElsewhere();
@@ -108,7 +114,9 @@ test('two notes for one job cannot share a request, since the index would also l
   const notes = new Notes();
   notes.add(0);
   const note = { ...(await notes.take()), id: idOf(0), json: '1' };
-  expect(await notes.ask(Op.popNotes, { ...JOBS, kind: 'result', notes: [{ ...note, checkpoint: 1 }, note] })).toBe('BAD_REQUEST');
+  expect(await notes.ask(Op.popNotes, { ...JOBS, kind: 'result', notes: [{ ...note, checkpoint: 1 }, note] })).toBe(
+    'BAD_REQUEST',
+  );
 });
 
 test('a search passes over the notes and the messages that only share its hash', async () => {

@@ -6,7 +6,8 @@ import { PartPool, PartWatch, partsOf } from '../../../../src/broker/jobs/flows/
 import { decodeAfter, packAfter } from '../../../../src/protocol/after-list.ts';
 
 const RUN = ['T', 'g', 'a', 'A'.repeat(16)] as const;
-const listOf = (count: number) => partsOf(packAfter('g', [false, [RUN], Array(count).fill(0), Array(count).fill(1)]), 'g');
+const listOf = (count: number) =>
+  partsOf(packAfter('g', [false, [RUN], Array(count).fill(0), Array(count).fill(1)]), 'g');
 
 test.each([
   ['no base64', 'g ?'],
@@ -18,17 +19,22 @@ test.each([
 ])('a list with %s has no parts to watch', (_, after) => expect(partsOf(after, 'g')).toEqual([]));
 
 test('a text in place of a number is refused before it is copied for each job', () => {
-  expect(() => decodeAfter(packAfter('g', [false, [RUN], [0, 0], ['x'.repeat(1e6) as never, 1]]))).toThrow('no list of jobs');
+  expect(() => decodeAfter(packAfter('g', [false, [RUN], [0, 0], ['x'.repeat(1e6) as never, 1]]))).toThrow(
+    'no list of jobs',
+  );
 });
 
 test('a watch counts its unfinished parts in any order of their ends, and returns its room', () => {
   fc.assert(
     fc.property(fc.shuffledSubarray([0, 1, 2, 3, 4]), (ends) => {
       const listeners: Listener[] = [];
-      const pool = new PartPool({ spawn: (task: Task) => atOnce(task), shouldYield: () => false } as never, (_, listener) => {
-        listeners.push(listener);
-        return () => {};
-      });
+      const pool = new PartPool(
+        { spawn: (task: Task) => atOnce(task), shouldYield: () => false } as never,
+        (_, listener) => {
+          listeners.push(listener);
+          return () => {};
+        },
+      );
       const heard: News[] = [];
       const watch = new PartWatch(pool, listOf(5), (news) => heard.push(news));
       watch.start();
@@ -38,7 +44,8 @@ test('a watch counts its unfinished parts in any order of their ends, and return
       for (const at of ends) listeners[at]?.('ended');
       const open = [0, 1, 2, 3, 4].filter((at) => !ends.includes(at));
       expect(heard).toEqual(open.length === 0 ? ['unfinished', 'ended'] : ['unfinished']);
-      if (open.length > 0) expect(JSON.parse(watch.note() as string)).toMatchObject({ jobs: 5, ended: open[0], remaining: open.length });
+      if (open.length > 0)
+        expect(JSON.parse(watch.note() as string)).toMatchObject({ jobs: 5, ended: open[0], remaining: open.length });
       watch.close();
       expect(pool.used).toBe(0);
     }),

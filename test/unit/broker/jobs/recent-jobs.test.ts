@@ -46,7 +46,11 @@ test('after a reset, a job has its first result until it has a second', async ()
 
 test('a result with an expired receipt is not remembered', async () => {
   const { notes } = await twoJobs();
-  await notes.ask(Op.popNotes, { ...JOBS, kind: 'result', notes: [{ ...(await notes.take()), checkpoint: 1, id: idOf(1), json: '1' }] });
+  await notes.ask(Op.popNotes, {
+    ...JOBS,
+    kind: 'result',
+    notes: [{ ...(await notes.take()), checkpoint: 1, id: idOf(1), json: '1' }],
+  });
   expect(await notes.ends(1)).toEqual([]);
 });
 

@@ -26,7 +26,10 @@ describe('a registered queue', () => {
     const disks = newest();
     const ids = ['g', 'h'].map((group) => disks.broker.request(disks.session, Op.jobQueueRegister, queueOf(group)));
     await disks.settle();
-    expect(ids.map((id) => disks.session.answers.get(id))).toEqual([{ isKnown: false, isRegistered: true }, 'SECOND_GROUP']);
+    expect(ids.map((id) => disks.session.answers.get(id))).toEqual([
+      { isKnown: false, isRegistered: true },
+      'SECOND_GROUP',
+    ]);
   });
 
   test('costs no entry when it is registered again, and survives a snapshot with its beginning', async () => {
@@ -36,10 +39,10 @@ describe('a registered queue', () => {
     disks.state.restore(disks.state.snapshot());
     const { appliedIndex } = disks.state;
     expect(await disks.ask(Op.jobQueueRegister, queueOf('g', 'first'))).toEqual({ isKnown: true, isRegistered: true });
-    expect([disks.state.appliedIndex, disks.state.beginnings.of('g', disks.state.topics.queue(1, 0) as QueueState)]).toEqual([
-      appliedIndex,
-      3,
-    ]);
+    expect([
+      disks.state.appliedIndex,
+      disks.state.beginnings.of('g', disks.state.topics.queue(1, 0) as QueueState),
+    ]).toEqual([appliedIndex, 3]);
     disks.expectSameElsewhere();
   });
 

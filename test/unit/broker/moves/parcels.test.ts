@@ -21,7 +21,12 @@ class Group extends SmallDisks {
   async leave(): Promise<this> {
     const own = { brokerName: 'broker-a', queues: 1 };
     await this.ask(Op.topicPut, { ...RECORD, version: 1, placement: [own] });
-    this.broker.sent(this.session, 'q', 0, makeBatch({ count: 3, idLow: 0, deferral: { flag: BatchFlag.delayMs, delay: 30 * DAY } }));
+    this.broker.sent(
+      this.session,
+      'q',
+      0,
+      makeBatch({ count: 3, idLow: 0, deferral: { flag: BatchFlag.delayMs, delay: 30 * DAY } }),
+    );
     await this.ask(Op.topicPut, {
       ...RECORD,
       version: 2,
@@ -91,7 +96,10 @@ test.each([
   const old = await new Group().leave();
   const { commit } = PendingCommands.prototype;
   const gate = Promise.withResolvers<void>();
-  const held = vi.spyOn(PendingCommands.prototype, 'commit').mockImplementationOnce(function (this: PendingCommands, ...all) {
+  const held = vi.spyOn(PendingCommands.prototype, 'commit').mockImplementationOnce(function (
+    this: PendingCommands,
+    ...all
+  ) {
     return gate.promise.then(() => commit.apply(this, all));
   });
   await old.pack();
@@ -110,7 +118,8 @@ test('each job is stored once, after a partial attempt, a restore, and two repet
   const { replica } = home.broker;
   const propose = replica.propose.bind(replica);
   let batches = 0;
-  replica.propose = (type, ...rest) => (type === EntryType.guarded && ++batches === 2 ? 'tooManyUncommitted' : propose(type, ...rest));
+  replica.propose = (type, ...rest) =>
+    type === EntryType.guarded && ++batches === 2 ? 'tooManyUncommitted' : propose(type, ...rest);
   home.receive(parcel);
   expect(await home.waiting()).toBe(1);
   home.expectSameElsewhere();

@@ -13,9 +13,15 @@ describe('backlog', () => {
     const session = broker.session();
     broker.ask(session, Op.groupResetOffset, { group: 'g', topic: 'T', queueId: 0, offset: 0 });
     broker.sent(session, 'T', 1, makeBatch({ count: 5 }));
-    const ids = [broker.request(session, Op.groupLag, { group: 'g', topic: '' }), broker.request(session, Op.groupList, {})];
+    const ids = [
+      broker.request(session, Op.groupLag, { group: 'g', topic: '' }),
+      broker.request(session, Op.groupList, {}),
+    ];
     await vi.waitFor(() =>
-      expect(ids.map((id) => session.answers.get(id))).toMatchObject([{ queues: [{ lag: 0 }, { lag: 5 }] }, { groups: [{ lag: 5 }] }]),
+      expect(ids.map((id) => session.answers.get(id))).toMatchObject([
+        { queues: [{ lag: 0 }, { lag: 5 }] },
+        { groups: [{ lag: 5 }] },
+      ]),
     );
   });
 
@@ -31,7 +37,12 @@ describe('backlog', () => {
     broker.sent(session, 'U', 0, makeBatch());
     const member = broker.join(session, 'g', 'm', ['T', 'U']);
     const epoch = member.queues[0]?.epoch as number;
-    broker.request(session, Op.offsetCommit, { group: 'g', member: 'm', epoch, offsets: [{ topic: 'T', queueId: 0, offset: 12 }] });
+    broker.request(session, Op.offsetCommit, {
+      group: 'g',
+      member: 'm',
+      epoch,
+      offsets: [{ topic: 'T', queueId: 0, offset: 12 }],
+    });
     broker.clock.advance(100);
     broker.replica.settle();
     broker.replica.passTime(500);
@@ -43,7 +54,13 @@ describe('backlog', () => {
     const { logTimeMs, queues } = await ask('T');
     expect(logTimeMs).toBe((times[3] as number) + 500);
     expect(
-      queues.map(({ queueId, committedOffset, maxOffset, lag, oldestTimeMs }) => [queueId, committedOffset, maxOffset, lag, oldestTimeMs]),
+      queues.map(({ queueId, committedOffset, maxOffset, lag, oldestTimeMs }) => [
+        queueId,
+        committedOffset,
+        maxOffset,
+        lag,
+        oldestTimeMs,
+      ]),
     ).toEqual([
       // Offset 12 lies in the third batch.
       [0, 12, 20, 8, times[2]],

@@ -16,7 +16,15 @@ test('members that name their queues begin each of them where they ask', async (
   for (const queueId of [0, 1]) {
     const queues = [{ topic: 'T', brokerName: 'broker-a', queueId }];
     const begin = { from: 'last', timeMs: 0 };
-    const member = { group: 'g', member: `m${queueId}@1`, topics: ['T'], strategy: 'byConfig', sessionTimeoutMs: 10_000, queues, begin };
+    const member = {
+      group: 'g',
+      member: `m${queueId}@1`,
+      topics: ['T'],
+      strategy: 'byConfig',
+      sessionTimeoutMs: 10_000,
+      queues,
+      begin,
+    };
     broker.ask(session, Op.groupJoin, member as never);
     for (let i = 0; i < 6; i++) {
       await new Promise(setImmediate);

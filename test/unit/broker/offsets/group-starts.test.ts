@@ -43,7 +43,11 @@ async function settled(broker: BrokerHarness, session: FakeSession, requestId: n
 
 async function join(broker: BrokerHarness, member: string, from: From, topics = ['T']): Promise<Assignment> {
   const session = broker.session();
-  return (await settled(broker, session, broker.request(session, Op.groupJoin, asked(member, from, topics)))) as Assignment;
+  return (await settled(
+    broker,
+    session,
+    broker.request(session, Op.groupJoin, asked(member, from, topics)),
+  )) as Assignment;
 }
 
 const offsetsOf = ({ queues }: Assignment): number[] => queues.map(({ committedOffset }) => committedOffset);
@@ -79,13 +83,19 @@ describe('where a new group begins', () => {
     const broker = start();
     const first = broker.session();
     const second = broker.session();
-    const ids = [broker.request(first, Op.groupJoin, asked('a', 'last')), broker.request(second, Op.groupJoin, asked('b', 'last'))];
+    const ids = [
+      broker.request(first, Op.groupJoin, asked('a', 'last')),
+      broker.request(second, Op.groupJoin, asked('b', 'last')),
+    ];
     broker.replica.settle();
     for (let turn = 0; turn < 20; turn++) await Promise.resolve();
     // Stored after the end offsets were looked up, and before any join was answered.
     broker.sent(broker.session(), 'T', 0, makeBatch({ count: 3 }));
     broker.sent(broker.session(), 'T', 1, makeBatch({ count: 3 }));
-    const answers = [await settled(broker, first, ids[0] as number), await settled(broker, second, ids[1] as number)] as Assignment[];
+    const answers = [
+      await settled(broker, first, ids[0] as number),
+      await settled(broker, second, ids[1] as number),
+    ] as Assignment[];
     expect(answers.map(({ placed }) => placed)).toEqual([true, true]);
     expect([...(broker.machine.groups.named('g')?.offsets.values() ?? [])]).toEqual([5, 5]);
     broker.replica.follow(2);
@@ -107,7 +117,8 @@ describe('where a new group begins', () => {
   describe('after an operator set the offset of one queue', () => {
     const reset = (broker: BrokerHarness, queueId: number, offset: number): unknown =>
       broker.ask(broker.session(), Op.groupResetOffset, { group: 'g', topic: 'T', queueId, offset });
-    const leave = (broker: BrokerHarness): unknown => broker.ask(broker.session(), Op.groupLeave, { group: 'g', member: 'm' });
+    const leave = (broker: BrokerHarness): unknown =>
+      broker.ask(broker.session(), Op.groupLeave, { group: 'g', member: 'm' });
     const addQueue = (broker: BrokerHarness, queues: number): void => {
       broker.ask(broker.session(), Op.topicUpdate, { topic: 'T', queues, perm: -1, replication: -1 });
       broker.sent(broker.session(), 'T', queues - 1, makeBatch({ count: 4 }));
@@ -145,7 +156,13 @@ describe('where a new group begins', () => {
       const broker = upgraded();
       reset(broker, 0, 5);
       broker.ask(broker.session(), Op.topicDelete, { topic: 'T' });
-      broker.ask(broker.session(), Op.topicCreate, { topic: 'T', queues: 2, perm: 6, messageType: 'normal', replication: 2 });
+      broker.ask(broker.session(), Op.topicCreate, {
+        topic: 'T',
+        queues: 2,
+        perm: 6,
+        messageType: 'normal',
+        replication: 2,
+      });
       broker.sent(broker.session(), 'T', 1, makeBatch({ count: 3 }));
       expect(offsetsOf(await join(broker, 'm', 'last'))).toEqual([0, 3]);
     });
@@ -160,7 +177,12 @@ describe('where a new group begins', () => {
   test('who asks for the range of a queue hears where a new group would begin', () => {
     const broker = start();
     const ask = () =>
-      broker.ask(broker.session(), Op.queueRange, { topic: 'T', queueId: 0, timeMs: 0, young: true }) as ResponseBody<'queueRange'>;
+      broker.ask(broker.session(), Op.queueRange, {
+        topic: 'T',
+        queueId: 0,
+        timeMs: 0,
+        young: true,
+      }) as ResponseBody<'queueRange'>;
     expect(ask().youngOffset).toBe(0);
     broker.machine.topics.named('T')?.queues[0]?.logBegins(1);
     expect(ask().youngOffset).toBe(5);

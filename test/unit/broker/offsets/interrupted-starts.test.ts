@@ -5,7 +5,14 @@ import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts'
 
 /** Three entries of start offsets. The next leader still commits the second one. */
 const QUEUES = 8_100;
-const JOIN = { group: 'g', member: 'm', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000, begin: { from: 'last', timeMs: 0 } };
+const JOIN = {
+  group: 'g',
+  member: 'm',
+  topics: ['T'],
+  strategy: 'sticky',
+  sessionTimeoutMs: 10_000,
+  begin: { from: 'last', timeMs: 0 },
+};
 
 const offsetsOf = (broker: BrokerHarness): number => broker.machine.groups.named('g')?.offsets.size ?? 0;
 
@@ -19,7 +26,10 @@ async function until(broker: BrokerHarness, isReached: () => boolean): Promise<v
   throw new Error('not reached');
 }
 
-/** The leader changes after the first entry of start offsets, and the member joins again. @returns the start offsets of `queueIds` */
+/**
+ * The leader changes after the first entry of start offsets, and the member joins again.
+ * @returns the start offsets of `queueIds`
+ */
 async function joinAcrossFailover(broker: BrokerHarness, queueIds: number[]): Promise<unknown[]> {
   for (const queueId of queueIds) broker.sent(broker.session(), 'T', queueId, makeBatch({ count: 5 }));
   const before = offsetsOf(broker);

@@ -94,7 +94,9 @@ describe('offsets', () => {
     const session = broker.session();
     const before = broker.join(session, 'g', 'a@1').queues[0]?.epoch as number;
     commit(broker, session, 15, 'a@1', before);
-    expect(broker.ask(session, Op.groupResetOffset, { group: 'g', topic: 'T', queueId: 0, offset: 3 })).toEqual({ previous: 15 });
+    expect(broker.ask(session, Op.groupResetOffset, { group: 'g', topic: 'T', queueId: 0, offset: 3 })).toEqual({
+      previous: 15,
+    });
     expect(fetch(broker, session)).toEqual([3]);
     expect(commit(broker, session, 16, 'a@1', before)).toEqual({ errors: [ERRORS.FENCED.number] });
     const pushed = session.pushes.at(-1) as { queues: { queueId: number; epoch: number; committedOffset: number }[] };

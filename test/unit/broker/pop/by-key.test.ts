@@ -64,7 +64,10 @@ test('a delivery has the first message of each key, and all without a key', asyn
   expect([offsetsOf(first), first.byKey, await broker.offsets()]).toEqual([[0, 2, 3, 6, 7], true, []]);
   broker.done(first);
   expect(await broker.drain()).toEqual([[1, 4], [5]]);
-  expect([broker.machine.groups.named('g')?.offsets.values().next().value, broker.machine.pop.isPopping('g')]).toEqual([8, false]);
+  expect([broker.machine.groups.named('g')?.offsets.values().next().value, broker.machine.pop.isPopping('g')]).toEqual([
+    8,
+    false,
+  ]);
 });
 
 test('an answer has the bytes of its own messages only, also from several batches', async () => {
@@ -77,7 +80,12 @@ test('an answer has the bytes of its own messages only, also from several batche
   let at = 0;
   const keys = batches.map(({ baseOffset, sizeBytes }) => {
     at += sizeBytes;
-    const batch = new ReceivedBatch(raw.subarray(at - sizeBytes, at), { topic: 'T', brokerName: '', queueId: 0 }, baseOffset, 0);
+    const batch = new ReceivedBatch(
+      raw.subarray(at - sizeBytes, at),
+      { topic: 'T', brokerName: '', queueId: 0 },
+      baseOffset,
+      0,
+    );
     return `${batch.at(baseOffset).orderingKey} ${baseOffset}+${batch.count}`;
   });
   expect(keys).toEqual(['a 0+1', 'b 40+1', 'c 101+1']);
@@ -92,7 +100,12 @@ test('a failing message holds up only its key, until it is a dead letter', async
   expect(await broker.drain(wanted)).toEqual([[3], [5]]);
   expect(broker.description()).toMatchObject({
     topics: [{ waiting: 2, inProgress: 0, retrying: 1 }],
-    blocked: { keys: 1, messages: 2, fullQueues: 0, longest: [{ topic: 'T', queueId: 0, offset: 0, attempts: 1, behind: 2 }] },
+    blocked: {
+      keys: 1,
+      messages: 2,
+      fullQueues: 0,
+      longest: [{ topic: 'T', queueId: 0, offset: 0, attempts: 1, behind: 2 }],
+    },
   });
   broker.pass(FAILED.invisibleMs);
   expect([await broker.offsets(wanted), await broker.offsets(wanted)]).toEqual([[0], []]);
@@ -197,18 +210,21 @@ describe('limits', () => {
     expect([await broker.offsets(), await broker.offsets()]).toEqual([[1], [ROOM_BELOW_V10.inQueue + 2]]);
   });
 
-  test.each([FEATURE_LEVELS.v9, FEATURE_LEVELS.v10])('at feature level %i, queues with a backlog leave room for another one', (level) => {
-    const room = new WaitingRoom(() => level);
-    const queues = Array.from({ length: 50 }, (_, queueId) => new PopQueue('g', 1, queueId, 0));
-    for (let round = 0; round < 100; round++) {
-      for (const queue of queues) {
-        queue.look(queue.cursor, queue.cursor + Math.min(1_024, room.messagesFor(queue)));
-        room.update(queue);
+  test.each([FEATURE_LEVELS.v9, FEATURE_LEVELS.v10])(
+    'at feature level %i, queues with a backlog leave room for another one',
+    (level) => {
+      const room = new WaitingRoom(() => level);
+      const queues = Array.from({ length: 50 }, (_, queueId) => new PopQueue('g', 1, queueId, 0));
+      for (let round = 0; round < 100; round++) {
+        for (const queue of queues) {
+          queue.look(queue.cursor, queue.cursor + Math.min(1_024, room.messagesFor(queue)));
+          room.update(queue);
+        }
       }
-    }
-    expect(queues.map((queue) => room.messagesFor(queue))).toEqual(queues.map(() => 0));
-    expect(room.messagesFor(undefined)).toBeGreaterThan(1_024);
-  });
+      expect(queues.map((queue) => room.messagesFor(queue))).toEqual(queues.map(() => 0));
+      expect(room.messagesFor(undefined)).toBeGreaterThan(1_024);
+    },
+  );
 
   test.each([
     ['topic', (broker: KeyBroker) => broker.ask(broker.consumer, Op.topicDelete, { topic: 'T' })],
@@ -260,7 +276,9 @@ test('a member takes over a group whose messages only wait, and begins at the fi
   broker.done(await broker.take());
   broker.join(broker.session(), 'g', 'member', ['T']);
   const group = broker.machine.groups.named('g');
-  expect([group?.members.size, group?.offsets.values().next().value, broker.machine.pop.waitingCount]).toEqual([1, 1, 0]);
+  expect([group?.members.size, group?.offsets.values().next().value, broker.machine.pop.waitingCount]).toEqual([
+    1, 1, 0,
+  ]);
 });
 
 describe('controls of the group', () => {

@@ -6,16 +6,26 @@ import { Op } from '../../../../src/protocol/operations.ts';
 import { consumerLags } from '../../../../src/server/monitoring/consumer-lag.ts';
 import { INVISIBLE_MS, offsetsOf, PopBroker } from '../../../tools/support/pop-broker.ts';
 
-const described = (broker: PopBroker): GroupDescription => broker.ask(broker.session(), Op.groupDescribe, { group: 'g' });
+const described = (broker: PopBroker): GroupDescription =>
+  broker.ask(broker.session(), Op.groupDescribe, { group: 'g' });
 const consumersOf = (broker: PopBroker): string[] => described(broker).pop?.consumers.map(({ kind }) => kind) ?? [];
 
 /** The lag in the description, the backlog, the list of groups and the metrics. */
 async function lags(broker: PopBroker): Promise<number[]> {
   const session = broker.session();
-  const sum = ({ queues }: GroupDescription | GroupLagResponse): number => queues.reduce((all, { lag }) => all + lag, 0);
-  const backlog = await broker.answer<GroupLagResponse>(session, broker.request(session, Op.groupLag, { group: 'g', topic: '' }));
+  const sum = ({ queues }: GroupDescription | GroupLagResponse): number =>
+    queues.reduce((all, { lag }) => all + lag, 0);
+  const backlog = await broker.answer<GroupLagResponse>(
+    session,
+    broker.request(session, Op.groupLag, { group: 'g', topic: '' }),
+  );
   const [metric] = await consumerLags(broker.machine, broker.scheduler, broker.replica.logTimeMs());
-  return [sum(described(broker)), sum(backlog), broker.ask(session, Op.groupList, {}).groups[0]?.lag ?? -1, metric?.messages ?? -1];
+  return [
+    sum(described(broker)),
+    sum(backlog),
+    broker.ask(session, Op.groupList, {}).groups[0]?.lag ?? -1,
+    metric?.messages ?? -1,
+  ];
 }
 
 test('the lag leaves out acknowledged messages behind one that is not done', async () => {
@@ -54,7 +64,15 @@ test('a description counts the messages by their state, and says who has those i
   expect(pop).toMatchObject({
     topics: [{ topic: 'T', waiting: 6, inProgress: 2, retrying: 1 }],
     consumers: [
-      { consumer: worker.clientId, kind: 'handler', topics: ['T'], inProgress: 1, delivered: 4, acknowledged: 1, idleMs: 4_000 },
+      {
+        consumer: worker.clientId,
+        kind: 'handler',
+        topics: ['T'],
+        inProgress: 1,
+        delivered: 4,
+        acknowledged: 1,
+        idleMs: 4_000,
+      },
       { consumer: 'java@7', kind: 'push', address: '10.0.0.7:4000', inProgress: 1 },
     ],
     messages: [

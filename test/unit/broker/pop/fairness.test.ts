@@ -59,7 +59,10 @@ class FairBroker extends PopBroker {
     return this;
   }
 
-  /** Lets the leader read all keys, without a delivery. Call it while some are unread: the pop then ends before it gets a job. */
+  /**
+   * Lets the leader read all keys, without a delivery. Call it while some are unread: the pop then ends before it gets
+   * a job.
+   */
   async readKeys(): Promise<this> {
     const session = this.session();
     this.beginPop(session);
@@ -73,7 +76,13 @@ class FairBroker extends PopBroker {
     const answer = this.worker.answers.get(id) as PopResponse | undefined;
     return (answer === undefined ? [] : [answer, ...(answer.more ?? [])]).flatMap((delivery) => {
       const { queueId, checkpoint, attempts } = delivery;
-      return offsetsOf(delivery).map((offset) => ({ queueId, checkpoint, offset, attempts, key: this.#keys[queueId]?.[offset] ?? '' }));
+      return offsetsOf(delivery).map((offset) => ({
+        queueId,
+        checkpoint,
+        offset,
+        attempts,
+        key: this.#keys[queueId]?.[offset] ?? '',
+      }));
     });
   }
 
@@ -84,7 +93,8 @@ class FairBroker extends PopBroker {
   /** Pops until nothing comes. */
   async takeAll(wanted?: Partial<PopRequest>): Promise<Job[]> {
     const all: Job[] = [];
-    for (let jobs = await this.take(100, wanted); jobs.length > 0; jobs = await this.take(100, wanted)) all.push(...jobs);
+    for (let jobs = await this.take(100, wanted); jobs.length > 0; jobs = await this.take(100, wanted))
+      all.push(...jobs);
     return all;
   }
 
@@ -93,7 +103,8 @@ class FairBroker extends PopBroker {
   }
 
   fail(jobs: readonly Job[], invisibleMs = 1_000): void {
-    for (const job of jobs) this.ask(this.worker, Op.popChange, { ...PLACE, ...receiptOf(job), invisibleMs, state: 'failed' });
+    for (const job of jobs)
+      this.ask(this.worker, Op.popChange, { ...PLACE, ...receiptOf(job), invisibleMs, state: 'failed' });
   }
 
   backOff(job: Job | undefined, forMs: number): boolean {
@@ -157,7 +168,12 @@ describe('tickets', () => {
   test('a job whose failure is only proposed does not cost its key its ticket', async () => {
     const broker = new FairBroker().store('sfsf').fair();
     const [, failed] = (await broker.take(2)) as [Job, Job];
-    broker.request(broker.worker, Op.popChange, { ...PLACE, ...receiptOf(failed), invisibleMs: 1_000, state: 'failed' });
+    broker.request(broker.worker, Op.popChange, {
+      ...PLACE,
+      ...receiptOf(failed),
+      invisibleMs: 1_000,
+      state: 'failed',
+    });
     expect(keysOf(await broker.take(1))).toBe('f');
   });
 
@@ -345,7 +361,13 @@ describe('rate of a key', () => {
   ])('is refunded for %s', async (_, fields, next) => {
     const broker = new FairBroker().store('abab').fair({ messages: 1 });
     const [a] = await broker.takeAll();
-    broker.ask(broker.worker, Op.popChange, { ...PLACE, ...receiptOf(a as Job), invisibleMs: 0, begun: false, ...fields });
+    broker.ask(broker.worker, Op.popChange, {
+      ...PLACE,
+      ...receiptOf(a as Job),
+      invisibleMs: 0,
+      begun: false,
+      ...fields,
+    });
     expect(keysOf(await broker.takeAll())).toBe(next);
   });
 
@@ -354,7 +376,13 @@ describe('rate of a key', () => {
     const [first] = await broker.takeAll();
     broker.pass(100);
     expect(await broker.takeAll()).toHaveLength(1);
-    broker.ask(broker.worker, Op.popChange, { ...PLACE, ...receiptOf(first as Job), invisibleMs: 0, begun: false, unstarted: [0] });
+    broker.ask(broker.worker, Op.popChange, {
+      ...PLACE,
+      ...receiptOf(first as Job),
+      invisibleMs: 0,
+      begun: false,
+      unstarted: [0],
+    });
     expect(await broker.takeAll()).toEqual([]);
   });
 
@@ -363,7 +391,13 @@ describe('rate of a key', () => {
     const [first] = await broker.take(1);
     broker.pass(100);
     expect(await broker.fair({ messages: 1, perMs: 2_000 }).takeAll()).toHaveLength(1);
-    broker.ask(broker.worker, Op.popChange, { ...PLACE, ...receiptOf(first as Job), invisibleMs: 0, begun: false, unstarted: [0] });
+    broker.ask(broker.worker, Op.popChange, {
+      ...PLACE,
+      ...receiptOf(first as Job),
+      invisibleMs: 0,
+      begun: false,
+      unstarted: [0],
+    });
     broker.pass(200);
     expect(await broker.takeAll()).toEqual([]);
   });
@@ -371,7 +405,13 @@ describe('rate of a key', () => {
   test('is refunded once for an offset that is named twice', async () => {
     const broker = new FairBroker().store('aaaa').fair({ messages: 20 });
     const [first] = await broker.takeAll();
-    broker.ask(broker.worker, Op.popChange, { ...PLACE, ...receiptOf(first as Job), invisibleMs: 0, begun: false, unstarted: [0, 0] });
+    broker.ask(broker.worker, Op.popChange, {
+      ...PLACE,
+      ...receiptOf(first as Job),
+      invisibleMs: 0,
+      begun: false,
+      unstarted: [0, 0],
+    });
     expect(await broker.takeAll()).toHaveLength(1);
   });
 
@@ -380,7 +420,8 @@ describe('rate of a key', () => {
     const [first] = await broker.takeAll();
     const request = { ...PLACE, ...receiptOf(first as Job), invisibleMs: 0, begun: false, unstarted: [0] };
     const key = { client: 77, number: 1, open: 1 };
-    for (const session of [broker.worker, broker.session()]) broker.request(session, Op.popChange, request, undefined, key);
+    for (const session of [broker.worker, broker.session()])
+      broker.request(session, Op.popChange, request, undefined, key);
     broker.replica.settle();
     expect(await broker.takeAll()).toHaveLength(1);
   });
@@ -391,7 +432,15 @@ describe('rate of a key', () => {
     broker.pass(INVISIBLE_MS - 1);
     expect(await broker.take(1)).toHaveLength(1);
     broker.pass(1);
-    const renewal = { queueId, checkpoint, offsets: [0], invisibleMs: INVISIBLE_MS, consumer: 1, isHeard: true, ageMs: 0 };
+    const renewal = {
+      queueId,
+      checkpoint,
+      offsets: [0],
+      invisibleMs: INVISIBLE_MS,
+      consumer: 1,
+      isHeard: true,
+      ageMs: 0,
+    };
     broker.request(broker.worker, Op.popRenew, { ...PLACE, ...renewal });
     expect(await broker.takeAll()).toMatchObject([{ offset: 2 }]);
   });
@@ -484,7 +533,10 @@ describe('failures', () => {
   test('a job becomes a dead letter after its last attempt, and its key goes on', async () => {
     const broker = new FairBroker().store('aa').fair({ concurrency: 1 });
     broker.fail(await broker.take(1, { maxAttempts: 1 }), 0);
-    expect([await broker.take(1, { maxAttempts: 1 }), (await broker.reasons()).length]).toMatchObject([[{ offset: 1 }], 1]);
+    expect([await broker.take(1, { maxAttempts: 1 }), (await broker.reasons()).length]).toMatchObject([
+      [{ offset: 1 }],
+      1,
+    ]);
   });
 
   test('a checkpoint without jobs, from before the group was fair, does not hold the committed offset', async () => {
@@ -587,7 +639,10 @@ describe('work', () => {
     await broker.takeAll();
     const walked = counted(vi.spyOn(OffsetRuns.prototype, 'runs'));
     broker.elect();
-    expect([walked.mock.calls.length, [...(broker.machine.pop.all()[0]?.waiting.all ?? [])]]).toEqual([0, [2, 4, 5, 7, 8]]);
+    expect([walked.mock.calls.length, [...(broker.machine.pop.all()[0]?.waiting.all ?? [])]]).toEqual([
+      0,
+      [2, 4, 5, 7, 8],
+    ]);
   });
 
   test('the parked pops of a plain group do not search again because a flood has filled the room', () =>
@@ -617,7 +672,12 @@ describe('requests', () => {
     const broker = new FairBroker().fair().store('aaaa');
     for (let i = 0; i < 3; i++) {
       const [job] = await broker.take(1);
-      broker.ask(broker.worker, Op.popChange, { ...PLACE, ...receiptOf(job as Job), invisibleMs: 60_000, begun: false });
+      broker.ask(broker.worker, Op.popChange, {
+        ...PLACE,
+        ...receiptOf(job as Job),
+        invisibleMs: 60_000,
+        begun: false,
+      });
     }
     expect([await broker.take(1), (await broker.busiest()).keys]).toMatchObject([
       [],
@@ -636,7 +696,8 @@ describe('requests', () => {
   test('fairness that is set by itself keeps the limit, and outlasts snapshots and limits that do not name it', () => {
     const broker = new FairBroker().fair({ messages: 7 }, 9);
     const limits = () => broker.ask(broker.worker, Op.groupControls, { group: 'g', after: '' }).groups[0]?.limits;
-    const fair = (isFair: boolean, perKey = {}) => broker.ask(broker.worker, Op.groupFair, { ...PLACE, parts: 1, isFair, perKey });
+    const fair = (isFair: boolean, perKey = {}) =>
+      broker.ask(broker.worker, Op.groupFair, { ...PLACE, parts: 1, isFair, perKey });
     const kept = { perKey: { concurrency: 5, messages: 7, perMs: 1_000 }, keepsFairness: true, inProgress: 0 };
     fair(true, { concurrency: 5 });
     expect(limits()).toEqual([{ ...UNLIMITED, concurrency: 9, ...kept }]);
@@ -650,7 +711,10 @@ describe('requests', () => {
     fair(true);
     broker.fair().limitConcurrency(0);
     expect(limits()).toBeUndefined();
-    expect(broker.events.filter((name) => name.startsWith('fairness'))).toEqual(['fairness replaced', 'fairness switched off']);
+    expect(broker.events.filter((name) => name.startsWith('fairness'))).toEqual([
+      'fairness replaced',
+      'fairness switched off',
+    ]);
   });
 
   test('the busiest keys are listed with their counts, their age, and what holds them', async () => {
@@ -664,7 +728,10 @@ describe('requests', () => {
     );
     broker.pass(300);
     const { keys, ...totals } = await broker.busiest();
-    expect([totals, keys[0]?.oldestAgeMs ?? 0]).toEqual([{ keyCount: 3, unread: 0 }, expect.toSatisfy((ms) => ms >= 300)]);
+    expect([totals, keys[0]?.oldestAgeMs ?? 0]).toEqual([
+      { keyCount: 3, unread: 0 },
+      expect.toSatisfy((ms) => ms >= 300),
+    ]);
     expect(keys).toMatchObject([
       { key: 'a', queueId: 0, offset: 0, waiting: 2, inProgress: 2, retrying: 1, heldBy: 'concurrency' },
       { key: 'b', queueId: 1, offset: 0, waiting: 2, inProgress: 1, retrying: 0, heldBy: 'backOff' },
@@ -681,14 +748,21 @@ describe('requests', () => {
 
   test('a rate below one a minute is refused, and so is fairness below feature level 10', () => {
     const answerOf = (broker: FairBroker, perMs: number): unknown =>
-      broker.ask(broker.worker, Op.groupFairLimit, { group: 'g', limit: { ...UNLIMITED, perKey: { concurrency: 0, messages: 1, perMs } } });
+      broker.ask(broker.worker, Op.groupFairLimit, {
+        group: 'g',
+        limit: { ...UNLIMITED, perKey: { concurrency: 0, messages: 1, perMs } },
+      });
     expect(JSON.stringify(answerOf(new FairBroker(), 60_001))).toContain('BAD_REQUEST');
     expect(JSON.stringify(answerOf(new FairBroker(1, FEATURE_LEVELS.v9), 60_000))).toContain('FEATURE_LEVEL');
   });
 });
 
 describe("RocketMQ's push consumers", () => {
-  const push = (id: string, waitMs = 0): Partial<PopRequest> => ({ consumer: { kind: 'push', id }, maxMessages: 32, waitMs });
+  const push = (id: string, waitMs = 0): Partial<PopRequest> => ({
+    consumer: { kind: 'push', id },
+    maxMessages: 32,
+    waitMs,
+  });
   const flooded = (): FairBroker => new FairBroker().store('a'.repeat(300)).fair();
 
   test('get few unfinished jobs, so that a key which appears later does not wait behind a full cache', async () => {
@@ -716,7 +790,10 @@ describe("RocketMQ's push consumers", () => {
   test('do not hold up the consumers that wait behind them', async () => {
     const broker = new FairBroker().store('a'.repeat(FAIR_CACHE_MESSAGES)).fair();
     await broker.takeAll(push('one'));
-    const [full, free] = ['one', 'two'].map((id) => broker.beginPop(broker.worker, push(id, 5_000))) as [number, number];
+    const [full, free] = ['one', 'two'].map((id) => broker.beginPop(broker.worker, push(id, 5_000))) as [
+      number,
+      number,
+    ];
     broker.store('b');
     expect([keysOf(await broker.jobs(free, 50)), keysOf(await broker.jobs(full))]).toEqual(['b', '']);
   });
@@ -727,7 +804,8 @@ describe('jobs that arrive while a pop waits', () => {
   async function working(perKey: Partial<KeyLimit> = {}, wanted: Partial<PopRequest> = {}) {
     const broker = new FairBroker(2).fair(perKey).store('a');
     const running = await broker.take(1, wanted);
-    const park = (maxMessages: number): number => broker.beginPop(broker.worker, { maxMessages, maxQueues: 8, waitMs: 20_000 });
+    const park = (maxMessages: number): number =>
+      broker.beginPop(broker.worker, { maxMessages, maxQueues: 8, waitMs: 20_000 });
     const afterOneCommit = (id: number): Promise<Job[]> => {
       broker.replica.commit();
       return broker.jobs(id, 0);

@@ -55,6 +55,8 @@ test('below feature level 8, a delivery has no state that a snapshot of that lev
   const popped = await broker.pop(session);
   broker.change(session, popped, 0, { state: 'failed' });
   broker.change(session, popped, 1, { begun: false });
-  const deliveries = [...(broker.machine.pop.queue('g', 1, 0)?.checkpoints.values() ?? [])].map(({ delivery }) => delivery);
+  const deliveries = [...(broker.machine.pop.queue('g', 1, 0)?.checkpoints.values() ?? [])].map(
+    ({ delivery }) => delivery,
+  );
   expect(deliveries).toEqual(Array(3).fill({ phase: 0, sinceMs: 0, deaths: 0 }));
 });

@@ -38,9 +38,16 @@ function leaderWith(queues: number) {
     search,
     propose,
     apply,
-    find: (ordered: boolean) => search.find(machine.topics.named('T') as TopicState, { ...POP, ordered }, replica.logTimeMs()),
+    find: (ordered: boolean) =>
+      search.find(machine.topics.named('T') as TopicState, { ...POP, ordered }, replica.logTimeMs()),
     join: () =>
-      leader.request(session, Op.groupJoin, { group: 'g', member: 'm', topics: ['small'], strategy: 'sticky', sessionTimeoutMs: 0 }),
+      leader.request(session, Op.groupJoin, {
+        group: 'g',
+        member: 'm',
+        topics: ['small'],
+        strategy: 'sticky',
+        sessionTimeoutMs: 0,
+      }),
     finish(): void {
       do {
         replica.settle();
@@ -56,7 +63,14 @@ function poppedLeader(invisibleMs: (queueId: number) => number) {
   parts.leader.turn.rows = 4_000;
   const { machine, replica } = parts.leader;
   const { queues } = machine.topics.named('T') as TopicState;
-  const delivery = (id: number, offset: number) => [10_000 * (offset + 1) + id, offset, 1, replica.logTimeMs() + invisibleMs(id), 0, []];
+  const delivery = (id: number, offset: number) => [
+    10_000 * (offset + 1) + id,
+    offset,
+    1,
+    replica.logTimeMs() + invisibleMs(id),
+    0,
+    [],
+  ];
   for (const queue of queues) queue.nextOffset = 2;
   machine.pop.unpack(queues.map(({ queueId }) => ['g', 1, queueId, 2, [delivery(queueId, 0), delivery(queueId, 1)]]));
   return parts;
@@ -98,19 +112,25 @@ function take(
     apply({ type: 'popTake', ...place, from: machine.pop.cursor('g', 1, queueId, 0), count: 1 + b, invisibleMs });
   } else if (kind === 'ack') apply({ type: 'popAck', receipts: [receipt] });
   else if (kind === 'change') apply({ type: 'popChange', receipt, invisibleMs });
-  else if (kind === 'return') apply({ type: 'popReturn', ...place, checkpoint, from: offset, to: offset + 1, invisibleMs });
+  else if (kind === 'return')
+    apply({ type: 'popReturn', ...place, checkpoint, from: offset, to: offset + 1, invisibleMs });
   else if (kind === 'revive') apply({ type: 'popRevive', ...place, checkpoint, upTo: offset + 1, invisibleMs });
   else if (kind === 'deadLetter') apply({ type: 'popBury', ...place, checkpoint });
   else if (kind === 'forget') apply({ type: 'popForget', ...place });
   else if (kind === 'reset')
-    apply({ type: 'groupResetOffset', ...place, offset: Math.max(0, (machine.topics.queue(1, queueId)?.nextOffset ?? 0) - b) });
+    apply({
+      type: 'groupResetOffset',
+      ...place,
+      offset: Math.max(0, (machine.topics.queue(1, queueId)?.nextOffset ?? 0) - b),
+    });
   else if (kind === 'time') leader.replica.passTime(10 * b);
   else machine.restore(machine.snapshot());
 }
 
 /** What a search must find, from the checkpoints alone. */
 function expected({ machine, replica }: BrokerHarness, ordered: boolean): unknown {
-  const least = (all: Checkpoint[], of: (checkpoint: Checkpoint) => number) => all.toSorted((a, b) => of(a) - of(b) || a.id - b.id)[0];
+  const least = (all: Checkpoint[], of: (checkpoint: Checkpoint) => number) =>
+    all.toSorted((a, b) => of(a) - of(b) || a.id - b.id)[0];
   const queues = USED.map((queueId) => {
     const all = [...(machine.pop.queue('g', 1, queueId)?.checkpoints.values() ?? [])];
     const undone = ordered ? all.filter(({ left }) => left > 0) : [];
@@ -123,7 +143,9 @@ function expected({ machine, replica }: BrokerHarness, ordered: boolean): unknow
   const due = queues.find(({ visibleMs }) => visibleMs <= replica.logTimeMs());
   if (due !== undefined) return [due.queueId, 0, due.next?.id];
   const fresh = queues.find(({ hasMore }) => hasMore);
-  return fresh === undefined ? Math.min(...queues.map(({ visibleMs }) => visibleMs)) : [fresh.queueId, fresh.from, undefined];
+  return fresh === undefined
+    ? Math.min(...queues.map(({ visibleMs }) => visibleMs))
+    : [fresh.queueId, fresh.from, undefined];
 }
 
 test('after any commands, a search finds what the checkpoints say', () => {
@@ -141,7 +163,9 @@ test('after any commands, a search finds what the checkpoints say', () => {
       const all = machine.pop.all().flatMap(({ checkpoints }) => [...checkpoints.values()]);
       const nowMs = replica.logTimeMs();
       for (const queue of machine.pop.all())
-        expect(queue.doneOffset()).toBe(Math.min(queue.cursor, ...[...queue.checkpoints.values()].map((each) => each.firstLeft())));
+        expect(queue.doneOffset()).toBe(
+          Math.min(queue.cursor, ...[...queue.checkpoints.values()].map((each) => each.firstLeft())),
+        );
       expect(machine.pop.isPopping('g')).toBe(all.length > 0);
       expect(machine.pop.hasInvisible('g', nowMs)).toBe(all.some(({ invisibleUntilMs }) => invisibleUntilMs > nowMs));
     }
@@ -200,7 +224,12 @@ test('a delivery without messages left holds back the done offset until it ends'
 
 test('rested queues are forgotten, at most once a second, although no pop asks for them again', () => {
   const { leader, search } = leaderWith(4);
-  const [a, b, c, d] = (leader.machine.topics.named('T') as TopicState).queues as [QueueState, QueueState, QueueState, QueueState];
+  const [a, b, c, d] = (leader.machine.topics.named('T') as TopicState).queues as [
+    QueueState,
+    QueueState,
+    QueueState,
+    QueueState,
+  ];
   const counts = (
     [
       [0, a],
@@ -267,21 +296,27 @@ test('no pops are forgotten while one is invisible, and all after it is acknowle
   join();
   finish();
   expect(leader.machine.pop.checkpointCount).toBe(2 * QUEUES);
-  apply({ type: 'popAck', receipts: [0, 1].map((offset) => ['g', 1, last, 10_000 * (offset + 1) + last, offset] as const) });
+  apply({
+    type: 'popAck',
+    receipts: [0, 1].map((offset) => ['g', 1, last, 10_000 * (offset + 1) + last, offset] as const),
+  });
   join();
   finish();
   expect(leader.machine.pop.checkpointCount).toBe(0);
 });
 
-test.each([0, 1])('forgetting ends when a consumer extends an invisible time in a queue that was searched (after %i rounds)', (rounds) => {
-  const { leader, session, propose, join, finish } = poppedLeader(() => -1);
-  const id = join();
-  if (rounds === 1) leader.clock.runDeferred();
-  propose({ type: 'popChange', receipt: ['g', 1, 2_000, 12_000, 0], invisibleMs: 1_000 });
-  finish();
-  expect(session.answers.get(id)).toBe('GROUP_MODE_CONFLICT');
-  expect(leader.machine.pop.checkpointCount).toBe(2 * (QUEUES - 512 * rounds));
-});
+test.each([0, 1])(
+  'forgetting ends when a consumer extends an invisible time in a queue that was searched (after %i rounds)',
+  (rounds) => {
+    const { leader, session, propose, join, finish } = poppedLeader(() => -1);
+    const id = join();
+    if (rounds === 1) leader.clock.runDeferred();
+    propose({ type: 'popChange', receipt: ['g', 1, 2_000, 12_000, 0], invisibleMs: 1_000 });
+    finish();
+    expect(session.answers.get(id)).toBe('GROUP_MODE_CONFLICT');
+    expect(leader.machine.pop.checkpointCount).toBe(2 * (QUEUES - 512 * rounds));
+  },
+);
 
 test('a closed broker searches no more for abandoned pops', () => {
   const { leader, join } = poppedLeader(() => -1);

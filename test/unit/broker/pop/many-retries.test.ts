@@ -14,7 +14,9 @@ function withRetries(retries: number, level: number): PopBroker {
   while (queue.nextOffset < retries + 10) broker.fill(1_000);
   const dueMs = replica.logTimeMs() + HOUR_MS;
   machine.groups.setOffset('g', 1, 0, 0);
-  machine.pop.unpack([['g', 1, 0, retries, Array.from({ length: retries }, (_, i) => [1e6 + i, i, 1, dueMs, 0, [], Phase.failed, 1, 0])]]);
+  machine.pop.unpack([
+    ['g', 1, 0, retries, Array.from({ length: retries }, (_, i) => [1e6 + i, i, 1, dueMs, 0, [], Phase.failed, 1, 0])],
+  ]);
   return broker;
 }
 
@@ -22,10 +24,13 @@ test('a queue delivers up to the limit of retries, lets those messages fail too,
   const broker = withRetries(StateLimits.maxPopRetries - 1, 9);
   const worker = broker.session();
   const popped = await broker.pop(worker);
-  for (const offset of offsetsOf(popped)) broker.change(worker, popped, offset, { state: 'failed', invisibleMs: HOUR_MS });
+  for (const offset of offsetsOf(popped))
+    broker.change(worker, popped, offset, { state: 'failed', invisibleMs: HOUR_MS });
   expect(broker.machine.pop.retryCount('g', 1)).toBe(StateLimits.maxPopRetries + 7);
   expect(await broker.pop(worker)).toBe('TOO_MANY');
-  expect([...worker.details.values()]).toEqual([expect.stringContaining('150000 messages of T wait for a retry in consumer group g')]);
+  expect([...worker.details.values()]).toEqual([
+    expect.stringContaining('150000 messages of T wait for a retry in consumer group g'),
+  ]);
   expect(await broker.pop(worker, { group: 'other' })).toMatchObject({ count: 8 });
   broker.replica.passTime(HOUR_MS);
   broker.pass(1_000);
@@ -43,9 +48,14 @@ test.each([
   [11, 1, 'TOO_MANY'],
   [12, 1, expect.objectContaining({ count: 8 })],
   [12, 1.2, 'TOO_MANY'],
-])('at feature level %i and %f times the limit on checkpoints, the floor decides for another group', async (level, share, answer) => {
-  const limit = vi.spyOn(StateLimits as { maxPopCheckpoints: number }, 'maxPopCheckpoints', 'get').mockReturnValue(1_000);
-  onTestFinished(() => limit.mockRestore());
-  const broker = withRetries(share * 1_000, level);
-  expect(await broker.pop(broker.session(), { group: 'other' })).toEqual(answer);
-});
+])(
+  'at feature level %i and %f times the limit on checkpoints, the floor decides for another group',
+  async (level, share, answer) => {
+    const limit = vi
+      .spyOn(StateLimits as { maxPopCheckpoints: number }, 'maxPopCheckpoints', 'get')
+      .mockReturnValue(1_000);
+    onTestFinished(() => limit.mockRestore());
+    const broker = withRetries(share * 1_000, level);
+    expect(await broker.pop(broker.session(), { group: 'other' })).toEqual(answer);
+  },
+);

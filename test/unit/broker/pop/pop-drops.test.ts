@@ -13,7 +13,10 @@ const HALVES = 10_000;
 /** The packed form of open transactions in the topic. */
 function halfMessagesOf({ id }: TopicState, nowMs: number): unknown {
   const rows = Array.from({ length: HALVES }, (_, i) => [4_096 * i, 4_096 * i, 100, id, 0, 0, 0, nowMs, 0, nowMs]);
-  return [[new Uint8Array(Float64Array.from(rows.flat()).buffer), ['group'], 'a'.repeat(32 * HALVES)], new Uint8Array(0)];
+  return [
+    [new Uint8Array(Float64Array.from(rows.flat()).buffer), ['group'], 'a'.repeat(32 * HALVES)],
+    new Uint8Array(0),
+  ];
 }
 
 /** Both groups have popped all queues of T, and one of them also the queue of U. */
@@ -26,7 +29,16 @@ function popped(): BrokerStateMachine {
 
 function deletionOf({ appliedIndex, endPosition, logTimeMs }: BrokerStateMachine, name: string): AppliedEntry {
   const body = encodeCommand({ type: 'topicDelete', name });
-  return { index: appliedIndex + 1, term: 1, type: EntryType.command, position: endPosition, logTimeMs, topicId: 0, queueId: 0, body };
+  return {
+    index: appliedIndex + 1,
+    term: 1,
+    type: EntryType.command,
+    position: endPosition,
+    logTimeMs,
+    topicId: 0,
+    queueId: 0,
+    body,
+  };
 }
 
 test('a repeated deletion leaves the topic that has the name by then, and keeps no prepared table', () => {
@@ -34,10 +46,22 @@ test('a repeated deletion leaves the topic that has the name by then, and keeps 
   const { machine } = broker;
   const command = { type: 'topicDelete', name: 'T' } as const;
   const body = encodeCommand({ type: 'once', client: 1, number: 1, open: 1, redo: false, note: [], command });
-  broker.replica.propose(EntryType.command, 0, 0, 0, encodeCommand({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v7 }));
+  broker.replica.propose(
+    EntryType.command,
+    0,
+    0,
+    0,
+    encodeCommand({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v7 }),
+  );
   broker.replica.propose(EntryType.command, 0, 0, 0, body);
   broker.replica.settle();
-  broker.ask(broker.session(), Op.topicCreate, { topic: 'T', queues: 2 * QUEUES, perm: 6, messageType: 'normal', replication: 2 });
+  broker.ask(broker.session(), Op.topicCreate, {
+    topic: 'T',
+    queues: 2 * QUEUES,
+    perm: 6,
+    messageType: 'normal',
+    replication: 2,
+  });
   const topic = machine.topics.named('T') as TopicState;
   machine.pop.unpack(topic.queues.map(({ queueId }) => ['g', topic.id, queueId, 0, []]));
   machine.transactions.unpack(halfMessagesOf(topic, machine.logTimeMs));

@@ -24,11 +24,22 @@ class PriorityBroker extends PopBroker {
 
   put(queues: number, fields: Partial<RequestBody<'topicPut'>>): unknown {
     const placement = [{ brokerName: this.machine.brokerName, queues }];
-    const record = { topic: 'T', topicId: 77, version: 1, perm: 6, messageType: 'normal', replication: 2, deleted: false } as const;
+    const record = {
+      topic: 'T',
+      topicId: 77,
+      version: 1,
+      perm: 6,
+      messageType: 'normal',
+      replication: 2,
+      deleted: false,
+    } as const;
     return this.answerOf(Op.topicPut, { ...record, placement, ...fields });
   }
 
-  answerOf<O extends typeof Op.topicPut | typeof Op.topicUpdate>(op: O, body: Parameters<typeof this.request<O>>[2]): unknown {
+  answerOf<O extends typeof Op.topicPut | typeof Op.topicUpdate>(
+    op: O,
+    body: Parameters<typeof this.request<O>>[2],
+  ): unknown {
     const id = this.request(this.consumer, op, body);
     this.replica.settle();
     return this.consumer.answers.get(id);

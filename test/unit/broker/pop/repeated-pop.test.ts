@@ -4,7 +4,12 @@ import { Op } from '../../../../src/protocol/operations.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
 
 test('a pop that is repeated over another connection is answered when the first connection closes', async () => {
-  const broker = new BrokerHarness({}, undefined, {}, { featureLevel: { announcedLevel: () => NEWEST_FEATURE_LEVEL, autoRaise: true } });
+  const broker = new BrokerHarness(
+    {},
+    undefined,
+    {},
+    { featureLevel: { announcedLevel: () => NEWEST_FEATURE_LEVEL, autoRaise: true } },
+  );
   broker.replica.leadReady();
   broker.replica.settle();
   const [first, second, other] = [broker.session(), broker.session(), broker.session()];

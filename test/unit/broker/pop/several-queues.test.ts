@@ -17,14 +17,26 @@ function brokerWith(counts: readonly number[], level?: number) {
     if (count > 0) broker.fill(count, queueId);
   });
   const worker = broker.session();
-  return { broker, worker, pop: async (wanted: Partial<PopRequest> = {}) => placesOf(await broker.pop(worker, { ...MANY, ...wanted })) };
+  return {
+    broker,
+    worker,
+    pop: async (wanted: Partial<PopRequest> = {}) => placesOf(await broker.pop(worker, { ...MANY, ...wanted })),
+  };
 }
 
 function withPriorities(counts: readonly number[]) {
   const made = brokerWith([0]);
   const { broker, worker } = made;
   const placement = [{ brokerName: broker.machine.brokerName, queues: counts.length }];
-  const record = { topic: 'T', topicId: 77, version: 1, perm: 6, messageType: 'normal', replication: 2, deleted: false } as const;
+  const record = {
+    topic: 'T',
+    topicId: 77,
+    version: 1,
+    perm: 6,
+    messageType: 'normal',
+    replication: 2,
+    deleted: false,
+  } as const;
   broker.ask(worker, Op.topicDelete, { topic: 'T' });
   broker.ask(worker, Op.topicPut, { ...record, placement, priorities: counts.length });
   counts.forEach((count, queueId) => {
@@ -155,7 +167,9 @@ describe('messages whose sends are not committed', () => {
     const ids = pops.map((wanted) => broker.beginPop(worker, { ...WAITING, ...wanted }));
     for (const [queueId, batch] of sends) broker.send(worker, 'T', queueId, batch);
     broker.replica.commit();
-    return ids.map((id) => worker.answers.get(id) as PopResponse | undefined).map((answer) => answer && placesOf(answer));
+    return ids
+      .map((id) => worker.answers.get(id) as PopResponse | undefined)
+      .map((answer) => answer && placesOf(answer));
   }
   const batchOf = (count: number): Uint8Array => makeBatch({ count });
 
@@ -196,7 +210,11 @@ describe('messages whose sends are not committed', () => {
   test('a concurrency limit holds', async () => {
     const made = brokerWith([0]);
     made.broker.limitConcurrency(3);
-    expect(await afterOneGroup(made, [{ maxMessages: 2 }, {}, {}], [[0, batchOf(5)]])).toEqual([['0@0', '0@1'], ['0@2'], undefined]);
+    expect(await afterOneGroup(made, [{ maxMessages: 2 }, {}, {}], [[0, batchOf(5)]])).toEqual([
+      ['0@0', '0@1'],
+      ['0@2'],
+      undefined,
+    ]);
   });
 
   test('a send that stores nothing does not hold up the other queues', async () => {

@@ -58,7 +58,9 @@ test('a duplicate causes no take, and a new key among duplicates needs one commi
     return broker.replica.appliedIndex() - before;
   };
   expect(['a', 'aaa', 'aba'].map(entriesFor)).toEqual([1 + 1, 3, 3 + 1]);
-  expect([id, next].map((each) => worker.answers.get(each))).toMatchObject([1, 2].map((baseOffset) => ({ baseOffset, count: 1 })));
+  expect([id, next].map((each) => worker.answers.get(each))).toMatchObject(
+    [1, 2].map((baseOffset) => ({ baseOffset, count: 1 })),
+  );
 });
 
 test('a key that is sent twice in one write group is delivered once', async () => {

@@ -19,7 +19,9 @@ test.each([
   expect(session.answerCount).toBeLessThan(CROWD / 2);
   broker.clock.advance(0);
   expect([...session.answers.keys()]).toEqual(ids);
-  expect(new Set(ids.map((id) => (session.answers.get(id) as number[])[0]))).toEqual(new Set([ERRORS.OUTCOME_UNKNOWN.number]));
+  expect(new Set(ids.map((id) => (session.answers.get(id) as number[])[0]))).toEqual(
+    new Set([ERRORS.OUTCOME_UNKNOWN.number]),
+  );
 });
 
 test('sends that still wait for their answer do not get the results of the entries that replace theirs', () => {

@@ -78,7 +78,13 @@ describe('sends', () => {
   test('no topic, no queue, no permission, bad sizes, a busy or full replica: each its code, nothing proposed', () => {
     const broker = BrokerHarness.ready();
     const session = broker.session();
-    broker.ask(session, Op.topicCreate, { topic: 'readOnly', queues: 1, perm: 4, messageType: 'normal', replication: 2 });
+    broker.ask(session, Op.topicCreate, {
+      topic: 'readOnly',
+      queues: 1,
+      perm: 4,
+      messageType: 'normal',
+      replication: 2,
+    });
     const entries = broker.replica.positions.length;
     expect(broker.sent(session, 'nope', 0, makeBatch())[0]).toBe(ERRORS.TOPIC_NOT_FOUND.number);
     expect(broker.sent(session, 'T', 4, makeBatch())[0]).toBe(ERRORS.QUEUE_NOT_FOUND.number);
@@ -190,7 +196,8 @@ describe('sends', () => {
     send(6, 0);
     replica.settle();
     const queue = topics.named('quick')?.queues[0] as QueueState;
-    for (let id = 1_000; producers.size < StateLimits.maxProducerStates; id++) producers.accept(queue, id, 0, 0, 1, 0, replica.logTimeMs());
+    for (let id = 1_000; producers.size < StateLimits.maxProducerStates; id++)
+      producers.accept(queue, id, 0, 0, 1, 0, replica.logTimeMs());
     expect(isAcknowledged(send(7, 0))).toBe(true);
     const evicted = send(6, 1);
     expect(isAcknowledged(evicted)).toBe(false);

@@ -20,7 +20,8 @@ test('producers expire with the same results and snapshots as in the first relea
   let logTimeMs = 1_700_000_000_000;
   const apply = (content: Pick<AppliedEntry, 'type' | 'topicId' | 'body'>): void => {
     const index = today.appliedIndex + 1;
-    for (const machine of [today, first]) machine.apply({ index, term: 1, position: 4_096 * index, logTimeMs, queueId: 0, ...content });
+    for (const machine of [today, first])
+      machine.apply({ index, term: 1, position: 4_096 * index, logTimeMs, queueId: 0, ...content });
     expect(today.digest()).toBe(first.digest());
   };
   const send = (producerId: number, sequence: number, epoch = 1): void =>

@@ -8,7 +8,12 @@ import { Perm } from '../../../../src/protocol/perm.ts';
 import { BrokerHarness, makeBatch } from '../../../tools/support/fake-broker.ts';
 
 function world() {
-  const broker = new BrokerHarness({}, undefined, {}, { featureLevel: { announcedLevel: () => NEWEST_FEATURE_LEVEL, autoRaise: true } });
+  const broker = new BrokerHarness(
+    {},
+    undefined,
+    {},
+    { featureLevel: { announcedLevel: () => NEWEST_FEATURE_LEVEL, autoRaise: true } },
+  );
   broker.replica.leadReady();
   broker.replica.settle();
   const session = broker.session();
@@ -17,7 +22,8 @@ function world() {
   const topic = { topic: 'T', topicId: 7, perm: 6, messageType: 'normal', replication: 2, deleted: false } as const;
   broker.ask(session, Op.topicPut, { ...topic, version: 1, placement: [own, other] });
 
-  const close = () => broker.request(session, Op.topicPut, { ...topic, version: 2, placement: [{ ...own, perm: Perm.read }, other] });
+  const close = () =>
+    broker.request(session, Op.topicPut, { ...topic, version: 2, placement: [{ ...own, perm: Perm.read }, other] });
   /** @returns the error or the offset */
   const sent = (sequence: number, routeVersion: number | undefined, settles = true) => {
     const batch = makeBatch({ producerId: 5, sequence });
@@ -39,7 +45,12 @@ describe('a closed queue', () => {
 
     const versions = [1, ANY_QUEUE, 2, undefined];
     expect(versions.map((version) => sent(0, version))).toEqual(versions.map(() => offset));
-    expect(versions.map((version) => sent(1, version))).toEqual(['ROUTE_CHANGED', 'ROUTE_CHANGED', 'QUEUES_CLOSED', 'QUEUES_CLOSED']);
+    expect(versions.map((version) => sent(1, version))).toEqual([
+      'ROUTE_CHANGED',
+      'ROUTE_CHANGED',
+      'QUEUES_CLOSED',
+      'QUEUES_CLOSED',
+    ]);
   });
 
   test('is not final while an earlier attempt waits for apply', () => {

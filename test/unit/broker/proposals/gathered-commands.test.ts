@@ -16,7 +16,14 @@ const brokerAt = (level: number): TransactionBroker => new TransactionBroker({},
 /** Pops messages of topic T. @returns requests that acknowledge one each, and a function that sends one */
 function popped({ harness, session }: TransactionBroker) {
   harness.sent(session, 'T', 0, makeBatch({ count: MESSAGES }));
-  const wanted = { queueId: 0, maxMessages: MESSAGES, maxBytes: 1 << 20, invisibleMs: 10_000, waitMs: 0, maxAttempts: 9 };
+  const wanted = {
+    queueId: 0,
+    maxMessages: MESSAGES,
+    maxBytes: 1 << 20,
+    invisibleMs: 10_000,
+    waitMs: 0,
+    maxAttempts: 9,
+  };
   const { checkpoint } = harness.ask(session, Op.pop, {
     ...{ group: 'g', topic: 'T', from: 'first', ordered: false, tagHashes: [] },
     ...wanted,
@@ -24,7 +31,8 @@ function popped({ harness, session }: TransactionBroker) {
   const acks = Array.from({ length: MESSAGES }, (_, offset): Requests[typeof Op.popAck] => {
     return { group: 'g', topic: 'T', receipts: [{ queueId: 0, checkpoint, offset }] };
   });
-  const ack = (i: number, key?: RequestKey): number => harness.request(session, Op.popAck, acks[i] as (typeof acks)[0], undefined, key);
+  const ack = (i: number, key?: RequestKey): number =>
+    harness.request(session, Op.popAck, acks[i] as (typeof acks)[0], undefined, key);
   return { ack };
 }
 
@@ -52,11 +60,17 @@ test('outcomes of transactions share an entry: each message gets its own place',
   const halves = Array.from({ length: MESSAGES }, (_, i) => broker.half({ idLow: i + 1 }, 'T', i % 2));
   const entries = harness.replica.positions.length;
   const ids = halves.map((half, i) =>
-    harness.request(session, Op.transactionEnd, { ...half, outcome: i === 5 ? 'rollback' : 'commit', source: 'producer' }),
+    harness.request(session, Op.transactionEnd, {
+      ...half,
+      outcome: i === 5 ? 'rollback' : 'commit',
+      source: 'producer',
+    }),
   );
   harness.replica.settle();
   expect(harness.replica.positions.length - entries).toBe(4);
-  expect(ids.map((id) => (session.answers.get(id) as { offset: number }).offset)).toEqual([0, 0, 1, 1, 2, -1, 3, 2, 4, 3]);
+  expect(ids.map((id) => (session.answers.get(id) as { offset: number }).offset)).toEqual([
+    0, 0, 1, 1, 2, -1, 3, 2, 4, 3,
+  ]);
   expect(broker.visible('T', 0).map(([, byte]) => byte)).toEqual([1, 3, 5, 7, 9]);
   expect(broker.visible('T', 1).map(([, byte]) => byte)).toEqual([2, 4, 8, 10]);
   expect(broker.copies().replayed.digest()).toBe(harness.machine.digest());
@@ -92,7 +106,9 @@ test('long lists of outcomes are refused with BUSY before the backlog has its ma
   const outcomes = Array(MAX_OUTCOMES).fill({ ...broker.half(), commit: true });
   // The second round finds an empty backlog again.
   for (const round of [0, 1]) {
-    const lists = Array.from({ length: 7 }, () => harness.request(session, Op.transactionOutcomes, { producerGroup: GROUP, outcomes }));
+    const lists = Array.from({ length: 7 }, () =>
+      harness.request(session, Op.transactionOutcomes, { producerGroup: GROUP, outcomes }),
+    );
     const acked = ack(round);
     harness.replica.settle();
     const accepted = Array(3 + 2).fill({ results: expect.any(Array) });
@@ -104,11 +120,14 @@ test('long lists of outcomes are refused with BUSY before the backlog has its ma
 test.each([
   [v6, {}, 'FEATURE_LEVEL'],
   [v7, { acceptsLists: true }, [0]],
-])('at feature level %i, the answer to a heartbeat says whether lists of outcomes are accepted', (level, heard, answer) => {
-  const broker = brokerAt(level);
-  expect(broker.heartbeat(broker.session)).toEqual(heard);
-  expect(broker.endAll([{ ...broker.half(), commit: true }])).toEqual(answer);
-});
+])(
+  'at feature level %i, the answer to a heartbeat says whether lists of outcomes are accepted',
+  (level, heard, answer) => {
+    const broker = brokerAt(level);
+    expect(broker.heartbeat(broker.session)).toEqual(heard);
+    expect(broker.endAll([{ ...broker.half(), commit: true }])).toEqual(answer);
+  },
+);
 
 test('replicas of the first release get an entry for each request', () => {
   const broker = brokerAt(v6);

@@ -18,7 +18,12 @@ const FIELDS = {
 /** Proposes commands, and applies none. */
 function propose(...types: string[]): { commands: PendingCommands; errors: unknown[] } {
   const { state, broker } = new SmallDisks({ formedAt: FEATURE_LEVELS.v12 });
-  const context = { state, replica: broker.replica, leadership: { refusal: () => null }, limits: { maxPendingCommands: 9 } };
+  const context = {
+    state,
+    replica: broker.replica,
+    leadership: { refusal: () => null },
+    limits: { maxPendingCommands: 9 },
+  };
   const commands = new PendingCommands(context as unknown as BrokerContext, () => true);
   const done = vi.fn();
   for (const type of types) commands.propose({ type, ...FIELDS } as PlainCommand, done);
@@ -27,13 +32,19 @@ function propose(...types: string[]): { commands: PendingCommands; errors: unkno
 
 test.each(TRIMS)('nothing may refer to the log that a `%s` in flight deletes', (type) => {
   const { commands } = propose(type);
-  expect([SEGMENT - 1, SEGMENT].map((position) => commands.mayBeTrimmed([{ position } as DeliveryReference]))).toEqual([true, false]);
+  expect([SEGMENT - 1, SEGMENT].map((position) => commands.mayBeTrimmed([{ position } as DeliveryReference]))).toEqual([
+    true,
+    false,
+  ]);
 });
 
 test.each([...TRIMS, 'thin'])('no retention is set while a `%s` is in flight', (type) => {
   expect(propose(type, 'retentionSet').errors).toEqual(['NOT_READY']);
 });
 
-test.each([...TRIMS, 'thin', 'keep', 'retain', 'retainSome'])('no `%s` follows a retention that is in flight', (type) => {
-  expect(propose('retentionSet', type).errors).toEqual([TRIMS.includes(type) ? 'NOT_READY' : 'FENCED']);
-});
+test.each([...TRIMS, 'thin', 'keep', 'retain', 'retainSome'])(
+  'no `%s` follows a retention that is in flight',
+  (type) => {
+    expect(propose('retentionSet', type).errors).toEqual([TRIMS.includes(type) ? 'NOT_READY' : 'FENCED']);
+  },
+);

@@ -46,7 +46,8 @@ test('of the columns that many pulls read into at once, 64 are kept for the next
       return 0;
     },
   } as unknown as QueueState;
-  const readAtOnce = (count: number) => Promise.all(Array.from({ length: count }, () => reader.read(queue, { offset: 0 } as ReadRange)));
+  const readAtOnce = (count: number) =>
+    Promise.all(Array.from({ length: count }, () => reader.read(queue, { offset: 0 } as ReadRange)));
   await readAtOnce(100);
   expect(used.size).toBe(100);
   await readAtOnce(100);

@@ -30,7 +30,9 @@ describe('filtered pulls', () => {
   test('batches without a match are not sent, and of mixed ones what matches, hot and cold', async () => {
     const broker = BrokerHarness.ready();
     const session = broker.session();
-    const batches = [[1, 2], [500], [3, 700, 4], [5]].map((values) => makeBatch({ properties: values.map(amount), bodyBytes: 1_000 }));
+    const batches = [[1, 2], [500], [3, 700, 4], [5]].map((values) =>
+      makeBatch({ properties: values.map(amount), bodyBytes: 1_000 }),
+    );
     for (const batch of batches) broker.sent(session, 'T', 0, batch);
     // As if the second of the three had been sent alone: its properties are as long as those of the batch before it.
     const expected = { bases: [2, 4], nextOffset: 7, bytes: 2 * (batches[1] as Uint8Array).length };

@@ -36,7 +36,12 @@ function batch(packs: boolean): Uint8Array {
 }
 
 function start(packs: boolean): { broker: BrokerHarness; session: FakeSession } {
-  const broker = new BrokerHarness({}, undefined, {}, { featureLevel: { announcedLevel: () => NEWEST_FEATURE_LEVEL, autoRaise: true } });
+  const broker = new BrokerHarness(
+    {},
+    undefined,
+    {},
+    { featureLevel: { announcedLevel: () => NEWEST_FEATURE_LEVEL, autoRaise: true } },
+  );
   broker.replica.leadReady();
   broker.replica.settle();
   const session = broker.session();
@@ -54,7 +59,10 @@ async function answered(broker: BrokerHarness, session: FakeSession, requestId: 
 }
 
 /** Decodes the batches as clients of every release do. */
-function read(batches: readonly PulledBatch[], raw: Uint8Array): { offset: number; body: string; id: number; bornMs: number }[] {
+function read(
+  batches: readonly PulledBatch[],
+  raw: Uint8Array,
+): { offset: number; body: string; id: number; bornMs: number }[] {
   let at = 0;
   return batches.flatMap(({ baseOffset, logTimeMs, sizeBytes, reference }) => {
     const received = new ReceivedBatch(raw.subarray(at, at + sizeBytes), QUEUE, baseOffset, logTimeMs, reference);
@@ -62,7 +70,12 @@ function read(batches: readonly PulledBatch[], raw: Uint8Array): { offset: numbe
     return Array.from({ length: received.endOffset - baseOffset }, (_, i) => {
       const message = received.at(baseOffset + i);
       const bornMs = message.bornTimeMs - 1_700_000_000_000;
-      return { offset: message.offset, body: message.text(), id: Number.parseInt(message.msgId.slice(16), 16) - 40, bornMs };
+      return {
+        offset: message.offset,
+        body: message.text(),
+        id: Number.parseInt(message.msgId.slice(16), 16) - 40,
+        bornMs,
+      };
     });
   });
 }
@@ -130,7 +143,11 @@ describe.each([
 
   test('pops of few messages each, of all and of a tag', async () => {
     const { broker, session } = start(packs);
-    const pop = async (group: string, maxMessages: number, tagHashes: number[]): Promise<{ popped: PopResponse; raw: Uint8Array }> => {
+    const pop = async (
+      group: string,
+      maxMessages: number,
+      tagHashes: number[],
+    ): Promise<{ popped: PopResponse; raw: Uint8Array }> => {
       const bounds = { maxMessages, maxBytes: 1 << 20, invisibleMs: 60_000, waitMs: 0, maxAttempts: 16 };
       const request = { group, topic: 'T', queueId: -1, from: 'first', ordered: false, tagHashes, ...bounds } as const;
       const id = broker.request(session, Op.pop, request);

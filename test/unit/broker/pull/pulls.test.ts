@@ -34,7 +34,9 @@ describe('pulls', () => {
       [0, 1, 3].map((offset, i) => [offset, batches[i]?.length]),
     );
     for (const [i, { position, sizeBytes }] of told.entries()) {
-      expect(Buffer.compare(broker.replica.log.subarray(position, position + sizeBytes), batches[i] as Uint8Array)).toBe(0);
+      expect(
+        Buffer.compare(broker.replica.log.subarray(position, position + sizeBytes), batches[i] as Uint8Array),
+      ).toBe(0);
     }
   });
 
@@ -87,7 +89,8 @@ describe('pulls', () => {
     broker.sent(session, 'T', 0, makeBatch({ tags: ['a', 'b'] }));
     broker.sent(session, 'T', 0, makeBatch({ tags: ['c'] }));
     broker.sent(session, 'T', 0, makeBatch({ tags: [undefined] }));
-    const wanting = (tag: string, offset = 0, waitMs = 0) => broker.pull(session, { tagHashes: [tagHash(tag)], offset, waitMs });
+    const wanting = (tag: string, offset = 0, waitMs = 0) =>
+      broker.pull(session, { tagHashes: [tagHash(tag)], offset, waitMs });
     const b = bodyOf(session.answers.get(wanting('b')));
     expect([b.nextOffset, b.batches.map(({ baseOffset }) => baseOffset)]).toEqual([4, [0]]);
     const none = bodyOf(session.answers.get(wanting('zzz')));
@@ -131,7 +134,8 @@ describe('pulls', () => {
   test('10,000 parked: one send wakes one, idling arms one timer, a closed session leaves nothing', () => {
     const broker = BrokerHarness.ready({ T: 10_000 });
     const sessions = Array.from({ length: 100 }, () => broker.session());
-    for (let queueId = 0; queueId < 10_000; queueId++) broker.pull(sessions[queueId % 100] as never, { queueId, waitMs: 30_000 });
+    for (let queueId = 0; queueId < 10_000; queueId++)
+      broker.pull(sessions[queueId % 100] as never, { queueId, waitMs: 30_000 });
     expect(broker.broker.gauges.waiters).toBe(10_000);
     expect(broker.clock.timers).toBe(1);
     const armed = broker.clock.armedCount;
@@ -149,12 +153,9 @@ describe('pulls', () => {
   test('parked pulls are bounded: beyond, a pull is answered at once', () => {
     const broker = BrokerHarness.ready({ T: 2 }, { maxWaiters: 2, maxWaitersPerQueue: 1 });
     const session = broker.session();
-    const [held, sameQueue, other, full] = [0, 0, 1, 1].map((queueId) => broker.pull(session, { queueId, waitMs: 1_000 })) as [
-      number,
-      number,
-      number,
-      number,
-    ];
+    const [held, sameQueue, other, full] = [0, 0, 1, 1].map((queueId) =>
+      broker.pull(session, { queueId, waitMs: 1_000 }),
+    ) as [number, number, number, number];
     expect([held, sameQueue, other, full].map((id) => session.answers.has(id))).toEqual([false, true, false, true]);
   });
 
@@ -230,7 +231,8 @@ describe('pulls', () => {
     expect(bodyOf(await answer(suggested)).suggest).toBeUndefined();
     broker.replica.hotFrom = Number.POSITIVE_INFINITY;
     expect(bodyOf(await answer({ ...suggested, maxMessages: 1 })).suggest).toBe(1);
-    // A follower redirects what it cannot serve: the end of a queue, another member's queue, an unknown topic. It never holds or fences it.
+    // A follower redirects what it cannot serve: the end of a queue, another member's queue, an unknown topic. It never
+    // holds or fences it.
     for (const other of [
       { offset: 3 },
       { offset: 4 },

@@ -40,7 +40,10 @@ test('pops of all queues at the same time read the log once, and leave no gaps b
 
 test('one read fills an answer with the messages of further queues', async () => {
   const { broker, pop } = backlog(times(40, 200));
-  expect((await pop({ maxQueues: 4 })).answer).toMatchObject({ count: 10, more: [{ count: 9 }, { count: 9 }, { count: 9 }] });
+  expect((await pop({ maxQueues: 4 })).answer).toMatchObject({
+    count: 10,
+    more: [{ count: 9 }, { count: 9 }, { count: 9 }],
+  });
   expect(broker.replica.coldReads).toBe(1);
 });
 
@@ -79,5 +82,10 @@ test('a full cache drops its oldest entries, and does not overwrite them', () =>
   const view = cache.find(0, entry.length);
   const last = CACHE_BYTES / entry.length;
   for (let i = 1; i <= last; i++) cache.add(i, entry.fill(2, 8));
-  expect([view, ...[0, last / 4, last].map((i) => cache.find(i, entry.length))].map((found) => found?.[8])).toEqual([1, undefined, 2, 2]);
+  expect([view, ...[0, last / 4, last].map((i) => cache.find(i, entry.length))].map((found) => found?.[8])).toEqual([
+    1,
+    undefined,
+    2,
+    2,
+  ]);
 });

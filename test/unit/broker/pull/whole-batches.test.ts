@@ -23,10 +23,17 @@ test('any range gives the same as a read that names each message, and so takes n
   const only = Array.from({ length: queue.nextOffset }, (_, offset) => offset);
   const some = fc.integer({ min: 1, max: 22 });
   fc.assert(
-    fc.property(fc.nat(20), some, some, fc.nat(3_000), fc.constantFrom(1, 4), (offset, length, maxMessages, maxBytes, maxExcess) => {
-      const bounds = { offset, endOffset: offset + length, maxMessages, maxBytes, maxExcess };
-      const range = { ...bounds, tagHashes: [], sql: null, session: broker.session() };
-      expect(reader.read(queue, range)).toEqual(reader.read(queue, { ...range, only }));
-    }),
+    fc.property(
+      fc.nat(20),
+      some,
+      some,
+      fc.nat(3_000),
+      fc.constantFrom(1, 4),
+      (offset, length, maxMessages, maxBytes, maxExcess) => {
+        const bounds = { offset, endOffset: offset + length, maxMessages, maxBytes, maxExcess };
+        const range = { ...bounds, tagHashes: [], sql: null, session: broker.session() };
+        expect(reader.read(queue, range)).toEqual(reader.read(queue, { ...range, only }));
+      },
+    ),
   );
 });

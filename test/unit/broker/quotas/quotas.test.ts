@@ -17,7 +17,9 @@ const namespace = (name: string, more: Partial<Quota>): Quota => ({ kind: 'names
 function ready(topics: Record<string, number> = { T: 1 }): BrokerHarness {
   const broker = BrokerHarness.ready(topics);
   broker.featureLevel.announcedLevel = () => NEWEST_FEATURE_LEVEL;
-  expect(broker.ask(broker.session(), Op.featureLevelRaise, { level: 0 })).toEqual({ featureLevel: NEWEST_FEATURE_LEVEL });
+  expect(broker.ask(broker.session(), Op.featureLevelRaise, { level: 0 })).toEqual({
+    featureLevel: NEWEST_FEATURE_LEVEL,
+  });
   return broker;
 }
 
@@ -28,7 +30,8 @@ function named(clientId: string): FakeSession {
 function open(broker: BrokerHarness, clientId: string): FakeSession | string {
   const session = named(clientId);
   const answer =
-    broker.broker.opened(session, { minVersion: 1, maxVersion: 1, clientId, namespace: '', zone: '', agent: 'test' })?.code ?? null;
+    broker.broker.opened(session, { minVersion: 1, maxVersion: 1, clientId, namespace: '', zone: '', agent: 'test' })
+      ?.code ?? null;
   return typeof answer === 'string' ? answer : session;
 }
 
@@ -47,7 +50,10 @@ describe('quotas', () => {
     fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 1_000_000 }),
-        fc.array(fc.tuple(fc.integer({ min: 0, max: 3_000 }), fc.integer({ min: 1, max: 500_000 })), { minLength: 1, maxLength: 200 }),
+        fc.array(fc.tuple(fc.integer({ min: 0, max: 3_000 }), fc.integer({ min: 1, max: 500_000 })), {
+          minLength: 1,
+          maxLength: 200,
+        }),
         (perSecond, steps) => {
           let nowMs = 5;
           const bucket = new TokenBucket(perSecond, 0.25, nowMs);
@@ -62,7 +68,9 @@ describe('quotas', () => {
             taken += count;
             largest = Math.max(largest, count);
             // A burst of a quarter of a second, and one request that left a debt.
-            expect(taken).toBeLessThanOrEqual((perSecond * (nowMs - 5)) / 1_000 + Math.max(1, perSecond / 4) + largest + 1e-3);
+            expect(taken).toBeLessThanOrEqual(
+              (perSecond * (nowMs - 5)) / 1_000 + Math.max(1, perSecond / 4) + largest + 1e-3,
+            );
           }
         },
       ),
@@ -80,7 +88,9 @@ describe('quotas', () => {
       quotas.handle({ type: 'quotaSet', ...client(name, { messagesPerSecond }) });
     }
     const of = (clientId: string): number | undefined => quotas.ofClient(clientId)?.messagesPerSecond;
-    expect(['x', 'billing', 'billing-', 'billing-1', 'billing-batch-1', 'billing-batch-7', ''].map(of)).toEqual([1, 1, 2, 2, 3, 4, 1]);
+    expect(['x', 'billing', 'billing-', 'billing-1', 'billing-batch-1', 'billing-batch-7', ''].map(of)).toEqual([
+      1, 1, 2, 2, 3, 4, 1,
+    ]);
     quotas.handle({ type: 'quotaRemove', kind: 'client', name: '*' });
     expect(of('x')).toBeUndefined();
     expect(['shop%orders', 'orders', '%RETRY%shop%g', '%RETRY%g', '%DLQ%shop%g', 'a%b%c'].map(namespaceOf)).toEqual([
@@ -107,8 +117,11 @@ describe('quotas', () => {
       expect(new Quotas().handle({ type: 'quotaSet', ...wrong }).error).toBe(ERRORS.BAD_REQUEST.number);
     }
     const quotas = new Quotas();
-    for (let i = 0; i < 1_000; i++) expect(quotas.handle({ type: 'quotaSet', ...client(`c${i}`, { connections: 1 }) }).error).toBe(0);
-    expect(quotas.handle({ type: 'quotaSet', ...client('more', { connections: 1 }) }).error).toBe(ERRORS.TOO_MANY.number);
+    for (let i = 0; i < 1_000; i++)
+      expect(quotas.handle({ type: 'quotaSet', ...client(`c${i}`, { connections: 1 }) }).error).toBe(0);
+    expect(quotas.handle({ type: 'quotaSet', ...client('more', { connections: 1 }) }).error).toBe(
+      ERRORS.TOO_MANY.number,
+    );
     expect(quotas.handle({ type: 'quotaSet', ...client('c7', { connections: 2 }) }).error).toBe(0);
     const copy = new Quotas();
     copy.unpack(structuredClone(quotas.pack()));
@@ -124,7 +137,8 @@ describe('quotas', () => {
       FakeSession,
       FakeSession,
     ];
-    // A burst of 25, and the batch that empties it goes whole. It leaves a debt of 50; the next message needs one token more.
+    // A burst of 25, and the batch that empties it goes whole. It leaves a debt of 50; the next message needs one token
+    // more.
     expect(send(broker, one, 'T', 75)).toEqual([0, expect.any(Number)]);
     const [error, waitMs] = send(broker, two);
     expect([error, waitMs]).toEqual([QUOTA, 511]);
@@ -167,7 +181,12 @@ describe('quotas', () => {
     expect(send(broker, session)[0]).toBe(QUOTA);
     const before = broker.replica.positions.length;
     const batch = makeBatch();
-    broker.request(session, Op.send, { oneWay: true, replication: 0, parts: [{ topic: 'T', queueId: 0, sizeBytes: batch.length }] }, batch);
+    broker.request(
+      session,
+      Op.send,
+      { oneWay: true, replication: 0, parts: [{ topic: 'T', queueId: 0, sizeBytes: batch.length }] },
+      batch,
+    );
     expect(broker.replica.positions).toHaveLength(before);
   });
 
@@ -177,7 +196,14 @@ describe('quotas', () => {
     broker.ask(broker.session(), Op.quotaSet, client('*', { connections: 0 }));
     expect(open(broker, 'application')).toBe('QUOTA_EXCEEDED');
     const session = Object.assign(new FakeSession(), { agent: 'ledgermq-cli' });
-    const hello = { minVersion: 1, maxVersion: 1, clientId: session.clientId, namespace: '', zone: '', agent: session.agent };
+    const hello = {
+      minVersion: 1,
+      maxVersion: 1,
+      clientId: session.clientId,
+      namespace: '',
+      zone: '',
+      agent: session.agent,
+    };
     expect(broker.broker.opened(session, hello)).toBeNull();
     expect(broker.ask(session, Op.quotaRemove, { kind: 'client', name: '*' })).toEqual({});
     expect(typeof open(broker, 'application')).toBe('object');

@@ -12,9 +12,14 @@ function rowsAfter(request: Asked): unknown[] {
 
 test('the refusal of every operation is counted', () => {
   for (const [op, body] of Object.entries(REQUESTS))
-    expect(rowsAfter({ op: Number(op) as RequestOp, body })[0], op).toMatchObject({ topic: expect.any(String), group: expect.any(String) });
+    expect(rowsAfter({ op: Number(op) as RequestOp, body })[0], op).toMatchObject({
+      topic: expect.any(String),
+      group: expect.any(String),
+    });
 });
 
 test('the flag `parts` of a search by key is not taken for the parts of a send', () => {
-  expect(rowsAfter({ op: Op.messageQuery, body: { ...REQUESTS[Op.messageQuery], parts: true } })).toMatchObject([{ topic: 't' }]);
+  expect(rowsAfter({ op: Op.messageQuery, body: { ...REQUESTS[Op.messageQuery], parts: true } })).toMatchObject([
+    { topic: 't' },
+  ]);
 });

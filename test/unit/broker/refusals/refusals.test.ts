@@ -11,7 +11,14 @@ import { FakeSession } from '../../../tools/support/fake-session.ts';
 
 const SRC = join(import.meta.dirname, '../../../../src');
 const TOPIC = { topic: 'U', queues: 1, perm: 6, messageType: 'normal', replication: 0 } as const;
-const JOIN = { group: 'g', member: 'second', topics: ['T'], sessionTimeoutMs: 0, strategy: 'sticky', retries: true } as const;
+const JOIN = {
+  group: 'g',
+  member: 'second',
+  topics: ['T'],
+  sessionTimeoutMs: 0,
+  strategy: 'sticky',
+  retries: true,
+} as const;
 
 function world() {
   const broker = BrokerHarness.ready({ T: 4 });
@@ -20,7 +27,8 @@ function world() {
   broker.ask(session, Op.featureLevelRaise, { level: 0 });
   /** The text of the last request's refusal. */
   const cause = (): string | undefined => session.details.get(Math.max(...session.answers.keys()));
-  const refusal = <O extends RequestOp>(op: O, body: Requests[O]): string => `${broker.ask(session, op, body)}: ${cause()}`;
+  const refusal = <O extends RequestOp>(op: O, body: Requests[O]): string =>
+    `${broker.ask(session, op, body)}: ${cause()}`;
   return { broker, session, cause, refusal };
 }
 
@@ -31,17 +39,25 @@ describe('refusals name the cause, its value and the remedy', () => {
     expect(refusal(Op.topicCreate, { ...TOPIC, topic: 'V', queues: 50_000 })).toMatch(
       /^TOO_MANY: V needs 50000 more queues, but broker group \S+ has 60004 of at most 100000: .*--queues.*ledgermq topic delete/,
     );
-    expect(refusal(Op.topicUpdate, { topic: 'T', queues: 50_000, perm: -1, replication: -1 })).toContain('T needs 49996 more queues');
+    expect(refusal(Op.topicUpdate, { topic: 'T', queues: 50_000, perm: -1, replication: -1 })).toContain(
+      'T needs 49996 more queues',
+    );
   });
 
   test('topics', () => {
     const { refusal } = world();
-    expect(refusal(Op.topicCreate, { ...TOPIC, topic: 'T' })).toMatch(/^TOPIC_EXISTS: .* 4 queues, permission rw.*topic update T/);
+    expect(refusal(Op.topicCreate, { ...TOPIC, topic: 'T' })).toMatch(
+      /^TOPIC_EXISTS: .* 4 queues, permission rw.*topic update T/,
+    );
     expect(refusal(Op.topicCreate, { ...TOPIC, queues: 0 })).toContain(
       `1 to ${StateLimits.maxQueuesPerTopic} queues in a broker group, not 0`,
     );
-    expect(refusal(Op.topicUpdate, { topic: 'T', queues: 2, perm: -1, replication: -1 })).toMatch(/has 4 queues .* cannot shrink to 2/);
-    expect(refusal(Op.queueRange, { topic: 'T', queueId: 9, timeMs: 0 })).toMatch(/no queue 9 of T: the topic has 4 queues/);
+    expect(refusal(Op.topicUpdate, { topic: 'T', queues: 2, perm: -1, replication: -1 })).toMatch(
+      /has 4 queues .* cannot shrink to 2/,
+    );
+    expect(refusal(Op.queueRange, { topic: 'T', queueId: 9, timeMs: 0 })).toMatch(
+      /no queue 9 of T: the topic has 4 queues/,
+    );
   });
 
   test.each([
@@ -54,7 +70,9 @@ describe('refusals name the cause, its value and the remedy', () => {
     broker.ask(session, Op.groupJoin, { ...JOIN, member: 'first', filterHash: 1 });
     const conflict = refusal(Op.groupJoin, { ...JOIN, filterHash: 1, ...difference });
     expect(conflict).toContain(`GROUP_MODE_CONFLICT: member first at ${session.address} of consumer group g ${text}.`);
-    expect(conflict).toMatch(/compare the options in the two programs.*`ledgermq group describe g` shows who they are, but no filters/);
+    expect(conflict).toMatch(
+      /compare the options in the two programs.*`ledgermq group describe g` shows who they are, but no filters/,
+    );
   });
 
   test('parts of a send, before their proposal and at apply', () => {
@@ -70,7 +88,13 @@ describe('refusals name the cause, its value and the remedy', () => {
 
   test('quotas of rates, topics and connections', () => {
     const { broker, session, cause, refusal } = world();
-    const none = { each: false, bytesPerSecond: NO_LIMIT, messagesPerSecond: NO_LIMIT, connections: NO_LIMIT, topics: NO_LIMIT };
+    const none = {
+      each: false,
+      bytesPerSecond: NO_LIMIT,
+      messagesPerSecond: NO_LIMIT,
+      connections: NO_LIMIT,
+      topics: NO_LIMIT,
+    };
     broker.ask(session, Op.quotaSet, { ...none, kind: 'namespace', name: 'shop', topics: 1, messagesPerSecond: 4 });
     broker.ask(session, Op.topicCreate, { ...TOPIC, topic: 'shop%a' });
     expect(refusal(Op.topicCreate, { ...TOPIC, topic: 'shop%b' })).toMatch(

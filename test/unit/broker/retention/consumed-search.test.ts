@@ -17,9 +17,15 @@ const OTHER_QUEUES = 15_000;
  * @param whileCopying true: T has a half message that must be copied, and `meanwhile` is applied with that copy
  * @returns the first offset of T after the check
  */
-async function firstOffsetAfter(meanwhile: Command, before: readonly Command[] = [], whileCopying = false): Promise<number | undefined> {
+async function firstOffsetAfter(
+  meanwhile: Command,
+  before: readonly Command[] = [],
+  whileCopying = false,
+): Promise<number | undefined> {
   const space = () => Promise.resolve({ freeBytes: 20_000_000, totalBytes: 100_000_000 });
-  const broker = BrokerHarness.ready({ T: 1, U: OTHER_QUEUES }, {}, SEGMENT, { diskWatermark: { percent: null, space } });
+  const broker = BrokerHarness.ready({ T: 1, U: OTHER_QUEUES }, {}, SEGMENT, {
+    diskWatermark: { percent: null, space },
+  });
   const { machine, replica, clock } = broker;
   const run = (command: Command): void => {
     replica.propose(EntryType.command, 0, 0, 0, encodeCommand(command));
@@ -53,7 +59,10 @@ async function firstOffsetAfter(meanwhile: Command, before: readonly Command[] =
   return machine.topics.queue(1, 0)?.minOffset;
 }
 
-const commit = (group: string, offset: number): Command => ({ type: 'offsetCommit', commits: [[group, '', [[1, 0, offset, 0]]]] });
+const commit = (group: string, offset: number): Command => ({
+  type: 'offsetCommit',
+  commits: [[group, '', [[1, 0, offset, 0]]]],
+});
 const retainFor = (value: number): Command => ({ type: 'setSetting', name: 'retentionMs', value });
 const RESET: Command = { type: 'groupResetOffset', group: 'g', topicId: 1, queueId: 0, offset: 0 };
 const POP: Command = { type: 'popTake', group: 'new', topicId: 1, queueId: 0, from: 0, count: 1, invisibleMs: 1_000 };
@@ -76,7 +85,9 @@ test('a reset while a half message is copied prevents the trim, and a commit doe
 });
 
 test('with the policy drop, segments that are too old are deleted although an offset is reset during the search', async () => {
-  expect(await firstOffsetAfter(RESET, [retainFor(HOUR), { type: 'backlogPolicySet', topic: '*', policy: 'drop' }])).toBe(4);
+  expect(
+    await firstOffsetAfter(RESET, [retainFor(HOUR), { type: 'backlogPolicySet', topic: '*', policy: 'drop' }]),
+  ).toBe(4);
   expect(await firstOffsetAfter(RESET, [retainFor(HOUR)])).toBe(0);
 });
 
@@ -86,7 +97,9 @@ test('a retention that is raised during the search counts', async () => {
 
 test('segments that are too old are deleted although a new group interrupts the copies of every check', async () => {
   const space = () => Promise.resolve({ freeBytes: 20_000_000, totalBytes: 100_000_000 });
-  const broker = BrokerHarness.ready({ T: 1, U: 1, K: 2_000 }, {}, SEGMENT, { diskWatermark: { percent: null, space } });
+  const broker = BrokerHarness.ready({ T: 1, U: 1, K: 2_000 }, {}, SEGMENT, {
+    diskWatermark: { percent: null, space },
+  });
   const { machine, replica, clock } = broker;
   const run = (command: Command): void => {
     replica.propose(EntryType.command, 0, 0, 0, encodeCommand(command));

@@ -7,7 +7,10 @@ import type { FakeSession } from '../../../tools/support/fake-session.ts';
 
 export const SEGMENT = 64 * 1024;
 
-/** A leader whose disk is 80 % full, so that it deletes consumed segments. Its topics are T (id 1) with one queue, and U (id 2). */
+/**
+ * A leader whose disk is 80 % full, so that it deletes consumed segments. Its topics are T (id 1) with one queue, and U
+ * (id 2).
+ */
 export class CrowdedDisk {
   readonly space = { freeBytes: 20_000_000, totalBytes: 100_000_000 };
   readonly broker: BrokerHarness;

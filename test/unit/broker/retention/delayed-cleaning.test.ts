@@ -1,4 +1,7 @@
-/** Delayed messages are copied to the log's head, so they do not keep consumed segments on a disk that is more than 75 % full. */
+/**
+ * Delayed messages are copied to the log's head, so they do not keep consumed segments on a disk that is more than 75 %
+ * full.
+ */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -61,7 +64,15 @@ test('a retry that is sent back again keeps its batch, although the send-back is
   broker.sent(session, 'T', 0, makeBatch({ idLow: 77 }));
   const sendBack = (topic: string, delayMs: number): number => {
     const messages = [{ offset: 0, delayLevel: 0, delayMs, attempts: 1 }];
-    return broker.request(session, Op.sendBack, { group: 'g', member: '', epoch: 0, topic, queueId: 0, maxReconsumeTimes: 16, messages });
+    return broker.request(session, Op.sendBack, {
+      group: 'g',
+      member: '',
+      epoch: 0,
+      topic,
+      queueId: 0,
+      maxReconsumeTimes: 16,
+      messages,
+    });
   };
   const pass = async (): Promise<void> => {
     broker.replica.passTime(100);

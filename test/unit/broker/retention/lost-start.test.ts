@@ -12,7 +12,8 @@ const DEFERRALS = [
 ];
 
 function defer(disks: SmallDisks, firstId: number): void {
-  for (const [i, deferral] of DEFERRALS.entries()) disks.broker.sent(disks.session, 'jobs', 0, makeBatch({ idLow: firstId + i, deferral }));
+  for (const [i, deferral] of DEFERRALS.entries())
+    disks.broker.sent(disks.session, 'jobs', 0, makeBatch({ idLow: firstId + i, deferral }));
 }
 
 /** The files begin with the second segment, and the state does not know that. */
@@ -40,10 +41,19 @@ test('a leader that lacks the start of its log gives up what was there, counts i
   loseFirstSegment(disks);
   await disks.check();
   expect([disks.deletedSegments, disks.drops, await disks.read()]).toEqual([1, ['g jobs 2 disk'], [2]]);
-  expect(broker.lastEvents.get('start of the log given up')).toEqual({ position: SEGMENT, delayed: 2, transactions: 1 });
-  expect([state.timers.wheel.pending, state.timers.levels.pending(18), state.transactions.halfMessages.size]).toEqual([1, 1, 0]);
+  expect(broker.lastEvents.get('start of the log given up')).toEqual({
+    position: SEGMENT,
+    delayed: 2,
+    transactions: 1,
+  });
+  expect([state.timers.wheel.pending, state.timers.levels.pending(18), state.transactions.halfMessages.size]).toEqual([
+    1, 1, 0,
+  ]);
   await deliverAll(disks);
-  expect([(await disks.read()).toSorted((a, b) => a - b), state.hasPendingBefore(state.endPosition)]).toEqual([[2, 20, 21], false]);
+  expect([(await disks.read()).toSorted((a, b) => a - b), state.hasPendingBefore(state.endPosition)]).toEqual([
+    [2, 20, 21],
+    false,
+  ]);
 });
 
 test('a waiting retry whose message was in the lost part does not hold up the timers behind it', async () => {

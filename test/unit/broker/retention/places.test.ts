@@ -1,6 +1,15 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { apply, entryOf, NOW_MS, prepare, queuesOf, SEGMENT_BYTES, stateWith, times } from '../../../../bench/turns/states.ts';
+import {
+  apply,
+  entryOf,
+  NOW_MS,
+  prepare,
+  queuesOf,
+  SEGMENT_BYTES,
+  stateWith,
+  times,
+} from '../../../../bench/turns/states.ts';
 import { atOnce, NO_LIMIT } from '../../../../src/base/task.ts';
 import { StateLimits } from '../../../../src/broker/limits.ts';
 import { Segments } from '../../../../src/broker/retention/state/segments.ts';

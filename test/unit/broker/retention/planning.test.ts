@@ -68,8 +68,17 @@ test('the references of many delayed messages are read over several turns, each 
     turns.add(clock.pauses);
     return units;
   };
-  const { relocated } = await new RelocationScan(context, { of } as unknown as WaitingReferences, SEGMENT, SEGMENT).level(18);
+  const { relocated } = await new RelocationScan(
+    context,
+    { of } as unknown as WaitingReferences,
+    SEGMENT,
+    SEGMENT,
+  ).level(18);
   const firstDueMs = NOW_MS + state.timers.levels.waitMs(18);
-  const found = relocated?.units.map(({ position, dueMs, reference }) => [position, reference.position, dueMs - firstDueMs]);
+  const found = relocated?.units.map(({ position, dueMs, reference }) => [
+    position,
+    reference.position,
+    dueMs - firstDueMs,
+  ]);
   expect([found, turns.size]).toEqual([times(5_000, (i) => [100 * i, 100 * i, i]), 3]);
 });

@@ -108,7 +108,12 @@ describe('retention', () => {
     expect(broker.machine.setting('diskThresholds')).toBe(1);
     expect(await check()).toBe(0);
     const commit = (queueId: number, offset: number): void => {
-      broker.request(session, Op.offsetCommit, { group: 'g', member: '', epoch: 0, offsets: [{ topic: 'T', queueId, offset }] });
+      broker.request(session, Op.offsetCommit, {
+        group: 'g',
+        member: '',
+        epoch: 0,
+        offsets: [{ topic: 'T', queueId, offset }],
+      });
       broker.clock.advance(200);
       broker.replica.settle();
     };

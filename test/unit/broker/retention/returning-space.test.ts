@@ -14,7 +14,12 @@ test.each([
 ])('the space that sends can expect with %s', (_name, grownBytes, log, freeBytes, promisedBytes) => {
   const returning = new ReturningSpace();
   returning.note({ startPosition: 100, endPosition: 1_001, freedBytes: 30, expandedBytes: 40, madeMs: 0 });
-  const volumes = { spaces: [{ freeBytes: 300, totalBytes: 1_000, grownBytes }], voters: 1, reserveBytes: 200, promisedBytes: 100 };
+  const volumes = {
+    spaces: [{ freeBytes: 300, totalBytes: 1_000, grownBytes }],
+    voters: 1,
+    reserveBytes: 200,
+    promisedBytes: 100,
+  };
   expect(returning.addTo(volumes, log)).toMatchObject({ spaces: [{ freeBytes }], promisedBytes });
 });
 
@@ -22,13 +27,21 @@ test.each([
   [30, 1_000, 330],
   [30, 2_000, 300],
   [300, 1_000, 400],
-])('a trim of %i bytes after which sends were refused for %i ms counts at most as a step', (freedBytes, ms, freeBytes) => {
-  const returning = new ReturningSpace();
-  returning.note({ startPosition: 100, endPosition: 1_001, freedBytes, expandedBytes: 0, madeMs: 0 });
-  returning.sendsResume(ms, LOG.segmentBytes);
-  const volumes = { spaces: [{ freeBytes: 300, totalBytes: 1_000, grownBytes: 49 }], voters: 1, reserveBytes: 200, promisedBytes: 0 };
-  expect(returning.addTo(volumes, LOG).spaces).toMatchObject([{ freeBytes }]);
-});
+])(
+  'a trim of %i bytes after which sends were refused for %i ms counts at most as a step',
+  (freedBytes, ms, freeBytes) => {
+    const returning = new ReturningSpace();
+    returning.note({ startPosition: 100, endPosition: 1_001, freedBytes, expandedBytes: 0, madeMs: 0 });
+    returning.sendsResume(ms, LOG.segmentBytes);
+    const volumes = {
+      spaces: [{ freeBytes: 300, totalBytes: 1_000, grownBytes: 49 }],
+      voters: 1,
+      reserveBytes: 200,
+      promisedBytes: 0,
+    };
+    expect(returning.addTo(volumes, LOG).spaces).toMatchObject([{ freeBytes }]);
+  },
+);
 
 test('copies that are being written count like finished ones, up to a segment in all', () => {
   const returning = new ReturningSpace();

@@ -73,14 +73,26 @@ test('every allowed volume has a whole span to delete before sends can be refuse
 
 test('while sends are taken during steps, the last step through half a volume of small messages still has room', () => {
   fc.assert(
-    fc.property(segmentBytes, segments, percent, fc.integer({ min: 100, max: 1_000 }), (bytes, size, free, messageBytes) => {
-      const [totalBytes, reserveBytes, promisedBytes] = [size * bytes, RESERVE_SEGMENTS * bytes, largestSpan(size) * bytes];
-      const growthBytes = growthOf(totalBytes / 2 / (messageBytes + 400), totalBytes);
-      const freeBytes = reserveBytes + promisedBytes + (totalBytes * free) / 500;
-      const given = { spaces: [{ totalBytes, freeBytes, grownBytes: 0 }], voters: 1, reserveBytes, promisedBytes };
-      fc.pre(!MAJORITY_RULES.refusesSends(given, { refusesNow: false, canTrim: true, growthBytes, isFreeing: false }));
-      expect(stepRoomBytes(freeBytes - growthBytes, reserveBytes)).toBeGreaterThanOrEqual(promisedBytes);
-    }),
+    fc.property(
+      segmentBytes,
+      segments,
+      percent,
+      fc.integer({ min: 100, max: 1_000 }),
+      (bytes, size, free, messageBytes) => {
+        const [totalBytes, reserveBytes, promisedBytes] = [
+          size * bytes,
+          RESERVE_SEGMENTS * bytes,
+          largestSpan(size) * bytes,
+        ];
+        const growthBytes = growthOf(totalBytes / 2 / (messageBytes + 400), totalBytes);
+        const freeBytes = reserveBytes + promisedBytes + (totalBytes * free) / 500;
+        const given = { spaces: [{ totalBytes, freeBytes, grownBytes: 0 }], voters: 1, reserveBytes, promisedBytes };
+        fc.pre(
+          !MAJORITY_RULES.refusesSends(given, { refusesNow: false, canTrim: true, growthBytes, isFreeing: false }),
+        );
+        expect(stepRoomBytes(freeBytes - growthBytes, reserveBytes)).toBeGreaterThanOrEqual(promisedBytes);
+      },
+    ),
     RUNS,
   );
 });
@@ -89,7 +101,9 @@ test('a burst that no plan has foreseen leaves room for all steps through half a
   // A longer log has spans of several segments, for which the smallest messages leave no room.
   const sized = fc.oneof(
     fc.tuple(fc.integer({ min: MIN_SEGMENTS, max: 64 }), fc.constant(1), fc.integer({ min: 100, max: 10_000 })),
-    segments.chain((size) => fc.tuple(fc.constant(size), fc.constant(largestSpan(size)), fc.integer({ min: 1_200, max: 10_000 }))),
+    segments.chain((size) =>
+      fc.tuple(fc.constant(size), fc.constant(largestSpan(size)), fc.integer({ min: 1_200, max: 10_000 })),
+    ),
   );
   fc.assert(
     fc.property(segmentBytes, sized, percent, (bytes, [size, span, messageBytes], free) => {
@@ -107,5 +121,7 @@ test('a burst that no plan has foreseen leaves room for all steps through half a
 
 test('a replica that is far behind does not make roomy disks delete messages', () => {
   const spaces = [0, 0, 4_000].map((grownBytes) => ({ totalBytes: 1_000, freeBytes: 800, grownBytes }));
-  expect(MAJORITY_RULES.excessOfAny({ spaces, voters: 3, reserveBytes: 20, promisedBytes: 0 }, DISK_THRESHOLDS.cleaning)).toBe(0);
+  expect(
+    MAJORITY_RULES.excessOfAny({ spaces, voters: 3, reserveBytes: 20, promisedBytes: 0 }, DISK_THRESHOLDS.cleaning),
+  ).toBe(0);
 });

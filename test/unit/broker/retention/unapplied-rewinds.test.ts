@@ -1,4 +1,6 @@
-/** A trim of consumed segments follows every entry that was proposed before it, also those that its search has not seen. */
+/**
+ * A trim of consumed segments follows every entry that was proposed before it, also those that its search has not seen.
+ */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { queueKey } from '../../../../src/broker/topics/state/topics.ts';
@@ -9,7 +11,16 @@ import { CrowdedDisk, SEGMENT } from './crowded-disk.ts';
 type Action = (disk: CrowdedDisk) => unknown;
 
 const KEY = { client: 1, number: 1, open: 1 };
-const POP = { topic: 'T', queueId: 0, maxMessages: 1, maxBytes: 1 << 20, invisibleMs: 60_000, waitMs: 0, maxAttempts: 16, tagHashes: [] };
+const POP = {
+  topic: 'T',
+  queueId: 0,
+  maxMessages: 1,
+  maxBytes: 1 << 20,
+  invisibleMs: 60_000,
+  waitMs: 0,
+  maxAttempts: 16,
+  tagHashes: [],
+};
 const JOIN = { member: 'm', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 60_000 } as const;
 
 const reset =
@@ -146,16 +157,19 @@ test('a join that is applied during the search prevents the trim', async () => {
   expect(disk.firstOffset).toBe(0);
 });
 
-test.each([true, false])('the reset of an earlier leadership prevents the trim; the leader is ready again: %s', async (isReady) => {
-  const disk = await inPausedSearch();
-  const { replica } = disk.broker;
-  reset(0)(disk);
-  replica.follow(2);
-  replica.lead(3);
-  if (isReady) replica.commit();
-  await disk.settle();
-  expect(disk.firstOffset).toBe(0);
-});
+test.each([true, false])(
+  'the reset of an earlier leadership prevents the trim; the leader is ready again: %s',
+  async (isReady) => {
+    const disk = await inPausedSearch();
+    const { replica } = disk.broker;
+    reset(0)(disk);
+    replica.follow(2);
+    replica.lead(3);
+    if (isReady) replica.commit();
+    await disk.settle();
+    expect(disk.firstOffset).toBe(0);
+  },
+);
 
 test('a reset that arrives in a snapshot during the search prevents the trim', async () => {
   const disk = await inPausedSearch();

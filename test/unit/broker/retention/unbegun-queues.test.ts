@@ -4,7 +4,15 @@ import { Op } from '../../../../src/protocol/operations.ts';
 import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { CrowdedDisk } from './crowded-disk.ts';
 
-const POP = { queueId: -1, maxMessages: 1, maxBytes: 1 << 20, invisibleMs: 60_000, waitMs: 0, maxAttempts: 16, tagHashes: [] };
+const POP = {
+  queueId: -1,
+  maxMessages: 1,
+  maxBytes: 1 << 20,
+  invisibleMs: 60_000,
+  waitMs: 0,
+  maxAttempts: 16,
+  tagHashes: [],
+};
 
 /** Fills more than two segments with messages to one queue of U, which the group `g` consumes. */
 function fillU({ broker, session }: CrowdedDisk, queueId: number): void {
@@ -51,7 +59,13 @@ test('the start of a pop group that a failover has interrupted keeps the young q
 test('a broadcasting member keeps the segments of its topic, unless the broker has its offsets', async () => {
   const disk = new CrowdedDisk();
   const { broker, session } = disk;
-  const join = { group: 'all', member: 'm', topics: ['U'], strategy: 'broadcasting', sessionTimeoutMs: 60_000 } as const;
+  const join = {
+    group: 'all',
+    member: 'm',
+    topics: ['U'],
+    strategy: 'broadcasting',
+    sessionTimeoutMs: 60_000,
+  } as const;
   broker.ask(session, Op.groupJoin, join);
   expect(broker.machine.groups.named('all')?.members.size).toBe(1);
   fillU(disk, 0);

@@ -6,7 +6,13 @@ import { makeBatch } from '../../../tools/support/fake-broker.ts';
 import { SmallDisks } from '../retention/backlog/small-disks.ts';
 
 export const MEMBER = { group: 'g', member: 'm' };
-export const JOIN = { ...MEMBER, topics: ['clicks', 'jobs'], strategy: 'sticky', sessionTimeoutMs: 60_000, retries: true } as const;
+export const JOIN = {
+  ...MEMBER,
+  topics: ['clicks', 'jobs'],
+  strategy: 'sticky',
+  sessionTimeoutMs: 60_000,
+  retries: true,
+} as const;
 
 type Delay = Partial<Pick<SentBackMessage, 'delayLevel' | 'delayMs'>>;
 
@@ -20,8 +26,15 @@ export class FailingStream extends SmallDisks {
   received(delays: readonly Delay[], topic = 'jobs'): SendBackRequest {
     this.broker.ask(this.session, Op.groupJoin, JOIN);
     const first = this.broker.sent(this.session, topic, 0, makeBatch({ count: delays.length }))[1] as number;
-    const epoch = this.state.groups.named('g')?.owned.get(queueKey(this.state.topics.named(topic)?.id ?? 0, 0))?.ownerEpoch ?? 0;
-    const messages = delays.map((delay, i) => ({ offset: first + i, attempts: 1, delayLevel: 0, delayMs: 0, ...delay }));
+    const epoch =
+      this.state.groups.named('g')?.owned.get(queueKey(this.state.topics.named(topic)?.id ?? 0, 0))?.ownerEpoch ?? 0;
+    const messages = delays.map((delay, i) => ({
+      offset: first + i,
+      attempts: 1,
+      delayLevel: 0,
+      delayMs: 0,
+      ...delay,
+    }));
     return { ...MEMBER, epoch, topic, queueId: 0, maxReconsumeTimes: 9, messages };
   }
 

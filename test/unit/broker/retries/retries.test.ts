@@ -52,7 +52,11 @@ const failed = (offset: number, over: Partial<SentBackMessage> = {}): SentBackMe
 });
 
 /** @returns the errors, or the code of the refusal */
-async function sendBack(broker: BrokerHarness, session: FakeSession, request: Partial<SendBackRequest>): Promise<unknown> {
+async function sendBack(
+  broker: BrokerHarness,
+  session: FakeSession,
+  request: Partial<SendBackRequest>,
+): Promise<unknown> {
   const id = broker.request(session, Op.sendBack, {
     group: 'g',
     member: 'a@1',
@@ -117,7 +121,12 @@ describe('send-back', () => {
     const broker = start(level);
     const session = broker.session();
     const epoch = epochOf(join(broker, session), 'T', 0);
-    broker.request(session, Op.offsetCommit, { group: 'g', member: 'a@1', epoch, offsets: [{ topic: 'T', queueId: 0, offset: 2 }] });
+    broker.request(session, Op.offsetCommit, {
+      group: 'g',
+      member: 'a@1',
+      epoch,
+      offsets: [{ topic: 'T', queueId: 0, offset: 2 }],
+    });
     broker.clock.advance(1_000);
     broker.replica.settle();
     expect(await sendBack(broker, session, { epoch, messages: [failed(1)], mayBeLate })).toEqual(answer);
@@ -161,7 +170,9 @@ describe('send-back', () => {
     expect(references(broker, DLQ)).toHaveLength(1);
     broker.ask(session, Op.groupLeave, { group: 'g', member: 'a@1' });
     const next = epochOf(join(broker, session, 'b@1'), 'T', 1);
-    expect(await sendBack(broker, session, { member: 'b@1', epoch: next, queueId: 1, messages: [dead(1)] })).toEqual([0]);
+    expect(await sendBack(broker, session, { member: 'b@1', epoch: next, queueId: 1, messages: [dead(1)] })).toEqual([
+      0,
+    ]);
     expect(references(broker, DLQ)).toHaveLength(1);
 
     const commit = { group: 'g', member: 'b@1', epoch: next, offsets: [{ topic: 'T', queueId: 1, offset: 2 }] };
@@ -169,7 +180,9 @@ describe('send-back', () => {
     broker.clock.advance(200);
     broker.replica.settle();
     expect(packedRetries(broker.machine)).toEqual([[], []]);
-    expect(await sendBack(broker, session, { member: 'b@1', epoch: next, queueId: 1, messages: [dead(0), dead(1)] })).toEqual([0, 0]);
+    expect(
+      await sendBack(broker, session, { member: 'b@1', epoch: next, queueId: 1, messages: [dead(0), dead(1)] }),
+    ).toEqual([0, 0]);
     expect(references(broker, DLQ)).toHaveLength(1);
   });
 
@@ -199,7 +212,8 @@ describe('send-back', () => {
     expect(await sendBack(broker, session, { epoch, messages: [failed(3, { delayLevel: -1 })] })).toEqual([
       ERRORS.MESSAGE_NOT_FOUND.number,
     ]);
-    // The topic of dead letters is there now, so the send-back is proposed in the turn that it comes in; the leave comes before it.
+    // The topic of dead letters is there now, so the send-back is proposed in the turn that it comes in; the leave
+    // comes before it.
     expect(await sendBack(broker, session, { epoch, messages: [failed(2, { delayLevel: -1 })] })).toEqual([0]);
     broker.request(session, Op.groupLeave, { group: 'g', member: 'a@1' });
     expect(await sendBack(broker, session, { epoch, messages })).toBe('UNKNOWN_MEMBER');
@@ -218,8 +232,12 @@ describe('send-back', () => {
     const session = broker.session();
     const count = 300;
     broker.sent(session, 'T', 0, makeBatch({ count, idLow: 200, bodyBytes: 100 }));
-    const all = (from: number, length: number, over: Partial<SentBackMessage>) => Array.from({ length }, (_, i) => failed(from + i, over));
-    await sendBack(broker, session, { epoch: epochOf(join(broker, session), 'T', 0), messages: all(3, count, { delayMs: 1 }) });
+    const all = (from: number, length: number, over: Partial<SentBackMessage>) =>
+      Array.from({ length }, (_, i) => failed(from + i, over));
+    await sendBack(broker, session, {
+      epoch: epochOf(join(broker, session), 'T', 0),
+      messages: all(3, count, { delayMs: 1 }),
+    });
     broker.replica.passTime(1_000);
     broker.clock.advance(1_000);
     await new Promise((resolve) => setImmediate(resolve));
@@ -228,7 +246,9 @@ describe('send-back', () => {
     const id = broker.pull(session, { topic: RETRY, maxMessages: count });
     await new Promise((resolve) => setImmediate(resolve));
     const { batches } = session.answers.get(id) as PullResponse;
-    expect(batches.map(({ reference }) => reference?.originOffset)).toEqual(all(3, count, {}).map(({ offset }) => offset));
+    expect(batches.map(({ reference }) => reference?.originOffset)).toEqual(
+      all(3, count, {}).map(({ offset }) => offset),
+    );
     expect(broker.replica.coldReads).toBe(2);
 
     const epoch = epochOf(join(broker, session), RETRY, 0);
@@ -244,7 +264,14 @@ describe('send-back', () => {
     const epoch = epochOf(join(broker, session), 'T', 0);
     // A level below 1 ms is due when the entry is applied: the message is in the retry queue at once.
     expect(await sendBack(broker, session, { epoch, messages: [failed(1, { delayLevel: -1 })] })).toEqual([0]);
-    const other = { group: 'h', member: 'h@1', topics: [DLQ], strategy: 'sticky', sessionTimeoutMs: 10_000, retries: true } as const;
+    const other = {
+      group: 'h',
+      member: 'h@1',
+      topics: [DLQ],
+      strategy: 'sticky',
+      sessionTimeoutMs: 10_000,
+      retries: true,
+    } as const;
     const owned = broker.ask(session, Op.groupJoin, other);
     const request = { group: 'h', member: 'h@1', topic: DLQ, queueId: 0, epoch: epochOf(owned, DLQ, 0) };
     expect(await sendBack(broker, session, { ...request, messages: [failed(0, { delayLevel: -1 })] })).toEqual([0]);
@@ -260,11 +287,18 @@ describe('send-back', () => {
     const epoch = epochOf(join(broker, session), 'T', 0);
     const round = (from: number) => Array.from({ length: 1_024 }, (_, i) => failed(from + i, { delayLevel: -1 }));
     for (let from = 0; from < StateLimits.maxSentBackPerQueue; from += 1_024) {
-      expect(new Set((await sendBack(broker, session, { epoch, messages: round(from) })) as number[])).toEqual(new Set([0]));
+      expect(new Set((await sendBack(broker, session, { epoch, messages: round(from) })) as number[])).toEqual(
+        new Set([0]),
+      );
     }
     const beyond = [failed(StateLimits.maxSentBackPerQueue, { delayLevel: -1 })];
     expect(await sendBack(broker, session, { epoch, messages: beyond })).toEqual([ERRORS.TOO_MANY.number]);
-    broker.request(session, Op.offsetCommit, { group: 'g', member: 'a@1', epoch, offsets: [{ topic: 'T', queueId: 0, offset: 1 }] });
+    broker.request(session, Op.offsetCommit, {
+      group: 'g',
+      member: 'a@1',
+      epoch,
+      offsets: [{ topic: 'T', queueId: 0, offset: 1 }],
+    });
     broker.clock.advance(200);
     broker.replica.settle();
     expect(await sendBack(broker, session, { epoch, messages: beyond })).toEqual([0]);
@@ -321,7 +355,10 @@ describe('replayed dead letters', () => {
     const session = broker.session();
     const epoch = epochOf(join(broker, session), 'T', 0);
     expect(broker.ask(session, Op.deadLetterMark, { group: 'g', offsets: [0] })).toBe('GROUP_NOT_FOUND');
-    await sendBack(broker, session, { epoch, messages: [failed(0, { delayLevel: -1 }), failed(1, { delayLevel: -1 })] });
+    await sendBack(broker, session, {
+      epoch,
+      messages: [failed(0, { delayLevel: -1 }), failed(1, { delayLevel: -1 })],
+    });
     expect(broker.ask(session, Op.deadLetterMark, { group: 'g', offsets: [1, 2] })).toEqual({
       errors: [0, ERRORS.MESSAGE_NOT_FOUND.number],
     });
@@ -386,7 +423,8 @@ describe('state', () => {
             committed = each.offset;
             open.clear();
             assigned = join(broker, session);
-          } else if (each.kind === 'mark') broker.ask(session, Op.deadLetterMark, { group: 'g', offsets: [each.offset] });
+          } else if (each.kind === 'mark')
+            broker.ask(session, Op.deadLetterMark, { group: 'g', offsets: [each.offset] });
           else {
             broker.ask(session, Op.groupLeave, { group: 'g', member: 'a@1' });
             assigned = join(broker, session);
@@ -398,11 +436,19 @@ describe('state', () => {
         const dead = broker.machine.topics.named(DLQ)?.queues[0]?.nextOffset ?? 0;
         expect(waiting + dead).toBe(copies);
 
-        const replayed = new BrokerStateMachine({ brokerName: 'broker-a', queues: new MemoryQueues(), ids: new MemoryIds() });
+        const replayed = new BrokerStateMachine({
+          brokerName: 'broker-a',
+          queues: new MemoryQueues(),
+          ids: new MemoryIds(),
+        });
         broker.replica.replay(replayed, 1, broker.replica.appliedIndex());
         expect(replayed.digest()).toBe(broker.machine.digest());
         expect(replayed.snapshot()).toEqual(broker.machine.snapshot());
-        const restored = new BrokerStateMachine({ brokerName: 'broker-a', queues: broker.queues, ids: new MemoryIds() });
+        const restored = new BrokerStateMachine({
+          brokerName: 'broker-a',
+          queues: broker.queues,
+          ids: new MemoryIds(),
+        });
         restored.restore(broker.machine.snapshot());
         expect(packedRetries(restored)).toEqual(packedRetries(broker.machine));
       }),
@@ -420,7 +466,9 @@ describe('why a dead letter died', () => {
     const session = broker.session();
     const epoch = epochOf(join(broker, session), 'T', 1);
     const reason = 'TypeError: total is undefined';
-    expect(await sendBack(broker, session, { epoch, queueId: 1, messages: [failed(0)], reason: 'only a retry' })).toEqual([0]);
+    expect(
+      await sendBack(broker, session, { epoch, queueId: 1, messages: [failed(0)], reason: 'only a retry' }),
+    ).toEqual([0]);
     expect(await sendBack(broker, session, { epoch, queueId: 1, messages: [failed(1, dead)] })).toEqual([0]);
     expect(await sendBack(broker, session, { epoch, queueId: 1, messages: [failed(2, dead)], reason })).toEqual([0]);
     expect(await reasonsOf(broker)).toEqual([{ offset: 1, member: 'a@1', reason }]);

@@ -25,35 +25,44 @@ describe('the waiting retries of a stream', () => {
     await stream.fail([...SOON, ...LATER]);
     await stream.fail([{ delayMs: 10_000 }, { delayLevel: -1 }], 'clicks');
     stream.broker.sent(stream.session, 'jobs', 0, delayed({ delayMs: DAY }));
-    expect([await stream.retrying(), await stream.retrying('jobs'), await stream.retrying('clicks')]).toEqual([7, 6, 1]);
+    expect([await stream.retrying(), await stream.retrying('jobs'), await stream.retrying('clicks')]).toEqual([
+      7, 6, 1,
+    ]);
     expect((await stream.ask(Op.groupList, {})).groups).toMatchObject([{ lag: 0, retrying: 7 }]);
 
     await stream.pass(10_000);
     expect((await stream.ask(Op.groupList, {})).groups).toMatchObject([{ lag: 3, retrying: 4 }]);
     expect(await stream.ask(Op.groupDescribe, { group: 'g' })).toMatchObject({ retrying: 4 });
-    expect(await stream.ask(Op.jobCount, { group: 'g', topic: 'jobs' })).toMatchObject({ retrying: 6, delayed: 1, isComplete: true });
+    expect(await stream.ask(Op.jobCount, { group: 'g', topic: 'jobs' })).toMatchObject({
+      retrying: 6,
+      delayed: 1,
+      isComplete: true,
+    });
     expect(await stream.ask(Op.jobCount, { group: 'g', topic: 'clicks' })).toMatchObject({ retrying: 1 });
 
     await stream.pass(2 * HOUR);
     expect(await stream.retrying()).toBeUndefined();
   });
 
-  test.each([9, 11, 12])('that began at level %i keep their count through trims, restarts and the upgrade', async (level) => {
-    const stream = new FailingStream(level);
-    stream.run({ type: 'delayLevelsSet', delaysMs: [1_000, 5_000, 10_000, 20 * DAY] });
-    await stream.fail([...SOON, { delayLevel: 4 }, { delayLevel: 4 }, { delayMs: 20 * DAY }, { delayMs: 20 * DAY }]);
-    await stream.pass(10_000);
-    stream.fill(4);
-    await stream.check(7);
-    expect(stream.deletedSegments).toBeGreaterThan(0);
-    expect(await stream.retrying('jobs')).toBe(4);
+  test.each([9, 11, 12])(
+    'that began at level %i keep their count through trims, restarts and the upgrade',
+    async (level) => {
+      const stream = new FailingStream(level);
+      stream.run({ type: 'delayLevelsSet', delaysMs: [1_000, 5_000, 10_000, 20 * DAY] });
+      await stream.fail([...SOON, { delayLevel: 4 }, { delayLevel: 4 }, { delayMs: 20 * DAY }, { delayMs: 20 * DAY }]);
+      await stream.pass(10_000);
+      stream.fill(4);
+      await stream.check(7);
+      expect(stream.deletedSegments).toBeGreaterThan(0);
+      expect(await stream.retrying('jobs')).toBe(4);
 
-    await stream.restart();
-    stream.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v12 });
-    expect(await stream.retrying('jobs')).toBe(4);
-    await stream.pass(13 * DAY);
-    expect(await stream.retrying()).toBeUndefined();
-  });
+      await stream.restart();
+      stream.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v12 });
+      expect(await stream.retrying('jobs')).toBe(4);
+      await stream.pass(13 * DAY);
+      expect(await stream.retrying()).toBeUndefined();
+    },
+  );
 
   test('are unknown during a slow recount, and exact after it although some came and went meanwhile', async () => {
     const stream = new FailingStream();
@@ -141,7 +150,15 @@ describe('workers', () => {
     const stream = new FailingStream();
     stream.sendJobs(1);
     const { checkpoint } = await stream.pop();
-    await stream.ask(Op.popChange, { group: 'g', topic: 'jobs', queueId: 0, checkpoint, offset: 0, invisibleMs: 60_000, state: 'failed' });
+    await stream.ask(Op.popChange, {
+      group: 'g',
+      topic: 'jobs',
+      queueId: 0,
+      checkpoint,
+      offset: 0,
+      invisibleMs: 60_000,
+      state: 'failed',
+    });
     expect(await stream.ask(Op.groupJoin, JOIN)).toBe('GROUP_MODE_CONFLICT');
     await stream.pass(60_000);
     const { queues } = await stream.ask(Op.groupJoin, JOIN);
@@ -153,7 +170,8 @@ test('a replica that has restarted gives the retry queue to the same member afte
   const members = ['m', 'n', 'o', 'p', 'q', 'r', 's'];
   const targetsOf = async (restarts: boolean): Promise<unknown[]> => {
     const stream = new FailingStream(FEATURE_LEVELS.v11);
-    const target = () => [...(stream.state.groups.named('g')?.owned.values() ?? [])].find(({ topicId }) => topicId > 2)?.target;
+    const target = () =>
+      [...(stream.state.groups.named('g')?.owned.values() ?? [])].find(({ topicId }) => topicId > 2)?.target;
     await stream.fail(SOON);
     for (const member of members) await stream.ask(Op.groupJoin, { ...JOIN, member });
     const before = target();

@@ -46,7 +46,9 @@ test('the preparation counts offsets, since they are what is limited', () => {
   const state = stateWith(1, QUEUES);
   const offsets = new OffsetRanges();
   offsets.add(0, 3);
-  const table = new Map([['g', new Map(times(QUEUES, (queueId) => [queueKey(1 + (queueId % 2), queueId), offsets] as const))]]);
+  const table = new Map([
+    ['g', new Map(times(QUEUES, (queueId) => [queueKey(1 + (queueId % 2), queueId), offsets] as const))],
+  ]);
   const left = atOnce(copyWithoutTopic(table, state.topics.named('t0') as TopicState, ({ size }) => size, NO_LIMIT));
   expect([left?.size, left?.queues]).toEqual([(3 * QUEUES) / 2, QUEUES / 2]);
 });

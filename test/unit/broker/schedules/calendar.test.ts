@@ -116,12 +116,17 @@ describe('changes of the clocks, compared with a search through every quarter of
     expect(atOnce(calendar.due(first, last + 999, NO_LIMIT)).duesMs).toEqual(expected);
   }
 
-  test.each(CHANGES)('%s on %s: %s comes once a day, at the first instant that is not earlier', (timeZone, day, time) => {
-    const days = Map.groupBy(instants(timeZone, day), ([, local]) => local.slice(0, 10));
-    const expected = [...days.values()].slice(1, -1).map((ofDay) => ofDay.find(([, local]) => local.slice(11) >= time)?.[0] as number);
-    const [hour, minute] = time.split(':');
-    expectTimes({ cron: `${minute} ${hour} * * *`, timeZone }, expected);
-  });
+  test.each(CHANGES)(
+    '%s on %s: %s comes once a day, at the first instant that is not earlier',
+    (timeZone, day, time) => {
+      const days = Map.groupBy(instants(timeZone, day), ([, local]) => local.slice(0, 10));
+      const expected = [...days.values()]
+        .slice(1, -1)
+        .map((ofDay) => ofDay.find(([, local]) => local.slice(11) >= time)?.[0] as number);
+      const [hour, minute] = time.split(':');
+      expectTimes({ cron: `${minute} ${hour} * * *`, timeZone }, expected);
+    },
+  );
 
   test.each(CHANGES)('%s on %s: so does each time of a list, and those in a gap share one run', (timeZone, day) => {
     const days = Map.groupBy(instants(timeZone, day), ([, local]) => local.slice(0, 10));
@@ -143,7 +148,10 @@ describe('changes of the clocks, compared with a search through every quarter of
   test('a due time from other zone data shifts a daily run, and does not repeat it', () => {
     const calendar = calendarOf({ cron: '0 5 * * *', missed: 'all' });
     for (const stored of ['2027-01-06T04:00Z', '2027-01-06T06:00Z'])
-      expect(atOnce(calendar.due(at(stored), at('2027-01-07T07:00Z'), NO_LIMIT)).duesMs).toEqual([at(stored), at('2027-01-07T05:00Z')]);
+      expect(atOnce(calendar.due(at(stored), at('2027-01-07T07:00Z'), NO_LIMIT)).duesMs).toEqual([
+        at(stored),
+        at('2027-01-07T05:00Z'),
+      ]);
   });
 });
 
@@ -158,7 +166,10 @@ describe('intervals, start and end', () => {
     const [startAtMs, endAtMs] = [at('2027-01-06T05:00Z'), at('2027-01-07T05:00Z')];
     const calendar = calendarOf({ cron: '0 5 * * *', startAtMs, endAtMs });
     expect(calendar.from(calendar.after(5), 5)).toEqual([startAtMs, endAtMs]);
-    expect(atOnce(calendar.due(startAtMs, endAtMs + 9 * DAY_MS, NO_LIMIT))).toEqual({ duesMs: [endAtMs], nextDueMs: NEVER });
+    expect(atOnce(calendar.due(startAtMs, endAtMs + 9 * DAY_MS, NO_LIMIT))).toEqual({
+      duesMs: [endAtMs],
+      nextDueMs: NEVER,
+    });
   });
 });
 
@@ -189,7 +200,13 @@ describe.each([{ everyMs: 20_000 }, { cron: '*/20 * * * * *' }])('missed occurre
       searches++;
       return recurrence[search](timeMs);
     };
-    atOnce(new Calendar(timing, { after: counted('after'), before: counted('before'), isDaily: false }).due(FIRST_MS, END_MS, NO_LIMIT));
+    atOnce(
+      new Calendar(timing, { after: counted('after'), before: counted('before'), isDaily: false }).due(
+        FIRST_MS,
+        END_MS,
+        NO_LIMIT,
+      ),
+    );
     expect(searches).toBe(3);
   });
 });

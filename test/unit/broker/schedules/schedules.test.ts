@@ -14,7 +14,11 @@ import { NAMED, SchedulingBroker, TEMPLATE } from './scheduling-broker.ts';
 const REMOVE = { ...NAMED, isMoved: false };
 
 /** A schedule that is due every second from one second after `startMs` on. */
-function ticking(more: Partial<ScheduleTiming> = {}): { broker: SchedulingBroker; startMs: number; timing: ScheduleTiming } {
+function ticking(more: Partial<ScheduleTiming> = {}): {
+  broker: SchedulingBroker;
+  startMs: number;
+  timing: ScheduleTiming;
+} {
   const broker = new SchedulingBroker();
   const startMs = broker.nowMs;
   const timing = { everyMs: 1_000, startAtMs: startMs + 1_000, missed: 'once', ...more } as const;
@@ -36,7 +40,13 @@ describe('a schedule', () => {
       { name: 's', dueAtMs: startMs + 2_000, previousDueAtMs: startMs + 1_000, isExtra: false },
     ]);
     const queueId = Math.abs((tagHash('o-1') | 0) % 4);
-    expect(broker.placed[1]?.toJSON()).toMatchObject({ body: 'go', tag: 'a', keys: ['k'], orderingKey: 'o-1', queueId });
+    expect(broker.placed[1]?.toJSON()).toMatchObject({
+      body: 'go',
+      tag: 'a',
+      keys: ['k'],
+      orderingKey: 'o-1',
+      queueId,
+    });
     expect(broker.placed[1]?.properties).toEqual({ p: 'v' });
     expect(new Set(broker.placed.map(({ msgId }) => msgId)).size).toBe(2);
   });
@@ -62,22 +72,32 @@ describe('a schedule', () => {
     expect(broker.shown()).toMatchObject({ overdueMs: 0, lastDueMs: 0, nextDueMs: startMs + 601_000 });
   });
 
-  test.each([true, false])('stores one message if its leader fails with it in flight; the next leader has the entry: %s', (isKept) => {
-    const { broker, startMs } = ticking();
-    broker.wait(1_000);
-    expect(broker.replica.allApplied()).toBe(false);
-    if (!isKept) broker.replica.truncateFrom(broker.replica.appliedIndex() + 1);
-    broker.failOver();
-    broker.run(500);
-    expect(broker.dues(startMs)).toEqual([1_000]);
-  });
+  test.each([true, false])(
+    'stores one message if its leader fails with it in flight; the next leader has the entry: %s',
+    (isKept) => {
+      const { broker, startMs } = ticking();
+      broker.wait(1_000);
+      expect(broker.replica.allApplied()).toBe(false);
+      if (!isKept) broker.replica.truncateFrom(broker.replica.appliedIndex() + 1);
+      broker.failOver();
+      broker.run(500);
+      expect(broker.dues(startMs)).toEqual([1_000]);
+    },
+  );
 
   test('drops a message that is in the log twice, early, or from a producer', () => {
     const { broker, startMs } = ticking();
     broker.run(1_000);
     const { topicId, queueId, body } = broker.replica.entry(broker.replica.appliedIndex());
     const row = broker.machine.schedules.get(topicId, 's');
-    const early = { name: 's', dueMs: startMs + 2_000, previousDueMs: 0, nextDueMs: 0, revision: row?.revision ?? 0, extraRun: 0 };
+    const early = {
+      name: 's',
+      dueMs: startMs + 2_000,
+      previousDueMs: 0,
+      nextDueMs: 0,
+      revision: row?.revision ?? 0,
+      extraRun: 0,
+    };
     const batch = makeBatch({ properties: [[[OCCURRENCE_PROPERTY, encodeOccurrence(early)]]] });
     for (const each of [body.slice(), batch]) broker.replica.propose(EntryType.guarded, topicId, queueId, 0, each);
     broker.replica.settle();
@@ -98,7 +118,8 @@ describe('a schedule', () => {
 
   test('waits while the log or its topic takes no messages, and says why', () => {
     const { broker, startMs } = ticking({ missed: 'all' });
-    const allow = (perm: number): unknown => broker.ask(broker.operator, Op.topicUpdate, { topic: 'T', queues: -1, perm, replication: -1 });
+    const allow = (perm: number): unknown =>
+      broker.ask(broker.operator, Op.topicUpdate, { topic: 'T', queues: -1, perm, replication: -1 });
     broker.replica.refusal = 'tooManyUncommitted';
     broker.run(1_500);
     broker.replica.refusal = null;
@@ -128,7 +149,10 @@ describe('a schedule', () => {
     broker.replica.propose(EntryType.command, 0, 0, 0, encodeCommand({ type: 'restored' }));
     broker.failOver(60_000);
     broker.run(3_000);
-    expect(broker.shown()).toMatchObject({ lastDueMs: startMs + 1_000, problem: expect.stringContaining('cluster resume') });
+    expect(broker.shown()).toMatchObject({
+      lastDueMs: startMs + 1_000,
+      problem: expect.stringContaining('cluster resume'),
+    });
     broker.replica.propose(EntryType.command, 0, 0, 0, encodeCommand({ type: 'resume' }));
     broker.run(500);
     expect(broker.dues(startMs)).toEqual([1_000, 64_000]);
@@ -194,7 +218,12 @@ describe('changes', () => {
     expect(broker.ask(broker.operator, Op.scheduleRemove, REMOVE)).toBe('SCHEDULE_MOVING');
     expect(broker.set(timing)).toEqual({});
     expect(broker.shown()).toMatchObject({ isMoving: true, overdueMs: 1_500 });
-    const moved = { isPaused: false, lastDueMs: schedule?.lastDueMs ?? 0, nextDueMs: schedule?.nextDueMs ?? 0, waitingRuns: 0 };
+    const moved = {
+      isPaused: false,
+      lastDueMs: schedule?.lastDueMs ?? 0,
+      nextDueMs: schedule?.nextDueMs ?? 0,
+      waitingRuns: 0,
+    };
     for (const _ of ['first', 'repeated']) {
       broker.ask(broker.operator, Op.scheduleSet, { ...NAMED, timing, message: TEMPLATE, moved });
       broker.ask(broker.operator, Op.scheduleRemove, { ...NAMED, isMoved: true });
@@ -204,14 +233,20 @@ describe('changes', () => {
     expect(broker.shown()).toMatchObject({ isMoving: false });
   });
 
-  test.each(['lastDueMs', 'nextDueMs'])('a copy whose %s is no date is refused, so that schedules can still be listed', (field) => {
-    const broker = new SchedulingBroker();
-    const moved = { isPaused: false, lastDueMs: 0, nextDueMs: 0, waitingRuns: 0, [field]: Number.MAX_SAFE_INTEGER };
-    const copy = { ...NAMED, timing: { cron: '0 5 * * *', missed: 'once' }, message: TEMPLATE, moved } as const;
-    const answer = broker.ask(broker.operator, Op.scheduleSet, copy);
-    expect(broker.ask(broker.operator, Op.scheduleList, { ...NAMED, after: '' })).toEqual({ schedules: [], hasMore: false });
-    expect(answer).toBe('BAD_REQUEST');
-  });
+  test.each(['lastDueMs', 'nextDueMs'])(
+    'a copy whose %s is no date is refused, so that schedules can still be listed',
+    (field) => {
+      const broker = new SchedulingBroker();
+      const moved = { isPaused: false, lastDueMs: 0, nextDueMs: 0, waitingRuns: 0, [field]: Number.MAX_SAFE_INTEGER };
+      const copy = { ...NAMED, timing: { cron: '0 5 * * *', missed: 'once' }, message: TEMPLATE, moved } as const;
+      const answer = broker.ask(broker.operator, Op.scheduleSet, copy);
+      expect(broker.ask(broker.operator, Op.scheduleList, { ...NAMED, after: '' })).toEqual({
+        schedules: [],
+        hasMore: false,
+      });
+      expect(answer).toBe('BAD_REQUEST');
+    },
+  );
 
   test('are refused with a reason', () => {
     const { broker, timing } = ticking();
@@ -231,7 +266,8 @@ test('schedules with one pattern share its evaluation, also if each has an end o
   const searches = vi.spyOn(Cron.prototype, 'nextRun');
   onTestFinished(() => searches.mockRestore());
   const endAtMs = broker.nowMs + 3_600_000;
-  for (let i = 0; i < 100; i++) broker.set({ cron: '* * * * *', timeZone: 'Asia/Tokyo', endAtMs: endAtMs + i }, {}, `s${i}`);
+  for (let i = 0; i < 100; i++)
+    broker.set({ cron: '* * * * *', timeZone: 'Asia/Tokyo', endAtMs: endAtMs + i }, {}, `s${i}`);
   broker.run(60_000, 1_000);
   expect(broker.placed).toHaveLength(100);
   expect(searches.mock.calls.length).toBeLessThan(10);
@@ -245,5 +281,8 @@ test('a full table refuses another schedule, stores all that are due together, a
   expect(broker.dues(startMs)).toEqual(Array(StateLimits.maxSchedules).fill(1_000));
   const requestId = broker.request(broker.operator, Op.scheduleList, { topic: '', name: '', after: 'T s9499' });
   while (!broker.operator.answers.has(requestId)) await Promise.resolve(broker.run(1, 1));
-  expect(broker.operator.answers.get(requestId)).toMatchObject({ hasMore: true, schedules: { length: 500, 0: { name: 's95' } } });
+  expect(broker.operator.answers.get(requestId)).toMatchObject({
+    hasMore: true,
+    schedules: { length: 500, 0: { name: 's95' } },
+  });
 });

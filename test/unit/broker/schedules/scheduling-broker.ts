@@ -19,7 +19,8 @@ export class SchedulingBroker extends BrokerHarness {
     super({}, undefined, {}, { featureLevel: { announcedLevel: () => level, autoRaise: true } });
     const apply = this.machine.apply.bind(this.machine);
     this.machine.apply = (entry): void => {
-      const queue = entry.type === EntryType.guarded ? this.machine.topics.queue(entry.topicId, entry.queueId) : undefined;
+      const queue =
+        entry.type === EntryType.guarded ? this.machine.topics.queue(entry.topicId, entry.queueId) : undefined;
       const offset = queue?.nextOffset ?? 0;
       apply(entry);
       if (queue === undefined || queue.nextOffset === offset) return;
@@ -62,7 +63,10 @@ export class SchedulingBroker extends BrokerHarness {
     }
   }
 
-  /** The group has no leader for a while. Then another replica leads, which has only the snapshot and the rest of the log. */
+  /**
+   * The group has no leader for a while. Then another replica leads, which has only the snapshot and the rest of the
+   * log.
+   */
   failOver(outageMs = 0): void {
     this.replica.follow(this.replica.role().term + 1);
     expect(this.machine.restore(this.machine.snapshot())).toBe(true);

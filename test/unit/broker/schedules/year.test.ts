@@ -17,7 +17,8 @@ test('a year of daily schedules in five zones, with failovers and wrong clocks, 
   const { replica } = broker;
   const random = new Prng(39);
   replica.passTime(Date.parse('2027-01-01T12:00Z') - broker.nowMs);
-  for (const [timeZone, time] of SCHEDULES) broker.set({ cron: `${time.slice(3)} ${time.slice(0, 2)} * * *`, timeZone }, {}, timeZone);
+  for (const [timeZone, time] of SCHEDULES)
+    broker.set({ cron: `${time.slice(3)} ${time.slice(0, 2)} * * *`, timeZone }, {}, timeZone);
   const counts = { failovers: 0, lostEntries: 0 };
   while (broker.nowMs < Date.parse('2028-01-03T00:00Z')) {
     // The broker follows log time, so its own timers need only a second in each step.
@@ -41,7 +42,9 @@ test('a year of daily schedules in five zones, with failovers and wrong clocks, 
   const days = Array.from({ length: 364 }, (_, i) => new Date(Date.UTC(2027, 0, 3 + i)).toISOString().slice(0, 10));
   for (const [timeZone, time] of SCHEDULES) {
     const format = new Intl.DateTimeFormat('sv-SE', { timeZone, dateStyle: 'short', timeStyle: 'short' });
-    const all = broker.placed.flatMap(({ schedule }) => (schedule?.name === timeZone ? format.format(schedule.dueAtMs) : []));
+    const all = broker.placed.flatMap(({ schedule }) =>
+      schedule?.name === timeZone ? format.format(schedule.dueAtMs) : [],
+    );
     const runs = all.filter((local) => local >= '2027-01-03' && local < '2028-01-02');
     expect(runs.map((local) => local.slice(0, 10))).toEqual(days);
     // Only the day on which the time does not exist has another one.

@@ -15,7 +15,12 @@ function factsOf({ machine: { seals, loans, tokens, topics, appliedIndex } }: Br
 }
 
 test('a snapshot has the seals, the loans and the lifted tokens, and replaces those of its replica', () => {
-  const broker = new BrokerHarness({}, undefined, {}, { featureLevel: { announcedLevel: () => NEWEST_FEATURE_LEVEL, autoRaise: true } });
+  const broker = new BrokerHarness(
+    {},
+    undefined,
+    {},
+    { featureLevel: { announcedLevel: () => NEWEST_FEATURE_LEVEL, autoRaise: true } },
+  );
   broker.replica.leadReady();
   broker.replica.settle();
   const session = broker.session();
@@ -24,8 +29,12 @@ test('a snapshot has the seals, the loans and the lifted tokens, and replaces th
   const topic = { topic: 'T', topicId: 7, perm: 6, messageType: 'normal', replication: 2, deleted: false } as const;
   broker.ask(session, Op.topicPut, { ...topic, version: 1, placement: [own, other] });
   broker.sent(session, 'T', 0, makeBatch({ count: 3 }));
-  for (const group of ['slow', 'hasty']) broker.ask(session, Op.groupResetOffset, { group, topic: 'T', queueId: 0, offset: 0 });
-  broker.ask(session, Op.groupLimit, { group: 'slow', limit: { topic: 'T', messages: 0, perMs: 1, concurrency: 1, part: 0, parts: 1 } });
+  for (const group of ['slow', 'hasty'])
+    broker.ask(session, Op.groupResetOffset, { group, topic: 'T', queueId: 0, offset: 0 });
+  broker.ask(session, Op.groupLimit, {
+    group: 'slow',
+    limit: { topic: 'T', messages: 0, perMs: 1, concurrency: 1, part: 0, parts: 1 },
+  });
   const before = { snapshot: broker.machine.snapshot(), facts: factsOf(broker) };
 
   broker.ask(session, Op.topicSeal, { topic: 'T', topicId: 7, version: 1, purpose: 'move' });

@@ -5,7 +5,13 @@ import { SecuredBroker } from '../access/secured.ts';
 
 async function topicsOf(broker: BrokerHarness, user: string, from = 0): Promise<ResponseBody<'keyTopics'>> {
   const session = broker.session(user);
-  const id = broker.request(session, Op.keyTopics, { key: 'k', isDedupKey: false, fromTimeMs: 0, toTimeMs: 2 ** 50, from });
+  const id = broker.request(session, Op.keyTopics, {
+    key: 'k',
+    isDedupKey: false,
+    fromTimeMs: 0,
+    toTimeMs: 2 ** 50,
+    from,
+  });
   await expect.poll(() => session.answers.has(id)).toBe(true);
   return session.answers.get(id) as ResponseBody<'keyTopics'>;
 }
@@ -14,7 +20,13 @@ function withKeyIn(...topics: readonly string[]): SecuredBroker {
   const secured = new SecuredBroker();
   const broker = secured.harness;
   for (const topic of topics) {
-    broker.ask(broker.session('admin'), Op.topicCreate, { topic, queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+    broker.ask(broker.session('admin'), Op.topicCreate, {
+      topic,
+      queues: 1,
+      perm: 6,
+      messageType: 'normal',
+      replication: 2,
+    });
     broker.sent(broker.session('admin'), topic, 0, makeBatch({ keys: [['k']] }));
   }
   return secured;

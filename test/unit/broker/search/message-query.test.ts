@@ -24,9 +24,15 @@ async function ask(
 }
 
 const placesOf = ({ found }: ResponseBody<'messageQuery'>): string[] =>
-  found.flatMap(({ queueId, baseOffset, messageIndexes }) => messageIndexes.map((index) => `${queueId}/${baseOffset + index}`));
+  found.flatMap(({ queueId, baseOffset, messageIndexes }) =>
+    messageIndexes.map((index) => `${queueId}/${baseOffset + index}`),
+  );
 
-async function pages(broker: BrokerHarness, session: FakeSession, request: Partial<RequestBody<'messageQuery'>>): Promise<string[][]> {
+async function pages(
+  broker: BrokerHarness,
+  session: FakeSession,
+  request: Partial<RequestBody<'messageQuery'>>,
+): Promise<string[][]> {
   const all: string[][] = [];
   let before: QueryCursor | undefined;
   do {
@@ -39,25 +45,28 @@ async function pages(broker: BrokerHarness, session: FakeSession, request: Parti
 }
 
 describe('search by key', () => {
-  test.each([false, true])('messages with a key, newest first, over the queues of the topic (cold: %s)', async (cold) => {
-    const broker = BrokerHarness.ready({ T: 2, U: 1 });
-    const session = broker.session();
-    const first = makeBatch({ keys: [['k'], ['other'], ['x', 'k']], idLow: 1 });
-    const second = makeBatch({ keys: [[], ['k']], idLow: 10 });
-    broker.sent(session, 'T', 0, first);
-    broker.sent(session, 'T', 1, makeBatch({ keys: [['other']], idLow: 5 }));
-    broker.sent(session, 'U', 0, makeBatch({ keys: [['k']], idLow: 6 }));
-    broker.sent(session, 'T', 1, second);
-    if (cold) broker.replica.hotFrom = Number.POSITIVE_INFINITY;
-    const [answer, raw] = await ask(broker, session, {});
-    expect(placesOf(answer)).toEqual(['1/2', '0/2', '0/0']);
-    expect(answer.next).toBeNull();
-    // The stored bytes, whole.
-    expect(Buffer.compare(raw, Buffer.concat([second, first]))).toBe(0);
-    expect((await ask(broker, session, { key: 'nothing' }))[0]).toEqual({ found: [], next: null });
-    expect((await ask(broker, session, { topic: 'nope' }))[0]).toBe('TOPIC_NOT_FOUND');
-    expect((await ask(broker, session, { key: 'two words' }))[0]).toBe('BAD_NAME');
-  });
+  test.each([false, true])(
+    'messages with a key, newest first, over the queues of the topic (cold: %s)',
+    async (cold) => {
+      const broker = BrokerHarness.ready({ T: 2, U: 1 });
+      const session = broker.session();
+      const first = makeBatch({ keys: [['k'], ['other'], ['x', 'k']], idLow: 1 });
+      const second = makeBatch({ keys: [[], ['k']], idLow: 10 });
+      broker.sent(session, 'T', 0, first);
+      broker.sent(session, 'T', 1, makeBatch({ keys: [['other']], idLow: 5 }));
+      broker.sent(session, 'U', 0, makeBatch({ keys: [['k']], idLow: 6 }));
+      broker.sent(session, 'T', 1, second);
+      if (cold) broker.replica.hotFrom = Number.POSITIVE_INFINITY;
+      const [answer, raw] = await ask(broker, session, {});
+      expect(placesOf(answer)).toEqual(['1/2', '0/2', '0/0']);
+      expect(answer.next).toBeNull();
+      // The stored bytes, whole.
+      expect(Buffer.compare(raw, Buffer.concat([second, first]))).toBe(0);
+      expect((await ask(broker, session, { key: 'nothing' }))[0]).toEqual({ found: [], next: null });
+      expect((await ask(broker, session, { topic: 'nope' }))[0]).toBe('TOPIC_NOT_FOUND');
+      expect((await ask(broker, session, { key: 'two words' }))[0]).toBe('BAD_NAME');
+    },
+  );
 
   test('keys of one hash are told apart by their text', async () => {
     const broker = BrokerHarness.ready({ T: 1 });
@@ -90,7 +99,12 @@ describe('search by key', () => {
     for (let i = 0; i < 12; i++) {
       const count = 1 + (i % 4);
       const keys = Array.from({ length: count }, (_, at) => (at % 2 === 0 ? ['k'] : ['other']));
-      const [, baseOffset] = broker.sent(session, 'T', i % 3, makeBatch({ keys, idLow: 10 * i, bodyBytes: 100 })) as number[];
+      const [, baseOffset] = broker.sent(
+        session,
+        'T',
+        i % 3,
+        makeBatch({ keys, idLow: 10 * i, bodyBytes: 100 }),
+      ) as number[];
       for (let at = 0; at < count; at += 2) expected.unshift(`${i % 3}/${(baseOffset as number) + at}`);
     }
     for (const max of [1, 2, 3, 100]) {

@@ -6,9 +6,10 @@ import { tempDisk } from '../../../tools/support/temp-disk.ts';
 import { DAY, FilledLog, idOf } from '../filled-log.ts';
 
 /**
- * Seen: a search by message id did not find a stored message. Its topic has an extended retention, so 64 messages of one
- * producer, each in its own batch, had been copied to the log's end, but the originals were not deleted yet. The search checked only the
- * newest 64 positions of that block of ids. All were copies, which stay hidden until the originals are deleted.
+ * Seen: a search by message id did not find a stored message. Its topic has an extended retention, so 64 messages of
+ * one producer, each in its own batch, had been copied to the log's end, but the originals were not deleted yet. The
+ * search checked only the newest 64 positions of that block of ids. All were copies, which stay hidden until the
+ * originals are deleted.
  */
 test('every place of an id is found, however often its neighbours were copied', async () => {
   const { disk, directory } = tempDisk();
@@ -78,7 +79,10 @@ test('so it is for a search by key', async () => {
   const range = { fromTimeMs: 0, toTimeMs: Number.MAX_SAFE_INTEGER };
   const asked = log.broker.request(log.session, Op.messageQuery, { topic: 'T', key: 'order-7', ...range, max: 10 });
   await passed(6);
-  expect(log.session.answers.get(asked)).toMatchObject({ found: [{ queueId: 0, baseOffset: 0, messageIndexes: [0] }], next: null });
+  expect(log.session.answers.get(asked)).toMatchObject({
+    found: [{ queueId: 0, baseOffset: 0, messageIndexes: [0] }],
+    next: null,
+  });
   expect(looks()).toBe(2);
 });
 

@@ -93,9 +93,9 @@ describe('the shift', () => {
     restored.restore(group.broker.machine.snapshot());
 
     expect(restored.shift.all()).toEqual(shifts.slice(2));
-    expect([7, 25, forgotten + 7, forgotten + 25].map((offset) => restored.shift.plain(offset, 'boundary', 'T', 0))).toEqual([
-      7, 20, 7, 20,
-    ]);
+    expect(
+      [7, 25, forgotten + 7, forgotten + 25].map((offset) => restored.shift.plain(offset, 'boundary', 'T', 0)),
+    ).toEqual([7, 20, 7, 20]);
   });
 
   test('rises once for a take-back that is proposed twice', () => {
@@ -111,7 +111,9 @@ describe('the schemas', () => {
   test('have no offset as a plain number', () => {
     const files = globSync(join(import.meta.dirname, '../../../../src/protocol/operations/*.ts'));
     const plain = files.flatMap((file) =>
-      (readFileSync(file, 'utf8').match(/\w*offsets?: (\w+\()*(u53|u32)\w*(?![\w(])/gi) ?? []).map((field) => `${basename(file)} ${field}`),
+      (readFileSync(file, 'utf8').match(/\w*offsets?: (\w+\()*(u53|u32)\w*(?![\w(])/gi) ?? []).map(
+        (field) => `${basename(file)} ${field}`,
+      ),
     );
 
     // That one is a count.
@@ -121,8 +123,12 @@ describe('the schemas', () => {
   test('leave error numbers, missing offsets and the original body as they are', () => {
     const body = { results: [0, 5, 42, -1] };
 
-    expect(withShiftedOffsets(OPERATIONS.transactionOutcomes.response, body, 100)).toEqual({ results: [0, 105, 42, -1] });
-    expect(withShiftedOffsets(OPERATIONS.offsetFetch.response, { offsets: [0, -1] }, 100)).toEqual({ offsets: [100, -1] });
+    expect(withShiftedOffsets(OPERATIONS.transactionOutcomes.response, body, 100)).toEqual({
+      results: [0, 105, 42, -1],
+    });
+    expect(withShiftedOffsets(OPERATIONS.offsetFetch.response, { offsets: [0, -1] }, 100)).toEqual({
+      offsets: [100, -1],
+    });
     expect(body.results[1]).toBe(5);
   });
 

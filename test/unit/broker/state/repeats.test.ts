@@ -20,8 +20,8 @@ interface Change<O extends RequestOp> {
 }
 
 /**
- * How each operation behaves when it is repeated: it only reads, it is safe to repeat, or its response is remembered. Each operation is
- * listed here, and is tested as its kind demands.
+ * How each operation behaves when it is repeated: it only reads, it is safe to repeat, or its response is remembered.
+ * Each operation is listed here, and is tested as its kind demands.
  */
 type Kind<O extends RequestOp> = 'reads' | 'repeatable' | Change<O>;
 
@@ -29,16 +29,39 @@ const LIMITS = { each: false, bytesPerSecond: 1, messagesPerSecond: -1, connecti
 const QUOTA = { kind: 'client', name: 'c', ...LIMITS } as const;
 const RETENTION = { name: 'T', retentionMs: 1_000_000_000, maxBytes: 1 << 20 };
 const PLACES = [{ brokerName: 'broker-a', queues: 1 }];
-const RECORD = { topic: 'U', topicId: 77, perm: 6, messageType: 'normal', placement: PLACES, replication: 2, deleted: false } as const;
-const POP = { group: 'g', topic: 'T', queueId: 0, maxMessages: 4, maxBytes: 1 << 20, waitMs: 0, from: 'first', maxAttempts: 9 } as const;
+const RECORD = {
+  topic: 'U',
+  topicId: 77,
+  perm: 6,
+  messageType: 'normal',
+  placement: PLACES,
+  replication: 2,
+  deleted: false,
+} as const;
+const POP = {
+  group: 'g',
+  topic: 'T',
+  queueId: 0,
+  maxMessages: 4,
+  maxBytes: 1 << 20,
+  waitMs: 0,
+  from: 'first',
+  maxAttempts: 9,
+} as const;
 const NEW_TOPIC = { topic: 'N', queues: 1, perm: 6, messageType: 'normal', replication: 2 } as const;
 const ID_HIGH = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);
 
 const popped = { ...POP, invisibleMs: 10_000, ordered: false, tagHashes: [] };
-const offset = (at: number) => ({ group: 'g', member: '', epoch: 0, offsets: [{ topic: 'T', queueId: 0, offset: at }] });
+const offset = (at: number) => ({
+  group: 'g',
+  member: '',
+  epoch: 0,
+  offsets: [{ topic: 'T', queueId: 0, offset: at }],
+});
 const userChange = (more: Partial<UserRecord>) => ({ user: userOf('billing', more), kept: [], keptFrom: '' });
 const reset = (at: number) => ({ group: 'g', topic: 'T', queueId: 0, offset: at });
-const messages = (broker: BrokerHarness, session: FakeSession): void => void broker.sent(session, 'T', 0, makeBatch({ count: 4 }));
+const messages = (broker: BrokerHarness, session: FakeSession): void =>
+  void broker.sent(session, 'T', 0, makeBatch({ count: 4 }));
 
 /** The index of the newest delivery to a pop. */
 function checkpointOf({ machine }: BrokerHarness): number {
@@ -55,7 +78,8 @@ const popAgain = async (broker: BrokerHarness, session: FakeSession): Promise<vo
 };
 /** A member that owns the queues of T. */
 const MEMBER = { group: 'g', member: 'm' };
-const epochOf = ({ machine }: BrokerHarness): number => machine.groups.named('g')?.owned.values().next().value?.ownerEpoch ?? 0;
+const epochOf = ({ machine }: BrokerHarness): number =>
+  machine.groups.named('g')?.owned.values().next().value?.ownerEpoch ?? 0;
 const leave = async (broker: BrokerHarness, session: FakeSession): Promise<void> =>
   void (await asked(broker, session, Op.groupLeave, MEMBER));
 const joined = (broker: BrokerHarness, session: FakeSession): void => {
@@ -108,7 +132,8 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   [Op.jobRetriesRun]: 'repeatable',
   [Op.jobRemoveAll]: 'repeatable',
   [Op.jobRun]: {
-    prepare: (broker, session) => void broker.sent(session, 'T', 0, delayed({ delayMs: 60_000 }, { idHigh: ID_HIGH, idLow: 7 })),
+    prepare: (broker, session) =>
+      void broker.sent(session, 'T', 0, delayed({ delayMs: 60_000 }, { idHigh: ID_HIGH, idLow: 7 })),
     request: () => ({ id: '01020304050607080000000000000007', topic: 'T', group: 'g' }),
     meanwhile: popAgain,
     says: { isStarted: true },
@@ -211,12 +236,14 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   },
   [Op.topicDelete]: {
     request: () => ({ topic: 'T' }),
-    meanwhile: async (broker, session) => void (await asked(broker, session, Op.topicCreate, { ...NEW_TOPIC, topic: 'T' })),
+    meanwhile: async (broker, session) =>
+      void (await asked(broker, session, Op.topicCreate, { ...NEW_TOPIC, topic: 'T' })),
   },
   [Op.topicPut]: {
     prepare: async (broker, session) => void (await asked(broker, session, Op.topicPut, { ...RECORD, version: 1 })),
     request: () => ({ ...RECORD, version: 2, perm: 4, known: true }),
-    meanwhile: async (broker, session) => void (await asked(broker, session, Op.topicPut, { ...RECORD, version: 3, known: true })),
+    meanwhile: async (broker, session) =>
+      void (await asked(broker, session, Op.topicPut, { ...RECORD, version: 3, known: true })),
     says: { replication: 2 },
   },
   [Op.groupResetOffset]: {
@@ -238,14 +265,17 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   },
   [Op.userPut]: {
     request: () => userChange({ version: 1 }),
-    meanwhile: async (broker, session) => void (await asked(broker, session, Op.userPut, userChange({ version: 2, enabled: false }))),
+    meanwhile: async (broker, session) =>
+      void (await asked(broker, session, Op.userPut, userChange({ version: 2, enabled: false }))),
   },
   [Op.groupMark]: {
     request: () => ({ mark: 'drained', forced: false }),
-    meanwhile: async (broker, session) => void (await asked(broker, session, Op.groupMark, { mark: 'open', forced: false })),
+    meanwhile: async (broker, session) =>
+      void (await asked(broker, session, Op.groupMark, { mark: 'open', forced: false })),
   },
   [Op.delayCancel]: {
-    prepare: (broker, session) => void broker.sent(session, 'T', 0, delayed({ delayMs: 5_000 }, { idHigh: ID_HIGH, idLow: 7 })),
+    prepare: (broker, session) =>
+      void broker.sent(session, 'T', 0, delayed({ delayMs: 5_000 }, { idHigh: ID_HIGH, idLow: 7 })),
     request: () => ({ id: '01020304050607080000000000000007', topic: 'T' }),
     meanwhile: async (broker) => {
       broker.replica.passTime(10_000);
@@ -261,7 +291,8 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
       await asked(broker, session, Op.sendBack, { ...place, messages: [dead] });
     },
     request: () => ({ group: 'g', offsets: [0] }),
-    meanwhile: async (broker, session) => void (await asked(broker, session, Op.deadLetterMark, { group: 'g', offsets: [0] })),
+    meanwhile: async (broker, session) =>
+      void (await asked(broker, session, Op.deadLetterMark, { group: 'g', offsets: [0] })),
     says: { errors: [0] },
   },
   [Op.pop]: {
@@ -283,7 +314,12 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   },
   [Op.popNotes]: {
     prepare: popAll,
-    request: (broker) => ({ group: 'g', topic: 'T', kind: 'result', notes: [{ ...receiptOf(broker), id: '0'.repeat(32), json: '1' }] }),
+    request: (broker) => ({
+      group: 'g',
+      topic: 'T',
+      kind: 'result',
+      notes: [{ ...receiptOf(broker), id: '0'.repeat(32), json: '1' }],
+    }),
     meanwhile: popAgain,
     says: { expired: [] },
   },
@@ -305,7 +341,8 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   },
   [Op.groupSettingsSet]: {
     request: () => ({ group: 'g', settings: { maxAttempts: 3 } }),
-    meanwhile: async (broker, session) => void (await asked(broker, session, Op.groupSettingsSet, { group: 'g', settings: {} })),
+    meanwhile: async (broker, session) =>
+      void (await asked(broker, session, Op.groupSettingsSet, { group: 'g', settings: {} })),
   },
   [Op.groupPause]: { request: () => ({ group: 'g', forMs: 0 }), meanwhile: resume },
   [Op.groupBackOff]: { request: () => ({ group: 'g', forMs: 60_000 }), meanwhile: resume },
@@ -316,11 +353,18 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   [Op.groupFair]: {
     request: () => ({ group: 'g', topic: 'T', parts: 1, isFair: true, perKey: {} }),
     meanwhile: async (broker, session) =>
-      void (await asked(broker, session, Op.groupFair, { group: 'g', topic: 'T', parts: 1, isFair: false, perKey: {} })),
+      void (await asked(broker, session, Op.groupFair, {
+        group: 'g',
+        topic: 'T',
+        parts: 1,
+        isFair: false,
+        perKey: {},
+      })),
   },
   [Op.groupFairLimit]: {
     request: () => ({ group: 'g', limit: { ...LIMIT, perKey: { concurrency: 1, messages: 0, perMs: 1_000 } } }),
-    meanwhile: async (broker, session) => void (await asked(broker, session, Op.groupLimit, { group: 'g', limit: LIMIT })),
+    meanwhile: async (broker, session) =>
+      void (await asked(broker, session, Op.groupLimit, { group: 'g', limit: LIMIT })),
   },
   [Op.groupLimit]: {
     request: () => ({ group: 'g', limit: LIMIT }),
@@ -344,7 +388,11 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
         moved: { isPaused: false, lastDueMs: 0, nextDueMs: 0, waitingRuns: 0 },
       })),
   },
-  [Op.scheduleRemove]: { prepare: setSchedule, request: () => ({ ...SCHEDULE, isMoved: false }), meanwhile: setSchedule },
+  [Op.scheduleRemove]: {
+    prepare: setSchedule,
+    request: () => ({ ...SCHEDULE, isMoved: false }),
+    meanwhile: setSchedule,
+  },
   [Op.quotaSet]: {
     request: () => QUOTA,
     meanwhile: async (broker, session) => void (await asked(broker, session, Op.quotaRemove, QUOTA)),
@@ -362,7 +410,8 @@ const KINDS: { readonly [O in RequestOp]: Kind<O> } = {
   [Op.dropList]: 'reads',
   [Op.backlogPolicySet]: {
     request: () => ({ topic: 'T', policy: 'drop' }),
-    meanwhile: async (broker, session) => void (await asked(broker, session, Op.backlogPolicySet, { topic: 'T', policy: 'keep' })),
+    meanwhile: async (broker, session) =>
+      void (await asked(broker, session, Op.backlogPolicySet, { topic: 'T', policy: 'keep' })),
   },
   [Op.dropsClear]: { request: () => ({ group: 'g' }), meanwhile: popAll },
   [Op.deadLettersPurge]: { request: () => ({ group: 'g' }), meanwhile: popAll },
@@ -408,7 +457,12 @@ function asked<O extends RequestOp>(
 }
 
 async function ready(level = NEWEST_FEATURE_LEVEL): Promise<BrokerHarness> {
-  const broker = new BrokerHarness({}, undefined, {}, { featureLevel: { announcedLevel: () => level, autoRaise: true } });
+  const broker = new BrokerHarness(
+    {},
+    undefined,
+    {},
+    { featureLevel: { announcedLevel: () => level, autoRaise: true } },
+  );
   broker.replica.leadReady();
   await settled(broker);
   await asked(broker, broker.session(), Op.topicCreate, { ...NEW_TOPIC, topic: 'T' });
@@ -432,52 +486,67 @@ describe('a request that is asked again after its answer was lost', () => {
     ).toEqual(new Set(changes.map(nameOf)));
   });
 
-  test.each(all.filter((op) => KINDS[op] === 'reads').map((op) => [nameOf(op), op] as const))('%s proposes nothing', async (_name, op) => {
-    if (op === Op.hello) return;
-    const broker = await ready();
-    const session = broker.session();
-    const entries = broker.replica.positions.length;
-    await asked(broker, session, op, REQUESTS[op] as never);
-    expect(broker.replica.positions.length).toBe(entries);
-  });
+  test.each(all.filter((op) => KINDS[op] === 'reads').map((op) => [nameOf(op), op] as const))(
+    '%s proposes nothing',
+    async (_name, op) => {
+      if (op === Op.hello) return;
+      const broker = await ready();
+      const session = broker.session();
+      const entries = broker.replica.positions.length;
+      await asked(broker, session, op, REQUESTS[op] as never);
+      expect(broker.replica.positions.length).toBe(entries);
+    },
+  );
 
-  test.each(changes.map((op) => [nameOf(op), op] as const))('%s: a new leader gives the answer of the first attempt', async (_name, op) => {
-    const { prepare, request, meanwhile, says = {} } = KINDS[op] as Change<RequestOp>;
-    const broker = await ready();
-    const [first, other] = [broker.session(), broker.session()];
-    await prepare?.(broker, other);
-    const body = request(broker);
-    const said = await asked(broker, first, op, body as never, KEY);
-    expect(said).toMatchObject(says);
-    await meanwhile(broker, other);
-    broker.broker.closed(first);
-    broker.replica.follow(broker.replica.role().term + 1);
-    // A replica that was restored from a snapshot must give the same response.
-    expect(broker.machine.restore(broker.machine.snapshot())).toBe(true);
-    broker.replica.leadReady();
-    await settled(broker);
-    const entries = broker.replica.positions.length;
-    expect(await asked(broker, broker.session(), op, body as never, KEY)).toEqual(said);
-    expect(broker.replica.positions.length).toBe(entries);
-    // The client's next request confirms that this one is complete.
-    await asked(broker, broker.session(), Op.quotaRemove, { kind: 'client', name: 'x' }, { ...KEY, number: 6, open: 6 });
-    expect(broker.machine.answers.find(KEY)).toBeNull();
-  });
+  test.each(changes.map((op) => [nameOf(op), op] as const))(
+    '%s: a new leader gives the answer of the first attempt',
+    async (_name, op) => {
+      const { prepare, request, meanwhile, says = {} } = KINDS[op] as Change<RequestOp>;
+      const broker = await ready();
+      const [first, other] = [broker.session(), broker.session()];
+      await prepare?.(broker, other);
+      const body = request(broker);
+      const said = await asked(broker, first, op, body as never, KEY);
+      expect(said).toMatchObject(says);
+      await meanwhile(broker, other);
+      broker.broker.closed(first);
+      broker.replica.follow(broker.replica.role().term + 1);
+      // A replica that was restored from a snapshot must give the same response.
+      expect(broker.machine.restore(broker.machine.snapshot())).toBe(true);
+      broker.replica.leadReady();
+      await settled(broker);
+      const entries = broker.replica.positions.length;
+      expect(await asked(broker, broker.session(), op, body as never, KEY)).toEqual(said);
+      expect(broker.replica.positions.length).toBe(entries);
+      // The client's next request confirms that this one is complete.
+      await asked(
+        broker,
+        broker.session(),
+        Op.quotaRemove,
+        { kind: 'client', name: 'x' },
+        { ...KEY, number: 6, open: 6 },
+      );
+      expect(broker.machine.answers.find(KEY)).toBeNull();
+    },
+  );
 
-  test.each(changes.map((op) => [nameOf(op), op] as const))('%s: two attempts on their way are one', async (_name, op) => {
-    const { prepare, request, says = {} } = KINDS[op] as Change<RequestOp>;
-    const broker = await ready();
-    const [first, second, other] = [broker.session(), broker.session(), broker.session()];
-    await prepare?.(broker, other);
-    const body = request(broker) as never;
-    const one = broker.request(first, op, body, undefined, KEY);
-    const two = broker.request(second, op, body, undefined, KEY);
-    const answer = await answerOf(broker, second, two);
-    expect(answer).toMatchObject(says);
-    // The latest attempt of a pop gets the messages; the first one gets an empty response.
-    if (op === Op.pop) expect(first.answers.get(one)).toMatchObject({ count: 0 });
-    else expect(first.answers.get(one)).toEqual(answer);
-  });
+  test.each(changes.map((op) => [nameOf(op), op] as const))(
+    '%s: two attempts on their way are one',
+    async (_name, op) => {
+      const { prepare, request, says = {} } = KINDS[op] as Change<RequestOp>;
+      const broker = await ready();
+      const [first, second, other] = [broker.session(), broker.session(), broker.session()];
+      await prepare?.(broker, other);
+      const body = request(broker) as never;
+      const one = broker.request(first, op, body, undefined, KEY);
+      const two = broker.request(second, op, body, undefined, KEY);
+      const answer = await answerOf(broker, second, two);
+      expect(answer).toMatchObject(says);
+      // The latest attempt of a pop gets the messages; the first one gets an empty response.
+      if (op === Op.pop) expect(first.answers.get(one)).toMatchObject({ count: 0 });
+      else expect(first.answers.get(one)).toEqual(answer);
+    },
+  );
 
   test('below its feature level nothing is remembered, and keys are passed over', async () => {
     const broker = await ready(6);

@@ -39,7 +39,15 @@ function machineWith(topic: string, rows: number, queues = new MemoryQueues()): 
   const each = <T>(make: (i: number) => T): T[] => times(rows, make);
   apply(machine, { type: 'featureLevelRaise', level: NEWEST_FEATURE_LEVEL });
   apply(machine, { type: 'topicCreate', name: topic, queues: rows, perm: 6, messageType: 'normal', replication: 2 });
-  apply(machine, { type: 'groupJoin', group: topic, member: 'm', address: '', topics: [topic], strategy: 'sticky', sessionTimeoutMs: 1 });
+  apply(machine, {
+    type: 'groupJoin',
+    group: topic,
+    member: 'm',
+    address: '',
+    topics: [topic],
+    strategy: 'sticky',
+    sessionTimeoutMs: 1,
+  });
   for (let i = 0; i < rows; i++) {
     const queue = machine.topics.queue(1, i) as QueueState;
     for (let batch = 0; batch <= i % 9; batch++) machine.producers.accept(queue, i, 0, batch, 1, batch, 1_000);
@@ -50,7 +58,12 @@ function machineWith(topic: string, rows: number, queues = new MemoryQueues()): 
   machine.pop.unpack(each((i) => [topic, 1, i, 1, [[i, 0, 1, 5, 1, [0]]]]));
   machine.retries.unpack([[[topic, ...each((i) => [65_536 + i, 1, 2])]], [[topic, ...each((i) => [i, 1, 5])]]]);
   machine.deadLetterReasons.unpack(each((i) => [topic, i, 'm', `reason ${i}`]));
-  machine.relocated.unpack([bytesOf(each((i) => [i, 2 ** 33 + i, 5])), [rows], [8_192, rows], bytesOf([each((i) => i)])]);
+  machine.relocated.unpack([
+    bytesOf(each((i) => [i, 2 ** 33 + i, 5])),
+    [rows],
+    [8_192, rows],
+    bytesOf([each((i) => i)]),
+  ]);
   machine.retained.unpack([[65_536, bytesOf(each((i) => [i, 1, i, i, 100, 0, 5]))]]);
   machine.timers.unpack([[[rows], [0], [0]], [rows, 1, 1, [[1, 0, rows]]], [0, rows], each((i) => [i, [0]])]);
   machine.users.unpack(each((i) => [`${topic}-${i}`, 1, false, true, 'salt', 4096, [], [], [], false]));
@@ -58,7 +71,11 @@ function machineWith(topic: string, rows: number, queues = new MemoryQueues()): 
     [1, 0, 0, 1_000, each((i) => [i + 1, i, [i], [], null])],
     [2, 0, 0, 1_000, []],
   ]);
-  const halves = [bytesOf(each((i) => [i, i, 100, 1, 0, 0, 0, 5, 0, 6])), [topic], each((i) => String(i).padStart(32, '0')).join('')];
+  const halves = [
+    bytesOf(each((i) => [i, i, 100, 1, 0, 0, 0, 5, 0, 6])),
+    [topic],
+    each((i) => String(i).padStart(32, '0')).join(''),
+  ];
   machine.transactions.unpack([halves, bytesOf(each((i) => [i * i, 1, 5, i, 0]))]);
   return machine;
 }
@@ -95,9 +112,20 @@ const NO_REFERENCES = { references: [], referencePosition: () => 0 };
 const ADD_ROW = {
   maxSentBack: (machine) => {
     const { epoch } = machine.groups.named('full') as { epoch: number };
-    const command = { type: 'sendBack', group: 'full', member: 'm', topicId: 1, queueId: 0, epoch, messages: [[9, -1, 0]] } as const;
+    const command = {
+      type: 'sendBack',
+      group: 'full',
+      member: 'm',
+      topicId: 1,
+      queueId: 0,
+      epoch,
+      messages: [[9, -1, 0]],
+    } as const;
     const row = { topicId: 1, queueId: 1, position: 4096, sizeBytes: 100, count: 1, tagBloom: 0 } as DeliveryReference;
-    return machine.retries.handle(command, entryOf(machine, command), { references: [row], referencePosition: () => 8192 }).results[0];
+    return machine.retries.handle(command, entryOf(machine, command), {
+      references: [row],
+      referencePosition: () => 8192,
+    }).results[0];
   },
   maxReplayMarks: (machine) => {
     apply(machine, { type: 'retryTopicMake', group: 'full', dead: true });
@@ -112,7 +140,15 @@ const ADD_ROW = {
 
 function popFromAnotherGroup(machine: BrokerStateMachine): number {
   (machine.topics.queue(1, 0) as QueueState).nextOffset = 1;
-  const command = { type: 'popTake', group: 'other', topicId: 1, queueId: 0, from: 0, count: 1, invisibleMs: 1 } as const;
+  const command = {
+    type: 'popTake',
+    group: 'other',
+    topicId: 1,
+    queueId: 0,
+    from: 0,
+    count: 1,
+    invisibleMs: 1,
+  } as const;
   return machine.pop.handle(command, entryOf(machine, command), NO_REFERENCES).error;
 }
 
@@ -185,7 +221,12 @@ test('a broker that starts on a restored state publishes its topics', () => {
   const state = new BrokerStateMachine({ brokerName: 'broker-a', queues: new MemoryQueues(), ids });
   state.restore(withTopics().machine.snapshot());
   const routes = new FakeRoutes('broker-a');
-  const ports = { clock: new FakeClock(), replica: new FakeReplica({ machine: state }), hooks: {} as AdminHooks, metrics: NO_METRICS };
+  const ports = {
+    clock: new FakeClock(),
+    replica: new FakeReplica({ machine: state }),
+    hooks: {} as AdminHooks,
+    metrics: NO_METRICS,
+  };
   new Broker({
     clusterId: 'test',
     brokerName: 'broker-a',
@@ -242,7 +283,13 @@ test('a follower whose indexes were emptied for a snapshot does not report its m
   ];
   const atEnd = follower.pull(session, { offset: 3 });
   await vi.waitFor(() => expect(requests.every((id) => session.answers.has(id))).toBe(true));
-  expect(requests.map((id) => session.answers.get(id))).toEqual(['NOT_READY', 'NOT_READY', 'NOT_LEADER', 'NOT_LEADER', 'NOT_LEADER']);
+  expect(requests.map((id) => session.answers.get(id))).toEqual([
+    'NOT_READY',
+    'NOT_READY',
+    'NOT_LEADER',
+    'NOT_LEADER',
+    'NOT_LEADER',
+  ]);
   expect(session.answers.get(atEnd)).toMatchObject({ nextOffset: 3, batches: [] });
 });
 
@@ -280,7 +327,12 @@ test('the reader finds the ends of all kinds of values', () => {
   const length = fc.constantFrom(0, 15, 16, 31, 32, 255, 256, 65_535, 65_536);
   const sized = length.chain((n) => fc.constantFrom<unknown>('x'.repeat(n), Buffer.alloc(n), new Array(n).fill(1)));
   const numbers = fc.constantFrom(200, 60_000, 2 ** 31, 2 ** 53, -1, -100, -30_000, -(2 ** 30), 0.5);
-  const value = fc.oneof(sized, numbers, fc.string({ unit: 'grapheme' }), fc.constantFrom(null, undefined, true, false, { a: [1] }));
+  const value = fc.oneof(
+    sized,
+    numbers,
+    fc.string({ unit: 'grapheme' }),
+    fc.constantFrom(null, undefined, true, false, { a: [1] }),
+  );
   fc.assert(
     fc.property(fc.array(value, { maxLength: 20 }), (values) => {
       const bytes = Buffer.from(plainPackr.pack([values, 'end']));
@@ -307,7 +359,14 @@ test('a trim searches many relocated batches in steps, and has the same effect w
   expect(Array.from(prepared.prepare(entry) ?? [], () => prepared.relocated.size).slice(0, 1)).toEqual([before]);
   for (const machine of [prepared, direct]) machine.apply(entry);
   const { relocated } = prepared;
-  expect([relocated.size, relocated.nameAt(position - 1), relocated.nameAt(position)?.name]).toEqual([8_100, undefined, 2_000]);
-  expect([StateLimits.maxRelocatedBatches - relocated.freeUnitRows, relocated.isMoved(position + 1)]).toEqual([1, true]);
+  expect([relocated.size, relocated.nameAt(position - 1), relocated.nameAt(position)?.name]).toEqual([
+    8_100,
+    undefined,
+    2_000,
+  ]);
+  expect([StateLimits.maxRelocatedBatches - relocated.freeUnitRows, relocated.isMoved(position + 1)]).toEqual([
+    1,
+    true,
+  ]);
   expect(same(prepared.snapshot(), direct.snapshot())).toBe(true);
 });

@@ -8,7 +8,15 @@ import { packedForm } from '../../../tools/support/packed-form.ts';
 const NO_TOPICS = {} as Topics;
 
 function once(client: number, number: number, open = 1, redo = false): Once {
-  return { type: 'once', client, number, open, redo, note: [], command: { type: 'quotaRemove', kind: 'client', name: 'c' } };
+  return {
+    type: 'once',
+    client,
+    number,
+    open,
+    redo,
+    note: [],
+    command: { type: 'quotaRemove', kind: 'client', name: 'c' },
+  };
 }
 
 /** Handles a request as apply does. @returns null if it was executed, else the remembered answer */
@@ -37,7 +45,8 @@ test('what a client asked goes some time after its last request, and with too ma
   ask(table, once(2, 1), 1_000);
   ask(table, once(3, 1), StateLimits.answerMs);
   expect([1, 2, 3].map((client) => table.find(once(client, 1)) !== null)).toEqual([false, true, true]);
-  for (let client = 4; client < StateLimits.maxAnsweredClients + 4; client++) ask(table, once(client, 1), StateLimits.answerMs);
+  for (let client = 4; client < StateLimits.maxAnsweredClients + 4; client++)
+    ask(table, once(client, 1), StateLimits.answerMs);
   expect([2, 3, 4].map((client) => table.find(once(client, 1)) !== null)).toEqual([false, false, true]);
 });
 

@@ -37,7 +37,9 @@ const small = fc.nat({ max: 3 });
 const name = small.map((n) => `topic-${n}`);
 const group = small.map((n) => `group-${n}`);
 const member = small.map((n) => `member-${n}`);
-const offsets = fc.array(fc.tuple(fc.integer({ min: 1, max: 6 }), small, fc.nat({ max: 60 }), fc.nat({ max: 40 })), { maxLength: 4 });
+const offsets = fc.array(fc.tuple(fc.integer({ min: 1, max: 6 }), small, fc.nat({ max: 60 }), fc.nat({ max: 40 })), {
+  maxLength: 4,
+});
 const arbitraryCommand: fc.Arbitrary<Command> = fc.oneof(
   fc.record({
     type: fc.constant('topicCreate' as const),
@@ -84,7 +86,11 @@ const arbitraryCommand: fc.Arbitrary<Command> = fc.oneof(
     filterHash: fc.constantFrom(-1, 0, 7),
   }),
   fc.record({ type: fc.constant('retryTopicMake' as const), group, dead: fc.boolean() }),
-  fc.record({ type: fc.constant('deadLetterMark' as const), group, offsets: fc.array(fc.nat({ max: 3 }), { maxLength: 3 }) }),
+  fc.record({
+    type: fc.constant('deadLetterMark' as const),
+    group,
+    offsets: fc.array(fc.nat({ max: 3 }), { maxLength: 3 }),
+  }),
   fc.record({ type: fc.constant('groupLeave' as const), group, member }),
   fc.record({ type: fc.constant('groupExpire' as const), group, member, joinIndex: fc.nat({ max: 60 }) }),
   fc.record({ type: fc.constant('groupRelease' as const), group, member, queues: offsets }),
@@ -123,7 +129,15 @@ const arbitraryEntry = fc.oneof({ weight: 2, arbitrary: arbitraryCommand }, { we
 function run(
   entries: readonly (
     | Command
-    | { topicId: number; queueId: number; producerId: number; epoch: number; sequence: number; count: number; bodyBytes: number }
+    | {
+        topicId: number;
+        queueId: number;
+        producerId: number;
+        epoch: number;
+        sequence: number;
+        count: number;
+        bodyBytes: number;
+      }
   )[],
 ): Machine {
   const one = new Machine();
@@ -131,7 +145,12 @@ function run(
   for (const entry of entries) {
     one.replica.passTime(1);
     if ('type' in entry) one.command(entry);
-    else one.batch(entry.topicId, entry.queueId, makeBatch({ ...entry, sequence: entry.producerId === 0 ? 0 : entry.sequence }));
+    else
+      one.batch(
+        entry.topicId,
+        entry.queueId,
+        makeBatch({ ...entry, sequence: entry.producerId === 0 ? 0 : entry.sequence }),
+      );
   }
   return one;
 }
@@ -172,13 +191,15 @@ describe('state machine', () => {
     );
   });
 
-  // Three days of a thousand busy queues are millions of numbers. Packing them each time blocks the event loop for half a second.
+  // Three days of a thousand busy queues are millions of numbers. Packing them each time blocks the event loop for half
+  // a second.
   test('what queues had at the heads of segments is packed once, not with each saved state, and into the same bytes', () => {
     const log = new Machine();
     const { machine } = log;
     log.command({ type: 'topicCreate', name: 'orders', queues: 4, perm: 6, messageType: 'normal', replication: 2 });
     const fillTo = (segments: number): void => {
-      for (let i = 0; machine.segments.starts.length < segments; i++) log.batch(1, i % 4, makeBatch({ bodyBytes: 3_000 }));
+      for (let i = 0; machine.segments.starts.length < segments; i++)
+        log.batch(1, i % 4, makeBatch({ bodyBytes: 3_000 }));
     };
     fillTo(20);
     const packed = vi.spyOn(plainPackr, 'pack');
@@ -221,7 +242,8 @@ describe('state machine', () => {
       { ...batch, queueId: 3, count: 1 },
       { ...batch, queueId: 0, count: 2 },
     ]);
-    const rows = (queueId: number) => one.queues.queue('topic-0', 1, queueId).rows.map(({ baseOffset, count }) => [baseOffset, count]);
+    const rows = (queueId: number) =>
+      one.queues.queue('topic-0', 1, queueId).rows.map(({ baseOffset, count }) => [baseOffset, count]);
     expect(rows(0)).toEqual([
       [0, 3],
       [3, 2],
@@ -243,7 +265,14 @@ describe('state machine', () => {
 
   test('topics: made again is done, otherwise defined is refused; a deleted one comes back empty under another id', () => {
     const one = run([]);
-    const create = { type: 'topicCreate' as const, name: 'topic-0', queues: 3, perm: 6, messageType: 'normal' as const, replication: 2 };
+    const create = {
+      type: 'topicCreate' as const,
+      name: 'topic-0',
+      queues: 3,
+      perm: 6,
+      messageType: 'normal' as const,
+      replication: 2,
+    };
     const before = one.machine.topics.named('topic-0');
     one.command(create);
     one.command({ ...create, queues: 4 });
@@ -270,7 +299,11 @@ describe('state machine', () => {
     expect(one.machine.restore(snapshot)).toBe(false);
     // In the worst case the log is replayed from its start, into an empty state.
     const empty = new Machine();
-    const beginning = new BrokerStateMachine({ brokerName: 'a', queues: new MemoryQueues(), ids: new MemoryIds() }).snapshot();
+    const beginning = new BrokerStateMachine({
+      brokerName: 'a',
+      queues: new MemoryQueues(),
+      ids: new MemoryIds(),
+    }).snapshot();
     expect(empty.machine.restore(beginning)).toBe(true);
     one.replica.replay(empty.machine, 1, one.replica.appliedIndex());
     expect(sha(empty.machine)).toBe(sha(one.machine));

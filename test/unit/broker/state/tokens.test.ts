@@ -48,7 +48,15 @@ class History extends TimerHarness {
 
   async pop(key = { client: 7, number: 1, open: 1 }): Promise<PopResponse> {
     const limits = { maxMessages: 1, maxBytes: 1 << 20, invisibleMs: 60_000, waitMs: 0, maxAttempts: 16 };
-    const request = { group: 'p', topic: 'T', queueId: 0, from: 'first', ordered: false, tagHashes: [], ...limits } as const;
+    const request = {
+      group: 'p',
+      topic: 'T',
+      queueId: 0,
+      from: 'first',
+      ordered: false,
+      tagHashes: [],
+      ...limits,
+    } as const;
     const id = this.broker.request(this.session, Op.pop, request, new Uint8Array(0), key);
     await this.settle();
     return this.session.answers.get(id) as PopResponse;
@@ -56,7 +64,11 @@ class History extends TimerHarness {
 
   /** @returns the error number */
   async ack(checkpoint: number): Promise<number | undefined> {
-    const id = this.broker.request(this.session, Op.popAck, { group: 'p', topic: 'T', receipts: [{ queueId: 0, checkpoint, offset: 0 }] });
+    const id = this.broker.request(this.session, Op.popAck, {
+      group: 'p',
+      topic: 'T',
+      receipts: [{ queueId: 0, checkpoint, offset: 0 }],
+    });
     await this.pass(10);
     return (this.session.answers.get(id) as { errors: number[] }).errors[0];
   }
@@ -105,7 +117,11 @@ describe('after a recovery', () => {
       group.join(`member-${snapshots.length}`);
     }
     for (const snapshot of snapshots) {
-      const other = new BrokerStateMachine({ brokerName: 'broker-a', queues: new MemoryQueues(), ids: new MemoryIds() });
+      const other = new BrokerStateMachine({
+        brokerName: 'broker-a',
+        queues: new MemoryQueues(),
+        ids: new MemoryIds(),
+      });
       other.restore(snapshot);
       replica.replay(other, other.appliedIndex + 1, machine.appliedIndex);
       expect(Buffer.compare(other.snapshot(), machine.snapshot())).toBe(0);

@@ -3,12 +3,15 @@ import type { AppliedTopic, TopicRecord } from '../../../../src/routing/records.
 import { ORDERS, proposedOnHearing } from '../../../tools/support/heard-topics.ts';
 
 /**
- * Seen: a deleted topic reappeared, empty. Two broker groups had deleted it, confirmed this to each other and dropped their tombstones.
+ * Seen: a deleted topic reappeared, empty. Two broker groups had deleted it, confirmed this to each other and dropped
+ * their tombstones.
  *
- * Mechanism: 38 ms later one group's leadership moved to a replica that had not yet received the other group's deletion by gossip. It had
- * no record of the topic, received the older one, and created the topic again. The other group would have followed.
+ * Mechanism: 38 ms later one group's leadership moved to a replica that had not yet received the other group's deletion
+ * by gossip. It had no record of the topic, received the older one, and created the topic again. The other group would
+ * have followed.
  *
- * Prevented: once a group has gossiped that an incarnation is deleted, its leader ignores all other records of that incarnation.
+ * Prevented: once a group has gossiped that an incarnation is deleted, its leader ignores all other records of that
+ * incarnation.
  */
 const deleted: TopicRecord = { ...ORDERS, version: 2, deleted: true };
 

@@ -13,10 +13,11 @@ import { MemoryIds, MemoryQueues } from '../../../tools/support/fake-stores.ts';
 import { ORDERS, proposedOnHearing } from '../../../tools/support/heard-topics.ts';
 
 /**
- * Seen: a deleted topic reappeared, empty. Two broker groups had deleted it and dropped their tombstones. Then all processes were killed.
+ * Seen: a deleted topic reappeared, empty. Two broker groups had deleted it and dropped their tombstones. Then all
+ * processes were killed.
  *
- * Mechanism: the first restarted replicas of one group did not know the end of their log yet, and gossiped the topic from their snapshot.
- * The other group's new leader had no other information and created the topic again.
+ * Mechanism: the first restarted replicas of one group did not know the end of their log yet, and gossiped the topic
+ * from their snapshot. The other group's new leader had no other information and created the topic again.
  *
  * Prevented: each group's state keeps name, incarnation and version of topics whose tombstones it has dropped.
  */

@@ -33,7 +33,15 @@ test('queues that were made for another entry do not disturb a topic', () => {
 
 test('a repeated creation frees the queues that were made for it', () => {
   const state = stateWith(0, 0);
-  const once = { type: 'once', client: 1, number: 1, open: 0, redo: false, note: [], command: create('large', 10) } as Command;
+  const once = {
+    type: 'once',
+    client: 1,
+    number: 1,
+    open: 0,
+    redo: false,
+    note: [],
+    command: create('large', 10),
+  } as Command;
   apply(state, once);
   apply(state, { type: 'topicDelete', name: 'large' });
   const discard = vi.spyOn(state.topics, 'discardQueues');

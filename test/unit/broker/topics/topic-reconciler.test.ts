@@ -28,7 +28,8 @@ class Grapevine {
 
   of(brokerName: string) {
     const visible = (from: string): boolean => from === brokerName || !(this.cut.has(from) || this.cut.has(brokerName));
-    const all = (): AppliedTopic[] => [...this.#applied].flatMap(([from, topics]) => (visible(from) ? [...topics.values()] : []));
+    const all = (): AppliedTopic[] =>
+      [...this.#applied].flatMap(([from, topics]) => (visible(from) ? [...topics.values()] : []));
     return {
       onTopic: (listener: (applied: AppliedTopic) => void) => {
         const listeners = this.#listeners.get(brokerName) ?? new Set();
@@ -93,9 +94,19 @@ function cluster(level: number = FEATURE_LEVELS.v6) {
   const groups = new Map(
     ['a', 'b', 'c'].map((brokerName) => {
       const { appliedTopics } = vine.of(brokerName);
-      const routing = new ObservedRoutes(brokerName, (record, logIndex) => vine.publish(brokerName, record, logIndex), appliedTopics, down);
+      const routing = new ObservedRoutes(
+        brokerName,
+        (record, logIndex) => vine.publish(brokerName, record, logIndex),
+        appliedTopics,
+        down,
+      );
       const featureLevel = { announcedLevel: () => level, autoRaise: true };
-      const group = new BrokerHarness({}, undefined, {}, { brokerName, clusterTopics: vine.of(brokerName), featureLevel, routing });
+      const group = new BrokerHarness(
+        {},
+        undefined,
+        {},
+        { brokerName, clusterTopics: vine.of(brokerName), featureLevel, routing },
+      );
       group.replica.leadReady();
       group.replica.settle();
       return [brokerName, group] as const;
@@ -104,7 +115,13 @@ function cluster(level: number = FEATURE_LEVELS.v6) {
   const settle = (): void => {
     for (let round = 0; round < 5; round++) for (const group of groups.values()) group.replica.settle();
   };
-  const clock = { wallMs: () => 0, monotonicMs: () => now, setTimer: () => ({}), clearTimer: () => {}, defer: () => {} };
+  const clock = {
+    wallMs: () => 0,
+    monotonicMs: () => now,
+    setTimer: () => ({}),
+    clearTimer: () => {},
+    defer: () => {},
+  };
   let now = 0;
   const port: TopicPort = {
     clock,
@@ -201,8 +218,12 @@ describe('topics over several broker groups', () => {
   test('below feature level 8 the type stays, as on replicas of earlier releases, and the error says so', async () => {
     const { topics, group } = cluster(FEATURE_LEVELS.v7);
     const { record } = await topics.create('T', wanted, ['a']);
-    await expect(topics.update('T', { messageType: 'fifo' })).rejects.toThrow(/FEATURE_LEVEL.*group a .*from feature level 8/);
-    expect(failed((await topics.put({ ...record, version: 2, messageType: 'fifo' }, [])).groups)).toEqual(['a BAD_REQUEST']);
+    await expect(topics.update('T', { messageType: 'fifo' })).rejects.toThrow(
+      /FEATURE_LEVEL.*group a .*from feature level 8/,
+    );
+    expect(failed((await topics.put({ ...record, version: 2, messageType: 'fifo' }, [])).groups)).toEqual([
+      'a BAD_REQUEST',
+    ]);
     expect(group('a').machine.topics.named('T')?.messageType).toBe('normal');
     expect(failed((await topics.update('T', { queues: 3, messageType: 'normal' })).groups)).toEqual([]);
   });
@@ -222,13 +243,16 @@ describe('topics over several broker groups', () => {
     expect(await isListed()).toBe(false);
   });
 
-  test.each([[['a']], [['a', 'b', 'c']]])('clients that create a topic together on %j agree on one without a wait', async (names) => {
-    const { topics, port } = cluster();
-    const made = await Promise.all(Array.from({ length: 5 }, () => topics.create('T', wanted, names)));
-    expect(made.map(({ groups }) => failed(groups))).toEqual(made.map(() => []));
-    expect(new Set(made.map(({ record }) => record.topicId)).size).toBe(1);
-    expect(port.clock.monotonicMs()).toBe(0);
-  });
+  test.each([[['a']], [['a', 'b', 'c']]])(
+    'clients that create a topic together on %j agree on one without a wait',
+    async (names) => {
+      const { topics, port } = cluster();
+      const made = await Promise.all(Array.from({ length: 5 }, () => topics.create('T', wanted, names)));
+      expect(made.map(({ groups }) => failed(groups))).toEqual(made.map(() => []));
+      expect(new Set(made.map(({ record }) => record.topicId)).size).toBe(1);
+      expect(port.clock.monotonicMs()).toBe(0);
+    },
+  );
 
   test('an update that comes late, behind two others or behind the deletion, is refused: not taken for done, and no topic comes back', async () => {
     const { topics, port, group } = cluster(3);
@@ -304,8 +328,14 @@ describe('topics over several broker groups', () => {
   test('a topic made twice is reported and never overwritten', async () => {
     const { topics, group, vine, placementOf, pass } = cluster();
     vine.cut.add('b');
-    await topics.put({ topic: 'T', topicId: 5, version: 1, placement: [{ brokerName: 'a', queues: 1 }], ...wanted, deleted: false }, []);
-    await topics.put({ topic: 'T', topicId: 6, version: 3, placement: [{ brokerName: 'b', queues: 2 }], ...wanted, deleted: false }, []);
+    await topics.put(
+      { topic: 'T', topicId: 5, version: 1, placement: [{ brokerName: 'a', queues: 1 }], ...wanted, deleted: false },
+      [],
+    );
+    await topics.put(
+      { topic: 'T', topicId: 6, version: 3, placement: [{ brokerName: 'b', queues: 2 }], ...wanted, deleted: false },
+      [],
+    );
     vine.cut.delete('b');
     pass();
     expect(group('a').events).toContain('topic conflict');
@@ -334,7 +364,11 @@ describe('topics over several broker groups', () => {
   test('a topic that gossip has heard of, and that no group has, can be made', async () => {
     const { topics, vine, placementOf } = cluster();
     const placement = [{ brokerName: 'a', queues: 2 }];
-    vine.publish('a', { ...wanted, name: 'T', incarnation: 5, version: 1, placement, deleted: false, replication: 2 }, 9_999);
+    vine.publish(
+      'a',
+      { ...wanted, name: 'T', incarnation: 5, version: 1, placement, deleted: false, replication: 2 },
+      9_999,
+    );
     expect(failed((await topics.create('T', wanted)).groups)).toEqual([]);
     expect(placementOf('b')?.length).toBe(3);
   });

@@ -29,7 +29,13 @@ class Group extends FilledLog {
 
   end(low: number, outcome = 'commit'): Promise<unknown> {
     const transaction = this.#transactions.get(low);
-    return this.ask(Op.transactionEnd, { transaction, messageId: idOf(low), producerGroup: 'shop', outcome, source: 'producer' });
+    return this.ask(Op.transactionEnd, {
+      transaction,
+      messageId: idOf(low),
+      producerGroup: 'shop',
+      outcome,
+      source: 'producer',
+    });
   }
 
   cancel(low: number): Promise<unknown> {
@@ -103,7 +109,8 @@ describe('a half message with a delay', () => {
     const group = new Group();
     for (const low of [1, 2, 3, 4]) group.begin(low, low === 2 ? null : lasting(10 * DAY));
     group.command({ type: 'setSetting', name: 'retentionBytes', value: 3 * SEGMENT });
-    for (let i = 0; i < 12; i++) group.broker.sent(group.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: 900 + i }));
+    for (let i = 0; i < 12; i++)
+      group.broker.sent(group.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: 900 + i }));
     await group.pass(30_000, 10_000);
     expect(group.start).toBeGreaterThan(0);
     group.expectTheSameElsewhere();

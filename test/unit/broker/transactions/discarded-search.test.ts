@@ -36,5 +36,9 @@ test('a transaction that was rolled back after the last check is found by its id
   const got = await answered<Responses[typeof Op.messageGet]>(
     harness.request(session, Op.messageGet, { id: sent[2] as string, topic: '', queueId: 0, offset: 0 }),
   );
-  expect([got.topic, got.baseOffset, got.reference?.originTopic]).toEqual([DISCARDED_HALF_MESSAGES_TOPIC, offsetOf.get(3), 'T']);
+  expect([got.topic, got.baseOffset, got.reference?.originTopic]).toEqual([
+    DISCARDED_HALF_MESSAGES_TOPIC,
+    offsetOf.get(3),
+    'T',
+  ]);
 });

@@ -22,7 +22,8 @@ test('one machine, or one user on several, leaves capacity for the producers of 
   expect(sessions.heard('other', from('10.0.0.2'))).toBe(true);
 
   const { sessions: users } = start();
-  const login = (host: string, user: string) => Object.assign(from(host), { identity: { user, storedKey: null, tls: undefined } });
+  const login = (host: string, user: string) =>
+    Object.assign(from(host), { identity: { user, storedKey: null, tls: undefined } });
   fill(users, login('10.0.0.1', 'u'));
   expect(users.heard('more', login('10.0.0.2', 'u'))).toBe(false);
   expect(users.heard('other', login('10.0.0.1', 'v'))).toBe(true);

@@ -22,7 +22,16 @@ function crowded(): TransactionBroker {
 function deletionOf({ harness }: TransactionBroker, name: string): AppliedEntry {
   const { appliedIndex, endPosition, logTimeMs } = harness.machine;
   const body = encodeCommand({ type: 'topicDelete', name });
-  return { index: appliedIndex + 1, term: 1, type: EntryType.command, position: endPosition, logTimeMs, topicId: 0, queueId: 0, body };
+  return {
+    index: appliedIndex + 1,
+    term: 1,
+    type: EntryType.command,
+    position: endPosition,
+    logTimeMs,
+    topicId: 0,
+    queueId: 0,
+    body,
+  };
 }
 
 function prepare({ harness: { machine } }: TransactionBroker, entry: AppliedEntry): void {

@@ -109,7 +109,8 @@ describe('half messages and their outcomes', () => {
       nextCheckMs: 0,
       messageId: '',
     };
-    for (let i = 1; halfMessages.hasCapacityFor(GROUP); i++) halfMessages.add({ ...others, transaction: -i, producerGroup: GROUP });
+    for (let i = 1; halfMessages.hasCapacityFor(GROUP); i++)
+      halfMessages.add({ ...others, transaction: -i, producerGroup: GROUP });
     const time = harness.replica.logTimeMs();
     const half = harness.send(session, 'quick', 0, makeBatch({ producerId: 5, half: GROUP }), 1);
     const next = harness.send(session, 'quick', 0, makeBatch({ producerId: 5, sequence: 1 }), 1);
@@ -136,7 +137,9 @@ describe('half messages and their outcomes', () => {
     const broker = new TransactionBroker();
     const groups = ['ab', 'ab', 'ac', 'a', 'abc', 'bbc', 'ab'];
     for (const half of groups) broker.half({ half });
-    expect([...broker.harness.machine.transactions.halfMessages.all()].map(({ producerGroup }) => producerGroup)).toEqual(groups);
+    expect(
+      [...broker.harness.machine.transactions.halfMessages.all()].map(({ producerGroup }) => producerGroup),
+    ).toEqual(groups);
     expect(['a ', 'a ', ''].map((half) => broker.sendHalf({ half }).ack[0])).toEqual(
       [ERRORS.BAD_NAME, ERRORS.BAD_NAME, ERRORS.BAD_REQUEST].map(({ number }) => number),
     );
@@ -246,14 +249,19 @@ describe('checks', () => {
       broker.half();
       passChecks(broker, 10);
       broker.pass(400);
-      const { halves, logTimeMs } = broker.harness.ask(broker.session, Op.transactionList, { producerGroup: '', after: -1, limit: 1 });
+      const { halves, logTimeMs } = broker.harness.ask(broker.session, Op.transactionList, {
+        producerGroup: '',
+        after: -1,
+        limit: 1,
+      });
       expect(halves).toMatchObject([{ checks: 1, nextCheckMs: logTimeMs + 600 }]);
     });
 
     test('are repeated for 7 days while one member waits for the outcome', () => {
       const broker = new TransactionBroker({}, settings);
       const member = broker.harness.session();
-      const heartbeat = (): unknown => broker.harness.ask(member, Op.producerHeartbeat, { group: GROUP, waitForOutcome: true });
+      const heartbeat = (): unknown =>
+        broker.harness.ask(member, Op.producerHeartbeat, { group: GROUP, waitForOutcome: true });
       broker.half();
       heartbeat();
       broker.silentMember();
@@ -274,7 +282,8 @@ describe('checks', () => {
     broker.heartbeat(member);
     const patient = broker.half({ immunity: '5' });
     const other = broker.half();
-    const asked = (): [number, number][] => broker.checksOf(member).map(({ transaction, check }) => [transaction, check]);
+    const asked = (): [number, number][] =>
+      broker.checksOf(member).map(({ transaction, check }) => [transaction, check]);
     broker.pass(1_000);
     expect(asked()).toEqual([[other.transaction, 1]]);
     broker.pass(500);
@@ -305,7 +314,8 @@ describe('checks', () => {
     broker.pass(1_000);
     broker.pass(1_000);
     expect(counts()).toEqual([1, 3, 0]);
-    // Client two is silent for longer than 30 s. Client one comes back and at once gets the check that no client received.
+    // Client two is silent for longer than 30 s. Client one comes back and at once gets the check that no client
+    // received.
     broker.harness.clock.advance(31_000);
     broker.pass(1_000);
     expect(counts()).toEqual([1, 3, 0]);
@@ -392,7 +402,9 @@ describe('checks', () => {
     }
     expect(set.mock.calls.length).toBeLessThan(10);
     broker.pass(6_000);
-    expect(new Set(broker.checksOf(member).map(({ transaction }) => transaction))).toEqual(new Set(open.map((each) => each.transaction)));
+    expect(new Set(broker.checksOf(member).map(({ transaction }) => transaction))).toEqual(
+      new Set(open.map((each) => each.transaction)),
+    );
   });
 
   test('a new leader goes on where the old one was: the same times, the same counts', () => {
@@ -426,7 +438,12 @@ describe('checks', () => {
 describe('what the others see of it', () => {
   test('a replica that replays the log, and one that restores the state, are the same', () => {
     const broker = new TransactionBroker();
-    const halfMessages = [broker.half(), broker.half({ half: 'others' }), broker.half({ immunity: '100' }), broker.half()];
+    const halfMessages = [
+      broker.half(),
+      broker.half({ half: 'others' }),
+      broker.half({ immunity: '100' }),
+      broker.half(),
+    ];
     broker.end(halfMessages[0] as never, 'commit');
     broker.end(halfMessages[3] as never, 'rollback');
     broker.pass(7_000);
@@ -437,7 +454,10 @@ describe('what the others see of it', () => {
       expect(Buffer.from(copy.snapshot()).equals(Buffer.from(machine.snapshot()))).toBe(true);
       expect([...copy.transactions.halfMessages.all()]).toEqual([...machine.transactions.halfMessages.all()]);
       expect(copy.transactions.halfMessages.ofGroup('others')).toBe(1);
-      expect(copy.transactions.ended.get((halfMessages[0] as { transaction: number }).transaction)).toMatchObject({ how: 1, offset: 0 });
+      expect(copy.transactions.ended.get((halfMessages[0] as { transaction: number }).transaction)).toMatchObject({
+        how: 1,
+        offset: 0,
+      });
       expect(copy.transactions.ended.newestMs).toBe(machine.transactions.ended.newestMs);
     }
   });
@@ -448,22 +468,37 @@ describe('what the others see of it', () => {
     const id = broker.harness.request(broker.session, Op.transactionGet, { transaction, messageId });
     await new Promise(setImmediate);
     const storedMs = broker.harness.replica.logTimeMs();
-    const half = { transaction, messageId, producerGroup, topic: 'U', queueId: 1, storedMs, nextCheckMs: storedMs + 6_000, checks: 0 };
+    const half = {
+      transaction,
+      messageId,
+      producerGroup,
+      topic: 'U',
+      queueId: 1,
+      storedMs,
+      nextCheckMs: storedMs + 6_000,
+      checks: 0,
+    };
     expect(broker.session.answers.get(id)).toEqual(half);
     expect(broker.session.raws.get(id)?.at(-1)).toBe(1);
-    expect(broker.harness.ask(broker.session, Op.transactionList, { producerGroup: '', after: -1, limit: 10 })).toMatchObject({
+    expect(
+      broker.harness.ask(broker.session, Op.transactionList, { producerGroup: '', after: -1, limit: 10 }),
+    ).toMatchObject({
       halves: [half],
       total: 1,
     });
     broker.end({ transaction, messageId, producerGroup }, 'commit');
-    expect(broker.harness.ask(broker.session, Op.transactionGet, { transaction, messageId })).toBe('TRANSACTION_NOT_FOUND');
+    expect(broker.harness.ask(broker.session, Op.transactionGet, { transaction, messageId })).toBe(
+      'TRANSACTION_NOT_FOUND',
+    );
   });
 
   test('pages of half messages, of one group or of all', () => {
     const broker = new TransactionBroker();
     const halfMessages = [0, 1, 2, 3].map((i) => broker.half({ half: i % 2 === 0 ? 'even' : 'odd' }).transaction);
     const page = (producerGroup: string, after: number, limit: number): number[] =>
-      broker.harness.ask(broker.session, Op.transactionList, { producerGroup, after, limit }).halves.map(({ transaction }) => transaction);
+      broker.harness
+        .ask(broker.session, Op.transactionList, { producerGroup, after, limit })
+        .halves.map(({ transaction }) => transaction);
     expect(page('', -1, 3)).toEqual(halfMessages.slice(0, 3));
     expect(page('', halfMessages[2] as number, 3)).toEqual(halfMessages.slice(3));
     expect(page('odd', -1, 9)).toEqual([halfMessages[1], halfMessages[3]]);

@@ -12,7 +12,14 @@ const CALM: Usage = {
   busiest_loop: { of: 'replica', cpu: 0.3 },
   written_bytes: 1500,
 };
-const WITHOUT_PROC: Usage = { cpu: 0.4, cpu_others: null, cpu_stolen: null, io_wait: null, busiest_loop: null, written_bytes: null };
+const WITHOUT_PROC: Usage = {
+  cpu: 0.4,
+  cpu_others: null,
+  cpu_stolen: null,
+  io_wait: null,
+  busiest_loop: null,
+  written_bytes: null,
+};
 
 describe('the limits of a row', () => {
   const limits: Limits = {
@@ -40,10 +47,24 @@ describe('the bottleneck', () => {
     ['near the limit of loopback', 400_000, { disk: null }, {}, 'network', "80% of loopback's limit"],
     ['all cores busy', 30_000, {}, { cpu: 0.95 }, 'processor', 'the cores are 95% busy'],
     ['one replica busy', 30_000, {}, { busiest_loop: { of: 'replica', cpu: 0.9 } }, 'processor', 'a replica uses 90%'],
-    ['the load busy', 30_000, {}, { busiest_loop: { of: 'load', cpu: 0.9 } }, 'processor', 'the load generator uses 90%'],
+    [
+      'the load busy',
+      30_000,
+      {},
+      { busiest_loop: { of: 'load', cpu: 0.9 } },
+      'processor',
+      'the load generator uses 90%',
+    ],
     ['waiting for the disk', 30_000, {}, { io_wait: 0.3 }, 'disk', 'wait for the disk 30%'],
     ['busy, with some waiting', 30_000, {}, { cpu: 0.86, io_wait: 0.14 }, 'processor', '86% busy'],
-    ['two exhausted, the cores more', 75_000, {}, { cpu: 0.98 }, 'processor', "98% busy; the rate is 75% of the disk's"],
+    [
+      'two exhausted, the cores more',
+      75_000,
+      {},
+      { cpu: 0.98 },
+      'processor',
+      "98% busy; the rate is 75% of the disk's",
+    ],
     ['two exhausted, the disk more', 97_000, {}, { cpu: 0.88 }, 'disk', "97% of the disk's limit; the cores are 88%"],
     ['nothing exhausted', 30_000, {}, {}, 'unclear', 'wait for each other'],
     ['no messages', 0, {}, { cpu: 1 }, 'unclear', 'no message'],

@@ -6,7 +6,8 @@ const REPLICAS = [process.pid + 1, process.pid + 2];
 
 /** A sample of a machine with two cores whose counters have grown evenly for this many seconds. */
 function sampleAfter(seconds: number): Sample {
-  const stat = (ticks: number): string => `1 (a) b) S 1 1 1 0 -1 0 0 0 0 0 ${(ticks - 1) * seconds} ${seconds} 7 7 20 0`;
+  const stat = (ticks: number): string =>
+    `1 (a) b) S 1 1 1 0 -1 0 0 0 0 0 ${(ticks - 1) * seconds} ${seconds} 7 7 20 0`;
   const files: Record<string, string> = {
     stat: `cpu  ${[80, 0, 40, 20, 40, 0, 5, 15, 5, 0].map((ticks) => ticks * seconds).join(' ')}\ncpu0 1 1 1 1 1 1 1 1 0 0\n`,
     [`${process.pid}/stat`]: stat(20),

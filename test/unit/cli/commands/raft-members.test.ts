@@ -62,11 +62,14 @@ describe('members of a broker group', () => {
     expect(JSON.parse(leaving.stdout)).toMatchObject({ changed: true });
   });
 
-  test.each<ErrorCode>(['BAD_REQUEST', 'FEATURE_LEVEL'])('command line: raft add refused with %s exits 1 and says why', async (code) => {
-    const ran = await ask(members({ voters }, code), ADD);
-    expect(ran).toMatchObject({ exit: 1, stdout: '' });
-    expect(ran.stderr).toContain(code);
-  });
+  test.each<ErrorCode>(['BAD_REQUEST', 'FEATURE_LEVEL'])(
+    'command line: raft add refused with %s exits 1 and says why',
+    async (code) => {
+      const ran = await ask(members({ voters }, code), ADD);
+      expect(ran).toMatchObject({ exit: 1, stdout: '' });
+      expect(ran.stderr).toContain(code);
+    },
+  );
 
   test('command line: raft add goes on at the next leader', async () => {
     const script: Script = (replicaId, request) => {
@@ -108,12 +111,16 @@ describe('members of a broker group', () => {
     const status = raftStatus(2, 2, { voters, learners: [4], outgoing: [], peers });
     expect(progressOf(status, change)).toBe('replica 4 has 40 of 100 log entries');
     expect(progressOf({ ...status, learners: [] }, change)).toContain('check that it is running at d.example:7460');
-    expect(progressOf({ ...status, outgoing: voters }, change)).toContain('a majority of the old and of the new members');
+    expect(progressOf({ ...status, outgoing: voters }, change)).toContain(
+      'a majority of the old and of the new members',
+    );
   });
 
   test('command line: raft status shows who votes', async () => {
     const script = members({ voters: [1, 2, 3, 4], learners: [5], outgoing: voters });
-    expect((await ask(script, ['raft', 'status'])).stdout).toMatch(/^group a: voters 1, 2, 3, 4; learners 5; until now 1, 2, 3\n/);
+    expect((await ask(script, ['raft', 'status'])).stdout).toMatch(
+      /^group a: voters 1, 2, 3, 4; learners 5; until now 1, 2, 3\n/,
+    );
     const shown = JSON.parse((await ask(script, ['raft', 'status', '--json'])).stdout);
     expect(shown.replicas[0]).toMatchObject({ voters: [1, 2, 3, 4], learners: [5], outgoing: voters });
     expect((await ask(() => undefined, ['raft', 'status'])).stdout).toMatch(/^group a\n/);

@@ -9,7 +9,17 @@ describe('raft transfer --from: what a pod runs before it is stopped', () => {
 
   const ask = async (script: Script, leader: number, ...more: string[]): Promise<Ran> => {
     brokers = await fakeBrokers(script, leader);
-    return cli(['raft', 'transfer', '--group', 'a', '--from', '2', '--endpoint', brokers.endpoints[1] as string, ...more]);
+    return cli([
+      'raft',
+      'transfer',
+      '--group',
+      'a',
+      '--from',
+      '2',
+      '--endpoint',
+      brokers.endpoints[1] as string,
+      ...more,
+    ]);
   };
   const voting =
     (voters: number[], transfer: Script): Script =>

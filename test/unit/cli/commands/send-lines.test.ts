@@ -28,11 +28,18 @@ class Typed {
           next();
         },
       });
-    const context: Context = { env: {}, stdout: sink(this.#printed), stderr: sink(this.notes), stdin: this.input, exit: Exit.done };
+    const context: Context = {
+      env: {},
+      stdout: sink(this.#printed),
+      stderr: sink(this.notes),
+      stdin: this.input,
+      exit: Exit.done,
+    };
     const send = ({ body }: { readonly body: unknown }): Promise<SendResult> =>
       new Promise((resolve, refuse) => {
         const msgId = String(body);
-        const acknowledge = (): void => resolve({ msgId, queueId: 0, offset: this.sent.length } as unknown as SendResult);
+        const acknowledge = (): void =>
+          resolve({ msgId, queueId: 0, offset: this.sent.length } as unknown as SendResult);
         this.sent.push({ body: msgId, acknowledge, refuse });
         this.#changed();
       });

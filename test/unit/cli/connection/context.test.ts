@@ -27,7 +27,8 @@ describe('ledgermq context', () => {
     writeFileSync(join(directory, 'ca.pem'), ca.cert);
   });
 
-  const context = (args: readonly string[], variables = {}): Promise<Ran> => cli(['context', ...args], { ...env, ...variables });
+  const context = (args: readonly string[], variables = {}): Promise<Ran> =>
+    cli(['context', ...args], { ...env, ...variables });
   const done = async (...args: string[]): Promise<string> => {
     const ran = await context(args);
     expect(ran, ran.stderr).toMatchObject({ exit: 0 });
@@ -38,13 +39,15 @@ describe('ledgermq context', () => {
     await done('set', 'prod', '--endpoint', PROD, ...login('ann'), '--ca-file', join(directory, 'ca.pem'));
     await done('set', 'staging', '--endpoint', STAGING);
   };
-  const processContext = (variables = {}): Context => ({ env: { ...env, ...variables }, stderr: new PassThrough() }) as unknown as Context;
+  const processContext = (variables = {}): Context =>
+    ({ env: { ...env, ...variables }, stderr: new PassThrough() }) as unknown as Context;
   const brokers = (flags: BrokerFlags = {}, variables = {}): Brokers => brokersOf(processContext(variables), flags);
 
   /** Address, user and CA with which a command connects. */
   const used = async (flags: BrokerFlags = {}, variables = {}): Promise<unknown[]> => {
     const { endpoints, credentials, tls } = brokers(flags, variables);
-    const { user, password } = typeof credentials === 'function' ? await credentials() : { user: undefined, password: undefined };
+    const { user, password } =
+      typeof credentials === 'function' ? await credentials() : { user: undefined, password: undefined };
     if (user !== undefined) expect(password).toBe(`secret of ${user}`);
     return [endpoints.join(','), user, tls?.ca !== undefined];
   };
@@ -68,7 +71,10 @@ describe('ledgermq context', () => {
 
     const removed = await context(['remove', 'prod']);
     expect(removed).toMatchObject({ exit: 0, stderr: expect.stringContaining(`Commands go to ${LOCAL} now`) });
-    expect(JSON.parse(await done('list', '--json'))).toMatchObject({ current: 'default', contexts: [{}, { name: 'staging' }] });
+    expect(JSON.parse(await done('list', '--json'))).toMatchObject({
+      current: 'default',
+      contexts: [{}, { name: 'staging' }],
+    });
     await done('use', 'staging');
     await done('use', 'default');
     expect(await used()).toEqual([LOCAL, undefined, false]);
@@ -85,7 +91,13 @@ describe('ledgermq context', () => {
     expect(JSON.parse(text)).toMatchObject({ contexts: [{ passwordFile: join(directory, 'ann.password') }] });
     expect(text).not.toContain('secret of ann');
     if (process.platform !== 'win32') expect(statSync(dotfiles).mode & 0o777).toBe(0o600);
-    expect(readdirSync(directory).sort()).toEqual(['ann.password', 'bob.password', 'ca.pem', 'dotfiles.json', 'ledgermq']);
+    expect(readdirSync(directory).sort()).toEqual([
+      'ann.password',
+      'bob.password',
+      'ca.pem',
+      'dotfiles.json',
+      'ledgermq',
+    ]);
   });
 
   test('a flag comes before a variable, a variable before the context in use', async () => {
@@ -95,7 +107,11 @@ describe('ledgermq context', () => {
     const endpoint = 'ws://other.example:7460';
     expect(await used({}, bob)).toEqual([PROD, 'bob', true]);
     expect(await used({}, { LEDGERMQ_CA_FILE: 'x' })).toEqual([PROD, 'ann', false]);
-    expect(await used({ context: 'prod' }, { ...bob, LEDGERMQ_CA_FILE: 'x', LEDGERMQ_ENDPOINT: endpoint })).toEqual([PROD, 'ann', true]);
+    expect(await used({ context: 'prod' }, { ...bob, LEDGERMQ_CA_FILE: 'x', LEDGERMQ_ENDPOINT: endpoint })).toEqual([
+      PROD,
+      'ann',
+      true,
+    ]);
     expect(await used({ context: 'default' }, { LEDGERMQ_ENDPOINT: endpoint })).toEqual([LOCAL, undefined, false]);
     expect(await used({}, { LEDGERMQ_CONTEXT: 'staging' })).toEqual([STAGING, undefined, false]);
     expect(await used({}, { LEDGERMQ_CONTEXT: '' })).toEqual([PROD, 'ann', true]);
@@ -103,9 +119,15 @@ describe('ledgermq context', () => {
     expect(await used({ endpoint })).toEqual([endpoint, undefined, false]);
     expect(await used({ endpoint }, { LEDGERMQ_CONTEXT: 'prod' })).toEqual([endpoint, undefined, false]);
     expect(await used({}, { LEDGERMQ_ENDPOINT: endpoint })).toEqual([endpoint, undefined, false]);
-    expect(await used({ context: 'prod', endpoint: 'wss://b.example:7460' })).toEqual(['wss://b.example:7460', 'ann', true]);
+    expect(await used({ context: 'prod', endpoint: 'wss://b.example:7460' })).toEqual([
+      'wss://b.example:7460',
+      'ann',
+      true,
+    ]);
     expect(() => brokers({}, { LEDGERMQ_CONTEXT: 'prod', LEDGERMQ_ENDPOINT: endpoint })).toThrow('are both set');
-    expect(() => brokers({ context: 'prdo' })).toThrow('--context: there is no context "prdo"; there is default, prod, staging');
+    expect(() => brokers({ context: 'prdo' })).toThrow(
+      '--context: there is no context "prdo"; there is default, prod, staging',
+    );
     expect(() => brokers({ context: '' })).toThrow('there is no context ""');
   });
 
@@ -159,9 +181,18 @@ describe('ledgermq context', () => {
     ['{"contexts": [7]}', 'context 1: a JSON object is expected'],
     ['{"contexts": [{"name": "prod"}]}', 'context 1: the address is missing'],
     [`{"contexts": [{"endpoint": "${PROD}"}]}`, 'context 1: "" is not a name'],
-    [`{"contexts": [{"name": "prod", "endpoint": "${PROD}", "password": "x"}]}`, '"password" is unknown; allowed are name, endpoint'],
-    [`{"contexts": [{"name": "prod", "endpoint": "${PROD}", "caFile": "~/ca.pem"}]}`, 'write "~/ca.pem" as an absolute path'],
-    [`{"contexts": [{"name": "a", "endpoint": "${PROD}"}, {"name": "a", "endpoint": "${STAGING}"}]}`, 'two contexts with the name a'],
+    [
+      `{"contexts": [{"name": "prod", "endpoint": "${PROD}", "password": "x"}]}`,
+      '"password" is unknown; allowed are name, endpoint',
+    ],
+    [
+      `{"contexts": [{"name": "prod", "endpoint": "${PROD}", "caFile": "~/ca.pem"}]}`,
+      'write "~/ca.pem" as an absolute path',
+    ],
+    [
+      `{"contexts": [{"name": "a", "endpoint": "${PROD}"}, {"name": "a", "endpoint": "${STAGING}"}]}`,
+      'two contexts with the name a',
+    ],
   ])('a file with %j stops commands that need it, with place, cause and remedy', async (text, cause) => {
     mkdirSync(join(directory, 'ledgermq'));
     writeFileSync(file, text);
@@ -187,7 +218,11 @@ describe('ledgermq context', () => {
     [['our cluster', '--endpoint', PROD], 'is not a name; use up to 64 letters'],
     [['Default', '--endpoint', PROD], 'the name default is reserved'],
   ])('`context set` with %j is refused and saves nothing', async (args, cause) => {
-    expect(await context(['set', ...args])).toMatchObject({ exit: 2, stdout: '', stderr: expect.stringContaining(cause) });
+    expect(await context(['set', ...args])).toMatchObject({
+      exit: 2,
+      stdout: '',
+      stderr: expect.stringContaining(cause),
+    });
     expect(readdirSync(directory)).not.toContain('ledgermq');
   });
 

@@ -25,7 +25,11 @@ test('commands use TLS for an address with wss://, and say what is wrong with th
   const status = await cli(['raft', 'status', '--endpoint', endpoint, '--json']);
   expect(status).toMatchObject({ exit: 0, stderr: '' });
   // The brokers announce ws:// addresses.
-  expect(JSON.parse(status.stdout).replicas.map(({ reachable }: { reachable: boolean }) => reachable)).toEqual([true, true, true]);
+  expect(JSON.parse(status.stdout).replicas.map(({ reachable }: { reachable: boolean }) => reachable)).toEqual([
+    true,
+    true,
+    true,
+  ]);
 
   writeFileSync(file, authority().cert);
   const commands = [

@@ -2,7 +2,9 @@ import { expect, test } from 'vitest';
 import { parseDefinitions } from '../../../../src/cli/definitions/file.ts';
 
 const parse = (text: string | Buffer): Record<string, object[]> =>
-  Object.fromEntries(parseDefinitions('f.json', Buffer.from(text)).map(({ kind, wanted }) => [kind.section, [...wanted.values()]]));
+  Object.fromEntries(
+    parseDefinitions('f.json', Buffer.from(text)).map(({ kind, wanted }) => [kind.section, [...wanted.values()]]),
+  );
 
 test('defaults, units and spellings are filled in, in any encoding', () => {
   const text = `\ufeff{\r\n"topics": [{"name": "orders"}],\r\n"retentions": [{"name": "orders", "retentionMs": "2d", "maxBytes": "1GiB"}],
@@ -11,7 +13,13 @@ test('defaults, units and spellings are filled in, in any encoding', () => {
     expect(parse(bytes)).toMatchObject({
       topics: [{ name: 'orders', perm: 'rw', messageType: 'normal' }],
       retentions: [{ retentionMs: 172_800_000, maxBytes: 2 ** 30 }],
-      users: [{ type: 'normal', enabled: true, permissions: [{ resource: 'Topic:orders', actions: ['Pub', 'Sub'], effect: 'Allow' }] }],
+      users: [
+        {
+          type: 'normal',
+          enabled: true,
+          permissions: [{ resource: 'Topic:orders', actions: ['Pub', 'Sub'], effect: 'Allow' }],
+        },
+      ],
     });
 });
 

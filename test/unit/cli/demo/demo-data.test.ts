@@ -2,7 +2,13 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync 
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { cacheDirectory, cachedFile, directoryOf, FLIGHT_DATA, PARQUET_READER } from '../../../../src/cli/demo/demo-data.ts';
+import {
+  cacheDirectory,
+  cachedFile,
+  directoryOf,
+  FLIGHT_DATA,
+  PARQUET_READER,
+} from '../../../../src/cli/demo/demo-data.ts';
 
 describe("the demo's data set, where the package is not installed", () => {
   let cacheDir: string;

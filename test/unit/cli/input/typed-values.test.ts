@@ -24,7 +24,9 @@ function captured(run: (context: Context) => void): string {
 describe('command line: values as people type them', () => {
   test('a duration with a fraction is a whole number of ms when it can be', () => {
     for (let tenths = 1; tenths < 240; tenths++) expect(parseDurationMs(`${tenths / 10}h`, 1)).toBe(tenths * 360_000);
-    expect([parseDurationMs('2.01s', 1), parseDurationMs('1.1', 3_600_000), parseDurationMs('0.5ms', 1)]).toEqual([2_010, 3_960_000, 0.5]);
+    expect([parseDurationMs('2.01s', 1), parseDurationMs('1.1', 3_600_000), parseDurationMs('0.5ms', 1)]).toEqual([
+      2_010, 3_960_000, 0.5,
+    ]);
   });
 
   test.each([
@@ -153,7 +155,13 @@ describe('command line: values as people type them', () => {
   });
 
   test('an unambiguous filter has no warning', () => {
-    for (const text of ['*', 'a || b', "TAGS = 'a' OR TAGS = 'b'", "amount > 100 and TAGS = 'a'", 'paid AND amount > 5'])
+    for (const text of [
+      '*',
+      'a || b',
+      "TAGS = 'a' OR TAGS = 'b'",
+      "amount > 100 and TAGS = 'a'",
+      'paid AND amount > 5',
+    ])
       expect(captured((context) => void filterOption(context)(text))).toBe('');
   });
 

@@ -25,7 +25,8 @@ test.each([
   { deletion: 'a trim', lines: 0 },
 ])('an export counts what $deletion deletes meanwhile, and no earlier gap', async ({ deletion, lines }) => {
   const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v12 });
-  const thin = (to: number): void => disks.run({ type: 'thin', topicId: 1, queueId: 0, to, wantedFrom: to, cause: 'age' });
+  const thin = (to: number): void =>
+    disks.run({ type: 'thin', topicId: 1, queueId: 0, to, wantedFrom: to, cause: 'age' });
   disks.sendJobs(10);
   disks.fill(3);
   thin(3);

@@ -24,7 +24,9 @@ test('an interrupted output continues with its first plan, and has each line onc
   vi.useFakeTimers({ toFake: ['performance'] });
   onTestFinished(() => void vi.useRealTimers());
   const path = join(tempDisk().directory, 'out');
-  await expect((await LineOutput.open(context, path, 'export')).write('first', () => lines(15))).rejects.toThrow('interrupted');
+  await expect((await LineOutput.open(context, path, 'export')).write('first', () => lines(15))).rejects.toThrow(
+    'interrupted',
+  );
   await expect(LineOutput.open(context, path, 'other export')).rejects.toThrow('belongs to an interrupted export');
 
   const output = await LineOutput.open<string>(context, path, 'export');

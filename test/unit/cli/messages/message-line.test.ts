@@ -58,7 +58,11 @@ describe('a round of an import', () => {
     for (const line of lines) round.add(parse(JSON.stringify({ body: '', ...line })));
     return round.encode().map(({ queue, bytes }) => {
       const batch = new BatchReader(bytes, 0);
-      return Array.from({ length: batch.count }, (_, i) => [queue.queueId, Number.parseInt(batch.messageId(i), 16), batch.bornTimeMs(i)]);
+      return Array.from({ length: batch.count }, (_, i) => [
+        queue.queueId,
+        Number.parseInt(batch.messageId(i), 16),
+        batch.bornTimeMs(i),
+      ]);
     });
   };
 
@@ -70,13 +74,16 @@ describe('a round of an import', () => {
       [5, 59],
       [6, 2 ** 33],
     ] as const;
-    const batches = encoded(given.map(([id, bornTimeMs]) => ({ queueId: 0, msgId: String(id).padStart(32, '0'), bornTimeMs })));
+    const batches = encoded(
+      given.map(([id, bornTimeMs]) => ({ queueId: 0, msgId: String(id).padStart(32, '0'), bornTimeMs })),
+    );
     expect(batches.map((batch) => batch.length)).toEqual([2, 1, 1, 1]);
     expect(batches.flat()).toEqual(given.map((each) => [0, ...each]));
   });
 
   test('messages of a queue that the topic lacks stay together, and so do those of one ordering key', () => {
-    for (const line of [{ brokerName: 'gone', queueId: 7 }, { orderKey: 'k' }]) expect(encoded([line, line, line])).toHaveLength(1);
+    for (const line of [{ brokerName: 'gone', queueId: 7 }, { orderKey: 'k' }])
+      expect(encoded([line, line, line])).toHaveLength(1);
     expect(encoded([{}, {}, {}])).toHaveLength(2);
   });
 });

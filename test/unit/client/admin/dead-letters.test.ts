@@ -12,7 +12,9 @@ import { SeededRandom } from '../../../tools/support/scripted-broker.ts';
 const HIGH = '0102030405060708';
 const idOf = (low: number): string => HIGH + low.toString(16).toUpperCase().padStart(16, '0');
 
-/** Broker groups with dead letters of these ids, starting at offset `from`: older ones were deleted. Three to a pull. */
+/**
+ * Broker groups with dead letters of these ids, starting at offset `from`: older ones were deleted. Three to a pull.
+ */
 function deadLettersAt(
   groups: Readonly<Record<string, { readonly from: number; readonly ids: readonly number[] } | 'down'>>,
   deletedAfterPull = 0,
@@ -24,7 +26,8 @@ function deadLettersAt(
     const { from, ids } = group;
     const end = from + ids.length;
     if (op === Op.queueRange) return { body: { minOffset: from, maxOffset: end, timeOffset: from } };
-    if (op === Op.deadLetterMarks && deletedAfterPull > 0) return { body: { marks: [], deletedBefore: from + deletedAfterPull } };
+    if (op === Op.deadLetterMarks && deletedAfterPull > 0)
+      return { body: { marks: [], deletedBefore: from + deletedAfterPull } };
     if (op === Op.deadLetterMarks) return { body: { marks: [{ offset: from, replays: 2, lastReplayMs: 9 }] } };
     const offset = Math.max(request.offset, from);
     const raws = ids.slice(offset - from, offset - from + 3).map((idLow) => makeBatch({ idLow }));
@@ -42,9 +45,16 @@ function deadLettersAt(
   };
   const router = { findBrokerNames: async () => ['a', 'b', 'c'].filter((brokerName) => brokerName in groups) };
   const warnings = new Warnings(new ManualClock(), false);
-  return new DeadLetters({ io: { random: new SeededRandom() }, router, askLeader, warnings } as unknown as ClientCore, 'g');
+  return new DeadLetters(
+    { io: { random: new SeededRandom() }, router, askLeader, warnings } as unknown as ClientCore,
+    'g',
+  );
 }
-const DEAD_LETTERS = { b: { from: 0, ids: [20, 21] }, a: { from: 5, ids: [10, 11, 12, 13, 14] }, c: { from: 0, ids: [] } };
+const DEAD_LETTERS = {
+  b: { from: 0, ids: [20, 21] },
+  a: { from: 5, ids: [10, 11, 12, 13, 14] },
+  c: { from: 0, ids: [] },
+};
 
 describe('dead letters of all broker groups', () => {
   test('by broker group and offset, page by page, each once', async () => {
@@ -63,10 +73,22 @@ describe('dead letters of all broker groups', () => {
 
   test('with what is known of each; a filter leaves out, and the next page begins at the next that it wants', async () => {
     const deadLetters = deadLettersAt(DEAD_LETTERS);
-    const { letters, next } = await deadLetters.list({ limit: 1, filter: ({ msgId }) => [idOf(10), idOf(21)].includes(msgId) });
+    const { letters, next } = await deadLetters.list({
+      limit: 1,
+      filter: ({ msgId }) => [idOf(10), idOf(21)].includes(msgId),
+    });
     const origin = { topic: 'orders', brokerName: 'a', queueId: 1, offset: 70 };
     expect(letters).toMatchObject([
-      { msgId: idOf(10), brokerName: 'a', offset: 5, attempts: 4, deadTimeMs: 1_005, replays: 2, lastReplayMs: 9, origin },
+      {
+        msgId: idOf(10),
+        brokerName: 'a',
+        offset: 5,
+        attempts: 4,
+        deadTimeMs: 1_005,
+        replays: 2,
+        lastReplayMs: 9,
+        origin,
+      },
     ]);
     expect(next).toEqual({ brokerName: 'b', offset: 1 });
   });
@@ -82,12 +104,20 @@ describe('dead letters of all broker groups', () => {
     expect(await deadLetters.get(idOf(7))).toMatchObject({ brokerName: 'b', offset: 2 });
     expect(await deadLetters.get({ brokerName: 'a', offset: 1 })).toMatchObject({ msgId: idOf(8) });
     await expect(deadLetters.get(idOf(99))).rejects.toMatchObject({ code: 'MESSAGE_NOT_FOUND' });
-    await expect(deadLettersAt({ a: { from: 0, ids: [] } }).get(idOf(7))).rejects.toMatchObject({ code: 'MESSAGE_NOT_FOUND' });
-    expect(await deadLettersAt({ a: { from: 0, ids: [] } }).list()).toEqual({ letters: [], next: null, brokerNames: ['a'] });
+    await expect(deadLettersAt({ a: { from: 0, ids: [] } }).get(idOf(7))).rejects.toMatchObject({
+      code: 'MESSAGE_NOT_FOUND',
+    });
+    expect(await deadLettersAt({ a: { from: 0, ids: [] } }).list()).toEqual({
+      letters: [],
+      next: null,
+      brokerNames: ['a'],
+    });
   });
 
   test('of a place that was trimmed meanwhile there is no dead letter, not another one', async () => {
-    await expect(deadLettersAt(DEAD_LETTERS).get({ brokerName: 'a', offset: 2 })).rejects.toMatchObject({ code: 'MESSAGE_NOT_FOUND' });
+    await expect(deadLettersAt(DEAD_LETTERS).get({ brokerName: 'a', offset: 2 })).rejects.toMatchObject({
+      code: 'MESSAGE_NOT_FOUND',
+    });
   });
 });
 
@@ -126,12 +156,20 @@ describe('replay', () => {
       { sent: bytes = new Uint8Array(0) }: LeaderRequestOptions = {},
     ) => {
       if (op === Op.deadLetterMark) return { body: { errors: [markError] } };
-      const [producerId, epoch, sequence] = [batchProducerId(bytes, 0), batchProducerEpoch(bytes, 0), batchFirstSequence(bytes, 0)];
+      const [producerId, epoch, sequence] = [
+        batchProducerId(bytes, 0),
+        batchProducerEpoch(bytes, 0),
+        batchFirstSequence(bytes, 0),
+      ];
       const known = epochs.get(producerId);
       const isNew = known === undefined || epoch > known.epoch;
       if (sequence !== (isNew ? 0 : known.next))
         return {
-          body: { results: [{ error: ERRORS[isNew ? 'UNKNOWN_PRODUCER' : 'OUT_OF_SEQUENCE'].number, baseOffset: -1, logTimeMs: 0 }] },
+          body: {
+            results: [
+              { error: ERRORS[isNew ? 'UNKNOWN_PRODUCER' : 'OUT_OF_SEQUENCE'].number, baseOffset: -1, logTimeMs: 0 },
+            ],
+          },
         };
       batches.push(Buffer.from(bytes).toString('latin1'));
       epochs.set(producerId, { epoch, next: sequence + 1 });

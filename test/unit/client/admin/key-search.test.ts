@@ -19,7 +19,13 @@ class Shop {
   send(brokerName: string, topic: string, options: BatchOptions): void {
     const broker = this.groups.broker(brokerName);
     if (broker.machine.topics.named(topic) === undefined)
-      broker.ask(broker.session(), Op.topicCreate, { topic, queues: 1, perm: 6, messageType: 'normal', replication: 2 });
+      broker.ask(broker.session(), Op.topicCreate, {
+        topic,
+        queues: 1,
+        perm: 6,
+        messageType: 'normal',
+        replication: 2,
+      });
     for (const each of ['a', 'b']) this.groups.broker(each).replica.passTime(1_000);
     broker.sent(broker.session(), topic, 0, makeBatch({ ...options, idLow: this.#idLow }));
     this.#idLow += options.keys?.length ?? 1;
@@ -27,7 +33,11 @@ class Shop {
 
   /** @returns each page, with `topic id` for each message */
   async pages(search: Partial<KeySearch> = {}): Promise<string[][]> {
-    const { found, next } = await searchKey(this.groups.port(), { topic: null, key: 'k', delayed: true, ...search }, 1_000);
+    const { found, next } = await searchKey(
+      this.groups.port(),
+      { topic: null, key: 'k', delayed: true, ...search },
+      1_000,
+    );
     const page = found.map(
       ({ message, pendingUntilMs }) =>
         `${message.topic} ${Number.parseInt(message.msgId.slice(16), 16)}${pendingUntilMs === null ? '' : ' delayed'}`,
@@ -55,7 +65,11 @@ describe('a key without a topic', () => {
     shop.send('b', 'mails', { keys: [['k']] });
     shop.send('a', 'orders', { keys: [['k'], ['k']] });
     shop.groups.away.add('b');
-    const { status, groups, next } = await searchKey(shop.groups.port(), { topic: null, key: 'k', delayed: true, max: 1 }, 1_000);
+    const { status, groups, next } = await searchKey(
+      shop.groups.port(),
+      { topic: null, key: 'k', delayed: true, max: 1 },
+      1_000,
+    );
     expect([status, ...groups.map((group) => group.status)]).toEqual(['failed', 'truncated', 'failed']);
     shop.groups.away.clear();
     expect(await shop.pages({ cursor: next as string })).toEqual([['orders 1', 'mails 0']]);
@@ -67,7 +81,8 @@ describe('a key without a topic', () => {
     expect((await shop.pages({ max: 256 })).flat()).toHaveLength(MAX_KEY_TOPICS);
     shop.send('a', 'one-more', { keys: [['k']] });
     await expect(shop.pages()).rejects.toThrow('more than 64 topics: name the topic');
-    shop.groups.before = (_, op) => (op === Op.keyTopics ? Promise.reject(new LedgerError('UNKNOWN_OPERATION')) : undefined);
+    shop.groups.before = (_, op) =>
+      op === Op.keyTopics ? Promise.reject(new LedgerError('UNKNOWN_OPERATION')) : undefined;
     await expect(shop.pages()).rejects.toThrow('one topic at a time: name the topic');
   });
 });

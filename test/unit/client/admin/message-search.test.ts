@@ -11,7 +11,10 @@ interface Stored {
   readonly count: number;
 }
 
-/** Broker groups that hold messages with the key, at most `perPage` in a response; or the error code that a group answers with. */
+/**
+ * Broker groups that hold messages with the key, at most `perPage` in a response; or the error code that a group
+ * answers with.
+ */
 function port(groups: Record<string, readonly Stored[] | ErrorCode>, perPage = 1_000): GroupPort {
   const answer = (
     brokerName: string,
@@ -25,7 +28,12 @@ function port(groups: Record<string, readonly Stored[] | ErrorCode>, perPage = 1
     let messages = 0;
     let next: ResponseBody<'messageQuery'>['next'] = null;
     for (const { position, logTimeMs, count } of held.toReversed()) {
-      const below = before === undefined || position < before.position ? count : position === before.position ? before.messageIndex : 0;
+      const below =
+        before === undefined || position < before.position
+          ? count
+          : position === before.position
+            ? before.messageIndex
+            : 0;
       const indexes = Array.from({ length: below }, (_, i) => below - 1 - i);
       if (indexes.length === 0) continue;
       if (messages === limit) {
@@ -34,7 +42,14 @@ function port(groups: Record<string, readonly Stored[] | ErrorCode>, perPage = 1
       }
       const taken = indexes.slice(0, limit - messages);
       const batch = makeBatch({ keys: Array.from({ length: count }, () => ['k']) });
-      found.push({ queueId: 0, baseOffset: position, logTimeMs, position, sizeBytes: batch.length, messageIndexes: taken });
+      found.push({
+        queueId: 0,
+        baseOffset: position,
+        logTimeMs,
+        position,
+        sizeBytes: batch.length,
+        messageIndexes: taken,
+      });
       batches.push(batch);
       messages += taken.length;
       if (taken.length < indexes.length) {
@@ -64,7 +79,8 @@ const B = [
 ];
 const ALL = ['b151', 'b150', 'a300', 'a202', 'a201', 'a200', 'b100', 'a101', 'a100'];
 
-const placesOf = ({ messages }: MessageQueryResult): string[] => messages.map(({ brokerName, offset }) => `${brokerName}${offset}`);
+const placesOf = ({ messages }: MessageQueryResult): string[] =>
+  messages.map(({ brokerName, offset }) => `${brokerName}${offset}`);
 const sorted = (places: readonly string[]): string[] => places.toSorted((a, b) => (a < b ? -1 : 1));
 const statuses = ({ groups }: MessageQueryResult): Record<string, string> =>
   Object.fromEntries(groups.map(({ brokerName, status }) => [brokerName, status]));
@@ -126,7 +142,11 @@ describe('search over all broker groups', () => {
 
   test('what the caller did wrong is thrown, not blamed on a group', async () => {
     await expect(query(port({ a: 'BAD_NAME', b: A }))).rejects.toThrow('BAD_NAME');
-    for (const cursor of ['xyz', Buffer.from('[[1,2,3]]').toString('base64url'), Buffer.from('[["a","b",3]]').toString('base64url')]) {
+    for (const cursor of [
+      'xyz',
+      Buffer.from('[[1,2,3]]').toString('base64url'),
+      Buffer.from('[["a","b",3]]').toString('base64url'),
+    ]) {
       await expect(query(port({ a: A }), { cursor })).rejects.toThrow('BAD_REQUEST');
     }
   });
@@ -138,12 +158,17 @@ describe('search over all broker groups', () => {
       askLeader: async (brokerName) => {
         const code = answers[brokerName] as ErrorCode | 'found';
         if (code !== 'found') throw new LedgerError(code);
-        return { body: { topic: 't', queueId: 1, baseOffset: 7, logTimeMs: 1, position: 99, messageIndex: 0 } as never, raw: batch };
+        return {
+          body: { topic: 't', queueId: 1, baseOffset: 7, logTimeMs: 1, position: 99, messageIndex: 0 } as never,
+          raw: batch,
+        };
       },
     });
     const found = await findMessage(groups({ a: 'NO_ROUTE', b: 'MESSAGE_NOT_FOUND', c: 'found' }), 'id', 1);
     expect(found).toMatchObject({ position: 99, message: { brokerName: 'c', queueId: 1, offset: 7 } });
-    await expect(findMessage(groups({ a: 'MESSAGE_NOT_FOUND', b: 'MESSAGE_NOT_FOUND' }), 'id', 1)).rejects.toThrow('MESSAGE_NOT_FOUND');
+    await expect(findMessage(groups({ a: 'MESSAGE_NOT_FOUND', b: 'MESSAGE_NOT_FOUND' }), 'id', 1)).rejects.toThrow(
+      'MESSAGE_NOT_FOUND',
+    );
     await expect(findMessage(groups({ a: 'MESSAGE_NOT_FOUND', b: 'NO_ROUTE' }), 'id', 1)).rejects.toThrow('NO_ROUTE');
   });
 });

@@ -59,19 +59,25 @@ const CALLS: Readonly<Record<string, (admin: Admin) => Promise<unknown>>> = {
 };
 
 describe('a call that resolves without some broker groups', () => {
-  test.each(Object.entries(CALLS))('%s() is quiet while all answer, and warns of one that it missed', async (_, call) => {
-    const { groups, admin, warnings } = await cluster();
-    await call(admin);
-    expect(warnings).toEqual([]);
-    groups.away.add('b');
-    await call(admin);
-    expect(warnings).toEqual([expect.stringMatching(/^ledgermq: .* missed broker group b \(NO_ROUTE: /)]);
-  });
+  test.each(Object.entries(CALLS))(
+    '%s() is quiet while all answer, and warns of one that it missed',
+    async (_, call) => {
+      const { groups, admin, warnings } = await cluster();
+      await call(admin);
+      expect(warnings).toEqual([]);
+      groups.away.add('b');
+      await call(admin);
+      expect(warnings).toEqual([expect.stringMatching(/^ledgermq: .* missed broker group b \(NO_ROUTE: /)]);
+    },
+  );
 
   test('still resolves if all have refused, and warns for each subject', async () => {
     const { groups, admin, warnings } = await cluster();
     groups.away.add('a').add('b');
-    expect(await admin.setBacklogPolicy('orders', 'keep')).toMatchObject({ done: [], failed: [{ brokerName: 'a' }, { brokerName: 'b' }] });
+    expect(await admin.setBacklogPolicy('orders', 'keep')).toMatchObject({
+      done: [],
+      failed: [{ brokerName: 'a' }, { brokerName: 'b' }],
+    });
     await admin.setBacklogPolicy('mails', 'keep');
     expect(warnings).toEqual([
       expect.stringMatching(/setBacklogPolicy\(orders\) missed broker group a .* and broker group b /),

@@ -1,5 +1,11 @@
 import { expect, test } from 'vitest';
-import { inspectGroup, listDelayed, listGroups, listTopics, listTransactions } from '../../../../src/client/admin/partial-lists.ts';
+import {
+  inspectGroup,
+  listDelayed,
+  listGroups,
+  listTopics,
+  listTransactions,
+} from '../../../../src/client/admin/partial-lists.ts';
 import { topicsOf } from '../../../../src/client/admin/topic-admin.ts';
 import type { ClientCore } from '../../../../src/client/client-core.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
@@ -18,7 +24,12 @@ async function cluster(): Promise<BrokerGroups> {
   const topics = topicsOf({ ...core, io: { clock: port.clock, random: port.random } } as unknown as ClientCore, port);
   await topics.create('orders', { queues: 2, perm: Perm.readWrite, messageType: 'normal', replication: 0 });
   for (const brokerName of ['a', 'b'])
-    await port.askLeader(brokerName, Op.groupResetOffset, { group: 'billing', topic: 'orders', queueId: 1, offset: 0 }, 1_000);
+    await port.askLeader(
+      brokerName,
+      Op.groupResetOffset,
+      { group: 'billing', topic: 'orders', queueId: 1, offset: 0 },
+      1_000,
+    );
   return groups;
 }
 
@@ -43,7 +54,10 @@ test('a broker group that is down is named, and the others answer', async () => 
   expect(details.parts.map(({ brokerName, queues }) => [brokerName, queues.length])).toEqual([['a', 2]]);
   expect(names(details.failed)).toEqual([['b', 'NO_ROUTE']]);
   const delays = await listDelayed(port, 10, 1_000);
-  expect([delays.groups.map(({ brokerName }) => brokerName), names(delays.failed)]).toEqual([['a'], [['b', 'NO_ROUTE']]]);
+  expect([delays.groups.map(({ brokerName }) => brokerName), names(delays.failed)]).toEqual([
+    ['a'],
+    [['b', 'NO_ROUTE']],
+  ]);
   const open = await listTransactions(port, '', 10, 1_000);
   expect([open.transactions, open.total, names(open.failed)]).toEqual([[], 0, [['b', 'NO_ROUTE']]]);
 });

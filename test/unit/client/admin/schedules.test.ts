@@ -48,18 +48,28 @@ test('concurrent clients make one schedule, which stays in its broker group when
   const { admin, groups } = await Groups.start();
   const [{ brokerName }] = await Promise.all([admin.set('s', TICKING), admin.set('s', TICKING)]);
   for (const orderingKey of ['1', '2']) await admin.set('s', { ...TICKING, message: { ...message, orderingKey } });
-  expect((await admin.list({})).schedules).toMatchObject([{ name: 's', brokerName, state: 'active', message: { orderingKey: '2' } }]);
+  expect((await admin.list({})).schedules).toMatchObject([
+    { name: 's', brokerName, state: 'active', message: { orderingKey: '2' } },
+  ]);
   groups.away.add(brokerName);
   await expect(admin.set('s', TICKING)).rejects.toThrow(`broker group ${brokerName}`);
   groups.away.clear();
-  expect([await admin.remove('T', 's'), await admin.remove('T', 's'), await admin.get('T', 's')]).toEqual([true, false, null]);
+  expect([await admin.remove('T', 's'), await admin.remove('T', 's'), await admin.get('T', 's')]).toEqual([
+    true,
+    false,
+    null,
+  ]);
   await expect(admin.change('schedulePause', 'T', 's')).rejects.toMatchObject({ code: 'SCHEDULE_NOT_FOUND' });
 });
 
 test('a schedule that exists twice is reported, and removed from both groups', async () => {
   const { admin, groups } = await Groups.start();
-  const definition = { timing: { everyMs: 1_000, missed: 'once' }, message: { bodyBase64: '', keys: [], properties: [] } } as const;
-  for (const at of ['a', 'b']) await groups.port().askLeader(at, Op.scheduleSet, { topic: 'T', name: 's', ...definition }, 1_000);
+  const definition = {
+    timing: { everyMs: 1_000, missed: 'once' },
+    message: { bodyBase64: '', keys: [], properties: [] },
+  } as const;
+  for (const at of ['a', 'b'])
+    await groups.port().askLeader(at, Op.scheduleSet, { topic: 'T', name: 's', ...definition }, 1_000);
   expect((await admin.get('T', 's'))?.problem).toContain('broker groups a and b');
   await admin.remove('T', 's');
   expect((await admin.list({})).schedules).toEqual([]);
@@ -82,46 +92,52 @@ test.each([
 });
 
 describe.each([false, true])('a move out of a drained group (then undone: %s)', (isUndone) => {
-  test.each(['scheduleStop', 'scheduleSet', 'scheduleRemove'] as const)('that fails at %s misses and doubles nothing', async (step) => {
-    const cluster = await Groups.start();
-    const { admin, groups, topics } = cluster;
-    const { brokerName: source } = await admin.set('s', TICKING);
-    expect(cluster.pass(2.5)).toBe(2);
-    expect(await admin.moveFrom(source)).toEqual({ moved: [], failed: [] });
-    await topics.drain(source);
-    groups.before = (_, op): void => {
-      if (op === Op[step]) throw new LedgerError('NO_ROUTE');
-    };
-    expect((await admin.moveFrom(source)).failed).toHaveLength(1);
-    groups.before = (): void => undefined;
-    cluster.pass(3);
-    if (isUndone) await topics.open(source);
-    expect((await admin.moveFrom(source)).failed).toEqual([]);
-    expect(cluster.pass(2)).toBe(7);
-    const { schedules } = await admin.list({});
-    expect(schedules).toMatchObject([{ state: 'active', problem: null }]);
-    expect(schedules[0]?.brokerName === source).toBe(isUndone && step !== 'scheduleRemove');
-  });
+  test.each(['scheduleStop', 'scheduleSet', 'scheduleRemove'] as const)(
+    'that fails at %s misses and doubles nothing',
+    async (step) => {
+      const cluster = await Groups.start();
+      const { admin, groups, topics } = cluster;
+      const { brokerName: source } = await admin.set('s', TICKING);
+      expect(cluster.pass(2.5)).toBe(2);
+      expect(await admin.moveFrom(source)).toEqual({ moved: [], failed: [] });
+      await topics.drain(source);
+      groups.before = (_, op): void => {
+        if (op === Op[step]) throw new LedgerError('NO_ROUTE');
+      };
+      expect((await admin.moveFrom(source)).failed).toHaveLength(1);
+      groups.before = (): void => undefined;
+      cluster.pass(3);
+      if (isUndone) await topics.open(source);
+      expect((await admin.moveFrom(source)).failed).toEqual([]);
+      expect(cluster.pass(2)).toBe(7);
+      const { schedules } = await admin.list({});
+      expect(schedules).toMatchObject([{ state: 'active', problem: null }]);
+      expect(schedules[0]?.brokerName === source).toBe(isUndone && step !== 'scheduleRemove');
+    },
+  );
 
-  test.each(['scheduleSet', 'scheduleRemove'] as const)('that fails at %s stores each accepted extra run once', async (step) => {
-    const cluster = await Groups.start();
-    const { admin, groups, topics } = cluster;
-    const { brokerName: source } = await admin.set('s', { cron: '@yearly', message });
-    await admin.change('scheduleRun', 'T', 's');
-    expect(cluster.pass(1)).toBe(1);
-    for (const _ of [1, 2]) await admin.change('scheduleRun', 'T', 's');
-    await topics.drain(source);
-    expect(cluster.pass(1)).toBe(1);
-    groups.before = (_, op): void => {
-      if (op === Op[step]) throw new LedgerError('NO_ROUTE');
-    };
-    expect((await admin.moveFrom(source)).failed).toHaveLength(1);
-    groups.before = (): void => undefined;
-    if (isUndone) await topics.open(source);
-    cluster.pass(2);
-    expect((await admin.moveFrom(source)).failed).toEqual([]);
-    expect(cluster.pass(2)).toBe(3);
-  });
+  test.each(['scheduleSet', 'scheduleRemove'] as const)(
+    'that fails at %s stores each accepted extra run once',
+    async (step) => {
+      const cluster = await Groups.start();
+      const { admin, groups, topics } = cluster;
+      const { brokerName: source } = await admin.set('s', { cron: '@yearly', message });
+      await admin.change('scheduleRun', 'T', 's');
+      expect(cluster.pass(1)).toBe(1);
+      for (const _ of [1, 2]) await admin.change('scheduleRun', 'T', 's');
+      await topics.drain(source);
+      expect(cluster.pass(1)).toBe(1);
+      groups.before = (_, op): void => {
+        if (op === Op[step]) throw new LedgerError('NO_ROUTE');
+      };
+      expect((await admin.moveFrom(source)).failed).toHaveLength(1);
+      groups.before = (): void => undefined;
+      if (isUndone) await topics.open(source);
+      cluster.pass(2);
+      expect((await admin.moveFrom(source)).failed).toEqual([]);
+      expect(cluster.pass(2)).toBe(3);
+    },
+  );
 });
 
 test('the dashboard reports an overdue schedule with its cause, and pauses it', async () => {
@@ -131,9 +147,16 @@ test('the dashboard reports an overdue schedule with its cause, and pauses it', 
   cluster.pass(62);
   const sources = sourcesOf(cluster.port());
   expect((await overviewPage(sources)).problems).toContainEqual(
-    expect.objectContaining({ kind: 'scheduleOverdue', object: 'T', forMs: 61_000, remedy: expect.stringContaining('cluster drain') }),
+    expect.objectContaining({
+      kind: 'scheduleOverdue',
+      object: 'T',
+      forMs: 61_000,
+      remedy: expect.stringContaining('cluster drain'),
+    }),
   );
-  expect((await schedulesPage(sources, query())).rows).toMatchObject([{ name: 's', times: 'every 1s', state: 'overdue' }]);
+  expect((await schedulesPage(sources, query())).rows).toMatchObject([
+    { name: 's', times: 'every 1s', state: 'overdue' },
+  ]);
   await answerAction(sources, { act: 'changeSchedule', topic: 'T', name: 's', change: 'pause' });
   expect((await schedulesPage(sources, query())).rows).toMatchObject([{ state: 'paused', nextMs: null }]);
 });

@@ -4,7 +4,11 @@ import type { TopicPort } from '../../../../src/client/admin/topic-records.ts';
 import { Op, type RequestOp } from '../../../../src/protocol/operations.ts';
 
 /** The leader of a broker group without topics, which reports these numbers of waiting messages. */
-function leader(waiting: { readonly timers?: number; readonly pending?: number; readonly halves?: number }): TopicAdmin {
+function leader(waiting: {
+  readonly timers?: number;
+  readonly pending?: number;
+  readonly halves?: number;
+}): TopicAdmin {
   const answers: Partial<Record<RequestOp, unknown>> = {
     [Op.topicList]: { topics: [] },
     [Op.groupList]: { groups: [] },
@@ -12,7 +16,10 @@ function leader(waiting: { readonly timers?: number; readonly pending?: number; 
     [Op.delayList]: { timers: waiting.timers ?? 0, levels: [{ pending: 0 }, { pending: waiting.pending ?? 0 }] },
     [Op.transactionList]: { total: waiting.halves ?? 0, halves: [] },
   };
-  const port = { askLeader: async (_: string, op: RequestOp) => ({ body: answers[op] ?? {} }), brokerNames: async () => ['a'] };
+  const port = {
+    askLeader: async (_: string, op: RequestOp) => ({ body: answers[op] ?? {} }),
+    brokerNames: async () => ['a'],
+  };
   return new TopicAdmin(port as unknown as TopicPort);
 }
 

@@ -14,7 +14,8 @@ const NEW = { queues: 2, perm: Perm.readWrite, messageType: 'normal', replicatio
 /** Broker group a has the topic `mails` with one setting of each kind; b was started later. */
 async function cluster(concurrency = 6) {
   const port = new BrokerGroups('a', 'b').port() as TopicPort;
-  const ask = async <O extends RequestOp>(at: string, op: O, body: Requests[O]) => (await port.askLeader(at, op, body, 1_000)).body;
+  const ask = async <O extends RequestOp>(at: string, op: O, body: Requests[O]) =>
+    (await port.askLeader(at, op, body, 1_000)).body;
   const topics = new TopicAdmin(port);
   await topics.create('mails', NEW, ['a']);
   const controls = new GroupControlAdmin({ ...port, brokerNames: async () => ['a'] }, 1_000);
@@ -28,7 +29,8 @@ async function cluster(concurrency = 6) {
   const failing = (failed: RequestOp, code: ErrorCode): TopicAdmin =>
     new TopicAdmin({
       ...port,
-      askLeader: (at, op, ...rest) => (op === failed ? Promise.reject(new LedgerError(code)) : port.askLeader(at, op, ...rest)),
+      askLeader: (at, op, ...rest) =>
+        op === failed ? Promise.reject(new LedgerError(code)) : port.askLeader(at, op, ...rest),
     });
   return {
     port,
@@ -48,8 +50,13 @@ test('settings, pauses, limits and start offsets follow a topic into a further b
   expect(await placeOfB()).toEqual({ brokerName: 'b', queues: 2 });
   expect(await settingsAt(port, 'b', [])).toHaveLength(6);
   expect(await disagreements()).toEqual([]);
-  expect([await limitsAt('a'), await limitsAt('b')]).toMatchObject([[{ part: 0, parts: 2 }], [{ concurrency: 6, part: 1, parts: 2 }]]);
-  expect((await ask('b', Op.groupDescribe, { group: 'audit' })).queues.map(({ committedOffset }) => committedOffset)).toEqual([0, 0]);
+  expect([await limitsAt('a'), await limitsAt('b')]).toMatchObject([
+    [{ part: 0, parts: 2 }],
+    [{ concurrency: 6, part: 1, parts: 2 }],
+  ]);
+  expect(
+    (await ask('b', Op.groupDescribe, { group: 'audit' })).queues.map(({ committedOffset }) => committedOffset),
+  ).toEqual([0, 0]);
 
   await topics.remove('b', true);
   expect(await limitsAt('a')).toMatchObject([{ part: 0, parts: 1 }]);
@@ -69,9 +76,17 @@ test('the retention of results follows any topic, and is compared', async () => 
 test('a group whose members there consume another topic gets its start offsets, too', async () => {
   const { ask, topics } = await cluster();
   await topics.create('other', NEW, ['b']);
-  await ask('b', Op.groupJoin, { group: 'audit', member: 'm', topics: ['other'], strategy: 'sticky', sessionTimeoutMs: 10_000 });
+  await ask('b', Op.groupJoin, {
+    group: 'audit',
+    member: 'm',
+    topics: ['other'],
+    strategy: 'sticky',
+    sessionTimeoutMs: 10_000,
+  });
   await topics.update('mails', { queues: 1 }, ['b']);
-  expect(await ask('b', Op.offsetFetch, { group: 'audit', queues: [{ topic: 'mails', queueId: 0 }] })).toEqual({ offsets: [0] });
+  expect(await ask('b', Op.offsetFetch, { group: 'audit', queues: [{ topic: 'mails', queueId: 0 }] })).toEqual({
+    offsets: [0],
+  });
 });
 
 test.each([Op.quotaSet, Op.offsetCommit, Op.groupLimit])(
@@ -95,7 +110,9 @@ test.each([Op.quotaSet, Op.jobQueueRegister])(
     expect(await placement()).toEqual([undefined, Perm.read]);
     expect(await topics.drain('a')).toHaveLength(1);
     expect(await placement()).toEqual([Perm.read, undefined]);
-    expect((await ask('b', Op.jobQueueList, { from: '' })).queues).toEqual([{ topic: 'mails', group: 'mailer', isRegistered: true }]);
+    expect((await ask('b', Op.jobQueueList, { from: '' })).queues).toEqual([
+      { topic: 'mails', group: 'mailer', isRegistered: true },
+    ]);
     expect(await limitsAt('b')).toMatchObject([{ concurrency: 6, parts: 1 }]);
     expect(await topics.drain('a')).toEqual([]);
   },
@@ -146,13 +163,17 @@ test('without seals, a drain that cannot divide the limit of a job queue changes
 
 test('a concurrency that cannot be divided is refused before anything changes', async () => {
   const { topics, placeOfB } = await cluster(1);
-  await expect(topics.update('mails', { queues: 2 }, ['b'])).rejects.toThrow('the limit of mailer on mails has the concurrency 1');
+  await expect(topics.update('mails', { queues: 2 }, ['b'])).rejects.toThrow(
+    'the limit of mailer on mails has the concurrency 1',
+  );
   expect(await placeOfB()).toBeUndefined();
 });
 
 test('a user who may only change the topic is warned, and the comparison names what is missing or differs', async () => {
   const { ask, failing, placeOfB, disagreements } = await cluster();
-  expect((await failing(Op.quotaList, 'NO_PERMISSION').update('mails', { queues: 2 }, ['b'])).warning).toContain('not all copied');
+  expect((await failing(Op.quotaList, 'NO_PERMISSION').update('mails', { queues: 2 }, ['b'])).warning).toContain(
+    'not all copied',
+  );
   expect(await placeOfB()).toEqual({ brokerName: 'b', queues: 2 });
   await ask('b', Op.groupSettingsSet, { group: 'mailer', settings: { maxAttempts: 4 } });
   const found = await disagreements();

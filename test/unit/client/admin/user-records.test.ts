@@ -8,7 +8,11 @@ describe('the warning of dead letters beside a denied topic', () => {
 
   test.each([
     ['all groups', [entry('Sub *')], 'Allow Sub *'],
-    ['all groups but those of the topic', [entry('Sub Group:*'), entry('Deny All Group:payroll*')], 'Allow Sub Group:*'],
+    [
+      'all groups but those of the topic',
+      [entry('Sub Group:*'), entry('Deny All Group:payroll*')],
+      'Allow Sub Group:*',
+    ],
     ['all groups, beside a less specific denial', [entry('Deny All *'), entry('Sub Group:*')], 'Allow Sub Group:*'],
     ['all groups from some addresses', [fromOffice('Sub Group:*')], 'Allow Sub Group:*'],
     ['all groups, denied only from some addresses', [entry('Sub *'), fromOffice('Deny Sub Group:*')], 'Allow Sub *'],

@@ -26,11 +26,23 @@ async function logsIn(record: UserRecord | undefined, password: string): Promise
 describe('users of a cluster', () => {
   test('are stored in every broker group, and no list shows their keys', async () => {
     const { groups, users } = start('a', 'b');
-    expect(await users.create('billing', { password: 'one', permissions: [ORDERS] })).toEqual({ version: 1, done: ['a', 'b'], failed: [] });
+    expect(await users.create('billing', { password: 'one', permissions: [ORDERS] })).toEqual({
+      version: 1,
+      done: ['a', 'b'],
+      failed: [],
+    });
     for (const brokerName of ['a', 'b']) expect(await logsIn(stored(groups, brokerName), 'one')).toBe(true);
     const { users: listed, failed } = await users.list();
     const permissions = [{ resource: 'Topic:orders*', actions: ['Sub'], sources: ['10.0.0.0/8'], effect: 'Allow' }];
-    const common = { version: 1, type: 'normal', enabled: true, deleted: false, rocketmqClients: false, dnsNames: [], differing: [] };
+    const common = {
+      version: 1,
+      type: 'normal',
+      enabled: true,
+      deleted: false,
+      rocketmqClients: false,
+      dnsNames: [],
+      differing: [],
+    };
     expect(listed).toEqual([{ ...common, name: 'billing', passwords: 1, permissions }]);
     expect(failed).toEqual([]);
     await expect(users.create('billing')).rejects.toMatchObject({ code: 'USER_EXISTS' });
@@ -84,7 +96,9 @@ describe('users of a cluster', () => {
     groups.away.clear();
     // b still has the old user, and a reports that it is gone.
     expect((await users.list()).users).toEqual([]);
-    expect((await users.list({ deleted: true })).users).toMatchObject([{ name: 'billing', version: 2, differing: ['b'] }]);
+    expect((await users.list({ deleted: true })).users).toMatchObject([
+      { name: 'billing', version: 2, differing: ['b'] },
+    ]);
     await expect(users.update('billing', {})).rejects.toMatchObject({ code: 'USER_NOT_FOUND' });
     await users.create('billing', { password: 'two' });
     for (const brokerName of ['a', 'b']) {
@@ -104,13 +118,20 @@ describe('users of a cluster', () => {
       await other.update('billing', { permissions: [ORDERS] });
     };
     expect(await users.update('billing', { type: 'super' })).toEqual({ version: 3, done: ['a', 'b'], failed: [] });
-    expect(stored(groups, 'a')).toMatchObject({ version: 3, type: 'super', permissions: [{ resource: 'Topic:orders*' }] });
+    expect(stored(groups, 'a')).toMatchObject({
+      version: 3,
+      type: 'super',
+      permissions: [{ resource: 'Topic:orders*' }],
+    });
     expect(stored(groups, 'b')).toEqual(stored(groups, 'a'));
   });
 
   test('two administrators who create one user at once: one of them learns that it exists', async () => {
     const { groups, users, other } = start('a', 'b');
-    const results = await Promise.allSettled([users.create('billing', { password: 'one' }), other.create('billing', { password: 'two' })]);
+    const results = await Promise.allSettled([
+      users.create('billing', { password: 'one' }),
+      other.create('billing', { password: 'two' }),
+    ]);
     expect(results.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected']);
     expect(results.find(({ status }) => status === 'rejected')).toMatchObject({ reason: { code: 'USER_EXISTS' } });
     expect(stored(groups, 'b')).toEqual(stored(groups, 'a'));
@@ -120,7 +141,9 @@ describe('users of a cluster', () => {
     const groups = BrokerGroups.withSecrets({ a: 'secret', b: 'secret' });
     const users = new UserAdmin(groups.port());
     const readable = () =>
-      stored(groups, 'b')?.passwords.map(({ sealed }) => sealed && new SigningKey('secret').open('billing', sealed)) as unknown;
+      stored(groups, 'b')?.passwords.map(
+        ({ sealed }) => sealed && new SigningKey('secret').open('billing', sealed),
+      ) as unknown;
     await users.create('billing', { password: 'one', rocketmqClients: true });
     expect(readable()).toEqual(['one']);
     expect((await users.get('billing')).rocketmqClients).toBe(true);
@@ -150,7 +173,9 @@ describe('users of a cluster', () => {
     await expect(users.create('billing', { pasword: 'x' } as never)).rejects.toThrow('password');
     await expect(users.create('b i')).rejects.toThrow('is not a user name');
     await expect(users.create('billing', { password: 'pässword' })).rejects.toThrow('printable ASCII');
-    await expect(users.create('billing', { permissions: [{ resource: 'orders', actions: ['Sub'] }] })).rejects.toThrow('use Topic:NAME');
+    await expect(users.create('billing', { permissions: [{ resource: 'orders', actions: ['Sub'] }] })).rejects.toThrow(
+      'use Topic:NAME',
+    );
   });
 });
 
@@ -184,7 +209,9 @@ describe('explaining a permission', () => {
     await expect(users.explain('billing', { resource: 'Topic:orders-eu', action: 'Sub' })).rejects.toThrow(
       'depends on the client\'s address, by the entry "Allow Sub Topic:orders* from 10.0.0.0/8"',
     );
-    await expect(users.explain('billing', { resource: 'Topic:orders*', action: 'Sub' })).rejects.toThrow('not a single resource');
+    await expect(users.explain('billing', { resource: 'Topic:orders*', action: 'Sub' })).rejects.toThrow(
+      'not a single resource',
+    );
   });
 
   test('the administrator in the configuration of the brokers may do everything where it exists', async () => {
@@ -205,8 +232,13 @@ describe('explaining a permission', () => {
   test('super users may do everything, and disabled ones nothing', async () => {
     const users = await billing();
     await users.update('billing', { type: 'super' });
-    expect(await users.explain('billing', { resource: 'Cluster:*', action: 'Update' })).toMatchObject({ allowed: true, by: null });
+    expect(await users.explain('billing', { resource: 'Cluster:*', action: 'Update' })).toMatchObject({
+      allowed: true,
+      by: null,
+    });
     await users.update('billing', { enabled: false });
-    expect(await users.explain('billing', { resource: 'Cluster:*', action: 'Update' })).toMatchObject({ allowed: false });
+    expect(await users.explain('billing', { resource: 'Cluster:*', action: 'Update' })).toMatchObject({
+      allowed: false,
+    });
   });
 });

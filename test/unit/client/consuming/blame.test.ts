@@ -5,7 +5,12 @@ import { Op, type RequestBody } from '../../../../src/protocol/operations.ts';
 import { ScriptedGroup } from '../../../tools/support/scripted-broker.ts';
 
 /** A consumer gets a queue of two messages from these owners. @returns what has happened to the second message */
-async function takeOver(kind: string, owners: object, options: object, { minOffset = 0, pausedMs = 0, loopAfterMs = 0 } = {}) {
+async function takeOver(
+  kind: string,
+  owners: object,
+  options: object,
+  { minOffset = 0, pausedMs = 0, loopAfterMs = 0 } = {},
+) {
   const group = new ScriptedGroup();
   const queues = [{ topic: 't', queueId: 0, committedOffset: 0, epoch: 1, ...owners }];
   group.assignment = { group: 'cg', member: '', epoch: 1, queues, revoking: [] };
@@ -15,8 +20,15 @@ async function takeOver(kind: string, owners: object, options: object, { minOffs
   for (const tag of ['first', 'second']) void producer.send({ topic: 't', tag, body: JSON.stringify({ tag }) });
   await group.clock.run(50);
   const runs: object[] = [];
-  const handler = ({ reconsumeTimes }: { reconsumeTimes: number }) => void runs.push({ reconsumeTimes, committed: group.committed.get(0) });
-  const consumer = client.consumer({ group: 'cg', topic: 't', onError: () => {}, ...(kind === 'handler' && { handler }), ...options });
+  const handler = ({ reconsumeTimes }: { reconsumeTimes: number }) =>
+    void runs.push({ reconsumeTimes, committed: group.committed.get(0) });
+  const consumer = client.consumer({
+    group: 'cg',
+    topic: 't',
+    onError: () => {},
+    ...(kind === 'handler' && { handler }),
+    ...options,
+  });
   if (pausedMs > 0) {
     consumer.pause();
     group.clock.setTimer(pausedMs, () => consumer.resume());
@@ -26,7 +38,9 @@ async function takeOver(kind: string, owners: object, options: object, { minOffs
     if (kind === 'loop') for await (const message of consumer) handler(message);
   });
   await group.clock.run(15_000);
-  const sentBack = group.requests.flatMap(({ op, body }) => (op === Op.sendBack ? (body as RequestBody<'sendBack'>).messages : []));
+  const sentBack = group.requests.flatMap(({ op, body }) =>
+    op === Op.sendBack ? (body as RequestBody<'sendBack'>).messages : [],
+  );
   return { runs, isSentBack: sentBack.some(({ offset }) => offset === 1) };
 }
 
@@ -46,13 +60,19 @@ describe.each(['handler', 'loop'])('with a %s', (kind) => {
       expect(await takeOver(kind, owners, { filter: 'second' })).toEqual(unblamed);
     });
 
-    test.each([6_000, 12_000])('if a filter leaves that one out, and the consumer begins after %i ms', async (pausedMs) => {
-      expect(await takeOver(kind, owners, { filter: 'second' }, { pausedMs })).toEqual(unblamed);
-    });
+    test.each([6_000, 12_000])(
+      'if a filter leaves that one out, and the consumer begins after %i ms',
+      async (pausedMs) => {
+        expect(await takeOver(kind, owners, { filter: 'second' }, { pausedMs })).toEqual(unblamed);
+      },
+    );
 
     test('if a schema rejects that one', async () => {
       const topic = defineTopic('t', z.object({ tag: z.literal('second') }));
-      expect(await takeOver(kind, owners, { topic })).toMatchObject({ runs: [{ reconsumeTimes: 0 }], isSentBack: false });
+      expect(await takeOver(kind, owners, { topic })).toMatchObject({
+        runs: [{ reconsumeTimes: 0 }],
+        isSentBack: false,
+      });
     });
   });
 });

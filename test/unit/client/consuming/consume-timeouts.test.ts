@@ -23,9 +23,19 @@ function bench(
 ) {
   const clock = new ManualClock();
   const errors: unknown[] = [];
-  const settings = consumerSettings({ group: 'cg', topics: ['t'], onError: (error) => void errors.push(error), ...options });
+  const settings = consumerSettings({
+    group: 'cg',
+    topics: ['t'],
+    onError: (error) => void errors.push(error),
+    ...options,
+  });
   const io = { clock, random: new SeededRandom() } as never;
-  const runner = new HandlerRunner(io, settings, { finished: () => {} }, { sendBack: null, onAttemptsExhausted: null, ...seams });
+  const runner = new HandlerRunner(
+    io,
+    settings,
+    { finished: () => {} },
+    { sendBack: null, onAttemptsExhausted: null, ...seams },
+  );
   const queue = new ProcessQueue(PLACE, filter === null ? null : messageFilter(filter, undefined), 1, 0);
   queue.add(new ReceivedBatch(batch, PLACE, 0, 1));
   runner.offer(queue);
@@ -48,7 +58,11 @@ describe('consume timeout', () => {
       given.push(failed);
       return failed.messages;
     };
-    const { clock, errors, queue } = bench({ handler, consumeTimeoutMs: 1_000, concurrency: 1 }, { sendBack }, makeBatch({ count: 2 }));
+    const { clock, errors, queue } = bench(
+      { handler, consumeTimeoutMs: 1_000, concurrency: 1 },
+      { sendBack },
+      makeBatch({ count: 2 }),
+    );
     await clock.run(999);
     expect(given).toHaveLength(0);
     await clock.run(1);
@@ -183,8 +197,14 @@ describe('what cannot be decoded', () => {
         given.push(failed);
         return failed.messages;
       };
-      const batchHandler = (messages: readonly ReceivedMessage[]): void => void handled.push(messages.map(({ offset }) => offset));
-      const { clock, queue, errors } = bench({ batchHandler, consumeMessageBatchMaxSize: 8 }, { sendBack }, mixed(), filter);
+      const batchHandler = (messages: readonly ReceivedMessage[]): void =>
+        void handled.push(messages.map(({ offset }) => offset));
+      const { clock, queue, errors } = bench(
+        { batchHandler, consumeMessageBatchMaxSize: 8 },
+        { sendBack },
+        mixed(),
+        filter,
+      );
       await clock.run(10);
       expect(handled).toEqual([[0, 2]]);
       expect(given).toMatchObject([{ delayLevel: -1, attempts: 1 }]);
@@ -208,11 +228,18 @@ describe('what cannot be decoded', () => {
           given.push(failed);
           return failed.messages;
         };
-        const { clock, queue, errors, runner } = bench(handler === undefined ? {} : { handler }, { sendBack }, bytes, filter);
+        const { clock, queue, errors, runner } = bench(
+          handler === undefined ? {} : { handler },
+          { sendBack },
+          bytes,
+          filter,
+        );
         if (handler === undefined) void runner.loops.next({ held: [] });
         await clock.run(10);
         expect(given).toMatchObject([{ delayLevel: -1, attempts: 1 }]);
-        expect(given[0]?.messages.map(({ offset }) => offset).slice(0, 3)).toEqual(filter === 'a' ? [0, 2, 4] : [0, 1, 2]);
+        expect(given[0]?.messages.map(({ offset }) => offset).slice(0, 3)).toEqual(
+          filter === 'a' ? [0, 2, 4] : [0, 1, 2],
+        );
         expect(errors).toMatchObject([{ code: 'CORRUPT_BATCH' }]);
         expect(queue.doneOffset).toBe(500);
         runner.close();

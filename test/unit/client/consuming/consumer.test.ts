@@ -20,7 +20,12 @@ function assignment(
     group: 'cg',
     member: 'test@1',
     epoch,
-    queues: queues.map(({ queueId, committedOffset, epoch: own = 1 }) => ({ topic: 't', queueId, committedOffset, epoch: own })),
+    queues: queues.map(({ queueId, committedOffset, epoch: own = 1 }) => ({
+      topic: 't',
+      queueId,
+      committedOffset,
+      epoch: own,
+    })),
     revoking: revoking.map((queueId) => ({ topic: 't', queueId })),
   };
 }
@@ -41,7 +46,8 @@ async function setup(first: Assignment, queues = 1): Promise<Setup> {
     group,
     client,
     async produce(bodies, queueId = 0) {
-      for (const body of bodies) void producer.send({ topic: 't', body, queue: { topic: 't', brokerName: 'g', queueId } });
+      for (const body of bodies)
+        void producer.send({ topic: 't', body, queue: { topic: 't', brokerName: 'g', queueId } });
       await group.clock.run(50);
     },
     async consumer(options) {
@@ -62,7 +68,10 @@ describe('push consumer', () => {
     await produce(numbered(3), 0);
     await produce(numbered(3), 1);
     const seen: string[] = [];
-    await consumer({ consumeFromWhere: 'last', handler: ({ queue, offset }) => void seen.push(`${queue.topic}@${offset}`) });
+    await consumer({
+      consumeFromWhere: 'last',
+      handler: ({ queue, offset }) => void seen.push(`${queue.topic}@${offset}`),
+    });
     await group.clock.run(500);
     expect(seen).toEqual(['%RETRY%cg@0', '%RETRY%cg@1', '%RETRY%cg@2']);
   });
@@ -99,7 +108,10 @@ describe('push consumer', () => {
     await produce(['old'], 2);
     await group.clock.run(1_000);
     const seen: string[] = [];
-    await consumer({ consumeFromWhere: 'last', handler: ({ queue, offset }) => void seen.push(`${queue.queueId}@${offset}`) });
+    await consumer({
+      consumeFromWhere: 'last',
+      handler: ({ queue, offset }) => void seen.push(`${queue.queueId}@${offset}`),
+    });
     await group.clock.run(10_000);
     await produce(numbered(3), 1);
     await produce(numbered(2), 2);
@@ -277,7 +289,9 @@ describe('push consumer', () => {
     expect(releases()).toEqual([]);
     done[0]?.();
     await group.clock.run(500);
-    expect(releases()).toEqual([{ group: 'cg', member: made.member, queues: [{ topic: 't', queueId: 0, epoch: 1, offset: 1 }] }]);
+    expect(releases()).toEqual([
+      { group: 'cg', member: made.member, queues: [{ topic: 't', queueId: 0, epoch: 1, offset: 1 }] },
+    ]);
     expect(done).toHaveLength(1);
     expect(made.assignment).toEqual([]);
     expect(made.heldMessages).toBe(0);
@@ -322,16 +336,20 @@ describe('push consumer', () => {
   test.each([
     ['native', {}, 10_000, 3_000],
     ["RocketMQ's", { sessionTimeoutMs: 120_000, heartbeatIntervalMs: 30_000 }, 120_000, 30_000],
-  ])('%s session times: the join says them, heartbeats keep them', async (_whose, options, sessionTimeoutMs, heartbeatMs) => {
-    const { group, consumer } = await setup(assignment(1, [{ queueId: 0, committedOffset: 0 }]));
-    await consumer({ handler: () => {}, ...options });
-    await group.clock.run(5 * heartbeatMs + 1_000);
-    const joins = group.requests.filter(({ op }) => op === Op.groupJoin).map(({ body }) => body as GroupJoinRequest);
-    expect(joins.map((join) => join.sessionTimeoutMs)).toEqual([sessionTimeoutMs]);
-    const beats = group.requests.filter(({ op }) => op === Op.groupHeartbeat).map(({ atMs }) => atMs);
-    expect(beats).toHaveLength(5);
-    for (let i = 1; i < beats.length; i++) expect(Math.abs((beats[i] as number) - (beats[i - 1] as number) - heartbeatMs)).toBeLessThan(50);
-  });
+  ])(
+    '%s session times: the join says them, heartbeats keep them',
+    async (_whose, options, sessionTimeoutMs, heartbeatMs) => {
+      const { group, consumer } = await setup(assignment(1, [{ queueId: 0, committedOffset: 0 }]));
+      await consumer({ handler: () => {}, ...options });
+      await group.clock.run(5 * heartbeatMs + 1_000);
+      const joins = group.requests.filter(({ op }) => op === Op.groupJoin).map(({ body }) => body as GroupJoinRequest);
+      expect(joins.map((join) => join.sessionTimeoutMs)).toEqual([sessionTimeoutMs]);
+      const beats = group.requests.filter(({ op }) => op === Op.groupHeartbeat).map(({ atMs }) => atMs);
+      expect(beats).toHaveLength(5);
+      for (let i = 1; i < beats.length; i++)
+        expect(Math.abs((beats[i] as number) - (beats[i - 1] as number) - heartbeatMs)).toBeLessThan(50);
+    },
+  );
 
   test('a new leader: the member joins it, nothing is delivered twice, commits go on', async () => {
     const { group, produce, consumer } = await setup(assignment(1, [{ queueId: 0, committedOffset: 0 }]));
@@ -379,22 +397,27 @@ describe('push consumer', () => {
     expect(group.requests.at(-1)?.op).toBe(Op.groupLeave);
   });
 
-  test.each(['done', 'thrown'])('close() notifies handlers at its beginning, so that they can end early: %s', async (how) => {
-    const { group, produce, consumer } = await setup(assignment(1, [{ queueId: 0, committedOffset: 0 }]));
-    const handler = (_message: ReceivedMessage, { signal }: ConsumeContext): Promise<void> =>
-      new Promise((resolve, reject) => signal.addEventListener('abort', () => (how === 'done' ? resolve() : reject(signal.reason))));
-    const made = await consumer({ handler, maxReconsumeTimes: 0 });
-    await produce(['m0']);
-    let closed = false;
-    void made.close().then(() => {
-      closed = true;
-    });
-    await group.clock.run(100);
-    expect(closed).toBe(true);
-    expect(group.committed.get(0) ?? 0).toBe(how === 'done' ? 1 : 0);
-    // A send-back would make it a dead letter, because maxReconsumeTimes is 0.
-    expect(group.requests.filter(({ op }) => op === Op.sendBack)).toEqual([]);
-  });
+  test.each(['done', 'thrown'])(
+    'close() notifies handlers at its beginning, so that they can end early: %s',
+    async (how) => {
+      const { group, produce, consumer } = await setup(assignment(1, [{ queueId: 0, committedOffset: 0 }]));
+      const handler = (_message: ReceivedMessage, { signal }: ConsumeContext): Promise<void> =>
+        new Promise((resolve, reject) =>
+          signal.addEventListener('abort', () => (how === 'done' ? resolve() : reject(signal.reason))),
+        );
+      const made = await consumer({ handler, maxReconsumeTimes: 0 });
+      await produce(['m0']);
+      let closed = false;
+      void made.close().then(() => {
+        closed = true;
+      });
+      await group.clock.run(100);
+      expect(closed).toBe(true);
+      expect(group.committed.get(0) ?? 0).toBe(how === 'done' ? 1 : 0);
+      // A send-back would make it a dead letter, because maxReconsumeTimes is 0.
+      expect(group.requests.filter(({ op }) => op === Op.sendBack)).toEqual([]);
+    },
+  );
 
   test('closed while nobody leads, it is no member of the next leader: its queues would wait for its session to end', async () => {
     for (let closedMs = 0; closedMs < 1_000; closedMs += 50) {
@@ -415,19 +438,22 @@ describe('push consumer', () => {
     }
   });
 
-  test.each(['close', 'revoke'])('%s: a message that waits for its next attempt is in no handler, and nobody waits for it', async (how) => {
-    const { group, produce, consumer } = await setup(assignment(1, [{ queueId: 0, committedOffset: 0 }]));
-    const handler = ({ offset }: ReceivedMessage): void => {
-      if (offset === 1) throw new Error('not yet');
-    };
-    const made = await consumer({ ordered: true, suspendCurrentQueueTimeMillis: 30_000, handler, onError: () => {} });
-    await produce(numbered(3));
-    if (how === 'close') void made.close();
-    else group.assign(assignment(2, [{ queueId: 0, committedOffset: 0 }], [0]));
-    await group.clock.run(200);
-    expect(group.requests.at(-1)?.op).toBe(how === 'close' ? Op.groupLeave : Op.groupRelease);
-    expect(group.committed.get(0)).toBe(1);
-  });
+  test.each(['close', 'revoke'])(
+    '%s: a message that waits for its next attempt is in no handler, and nobody waits for it',
+    async (how) => {
+      const { group, produce, consumer } = await setup(assignment(1, [{ queueId: 0, committedOffset: 0 }]));
+      const handler = ({ offset }: ReceivedMessage): void => {
+        if (offset === 1) throw new Error('not yet');
+      };
+      const made = await consumer({ ordered: true, suspendCurrentQueueTimeMillis: 30_000, handler, onError: () => {} });
+      await produce(numbered(3));
+      if (how === 'close') void made.close();
+      else group.assign(assignment(2, [{ queueId: 0, committedOffset: 0 }], [0]));
+      await group.clock.run(200);
+      expect(group.requests.at(-1)?.op).toBe(how === 'close' ? Op.groupLeave : Op.groupRelease);
+      expect(group.committed.get(0)).toBe(1);
+    },
+  );
 
   test('nor for one whose next attempt is due and finds no handler free', async () => {
     const both = [0, 1].map((queueId) => ({ queueId, committedOffset: 0 }));
@@ -493,7 +519,8 @@ describe('push consumer', () => {
 
   test('what is done behind a message in work is counted once when its queue goes', async () => {
     const { group, produce, consumer } = await setup(assignment(1, [{ queueId: 0, committedOffset: 0 }]));
-    const handler = ({ offset }: ReceivedMessage): Promise<void> | void => (offset === 0 ? new Promise(() => {}) : undefined);
+    const handler = ({ offset }: ReceivedMessage): Promise<void> | void =>
+      offset === 0 ? new Promise(() => {}) : undefined;
     const made = await consumer({ handler, concurrency: 4 });
     await produce(numbered(10));
     group.assign(assignment(2, []));

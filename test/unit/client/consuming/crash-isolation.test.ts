@@ -7,16 +7,22 @@ import { ScriptedGroup } from '../../../tools/support/scripted-broker.ts';
 const HANDLER_MS = 100;
 
 /** A consumer gets two queues of `count` messages each. */
-async function takeOver(deaths: readonly Partial<AssignedQueue>[], count: number, options: Partial<ConsumerOptions> = {}) {
+async function takeOver(
+  deaths: readonly Partial<AssignedQueue>[],
+  count: number,
+  options: Partial<ConsumerOptions> = {},
+) {
   const group = new ScriptedGroup();
   group.queues = 2;
   const queues = deaths.map((died, queueId) => ({ topic: 't', queueId, committedOffset: 0, epoch: 1, ...died }));
   group.assignment = { group: 'cg', member: '', epoch: 1, queues, revoking: [] };
   const client = group.client();
   const producer = client.producer();
-  for (let i = 0; i < 2 * count; i++) void producer.send({ topic: 't', body: 'x', queue: { topic: 't', brokerName: 'g', queueId: i % 2 } });
+  for (let i = 0; i < 2 * count; i++)
+    void producer.send({ topic: 't', body: 'x', queue: { topic: 't', brokerName: 'g', queueId: i % 2 } });
   await group.clock.run(50);
-  const bodiesOf = <T>(op: number): T[] => group.requests.filter((request) => request.op === op).map(({ body }) => body as T);
+  const bodiesOf = <T>(op: number): T[] =>
+    group.requests.filter((request) => request.op === op).map(({ body }) => body as T);
   /** Each message that began; `alone`: the broker had been told of it last, and no other handler ran. */
   const begun: string[] = [];
   let running = 0;
@@ -33,7 +39,8 @@ async function takeOver(deaths: readonly Partial<AssignedQueue>[], count: number
     clock: group.clock,
     consumer,
     begun,
-    withdrawn: () => bodiesOf<RequestBody<'groupIsolate'>>(Op.groupIsolate).flatMap(({ queueId, isOver }) => (isOver ? queueId : [])),
+    withdrawn: () =>
+      bodiesOf<RequestBody<'groupIsolate'>>(Op.groupIsolate).flatMap(({ queueId, isOver }) => (isOver ? queueId : [])),
     reports: () => bodiesOf(Op.groupIsolate).length,
     sentBack: () => bodiesOf<RequestBody<'sendBack'>>(Op.sendBack),
   };
@@ -74,7 +81,9 @@ test('an isolation ends after ten seconds', async () => {
 test('the message that was the cause is given up without running', async () => {
   const { clock, begun, sentBack } = await takeOver([{ deadOwners: 3, isCause: true }, {}], 2, { maxAttempts: 3 });
   await clock.run(2_000);
-  expect(sentBack()).toMatchObject([{ queueId: 0, reason: 'its consumer died', messages: [{ offset: 0, attempts: 3 }] }]);
+  expect(sentBack()).toMatchObject([
+    { queueId: 0, reason: 'its consumer died', messages: [{ offset: 0, attempts: 3 }] },
+  ]);
   expect(begun.filter((name) => name.startsWith('0/0'))).toEqual([]);
 });
 
@@ -116,7 +125,8 @@ test.each(['a pause', 'the rate limit'])('a message that must wait for %s is not
 test('a message that waits for its retry is no longer reported, and does not start while another one runs alone', async () => {
   const calls: number[] = [];
   const slow = Promise.withResolvers<void>();
-  const handler: ConsumerOptions['handler'] = ({ queueId }) => calls.push(queueId) && (queueId === 0 ? 'FAILURE' : slow.promise);
+  const handler: ConsumerOptions['handler'] = ({ queueId }) =>
+    calls.push(queueId) && (queueId === 0 ? 'FAILURE' : slow.promise);
   const { clock, withdrawn } = await takeOver([{ deadOwners: 2 }, { deadOwners: 2 }], 1, { ordered: true, handler });
   await clock.run(5_000);
   expect(calls).toEqual([0, 1]);

@@ -29,12 +29,24 @@ interface Bench {
 function bench(options: Partial<ConsumerOptions>, seams: Partial<FailureSeams> = {}): Bench {
   const clock = new ManualClock();
   const errors: unknown[] = [];
-  const settings = consumerSettings({ group: 'cg', topics: ['t'], onError: (error) => void errors.push(error), ...options });
+  const settings = consumerSettings({
+    group: 'cg',
+    topics: ['t'],
+    onError: (error) => void errors.push(error),
+    ...options,
+  });
   const io = { clock, random: new SeededRandom() } as never;
-  const runner = new HandlerRunner(io, settings, { finished: () => {} }, { sendBack: null, onAttemptsExhausted: null, ...seams });
+  const runner = new HandlerRunner(
+    io,
+    settings,
+    { finished: () => {} },
+    { sendBack: null, onAttemptsExhausted: null, ...seams },
+  );
   const feed = (queue: ProcessQueue, count: number): void => {
     for (let left = count; left > 0; left -= BATCH) {
-      queue.add(new ReceivedBatch(makeBatch({ count: Math.min(left, BATCH) }), queue.queue, Math.max(0, queue.nextOffset), 1));
+      queue.add(
+        new ReceivedBatch(makeBatch({ count: Math.min(left, BATCH) }), queue.queue, Math.max(0, queue.nextOffset), 1),
+      );
     }
     runner.offer(queue);
   };
@@ -188,7 +200,8 @@ describe('orderly handlers', () => {
     );
     const only = queue(0, 4);
     await clock.run(3_500);
-    // Attempts at 0 s, 1 s and 2 s exhaust the retries. The send-back is rejected, so further attempts follow, at 3 s and so on.
+    // Attempts at 0 s, 1 s and 2 s exhaust the retries. The send-back is rejected, so further attempts follow, at 3 s
+    // and so on.
     expect(attempts.get(0)).toBe(4);
     expect(given.map((failed) => failed.attempts)).toEqual([3, 4]);
     expect(only.doneOffset).toBe(0);
@@ -343,7 +356,10 @@ describe('rate cap', () => {
     const perSecond = 10_000;
     const seen: number[] = [];
     const perTick: number[] = [];
-    const { clock, queue } = bench({ maxMessagesPerSecond: perSecond, handler: ({ offset }) => void seen.push(offset) });
+    const { clock, queue } = bench({
+      maxMessagesPerSecond: perSecond,
+      handler: ({ offset }) => void seen.push(offset),
+    });
     queue(0, 100_000);
     for (let second = 0; second < 12 && seen.length < 100_000; second++) {
       const before = seen.length;
@@ -421,7 +437,8 @@ describe('concurrency and durations', () => {
         const ms = takesMs[offset] as number;
         if (ms === 0) return;
         return new Promise<void>((resolve, reject) => {
-          if (ms !== Number.POSITIVE_INFINITY) clock.setTimer(ms, () => (ms === 250 ? reject(new Error('no')) : resolve()));
+          if (ms !== Number.POSITIVE_INFINITY)
+            clock.setTimer(ms, () => (ms === 250 ? reject(new Error('no')) : resolve()));
         });
       },
     });
@@ -438,11 +455,27 @@ describe('concurrency and durations', () => {
     expect(slow[0]?.durationMs).toBe(500);
     expect(published).toEqual(slow);
     expect(handledNews).toHaveLength(4);
-    expect(handledNews.at(-1)).toMatchObject({ group: 'cg', queue: queueAt(0), messages: 1, durationMs: 700, failed: false });
+    expect(handledNews.at(-1)).toMatchObject({
+      group: 'cg',
+      queue: queueAt(0),
+      messages: 1,
+      durationMs: 700,
+      failed: false,
+    });
     const [statistics, ...others] = runner.statistics();
     expect(others).toEqual([]);
-    expect(statistics).toMatchObject({ group: 'cg', topic: 't', count: 4, messages: 4, failures: 1, sumMs: 990, maxMs: 700 });
-    const counted = Object.fromEntries((statistics?.buckets ?? []).map((count, i) => [HANDLER_DURATION_BUCKETS_MS[i] ?? 'more', count]));
+    expect(statistics).toMatchObject({
+      group: 'cg',
+      topic: 't',
+      count: 4,
+      messages: 4,
+      failures: 1,
+      sumMs: 990,
+      maxMs: 700,
+    });
+    const counted = Object.fromEntries(
+      (statistics?.buckets ?? []).map((count, i) => [HANDLER_DURATION_BUCKETS_MS[i] ?? 'more', count]),
+    );
     expect(counted).toEqual({ 1: 1, 3: 0, 5: 0, 10: 0, 30: 0, 100: 1, 300: 1, 1000: 1, 3000: 0, 10000: 0, more: 0 });
     unsubscribe('ledgermq.consumer.slow', onSlowNews);
     unsubscribe('ledgermq.consumer.handled', onHandled);
@@ -489,7 +522,10 @@ describe('fields of the context that are set from plain JavaScript', () => {
   };
 
   test('a pause that is no number is reported, and the usual one applies', async () => {
-    const { clock, queue, errors } = bench({ ordered: true, handler: failing({ suspendCurrentQueueTimeMillis: '1s' }) });
+    const { clock, queue, errors } = bench({
+      ordered: true,
+      handler: failing({ suspendCurrentQueueTimeMillis: '1s' }),
+    });
     queue(0, 1);
     await clock.run(900);
     expect(errors.map(String)).toEqual([

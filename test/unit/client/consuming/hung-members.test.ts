@@ -27,7 +27,9 @@ async function consumed(silentOwners: number, block: (group: ScriptedGroup) => v
   });
   void consumer.start();
   await group.clock.run(300);
-  const asked = group.requests.filter(({ op }) => op === Op.sendBack).map(({ body }) => (body as SendBackRequest).messages);
+  const asked = group.requests
+    .filter(({ op }) => op === Op.sendBack)
+    .map(({ body }) => (body as SendBackRequest).messages);
   return { seen, errors, asked };
 }
 
@@ -72,7 +74,9 @@ describe('the next owner of a queue at which members hung', () => {
     await group.clock.run(50);
     const begun = new Map<number, number>();
     const begin = ({ offset }: ReceivedMessage): void => {
-      const commit = group.requests.findLast(({ op }) => op === Op.offsetCommit)?.body as Requests[typeof Op.offsetCommit] | undefined;
+      const commit = group.requests.findLast(({ op }) => op === Op.offsetCommit)?.body as
+        | Requests[typeof Op.offsetCommit]
+        | undefined;
       begun.set(offset, commit?.offsets[0]?.offset ?? 0);
     };
     const consumer = (more: Partial<ConsumerOptions>) =>

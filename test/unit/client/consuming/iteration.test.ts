@@ -40,7 +40,11 @@ describe('iteration', () => {
   );
 
   test('a caller that is some calls ahead: what it has not come to is not acknowledged, and the bounds of prefetching never stop it', async () => {
-    const { group, consumer, committed } = await setup(200, { prefetchMessagesPerQueue: 8, pullBatchSize: 4, commitIntervalMs: 10 });
+    const { group, consumer, committed } = await setup(200, {
+      prefetchMessagesPerQueue: 8,
+      pullBatchSize: 4,
+      commitIntervalMs: 10,
+    });
     const messages = consumer[Symbol.asyncIterator]();
     const ahead = Array.from({ length: 4 }, () => messages.next());
     const seen: (string | undefined)[] = [];
@@ -59,7 +63,12 @@ describe('iteration', () => {
     const calls = [messages.next(), messages.next(), messages.next()];
     await group.clock.run(100);
     await messages.return?.();
-    expect((await Promise.all([...calls, messages.next()])).map(({ done }) => done)).toEqual([false, false, true, true]);
+    expect((await Promise.all([...calls, messages.next()])).map(({ done }) => done)).toEqual([
+      false,
+      false,
+      true,
+      true,
+    ]);
     const next = consumer[Symbol.asyncIterator]();
     const again = Promise.all([next.next(), next.next()]);
     await group.clock.run(100);
@@ -149,17 +158,20 @@ test('close() does not wait for a loop that awaits it behind a generator', async
   expect(onClosed).toHaveBeenCalled();
 });
 
-test.each([0, 1])('a close() that step 0 has prepared, called during step %i, waits only for another step', async (lastOffset) => {
-  const { group, consumer } = await setup(3);
-  const signal = Promise.withResolvers<void>();
-  const onClosed = vi.fn();
-  const loop = async () => {
-    for await (const { offset } of consumer) {
-      if (offset === 0) void signal.promise.then(() => consumer.close()).then(onClosed);
-      if (offset === lastOffset) await new Promise(() => signal.resolve());
-    }
-  };
-  void loop();
-  await group.clock.run(3_000);
-  expect(onClosed).toHaveBeenCalledTimes(lastOffset === 0 ? 1 : 0);
-});
+test.each([0, 1])(
+  'a close() that step 0 has prepared, called during step %i, waits only for another step',
+  async (lastOffset) => {
+    const { group, consumer } = await setup(3);
+    const signal = Promise.withResolvers<void>();
+    const onClosed = vi.fn();
+    const loop = async () => {
+      for await (const { offset } of consumer) {
+        if (offset === 0) void signal.promise.then(() => consumer.close()).then(onClosed);
+        if (offset === lastOffset) await new Promise(() => signal.resolve());
+      }
+    };
+    void loop();
+    await group.clock.run(3_000);
+    expect(onClosed).toHaveBeenCalledTimes(lastOffset === 0 ? 1 : 0);
+  },
+);

@@ -18,11 +18,25 @@ test.each([
 ])('the response to a join is handled late: %s', async (_, pushedEpoch, generation, expected) => {
   const link = { generation: 1, ready: true };
   const response = Promise.withResolvers<{ body: Assignment }>();
-  const core = { router: { onChange: () => () => {}, leader: () => link }, askLeader: () => response.promise } as unknown as ClientCore;
+  const core = {
+    router: { onChange: () => () => {}, leader: () => link },
+    askLeader: () => response.promise,
+  } as unknown as ClientCore;
   const timing = { heartbeatIntervalMs: 1_000, sessionTimeoutMs: 10_000 };
-  const options = { group: 'g', member: 'm', topics: ['T'], share: { strategy: 'sticky' }, retries: true, begin: null, ...timing } as const;
+  const options = {
+    group: 'g',
+    member: 'm',
+    topics: ['T'],
+    share: { strategy: 'sticky' },
+    retries: true,
+    begin: null,
+    ...timing,
+  } as const;
   const epochs: number[] = [];
-  const session = new GroupSession('a', core, options, { assigned: (_session, { epoch }) => epochs.push(epoch), failed: () => {} });
+  const session = new GroupSession('a', core, options, {
+    assigned: (_session, { epoch }) => epochs.push(epoch),
+    failed: () => {},
+  });
   session.join();
   response.resolve({ body: assignmentOf(5) });
   session.take(assignmentOf(pushedEpoch));

@@ -16,10 +16,12 @@ const fails = (): never => {
 const KINDS: Readonly<Record<string, (client: LedgerClient) => Closable>> = {
   concurrent: (client) => client.consumer({ ...plain, handler: () => {} }),
   'concurrent, failing': (client) => client.consumer({ ...plain, handler: fails }),
-  'concurrent, hanging': (client) => client.consumer({ ...plain, handler: () => new Promise(() => {}), consumeTimeoutMs: 60_000 }),
+  'concurrent, hanging': (client) =>
+    client.consumer({ ...plain, handler: () => new Promise(() => {}), consumeTimeoutMs: 60_000 }),
   'concurrent, throttled': (client) => client.consumer({ ...plain, handler: () => {}, maxMessagesPerSecond: 1 }),
   orderly: (client) => client.consumer({ ...plain, ordered: true, handler: fails }),
-  broadcasting: (client) => client.consumer({ ...plain, messageModel: 'broadcasting', offsetStore: 'memory', handler: fails }),
+  broadcasting: (client) =>
+    client.consumer({ ...plain, messageModel: 'broadcasting', offsetStore: 'memory', handler: fails }),
   'a topic that is not there': (client) => client.consumer({ ...plain, topics: ['none'], handler: () => {} }),
   iterated: (client) => {
     const consumer = client.consumer(plain);

@@ -23,7 +23,10 @@ const whole =
   (count: number, bodyBytes: number): Backlog =>
   (offset, maxBytes) => {
     const batch = makeBatch({ count, bodyBytes });
-    const places = Array.from({ length: Math.max(1, Math.floor(maxBytes / batch.length)) }, (_, i) => offset + i * count);
+    const places = Array.from(
+      { length: Math.max(1, Math.floor(maxBytes / batch.length)) },
+      (_, i) => offset + i * count,
+    );
     const batches = places.map((baseOffset) => ({ baseOffset, logTimeMs: 1, position: 0, sizeBytes: batch.length }));
     return { batches, raw: Buffer.concat(places.map(() => batch)) };
   };
@@ -48,7 +51,13 @@ function bench(options: Partial<ConsumerOptions>, backlogs: Readonly<Record<stri
     clock.setTimer(1, () => answer(null, { minOffset: 0, maxOffset: 1e9, nextOffset: offset + count, batches }, raw));
   };
   const link = { ready: true, request };
-  const router = { leader: () => link, replica: () => null, term: () => 1, suspect: () => {}, onChange: () => () => true };
+  const router = {
+    leader: () => link,
+    replica: () => null,
+    term: () => 1,
+    suspect: () => {},
+    onChange: () => () => true,
+  };
   const events = { arrived: () => {}, ownershipRefused: () => {}, endLost: () => {}, failed: () => {} };
   const core = { io: { clock, random: new SeededRandom() }, router } as unknown as ClientCore;
   const fetcher = new Fetcher(core, consumerSettings({ group: 'g', topics: ['t'], ...options }), 'm', events);
@@ -80,7 +89,10 @@ describe('memory of a consumer', () => {
   });
 
   test('one message of each answer that is not done keeps no more than itself, and the others free capacity', async () => {
-    const { clock, fetcher, queue } = bench({ prefetchBytesPerQueue: 1024 * KIB, prefetchMessagesPerQueue: 1e6 }, { t: whole(64, KIB) });
+    const { clock, fetcher, queue } = bench(
+      { prefetchBytesPerQueue: 1024 * KIB, prefetchMessagesPerQueue: 1e6 },
+      { t: whole(64, KIB) },
+    );
     const held = queue('t');
     const stuck: ReceivedMessage[] = [];
     let done = 0;

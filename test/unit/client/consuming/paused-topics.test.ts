@@ -47,15 +47,18 @@ function runnerWithRetries(options: Partial<ConsumerOptions> = {}) {
 
 describe('thousands of retries of a paused topic', () => {
   // With a limit, messages that are not delivered must not use up the rate.
-  test.each([0, 100])('do not stop a loop, and come after resume() (maxMessagesPerSecond: %s)', async (maxMessagesPerSecond) => {
-    const { runner, pauses, queue, take } = runnerWithRetries({ maxMessagesPerSecond });
-    expect(await take(2)).toEqual([PAUSED_RETRIES, PAUSED_RETRIES + 1]);
-    expect(queue.doneOffset).toBe(0);
-    pauses.set('a', false);
-    runner.resume();
-    expect(await take(300)).toEqual(Array.from({ length: 300 }, (_, i) => i));
-    expect(queue.doneOffset).toBe(300);
-  });
+  test.each([0, 100])(
+    'do not stop a loop, and come after resume() (maxMessagesPerSecond: %s)',
+    async (maxMessagesPerSecond) => {
+      const { runner, pauses, queue, take } = runnerWithRetries({ maxMessagesPerSecond });
+      expect(await take(2)).toEqual([PAUSED_RETRIES, PAUSED_RETRIES + 1]);
+      expect(queue.doneOffset).toBe(0);
+      pauses.set('a', false);
+      runner.resume();
+      expect(await take(300)).toEqual(Array.from({ length: 300 }, (_, i) => i));
+      expect(queue.doneOffset).toBe(300);
+    },
+  );
 
   test('do not stop a handler', async () => {
     const seen: string[] = [];

@@ -13,7 +13,11 @@ import { SeededRandom } from '../../../tools/support/scripted-broker.ts';
 
 const QUEUE = { topic: 't', brokerName: 'g', queueId: 0 };
 
-function bench(options: Partial<ConsumerOptions>, answer: (request: SendBackRequest) => readonly number[] | ErrorCode, epoch = 7) {
+function bench(
+  options: Partial<ConsumerOptions>,
+  answer: (request: SendBackRequest) => readonly number[] | ErrorCode,
+  epoch = 7,
+) {
   const asked: SendBackRequest[] = [];
   const errors: unknown[] = [];
   let refused = 0;
@@ -30,7 +34,12 @@ function bench(options: Partial<ConsumerOptions>, answer: (request: SendBackRequ
       return { body: { errors: given } };
     },
   } as unknown as ClientCore;
-  const settings = consumerSettings({ group: 'cg', topics: ['t'], onError: (error) => void errors.push(error), ...options });
+  const settings = consumerSettings({
+    group: 'cg',
+    topics: ['t'],
+    onError: (error) => void errors.push(error),
+    ...options,
+  });
   const events = {
     epochOf: () => epoch,
     commit: async () => {},
@@ -50,7 +59,8 @@ function failed(times: readonly number[]) {
   });
   return { queue: QUEUE, messages, attempts: Math.max(...times), delayLevel: 0, error: null };
 }
-const taken = async (result: ReturnType<SendBack['retry']>): Promise<number[]> => (await result).map(({ offset }) => offset);
+const taken = async (result: ReturnType<SendBack['retry']>): Promise<number[]> =>
+  (await result).map(({ offset }) => offset);
 const allDone = ({ messages }: SendBackRequest): number[] => messages.map(() => 0);
 
 describe('what is said to the broker', () => {
@@ -80,16 +90,23 @@ describe('what is said to the broker', () => {
     const plain = bench({ reconsumeBackoff: 'exponential' }, allDone);
     await plain.back.retry(failed(Array.from({ length: 16 }, (_, i) => i + 1)));
     const delays = plain.asked[0]?.messages.map(({ delayMs }) => delayMs) ?? [];
-    expect([delays[0], delays[1], delays[10], delays[11], delays[15]]).toEqual([5_000, 10_000, 5_120_000, 7_200_000, 7_200_000]);
+    expect([delays[0], delays[1], delays[10], delays[11], delays[15]]).toEqual([
+      5_000, 10_000, 5_120_000, 7_200_000, 7_200_000,
+    ]);
     expect(delays.reduce((sum, delayMs) => sum + delayMs, 0) / 3_600_000).toBeCloseTo(12.8, 1);
-    const jittered = bench({ reconsumeBackoff: 'exponential', reconsumeBackoffBaseMs: 2, reconsumeBackoffJitter: true }, allDone);
+    const jittered = bench(
+      { reconsumeBackoff: 'exponential', reconsumeBackoffBaseMs: 2, reconsumeBackoffJitter: true },
+      allDone,
+    );
     await jittered.back.retry(failed(Array.from({ length: 200 }, () => 2)));
     const drawn = new Set(jittered.asked[0]?.messages.map(({ delayMs }) => delayMs));
     expect([...drawn].sort((a, b) => a - b)).toEqual([1, 2, 3, 4]);
   });
 
   test('what fails while a request is under way goes together with the next, and each hears of its own', async () => {
-    const { back, asked } = bench({}, ({ messages }) => messages.map(({ offset }) => (offset === 2 ? ERRORS.QUEUE_NOT_FOUND.number : 0)));
+    const { back, asked } = bench({}, ({ messages }) =>
+      messages.map(({ offset }) => (offset === 2 ? ERRORS.QUEUE_NOT_FOUND.number : 0)),
+    );
     const { messages, ...rest } = failed([1, 1, 1, 1, 1]);
     const results = await Promise.all(messages.map((message) => taken(back.retry({ ...rest, messages: [message] }))));
     expect(asked.map((request) => request.messages.map(({ offset }) => offset))).toEqual([[0], [1, 2, 3, 4]]);
@@ -117,7 +134,8 @@ describe('what is said to the broker', () => {
     expect(asked.map(({ reason }) => reason)).toEqual([0, 1, 2, 3].map((offset) => `Error: no ${offset}`));
   });
 
-  // A request for each further message would use up the requests that a connection may have, and the broker would refuse them all.
+  // A request for each further message would use up the requests that a connection may have, and the broker would
+  // refuse them all.
   test('more failures than one request takes, one by one while a request runs, go in full requests', async () => {
     const { back, asked } = bench({}, allDone);
     const { messages, ...rest } = failed(Array.from({ length: 2_500 }, () => 1));
@@ -205,7 +223,12 @@ describe('what the broker says', () => {
     let requests = 0;
     const { back, asked } = bench({}, () => answers[requests++] ?? []);
     expect(await taken(back.deadLetter(failed([1, 1, 1, 1])))).toEqual([0, 2, 3]);
-    expect(asked.map(({ messages }) => messages.map(({ offset }) => offset))).toEqual([[0, 1, 2, 3], [1, 2, 3], [1, 3], [1]]);
+    expect(asked.map(({ messages }) => messages.map(({ offset }) => offset))).toEqual([
+      [0, 1, 2, 3],
+      [1, 2, 3],
+      [1, 3],
+      [1],
+    ]);
   });
 
   test('of each message for itself: one that is gone is nobody’s any more, one that found no capacity stays here', async () => {

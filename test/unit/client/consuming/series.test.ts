@@ -27,7 +27,8 @@ test('a consumer asks for series only where the hello offers them', () => {
 
 test('a series that goes beyond the end of its batch is refused', () => {
   const reference = { messageIndex: 1, attempts: 1, originTopic: 'T', originQueueId: 0, originOffset: 1 };
-  const read = (count: number): ReceivedBatch => new ReceivedBatch(makeBatch({ count: 4 }), QUEUE, 20, 1, { ...reference, count });
+  const read = (count: number): ReceivedBatch =>
+    new ReceivedBatch(makeBatch({ count: 4 }), QUEUE, 20, 1, { ...reference, count });
   expect(read(3).endOffset).toBe(23);
   expect(() => read(4)).toThrow('cannot read the batch at offset 20');
 });

@@ -12,7 +12,10 @@ import { SeededRandom } from '../../../tools/support/scripted-broker.ts';
 const BATCH_MESSAGES = 16;
 const BATCH = makeBatch({ count: BATCH_MESSAGES, bodyBytes: 1_000 });
 
-/** A leader with an endless backlog behind a slow connection: responses arrive one after another, including those that timed out. */
+/**
+ * A leader with an endless backlog behind a slow connection: responses arrive one after another, including those that
+ * timed out.
+ */
 class SlowLine {
   readonly ready = true;
   readonly #clock: ManualClock;
@@ -52,40 +55,67 @@ class SlowLine {
 test.each([
   [64, 1_250],
   [4, 50],
-])('a consumer of %i queues that are far behind reads at the speed of its line, %i bytes a ms', async (count, bytesPerMs) => {
-  const clock = new ManualClock();
-  const line = new SlowLine(clock, bytesPerMs);
-  const router = { leader: () => line, replica: () => null, term: () => 1, suspect: () => {}, onChange: () => () => true };
-  let taken = 0;
-  const arrived = (queue: ProcessQueue): void => {
-    for (const message of queue.take(queue.readyCount)) {
-      taken += message.sizeBytes;
-      queue.finish(message);
-      fetcher.changed(queue);
-    }
-  };
-  const events = { arrived, ownershipRefused: () => {}, endLost: () => {}, failed: () => {} };
-  const core = { io: { clock, random: new SeededRandom() }, router } as unknown as ClientCore;
-  const fetcher = new Fetcher(core, consumerSettings({ group: 'cg', topics: ['t'] }), 'm', events);
-  for (let queueId = 0; queueId < count; queueId++) fetcher.add(new ProcessQueue({ topic: 't', brokerName: 'g', queueId }, null, 1, 0));
-  await clock.run(90_000);
-  fetcher.close();
-  expect(taken).toBeGreaterThan(0.9 * 90_000 * bytesPerMs);
-});
+])(
+  'a consumer of %i queues that are far behind reads at the speed of its line, %i bytes a ms',
+  async (count, bytesPerMs) => {
+    const clock = new ManualClock();
+    const line = new SlowLine(clock, bytesPerMs);
+    const router = {
+      leader: () => line,
+      replica: () => null,
+      term: () => 1,
+      suspect: () => {},
+      onChange: () => () => true,
+    };
+    let taken = 0;
+    const arrived = (queue: ProcessQueue): void => {
+      for (const message of queue.take(queue.readyCount)) {
+        taken += message.sizeBytes;
+        queue.finish(message);
+        fetcher.changed(queue);
+      }
+    };
+    const events = { arrived, ownershipRefused: () => {}, endLost: () => {}, failed: () => {} };
+    const core = { io: { clock, random: new SeededRandom() }, router } as unknown as ClientCore;
+    const fetcher = new Fetcher(core, consumerSettings({ group: 'cg', topics: ['t'] }), 'm', events);
+    for (let queueId = 0; queueId < count; queueId++)
+      fetcher.add(new ProcessQueue({ topic: 't', brokerName: 'g', queueId }, null, 1, 0));
+    await clock.run(90_000);
+    fetcher.close();
+    expect(taken).toBeGreaterThan(0.9 * 90_000 * bytesPerMs);
+  },
+);
 
 // Half of an odd number of bytes is rejected by every broker, and the queue would stand still.
 test('a pull asks for a whole number of bytes after an answer was lost', async () => {
   const clock = new ManualClock();
   const asked: number[] = [];
-  const request = (_op: number, { maxBytes }: PullRequest, _timeoutMs: number, answer: (...lost: readonly unknown[]) => void): void => {
+  const request = (
+    _op: number,
+    { maxBytes }: PullRequest,
+    _timeoutMs: number,
+    answer: (...lost: readonly unknown[]) => void,
+  ): void => {
     asked.push(maxBytes);
-    if (asked.length === 1) clock.setTimer(1, () => answer(new LedgerError('CONNECTION_LOST'), null, new Uint8Array(0)));
+    if (asked.length === 1)
+      clock.setTimer(1, () => answer(new LedgerError('CONNECTION_LOST'), null, new Uint8Array(0)));
   };
   const link = { ready: true, request };
-  const router = { leader: () => link, replica: () => null, term: () => 1, suspect: () => {}, onChange: () => () => true };
+  const router = {
+    leader: () => link,
+    replica: () => null,
+    term: () => 1,
+    suspect: () => {},
+    onChange: () => () => true,
+  };
   const events = { arrived: () => {}, ownershipRefused: () => {}, endLost: () => {}, failed: () => {} };
   const core = { io: { clock, random: new SeededRandom() }, router } as unknown as ClientCore;
-  const fetcher = new Fetcher(core, consumerSettings({ group: 'cg', topics: ['t'], prefetchBytesPerQueue: 50_001 }), 'm', events);
+  const fetcher = new Fetcher(
+    core,
+    consumerSettings({ group: 'cg', topics: ['t'], prefetchBytesPerQueue: 50_001 }),
+    'm',
+    events,
+  );
   fetcher.add(new ProcessQueue({ topic: 't', brokerName: 'g', queueId: 0 }, null, 1, 0));
   await clock.run(1_000);
   fetcher.close();

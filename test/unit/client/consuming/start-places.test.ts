@@ -6,7 +6,13 @@ import { ScriptedGroup } from '../../../tools/support/scripted-broker.ts';
 
 const assignment = (revoking: boolean): Assignment => {
   const queue = { topic: 't', queueId: 0 };
-  return { group: 'cg', member: '', epoch: 1, queues: [{ ...queue, committedOffset: -1, epoch: 1 }], revoking: revoking ? [queue] : [] };
+  return {
+    group: 'cg',
+    member: '',
+    epoch: 1,
+    queues: [{ ...queue, committedOffset: -1, epoch: 1 }],
+    revoking: revoking ? [queue] : [],
+  };
 };
 
 describe('a new group begins at the end, where it asks for that or the broker is of an older release', () => {
@@ -20,7 +26,12 @@ describe('a new group begins at the end, where it asks for that or the broker is
       void producer.send({ topic: 't', body: 'before' });
       await group.clock.run(50);
       const seen: string[] = [];
-      const consumer = client.consumer({ group: 'cg', topics: ['t'], messageModel, handler: (message) => void seen.push(message.text()) });
+      const consumer = client.consumer({
+        group: 'cg',
+        topics: ['t'],
+        messageModel,
+        handler: (message) => void seen.push(message.text()),
+      });
       void consumer.start().then(() => producer.send({ topic: 't', body: 'after' }));
       await group.clock.run(1_000);
       expect(seen).toEqual(['after']);
@@ -30,7 +41,9 @@ describe('a new group begins at the end, where it asks for that or the broker is
   test('start() waits for the place as long as a session lasts, and not for a consumer that closes', async () => {
     for (const closes of [false, true]) {
       const group = new ScriptedGroup();
-      const consumer = group.client().consumer({ group: 'cg', topics: ['t'], handler: () => {}, sessionTimeoutMs: 4_000 });
+      const consumer = group
+        .client()
+        .consumer({ group: 'cg', topics: ['t'], handler: () => {}, sessionTimeoutMs: 4_000 });
       let started = false;
       void consumer.start().then(() => {
         started = true;
@@ -92,9 +105,11 @@ describe('queues that are made while a consumer runs are read from their first m
     const handler = (message: ReceivedMessage): void => void seen.push(message.text());
     void client.consumer({ group: 'cg', topics: ['t'], handler, ...(from && { consumeFromWhere: from }) }).start();
     await group.clock.run(50);
-    void client
-      .producer()
-      .send({ topic: 't', body: 'sent before the member hears of the queue', queue: { topic: 't', brokerName: 'g', queueId: 1 } });
+    void client.producer().send({
+      topic: 't',
+      body: 'sent before the member hears of the queue',
+      queue: { topic: 't', brokerName: 'g', queueId: 1 },
+    });
     await group.clock.run(50);
     group.assign(owned(0, -1));
     await group.clock.run(500);
@@ -135,7 +150,9 @@ describe('queues that are made while a consumer runs are read from their first m
     await group.clock.run(100);
     group.elect(2);
     await group.clock.run(10_000);
-    const joins = group.requests.filter(({ op }) => op === Op.groupJoin).map(({ body }) => (body as GroupJoinRequest).begin?.from);
+    const joins = group.requests
+      .filter(({ op }) => op === Op.groupJoin)
+      .map(({ body }) => (body as GroupJoinRequest).begin?.from);
     expect([joins[0], joins.at(-1)]).toEqual(['last', 'first']);
   });
 });

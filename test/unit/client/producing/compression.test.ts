@@ -7,7 +7,11 @@ import { batchCodec } from '../../../../src/protocol/record-batch.ts';
 import { ScriptedGroup } from '../../../tools/support/scripted-broker.ts';
 
 /** @returns the codecs of the batches that were stored, one for each body */
-async function codecs(maxCodec: number | undefined, options: ProducerOptions, bodies: readonly (string | Uint8Array)[]): Promise<number[]> {
+async function codecs(
+  maxCodec: number | undefined,
+  options: ProducerOptions,
+  bodies: readonly (string | Uint8Array)[],
+): Promise<number[]> {
   const group = new ScriptedGroup();
   group.maxCodec = maxCodec;
   const producer = group.client().producer(options);
@@ -45,7 +49,11 @@ describe('compression at the client', () => {
 
   test('what does not get smaller is left alone for a while, by topic', () => {
     const noise = new Uint8Array(10_000).map((_, i) => Math.imul(i * i + 7, 0x9e3779b1) >>> 13);
-    const compression = new BodyCompression({ compressType: 'zstd', compressMsgBodyOverHowmuch: 4_096, compressLevel: 1 });
+    const compression = new BodyCompression({
+      compressType: 'zstd',
+      compressMsgBodyOverHowmuch: 4_096,
+      compressLevel: 1,
+    });
     expect(compression.of('noise', noise.length, 1)?.(noise)).toBeNull();
     for (let i = 0; i < 31; i++) expect(compression.of('noise', noise.length, 1)).toBeNull();
     expect(compression.of('text', 5_000, 1)).not.toBeNull();

@@ -7,7 +7,9 @@ import { ScriptedGroup } from '../../../tools/support/scripted-broker.ts';
 const KEYS = Array.from({ length: 3_000 }, (_, i) => `order-${i}/paid`);
 
 const queuesOf = (counts: Readonly<Record<string, number>>): MessageQueue[] =>
-  Object.entries(counts).flatMap(([brokerName, length]) => Array.from({ length }, (_, queueId) => ({ topic: 't', brokerName, queueId })));
+  Object.entries(counts).flatMap(([brokerName, length]) =>
+    Array.from({ length }, (_, queueId) => ({ topic: 't', brokerName, queueId })),
+  );
 
 function groupsOf(counts: Readonly<Record<string, number>>): (string | undefined)[] {
   const queues = queuesOf(counts);
@@ -56,7 +58,9 @@ describe('messages with keys', () => {
   /** Each body is the key of its message, but `plain` has none. */
   async function sendAll(group: ScriptedGroup, bodies: readonly string[]): Promise<SendResult[]> {
     const producer = group.client().producer();
-    const sent = Promise.all(bodies.map((body) => producer.send({ topic: 't', body, ...(body !== 'plain' && { dedupKey: body }) })));
+    const sent = Promise.all(
+      bodies.map((body) => producer.send({ topic: 't', body, ...(body !== 'plain' && { dedupKey: body }) })),
+    );
     await group.clock.run(20_000);
     expect(producer.bufferedBytes).toBe(0);
     return sent;
@@ -73,23 +77,30 @@ describe('messages with keys', () => {
     expect(group.bodies()).toEqual([...keys, 'plain', 'last']);
   });
 
-  test.each(['arrives', 'is lost'])('are sent again without the duplicates, and keep their order, if the answer %s', async (answer) => {
-    const taken = ['k0', 'k7', 'k31'];
-    const group = groupWith(...taken);
-    if (answer === 'is lost') group.script = () => (group.sent.length === 1 ? 'storeAndSwallow' : null);
-    const keys = numbered(40);
-    const results = await sendAll(group, keys);
-    const stored = keys.filter((key) => !taken.includes(key));
-    expect(group.bodies()).toEqual(stored);
-    expect(results.map(({ duplicate, offset }) => (duplicate === true ? -1 : offset))).toEqual(keys.map((key) => stored.indexOf(key)));
-    expect(new Set(results.map(({ msgId }) => msgId)).size).toBe(keys.length);
-  });
+  test.each(['arrives', 'is lost'])(
+    'are sent again without the duplicates, and keep their order, if the answer %s',
+    async (answer) => {
+      const taken = ['k0', 'k7', 'k31'];
+      const group = groupWith(...taken);
+      if (answer === 'is lost') group.script = () => (group.sent.length === 1 ? 'storeAndSwallow' : null);
+      const keys = numbered(40);
+      const results = await sendAll(group, keys);
+      const stored = keys.filter((key) => !taken.includes(key));
+      expect(group.bodies()).toEqual(stored);
+      expect(results.map(({ duplicate, offset }) => (duplicate === true ? -1 : offset))).toEqual(
+        keys.map((key) => stored.indexOf(key)),
+      );
+      expect(new Set(results.map(({ msgId }) => msgId)).size).toBe(keys.length);
+    },
+  );
 
   test('wait alone while the table of keys is full', async () => {
     const group = groupWith();
     group.queues = 2;
     group.script = ({ bodies }) => (bodies[0] === 'keyed' ? 'TOO_MANY' : null);
-    const producer = group.client().producer({ retryBackoffBaseMs: 10_000, retryBackoffCapMs: 10_000, retryJitter: false });
+    const producer = group
+      .client()
+      .producer({ retryBackoffBaseMs: 10_000, retryBackoffCapMs: 10_000, retryJitter: false });
     const keyed = producer.send({ topic: 't', body: 'keyed', dedupKey: 'k' });
     await group.clock.run(1_000);
     void producer.send({ topic: 't', body: 'plain' });

@@ -19,7 +19,12 @@ class Leader {
     this.#clock = clock;
   }
 
-  request(_op: number, body: SendRequest, _deadlineMs: number, answer: (error: null, body: SendResponse) => void): void {
+  request(
+    _op: number,
+    body: SendRequest,
+    _deadlineMs: number,
+    answer: (error: null, body: SendResponse) => void,
+  ): void {
     for (const _ of body.parts) this.sentAtMs.push(this.#clock.monotonicMs());
     const results = body.parts.map(() => ({ error: 0, baseOffset: 0, logTimeMs: 1 }));
     this.#clock.setTimer(this.latencyMs, () => answer(null, { results }));

@@ -7,7 +7,10 @@ import type { LedgerError } from '../../../../src/protocol/errors.ts';
 import { Op } from '../../../../src/protocol/operations.ts';
 import { ScriptedGroup } from '../../../tools/support/scripted-broker.ts';
 
-async function connected(options: ProducerOptions = {}, queues = 1): Promise<{ group: ScriptedGroup; producer: Producer }> {
+async function connected(
+  options: ProducerOptions = {},
+  queues = 1,
+): Promise<{ group: ScriptedGroup; producer: Producer }> {
   const group = new ScriptedGroup();
   group.queues = queues;
   const producer = group.client().producer(options);
@@ -136,7 +139,9 @@ describe('batching', () => {
     const { group, producer } = await connected({}, 600);
     for (let queueId = 0; queueId < 600; queueId++) sendAll(producer, ['m'], queueId);
     await group.clock.run(100);
-    expect([...Map.groupBy(group.sent, ({ frame }) => frame).values()].map(({ length }) => length)).toEqual([256, 256, 88]);
+    expect([...Map.groupBy(group.sent, ({ frame }) => frame).values()].map(({ length }) => length)).toEqual([
+      256, 256, 88,
+    ]);
   });
 
   test('batches of many queues share a frame', async () => {
@@ -226,7 +231,9 @@ describe('batching', () => {
       producer.send({ topic: 't', body: '', tag: 'a|b' }),
       producer.send({ topic: 't', body: '', keys: ['a b'] }),
     ];
-    const codes = (await Promise.allSettled(bad)).map((outcome) => (outcome.status === 'rejected' ? outcome.reason.code : 'sent'));
+    const codes = (await Promise.allSettled(bad)).map((outcome) =>
+      outcome.status === 'rejected' ? outcome.reason.code : 'sent',
+    );
     expect(codes).toEqual(['BAD_NAME', 'MESSAGE_TOO_LARGE', 'BAD_NAME', 'BAD_NAME', 'BAD_NAME']);
     expect(group.sent).toHaveLength(0);
   });
@@ -265,7 +272,11 @@ describe('batching', () => {
       queueOf(producer.send({ topic: 't', body: 'a', properties: { shard: '0' } })),
       queueOf(producer.send({ topic: 't', body: 'anywhere' })),
       queueOf(producer.send({ topic: 't', body: 'keyed', orderingKey: 'k' })),
-      queueOf(producer.sendBatch([{ topic: 't', body: 'b', properties: { shard: '0' } }], 7).then(([first]) => first as SendResult)),
+      queueOf(
+        producer
+          .sendBatch([{ topic: 't', body: 'b', properties: { shard: '0' } }], 7)
+          .then(([first]) => first as SendResult),
+      ),
     ];
     await group.clock.run(100);
     expect(await Promise.all(sent)).toEqual([0, 0, 'BAD_REQUEST: messageQueueSelector returned no queue', 0]);
@@ -275,7 +286,9 @@ describe('batching', () => {
       ['keyed', undefined],
       ['b', 7],
     ]);
-    await expect(producer.sendBatch([{ topic: 't', body: 'b' }], () => {})).rejects.toThrow('BAD_REQUEST: sendBatch() has no callback');
+    await expect(producer.sendBatch([{ topic: 't', body: 'b' }], () => {})).rejects.toThrow(
+      'BAD_REQUEST: sendBatch() has no callback',
+    );
   });
 
   // The second call needs the message's properties too. An error that the selector throws must not end the process.
@@ -339,7 +352,13 @@ describe('batching', () => {
     const sent = producer.send({ topic: 't', body: 'x' });
     await group.clock.run(10);
     const result = await sent;
-    expect({ ...result }).toEqual({ msgId: expect.stringMatching(/^[0-9A-F]{32}$/), topic: 't', brokerName: 'g', queueId: 0, offset: 1 });
+    expect({ ...result }).toEqual({
+      msgId: expect.stringMatching(/^[0-9A-F]{32}$/),
+      topic: 't',
+      brokerName: 'g',
+      queueId: 0,
+      offset: 1,
+    });
     expect(JSON.parse(JSON.stringify(result))).toEqual({ ...result });
   });
 
@@ -404,7 +423,9 @@ describe('lost answers and new leaders', () => {
     group.elect(3);
     await group.clock.run(3_000);
     expect(group.bodies()).toEqual(['warm', ...numbered(12)]);
-    expect(outcomes.map(({ results: [result] }) => (result as SendResult).offset)).toEqual(Array.from({ length: 12 }, (_, i) => i + 1));
+    expect(outcomes.map(({ results: [result] }) => (result as SendResult).offset)).toEqual(
+      Array.from({ length: 12 }, (_, i) => i + 1),
+    );
     expect(group.sent.at(-1)?.endpoint).toBe('ws://c:1');
   });
 
@@ -439,12 +460,17 @@ describe('lost answers and new leaders', () => {
   });
 
   test('each message has its own delivery deadline, also behind sends that wait for capacity', async () => {
-    const { group, producer } = await connected({ deliveryTimeoutMs: 5_000, sendTimeoutMs: 1_000, maxBufferedMessages: 2 }, 2);
+    const { group, producer } = await connected(
+      { deliveryTimeoutMs: 5_000, sendTimeoutMs: 1_000, maxBufferedMessages: 2 },
+      2,
+    );
     group.script = () => 'swallow';
     const queue = (queueId: number) => ({ topic: 't', brokerName: 'g', queueId });
     const outcomes: string[] = [];
     const send = (body: string, queueId: number): void => {
-      producer.send({ topic: 't', body, queue: queue(queueId) }).catch(({ code }: LedgerError) => void outcomes.push(`${body} ${code}`));
+      producer
+        .send({ topic: 't', body, queue: queue(queueId) })
+        .catch(({ code }: LedgerError) => void outcomes.push(`${body} ${code}`));
     };
     send('first', 0);
     await group.clock.run(2_000);
@@ -457,12 +483,17 @@ describe('lost answers and new leaders', () => {
   });
 
   test('the delivery deadline counts from send(), also for one that waits for capacity, and later with what is left of it', async () => {
-    const { group, producer } = await connected({ deliveryTimeoutMs: 5_000, sendTimeoutMs: 4_000, maxBufferedMessages: 1 });
+    const { group, producer } = await connected({
+      deliveryTimeoutMs: 5_000,
+      sendTimeoutMs: 4_000,
+      maxBufferedMessages: 1,
+    });
     group.script = () => 'swallow';
     const ends: string[] = [];
     const start = group.clock.monotonicMs();
     const send = (body: string): void => {
-      const ended = ({ code }: LedgerError): void => void ends.push(`${body} ${code} ${group.clock.monotonicMs() - start}`);
+      const ended = ({ code }: LedgerError): void =>
+        void ends.push(`${body} ${code} ${group.clock.monotonicMs() - start}`);
       producer.send({ topic: 't', body }).catch(ended);
     };
     send('first');
@@ -470,7 +501,11 @@ describe('lost answers and new leaders', () => {
     await group.clock.run(2_000);
     send('room after 3 s');
     await group.clock.run(10_000);
-    expect(ends).toEqual(['no room RETRIES_EXHAUSTED 5000', 'first OUTCOME_UNKNOWN 5000', 'room after 3 s OUTCOME_UNKNOWN 7000']);
+    expect(ends).toEqual([
+      'no room RETRIES_EXHAUSTED 5000',
+      'first OUTCOME_UNKNOWN 5000',
+      'room after 3 s OUTCOME_UNKNOWN 7000',
+    ]);
     expect(group.sent.flatMap(({ bodies }) => bodies)).not.toContain('no room');
     // Nothing is left that close() would wait for.
     await producer.close();
@@ -567,7 +602,12 @@ describe('lost answers and new leaders', () => {
   });
 
   test('backoff without jitter: 1, 2, 4, 8, 16 s', async () => {
-    const options = { retryTimesWhenSendFailed: 5, retryBackoffBaseMs: 1_000, retryJitter: false, deliveryTimeoutMs: 60_000 };
+    const options = {
+      retryTimesWhenSendFailed: 5,
+      retryBackoffBaseMs: 1_000,
+      retryJitter: false,
+      deliveryTimeoutMs: 60_000,
+    };
     const { group, producer } = await connected(options);
     group.script = () => 'DISK_FULL';
     sendAll(producer, ['m0']);
@@ -587,12 +627,9 @@ describe('lost answers and new leaders', () => {
     const settled = Promise.allSettled(whole);
     await group.clock.run(2_000);
     void outcomes;
-    expect((await settled).map((result) => (result.status === 'fulfilled' ? result.value[0]?.offset : result.reason.code))).toEqual([
-      1,
-      'MESSAGE_TOO_LARGE',
-      2,
-      3,
-    ]);
+    expect(
+      (await settled).map((result) => (result.status === 'fulfilled' ? result.value[0]?.offset : result.reason.code)),
+    ).toEqual([1, 'MESSAGE_TOO_LARGE', 2, 3]);
     expect(group.bodies()).toEqual(['warm', 'm0', 'm2', 'm3']);
   });
 
@@ -617,7 +654,8 @@ test.each([new Map([['a', 1]]), new ArrayBuffer(3), 5, null])(
   },
 );
 
-// Without this check a single key is stored as a list of its letters, and the other values cause errors of the JavaScript engine.
+// Without this check a single key is stored as a list of its letters, and the other values cause errors of the
+// JavaScript engine.
 test.each([
   [{ keys: 'o-1' }, 'keys must be a list of strings'],
   [{ keys: [5] }, 'keys must be a string, not number'],

@@ -23,12 +23,18 @@ class MeteredLeader {
     this.#perSecond = perSecond;
   }
 
-  request(_op: number, body: SendRequest, _deadlineMs: number, answer: (error: null, body: SendResponse) => void): void {
+  request(
+    _op: number,
+    body: SendRequest,
+    _deadlineMs: number,
+    answer: (error: null, body: SendResponse) => void,
+  ): void {
     this.frames++;
     this.batches += body.parts.length;
     const nowMs = this.#clock.monotonicMs();
     const results = body.parts.map(() => {
-      if (nowMs < this.#freeAtMs) return { error: ERRORS.QUOTA_EXCEEDED.number, baseOffset: -1, logTimeMs: this.#freeAtMs - nowMs };
+      if (nowMs < this.#freeAtMs)
+        return { error: ERRORS.QUOTA_EXCEEDED.number, baseOffset: -1, logTimeMs: this.#freeAtMs - nowMs };
       this.#freeAtMs = nowMs + 1_000 / this.#perSecond;
       this.stored++;
       return { error: 0, baseOffset: this.stored - 1, logTimeMs: 1 };
@@ -73,7 +79,8 @@ describe('a producer above its quota', () => {
     const all = Array.from({ length: 40 }, () => producer.send({ topic: 't', body: 'x', queue }));
     await clock.run(8_000);
     await Promise.all(all);
-    // At most one batch is rejected for each one that is stored, plus the first window, sent before the limit was known.
+    // At most one batch is rejected for each one that is stored, plus the first window, sent before the limit was
+    // known.
     expect(metered.batches).toBeLessThanOrEqual(2 * 40 + 8);
   });
 

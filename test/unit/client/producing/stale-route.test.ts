@@ -41,7 +41,13 @@ describe('a stale route', () => {
     expect(await ranged()).toBe(1);
 
     const epoch = 1;
-    group.assignment = { group: 'cg', member: '', epoch, queues: [{ topic: 't', queueId: 0, committedOffset: 0, epoch }], revoking: [] };
+    group.assignment = {
+      group: 'cg',
+      member: '',
+      epoch,
+      queues: [{ topic: 't', queueId: 0, committedOffset: 0, epoch }],
+      revoking: [],
+    };
     group.holdsPulls = false;
     const seen: string[] = [];
     const consumer = client.consumer({

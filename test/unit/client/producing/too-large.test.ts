@@ -7,7 +7,8 @@ import { ScriptedGroup, type SentBatch, type Verdict } from '../../../tools/supp
 
 const LIMIT = 100;
 /** Verdict of a broker with a lower limit than the client's: it rejects the whole batch for one large message. */
-const refusesLarge = ({ bodies }: SentBatch): Verdict => (bodies.some(({ length }) => length > LIMIT) ? 'MESSAGE_TOO_LARGE' : null);
+const refusesLarge = ({ bodies }: SentBatch): Verdict =>
+  bodies.some(({ length }) => length > LIMIT) ? 'MESSAGE_TOO_LARGE' : null;
 const large = (name: string): string => name.padEnd(LIMIT + 1, '.');
 
 async function connected(options: ProducerOptions = {}): Promise<{ group: ScriptedGroup; producer: Producer }> {
@@ -22,7 +23,11 @@ async function connected(options: ProducerOptions = {}): Promise<{ group: Script
 }
 
 /** Outcomes by body: the offset, or the code. */
-function sendAll(producer: Producer, bodies: readonly string[], outcomes = new Map<string, number | string | null>()): typeof outcomes {
+function sendAll(
+  producer: Producer,
+  bodies: readonly string[],
+  outcomes = new Map<string, number | string | null>(),
+): typeof outcomes {
   for (const body of bodies)
     producer.send({ topic: 't', body }).then(
       ({ offset }) => outcomes.set(body, offset),
@@ -56,7 +61,10 @@ describe('a message that is too large for the broker', () => {
     await group.clock.run(1_000);
     expect(group.sent.slice(0, 5).map(({ bodies }) => bodies)).toEqual(turns);
     expect(group.bodies()).toEqual(['warm', 'a', 'b', 'd', 'e', 'f', 'h']);
-    expect([...outcomes].filter(([, outcome]) => outcome === 'MESSAGE_TOO_LARGE').map(([body]) => body)).toEqual([large('c'), large('g')]);
+    expect([...outcomes].filter(([, outcome]) => outcome === 'MESSAGE_TOO_LARGE').map(([body]) => body)).toEqual([
+      large('c'),
+      large('g'),
+    ]);
   });
 
   test("a batch above the broker's limit is sent as several that are not", async () => {
@@ -78,40 +86,53 @@ describe('a message that is too large for the broker', () => {
   });
 
   test('whatever is lost meanwhile, nothing is stored twice or out of order, and only what is too large is refused', async () => {
-    const verdicts = fc.constantFrom<Verdict>(null, null, null, null, 'swallow', 'storeAndSwallow', 'BUSY', 'DISK_FULL');
+    const verdicts = fc.constantFrom<Verdict>(
+      null,
+      null,
+      null,
+      null,
+      'swallow',
+      'storeAndSwallow',
+      'BUSY',
+      'DISK_FULL',
+    );
     const turn = fc.array(fc.constantFrom('small', 'small', 'small', 'large'), { minLength: 1, maxLength: 6 });
     await fc.assert(
-      fc.asyncProperty(fc.array(turn, { minLength: 1, maxLength: 12 }), fc.array(verdicts, { maxLength: 30 }), async (turns, given) => {
-        const { group, producer } = await connected({ sendTimeoutMs: 300 });
-        const script = [...given];
-        let isLossy = false;
-        group.script = (batch) => {
-          // A batch that is stored without a response may be large, as if the previous leader accepted larger ones.
-          const verdict = script.shift() ?? refusesLarge(batch);
-          isLossy ||= verdict === 'swallow' || verdict === 'storeAndSwallow';
-          return verdict;
-        };
-        const outcomes = new Map<string, number | string | null>();
-        const bodies: string[] = [];
-        for (const sizes of turns) {
-          const names = sizes.map((size, i) => {
-            const name = String(bodies.length + i).padStart(4, '0');
-            return size === 'large' ? large(name) : name;
-          });
-          bodies.push(...names);
-          sendAll(producer, names, outcomes);
-          await group.clock.run(0.2);
-        }
-        await group.clock.run(30_000);
-        const stored = group.bodies().slice(1);
-        expect(stored).toEqual([...new Set(stored)].sort());
-        expect(outcomes.size).toBe(bodies.length);
-        for (const [body, outcome] of outcomes) {
-          if (typeof outcome === 'number') expect(stored[outcome - 1]).toBe(body);
-          else if (body.length > LIMIT) expect(['MESSAGE_TOO_LARGE', 'OUTCOME_UNKNOWN']).toContain(outcome);
-          else expect([outcome, isLossy]).toEqual(['OUTCOME_UNKNOWN', true]);
-        }
-      }),
+      fc.asyncProperty(
+        fc.array(turn, { minLength: 1, maxLength: 12 }),
+        fc.array(verdicts, { maxLength: 30 }),
+        async (turns, given) => {
+          const { group, producer } = await connected({ sendTimeoutMs: 300 });
+          const script = [...given];
+          let isLossy = false;
+          group.script = (batch) => {
+            // A batch that is stored without a response may be large, as if the previous leader accepted larger ones.
+            const verdict = script.shift() ?? refusesLarge(batch);
+            isLossy ||= verdict === 'swallow' || verdict === 'storeAndSwallow';
+            return verdict;
+          };
+          const outcomes = new Map<string, number | string | null>();
+          const bodies: string[] = [];
+          for (const sizes of turns) {
+            const names = sizes.map((size, i) => {
+              const name = String(bodies.length + i).padStart(4, '0');
+              return size === 'large' ? large(name) : name;
+            });
+            bodies.push(...names);
+            sendAll(producer, names, outcomes);
+            await group.clock.run(0.2);
+          }
+          await group.clock.run(30_000);
+          const stored = group.bodies().slice(1);
+          expect(stored).toEqual([...new Set(stored)].sort());
+          expect(outcomes.size).toBe(bodies.length);
+          for (const [body, outcome] of outcomes) {
+            if (typeof outcome === 'number') expect(stored[outcome - 1]).toBe(body);
+            else if (body.length > LIMIT) expect(['MESSAGE_TOO_LARGE', 'OUTCOME_UNKNOWN']).toContain(outcome);
+            else expect([outcome, isLossy]).toEqual(['OUTCOME_UNKNOWN', true]);
+          }
+        },
+      ),
       { numRuns: 100 },
     );
   }, 60_000);

@@ -101,7 +101,8 @@ describe('two broker groups', () => {
   test.each(['TOPIC_NOT_FOUND', 'QUEUE_NOT_FOUND'] as const)(
     'a group hears of its new queues after the clients (%s): what is sent there waits or goes elsewhere, and is not refused',
     async (verdict) => {
-      const messageQueueSelector: MessageQueueSelector = (queues, _message, arg) => (arg === undefined ? undefined : queues[1]);
+      const messageQueueSelector: MessageQueueSelector = (queues, _message, arg) =>
+        arg === undefined ? undefined : queues[1];
       const { clock, producer, a, b } = world({ messageQueueSelector, deliveryTimeoutMs: 10_000 });
       b.verdict = verdict;
       const aimed = [
@@ -126,7 +127,9 @@ describe('two broker groups', () => {
     b.verdict = 'TOPIC_NOT_FOUND';
     const codes: string[] = [];
     producer.send({ topic: 't', body: 'free' }).catch((error: LedgerError) => codes.push(error.code));
-    producer.send({ topic: 't', body: 'keyed', orderingKey: 'k' }).catch((error: LedgerError) => codes.push(error.code));
+    producer
+      .send({ topic: 't', body: 'keyed', orderingKey: 'k' })
+      .catch((error: LedgerError) => codes.push(error.code));
     await clock.run(100);
     expect(codes).toEqual(['TOPIC_NOT_FOUND', 'TOPIC_NOT_FOUND']);
   });
@@ -137,7 +140,9 @@ describe('two broker groups', () => {
     b.verdict = 'silent';
     const codes: string[] = [];
     const send = (body: string, message: Partial<Message> = {}): void => {
-      producer.send({ topic: 't', body, ...message }).catch((error: LedgerError) => codes.push(`${body} ${error.code}`));
+      producer
+        .send({ topic: 't', body, ...message })
+        .catch((error: LedgerError) => codes.push(`${body} ${error.code}`));
     };
     send('old1');
     await clock.run(1);
@@ -228,15 +233,26 @@ describe('a send buffer that broker groups share', () => {
 
   test('waiting sends keep their order and their queue, and the selector is asked once for each', async () => {
     let calls = 0;
-    const { clock, producer } = world({ maxBufferedMessages: 5, messageQueueSelector: (queues) => queues[calls++ % 2] });
+    const { clock, producer } = world({
+      maxBufferedMessages: 5,
+      messageQueueSelector: (queues) => queues[calls++ % 2],
+    });
     const stored: Record<string, number[]> = { a: [], b: [] };
-    for (let i = 0; i < 40; i++) producer.send({ topic: 't', body: 'm' }, (_error, result) => stored[result?.brokerName ?? '']?.push(i));
+    for (let i = 0; i < 40; i++)
+      producer.send({ topic: 't', body: 'm' }, (_error, result) => stored[result?.brokerName ?? '']?.push(i));
     await clock.run(1);
-    expect(stored).toEqual({ a: Array.from({ length: 20 }, (_, i) => 2 * i), b: Array.from({ length: 20 }, (_, i) => 2 * i + 1) });
+    expect(stored).toEqual({
+      a: Array.from({ length: 20 }, (_, i) => 2 * i),
+      b: Array.from({ length: 20 }, (_, i) => 2 * i + 1),
+    });
   });
 
   test('a batch that moves to another group takes its capacity along', async () => {
-    const { clock, producer, a, b } = world({ maxBufferedMessages: 10, maxWaitingSends: 0, sendLatencyFaultEnable: false });
+    const { clock, producer, a, b } = world({
+      maxBufferedMessages: 10,
+      maxWaitingSends: 0,
+      sendLatencyFaultEnable: false,
+    });
     a.verdict = 'BUSY';
     for (let i = 0; i < 20; i++) {
       const sent = producer.send({ topic: 't', body: 'm' });
@@ -245,12 +261,19 @@ describe('a send buffer that broker groups share', () => {
     }
     b.verdict = 'silent';
     for (let i = 0; i < 8; i++) producer.send(to('b'), () => undefined);
-    await expect(producer.send(to('b'))).rejects.toThrow(/broker group b has 8 unsettled messages.*maxBufferedMessages 10/);
+    await expect(producer.send(to('b'))).rejects.toThrow(
+      /broker group b has 8 unsettled messages.*maxBufferedMessages 10/,
+    );
   });
 
   test('a topic without a route does not stop sends to another one', async () => {
     const clock = new ManualClock();
-    const producer = producerTo(clock, new Map([['a', new FakeLeader()]]), { unrouted: 'lost' }, { maxBufferedMessages: 10 });
+    const producer = producerTo(
+      clock,
+      new Map([['a', new FakeLeader()]]),
+      { unrouted: 'lost' },
+      { maxBufferedMessages: 10 },
+    );
     for (let i = 0; i < 100; i++) producer.send({ topic: 'lost', body: 'm' }, () => undefined);
     const errors: unknown[] = [];
     producer.send(to('a'), (error) => errors.push(error));
@@ -263,7 +286,12 @@ describe('a send buffer that broker groups share', () => {
 function offsetsWithoutLeader() {
   const clock = new ManualClock();
   const told: number[] = [];
-  const askLeader = async (brokerName: string, _op: number, { offsets }: RequestBody<'offsetCommit'>, timeoutMs = 10_000) => {
+  const askLeader = async (
+    brokerName: string,
+    _op: number,
+    { offsets }: RequestBody<'offsetCommit'>,
+    timeoutMs = 10_000,
+  ) => {
     if (brokerName === 'a') {
       await new Promise<void>((resolve) => clock.setTimer(timeoutMs, resolve));
       throw new LedgerError('NO_ROUTE', 'a');
@@ -271,7 +299,12 @@ function offsetsWithoutLeader() {
     told.push(...offsets.map(({ offset }) => offset));
     return { body: { errors: offsets.map(() => 0) } };
   };
-  const core = { io: { clock }, requestTimeoutMs: 10_000, askLeader, within: ClientCore.prototype.within } as unknown as ClientCore;
+  const core = {
+    io: { clock },
+    requestTimeoutMs: 10_000,
+    askLeader,
+    within: ClientCore.prototype.within,
+  } as unknown as ClientCore;
   return { clock, told, core };
 }
 
@@ -281,10 +314,15 @@ describe('offsets, when one of two broker groups has no leader', () => {
     const { clock, told, core } = offsetsWithoutLeader();
     const queues = ['a', 'b'].map((brokerName) => new ProcessQueue({ topic: 't', brokerName, queueId: 0 }, null, 1, 0));
     const options = { group: 'cg', member: 'm', intervalMs: 1_000 };
-    const committer = new OffsetCommitter(core, options, new Map(queues.map((queue) => [queue.queue.brokerName, queue])), {
-      failed: () => undefined,
-      ownershipRefused: () => {},
-    });
+    const committer = new OffsetCommitter(
+      core,
+      options,
+      new Map(queues.map((queue) => [queue.queue.brokerName, queue])),
+      {
+        failed: () => undefined,
+        ownershipRefused: () => {},
+      },
+    );
     committer.start();
     for (let offset = 1; offset <= 5; offset++) {
       for (const queue of queues) queue.nextOffset = offset;
@@ -300,7 +338,9 @@ describe('offsets, when one of two broker groups has no leader', () => {
   test('those of a broadcasting member are saved at the other one, and the failure is reported', async () => {
     const { clock, told, core } = offsetsWithoutLeader();
     const offsets = ['a', 'b'].map((brokerName) => ({ topic: 't', topicId: 1, brokerName, queueId: 0, offset: 7 }));
-    const saved = new BrokerOffsetStore(core).save({ group: 'cg', instanceName: 'one' }, offsets).catch((error: LedgerError) => error.code);
+    const saved = new BrokerOffsetStore(core)
+      .save({ group: 'cg', instanceName: 'one' }, offsets)
+      .catch((error: LedgerError) => error.code);
     await clock.run(20_000);
     expect(told).toEqual([7]);
     expect(await saved).toBe('NO_ROUTE');

@@ -17,7 +17,9 @@ const named = (jobs: readonly Job[]) =>
   jobs.map(({ topic, resultGroup: group, brokerName, msgId }) => ({ topic, group, brokerName, msgId }));
 
 test('any list is read as it was written', () => {
-  const job = fc.tuple(fc.constantFrom('T', 'U'), fc.nat(3), fc.nat(2), fc.maxSafeNat()).map((fields) => jobOf(...fields));
+  const job = fc
+    .tuple(fc.constantFrom('T', 'U'), fc.nat(3), fc.nat(2), fc.maxSafeNat())
+    .map((fields) => jobOf(...fields));
   fc.assert(
     fc.property(fc.array(job), fc.boolean(), (jobs, runsAfterFailures) => {
       expect(decodeAfter(encodeAfter('g', jobs, runsAfterFailures))).toEqual({ jobs: named(jobs), runsAfterFailures });

@@ -10,7 +10,9 @@ test.each([
 ] as const)('progress that is refused with %s is reported, and the call %s', async (code, end) => {
   const errors: LedgerError[] = [];
   const core = { io: { clock: new FakeClock() } } as unknown as ClientCore;
-  const notes = new ReceiptNotes(core, { group: 'g', topic: 'T', brokerName: 'a' }, {} as never, (error) => errors.push(error));
+  const notes = new ReceiptNotes(core, { group: 'g', topic: 'T', brokerName: 'a' }, {} as never, (error) =>
+    errors.push(error),
+  );
   const stored = notes.progressOf('7A', () => Promise.reject(new LedgerError(code))).set('1');
   expect(
     await stored.then(

@@ -80,7 +80,8 @@ test.each([
 describe('indented JSON', () => {
   test('has the usual layout', () => {
     const value = { a: [1, { b: null }, [], {}], 'c, "d": [\\': ' { } ', e: true };
-    for (const space of [0, '\t']) expect(indentJson(JSON.stringify(value, null, space))).toBe(JSON.stringify(value, null, 2));
+    for (const space of [0, '\t'])
+      expect(indentJson(JSON.stringify(value, null, space))).toBe(JSON.stringify(value, null, 2));
     expect(indentJson('[ \n ]')).toBe('[]');
   });
 
@@ -91,7 +92,8 @@ describe('indented JSON', () => {
   });
 
   test('is not made from other text, or from endless nesting', () => {
-    for (const text of ['', 'a, b', '{"a":1', '{"a":1 2}', '['.repeat(1_000) + ']'.repeat(1_000)]) expect(indentJson(text)).toBeNull();
+    for (const text of ['', 'a, b', '{"a":1', '{"a":1 2}', '['.repeat(1_000) + ']'.repeat(1_000)])
+      expect(indentJson(text)).toBeNull();
   });
 });
 

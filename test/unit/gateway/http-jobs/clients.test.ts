@@ -29,10 +29,23 @@ function setUp(
       close: () => open.delete(login),
     } as unknown as LedgerClient;
   };
-  const clients = new HttpClients({ access, originKey: 'key', maxLogins }, clock, (login) => connect(login as HttpLogin), onUnchecked);
+  const clients = new HttpClients(
+    { access, originKey: 'key', maxLogins },
+    clock,
+    (login) => connect(login as HttpLogin),
+    onUnchecked,
+  );
   const ask = (auth: string, host: string, route: { verb?: 'take' } = {}) => {
     const headers = { authorization: `Basic ${btoa(auth)}` };
-    const head = { method: 'POST', queue: 'mails', id: undefined, query: '', headers, address: `${host}:5`, isEncrypted: true };
+    const head = {
+      method: 'POST',
+      queue: 'mails',
+      id: undefined,
+      query: '',
+      headers,
+      address: `${host}:5`,
+      isEncrypted: true,
+    };
     const serve = (queue: unknown) => {
       served.push(queue as HttpLogin);
       return NEVER;
@@ -51,7 +64,11 @@ test('a password for which there is no place is delayed and reported like a wron
   expect(refused).not.toHaveBeenCalled();
   await clock.run(1);
   expect(refused).toHaveBeenCalledExactlyOnceWith(expect.objectContaining({ code: 'TOO_MANY' }));
-  expect(onUnchecked).toHaveBeenCalledExactlyOnceWith({ user: 'shop', address: '10.0.0.1', reason: expect.stringContaining('1 logins') });
+  expect(onUnchecked).toHaveBeenCalledExactlyOnceWith({
+    user: 'shop',
+    address: '10.0.0.1',
+    reason: expect.stringContaining('1 logins'),
+  });
 });
 
 test('few guesses are checked at a time, and those that wait delay no other host', async () => {

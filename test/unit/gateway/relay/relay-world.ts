@@ -19,7 +19,12 @@ export const CLIENT_ADDRESS = '203.0.113.7:5';
 export const SECRET = 'secret of the brokers';
 export const endpointOf = (id: number): string => `ws://b${id}:7460`;
 const IDS = [1, 2, 3];
-const ROUTE = { brokerName: 'a', term: 1, leader: 2, replicas: IDS.map((replicaId) => ({ replicaId, endpoint: endpointOf(replicaId) })) };
+const ROUTE = {
+  brokerName: 'a',
+  term: 1,
+  leader: 2,
+  replicas: IDS.map((replicaId) => ({ replicaId, endpoint: endpointOf(replicaId) })),
+};
 
 export interface BrokerOptions extends Partial<Pick<NativeGatewayOptions, 'logins' | 'limits'>> {
   /** null: a release without relays. */
@@ -33,7 +38,10 @@ export interface TestBroker {
   readonly sessions: Session[];
 }
 
-/** Real gateways and a real client on a network in memory. The client reaches replica 1 at SEED, and the others as `direct` says. */
+/**
+ * Real gateways and a real client on a network in memory. The client reaches replica 1 at SEED, and the others as
+ * `direct` says.
+ */
 export class RelayWorld {
   readonly clock = new ManualClock();
   readonly warnings: string[] = [];
@@ -55,7 +63,10 @@ export class RelayWorld {
     return (await Promise.all(IDS.map((id) => this.start(id, optionsOf(id))))) as [TestBroker, TestBroker, TestBroker];
   }
 
-  async start(id: number, { relays = {}, knownBrokers = IDS, clusterId = 'x', ...more }: BrokerOptions = {}): Promise<TestBroker> {
+  async start(
+    id: number,
+    { relays = {}, knownBrokers = IDS, clusterId = 'x', ...more }: BrokerOptions = {},
+  ): Promise<TestBroker> {
     const { clock } = this;
     const scheduler = countingScheduler(clock);
     const sessions: Session[] = [];
@@ -65,7 +76,15 @@ export class RelayWorld {
     };
     const find = (address: string): string | null => (IDS.some((one) => address === `b${one}:7460`) ? address : null);
     const cluster = { own: `b${id}:7460`, find, knownBrokers: () => knownBrokers };
-    const own = { clock, scheduler, random: this.#random, net: { dialFrames }, cluster, secrets: { secret: SECRET }, maxRelays: 10 };
+    const own = {
+      clock,
+      scheduler,
+      random: this.#random,
+      net: { dialFrames },
+      cluster,
+      secrets: { secret: SECRET },
+      maxRelays: 10,
+    };
     const listenFrames: Net['listenFrames'] = async (_host, port, _maxFrameBytes, accept) => {
       this.#listen(id, accept);
       return { port, close: async () => this.kill(id) };
@@ -83,7 +102,9 @@ export class RelayWorld {
           return null;
         },
         request: (session, { op, requestId }) =>
-          op === Op.route ? session.respond(op, requestId, { brokers: [ROUTE], topics: [] }) : session.respond(Op.ping, requestId, {}),
+          op === Op.route
+            ? session.respond(op, requestId, { brokers: [ROUTE], topics: [] })
+            : session.respond(Op.ping, requestId, {}),
         drained: () => undefined,
         closed: () => undefined,
       },
@@ -103,16 +124,23 @@ export class RelayWorld {
       const { protocol, hostname } = new URL(url);
       const found = hostname === 'outside' ? this.entry : this.direct(Number(hostname.slice(1)));
       if (found === 'silent') return silentDial(handlers);
-      const onOpen: typeof handlers.onOpen = (connection) => void this.clock.setTimer(this.directMs, () => handlers.onOpen?.(connection));
+      const onOpen: typeof handlers.onOpen = (connection) =>
+        void this.clock.setTimer(this.directMs, () => handlers.onOpen?.(connection));
       const isSlow = hostname !== 'outside' && this.directMs > 0;
-      return this.#net.dialFrames(`${protocol}//public${found}`, maxFrameBytes, isSlow ? { ...handlers, onOpen } : handlers);
+      return this.#net.dialFrames(
+        `${protocol}//public${found}`,
+        maxFrameBytes,
+        isSlow ? { ...handlers, onOpen } : handlers,
+      );
     };
     const io = { clock: this.clock, random: this.#random, net: { dialFrames } as Net };
     return openCore({ endpoints: SEED, io, logger: { warn: (text) => this.warnings.push(text) }, ...options }, 'test');
   }
 
   /** A connection of the client to a broker, on which the test sends frames itself. */
-  async raw(id: number): Promise<(frame: Uint8Array, op?: typeof Op.hello | typeof Op.relay) => Promise<BrokerFrame[]>> {
+  async raw(
+    id: number,
+  ): Promise<(frame: Uint8Array, op?: typeof Op.hello | typeof Op.relay) => Promise<BrokerFrame[]>> {
     const frames: Uint8Array[] = [];
     const handlers = { onFrame: (_: unknown, frame: Uint8Array) => frames.push(frame), onClose: () => undefined };
     const connection = this.#net.dialFrames(`ws://public${id}`, 1 << 20, handlers);
@@ -128,7 +156,10 @@ export class RelayWorld {
     for (const { url, isPublic, isEncrypted } of portsOf(id))
       this.#net.listen(url, (connection) => {
         const tls = isPublic ? this.certificate : { holds: () => false };
-        Object.assign(connection, { remoteAddress: isPublic ? CLIENT_ADDRESS : '127.0.0.1:9', tls: isEncrypted ? tls : undefined });
+        Object.assign(connection, {
+          remoteAddress: isPublic ? CLIENT_ADDRESS : '127.0.0.1:9',
+          tls: isEncrypted ? tls : undefined,
+        });
         const handlers = accept(connection);
         handlers.onOpen?.(connection);
         return handlers;

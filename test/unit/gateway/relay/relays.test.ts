@@ -14,8 +14,10 @@ import { FakeClock, FakeConnection } from '../fake-world.ts';
 import { CLIENT_ADDRESS, endpointOf, RelayWorld, SECRET } from './relay-world.ts';
 
 const HELLO = { minVersion: 1, maxVersion: 1, clientId: 'c', namespace: '', zone: '', agent: 'test' };
-const hello = (relay?: string): Uint8Array => encodeRequest(Op.hello, 1, 0, relay === undefined ? HELLO : { ...HELLO, relay });
-const farewell = (frames: readonly BrokerFrame[]): string => JSON.stringify(frames.filter(({ kind }) => kind === 'push'));
+const hello = (relay?: string): Uint8Array =>
+  encodeRequest(Op.hello, 1, 0, relay === undefined ? HELLO : { ...HELLO, relay });
+const farewell = (frames: readonly BrokerFrame[]): string =>
+  JSON.stringify(frames.filter(({ kind }) => kind === 'push'));
 
 function loginsOf(mode: AccessMode): Logins {
   const users = new Map([['shop', userOf('shop', { dnsNames: ['shop.example'] })]]);
@@ -60,7 +62,9 @@ test('an origin needs a proof with the peer secret, for this connection and thes
     const send = await world.raw(1);
     const [answer] = await send(encodeRequest(Op.relay, 1, 0, {}), Op.relay);
     const proof = proofFor((answer as { body: { nonce: string } }).body.nonce);
-    const refusal = farewell(await send(encodeRequest(Op.relay, 2, 0, { client: { address, dnsNames: [], proof } }), Op.relay));
+    const refusal = farewell(
+      await send(encodeRequest(Op.relay, 2, 0, { client: { address, dnsNames: [], proof } }), Op.relay),
+    );
     await send(hello());
     return refusal;
   };
@@ -143,7 +147,9 @@ test('when all relays together hold too much, the fullest are closed', () => {
     return { client, replica };
   });
   relays.relieve(2_500_000);
-  const states = opened.map(({ client, replica }) => (client.closed && replica.closed ? 'closed' : replica.paused ? 'paused' : 'read'));
+  const states = opened.map(({ client, replica }) =>
+    client.closed && replica.closed ? 'closed' : replica.paused ? 'paused' : 'read',
+  );
   expect([states, relays.failures.congested]).toEqual([['closed', 'paused', 'read'], 1]);
 });
 

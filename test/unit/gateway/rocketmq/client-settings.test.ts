@@ -2,7 +2,11 @@ import { create } from '@bufbuild/protobuf';
 import { expect, test } from 'vitest';
 import type { ClientCall } from '../../../../src/gateway/rocketmq/grpc/client-call.ts';
 import { complete, MAX_DELIVERIES } from '../../../../src/gateway/rocketmq/grpc/client-settings.ts';
-import { Language, type Settings, SettingsSchema } from '../../../../src/gateway/rocketmq/grpc/definition/rocketmq-v2_pb.ts';
+import {
+  Language,
+  type Settings,
+  SettingsSchema,
+} from '../../../../src/gateway/rocketmq/grpc/definition/rocketmq-v2_pb.ts';
 import { LedgerError } from '../../../../src/protocol/errors.ts';
 
 const ORDERED = new Map([
@@ -10,7 +14,8 @@ const ORDERED = new Map([
   ['jobs', false],
 ]);
 const cluster = {
-  groupSettings: async (group: string) => (group === 'quick' ? { maxAttempts: 3, retryDelaysMs: [2_000, 6_000, 9_000] } : {}),
+  groupSettings: async (group: string) =>
+    group === 'quick' ? { maxAttempts: 3, retryDelaysMs: [2_000, 6_000, 9_000] } : {},
   isOrdered: async (topic: string): Promise<boolean> => {
     const ordered = ORDERED.get(topic);
     if (ordered === undefined) throw new LedgerError('TOPIC_NOT_FOUND');
@@ -35,7 +40,9 @@ function waitsOf({ backoffPolicy }: Settings): unknown {
   const strategy = backoffPolicy?.strategy;
   if (strategy?.case === 'customizedBackoff')
     return [strategy.value.next[0], strategy.value.next.at(-1)].map((wait) => Number(wait?.seconds));
-  return strategy?.case === 'exponentialBackoff' ? [strategy.value.initial, strategy.value.max].map((wait) => Number(wait?.seconds)) : null;
+  return strategy?.case === 'exponentialBackoff'
+    ? [strategy.value.initial, strategy.value.max].map((wait) => Number(wait?.seconds))
+    : null;
 }
 
 test('each client gets waits in the form that it understands', async () => {
@@ -50,7 +57,10 @@ test('each client gets waits in the form that it understands', async () => {
 test('a consumer of a fifo topic retries by the settings of its group', async () => {
   const policyOf = async (language: Language): Promise<unknown> => {
     const value = { group: { name: 'quick' }, subscriptions: [{ topic: { name: 'steps' } }] };
-    const settings = create(SettingsSchema, { userAgent: { language, version: '5.0.8' }, pubSub: { case: 'subscription', value } });
+    const settings = create(SettingsSchema, {
+      userAgent: { language, version: '5.0.8' },
+      pubSub: { case: 'subscription', value },
+    });
     await complete(settings, { cluster } as unknown as ClientCall);
     return settings.backoffPolicy;
   };
@@ -65,10 +75,7 @@ test('one ordered topic makes a consumer handle messages in order, and a deleted
     const { pubSub } = await settingsFor(Language.JAVA, '5.0.8', ...topics);
     return pubSub.case === 'subscription' && pubSub.value.fifo;
   };
-  expect(await Promise.all([isFifo('jobs'), isFifo('jobs', 'steps'), isFifo('steps', 'deleted'), isFifo('deleted')])).toEqual([
-    false,
-    true,
-    true,
-    false,
-  ]);
+  expect(
+    await Promise.all([isFifo('jobs'), isFifo('jobs', 'steps'), isFifo('steps', 'deleted'), isFifo('deleted')]),
+  ).toEqual([false, true, true, false]);
 });

@@ -10,7 +10,9 @@ import { FakeClock } from '../../../tools/support/fake-clock.ts';
 const clock = new FakeClock();
 const published: string[] = [];
 const streams: AsyncGenerator<Response<'telemetry'>>[] = [];
-const clients = new Clients(clock, { onPublisher: ({ cluster }, topics) => published.push(`${cluster.owner} ${topics}`) });
+const clients = new Clients(clock, {
+  onPublisher: ({ cluster }, topics) => published.push(`${cluster.owner} ${topics}`),
+});
 afterEach(() => clients.close());
 
 /** Opens the stream of a client that publishes to `orders`. */
@@ -53,7 +55,11 @@ test('a gateway that stops asks its clients to connect again, and ends their str
 test('a running consumer of a fifo topic gets the changed settings of its group', async () => {
   const own = new Clients(clock, { onPublisher: () => undefined });
   let maxAttempts = 5;
-  const cluster = { owner: '', isOrdered: async () => true, groupSettings: async () => ({ maxAttempts }) } as unknown as GatewayCluster;
+  const cluster = {
+    owner: '',
+    isOrdered: async () => true,
+    groupSettings: async () => ({ maxAttempts }),
+  } as unknown as GatewayCluster;
   const bare = { metadata: (name: string) => (name === 'x-mq-client-id' ? 'id' : undefined) } as ClientCall;
   const value = { group: { name: 'g' }, subscriptions: [{ topic: { name: 'steps' } }] };
   async function* requests(): AsyncGenerator<Request<'telemetry'>> {

@@ -16,7 +16,11 @@ beforeEach(async () => {
   const io = nodeIo();
   const port = await freePort(io);
   const own = { host: HOST, advertisedHost: HOST, port, endpoints: [], clientId: 'gateway' };
-  gateway = await RocketMqGateway.listen({ ...own, maxBodyBytes: 1_024, maxConnections: 10, access: 'enforce' }, io, console.error);
+  gateway = await RocketMqGateway.listen(
+    { ...own, maxBodyBytes: 1_024, maxConnections: 10, access: 'enforce' },
+    io,
+    console.error,
+  );
   client = new Client(`${HOST}:${port}`, credentials.createInsecure());
 });
 
@@ -25,13 +29,16 @@ afterEach(async () => {
   await gateway.close();
 });
 
-const encode = (service: string): Buffer => Buffer.from(service === '' ? [] : [0x0a, service.length, ...Buffer.from(service)]);
+const encode = (service: string): Buffer =>
+  Buffer.from(service === '' ? [] : [0x0a, service.length, ...Buffer.from(service)]);
 const decode = (answer: Buffer): number | undefined => (answer[0] === 0x08 ? answer[1] : undefined);
 
 function check(request: Buffer): Promise<number | undefined> {
   return new Promise((resolve, reject) => {
     const path = '/grpc.health.v1.Health/Check';
-    client.makeUnaryRequest(path, Buffer.from, decode, request, (error, answer) => (error === null ? resolve(answer) : reject(error)));
+    client.makeUnaryRequest(path, Buffer.from, decode, request, (error, answer) =>
+      error === null ? resolve(answer) : reject(error),
+    );
   });
 }
 

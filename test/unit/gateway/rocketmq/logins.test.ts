@@ -51,15 +51,24 @@ class World {
   }
 
   /** A call that is signed with `secret`. @returns the connection that it gets, or the refusal */
-  async call(user: string, secret: string, { address = LOCAL, isEncrypted = false, time, metadata }: CallOptions = {}): Promise<string> {
+  async call(
+    user: string,
+    secret: string,
+    { address = LOCAL, isEncrypted = false, time, metadata }: CallOptions = {},
+  ): Promise<string> {
     const dateTime = time ?? new Date(this.clock.wallMs()).toISOString().replace(/\.\d+|[:-]/g, '');
     const signature = createHmac('sha1', secret).update(dateTime).digest('hex');
     const authorization = `MQv2-HMAC-SHA1 Credential=${user}, SignedHeaders=x-mq-date-time, Signature=${signature}`;
     const fields: Readonly<Record<string, string>> = metadata ?? { authorization, 'x-mq-date-time': dateTime };
-    const call = { remoteAddress: address, isEncrypted, metadata: (name: string) => fields[name] } as unknown as GrpcCall;
+    const call = {
+      remoteAddress: address,
+      isEncrypted,
+      metadata: (name: string) => fields[name],
+    } as unknown as GrpcCall;
     const answer = clusterOfCall(this.logins, call).then(
       (cluster) => (cluster as unknown as { readonly name: string }).name,
-      (error: { readonly status: { readonly code: number }; readonly message: string }) => `${error.status.code} ${error.message}`,
+      (error: { readonly status: { readonly code: number }; readonly message: string }) =>
+        `${error.status.code} ${error.message}`,
     );
     // A refusal comes after 1 s.
     for (let turn = 0; turn < 10; turn++) await Promise.resolve();
@@ -79,14 +88,25 @@ test('calls of a user from one host share a connection, with the password that s
 });
 
 test.each([
-  ['Java and Python', (hex: string) => `MQv2-HMAC-SHA1 Credential=billing, SignedHeaders=x-mq-date-time, Signature=${hex}`],
-  ['Node.js and C++', (hex: string) => `MQv2-HMAC-SHA1 Credential=billing, SignedHeaders=x-mq-date-time, Signature=${hex.toUpperCase()}`],
-  ['Go', (hex: string) => `MQv2-HMAC-SHA1 Credential=billing//Rocketmq, SignedHeaders=x-mq-date-time, Signature=${hex}`],
+  [
+    'Java and Python',
+    (hex: string) => `MQv2-HMAC-SHA1 Credential=billing, SignedHeaders=x-mq-date-time, Signature=${hex}`,
+  ],
+  [
+    'Node.js and C++',
+    (hex: string) => `MQv2-HMAC-SHA1 Credential=billing, SignedHeaders=x-mq-date-time, Signature=${hex.toUpperCase()}`,
+  ],
+  [
+    'Go',
+    (hex: string) => `MQv2-HMAC-SHA1 Credential=billing//Rocketmq, SignedHeaders=x-mq-date-time, Signature=${hex}`,
+  ],
 ])('the form of the clients for %s is understood', async (_, form) => {
   const world = new World();
   const time = new Date(world.clock.wallMs()).toISOString().replace(/\.\d+|[:-]/g, '');
   const authorization = form(createHmac('sha1', 'new').update(time).digest('hex'));
-  expect(await world.call('', '', { metadata: { authorization, 'x-mq-date-time': time } })).toBe(`billing new ${LOCAL}`);
+  expect(await world.call('', '', { metadata: { authorization, 'x-mq-date-time': time } })).toBe(
+    `billing new ${LOCAL}`,
+  );
 });
 
 test('an unknown user and a wrong secret get the same answer, and the log says which it is', async () => {
@@ -105,9 +125,12 @@ test('a missing login, another scheme and a wrong clock are named', async () => 
   const world = new World();
   expect(await world.call('', '', { metadata: {} })).toMatch(/^40100 this broker requires a login/);
   // The clients for Python and Go sign without credentials, too.
-  for (const none of ['', '//Rocketmq']) expect(await world.call(none, '')).toMatch(/^40100 this broker requires a login/);
+  for (const none of ['', '//Rocketmq'])
+    expect(await world.call(none, '')).toMatch(/^40100 this broker requires a login/);
   expect(await world.call('', '', { metadata: { authorization: 'Bearer x' } })).toMatch(/^40100 .*another form/);
-  expect(await world.call('billing', 'new', { time: '20200101T000000Z' })).toMatch(/^40100 .*"20200101T000000Z".*correct the clock/);
+  expect(await world.call('billing', 'new', { time: '20200101T000000Z' })).toMatch(
+    /^40100 .*"20200101T000000Z".*correct the clock/,
+  );
   // The clients for Java and Python sign the time of their own zone.
   const ahead = new Date(world.clock.wallMs() + 14 * 3_600_000).toISOString().replace(/\.\d+|[:-]/g, '');
   expect(await world.call('billing', 'new', { time: ahead })).toBe(`billing new ${LOCAL}`);
@@ -116,7 +139,9 @@ test('a missing login, another scheme and a wrong clock are named', async () => 
 test('the time may be written as in RFC 3339, as the client for Rust does, and its zone counts', async () => {
   const world = new World();
   const at = (hours: number, end: string): Promise<string> =>
-    world.call('billing', 'new', { time: new Date(world.clock.wallMs() + hours * 3_600_000).toISOString().slice(0, 19) + end });
+    world.call('billing', 'new', {
+      time: new Date(world.clock.wallMs() + hours * 3_600_000).toISOString().slice(0, 19) + end,
+    });
   for (const end of ['Z', '.5Z', '.123456789Z', '+00:00']) expect(await at(0, end)).toBe(`billing new ${LOCAL}`);
   expect(await at(20, '.25+08:00')).toBe(`billing new ${LOCAL}`);
   expect(await at(10, '.25-08:00')).toMatch(/^40100 .*correct the clock/);

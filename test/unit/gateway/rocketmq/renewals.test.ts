@@ -14,7 +14,13 @@ const REFUSALS = [undefined, 'FEATURE_LEVEL', 'UNKNOWN_OPERATION'] as const;
 function start(refusal?: ErrorCode) {
   const clock = new ManualClock();
   const gone = new AbortController();
-  const client = { clientId: 'c', settings: null, heardMs: clock.monotonicMs(), gone: gone.signal, command: () => true };
+  const client = {
+    clientId: 'c',
+    settings: null,
+    heardMs: clock.monotonicMs(),
+    gone: gone.signal,
+    command: () => true,
+  };
   const changes: [atMs: number, invisibleMs: number][] = [];
   const refusals: LedgerError[] = [];
   const beganMs = clock.monotonicMs();

@@ -14,13 +14,18 @@ test('the topics of a silent broker group do not take all memory of the gateway'
     return { route, queues: configuredQueues(route) };
   };
   const router = { topic, leader: () => null, finalDenial: null, suspect: () => undefined, onChange: () => () => true };
-  const cluster = { core: { io: { clock, random: new SeededRandom() }, router, tracing: null }, onClose: () => undefined };
+  const cluster = {
+    core: { io: { clock, random: new SeededRandom() }, router, tracing: null },
+    onClose: () => undefined,
+  };
   const senders = new Senders();
   const body = new Uint8Array(4 * 1024 * 1024);
   const refusals = new Map<string, string>();
   const send = (name: string): void => {
     const outgoing = { message: { topic: name, body }, properties: [], isHalf: false } as unknown as OutgoingMessage;
-    senders.send(cluster as unknown as GatewayCluster, outgoing).catch(({ message }: Error) => refusals.set(name, message));
+    senders
+      .send(cluster as unknown as GatewayCluster, outgoing)
+      .catch(({ message }: Error) => refusals.set(name, message));
   };
   for (let i = 0; i < 70; i++) send(`silent-${i}`);
   send('other-0');

@@ -26,7 +26,8 @@ export async function startTestGateway(
 ): Promise<TestGateway> {
   const broker = await startTestBroker({ topics });
   const native = new LedgerClient({ endpoints: broker.endpoint });
-  for (const [topic, queues] of Object.entries(ordered)) await native.admin().createTopic(topic, { queues, messageType: 'fifo' });
+  for (const [topic, queues] of Object.entries(ordered))
+    await native.admin().createTopic(topic, { queues, messageType: 'fifo' });
   const io = nodeIo();
   const gateways: RocketMqGateway[] = [];
   const errors: unknown[] = [];
@@ -44,7 +45,10 @@ export async function startTestGateway(
     stop: async () => {
       await native.close();
       // Clients that have just closed still end their streams. After a failed test, some may not have closed.
-      await Promise.race([Promise.all(gateways.map((gateway) => gateway.drain())), sleep(DRAIN_MS, undefined, { ref: false })]);
+      await Promise.race([
+        Promise.all(gateways.map((gateway) => gateway.drain())),
+        sleep(DRAIN_MS, undefined, { ref: false }),
+      ]);
       await Promise.all(gateways.map((gateway) => gateway.close()));
       await broker.stop();
       if (errors.length > 0) throw new AggregateError(errors, 'a gateway has reported bugs');

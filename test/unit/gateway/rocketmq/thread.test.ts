@@ -38,7 +38,14 @@ function start(text: string, errors: string[] = []): GatewayThread {
     onEnded: (error: string) => errors.push(error),
   };
   const users = { find: () => ({ passwords: [], reason: '', isCertain: true }), failed: () => undefined };
-  return new GatewayThread({ program, settings, keys: () => ({ cert: '', key: '' }), clock: new NodeClock(), events, users });
+  return new GatewayThread({
+    program,
+    settings,
+    keys: () => ({ cert: '', key: '' }),
+    clock: new NodeClock(),
+    events,
+    users,
+  });
 }
 
 const LOADED = `broker.postMessage({ kind: 'loaded' });`;
@@ -55,18 +62,21 @@ async function answerOf(threadOf: () => GatewayThread): Promise<string> {
 test.each([
   ['no memory', `throw new Error('no memory');`],
   ['ended without an error', 'process.exit();'],
-])('a thread that ends while it loads disconnects its waiting client, and the log says why: %s', async (reason, text) => {
-  const errors: string[] = [];
-  let thread!: GatewayThread;
-  const started = (): GatewayThread => {
-    thread = start(text, errors);
-    return thread;
-  };
-  expect(await answerOf(started)).toBe('');
-  expect(await thread.loaded).toBe(false);
-  expect(errors).toEqual([expect.stringContaining(reason)]);
-  expect(await answerOf(() => thread)).toBe('');
-});
+])(
+  'a thread that ends while it loads disconnects its waiting client, and the log says why: %s',
+  async (reason, text) => {
+    const errors: string[] = [];
+    let thread!: GatewayThread;
+    const started = (): GatewayThread => {
+      thread = start(text, errors);
+      return thread;
+    };
+    expect(await answerOf(started)).toBe('');
+    expect(await thread.loaded).toBe(false);
+    expect(errors).toEqual([expect.stringContaining(reason)]);
+    expect(await answerOf(() => thread)).toBe('');
+  },
+);
 
 test('only maxConnections clients wait for a thread that does not take them', async () => {
   const confirm = `broker.postMessage({ kind: 'accepted' }); broker.postMessage({ kind: 'counted' });`;

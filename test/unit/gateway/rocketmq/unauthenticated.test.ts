@@ -5,7 +5,11 @@ import { connect as connectTcp, createServer, type Socket } from 'node:net';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { afterEach, expect, test } from 'vitest';
 import { RocketMqGateway } from '../../../../src/gateway/rocketmq/gateway.ts';
-import { Code, HeartbeatResponseSchema, TelemetryCommandSchema } from '../../../../src/gateway/rocketmq/grpc/definition/rocketmq-v2_pb.ts';
+import {
+  Code,
+  HeartbeatResponseSchema,
+  TelemetryCommandSchema,
+} from '../../../../src/gateway/rocketmq/grpc/definition/rocketmq-v2_pb.ts';
 import { GrpcStatus } from '../../../../src/io/grpc.ts';
 import type { Listener } from '../../../../src/io/net.ts';
 import { grpcFrame } from '../../../../src/io/node/grpc-frames.ts';
@@ -14,7 +18,10 @@ import { listenerOf } from '../../../../src/io/node/sockets.ts';
 import { authority } from '../../../tools/support/certificates.ts';
 import { TestClient } from './remoting/test-client.ts';
 
-/** What clients without a login, or from another address, get from a gateway that requires logins. No call here needs a broker. */
+/**
+ * What clients without a login, or from another address, get from a gateway that requires logins. No call here needs a
+ * broker.
+ */
 const HOST = '127.0.0.1';
 const MIB = 1024 * 1024;
 const SECRET = 'of shop';
@@ -31,13 +38,22 @@ async function start(maxConnections: number): Promise<void> {
   port = free.port;
   await free.close();
   const keys = authority().issue({ names: ['localhost'] });
-  const own = { host: HOST, advertisedHost: HOST, port, endpoints: [`ws://${HOST}:${noBroker.port}`], clientId: 'gateway' };
+  const own = {
+    host: HOST,
+    advertisedHost: HOST,
+    port,
+    endpoints: [`ws://${HOST}:${noBroker.port}`],
+    clientId: 'gateway',
+  };
   gateway = await RocketMqGateway.listen(
     { ...own, maxBodyBytes: 4 * MIB, maxConnections, access: 'enforce' },
     nodeIo(),
     (error) => errors.push(error),
     { mode: 'optional', keys: () => keys, acceptedPlain: () => () => undefined, refused: () => undefined },
-    { find: async () => ({ passwords: [SECRET], reason: 'the secret is wrong', isCertain: true }), failed: () => undefined },
+    {
+      find: async () => ({ passwords: [SECRET], reason: 'the secret is wrong', isCertain: true }),
+      failed: () => undefined,
+    },
   );
 }
 
@@ -49,7 +65,10 @@ afterEach(async () => {
 });
 
 async function open(socket?: Socket): Promise<ClientHttp2Session> {
-  const session = connect(`http://${HOST}:${port}`, { maxSessionMemory: 200, ...(socket && { createConnection: () => socket }) });
+  const session = connect(`http://${HOST}:${port}`, {
+    maxSessionMemory: 200,
+    ...(socket && { createConnection: () => socket }),
+  });
   sessions.push(session.on('error', () => undefined));
   await once(session, 'remoteSettings');
   return session;
@@ -59,8 +78,14 @@ function call(session: ClientHttp2Session, method: string, isSigned: boolean): C
   const time = new Date().toISOString().replace(/\.\d+|[:-]/g, '');
   const signature = createHmac('sha1', SECRET).update(time).digest('hex');
   const authorization = `MQv2-HMAC-SHA1 Credential=shop, SignedHeaders=x-mq-date-time, Signature=${signature}`;
-  const headers = { ':method': 'POST', ':path': `/apache.rocketmq.v2.MessagingService/${method}`, 'x-mq-client-id': 'c1' };
-  return session.request({ ...headers, ...(isSigned && { authorization, 'x-mq-date-time': time }) }).on('error', () => undefined);
+  const headers = {
+    ':method': 'POST',
+    ':path': `/apache.rocketmq.v2.MessagingService/${method}`,
+    'x-mq-client-id': 'c1',
+  };
+  return session
+    .request({ ...headers, ...(isSigned && { authorization, 'x-mq-date-time': time }) })
+    .on('error', () => undefined);
 }
 
 /** @returns UNAUTHORIZED, UNRECOGNIZED_CLIENT_TYPE for the first one before the client has sent its settings, or OK */
@@ -144,7 +169,9 @@ test('clients of one user on different hosts share nothing, because permissions 
   const first = await open();
   const telemetry = call(first, 'Telemetry', true);
   telemetry.write(
-    grpcFrame(toBinary(TelemetryCommandSchema, create(TelemetryCommandSchema, { command: { case: 'settings', value: {} } }))),
+    grpcFrame(
+      toBinary(TelemetryCommandSchema, create(TelemetryCommandSchema, { command: { case: 'settings', value: {} } })),
+    ),
   );
   await once(telemetry, 'data');
   expect(await heartbeat(first)).toBe(Code.OK);

@@ -38,7 +38,15 @@ const NOT_ABOUT_MESSAGES = {
     'LogNotVerified',
   ],
   gossip: ['BrokerDead', 'GossipConflict', 'GossipRefused', 'GossipSilent', 'TopicConflict'],
-  requests: ['SendErrors', 'RequestsRefused', 'SendSlow', 'QuotaThrottling', 'ConnectionsRefused', 'Unprotected', 'CertificateExpires'],
+  requests: [
+    'SendErrors',
+    'RequestsRefused',
+    'SendSlow',
+    'QuotaThrottling',
+    'ConnectionsRefused',
+    'Unprotected',
+    'CertificateExpires',
+  ],
   limits: ['GroupsNearLimit'],
 };
 
@@ -46,6 +54,7 @@ const prefixed = (names: readonly string[]): string[] => names.map((name) => `Le
 
 export const OTHER_ALERTS: readonly string[] = Object.values(NOT_ABOUT_MESSAGES).flatMap(prefixed);
 
-export const alertsAbout = (subject: keyof typeof NOT_ABOUT_MESSAGES): string[] => prefixed(NOT_ABOUT_MESSAGES[subject]);
+export const alertsAbout = (subject: keyof typeof NOT_ABOUT_MESSAGES): string[] =>
+  prefixed(NOT_ABOUT_MESSAGES[subject]);
 
 export const isAboutMessages = (alert: string): boolean => !OTHER_ALERTS.includes(alert);

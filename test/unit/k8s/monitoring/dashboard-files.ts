@@ -37,7 +37,12 @@ export interface Dashboard {
 /** By file name, without `.json`. */
 export function readDashboards(): Map<string, Dashboard> {
   const names = readdirSync(DASHBOARDS).sort();
-  return new Map(names.map((name) => [name.replace(/\.json$/, ''), JSON.parse(readFileSync(join(DASHBOARDS, name), 'utf8')) as Dashboard]));
+  return new Map(
+    names.map((name) => [
+      name.replace(/\.json$/, ''),
+      JSON.parse(readFileSync(join(DASHBOARDS, name), 'utf8')) as Dashboard,
+    ]),
+  );
 }
 
 export interface Query {

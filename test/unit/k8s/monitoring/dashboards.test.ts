@@ -75,7 +75,8 @@ describe('dashboards', () => {
 
   test('queries select one cluster in one namespace', () => {
     for (const { panel, expr } of allQueries())
-      for (const { labels } of selectorsOf(expr)) expect(labels, panel).toEqual(expect.arrayContaining(['cluster', 'namespace']));
+      for (const { labels } of selectorsOf(expr))
+        expect(labels, panel).toEqual(expect.arrayContaining(['cluster', 'namespace']));
   });
 
   test('lag is there in messages and in seconds', () => {
@@ -93,7 +94,10 @@ describe('dashboards', () => {
     const file = parse(readFileSync(join(MONITORING, 'kustomization.yaml'), 'utf8')) as {
       readonly resources: readonly string[];
       readonly configMapGenerator: readonly { readonly name: string; readonly files: readonly string[] }[];
-      readonly generatorOptions: { readonly disableNameSuffixHash: boolean; readonly labels: Readonly<Record<string, string>> };
+      readonly generatorOptions: {
+        readonly disableNameSuffixHash: boolean;
+        readonly labels: Readonly<Record<string, string>>;
+      };
     };
     expect(file.configMapGenerator.flatMap(({ files }) => files).sort()).toEqual(
       [...dashboards.keys()].map((name) => `dashboards/${name}.json`),

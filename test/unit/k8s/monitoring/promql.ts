@@ -21,7 +21,9 @@ export function selectorsOf(expression: string): Selector[] {
     // In a string, or a name of a label.
     if (((before.match(/"/g) ?? []).length & 1) === 1) continue;
     const braces = /^\{([^}]*)\}/.exec(expression.slice(match.index + match[0].length))?.[1] ?? '';
-    const labels = [...braces.replaceAll(/"[^"]*"/g, '""').matchAll(/(\w+)\s*(?:=~|!~|!=|=)/g)].map(([, label]) => label as string);
+    const labels = [...braces.replaceAll(/"[^"]*"/g, '""').matchAll(/(\w+)\s*(?:=~|!~|!=|=)/g)].map(
+      ([, label]) => label as string,
+    );
     found.push({ metric: match[0], labels });
   }
   return found;
@@ -33,7 +35,8 @@ export async function knownSeries(): Promise<Map<string, readonly string[]>> {
   const page = pageText(await new MetricsRegistry({ cluster: 'c', brokerName: 'a', replicaId: 1 }, nodeIo()).scrape());
   // Of a histogram that has counted nothing yet there is the type alone.
   for (const [, name] of page.matchAll(/^# TYPE ((?:nodejs|process)_\w+) histogram$/gm)) {
-    for (const suffix of ['_bucket', '_sum', '_count']) known.set(`${name}${suffix}`, [...BASE_LABELS, ...TARGET_LABELS, 'kind', 'le']);
+    for (const suffix of ['_bucket', '_sum', '_count'])
+      known.set(`${name}${suffix}`, [...BASE_LABELS, ...TARGET_LABELS, 'kind', 'le']);
   }
   for (const [, name, braces = ''] of page.matchAll(/^((?:nodejs|process)_\w+)(?:\{(.*)\})? /gm)) {
     const labels = [...braces.matchAll(/(\w+)="/g)].map(([, label]) => label as string);
@@ -43,7 +46,9 @@ export async function knownSeries(): Promise<Map<string, readonly string[]>> {
     const { type, labels } = metricOf(name);
     const all = [...labels, ...BASE_LABELS, ...TARGET_LABELS];
     if (type !== 'histogram') known.set(name, all);
-    else for (const suffix of ['_bucket', '_sum', '_count']) known.set(name + suffix, suffix === '_bucket' ? [...all, 'le'] : all);
+    else
+      for (const suffix of ['_bucket', '_sum', '_count'])
+        known.set(name + suffix, suffix === '_bucket' ? [...all, 'le'] : all);
   }
   known.set('up', TARGET_LABELS);
   known.set('ALERTS', ['alertname', 'alertstate', 'severity', 'namespace', ...BASE_LABELS]);
@@ -51,7 +56,11 @@ export async function knownSeries(): Promise<Map<string, readonly string[]>> {
 }
 
 /** What is wrong with the names in an expression; recorded series are known by `records`. */
-export function nameProblems(expression: string, known: ReadonlyMap<string, readonly string[]>, records: ReadonlySet<string>): string[] {
+export function nameProblems(
+  expression: string,
+  known: ReadonlyMap<string, readonly string[]>,
+  records: ReadonlySet<string>,
+): string[] {
   return selectorsOf(expression).flatMap(({ metric, labels }) => {
     if (records.has(metric)) return [];
     const has = known.get(metric);

@@ -48,7 +48,9 @@ describe('alert rules', () => {
       for (const { exp_alerts } of firing) expect(exp_alerts?.[0]?.exp_labels['severity']).toBe(labels?.['severity']);
     }
     const known = new Set(alerts().map(({ alert }) => alert));
-    expect([...OTHER_ALERTS, ...tests.map(({ alertname }) => alertname)].filter((name) => !known.has(name))).toEqual([]);
+    expect([...OTHER_ALERTS, ...tests.map(({ alertname }) => alertname)].filter((name) => !known.has(name))).toEqual(
+      [],
+    );
   });
 
   test('alerts: every metric and every label that a rule names is in the table of metrics', async () => {
@@ -58,8 +60,12 @@ describe('alert rules', () => {
       expect(selectorsOf(expr).length, alert ?? record).toBeGreaterThan(0);
       expect(nameProblems(expr, known, records), alert ?? record).toEqual([]);
     }
-    expect(nameProblems('rate(ledgermq_no_such_total[5m])', known, records)).toEqual(['ledgermq_no_such_total is no metric']);
-    expect(nameProblems('ledgermq_raft_term{peer="1"} > 0', known, records)).toEqual(['ledgermq_raft_term has no label peer']);
+    expect(nameProblems('rate(ledgermq_no_such_total[5m])', known, records)).toEqual([
+      'ledgermq_no_such_total is no metric',
+    ]);
+    expect(nameProblems('ledgermq_raft_term{peer="1"} > 0', known, records)).toEqual([
+      'ledgermq_raft_term has no label peer',
+    ]);
     expect(nameProblems('rocketmq_rpc_latency_milliseconds > 0', known, records)).toEqual([
       'rocketmq_rpc_latency_milliseconds is no metric',
     ]);
@@ -91,7 +97,9 @@ describe('alert rules', () => {
       for (const [option] of (rest as string).matchAll(/--[a-z-]+/g)) expect(text, line).toContain(`\`${option}`);
     }
     const settings = readFileSync(join(ROOT, 'docs', 'reference', 'config.md'), 'utf8');
-    for (const [, setting] of page.matchAll(/`((?:retention|election|transaction|catchUp|max|featureLevel|onMajority)[A-Za-z]+)[`=]/g)) {
+    for (const [, setting] of page.matchAll(
+      /`((?:retention|election|transaction|catchUp|max|featureLevel|onMajority)[A-Za-z]+)[`=]/g,
+    )) {
       expect(settings).toContain(`\`${setting}\``);
     }
   });

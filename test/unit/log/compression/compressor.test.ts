@@ -18,7 +18,8 @@ type World = ReturnType<typeof newDisk>;
 
 const open = (world: World, more: Partial<CommitLogOptions> = {}): Promise<TestLog> =>
   openLog(world, { segmentBytes: SEGMENT_BYTES, ...more });
-const pass = ({ clock }: World, ms: number): Promise<void> => new Promise((resolve) => void clock.setTimer(ms, resolve));
+const pass = ({ clock }: World, ms: number): Promise<void> =>
+  new Promise((resolve) => void clock.setTimer(ms, resolve));
 
 async function filled(world: World, groups = GROUPS + 1, bodyBytes = 100): Promise<TestLog> {
   const opened = await open(world);
@@ -61,7 +62,10 @@ test('a segment is compressed once the next one has a committed group, and reads
   expect(log.diskBytes(0, SEGMENT_BYTES)).toBe(packed.length);
   expect(packed.length).toBeLessThan(GROUPS * 200);
   for (let n = 0; n < 100; n++) {
-    const [at, into] = [world.random.u32() % SEGMENT_BYTES, Buffer.alloc(world.random.u32() % (n % 2 === 0 ? 5000 : 200_000), 1)];
+    const [at, into] = [
+      world.random.u32() % SEGMENT_BYTES,
+      Buffer.alloc(world.random.u32() % (n % 2 === 0 ? 5000 : 200_000), 1),
+    ];
     expect(into.subarray(0, await log.readCold(into, at)).equals(raw.subarray(at, at + into.length))).toBe(true);
   }
   await log.close();
@@ -121,9 +125,12 @@ describe('the pace of a compression', () => {
     [1 / 6, FRAMES / 2, 3],
     [0.4, 0, 2],
     [0.5, 0, 0],
-  ])('with the next segment filled to %f, it pauses after %i frames and %i steps of freeing', async (share, frames, freeing) => {
-    expect(await pausesAt(share)).toEqual({ frames, freeing });
-  });
+  ])(
+    'with the next segment filled to %f, it pauses after %i frames and %i steps of freeing',
+    async (share, frames, freeing) => {
+      expect(await pausesAt(share)).toEqual({ frames, freeing });
+    },
+  );
 
   test('it makes no pauses on a crowded disk, or while a repair waits', async () => {
     const none = { frames: 0, freeing: 0 };
@@ -198,14 +205,19 @@ test('a changed byte of the table or of a frame costs one frame, and the file of
     const read = async (into: Uint8Array, at: number): Promise<number> => file.subarray(at).copy(into);
     const found = Buffer.alloc(SEGMENT_BYTES, 1);
     await new CompressedReader({ read, close: async () => {} }, base).read(found, 0);
-    const frameOf = (bytes: Buffer, frame: number): Buffer => bytes.subarray(frame * FRAME_BYTES, (frame + 1) * FRAME_BYTES);
-    const lost = [0, 1, 2, 3, 4].map((frame) => frameOf(found, frame)).filter((bytes, frame) => !bytes.equals(frameOf(raw, frame)));
+    const frameOf = (bytes: Buffer, frame: number): Buffer =>
+      bytes.subarray(frame * FRAME_BYTES, (frame + 1) * FRAME_BYTES);
+    const lost = [0, 1, 2, 3, 4]
+      .map((frame) => frameOf(found, frame))
+      .filter((bytes, frame) => !bytes.equals(frameOf(raw, frame)));
     for (const bytes of lost) expect(bytes.equals(Buffer.alloc(bytes.length))).toBe(true);
     return lost.length;
   };
   const packed = await fileOf(world, PACKED);
   for (let at = rowAt(0); at < packed.length; at += at < rowAt(5) ? 1 : 97)
-    expect(await lostFrames(Buffer.from(packed).fill((packed[at] as number) ^ 0x40, at, at + 1), 0), `byte ${at}`).toBe(1);
+    expect(await lostFrames(Buffer.from(packed).fill((packed[at] as number) ^ 0x40, at, at + 1), 0), `byte ${at}`).toBe(
+      1,
+    );
   expect(await lostFrames(packed, SEGMENT_BYTES)).toBe(5);
 });
 
@@ -225,7 +237,8 @@ test('an unreadable sector costs the same frames, wherever a read begins', async
       return frames;
     };
     const singly = await Promise.all([0, 1, 2, 3, 4].map((frame) => intactFrames(frame, 1)));
-    for (const first of [0, 1, 2]) expect(await intactFrames(first, 5 - first), `byte ${sector}`).toEqual(singly.slice(first).flat());
+    for (const first of [0, 1, 2])
+      expect(await intactFrames(first, 5 - first), `byte ${sector}`).toEqual(singly.slice(first).flat());
   }
 });
 
@@ -264,7 +277,9 @@ describe('at each disk operation of a compression, and of an expansion for a rep
         reached.resolve(true);
         return code;
       };
-      const exchanges = compress(world, log).then(() => log.verifier.rewrite(raw.subarray(BLOCK_BYTES, 2 * BLOCK_BYTES), BLOCK_BYTES));
+      const exchanges = compress(world, log).then(() =>
+        log.verifier.rewrite(raw.subarray(BLOCK_BYTES, 2 * BLOCK_BYTES), BLOCK_BYTES),
+      );
       if (!(await Promise.race([reached.promise, exchanges.then(() => false)]))) return expect(step).toBeGreaterThan(8);
       await check({ ...opened, world, raw });
     }

@@ -1,4 +1,6 @@
-/** A flush or a sync passes over up to 100,000 queues that need no disk. A promise for each would stall the event loop. */
+/**
+ * A flush or a sync passes over up to 100,000 queues that need no disk. A promise for each would stall the event loop.
+ */
 import { promiseHooks } from 'node:v8';
 import { expect, test } from 'vitest';
 import { NodeClock } from '../../../../src/io/node/clock.ts';

@@ -19,7 +19,8 @@ function setup() {
 }
 
 describe('OpenFiles', () => {
-  // A second close would hit a descriptor that is invalid or belongs to another file by then, which would end the replica.
+  // A second close would hit a descriptor that is invalid or belongs to another file by then, which would end the
+  // replica.
   test.each(['closeUnder', 'closeAll'] as const)('a file that was evicted during %s is closed once', async (which) => {
     const { files, use, closed, release } = setup();
     await use('gone/0');

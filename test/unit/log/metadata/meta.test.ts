@@ -90,7 +90,16 @@ describe('meta.json', () => {
       if (operation === failAt) throw new DiskError('EIO', operation, path);
     });
     const meta = await createMeta(watched, directory, identity, 'i-1');
-    expect(steps).toEqual(['mkdir', 'remove', 'open', 'file.write', 'file.sync', 'file.close', 'rename', 'syncDirectory']);
+    expect(steps).toEqual([
+      'mkdir',
+      'remove',
+      'open',
+      'file.write',
+      'file.sync',
+      'file.close',
+      'rename',
+      'syncDirectory',
+    ]);
     for (failAt of ['file.write', 'file.sync', 'rename']) {
       await expect(replaceMeta(watched, directory, { ...meta, formedWith: { 2: 'i-1' } })).rejects.toThrow('EIO');
       expect(await loadMeta(disk, directory, identity)).toEqual(meta);

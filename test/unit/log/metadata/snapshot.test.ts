@@ -20,7 +20,8 @@ const place = (index: number): SnapshotPlace => ({
   previousChecksum: 0xdead_0000 + index,
   stateDigest: 2 ** 40 + index,
 });
-const stateOf = (index: number, size = 1000): Uint8Array => Uint8Array.from({ length: size }, (_, i) => (i * index) & 0xff);
+const stateOf = (index: number, size = 1000): Uint8Array =>
+  Uint8Array.from({ length: size }, (_, i) => (i * index) & 0xff);
 
 function setup(): { open: () => Promise<SnapshotStore>; root: string } {
   const { disk, directory } = tempDisk();
@@ -170,7 +171,16 @@ describe('SnapshotStore', () => {
     const store = await SnapshotStore.open(watched, root);
     steps.length = 0;
     await store.save(place(1), stateOf(1));
-    expect(steps).toEqual(['remove', 'open', 'file.write', 'file.write', 'file.sync', 'file.close', 'rename', 'syncDirectory']);
+    expect(steps).toEqual([
+      'remove',
+      'open',
+      'file.write',
+      'file.write',
+      'file.sync',
+      'file.close',
+      'rename',
+      'syncDirectory',
+    ]);
     for (failAt of ['file.write', 'file.sync', 'rename']) {
       await expect(store.save(place(2), stateOf(2))).rejects.toThrow('EIO');
       expect(store.newest()?.index).toBe(1);
@@ -247,8 +257,14 @@ describe('SnapshotStore', () => {
     const follower = setup();
     const store = await follower.open();
     const attempts: [string, (bytes: Buffer) => Buffer][] = [
-      ['the checksum of the header is wrong', (bytes) => Buffer.from(bytes.map((byte, i) => (i === 20 ? byte ^ 1 : byte)))],
-      ['the checksum of the received snapshot is wrong', (bytes) => Buffer.from(bytes.map((byte, i) => (i === 400 ? byte ^ 1 : byte)))],
+      [
+        'the checksum of the header is wrong',
+        (bytes) => Buffer.from(bytes.map((byte, i) => (i === 20 ? byte ^ 1 : byte))),
+      ],
+      [
+        'the checksum of the received snapshot is wrong',
+        (bytes) => Buffer.from(bytes.map((byte, i) => (i === 400 ? byte ^ 1 : byte))),
+      ],
       ['is incomplete', (bytes) => bytes.subarray(0, 900)],
       ['is incomplete', (bytes) => bytes.subarray(0, 10)],
       ['is larger than its header says', (bytes) => Buffer.concat([bytes, bytes])],

@@ -1,7 +1,8 @@
 /**
- * A process was killed between the rename of a new file and the sync of its directory. The next process found the file, because the
- * machine kept running, and relied on it. A later power loss removed the name, and with it the log's first segment, although its data
- * was synced. The same could happen to meta.json, without which the directory is rejected, and to a snapshot that replaced older log.
+ * A process was killed between the rename of a new file and the sync of its directory. The next process found the file,
+ * because the machine kept running, and relied on it. A later power loss removed the name, and with it the log's first
+ * segment, although its data was synced. The same could happen to meta.json, without which the directory is rejected,
+ * and to a snapshot that replaced older log.
  */
 import { expect, test } from 'vitest';
 import { createMeta, loadMeta } from '../../../../src/log/metadata/meta.ts';
@@ -22,8 +23,9 @@ function worldWithoutLuck() {
 type World = ReturnType<typeof worldWithoutLuck>;
 
 /**
- * Repeats the scenario for each disk operation of `first`: kills it before that operation, runs `second` on the same disk, simulates a
- * power loss, and lets the function that `second` returned check the result. @returns the number of operations
+ * Repeats the scenario for each disk operation of `first`: kills it before that operation, runs `second` on the same
+ * disk, simulates a power loss, and lets the function that `second` returned check the result.
+ * @returns the number of operations
  */
 async function killedEverywhere(
   first: (world: World) => Promise<unknown>,
@@ -56,7 +58,8 @@ test('what is acknowledged after a start that was killed survives a power loss',
     async (world) => {
       const opened = await openLog(world);
       const last = await appendDurable(opened, 2);
-      return async () => expect((await entriesOf((await openLog(world)).log)).map(({ index }) => index)).toContain(last);
+      return async () =>
+        expect((await entriesOf((await openLog(world)).log)).map(({ index }) => index)).toContain(last);
     },
   );
   expect(points).toBeGreaterThan(8);

@@ -23,7 +23,13 @@ function worldWith(speed: { allocationMs: number; noiseMs?: number }) {
     },
   });
   const errors: Error[] = [];
-  const options = { disk, clock, spareDirectory: DIRECTORY, holeWriteBytes: null, onError: (error: Error) => errors.push(error) };
+  const options = {
+    disk,
+    clock,
+    spareDirectory: DIRECTORY,
+    holeWriteBytes: null,
+    onError: (error: Error) => errors.push(error),
+  };
   const threshold = new HoleThreshold(options, new Uint8Array(1024 * KIB));
   const measured = async (averageBytes = 20 * KIB): Promise<number> => {
     threshold.consider(averageBytes);
@@ -45,14 +51,17 @@ describe('the size of a write from which holes are left', () => {
     expect(await disk.list(DIRECTORY)).toEqual([]);
   });
 
-  test.each([4 * KIB, 256 * KIB])('is measured only once for writes of %i bytes, which no result would change', async (averageBytes) => {
-    const speed = { allocationMs: 5 };
-    const { clock, measured } = worldWith(speed);
-    expect(await measured(averageBytes)).toBe(128 * KIB);
-    speed.allocationMs = 0;
-    await new Promise<void>((resolve) => void clock.setTimer(MEASURE_MS, resolve));
-    expect(await measured(averageBytes)).toBe(128 * KIB);
-  });
+  test.each([4 * KIB, 256 * KIB])(
+    'is measured only once for writes of %i bytes, which no result would change',
+    async (averageBytes) => {
+      const speed = { allocationMs: 5 };
+      const { clock, measured } = worldWith(speed);
+      expect(await measured(averageBytes)).toBe(128 * KIB);
+      speed.allocationMs = 0;
+      await new Promise<void>((resolve) => void clock.setTimer(MEASURE_MS, resolve));
+      expect(await measured(averageBytes)).toBe(128 * KIB);
+    },
+  );
 
   test('stays if other work delays the writes by much more than an allocation takes', async () => {
     expect(await worldWith({ allocationMs: 0.2, noiseMs: 4 }).measured()).toBe(HOLE_WRITE_BYTES);

@@ -43,7 +43,13 @@ test('the raw file of a compressed segment is freed in steps with pauses, after 
   const entries = await entriesOf(log);
   log.compressBefore(log.lastIndex);
   await new Promise<void>((resolve) => void world.clock.setTimer(5_000, resolve));
-  expect(steps.map(({ operation }) => operation)).toEqual(['remove', 'syncDirectory', 'truncate', 'truncate', 'truncate']);
+  expect(steps.map(({ operation }) => operation)).toEqual([
+    'remove',
+    'syncDirectory',
+    'truncate',
+    'truncate',
+    'truncate',
+  ]);
   expect(steps.slice(2).every(({ atMs }, i) => atMs - (steps[i + 1]?.atMs ?? atMs) >= 10)).toBe(true);
   expect(await entriesOf(log)).toEqual(entries);
 });
@@ -69,7 +75,13 @@ test('a trim frees its files in steps, and ends when they are freed', async () =
   // Preparing the next segment also syncs the directory.
   await sleep(world.clock, 1_000);
   await log.trimTo(SEGMENT_BYTES);
-  expect(steps.map(({ operation }) => operation)).toEqual(['remove', 'syncDirectory', 'truncate', 'truncate', 'truncate']);
+  expect(steps.map(({ operation }) => operation)).toEqual([
+    'remove',
+    'syncDirectory',
+    'truncate',
+    'truncate',
+    'truncate',
+  ]);
 });
 
 test('entries become durable while a trim deletes files', async () => {
@@ -126,7 +138,13 @@ async function oneSpare() {
   const { disk, clock } = newDisk();
   const reuse = { isAllowed: () => true, maxUsedPercent: 100 };
   const options = { directory: DIRECTORY, spareDirectory: '/data/spare', segmentBytes: SEGMENT_BYTES, reserveBytes: 0 };
-  const spares = new SpareSegments({ ...options, disk, clock, reuse, onError: (error) => expect.unreachable(error.message) });
+  const spares = new SpareSegments({
+    ...options,
+    disk,
+    clock,
+    reuse,
+    onError: (error) => expect.unreachable(error.message),
+  });
   await disk.mkdir(DIRECTORY);
   const file = await disk.open(FIRST_SEGMENT, { access: 'readwrite', create: true });
   await file.truncate(SEGMENT_BYTES);

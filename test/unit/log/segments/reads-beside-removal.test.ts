@@ -6,7 +6,8 @@ import { appendDurable, FIRST_SEGMENT, newDisk, openLog, SMALL_SEGMENT_BYTES } f
 const REMOVALS: Record<string, (log: CommitLog) => Promise<unknown>> = {
   cut: (log) => log.trimTo(2 * SMALL_SEGMENT_BYTES),
   truncation: (log) => log.truncateFrom(3),
-  reset: (log) => log.reset({ index: 100, term: 2, position: 50 * SMALL_SEGMENT_BYTES + BLOCK_BYTES, previousChecksum: 5 }),
+  reset: (log) =>
+    log.reset({ index: 100, term: 2, position: 50 * SMALL_SEGMENT_BYTES + BLOCK_BYTES, previousChecksum: 5 }),
 };
 
 /** A log whose first entries are only in the files, and a reader that holds all buffers of cold reads. */
@@ -27,15 +28,18 @@ async function logWithBusyBuffers() {
   return { world, log, reported, release };
 }
 
-test.each(Object.keys(REMOVALS))('a read whose entries a %s removes meanwhile fails, but reports no damage', async (name) => {
-  const { log, reported, release } = await logWithBusyBuffers();
-  const read = log.coldGroups(3, 4, Number.MAX_SAFE_INTEGER).catch((error: unknown) => error);
-  await log.boundaryAt(3);
-  await REMOVALS[name]?.(log);
-  release();
-  expect(await read).toBeInstanceOf(RangeError);
-  expect([reported, log.counts.corruptions]).toEqual([[], 0]);
-});
+test.each(Object.keys(REMOVALS))(
+  'a read whose entries a %s removes meanwhile fails, but reports no damage',
+  async (name) => {
+    const { log, reported, release } = await logWithBusyBuffers();
+    const read = log.coldGroups(3, 4, Number.MAX_SAFE_INTEGER).catch((error: unknown) => error);
+    await log.boundaryAt(3);
+    await REMOVALS[name]?.(log);
+    release();
+    expect(await read).toBeInstanceOf(RangeError);
+    expect([reported, log.counts.corruptions]).toEqual([[], 0]);
+  },
+);
 
 test('damage of entries that stay is reported although others are removed during the read', async () => {
   const { world, log, reported, release } = await logWithBusyBuffers();

@@ -2,7 +2,13 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { ACTIONS, actionsIn, needsOf } from '../../../../src/protocol/access/actions.ts';
 import { PermissionRules } from '../../../../src/protocol/access/permission-rules.ts';
-import { actionsOf, type Permission, resourceOf, showPermission, sourceOf } from '../../../../src/protocol/access/permissions.ts';
+import {
+  actionsOf,
+  type Permission,
+  resourceOf,
+  showPermission,
+  sourceOf,
+} from '../../../../src/protocol/access/permissions.ts';
 import { DISCARDED_HALF_MESSAGES_TOPIC, SCHEDULE_TOPIC, WHEEL_TOPIC } from '../../../../src/protocol/names.ts';
 import { OPERATIONS, type OperationName } from '../../../../src/protocol/operations.ts';
 import { REQUESTS } from '../samples.ts';
@@ -36,7 +42,8 @@ describe('decisions about permissions', () => {
       entry('Allow', 'All', 'Topic:ab*'),
       entry('Deny', 'All', 'Topic:abc'),
     ];
-    const allowed = (rules: PermissionRules, topic: string) => rules.verdict('Topic', topic, 'Pub', '127.0.0.1').allowed;
+    const allowed = (rules: PermissionRules, topic: string) =>
+      rules.verdict('Topic', topic, 'Pub', '127.0.0.1').allowed;
     fc.assert(
       fc.property(fc.shuffledSubarray(entries, { minLength: entries.length }), (shuffled) => {
         const rules = new PermissionRules(shuffled);
@@ -63,7 +70,13 @@ describe('decisions about permissions', () => {
     [WHEEL_TOPIC, ['Get', 'List']],
   ])('asks for the full name of %s, which has messages of all topics, except for %j', (topic, byWildcard) => {
     const allowed = (...resources: string[]) =>
-      actionsIn(new PermissionRules(resources.map((resource) => entry('Allow', 'All', resource))).allowed('Topic', topic, '::1'));
+      actionsIn(
+        new PermissionRules(resources.map((resource) => entry('Allow', 'All', resource))).allowed(
+          'Topic',
+          topic,
+          '::1',
+        ),
+      );
     expect(allowed('*', 'Topic:*', `Topic:${topic.slice(0, 5)}*`, `Topic:${topic}*`)).toEqual(byWildcard);
     expect(allowed(`Topic:${topic}`)).toEqual(ACTIONS);
   });

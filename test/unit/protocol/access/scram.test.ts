@@ -1,5 +1,11 @@
 import { describe, expect, it } from 'vitest';
-import { readClientFirst, ScramClient, ScramServer, scramKeys, verifierOf } from '../../../../src/protocol/access/scram.ts';
+import {
+  readClientFirst,
+  ScramClient,
+  ScramServer,
+  scramKeys,
+  verifierOf,
+} from '../../../../src/protocol/access/scram.ts';
 
 const SALT = 'W22ZaJ0SNY7soEsUEjb6gQ==';
 const keysFor = (password: string) => (salt: string, iterations: number) => scramKeys(password, salt, iterations);

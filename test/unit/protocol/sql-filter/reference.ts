@@ -1,8 +1,8 @@
 import fc from 'fast-check';
 
 /**
- * Filter expressions once more, from semantics alone: a tree that prints itself in RocketMQ's grammar and is walked to be
- * evaluated, over decoded properties. It shares no code with src/protocol/sql-filter/.
+ * Filter expressions once more, from semantics alone: a tree that prints itself in RocketMQ's grammar and is walked to
+ * be evaluated, over decoded properties. It shares no code with src/protocol/sql-filter/.
  */
 export type Properties = ReadonlyMap<string, string>;
 /** true, false, or null for SQL's unknown. */
@@ -23,7 +23,8 @@ interface ValueNode {
   value(properties: Properties): string | number | null;
 }
 
-const within = ({ text, level }: { text: string; level: number }, atLeast: number): string => (level >= atLeast ? text : `(${text})`);
+const within = ({ text, level }: { text: string; level: number }, atLeast: number): string =>
+  level >= atLeast ? text : `(${text})`;
 
 function toNumber(value: string | number | null): number | null {
   if (value === null || typeof value === 'number') return value;
@@ -54,7 +55,20 @@ const TEXTS = [
   '.5',
   '+3',
 ];
-const NUMBERS = ['0', '5', '5.0', '5L', '07', '100', '1e2', '2.5E+1', '.5', '3.', '9007199254740991', '12345678901234567'];
+const NUMBERS = [
+  '0',
+  '5',
+  '5.0',
+  '5L',
+  '07',
+  '100',
+  '1e2',
+  '2.5E+1',
+  '.5',
+  '3.',
+  '9007199254740991',
+  '12345678901234567',
+];
 
 const quoted = (text: string): string => `'${text.replaceAll("'", "''")}'`;
 const name = fc.constantFrom(...NAMES);
@@ -76,7 +90,12 @@ const literalNumber: fc.Arbitrary<ValueNode> = fc.constantFrom(...NUMBERS).map((
   numeric: true,
   value: () => Number(text.replace('L', '')),
 }));
-const literalText: fc.Arbitrary<ValueNode> = someText.map((text) => ({ text: quoted(text), level: 5, numeric: false, value: () => text }));
+const literalText: fc.Arbitrary<ValueNode> = someText.map((text) => ({
+  text: quoted(text),
+  level: 5,
+  numeric: false,
+  value: () => text,
+}));
 const negative = (inner: fc.Arbitrary<ValueNode>): fc.Arbitrary<ValueNode> =>
   inner.map((of) => ({
     text: `- ${within(of, 4)}`,
@@ -116,17 +135,21 @@ function both(left: Verdict, right: Verdict): Verdict {
   return left === null || right === null ? null : true;
 }
 
-const comparison: fc.Arbitrary<Node> = fc.tuple(fc.constantFrom(...Object.keys(ORDERS)), number, number).map(([sign, left, right]) => ({
-  text: `${within(left, 4)} ${sign} ${within(right, 4)}`,
-  level: 3,
-  verdict: (all) => ordered(sign, left, right, all),
-}));
+const comparison: fc.Arbitrary<Node> = fc
+  .tuple(fc.constantFrom(...Object.keys(ORDERS)), number, number)
+  .map(([sign, left, right]) => ({
+    text: `${within(left, 4)} ${sign} ${within(right, 4)}`,
+    level: 3,
+    verdict: (all) => ordered(sign, left, right, all),
+  }));
 
-const equality: fc.Arbitrary<Node> = fc.tuple(fc.constantFrom('=', '<>'), anyValue, anyValue).map(([sign, left, right]) => ({
-  text: `${within(left, 3)} ${sign} ${within(right, 3)}`,
-  level: 2,
-  verdict: (all) => (sign === '=' ? equal(left, right, all) : not(equal(left, right, all))),
-}));
+const equality: fc.Arbitrary<Node> = fc
+  .tuple(fc.constantFrom('=', '<>'), anyValue, anyValue)
+  .map(([sign, left, right]) => ({
+    text: `${within(left, 3)} ${sign} ${within(right, 3)}`,
+    level: 2,
+    verdict: (all) => (sign === '=' ? equal(left, right, all) : not(equal(left, right, all))),
+  }));
 
 const between: fc.Arbitrary<Node> = fc
   .tuple(fc.boolean(), number, number, number)

@@ -4,7 +4,11 @@ import { LedgerError } from '../../../../src/protocol/errors.ts';
 import type { PropertyList } from '../../../../src/protocol/properties.ts';
 import { BATCH_HEADER_BYTES, INDEX_UNIT_BYTES } from '../../../../src/protocol/record-batch.ts';
 import { encodeBatch } from '../../../../src/protocol/record-batch-encoder.ts';
-import { MAX_FILTER_CHARACTERS, MAX_FILTER_DEPTH, MAX_FILTER_PROPERTIES } from '../../../../src/protocol/sql-filter/parser.ts';
+import {
+  MAX_FILTER_CHARACTERS,
+  MAX_FILTER_DEPTH,
+  MAX_FILTER_PROPERTIES,
+} from '../../../../src/protocol/sql-filter/parser.ts';
 import { SqlFilter } from '../../../../src/protocol/sql-filter/sql-filter.ts';
 import { expression, properties } from './reference.ts';
 
@@ -113,7 +117,9 @@ describe('filter expressions', () => {
 
   test('length, depth and properties of an expression are bounded, and at the bound it works', () => {
     expect(refusal(`${'('.repeat(MAX_FILTER_DEPTH)}a${')'.repeat(MAX_FILTER_DEPTH)}`)).toBe('parsed');
-    expect(refusal(`${'('.repeat(MAX_FILTER_DEPTH + 1)}a${')'.repeat(MAX_FILTER_DEPTH + 1)}`)).toContain('more than 64 levels');
+    expect(refusal(`${'('.repeat(MAX_FILTER_DEPTH + 1)}a${')'.repeat(MAX_FILTER_DEPTH + 1)}`)).toContain(
+      'more than 64 levels',
+    );
     expect(refusal(`${'NOT '.repeat(MAX_FILTER_DEPTH + 1)}a`)).toContain('more than 64 levels');
     const names = Array.from({ length: MAX_FILTER_PROPERTIES }, (_, i) => `p${i}`);
     expect(refusal(names.join(' OR '))).toBe('parsed');

@@ -3,7 +3,11 @@ import { describe, expect, test } from 'vitest';
 import { Formation, type PeerIdentity } from '../../../../src/replica/membership/formation.ts';
 import { formedMembership, NOBODY } from '../../../../src/replica/membership/membership.ts';
 
-const identity = (replicaId: number, incarnation: string, formedWith: Record<string, string> | null = null): PeerIdentity => ({
+const identity = (
+  replicaId: number,
+  incarnation: string,
+  formedWith: Record<string, string> | null = null,
+): PeerIdentity => ({
   replicaId,
   incarnation,
   formedWith,
@@ -67,16 +71,19 @@ describe('formation', () => {
 
   test('in any order of hearing, replicas that form agree on who formed', () => {
     fc.assert(
-      fc.property(fc.array(fc.tuple(fc.integer({ min: 0, max: 2 }), fc.integer({ min: 0, max: 2 })), { maxLength: 40 }), (meetings) => {
-        const incarnations = ['a', 'b', 'c'];
-        const all = incarnations.map((incarnation, at) => new Formation(identity(at + 1, incarnation), [1, 2, 3]));
-        for (const [from, to] of meetings) {
-          if (from === to) continue;
-          const speaker = all[from] as Formation;
-          (all[to] as Formation).hear(identity(from + 1, incarnations[from] as string, speaker.formedWith));
-        }
-        for (const formation of all) if (formation.formedWith) expect(formation.formedWith).toEqual(FORMED);
-      }),
+      fc.property(
+        fc.array(fc.tuple(fc.integer({ min: 0, max: 2 }), fc.integer({ min: 0, max: 2 })), { maxLength: 40 }),
+        (meetings) => {
+          const incarnations = ['a', 'b', 'c'];
+          const all = incarnations.map((incarnation, at) => new Formation(identity(at + 1, incarnation), [1, 2, 3]));
+          for (const [from, to] of meetings) {
+            if (from === to) continue;
+            const speaker = all[from] as Formation;
+            (all[to] as Formation).hear(identity(from + 1, incarnations[from] as string, speaker.formedWith));
+          }
+          for (const formation of all) if (formation.formedWith) expect(formation.formedWith).toEqual(FORMED);
+        },
+      ),
     );
   });
 });

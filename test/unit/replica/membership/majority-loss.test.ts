@@ -24,10 +24,14 @@ describe('voters whose directories are lost', () => {
     expect(lostVoters(membership, 1, answers({}))).toEqual([]);
     expect(lostVoters(membership, 1, answers({ 2: {}, 3: {} }))).toEqual([]);
     expect(lostVoters(membership, 1, answers({ 2: { incarnation: 'new' } }))).toEqual([2]);
-    expect(lostVoters(membership, 1, answers({ 2: { incarnation: 'new' }, 3: { incarnation: 'new', featureLevel: 1 } }))).toEqual([2, 3]);
+    expect(
+      lostVoters(membership, 1, answers({ 2: { incarnation: 'new' }, 3: { incarnation: 'new', featureLevel: 1 } })),
+    ).toEqual([2, 3]);
     // The other replica has applied a log that names it as the member with this id, so this replica is behind.
     expect(lostVoters(membership, 1, answers({ 2: { incarnation: 'new', featureLevel: 3 } }))).toEqual([]);
     // Both majorities of a joint membership count.
-    expect(lostVoters({ ...membership, voters: [1, 3], outgoing: [1, 2, 3] }, 1, answers({ 2: { incarnation: 'new' } }))).toEqual([2]);
+    expect(
+      lostVoters({ ...membership, voters: [1, 3], outgoing: [1, 2, 3] }, 1, answers({ 2: { incarnation: 'new' } })),
+    ).toEqual([2]);
   });
 });

@@ -67,7 +67,14 @@ function side(
   return { links, met, messages, appends, lost, lostPeers };
 }
 
-const heartbeat = (from: number, to: number): Message => ({ type: 'heartbeatRequest', from, to, term: 3, commitIndex: 7, readContext: 0 });
+const heartbeat = (from: number, to: number): Message => ({
+  type: 'heartbeatRequest',
+  from,
+  to,
+  term: 3,
+  commitIndex: 7,
+  readContext: 0,
+});
 const append: AppendRequest = {
   type: 'appendRequest',
   from: 2,
@@ -152,7 +159,8 @@ describe('links between replicas', () => {
     const { clock, net, one, two } = await pair();
     net.silence();
     await clock.run(7000);
-    // The other side still had the dead links or had dropped them too. Either way, the loss is reported once for each direction.
+    // The other side still had the dead links or had dropped them too. Either way, the loss is reported once for each
+    // direction.
     expect(two.lost).toEqual(Array(2).fill({ peer: 1, reset: false }));
     expect(one.lost).toEqual(Array(2).fill({ peer: 2, reset: false }));
     expect(one.links.connected(2) && two.links.connected(1)).toBe(true);

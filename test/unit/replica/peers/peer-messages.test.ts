@@ -84,11 +84,14 @@ describe('peer messages', () => {
 
   test('snapshot slices come back as they were', () => {
     fc.assert(
-      fc.property(fc.record({ term: n, index: n, lastTerm: n, position: n, offset: n, totalBytes: n, checksum: n }), (slice) => {
-        const head = new Uint8Array(SNAPSHOT_SLICE_HEAD_BYTES);
-        expect(encodeSnapshotSlice(slice, head, 0)).toBe(head.length);
-        expect(decodeSnapshotSlice(head)).toEqual(slice);
-      }),
+      fc.property(
+        fc.record({ term: n, index: n, lastTerm: n, position: n, offset: n, totalBytes: n, checksum: n }),
+        (slice) => {
+          const head = new Uint8Array(SNAPSHOT_SLICE_HEAD_BYTES);
+          expect(encodeSnapshotSlice(slice, head, 0)).toBe(head.length);
+          expect(decodeSnapshotSlice(head)).toEqual(slice);
+        },
+      ),
     );
   });
 });

@@ -30,7 +30,13 @@ class End {
     this.outcome = promise;
     this.link = new PeerLink({
       role,
-      own: { clusterId: 'test', brokerName: 'a', replicaId: role === 'dialer' ? 1 : 2, incarnation: role, formedWith: null },
+      own: {
+        clusterId: 'test',
+        brokerName: 'a',
+        replicaId: role === 'dialer' ? 1 : 2,
+        incarnation: role,
+        formedWith: null,
+      },
       secret: 'the same',
       random,
       clock,
@@ -95,7 +101,11 @@ test.each([
 
 test.each([
   ['passes encrypted bytes on', 'off', 'ready'],
-  ['decrypts the traffic between two replicas', 'required', 'refused: the peer has a different secret .* or another process decrypts'],
+  [
+    'decrypts the traffic between two replicas',
+    'required',
+    'refused: the peer has a different secret .* or another process decrypts',
+  ],
 ] as const)('a relay that %s', async (_what, relayTls, outcome) => {
   const accepting = new End('acceptor');
   const port = await listen(netWith('required').net, (connection) => accepting.attach(connection));
@@ -128,7 +138,10 @@ test('silent connections to the peer port are bounded', async () => {
   const port = await listen(net, () => ({ onData: () => undefined, onClose: () => undefined }));
   const closed = Promise.withResolvers<void>();
   for (let each = 0; each < 65; each++) {
-    const connection = new NodeNet().dialStream(HOST, port, { onData: () => undefined, onClose: () => closed.resolve() });
+    const connection = new NodeNet().dialStream(HOST, port, {
+      onData: () => undefined,
+      onClose: () => closed.resolve(),
+    });
     open.push({ close: () => connection.destroy() });
   }
   await closed.promise;

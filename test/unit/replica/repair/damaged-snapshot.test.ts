@@ -7,9 +7,9 @@ const ALL = [1, 2, 3];
 const SEGMENT = 512 * KIB;
 
 /**
- * Seen: a damaged snapshot was never repaired. The scrub found the damage at a segment's head and asked the other replicas. One could
- * not provide the snapshot at that moment, and another was still recovering and answered that it had none. The replica then removed the
- * snapshot from its list and never asked again.
+ * Seen: a damaged snapshot was never repaired. The scrub found the damage at a segment's head and asked the other
+ * replicas. One could not provide the snapshot at that moment, and another was still recovering and answered that it
+ * had none. The replica then removed the snapshot from its list and never asked again.
  */
 test('a damaged state that nobody can give now is asked for until somebody can', async () => {
   const group = new Group(3, { segmentBytes: SEGMENT, snapshotIntervalBytes: 64 * KIB * KIB });
@@ -34,7 +34,8 @@ test('a damaged state that nobody can give now is asked for until somebody can',
   group.disk(1).damage(path, whole.length - 1, (bytes) => bytes.fill(whole.at(-1) as number), 1);
   group.start(1, ALL);
   await group.run(20_000);
-  for (const id of ALL) expect(Buffer.compare(group.disk(id).visibleBytes(path) as Uint8Array, whole), `replica ${id}`).toBe(0);
+  for (const id of ALL)
+    expect(Buffer.compare(group.disk(id).visibleBytes(path) as Uint8Array, whole), `replica ${id}`).toBe(0);
   await group.rest();
   group.expectIdentical();
 });

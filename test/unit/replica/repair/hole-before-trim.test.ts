@@ -1,12 +1,13 @@
 /**
- * Found by code review: a pull from a replica that had just installed the leader's snapshot could silently skip messages.
+ * Found by code review: a pull from a replica that had just installed the leader's snapshot could silently skip
+ * messages.
  *
- * Mechanism: a replica that needs deleted entries gets the snapshot at the start of the leader's log. This snapshot still includes
- * messages before that start, because the entry that records their deletion comes later. Until that entry was applied, a pull of a deleted
- * message returned the first existing one, however far ahead.
+ * Mechanism: a replica that needs deleted entries gets the snapshot at the start of the leader's log. This snapshot
+ * still includes messages before that start, because the entry that records their deletion comes later. Until that
+ * entry was applied, a pull of a deleted message returned the first existing one, however far ahead.
  *
- * Prevented: if the first unit found starts after the requested offset, messages are missing, and the answer is NOT_READY. Once the
- * deletion is applied, the pull is an ordinary one below the minimum offset.
+ * Prevented: if the first unit found starts after the requested offset, messages are missing, and the answer is
+ * NOT_READY. Once the deletion is applied, the pull is an ordinary one below the minimum offset.
  */
 
 import { expect, test } from 'vitest';

@@ -12,9 +12,10 @@ import { during } from '../support.ts';
 /**
  * Seen (simulation seed 22, workload `selection`, with bit rot in derived files): a replica could not start any more.
  *
- * Mechanism: a bit had flipped in a ConsumeQueue unit whose entry is before the log's start. Recovery truncated the queue there, at
- * offset 3, but the oldest snapshot says 8. Older entries no longer exist for a replay, so recovery used that snapshot nevertheless. The
- * next batch, at offset 8, then failed an assertion because the last unit in the queue was that of offset 2.
+ * Mechanism: a bit had flipped in a ConsumeQueue unit whose entry is before the log's start. Recovery truncated the
+ * queue there, at offset 3, but the oldest snapshot says 8. Older entries no longer exist for a replay, so recovery
+ * used that snapshot nevertheless. The next batch, at offset 8, then failed an assertion because the last unit in the
+ * queue was that of offset 2.
  *
  * Prevented: recovery drops the rest of the queues, since nothing before the log's start is needed.
  */
@@ -93,7 +94,14 @@ test('a ConsumeQueue that is damaged before the start of the log does not keep t
   await during(clock, first.derived.sync());
   const boundary = await during(clock, first.log.boundaryAt(1));
   const head = SMALL_SEGMENT_BYTES + BLOCK_BYTES;
-  const place = { index: 1, term: 1, position: head, logTimeMs: 1000, previousChecksum: boundary?.previousChecksum ?? 0, stateDigest: 1 };
+  const place = {
+    index: 1,
+    term: 1,
+    position: head,
+    logTimeMs: 1000,
+    previousChecksum: boundary?.previousChecksum ?? 0,
+    stateDigest: 1,
+  };
   await during(clock, first.snapshots.save(place, first.stateMachine.snapshot()));
   await during(clock, first.log.trimTo(SMALL_SEGMENT_BYTES));
   await during(clock, first.derived.close());

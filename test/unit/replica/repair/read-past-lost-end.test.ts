@@ -1,10 +1,11 @@
 /**
- * Seen (simulation seed 88, delay workload): a replica stopped with LogCorrupt while its peers compared a part of its log with theirs,
- * although the damage, a truncated file, had just been repaired.
+ * Seen (simulation seed 88, delay workload): a replica stopped with LogCorrupt while its peers compared a part of its
+ * log with theirs, although the damage, a truncated file, had just been repaired.
  *
- * Mechanism: the log keeps only sparse positions of older groups, so a read scans from group to group. At the end of a truncated file the
- * scan assumed the end of the segment and continued in the next one, where no group with the right index starts. This was reported as
- * damage and repaired, but the read was retried at the same wrong position until it gave up.
+ * Mechanism: the log keeps only sparse positions of older groups, so a read scans from group to group. At the end of a
+ * truncated file the scan assumed the end of the segment and continued in the next one, where no group with the right
+ * index starts. This was reported as damage and repaired, but the read was retried at the same wrong position until it
+ * gave up.
  *
  * Prevented: after a repair the scan starts again from the beginning.
  */

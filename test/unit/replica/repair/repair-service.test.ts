@@ -24,11 +24,20 @@ const ENTRIES = 2;
 
 /** The repair service of replica 1 of three. */
 function serviceOf(clock: Clock, links: () => PeerLinks, more: Partial<RepairServicePorts>): RepairService {
-  const ports = { clock, others: () => [2, 3], bytesPerSecond: 1e12, scrub: { bytesPerSecond: 0, passMs: 0 }, linkUp: async () => links() };
+  const ports = {
+    clock,
+    others: () => [2, 3],
+    bytesPerSecond: 1e12,
+    scrub: { bytesPerSecond: 0, passMs: 0 },
+    linkUp: async () => links(),
+  };
   return new RepairService({ ...ports, onEvent: () => undefined, failed: () => undefined, ...more });
 }
 
-/** A running replica whose third group (entries 5 and 6) is damaged. The others have truncated their logs past all of its entries. */
+/**
+ * A running replica whose third group (entries 5 and 6) is damaged. The others have truncated their logs past all of
+ * its entries.
+ */
 async function damaged(appliedIndex: number) {
   const world = newDisk();
   const first = await openLog(world);
@@ -110,12 +119,15 @@ async function underFloor(ask: (kind: RepairKind, index: number) => RepairAnswer
     repair: null,
     repairPeers: () => [2, 3],
     sendRepair: (to: number, type: PeerFrameType, head: Uint8Array, bytes: Uint8Array | null) => {
-      if (type === PeerFrameType.repairAnswer) given.push([decodeAnswer(head).status, decodeAnswer(head).a, bytes ?? new Uint8Array(0)]);
+      if (type === PeerFrameType.repairAnswer)
+        given.push([decodeAnswer(head).status, decodeAnswer(head).a, bytes ?? new Uint8Array(0)]);
       else {
         const { id, kind, a } = decodeQuestion(head);
         const answer = ask(kind, a);
         const frame = encodeAnswer({ ...answer, id });
-        world.clock.setTimer(1, () => links.repair?.onFrame(to, PeerFrameType.repairAnswer, frame, answer.bytes ?? new Uint8Array(0)));
+        world.clock.setTimer(1, () =>
+          links.repair?.onFrame(to, PeerFrameType.repairAnswer, frame, answer.bytes ?? new Uint8Array(0)),
+        );
       }
       return true;
     },
@@ -139,28 +151,50 @@ async function underFloor(ask: (kind: RepairKind, index: number) => RepairAnswer
   const question = async (kind: RepairKind, a: number, b: number) => {
     given.length = 0;
     links.repair?.onFrame(2, PeerFrameType.repairQuestion, encodeQuestion({ id: 1, kind, a, b }), new Uint8Array(0));
-    for (let turn = 0; turn < 100 && given.length === 0; turn++) await new Promise<void>((done) => void world.clock.setTimer(1, done));
+    for (let turn = 0; turn < 100 && given.length === 0; turn++)
+      await new Promise<void>((done) => void world.clock.setTimer(1, done));
     return given[0];
   };
   const seconds = async (count: number): Promise<void> => {
     for (let i = 0; i < count * 10; i++) await new Promise<void>((done) => void world.clock.setTimer(100, done));
   };
-  return { service, question, watch, seconds, failures, tornBytes, torn, last, disk: world.disk, floor: () => floor.index };
+  return {
+    service,
+    question,
+    watch,
+    seconds,
+    failures,
+    tornBytes,
+    torn,
+    last,
+    disk: world.disk,
+    floor: () => floor.index,
+  };
 }
 
 // The other replica may need this group to start while the third one has lost everything.
 test('what is whole behind a vote floor is given to a peer', async () => {
   const { service, question, last, disk } = await underFloor(() => ({ id: 0, status: RepairStatus.busy, a: 0, b: 0 }));
-  expect(await question(RepairKind.groups, 5, last)).toEqual([RepairStatus.ok, 0, disk.peek(FIRST_SEGMENT, last, BLOCK_BYTES)]);
+  expect(await question(RepairKind.groups, 5, last)).toEqual([
+    RepairStatus.ok,
+    0,
+    disk.peek(FIRST_SEGMENT, last, BLOCK_BYTES),
+  ]);
   await service.stop();
 });
 
-// If both replicas answered that they don't have it, the last intact copy of an acknowledged entry would be overwritten.
+// If both replicas answered that they don't have it, the last intact copy of an acknowledged entry would be
+// overwritten.
 test('as long as a peer may have the way to what is whole behind a floor, nobody hears that it is not there', async () => {
   let asked = 0;
   const { service, question, watch, seconds, failures, floor } = await underFloor((kind) => {
     asked++;
-    return { id: 0, status: kind === RepairKind.groups && asked > 20 ? RepairStatus.missing : RepairStatus.busy, a: 0, b: 0 };
+    return {
+      id: 0,
+      status: kind === RepairKind.groups && asked > 20 ? RepairStatus.missing : RepairStatus.busy,
+      a: 0,
+      b: 0,
+    };
   });
   watch();
   await seconds(1);
@@ -197,7 +231,10 @@ test.each([
 ])('a peer that asks for a state that %s is answered', async (_what, code, status) => {
   const { disk } = newDisk();
   const store = await SnapshotStore.open(disk, '/data/snapshot');
-  await store.save({ index: 1, term: 1, position: BLOCK_BYTES, logTimeMs: 1, previousChecksum: 1, stateDigest: 1 }, new Uint8Array(100));
+  await store.save(
+    { index: 1, term: 1, position: BLOCK_BYTES, logTimeMs: 1, previousChecksum: 1, stateDigest: 1 },
+    new Uint8Array(100),
+  );
   disk.fault = ({ operation }) => (operation === (code === 'EIO' ? 'read' : 'open') ? code : null);
   expect((await answerSnapshot(store, BLOCK_BYTES, 0)).status).toBe(status);
   expect(store.list()).toHaveLength(code === 'EIO' ? 0 : 1);

@@ -6,7 +6,9 @@ import { LeapingClock } from '../../log/support.ts';
 /** Response of a peer. A LogEnd is the end of a log that doesn't reach the floor. */
 type Answer = RepairStatus | LogEnd | null | undefined;
 
-/** @param answers responses by replica id; undefined = not connected. The replica's own log ends at index 4 of term 1 */
+/**
+ * @param answers responses by replica id; undefined = not connected. The replica's own log ends at index 4 of term 1
+ */
 function world(answers: Record<number, Answer>, others: readonly number[]) {
   const clock = new LeapingClock();
   const events: string[] = [];
@@ -95,7 +97,10 @@ describe('vote floor', () => {
   });
 
   test('one that has it keeps it up, until a leader has overwritten it here', async () => {
-    const { done, floor, seconds, overwritten, events } = world({ 2: RepairStatus.missing, 3: RepairStatus.ok }, [2, 3]);
+    const { done, floor, seconds, overwritten, events } = world(
+      { 2: RepairStatus.missing, 3: RepairStatus.ok },
+      [2, 3],
+    );
     await seconds(30);
     expect(floor()).toBe(7);
     overwritten();

@@ -1,9 +1,10 @@
 /**
  * Seen: a leader stopped with LogCorrupt a millisecond after its election, although both other replicas were running.
  *
- * Mechanism: a follower without a log requested the first write groups, one of which was damaged on the leader's disk. A running replica
- * repairs only groups that it knows to be committed, because others may be truncated and replaced. A new leader knows of no committed
- * entry until its own first entry is committed. So nothing was repaired, the read failed eight times, and the replica stopped.
+ * Mechanism: a follower without a log requested the first write groups, one of which was damaged on the leader's disk.
+ * A running replica repairs only groups that it knows to be committed, because others may be truncated and replaced. A
+ * new leader knows of no committed entry until its own first entry is committed. So nothing was repaired, the read
+ * failed eight times, and the replica stopped.
  *
  * Prevented: a read of damaged data that is not known to be committed waits until it is committed or truncated.
  */
@@ -16,7 +17,11 @@ import { appendDurable, bodyOf, FIRST_SEGMENT, newDisk, openLog } from '../../lo
 const GROUPS = 5;
 const COPIES = { damaged: () => [], list: () => [] } as unknown as SnapshotStore;
 
-async function replica(id: number, links: Map<number, { repair: RepairFrameHandlers | null }>, commitIndex: () => number) {
+async function replica(
+  id: number,
+  links: Map<number, { repair: RepairFrameHandlers | null }>,
+  commitIndex: () => number,
+) {
   const world = newDisk(5);
   const { log: written, ...rest } = await openLog(world);
   for (let i = 1; i <= GROUPS; i++) await appendDurable({ log: written, ...rest }, i);

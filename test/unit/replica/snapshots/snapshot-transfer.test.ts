@@ -44,7 +44,14 @@ async function transfer(stateBytes: number, notifiesWritten = true, spaceBytes =
       term: 1,
       installFailed: (index: number) => {
         seen.givenUp++;
-        const answer = { type: 'snapshotResponse', from: FOLLOWER, to: LEADER, term: 1, index, success: false } as const;
+        const answer = {
+          type: 'snapshotResponse',
+          from: FOLLOWER,
+          to: LEADER,
+          term: 1,
+          index,
+          success: false,
+        } as const;
         clock.setTimer(NETWORK_MS, () => sender.answered(answer));
       },
     } as unknown as RaftCore,
@@ -75,7 +82,8 @@ async function transfer(stateBytes: number, notifiesWritten = true, spaceBytes =
       return true;
     },
   });
-  const send = () => sender.send({ type: 'snapshotRequest', from: LEADER, to: FOLLOWER, term: 1, index: INDEX, lastTerm: 1 });
+  const send = () =>
+    sender.send({ type: 'snapshotRequest', from: LEADER, to: FOLLOWER, term: 1, index: INDEX, lastTerm: 1 });
   return { clock, sender, seen, send };
 }
 

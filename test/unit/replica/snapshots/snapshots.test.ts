@@ -24,7 +24,13 @@ test('a state is packed over several turns, and saved with the digest that it ha
     },
   };
   const boundary = { index: 5, term: 1, position: 8192, previousChecksum: 0 };
-  const log = { start: { position: 0 }, durableIndex: 5, durablePosition: 8192, syncedPosition: 8192, boundaryAt: () => boundary };
+  const log = {
+    start: { position: 0 },
+    durableIndex: 5,
+    durablePosition: 8192,
+    syncedPosition: 8192,
+    boundaryAt: () => boundary,
+  };
   const store = {
     newest: () => undefined,
     save: ({ stateDigest }: { stateDigest: number }, state: Uint8Array) => events.push([stateDigest, ...state]),
@@ -72,7 +78,13 @@ test('a trim whose snapshot found the disk full is made when there is space, alt
     clock,
     applyMs: () => 0,
     log,
-    store: { newest: () => undefined, list: () => [{ position: START + 4096 }], save, removeBefore: nothing, endTrim: nothing },
+    store: {
+      newest: () => undefined,
+      list: () => [{ position: START + 4096 }],
+      save,
+      removeBefore: nothing,
+      endTrim: nothing,
+    },
     stateMachine: { startPosition: () => stateStart, snapshot: () => new Uint8Array(1), digest: () => 1 },
     derived: { flush: nothing, sync: nothing, trimBefore: nothing },
     segmentBytes: START,
@@ -132,7 +144,14 @@ test('snapshots keep up although a sync of the derived files takes longer than a
   const end = 100 * SEGMENT;
   const snapshots = new Snapshots({
     clock,
-    log: { start: { position: 0 }, durableIndex: 100, durablePosition: end, syncedPosition: end, boundaryAt, summarizeSegments: nothing },
+    log: {
+      start: { position: 0 },
+      durableIndex: 100,
+      durablePosition: end,
+      syncedPosition: end,
+      boundaryAt,
+      summarizeSegments: nothing,
+    },
     store: { newest: () => undefined, list: () => [], save, removeBefore: nothing },
     stateMachine: { startPosition: () => 0, digest: () => 0, snapshot: () => Uint8Array.of(7) },
     derived: {
@@ -187,41 +206,44 @@ test.each([
   expect(log.start.position).toBe(deletedSegments * SEGMENT + 4096);
 });
 
-test.each(['segments', 'indexes', 'snapshots'])('the files of a trim count as present while its %s are deleted', async (slow) => {
-  const clock = new ManualClock();
-  const START = 1 << 20;
-  const deleted = Promise.withResolvers<void>();
-  const deleting = async (what: string) => (what === slow ? deleted.promise : undefined);
-  const nothing = async () => undefined;
-  const log = {
-    start: { position: 4096 },
-    trimTo: async () => {
-      log.start = { position: START + 4096 };
-      await deleting('segments');
-      return log.start;
-    },
-  };
-  const snapshots = new Snapshots({
-    clock,
-    log,
-    store: {
-      newest: () => undefined,
-      list: () => [{ position: START + 4096 }],
-      removeBefore: () => deleting('snapshots'),
-      endTrim: nothing,
-    },
-    stateMachine: { startPosition: () => START },
-    derived: { flush: nothing, trimBefore: () => deleting('indexes') },
-    appliedPosition: () => START + 8192,
-    startTrimmed: () => undefined,
-    failed: expect.unreachable,
-  } as unknown as SnapshotsPorts);
-  await clock.run(30_000);
-  expect([log.start.position, snapshots.filesBegin]).toEqual([START + 4096, 4096]);
-  deleted.resolve();
-  await snapshots.stop();
-  expect(snapshots.filesBegin).toBe(START + 4096);
-});
+test.each(['segments', 'indexes', 'snapshots'])(
+  'the files of a trim count as present while its %s are deleted',
+  async (slow) => {
+    const clock = new ManualClock();
+    const START = 1 << 20;
+    const deleted = Promise.withResolvers<void>();
+    const deleting = async (what: string) => (what === slow ? deleted.promise : undefined);
+    const nothing = async () => undefined;
+    const log = {
+      start: { position: 4096 },
+      trimTo: async () => {
+        log.start = { position: START + 4096 };
+        await deleting('segments');
+        return log.start;
+      },
+    };
+    const snapshots = new Snapshots({
+      clock,
+      log,
+      store: {
+        newest: () => undefined,
+        list: () => [{ position: START + 4096 }],
+        removeBefore: () => deleting('snapshots'),
+        endTrim: nothing,
+      },
+      stateMachine: { startPosition: () => START },
+      derived: { flush: nothing, trimBefore: () => deleting('indexes') },
+      appliedPosition: () => START + 8192,
+      startTrimmed: () => undefined,
+      failed: expect.unreachable,
+    } as unknown as SnapshotsPorts);
+    await clock.run(30_000);
+    expect([log.start.position, snapshots.filesBegin]).toEqual([START + 4096, 4096]);
+    deleted.resolve();
+    await snapshots.stop();
+    expect(snapshots.filesBegin).toBe(START + 4096);
+  },
+);
 
 test.each([
   ['each second of applying', 10, 256, [4, 8, 12, 16, 20]],
@@ -231,7 +253,8 @@ test.each([
   const clock = new ManualClock();
   const saved: number[] = [];
   const nothing = async () => undefined;
-  const save = ({ index }: { index: number }) => new Promise((resolve) => clock.setTimer(saveMs, () => resolve(saved.push(index))));
+  const save = ({ index }: { index: number }) =>
+    new Promise((resolve) => clock.setTimer(saveMs, () => resolve(saved.push(index))));
   const boundaryAt = (index: number) => ({ index, term: 1, position: 8192, previousChecksum: 0 });
   let index = 0;
   const snapshots = new Snapshots({
@@ -282,7 +305,14 @@ test('the next segment waits while three snapshots are not saved', async () => {
   const end = 9 * SEGMENT;
   const snapshots = new Snapshots({
     clock,
-    log: { start: { position: 0 }, durableIndex: 9, durablePosition: end, syncedPosition: end, boundaryAt, summarizeSegments: nothing },
+    log: {
+      start: { position: 0 },
+      durableIndex: 9,
+      durablePosition: end,
+      syncedPosition: end,
+      boundaryAt,
+      summarizeSegments: nothing,
+    },
     store: { newest: () => undefined, list: () => [], save: nothing, removeBefore: nothing },
     stateMachine: { startPosition: () => 0, digest: () => 0, snapshot: () => Uint8Array.of(7) },
     derived: { flush: nothing, sync: () => synced.promise },

@@ -5,12 +5,13 @@ import { Snapshots, type SnapshotsPorts } from '../../../../src/replica/snapshot
 import { append, appendDurable, newDisk, openLog, SMALL_SEGMENT_BYTES } from '../../log/support.ts';
 
 /**
- * Found by code review: a replica could lack the snapshot for the start of its log. It could then not help a follower that needed it, and
- * its next start rejected the log as damaged.
+ * Found by code review: a replica could lack the snapshot for the start of its log. It could then not help a follower
+ * that needed it, and its next start rejected the log as damaged.
  *
- * Mechanism: a snapshot was saved while an uncommitted write group was at the head of the next segment, and was named after that position.
- * A new leader truncated the group, and its own first group fitted into the old segment. When the log reached the next segment, a snapshot
- * with that name existed already, but for an older index. Retention then deleted the log up to that segment.
+ * Mechanism: a snapshot was saved while an uncommitted write group was at the head of the next segment, and was named
+ * after that position. A new leader truncated the group, and its own first group fitted into the old segment. When the
+ * log reached the next segment, a snapshot with that name existed already, but for an older index. Retention then
+ * deleted the log up to that segment.
  *
  * Prevented: a snapshot is named after a segment's head only when the segment's first entry is applied.
  */

@@ -10,7 +10,12 @@ import { StreamNet } from '../../replica/stream-net.ts';
 
 const PORT = 7460;
 const IDS = [1, 2];
-const member = (replicaId: number) => ({ replicaId, incarnation: `i${replicaId}`, host: 'memory', port: PORT + 10 * replicaId });
+const member = (replicaId: number) => ({
+  replicaId,
+  incarnation: `i${replicaId}`,
+  host: 'memory',
+  port: PORT + 10 * replicaId,
+});
 
 /** @param memberships the newest one in each replica's log */
 function pairWith(memberships: ReadonlyMap<number, GroupMembership>) {
@@ -18,7 +23,13 @@ function pairWith(memberships: ReadonlyMap<number, GroupMembership>) {
   const net = new StreamNet(clock);
   const heard: string[] = [];
   const side = (replicaId: number): GroupPeers => {
-    const flags = { replicaId, host: 'memory', port: member(replicaId).port, replicas: IDS.map(member), dataDir: '/data' };
+    const flags = {
+      replicaId,
+      host: 'memory',
+      port: member(replicaId).port,
+      replicas: IDS.map(member),
+      dataDir: '/data',
+    };
     const config: BrokerConfig = resolveConfig({ flags });
     const peers = new GroupPeers(config, { clock, net, random: seededRandom(replicaId) } as unknown as Io, {
       meta: () => ({ incarnation: `i${replicaId}`, formedWith: { 1: 'i1', 2: 'i2' } }) as never,
@@ -52,7 +63,13 @@ function pairWith(memberships: ReadonlyMap<number, GroupMembership>) {
 test('who comes to the epoch of raft recover in its log is heard by those who are in it, over new links', async () => {
   // Replica 1 is a learner. Its log does not name replica 2 yet, which joined later and is about to lead.
   const ofLearner: GroupMembership = { ...NOBODY, voters: [3], learners: [1], members: [1, 3].map(member), epoch: 1 };
-  const ofLeader: GroupMembership = { ...NOBODY, voters: [2, 3], learners: [1], members: [1, 2, 3].map(member), epoch: 1 };
+  const ofLeader: GroupMembership = {
+    ...NOBODY,
+    voters: [2, 3],
+    learners: [1],
+    members: [1, 2, 3].map(member),
+    epoch: 1,
+  };
   // Replica 2's membership at the start of its log: it has not received the entry of `raft recover` yet.
   const former: GroupMembership = { ...NOBODY, voters: [3], members: [member(3)] };
   const memberships = new Map([
@@ -89,27 +106,30 @@ test('a replica that was added again is heard by a member that does not know it,
 test.each([
   ['a member never', 'i2', []],
   ['an emptied replica', 'emptied', [1]],
-])('of an older release, %s learns the epoch of a recovered replica that dials it', async (_, incarnation, expected) => {
-  const recovered: GroupMembership = { ...NOBODY, voters: [1], replacing: [2], members: IDS.map(member), epoch: 1 };
-  const { clock, net, side } = pairWith(new Map([[1, recovered]]));
-  const epochs: (number | undefined)[] = [];
-  const { clusterId, brokerName } = resolveConfig({ flags: { dataDir: '/data' } });
-  const older = new PeerLinks({
-    clusterId,
-    brokerName,
-    secret: '',
-    host: 'memory',
-    port: member(2).port + 1,
-    peers: [],
-    clock,
-    random: seededRandom(2),
-    net,
-    identity: () => ({ replicaId: 2, incarnation, formedWith: { 1: 'i1', 2: 'i2' } }),
-    met: ({ epoch }) => epochs.push(epoch) > 0,
-    onEvent: () => undefined,
-  });
-  await older.start();
-  await side(1).links.start();
-  await clock.run(2_000);
-  expect(epochs).toEqual(expected);
-});
+])(
+  'of an older release, %s learns the epoch of a recovered replica that dials it',
+  async (_, incarnation, expected) => {
+    const recovered: GroupMembership = { ...NOBODY, voters: [1], replacing: [2], members: IDS.map(member), epoch: 1 };
+    const { clock, net, side } = pairWith(new Map([[1, recovered]]));
+    const epochs: (number | undefined)[] = [];
+    const { clusterId, brokerName } = resolveConfig({ flags: { dataDir: '/data' } });
+    const older = new PeerLinks({
+      clusterId,
+      brokerName,
+      secret: '',
+      host: 'memory',
+      port: member(2).port + 1,
+      peers: [],
+      clock,
+      random: seededRandom(2),
+      net,
+      identity: () => ({ replicaId: 2, incarnation, formedWith: { 1: 'i1', 2: 'i2' } }),
+      met: ({ epoch }) => epochs.push(epoch) > 0,
+      onEvent: () => undefined,
+    });
+    await older.start();
+    await side(1).links.start();
+    await clock.run(2_000);
+    expect(epochs).toEqual(expected);
+  },
+);

@@ -17,7 +17,12 @@ function apply(
   return groups.map((group) => {
     if (group.brokerName !== move.brokerName) return group;
     const targets = group.targets.filter(({ replicaId }) => replicaId !== move.to);
-    return { ...group, leader: move.to, host: move.toHost, targets: [...targets, { replicaId: move.from, host: move.fromHost }] };
+    return {
+      ...group,
+      leader: move.to,
+      host: move.toHost,
+      targets: [...targets, { replicaId: move.from, host: move.fromHost }],
+    };
   });
 }
 
@@ -131,7 +136,9 @@ describe('view', () => {
     ];
     const { hosts, groups } = balanceView(members);
     expect(hosts).toEqual(['h1', 'h2', 'h3']);
-    expect(groups.map(({ brokerName, leader, targets }) => [brokerName, leader, targets.map(({ replicaId }) => replicaId)])).toEqual([
+    expect(
+      groups.map(({ brokerName, leader, targets }) => [brokerName, leader, targets.map(({ replicaId }) => replicaId)]),
+    ).toEqual([
       ['a', 1, [3]],
       ['b', 1, [3]],
       ['c', 1, []],
@@ -179,16 +186,19 @@ function cluster(count: number, options: { automatic?: boolean; refuses?: (broke
 }
 
 describe('by itself', () => {
-  test.each([2, 3, 12, 60])('%i groups led by one host differ by one within 60 s, and nothing moves after that', (count) => {
-    const { run, spread, moves } = cluster(count);
-    run(60_000);
-    expect(spread()).toBeLessThanOrEqual(1);
-    const made = moves.length;
-    // No group was moved twice.
-    expect(new Set(moves).size).toBe(made);
-    run(60_000);
-    expect(moves.length).toBe(made);
-  });
+  test.each([2, 3, 12, 60])(
+    '%i groups led by one host differ by one within 60 s, and nothing moves after that',
+    (count) => {
+      const { run, spread, moves } = cluster(count);
+      run(60_000);
+      expect(spread()).toBeLessThanOrEqual(1);
+      const made = moves.length;
+      // No group was moved twice.
+      expect(new Set(moves).size).toBe(made);
+      run(60_000);
+      expect(moves.length).toBe(made);
+    },
+  );
 
   test('a group whose leader does not make its move does not hold up the others', () => {
     const { run, spread, moves } = cluster(12, { refuses: (brokerName) => brokerName < 'g04' });

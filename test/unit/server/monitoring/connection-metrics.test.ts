@@ -22,7 +22,15 @@ async function scraped({ broker }: BrokerHarness, clock = new NodeClock()): Prom
     { ...nodeIo(), scheduler: countingScheduler(clock, 10) },
     () => undefined,
   );
-  const view: ServerView = { state: 'running', missing: [], recovered: null, stateMachine: null, replica: null, broker, gateway: null };
+  const view: ServerView = {
+    state: 'running',
+    missing: [],
+    recovered: null,
+    stateMachine: null,
+    replica: null,
+    broker,
+    gateway: null,
+  };
   metrics.watch(view);
   const series = /^rocketmq_consumer_connections\{.*consumer_group="(.*?)",language="(.*?)",version="(.*?)".* (\d+)$/gm;
   return [...pageText(await metrics.scrape()).matchAll(series)].map((found) => found.slice(1).join(' '));
@@ -30,11 +38,19 @@ async function scraped({ broker }: BrokerHarness, clock = new NodeClock()): Prom
 
 test('connected members are counted by group and library, and libraries after the first 32 together', async () => {
   const leader = BrokerHarness.ready({ T: 1 });
-  for (const [member, agent] of ['js/1.0', 'js/1.0', 'no version', 'js/2.0'].entries()) join(leader, 'a', `m${member}`, agent);
+  for (const [member, agent] of ['js/1.0', 'js/1.0', 'no version', 'js/2.0'].entries())
+    join(leader, 'a', `m${member}`, agent);
   for (let i = 0; i < 33; i++) join(leader, 'b', `m${i}`, `go/${i}`);
   join(leader, 'b', 'last', 'js/2.0');
   const go = Array.from({ length: 30 }, (_, i) => `b go ${i} 1`);
-  expect(await scraped(leader)).toEqual(['a js 1.0 2', 'a other other 1', 'a js 2.0 1', ...go, 'b other other 3', 'b js 2.0 1']);
+  expect(await scraped(leader)).toEqual([
+    'a js 1.0 2',
+    'a other other 1',
+    'a js 2.0 1',
+    ...go,
+    'b other other 3',
+    'b js 2.0 1',
+  ]);
 });
 
 test('a scrape pauses between groups', async () => {

@@ -10,10 +10,13 @@ test('the counters of a group begin at 0, follow its backlog, and do not fall wh
   const session = broker.session();
   let totals = new Map<string, FlowTotal>();
   const scrape = async (): Promise<number[]> => {
-    totals = atOnce(addFlows(totals, await consumerLags(broker.machine, broker.scheduler, broker.replica.logTimeMs()), NO_LIMIT));
+    totals = atOnce(
+      addFlows(totals, await consumerLags(broker.machine, broker.scheduler, broker.replica.logTimeMs()), NO_LIMIT),
+    );
     return [...totals.values()].flatMap(({ arrived, finished }) => [arrived, finished]);
   };
-  const finish = async (maxMessages: number): Promise<unknown> => broker.ack(session, await broker.pop(session, { maxMessages }));
+  const finish = async (maxMessages: number): Promise<unknown> =>
+    broker.ack(session, await broker.pop(session, { maxMessages }));
   broker.fill(10);
   await finish(2);
   expect(await scrape()).toEqual([0, 0]);

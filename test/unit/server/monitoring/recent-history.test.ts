@@ -23,9 +23,19 @@ function state(): BrokerStateMachine {
   const queue = { topic: { id: 1 }, queueId: 0, nextOffset: stored, minOffset: 0, gaps: Gaps.NONE };
   const topic = { id: 1, name: 'orders', queues: [queue] };
   const offsets = new Map([[queueKey(1, 0), committed]]);
-  const group = { name: 'billing', offsets, owned: new Map(), members: new Map([['worker', {}]]), plan: { strategy: 'sticky' } };
+  const group = {
+    name: 'billing',
+    offsets,
+    owned: new Map(),
+    members: new Map([['worker', {}]]),
+    plan: { strategy: 'sticky' },
+  };
   const pop = { queuesOf: () => undefined };
-  return { topics: { public: () => [topic], queue: () => queue }, groups: { all: () => [group] }, pop } as unknown as BrokerStateMachine;
+  return {
+    topics: { public: () => [topic], queue: () => queue },
+    groups: { all: () => [group] },
+    pop,
+  } as unknown as BrokerStateMachine;
 }
 const last = (count: number, wanted: object): number[] => history.read(wanted).values.slice(-count);
 

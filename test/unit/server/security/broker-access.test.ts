@@ -40,7 +40,9 @@ class World {
       peerSecret: '',
     } as const;
     const io = { clock: this.clock, disk: this.#disk.disk, random: new NodeRandom() };
-    return BrokerAccess.open({ ...config, [setting]: path }, io, (name, { reason = '' }) => this.#events.push(`${name} ${reason}`.trim()));
+    return BrokerAccess.open({ ...config, [setting]: path }, io, (name, { reason = '' }) =>
+      this.#events.push(`${name} ${reason}`.trim()),
+    );
   }
 
   write(content: string | Uint8Array): void {
@@ -58,8 +60,12 @@ class World {
 
 /** Those of the passwords with which the administrator can log in. */
 async function working({ options }: BrokerAccess, ...passwords: string[]): Promise<string[]> {
-  const { salt, iterations, verifiers } = new Accounts(new Users(), options.admin, options.decoyKey).passwordRecord('admin');
-  const keys = await Promise.all(passwords.map(async (password) => verifierOf(await scramKeys(password, salt, iterations)).storedKey));
+  const { salt, iterations, verifiers } = new Accounts(new Users(), options.admin, options.decoyKey).passwordRecord(
+    'admin',
+  );
+  const keys = await Promise.all(
+    passwords.map(async (password) => verifierOf(await scramKeys(password, salt, iterations)).storedKey),
+  );
   return passwords.filter((_, at) => verifiers.some(({ storedKey }) => storedKey === keys[at]));
 }
 
@@ -131,7 +137,9 @@ test('a file that cannot be used is reported, and the former password stays', as
   world.write('first');
   const access = await world.open('adminPasswordFile');
   access.watch(() => expect.unreachable());
-  const refused = (problem: string) => [expect.stringMatching(new RegExp(`^secret refused adminPasswordFile .*${problem}`))];
+  const refused = (problem: string) => [
+    expect.stringMatching(new RegExp(`^secret refused adminPasswordFile .*${problem}`)),
+  ];
   world.write('');
   expect(await world.pass()).toEqual(refused('is empty'));
   world.write('Gef\u00e4hrlich');
@@ -154,7 +162,9 @@ test('brokers whose signingKeyFile has the same text have the same key, and a ke
   expect(keys[1]).toBe(keys[0]);
   expect(keys[2]).not.toBe(keys[0]);
   world.write('too short');
-  await expect(world.open('signingKeyFile')).rejects.toThrow(/signingKeyFile \S+ has fewer than 32 characters.*openssl rand -hex 32/);
+  await expect(world.open('signingKeyFile')).rejects.toThrow(
+    /signingKeyFile \S+ has fewer than 32 characters.*openssl rand -hex 32/,
+  );
 });
 
 test('a changed token works without a restart, and the former one for another 10 minutes', async () => {
@@ -165,7 +175,9 @@ test('a changed token works without a restart, and the former one for another 10
   const working = () => ['abc', 'def', 'd f', ''].filter((token) => access.adminToken?.isIn(`Bearer ${token}`));
   expect(working()).toEqual(['abc']);
   world.write('d f');
-  expect(await world.pass()).toEqual([expect.stringMatching(/^secret refused adminTokenFile \S+: a token must have letters/)]);
+  expect(await world.pass()).toEqual([
+    expect.stringMatching(/^secret refused adminTokenFile \S+: a token must have letters/),
+  ]);
   expect(working()).toEqual(['abc']);
   world.write('def');
   expect(await world.pass()).toEqual(['secret changed']);

@@ -53,13 +53,17 @@ test('a renewed certificate is used once both files belong together', async () =
   const tls = await files.open();
   expect(await files.reread()).toEqual([]);
   files.write({ cert: second.cert });
-  expect(await files.reread()).toEqual([expect.stringMatching(/^certificate refused .*tls.key and .*tls.crt do not match/)]);
+  expect(await files.reread()).toEqual([
+    expect.stringMatching(/^certificate refused .*tls.key and .*tls.crt do not match/),
+  ]);
   expect(tls.keys).toEqual(first);
   files.write({ key: second.key });
   expect(await files.reread()).toEqual(['certificate loaded']);
   expect(tls.keys).toEqual(second);
   rmSync(files.settings.tlsKeyFile);
-  expect(await files.reread()).toEqual([expect.stringMatching(/^certificate refused tlsKeyFile .*: there is no such file/)]);
+  expect(await files.reread()).toEqual([
+    expect.stringMatching(/^certificate refused tlsKeyFile .*: there is no such file/),
+  ]);
   expect(tls.keys).toEqual(second);
   tls.close();
   expect(files.clock.timers).toBe(0);
@@ -84,13 +88,21 @@ const pair = ca.issue();
 const other = ca.issue();
 const encrypted = '-----BEGIN ENCRYPTED PRIVATE KEY-----\nMIIB\n-----END ENCRYPTED PRIVATE KEY-----\n';
 test.each([
-  ['a missing file', { key: pair.key }, /^tlsCertFile \S+tls.crt cannot be read: there is no such file; correct the path$/],
+  [
+    'a missing file',
+    { key: pair.key },
+    /^tlsCertFile \S+tls.crt cannot be read: there is no such file; correct the path$/,
+  ],
   ['files that do not match', { cert: pair.cert, key: other.key }, /^tlsKeyFile \S+ and tlsCertFile \S+ do not match/],
   ['swapped files', { cert: pair.key, key: pair.cert }, /^tlsCertFile \S+ has a private key, but no certificate/],
   ['two certificates', { cert: pair.cert, key: pair.cert }, /^tlsKeyFile \S+ has a certificate, but no private key/],
   ['the certificate of the CA first', { cert: ca.cert + pair.cert, key: pair.key }, /wrong order/],
   ['a passphrase', { cert: pair.cert, key: encrypted }, /protected by a passphrase: .*openssl pkey/],
-  ['DER', { cert: Uint8Array.of(0x30, 0x82, 0xff, 0xfe), key: pair.key }, /no certificate in PEM form .*openssl x509 -inform der/],
+  [
+    'DER',
+    { cert: Uint8Array.of(0x30, 0x82, 0xff, 0xfe), key: pair.key },
+    /no certificate in PEM form .*openssl x509 -inform der/,
+  ],
   ['a cut file', { cert: pair.cert.replace(/.{64}\n/, ''), key: pair.key }, /has a damaged certificate/],
 ])('the start fails with %s, and says what to do', async (_what, contents, told) => {
   const files = new Files();

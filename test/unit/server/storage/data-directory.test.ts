@@ -10,7 +10,10 @@ import { newDisk } from '../../log/support.ts';
 
 const CONFIG = { dataDir: '/data', clusterId: 'c', brokerName: 'a', replicaId: 1 } as BrokerConfig;
 const groupOf = (...voters: number[]) =>
-  ({ voters, members: voters.map((replicaId) => ({ replicaId, host: 'h', port: replicaId })) }) as unknown as GroupMembership;
+  ({
+    voters,
+    members: voters.map((replicaId) => ({ replicaId, host: 'h', port: replicaId })),
+  }) as unknown as GroupMembership;
 
 type Machine = ReturnType<typeof newDisk>;
 

@@ -4,7 +4,9 @@ import { tempDisk } from '../../../tools/support/temp-disk.ts';
 
 test('every id of a batch leads to it', async () => {
   const { disk, directory } = tempDisk();
-  const stores = await DerivedStores.open(disk, directory, (what, cause) => expect.unreachable(`${what}: ${cause.message}`));
+  const stores = await DerivedStores.open(disk, directory, (what, cause) =>
+    expect.unreachable(`${what}: ${cause.message}`),
+  );
   const high = Uint8Array.of(1, 2, 3, 4, 5, 6, 7, 8);
   let low = 50;
   for (let i = 0; i < 20; i++) {

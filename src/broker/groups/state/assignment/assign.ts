@@ -62,7 +62,10 @@ export function* assignInSteps(
   plan: AssignmentPlan,
   before?: Assigned,
 ): Task<Assigned> {
-  const known = before !== undefined && samePlan(before.plan, plan) && sameMembers(before.members, members) ? before.topics : undefined;
+  const known =
+    before !== undefined && samePlan(before.plan, plan) && sameMembers(before.members, members)
+      ? before.topics
+      : undefined;
   let share: ShareTopic | undefined;
   const assigned = new Map<string, AssignedTopic>();
   for (const { name, seed = name, placement } of topics) {
@@ -87,7 +90,9 @@ function* queuesOf(placement: readonly QueueCount[], budget: Budget): Task<Assig
 
 function sameQueues(a: readonly QueueCount[], b: readonly QueueCount[]): boolean {
   return (
-    a === b || (a.length === b.length && a.every(({ brokerName, queues }, i) => brokerName === b[i]?.brokerName && queues === b[i].queues))
+    a === b ||
+    (a.length === b.length &&
+      a.every(({ brokerName, queues }, i) => brokerName === b[i]?.brokerName && queues === b[i].queues))
   );
 }
 
@@ -98,7 +103,8 @@ function sameMembers(some: readonly AssignableMember[], others: readonly Assigna
 export function sameMember(a: AssignableMember, b: AssignableMember): boolean {
   if (a === b) return true;
   const sameWishes =
-    a.queues.length === b.queues.length && a.queues.every((queue, i) => queue.every((part, j) => part === b.queues[i]?.[j]));
+    a.queues.length === b.queues.length &&
+    a.queues.every((queue, i) => queue.every((part, j) => part === b.queues[i]?.[j]));
   return a.name === b.name && a.zone === b.zone && sameWishes;
 }
 
@@ -107,7 +113,9 @@ export function samePlan(a: AssignmentPlan, b: AssignmentPlan): boolean {
   return (
     a.strategy === b.strategy &&
     a.brokerZones.length === b.brokerZones.length &&
-    a.brokerZones.every(([brokerName, zone], i) => brokerName === b.brokerZones[i]?.[0] && zone === b.brokerZones[i]?.[1]) &&
+    a.brokerZones.every(
+      ([brokerName, zone], i) => brokerName === b.brokerZones[i]?.[0] && zone === b.brokerZones[i]?.[1],
+    ) &&
     a.machineRooms.length === b.machineRooms.length &&
     a.machineRooms.every((room, i) => room === b.machineRooms[i])
   );

@@ -2,8 +2,8 @@ import type { AssignableQueue, Strategy } from './types.ts';
 import { NOBODY, ownersOf } from './types.ts';
 
 /**
- * Every member names the queues that it wants. If two members want the same queue, RocketMQ gives it to both; here, only the one that is
- * first by name gets it. A queue that no member wants is not consumed, which its lag shows.
+ * Every member names the queues that it wants. If two members want the same queue, RocketMQ gives it to both; here,
+ * only the one that is first by name gets it. A queue that no member wants is not consumed, which its lag shows.
  */
 export const byConfig: Strategy = (members) => {
   /** The first member that wants a queue: by topic, broker group and queue id. */

@@ -18,8 +18,8 @@ function byZone(queues: readonly AssignableQueue[], { brokerZones }: AssignmentP
 }
 
 /**
- * RocketMQ's ByMachineRoom: assigns the queues of the named rooms to all members, as `averagely` does. Queues of other rooms have no
- * member.
+ * RocketMQ's ByMachineRoom: assigns the queues of the named rooms to all members, as `averagely` does. Queues of other
+ * rooms have no member.
  */
 export const byMachineRoom: Strategy = (members, plan) =>
   function* (topic, queues, budget): Task<Int32Array> {
@@ -38,9 +38,9 @@ export const byMachineRoom: Strategy = (members, plan) =>
   };
 
 /**
- * RocketMQ's MachineRoomNearby: the queues of a zone go to the members of that zone, or to all members if it has none. They are assigned by
- * bounded rendezvous hashing (`sticky`): shares differ by one at most, and a member that joins or leaves moves little more than its own
- * queues.
+ * RocketMQ's MachineRoomNearby: the queues of a zone go to the members of that zone, or to all members if it has none.
+ * They are assigned by bounded rendezvous hashing (`sticky`): shares differ by one at most, and a member that joins or
+ * leaves moves little more than its own queues.
  */
 export const machineRoomNearby: Strategy = (members, plan) => {
   const known = new Map<string, { readonly takers: readonly number[]; readonly share: ShareTopic }>();

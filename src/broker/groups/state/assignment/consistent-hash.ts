@@ -12,14 +12,16 @@ const MEMBERS = 2 ** 20;
 function ringOf(members: readonly AssignableMember[]): Float64Array {
   const ring = new Float64Array(members.length * VIRTUAL_NODES);
   members.forEach(({ name }, member) => {
-    for (let node = 0; node < VIRTUAL_NODES; node++) ring[member * VIRTUAL_NODES + node] = hashOf(`${name}-${node}`) * MEMBERS + member;
+    for (let node = 0; node < VIRTUAL_NODES; node++)
+      ring[member * VIRTUAL_NODES + node] = hashOf(`${name}-${node}`) * MEMBERS + member;
   });
   return ring.sort();
 }
 
 /**
- * Each queue goes to the next place clockwise on a ring on which every member has ten places. A member that joins takes queues, but moves
- * none between others; one that leaves gives away only its own. Shares are uneven: with few members, some have twice the mean.
+ * Each queue goes to the next place clockwise on a ring on which every member has ten places. A member that joins takes
+ * queues, but moves none between others; one that leaves gives away only its own. Shares are uneven: with few members,
+ * some have twice the mean.
  */
 export const consistentHash: Strategy = (members) => {
   const ring = ringOf(members);

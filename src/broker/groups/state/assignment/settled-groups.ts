@@ -10,8 +10,9 @@ interface UsedTopic {
 }
 
 /**
- * Recognises a join that moves no queue. After a failover all members join again, and each join would otherwise cost every replica a pass
- * over all members and queues, while acknowledgements wait. Not part of the state: it only skips a rebalance that would change nothing.
+ * Recognises a join that moves no queue. After a failover all members join again, and each join would otherwise cost
+ * every replica a pass over all members and queues, while acknowledgements wait. Not part of the state: it only skips a
+ * rebalance that would change nothing.
  */
 export class SettledGroups {
   readonly #find: FindTopic;
@@ -47,6 +48,8 @@ export class SettledGroups {
     if (before === undefined || settled?.level !== this.#featureLevel()) return false;
     if (!(sameMember(before, member) && before.retries === member.retries && samePlan(group.plan, plan))) return false;
     // The broker's own topics, such as those for dead letters, come and go without a rebalance.
-    return settled.used.every(({ name, topic, placement }) => this.#find(name) === topic && topic?.placement === placement);
+    return settled.used.every(
+      ({ name, topic, placement }) => this.#find(name) === topic && topic?.placement === placement,
+    );
   }
 }

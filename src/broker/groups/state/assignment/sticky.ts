@@ -6,12 +6,16 @@ import type { ShareTopic } from './types.ts';
 const SIGN = 0x80000000 | 0;
 
 /**
- * Preference of a queue for a member, and of the member for the queue: both are the same number. Inverting the highest bit lets signed
- * numbers have the order of the unsigned ones: 32-bit integers are compared in half the time.
+ * Preference of a queue for a member, and of the member for the queue: both are the same number. Inverting the highest
+ * bit lets signed numbers have the order of the unsigned ones: 32-bit integers are compared in half the time.
  */
-const score = (queueHash: number, memberHash: number): number => finish(Math.imul(queueHash, 0x9e3779b1) ^ memberHash) ^ SIGN;
+const score = (queueHash: number, memberHash: number): number =>
+  finish(Math.imul(queueHash, 0x9e3779b1) ^ memberHash) ^ SIGN;
 
-/** The first and the last step of finish(). It distributes over xor, so the first can be done for queues and members separately. */
+/**
+ * The first and the last step of finish(). It distributes over xor, so the first can be done for queues and members
+ * separately.
+ */
 const fold = (value: number): number => value ^ (value >>> 16);
 
 /**
@@ -50,8 +54,8 @@ export function stickyAmong(members: readonly string[]): ShareTopic {
 }
 
 /**
- * The quota of each member: floor(queues / members), and one more for the members with the highest scores for the topic. Of equal scores,
- * the first member wins.
+ * The quota of each member: floor(queues / members), and one more for the members with the highest scores for the
+ * topic. Of equal scores, the first member wins.
  * @returns the members whose quota is above 0, in their order, and their quotas
  */
 function quotasOf(topicHash: number, queues: number, memberHashes: Int32Array): { takers: number[]; quotas: number[] } {
@@ -74,7 +78,10 @@ function quotasOf(topicHash: number, queues: number, memberHashes: Int32Array): 
   return { takers, quotas };
 }
 
-/** The `count` highest scores, ascending. Scores are spread evenly, so nearly always only those above an estimate have to be sorted. */
+/**
+ * The `count` highest scores, ascending. Scores are spread evenly, so nearly always only those above an estimate have
+ * to be sorted.
+ */
 function highestOf(scores: Int32Array, count: number): Int32Array {
   const estimate = 2 ** 31 - (2 ** 32 * (1.5 * count + 8)) / scores.length;
   const high: number[] = [];
@@ -83,7 +90,10 @@ function highestOf(scores: Int32Array, count: number): Int32Array {
   return sorted.subarray(sorted.length - count);
 }
 
-/** The queues that the takers hold so far. Each taker has a range of slots, as long as its quota: a binary heap with the worst on top. */
+/**
+ * The queues that the takers hold so far. Each taker has a range of slots, as long as its quota: a binary heap with the
+ * worst on top.
+ */
 class Held {
   readonly queues: Int32Array;
   readonly #scores: Int32Array;
@@ -149,7 +159,10 @@ class Held {
   }
 }
 
-/** Largest number of takers that one pass finds for a queue, best first. A queue asks three on average, and few ask more than these. */
+/**
+ * Largest number of takers that one pass finds for a queue, best first. A queue asks three on average, and few ask more
+ * than these.
+ */
 const WISHES = 8;
 /** Scores fall into this many bands by their upper 16 bits, which the last step of finish() does not change. */
 const BANDS = 0x1_0000;
@@ -203,8 +216,8 @@ class Wishes {
   }
 
   /**
-   * Finds the next takers of a queue in one pass. It considers only scores up to `width` bands below the last one that the queue asked, so
-   * most takers cost two multiplications and one comparison.
+   * Finds the next takers of a queue in one pass. It considers only scores up to `width` bands below the last one that
+   * the queue asked, so most takers cost two multiplications and one comparison.
    * @returns how many it found, at most WISHES
    */
   #lookUp(queue: number, width: number): number {
@@ -247,7 +260,10 @@ function mix(folded: number): number {
   return Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);
 }
 
-/** The first taker from `from` on whose score is in the bands from `bottom` to `top`; -1 if there is none. Nearly all time is spent here. */
+/**
+ * The first taker from `from` on whose score is in the bands from `bottom` to `top`; -1 if there is none. Nearly all
+ * time is spent here.
+ */
 function nextInBands(hashes: Int32Array, from: number, queueHash: number, bottom: number, top: number): number {
   for (let taker = from; taker < hashes.length; taker++) {
     const band = mix(queueHash ^ (hashes[taker] as number)) >>> 16;

@@ -51,8 +51,8 @@ export function* ownersOf(count: number, budget: Budget, ownerOf: (at: number) =
 }
 
 /**
- * A strategy is a pure function of data that all broker groups have, and does not depend on earlier assignments. So the leaders of several
- * groups agree without asking each other, and each enforces its own part of the same assignment.
+ * A strategy is a pure function of data that all broker groups have, and does not depend on earlier assignments. So the
+ * leaders of several groups agree without asking each other, and each enforces its own part of the same assignment.
  *
  * It prepares what depends only on the members once, because a group may have 1,000 topics.
  * @param members sorted by name, at least one

@@ -1,18 +1,26 @@
 /**
- * A backlog is the part of a queue that a consumer group has not finished. Retention must not delete it, unless its policy is `drop` or
- * an operator has set a limit.
+ * A backlog is the part of a queue that a consumer group has not finished. Retention must not delete it, unless its
+ * policy is `drop` or an operator has set a limit.
  *
  *  - Nothing is stored for a backlog. This file derives it from offsets and popped messages.
- *  - Apply enforces the promise: it refuses a trim that would pass a kept backlog, and counts the messages that a trim drops
- *    (`../../state/log-trims.ts`, `drops.ts`). So the leader may plan from a state that has changed since.
- *  - The leader copies a backlog to the log's head before it trims, a large one in steps (`../copy-costs.ts`, `../../plan.ts`,
- *    `../../relocation`). The copies are retained units, as those of an extended retention are. Finished jobs among unfinished ones get none
- *    (`../../gaps`).
- *  - A backlog that takes most of the log pins it. `../watch.ts` names it, and `../../disk-guard.ts` refuses sends when the disks are full.
+ *  - Apply enforces the promise: it refuses a trim that would pass a kept backlog, and counts the messages that a trim
+ *    drops (`../../state/log-trims.ts`, `drops.ts`). So the leader may plan from a state that has changed since.
+ *  - The leader copies a backlog to the log's head before it trims, a large one in steps (`../copy-costs.ts`,
+ *    `../../plan.ts`, `../../relocation`). The copies are retained units, as those of an extended retention are.
+ *    Finished jobs among unfinished ones get none (`../../gaps`).
+ *  - A backlog that takes most of the log pins it. `../watch.ts` names it, and `../../disk-guard.ts` refuses sends when
+ *    the disks are full.
  */
 
 import { atOnce, type Budget, NO_LIMIT, type Task } from '../../../../base/task.ts';
-import { DLQ_TOPIC_PREFIX, dlqTopicOf, isDlqTopic, isRetryTopic, RETRY_TOPIC_PREFIX, retryTopicOf } from '../../../../protocol/names.ts';
+import {
+  DLQ_TOPIC_PREFIX,
+  dlqTopicOf,
+  isDlqTopic,
+  isRetryTopic,
+  RETRY_TOPIC_PREFIX,
+  retryTopicOf,
+} from '../../../../protocol/names.ts';
 import type { GroupState, Groups } from '../../../groups/state/groups.ts';
 import { type PopQueue, placeOf } from '../../../pop/state/pop-queue.ts';
 import type { PopTable } from '../../../pop/state/pop-table.ts';
@@ -44,7 +52,10 @@ export const NOTHING_KEPT: KeptOffsets = new Map();
 /** Decides which dead letters are still kept. */
 export interface Moment {
   readonly logTimeMs: number;
-  /** Segments that begin after this position are ignored: one may begin between the preparation of an entry and its apply. */
+  /**
+   * Segments that begin after this position are ignored: one may begin between the preparation of an entry and its
+   * apply.
+   */
   readonly upTo: number;
 }
 
@@ -65,7 +76,10 @@ export class Backlogs {
     this.#state = state;
   }
 
-  /** Visits every backlog. The order is the same on all replicas, and the queues of one group and topic follow each other. */
+  /**
+   * Visits every backlog. The order is the same on all replicas, and the queues of one group and topic follow each
+   * other.
+   */
   *each(moment: Moment, budget: Budget, visit: (backlog: Backlog) => void): Task {
     const { groups, topics } = this.#state;
     for (const group of groups.all()) yield* this.#eachOf(group, budget, visit);
@@ -98,18 +112,25 @@ export class Backlogs {
       .filter((group) => !group.name.startsWith(BROADCAST_PREFIX) && (group === retrying || hasOffsetIn(group, topic)))
       .sort((a, b) => (a.name < b.name ? -1 : 1))
       .map((group) => this.#backlog(group, queue, this.#isKept(group.name, topic)));
-    if (isDlqTopic(topic.name)) found.push(this.#deadLetters(queue, moment, atOnce(this.#oldOffsets(moment, NO_LIMIT))));
+    if (isDlqTopic(topic.name))
+      found.push(this.#deadLetters(queue, moment, atOnce(this.#oldOffsets(moment, NO_LIMIT))));
     return found.filter((backlog) => backlog !== null);
   }
 
-  /** Number of unfinished messages before an offset. One that was sent back or replayed is finished here: it continues elsewhere. */
+  /**
+   * Number of unfinished messages before an offset. One that was sent back or replayed is finished here: it continues
+   * elsewhere.
+   */
   countBefore({ group, queue, from, popped }: Backlog, end: number): number {
     if (end <= from) return 0;
     const { pop, retries } = this.#state;
     if (queue.topic.name === dlqTopicOf(group)) return end - from - retries.countReplayed(group, from, end);
     const passed = { gaps: queue.gaps, removed: pop.removed.of(placeOf(group, queue)) };
     if (popped === null)
-      return countLeft(from, end, { ...passed, sentBack: retries.sentBackIn(group, queueKey(queue.topic.id, queue.queueId)) });
+      return countLeft(from, end, {
+        ...passed,
+        sentBack: retries.sentBackIn(group, queueKey(queue.topic.id, queue.queueId)),
+      });
 
     // Gaps and removed jobs before the cursor are acknowledged already.
     const reached = Math.min(end, Math.max(from, popped.cursor));
@@ -169,7 +190,10 @@ export class Backlogs {
     const pops = this.#state.pop.queue(name, queue.topic.id, queue.queueId);
     const popped = pops?.isPopping() === true ? pops : null;
     // A queue without an offset was added while the group was away, and is read from its first message.
-    const done = Math.max(queue.minOffset, popped?.doneOffset() ?? offsets.get(queueKey(queue.topic.id, queue.queueId)) ?? 0);
+    const done = Math.max(
+      queue.minOffset,
+      popped?.doneOffset() ?? offsets.get(queueKey(queue.topic.id, queue.queueId)) ?? 0,
+    );
     const from = queue.gaps.skip(this.#state.pop.removed.of(placeOf(name, queue))?.firstMissing(done) ?? done);
     return from < queue.nextOffset ? { group: name, queue, from, isKept, popped } : null;
   }
@@ -179,7 +203,9 @@ export class Backlogs {
     const { topic, retained, minOffset, nextOffset } = queue;
     const group = topic.name.slice(DLQ_TOPIC_PREFIX.length);
     const firstYoungCopy =
-      retained?.begin === minOffset ? (retained.unitAtTime(this.#oldestLetterMs(moment))?.baseOffset ?? retained.end) : 0;
+      retained?.begin === minOffset
+        ? (retained.unitAtTime(this.#oldestLetterMs(moment))?.baseOffset ?? retained.end)
+        : 0;
     const from = Math.max(minOffset, firstYoungCopy, old.get(topic.id)?.[0] ?? 0);
     return from < nextOffset && this.#isKept(group, topic) ? { group, queue, from, isKept: true, popped: null } : null;
   }

@@ -22,7 +22,14 @@ export interface DropRecord extends Readonly<Drop> {
   readonly cause: DropCause;
 }
 
-type PackedRecord = readonly [group: string, topic: string, messages: number, reported: number, logTimeMs: number, cause: DropCause];
+type PackedRecord = readonly [
+  group: string,
+  topic: string,
+  messages: number,
+  reported: number,
+  logTimeMs: number,
+  cause: DropCause,
+];
 
 /** The unfinished messages that one entry would delete. */
 export class Losses {
@@ -40,7 +47,8 @@ export class Losses {
     this.includeKept ||= isKept;
     const last = this.drops.at(-1);
     if (last?.group === group && last.topic === queue.topic.name) last.messages += messages;
-    else if (this.drops.length < StateLimits.maxDropRecords) this.drops.push({ group, topic: queue.topic.name, messages });
+    else if (this.drops.length < StateLimits.maxDropRecords)
+      this.drops.push({ group, topic: queue.topic.name, messages });
   }
 
   /** Adds messages that the queue's extended retention was to keep. */
@@ -50,7 +58,10 @@ export class Losses {
   }
 }
 
-/** Counts the messages that retention deleted before a consumer group had finished them, or before their extended retention ended. */
+/**
+ * Counts the messages that retention deleted before a consumer group had finished them, or before their extended
+ * retention ended.
+ */
 export class Drops implements StateTable, CommandHandler<typeof DROP_COMMANDS> {
   readonly name = 'drops';
   readonly level = LevelOf.keptBacklogs;
@@ -89,7 +100,14 @@ export class Drops implements StateTable, CommandHandler<typeof DROP_COMMANDS> {
     for (const { group, topic, messages } of losses.drops) {
       const before = this.of(group)?.get(topic);
       if (before !== undefined) this.#remove(before);
-      this.#add({ group, topic, messages: messages + (before?.messages ?? 0), reported: before?.reported ?? 0, logTimeMs, cause });
+      this.#add({
+        group,
+        topic,
+        messages: messages + (before?.messages ?? 0),
+        reported: before?.reported ?? 0,
+        logTimeMs,
+        cause,
+      });
     }
     for (const record of this.#records) {
       if (this.#records.size <= StateLimits.maxDropRecords) break;
@@ -117,7 +135,10 @@ export class Drops implements StateTable, CommandHandler<typeof DROP_COMMANDS> {
 
   #add(record: DropRecord): void {
     this.#records.add(record);
-    this.#byGroup.set(record.group, (this.#byGroup.get(record.group) ?? new Map<string, DropRecord>()).set(record.topic, record));
+    this.#byGroup.set(
+      record.group,
+      (this.#byGroup.get(record.group) ?? new Map<string, DropRecord>()).set(record.topic, record),
+    );
   }
 
   #remove(record: DropRecord): void {
@@ -135,7 +156,9 @@ export class Drops implements StateTable, CommandHandler<typeof DROP_COMMANDS> {
   pack(): unknown {
     return [
       this.#total,
-      this.all().map((one): PackedRecord => [one.group, one.topic, one.messages, one.reported, one.logTimeMs, one.cause]),
+      this.all().map(
+        (one): PackedRecord => [one.group, one.topic, one.messages, one.reported, one.logTimeMs, one.cause],
+      ),
     ];
   }
 

@@ -7,10 +7,16 @@ import { type CommandHandler, type CommandResult, resultOf, type StateTable } fr
 import type { TopicState } from '../../../topics/state/topics.ts';
 import type { POLICY_COMMANDS } from '../../state/commands.ts';
 
-/** Values of the setting `backlogPolicy`. null: the broker group was formed by an earlier release, and no policy was chosen since. */
+/**
+ * Values of the setting `backlogPolicy`. null: the broker group was formed by an earlier release, and no policy was
+ * chosen since.
+ */
 export const POLICY_SETTINGS = [null, 'keep', 'drop'] as const;
 
-/** Says whether retention may delete the backlog of a topic. The topic's own policy counts first, then that of ALL_TOPICS, then the setting. */
+/**
+ * Says whether retention may delete the backlog of a topic. The topic's own policy counts first, then that of
+ * ALL_TOPICS, then the setting.
+ */
 export class BacklogPolicies implements StateTable, CommandHandler<typeof POLICY_COMMANDS> {
   readonly name = 'backlogPolicies';
   readonly level = LevelOf.keptBacklogs;
@@ -40,7 +46,8 @@ export class BacklogPolicies implements StateTable, CommandHandler<typeof POLICY
   }
 
   handle({ topic, policy }: CommandsIn<typeof POLICY_COMMANDS>): CommandResult {
-    const hasRoom = topic === ALL_TOPICS || this.#byTopic.has(topic) || this.#byTopic.size < StateLimits.maxBacklogPolicies;
+    const hasRoom =
+      topic === ALL_TOPICS || this.#byTopic.has(topic) || this.#byTopic.size < StateLimits.maxBacklogPolicies;
     let error: ErrorCode | null = null;
     if (policy === 'default') this.#byTopic.delete(topic);
     else if (hasRoom) this.#byTopic.set(topic, policy);

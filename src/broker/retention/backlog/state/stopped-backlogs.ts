@@ -18,7 +18,10 @@ export interface StoppedBacklogsPorts {
   groupChanged(group: string): void;
 }
 
-/** The backlogs that no consumer works on. Consumers skip expired messages themselves; for these backlogs the leader does (`../expiry.ts`). */
+/**
+ * The backlogs that no consumer works on. Consumers skip expired messages themselves; for these backlogs the leader
+ * does (`../expiry.ts`).
+ */
 export class StoppedBacklogs implements CommandHandler<typeof EXPIRY_COMMANDS> {
   readonly #ports: StoppedBacklogsPorts;
 
@@ -33,16 +36,21 @@ export class StoppedBacklogs implements CommandHandler<typeof EXPIRY_COMMANDS> {
     return backlogs
       .in(queue, { logTimeMs, upTo: 0 })
       .filter(
-        ({ group, popped }) => (groups.named(group)?.members.size === 0 || controls.isPaused(group)) && !popped?.hasInvisible(logTimeMs),
+        ({ group, popped }) =>
+          (groups.named(group)?.members.size === 0 || controls.isPaused(group)) && !popped?.hasInvisible(logTimeMs),
       );
   }
 
-  handle({ group, topicId, queueId, from, to }: CommandsIn<typeof EXPIRY_COMMANDS>, { index, logTimeMs }: AppliedEntry): CommandResult {
+  handle(
+    { group, topicId, queueId, from, to }: CommandsIn<typeof EXPIRY_COMMANDS>,
+    { index, logTimeMs }: AppliedEntry,
+  ): CommandResult {
     const { backlogs, groups, pop, topics, groupChanged } = this.#ports;
     const queue = topics.queue(topicId, queueId);
     const backlog = queue && this.in(queue, logTimeMs).find((each) => each.group === group);
     // The reset ends all popped messages, so none may lie behind `to`.
-    if (backlog === undefined || backlog.from < from || backlog.from >= to || (backlog.popped?.cursor ?? 0) > to) return refused('FENCED');
+    if (backlog === undefined || backlog.from < from || backlog.from >= to || (backlog.popped?.cursor ?? 0) > to)
+      return refused('FENCED');
     const messages = backlogs.countBefore(backlog, to);
     const error = groups.resetOffset(group, topicId, queueId, to, index);
     if (error !== null) return refused(error);

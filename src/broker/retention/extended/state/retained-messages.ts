@@ -19,7 +19,14 @@ import {
   refused,
 } from '../../../state/state-table.ts';
 import { removeTopic } from '../../../topics/state/topic-keys.ts';
-import { type QueueState, queueIdOf, queueKey, type TopicState, type Topics, topicIdOf } from '../../../topics/state/topics.ts';
+import {
+  type QueueState,
+  queueIdOf,
+  queueKey,
+  type TopicState,
+  type Topics,
+  topicIdOf,
+} from '../../../topics/state/topics.ts';
 import type { Backlogs } from '../../backlog/state/backlogs.ts';
 import { type Drops, Losses } from '../../backlog/state/drops.ts';
 import type { RETAIN_COMMANDS } from '../../state/commands.ts';
@@ -38,7 +45,10 @@ export interface RetainedMessagesPorts {
   readonly drops: Drops;
   readonly segments: Pick<Segments, 'startPosition' | 'baseOf'>;
   featureLevel(): number;
-  /** Indexes the reference, so that the message that it delivers can be found by its id. @param position of the reference */
+  /**
+   * Indexes the reference, so that the message that it delivers can be found by its id.
+   * @param position of the reference
+   */
   indexReference(reference: DeliveryReference, position: number, logTimeMs: number): void;
 }
 
@@ -46,9 +56,10 @@ export interface RetainedMessagesPorts {
 const COPYING_FACTOR = 2;
 
 /**
- * Messages of backlogs and extended retentions that the log does not have any more where they were stored. They are copied to its head
- * before each trim, and their units are part of the state. ConsumeQueues cannot have these units: positions grow with offsets there, but
- * not for copies. Besides, a replica that has only the rest of the log could not rebuild them.
+ * Messages of backlogs and extended retentions that the log does not have any more where they were stored. They are
+ * copied to its head before each trim, and their units are part of the state. ConsumeQueues cannot have these units:
+ * positions grow with offsets there, but not for copies. Besides, a replica that has only the rest of the log could not
+ * rebuild them.
  */
 export class RetainedMessages implements LargeStateTable, CommandHandler<typeof RETAIN_COMMANDS> {
   readonly name = 'kept';
@@ -77,10 +88,14 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
   /** The extended retentions that operators have set, sorted by name, with their use. */
   uses(): (LongerRetention & { readonly keptBytes: number; readonly keptMessages: number })[] {
     const { retentions } = this.#ports;
-    const uses = new Map(retentions.all().map((retention) => [retention, { ...retention, keptBytes: 0, keptMessages: 0 }]));
+    const uses = new Map(
+      retentions.all().map((retention) => [retention, { ...retention, keptBytes: 0, keptMessages: 0 }]),
+    );
     // One pass serves all retentions: there can be 1,000 of them, and 100,000 queues.
     for (const topic of this.topics()) {
-      const use = uses.get(isResultsTopic(topic.name) ? retentions.ofResults : (retentions.of(topic) as LongerRetention));
+      const use = uses.get(
+        isResultsTopic(topic.name) ? retentions.ofResults : (retentions.of(topic) as LongerRetention),
+      );
       if (use === undefined) continue;
       for (const { retained, gaps } of topic.queues) {
         if (retained === null) continue;
@@ -94,12 +109,20 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
   /** Topics with an extended retention, by id. */
   topics(): TopicState[] {
     const { retentions, topics } = this.#ports;
-    return retentions.size === 0 ? [...topics.hidden()] : topics.all().filter((topic) => retentions.of(topic) !== undefined);
+    return retentions.size === 0
+      ? [...topics.hidden()]
+      : topics.all().filter((topic) => retentions.of(topic) !== undefined);
   }
 
-  /** Whether a trim may remove messages that have to be retained. Then only a trim that is proposed after copying them is allowed. */
+  /**
+   * Whether a trim may remove messages that have to be retained. Then only a trim that is proposed after copying them
+   * is allowed.
+   */
   get isAtWork(): boolean {
-    return this.#size > 0 || this.topics().some(({ queues }) => queues.some((queue) => queue.nextOffset > queue.logMinOffset));
+    return (
+      this.#size > 0 ||
+      this.topics().some(({ queues }) => queues.some((queue) => queue.nextOffset > queue.logMinOffset))
+    );
   }
 
   handle(command: CommandsIn<typeof RETAIN_COMMANDS>, entry: AppliedEntry, placed: PlacedReferences): CommandResult {
@@ -115,25 +138,38 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
     return { error: 0, results: [messages] };
   }
 
-  #retain(command: CommandOf<'keep' | 'retain' | 'retainSome'>, entry: AppliedEntry, placed: PlacedReferences): CommandResult {
+  #retain(
+    command: CommandOf<'keep' | 'retain' | 'retainSome'>,
+    entry: AppliedEntry,
+    placed: PlacedReferences,
+  ): CommandResult {
     const { topicId, queueId, from, logTimesMs } = command;
     const queue = this.#ports.topics.queue(topicId, queueId);
     if (queue === undefined) return refused('QUEUE_NOT_FOUND');
     const batches = unitsOf(from, logTimesMs, placed, 'offsets' in command ? command.offsets : undefined);
-    if (batches.length === 0 || logTimesMs.length !== batches.length || !areComplete(queue, from, batches)) return refused('BAD_REQUEST');
+    if (batches.length === 0 || logTimesMs.length !== batches.length || !areComplete(queue, from, batches))
+      return refused('BAD_REQUEST');
     const { retentions, segments, featureLevel } = this.#ports;
-    const spanMs = command.type === 'keep' ? 0 : runSpanMs(queue.topic.name, retentions.of(queue.topic) !== undefined, featureLevel());
+    const spanMs =
+      command.type === 'keep'
+        ? 0
+        : runSpanMs(queue.topic.name, retentions.of(queue.topic) !== undefined, featureLevel());
     const run = { position: entry.position, sizeBytes: ENTRY_HEADER_BYTES + entry.body.length };
     const units = joined(batches, run, spanMs, (position) => segments.baseOf(position));
     if (this.#size + units.length > COPYING_FACTOR * StateLimits.maxRetainedUnits) return refused('TOO_MANY');
     const begin = command.type === 'keep' ? (queue.retained?.begin ?? queue.logMinOffset) : queue.minOffset;
-    // The proposal came from a late leader: the messages were dropped meanwhile, or the log was trimmed after their copies.
+    // The proposal came from a late leader: the messages were dropped meanwhile, or the log was trimmed after their
+    // copies.
     const late = from < begin || placed.references.some(({ position }) => position < segments.startPosition);
     if (late || (command.type === 'keep' && retentions.of(queue.topic) === undefined)) return refused('FENCED');
-    // Earlier copies that these do not continue are consumed, or the quota has no room for them: the trim would drop them anyway.
+    // Earlier copies that these do not continue are consumed, or the quota has no room for them: the trim would drop
+    // them anyway.
     const continued =
-      queue.retained !== null && from >= queue.retained.begin && from <= queue.gaps.skip(queue.retained.end) ? queue.retained : null;
-    if (continued === null && command.type !== 'keep' && !this.#giveUpCopies(queue, command, entry)) return refused('FENCED');
+      queue.retained !== null && from >= queue.retained.begin && from <= queue.gaps.skip(queue.retained.end)
+        ? queue.retained
+        : null;
+    if (continued === null && command.type !== 'keep' && !this.#giveUpCopies(queue, command, entry))
+      return refused('FENCED');
     for (const [i, reference] of placed.references.entries())
       this.#ports.indexReference(reference, placed.referencePosition(i), entry.logTimeMs);
     const retained = continued ?? new RetainedQueue(this.runs);
@@ -145,8 +181,15 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
     return { error: 0, results: [units.length] };
   }
 
-  /** Counts the wanted messages that exist only as copies as dropped. @returns false, without counting, if they must stay */
-  #giveUpCopies(queue: QueueState, command: CommandOf<'retain' | 'retainSome'>, { logTimeMs, position }: AppliedEntry): boolean {
+  /**
+   * Counts the wanted messages that exist only as copies as dropped.
+   * @returns false, without counting, if they must stay
+   */
+  #giveUpCopies(
+    queue: QueueState,
+    command: CommandOf<'retain' | 'retainSome'>,
+    { logTimeMs, position }: AppliedEntry,
+  ): boolean {
     if (queue.minOffset === queue.logMinOffset) return true;
     const { backlogs, drops } = this.#ports;
     const losses = new Losses();
@@ -219,7 +262,10 @@ export class RetainedMessages implements LargeStateTable, CommandHandler<typeof 
   }
 }
 
-/** Whether batches begin at `from`, end within the queue, and have only gaps between them. A run stands for all messages of its range. */
+/**
+ * Whether batches begin at `from`, end within the queue, and have only gaps between them. A run stands for all messages
+ * of its range.
+ */
 function areComplete({ gaps, nextOffset }: QueueState, from: number, batches: readonly RetainedUnit[]): boolean {
   let end = from;
   for (const batch of batches) {

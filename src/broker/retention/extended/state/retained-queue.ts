@@ -76,7 +76,8 @@ export class RetainedQueue {
     let to = this.indexOf(end);
     const [head, tail] = [this.#units[from], this.#units[to]];
     const added = [...units];
-    if (head?.run !== undefined && head.baseOffset < first.baseOffset) added.unshift(partOfRun(head, head.baseOffset, first.baseOffset));
+    if (head?.run !== undefined && head.baseOffset < first.baseOffset)
+      added.unshift(partOfRun(head, head.baseOffset, first.baseOffset));
     if (tail !== undefined && tail.baseOffset < end) {
       // A single batch reaches beyond the new units only if they are its slices, and its rest is a gap.
       if (tail.run !== undefined) added.push(partOfRun(tail, end, endOf(tail)));
@@ -114,7 +115,8 @@ export class RetainedQueue {
   }
 
   /**
-   * Reads a unit for each batch, from the one with an offset on, as ConsumeQueue.readUnits() does, but none from `before` on.
+   * Reads a unit for each batch, from the one with an offset on, as ConsumeQueue.readUnits() does, but none from
+   * `before` on.
    * @returns a promise if the entry of a run must be read. It rejects with LedgerError REPAIRING or OFFSET_OUT_OF_RANGE
    */
   readUnits(fromOffset: number, before: number, maxUnits: number, into: UnitBatch): number | Promise<number> {
@@ -128,7 +130,10 @@ export class RetainedQueue {
       const batches = unit.run === undefined ? [unit] : this.#runs.known(unit.run);
       if (batches !== undefined) add(unit, batches);
       else if (into.length > 0) break;
-      else return this.batchesOf(unit).then((read) => add(unit, read) || this.readUnits(endOf(unit), before, maxUnits, into));
+      else
+        return this.batchesOf(unit).then(
+          (read) => add(unit, read) || this.readUnits(endOf(unit), before, maxUnits, into),
+        );
     }
     return into.length;
   }
@@ -142,12 +147,17 @@ export class RetainedQueue {
     return this.#units.find((unit) => unit.logTimeMs >= logTimeMs);
   }
 
-  /** @returns the first offset whose batch has a log time from `logTimeMs` on; null: there is none. Rejects as readUnits() does */
+  /**
+   * @returns the first offset whose batch has a log time from `logTimeMs` on; null: there is none. Rejects as
+   * readUnits() does
+   */
   offsetAtTime(logTimeMs: number): number | null | Promise<number | null> {
     const unit = this.unitAtTime(logTimeMs);
     if (unit?.run === undefined) return unit?.baseOffset ?? null;
-    // The first part of a cut run keeps the time of the whole. So the batch may be one of the entry that lies behind that part.
-    const isFirst = (batch: RetainedUnit): boolean => batch.logTimeMs >= logTimeMs && batch.baseOffset >= unit.baseOffset;
+    // The first part of a cut run keeps the time of the whole. So the batch may be one of the entry that lies behind
+    // that part.
+    const isFirst = (batch: RetainedUnit): boolean =>
+      batch.logTimeMs >= logTimeMs && batch.baseOffset >= unit.baseOffset;
     return this.#runs.read(unit.run).then((all) => all.find(isFirst)?.baseOffset ?? null);
   }
 
@@ -162,7 +172,9 @@ export class RetainedQueue {
   /** The batch that a reference retains; null if there is none, or a newer copy. Rejects as readUnits() does. */
   async unitOfReference(referencePosition: number): Promise<RetainedUnit | null> {
     const mayHave = ({ run, referencePosition: own }: RetainedUnit): boolean =>
-      run === undefined ? own === referencePosition : run.position < referencePosition && referencePosition < run.position + run.sizeBytes;
+      run === undefined
+        ? own === referencePosition
+        : run.position < referencePosition && referencePosition < run.position + run.sizeBytes;
     for (const unit of this.#units.filter(mayHave)) {
       const found = (await this.batchesOf(unit)).find((batch) => batch.referencePosition === referencePosition);
       if (found !== undefined) return found;
@@ -177,7 +189,9 @@ export class RetainedQueue {
 
   /** The result has one of RETAINED_COLUMNS for each unit. */
   *pack(budget: Budget): Task<{ readonly bytes: Uint8Array; readonly columns: number }> {
-    const columns = this.#units.some(({ run }) => run !== undefined) ? RETAINED_COLUMNS.withRuns : RETAINED_COLUMNS.plain;
+    const columns = this.#units.some(({ run }) => run !== undefined)
+      ? RETAINED_COLUMNS.withRuns
+      : RETAINED_COLUMNS.plain;
     const numbers = new Float64Array(columns * this.#units.length);
     let at = 0;
     for (const { baseOffset, count, referencePosition, position, sizeBytes, tagBloom, logTimeMs, run } of this.#units) {
@@ -196,7 +210,17 @@ export class RetainedQueue {
     const before = this.#units.length;
     for (let at = 0; at < numbers.length; at += columns) {
       const row = numbers.subarray(at, at + columns) as unknown as PackedUnit;
-      const [baseOffset, count, referencePosition, position, sizeBytes, tagBloom, logTimeMs, runPosition = 0, runBytes = 0] = row;
+      const [
+        baseOffset,
+        count,
+        referencePosition,
+        position,
+        sizeBytes,
+        tagBloom,
+        logTimeMs,
+        runPosition = 0,
+        runBytes = 0,
+      ] = row;
       const unit = { baseOffset, count, referencePosition, position, sizeBytes, tagBloom, logTimeMs };
       this.#units.push(runBytes === 0 ? unit : { ...unit, run: { position: runPosition, sizeBytes: runBytes } });
     }

@@ -27,7 +27,10 @@ export interface RetainedTrim {
   readonly size: number;
   /** Queues that lose units, and the rest of each. */
   readonly rests: ReadonlyMap<QueueState, RetainedQueue | null>;
-  /** Queues whose extended retention the limit of units or the quota of results ends early, each with the first offset that was to stay. */
+  /**
+   * Queues whose extended retention the limit of units or the quota of results ends early, each with the first offset
+   * that was to stay.
+   */
   readonly crowdedOut: ReadonlyMap<QueueState, number>;
 }
 
@@ -55,7 +58,8 @@ const ownBytes: Cost = ({ units, from }, at) => {
 };
 
 /**
- * Leaves out the messages whose copies are before the trim, that are too old, or that exceed a quota. It changes no state.
+ * Leaves out the messages whose copies are before the trim, that are too old, or that exceed a quota. It changes no
+ * state.
  * @param queues those with retained messages, by queueKey
  */
 export function* retainedAfter(
@@ -87,7 +91,8 @@ export function* retainedAfter(
     const left = { key, queue, retained, units, keptFrom, from: Math.min(keptFrom, Math.max(lost, young)) };
     freeUnits -= units.length - keptFrom;
     all.push(left);
-    if (retention !== undefined && byRetention.get(retention)?.push(left) === undefined) byRetention.set(retention, [left]);
+    if (retention !== undefined && byRetention.get(retention)?.push(left) === undefined)
+      byRetention.set(retention, [left]);
     if (budget.shouldYield()) yield;
   }
   for (const [{ name, maxBytes }, lefts] of byRetention) {
@@ -100,8 +105,8 @@ export function* retainedAfter(
 }
 
 /**
- * Drops the oldest units until the others cost no more than `limit`. Among units of the same time, those of the queue with the lower key
- * stay first, and within a queue those with higher offsets.
+ * Drops the oldest units until the others cost no more than `limit`. Among units of the same time, those of the queue
+ * with the lower key stay first, and within a queue those with higher offsets.
  * @param lefts by ascending key
  */
 function* dropOldest(lefts: readonly Left[], limit: number, cost: Cost, budget: Budget): Task {

@@ -5,8 +5,8 @@ export interface RunEntry {
 }
 
 /**
- * Messages of a queue that the log does not have any more where they were stored: a reference at the log's head points at a copy of their
- * batch.
+ * Messages of a queue that the log does not have any more where they were stored: a reference at the log's head points
+ * at a copy of their batch.
  */
 export interface RetainedUnit {
   readonly baseOffset: number;
@@ -21,8 +21,8 @@ export interface RetainedUnit {
   /** When the batch was stored first, ms of log time. */
   readonly logTimeMs: number;
   /**
-   * Set if the unit stands for several batches (`runs.ts`). It then has the lowest position of their copies, the sum of their sizes and the
-   * newest of their times. Its reference and its tags mean nothing.
+   * Set if the unit stands for several batches (`runs.ts`). It then has the lowest position of their copies, the sum of
+   * their sizes and the newest of their times. Its reference and its tags mean nothing.
    */
   readonly run?: RunEntry;
 }

@@ -17,25 +17,38 @@ import type { RETENTION_COMMANDS } from '../../state/commands.ts';
 
 /** Name of the extended retention of all dead letters that have none of their own. */
 export const ALL_DEAD_LETTERS = `${DLQ_TOPIC_PREFIX}*`;
-/** A job that waits for others can be delayed for 40 days, and then be a dead letter for 30. Small disks get a lower quota. */
-export const DEFAULT_RESULTS: LongerRetention = { name: RESULTS_TOPIC, retentionMs: 75 * 24 * 3_600_000, maxBytes: 2 * 1024 ** 3 };
+/**
+ * A job that waits for others can be delayed for 40 days, and then be a dead letter for 30. Small disks get a lower
+ * quota.
+ */
+export const DEFAULT_RESULTS: LongerRetention = {
+  name: RESULTS_TOPIC,
+  retentionMs: 75 * 24 * 3_600_000,
+  maxBytes: 2 * 1024 ** 3,
+};
 const CHARACTERS = /^[%|a-zA-Z0-9_-]+$/;
 
-/** Says why an extended retention is invalid; null if it is valid. Called before the proposal and at apply, which must agree. */
+/**
+ * Says why an extended retention is invalid; null if it is valid. Called before the proposal and at apply, which must
+ * agree.
+ */
 export function retentionFault({ name, retentionMs, maxBytes }: LongerRetention): string | null {
   const isName = name === ALL_DEAD_LETTERS || (CHARACTERS.test(name) && name.length <= MAX_INTERNAL_TOPIC_CHARACTERS);
-  if (!isName) return `a longer retention needs the name of a topic, %DLQ%GROUP for the dead letters of a group, or ${ALL_DEAD_LETTERS}`;
+  if (!isName)
+    return `a longer retention needs the name of a topic, %DLQ%GROUP for the dead letters of a group, or ${ALL_DEAD_LETTERS}`;
   if (!Number.isSafeInteger(retentionMs) || retentionMs < 1 || retentionMs > StateLimits.maxExtendedRetentionMs)
     return `a longer retention must be 1…${StateLimits.maxExtendedRetentionMs} ms`;
-  if (!Number.isSafeInteger(maxBytes) || maxBytes < 1) return 'the maximum size must be a whole number of bytes above 0';
+  if (!Number.isSafeInteger(maxBytes) || maxBytes < 1)
+    return 'the maximum size must be a whole number of bytes above 0';
   return null;
 }
 
 /**
- * Topics whose messages are retained for longer than the log, each with a quota of bytes. Operators set them, and they are replicated, so
- * that all replicas drop the same messages.
+ * Topics whose messages are retained for longer than the log, each with a quota of bytes. Operators set them, and they
+ * are replicated, so that all replicas drop the same messages.
  *
- * The results of jobs have a retention even if none is set. That default is in no list, so definitions neither export nor remove it.
+ * The results of jobs have a retention even if none is set. That default is in no list, so definitions neither export
+ * nor remove it.
  */
 export class ExtendedRetentions implements StateTable, CommandHandler<typeof RETENTION_COMMANDS> {
   readonly name = 'retentions';

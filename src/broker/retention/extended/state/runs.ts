@@ -1,7 +1,8 @@
 /**
- * A backlog can have many millions of batches, and the state cannot have a unit for each. So consecutive batches that one `retain` entry
- * has copied into one segment share a unit: a *run*. The entry stays in the log as long as the copies do, and has the details of each batch.
- * Readers get them from there. Apply never needs them: it keeps or drops whole runs, and cuts one where a later entry replaces a part.
+ * A backlog can have many millions of batches, and the state cannot have a unit for each. So consecutive batches that
+ * one `retain` entry has copied into one segment share a unit: a *run*. The entry stays in the log as long as the
+ * copies do, and has the details of each batch. Readers get them from there. Apply never needs them: it keeps or drops
+ * whole runs, and cuts one where a later entry replaces a part.
  */
 
 import { assert } from '../../../../base/assert.ts';
@@ -20,13 +21,19 @@ const DEAD_LETTER_SPAN_MS = 3_600_000;
 /** Each takes up to 150 KB. */
 const MAX_CACHED_ENTRIES = 128;
 
-/** The batches of a run were stored less than this time apart; 0: each has a unit. The quota of an extended retention needs each size. */
+/**
+ * The batches of a run were stored less than this time apart; 0: each has a unit. The quota of an extended retention
+ * needs each size.
+ */
 export function runSpanMs(topic: string, isExtended: boolean, featureLevel: number): number {
   if (featureLevel < LevelOf.backlogRuns || isExtended) return 0;
   return isDlqTopic(topic) ? DEAD_LETTER_SPAN_MS : Number.POSITIVE_INFINITY;
 }
 
-/** One unit for each reference of a `keep` or `retain` entry. @param offsets of the batches, if gaps may lie between them */
+/**
+ * One unit for each reference of a `keep` or `retain` entry.
+ * @param offsets of the batches, if gaps may lie between them
+ */
 export function unitsOf(
   from: number,
   logTimesMs: readonly number[],
@@ -37,7 +44,15 @@ export function unitsOf(
   return placed.references.map(({ count, position, sizeBytes, tagBloom }, i) => {
     end = (offsets?.[i] ?? end) + count;
     const referencePosition = placed.referencePosition(i);
-    return { baseOffset: end - count, count, referencePosition, position, sizeBytes, tagBloom, logTimeMs: logTimesMs[i] as number };
+    return {
+      baseOffset: end - count,
+      count,
+      referencePosition,
+      position,
+      sizeBytes,
+      tagBloom,
+      logTimeMs: logTimesMs[i] as number,
+    };
   });
 }
 
@@ -52,7 +67,9 @@ export function joined(
   let first: RetainedUnit | undefined;
   for (const [at, unit] of units.entries()) {
     const isJoined =
-      first !== undefined && Math.abs(unit.logTimeMs - first.logTimeMs) < spanMs && baseOf(unit.position) === baseOf(first.position);
+      first !== undefined &&
+      Math.abs(unit.logTimeMs - first.logTimeMs) < spanMs &&
+      baseOf(unit.position) === baseOf(first.position);
     if (!isJoined) {
       first = unit;
       runs.push(unit);
@@ -73,7 +90,12 @@ export function joined(
 
 /** The offsets [from, to) of a run. Their size is estimated. */
 export function partOfRun(unit: RetainedUnit, from: number, to: number): RetainedUnit {
-  return { ...unit, baseOffset: from, count: to - from, sizeBytes: Math.ceil((unit.sizeBytes * (to - from)) / unit.count) };
+  return {
+    ...unit,
+    baseOffset: from,
+    count: to - from,
+    sizeBytes: Math.ceil((unit.sizeBytes * (to - from)) / unit.count),
+  };
 }
 
 /** A unit for each batch that the entry of a run has copied. @param entry verified, with its header */
@@ -84,11 +106,14 @@ export function batchesIn(entry: Uint8Array, { position }: RunEntry): RetainedUn
   return unitsOf(command.from, command.logTimesMs, delivery, 'offsets' in command ? command.offsets : undefined);
 }
 
-/** Whether a batch of its entry belongs to a run. A run that begins or ends within the batch has lost it to its slices. */
+/**
+ * Whether a batch of its entry belongs to a run. A run that begins or ends within the batch has lost it to its slices.
+ */
 export const isInRun = (run: RetainedUnit, batch: RetainedUnit): boolean =>
   batch.baseOffset >= run.baseOffset && endOf(batch) <= endOf(run);
 
-export const batchesOf = (run: RetainedUnit, all: readonly RetainedUnit[]): RetainedUnit[] => all.filter((batch) => isInRun(run, batch));
+export const batchesOf = (run: RetainedUnit, all: readonly RetainedUnit[]): RetainedUnit[] =>
+  all.filter((batch) => isInRun(run, batch));
 
 /** Reads the batches of runs from the log, and keeps those of the last entries. Not part of the state. */
 export class RunReader {

@@ -2,7 +2,9 @@ import type { ReadonlyRuns } from '../../../pop/state/offset-runs.ts';
 import type { OffsetRanges } from '../../../retries/state/offset-ranges.ts';
 import type { Gaps } from './gaps.ts';
 
-/** The offsets that a consumer group is going to pass without a delivery. After a reset, an offset can be in all three. */
+/**
+ * The offsets that a consumer group is going to pass without a delivery. After a reset, an offset can be in all three.
+ */
 export interface Passed {
   readonly gaps: Gaps;
   readonly removed: ReadonlyRuns | undefined;
@@ -10,8 +12,8 @@ export interface Passed {
 }
 
 /**
- * Number of offsets in [from, to) that are not passed. A trim deletes a range for which this is 0. So subtracting an offset twice
- * would hide an unfinished message, and lose it.
+ * Number of offsets in [from, to) that are not passed. A trim deletes a range for which this is 0. So subtracting an
+ * offset twice would hide an unfinished message, and lose it.
  */
 export function countLeft(from: number, to: number, { gaps, removed, sentBack }: Passed): number {
   if (from >= to) return 0;

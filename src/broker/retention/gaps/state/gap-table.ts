@@ -1,12 +1,15 @@
 /**
- * Workers finish jobs in any order, so a backlog can be a few old jobs among millions of finished ones. Before the leader copies it, the
- * finished jobs become *gaps*: offsets that are deleted, although earlier ones are not.
+ * Workers finish jobs in any order, so a backlog can be a few old jobs among millions of finished ones. Before the
+ * leader copies it, the finished jobs become *gaps*: offsets that are deleted, although earlier ones are not.
  *
- *  - The leader measures a trim with the gaps that it expects (`../planner.ts`), proposes `thin`, and copies the jobs that are left.
- *  - Apply works out the gaps from its own tables. So a gap never takes a message that a group needs, whatever the leader knew.
- *  - No checkpoint and no waiting room has an offset of a gap, also after a reset (`../../../pop/state/pop-table.ts`). So gaps never
- *    shrink. They end when the queue begins behind them.
- *  - A batch may be copied whole, so readers leave out the gaps within it. Nothing would keep such a message for a stream's retry.
+ *  - The leader measures a trim with the gaps that it expects (`../planner.ts`), proposes `thin`, and copies the jobs
+ *    that are left.
+ *  - Apply works out the gaps from its own tables. So a gap never takes a message that a group needs, whatever the
+ *    leader knew.
+ *  - No checkpoint and no waiting room has an offset of a gap, also after a reset (`../../../pop/state/pop-table.ts`).
+ *    So gaps never shrink. They end when the queue begins behind them.
+ *  - A batch may be copied whole, so readers leave out the gaps within it. Nothing would keep such a message for a
+ *    stream's retry.
  */
 
 import { assert } from '../../../../base/assert.ts';
@@ -17,8 +20,21 @@ import { StateLimits } from '../../../limits.ts';
 import { LevelOf } from '../../../settings/state/feature-level.ts';
 import type { CommandsIn } from '../../../state/command.ts';
 import { CapturedTable } from '../../../state/packed-writer.ts';
-import { type CommandHandler, type CommandResult, type LargeStateTable, refused, resultOf } from '../../../state/state-table.ts';
-import { type QueueState, queueIdOf, queueKey, type TopicState, type Topics, topicIdOf } from '../../../topics/state/topics.ts';
+import {
+  type CommandHandler,
+  type CommandResult,
+  type LargeStateTable,
+  refused,
+  resultOf,
+} from '../../../state/state-table.ts';
+import {
+  type QueueState,
+  queueIdOf,
+  queueKey,
+  type TopicState,
+  type Topics,
+  topicIdOf,
+} from '../../../topics/state/topics.ts';
 import type { Backlog, Backlogs, Moment } from '../../backlog/state/backlogs.ts';
 import { type Drops, Losses } from '../../backlog/state/drops.ts';
 import type { GAP_COMMANDS } from '../../state/commands.ts';
@@ -73,7 +89,8 @@ export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMM
 
   *prepare({ topicId, queueId, to }: Thin, index: number, budget: Budget): Task {
     const queue = this.#state.topics.queue(topicId, queueId);
-    if (queue !== undefined) this.#prepared = { index, gaps: yield* thinned(queue, this.backlogsIn(queue), to, budget) };
+    if (queue !== undefined)
+      this.#prepared = { index, gaps: yield* thinned(queue, this.backlogsIn(queue), to, budget) };
   }
 
   handle({ topicId, queueId, to, wantedFrom, cause }: Thin, { index, logTimeMs }: AppliedEntry): CommandResult {

@@ -2,8 +2,8 @@ import { placeIn } from '../../../../base/sorted.ts';
 import type { Budget, Task } from '../../../../base/task.ts';
 
 /**
- * The deleted offsets within a queue (`gap-table.ts`). The value never changes, so plans and snapshots share it. Every lag and every read
- * asks it, so no question takes more than a binary search.
+ * The deleted offsets within a queue (`gap-table.ts`). The value never changes, so plans and snapshots share it. Every
+ * lag and every read asks it, so no question takes more than a binary search.
  */
 export class Gaps {
   static readonly NONE: Gaps = new Gaps(new Float64Array(0), new Float64Array(1));

@@ -4,19 +4,25 @@ import type { QueueState } from '../../../topics/state/topics.ts';
 import type { Backlog } from '../../backlog/state/backlogs.ts';
 import { Gaps } from './gaps.ts';
 
-/** Runs of offsets, which may overlap. Their union does not depend on which start belongs to which end, so both lists are sorted apart. */
+/**
+ * Runs of offsets, which may overlap. Their union does not depend on which start belongs to which end, so both lists
+ * are sorted apart.
+ */
 interface Runs {
   readonly starts: Float64Array;
   readonly ends: Float64Array;
 }
 
 /**
- * The gaps that a queue has once the messages before `to` are deleted which none of its backlogs needs. It changes no state. If workers go
- * on between the steps, the result may spare jobs that they have finished meanwhile.
+ * The gaps that a queue has once the messages before `to` are deleted which none of its backlogs needs. It changes no
+ * state. If workers go on between the steps, the result may spare jobs that they have finished meanwhile.
  */
 export function* thinned(queue: QueueState, backlogs: readonly Backlog[], to: number, budget: Budget): Task<Gaps> {
   const { gaps, minOffset, nextOffset } = queue;
-  const reached = backlogs.reduce((least, { from, popped }) => Math.min(least, popped?.cursor ?? from), Math.min(to, nextOffset));
+  const reached = backlogs.reduce(
+    (least, { from, popped }) => Math.min(least, popped?.cursor ?? from),
+    Math.min(to, nextOffset),
+  );
   if (reached <= minOffset) return gaps;
   const { starts, ends } = yield* unfinishedBefore(reached, backlogs, budget);
 
@@ -52,7 +58,8 @@ function* unfinishedBefore(before: number, backlogs: readonly Backlog[], budget:
 
   for (const { popped } of backlogs) {
     if (popped === null) continue;
-    // A job moves from the waiting room to a checkpoint, and from there to newer ones. So a walk in this order cannot miss it.
+    // A job moves from the waiting room to a checkpoint, and from there to newer ones. So a walk in this order cannot
+    // miss it.
     const waiting = popped.waiting.copy();
     for (let at = 0; at < waiting.length; at += 2) {
       add(waiting[at + 1] as number, waiting[at] as number);

@@ -8,9 +8,9 @@ export interface PendingReferences {
 }
 
 /**
- * Segments into which deliveries in later segments point. The retention of a message that was delivered by reference counts from its
- * delivery, so its bytes stay as long as the segment with the reference. Each segment has one number: the newest segment that points into
- * it.
+ * Segments into which deliveries in later segments point. The retention of a message that was delivered by reference
+ * counts from its delivery, so its bytes stay as long as the segment with the reference. Each segment has one number:
+ * the newest segment that points into it.
  */
 export class PinnedSegments implements StateTable {
   readonly name = 'heldSegments';

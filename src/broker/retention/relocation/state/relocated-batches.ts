@@ -41,10 +41,11 @@ const FIELDS = 3;
 /**
  * Batches that were copied to the log's head, because something still refers to them where the log is trimmed.
  *
- * References in queues cannot be changed. So the position in a reference is the name of a batch, and this table has the place of each batch
- * that was copied; all others are where their name says. Delayed messages wait again instead, as references at the log's head that refer to
- * the copies: their units must be in the retained log, or a queue that is rebuilt would lack them. Their old units are marked as moved until
- * the trim removes them: by a row here, or from feature level 10 on mostly by one position for each bucket of the wheel.
+ * References in queues cannot be changed. So the position in a reference is the name of a batch, and this table has the
+ * place of each batch that was copied; all others are where their name says. Delayed messages wait again instead, as
+ * references at the log's head that refer to the copies: their units must be in the retained log, or a queue that is
+ * rebuilt would lack them. Their old units are marked as moved until the trim removes them: by a row here, or from
+ * feature level 10 on mostly by one position for each bucket of the wheel.
  */
 export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof RELOCATE_COMMANDS> {
   readonly name = 'carried';
@@ -61,7 +62,9 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
   readonly #referred = new Map<number, number>();
   /** Result of the last prepareTrim(). Not part of the state. */
   #prepared: PreparedTrim | null = null;
-  /** Counts moves since this process started: after a change, places have to be looked up again. Not part of the state. */
+  /**
+   * Counts moves since this process started: after a change, places have to be looked up again. Not part of the state.
+   */
   changes = 0;
   /** Called for each new reference while the leader gathers what has to be copied. Not part of the state. */
   onRefer: ((name: number, place: number, sizeBytes: number) => void) | null = null;
@@ -75,8 +78,8 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
   }
 
   /**
-   * Rows that are free for batches, and for moved units. Only a trim frees rows. So from feature level 10 on, each kind has the whole
-   * limit: a table that moved units have filled must still take the batches that the same trim needs.
+   * Rows that are free for batches, and for moved units. Only a trim frees rows. So from feature level 10 on, each kind
+   * has the whole limit: a table that moved units have filled must still take the batches that the same trim needs.
    */
   get freeBatchRows(): number {
     return StateLimits.maxRelocatedBatches - this.size - (this.#sharesRows ? this.#moved.size : 0);
@@ -115,7 +118,8 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
       this.#put(numbers[at + NAME] as number, numbers[at + PLACE] as number, numbers[at + STORED_MS] as number);
     for (const base of goneBases) this.#goneBases.push(base);
     for (const position of numbersOf(moved)) this.#moved.set([position]);
-    for (let at = 0; at < referred.length; at += 2) this.#referred.set(referred[at] as number, referred[at + 1] as number);
+    for (let at = 0; at < referred.length; at += 2)
+      this.#referred.set(referred[at] as number, referred[at + 1] as number);
   }
 
   /** Where the batch with a name is. If that is before the log's start, it has been removed. */
@@ -123,7 +127,9 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
     return this.#places.get(name, PLACE) ?? name;
   }
 
-  /** The name of the batch whose copy is at `place`; undefined if there is a newer copy, or nothing refers to this one. */
+  /**
+   * The name of the batch whose copy is at `place`; undefined if there is a newer copy, or nothing refers to this one.
+   */
   nameAt(place: number): { readonly name: number; readonly storedMs: number } | undefined {
     const name = this.#names.get(place, 1);
     return name === undefined ? undefined : { name, storedMs: this.#places.get(name, STORED_MS) as number };
@@ -145,7 +151,10 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
     return this.isLost(name) ? NO_SEGMENT : (greatestUpTo(this.#goneBases, name) ?? 0);
   }
 
-  /** Records that a reference, which is being applied, points at a batch. What the leader gathered before is not complete any more. */
+  /**
+   * Records that a reference, which is being applied, points at a batch. What the leader gathered before is not
+   * complete any more.
+   */
   refer(name: number, sizeBytes: number): void {
     if (this.#ports.featureLevel() < LevelOf.relocation) return;
     const place = this.placeOf(name);
@@ -153,7 +162,10 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
     this.onRefer?.(name, place, sizeBytes);
   }
 
-  /** Whether the waiting unit at a position is void, by its row or because the log was trimmed. Timers.isWaiting() knows all marks. */
+  /**
+   * Whether the waiting unit at a position is void, by its row or because the log was trimmed. Timers.isWaiting() knows
+   * all marks.
+   */
   isMoved(position: number): boolean {
     return position < this.#ports.segments.startPosition || this.#moved.has(position);
   }
@@ -179,7 +191,8 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
     for (let at = 0; at < batches.length; at += FIELDS) {
       const [name, position, storedMs] = batches.slice(at, at + FIELDS) as [number, number, number];
       // Skips copies that a late leader made, if the log has been trimmed after them.
-      if (name < position && position >= startPosition && position < entry.position) this.#put(name, position, storedMs);
+      if (name < position && position >= startPosition && position < entry.position)
+        this.#put(name, position, storedMs);
     }
     return { error: 0, results: [] };
   }
@@ -193,14 +206,18 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
   }
 
   /**
-   * Whether no entry after `asOf` refers to the log before `position`. The leader has copied everything that was referred to up to `asOf`.
+   * Whether no entry after `asOf` refers to the log before `position`. The leader has copied everything that was
+   * referred to up to `asOf`.
    */
   mayTrim(position: number, asOf: number): boolean {
     for (const [base, index] of this.#referred) if (base < position && index > asOf) return false;
     return true;
   }
 
-  /** The log is being trimmed: drops the batches whose bytes were before `position`, since nothing refers to them any more. */
+  /**
+   * The log is being trimmed: drops the batches whose bytes were before `position`, since nothing refers to them any
+   * more.
+   */
   trim(position: number): void {
     if (this.#ports.featureLevel() < LevelOf.relocation) return;
     for (const base of [...this.#referred.keys()]) if (base < position) this.#referred.delete(base);
@@ -215,8 +232,8 @@ export class RelocatedBatches implements LargeStateTable, CommandHandler<typeof 
   }
 
   /**
-   * Collects the batches that a trim leaves, so that trim() need only exchange the table: the dropped ones lie anywhere among the names. It
-   * changes no state.
+   * Collects the batches that a trim leaves, so that trim() need only exchange the table: the dropped ones lie anywhere
+   * among the names. It changes no state.
    * @param index of the entry
    */
   *prepareTrim(position: number, index: number, budget: Budget): Task {

@@ -44,7 +44,11 @@ export class SegmentReferences implements PendingReferences {
   /** @param released pairs [base, count] @returns whether there are so many references */
   canRelease(released: readonly number[]): boolean {
     for (let i = 0; i < released.length; i += 2) {
-      if (released[i] !== NO_SEGMENT && !((released[i + 1] as number) <= (this.#counts.get(released[i] as number) ?? 0))) return false;
+      if (
+        released[i] !== NO_SEGMENT &&
+        !((released[i + 1] as number) <= (this.#counts.get(released[i] as number) ?? 0))
+      )
+        return false;
     }
     return true;
   }

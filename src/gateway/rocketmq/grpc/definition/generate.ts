@@ -1,5 +1,6 @@
 /**
- * Writes rocketmq-v2_pb.ts from rocketmq-v2.proto: `npm run -s definitions`. The two tools are fetched when it runs. Nobody else needs them.
+ * Writes rocketmq-v2_pb.ts from rocketmq-v2.proto: `npm run -s definitions`. The two tools are fetched when it runs.
+ * Nobody else needs them.
  */
 import { execFileSync } from 'node:child_process';
 
@@ -10,4 +11,7 @@ const template = {
   plugins: [{ local: 'protoc-gen-es', out: HERE, opt: ['target=ts', 'erasable_syntax=true', 'import_extension=ts'] }],
 };
 const packages = ['--package=@bufbuild/buf@1.76.0', '--package=@bufbuild/protoc-gen-es@2.17.0'];
-execFileSync('npx', ['--yes', ...packages, 'buf', 'generate', '--template', JSON.stringify(template)], { cwd: HERE, stdio: 'inherit' });
+execFileSync('npx', ['--yes', ...packages, 'buf', 'generate', '--template', JSON.stringify(template)], {
+  cwd: HERE,
+  stdio: 'inherit',
+});

@@ -17,7 +17,10 @@ export class ClusterCommands implements RemotingPart {
   }
 
   async #list(request: RemotingRequest): Promise<Answer> {
-    const brokers = this.#addresses.brokerDatas(await request.cluster.core.router.findBrokerNames(MQADMIN_TIMEOUT_MS), request);
+    const brokers = this.#addresses.brokerDatas(
+      await request.cluster.core.router.findBrokerNames(MQADMIN_TIMEOUT_MS),
+      request,
+    );
     const names = brokers.map(({ brokerName }) => brokerName);
     return json({
       brokerAddrTable: Object.fromEntries(brokers.map((broker) => [broker.brokerName, broker])),

@@ -1,6 +1,7 @@
 /**
- * The requests of mqadmin, RocketMQ's tool for administration. The tool sends a change to one broker group after the other, so a handler
- * acts on the request's broker group alone. The brokers check the permissions, as for the command `ledgermq`.
+ * The requests of mqadmin, RocketMQ's tool for administration. The tool sends a change to one broker group after the
+ * other, so a handler acts on the request's broker group alone. The brokers check the permissions, as for the command
+ * `ledgermq`.
  */
 import { type GroupOutcome, type GroupPort, groupsOf } from '../../../../client/admin/every-group.ts';
 import type { MessageQueue } from '../../../../client/message-queue.ts';
@@ -31,9 +32,14 @@ export const invalid = (text: string): RemotingError => new RemotingError(Respon
 export const json = (value: object): Answer => ({ body: JSON.stringify(value) });
 
 /** A table whose keys are objects. That is not JSON, but the only form that RocketMQ reads. */
-export function offsetTable<Q extends MessageQueue>(queues: readonly Q[], entryOf: (queue: Q) => object | number): Answer {
+export function offsetTable<Q extends MessageQueue>(
+  queues: readonly Q[],
+  entryOf: (queue: Q) => object | number,
+): Answer {
   const keyOf = ({ brokerName, queueId, topic }: Q): string => JSON.stringify({ brokerName, queueId, topic });
-  return { body: `{"offsetTable":{${queues.map((queue) => `${keyOf(queue)}:${JSON.stringify(entryOf(queue))}`).join()}}}` };
+  return {
+    body: `{"offsetTable":{${queues.map((queue) => `${keyOf(queue)}:${JSON.stringify(entryOf(queue))}`).join()}}}`,
+  };
 }
 
 /** @returns null unless the topic has the retries or dead letters of a consumer group */

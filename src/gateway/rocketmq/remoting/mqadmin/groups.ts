@@ -12,8 +12,8 @@ import { complete, DATA_VERSION, invalid, json, MQADMIN_TIMEOUT_MS, offsetTable,
 import { applyAll, listIn } from './lists.ts';
 
 /**
- * `updateSubGroup`, `updateSubGroupList`, `deleteSubGroup`, `consumerProgress`, `consumerConnection` and `resetOffsetByTime`, and the list
- * for `exportMetadata` and RocketMQ's dashboard.
+ * `updateSubGroup`, `updateSubGroupList`, `deleteSubGroup`, `consumerProgress`, `consumerConnection` and
+ * `resetOffsetByTime`, and the list for `exportMetadata` and RocketMQ's dashboard.
  */
 export const GROUP_COMMANDS: RemotingPart = {
   handlers: {
@@ -29,7 +29,10 @@ export const GROUP_COMMANDS: RemotingPart = {
   },
 };
 
-/** mqadmin sends it if no number was given. It must not become a setting, which would win over the options of the consumers. */
+/**
+ * mqadmin sends it if no number was given. It must not become a setting, which would win over the options of the
+ * consumers.
+ */
 const DEFAULT_RETRIES = 16;
 /** RocketMQ's own table of delays begins with two that retries never use. */
 const UNUSED_DELAYS = 2;
@@ -40,8 +43,8 @@ const MAX_SEARCHED_GROUPS = 1_000;
 const REQUESTS_AT_ONCE = 32;
 
 /**
- * Replaces all settings, as in RocketMQ. A group that may not consume is paused until it may again. mqadmin says that it may unless it is
- * told otherwise, so that does not end a pause with a time, which mqadmin cannot have begun.
+ * Replaces all settings, as in RocketMQ. A group that may not consume is paused until it may again. mqadmin says that
+ * it may unless it is told otherwise, so that does not end a pause with a time, which mqadmin cannot have begun.
  */
 async function update(request: RemotingRequest, config: Fields): Promise<Answer> {
   const group = config.text('groupName');
@@ -54,16 +57,23 @@ async function update(request: RemotingRequest, config: Fields): Promise<Answer>
   const controls = new GroupControlAdmin(ownGroupOf(request), MQADMIN_TIMEOUT_MS);
   complete(await controls.setSettings(group, settings));
   if (!config.boolean('consumeEnable', true)) complete(await controls.pause(group, {}));
-  else if (complete(await controls.list(group)).groups[0]?.pause?.leftMs === null) complete(await controls.resume(group));
+  else if (complete(await controls.list(group)).groups[0]?.pause?.leftMs === null)
+    complete(await controls.resume(group));
   return {};
 }
 
 function delaysOf(policy: Fields): Pick<GroupSettings, 'retryDelaysMs'> {
   if (policy.text('type', '') === 'EXPONENTIAL') {
     const rule = policy.has('exponentialRetryPolicy') ? policy.object('exponentialRetryPolicy') : new Fields({});
-    const [firstMs, maxMs, factor] = [rule.integer('initial', 5_000), rule.integer('max', 7_200_000), rule.integer('multiplier', 2)];
+    const [firstMs, maxMs, factor] = [
+      rule.integer('initial', 5_000),
+      rule.integer('max', 7_200_000),
+      rule.integer('multiplier', 2),
+    ];
     return {
-      retryDelaysMs: [...new Set(Array.from({ length: MAX_GROUP_RETRY_DELAYS }, (_, i) => Math.min(maxMs, firstMs * factor ** i)))],
+      retryDelaysMs: [
+        ...new Set(Array.from({ length: MAX_GROUP_RETRY_DELAYS }, (_, i) => Math.min(maxMs, firstMs * factor ** i))),
+      ],
     };
   }
   if (!policy.has('customizedRetryPolicy')) return {};
@@ -80,12 +90,19 @@ async function listConfigs(request: RemotingRequest): Promise<Answer> {
   ]);
   const configs = [
     ...complete(used).groups.map(({ group }) => [group, configOf(group, {}, true)]),
-    ...complete(controlled).groups.map(({ group, settings, pause }) => [group, configOf(group, settings ?? {}, pause?.leftMs !== null)]),
+    ...complete(controlled).groups.map(({ group, settings, pause }) => [
+      group,
+      configOf(group, settings ?? {}, pause?.leftMs !== null),
+    ]),
   ];
   return json({ subscriptionGroupTable: Object.fromEntries(configs), dataVersion: DATA_VERSION });
 }
 
-function configOf(groupName: string, { maxAttempts, order, retryDelaysMs }: GroupSettings, consumeEnable: boolean): object {
+function configOf(
+  groupName: string,
+  { maxAttempts, order, retryDelaysMs }: GroupSettings,
+  consumeEnable: boolean,
+): object {
   const next = retryDelaysMs && [...new Array<number>(UNUSED_DELAYS).fill(0), ...retryDelaysMs];
   return {
     groupName,
@@ -105,7 +122,12 @@ async function remove({ cluster, brokerName, fields }: RemotingRequest): Promise
 
 async function progress(request: RemotingRequest): Promise<Answer> {
   const { fields } = request;
-  const asked = backlog(ownGroupOf(request), fields.text('consumerGroup'), fields.text('topic', ''), MQADMIN_TIMEOUT_MS);
+  const asked = backlog(
+    ownGroupOf(request),
+    fields.text('consumerGroup'),
+    fields.text('topic', ''),
+    MQADMIN_TIMEOUT_MS,
+  );
   // The group may be known only to other broker groups.
   const found = await unless('GROUP_NOT_FOUND', asked);
   // mqadmin shows the difference. The committed offset would also count messages that are deleted, or popped and done.
@@ -122,7 +144,8 @@ async function connections({ cluster, fields }: RemotingRequest): Promise<Answer
   const found = await unless('GROUP_NOT_FOUND', inspectGroup(groupsOf(cluster.core), group, MQADMIN_TIMEOUT_MS));
   const parts = found === null ? [] : complete(found).parts;
   const members = [...new Map(parts.flatMap((part) => part.members).map((member) => [member.member, member])).values()];
-  if (members.length === 0) throw new RemotingError(ResponseCode.CONSUMER_NOT_ONLINE, `the consumer group ${group} has no members`);
+  if (members.length === 0)
+    throw new RemotingError(ResponseCode.CONSUMER_NOT_ONLINE, `the consumer group ${group} has no members`);
   return json({
     connectionSet: members.map(({ member, address }) => ({
       clientId: member,
@@ -130,7 +153,9 @@ async function connections({ cluster, fields }: RemotingRequest): Promise<Answer
       language: 'OTHER',
       version: UNKNOWN_VERSION,
     })),
-    subscriptionTable: Object.fromEntries(members.flatMap(({ topics }) => topics).map((topic) => [topic, { topic, subString: '' }])),
+    subscriptionTable: Object.fromEntries(
+      members.flatMap(({ topics }) => topics).map((topic) => [topic, { topic, subString: '' }]),
+    ),
     consumeType: 'CONSUME_PASSIVELY',
     messageModel: parts.some(({ strategy }) => strategy === 'broadcasting') ? 'BROADCASTING' : 'CLUSTERING',
   });
@@ -139,15 +164,25 @@ async function connections({ cluster, fields }: RemotingRequest): Promise<Answer
 async function reset(request: RemotingRequest): Promise<Answer> {
   const { fields } = request;
   const [group, topic] = [fields.text('group'), fields.text('topic')];
-  const [timeMs, queueId, offset] = [fields.integer('timestamp'), fields.integer('queueId', -1), fields.integer('offset', -1)];
-  if (timeMs < -1) throw invalid(`the time must be milliseconds since 1970, or -1 for the end of the queues, not ${timeMs}`);
+  const [timeMs, queueId, offset] = [
+    fields.integer('timestamp'),
+    fields.integer('queueId', -1),
+    fields.integer('offset', -1),
+  ];
+  if (timeMs < -1)
+    throw invalid(`the time must be milliseconds since 1970, or -1 for the end of the queues, not ${timeMs}`);
   const target = queueId >= 0 && offset >= 0 ? { offset } : timeMs < 0 ? 'last' : { timeMs };
   const port = ownGroupOf(request);
   const scope = queueId < 0 ? {} : { queueId };
   if (!fields.boolean('isForce', true)) {
-    const { queues } = complete(await resetOffsets(port, group, topic, target, { ...scope, dryRun: true }, MQADMIN_TIMEOUT_MS));
+    const { queues } = complete(
+      await resetOffsets(port, group, topic, target, { ...scope, dryRun: true }, MQADMIN_TIMEOUT_MS),
+    );
     const skips = queues.reduce((sum, queue) => sum + (queue.skips ?? 0), 0);
-    if (skips > 0) throw invalid(`the reset would skip ${skips} messages in broker group ${request.brokerName}: use -f true to allow that`);
+    if (skips > 0)
+      throw invalid(
+        `the reset would skip ${skips} messages in broker group ${request.brokerName}: use -f true to allow that`,
+      );
   }
   const { queues } = complete(await resetOffsets(port, group, topic, target, scope, MQADMIN_TIMEOUT_MS));
   return offsetTable(
@@ -167,9 +202,13 @@ async function groupsOfTopic(request: RemotingRequest): Promise<Answer> {
     );
   const groupList: string[] = [];
   const search = async ({ group }: { readonly group: string }): Promise<void> => {
-    const found = await unless('GROUP_NOT_FOUND', port.askLeader(request.brokerName, Op.groupDescribe, { group }, MQADMIN_TIMEOUT_MS));
+    const found = await unless(
+      'GROUP_NOT_FOUND',
+      port.askLeader(request.brokerName, Op.groupDescribe, { group }, MQADMIN_TIMEOUT_MS),
+    );
     if (found?.body.queues.some((queue) => queue.topic === topic) === true) groupList.push(group);
   };
-  for (let at = 0; at < groups.length; at += REQUESTS_AT_ONCE) await Promise.all(groups.slice(at, at + REQUESTS_AT_ONCE).map(search));
+  for (let at = 0; at < groups.length; at += REQUESTS_AT_ONCE)
+    await Promise.all(groups.slice(at, at + REQUESTS_AT_ONCE).map(search));
   return json({ groupList });
 }

@@ -12,7 +12,10 @@ import { MQADMIN_TIMEOUT_MS, ownGroupOf } from './common.ts';
 /** A client closes its connection at a frame of 16 MiB. */
 const MAX_ANSWER_BYTES = 12 * 1024 * 1024;
 
-/** `queryMsgById`, `queryMsgByKey` and `queryMsgByUniqueKey`. Applications send the same requests with viewMessage() and queryMessage(). */
+/**
+ * `queryMsgById`, `queryMsgByKey` and `queryMsgByUniqueKey`. Applications send the same requests with viewMessage() and
+ * queryMessage().
+ */
 export class MessageCommands implements RemotingPart {
   readonly handlers: Handlers = {
     viewMessageById: (request) => this.#view(request),
@@ -28,7 +31,12 @@ export class MessageCommands implements RemotingPart {
     const { cluster, brokerName, fields } = request;
     const commitLogOffset = fields.long('offset');
     const { topic, queueId, offset } = await placeOf(cluster, brokerName, commitLogOffset);
-    const { body, raw } = await cluster.core.askLeader(brokerName, Op.messageGet, { id: '', topic, queueId, offset }, MQADMIN_TIMEOUT_MS);
+    const { body, raw } = await cluster.core.askLeader(
+      brokerName,
+      Op.messageGet,
+      { id: '', topic, queueId, offset },
+      MQADMIN_TIMEOUT_MS,
+    );
     return { body: this.#encode(foundMessage(brokerName, body, raw).message, commitLogOffset, request) };
   }
 
@@ -47,11 +55,16 @@ export class MessageCommands implements RemotingPart {
     const topicNumber = await topicNumberOf(cluster, brokerName, topic);
     const { messages, groups } = await queryMessages(ownGroupOf(request), query, MQADMIN_TIMEOUT_MS);
     if (groups[0]?.error !== undefined) throw groups[0].error;
-    if (messages.length === 0) throw new RemotingError(ResponseCode.QUERY_NOT_FOUND, `no message of ${topic} has this key in this time`);
+    if (messages.length === 0)
+      throw new RemotingError(ResponseCode.QUERY_NOT_FOUND, `no message of ${topic} has this key in this time`);
     const records: Buffer[] = [];
     let freeBytes = MAX_ANSWER_BYTES;
     for (const message of messages) {
-      const record = this.#encode(message, commitLogOffsetOf(topicNumber, message.queue.queueId, message.offset), request);
+      const record = this.#encode(
+        message,
+        commitLogOffsetOf(topicNumber, message.queue.queueId, message.offset),
+        request,
+      );
       freeBytes -= record.length;
       if (freeBytes < 0 && records.length > 0) break;
       records.push(record);
@@ -61,6 +74,9 @@ export class MessageCommands implements RemotingPart {
   }
 
   #encode(message: ReceivedMessage, commitLogOffset: bigint, request: RemotingRequest): Buffer {
-    return encodeMessage(message, { commitLogOffset, storeHost: this.#addresses.storeHost(request.brokerName, request) });
+    return encodeMessage(message, {
+      commitLogOffset,
+      storeHost: this.#addresses.storeHost(request.brokerName, request),
+    });
   }
 }

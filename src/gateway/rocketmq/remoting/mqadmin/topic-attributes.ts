@@ -1,4 +1,7 @@
-/** The attributes of a topic in RocketMQ. A name with `+` sets one, and a name with `-` resets it. An export has the bare names. */
+/**
+ * The attributes of a topic in RocketMQ. A name with `+` sets one, and a name with `-` resets it. An export has the
+ * bare names.
+ */
 import { invalid } from './common.ts';
 
 export type Attributes = readonly (readonly [name: string, value: string])[];
@@ -30,7 +33,8 @@ export function messageTypeOf(attributes: Attributes): 'normal' | 'fifo' | undef
       invalid(`the attribute ${JSON.stringify(`${name}=${value}`.slice(0, MAX_QUOTED))} is not supported: ${remedy}`);
     switch (name) {
       case 'message.type':
-        if (!isReset && value !== 'FIFO' && !NORMAL_TYPES.includes(value)) throw refuse(`the types are FIFO, ${NORMAL_TYPES.join(', ')}`);
+        if (!isReset && value !== 'FIFO' && !NORMAL_TYPES.includes(value))
+          throw refuse(`the types are FIFO, ${NORMAL_TYPES.join(', ')}`);
         type = !isReset && value === 'FIFO' ? 'fifo' : 'normal';
         break;
       case 'queue.type':

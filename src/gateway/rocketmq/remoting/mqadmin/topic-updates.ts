@@ -16,8 +16,8 @@ import { type Attributes, messageTypeOf, parseAttributes } from './topic-attribu
 /**
  * `updateTopic`, `updateTopicPerm` and `updateTopicList`.
  *
- * With `-o true`, mqadmin also stores a topic's queues in the name server, so that its route keeps them while a broker is down. Every route
- * does that here. So that entry is not stored: it is the topic's placement.
+ * With `-o true`, mqadmin also stores a topic's queues in the name server, so that its route keeps them while a broker
+ * is down. Every route does that here. So that entry is not stored: it is the topic's placement.
  */
 export const TOPIC_UPDATES: RemotingPart = {
   handlers: {
@@ -45,7 +45,10 @@ async function updateOne(request: RemotingRequest): Promise<Answer> {
   return {};
 }
 
-/** Passes over the topics that are as wanted, so that a list which took too long for mqadmin is quick when it is repeated. */
+/**
+ * Passes over the topics that are as wanted, so that a list which took too long for mqadmin is quick when it is
+ * repeated.
+ */
 async function updateList(request: RemotingRequest): Promise<Answer> {
   const configs = listIn(request, 'topicConfigList', 'topicName');
   const known = Map.groupBy(await topicsOf(request.cluster.core).describe([]), ({ topic }) => topic);
@@ -58,12 +61,17 @@ async function updateList(request: RemotingRequest): Promise<Answer> {
 
 /** @returns null if nothing is to be done @throws RemotingError, LedgerError */
 function wantedOf(topic: string, config: Fields, attributes: Attributes): Wanted | null {
-  const [queues, readQueues, perm] = [config.integer('writeQueueNums'), config.integer('readQueueNums'), config.integer('perm')];
+  const [queues, readQueues, perm] = [
+    config.integer('writeQueueNums'),
+    config.integer('readQueueNums'),
+    config.integer('perm'),
+  ];
   if (queues !== readQueues)
     throw invalid(
       `a topic has the same queues for reading and writing: give -r and -w one value (in a list: readQueueNums and writeQueueNums), not ${readQueues} and ${queues}`,
     );
-  if (queues < 1 || queues > MAX_QUEUES) throw invalid(`the number of queues must be 1 to ${MAX_QUEUES}, not ${queues}`);
+  if (queues < 1 || queues > MAX_QUEUES)
+    throw invalid(`the number of queues must be 1 to ${MAX_QUEUES}, not ${queues}`);
   if (perm < 0 || perm > 7) throw invalid(`the permission must be 2 (write), 4 (read) or 6 (both), not ${perm}`);
   if (groupOfTopic(topic) === null) return { topic, queues, perm, messageType: messageTypeOf(attributes) };
   checkTopicName(topic);
@@ -72,7 +80,11 @@ function wantedOf(topic: string, config: Fields, attributes: Attributes): Wanted
   throw invalid(`${topic} always has one queue and is readable: give -r 1 -w 1 -p 6, or leave this command out`);
 }
 
-function isAsWanted({ topic, queues, perm, messageType }: Wanted, described: readonly TopicDescription[], brokerName: string): boolean {
+function isAsWanted(
+  { topic, queues, perm, messageType }: Wanted,
+  described: readonly TopicDescription[],
+  brokerName: string,
+): boolean {
   if (described.length === 0) return false;
   const known = newestRecord(topic, described);
   const place = known.placement.find((each) => each.brokerName === brokerName);
@@ -98,7 +110,10 @@ async function define(
 /** @returns `BROKER_GROUP:QUEUES` for each broker group of the topic that the request names */
 async function orderedQueuesOf({ cluster, fields }: RemotingRequest): Promise<string[]> {
   if (fields.text('namespace') !== ORDER_NAMESPACE)
-    throw new RemotingError(ResponseCode.REQUEST_CODE_NOT_SUPPORTED, 'keys and values of your own are not supported in this name server');
+    throw new RemotingError(
+      ResponseCode.REQUEST_CODE_NOT_SUPPORTED,
+      'keys and values of your own are not supported in this name server',
+    );
   const topic = fields.text('key');
   const { placement } = newestRecord(topic, await topicsOf(cluster.core).describe([topic]));
   return placement.map(({ brokerName, queues }) => `${brokerName}:${queues}`);
@@ -108,5 +123,7 @@ async function confirmOrderedQueues(request: RemotingRequest): Promise<Answer> {
   const actual = await orderedQueuesOf(request);
   const given = new Set(request.fields.text('value').split(';'));
   if (given.size === actual.length && actual.every((place) => given.has(place))) return {};
-  throw invalid(`the route of a topic always has all its queues, which are ${actual.join(';')}: change them with updateTopic`);
+  throw invalid(
+    `the route of a topic always has all its queues, which are ${actual.join(';')}: change them with updateTopic`,
+  );
 }

@@ -10,9 +10,20 @@ import { Perm } from '../../../../protocol/perm.ts';
 import { unless } from '../codes.ts';
 import type { Answer } from '../connection.ts';
 import type { RemotingPart, RemotingRequest } from '../request.ts';
-import { complete, DATA_VERSION, groupOfTopic, invalid, json, MQADMIN_TIMEOUT_MS, offsetTable, ownGroupOf } from './common.ts';
+import {
+  complete,
+  DATA_VERSION,
+  groupOfTopic,
+  invalid,
+  json,
+  MQADMIN_TIMEOUT_MS,
+  offsetTable,
+  ownGroupOf,
+} from './common.ts';
 
-/** `topicList`, `topicStatus`, `deleteTopic` and the topics of `exportMetadata`, and the lists of RocketMQ's dashboard. */
+/**
+ * `topicList`, `topicStatus`, `deleteTopic` and the topics of `exportMetadata`, and the lists of RocketMQ's dashboard.
+ */
 export const TOPIC_COMMANDS: RemotingPart = {
   handlers: {
     getAllTopicListFromNameServer: list,
@@ -31,8 +42,14 @@ type Described = Pick<TopicDescription, 'topic' | 'queues' | 'perm' | 'messageTy
 /** mqadmin finds the consumer groups by their topics of retries, so each group has one here. */
 async function list({ cluster }: RemotingRequest): Promise<Answer> {
   const port = groupsOf(cluster.core);
-  const [topics, groups] = await Promise.all([listTopics(port, [], MQADMIN_TIMEOUT_MS), listGroups(port, MQADMIN_TIMEOUT_MS)]);
-  const names = [...complete(topics).topics.map(({ topic }) => topic), ...complete(groups).groups.map(({ group }) => retryTopicOf(group))];
+  const [topics, groups] = await Promise.all([
+    listTopics(port, [], MQADMIN_TIMEOUT_MS),
+    listGroups(port, MQADMIN_TIMEOUT_MS),
+  ]);
+  const names = [
+    ...complete(topics).topics.map(({ topic }) => topic),
+    ...complete(groups).groups.map(({ group }) => retryTopicOf(group)),
+  ];
   return json({ topicList: [...new Set(names)] });
 }
 
@@ -45,15 +62,18 @@ async function listConfigs(request: RemotingRequest): Promise<Answer> {
   const { topics, failed } = await listTopics(ownGroupOf(request), [], MQADMIN_TIMEOUT_MS);
   // The other broker groups of these topics count as failed, because they were not asked.
   complete({ failed: failed.filter(({ brokerName }) => brokerName === request.brokerName) });
-  const configs = topics.filter(({ queues }) => queues.length > 0).map((described) => [described.topic, configOf(described)]);
+  const configs = topics
+    .filter(({ queues }) => queues.length > 0)
+    .map((described) => [described.topic, configOf(described)]);
   return json({ topicConfigTable: Object.fromEntries(configs), dataVersion: DATA_VERSION });
 }
 
 /** Topics of retries and dead letters have a route before they exist. They are described as empty then. */
 async function describe(request: RemotingRequest): Promise<Described> {
   const topic = request.fields.text('topic');
-  const [described] = (await request.cluster.core.askLeader(request.brokerName, Op.topicList, { topics: [topic] }, MQADMIN_TIMEOUT_MS)).body
-    .topics;
+  const [described] = (
+    await request.cluster.core.askLeader(request.brokerName, Op.topicList, { topics: [topic] }, MQADMIN_TIMEOUT_MS)
+  ).body.topics;
   if (described !== undefined) return described;
   if (groupOfTopic(topic) === null) throw topicNotFound(topic);
   return { topic, queues: [{ queueId: 0, minOffset: 0, maxOffset: 0 }], perm: Perm.read, messageType: 'normal' };
@@ -103,11 +123,21 @@ async function remove(request: RemotingRequest): Promise<Answer> {
 }
 
 /** `deleteSubGroup` deletes these topics after their group. The retries have gone with it. */
-async function removeOfGroup({ cluster: { core }, brokerName }: RemotingRequest, topic: string, group: string): Promise<Answer> {
-  if ((await unless('GROUP_NOT_FOUND', core.askLeader(brokerName, Op.groupDescribe, { group }, MQADMIN_TIMEOUT_MS))) !== null)
+async function removeOfGroup(
+  { cluster: { core }, brokerName }: RemotingRequest,
+  topic: string,
+  group: string,
+): Promise<Answer> {
+  if (
+    (await unless('GROUP_NOT_FOUND', core.askLeader(brokerName, Op.groupDescribe, { group }, MQADMIN_TIMEOUT_MS))) !==
+    null
+  )
     throw invalid(`${topic} belongs to the consumer group ${group}, and is deleted with it: use deleteSubGroup`);
   if (isDlqTopic(topic))
-    await unless('GROUP_NOT_FOUND', core.askLeader(brokerName, Op.groupDelete, { group, deadLetters: true }, MQADMIN_TIMEOUT_MS));
+    await unless(
+      'GROUP_NOT_FOUND',
+      core.askLeader(brokerName, Op.groupDelete, { group, deadLetters: true }, MQADMIN_TIMEOUT_MS),
+    );
   return {};
 }
 
@@ -116,5 +146,7 @@ async function confirmRemoved({ cluster, fields }: RemotingRequest): Promise<Ans
   const topic = fields.text('topic');
   const { topics } = complete(await listTopics(groupsOf(cluster.core), [topic], MQADMIN_TIMEOUT_MS));
   if (topics.every(({ queues }) => queues.length === 0)) return {};
-  throw invalid(`${topic} still has queues, and keeps its route until they are deleted: use deleteTopic with the cluster's name`);
+  throw invalid(
+    `${topic} still has queues, and keeps its route until they are deleted: use deleteTopic with the cluster's name`,
+  );
 }

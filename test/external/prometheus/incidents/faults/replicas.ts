@@ -62,7 +62,8 @@ export const OF_REPLICAS: Readonly<Record<string, Fault>> = {
     alerts: ['BrokerDead', 'NoLeader'],
     shows: { NoLeader: { 'ledgermq raft status --group a': /unreachable.*no leader/s, up: /^(up\S+ 1\n?){3}$/ } },
     async happen({ net, replicas }) {
-      for (const from of replicas) for (const to of replicas) net.links.set(from.machine.name, to.machine.name, { cut: true });
+      for (const from of replicas)
+        for (const to of replicas) net.links.set(from.machine.name, to.machine.name, { cut: true });
     },
   },
   'two of three replicas come back with empty directories': {

@@ -8,7 +8,8 @@ import type { Stage } from '../stage.ts';
 import { type Fault, keepSending } from './fault.ts';
 
 const SHOP = { clientId: 'shop-1', credentials: { ...CREDENTIALS, user: 'shop' } };
-const addShop = (stage: Stage): Promise<void> => stage.addUser('shop', { resource: 'Topic:invoices', actions: ['Pub'] });
+const addShop = (stage: Stage): Promise<void> =>
+  stage.addUser('shop', { resource: 'Topic:invoices', actions: ['Pub'] });
 
 export const OF_REQUESTS: Readonly<Record<string, Fault>> = {
   'a service sends to a topic that does not exist': {
@@ -81,7 +82,12 @@ export const OF_REQUESTS: Readonly<Record<string, Fault>> = {
   'a certificate expires, and its successor has the wrong key': {
     minutes: 11,
     alerts: ['CertificateExpires'],
-    shows: { CertificateExpires: { 'certificate expires': /tls\.pem/, 'certificate refused': /issued for another private key/ } },
+    shows: {
+      CertificateExpires: {
+        'certificate expires': /tls\.pem/,
+        'certificate refused': /issued for another private key/,
+      },
+    },
     async happen({ leader, until }) {
       const validity = { from: new Date(WALL_EPOCH_MS - HOUR), to: new Date(WALL_EPOCH_MS + 240 * HOUR) };
       const { cert, key } = authority().issue(validity);

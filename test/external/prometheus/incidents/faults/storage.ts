@@ -3,7 +3,14 @@
 import assert from 'node:assert/strict';
 import { writeU32 } from '../../../../../src/base/bytes.ts';
 import { crc32 } from '../../../../../src/base/crc.ts';
-import { type GroupHeader, newEntryView, readEntry, readGroupHeader, sealEntries, writeEntry } from '../../../../../src/log/group-codec.ts';
+import {
+  type GroupHeader,
+  newEntryView,
+  readEntry,
+  readGroupHeader,
+  sealEntries,
+  writeEntry,
+} from '../../../../../src/log/group-codec.ts';
 import { BLOCK_BYTES, GROUP_HEADER_BYTES } from '../../../../../src/log/layout.ts';
 import { patch } from '../../../../sim/canaries/canary.ts';
 import { Subject } from '../incident.ts';

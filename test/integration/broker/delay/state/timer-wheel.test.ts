@@ -156,7 +156,9 @@ describe('delivery at any time', () => {
     for (let step = 0; step < 70; step++) {
       await timers.pass(100);
       // All that is due, nothing else.
-      const due = Array.from({ length: count }, (_, i) => 1_000 + ((i * 617) % 500) * 10).filter((at) => at <= (step + 1) * 100).length;
+      const due = Array.from({ length: count }, (_, i) => 1_000 + ((i * 617) % 500) * 10).filter(
+        (at) => at <= (step + 1) * 100,
+      ).length;
       expect(timers.delivered()).toBe(due);
       last = due;
     }
@@ -179,9 +181,23 @@ describe('delivery at any time', () => {
     await timers.pass(1_000, 100);
     expect(timers.delivered()).toBe(2);
     const origin = { attempts: 0, originTopicId: 0, originQueueId: 0, originOffset: 0, tagBloom: 0 };
-    const reference = { position, sizeBytes: 200, messageIndex: 0xffff_ffff, count: 1, topicId: 1, queueId: 0, ...origin };
+    const reference = {
+      position,
+      sizeBytes: 200,
+      messageIndex: 0xffff_ffff,
+      count: 1,
+      topicId: 1,
+      queueId: 0,
+      ...origin,
+    };
     const nothing = { passed: [], cancelled: [], released: [] };
-    const span = { fromDueMs: 0, fromPosition: 0, toDueMs: timers.now, toPosition: 1, asOf: timers.broker.machine.appliedIndex };
+    const span = {
+      fromDueMs: 0,
+      fromPosition: 0,
+      toDueMs: timers.now,
+      toPosition: 1,
+      asOf: timers.broker.machine.appliedIndex,
+    };
     timers.command({ type: 'timersDue', ...span, asOfLogTimeMs: timers.now, ...nothing }, [reference]);
     const level = { level: 1, from: 0, to: 1, position: later, dueMs: timers.now, cancelled: [], released: [] };
     timers.command({ type: 'delayLevelDue', ...level }, [{ ...reference, position: later }]);
@@ -195,10 +211,19 @@ describe('delivery at any time', () => {
     timers.command({ type: 'delayCancel', position, messageIndex: 1, level: 1, dueMs: 0 });
     timers.broker.replica.passTime(1_000);
     const origin = { attempts: 0, originTopicId: 0, originQueueId: 0, originOffset: 0, tagBloom: 0 };
-    const reference = { position, sizeBytes: 200, messageIndex: 0xffff_ffff, count: 2, topicId: 1, queueId: 0, ...origin };
-    timers.command({ type: 'delayLevelDue', level: 1, from: 0, to: 2, position, dueMs: timers.now, cancelled: [], released: [] }, [
-      reference,
-    ]);
+    const reference = {
+      position,
+      sizeBytes: 200,
+      messageIndex: 0xffff_ffff,
+      count: 2,
+      topicId: 1,
+      queueId: 0,
+      ...origin,
+    };
+    timers.command(
+      { type: 'delayLevelDue', level: 1, from: 0, to: 2, position, dueMs: timers.now, cancelled: [], released: [] },
+      [reference],
+    );
     expect(timers.delivered()).toBe(0);
     expect(timers.broker.machine.timers.levels.delivered(1)).toBe(0);
   });
@@ -233,7 +258,8 @@ describe('delivery at any time', () => {
   test('nothing that waits is trimmed, nor what a retained delivery points at: its age counts from the delivery', async () => {
     const timers = new TimerHarness({ T: 1, U: 1 }, 16_384);
     const fill = async (segments: number): Promise<void> => {
-      for (let i = 0; i < 2 * segments; i++) timers.broker.sent(timers.session, 'U', 0, makeBatch({ bodyBytes: 8_000 }));
+      for (let i = 0; i < 2 * segments; i++)
+        timers.broker.sent(timers.session, 'U', 0, makeBatch({ bodyBytes: 8_000 }));
       await timers.pass(DAY);
     };
     const start = (): number => timers.broker.machine.startPosition();
@@ -260,7 +286,11 @@ describe('delivery at any time', () => {
     const counts = references.pack();
     expect(counts.length).toBeGreaterThan(4);
     expect(counts.filter((_, i) => i % 2 === 1).reduce((sum, count) => sum + count, 0)).toBe(40);
-    expect([0, 1, Number.MAX_SAFE_INTEGER].map((position) => references.referBefore(position))).toEqual([false, true, true]);
+    expect([0, 1, Number.MAX_SAFE_INTEGER].map((position) => references.referBefore(position))).toEqual([
+      false,
+      true,
+      true,
+    ]);
     await timers.pass(2_000, 10);
     expect(timers.delivered()).toBe(40);
     expect(references.referBefore(Number.MAX_SAFE_INTEGER)).toBe(false);

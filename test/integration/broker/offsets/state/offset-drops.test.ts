@@ -35,10 +35,17 @@ function prepared(state: BrokerStateMachine, command: Command, pause = (): void 
 
 /** The offsets of even queues are preset. */
 function filled(): BrokerStateMachine {
-  const state = new BrokerStateMachine({ brokerName: 'a', queues: new MemoryQueues(), ids: new MemoryIds(), budget: yieldEvery(50) });
+  const state = new BrokerStateMachine({
+    brokerName: 'a',
+    queues: new MemoryQueues(),
+    ids: new MemoryIds(),
+    budget: yieldEvery(50),
+  });
   state.apply(entryOf(state, { type: 'featureLevelRaise', level: NEWEST_FEATURE_LEVEL }));
   for (const [at, name] of ['gone', 'kept'].entries()) {
-    state.apply(entryOf(state, { type: 'topicCreate', name, queues: QUEUES, perm: 6, messageType: 'normal', replication: 2 }));
+    state.apply(
+      entryOf(state, { type: 'topicCreate', name, queues: QUEUES, perm: 6, messageType: 'normal', replication: 2 }),
+    );
     const { id, queues } = state.topics.named(name) as TopicState;
     for (const [group, counts] of Object.entries(OFFSETS)) {
       for (let queueId = 0; queueId < (counts[at] as number); queueId++) {
@@ -114,7 +121,15 @@ test('two deletions free capacity for exactly their offsets', () => {
   expect(state.groups.all().map(({ offsets }) => offsets.size)).toEqual([0, 1, 0, 0, 0]);
 });
 
-const once = (command: PlainCommand): Command => ({ type: 'once', client: 1, number: 1, open: 1, redo: false, note: [], command });
+const once = (command: PlainCommand): Command => ({
+  type: 'once',
+  client: 1,
+  number: 1,
+  open: 1,
+  redo: false,
+  note: [],
+  command,
+});
 
 test('a deletion that turns out to be a repetition leaves no copies of offsets in memory', () => {
   const state = filled();

@@ -28,7 +28,11 @@ const bodyOf = (offset: number): string =>
     .digest('hex');
 
 function batch(first: number, packs: boolean): Uint8Array {
-  const messages = range(first, first + COUNT).map((i) => ({ body: Buffer.from(bodyOf(i)), bornTimeMs: 1, tag: i % 2 ? 'odd' : 'even' }));
+  const messages = range(first, first + COUNT).map((i) => ({
+    body: Buffer.from(bodyOf(i)),
+    bornTimeMs: 1,
+    tag: i % 2 ? 'odd' : 'even',
+  }));
   const header = { producerId: 0, producerEpoch: 0, firstSequence: 0, idHigh: new Uint8Array(8), idLow: first };
   return encodeBatch(messages, header, 0, 0, COUNT, Buffer.allocUnsafeSlow, packs ? compressor(1) : null).bytes.slice();
 }
@@ -36,7 +40,15 @@ function batch(first: number, packs: boolean): Uint8Array {
 function batchOf(bodies: readonly Uint8Array[], packs: boolean): Uint8Array {
   const messages = bodies.map((body, i) => ({ body, bornTimeMs: 1, tag: 't'.repeat(1 + (i % 7)) }));
   const header = { producerId: 0, producerEpoch: 0, firstSequence: 0, idHigh: new Uint8Array(8), idLow: 0 };
-  return encodeBatch(messages, header, 0, 0, bodies.length, Buffer.allocUnsafeSlow, packs ? compressor(1) : null).bytes.slice();
+  return encodeBatch(
+    messages,
+    header,
+    0,
+    0,
+    bodies.length,
+    Buffer.allocUnsafeSlow,
+    packs ? compressor(1) : null,
+  ).bytes.slice();
 }
 
 /** A queue with two batches or the given ones, and a member that makes dead letters of its messages. */
@@ -69,7 +81,14 @@ function start(packs: boolean, hotFrom: number, batches = [batch(0, packs), batc
   };
   const fail = async (offsets: readonly number[], attemptsOf = (_offset: number) => 1): Promise<void> => {
     const messages = offsets.map((offset) => ({ offset, delayLevel: -1, delayMs: 0, attempts: attemptsOf(offset) }));
-    const request = { ...member, topic: 'T', queueId: 0, epoch: queues[0]?.epoch ?? 0, maxReconsumeTimes: 16, messages };
+    const request = {
+      ...member,
+      topic: 'T',
+      queueId: 0,
+      epoch: queues[0]?.epoch ?? 0,
+      maxReconsumeTimes: 16,
+      messages,
+    };
     const id = broker.request(session, Op.sendBack, request);
     await until(() => session.answers.has(id));
   };
@@ -115,7 +134,9 @@ describe.each([
     expect(joined.counts).toEqual([5, 1, 80, 6, 4]);
     expect(single.counts).toEqual(failed.map(() => 1));
     expect(joined.nextOffset).toBe(failed.length);
-    expect(joined.messages.map((message) => [message.origin?.offset, message.text()])).toEqual(failed.map((i) => [i, bodyOf(i)]));
+    expect(joined.messages.map((message) => [message.origin?.offset, message.text()])).toEqual(
+      failed.map((i) => [i, bodyOf(i)]),
+    );
     expect(joined.messages.map(seen)).toEqual(single.messages.map(seen));
     for (const message of joined.messages) message.detach();
     expect(joined.messages.map(seen)).toEqual(single.messages.map(seen));
@@ -154,23 +175,29 @@ describe.each([
   test('are the same messages for any maxBytes, and only a first message that is too large alone exceeds it', async () => {
     const message = fc.record({ sizeBytes: fc.oneof(fc.nat(300), fc.nat(3_000)), fails: fc.nat(9).map((n) => n > 0) });
     const messages = fc.array(message, { minLength: 1, maxLength: 30, size: 'max' });
-    const property = fc.asyncProperty(messages, fc.boolean(), fc.integer({ min: 1, max: 20_000 }), async (sent, isUniform, maxBytes) => {
-      const failed = range(0, sent.length).filter((i) => sent[i]?.fails);
-      fc.pre(failed.length > 0);
-      const bodies = sent.map(({ sizeBytes }, i) => Buffer.alloc(sizeBytes, isUniform ? `${i}` : bodyOf(i)));
-      const { fail, pull } = start(packs, hotFrom, [batchOf(bodies, packs)]);
-      await fail(failed);
-      const got: ReceivedMessage[] = [];
-      while (got.length < failed.length) {
-        const offset = got.length;
-        const { messages, nextOffset, bytes } = await pull({ offset, maxBytes });
-        if (bytes > maxBytes) expect([messages.length, bytes]).toEqual([1, (await pull({ offset, maxBytes, series: false })).bytes]);
-        expect(messages.length).toBeGreaterThan(0);
-        got.push(...messages);
-        expect(nextOffset).toBe(got.length);
-      }
-      expect(got.map(seen)).toEqual((await pull({ series: false })).messages.map(seen));
-    });
+    const property = fc.asyncProperty(
+      messages,
+      fc.boolean(),
+      fc.integer({ min: 1, max: 20_000 }),
+      async (sent, isUniform, maxBytes) => {
+        const failed = range(0, sent.length).filter((i) => sent[i]?.fails);
+        fc.pre(failed.length > 0);
+        const bodies = sent.map(({ sizeBytes }, i) => Buffer.alloc(sizeBytes, isUniform ? `${i}` : bodyOf(i)));
+        const { fail, pull } = start(packs, hotFrom, [batchOf(bodies, packs)]);
+        await fail(failed);
+        const got: ReceivedMessage[] = [];
+        while (got.length < failed.length) {
+          const offset = got.length;
+          const { messages, nextOffset, bytes } = await pull({ offset, maxBytes });
+          if (bytes > maxBytes)
+            expect([messages.length, bytes]).toEqual([1, (await pull({ offset, maxBytes, series: false })).bytes]);
+          expect(messages.length).toBeGreaterThan(0);
+          got.push(...messages);
+          expect(nextOffset).toBe(got.length);
+        }
+        expect(got.map(seen)).toEqual((await pull({ series: false })).messages.map(seen));
+      },
+    );
     await fc.assert(property, { numRuns: 30 });
   });
 
@@ -192,7 +219,8 @@ describe.each([
   });
 });
 
-// Only the bodies of a compressed batch are limited to maxBatchBytes. A part has a header, an index and properties, too.
+// Only the bodies of a compressed batch are limited to maxBatchBytes. A part has a header, an index and properties,
+// too.
 describe.each([
   ['in memory', Number.NEGATIVE_INFINITY],
   ['in the files', Number.POSITIVE_INFINITY],
@@ -203,7 +231,8 @@ describe.each([
     const { fail, pull } = start(true, hotFrom, [batchOf(bodies, true)]);
     await fail(range(0, count));
     const got: ReceivedMessage[] = [];
-    for (let i = 0; i < count && got.length < count; i++) got.push(...(await pull({ offset: got.length, maxBytes: 8 << 20 })).messages);
+    for (let i = 0; i < count && got.length < count; i++)
+      got.push(...(await pull({ offset: got.length, maxBytes: 8 << 20 })).messages);
     expect(got.map(({ body }, i) => bodies[i]?.equals(body))).toEqual(Array(count).fill(true));
   });
 });
@@ -226,7 +255,11 @@ test.each(['position', 'messageIndex', 'attempts', 'originTopicId', 'originQueue
   'a series ends at a reference with another %s',
   (field) => {
     const referenceAt = (distance: number): DeliveryReference => {
-      const reference = { ...FIRST, messageIndex: FIRST.messageIndex + distance, originOffset: FIRST.originOffset + distance };
+      const reference = {
+        ...FIRST,
+        messageIndex: FIRST.messageIndex + distance,
+        originOffset: FIRST.originOffset + distance,
+      };
       return distance === 3 ? { ...reference, [field]: reference[field] + 1 } : reference;
     };
     expect(seriesLength(FIRST, 10, referenceAt)).toBe(3);
@@ -249,7 +282,9 @@ describe('messages that failed in scattered order, in the files', () => {
   test.each([false, true])('are the same as from memory, with and without a filter; compressed: %s', async (packs) => {
     const [cold, hot] = [await scattered(packs), await scattered(packs, Number.NEGATIVE_INFINITY)];
     const { messages } = await cold.pull();
-    expect(messages.map((message) => [message.origin?.offset, message.text()])).toEqual(SCATTERED.map((i) => [i, bodyOf(i)]));
+    expect(messages.map((message) => [message.origin?.offset, message.text()])).toEqual(
+      SCATTERED.map((i) => [i, bodyOf(i)]),
+    );
     for (const request of [{}, { series: false }, { tagHashes: [tagHash('odd')] }, { filter: "TAGS = 'even'" }])
       expect((await cold.pull(request)).messages.map(seen)).toEqual((await hot.pull(request)).messages.map(seen));
   });
@@ -280,7 +315,8 @@ describe('messages that failed in scattered order, in the files', () => {
 
   test('the oldest batch indexes are dropped at the limit of their memory', async () => {
     const entry = Buffer.concat([new Uint8Array(ENTRY_HEADER_BYTES), batch(0, false)]);
-    const read = (position: number, sizeBytes: number): Uint8Array => entry.subarray(position % entry.length).subarray(0, sizeBytes);
+    const read = (position: number, sizeBytes: number): Uint8Array =>
+      entry.subarray(position % entry.length).subarray(0, sizeBytes);
     // A batch index has about 5 KB.
     const batchIndexes = new BatchIndexes(read, 12_000);
     for (const i of range(0, 4)) batchIndexes.note(i * entry.length, entry);

@@ -90,7 +90,11 @@ describe('a topic’s extended retention', () => {
       replica.propose = (...entry) => {
         const index = propose.apply(replica, entry);
         const set = (): void => {
-          id = log.broker.request(log.session, Op.retentionSet, { name: 'T', retentionMs: 20 * DAY, maxBytes: 1_000_000 });
+          id = log.broker.request(log.session, Op.retentionSet, {
+            name: 'T',
+            retentionMs: 20 * DAY,
+            maxBytes: 1_000_000,
+          });
         };
         if (entry[0] === EntryType.relocated && ++copies === laid) queueMicrotask(set);
         return index;
@@ -131,7 +135,9 @@ describe('a topic’s extended retention', () => {
     const [{ keptBytes, keptMessages }] = (await log.use()) as [ResponseBody<'retentionList'>['retentions'][number]];
     expect(keptBytes).toBeLessThanOrEqual(4_000);
     expect(keptBytes).toBeGreaterThan(3_000);
-    const all = [...(await log.shown(0)), ...(await log.shown(1))].sort((x, y) => x.logTimeMs - y.logTimeMs).map(({ body }) => body);
+    const all = [...(await log.shown(0)), ...(await log.shown(1))]
+      .sort((x, y) => x.logTimeMs - y.logTimeMs)
+      .map(({ body }) => body);
     // The newest messages remain, without a gap.
     expect(all).toEqual(Array.from({ length: all.length }, (_, i) => 20 - all.length + i + 1));
     expect(all.length).toBeGreaterThan(keptMessages);
@@ -174,7 +180,8 @@ describe('a topic’s extended retention', () => {
     const place = { topic: 'T', queueId: 1, baseOffset: 0, messageIndex: 1, logTimeMs: storedMs };
     expect(await log.ask(Op.messageGet, { id: '', topic: 'T', queueId: 1, offset: 1 })).toMatchObject(place);
     expect(await log.ask(Op.messageGet, { id: idOf(11), topic: '', queueId: 0, offset: 0 })).toMatchObject(place);
-    const range = async (timeMs: number): Promise<unknown> => log.ask(Op.queueRange, { topic: 'T', queueId: 1, timeMs });
+    const range = async (timeMs: number): Promise<unknown> =>
+      log.ask(Op.queueRange, { topic: 'T', queueId: 1, timeMs });
     expect(await range(0)).toEqual({ minOffset: 0, maxOffset: 4, timeOffset: 0 });
     expect(await range(storedMs + 1)).toEqual({ minOffset: 0, maxOffset: 4, timeOffset: 3 });
     const lag = await log.ask(Op.messageGet, { id: idOf(20), topic: '', queueId: 0, offset: 0 });
@@ -185,12 +192,27 @@ describe('a topic’s extended retention', () => {
     const log = new ExtendedLog();
     log.retainFor(60, 100_000, '%DLQ%*');
     log.broker.sent(log.session, 'T', 0, makeBatch({ idLow: 3, count: 3, bodyBytes: 400 }));
-    const join = { group: 'g', member: 'a@1', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000, retries: true };
+    const join = {
+      group: 'g',
+      member: 'a@1',
+      topics: ['T'],
+      strategy: 'sticky',
+      sessionTimeoutMs: 10_000,
+      retries: true,
+    };
     const { queues } = (await log.ask(Op.groupJoin, join)) as Assignment;
     const epoch = queues.find(({ topic, queueId }) => topic === 'T' && queueId === 0)?.epoch;
     const messages = [0, 2].map((offset) => ({ offset, delayLevel: -1, delayMs: 0, attempts: 1 }));
     expect(
-      await log.ask(Op.sendBack, { group: 'g', member: 'a@1', topic: 'T', queueId: 0, epoch, maxReconsumeTimes: 16, messages }),
+      await log.ask(Op.sendBack, {
+        group: 'g',
+        member: 'a@1',
+        topic: 'T',
+        queueId: 0,
+        epoch,
+        maxReconsumeTimes: 16,
+        messages,
+      }),
     ).toEqual({
       errors: [0, 0],
     });
@@ -243,10 +265,16 @@ describe('a topic’s extended retention', () => {
   test('whenever leadership is lost, what is retained has no gap, no message twice, and each its own bytes', async () => {
     await fc.assert(
       fc.asyncProperty(
-        fc.array(fc.oneof(fc.integer({ min: 1, max: 40 }), fc.constantFrom('store' as const, 'remove' as const, 'set' as const)), {
-          minLength: 1,
-          maxLength: 12,
-        }),
+        fc.array(
+          fc.oneof(
+            fc.integer({ min: 1, max: 40 }),
+            fc.constantFrom('store' as const, 'remove' as const, 'set' as const),
+          ),
+          {
+            minLength: 1,
+            maxLength: 12,
+          },
+        ),
         async (steps) => {
           const log = new ExtendedLog();
           const { machine } = log.broker;

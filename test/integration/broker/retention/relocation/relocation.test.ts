@@ -2,7 +2,10 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { readU32 } from '../../../../../src/base/bytes.ts';
 import { encodeDelivery, WHOLE_BATCH } from '../../../../../src/broker/references/state/delivery.ts';
-import { RelocatedBatches, type RelocatedBatchesPorts } from '../../../../../src/broker/retention/relocation/state/relocated-batches.ts';
+import {
+  RelocatedBatches,
+  type RelocatedBatchesPorts,
+} from '../../../../../src/broker/retention/relocation/state/relocated-batches.ts';
 import { StoredEntries } from '../../../../../src/broker/search/stored-entries.ts';
 import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature-level.ts';
 import { decodeCommand, encodeCommand } from '../../../../../src/broker/state/commands.ts';
@@ -106,11 +109,17 @@ describe('what is still needed is relocated to the log’s head', () => {
     const timers = new FilledLog();
     timers.command({ type: 'setSetting', name: 'transactionTimeoutMs', value: 72 * HOUR });
     const half = (low: number): unknown[] =>
-      timers.broker.sent(timers.session, 'T', 0, makeBatch({ half: 'payments', idLow: low, producerId: low, immunity: '259200' }));
+      timers.broker.sent(
+        timers.session,
+        'T',
+        0,
+        makeBatch({ half: 'payments', idLow: low, producerId: low, immunity: '259200' }),
+      );
     const transactions = [1, 2, 3].map((low) => half(low)[1] as number);
     // Trim by size, before they are asked for.
     timers.command({ type: 'setSetting', name: 'retentionBytes', value: 3 * SEGMENT });
-    for (let i = 0; i < 12; i++) timers.broker.sent(timers.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: 900 + i }));
+    for (let i = 0; i < 12; i++)
+      timers.broker.sent(timers.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: 900 + i }));
     await timers.pass(30_000, 10_000);
     expect(timers.start).toBeGreaterThan(transactions[2] as number);
     timers.expectTheSameElsewhere();
@@ -135,7 +144,8 @@ describe('what is still needed is relocated to the log’s head', () => {
     const storedMs = timers.now;
     await timers.fill(3);
     expect(timers.delivered()).toBe(2);
-    // By time alone the log would begin behind both at once. A bound in bytes that its age exceeds does not wait for that.
+    // By time alone the log would begin behind both at once. A bound in bytes that its age exceeds does not wait for
+    // that.
     timers.command({ type: 'setSetting', name: 'retentionBytes', value: 7 * SEGMENT });
     await timers.pass(20_000, 10_000);
     expect(timers.start).toBeGreaterThan(stored);
@@ -144,7 +154,14 @@ describe('what is still needed is relocated to the log’s head', () => {
     expect(timers.pulled()[0]?.position).toBe(stored + 64);
     expect(await timers.bodies()).toEqual([8]);
     const byId = await timers.ask(Op.messageGet, { id: idOf(8), topic: '', queueId: 0, offset: 0 });
-    expect(byId).toMatchObject({ topic: 'T', queueId: 0, baseOffset: 0, messageIndex: 1, position: stored + 64, logTimeMs: storedMs });
+    expect(byId).toMatchObject({
+      topic: 'T',
+      queueId: 0,
+      baseOffset: 0,
+      messageIndex: 1,
+      position: stored + 64,
+      logTimeMs: storedMs,
+    });
     expect(await timers.ask(Op.messageGet, { id: '', topic: 'T', queueId: 0, offset: 1 })).toEqual(byId);
     timers.expectTheSameElsewhere();
     await timers.fill(6);
@@ -164,7 +181,10 @@ describe('what is still needed is relocated to the log’s head', () => {
     }
     expect(timers.start).toBeGreaterThan(20 * SEGMENT);
     expect(timers.broker.broker.gauges.relocatedBytes).toBe(0);
-    const { minOffset, nextOffset } = timers.broker.machine.topics.queue(1, 0) as { minOffset: number; nextOffset: number };
+    const { minOffset, nextOffset } = timers.broker.machine.topics.queue(1, 0) as {
+      minOffset: number;
+      nextOffset: number;
+    };
     // Three days of one message a day, plus the messages of the segment that begins earlier.
     expect(nextOffset - minOffset).toBeGreaterThanOrEqual(3);
     expect(nextOffset - minOffset).toBeLessThanOrEqual(4);
@@ -176,7 +196,14 @@ describe('what is still needed is relocated to the log’s head', () => {
   test('a message that is retried for weeks, more often than the retention is long, does not keep the log from being trimmed', async () => {
     const timers = new FilledLog();
     timers.broker.sent(timers.session, 'T', 0, makeBatch({ idLow: 3, bodyBytes: 400 }));
-    const join = { group: 'g', member: 'a@1', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000, retries: true };
+    const join = {
+      group: 'g',
+      member: 'a@1',
+      topics: ['T'],
+      strategy: 'sticky',
+      sessionTimeoutMs: 10_000,
+      retries: true,
+    };
     for (let attempts = 1; attempts <= 14; attempts++) {
       const topic = attempts === 1 ? 'T' : '%RETRY%g';
       const { queues } = (await timers.ask(Op.groupJoin, join)) as Assignment;
@@ -235,7 +262,14 @@ describe('what is still needed is relocated to the log’s head', () => {
   test('a message that is to be delivered again later is there then, with its first origin', async () => {
     const timers = new FilledLog();
     timers.broker.sent(timers.session, 'T', 0, makeBatch({ idLow: 3, count: 3, bodyBytes: 400 }));
-    const join = { group: 'g', member: 'a@1', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000, retries: true };
+    const join = {
+      group: 'g',
+      member: 'a@1',
+      topics: ['T'],
+      strategy: 'sticky',
+      sessionTimeoutMs: 10_000,
+      retries: true,
+    };
     const { queues } = (await timers.ask(Op.groupJoin, join)) as Assignment;
     const epoch = queues.find(({ topic, queueId }) => topic === 'T' && queueId === 0)?.epoch;
     const messages = [0, 2].map((offset) => ({ offset, delayLevel: 0, delayMs: 15 * DAY, attempts: 1 }));
@@ -268,7 +302,14 @@ describe('what is still needed is relocated to the log’s head', () => {
     const timers = new FilledLog(FEATURE_LEVELS.v7);
     timers.command({ type: 'delayLevelsSet', delaysMs: [15 * DAY] });
     timers.broker.sent(timers.session, 'T', 0, makeBatch({ idLow: 3, count: 4, bodyBytes: 400 }));
-    const join = { group: 'g', member: 'a@1', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000, retries: true };
+    const join = {
+      group: 'g',
+      member: 'a@1',
+      topics: ['T'],
+      strategy: 'sticky',
+      sessionTimeoutMs: 10_000,
+      retries: true,
+    };
     const { queues } = (await timers.ask(Op.groupJoin, join)) as Assignment;
     const epoch = queues.find(({ topic, queueId }) => topic === 'T' && queueId === 0)?.epoch;
     const messages = [1, 2, 3].map((offset) => ({ offset, ...delay, attempts: 1 }));
@@ -286,14 +327,19 @@ describe('what is still needed is relocated to the log’s head', () => {
 
   test('what was relocated is found and cancelled like any other; what was cancelled stays so', async () => {
     const timers = new FilledLog();
-    for (let low = 10; low <= 50; low += 10) timers.send({ delayMs: 20 * DAY }, { idLow: low, count: 3, bodyBytes: 300 });
+    for (let low = 10; low <= 50; low += 10)
+      timers.send({ delayMs: 20 * DAY }, { idLow: low, count: 3, bodyBytes: 300 });
     const due = timers.now + 20 * DAY;
     expect(await timers.ask(Op.delayCancel, { id: idOf(11), topic: 'T' })).toEqual({});
     expect(await timers.ask(Op.delayCancel, { id: idOf(20), topic: 'T' })).toEqual({});
     await timers.fill(9);
     expect(timers.start).toBeGreaterThan(SEGMENT);
-    expect(await timers.ask(Op.messageGet, { id: idOf(31), topic: '', queueId: 0, offset: 0 })).toMatchObject({ pendingUntilMs: due });
-    expect(await timers.ask(Op.messageGet, { id: idOf(11), topic: '', queueId: 0, offset: 0 })).toBe('MESSAGE_NOT_FOUND');
+    expect(await timers.ask(Op.messageGet, { id: idOf(31), topic: '', queueId: 0, offset: 0 })).toMatchObject({
+      pendingUntilMs: due,
+    });
+    expect(await timers.ask(Op.messageGet, { id: idOf(11), topic: '', queueId: 0, offset: 0 })).toBe(
+      'MESSAGE_NOT_FOUND',
+    );
     expect(await timers.ask(Op.delayCancel, { id: idOf(32), topic: 'T' })).toEqual({});
     expect(await timers.ask(Op.delayCancel, { id: idOf(22), topic: 'T' })).toEqual({});
     await timers.fill(9);
@@ -320,10 +366,18 @@ describe('what is still needed is relocated to the log’s head', () => {
       replica.propose(EntryType.relocated, topicId, queueId, readU32(body, 0), body);
       const origin = { originTopicId: 0, originQueueId: 0, originOffset: 0 };
       const row = { messageIndex: WHOLE_BATCH, count: 2, topicId, queueId, attempts: 0, ...origin, tagBloom: 0 };
-      const copy = { ...row, position: replica.positions.at(-1) as number, sizeBytes: ENTRY_HEADER_BYTES + body.length };
+      const copy = {
+        ...row,
+        position: replica.positions.at(-1) as number,
+        sizeBytes: ENTRY_HEADER_BYTES + body.length,
+      };
       const units = [position, position, due];
       const carry = encodeDelivery(
-        encodeCommand('level' in delay ? { type: 'delayLevelCarry', level: 1, from: 0, to: 2, units } : { type: 'timersCarry', units }),
+        encodeCommand(
+          'level' in delay
+            ? { type: 'delayLevelCarry', level: 1, from: 0, to: 2, units }
+            : { type: 'timersCarry', units },
+        ),
         [copy],
       );
       replica.propose(EntryType.delivery, 0, 0, readU32(carry, 0), carry);
@@ -338,15 +392,28 @@ describe('what is still needed is relocated to the log’s head', () => {
     const { replica } = timers.broker;
     timers.broker.sent(timers.session, 'T', 0, makeBatch({ idLow: 3, bodyBytes: 400 }));
     const { topicId, queueId, position, body } = replica.entry(replica.positions.length);
-    const join = { group: 'g', member: 'a@1', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 300_000, retries: true };
+    const join = {
+      group: 'g',
+      member: 'a@1',
+      topics: ['T'],
+      strategy: 'sticky',
+      sessionTimeoutMs: 300_000,
+      retries: true,
+    };
     const { queues } = (await timers.ask(Op.groupJoin, join)) as Assignment;
     const epoch = queues.find(({ topic, queueId: id }) => topic === 'T' && id === 0)?.epoch as number;
     timers.command({ type: 'retryTopicMake', group: 'g', dead: false });
-    for (let i = 0; i < 4; i++) timers.broker.sent(timers.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: 900 + i }));
+    for (let i = 0; i < 4; i++)
+      timers.broker.sent(timers.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: 900 + i }));
     timers.command({ type: 'cut', position: SEGMENT });
     expect(timers.start).toBe(SEGMENT);
     const origin = { originTopicId: topicId, originQueueId: queueId, originOffset: 0 };
-    const to = { topicId: timers.broker.machine.topics.named('%RETRY%g')?.id as number, queueId: 0, attempts: 1, tagBloom: 0 };
+    const to = {
+      topicId: timers.broker.machine.topics.named('%RETRY%g')?.id as number,
+      queueId: 0,
+      attempts: 1,
+      tagBloom: 0,
+    };
     const row = { position, sizeBytes: ENTRY_HEADER_BYTES + body.length, messageIndex: 0, count: 1, ...to, ...origin };
     const messages = [[0, 3, 10 * DAY]] as const;
     timers.command({ type: 'sendBack', group: 'g', member: 'a@1', topicId, queueId, epoch, messages }, [row]);
@@ -367,14 +434,29 @@ describe('what is still needed is relocated to the log’s head', () => {
     await timers.fill(1);
     for (const idLow of [3, 4]) timers.broker.sent(timers.session, 'T', 0, makeBatch({ idLow, bodyBytes: 400 }));
     const last = replica.positions.at(-1) as number;
-    const join = { group: 'g', member: 'a@1', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 300_000, retries: true };
+    const join = {
+      group: 'g',
+      member: 'a@1',
+      topics: ['T'],
+      strategy: 'sticky',
+      sessionTimeoutMs: 300_000,
+      retries: true,
+    };
     const ownEpoch = async () => {
       const { queues } = (await timers.ask(Op.groupJoin, join)) as Assignment;
       return queues.find(({ topic, queueId }) => topic === 'T' && queueId === 0)?.epoch;
     };
     const sendBack = async (offset: number, delayMs: number, epoch: unknown) => {
       const messages = [{ offset, delayLevel: 0, delayMs, attempts: 1 }];
-      return timers.ask(Op.sendBack, { group: 'g', member: 'a@1', topic: 'T', queueId: 0, epoch, maxReconsumeTimes: 16, messages });
+      return timers.ask(Op.sendBack, {
+        group: 'g',
+        member: 'a@1',
+        topic: 'T',
+        queueId: 0,
+        epoch,
+        maxReconsumeTimes: 16,
+        messages,
+      });
     };
     // The trim relocates this message, so the base of its segment is still known when its neighbour is sent back.
     expect(await sendBack(0, 5 * DAY, await ownEpoch())).toEqual({ errors: [0] });
@@ -386,7 +468,8 @@ describe('what is still needed is relocated to the log’s head', () => {
       return command.type === 'cutCarried' && command.position > last;
     };
     while (!isCut()) {
-      for (let i = 0; i < 2; i++) timers.broker.sent(timers.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: 900 }));
+      for (let i = 0; i < 2; i++)
+        timers.broker.sent(timers.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: 900 }));
       replica.passTime(DAY / 2);
       clock.advance(10_000);
       for (let turn = 0; turn < 50 && !isCut(); turn++) {
@@ -427,7 +510,8 @@ describe('what is still needed is relocated to the log’s head', () => {
     expect(timers.start).toBeGreaterThan(4 * SEGMENT);
   });
 
-  // The log must be trimmed where nothing has to be copied. A trim behind all retained messages is rejected each time, and the log grows.
+  // The log must be trimmed where nothing has to be copied. A trim behind all retained messages is rejected each time,
+  // and the log grows.
   test('a log that is mostly long delays is trimmed behind those that were delivered, and nothing is copied', async () => {
     const timers = new FilledLog();
     for (let day = 0; day < 30; day++) {
@@ -444,7 +528,8 @@ describe('what is still needed is relocated to the log’s head', () => {
 
   test('a trim that was refused because most of it waits is asked for again on a full disk', async () => {
     const timers = new FilledLog();
-    for (let i = 0; i < 2; i++) timers.broker.sent(timers.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: 700 + i }));
+    for (let i = 0; i < 2; i++)
+      timers.broker.sent(timers.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: 700 + i }));
     for (let low = 0; low < 24; low++) timers.send({ delayMs: 30 * DAY }, { idLow: low, bodyBytes: 5_900 });
     await timers.pass(4 * DAY, DAY);
     expect([timers.start, timers.broker.broker.gauges.relocatedBytes]).toEqual([0, 0]);
@@ -458,7 +543,8 @@ describe('what is still needed is relocated to the log’s head', () => {
     for (let low = 0; low < 2; low++) timers.send({ delayMs: 30 * DAY }, { idLow: low, bodyBytes: 5_000 });
     timers.send({ delayMs: 30 * DAY }, { idLow: 9, bodyBytes: 100 }, 1);
     timers.broker.replica.full = true;
-    for (let i = 0; i < 20; i++) timers.broker.sent(timers.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: 700 + i }));
+    for (let i = 0; i < 20; i++)
+      timers.broker.sent(timers.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: 700 + i }));
     await timers.pass(6 * DAY, DAY);
     expect([timers.start, timers.broker.broker.gauges.relocatedBytes]).toEqual([0, 0]);
     timers.command({ type: 'topicDelete', name: 'T' });
@@ -467,7 +553,8 @@ describe('what is still needed is relocated to the log’s head', () => {
     expect(timers.start).toBeGreaterThan(8 * SEGMENT);
     timers.send({ delayMs: 30 * DAY }, { idLow: 10, bodyBytes: 100 }, 0, 'U');
     timers.broker.replica.full = true;
-    for (let i = 0; i < 20; i++) timers.broker.sent(timers.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: 800 + i }));
+    for (let i = 0; i < 20; i++)
+      timers.broker.sent(timers.session, 'U', 0, makeBatch({ bodyBytes: 8_000, idLow: 800 + i }));
     const ahead: number[] = [];
     for (let day = 0; day < 8; day++) {
       const before = timers.broker.machine.segments.starts.map(({ position }) => position);
@@ -494,16 +581,24 @@ describe('what is still needed is relocated to the log’s head', () => {
     expect(compared).toBeLessThanOrEqual(names * 11);
     const [, gone] = packedForm(relocated) as [unknown, unknown[]];
     expect(gone).toHaveLength(names);
-    expect(places.map(([name]) => Number(relocated.baseOf(name as number)))).toEqual(places.map(([name]) => (name as number) - 1));
+    expect(places.map(([name]) => Number(relocated.baseOf(name as number)))).toEqual(
+      places.map(([name]) => (name as number) - 1),
+    );
   });
 
   test('whenever leadership is lost, and whatever comes in between, nothing is lost and nothing twice', async () => {
     await fc.assert(
       fc.asyncProperty(
-        fc.array(fc.oneof(fc.integer({ min: 1, max: 60 }), fc.constantFrom('short' as const, 'cancel' as const, 'half' as const)), {
-          minLength: 1,
-          maxLength: 12,
-        }),
+        fc.array(
+          fc.oneof(
+            fc.integer({ min: 1, max: 60 }),
+            fc.constantFrom('short' as const, 'cancel' as const, 'half' as const),
+          ),
+          {
+            minLength: 1,
+            maxLength: 12,
+          },
+        ),
         async (steps) => {
           const timers = new FilledLog();
           let low = 0;

@@ -32,7 +32,11 @@ beforeAll(async () => {
   broker = await OneBroker.start(() => ({ brokerName: 'a', autoCreateTopics: 'on' }));
   cluster = new GatewayCluster({ endpoints: broker.endpoint }, 'test');
   await using native = new LedgerClient({ endpoints: broker.endpoint });
-  const messages = Array.from({ length: COUNT }, (_, n) => ({ body: `${n}`, tag: n % 2 ? 'odd' : 'even', properties: { n: `${n}` } }));
+  const messages = Array.from({ length: COUNT }, (_, n) => ({
+    body: `${n}`,
+    tag: n % 2 ? 'odd' : 'even',
+    properties: { n: `${n}` },
+  }));
   const producer = native.producer();
   await Promise.all(messages.map((message) => producer.send({ ...message, topic: 'T', queue: QUEUE })));
 });
@@ -111,7 +115,10 @@ test.each([
   }
   expect(bodies).toEqual(Array.from({ length: COUNT }, (_, n) => n).filter(isWanted));
   expect((await consumer.pull(COUNT)).code).toBe(ResponseCode.PULL_NOT_FOUND);
-  expect(await consumer.pull(COUNT + 1)).toMatchObject({ code: ResponseCode.PULL_OFFSET_MOVED, fields: { nextBeginOffset: `${COUNT}` } });
+  expect(await consumer.pull(COUNT + 1)).toMatchObject({
+    code: ResponseCode.PULL_OFFSET_MOVED,
+    fields: { nextBeginOffset: `${COUNT}` },
+  });
 });
 
 test('members hear of each other, and a lock passes on with the last offset of its holder', async () => {
@@ -123,7 +130,8 @@ test('members hear of each other, and a lock passes on with the last offset of i
   expect((await one.pull(0)).remark).toContain('another member has locked');
   const { body } = await cluster.core.askLeader('a', Op.groupDescribe, { group: 'orderly' });
   expect(body).toMatchObject({ isByClients: true, members: [{ member: 'c1', topics: ['T'] }, { member: 'c2' }] });
-  for (const commitOffset of [6, 7]) two.tell('updateConsumerOffset', { consumerGroup: 'orderly', ...QUEUE, commitOffset });
+  for (const commitOffset of [6, 7])
+    two.tell('updateConsumerOffset', { consumerGroup: 'orderly', ...QUEUE, commitOffset });
   await two.ask('unlockBatchMq', {}, two.lockBody());
   expect(await one.lock()).toEqual([QUEUE]);
   expect((await one.about('queryConsumerOffset')).fields['offset']).toBe('7');
@@ -134,18 +142,26 @@ test('members hear of each other, and a lock passes on with the last offset of i
 test.each([
   ['alone', false],
   ['behind a renewal', true],
-])('an unlock that arrives late, %s, does not end a lock that its client has taken at another gateway', async (_, hasRenewal) => {
-  await using one = await Consumer.start(`late-${hasRenewal}`, 'c1');
-  await using two = await Consumer.start(one.group, 'c2');
-  const slow = new Consuming(cluster.core.io.clock, new BrokerAddresses('', 'a'));
-  const request = { cluster, brokerName: 'a', connection: {}, body: Buffer.from(JSON.stringify(one.lockBody())) } as RemotingRequest;
-  const { unlockBatchMq, lockBatchMq } = slow.handlers;
-  await lockBatchMq?.(request);
-  expect(await one.lock()).toEqual([QUEUE]);
-  await Promise.all([hasRenewal && lockBatchMq?.(request), unlockBatchMq?.(request)]);
-  slow.close();
-  expect(await two.lock()).toEqual([]);
-});
+])(
+  'an unlock that arrives late, %s, does not end a lock that its client has taken at another gateway',
+  async (_, hasRenewal) => {
+    await using one = await Consumer.start(`late-${hasRenewal}`, 'c1');
+    await using two = await Consumer.start(one.group, 'c2');
+    const slow = new Consuming(cluster.core.io.clock, new BrokerAddresses('', 'a'));
+    const request = {
+      cluster,
+      brokerName: 'a',
+      connection: {},
+      body: Buffer.from(JSON.stringify(one.lockBody())),
+    } as RemotingRequest;
+    const { unlockBatchMq, lockBatchMq } = slow.handlers;
+    await lockBatchMq?.(request);
+    expect(await one.lock()).toEqual([QUEUE]);
+    await Promise.all([hasRenewal && lockBatchMq?.(request), unlockBatchMq?.(request)]);
+    slow.close();
+    expect(await two.lock()).toEqual([]);
+  },
+);
 
 test('an unlock on a connection that has taken no lock ends none', async () => {
   await using one = await Consumer.start('reconnecting', 'c1');
@@ -161,9 +177,21 @@ test('an unlock on a connection that has taken no lock ends none', async () => {
 
 test("a failed message is retried up to its group's limit, and a copy that is sent to the retry topic counts as a send-back", async () => {
   await using consumer = await Consumer.start('failing');
-  await cluster.core.askLeader('a', Op.groupSettingsSet, { group: 'failing', settings: { maxAttempts: 2, retryDelaysMs: [1] } });
-  const fail = ({ commitLogOffset: offset, properties: { UNIQ_KEY: originMsgId = '' } }: StoredMessage): Promise<Frame> =>
-    consumer.ask('consumerSendMsgBack', { group: 'failing', offset, originMsgId, delayLevel: 0, maxReconsumeTimes: 16 });
+  await cluster.core.askLeader('a', Op.groupSettingsSet, {
+    group: 'failing',
+    settings: { maxAttempts: 2, retryDelaysMs: [1] },
+  });
+  const fail = ({
+    commitLogOffset: offset,
+    properties: { UNIQ_KEY: originMsgId = '' },
+  }: StoredMessage): Promise<Frame> =>
+    consumer.ask('consumerSendMsgBack', {
+      group: 'failing',
+      offset,
+      originMsgId,
+      delayLevel: 0,
+      maxReconsumeTimes: 16,
+    });
   await fail(await consumer.first('T', 3));
   const retry = await consumer.first('%RETRY%failing');
   expect(retry).toMatchObject({ body: '3', reconsumeTimes: 1, properties: { RETRY_TOPIC: 'T', TAGS: 'odd', n: '3' } });
@@ -188,10 +216,16 @@ test('one job has a state in each group, and only its own group gets such a repl
   const { commitLogOffset: offset } = await dead.first(topic);
   await dead.ask('consumerSendMsgBack', { group: 'dead', offset, delayLevel: -1 });
   await later.ask('consumerSendMsgBack', { group: 'later', offset, delayLevel: 18 });
-  expect((await admin.jobStates(topic, msgId))?.groups).toMatchObject([{ state: 'deadLetter' }, { state: 'retrying', attempts: 1 }]);
+  expect((await admin.jobStates(topic, msgId))?.groups).toMatchObject([
+    { state: 'deadLetter' },
+    { state: 'retrying', attempts: 1 },
+  ]);
   await admin.deadLetters('dead').replayAll({ ownGroupOnly: true });
   expect((await dead.first(topic, 1)).body).toBe('job');
-  expect(await later.pull(1, { topic })).toMatchObject({ code: ResponseCode.PULL_RETRY_IMMEDIATELY, fields: { nextBeginOffset: '2' } });
+  expect(await later.pull(1, { topic })).toMatchObject({
+    code: ResponseCode.PULL_RETRY_IMMEDIATELY,
+    fields: { nextBeginOffset: '2' },
+  });
 });
 
 test('a send-back is refused if its id is that of another message', async () => {
@@ -210,7 +244,10 @@ test('a reset moves a running consumer, whose earlier commits do not undo it', a
   await using consumer = await Consumer.start('reset');
   await cluster.core.askLeader('a', Op.groupResetOffset, { group: 'reset', topic: 'T', queueId: 0, offset: 2 });
   await consumer.about('updateConsumerOffset', { commitOffset: 50 });
-  expect(await consumer.pull(50)).toMatchObject({ code: ResponseCode.PULL_OFFSET_MOVED, fields: { nextBeginOffset: '2' } });
+  expect(await consumer.pull(50)).toMatchObject({
+    code: ResponseCode.PULL_OFFSET_MOVED,
+    fields: { nextBeginOffset: '2' },
+  });
   expect((await consumer.first('T', 2)).body).toBe('2');
 });
 
@@ -240,7 +277,9 @@ test.each(['CLUSTERING', 'BROADCASTING'])('a pause holds the pulls of a group: %
 test('updateSubGroup ends a pause that it could have begun, but none that has a time', async () => {
   await using admin = new TestClient(broker.port + 3);
   const pauseAfter = async (consumeEnable: boolean): Promise<unknown> => {
-    expect((await admin.ask('updateAndCreateSubscriptionGroup', {}, { groupName: 'managed', consumeEnable })).code).toBe(0);
+    expect(
+      (await admin.ask('updateAndCreateSubscriptionGroup', {}, { groupName: 'managed', consumeEnable })).code,
+    ).toBe(0);
     return (await cluster.core.askLeader('a', Op.groupControls, { group: 'managed', after: '' })).body.groups[0]?.pause;
   };
   expect([await pauseAfter(false), await pauseAfter(true)]).toEqual([{ isBackOff: false }, undefined]);
@@ -256,20 +295,32 @@ test('a group with a limit, and an expression that is not valid, are refused wit
   await using consumer = new Consumer('limited');
   await consumer.ask('heartbeat', {}, { clientID: 'c1', consumerDataSet: [{ groupName: 'limited' }] });
   await expect.poll(async () => (await consumer.pull(0)).remark, PATIENT).toContain('has a limit');
-  const checked = await consumer.ask('checkClientConfig', {}, { subscriptionData: { subString: 'n >', expressionType: 'SQL92' } });
+  const checked = await consumer.ask(
+    'checkClientConfig',
+    {},
+    { subscriptionData: { subString: 'n >', expressionType: 'SQL92' } },
+  );
   expect(checked.code).toBe(ResponseCode.SUBSCRIPTION_PARSE_FAILED);
 });
 
 test("RocketMQ's tools can pull after their heartbeat", async () => {
   await using tool = new Consumer('TOOLS_CONSUMER');
-  expect((await tool.ask('heartbeat', {}, { clientID: 'c1', consumerDataSet: [{ groupName: tool.group }] })).code).toBe(0);
+  expect((await tool.ask('heartbeat', {}, { clientID: 'c1', consumerDataSet: [{ groupName: tool.group }] })).code).toBe(
+    0,
+  );
   expect((await tool.pull(0)).code).toBe(0);
 });
 
 test('the list of groups has those that consume, and the settings that a tool has made', async () => {
   await using consumer = await Consumer.start('listed');
   const groupRetryPolicy = { type: 'CUSTOMIZED', customizedRetryPolicy: { next: [0, 0, 1_000, 2_000] } };
-  const planned = { groupName: 'planned', consumeEnable: false, consumeMessageOrderly: true, retryMaxTimes: 3, groupRetryPolicy };
+  const planned = {
+    groupName: 'planned',
+    consumeEnable: false,
+    consumeMessageOrderly: true,
+    retryMaxTimes: 3,
+    groupRetryPolicy,
+  };
   await consumer.ask('updateAndCreateSubscriptionGroup', {}, planned);
   const { subscriptionGroupTable } = JSON.parse((await consumer.ask('getAllSubscriptionGroupConfig')).body.toString());
   expect(subscriptionGroupTable).toMatchObject({ planned, listed: { consumeEnable: true, retryMaxTimes: 16 } });
@@ -287,25 +338,34 @@ test.concurrent.each([
   ['queryConsumerOffset', { version: 409 }],
   ['consumerSendMsgBack', { language: 'GO' }],
   ['getConsumerListByGroup', { language: 'GO' }],
-] as const)('%s gets no error while no leader answers, if its client would take that for an answer: %o', async (method, options) => {
-  const fields = { bname: 'down', group: 'leaderless', offset: 0 };
-  const consumer = new Consumer('leaderless', 'c1', options);
-  await using java5 = new Consumer('leaderless');
-  const asked = consumer.about(method, fields).then(({ remark }) => remark, String);
-  expect((await java5.about(method, fields)).code).toBe(ResponseCode.SERVICE_NOT_AVAILABLE);
-  const failures = async (): Promise<number> => {
-    const metrics = await (await fetch(`http://127.0.0.1:${broker.port + 2}/metrics`)).text();
-    return metricValue(metrics, 'ledgermq_rocketmq_call_milliseconds_count', { method, code: 'SERVICE_NOT_AVAILABLE' });
-  };
-  await until('both requests have failed', async () => (await failures()) === 2, PATIENT.timeout);
-  expect((await consumer.about('queryConsumerOffset')).code).toBe(0);
-  consumer.socket.destroy();
-  expect(await asked).toContain('the connection has closed');
-});
+] as const)(
+  '%s gets no error while no leader answers, if its client would take that for an answer: %o',
+  async (method, options) => {
+    const fields = { bname: 'down', group: 'leaderless', offset: 0 };
+    const consumer = new Consumer('leaderless', 'c1', options);
+    await using java5 = new Consumer('leaderless');
+    const asked = consumer.about(method, fields).then(({ remark }) => remark, String);
+    expect((await java5.about(method, fields)).code).toBe(ResponseCode.SERVICE_NOT_AVAILABLE);
+    const failures = async (): Promise<number> => {
+      const metrics = await (await fetch(`http://127.0.0.1:${broker.port + 2}/metrics`)).text();
+      return metricValue(metrics, 'ledgermq_rocketmq_call_milliseconds_count', {
+        method,
+        code: 'SERVICE_NOT_AVAILABLE',
+      });
+    };
+    await until('both requests have failed', async () => (await failures()) === 2, PATIENT.timeout);
+    expect((await consumer.about('queryConsumerOffset')).code).toBe(0);
+    consumer.socket.destroy();
+    expect(await asked).toContain('the connection has closed');
+  },
+);
 
 test('the client for C++, which takes errors and timeouts for a missing offset, is told that the offset is unknown', async () => {
   await using consumer = new Consumer('leaderless', 'c1', { language: 'CPP' });
-  expect(await consumer.about('queryConsumerOffset', { queueId: 'none' })).toMatchObject({ code: 0, fields: { offset: '-2' } });
+  expect(await consumer.about('queryConsumerOffset', { queueId: 'none' })).toMatchObject({
+    code: 0,
+    fields: { offset: '-2' },
+  });
 });
 
 test.each([
@@ -344,8 +404,10 @@ test('a consumer that asks for members and locks before its first heartbeat is n
 
 test('a lock or commit of the retry queue before the first join has created it is no refusal, unlike that of another missing queue', async () => {
   await using consumer = new Consumer('unjoined');
-  const lock = (topic: string) => consumer.ask('lockBatchMq', {}, { ...consumer.lockBody(), mqSet: [QUEUE, { ...QUEUE, topic }] });
-  for (const topic of ['T', '%RETRY%unjoined']) await consumer.about('updateConsumerOffset', { topic, commitOffset: 0 });
+  const lock = (topic: string) =>
+    consumer.ask('lockBatchMq', {}, { ...consumer.lockBody(), mqSet: [QUEUE, { ...QUEUE, topic }] });
+  for (const topic of ['T', '%RETRY%unjoined'])
+    await consumer.about('updateConsumerOffset', { topic, commitOffset: 0 });
   expect(JSON.parse((await lock('%RETRY%unjoined')).body.toString())).toEqual({ lockOKMQSet: [QUEUE] });
   expect(await consumer.refusals()).toEqual([]);
   await lock('missing');
@@ -363,7 +425,10 @@ test.each([
   const connection = { remoteAddress: '127.0.0.1:1', whenClosed: () => {}, notify: () => {} };
   const fields = new Fields({ ...QUEUE, consumerGroup, group: consumerGroup, offset, queueOffset: 0, maxMsgNums: 1 });
   const request = { cluster, brokerName: 'a', language: 'JAVA', connection, fields } as unknown as RemotingRequest;
-  await gateway.heartbeat({ clientId, producerGroups: [], consumers: [new Fields({ groupName: consumerGroup })] }, request);
+  await gateway.heartbeat(
+    { clientId, producerGroups: [], consumers: [new Fields({ groupName: consumerGroup })] },
+    request,
+  );
   // Both requests begin with a look-up of the topic.
   using _ = vi.spyOn(cluster.core, 'askLeader').mockImplementationOnce(async (...lookUp) => {
     await gateway.unregister({ clientId, producerGroup: '', consumerGroup }, request);
@@ -390,6 +455,13 @@ test('SQL that a pull calls a list of tags, as those of the client for Go do, is
 
 test('a very long list of tags is refused', async () => {
   await using consumer = new Consumer('long');
-  const checked = await consumer.ask('checkClientConfig', {}, { subscriptionData: { subString: 'tag || '.repeat(3_000) } });
-  expect(checked).toMatchObject({ code: ResponseCode.SUBSCRIPTION_PARSE_FAILED, remark: expect.stringContaining('21000 characters') });
+  const checked = await consumer.ask(
+    'checkClientConfig',
+    {},
+    { subscriptionData: { subString: 'tag || '.repeat(3_000) } },
+  );
+  expect(checked).toMatchObject({
+    code: ResponseCode.SUBSCRIPTION_PARSE_FAILED,
+    remark: expect.stringContaining('21000 characters'),
+  });
 });

@@ -8,7 +8,8 @@ test('mqadmin deletes a topic with messages in one broker group after the other'
   const topic = 'orders';
   const client = cluster.client({ logger: false });
   await client.admin().createTopic(topic, { queues: 1 }, ['a', 'b']);
-  for (const brokerName of ['a', 'b']) await client.producer().send({ topic, body: '', queue: { topic, brokerName, queueId: 0 } });
+  for (const brokerName of ['a', 'b'])
+    await client.producer().send({ topic, body: '', queue: { topic, brokerName, queueId: 0 } });
 
   for (const [at, endpoint] of cluster.local.endpoints.entries()) {
     const mqadmin = new TestClient(Number(new URL(endpoint).port) + 3);

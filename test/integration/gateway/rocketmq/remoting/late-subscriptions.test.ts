@@ -1,4 +1,7 @@
-/** A running client for Java sends its heartbeat first, and gets the route of a new topic later. Only a notice after that helps it. */
+/**
+ * A running client for Java sends its heartbeat first, and gets the route of a new topic later. Only a notice after
+ * that helps it.
+ */
 import { expect, test } from 'vitest';
 import { GatewayCluster } from '../../../../../src/gateway/rocketmq/cluster.ts';
 import { BrokerAddresses } from '../../../../../src/gateway/rocketmq/remoting/addresses.ts';
@@ -23,7 +26,11 @@ const withConsumer = (messageModel: string, run: (scene: Scene) => Promise<void>
 
     let notices = 0;
     const closed = Promise.withResolvers<void>();
-    const connection = { remoteAddress: '127.0.0.1:1', whenClosed: (end: () => void) => closed.promise.then(end), notify: () => notices++ };
+    const connection = {
+      remoteAddress: '127.0.0.1:1',
+      whenClosed: (end: () => void) => closed.promise.then(end),
+      notify: () => notices++,
+    };
     const cluster = new GatewayCluster(options, 'test');
     const request = { cluster, brokerName: 'a', connection } as unknown as RemotingRequest;
     const gateway = new Consuming(options.io.clock, new BrokerAddresses('', 'a'));

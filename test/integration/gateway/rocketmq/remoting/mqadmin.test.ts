@@ -22,7 +22,8 @@ afterAll(async () => {
   await broker[Symbol.asyncDispose]();
 });
 
-const update = (topic: string, fields: TestFields): Promise<Frame> => client.ask('updateAndCreateTopic', { topic, ...QUEUES, ...fields });
+const update = (topic: string, fields: TestFields): Promise<Frame> =>
+  client.ask('updateAndCreateTopic', { topic, ...QUEUES, ...fields });
 const importTopics = (topicConfigList: readonly object[]): Promise<Frame> =>
   client.ask('updateAndCreateTopicList', {}, { topicConfigList });
 
@@ -88,7 +89,9 @@ test('a list gives groups their settings', async () => {
     { groupName: 'endless', retryMaxTimes: 2 ** 31 - 1 },
     { groupName: 'stopped', consumeEnable: false },
   ];
-  expect((await client.ask('updateAndCreateSubscriptionGroupList', {}, { groupConfigList })).remark).toMatch(/^1 of 3 .*\n"endless": /);
+  expect((await client.ask('updateAndCreateSubscriptionGroupList', {}, { groupConfigList })).remark).toMatch(
+    /^1 of 3 .*\n"endless": /,
+  );
   expect((await admin.groupControls()).groups).toMatchObject([
     { group: 'patient', settings: { maxAttempts: 4 }, pause: null },
     { group: 'stopped', pause: { leftMs: null } },

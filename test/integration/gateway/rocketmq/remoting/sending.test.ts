@@ -27,7 +27,12 @@ let client: TestClient;
 
 beforeAll(async () => {
   const checks = { transactionTimeoutMs: 1_000, transactionCheckIntervalMs: 1_000, transactionCheckMax: 100 };
-  broker = await OneBroker.start(() => ({ brokerName: 'a', autoCreateTopics: 'on', maxMessageBytes: MAX_BYTES, ...checks }));
+  broker = await OneBroker.start(() => ({
+    brokerName: 'a',
+    autoCreateTopics: 'on',
+    maxMessageBytes: MAX_BYTES,
+    ...checks,
+  }));
   cluster = new GatewayCluster({ endpoints: broker.endpoint }, 'test');
   client = new TestClient(broker.port + 3);
 });
@@ -47,10 +52,14 @@ const offsetIn = (messageId = ''): bigint => BigInt(`0x${messageId.slice(16)}`);
 
 /** The message at an offset of queue 1; null if there is none yet. */
 async function stored(topic: string, offset = 0): Promise<ReceivedMessage | null> {
-  const found = await cluster.core.askLeader('a', Op.messageGet, { id: '', topic, queueId: 1, offset }).catch(() => null);
+  const found = await cluster.core
+    .askLeader('a', Op.messageGet, { id: '', topic, queueId: 1, offset })
+    .catch(() => null);
   if (found === null) return null;
   const { baseOffset, logTimeMs, reference } = found.body;
-  return new ReceivedBatch(found.raw, { topic, brokerName: 'a', queueId: 1 }, baseOffset, logTimeMs, reference).at(offset);
+  return new ReceivedBatch(found.raw, { topic, brokerName: 'a', queueId: 1 }, baseOffset, logTimeMs, reference).at(
+    offset,
+  );
 }
 const textAt = async (topic: string, offset = 0) => (await stored(topic, offset))?.text();
 
@@ -73,12 +82,21 @@ test('the first send creates its topic; all fields reach native consumers and co
   const { fields } = await send('fields', 'hello', { ...kept, WAIT: 'true', MAX_OFFSET: '5' }, { h: -3 });
   expect(fields).toMatchObject({ queueId: '1', queueOffset: '0', TRACE_ON: 'false' });
   const commitLogOffset = offsetIn(fields['msgId']);
-  expect(fields['msgId']?.slice(0, 16)).toBe(`7F000001${(broker.port + 3).toString(16).toUpperCase().padStart(8, '0')}`);
-  expect(await placeOf(cluster, 'a', commitLogOffset)).toEqual({ topic: 'fields', brokerName: 'a', queueId: 1, offset: 0 });
+  expect(fields['msgId']?.slice(0, 16)).toBe(
+    `7F000001${(broker.port + 3).toString(16).toUpperCase().padStart(8, '0')}`,
+  );
+  expect(await placeOf(cluster, 'a', commitLogOffset)).toEqual({
+    topic: 'fields',
+    brokerName: 'a',
+    queueId: 1,
+    offset: 0,
+  });
   const message = (await stored('fields')) as ReceivedMessage;
   expect([message.tag, message.keys, message.orderingKey]).toEqual(['paid', ['k1', 'k2'], 'o-7']);
   expect(message.properties).toEqual({ city: 'Zürich', __FLAG: '-3' });
-  expect(decodeMessages(encodeMessage(message, { commitLogOffset, storeHost: Buffer.from([10, 0, 0, 1, 0, 0, 0, 9]) }))).toEqual([
+  expect(
+    decodeMessages(encodeMessage(message, { commitLogOffset, storeHost: Buffer.from([10, 0, 0, 1, 0, 0, 0, 9]) })),
+  ).toEqual([
     {
       ...{ topic: 'fields', queueId: 1, queueOffset: 0, commitLogOffset, flag: -3, sysFlag: 0, reconsumeTimes: 0 },
       ...{ body: 'hello', bodyCrc: crc32('hello') & 0x7fff_ffff, properties: { ...kept, TRACE_ON: 'false' } },
@@ -95,7 +113,11 @@ test('sends of all forms keep their order, also behind a body that must be expan
   const answers = await Promise.all([
     send('order', '1', same),
     send('order', zstdCompressSync('2'), same, { f: 0x201 }),
-    client.ask('sendBatchMessage', header('order'), batchOf(['3', { TAGS: 'x' }], ['4', { TAGS: 'y', UNIQ_KEY: 'FOUR' }])),
+    client.ask(
+      'sendBatchMessage',
+      header('order'),
+      batchOf(['3', { TAGS: 'x' }], ['4', { TAGS: 'y', UNIQ_KEY: 'FOUR' }]),
+    ),
     client.ask('sendMessage', { producerGroup: 'shop', topic: 'order', queueId: 1 }, '5'),
   ]);
   expect(answers.map(({ fields }) => fields['queueOffset'])).toEqual(['1', '2', '3', '5']);
@@ -133,15 +155,26 @@ test('tags and keys may be any text, and subscriptions and searches find them', 
   for (const properties of odd) await send('odd', properties.TAGS, properties);
   expect(await pulled('odd')).toMatchObject(odd.map((properties) => ({ properties })));
   expect(await pulled('odd', 'a|b || c')).toMatchObject([{ body: 'a|b' }]);
-  const query = { topic: 'odd', key: '张\u3000三', maxNum: 8, beginTimestamp: 0, endTimestamp: Number.MAX_SAFE_INTEGER };
-  await expect.poll(async () => decodeMessages((await client.ask('queryMessage', query)).body), PATIENT).toMatchObject([{ body: 'a|b' }]);
+  const query = {
+    topic: 'odd',
+    key: '张\u3000三',
+    maxNum: 8,
+    beginTimestamp: 0,
+    endTimestamp: Number.MAX_SAFE_INTEGER,
+  };
+  await expect
+    .poll(async () => decodeMessages((await client.ask('queryMessage', query)).body), PATIENT)
+    .toMatchObject([{ body: 'a|b' }]);
 });
 
 test('a deduplication key and a priority decide the queue, whichever one the client chose', async () => {
   const queueOf = async (answer: Promise<Frame>) => (await answer).fields['queueId'];
   const key = { LEDGERMQ_DEDUP_KEY: 'order 7' };
   const first = await queueOf(send('deduplicated', 'x', key, { e: 2 }));
-  expect([first, await queueOf(send('deduplicated', 'x', key, { e: 3 }))]).toEqual([expect.stringMatching(/^\d$/), first]);
+  expect([first, await queueOf(send('deduplicated', 'x', key, { e: 3 }))]).toEqual([
+    expect.stringMatching(/^\d$/),
+    first,
+  ]);
   await new Admin(cluster.core).createTopic('urgent', { priorities: 2 });
   const urgent = await Promise.all([0, 1].map((e) => queueOf(send('urgent', 'x', { _SYS_MSG_PRIORITY_: '9' }, { e }))));
   expect([...urgent, await queueOf(send('urgent', 'x'))]).toEqual(['1', '1', '0']);
@@ -150,15 +183,23 @@ test('a deduplication key and a priority decide the queue, whichever one the cli
 test('a message that cannot be stored is refused with the reason, and with a code after which the client does not try again', async () => {
   const refusal = async (answer: Promise<Frame>) => `${(await answer).code} ${(await answer).remark}`;
   expect(await refusal(send('bad', Buffer.alloc(MAX_BYTES + 1)))).toMatch(/^13 .*maxMessageBytes/);
-  expect(await refusal(send('bad', deflateSync(Buffer.alloc(MAX_BYTES + 1)), {}, { f: 1 }))).toMatch(/^13 .*uncompressed body/);
+  expect(await refusal(send('bad', deflateSync(Buffer.alloc(MAX_BYTES + 1)), {}, { f: 1 }))).toMatch(
+    /^13 .*uncompressed body/,
+  );
   expect(await refusal(send('bad', 'plain', {}, { f: 1 }))).toMatch(/^13 .*cannot be decompressed/);
   expect(await refusal(send('bad', 'x', {}, { f: 0x101 }))).toMatch(/^13 .*LZ4/);
   expect(await refusal(send('bad', 'x', { DELAY: 'soon' }))).toMatch(/^13 .*DELAY must be an integer/);
   expect(await refusal(send('bad', 'x', { TIMER_DELAY_SEC: '999999999' }))).toMatch(/^13 BAD_DELAY/);
-  expect(await refusal(send('bad', batchOf(['1', {}], ['2', {}]).subarray(0, -1), {}, { m: true }))).toMatch(/^13 message 2 of the batch/);
-  expect(await refusal(send('bad', batchOf(['1', { TRAN_MSG: 'true' }]), {}, { m: true }))).toMatch(/^13 .*transactional/);
+  expect(await refusal(send('bad', batchOf(['1', {}], ['2', {}]).subarray(0, -1), {}, { m: true }))).toMatch(
+    /^13 message 2 of the batch/,
+  );
+  expect(await refusal(send('bad', batchOf(['1', { TRAN_MSG: 'true' }]), {}, { m: true }))).toMatch(
+    /^13 .*transactional/,
+  );
   expect(await refusal(send('RMQ_SYS_TRACE_TOPIC', 'x'))).toMatch(/^13 .*enableMsgTrace/);
-  expect(await refusal(send('bad', 'x', { CORRELATION_ID: '1', REPLY_TO_CLIENT: 'c1' }))).toMatch(/^13 request\(\) is not supported/);
+  expect(await refusal(send('bad', 'x', { CORRELATION_ID: '1', REPLY_TO_CLIENT: 'c1' }))).toMatch(
+    /^13 request\(\) is not supported/,
+  );
   expect(await refusal(send('%DLQ%billing', 'x'))).toMatch(/^13 only brokers write dead letters/);
   expect(await stored('bad')).toBeNull();
   // Another queue or broker group may do.
@@ -170,7 +211,11 @@ test('an outcome ends its transaction, also one that this gateway has not seen',
   const begin = async (body: string): Promise<TestFields> => {
     const { fields } = await send('outcomes', body, { TRAN_MSG: 'true', PGROUP: 'payers', UNIQ_KEY: body }, { f: 4 });
     expect(fields['transactionId']).toBe(body);
-    return { producerGroup: 'payers', tranStateTableOffset: fields['queueOffset'] ?? '', commitLogOffset: offsetIn(fields['msgId']) };
+    return {
+      producerGroup: 'payers',
+      tranStateTableOffset: fields['queueOffset'] ?? '',
+      commitLogOffset: offsetIn(fields['msgId']),
+    };
   };
   const end = async (half: TestFields, commitOrRollback: number) =>
     (await client.ask('endTransaction', { ...half, commitOrRollback })).code;
@@ -181,7 +226,12 @@ test('an outcome ends its transaction, also one that this gateway has not seen',
 
   const senders = new Senders();
   const message = { topic: 'outcomes', body: 'elsewhere', queue: { topic: 'outcomes', brokerName: 'a', queueId: 1 } };
-  const { offset, msgId } = await senders.send(cluster, { message, properties: [['PGROUP', 'others']], bornTimeMs: 1, isHalf: true });
+  const { offset, msgId } = await senders.send(cluster, {
+    message,
+    properties: [['PGROUP', 'others']],
+    bornTimeMs: 1,
+    isHalf: true,
+  });
   await senders.close();
   const half = { producerGroup: 'others', tranStateTableOffset: offset ?? 0, commitLogOffset: unqueuedOffsetOf(msgId) };
   expect(await end({ ...half, commitLogOffset: half.commitLogOffset + 1n }, 8)).toBe(1);
@@ -191,7 +241,11 @@ test('an outcome ends its transaction, also one that this gateway has not seen',
 test('another producer of the group is asked for the outcome that a dead one owes', async () => {
   {
     await using dead = new TestClient(broker.port + 3);
-    await dead.ask('sendMessageV2', header('checks', { TRAN_MSG: 'true', PGROUP: 'checked', UNIQ_KEY: 'T1', order: '7' }), 'paid');
+    await dead.ask(
+      'sendMessageV2',
+      header('checks', { TRAN_MSG: 'true', PGROUP: 'checked', UNIQ_KEY: 'T1', order: '7' }),
+      'paid',
+    );
   }
   await using successor = new TestClient(broker.port + 3, { isBinary: true });
   await successor.ask('heartbeat', {}, { clientID: 'successor', producerDataSet: [{ groupName: 'checked' }] });
@@ -201,7 +255,12 @@ test('another producer of the group is asked for the outcome that a dead one owe
   expect(decodeMessages(body)).toMatchObject([
     { topic: 'checks', body: 'paid', properties: { PGROUP: 'checked', UNIQ_KEY: 'T1', order: '7' } },
   ]);
-  successor.tell('endTransaction', { ...fields, producerGroup: 'checked', commitOrRollback: 8, fromTransactionCheck: true });
+  successor.tell('endTransaction', {
+    ...fields,
+    producerGroup: 'checked',
+    commitOrRollback: 8,
+    fromTransactionCheck: true,
+  });
   await expect.poll(() => textAt('checks'), PATIENT).toBe('paid');
 });
 
@@ -210,9 +269,19 @@ test('in a secured cluster, each request needs TLS, the signature of a user and 
   const pair = ca.issue({ names: ['localhost'] });
   await using secured = await OneBroker.start((directory) => {
     const path = (file: string): string => join(directory, file);
-    for (const [file, content] of Object.entries({ cert: pair.cert, key: pair.key, password: 'top secret', signing: 'k'.repeat(40) }))
+    for (const [file, content] of Object.entries({
+      cert: pair.cert,
+      key: pair.key,
+      password: 'top secret',
+      signing: 'k'.repeat(40),
+    }))
       writeFileSync(path(file), content);
-    const tls = { clientTls: 'required', tlsCertFile: path('cert'), tlsKeyFile: path('key'), advertisedHost: 'localhost' };
+    const tls = {
+      clientTls: 'required',
+      tlsCertFile: path('cert'),
+      tlsKeyFile: path('key'),
+      advertisedHost: 'localhost',
+    };
     return { ...tls, clientAccess: 'enforce', adminPasswordFile: path('password'), signingKeyFile: path('signing') };
   });
   const native = new LedgerClient({
@@ -259,9 +328,12 @@ test.each([
   expect((await run('message', 'get', id)).stdout).toContain('wanted');
   await using native = new LedgerClient({ endpoints: broker.endpoint });
   const handler = () => Promise.reject(new Error('hopeless'));
-  await native.popConsumer({ group: topic, topic, consumeFromWhere: 'first', maxAttempts: 1, handler, onError: () => {} }).start();
+  await native
+    .popConsumer({ group: topic, topic, consumeFromWhere: 'first', maxAttempts: 1, handler, onError: () => {} })
+    .start();
   await expect.poll(async () => (await native.admin().deadLetters(topic).list()).letters.length, PATIENT).toBe(1);
-  for (const flags of [[], ['--topic', topic]]) expect((await run('message', 'status', id, ...flags)).stdout).toContain('dead letter');
+  for (const flags of [[], ['--topic', topic]])
+    expect((await run('message', 'status', id, ...flags)).stdout).toContain('dead letter');
   expect((await run('dlq', 'show', topic, id)).stdout).toMatch(new RegExp(`RocketMQ +${id}[^]*wanted`));
 });
 

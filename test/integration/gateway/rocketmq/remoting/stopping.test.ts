@@ -21,9 +21,11 @@ async function startGroup(flags: TestGroup['flags'] = {}): Promise<TestGroup> {
 }
 
 const portOf = (group: TestGroup, replicaId: number): number => group.config(replicaId).port + 3;
-const send = async (client: TestClient): Promise<number> => (await client.ask('sendMessageV2', { b: 'T', e: 0 }, 'x')).code;
+const send = async (client: TestClient): Promise<number> =>
+  (await client.ask('sendMessageV2', { b: 'T', e: 0 }, 'x')).code;
 const untilServed = (client: TestClient): Promise<void> => expect.poll(() => send(client), PATIENT).toBe(0);
-const untilLingering = ({ lines }: TestGroup): Promise<void> => expect.poll(() => lines.join(), PATIENT).toContain('gateway lingers');
+const untilLingering = ({ lines }: TestGroup): Promise<void> =>
+  expect.poll(() => lines.join(), PATIENT).toContain('gateway lingers');
 
 async function stop({ servers }: TestGroup, replicaId: number): Promise<void> {
   await servers.get(replicaId)?.drain();
@@ -89,8 +91,19 @@ test('behind a load balancer, new clients are asked to reconnect, and old ones c
   await using group = await startGroup({ remotingAddresses: 'localhost:7463' });
   const [old, recent] = [new TestClient(portOf(group, 1), JAVA_4), new TestClient(portOf(group, 1))];
   await untilServed(old);
-  const pull = { consumerGroup: 'g', topic: 'T', queueId: 1, queueOffset: 0, maxMsgNums: 1, sysFlag: 2, suspendTimeoutMillis: 15_000 };
-  /** Pulls of a missing topic of retries stay open for a second, so the connection has no pause however slow this test is. */
+  const pull = {
+    consumerGroup: 'g',
+    topic: 'T',
+    queueId: 1,
+    queueOffset: 0,
+    maxMsgNums: 1,
+    sysFlag: 2,
+    suspendTimeoutMillis: 15_000,
+  };
+  /**
+   * Pulls of a missing topic of retries stay open for a second, so the connection has no pause however slow this test
+   * is.
+   */
   const refusalFor = async (client: TestClient): Promise<number> => {
     for (;;) {
       client.tell('pullMessage', { ...pull, topic: '%RETRY%g', queueId: 0 });

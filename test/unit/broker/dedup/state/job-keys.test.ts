@@ -45,7 +45,8 @@ class Queue extends PopBroker {
   }
 
   async finishAll(): Promise<void> {
-    for (let popped = await this.pop(this.client); popped.count > 0; popped = await this.pop(this.client)) this.ack(this.client, popped);
+    for (let popped = await this.pop(this.client); popped.count > 0; popped = await this.pop(this.client))
+      this.ack(this.client, popped);
   }
 
   restart(): void {
@@ -85,7 +86,10 @@ describe('a key that follows its job', () => {
         if (state === 'is a dead letter') await queue.answer(client, queue.request(client, Op.popDeadLetter, receipt));
       }
       queue.restart();
-      expect([queue.add([keyed('k', until)]), queue.detail]).toEqual([expected[at], expected[at] === 'stored' ? '' : idOf(1)]);
+      expect([queue.add([keyed('k', until)]), queue.detail]).toEqual([
+        expected[at],
+        expected[at] === 'stored' ? '' : idOf(1),
+      ]);
     }
   });
 
@@ -93,7 +97,11 @@ describe('a key that follows its job', () => {
     const queue = new Queue();
     queue.ask(queue.client, Op.topicCreate, { topic: 'U', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
     const other = keyed('k', 'finished', 'other');
-    expect([queue.add([keyed('k')]), queue.add([other]), queue.add([keyed('k')], {}, 'U')]).toEqual(['stored', 'stored', 'stored']);
+    expect([queue.add([keyed('k')]), queue.add([other]), queue.add([keyed('k')], {}, 'U')]).toEqual([
+      'stored',
+      'stored',
+      'stored',
+    ]);
     expect([queue.add([keyed('new'), other]), queue.detail]).toEqual(['duplicate', idOf(1)]);
   });
 
@@ -158,7 +166,8 @@ describe('a key that follows its job', () => {
 
   test('names its newest job after trims, and never an older one that retention has kept', async () => {
     const disks = new SmallDisks();
-    const newest = async (key: string) => (await disks.ask(Op.dedupKeyNewest, { topic: 'jobs', group: 'g', key })).job?.msgId;
+    const newest = async (key: string) =>
+      (await disks.ask(Op.dedupKeyNewest, { topic: 'jobs', group: 'g', key })).job?.msgId;
     const send = (op: SendOp, idLow: number, properties: PropertyList, delay: number) => {
       const batch = makeBatch({ idLow, properties: [properties], deferral: { flag: BatchFlag.delayMs, delay } });
       disks.broker.request(
@@ -197,7 +206,9 @@ describe('a key that follows its job', () => {
     disks.broker.replica.passTime(7 * DAY);
     disks.fill(1);
     await disks.check();
-    expect(await disks.ask(Op.dedupKeyNewest, { topic: 'jobs', group: 'g', key: 'k' })).toEqual({ deletedUntilMs: lastEntryMs });
+    expect(await disks.ask(Op.dedupKeyNewest, { topic: 'jobs', group: 'g', key: 'k' })).toEqual({
+      deletedUntilMs: lastEntryMs,
+    });
     disks.expectSameElsewhere();
   });
 
@@ -212,7 +223,9 @@ describe('a key that follows its job', () => {
     disks.run({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v12 });
     await disks.check();
     expect(disks.deletedSegments).toBeGreaterThan(0);
-    expect(await disks.ask(Op.dedupKeyNewest, { topic: 'jobs', group: 'g', key: 'k' })).toEqual({ deletedUntilMs: raisedMs });
+    expect(await disks.ask(Op.dedupKeyNewest, { topic: 'jobs', group: 'g', key: 'k' })).toEqual({
+      deletedUntilMs: raisedMs,
+    });
     disks.expectSameElsewhere();
   });
 
@@ -252,7 +265,10 @@ describe('the table', () => {
     limitTo('maxJobKeys', 500);
     const queue = new Queue();
     queue.ask(queue.client, Op.topicCreate, { topic: 'U', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
-    expect([fill(queue, 'a'), queue.detail]).toEqual([400, expect.stringContaining('400 of at most 500 unfinished jobs')]);
+    expect([fill(queue, 'a'), queue.detail]).toEqual([
+      400,
+      expect.stringContaining('400 of at most 500 unfinished jobs'),
+    ]);
     await queue.finishAll();
     expect([fill(queue, 'b'), fill(queue, 'c', 'U')]).toEqual([400, 80]);
     queue.ask(queue.client, Op.topicDelete, { topic: 'T' });
@@ -276,8 +292,13 @@ describe('the table', () => {
 
   test('has room for a limited number of groups in a topic', () => {
     const queue = new Queue();
-    const results = Array.from({ length: StateLimits.maxJobKeyGroups + 1 }, (_, i) => queue.add([keyed('k', 'finished', `g${i}`)]));
-    expect([results.indexOf('TOO_MANY'), queue.detail]).toEqual([StateLimits.maxJobKeyGroups, expect.stringContaining('consumer groups')]);
+    const results = Array.from({ length: StateLimits.maxJobKeyGroups + 1 }, (_, i) =>
+      queue.add([keyed('k', 'finished', `g${i}`)]),
+    );
+    expect([results.indexOf('TOO_MANY'), queue.detail]).toEqual([
+      StateLimits.maxJobKeyGroups,
+      expect.stringContaining('consumer groups'),
+    ]);
   });
 
   test('agrees with a map, also as a copy', () => {

@@ -25,7 +25,8 @@ test('the table agrees with a map, and one that is restored at any step ends wit
       for (const [at, { key, windowMs, passMs, removals, released }] of steps.entries()) {
         if (at === restoreAt) restored = KeyTable.of(rowsOf(table));
         nowMs += passMs;
-        if ((model.get(released) ?? 0) > nowMs) for (const each of [table, restored]) each.remove(each.find(digestOf(released), nowMs));
+        if ((model.get(released) ?? 0) > nowMs)
+          for (const each of [table, restored]) each.remove(each.find(digestOf(released), nowMs));
         model.delete(released);
         const isTaken = (model.get(key) ?? 0) > nowMs;
         if (!isTaken) model.set(key, nowMs + windowMs);

@@ -47,7 +47,10 @@ describe('delay levels', () => {
     expect(timers.delivered()).toBe(0);
     await timers.pass(1);
     expect(timers.delivered()).toBe(1);
-    expect(timers.broker.sent(timers.session, 'T', 0, delayed({ level: 0 }))).toEqual([ERRORS.CORRUPT_BATCH.number, -1]);
+    expect(timers.broker.sent(timers.session, 'T', 0, delayed({ level: 0 }))).toEqual([
+      ERRORS.CORRUPT_BATCH.number,
+      -1,
+    ]);
   });
 
   test('levels are queues of SCHEDULE_TOPIC_XXXX, which nobody else sees or makes', () => {
@@ -57,7 +60,9 @@ describe('delay levels', () => {
     expect(topic?.queues.map(({ nextOffset }) => nextOffset).slice(0, 3)).toEqual([0, 1, 0]);
     expect(topic?.queues).toHaveLength(18);
     expect(timers.broker.machine.topics.public().map(({ name }) => name)).toEqual(['T']);
-    expect(timers.broker.sent(timers.session, SCHEDULE_TOPIC, 0, delayed({ level: 1 }))[0]).toBe(ERRORS.NO_PERMISSION.number);
+    expect(timers.broker.sent(timers.session, SCHEDULE_TOPIC, 0, delayed({ level: 1 }))[0]).toBe(
+      ERRORS.NO_PERMISSION.number,
+    );
   });
 
   test('order within a level is kept, entries hold many messages, the deadline is one', async () => {
@@ -80,7 +85,8 @@ describe('delay levels', () => {
     replica.passTime(1_000);
     timers.broker.clock.advance(1_000);
     await new Promise(setImmediate);
-    // The delivery is proposed but not committed when leadership is lost. The next leader has it in its log, and sees the level due too.
+    // The delivery is proposed but not committed when leadership is lost. The next leader has it in its log, and sees
+    // the level due too.
     expect(timers.delivered()).toBe(0);
     const laid = replica.positions.length;
     replica.follow(5);
@@ -149,7 +155,10 @@ describe('delay levels', () => {
     expect(machine.restore(machine.snapshot())).toBe(true);
     timers.send({ level: 2 }, { idLow: 70 });
     timers.send({ level: 2 }, { idLow: 80 });
-    const cancelled = timers.broker.request(timers.session, Op.delayCancel, { id: '01020304050607080000000000000050', topic: 'T' });
+    const cancelled = timers.broker.request(timers.session, Op.delayCancel, {
+      id: '01020304050607080000000000000050',
+      topic: 'T',
+    });
     await timers.settle();
     expect(timers.session.answers.get(cancelled)).toEqual({});
     await timers.pass(999);

@@ -9,20 +9,33 @@ import { MemoryIds, MemoryQueues } from '../../../../tools/support/fake-stores.t
 
 /** A group whose offset is at the first of five messages. */
 function start(level: number): BrokerHarness {
-  const broker = new BrokerHarness({}, undefined, {}, { featureLevel: { announcedLevel: () => level, autoRaise: true } });
+  const broker = new BrokerHarness(
+    {},
+    undefined,
+    {},
+    { featureLevel: { announcedLevel: () => level, autoRaise: true } },
+  );
   broker.replica.leadReady();
   broker.replica.settle();
   const session = broker.session();
   broker.ask(session, Op.topicCreate, { topic: 'T', queues: 1, perm: 6, messageType: 'normal', replication: 2 });
   broker.sent(session, 'T', 0, makeBatch({ count: 5 }));
-  broker.request(session, Op.offsetCommit, { group: 'g', member: '', epoch: 0, offsets: [{ topic: 'T', queueId: 0, offset: 0 }] });
+  broker.request(session, Op.offsetCommit, {
+    group: 'g',
+    member: '',
+    epoch: 0,
+    offsets: [{ topic: 'T', queueId: 0, offset: 0 }],
+  });
   broker.clock.advance(100);
   broker.replica.settle();
   return broker;
 }
 
-const owned = (broker: BrokerHarness, member: string, session: FakeSession = broker.session()): AssignedQueue | undefined =>
-  broker.join(session, 'g', member).queues[0];
+const owned = (
+  broker: BrokerHarness,
+  member: string,
+  session: FakeSession = broker.session(),
+): AssignedQueue | undefined => broker.join(session, 'g', member).queues[0];
 
 /** The member's session ends. */
 function expire(broker: BrokerHarness): void {
@@ -88,7 +101,15 @@ describe('members that die at a message', () => {
   function die(broker: BrokerHarness, member: string, isolates = false): AssignedQueue | undefined {
     const session = broker.session();
     const queue = owned(broker, member, session);
-    if (isolates) broker.ask(session, Op.groupIsolate, { group: 'g', member, topic: 'T', queueId: 0, epoch: queue?.epoch ?? 0, offset: 0 });
+    if (isolates)
+      broker.ask(session, Op.groupIsolate, {
+        group: 'g',
+        member,
+        topic: 'T',
+        queueId: 0,
+        epoch: queue?.epoch ?? 0,
+        offset: 0,
+      });
     session.closed = true;
     broker.broker.closed(session);
     expire(broker);
@@ -106,7 +127,12 @@ describe('members that die at a message', () => {
     ]);
     const copy = new BrokerStateMachine({ brokerName: 'broker-a', queues: new MemoryQueues(), ids: new MemoryIds() });
     copy.restore(broker.machine.snapshot());
-    expect(copy.groups.deathCounts.at('g', 65_536, 0)).toEqual({ owners: 4, isIsolated: false, isCause: true, isSuspect: false });
+    expect(copy.groups.deathCounts.at('g', 65_536, 0)).toEqual({
+      owners: 4,
+      isIsolated: false,
+      isCause: true,
+      isSuspect: false,
+    });
     expect(copy.groups.deathCounts.at('g', 65_536, 1).owners).toBe(0);
   });
 
@@ -161,7 +187,14 @@ describe('members that die at a message', () => {
   test('a message whose report was withdrawn is not the cause', () => {
     const broker = start(FEATURE_LEVELS.v12);
     const session = broker.session();
-    const report = { group: 'g', member: 'a', topic: 'T', queueId: 0, epoch: owned(broker, 'a', session)?.epoch ?? 0, offset: 0 };
+    const report = {
+      group: 'g',
+      member: 'a',
+      topic: 'T',
+      queueId: 0,
+      epoch: owned(broker, 'a', session)?.epoch ?? 0,
+      offset: 0,
+    };
     broker.ask(session, Op.groupIsolate, report);
     broker.ask(session, Op.groupIsolate, { ...report, isOver: true });
     expire(broker);
@@ -177,8 +210,17 @@ describe('members that die at a message', () => {
   test('only the owner can isolate, and only the message at the committed offset', () => {
     const broker = start(FEATURE_LEVELS.v8);
     const session = broker.session();
-    const request = { group: 'g', member: 'a', topic: 'T', queueId: 0, epoch: owned(broker, 'a', session)?.epoch ?? 0, offset: 0 };
-    const ids = [{ offset: 1 }, { member: 'b' }].map((other) => broker.request(session, Op.groupIsolate, { ...request, ...other }));
+    const request = {
+      group: 'g',
+      member: 'a',
+      topic: 'T',
+      queueId: 0,
+      epoch: owned(broker, 'a', session)?.epoch ?? 0,
+      offset: 0,
+    };
+    const ids = [{ offset: 1 }, { member: 'b' }].map((other) =>
+      broker.request(session, Op.groupIsolate, { ...request, ...other }),
+    );
     broker.replica.settle();
     expect(ids.map((id) => session.answers.get(id))).toEqual(['FENCED', 'UNKNOWN_MEMBER']);
   });

@@ -64,9 +64,19 @@ test('no id, key, number or list leads to the topics, before or after retention 
       expect(await jobs.ask(Op.messageGet, { id, topic: '', queueId: 0, offset: 0 })).toBe('MESSAGE_NOT_FOUND');
       expect(await jobs.ask(Op.topicList, { topics: [], number: topicId })).toMatchObject({ topics: [] });
     }
-    const search = { key: `1:g:${idOf(0).slice(0, -1)}`, isDedupKey: false, from: 0, fromTimeMs: 0, toTimeMs: Number.MAX_SAFE_INTEGER };
+    const search = {
+      key: `1:g:${idOf(0).slice(0, -1)}`,
+      isDedupKey: false,
+      from: 0,
+      fromTimeMs: 0,
+      toTimeMs: Number.MAX_SAFE_INTEGER,
+    };
     expect(await jobs.ask(Op.keyTopics, search)).toEqual({ topics: [] });
-    const lists = [await jobs.ask(Op.topicList, { topics: [] }), await jobs.ask(Op.retentionList, {}), await jobs.ask(Op.diagnose, {})];
+    const lists = [
+      await jobs.ask(Op.topicList, { topics: [] }),
+      await jobs.ask(Op.retentionList, {}),
+      await jobs.ask(Op.diagnose, {}),
+    ];
     expect(JSON.stringify(lists)).not.toContain('RESULTS');
     await jobs.pass(4);
   }
@@ -76,7 +86,11 @@ test('no id, key, number or list leads to the topics, before or after retention 
 test('a result belongs to its topic and group, and not to a topic that is created again', async () => {
   const jobs = await withPacked();
   const read = (place: object) => jobs.ask(Op.jobNote, { ...JOBS, ...place, id: idOf(0), kind: 'result' });
-  expect([await read({}), await read({ topic: 'clicks' }), await read({ group: 'h' })]).toEqual([{ json: '"secret"' }, {}, {}]);
+  expect([await read({}), await read({ topic: 'clicks' }), await read({ group: 'h' })]).toEqual([
+    { json: '"secret"' },
+    {},
+    {},
+  ]);
 
   await jobs.finish(2, '2');
   await jobs.ask(Op.topicDelete, { topic: 'jobs' });

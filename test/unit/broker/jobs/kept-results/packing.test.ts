@@ -44,7 +44,10 @@ test('a copied job without a result is not finished, for as long as its result w
   jobs.add(1);
   await jobs.pass(4);
   jobs.place('g', 2);
-  const states = () => Promise.all([0, 1].map(async (low) => (await jobs.ask(Op.jobState, { ...JOBS, id: idOf(low) })).groups?.[0]?.state));
+  const states = () =>
+    Promise.all(
+      [0, 1].map(async (low) => (await jobs.ask(Op.jobState, { ...JOBS, id: idOf(low) })).groups?.[0]?.state),
+    );
 
   expect(await states()).toEqual(['finished', 'unknown']);
   await jobs.pass(80);
@@ -108,15 +111,18 @@ test.each([
   { logDays: 0, maxBytes: 1, result: 'absent' },
   { logDays: 1, maxBytes: 1, result: 'absent' },
   { logDays: 90, maxBytes: SEGMENT, result: '0' },
-])('the quota alone decides about packing, in a log of $logDays days that is trimmed by size', async ({ logDays, maxBytes, result }) => {
-  const jobs = new Results();
-  jobs.run({ type: 'setSetting', name: 'retentionMs', value: logDays * DAY });
-  jobs.run({ type: 'setSetting', name: 'retentionBytes', value: 4 * SEGMENT });
-  jobs.keep(75, maxBytes);
-  await jobs.finish(0, '0');
-  for (let rounds = 0; rounds < 5; rounds++) await jobs.closeSegment();
-  expect([await jobs.results(0), jobs.state.keptResults.lost]).toEqual([[result], null]);
-});
+])(
+  'the quota alone decides about packing, in a log of $logDays days that is trimmed by size',
+  async ({ logDays, maxBytes, result }) => {
+    const jobs = new Results();
+    jobs.run({ type: 'setSetting', name: 'retentionMs', value: logDays * DAY });
+    jobs.run({ type: 'setSetting', name: 'retentionBytes', value: 4 * SEGMENT });
+    jobs.keep(75, maxBytes);
+    await jobs.finish(0, '0');
+    for (let rounds = 0; rounds < 5; rounds++) await jobs.closeSegment();
+    expect([await jobs.results(0), jobs.state.keptResults.lost]).toEqual([[result], null]);
+  },
+);
 
 test('a lower retentionBytes holds, also if no further result comes', async () => {
   const jobs = new Results({ segments: 1_000 });
@@ -134,7 +140,10 @@ test('a result that packing does not find counts as lost', async () => {
   await jobs.finish(0, '0');
   vi.spyOn(jobs.broker.ids, 'findKey').mockReturnValueOnce({ positions: [], restBefore: null });
   await jobs.pass(4);
-  expect([await jobs.results(0), jobs.state.keptResults.lost]).toMatchObject([['absent'], { total: 1, cause: 'unpacked' }]);
+  expect([await jobs.results(0), jobs.state.keptResults.lost]).toMatchObject([
+    ['absent'],
+    { total: 1, cause: 'unpacked' },
+  ]);
 });
 
 test.each([
@@ -146,32 +155,50 @@ test.each([
   jobs.run({ type: 'setSetting', name: 'retentionBytes', value });
   await jobs.finish(0, '0');
   await jobs.closeSegment();
-  expect((await jobs.ask(Op.diagnose, {})).results).toEqual({ retentionMs: 75 * DAY, maxBytes, isDefault: true, count: 1, keptBytes: 0 });
-  expect(await jobs.ask(Op.retentionSet, { name: LARGE_RESULTS_TOPIC, retentionMs: DAY, maxBytes })).toBe('BAD_REQUEST');
+  expect((await jobs.ask(Op.diagnose, {})).results).toEqual({
+    retentionMs: 75 * DAY,
+    maxBytes,
+    isDefault: true,
+    count: 1,
+    keptBytes: 0,
+  });
+  expect(await jobs.ask(Op.retentionSet, { name: LARGE_RESULTS_TOPIC, retentionMs: DAY, maxBytes })).toBe(
+    'BAD_REQUEST',
+  );
   jobs.expectSameElsewhere();
 });
 
-test.each([0.1, 4])('large results displace only each other, and each loss is reported (%d days apart)', async (days) => {
-  const jobs = new Results();
-  jobs.keep(75, 10_000);
-  await jobs.finish(0, '0');
-  for (let low = 1; low <= 5; low++) {
-    await jobs.finish(low, LARGE);
-    await jobs.pass(days);
-  }
-  for (let trims = 0; trims < 2; trims++) await jobs.pass(4);
+test.each([0.1, 4])(
+  'large results displace only each other, and each loss is reported (%d days apart)',
+  async (days) => {
+    const jobs = new Results();
+    jobs.keep(75, 10_000);
+    await jobs.finish(0, '0');
+    for (let low = 1; low <= 5; low++) {
+      await jobs.finish(low, LARGE);
+      await jobs.pass(days);
+    }
+    for (let trims = 0; trims < 2; trims++) await jobs.pass(4);
 
-  expect(await jobs.results(0, 1, 2, 3, 4, 5)).toEqual(['0', 'absent', 'absent', 'absent', LARGE, LARGE]);
-  expect(await reportsOf(jobs)).toEqual({ problems: [expect.stringMatching(/deleted 3 results.*quota of 10,000 bytes/)], advice: [] });
-  expect(jobs.broker.events).toContain('results deleted early');
-  expect(await jobs.ends([1], false)).toEqual([{ state: 'unknown', reason: expect.stringContaining('quota of 10,000 bytes') }]);
-  expect((await jobs.ask(Op.retentionList, {})).retentions).toMatchObject([{ name: RESULTS_TOPIC, maxBytes: 10_000, keptMessages: 3 }]);
-  expect(jobs.drops).toEqual([]);
-  jobs.expectSameElsewhere();
+    expect(await jobs.results(0, 1, 2, 3, 4, 5)).toEqual(['0', 'absent', 'absent', 'absent', LARGE, LARGE]);
+    expect(await reportsOf(jobs)).toEqual({
+      problems: [expect.stringMatching(/deleted 3 results.*quota of 10,000 bytes/)],
+      advice: [],
+    });
+    expect(jobs.broker.events).toContain('results deleted early');
+    expect(await jobs.ends([1], false)).toEqual([
+      { state: 'unknown', reason: expect.stringContaining('quota of 10,000 bytes') },
+    ]);
+    expect((await jobs.ask(Op.retentionList, {})).retentions).toMatchObject([
+      { name: RESULTS_TOPIC, maxBytes: 10_000, keptMessages: 3 },
+    ]);
+    expect(jobs.drops).toEqual([]);
+    jobs.expectSameElsewhere();
 
-  jobs.keep(75, 20_000);
-  expect(await reportsOf(jobs)).toEqual({ problems: [], advice: [] });
-});
+    jobs.keep(75, 20_000);
+    expect(await reportsOf(jobs)).toEqual({ problems: [], advice: [] });
+  },
+);
 
 test('a trim by age waits for packing that fails, but not for ever', async () => {
   const jobs = new Results();
@@ -199,15 +226,21 @@ test('a batch that the replica refuses does not move the cursor', async () => {
   expect([tries, await jobs.results(0)]).toEqual([2, ['0']]);
 });
 
-test.each([null, 0])('nearly full disks pack nothing, and trim all the same (retentionDiskPercent %s)', async (percent) => {
-  const jobs = new Results({ percent, segments: 202 });
-  await jobs.finish(0, '0');
-  jobs.foreign = [175, 175, 175];
-  await jobs.check();
-  await jobs.pass(4);
-  expect([jobs.packed, await jobs.results(0)]).toEqual([0, ['absent']]);
-  expect(await reportsOf(jobs)).toEqual({ problems: [], advice: [expect.stringMatching(/deleted 1 result .*before they were copied/)] });
-});
+test.each([null, 0])(
+  'nearly full disks pack nothing, and trim all the same (retentionDiskPercent %s)',
+  async (percent) => {
+    const jobs = new Results({ percent, segments: 202 });
+    await jobs.finish(0, '0');
+    jobs.foreign = [175, 175, 175];
+    await jobs.check();
+    await jobs.pass(4);
+    expect([jobs.packed, await jobs.results(0)]).toEqual([0, ['absent']]);
+    expect(await reportsOf(jobs)).toEqual({
+      problems: [],
+      advice: [expect.stringMatching(/deleted 1 result .*before they were copied/)],
+    });
+  },
+);
 
 test('packed results count as consumed on crowded disks', async () => {
   const jobs = new Results({ segments: 202 });

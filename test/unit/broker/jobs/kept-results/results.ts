@@ -33,7 +33,11 @@ export class Results extends SmallDisks {
   async finish(idLow: number, json: string): Promise<void> {
     this.add(idLow);
     const { queueId, checkpoint, baseOffset: offset } = await this.pop({ maxMessages: 1, knowsNotes: true });
-    await this.ask(Op.popNotes, { ...JOBS, kind: 'result', notes: [{ queueId, checkpoint, offset, id: idOf(idLow), json }] });
+    await this.ask(Op.popNotes, {
+      ...JOBS,
+      kind: 'result',
+      notes: [{ queueId, checkpoint, offset, id: idOf(idLow), json }],
+    });
   }
 
   async closeSegment(): Promise<void> {

@@ -27,7 +27,9 @@ test.each(['closes', 'dies', 'is silent'])('a filter holds until its last consum
   for (const session of [first, last]) await broker.pop(session, tagged('a'));
   broker.kill(first);
   expect(await broker.pop(next)).toBe('GROUP_MODE_CONFLICT');
-  expect([...next.details.values()][0]).toContain(`the filter "a" (consumer "${last.clientId}"), and this consumer has no filter`);
+  expect([...next.details.values()][0]).toContain(
+    `the filter "a" (consumer "${last.clientId}"), and this consumer has no filter`,
+  );
   if (how === 'closes') broker.ask(last, Op.popEnd, { group: 'g', topic: 'T' });
   else if (how === 'dies') broker.kill(last);
   else broker.pass(30_000);
@@ -39,20 +41,27 @@ test('the only consumer behind a gateway may change its filter', async () => {
   const broker = new PopBroker();
   const gateway = broker.session();
   const pop = (id: string, tag: string) => broker.pop(gateway, { ...tagged(tag), consumer: { kind: 'simple', id } });
-  expect([await pop('x', 'a'), await pop('x', 'b'), await pop('y', 'a')]).toEqual([SERVED, SERVED, 'GROUP_MODE_CONFLICT']);
+  expect([await pop('x', 'a'), await pop('x', 'b'), await pop('y', 'a')]).toEqual([
+    SERVED,
+    SERVED,
+    'GROUP_MODE_CONFLICT',
+  ]);
   broker.pass(5_000);
   expect(await pop('y', 'a')).toEqual(SERVED);
 });
 
-test.each(['is silent', 'returns and closes'])('at a new leader, a refused consumer waits until the other one %s', async (how) => {
-  const broker = new PopBroker();
-  const [first, next] = [broker.session(), broker.session()];
-  const pop = () => broker.pop(next, { ...tagged('b'), wasRefused: true });
-  expect(await pop()).toBe('GROUP_MODE_CONFLICT');
-  if (how === 'returns and closes') {
-    expect(await broker.pop(first, tagged('a'))).toEqual(SERVED);
-    broker.ask(first, Op.popEnd, { group: 'g', topic: 'T' });
-  }
-  broker.pass(how === 'is silent' ? 30_000 : 5_000);
-  expect(await pop()).toEqual(SERVED);
-});
+test.each(['is silent', 'returns and closes'])(
+  'at a new leader, a refused consumer waits until the other one %s',
+  async (how) => {
+    const broker = new PopBroker();
+    const [first, next] = [broker.session(), broker.session()];
+    const pop = () => broker.pop(next, { ...tagged('b'), wasRefused: true });
+    expect(await pop()).toBe('GROUP_MODE_CONFLICT');
+    if (how === 'returns and closes') {
+      expect(await broker.pop(first, tagged('a'))).toEqual(SERVED);
+      broker.ask(first, Op.popEnd, { group: 'g', topic: 'T' });
+    }
+    broker.pass(how === 'is silent' ? 30_000 : 5_000);
+    expect(await pop()).toEqual(SERVED);
+  },
+);

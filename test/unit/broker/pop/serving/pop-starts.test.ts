@@ -40,27 +40,31 @@ function leaderWith(queues = QUEUES, level: number = FEATURE_LEVELS.v7) {
         clock.runDeferred();
       } while (!replica.allApplied());
     },
-    offsets: (queueIds: number[], group = 'g') => queueIds.map((id) => machine.groups.named(group)?.offsets.get(queueKey(1, id))),
+    offsets: (queueIds: number[], group = 'g') =>
+      queueIds.map((id) => machine.groups.named(group)?.offsets.get(queueKey(1, id))),
   };
 }
 
-test.each([FEATURE_LEVELS.v6, FEATURE_LEVELS.v7])('a large start has small entries, and the pop waits for all (level %i)', (level) => {
-  const { leader, fill, pop, finish, offsets } = leaderWith(QUEUES, level);
-  const { replica } = leader;
-  fill(FILLED);
-  const answer = pop();
-  const sizes: unknown[] = [];
-  while (!replica.allApplied()) {
-    expect(answer()).toBeUndefined();
-    const command = decodeCommand(replica.entry(replica.positions.length).body);
-    sizes.push(command.type === 'offsetCommit' && command.commits[0]?.[2].length);
-    replica.commit();
-  }
-  finish();
-  expect(sizes).toEqual([2_000, 2_000, 100]);
-  expect(answer()).toEqual(EMPTY);
-  expect(offsets(FILLED)).toEqual([5, 5, 5, 5]);
-});
+test.each([FEATURE_LEVELS.v6, FEATURE_LEVELS.v7])(
+  'a large start has small entries, and the pop waits for all (level %i)',
+  (level) => {
+    const { leader, fill, pop, finish, offsets } = leaderWith(QUEUES, level);
+    const { replica } = leader;
+    fill(FILLED);
+    const answer = pop();
+    const sizes: unknown[] = [];
+    while (!replica.allApplied()) {
+      expect(answer()).toBeUndefined();
+      const command = decodeCommand(replica.entry(replica.positions.length).body);
+      sizes.push(command.type === 'offsetCommit' && command.commits[0]?.[2].length);
+      replica.commit();
+    }
+    finish();
+    expect(sizes).toEqual([2_000, 2_000, 100]);
+    expect(answer()).toEqual(EMPTY);
+    expect(offsets(FILLED)).toEqual([5, 5, 5, 5]);
+  },
+);
 
 test('the group gets a message that is stored between two entries of its start', () => {
   const { leader, session, fill, pop, finish } = leaderWith();

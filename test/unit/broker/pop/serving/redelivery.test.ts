@@ -9,7 +9,8 @@ const consumerOf = (kind: PopConsumerKind, id: string): Pick<PopRequest, 'consum
 });
 
 /**
- * Runs one worker after the other. Each pops all that it can get, and dies before it has finished anything if the poison is among it.
+ * Runs one worker after the other. Each pops all that it can get, and dies before it has finished anything if the
+ * poison is among it.
  * @returns the messages that were acknowledged, and the number of deaths
  */
 async function runWorkers(broker: PopBroker, kind: PopConsumerKind, wanted: Partial<PopRequest>, poison: string) {
@@ -21,7 +22,11 @@ async function runWorkers(broker: PopBroker, kind: PopConsumerKind, wanted: Part
       const held: PopResponse[] = [];
       const pop = () => broker.pop(session, { ...wanted, ...consumerOf(kind, `worker-${life}`) });
       for (let popped = await pop(); popped.count > 0; popped = await pop())
-        held.push(popped.isolate ? broker.change(session, popped, offsetsOf(popped)[0] as number, { state: 'isolated' }) : popped);
+        held.push(
+          popped.isolate
+            ? broker.change(session, popped, offsetsOf(popped)[0] as number, { state: 'isolated' })
+            : popped,
+        );
       const names = held.flatMap((popped) => offsetsOf(popped).map((offset) => `${popped.queueId}/${offset}`));
       if (names.includes(poison)) deaths++;
       if (names.includes(poison) || names.length === 0) break;
@@ -90,17 +95,23 @@ test('a death before the consumer has reported the isolation does not count, als
   expect(await broker.reasons()).toEqual([]);
 });
 
-test.each(['manual', 'simple'] as const)('a %s consumer that lives and does not acknowledge uses up the attempts', async (kind) => {
-  const broker = new PopBroker();
-  broker.fill(4);
-  const session = broker.session();
-  const counts: number[] = [];
-  for (let attempt = 0; attempt < 5; attempt++) {
-    counts.push((await broker.pop(session, { maxAttempts: 4, ...consumerOf(kind, 'c') })).count);
-    broker.pass(INVISIBLE_MS);
-  }
-  expect([counts, await broker.reasons()]).toEqual([[4, 4, 4, 4, 0], Array(4).fill('it was not acknowledged within its invisible time')]);
-});
+test.each(['manual', 'simple'] as const)(
+  'a %s consumer that lives and does not acknowledge uses up the attempts',
+  async (kind) => {
+    const broker = new PopBroker();
+    broker.fill(4);
+    const session = broker.session();
+    const counts: number[] = [];
+    for (let attempt = 0; attempt < 5; attempt++) {
+      counts.push((await broker.pop(session, { maxAttempts: 4, ...consumerOf(kind, 'c') })).count);
+      broker.pass(INVISIBLE_MS);
+    }
+    expect([counts, await broker.reasons()]).toEqual([
+      [4, 4, 4, 4, 0],
+      Array(4).fill('it was not acknowledged within its invisible time'),
+    ]);
+  },
+);
 
 test('below feature level 8, each delivery is an attempt', async () => {
   const broker = new PopBroker(1, FEATURE_LEVELS.v7);
@@ -116,7 +127,8 @@ describe('retries and new messages', () => {
     const all: PopResponse[] = [];
     for (let i = 0; i < pops; i++) {
       const popped = await broker.pop(session, { maxMessages });
-      for (const offset of offsetsOf(popped)) broker.change(session, popped, offset, { state: 'failed', invisibleMs: 0 });
+      for (const offset of offsetsOf(popped))
+        broker.change(session, popped, offset, { state: 'failed', invisibleMs: 0 });
       all.push(popped);
     }
     return all;
@@ -143,7 +155,9 @@ describe('retries and new messages', () => {
     const broker = new PopBroker();
     broker.fill(3_000);
     broker.machine.groups.setOffset('g', 1, 0, 0);
-    broker.machine.pop.unpack([['g', 1, 0, 3_080, Array.from({ length: 3_080 }, (_, i) => [10_000 + i, i, 1, 0, 0, []])]]);
+    broker.machine.pop.unpack([
+      ['g', 1, 0, 3_080, Array.from({ length: 3_080 }, (_, i) => [10_000 + i, i, 1, 0, 0, []])],
+    ]);
     expect((await failAll(broker, 3, 1)).map(({ attempts }) => attempts)).toEqual([1, 1, 1]);
   });
 });

@@ -22,7 +22,13 @@ const POP: PopRequest = {
   maxAttempts: 16,
   tagHashes: [],
 };
-const JOIN: GroupJoinRequest = { group: 'p', member: 'm@1', topics: ['T'], strategy: 'sticky', sessionTimeoutMs: 10_000 };
+const JOIN: GroupJoinRequest = {
+  group: 'p',
+  member: 'm@1',
+  topics: ['T'],
+  strategy: 'sticky',
+  sessionTimeoutMs: 10_000,
+};
 
 /** A leader with messages in T's first queue. */
 class PoppedLog extends FilledLog {
@@ -44,11 +50,21 @@ class PoppedLog extends FilledLog {
   }
 
   committed(): number | undefined {
-    return this.broker.machine.groups.named('p')?.offsets.get(queueKey(this.broker.machine.topics.named('T')?.id as number, 0));
+    return this.broker.machine.groups
+      .named('p')
+      ?.offsets.get(queueKey(this.broker.machine.topics.named('T')?.id as number, 0));
   }
 
-  /** Sends both requests at once; the log then rejects further entries for a moment. @returns the response to the first */
-  async together<A extends RequestOp, B extends RequestOp>(first: A, body: Requests[A], second: B, other: Requests[B]): Promise<unknown> {
+  /**
+   * Sends both requests at once; the log then rejects further entries for a moment.
+   * @returns the response to the first
+   */
+  async together<A extends RequestOp, B extends RequestOp>(
+    first: A,
+    body: Requests[A],
+    second: B,
+    other: Requests[B],
+  ): Promise<unknown> {
     const { replica } = this.broker;
     const id = this.broker.request(this.session, first, body);
     this.broker.request(this.session, second, other);
@@ -85,7 +101,12 @@ test('an operator’s reset holds, though a pop goes on behind what members cons
   await log.ask(Op.popAck, log.receipts(await log.pop()));
   const { queues } = (await log.ask(Op.groupJoin, JOIN)) as { queues: { epoch: number }[] };
   const offsets = [{ topic: 'T', queueId: 0, offset: 5 }];
-  log.broker.request(log.session, Op.offsetCommit, { group: 'p', member: 'm@1', epoch: queues[0]?.epoch as number, offsets });
+  log.broker.request(log.session, Op.offsetCommit, {
+    group: 'p',
+    member: 'm@1',
+    epoch: queues[0]?.epoch as number,
+    offsets,
+  });
   await log.pass(200);
   expect(log.committed()).toBe(5);
   await log.ask(Op.groupLeave, { group: 'p', member: 'm@1' });
@@ -99,7 +120,12 @@ test('an operator’s reset holds, though a pop goes on behind what members cons
 test('what somebody may still be at is not forgotten', async () => {
   const log = new PoppedLog();
   const popped = await log.pop();
-  log.command({ type: 'popForget', group: 'p', topicId: log.broker.machine.topics.named('T')?.id as number, queueId: 0 });
+  log.command({
+    type: 'popForget',
+    group: 'p',
+    topicId: log.broker.machine.topics.named('T')?.id as number,
+    queueId: 0,
+  });
   expect(await log.ask(Op.popAck, log.receipts(popped))).toEqual({ errors: [0, 0, 0] });
   expect(log.committed()).toBe(3);
 });

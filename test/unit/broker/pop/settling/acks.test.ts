@@ -8,7 +8,12 @@ const WAITING = { waitMs: 20_000 } as const;
 
 /** @param ranges offset and count of each */
 function rangesOf({ queueId, checkpoint }: PopResponse, ...ranges: [number, number][]): RequestBody<'popAckRanges'> {
-  return { group: 'g', topic: 'T', mayWait: true, ranges: ranges.map(([offset, count]) => ({ queueId, checkpoint, offset, count })) };
+  return {
+    group: 'g',
+    topic: 'T',
+    mayWait: true,
+    ranges: ranges.map(([offset, count]) => ({ queueId, checkpoint, offset, count })),
+  };
 }
 
 async function holding(count: number, level?: number) {
@@ -29,7 +34,9 @@ test('a range ends exactly its messages, and each has its own result', async () 
 
 test('a range that ends beyond the largest offset has expired receipts', async () => {
   const { broker, worker, popped } = await holding(1);
-  expect(broker.ask(worker, Op.popAckRanges, rangesOf(popped, [Number.MAX_SAFE_INTEGER, 3]))).toEqual({ expired: [0, 1, 2] });
+  expect(broker.ask(worker, Op.popAckRanges, rangesOf(popped, [Number.MAX_SAFE_INTEGER, 3]))).toEqual({
+    expired: [0, 1, 2],
+  });
 });
 
 test('ranges have a limit, and need their feature level', async () => {

@@ -12,7 +12,15 @@ import { Op } from '../../../../../src/protocol/operations.ts';
 import { EntryType } from '../../../../../src/replica/types.ts';
 import { BrokerHarness, makeBatch } from '../../../../tools/support/fake-broker.ts';
 
-const WANTED = { group: 'g', topic: 'large', queueId: -1, maxBytes: 1_024, maxMessages: 1, tagHashes: [], ordered: false };
+const WANTED = {
+  group: 'g',
+  topic: 'large',
+  queueId: -1,
+  maxBytes: 1_024,
+  maxMessages: 1,
+  tagHashes: [],
+  ordered: false,
+};
 const POP: PopRequest = { ...WANTED, from: 'first', waitMs: 0, invisibleMs: 30_000, maxAttempts: 1 };
 const QUEUES = 10_000;
 
@@ -20,7 +28,13 @@ afterEach(() => vi.restoreAllMocks());
 
 function leaderWith(queues = QUEUES, limits: Partial<BrokerLimits> = {}) {
   const leader = BrokerHarness.ready({ large: queues, small: 8 }, limits);
-  leader.replica.propose(EntryType.command, 0, 0, 0, encodeCommand({ type: 'featureLevelRaise', level: NEWEST_FEATURE_LEVEL }));
+  leader.replica.propose(
+    EntryType.command,
+    0,
+    0,
+    0,
+    encodeCommand({ type: 'featureLevelRaise', level: NEWEST_FEATURE_LEVEL }),
+  );
   leader.replica.settle();
   leader.clock.runDeferred();
   // Two searches begin at once.
@@ -64,7 +78,13 @@ test('pops that wait for their search are rejected when the leader steps down', 
 
 test('too many pops that wait for their search are rejected, and one topic leaves capacity for the others', () => {
   const { leader, session, pop } = leaderWith(QUEUES, { maxQueuedPopSearches: 20 });
-  leader.ask(session, Op.topicCreate, { topic: 'second', queues: QUEUES, perm: 6, messageType: 'normal', replication: 2 });
+  leader.ask(session, Op.topicCreate, {
+    topic: 'second',
+    queues: QUEUES,
+    perm: 6,
+    messageType: 'normal',
+    replication: 2,
+  });
   leader.clock.runDeferred();
   const rejected = (ids: number[]): number => ids.filter((id) => session.answers.get(id) === 'BUSY').length;
   for (let round = 0; round < 2; round++) {
@@ -118,10 +138,18 @@ test('large deliveries are dead-lettered over several turns', async () => {
 test('abandoned pops in many queues are forgotten in few rounds, and once for members that join together', () => {
   const { leader, session } = leaderWith(1_000);
   const { replica, machine } = leader;
-  machine.pop.unpack(Array.from({ length: 1_000 }, (_, queueId) => ['g', 1, queueId, 1, [[1_000 + queueId, 0, 1, 0, 0, []]]]));
+  machine.pop.unpack(
+    Array.from({ length: 1_000 }, (_, queueId) => ['g', 1, queueId, 1, [[1_000 + queueId, 0, 1, 0, 0, []]]]),
+  );
   const before = replica.positions.length;
   for (const member of ['a', 'b'])
-    leader.request(session, Op.groupJoin, { group: 'g', member, topics: ['large'], strategy: 'sticky', sessionTimeoutMs: 10_000 });
+    leader.request(session, Op.groupJoin, {
+      group: 'g',
+      member,
+      topics: ['large'],
+      strategy: 'sticky',
+      sessionTimeoutMs: 10_000,
+    });
   for (let round = 0; round < 2; round++) replica.commit(replica.positions.length);
   expect(machine.pop.checkpointCount).toBe(0);
   expect(replica.positions.length - before).toBe(1_002);

@@ -28,7 +28,8 @@ class ObedientGuard implements BatchGuard {
   }
 }
 
-const saying = (verdict: GuardVerdict, more: BatchOptions = {}): Uint8Array => makeBatch({ properties: [[['A', verdict]]], ...more });
+const saying = (verdict: GuardVerdict, more: BatchOptions = {}): Uint8Array =>
+  makeBatch({ properties: [[['A', verdict]]], ...more });
 
 function setUp() {
   const harness = BrokerHarness.ready({ T: 1 });
@@ -63,7 +64,9 @@ describe('a guarded batch', () => {
     const batch = saying('admit');
     apply(batch);
     const position = guard.stored[0] as number;
-    expect(isIntactBatchEntry(harness.replica.readHot(position, ENTRY_HEADER_BYTES + batch.length) as Uint8Array, position)).toBe(true);
+    expect(
+      isIntactBatchEntry(harness.replica.readHot(position, ENTRY_HEADER_BYTES + batch.length) as Uint8Array, position),
+    ).toBe(true);
   });
 
   test('advances its sequence when it is dropped, and a resend gets the first answer', () => {
@@ -72,10 +75,17 @@ describe('a guarded batch', () => {
     expect([apply(dropped), apply(dropped), guard.checks]).toEqual([[0, DROPPED], [0, DROPPED], 1]);
     expect(apply(saying('TOO_MANY', { producerId: 7, sequence: 1 }))).toEqual([ERRORS.TOO_MANY.number, -1]);
     expect(apply(saying('admit', { producerId: 7, sequence: 1 }))).toEqual([0, 0]);
-    const restored = new BrokerStateMachine({ brokerName: 'broker-a', queues: new MemoryQueues(), ids: new MemoryIds() });
+    const restored = new BrokerStateMachine({
+      brokerName: 'broker-a',
+      queues: new MemoryQueues(),
+      ids: new MemoryIds(),
+    });
     restored.restore(harness.machine.snapshot());
     const queue = restored.topics.named('T')?.queues[0];
-    expect(queue && restored.producers.check(queue, 7, 0, 0, 1)).toMatchObject({ duplicate: true, baseOffset: DROPPED });
+    expect(queue && restored.producers.check(queue, 7, 0, 0, 1)).toMatchObject({
+      duplicate: true,
+      baseOffset: DROPPED,
+    });
   });
 
   test('is not reported to its guard as stored when its delay is refused', () => {

@@ -45,19 +45,26 @@ describe('delivery entries', () => {
         expect(decodeCommand(delivery.command)).toEqual({ type: 'cut', position: 4096 });
         expect(delivery.references).toEqual(references);
         references.forEach((reference, i) => {
-          expect(decodeReference(body, delivery.referencePosition(i) - position - ENTRY_HEADER_BYTES)).toEqual(reference);
+          expect(decodeReference(body, delivery.referencePosition(i) - position - ENTRY_HEADER_BYTES)).toEqual(
+            reference,
+          );
         });
       }),
     );
   });
 
   test('reasons follow the references, each once, and a damaged one is rejected', () => {
-    const why = fc.option(fc.record({ member: fc.constantFrom('', 'w', '\uFEFFw'), reason: fc.string({ unit: 'grapheme' }) }), {
-      nil: undefined,
-    });
+    const why = fc.option(
+      fc.record({ member: fc.constantFrom('', 'w', '\uFEFFw'), reason: fc.string({ unit: 'grapheme' }) }),
+      {
+        nil: undefined,
+      },
+    );
     fc.assert(
       fc.property(fc.array(fc.tuple(anyReference, why), { maxLength: 8 }), (letters) => {
-        const references = [...letters, ...letters].map(([reference, why]) => (why === undefined ? reference : { ...reference, why }));
+        const references = [...letters, ...letters].map(([reference, why]) =>
+          why === undefined ? reference : { ...reference, why },
+        );
         const body = encodeDelivery(COMMAND, references);
         const delivery = new DeliveryEntry(body, -ENTRY_HEADER_BYTES);
         expect(delivery.references).toHaveLength(references.length);
@@ -70,7 +77,8 @@ describe('delivery entries', () => {
         );
         const starts = stored.map((bytes) => bytes?.byteOffset);
         expect(starts.slice(letters.length)).toEqual(starts.slice(0, letters.length));
-        for (const bytes of stored) if (bytes !== undefined) expect(decodeReason(bytes.with(-1, (bytes.at(-1) as number) ^ 1))).toBeNull();
+        for (const bytes of stored)
+          if (bytes !== undefined) expect(decodeReason(bytes.with(-1, (bytes.at(-1) as number) ^ 1))).toBeNull();
       }),
     );
   });

@@ -8,13 +8,20 @@ import { DAY, SmallDisks } from './small-disks.ts';
 
 const MINUTE = 60_000;
 
-/** Six segments and a half of jobs, of which the group `g` has finished none. @param livesMs by offset; the others live for a minute */
-function withJobs(livesMs: Readonly<Record<number, number | null>> = {}, formedAt: number = FEATURE_LEVELS.v10): SmallDisks {
+/**
+ * Six segments and a half of jobs, of which the group `g` has finished none.
+ * @param livesMs by offset; the others live for a minute
+ */
+function withJobs(
+  livesMs: Readonly<Record<number, number | null>> = {},
+  formedAt: number = FEATURE_LEVELS.v10,
+): SmallDisks {
   const disks = new SmallDisks({ formedAt });
   disks.place('g', 0);
   for (let offset = 0; offset < 26; offset++) {
     const lifeMs = offset in livesMs ? livesMs[offset] : MINUTE;
-    const properties = lifeMs == null ? [] : [[Property.expiresAtMs, String(disks.broker.replica.logTimeMs() + lifeMs)] as const];
+    const properties =
+      lifeMs == null ? [] : [[Property.expiresAtMs, String(disks.broker.replica.logTimeMs() + lifeMs)] as const];
     disks.broker.sent(disks.session, 'jobs', 0, makeBatch({ bodyBytes: 14_000, properties: [properties] }));
   }
   return disks;
@@ -50,7 +57,15 @@ test('popped jobs expire when no worker has them any more', async () => {
 
 test('a member skips expired messages itself, unless its group is paused', async () => {
   const disks = withJobs();
-  disks.run({ type: 'groupJoin', group: 'g', member: 'm', address: '', topics: ['jobs'], strategy: 'sticky', sessionTimeoutMs: 300_000 });
+  disks.run({
+    type: 'groupJoin',
+    group: 'g',
+    member: 'm',
+    address: '',
+    topics: ['jobs'],
+    strategy: 'sticky',
+    sessionTimeoutMs: 300_000,
+  });
   await disks.check(4);
   expect(offsetOf(disks)).toBe(0);
   disks.run({ type: 'groupPause', group: 'g', forMs: 0, isBackOff: false });

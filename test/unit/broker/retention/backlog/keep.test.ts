@@ -32,7 +32,9 @@ describe('a kept backlog', () => {
       expect([disks.state.segments.starts, await disks.read()]).toEqual([[], [2, 3, 4]]);
       disks.fill(2);
     }
-    expect((await disks.ask(Op.diagnose, {})).backlog?.old).toMatchObject([{ group: 'g', topic: 'jobs', messages: 3, pinsDisk: false }]);
+    expect((await disks.ask(Op.diagnose, {})).backlog?.old).toMatchObject([
+      { group: 'g', topic: 'jobs', messages: 3, pinsDisk: false },
+    ]);
     disks.expectSameElsewhere();
     disks.place('g', 5);
     await disks.check(7);
@@ -66,7 +68,13 @@ describe('a kept backlog', () => {
     const disks = withBacklog({ formedAt: FEATURE_LEVELS.v8 });
     await disks.ask(Op.backlogPolicySet, { topic: 'jobs', policy: 'keep' });
     const member = { group: 'g', member: 'm' };
-    await disks.ask(Op.groupJoin, { ...member, topics: ['jobs'], strategy: 'byClients', sessionTimeoutMs: 10_000, retries: true });
+    await disks.ask(Op.groupJoin, {
+      ...member,
+      topics: ['jobs'],
+      strategy: 'byClients',
+      sessionTimeoutMs: 10_000,
+      retries: true,
+    });
     await disks.ask(Op.sendBack, {
       ...member,
       topic: 'jobs',
@@ -78,7 +86,11 @@ describe('a kept backlog', () => {
     await disks.check(1);
     disks.fill(2);
     await disks.check(7);
-    expect([disks.state.segments.starts, await disks.read(), await disks.read('%RETRY%g')]).toEqual([[], [2, 3, 4], [3]]);
+    expect([disks.state.segments.starts, await disks.read(), await disks.read('%RETRY%g')]).toEqual([
+      [],
+      [2, 3, 4],
+      [3],
+    ]);
     await disks.ask(Op.backlogPolicySet, { topic: 'jobs', policy: 'default' });
     disks.fill(2);
     await disks.check(7);
@@ -97,7 +109,14 @@ describe('a kept backlog', () => {
 
   test('makes apply refuse a trim, also one that was planned before the group moved back', async () => {
     const disks = withBacklog();
-    disks.run({ type: 'trim', position: SEGMENT, expired: SEGMENT, asOf: disks.state.appliedIndex, cause: 'disk', isForced: false });
+    disks.run({
+      type: 'trim',
+      position: SEGMENT,
+      expired: SEGMENT,
+      asOf: disks.state.appliedIndex,
+      cause: 'disk',
+      isForced: false,
+    });
     expect(disks.deletedSegments).toBe(0);
     const entries = disks.broker.replica.positions.length;
     disks.beginCheck(7);
@@ -137,7 +156,9 @@ describe('a kept backlog', () => {
     expect(await disks.ask(Op.groupForget, { group: 'g', topic: 'jobs' })).toBe('GROUP_IN_USE');
     disks.broker.replica.passTime(20_000);
     expect(await disks.ask(Op.groupForget, { group: 'g', topic: 'jobs' })).toEqual({ offsets: 2, messages: 3 });
-    expect([disks.state.pop.queueCount, disks.state.pop.checkpointCount, disks.state.groups.offsetCount]).toEqual([0, 0, 0]);
+    expect([disks.state.pop.queueCount, disks.state.pop.checkpointCount, disks.state.groups.offsetCount]).toEqual([
+      0, 0, 0,
+    ]);
     expect(await disks.pop({ from: 'last' })).toMatchObject({ count: 0 });
     disks.sendJobs(1);
     expect(await disks.pop({ from: 'last' })).toMatchObject({ count: 1 });
@@ -170,14 +191,17 @@ describe('removed jobs', () => {
 });
 
 describe('dead letters', () => {
-  test.each([false, true])('are dropped by retentionBytes unless they were replayed (replayed: %s)', async (isReplayed) => {
-    const disks = await withDeadLetter();
-    if (isReplayed) disks.run({ type: 'deadLetterMark', group: 'g', offsets: [0] });
-    disks.fill(4);
-    disks.run({ type: 'setSetting', name: 'retentionBytes', value: 2 * SEGMENT });
-    await disks.check();
-    expect(disks.drops).toEqual(isReplayed ? [] : ['g %DLQ%g 1 size']);
-  });
+  test.each([false, true])(
+    'are dropped by retentionBytes unless they were replayed (replayed: %s)',
+    async (isReplayed) => {
+      const disks = await withDeadLetter();
+      if (isReplayed) disks.run({ type: 'deadLetterMark', group: 'g', offsets: [0] });
+      disks.fill(4);
+      disks.run({ type: 'setSetting', name: 'retentionBytes', value: 2 * SEGMENT });
+      await disks.check();
+      expect(disks.drops).toEqual(isReplayed ? [] : ['g %DLQ%g 1 size']);
+    },
+  );
 
   test('stay for 30 days, and their end is no drop', async () => {
     const disks = await withDeadLetter();
@@ -231,7 +255,11 @@ describe('drops', () => {
     disks.run({ type: 'setSetting', name: 'retentionBytes', value: 2 * SEGMENT });
     await disks.check();
     expect(disks.drops).toEqual(['g jobs 2 size']);
-    expect(disks.broker.lastEvents.get('unconsumed messages deleted')).toMatchObject({ group: 'g', topic: 'jobs', messages: 2 });
+    expect(disks.broker.lastEvents.get('unconsumed messages deleted')).toMatchObject({
+      group: 'g',
+      topic: 'jobs',
+      messages: 2,
+    });
     await disks.pop();
     disks.state.restore(disks.state.snapshot());
     await disks.pop();
@@ -261,7 +289,13 @@ describe('the place of a group', () => {
     await disks.check(7);
     await disks.pop({ group: 'asked', from: 'last' });
     await disks.pop({ group: 'popping', from: 'last', young: true });
-    const join = { group: 'joining', member: 'm', topics: ['jobs'], strategy: 'sticky', sessionTimeoutMs: 10_000 } as const;
+    const join = {
+      group: 'joining',
+      member: 'm',
+      topics: ['jobs'],
+      strategy: 'sticky',
+      sessionTimeoutMs: 10_000,
+    } as const;
     await disks.ask(Op.groupJoin, { ...join, begin: { from: 'young', timeMs: 0 } });
     const text = expect.stringContaining('begins after 3 retained messages');
     expect(warnings(disks)).toMatchObject([

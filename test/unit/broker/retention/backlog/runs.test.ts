@@ -50,7 +50,11 @@ test('a backlog of more batches than the state has units is copied, and each kee
     const [batches, bodies] = [await batchesOf(queue), await disks.read()];
     for (let week = 0; week < 2; week++) {
       await copyAgain(disks);
-      expect([queue.logMinOffset, await batchesOf(queue), await disks.read()]).toEqual([queue.nextOffset, batches, bodies]);
+      expect([queue.logMinOffset, await batchesOf(queue), await disks.read()]).toEqual([
+        queue.nextOffset,
+        batches,
+        bodies,
+      ]);
       disks.state.retained.runs.clear();
       for (const [offset, , timeMs] of batches) expect(await queue.offsetAtTime(timeMs as number)).toBe(offset);
     }
@@ -62,7 +66,10 @@ test('a batch in a run is found by its reference', async () => {
   await copyAgain(disks);
   const unit = new UnitBatch(1);
   await queue.readUnits(31, 1, unit);
-  expect([await queue.copyOf(unit.position[0] as number), await queue.copyOf(1)]).toMatchObject([{ baseOffset: 31, count: 2 }, null]);
+  expect([await queue.copyOf(unit.position[0] as number), await queue.copyOf(1)]).toMatchObject([
+    { baseOffset: 31, count: 2 },
+    null,
+  ]);
 });
 
 test('the consumed part of a run is not copied again', async () => {
@@ -101,9 +108,18 @@ test('the second copy of dead letters is planned with the size of their reasons'
   const [letters, reasonBytes, member] = [8, 500, { group: 'g', member: 'm' }];
   disks.place('g', 0);
   disks.sendJobs(letters);
-  await disks.ask(Op.groupJoin, { ...member, topics: ['jobs'], strategy: 'byClients', sessionTimeoutMs: 10_000, retries: true });
+  await disks.ask(Op.groupJoin, {
+    ...member,
+    topics: ['jobs'],
+    strategy: 'byClients',
+    sessionTimeoutMs: 10_000,
+    retries: true,
+  });
   for (let offset = 0; offset < letters; offset++) {
-    const failure = { messages: [{ offset, delayLevel: -1, delayMs: 0, attempts: 1 }], reason: String(offset).repeat(reasonBytes) };
+    const failure = {
+      messages: [{ offset, delayLevel: -1, delayMs: 0, attempts: 1 }],
+      reason: String(offset).repeat(reasonBytes),
+    };
     await disks.ask(Op.sendBack, { ...member, topic: 'jobs', queueId: 0, epoch: 0, maxReconsumeTimes: 16, ...failure });
   }
   await copyAgain(disks);
@@ -140,7 +156,10 @@ test('a backlog that grows in every queue and segment does not use up the units,
       await disks.check();
     }
     const queue = disks.state.topics.named('jobs')?.queues[1] as QueueState;
-    expect([(await batchesOf(queue)).map(([offset]) => offset), disks.drops]).toEqual([Array.from({ length: 120 }, (_, n) => n), []]);
+    expect([(await batchesOf(queue)).map(([offset]) => offset), disks.drops]).toEqual([
+      Array.from({ length: 120 }, (_, n) => n),
+      [],
+    ]);
     disks.expectSameElsewhere();
   }));
 

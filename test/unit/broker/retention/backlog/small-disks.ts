@@ -14,7 +14,10 @@ import { MemoryIds, MemoryQueues } from '../../../../tools/support/fake-stores.t
 export const SEGMENT = 64 * 1024;
 export const DAY = 24 * 3_600_000;
 
-/** The leader of three replicas whose volumes have room for 20 segments and the reserve. Topics: jobs (id 1, two queues), clicks (id 2). */
+/**
+ * The leader of three replicas whose volumes have room for 20 segments and the reserve. Topics: jobs (id 1, two
+ * queues), clicks (id 2).
+ */
 export class SmallDisks {
   /** Segments' worth of other files on each disk; the first is the leader's. */
   foreign = [0, 0, 0];
@@ -43,12 +46,16 @@ export class SmallDisks {
     this.broker = BrokerHarness.ready({ jobs: 2, clicks: 1 }, {}, SEGMENT, { diskWatermark });
     this.state = this.broker.machine;
     this.session = this.broker.session();
-    for (const level of [formedAt, Math.max(formedAt, FEATURE_LEVELS.v9)]) this.run({ type: 'featureLevelRaise', level });
+    for (const level of [formedAt, Math.max(formedAt, FEATURE_LEVELS.v9)])
+      this.run({ type: 'featureLevelRaise', level });
   }
 
   #disk(replica: number): DiskSpace {
     const logBytes = this.broker.replica.diskBytes(this.state.startPosition(), this.state.endPosition);
-    return { totalBytes: this.#volumeBytes, freeBytes: this.#volumeBytes - logBytes - (this.foreign[replica] as number) * SEGMENT };
+    return {
+      totalBytes: this.#volumeBytes,
+      freeBytes: this.#volumeBytes - logBytes - (this.foreign[replica] as number) * SEGMENT,
+    };
   }
 
   delayReports(): void {
@@ -117,7 +124,15 @@ export class SmallDisks {
   }
 
   pop(more: Partial<Requests[typeof Op.pop]> = {}): Promise<Responses[typeof Op.pop]> {
-    const request = { group: 'g', topic: 'jobs', queueId: 0, maxMessages: 32, maxBytes: 1 << 20, waitMs: 0, maxAttempts: 9 };
+    const request = {
+      group: 'g',
+      topic: 'jobs',
+      queueId: 0,
+      maxMessages: 32,
+      maxBytes: 1 << 20,
+      waitMs: 0,
+      maxAttempts: 9,
+    };
     return this.ask(Op.pop, { ...request, from: 'first', invisibleMs: 10_000, ordered: false, tagHashes: [], ...more });
   }
 

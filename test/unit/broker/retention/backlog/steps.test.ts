@@ -3,11 +3,15 @@ import { FEATURE_LEVELS } from '../../../../../src/broker/settings/state/feature
 import { makeBatch } from '../../../../tools/support/fake-broker.ts';
 import { DAY, SEGMENT, SmallDisks } from './small-disks.ts';
 
-/** Fills the first eight segments with a backlog of single sends. They are so small that their copies take a sixth more space. */
+/**
+ * Fills the first eight segments with a backlog of single sends. They are so small that their copies take a sixth more
+ * space.
+ */
 async function withImport(): Promise<SmallDisks> {
   const disks = new SmallDisks({ formedAt: FEATURE_LEVELS.v11 });
   disks.place('g', 0);
-  while (disks.state.endPosition < 8 * SEGMENT) disks.broker.sent(disks.session, 'jobs', 0, makeBatch({ bodyBytes: 300 }));
+  while (disks.state.endPosition < 8 * SEGMENT)
+    disks.broker.sent(disks.session, 'jobs', 0, makeBatch({ bodyBytes: 300 }));
   // The leader's first check.
   await nextSecond(disks);
   return disks;
@@ -113,14 +117,19 @@ test('followers get a moment to free the space of a step, before the backlog is 
   await nextSecond(disks);
   expect([disks.deletedSegments, disks.broker.broker.gauges.retentionWait]).toEqual([1, 'freeing']);
   for (let seconds = 0; seconds < 6; seconds++) await nextSecond(disks);
-  expect([disks.broker.broker.gauges.retentionWait, await disks.pop({ maxMessages: 1 })]).toMatchObject(['backlog', { count: 1 }]);
+  expect([disks.broker.broker.gauges.retentionWait, await disks.pop({ maxMessages: 1 })]).toMatchObject([
+    'backlog',
+    { count: 1 },
+  ]);
 });
 
 test('a step that a change of settings interrupts is repeated in the next second', async () => {
   const disks = await stepping();
   let changes = 0;
   disks.broker.clock.advance(1_000);
-  await disks.settle(() => disks.run({ type: 'retentionSet', name: 'other', retentionMs: 9 * DAY + changes++, maxBytes: SEGMENT }));
+  await disks.settle(() =>
+    disks.run({ type: 'retentionSet', name: 'other', retentionMs: 9 * DAY + changes++, maxBytes: SEGMENT }),
+  );
   expect([disks.deletedSegments, disks.broker.broker.gauges.retentionWait]).toEqual([1, 'outdated']);
   await nextSecond(disks);
   expect(disks.deletedSegments).toBe(2);

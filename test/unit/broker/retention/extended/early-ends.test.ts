@@ -78,7 +78,11 @@ test('full disks give up a retention although one of its jobs waits, and count t
   for (let checks = 0; checks < 5; checks++) await jobs.check();
 
   const { minOffset, nextOffset, messageCount } = jobs.queue;
-  expect([minOffset, jobs.drops, jobs.fill(1)]).toEqual([0, [`%RETENTION% jobs ${nextOffset - messageCount} disk`], true]);
+  expect([minOffset, jobs.drops, jobs.fill(1)]).toEqual([
+    0,
+    [`%RETENTION% jobs ${nextOffset - messageCount} disk`],
+    true,
+  ]);
   jobs.expectSameElsewhere();
 });
 

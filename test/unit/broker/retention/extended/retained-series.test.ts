@@ -27,7 +27,11 @@ test('a shared reference in a retry topic with an extended retention is read, fo
   expect(await log.bodies(0, RETRY, 2)).toEqual([13, 14, 15, 16]);
   const get = log.broker.request(log.session, Op.messageGet, { id: '', topic: RETRY, queueId: 0, offset: 3 });
   await log.settle();
-  expect(log.session.answers.get(get)).toMatchObject({ baseOffset: 3, messageIndex: 0, reference: { originOffset: 4 } });
+  expect(log.session.answers.get(get)).toMatchObject({
+    baseOffset: 3,
+    messageIndex: 0,
+    reference: { originOffset: 4 },
+  });
   const batch = log.session.raws.get(get) as Uint8Array;
   expect([batchIdLow(batch, 0), batchCount(batch, 0)]).toEqual([14, 1]);
   expect(await back(log, RETRY, [2, 3, 4])).toEqual({ errors: [0, 0, 0] });

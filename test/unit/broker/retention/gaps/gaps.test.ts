@@ -30,7 +30,9 @@ class Jobs extends SmallDisks {
     const from = this.state.pop.cursor(group, 1, 0, 0);
     this.run({ type: 'popTake', group, ...PLACE, from, count: this.queue.nextOffset - from, invisibleMs: 1_000 });
     const receipts = [...(this.state.pop.queue(group, 1, 0)?.checkpoints.values() ?? [])].flatMap((checkpoint) =>
-      checkpoint.offsetsLeft().flatMap((at): PopReceipt[] => (unfinished.includes(at) ? [] : [[group, 1, 0, checkpoint.id, at]])),
+      checkpoint
+        .offsetsLeft()
+        .flatMap((at): PopReceipt[] => (unfinished.includes(at) ? [] : [[group, 1, 0, checkpoint.id, at]])),
     );
     this.run({ type: 'popAck', receipts });
   }
@@ -46,7 +48,13 @@ class Jobs extends SmallDisks {
   async pullAll(): Promise<number[]> {
     const offsets: number[] = [];
     for (let offset = 0; offset < this.queue.nextOffset; ) {
-      const id = this.broker.pull(this.session, { topic: 'jobs', queueId: 0, offset, maxMessages: 4_096, series: true });
+      const id = this.broker.pull(this.session, {
+        topic: 'jobs',
+        queueId: 0,
+        offset,
+        maxMessages: 4_096,
+        series: true,
+      });
       await this.settle();
       const { batches, nextOffset } = this.session.answers.get(id) as PullResponse;
       let raw = this.session.raws.get(id) as Uint8Array;
@@ -71,7 +79,9 @@ class Jobs extends SmallDisks {
   }
 
   async list(state: 'waiting' | 'finished'): Promise<unknown[]> {
-    return (await this.ask(Op.jobList, { topic: 'jobs', group: 'g', state, limit: 20, after: [] })).jobs.map(({ offset }) => offset);
+    return (await this.ask(Op.jobList, { topic: 'jobs', group: 'g', state, limit: 20, after: [] })).jobs.map(
+      ({ offset }) => offset,
+    );
   }
 }
 
@@ -121,7 +131,14 @@ describe('a trim', () => {
     jobs.run({ ...THIN, to: 3 });
     jobs.place('g', 0);
     jobs.fill(2);
-    jobs.run({ type: 'trim', position: SEGMENT, expired: SEGMENT, asOf: jobs.state.appliedIndex, cause: 'age', isForced: false });
+    jobs.run({
+      type: 'trim',
+      position: SEGMENT,
+      expired: SEGMENT,
+      asOf: jobs.state.appliedIndex,
+      cause: 'age',
+      isForced: false,
+    });
     expect([jobs.state.gaps.size, jobs.deletedSegments, await jobs.lag('g')]).toEqual([1, 0, 1]);
     expect(await jobs.ask(Op.jobCount, { topic: 'jobs', group: 'g' })).toMatchObject({ waiting: 1 });
   });
@@ -131,7 +148,14 @@ describe('a trim', () => {
     jobs.place('g', 1);
     jobs.fill(2);
     const position = jobs.state.segments.starts.at(-1)?.position as number;
-    jobs.run({ type: 'trim', position, expired: position, asOf: jobs.state.appliedIndex, cause: 'size', isForced: true });
+    jobs.run({
+      type: 'trim',
+      position,
+      expired: position,
+      asOf: jobs.state.appliedIndex,
+      cause: 'size',
+      isForced: true,
+    });
     expect([jobs.drops, jobs.state.gaps.size]).toEqual([['g jobs 4 size'], 0]);
   });
 });
@@ -144,7 +168,11 @@ describe('an extended retention', () => {
     jobs.sendJobs(2);
     jobs.finishExcept(OLD);
     await jobs.trim();
-    expect([await jobs.read(), jobs.state.retained.uses()[0]?.keptMessages, jobs.drops]).toEqual([[...OLD, 10, 11], 6, []]);
+    expect([await jobs.read(), jobs.state.retained.uses()[0]?.keptMessages, jobs.drops]).toEqual([
+      [...OLD, 10, 11],
+      6,
+      [],
+    ]);
   });
 
   test('does not end earlier because a job waits', async () => {
@@ -178,7 +206,8 @@ describe('an extended retention', () => {
       expect(jobs.fill(1, 'jobs')).toBe(true);
       jobs.finishExcept([0]);
       await jobs.check(1 / 24);
-      for (let steps = 0; steps < 20 && jobs.state.endPosition > (jobs.deletedSegments + 16) * SEGMENT; steps++) await jobs.check();
+      for (let steps = 0; steps < 20 && jobs.state.endPosition > (jobs.deletedSegments + 16) * SEGMENT; steps++)
+        await jobs.check();
     }
     expect([jobs.queue.minOffset, await jobs.lag('g'), jobs.drops]).toEqual([0, 1, []]);
   });
@@ -188,7 +217,9 @@ describe('gaps are no messages', () => {
   test('for the size of a topic, and for a search by offset', async () => {
     const jobs = await thinnedJobs();
     expect(messagesIn((await jobs.ask(Op.topicList, { topics: ['jobs'] })).topics[0]?.queues ?? [])).toBe(4);
-    expect(await jobs.ask(Op.messageGet, { id: '', topic: 'jobs', queueId: 0, offset: 4 })).toMatchObject({ baseOffset: 4 });
+    expect(await jobs.ask(Op.messageGet, { id: '', topic: 'jobs', queueId: 0, offset: 4 })).toMatchObject({
+      baseOffset: 4,
+    });
     // One gap lies between the copies, and one behind the last.
     for (const offset of [3, 9]) {
       expect(await jobs.ask(Op.messageGet, { id: '', topic: 'jobs', queueId: 0, offset })).toBe('MESSAGE_NOT_FOUND');
@@ -237,17 +268,20 @@ describe.each(['memory', 'files'])('a pull from %s leaves out the gaps within a 
     return jobs.pullAll();
   };
 
-  test.each([null, { flag: BatchFlag.delayLevel, delay: 1 }])('before and after it is copied (deferral: %j)', async (deferral) => {
-    const jobs = new Jobs();
-    jobs.broker.sent(jobs.session, 'jobs', 0, makeBatch({ count: 10, deferral }));
-    await jobs.check(1);
-    const unfinished = [0, 1, 2, 4, 5, 6, 7, 8];
-    jobs.finishExcept(unfinished);
-    jobs.run({ ...THIN, to: 10 });
-    expect(await pulled(jobs)).toEqual(unfinished);
-    await jobs.trim();
-    expect(await pulled(jobs)).toEqual(unfinished);
-  });
+  test.each([null, { flag: BatchFlag.delayLevel, delay: 1 }])(
+    'before and after it is copied (deferral: %j)',
+    async (deferral) => {
+      const jobs = new Jobs();
+      jobs.broker.sent(jobs.session, 'jobs', 0, makeBatch({ count: 10, deferral }));
+      await jobs.check(1);
+      const unfinished = [0, 1, 2, 4, 5, 6, 7, 8];
+      jobs.finishExcept(unfinished);
+      jobs.run({ ...THIN, to: 10 });
+      expect(await pulled(jobs)).toEqual(unfinished);
+      await jobs.trim();
+      expect(await pulled(jobs)).toEqual(unfinished);
+    },
+  );
 
   test('whose only gap is where the pull begins', async () => {
     const jobs = new Jobs();

@@ -42,7 +42,8 @@ test('a cancellation that meets the second relocation of its message holds', asy
   // The search finds the old timer, because the move is proposed and not applied.
   replica.propose = (...entry) => {
     const index = propose.apply(replica, entry);
-    if (entry[0] === EntryType.delivery) request ??= log.broker.request(log.session, Op.delayCancel, { id: idOf(1), topic: 'T' });
+    if (entry[0] === EntryType.delivery)
+      request ??= log.broker.request(log.session, Op.delayCancel, { id: idOf(1), topic: 'T' });
     return index;
   };
   await log.fill(5);
@@ -85,19 +86,22 @@ test('copies are read and proposed together', async () => {
   expect([readsAtCopies.length, new Set(readsAtCopies).size]).toEqual([20, 1]);
 });
 
-test.each([1, 2, 3, 4])('timers of level 9 arrive once, although each later leader fails after %i entries', async (entries) => {
-  const log = new FilledLog(FEATURE_LEVELS.v9);
-  remind(log, 6);
-  await log.fill(5);
-  expect(await log.ask(Op.delayCancel, { id: idOf(1), topic: 'T' })).toEqual({});
-  log.command({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v10 });
-  const { relocatedBytes } = log.broker.broker.gauges;
-  for (let halfDay = 0; halfDay < 11; halfDay++) await log.loseLeadershipAfter(entries, 100 + halfDay);
-  await log.fill(1);
-  expect(log.broker.broker.gauges.relocatedBytes).toBeGreaterThan(relocatedBytes);
-  expect(await log.ask(Op.delayCancel, { id: idOf(2), topic: 'T' })).toEqual({});
-  log.expectTheSameElsewhere();
-  await log.fill(2);
-  const { referenceCounts, cancelled } = log.broker.machine.timers;
-  expect([await log.bodies(), referenceCounts.pack(), cancelled.messages]).toEqual([[3, 6, 4, 5], [], 0]);
-});
+test.each([1, 2, 3, 4])(
+  'timers of level 9 arrive once, although each later leader fails after %i entries',
+  async (entries) => {
+    const log = new FilledLog(FEATURE_LEVELS.v9);
+    remind(log, 6);
+    await log.fill(5);
+    expect(await log.ask(Op.delayCancel, { id: idOf(1), topic: 'T' })).toEqual({});
+    log.command({ type: 'featureLevelRaise', level: FEATURE_LEVELS.v10 });
+    const { relocatedBytes } = log.broker.broker.gauges;
+    for (let halfDay = 0; halfDay < 11; halfDay++) await log.loseLeadershipAfter(entries, 100 + halfDay);
+    await log.fill(1);
+    expect(log.broker.broker.gauges.relocatedBytes).toBeGreaterThan(relocatedBytes);
+    expect(await log.ask(Op.delayCancel, { id: idOf(2), topic: 'T' })).toEqual({});
+    log.expectTheSameElsewhere();
+    await log.fill(2);
+    const { referenceCounts, cancelled } = log.broker.machine.timers;
+    expect([await log.bodies(), referenceCounts.pack(), cancelled.messages]).toEqual([[3, 6, 4, 5], [], 0]);
+  },
+);

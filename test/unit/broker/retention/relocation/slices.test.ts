@@ -85,7 +85,13 @@ class Jobs extends SmallDisks {
       const { batches, nextOffset } = this.session.answers.get(id) as PullResponse;
       let raw = this.session.raws.get(id) as Uint8Array;
       for (const { baseOffset, sizeBytes, reference } of batches) {
-        const batch = new ReceivedBatch(raw.subarray(0, sizeBytes), { topic, brokerName: 'a', queueId: 0 }, baseOffset, 0, reference);
+        const batch = new ReceivedBatch(
+          raw.subarray(0, sizeBytes),
+          { topic, brokerName: 'a', queueId: 0 },
+          baseOffset,
+          0,
+          reference,
+        );
         raw = raw.subarray(sizeBytes);
         for (const { msgId, body } of range(Math.max(offset, baseOffset), batch.endOffset).map((at) => batch.at(at))) {
           jobs.push(Number.parseInt(msgId.slice(16), 16));
@@ -270,10 +276,15 @@ describe('delayed jobs', () => {
         if (prng.chance(0.5)) jobs.state.timers.restartSendTally();
         jobs.broker.request(jobs.session, Op.delayCount, { topic: 'jobs' });
         await jobs.settle(() => void (turnsLeft-- === 0 && cancelSome(0.2)));
-        expect(await jobs.ask(Op.delayCount, { topic: 'jobs' })).toEqual({ messages: jobs.sent - cancellations.size, isComplete: true });
+        expect(await jobs.ask(Op.delayCount, { topic: 'jobs' })).toEqual({
+          messages: jobs.sent - cancellations.size,
+          isComplete: true,
+        });
       }
       await jobs.trim();
-      expect([...cancellations.values()].map((request) => jobs.session.answers.get(request))).toEqual([...cancellations].map(() => ({})));
+      expect([...cancellations.values()].map((request) => jobs.session.answers.get(request))).toEqual(
+        [...cancellations].map(() => ({})),
+      );
       expect(jobs.state.timers.cancelled.messages).toBe(0);
       const copiedBefore = jobs.broker.broker.gauges.relocatedBytes;
       await jobs.trim();
@@ -285,8 +296,13 @@ describe('delayed jobs', () => {
       const waited = range(0, jobs.sent).filter((job) => !cancellations.has(job));
       expect(await jobs.pullAll()).toEqual(waited);
       jobs.finish((offset) => offset % 2 === 0);
-      const holders = range(0, jobs.sent).filter((job) => jobs.state.jobKeys.find(1, Buffer.from(`${job}`), 'g', jobs.state.logTimeMs));
-      expect([holders, jobs.state.timers.referenceCounts.pack()]).toEqual([waited.filter((_, offset) => offset % 2 === 1), []]);
+      const holders = range(0, jobs.sent).filter((job) =>
+        jobs.state.jobKeys.find(1, Buffer.from(`${job}`), 'g', jobs.state.logTimeMs),
+      );
+      expect([holders, jobs.state.timers.referenceCounts.pack()]).toEqual([
+        waited.filter((_, offset) => offset % 2 === 1),
+        [],
+      ]);
       jobs.expectSameElsewhere();
     },
   );

@@ -80,7 +80,15 @@ class Group {
   }
 
   join(member: string, topics: readonly string[] = ['T']): void {
-    this.apply({ type: 'groupJoin', group: 'g', member, address: 'x', topics, strategy: 'sticky', sessionTimeoutMs: 10_000 });
+    this.apply({
+      type: 'groupJoin',
+      group: 'g',
+      member,
+      address: 'x',
+      topics,
+      strategy: 'sticky',
+      sessionTimeoutMs: 10_000,
+    });
   }
 
   leave(member: string): void {
@@ -121,7 +129,8 @@ describe('topics over several broker groups', () => {
     // Asked again after a lost answer.
     expect(group.change({ version: 2, perm: 4 })).toBe(null);
     expect(group.change({ version: 3, perm: 6 })).toBe(null);
-    // This change is based on version 1 and comes after two others. It must not be reported as done, because it never was.
+    // This change is based on version 1 and comes after two others. It must not be reported as done, because it never
+    // was.
     expect(group.change({ version: 2, placement: [place('a', 9), place('b', 3)] })).toBe('TOPIC_CONFLICT');
     expect(group.put({ version: 2 })).toBe(null);
     expect(group.machine.topics.named('T')).toMatchObject({ version: 3, perm: 6 });
@@ -241,7 +250,11 @@ describe('assignment over several broker groups', () => {
     const step = fc.oneof(
       fc.record({ kind: fc.constant('join' as const), member: fc.nat({ max: 6 }) }),
       fc.record({ kind: fc.constant('leave' as const), member: fc.nat({ max: 6 }) }),
-      fc.record({ kind: fc.constant('grow' as const), group: fc.nat({ max: 2 }), queues: fc.integer({ min: 1, max: 4 }) }),
+      fc.record({
+        kind: fc.constant('grow' as const),
+        group: fc.nat({ max: 2 }),
+        queues: fc.integer({ min: 1, max: 4 }),
+      }),
     );
     fc.assert(
       fc.property(fc.array(step, { minLength: 1, maxLength: 25 }), (steps) => {
@@ -259,7 +272,9 @@ describe('assignment over several broker groups', () => {
             const brokerName = names[group] as string;
             const old = placement.find((each) => each.brokerName === brokerName)?.queues ?? 0;
             const others = placement.filter((each) => each.brokerName !== brokerName);
-            placement = [...others, place(brokerName, old + queues)].sort((x, y) => (x.brokerName < y.brokerName ? -1 : 1));
+            placement = [...others, place(brokerName, old + queues)].sort((x, y) =>
+              x.brokerName < y.brokerName ? -1 : 1,
+            );
             version += 1;
             put();
             // A member joins every group of the placement.

@@ -25,7 +25,11 @@ test.each<[string, Uint8Array[], unknown]>([
   ['malformed bytes before the group', [TOO_LONG, GROUP], 'CORRUPT_BATCH'],
   ['malformed bytes that may hide the first wait', [GROUP, TOO_LONG], 'CORRUPT_BATCH'],
   ['a stray byte that may hide the first wait', [GROUP, Uint8Array.of(0)], 'CORRUPT_BATCH'],
-  ['malformed bytes after both', [GROUP, IMMUNITY, TOO_LONG], { producerGroup: 'g', checkImmunityMs: 7_000, delay: null }],
+  [
+    'malformed bytes after both',
+    [GROUP, IMMUNITY, TOO_LONG],
+    { producerGroup: 'g', checkImmunityMs: 7_000, delay: null },
+  ],
   ['an empty group before malformed bytes', [property(Property.producerGroup, ''), TOO_LONG], 'BAD_REQUEST'],
 ])('a half message with %s', (_, properties, expected) => {
   expect(readHalf(half(...properties))).toEqual(expected);

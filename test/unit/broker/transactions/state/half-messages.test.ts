@@ -22,7 +22,10 @@ const half = (transaction: number, producerGroup: string): HalfMessage => ({
   nextCheckMs: 1_700_000_006_000,
 });
 
-/** Adds half messages for each group in rotation until none has capacity. @returns the number of half messages of each group */
+/**
+ * Adds half messages for each group in rotation until none has capacity.
+ * @returns the number of half messages of each group
+ */
 function fill(halfMessages: HalfMessages, groups: readonly string[]): number[] {
   for (let next = 1, stuck = 0; stuck < groups.length; next++) {
     const group = groups[next % groups.length] as string;
@@ -40,7 +43,8 @@ describe('the table of half messages', () => {
     expect(fill(halfMessages, ['a'])).toEqual([maxHalfMessages / 2]);
     expect(halfMessages.hasCapacityFor('b')).toBe(true);
     halfMessages.clear();
-    for (const count of fill(halfMessages, ['a', 'b'])) expect(Math.abs(count - maxHalfMessages / 3)).toBeLessThanOrEqual(1);
+    for (const count of fill(halfMessages, ['a', 'b']))
+      expect(Math.abs(count - maxHalfMessages / 3)).toBeLessThanOrEqual(1);
     expect(halfMessages.hasCapacityFor('c')).toBe(true);
     halfMessages.clear();
     expect(halfMessages.hasCapacityFor('a')).toBe(true);
@@ -70,7 +74,12 @@ describe('the table of half messages', () => {
     expect(refersBefore()).toEqual([false, false, false, false, true]);
     // A half message that was relocated does not hide those behind it.
     (halfMessages.get(200) as HalfMessage).position = 400;
-    expect([201, 300, 301, 401].map((position) => halfMessages.referBefore(position))).toEqual([false, false, true, true]);
+    expect([201, 300, 301, 401].map((position) => halfMessages.referBefore(position))).toEqual([
+      false,
+      false,
+      true,
+      true,
+    ]);
   });
 
   test('a full table is packed and read again as it was', () => {
@@ -102,14 +111,18 @@ describe('outcomes against a plain list', () => {
     const { maxEndedTransactions: max } = StateLimits;
     const ended = new EndedTransactions();
     const positionOf = (i: number): number => i * 2 ** 20;
-    for (let i = 0; i < 3 * max; i++) ended.add(positionOf(i), { how: Ended.committed, endedMs: 5, offset: i, proof: 1 });
+    for (let i = 0; i < 3 * max; i++)
+      ended.add(positionOf(i), { how: Ended.committed, endedMs: 5, offset: i, proof: 1 });
     let wrong = 0;
     for (let i = 0; i < 3 * max; i++) if (ended.get(positionOf(i))?.offset !== (i < 2 * max ? undefined : i)) wrong++;
     expect(wrong).toBe(0);
   });
 
   test('after any additions, expiries and restores, both have the same outcomes and pack to the same numbers', () => {
-    const step = fc.oneof(fc.record({ add: fc.integer({ min: 1, max: 150 }) }), fc.constantFrom('half a day', 'restore'));
+    const step = fc.oneof(
+      fc.record({ add: fc.integer({ min: 1, max: 150 }) }),
+      fc.constantFrom('half a day', 'restore'),
+    );
     fc.assert(
       fc.property(fc.array(step, { maxLength: 20 }), (steps) => {
         const ended = new EndedTransactions();

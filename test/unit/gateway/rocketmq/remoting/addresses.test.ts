@@ -5,7 +5,8 @@ import type { RemotingRequest } from '../../../../../src/gateway/rocketmq/remoti
 
 /** A client of a cluster with the groups a and b. @param dead the replica of each group that cannot be reached */
 function asker(remoteAddress: string, dead = 0, nowMs = 0): RemotingRequest {
-  const replicasOf = (name: string) => [1, 2, 3].map((replicaId) => ({ replicaId, endpoint: `ws://${name}${replicaId}:7460` }));
+  const replicasOf = (name: string) =>
+    [1, 2, 3].map((replicaId) => ({ replicaId, endpoint: `ws://${name}${replicaId}:7460` }));
   const brokers = ['a', 'b'].map((brokerName) => ({ brokerName, replicas: replicasOf(brokerName) }));
   const router = { brokers, replica: (_: string, replicaId: number) => ({ failedDials: Number(replicaId === dead) }) };
   return {
@@ -21,12 +22,15 @@ test('all brokers name the same replica to a host, and only the clients of a dea
   const before = chosen('a', 1);
   expect(new Set(before)).toEqual(new Set(['a1:7463', 'a2:7463', 'a3:7463']));
   expect(chosen('b', 2)).toEqual(before);
-  expect(chosen('a', 1, 2)).toEqual(before.map((address) => (address === 'a2:7463' ? expect.stringMatching(/^a[13]:/) : address)));
+  expect(chosen('a', 1, 2)).toEqual(
+    before.map((address) => (address === 'a2:7463' ? expect.stringMatching(/^a[13]:/) : address)),
+  );
 });
 
 test('a replica that has restarted gets its clients back only when it is warm', () => {
   const addresses = new BrokerAddresses('', 'a');
-  const replicaAt = (nowMs: number, dead = 0) => Number(addresses.addressOf('a', asker('192.0.2.1:5', dead, nowMs))?.[1]);
+  const replicaAt = (nowMs: number, dead = 0) =>
+    Number(addresses.addressOf('a', asker('192.0.2.1:5', dead, nowMs))?.[1]);
   const own = replicaAt(0);
   const other = replicaAt(1, own);
   expect(other).not.toBe(own);
@@ -42,11 +46,19 @@ test.each([
   expect(['a', 'b', 'c'].map((name) => addresses.addressOf(name, asker('192.0.2.1:5')))).toEqual(expected);
 });
 
-test.each(['mq', 'tcp://mq:7463', 'mq:70000', 'a=mq:1;b=mq:2'])('remotingAddresses=%s is refused', (remotingAddresses) => {
-  expect(() => resolveConfig({ flags: { remotingAddresses } })).toThrow('GROUP=HOST:PORT');
-});
+test.each(['mq', 'tcp://mq:7463', 'mq:70000', 'a=mq:1;b=mq:2'])(
+  'remotingAddresses=%s is refused',
+  (remotingAddresses) => {
+    expect(() => resolveConfig({ flags: { remotingAddresses } })).toThrow('GROUP=HOST:PORT');
+  },
+);
 
 test('message ids have the address of the broker group, or that of the connection in place of a name', () => {
-  const storeHost = (setting: string) => new BrokerAddresses(setting, 'a').storeHost('a', asker('192.0.2.1:5')).toString('hex');
-  expect(['localhost:1', '10.1.2.3:2', 'mq:3'].map(storeHost)).toEqual(['7f00000100000001', '0a01020300000002', '0a00000900001d27']);
+  const storeHost = (setting: string) =>
+    new BrokerAddresses(setting, 'a').storeHost('a', asker('192.0.2.1:5')).toString('hex');
+  expect(['localhost:1', '10.1.2.3:2', 'mq:3'].map(storeHost)).toEqual([
+    '7f00000100000001',
+    '0a01020300000002',
+    '0a00000900001d27',
+  ]);
 });

@@ -38,7 +38,10 @@ class World {
   }
 
   request(count = 1, bodyBytes = 0, flag = 0): void {
-    const head = encodeHead({ isBinary: true, code: 1, language: 'GO', version: 1, opaque: 1, flag, remark: '', fields: {} }, bodyBytes);
+    const head = encodeHead(
+      { isBinary: true, code: 1, language: 'GO', version: 1, opaque: 1, flag, remark: '', fields: {} },
+      bodyBytes,
+    );
     this.connection.onData(Buffer.concat(Array(count).fill(Buffer.concat([head, Buffer.alloc(bodyBytes)]))));
   }
 

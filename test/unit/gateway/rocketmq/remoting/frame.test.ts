@@ -65,10 +65,22 @@ test('a frame that arrives byte by byte is read', () => {
 
 test('a binary header has the layout of RocketMQ', () => {
   const bytes = Buffer.from(
-    '00000025 0100001f 0069 09 013d 00000007 00000002 00000001 72 00000009 0001 6b 00000002 7676 6869'.replaceAll(' ', ''),
+    '00000025 0100001f 0069 09 013d 00000007 00000002 00000001 72 00000009 0001 6b 00000002 7676 6869'.replaceAll(
+      ' ',
+      '',
+    ),
     'hex',
   );
-  const head = { isBinary: true, code: 105, language: 'GO', version: 317, opaque: 7, flag: 2, remark: 'r', fields: { k: 'vv' } };
+  const head = {
+    isBinary: true,
+    code: 105,
+    language: 'GO',
+    version: 317,
+    opaque: 7,
+    flag: 2,
+    remark: 'r',
+    fields: { k: 'vv' },
+  };
   expect(readAll([bytes])).toEqual([{ ...head, body: Buffer.from('hi') }]);
 });
 
@@ -80,7 +92,11 @@ test('numbers and booleans in fields become texts; unknown keys and languages do
 test.each([
   ['its length, before its bytes arrive', Buffer.from('7fffffff', 'hex'), /2147483651 bytes/],
   ['the length of its header', withJson(`{"code":1}${' '.repeat(MAX_HEADER_BYTES)}`), /a header has \d+ bytes/],
-  ['its fields', withJson(JSON.stringify({ code: 1, extFields: { ...Array(MAX_FIELDS + 1).fill('x') } })), /more than 128 fields/],
+  [
+    'its fields',
+    withJson(JSON.stringify({ code: 1, extFields: { ...Array(MAX_FIELDS + 1).fill('x') } })),
+    /more than 128 fields/,
+  ],
   ['a nested field', withJson('{"code":1,"extFields":{"a":{}}}'), /list or an object/],
   ['its opaque', withJson('{"code":1,"opaque":1e10}'), /32 bits/],
 ])('a frame is refused for %s', (_, bytes, reason) => {
@@ -88,12 +104,19 @@ test.each([
 });
 
 test('damaged frames and bodies cause only the errors that the gateway expects', () => {
-  const changes = fc.array(fc.tuple(fc.nat(), fc.oneof(fc.nat(255), fc.constantFrom(0, 0x7f, 0x80, 0xff))), { minLength: 1, maxLength: 4 });
+  const changes = fc.array(fc.tuple(fc.nat(), fc.oneof(fc.nat(255), fc.constantFrom(0, 0x7f, 0x80, 0xff))), {
+    minLength: 1,
+    maxLength: 4,
+  });
   const outcomes = new Set<string>();
   const property = fc.property(frames, changes, (frame, changed) => {
     const bytes = encode(frame);
     for (const [at, byte] of changed) bytes[at % bytes.length] = byte;
-    for (const parse of [() => readAll([bytes]), () => splitBatch(bytes), () => Fields.ofJson(bytes.subarray(8)).objects('extFields')]) {
+    for (const parse of [
+      () => readAll([bytes]),
+      () => splitBatch(bytes),
+      () => Fields.ofJson(bytes.subarray(8)).objects('extFields'),
+    ]) {
       try {
         parse();
         outcomes.add('read');
@@ -104,5 +127,7 @@ test('damaged frames and bodies cause only the errors that the gateway expects',
     }
   });
   fc.assert(property, { ...RUNS, numRuns: 2_000 });
-  expect([...outcomes]).toEqual(expect.arrayContaining(['read', 'a header is not valid JSON', 'a binary header ends within a value']));
+  expect([...outcomes]).toEqual(
+    expect.arrayContaining(['read', 'a header is not valid JSON', 'a binary header ends within a value']),
+  );
 });

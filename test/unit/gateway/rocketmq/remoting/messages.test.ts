@@ -1,7 +1,11 @@
 import { expect, test } from 'vitest';
 import type { ReceivedMessage } from '../../../../../src/client/message.ts';
 import type { GatewayCluster } from '../../../../../src/gateway/rocketmq/cluster.ts';
-import { commitLogOffsetOf, placeOf, unqueuedOffsetOf } from '../../../../../src/gateway/rocketmq/remoting/commit-log-offset.ts';
+import {
+  commitLogOffsetOf,
+  placeOf,
+  unqueuedOffsetOf,
+} from '../../../../../src/gateway/rocketmq/remoting/commit-log-offset.ts';
 import { outgoing } from '../../../../../src/gateway/rocketmq/remoting/outgoing.ts';
 import type { RemotingRequest, Send } from '../../../../../src/gateway/rocketmq/remoting/request.ts';
 import { encodeMessage } from '../../../../../src/gateway/rocketmq/remoting/stored-message.ts';
@@ -20,7 +24,8 @@ test('an offset beyond 32 bits is completed from the range of its queue, unless 
     return placeOf(cluster, 'a', commitLogOffsetOf(3, 0, offset));
   };
   const wrap = 3 * 2 ** 32;
-  for (const offset of [wrap - 10, wrap, wrap + 9]) expect((await find(wrap - 10, wrap + 10, offset)).offset).toBe(offset);
+  for (const offset of [wrap - 10, wrap, wrap + 9])
+    expect((await find(wrap - 10, wrap + 10, offset)).offset).toBe(offset);
   await expect(find(wrap - 10, wrap + 10, wrap - 11)).rejects.toThrow('was deleted');
   await expect(find(0, wrap, 5)).rejects.toThrow('several');
 });
@@ -43,10 +48,30 @@ test.each([
   expect(message).toEqual({ topic: 't', body: send.body, queue, properties: {}, ...delay });
 });
 
-function propertiesOf(queueTopic: string, properties: Record<string, string>): Readonly<Record<string, string>> | undefined {
-  const fields = { body: Buffer.of(1), offset: 0, bornTimeMs: 1, storeTimeMs: 1, reconsumeTimes: 1, keys: [], msgId: 'ID' };
-  const message = { ...fields, topic: 'orders', queue: { topic: queueTopic, queueId: 0 }, properties, property: () => undefined };
-  const record = encodeMessage(message as unknown as ReceivedMessage, { commitLogOffset: 0n, storeHost: Buffer.alloc(8) });
+function propertiesOf(
+  queueTopic: string,
+  properties: Record<string, string>,
+): Readonly<Record<string, string>> | undefined {
+  const fields = {
+    body: Buffer.of(1),
+    offset: 0,
+    bornTimeMs: 1,
+    storeTimeMs: 1,
+    reconsumeTimes: 1,
+    keys: [],
+    msgId: 'ID',
+  };
+  const message = {
+    ...fields,
+    topic: 'orders',
+    queue: { topic: queueTopic, queueId: 0 },
+    properties,
+    property: () => undefined,
+  };
+  const record = encodeMessage(message as unknown as ReceivedMessage, {
+    commitLogOffset: 0n,
+    storeHost: Buffer.alloc(8),
+  });
   return decodeMessages(record)[0]?.properties;
 }
 

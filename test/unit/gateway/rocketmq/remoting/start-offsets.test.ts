@@ -19,7 +19,9 @@ beforeEach(async () => {
   fake = new FakeCluster();
   await fake.withTopic('T', QUEUE_IDS.length);
   const route = { placement: BROKER_GROUPS.map((brokerName) => ({ brokerName, queues: QUEUE_IDS.length })) };
-  cluster = { core: { ...fake.groups.port(), router: { findToSend: async () => ({ route }) } } } as unknown as GatewayCluster;
+  cluster = {
+    core: { ...fake.groups.port(), router: { findToSend: async () => ({ route }) } },
+  } as unknown as GatewayCluster;
 });
 
 /** A queue is old once its first message is deleted. */
@@ -30,7 +32,11 @@ function age(): void {
 const start = (wanted: WantedStart, brokerName = 'a', queueId = 0): Promise<number | null> =>
   startOffset(cluster, 'g', { topic: 'T', brokerName, queueId }, wanted);
 const committed = async (): Promise<number[]> =>
-  (await Promise.all(BROKER_GROUPS.map((brokerName) => committedOffsets(cluster, 'g', { topic: 'T', brokerName }, QUEUE_IDS)))).flat();
+  (
+    await Promise.all(
+      BROKER_GROUPS.map((brokerName) => committedOffsets(cluster, 'g', { topic: 'T', brokerName }, QUEUE_IDS)),
+    )
+  ).flat();
 
 test('a new group reads a young queue from its first message, unless it begins at a time', async () => {
   expect([await start('end'), await start('unknown'), await start('time')]).toEqual([0, 0, null]);

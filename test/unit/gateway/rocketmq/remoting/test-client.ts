@@ -65,7 +65,9 @@ export class TestClient {
 
   #write(name: RequestName | number, flag: number, given: TestFields, content: TestBody): number {
     const { isBinary = false, language = 'JAVA', version = 479, login } = this.#options;
-    const body = Buffer.isBuffer(content) ? content : Buffer.from(typeof content === 'string' ? content : JSON.stringify(content));
+    const body = Buffer.isBuffer(content)
+      ? content
+      : Buffer.from(typeof content === 'string' ? content : JSON.stringify(content));
     const fields = Object.fromEntries(Object.entries(given).map(([field, value]) => [field, String(value)]));
     if (login !== undefined) {
       fields['AccessKey'] = login[0];

@@ -5,10 +5,15 @@ import { atOnce, NO_LIMIT } from '../../../../../../src/base/task.ts';
 import { hashOf } from '../../../../../../src/broker/groups/state/assignment/hash.ts';
 import { stickyAmong } from '../../../../../../src/broker/groups/state/assignment/sticky.ts';
 
-const slice = (brokerName: string, queues: number) => Array.from({ length: queues }, (_, queueId) => ({ brokerName, queueId }));
+const slice = (brokerName: string, queues: number) =>
+  Array.from({ length: queues }, (_, queueId) => ({ brokerName, queueId }));
 const memberNames = fc.uniqueArray(fc.stringMatching(/^[a-z0-9]{1,12}@[0-9]$/), { minLength: 1, maxLength: 12 });
 
-function ownersByName(topic: string, queues: readonly { brokerName: string; queueId: number }[], members: readonly string[]): string[] {
+function ownersByName(
+  topic: string,
+  queues: readonly { brokerName: string; queueId: number }[],
+  members: readonly string[],
+): string[] {
   return Array.from(atOnce(stickyAmong(members)(topic, queues, NO_LIMIT)), (at) => members[at] as string);
 }
 
@@ -17,7 +22,8 @@ describe('sticky assignment', () => {
     fc.assert(
       fc.property(memberNames, fc.integer({ min: 1, max: 200 }), (members, queues) => {
         const loads = new Map(members.map((member) => [member, 0]));
-        for (const owner of ownersByName('T', slice('a', queues), members)) loads.set(owner, (loads.get(owner) as number) + 1);
+        for (const owner of ownersByName('T', slice('a', queues), members))
+          loads.set(owner, (loads.get(owner) as number) + 1);
         const sorted = [...loads.values()].sort((a, b) => a - b);
         expect((sorted.at(-1) as number) - (sorted[0] as number)).toBeLessThanOrEqual(1);
         expect(sorted.reduce((a, b) => a + b, 0)).toBe(queues);
@@ -27,18 +33,25 @@ describe('sticky assignment', () => {
 
   test('a pure function: the order of members and of queues does not matter', () => {
     fc.assert(
-      fc.property(memberNames, fc.integer({ min: 1, max: 60 }), fc.infiniteStream(fc.nat()), (members, count, noise) => {
-        const shuffle = <T>(list: readonly T[]): T[] =>
-          list
-            .map((value) => ({ value, at: noise.next().value as number }))
-            .sort((a, b) => a.at - b.at)
-            .map(({ value }) => value);
-        const queues = [...slice('a', count), ...slice('b', count)];
-        const expected = new Map(ownersByName('T', queues, members).map((owner, i) => [JSON.stringify(queues[i]), owner]));
-        const shuffled = shuffle(queues);
-        const owners = ownersByName('T', shuffled, shuffle(members));
-        for (let i = 0; i < shuffled.length; i++) expect(owners[i]).toBe(expected.get(JSON.stringify(shuffled[i])));
-      }),
+      fc.property(
+        memberNames,
+        fc.integer({ min: 1, max: 60 }),
+        fc.infiniteStream(fc.nat()),
+        (members, count, noise) => {
+          const shuffle = <T>(list: readonly T[]): T[] =>
+            list
+              .map((value) => ({ value, at: noise.next().value as number }))
+              .sort((a, b) => a.at - b.at)
+              .map(({ value }) => value);
+          const queues = [...slice('a', count), ...slice('b', count)];
+          const expected = new Map(
+            ownersByName('T', queues, members).map((owner, i) => [JSON.stringify(queues[i]), owner]),
+          );
+          const shuffled = shuffle(queues);
+          const owners = ownersByName('T', shuffled, shuffle(members));
+          for (let i = 0; i < shuffled.length; i++) expect(owners[i]).toBe(expected.get(JSON.stringify(shuffled[i])));
+        },
+      ),
     );
   });
 
@@ -67,7 +80,9 @@ describe('sticky assignment', () => {
     for (const load of loads.values()) expect(load).toBeGreaterThan(50);
   });
 
-  /** Queues, members, checksum of the assignment. Two members have the same hash, and the first 40 queues occur twice. */
+  /**
+   * Queues, members, checksum of the assignment. Two members have the same hash, and the first 40 queues occur twice.
+   */
   const ASSIGNED = [
     [5, 2, 2_004_553_118],
     [64, 9, 3_693_241_876],
@@ -77,13 +92,19 @@ describe('sticky assignment', () => {
   ] as const;
   const assigned = (queues: number, members: number): Int32Array => {
     const names = ['plumless', 'buckeroo', ...Array.from({ length: members - 2 }, (_, i) => `client-${i}@1`)];
-    return atOnce(stickyAmong(names)('T', [...slice('a', queues), ...slice('a', Math.min(queues, 40)), ...slice('b', 3)], NO_LIMIT));
+    return atOnce(
+      stickyAmong(names)('T', [...slice('a', queues), ...slice('a', Math.min(queues, 40)), ...slice('b', 3)], NO_LIMIT),
+    );
   };
 
   test('the assignment is that of the first release: replicas and leaders of all releases must come to the same', () => {
     expect(hashOf('plumless')).toBe(hashOf('buckeroo'));
     for (const [queues, members, checksum] of ASSIGNED)
-      expect([queues, members, crc32(new Uint8Array(assigned(queues, members).buffer))]).toEqual([queues, members, checksum]);
+      expect([queues, members, crc32(new Uint8Array(assigned(queues, members).buffer))]).toEqual([
+        queues,
+        members,
+        checksum,
+      ]);
   });
 
   test('it costs little more than one score for each queue and member, also when most members get nothing', () => {

@@ -22,15 +22,22 @@ const plan = (strategy: AllocateStrategy, more: Partial<AssignmentPlan> = {}): A
   machineRooms: [],
   ...more,
 });
-const named = (names: readonly string[]): AssignableMember[] => [...names].sort().map((name) => ({ name, zone: '', queues: [] }));
+const named = (names: readonly string[]): AssignableMember[] =>
+  [...names].sort().map((name) => ({ name, zone: '', queues: [] }));
 
 /** The name of each queue's member; '' = none. */
-function assign(name: string, queues: readonly AssignableQueue[], members: readonly AssignableMember[], of: AssignmentPlan): string[] {
+function assign(
+  name: string,
+  queues: readonly AssignableQueue[],
+  members: readonly AssignableMember[],
+  of: AssignmentPlan,
+): string[] {
   const places = [...Map.groupBy(queues, ({ brokerName }) => brokerName)].map(([brokerName, { length }]) => ({
     brokerName,
     queues: length,
   }));
-  const owners = atOnce(assignInSteps(NO_LIMIT, [{ name, placement: places }], members, of)).topics.get(name)?.owners ?? [];
+  const owners =
+    atOnce(assignInSteps(NO_LIMIT, [{ name, placement: places }], members, of)).topics.get(name)?.owners ?? [];
   return Array.from(owners, (at) => members[at]?.name ?? '');
 }
 
@@ -48,7 +55,11 @@ const world = fc.record({
           name: fc.constant(name),
           zone: fc.constantFrom(...ZONES),
           queues: fc.array(
-            fc.tuple(fc.constantFrom(TOPIC, 'another'), fc.constantFrom(...BROKERS), fc.nat({ max: 30 })) as fc.Arbitrary<ConfiguredQueue>,
+            fc.tuple(
+              fc.constantFrom(TOPIC, 'another'),
+              fc.constantFrom(...BROKERS),
+              fc.nat({ max: 30 }),
+            ) as fc.Arbitrary<ConfiguredQueue>,
             { maxLength: 20 },
           ),
         }),
@@ -81,7 +92,9 @@ describe('rebalance strategies', () => {
               strategy === 'broadcasting' ||
               (strategy === 'byMachineRoom' && !machineRooms.includes(zoneOf.get(brokerName) ?? '')) ||
               (strategy === 'byConfig' &&
-                !members.some((member) => member.queues.some(([t, b, q]) => t === TOPIC && b === brokerName && q === queueId)));
+                !members.some((member) =>
+                  member.queues.some(([t, b, q]) => t === TOPIC && b === brokerName && q === queueId),
+                ));
             expect(owners[at] === '').toBe(nobody);
             if (!nobody) expect(names.has(owners[at] as string)).toBe(true);
           });
@@ -133,7 +146,11 @@ describe('rebalance strategies', () => {
   test('byConfig: who wants it has it; of several the first by name', () => {
     const members = [
       { name: 'x', zone: '', queues: [[TOPIC, 'a', 0] as const, [TOPIC, 'b', 1] as const] },
-      { name: 'y', zone: '', queues: [[TOPIC, 'a', 0] as const, [TOPIC, 'a', 1] as const, ['another', 'b', 0] as const] },
+      {
+        name: 'y',
+        zone: '',
+        queues: [[TOPIC, 'a', 0] as const, [TOPIC, 'a', 1] as const, ['another', 'b', 0] as const],
+      },
     ];
     expect(assign(TOPIC, [...slice('a', 2), ...slice('b', 2)], members, plan('byConfig'))).toEqual(['x', 'y', '', 'x']);
   });
@@ -167,9 +184,20 @@ describe('rebalance strategies', () => {
   test('machineRoomNearby: what happens in one zone moves nothing in another', () => {
     const brokerZones = [['a', 'east'] as const, ['b', 'west'] as const];
     const queues = [...slice('a', 16), ...slice('b', 16)];
-    const at = (zone: string, count: number) => Array.from({ length: count }, (_, i) => ({ name: `${zone}-${i}`, zone, queues: [] }));
-    const before = assign(TOPIC, queues, [...at('east', 3), ...at('west', 3)], plan('machineRoomNearby', { brokerZones }));
-    const after = assign(TOPIC, queues, [...at('east', 3), ...at('west', 2)], plan('machineRoomNearby', { brokerZones }));
+    const at = (zone: string, count: number) =>
+      Array.from({ length: count }, (_, i) => ({ name: `${zone}-${i}`, zone, queues: [] }));
+    const before = assign(
+      TOPIC,
+      queues,
+      [...at('east', 3), ...at('west', 3)],
+      plan('machineRoomNearby', { brokerZones }),
+    );
+    const after = assign(
+      TOPIC,
+      queues,
+      [...at('east', 3), ...at('west', 2)],
+      plan('machineRoomNearby', { brokerZones }),
+    );
     expect(after.slice(0, 16)).toEqual(before.slice(0, 16));
     expect(after.slice(16)).not.toEqual(before.slice(16));
   });

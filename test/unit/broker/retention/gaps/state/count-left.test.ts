@@ -17,15 +17,24 @@ function gapsOf(deleted: readonly number[]): Gaps {
 }
 
 test('an offset is subtracted once, in however many of gaps, removed jobs and send-backs it is', () => {
-  const property = fc.property(some, fc.option(some), fc.option(some), offset, offset, (deleted, removals, sendBacks, from, to) => {
-    const removed = removals === null ? undefined : new CountedRuns();
-    const sentBack = sendBacks === null ? undefined : new OffsetRanges();
-    for (const at of removals ?? []) removed?.add(at, at + 1);
-    for (const at of sendBacks ?? []) sentBack?.add(at, at + 1);
+  const property = fc.property(
+    some,
+    fc.option(some),
+    fc.option(some),
+    offset,
+    offset,
+    (deleted, removals, sendBacks, from, to) => {
+      const removed = removals === null ? undefined : new CountedRuns();
+      const sentBack = sendBacks === null ? undefined : new OffsetRanges();
+      for (const at of removals ?? []) removed?.add(at, at + 1);
+      for (const at of sendBacks ?? []) sentBack?.add(at, at + 1);
 
-    const left = OFFSETS.filter((at) => at >= from && at < to && ![deleted, removals, sendBacks].some((set) => set?.includes(at)));
-    expect(countLeft(from, to, { gaps: gapsOf(deleted), removed, sentBack })).toBe(left.length);
-  });
+      const left = OFFSETS.filter(
+        (at) => at >= from && at < to && ![deleted, removals, sendBacks].some((set) => set?.includes(at)),
+      );
+      expect(countLeft(from, to, { gaps: gapsOf(deleted), removed, sentBack })).toBe(left.length);
+    },
+  );
   fc.assert(property, { numRuns: 2_000 });
 });
 
@@ -39,7 +48,9 @@ test('gaps answer as the list of their offsets does, also after a trim', () => {
     expect(gaps.skipBack(from)).toBe(stored.findLast((at) => at <= from));
     expect(gaps.firstFrom(from)).toBe(deleted.find((at) => at >= from) ?? Number.POSITIVE_INFINITY);
     expect(gaps.countBetween(from, to)).toBe(within.length);
-    expect([...gaps.between(from, to)].flatMap(([first, end]) => OFFSETS.filter((at) => at >= first && at < end))).toEqual(within);
+    expect(
+      [...gaps.between(from, to)].flatMap(([first, end]) => OFFSETS.filter((at) => at >= first && at < end)),
+    ).toEqual(within);
     expect(gaps.startAfter(stored[0] as number, 1)).toBe(gaps.bounds[2] ?? Number.POSITIVE_INFINITY);
   });
   fc.assert(property, { numRuns: 500 });
