@@ -30,6 +30,12 @@ export const withoutMessages = (): Refusal =>
 const NOT_FOUND = /_NOT_FOUND$/;
 const WRONG = new Set(['BAD_REQUEST', 'BAD_NAME', 'BAD_DELAY', 'MESSAGE_TOO_LARGE', 'CORRUPT_BATCH']);
 
+function statusOf(code: string): number {
+  if (NOT_FOUND.test(code)) return 404;
+  if (WRONG.has(code)) return 400;
+  return code === 'NO_PERMISSION' ? 403 : 502;
+}
+
 /** @param tried addresses of the brokers, for the case that none answers */
 export function failureOf(
   error: unknown,
@@ -39,8 +45,7 @@ export function failureOf(
   if (!(error instanceof LedgerError)) return { status: 500, failure: { code: 'INTERNAL', message: String(error) } };
   const { code, detail } = error;
   if (code === 'NO_ROUTE') return { status: 503, failure: { code: 'UNREACHABLE', message: detail, tried } };
-  const status = NOT_FOUND.test(code) ? 404 : WRONG.has(code) ? 400 : code === 'NO_PERMISSION' ? 403 : 502;
-  return { status, failure: { code, message: detail } };
+  return { status: statusOf(code), failure: { code, message: detail } };
 }
 
 /** Merges lists of broker groups that did not answer; each is named once. */

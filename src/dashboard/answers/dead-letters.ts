@@ -78,7 +78,8 @@ function filterIn(query: Query): DeadLetterFilter {
 
 /** The dead letters of a list as JSON lines. */
 export async function* exportedDeadLetters(sources: Sources, query: Query): AsyncGenerator<string> {
-  const [readable, filter] = [new ReadableTopics(sources), filterIn(query)];
+  const readable = new ReadableTopics(sources);
+  const filter = filterIn(query);
   for await (const letter of sources.cluster.admin.deadLetters(query.needed('group'))) {
     if (!(await isListed(letter, filter, readable))) continue;
     const line = (await readable.has(letter.origin.topic))

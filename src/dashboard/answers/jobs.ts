@@ -28,7 +28,8 @@ const NO_JOBS: JobPage = { jobs: [], next: null, failed: [] };
 
 export async function jobsPage(sources: Sources, query: Query): Promise<JobsPage> {
   const { cluster } = sources;
-  const [group, topic] = [query.text('group') ?? '', query.needed('topic')];
+  const group = query.text('group') ?? '';
+  const topic = query.needed('topic');
   const [counted, isReadable] = await Promise.all([
     group === '' ? null : new JobLists(cluster, ANSWER_MS).count(group, topic),
     new ReadableTopics(sources).has(topic),
@@ -82,7 +83,9 @@ async function finishedRows(
 }
 
 export async function failuresPage(sources: Sources, query: Query): Promise<FailuresPage> {
-  const [group, topic, state] = [query.needed('group'), query.needed('topic'), stateIn(query) ?? 'retrying'];
+  const group = query.needed('group');
+  const topic = query.needed('topic');
+  const state = stateIn(query) ?? 'retrying';
   await new ReadableTopics(sources).check(topic);
   const { jobs, next, failed } = await findJobs(sources.cluster, {
     group,

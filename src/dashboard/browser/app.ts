@@ -78,6 +78,8 @@ function Page({ place, route, settings, changeSettings }: PageProps): JSX.Elemen
     setStep(null);
   };
   const isSearch = route.page === 'messages';
+  const placeholder = isSearch || error?.login ? null : h('h1', null, h(Name, { text: route.title }));
+
   return h(
     TimeFormat.Provider,
     { value: { isUtc: settings.times === 'utc', nowMs: answer?.nowMs ?? Date.now() } },
@@ -99,13 +101,7 @@ function Page({ place, route, settings, changeSettings }: PageProps): JSX.Elemen
       // not lost.
       isSearch && !error?.login ? h(SearchForm, { key: `form ${subject}`, query: place.query }) : null,
       error?.code === 'READ_ONLY' ? h(ReadOnly, { text: error.message }) : null,
-      answer !== null
-        ? h(route.view, { key: subject, answer, place, refresh, notify })
-        : isSearch
-          ? null
-          : error?.login
-            ? null
-            : h('h1', null, h(Name, { text: route.title })),
+      answer === null ? placeholder : h(route.view, { key: subject, answer, place, refresh, notify }),
       answer === null && error === null ? h('p', { class: 'secondary' }, 'Loading …') : null,
     ),
   );

@@ -73,6 +73,11 @@ export function Status({
 const ALMOST_FULL = 0.85;
 const FULL = 0.9;
 
+function meterClass(diskUsed: number): string {
+  if (diskUsed >= FULL) return 'meter bad';
+  return diskUsed >= ALMOST_FULL ? 'meter warning' : 'meter';
+}
+
 /** How full a disk is, and its sizes. */
 export function Disk({
   diskUsed: value,
@@ -82,13 +87,12 @@ export function Disk({
   readonly diskSpace: DiskSpace | null;
 }): JSX.Element {
   if (value === null) return h('span', null, formatPercent(value));
-  const severity = value >= FULL ? ' bad' : value >= ALMOST_FULL ? ' warning' : '';
   return h(
     'span',
     { class: 'share' },
     h(
       'span',
-      { class: `meter${severity}`, 'aria-hidden': true },
+      { class: meterClass(value), 'aria-hidden': true },
       h('i', { style: { width: `${Math.min(1, value) * 100}%` } }),
     ),
     h('span', { class: 'percent' }, formatPercent(value)),

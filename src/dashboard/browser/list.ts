@@ -85,8 +85,13 @@ export function Table<T>({ caption, columns: all, rows, keyOf, sorted, selection
   );
 }
 
+function cellClass(isNumber: boolean | undefined, isText: boolean | undefined): string | undefined {
+  if (isNumber) return 'number';
+  return isText ? 'text' : undefined;
+}
+
 function cellOf<T>({ id, title, isNumber, isText, cell }: Column<T>, row: T, isCard: boolean): JSX.Element {
-  const kind = isNumber ? 'number' : isText ? 'text' : undefined;
+  const kind = cellClass(isNumber, isText);
   if (!isCard) return h('td', { key: id, class: kind }, cell(row));
   // Screen readers have the title from the heading of the column.
   return h(
@@ -148,16 +153,23 @@ interface HeadingProps {
   readonly sorted: TableProps<never>['sorted'];
 }
 
+/** For each order of a column: how its heading shows it, and the order that a click asks for. */
+const ORDERS = {
+  none: { ariaSort: undefined, arrow: '', next: null },
+  asc: { ariaSort: 'ascending', arrow: ' ↑', next: 'desc' },
+  desc: { ariaSort: 'descending', arrow: ' ↓', next: 'asc' },
+} as const;
+
 function Heading({ column: { id, title, isNumber, sorts = true }, sorted }: HeadingProps): JSX.Element {
-  const order = sorted?.sort === id ? sorted.order : null;
-  const sort = (): void =>
-    changeQuery({ sort: id, order: order === null ? null : order === 'asc' ? 'desc' : 'asc', page: null });
+  const { ariaSort, arrow, next } = ORDERS[sorted?.sort === id ? sorted.order : 'none'];
+  const sort = (): void => changeQuery({ sort: id, order: next, page: null });
+
   return h(
     'th',
     {
       scope: 'col',
       class: isNumber ? 'number' : undefined,
-      'aria-sort': order === null ? undefined : order === 'asc' ? 'ascending' : 'descending',
+      'aria-sort': ariaSort,
     },
     sorted === undefined || !sorts
       ? title
@@ -165,7 +177,7 @@ function Heading({ column: { id, title, isNumber, sorts = true }, sorted }: Head
           'button',
           { type: 'button', onClick: sort },
           title,
-          h('span', { class: 'arrow', 'aria-hidden': true }, order === null ? '' : order === 'asc' ? ' ↑' : ' ↓'),
+          h('span', { class: 'arrow', 'aria-hidden': true }, arrow),
         ),
   );
 }

@@ -69,12 +69,13 @@ export function LoginForm({ kind, onDone }: LoginProps): JSX.Element {
       }),
     ),
     h(Failed, { error }),
-    h(
-      'button',
-      { type: 'submit', class: 'main', disabled: isRunning },
-      isRunning ? 'Checking …' : isToken ? 'Continue' : 'Log in',
-    ),
+    h('button', { type: 'submit', class: 'main', disabled: isRunning }, submitLabel(isRunning, isToken)),
   );
+}
+
+function submitLabel(isRunning: boolean, isToken: boolean): string {
+  if (isRunning) return 'Checking …';
+  return isToken ? 'Continue' : 'Log in';
 }
 
 function into(set: (value: string) => void): (event: Event) => void {

@@ -45,7 +45,9 @@ export const NAVIGATION = [
 
 /** The first part of the path of the link in the header under which a page belongs. */
 export function sectionOf({ path: [first] }: PageAddress): string | undefined {
-  return first === 'message' ? 'messages' : first === 'job' ? 'jobs' : first;
+  if (first === 'message') return 'messages';
+  if (first === 'job') return 'jobs';
+  return first;
 }
 
 /** The route of an address; null if there is no such page. */

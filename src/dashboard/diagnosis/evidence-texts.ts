@@ -1,8 +1,12 @@
 import type { HandlerError, Refused } from '../../protocol/operations/diagnosis.ts';
 
 const sentence = (text: string): string => (/[.!?]$/.test(text) ? text : `${text}.`);
-const ago = (ms: number): string =>
-  ms < 1_000 ? 'just now' : ms < 120_000 ? `${Math.floor(ms / 1_000)} s ago` : `${Math.floor(ms / 60_000)} min ago`;
+
+function ago(ms: number): string {
+  if (ms < 1_000) return 'just now';
+  if (ms < 120_000) return `${Math.floor(ms / 1_000)} s ago`;
+  return `${Math.floor(ms / 60_000)} min ago`;
+}
 
 function askerText(user: string, client: string): string {
   if (user === '') return client === '' ? '' : ` of ${client}`;

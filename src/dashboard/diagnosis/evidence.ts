@@ -84,12 +84,17 @@ function isProblem({ isOngoing, isTraffic, code, topic }: Refused): boolean {
   return isOngoing && isTraffic && code !== 'NOT_OWNER' && !(code === 'QUOTA_EXCEEDED' && topic !== '');
 }
 
+function pageOf({ group, topic, code }: Refused): 'group' | 'topic' | null {
+  if (group !== '') return 'group';
+  return topic !== '' && code !== 'TOPIC_NOT_FOUND' ? 'topic' : null;
+}
+
 /** One problem for each consumer group or topic whose clients are refused again and again. */
 export function refusalProblems({ refusals }: Evidence): Finding[] {
   return [...Map.groupBy(refusals.filter(isProblem), ({ group, topic }) => group || topic || 'connections')].map(
     ([object, rows]) => {
       const row = rows[0] as Refused;
-      const page = row.group !== '' ? 'group' : row.topic !== '' && row.code !== 'TOPIC_NOT_FOUND' ? 'topic' : null;
+      const page = pageOf(row);
       return {
         kind: 'refused',
         severity: 'warning',

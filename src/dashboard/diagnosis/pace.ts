@@ -59,7 +59,6 @@ export function paceOf(histories: Histories, workload: Workload): GroupPace | nu
   const isPopping = workload.pop !== null;
   // The oldest message may be a retry or a long job. Less than a second of work behind it is no backlog.
   const backlog = backlogOf(workload) < finishedPerS ? 0 : backlogOf(workload);
-  const isShrinking = directionOf({ arrivedPerS, finishedPerS }) === 'falling';
   return {
     overMs: window.length * HISTORY_STEP_MS,
     arrivedPerS,
@@ -67,8 +66,15 @@ export function paceOf(histories: Histories, workload: Workload): GroupPace | nu
     handlingMs: isPopping ? handlingOf(window) : null,
     waitMs: isPopping ? popWaitOf(window) : streamWaitOf(window),
     backlog,
-    goneInMs: backlog === 0 ? 0 : isShrinking ? (backlog * 1_000) / (finishedPerS - arrivedPerS) : null,
+    goneInMs: goneInMs(backlog, arrivedPerS, finishedPerS),
   };
+}
+
+/** @returns null if the backlog does not shrink */
+function goneInMs(backlog: number, arrivedPerS: number, finishedPerS: number): number | null {
+  if (backlog === 0) return 0;
+  const isShrinking = directionOf({ arrivedPerS, finishedPerS }) === 'falling';
+  return isShrinking ? (backlog * 1_000) / (finishedPerS - arrivedPerS) : null;
 }
 
 /** Where these rates move the backlog. */
@@ -112,11 +118,14 @@ function stepsOf({ answers, failed }: Histories): (Step | null)[] {
   const last = Math.min(...known.map(({ step }) => step));
   const listsOf = (figure: Exclude<keyof NotedPace, 'retries'>): Pick<HistoryResponse, 'step' | 'values'>[] =>
     known.map(({ step, pace }) => ({ step, values: pace?.[figure] ?? [] }));
-  const [arrived, finished] = [listsOf('arrivedPerS'), listsOf('finishedPerS')];
+  const arrived = listsOf('arrivedPerS');
+  const finished = listsOf('finishedPerS');
   const ofPops = (['started', 'waitMs', 'handled', 'handlingMs'] as const).map(listsOf);
   return Array.from({ length: HISTORY_VALUES }, (_, at) => {
     const step = last - HISTORY_VALUES + 1 + at;
-    const [lag, arrivedPerS, finishedPerS] = [sumAt(known, step), sumAt(arrived, step), sumAt(finished, step)];
+    const lag = sumAt(known, step);
+    const arrivedPerS = sumAt(arrived, step);
+    const finishedPerS = sumAt(finished, step);
     if (lag === null || arrivedPerS === null || finishedPerS === null) return null;
     // A broker group that has served no pops adds nothing: the means of the others remain true.
     const [started = 0, waitMs = 0, handled = 0, handlingMs = 0] = ofPops.map((lists) =>

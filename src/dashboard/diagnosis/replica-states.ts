@@ -33,18 +33,14 @@ export function replicaStates({ views, bytesPerS }: Replicas): ReplicaRow[] {
 
 /** @param hidden see unverifiedLeader() */
 function stateOf(
-  { brokerName, replicaId, endpoint, status, unverified }: ReplicaView,
+  view: ReplicaView,
   leader: RaftStatus | null,
   hidden: number | 'unknown' | null,
 ): Omit<ReplicaRow, 'bytesPerS'> {
+  const { brokerName, replicaId, endpoint, status, unverified } = view;
   const isLeader = (leader?.replicaId ?? hidden) === replicaId;
-  const peer = leader?.peers.find((each) => each.replicaId === replicaId);
-  const behind = isLeader
-    ? 0
-    : leader === null || peer === undefined
-      ? null
-      : Math.max(0, leader.lastIndex - peer.matchIndex);
-  const silentMs = isLeader ? 0 : peer === undefined || peer.silentMs < 0 ? null : peer.silentMs;
+  const { behind, silentMs } = isLeader ? { behind: 0, silentMs: 0 } : lagOf(replicaId, leader);
+
   const diskFull = status?.belowReserve === true;
   const log = {
     logBytes: status === null ? null : status.endPosition - status.startPosition,
@@ -56,17 +52,11 @@ function stateOf(
   const diskUsed = diskSpace === null ? null : 1 - diskSpace.freeBytes / diskSpace.totalBytes;
   const slowDisk = status?.slowDisk;
   const disk = { diskUsed, diskSpace, diskFull, ...(slowDisk !== undefined && { slowDisk }) };
-  const isVoter = status?.voters?.includes(replicaId) ?? true;
-  const role = isLeader
-    ? 'leader'
-    : status !== null
-      ? roleOf(status.role, isVoter)
-      : unverified === undefined
-        ? 'down'
-        : 'unknown';
+
+  const role = isLeader ? 'leader' : roleOf(view);
   const isLeaderless = leader === null && hidden === null && role !== 'down';
-  const fault =
-    unverified !== undefined ? 'cannot verify' : isLeaderless ? 'no leader' : faultOf(role, disk, behind, silentMs);
+  const knownFault = isLeaderless ? 'no leader' : faultOf(role, disk, behind, silentMs);
+  const fault = unverified === undefined ? knownFault : 'cannot verify';
   const canLead =
     role === 'follower' && !diskFull && slowDisk === undefined && behind !== null && behind <= NEARLY_EQUAL_ENTRIES;
   const address = endpoint.replace(/^wss?:\/\//, '');
@@ -81,9 +71,24 @@ export function storesNothing({ diskFull, diskSpace, behind }: ReplicaRow): bool
   return diskFull && (behind ?? 0) > (hasNoSpace ? 0 : LIMITS.behindEntries);
 }
 
-function roleOf(role: string, isVoter: boolean): ReplicaRow['role'] {
+/** What the leader knows of another replica. */
+function lagOf(replicaId: number, leader: RaftStatus | null): Pick<ReplicaRow, 'behind' | 'silentMs'> {
+  const peer = leader?.peers.find((each) => each.replicaId === replicaId);
+  if (leader === null || peer === undefined) return { behind: null, silentMs: null };
+
+  return {
+    behind: Math.max(0, leader.lastIndex - peer.matchIndex),
+    silentMs: peer.silentMs < 0 ? null : peer.silentMs,
+  };
+}
+
+/** The role of a replica that is not the leader. */
+function roleOf({ replicaId, status, unverified }: ReplicaView): ReplicaRow['role'] {
+  if (status === null) return unverified === undefined ? 'down' : 'unknown';
+
+  const isVoter = status.voters?.includes(replicaId) ?? true;
   if (!isVoter) return 'learner';
-  return role === 'follower' ? 'follower' : 'candidate';
+  return status.role === 'follower' ? 'follower' : 'candidate';
 }
 
 function faultOf(

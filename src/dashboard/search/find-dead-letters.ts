@@ -39,7 +39,8 @@ export async function findDeadLetters(
 ): Promise<FoundDeadLetters> {
   const { before, pageSize: limit, enough, searchTimeoutMs, timeoutMs } = bounds;
   const { admin, clock } = sources.cluster;
-  const [dead, readable] = [admin.deadLetters(group), new ReadableTopics(sources)];
+  const dead = admin.deadLetters(group);
+  const readable = new ReadableTopics(sources);
   const until = clock.monotonicMs() + searchTimeoutMs;
   const letters: DeadLetter[] = [];
   let searched = 0;

@@ -28,8 +28,11 @@ export interface Found {
 /** Finds messages by an id, by a key in one topic or in all, or the newest ones of a topic. */
 export async function searchMessages(sources: Sources, query: Query): Promise<Found> {
   const { cluster, viewer } = sources;
-  const [topic, key] = [query.text('topic'), query.text('key')];
-  const [from, to, cursor] = [query.whole('from'), query.whole('to'), query.text('cursor')];
+  const topic = query.text('topic');
+  const key = query.text('key');
+  const from = query.whole('from');
+  const to = query.whole('to');
+  const cursor = query.text('cursor');
   if (from !== null && to !== null && from > to) throw badRequest('The time “from” is later than “to”.');
   // A read-only viewer may search by id only, so must not learn which keys exist.
   const id = query.text('id') ?? (viewer.isReadOnly ? key : null);
@@ -108,7 +111,9 @@ async function nothing(cluster: Cluster): Promise<Found> {
 }
 
 async function newest({ cluster, lists, viewer }: Sources, topic: string, query: Query): Promise<Found> {
-  const [from, to, queue] = [query.whole('from'), query.whole('to'), query.text('queue')];
+  const from = query.whole('from');
+  const to = query.whole('to');
+  const queue = query.text('queue');
   const [{ value: topics }, { value: groups }] = await Promise.all([lists.topics.get(), lists.groups.get()]);
   const internal = [...groups.groups.values()].flatMap((group) => group.internal);
   const found = topics.topics.get(topic) ?? internal.find((each) => each.topic === topic);

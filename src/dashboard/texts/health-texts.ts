@@ -97,7 +97,8 @@ export function healthText(queue: QueueRow, isPartial: boolean): string {
   if (isPartial || !isJudged) return 'Not known yet';
   if (crashes !== undefined && heldBy !== 'pause') return 'Workers die';
   if (hasNewDeadLetters && heldBy !== 'pause') return 'New dead letters';
-  return heldBy !== null ? HOLDS[heldBy] : dependent > 0 ? 'Waits for other jobs' : 'Healthy';
+  if (heldBy !== null) return HOLDS[heldBy];
+  return dependent > 0 ? 'Waits for other jobs' : 'Healthy';
 }
 
 /** For the command line, which has no buttons. */

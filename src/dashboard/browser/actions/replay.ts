@@ -1,4 +1,4 @@
-import { h, type JSX } from 'preact';
+import { type ComponentChildren, h, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type {
   DeadLetterChoice,
@@ -93,27 +93,23 @@ export function ReplayDialog({
         onClose();
       },
     );
+  const closeLabel = isRunning ? 'Close' : 'Cancel';
+  const pendingText = chosen?.length === 0 ? 'These were replayed before.' : 'Looking up who reads the topics …';
+  const pending = failure === null ? h('p', { class: 'secondary' }, pendingText) : null;
+
   return h(
     Dialog,
     {
       title: ['Replay dead letters of ', h(Name, { text: group })],
       onClose: correction === undefined ? onClose : () => correction.onBack(null),
-      cancel: correction !== undefined ? 'Back' : isRunning ? 'Close' : 'Cancel',
+      cancel: correction === undefined ? closeLabel : 'Back',
       buttons: h(
         'button',
         { type: 'button', class: 'danger', disabled: !isSure || isRunning, onClick: replay },
         plan === null ? 'Replay' : `Replay ${formatNumberOf(plan.count, 'dead letter')}`,
       ),
     },
-    plan === null
-      ? failure === null
-        ? h(
-            'p',
-            { class: 'secondary' },
-            chosen?.length === 0 ? 'These were replayed before.' : 'Looking up who reads the topics …',
-          )
-        : null
-      : h(Receivers, { plan, onlyGroup: ownGroupOnly ? group : null }),
+    plan === null ? pending : h(Receivers, { plan, onlyGroup: ownGroupOnly ? group : null }),
     check('Only for this group', ownGroupOnly, setOwnGroupOnly),
     mayRetry ? check('Also if it was replayed before, or a newer job has its key', isRepeating, setIsRepeating) : null,
     edited.length === 0 ? null : h('p', null, `It is sent with your changes to: ${edited.join(', ')}.`),
@@ -182,11 +178,7 @@ function Receivers({
           { key: topic },
           h('strong', null, h(Name, { text: topic })),
           `: ${formatCount(count)} for `,
-          groups === null
-            ? 'groups that are not known yet'
-            : groups.length === 0
-              ? 'no group'
-              : groups.map((name, at) => [at > 0 ? ', ' : '', h(Name, { text: name })]),
+          groupNames(groups),
         ),
       ),
     ),
@@ -199,6 +191,12 @@ function Receivers({
           h(Name, { text: refused[0]?.message ?? '' }),
         ),
   );
+}
+
+function groupNames(groups: readonly string[] | null): ComponentChildren {
+  if (groups === null) return 'groups that are not known yet';
+  if (groups.length === 0) return 'no group';
+  return groups.map((name, at) => [at > 0 ? ', ' : '', h(Name, { text: name })]);
 }
 
 function noticeOf({ replayed, refused }: ReplayResult): Notice {

@@ -126,11 +126,9 @@ function ConfirmButton({ plan, hasJobs, isSkip, isRunning, onClick }: ConfirmPro
 }
 
 function verbOf(plan: ResetPreview | null, hasJobs: boolean, isSkip: boolean): string {
-  if (plan === null) return isSkip ? 'Skip' : hasJobs ? 'Rewind' : 'Reset';
-  if (hasJobs) return isSkip ? `Skip ${formatNumberOf(plan.skips, 'job')}` : jobVerbOf(plan);
-  return isSkip
-    ? `Skip ${formatNumberOf(plan.skips, 'message')}`
-    : `Reset ${formatNumberOf(plan.queues.length, 'queue')}`;
+  if (isSkip) return plan === null ? 'Skip' : `Skip ${formatNumberOf(plan.skips, hasJobs ? 'job' : 'message')}`;
+  if (hasJobs) return plan === null ? 'Rewind' : jobVerbOf(plan);
+  return plan === null ? 'Reset' : `Reset ${formatNumberOf(plan.queues.length, 'queue')}`;
 }
 
 function targetOf(kind: Kind, timeMs: number | null, offset: string, hasQueue: boolean): Request['to'] | null {

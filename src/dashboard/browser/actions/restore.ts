@@ -22,21 +22,20 @@ export function resetNotice(place: ResetPlace, result: ResetResult, done = moved
   return withRestore(place, noticeOf(place, done, result), result.restore);
 }
 
-const movedText = ({ hasJobs }: ResetPlace, { moved }: ResetResult, verb: string): string =>
-  hasJobs
-    ? moved > 0
-      ? 'the workers continue at the new place'
-      : 'nothing has moved'
-    : `${formatNumberOf(moved, 'queue')} ${verb}`;
+function movedText({ hasJobs }: ResetPlace, { moved }: ResetResult, verb: string): string {
+  if (!hasJobs) return `${formatNumberOf(moved, 'queue')} ${verb}`;
+  return moved > 0 ? 'the workers continue at the new place' : 'nothing has moved';
+}
+
+function keptText(kept: ResetResult['kept'], hasJobs: boolean | undefined): string {
+  if (kept.length === 0) return '';
+  return hasJobs ? PARTLY_MOVED : `${formatNumberOf(kept.length, 'queue')} stayed: ${kept[0]?.reason}`;
+}
 
 function noticeOf({ group, topic, hasJobs }: ResetPlace, done: string, { kept, failed }: ResetResult): Notice {
   const parts = [
     `${group}, ${topic}: ${done}.`,
-    kept.length === 0
-      ? ''
-      : hasJobs
-        ? PARTLY_MOVED
-        : `${formatNumberOf(kept.length, 'queue')} stayed: ${kept[0]?.reason}`,
+    keptText(kept, hasJobs),
     failed.length === 0 ? '' : `No answer from ${failed.map(({ brokerName }) => brokerName).join(', ')}.`,
   ];
   return {
@@ -97,17 +96,18 @@ function RestoreDialog({ place, queues, onClose, onDone }: RestoreProps): JSX.El
           disabled: plan === null || plan.queues.length === 0 || isRunning,
           onClick: restore,
         },
-        plan === null
-          ? 'Restore'
-          : hasJobs
-            ? jobVerbOf(plan)
-            : `Restore ${formatNumberOf(plan.queues.length, 'queue')}`,
+        verbOf(plan, hasJobs),
       ),
     },
     plan === null ? null : h(Effect, { group, plan, hasJobs }),
     plan === null && preview.error === null ? h('p', { class: 'secondary' }, 'Counting …') : null,
     h(Failed, { error: preview.error ?? error }),
   );
+}
+
+function verbOf(plan: ResetPreview | null, hasJobs: boolean): string {
+  if (plan === null) return 'Restore';
+  return hasJobs ? jobVerbOf(plan) : `Restore ${formatNumberOf(plan.queues.length, 'queue')}`;
 }
 
 /** @param now any preview for the whole topic: it has the committed offsets */

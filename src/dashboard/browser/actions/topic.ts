@@ -90,6 +90,11 @@ interface DeleteProps {
   readonly notify: (notice: Notice) => void;
 }
 
+function readersText(groups: readonly TopicGroupRow[] | null): string {
+  if (groups === null) return 'The groups that read the topic are not known yet.';
+  return groups.length === 0 ? 'No consumer group reads the topic.' : 'These consumer groups read the topic:';
+}
+
 /** The name must be typed, because a deleted topic cannot be restored. */
 export function DeleteTopicDialog({ topic, onClose, notify }: DeleteProps): JSX.Element {
   const [typed, setTyped] = useState('');
@@ -105,6 +110,8 @@ export function DeleteTopicDialog({ topic, onClose, notify }: DeleteProps): JSX.
         goTo(['topics']);
       },
     );
+  const pending = error === null ? h('p', { class: 'secondary' }, 'Counting messages …') : null;
+
   return h(
     Dialog,
     {
@@ -117,19 +124,13 @@ export function DeleteTopicDialog({ topic, onClose, notify }: DeleteProps): JSX.
       ),
     },
     plan === null
-      ? error === null
-        ? h('p', { class: 'secondary' }, 'Counting messages …')
-        : null
+      ? pending
       : h(
           'p',
           null,
           h('strong', null, `${formatNumberOf(plan.messages, 'message')} will be lost.`),
           ' There is no way back. ',
-          plan.groups === null
-            ? 'The groups that read the topic are not known yet.'
-            : plan.groups.length === 0
-              ? 'No consumer group reads the topic.'
-              : 'These consumer groups read the topic:',
+          readersText(plan.groups),
         ),
     plan?.groups?.length
       ? h(Table<TopicGroupRow>, {

@@ -2,9 +2,14 @@ import { h, type JSX } from 'preact';
 import type { ReplicaRow } from '../../api/brokers.ts';
 import { formatBytes, formatCount, formatDuration, shellWord, UNKNOWN } from '../../texts/format.ts';
 import { TransferDialog } from '../actions/transfer.ts';
-import { Disk, Empty, Head, Name, Status } from '../elements.ts';
+import { Disk, Empty, Head, Name, type Severity, Status } from '../elements.ts';
 import { type Column, Filter, List } from '../list.ts';
 import { ActionButton, type ViewProps } from '../view.ts';
+
+function severityOf({ healthy, role, diskFull }: ReplicaRow): Severity {
+  if (healthy) return 'good';
+  return role === 'down' || diskFull ? 'bad' : 'warning';
+}
 
 const COLUMNS: readonly Column<ReplicaRow>[] = [
   {
@@ -17,12 +22,7 @@ const COLUMNS: readonly Column<ReplicaRow>[] = [
     id: 'healthy',
     title: 'State',
     isText: true,
-    cell: ({ healthy, fault, role, diskFull }) =>
-      h(
-        Status,
-        { severity: healthy ? 'good' : role === 'down' || diskFull ? 'bad' : 'warning' },
-        h('span', { class: 'wraps' }, fault ?? 'healthy'),
-      ),
+    cell: (row) => h(Status, { severity: severityOf(row) }, h('span', { class: 'wraps' }, row.fault ?? 'healthy')),
   },
   {
     id: 'behind',

@@ -19,6 +19,11 @@ import { QueueTiles, StreamTiles } from './group-tiles.ts';
 import { Jobs, shownTopic, TopicChoice } from './jobs.ts';
 import { Health, severityOf } from './queues.ts';
 
+function ownerCell({ owner, lag }: GroupQueueRow): JSX.Element | string {
+  if (owner !== null) return h(Name, { text: owner });
+  return lag > 0 ? h(Status, { severity: 'warning' }, 'none') : UNKNOWN;
+}
+
 const QUEUES: readonly Column<GroupQueueRow>[] = [
   { id: 'topic', title: 'Topic', cell: ({ topic }) => h(NameLink, { page: 'topics', name: topic }) },
   { id: 'queueId', title: 'Queue', cell: (row) => h(QueueLink, row) },
@@ -32,12 +37,7 @@ const QUEUES: readonly Column<GroupQueueRow>[] = [
     cell: ({ committed }) => formatCount(committed),
   },
   { id: 'end', title: 'End', isMinor: true, isNumber: true, cell: ({ end }) => formatCount(end) },
-  {
-    id: 'owner',
-    title: 'Owner',
-    cell: ({ owner, lag }) =>
-      owner !== null ? h(Name, { text: owner }) : lag > 0 ? h(Status, { severity: 'warning' }, 'none') : UNKNOWN,
-  },
+  { id: 'owner', title: 'Owner', cell: ownerCell },
   {
     id: 'address',
     title: 'Address',
@@ -124,9 +124,11 @@ function CauseStrip(props: ViewProps<'group'>): JSX.Element | null {
   const queue = props.answer.queue ?? (stream?.trouble || stream?.hasNewDeadLetters ? stream : undefined);
   if (cause === null) return null;
   const isCalm = queue?.isJudged === true && queue.trouble === null && !queue.hasNewDeadLetters && !queue.crashes;
+  const troubleClass = queue?.trouble && severityOf(queue.trouble) === 'bad' ? 'bad' : '';
+
   return h(
     'div',
-    { class: `strip cause ${isCalm ? 'calm' : queue?.trouble && severityOf(queue.trouble) === 'bad' ? 'bad' : ''}` },
+    { class: `strip cause ${isCalm ? 'calm' : troubleClass}` },
     queue?.isJudged === true && h('div', null, h(Health, { queue, isPartial })),
     !isCalm && h('strong', null, 'Likely cause'),
     h('span', null, h(Sentence, { text: cause })),
@@ -138,9 +140,10 @@ function CauseStrip(props: ViewProps<'group'>): JSX.Element | null {
 /** Workers share all queues, so their offsets seldom matter. */
 function Queues({ answer: { group, pop, strategy, queues }, place }: ViewProps<'group'>): JSX.Element {
   const tools = h(Filter, { place, label: pop === null ? 'Filter by topic, owner or address' : 'Filter by topic' });
+  const streamColumns = strategy === 'byClients' ? LOCKED_QUEUES : QUEUES;
   const list = h(List<GroupQueueRow>, {
     caption: 'Queues',
-    columns: pop === null ? (strategy === 'byClients' ? LOCKED_QUEUES : QUEUES) : JOB_QUEUES,
+    columns: pop === null ? streamColumns : JOB_QUEUES,
     list: queues,
     keyOf: ({ topic, brokerName, queueId }) => `${topic}/${brokerName}/${queueId}`,
     empty: h(Empty, {

@@ -68,6 +68,11 @@ const WAITS_FOR: Column<JobRow> = {
   hasValue: ({ waitsFor }) => waitsFor !== undefined,
 };
 
+function dueText(dueMs: number | null, nowMs: number): string {
+  if (dueMs === null) return '';
+  return dueMs <= nowMs ? 'now' : `in ${formatDuration(dueMs - nowMs)}`;
+}
+
 /**
  * The columns of a list of jobs, without its buttons.
  * @param places of the queue; if it has several, each job shows its own
@@ -87,7 +92,7 @@ export function jobColumns(
     id: 'dueMs',
     title: 'Due',
     isNumber: true,
-    cell: ({ dueMs }) => (dueMs === null ? '' : dueMs <= nowMs ? 'now' : `in ${formatDuration(dueMs - nowMs)}`),
+    cell: ({ dueMs }) => dueText(dueMs, nowMs),
     hasValue: ({ dueMs }) => dueMs !== null,
   };
   const own: Readonly<Partial<Record<JobsPage['state'], readonly Column<JobRow>[]>>> = {

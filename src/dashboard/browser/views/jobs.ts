@@ -188,6 +188,8 @@ interface TabsProps {
   readonly finishedPerMin?: number | null | undefined;
 }
 
+const COUNT_CLASSES: Readonly<Partial<Record<State, string>>> = { retrying: 'warning', deadLetter: 'bad' };
+
 function Tabs({
   answer: { state: shown, counts, areCountsComplete, failed },
   place,
@@ -205,8 +207,7 @@ function Tabs({
       worker: null,
       filter: null,
     });
-    const kind =
-      count === 0 ? 'secondary' : state === 'retrying' ? 'warning' : state === 'deadLetter' ? 'bad' : undefined;
+    const kind = count === 0 ? 'secondary' : COUNT_CLASSES[state];
     return h(
       'a',
       { key: state, href, 'aria-current': state === shown ? 'true' : undefined },

@@ -74,7 +74,8 @@ export function statesOf(jobs: readonly JobState[], consumers: readonly Consumed
 }
 
 export function State({ job: { group, state, letter } }: { readonly job: JobState }): JSX.Element {
-  const [text, severity] = [JOB_STATE_TEXTS[state], SEVERITIES[state]];
+  const text = JOB_STATE_TEXTS[state];
+  const severity = SEVERITIES[state];
   const label =
     letter === undefined
       ? text

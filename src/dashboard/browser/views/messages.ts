@@ -1,4 +1,4 @@
-import { h, type JSX } from 'preact';
+import { type ComponentChildren, h, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import type { MessagePlace } from '../../api/actions.ts';
 import type { MessageRow } from '../../api/messages.ts';
@@ -65,12 +65,10 @@ const COLUMNS: readonly Column<MessageRow>[] = [
 
 /** The messages that the search form above has found. */
 export function MessagesView({ answer, place }: ViewProps<'messages'>): JSX.Element {
-  const { rows, searched, next } = answer;
   const { query } = place;
   const { topic, key = query['id'], queue, from, to, cursor } = query;
   const showsDelayed =
     topic !== undefined && !topic.startsWith('%') && (key ?? queue ?? from ?? to ?? cursor) === undefined;
-  const isAsked = (query['id'] ?? query['key'] ?? query['topic']) !== undefined;
   return h(
     'div',
     { class: 'stack' },
@@ -83,35 +81,30 @@ export function MessagesView({ answer, place }: ViewProps<'messages'>): JSX.Elem
           h(Link, { path: ['messages'], query: { ...query, queue: null, cursor: null } }, 'All queues'),
         ),
     showsDelayed ? h(DelayedMessages, { topic, place }) : null,
-    !isAsked
-      ? h(
-          'div',
-          { class: 'panel' },
-          h(Empty, {
-            title: 'Which message?',
-            text: 'Enter a key, a dedupKey, or the id that the producer got. A topic alone shows its newest messages. Bodies are not searched.',
-          }),
-        )
-      : rows.length === 0
-        ? h('div', { class: 'panel' }, h(Nothing, { query, searched }))
-        : h(
-            'div',
-            { class: 'panel' },
-            h(MessageTable, { rows }),
-            next === null && query['cursor'] === undefined
-              ? null
-              : h(
-                  'div',
-                  { class: 'more' },
-                  query['cursor'] === undefined
-                    ? null
-                    : h(Link, { path: ['messages'], query: { ...query, cursor: null } }, 'Newest'),
-                  next === null
-                    ? 'These are the oldest.'
-                    : h(Link, { path: ['messages'], query: { ...query, cursor: next } }, 'Older messages'),
-                ),
-          ),
+    h('div', { class: 'panel' }, resultsOf(answer, query)),
   );
+}
+
+function resultsOf(
+  { rows, searched, next }: ViewProps<'messages'>['answer'],
+  query: Readonly<Record<string, string>>,
+): ComponentChildren {
+  const isAsked = (query['id'] ?? query['key'] ?? query['topic']) !== undefined;
+  if (!isAsked) {
+    return h(Empty, {
+      title: 'Which message?',
+      text: 'Enter a key, a dedupKey, or the id that the producer got. A topic alone shows its newest messages. Bodies are not searched.',
+    });
+  }
+  if (rows.length === 0) return h(Nothing, { query, searched });
+
+  const isFirstPage = query['cursor'] === undefined;
+  const pageLink = (cursor: string | null, label: string): JSX.Element =>
+    h(Link, { path: ['messages'], query: { ...query, cursor } }, label);
+  const newest = isFirstPage ? null : pageLink(null, 'Newest');
+  const older = next === null ? 'These are the oldest.' : pageLink(next, 'Older messages');
+  const paging = isFirstPage && next === null ? null : h('div', { class: 'more' }, newest, older);
+  return [h(MessageTable, { rows }), paging];
 }
 
 export function MessageTable({ rows }: { readonly rows: readonly MessageRow[] }): JSX.Element {
@@ -181,15 +174,7 @@ function Nothing({
       title: (query['id'] ?? query['key']) === undefined ? 'No message in the queues' : 'No such message found',
       text: `Searched completely: ${complete.join(', ') || 'no broker group'}.${missing.length > 0 ? ` Not searched: ${missing.join(', ')}.` : ''}`,
     },
-    h(
-      'p',
-      { class: 'secondary' },
-      query['key'] !== undefined
-        ? 'A key must be complete, with the same upper and lower case. A dedupKey is found until its window ends. Retention may have deleted the message, or it was delayed and cancelled.'
-        : query['topic'] !== undefined
-          ? 'They are empty, or have no messages of this time.'
-          : 'Retention may have deleted it, or it was delayed and cancelled.',
-    ),
+    h('p', { class: 'secondary' }, whyNothing(query)),
     (query['id'] ?? query['key']) === undefined
       ? null
       : h(
@@ -198,6 +183,14 @@ function Nothing({
           'If send() reported a duplicate, its id was never stored: search for its dedupKey.',
         ),
   );
+}
+
+function whyNothing(query: Readonly<Record<string, string>>): string {
+  if (query['key'] !== undefined) {
+    return 'A key must be complete, with the same upper and lower case. A dedupKey is found until its window ends. Retention may have deleted the message, or it was delayed and cancelled.';
+  }
+  if (query['topic'] !== undefined) return 'They are empty, or have no messages of this time.';
+  return 'Retention may have deleted it, or it was delayed and cancelled.';
 }
 
 function Consumers({ row }: { readonly row: MessageRow }): JSX.Element {

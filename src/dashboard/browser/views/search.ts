@@ -48,14 +48,16 @@ function Messages({ text: key, place }: { readonly text: string; readonly place:
   const { answer, error } = useFeed({ page: 'messages', subject: key, query: { key }, everyMs: REFRESH_MS }, place);
   const more = h(Link, { path: ['messages'], query: { key } }, answer?.next ? 'Show more' : 'Narrow the search');
   const missed = answer?.failed.map(({ brokerName }) => brokerName).join(', ');
+  const found = (): JSX.Element => {
+    if (answer === null) return h('div', { class: 'more' }, error === null ? 'Searching …' : h(Failed, { error }));
+    if (answer.rows.length === 0) return h('p', { class: 'more' }, 'None was found with this key or id.');
+    return h(MessageTable, { rows: answer.rows });
+  };
+
   return h(
     Panel,
     { title: 'Messages', tools: more },
-    answer === null
-      ? h('div', { class: 'more' }, error === null ? 'Searching …' : h(Failed, { error }))
-      : answer.rows.length === 0
-        ? h('p', { class: 'more' }, 'None was found with this key or id.')
-        : h(MessageTable, { rows: answer.rows }),
+    found(),
     missed ? h('p', { class: 'more warning' }, `Not searched: broker group ${missed}.`) : null,
   );
 }

@@ -127,7 +127,8 @@ function delayedTile({
 }: ViewProps<'topic'>['answer']): readonly [string, ComponentChildren, string] {
   if (messages === 0) return isComplete ? ['Delayed', '0', 'messages'] : ['Delayed', formatCount(null), 'not known'];
   const count = h(Link, { path: ['messages'], query: { topic } }, formatCount(messages));
-  return ['Delayed', count, !isComplete ? 'or more' : messages === 1 ? 'message' : 'messages'];
+  if (!isComplete) return ['Delayed', count, 'or more'];
+  return ['Delayed', count, messages === 1 ? 'message' : 'messages'];
 }
 
 function typeText({ messageType, priorities }: ViewProps<'topic'>['answer']): string {
