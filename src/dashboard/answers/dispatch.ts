@@ -90,30 +90,35 @@ export async function answerPage(sources: Sources, name: string, query: Query): 
 }
 
 /**
- * Whether an answer has keys, bodies or errors. A message that is found by its id only shows its place to read-only
- * viewers.
+ * Whether an answer has keys, bodies or errors. A search by id has none, because it shows a read-only viewer only the
+ * place of the message.
  */
 function showsMessages(name: PageName, query: Query): boolean {
-  if (name === 'messages')
-    return (
-      query.text('id') === null &&
-      (query.text('key') ?? query.text('topic')) !== null &&
-      !isAnyId(query.text('key') ?? '')
-    );
-  return (
-    ['failures', 'parts', 'message', 'deadLetter'].includes(name) ||
-    (name === 'deadLetters' && query.text('group') !== null)
-  );
+  if (name === 'messages') {
+    if (query.text('id') !== null) return false;
+
+    const key = query.text('key');
+    const isSearch = (key ?? query.text('topic')) !== null;
+    return isSearch && !isAnyId(key ?? '');
+  }
+
+  if (name === 'deadLetters') return query.text('group') !== null;
+  return ['failures', 'parts', 'message', 'deadLetter'].includes(name);
 }
 
-/** @param given the parsed body of the request @throws Refusal BAD_REQUEST, CHANGED, READ_ONLY; LedgerError */
+/**
+ * @param given the parsed body of the request
+ * @throws Refusal BAD_REQUEST, CHANGED, READ_ONLY; LedgerError
+ */
 export async function answerAction(sources: Sources, given: unknown): Promise<Actions[ActionName]['answer']> {
-  const { act, ...fields } = (typeof given === 'object' && given !== null ? given : {}) as Readonly<
-    Record<string, unknown>
-  >;
+  const body = typeof given === 'object' && given !== null ? given : {};
+  const { act, ...fields } = body as Readonly<Record<string, unknown>>;
+
   if (sources.viewer.isReadOnly) throw new Refusal(403, 'READ_ONLY', 'Without a login, this port changes nothing.');
-  if (typeof act !== 'string' || !Object.hasOwn(ACTIONS, act))
+  if (typeof act !== 'string' || !Object.hasOwn(ACTIONS, act)) {
     throw badRequest(`act: use one of ${Object.keys(ACTIONS).join(', ')}`);
+  }
+
   return runAction(sources, act as ActionName, fields);
 }
 

@@ -1,4 +1,4 @@
-/** The thread of the dashboard: neither its work nor its memory concerns the broker. */
+/** The dashboard runs in this thread, so that neither its work nor its memory affects the broker. */
 import { workerData } from 'node:worker_threads';
 import { ownBrokers } from '../../gateway/requests/own-brokers.ts';
 import { ThreadSide } from '../../gateway/requests/thread-side.ts';
@@ -11,12 +11,15 @@ import type { LoginNotice, PageHead, ThreadData } from './messages.ts';
 const { clientId, originKey, cookie, ...cluster } = workerData as ThreadData;
 const broker = new ThreadSide<PageHead, LoginNotice>();
 const brokers = { ...ownBrokers(cluster), clientId };
-const gate =
-  cookie === undefined
-    ? new OpenGate(brokers, { user: null, isReadOnly: true })
-    : new Sessions({ brokers, cookie, originKey }, brokers.io, (outcome, user, address) =>
-        broker.notify({ outcome, user, address }),
-      );
-const service = new PageService(PAGE_FILES, gate);
+
+function createGate(): OpenGate | Sessions {
+  if (cookie === undefined) return new OpenGate(brokers, { user: null, isReadOnly: true });
+
+  return new Sessions({ brokers, cookie, originKey }, brokers.io, (outcome, user, address) =>
+    broker.notify({ outcome, user, address }),
+  );
+}
+
+const service = new PageService(PAGE_FILES, createGate());
 
 broker.serve((request) => service.answer(request));
