@@ -1,4 +1,4 @@
-/** With these two, a full filter takes 0.5 % of the absent hashes for present. */
+/** With these two values, a full filter has 0.5 % false positives. */
 const BITS_PER_HASH = 12;
 const PROBES = 5;
 

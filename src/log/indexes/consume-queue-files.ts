@@ -84,10 +84,13 @@ async function scanFile(
 ): Promise<FileScan | null> {
   const units = Math.floor((await file.sizeBytes()) / UNIT) - 1;
   if (units < 0) return null;
+
   const checked = beforePosition === null ? 0 : units;
+  const positionLimit = beforePosition ?? 0;
   let topicId = -1;
   let first: Uint8Array | null = null;
   let last: Uint8Array | null = null;
+
   // The header has the place of unit -1.
   for (let from = -1; from < checked; from += LOAD_UNITS) {
     const block = new Uint8Array(Math.min(LOAD_UNITS, checked - from) * UNIT);
@@ -95,22 +98,26 @@ async function scanFile(
     const read = await file
       .read(block, (1 + from) * UNIT)
       .catch((error: unknown) => (isUnreadable(error) ? 0 : Promise.reject(error)));
-    if (from < 0 && (read < UNIT || !headerIsValid(block, queueId, start))) return null;
-    if (from < 0) topicId = readU32(block, FileHeader.topicId);
-    const begin = from < 0 ? UNIT : 0;
+
+    const hasHeader = from < 0;
+    if (hasHeader) {
+      if (read < UNIT || !headerIsValid(block, queueId, start)) return null;
+      topicId = readU32(block, FileHeader.topicId);
+    }
+
+    const begin = hasHeader ? UNIT : 0;
     let at = begin;
-    while (
-      at + UNIT <= read &&
-      unitIsValid(block, at) &&
-      readU53(block, at + QueueUnit.position) < (beforePosition ?? 0)
-    )
+    while (at + UNIT <= read && unitIsValid(block, at) && readU53(block, at + QueueUnit.position) < positionLimit) {
       at += UNIT;
+    }
+
     if (at > begin) {
       first ??= block.slice(begin, begin + UNIT);
       last = block.slice(at - UNIT, at);
     }
     if (at < block.length) return { topicId, units, kept: from + at / UNIT, first, last };
   }
+
   return { topicId, units, kept: units, first, last };
 }
 
@@ -202,34 +209,31 @@ export class QueueFiles {
     const names = small === null ? await disk.list(directory) : [...small.keys()];
     const starts = names.map((name) => (/^\d{20}$/.test(name) ? Number(name) / UNIT : Number.NaN));
     if (!starts.every((start) => Number.isSafeInteger(start))) return null;
+
     let newest = null as FileScan | null;
     for (const [i, start] of starts.entries()) {
       const next = starts[i + 1];
       const check = (file: Readable): Promise<FileScan | null> =>
         scanFile(file, queueId, start, next === undefined ? beforePosition : null);
-      const bytes = small?.get(fileName(start));
-      const scan = await (bytes === undefined
-        ? files.use(`${directory}/${fileName(start)}`, false, check)
-        : check(inMemory(bytes)));
+      const name = fileName(start);
+      const bytes = small?.get(name);
+      const scanning = bytes === undefined ? files.use(`${directory}/${name}`, false, check) : check(inMemory(bytes));
+      const scan = await scanning;
+
       if (scan === null || (newest !== null && newest.topicId !== scan.topicId)) return null;
       if (next !== undefined && next !== start + scan.units) return null;
       newest = scan;
     }
     if (newest === null) return null;
-    const loaded = new QueueFiles(
-      disk,
-      files,
-      directory,
-      unitsPerFile,
-      newest.topicId,
-      queueId,
-      (starts.at(-1) as number) + newest.kept,
-    );
+
+    const end = (starts.at(-1) as number) + newest.kept;
+    const loaded = new QueueFiles(disk, files, directory, unitsPerFile, newest.topicId, queueId, end);
     loaded.#starts.push(...starts);
     loaded.#directoryMade = true;
     loaded.#hasSurplus = newest.kept < newest.units;
     // A file of which nothing is kept is newer than the snapshot, so its name may never have been synced.
     loaded.#namesUnsynced = newest.kept === 0;
+
     // Only the first file may be empty: a trim reads the first unit of each later one.
     if (newest.kept === 0 && starts.length > 1) await loaded.truncate(loaded.end);
     return { files: loaded, first: starts.length === 1 ? newest.first : null, last: newest.last };
@@ -239,9 +243,7 @@ export class QueueFiles {
   async trim(): Promise<void> {
     const last = this.#starts.at(-1);
     if (this.#hasSurplus && last !== undefined) {
-      await this.#files.use(`${this.#directory}/${fileName(last)}`, false, (file) =>
-        file.truncate((1 + this.end - last) * UNIT),
-      );
+      await this.#files.use(this.#pathOf(last), false, (file) => file.truncate((1 + this.end - last) * UNIT));
     }
     this.#hasSurplus = false;
   }
@@ -249,22 +251,26 @@ export class QueueFiles {
   /** Appends encoded units. */
   async write(units: Uint8Array): Promise<void> {
     assert(!this.#hasSurplus, 'trim() comes before a write');
+
     if (!this.#directoryMade) await this.#disk.mkdir(this.#directory);
     this.#directoryMade = true;
+
     for (let done = 0; done < units.length; ) {
       const last = this.#starts.at(-1);
       const isNew = last === undefined || last === this.#sealed || this.end - last >= this.#unitsPerFile;
       const start = isNew ? this.end : last;
       const capacity = (this.#unitsPerFile - (this.end - start)) * UNIT;
       const part = units.subarray(done, Math.min(units.length, done + capacity));
-      const path = `${this.#directory}/${fileName(start)}`;
+
+      const path = this.#pathOf(start);
       await this.#files.use(path, isNew, async (file) => {
-        // Added only after the open: on a full disk the open may fail, and there is no file to sync.
+        // The path is added only after the open: on a full disk the open may fail, and there is no file to sync.
         this.#unsynced ??= new Set();
         this.#unsynced.add(path);
         if (isNew) await file.write(encodeFileHeader(this.#topicId, this.#queueId, start), 0);
         await file.write(part, (1 + this.end - start) * UNIT);
       });
+
       if (isNew) {
         this.#starts.push(start);
         this.#namesUnsynced = true;
@@ -278,24 +284,29 @@ export class QueueFiles {
   async sync(): Promise<void> {
     for (const path of this.#unsynced ?? []) await this.#files.use(path, false, (file) => file.sync());
     this.#unsynced = null;
+
     if (this.#namesUnsynced) await this.#disk.syncDirectory(this.#directory);
     this.#namesUnsynced = false;
   }
 
   /**
    * Reads whole units from `from` on, as many as fit into `into` and are in the same file.
-   * @returns the number of units, at least one @throws DamagedQueueError when a unit is damaged or missing
+   * @returns the number of units, at least one
+   * @throws DamagedQueueError when a unit is damaged or missing
    */
   async read(from: number, into: Uint8Array): Promise<number> {
     assert(from >= this.first && from < this.end, `unit ${from} is on disk`);
+
     let file = this.#starts.length - 1;
     while ((this.#starts[file] as number) > from) file--;
     const start = this.#starts[file] as number;
     const fileEnd = this.#starts[file + 1] ?? this.end;
+
     const units = Math.min(fileEnd - from, Math.floor(into.length / UNIT));
-    const path = `${this.#directory}/${fileName(start)}`;
+    const path = this.#pathOf(start);
     const wanted = into.subarray(0, units * UNIT);
     const read = await this.#files.read(path, wanted, (1 + from - start) * UNIT);
+
     if (read !== wanted.length) throw new DamagedQueueError(`${path}: the file is truncated`);
     for (let at = 0; at < wanted.length; at += UNIT) {
       if (!unitIsValid(wanted, at)) throw new DamagedQueueError(`${path}: unit ${from + at / UNIT} is damaged`);
@@ -306,10 +317,14 @@ export class QueueFiles {
   /** Drops the units from `end` on. */
   async truncate(end: number): Promise<void> {
     assert(end <= this.end, 'truncating forwards');
+
     this.end = Math.max(end, this.first);
     this.#sealed = -1;
-    while (this.#starts.length > 0 && (this.#starts.at(-1) as number) >= end)
-      await this.#removeFile(this.#starts.pop() as number);
+    while (this.#starts.length > 0 && (this.#starts.at(-1) as number) >= end) {
+      const newest = this.#starts.pop() as number;
+      await this.#removeFile(newest);
+    }
+
     this.#hasSurplus = true;
     await this.trim();
   }
@@ -329,7 +344,8 @@ export class QueueFiles {
 
   async removeOldestFile(): Promise<void> {
     assert(this.#starts.length > 0, 'there is a file to remove');
-    await this.#removeFile(this.#starts.shift() as number);
+    const oldest = this.#starts.shift() as number;
+    await this.#removeFile(oldest);
   }
 
   /**
@@ -350,8 +366,12 @@ export class QueueFiles {
     await this.#disk.remove(this.#directory);
   }
 
+  #pathOf(start: number): string {
+    return `${this.#directory}/${fileName(start)}`;
+  }
+
   async #removeFile(start: number): Promise<void> {
-    const path = `${this.#directory}/${fileName(start)}`;
+    const path = this.#pathOf(start);
     this.#unsynced?.delete(path);
     await this.#files.closeUnder(path);
     await this.#disk.remove(path);

@@ -32,10 +32,10 @@ export const endOffsetOf = (bytes: Uint8Array, at: number): number =>
   readU53(bytes, at + QueueUnit.baseOffset) + readU32(bytes, at + QueueUnit.count);
 
 /**
- * The newest units of one queue in memory, encoded as on disk, so that a flush copies a slice and a read creates no
- * objects.
- * Units are numbered from the queue's creation on, and this has units [first, end). Beyond `hotUnits` flushed units are
- * dropped; unflushed ones never are.
+ * The newest units of one queue in memory. They are encoded as on disk, so that a flush copies a slice and a read
+ * creates no objects.
+ * Units are numbered from the queue's creation on, and the tail has units [first, end). Beyond `hotUnits`, flushed
+ * units are dropped; unflushed ones never are.
  */
 export class UnitTail {
   first: number;
@@ -59,6 +59,7 @@ export class UnitTail {
     tagBloom: number,
   ): void {
     if ((this.end - this.first + 1) * UNIT > this.#bytes.length) this.#ensureCapacity(flushedEnd);
+
     const at = (this.end - this.first) * UNIT;
     const bytes = this.#bytes;
     writeU53(bytes, at + QueueUnit.baseOffset, baseOffset);
@@ -68,21 +69,20 @@ export class UnitTail {
     writeU32(bytes, at + QueueUnit.count, count);
     writeU32(bytes, at + QueueUnit.tagBloom, tagBloom);
     writeU32(bytes, at + QueueUnit.checksum, shortCrc32(bytes, at, at + QueueUnit.checksum));
+
     this.end++;
   }
 
   #ensureCapacity(flushedEnd: number): void {
     const units = this.end - this.first;
-    // Drops half of hotUnits at once, so that the rest is moved only rarely.
-    const first =
-      units >= this.#hotUnits
-        ? Math.max(this.first, Math.min(flushedEnd, this.end - (this.#hotUnits >> 1)))
-        : this.first;
-    if (first > this.first) {
+    // Half of hotUnits is dropped at once, so that the rest is moved only rarely.
+    const first = Math.min(flushedEnd, this.end - (this.#hotUnits >> 1));
+    if (units >= this.#hotUnits && first > this.first) {
       this.#bytes.copyWithin(0, (first - this.first) * UNIT, units * UNIT);
       this.first = first;
       return;
     }
+
     const grown = new Uint8Array(Math.max(2 * this.#bytes.length, FIRST_UNITS * UNIT));
     grown.set(this.#bytes);
     this.#bytes = grown;
@@ -95,10 +95,7 @@ export class UnitTail {
     this.first = Math.min(this.first, end);
   }
 
-  /**
-   * A copy of units [from, to). A view would not do for a flush, because appends may move the units while the copy is
-   * written.
-   */
+  /** A copy of units [from, to). A flush cannot use a view, because appends may move the units during its write. */
   copy(from: number, to: number): Uint8Array {
     assert(from >= this.first && to <= this.end, 'units to flush are in memory');
     return this.#bytes.slice((from - this.first) * UNIT, (to - this.first) * UNIT);

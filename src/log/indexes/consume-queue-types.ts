@@ -1,5 +1,6 @@
-/** One unit per record batch, 40 bytes (docs/internals/formats.md). Offsets of its fields. */
+/** A queue has one unit per record batch (docs/internals/formats.md). */
 export const CONSUME_QUEUE_UNIT_BYTES = 40;
+/** Offsets of a unit's fields. */
 export const QueueUnit = {
   baseOffset: 0,
   position: 8,

@@ -13,14 +13,11 @@ import { UnitWindow, type UnitWindows, WINDOW_UNITS } from './unit-windows.ts';
 
 /** A binary search in the files ends by reading the last units at once, when there are at most this many: one block. */
 const SCAN_UNITS = 100;
-/**
- * Number of concurrent readers of old units whose next position is cached, so that they need no new search for each
- * block.
- */
+/** Number of readers of old units whose next position is cached, so that they need no new search for each block. */
 const MAX_CURSORS = 8;
 /**
- * A newest file with at most this many units is neither sealed nor removed: it takes one block, and a new one would,
- * too.
+ * A newest file with at most this many units is neither sealed nor removed. It takes one block, and a new file would
+ * take one, too.
  */
 const SMALL_FILE_UNITS = 100;
 
@@ -54,11 +51,11 @@ export class StoredConsumeQueue implements ConsumeQueue {
    */
   #halfPosition = -1;
   /**
-   * For readers of old units: the offset that they read next → its unit. Made at the first need: most queues have no
-   * such reader.
+   * For readers of old units: the offset that they read next → its unit. It is created on first use, because most
+   * queues have no such reader.
    */
   #cursors: Map<number, number> | null = null;
-  /** The units that were read ahead, oldest first. Also made at the first need. */
+  /** The units that were read ahead, oldest first. The list is also created on first use. */
   #windows: UnitWindow[] | null = null;
 
   private constructor(owner: QueueOwner, topic: string, queueId: number, files: QueueFiles) {
@@ -130,12 +127,15 @@ export class StoredConsumeQueue implements ConsumeQueue {
     count: number,
     tagBloom: number,
   ): void {
-    // The messages are built only on failure, because they would cost more than the unit.
-    if (this.#isEmpty) this.#firstOffset = baseOffset;
-    else if (baseOffset !== this.nextOffset)
+    // The texts of the assertions are built only on failure, because they would cost more than the unit.
+    if (this.#isEmpty) {
+      this.#firstOffset = baseOffset;
+    } else if (baseOffset !== this.nextOffset) {
       assert(false, `${this.topic}/${this.queueId}: unit at offset ${baseOffset}, not ${this.nextOffset}`);
-    if (!(position > this.#lastPosition && count > 0))
-      assert(false, `${this.topic}/${this.queueId}: units follow the log`);
+    }
+    const followsLog = position > this.#lastPosition && count > 0;
+    if (!followsLog) assert(false, `${this.topic}/${this.queueId}: units follow the log`);
+
     this.#tail.append(this.files.end, baseOffset, position, logTimeMs, sizeBytes, count, tagBloom);
     this.#lastPosition = position;
     this.nextOffset = baseOffset + count;
@@ -144,6 +144,7 @@ export class StoredConsumeQueue implements ConsumeQueue {
 
   restore(minOffset: number, nextOffset: number): boolean {
     this.minOffset = minOffset;
+
     if (minOffset === nextOffset || this.#isEmpty) {
       // An empty range needs no units; units that end at another offset are dropped. Without units the next offset is
       // that of the state.
@@ -151,6 +152,7 @@ export class StoredConsumeQueue implements ConsumeQueue {
       this.nextOffset = nextOffset;
       return minOffset === nextOffset;
     }
+
     return this.#firstOffset <= minOffset && this.nextOffset === nextOffset;
   }
 
@@ -158,11 +160,13 @@ export class StoredConsumeQueue implements ConsumeQueue {
     into.length = 0;
     const tail = this.#tail;
     if (this.removed || fromOffset >= this.nextOffset || this.#isEmpty || maxUnits <= 0) return 0;
+
     const inTail = tail.first < tail.end && fromOffset >= tail.field(tail.first, QueueUnit.baseOffset);
     if (!inTail && this.files.first < tail.first) {
       const count = Math.min(maxUnits, into.capacity);
       return readsAhead ? this.#readAhead(fromOffset, count, into) : this.#readCold(fromOffset, count, into, null);
     }
+
     // The unit that holds the offset is the last one that starts at or before it.
     const after = tail.lowerBound(QueueUnit.baseOffset, fromOffset + 1);
     return tail.read(Math.max(after - 1, tail.first), maxUnits, into);
@@ -181,6 +185,7 @@ export class StoredConsumeQueue implements ConsumeQueue {
   #offsetAt(field: number, value: number): number | Promise<number> {
     const tail = this.#tail;
     if (this.removed || this.#isEmpty) return this.nextOffset;
+
     const unit = tail.lowerBound(field, value);
     if (unit === tail.first && this.files.first < tail.first) return this.#coldOffsetAt(field, value);
     return unit < tail.end ? tail.field(unit, QueueUnit.baseOffset) : this.nextOffset;
@@ -211,10 +216,12 @@ export class StoredConsumeQueue implements ConsumeQueue {
   /** Drops units whose entries start at or after `position`. Must not run during a flush. */
   async truncateFrom(position: number): Promise<void> {
     if (!this.reaches(position)) return;
+
     const inTail = this.#tail.lowerBound(QueueUnit.position, position);
     const end = inTail > this.#tail.first ? inTail : await this.#searchFiles(QueueUnit.position, position);
     this.#tail.truncate(Math.max(Math.min(end, this.#tail.end), this.files.first));
     if (end < this.files.end) await this.files.truncate(end);
+
     this.#forgetReads();
     await this.#readEnds();
   }
@@ -222,7 +229,8 @@ export class StoredConsumeQueue implements ConsumeQueue {
   /** Whether trimBefore() may have work. */
   mayTrim(position: number): boolean {
     const { end, newestFileStart, secondFileStart } = this.files;
-    return secondFileStart !== undefined || (end - newestFileStart > SMALL_FILE_UNITS && this.#halfPosition < position);
+    if (secondFileStart !== undefined) return true;
+    return end - newestFileStart > SMALL_FILE_UNITS && this.#halfPosition < position;
   }
 
   /**
@@ -232,18 +240,23 @@ export class StoredConsumeQueue implements ConsumeQueue {
    */
   async trimBefore(position: number): Promise<void> {
     for (let second = this.files.secondFileStart; second !== undefined; second = this.files.secondFileStart) {
-      if ((await this.#fieldAt(second - 1, QueueUnit.position)) >= position) return;
+      const lastPositionInOldest = await this.#fieldAt(second - 1, QueueUnit.position);
+      if (lastPositionInOldest >= position) return;
+
       await this.files.removeOldestFile();
       this.#firstOffset = await this.#fieldAt(second, QueueUnit.baseOffset);
       this.#forgetReads();
     }
+
     const { files } = this;
     if (!this.mayTrim(position)) return;
     if (this.#lastPosition < position && this.unflushedUnits === 0) {
       this.clear(files);
       return await files.removeOldestFile();
     }
-    this.#halfPosition = await this.#fieldAt(Math.floor((files.first + files.end - 1) / 2), QueueUnit.position);
+
+    const middle = Math.floor((files.first + files.end - 1) / 2);
+    this.#halfPosition = await this.#fieldAt(middle, QueueUnit.position);
     if (this.#halfPosition < position) files.sealNewest();
   }
 
@@ -254,20 +267,27 @@ export class StoredConsumeQueue implements ConsumeQueue {
       this.nextOffset = this.#firstOffset;
       return;
     }
-    this.#firstOffset = readU53(firstUnit ?? (await this.#unitBytes(this.files.first)), QueueUnit.baseOffset);
+
+    const first = firstUnit ?? (await this.#unitBytes(this.files.first));
+    this.#firstOffset = readU53(first, QueueUnit.baseOffset);
+
     const last = lastUnit ?? (await this.#unitBytes(this.#tail.end - 1));
     this.#lastPosition = readU53(last, QueueUnit.position);
     this.nextOffset = endOffsetOf(last, 0);
   }
 
+  #isInTail(unit: number): boolean {
+    return unit >= this.#tail.first && unit < this.#tail.end;
+  }
+
   async #fieldAt(unit: number, field: number): Promise<number> {
-    return unit >= this.#tail.first && unit < this.#tail.end
-      ? this.#tail.field(unit, field)
-      : readU53(await this.#unitBytes(unit), field);
+    if (this.#isInTail(unit)) return this.#tail.field(unit, field);
+    return readU53(await this.#unitBytes(unit), field);
   }
 
   async #unitBytes(unit: number): Promise<Uint8Array> {
-    if (unit >= this.#tail.first && unit < this.#tail.end) return this.#tail.copy(unit, unit + 1);
+    if (this.#isInTail(unit)) return this.#tail.copy(unit, unit + 1);
+
     const bytes = new Uint8Array(UNIT);
     await this.files.read(unit, bytes);
     return bytes;
@@ -281,13 +301,17 @@ export class StoredConsumeQueue implements ConsumeQueue {
       if (high - low <= SCAN_UNITS) {
         const block = new Uint8Array((high - low) * UNIT);
         const units = await this.files.read(low, block);
-        for (let i = 0; i < units; i++) if (readU53(block, i * UNIT + field) >= value) return low + i;
+        for (let i = 0; i < units; i++) {
+          if (readU53(block, i * UNIT + field) >= value) return low + i;
+        }
         // A read ends at the end of a file. The rest, if any, is in the next one.
         low += units;
         continue;
       }
+
       const middle = Math.floor((low + high) / 2);
-      if (readU53(await this.#unitBytes(middle), field) >= value) high = middle;
+      const bytes = await this.#unitBytes(middle);
+      if (readU53(bytes, field) >= value) high = middle;
       else low = middle + 1;
     }
     return low;
@@ -303,20 +327,19 @@ export class StoredConsumeQueue implements ConsumeQueue {
     if (window !== undefined) {
       const unit = window.unitOf(fromOffset);
       const count = Math.min(maxUnits, this.files.end - unit);
-      if (unit >= this.files.first && count > 0 && unit + count <= window.end) return window.read(unit, count, into);
+      const hasAll = unit >= this.files.first && count > 0 && unit + count <= window.end;
+      if (hasAll) return window.read(unit, count, into);
       this.#remember(fromOffset, fromOffset, unit);
     }
-    return this.#readCold(
-      fromOffset,
-      maxUnits,
-      into,
-      window !== undefined || this.#owner.windows.admits() ? this.#windows : null,
-    );
+
+    const getsWindow = window !== undefined || this.#owner.windows.admits();
+    return this.#readCold(fromOffset, maxUnits, into, getsWindow ? this.#windows : null);
   }
 
   /**
-   * @param windows gets a window from this offset on. If units are dropped during the read, the queue no longer uses
-   * that list
+   * Reads units from the files.
+   * @param windows the list that gets a new window from this offset on; null: none is kept. If units are dropped during
+   * the read, the queue no longer uses that list
    */
   async #readCold(
     fromOffset: number,
@@ -325,30 +348,37 @@ export class StoredConsumeQueue implements ConsumeQueue {
     windows: UnitWindow[] | null,
   ): Promise<number> {
     return this.#guard(async () => {
-      // Before a repetition, a trim may have removed all files.
+      // When #guard() repeats the read, a trim may have removed all files.
       if (this.files.first >= this.#tail.first) return await this.readUnits(fromOffset, maxUnits, into);
-      const cursor = this.#cursors?.get(fromOffset);
-      const unit =
-        cursor !== undefined && cursor >= this.files.first
-          ? cursor
-          : Math.max((await this.#searchFiles(QueueUnit.baseOffset, fromOffset + 1)) - 1, this.files.first);
-      const block = new Uint8Array(
-        Math.min(windows === null ? maxUnits : WINDOW_UNITS, Math.max(this.files.end - unit, 1)) * UNIT,
-      );
-      const window = new UnitWindow(unit, block.subarray(0, (await this.files.read(unit, block)) * UNIT));
+
+      let unit = this.#cursors?.get(fromOffset);
+      if (unit === undefined || unit < this.files.first) {
+        const after = await this.#searchFiles(QueueUnit.baseOffset, fromOffset + 1);
+        unit = Math.max(after - 1, this.files.first);
+      }
+
+      const wantedUnits = windows === null ? maxUnits : WINDOW_UNITS;
+      const storedUnits = Math.max(this.files.end - unit, 1);
+      const block = new Uint8Array(Math.min(wantedUnits, storedUnits) * UNIT);
+      const loadedUnits = await this.files.read(unit, block);
+      const window = new UnitWindow(unit, block.subarray(0, loadedUnits * UNIT));
       if (windows !== null) this.#owner.windows.add(window, windows);
+
       const units = window.read(unit, maxUnits, into);
       this.#remember(fromOffset, window.endOffset(unit + units - 1), unit + units);
       return units;
     }, 0);
   }
 
+  /** Moves a reader's cursor from `fromOffset` to `nextOffset`, which is in `unit`. */
   #remember(fromOffset: number, nextOffset: number, unit: number): void {
     this.#cursors ??= new Map();
     this.#cursors.delete(fromOffset);
     if (unit >= this.files.end) return;
+
     this.#cursors.set(nextOffset, unit);
     if (this.#cursors.size <= MAX_CURSORS) return;
+
     for (const oldest of this.#cursors.keys()) {
       this.#cursors.delete(oldest);
       return;
@@ -379,11 +409,10 @@ export class StoredConsumeQueue implements ConsumeQueue {
       } catch (error) {
         if (this.removed) return gone;
         if (this.files.first !== first) continue;
+
         this.#owner.onDamage(this, error as Error);
-        throw new LedgerError(
-          'INTERNAL',
-          `cannot read the index of queue ${this.topic}/${this.queueId}: ${(error as Error).message}`,
-        );
+        const reason = (error as Error).message;
+        throw new LedgerError('INTERNAL', `cannot read the index of queue ${this.topic}/${this.queueId}: ${reason}`);
       }
     }
   }

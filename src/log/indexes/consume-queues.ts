@@ -34,10 +34,7 @@ const HOT_UNITS = 512;
 const MAX_OPEN_FILES = 256;
 /** Number of queues that are written at the same time. More would make the log's writes wait for a thread. */
 const PARALLEL = 8;
-/**
- * Number of queues that are loaded at the same time. With many, the threads and the event loop rarely have to wake each
- * other.
- */
+/** Number of queues that are loaded at the same time. With many, threads and event loop rarely wake each other. */
 const PARALLEL_LOADS = 64;
 
 /** The owner of one topic's queues. */
@@ -76,6 +73,7 @@ export class ConsumeQueues {
     this.#options = options;
     this.#unitsPerFile = options.unitsPerFile ?? UNITS_PER_FILE;
     this.#files = new OpenFiles(options.disk, options.maxOpenFiles ?? MAX_OPEN_FILES);
+
     this.#owner = {
       hotUnits: options.hotUnits ?? HOT_UNITS,
       windows: new UnitWindows(),
@@ -113,18 +111,17 @@ export class ConsumeQueues {
    */
   queue(topic: string, topicId: number, queueId: number): ConsumeQueue {
     assert(!this.#isUnread, 'truncateFrom() comes before the first use of a queue');
+
     const known = this.#topics.get(topic)?.queues.get(queueId);
     if (known?.topicId === topicId) {
       this.#unclaimed.delete(known);
       return known;
     }
+
     if (known !== undefined) this.#remove(known);
-    const made = StoredConsumeQueue.empty(
-      this.#topicNamed(topic),
-      topic,
-      queueId,
-      this.#newFiles(topic, topicId, queueId),
-    );
+    const owner = this.#topicNamed(topic);
+    const files = this.#newFiles(topic, topicId, queueId);
+    const made = StoredConsumeQueue.empty(owner, topic, queueId, files);
     this.#add(made);
     return made;
   }
@@ -135,6 +132,7 @@ export class ConsumeQueues {
     const topic = this.#topicNamed(name);
     topic.isRemoved = true;
     this.#topics.delete(name);
+
     this.#inBackground(async () => {
       for (const queue of topic.queues.values()) {
         queue.files.forget();
@@ -142,6 +140,7 @@ export class ConsumeQueues {
         this.#dirty.delete(queue);
         if (scheduler?.shouldYield(1)) await scheduler.pause('background');
       }
+
       // A reader may still hold one queue, which must not keep all others in memory.
       topic.queues.clear();
       await this.#removeDirectory(`${directory}/${name}`);
@@ -155,9 +154,13 @@ export class ConsumeQueues {
   dropUnclaimed(): Promise<void> {
     for (const [topic, { queues }] of this.#topics) {
       const unclaimed = [...queues.values()].filter((queue) => this.#unclaimed.has(queue));
-      if (unclaimed.length === queues.size) this.removeTopic(topic);
-      else for (const queue of unclaimed) this.#remove(queue);
+      if (unclaimed.length === queues.size) {
+        this.removeTopic(topic);
+      } else {
+        for (const queue of unclaimed) this.#remove(queue);
+      }
     }
+
     const topics = new Set(this.#topics.keys());
     return this.#work.runPoisoning(() => this.#removeTopicsExcept(topics));
   }
@@ -176,33 +179,33 @@ export class ConsumeQueues {
       this.#inBackground(() => this.#removeTopicsExcept(new Set()));
       return Promise.resolve();
     }
+
     return this.#work.run(async () => {
-      if (this.#isUnread) await this.#loadAll(position);
-      else
-        await inParallel(
-          this.#queuesWhere(({ files }) => files.hasSurplus),
-          ({ files }) => files.trim(),
-        );
-      await inParallel(
-        this.#queuesWhere((queue) => queue.reaches(position)),
-        async (queue) => {
-          try {
-            await queue.truncateFrom(position);
-          } catch (error) {
-            if (!(error instanceof DamagedQueueError)) throw error;
-            this.#clear(queue);
-          }
-        },
-      );
+      if (this.#isUnread) {
+        await this.#loadAll(position);
+      } else {
+        const withSurplus = this.#queuesWhere(({ files }) => files.hasSurplus);
+        await inParallel(withSurplus, ({ files }) => files.trim());
+      }
+
+      const reaching = this.#queuesWhere((queue) => queue.reaches(position));
+      await inParallel(reaching, async (queue) => {
+        try {
+          await queue.truncateFrom(position);
+        } catch (error) {
+          if (!(error instanceof DamagedQueueError)) throw error;
+          this.#clear(queue);
+        }
+      });
     });
   }
 
-  /**
-   * Number of unflushed units, which are in memory only. The owner flushes after some time, or when this number grows.
-   */
+  /** Number of units that are only in memory. The owner flushes after some time, or when this number grows. */
   get unflushedUnits(): number {
     let units = 0;
-    for (const queue of this.#dirty) if (!queue.removed) units += queue.unflushedUnits;
+    for (const queue of this.#dirty) {
+      if (!queue.removed) units += queue.unflushedUnits;
+    }
     return units;
   }
 
@@ -219,18 +222,24 @@ export class ConsumeQueues {
     const forgetIfClean = (queue: StoredConsumeQueue): void => {
       if (queue.removed || queue.unflushedUnits === 0) this.#dirty.delete(queue);
     };
+
     const write = async (queue: StoredConsumeQueue): Promise<void> => {
       if (queue.files.hasSurplus) await queue.files.trim();
+
       const units = queue.removed ? new Uint8Array(0) : queue.takeFlushable(durablePosition);
       if (units.length > 0) {
         this.#unsynced.add(queue);
         await queue.files.write(units);
       }
+
       forgetIfClean(queue);
     };
+
     return this.#work.runPoisoning(() =>
       inParallel([...this.#dirty], (queue) => {
-        if (!queue.removed && (queue.files.hasSurplus || queue.hasFlushable(durablePosition))) return write(queue);
+        const needsDisk = !queue.removed && (queue.files.hasSurplus || queue.hasFlushable(durablePosition));
+        if (needsDisk) return write(queue);
+
         forgetIfClean(queue);
         return scheduler?.shouldYield(1) ? scheduler.pause('background') : null;
       }),
@@ -251,20 +260,18 @@ export class ConsumeQueues {
    * with a DiskError.
    */
   trimBefore(position: number): Promise<void> {
-    return this.#work.run(() =>
-      inParallel(
-        this.#queuesWhere((queue) => queue.mayTrim(position)),
-        async (queue) => {
-          try {
-            await queue.trimBefore(position);
-          } catch (error) {
-            // The damaged queue's old files stay until the next start rebuilds it.
-            if (!(error instanceof DamagedQueueError)) throw error;
-            this.#owner.onDamage(queue, error);
-          }
-        },
-      ),
-    );
+    return this.#work.run(() => {
+      const trimmable = this.#queuesWhere((queue) => queue.mayTrim(position));
+      return inParallel(trimmable, async (queue) => {
+        try {
+          await queue.trimBefore(position);
+        } catch (error) {
+          // The damaged queue's old files stay until the next start rebuilds it.
+          if (!(error instanceof DamagedQueueError)) throw error;
+          this.#owner.onDamage(queue, error);
+        }
+      });
+    });
   }
 
   /** Waits for running work and closes the files. Unflushed units are lost, and the next start rebuilds them. */
@@ -275,35 +282,28 @@ export class ConsumeQueues {
   async #loadAll(beforePosition: number): Promise<void> {
     const { disk, directory, maxOpenFiles = MAX_OPEN_FILES } = this.#options;
     const lanes = Math.max(PARALLEL, Math.min(PARALLEL_LOADS, maxOpenFiles));
+
     const names = new Map<string, string[]>();
     const topics = await disk.list(directory);
-    await inParallel(
-      topics,
-      async (topic) => {
-        names.set(topic, await disk.list(`${directory}/${topic}`));
-      },
-      lanes,
-    );
-    const found = topics.flatMap((topic) =>
-      (names.get(topic) ?? [])
-        .filter((name) => /^\d{1,5}$/.test(name))
-        .map((name) => ({ topic, queueId: Number(name) })),
-    );
+    const listQueues = async (topic: string): Promise<void> => {
+      names.set(topic, await disk.list(`${directory}/${topic}`));
+    };
+    await inParallel(topics, listQueues, lanes);
+
+    const found = topics.flatMap((topic) => {
+      const queueIds = (names.get(topic) ?? []).filter((name) => /^\d{1,5}$/.test(name));
+      return queueIds.map((id) => ({ topic, queueId: Number(id) }));
+    });
     await inParallel(found, ({ topic, queueId }) => this.#load(topic, queueId, beforePosition), lanes);
     this.#isUnread = false;
   }
 
   async #load(topic: string, queueId: number, beforePosition: number): Promise<void> {
+    const { disk } = this.#options;
     const directory = this.#directoryOf(topic, queueId);
+
     try {
-      const loaded = await QueueFiles.load(
-        this.#options.disk,
-        this.#files,
-        directory,
-        this.#unitsPerFile,
-        queueId,
-        beforePosition,
-      );
+      const loaded = await QueueFiles.load(disk, this.#files, directory, this.#unitsPerFile, queueId, beforePosition);
       if (loaded !== null) {
         const queue = await StoredConsumeQueue.load(this.#topicNamed(topic), topic, queueId, loaded);
         this.#add(queue);
@@ -314,6 +314,8 @@ export class ConsumeQueues {
     } catch (error) {
       if (!(error instanceof DamagedQueueError)) throw error;
     }
+
+    // The queue has no files, or damaged ones.
     await this.#removeDirectory(directory);
   }
 
@@ -324,8 +326,9 @@ export class ConsumeQueues {
 
   async #removeTopicsExcept(topics: ReadonlySet<string>): Promise<void> {
     const { disk, directory } = this.#options;
-    for (const name of await disk.list(directory))
+    for (const name of await disk.list(directory)) {
       if (!topics.has(name)) await this.#removeDirectory(`${directory}/${name}`);
+    }
   }
 
   /** Adds the topic if it is missing. */
@@ -344,25 +347,22 @@ export class ConsumeQueues {
   }
 
   /**
-   * Work on all queues must select first: awaiting 100,000 calls that need no disk would be one long turn of the event
-   * loop.
+   * Selects the queues that need work, before the work begins. Awaiting 100,000 calls that need no disk would be one
+   * long turn of the event loop.
    */
   #queuesWhere(isWanted: (queue: StoredConsumeQueue) => boolean): StoredConsumeQueue[] {
     const wanted: StoredConsumeQueue[] = [];
-    for (const { queues } of this.#topics.values())
-      for (const queue of queues.values()) if (isWanted(queue)) wanted.push(queue);
+    for (const { queues } of this.#topics.values()) {
+      for (const queue of queues.values()) {
+        if (isWanted(queue)) wanted.push(queue);
+      }
+    }
     return wanted;
   }
 
   #newFiles(topic: string, topicId: number, queueId: number): QueueFiles {
-    return new QueueFiles(
-      this.#options.disk,
-      this.#files,
-      this.#directoryOf(topic, queueId),
-      this.#unitsPerFile,
-      topicId,
-      queueId,
-    );
+    const directory = this.#directoryOf(topic, queueId);
+    return new QueueFiles(this.#options.disk, this.#files, directory, this.#unitsPerFile, topicId, queueId);
   }
 
   #directoryOf(topic: string, queueId: number): string {
@@ -406,10 +406,13 @@ async function inParallel<T>(
   const failures: Error[] = [];
   const lane = async (): Promise<void> => {
     while (next < items.length && failures.length === 0) {
-      const working = work(items[next++] as T);
+      const item = items[next] as T;
+      next++;
+      const working = work(item);
       if (working !== null) await working.catch((error: Error) => failures.push(error));
     }
   };
+
   await Promise.all(Array.from({ length: Math.min(lanes, items.length) }, lane));
   if (failures[0] !== undefined) throw failures[0];
 }

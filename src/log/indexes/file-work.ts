@@ -20,6 +20,7 @@ export class FileWork {
   runPoisoning(work: () => Promise<void>): Promise<void> {
     return this.run(async () => {
       if (this.#failure !== null) throw this.#failure;
+
       try {
         await work();
       } catch (error) {

@@ -63,6 +63,7 @@ export async function newestIndexed(
     readU32(header, Header.checksum) === shortCrc32(header, 0, Header.checksum);
   const itemCount = isIntact && readU32(header, Header.version) === VERSION ? readU32(header, Header.itemCount) : 0;
   if (itemCount === 0) return 0;
+
   const item = await read(HEADER_BYTES + (itemCount - 1) * ITEM_BYTES, ITEM_BYTES);
   return itemIsWhole(item, 0) ? readU53(item, Item.position) : 0;
 }
@@ -81,7 +82,7 @@ interface Block {
   readonly bytes: Uint8Array;
 }
 
-/** What the files of one index share. */
+/** The caches that the files of one index share. */
 export interface IndexCaches {
   readonly files: OpenFiles;
   readonly blocks: IndexBlocks;
@@ -128,7 +129,7 @@ export class IndexFile {
   #slots: Uint32Array | null;
   #flushedItems = 0;
   #pending: Uint8Array = new Uint8Array(0);
-  /** It takes new items from the start of its build on. */
+  /** New items are added to the filter from the start of its build on. */
   #filter: BloomFilter | null = null;
   #isFilterComplete = false;
   #isRemoved = false;
@@ -158,15 +159,19 @@ export class IndexFile {
   static async load(caches: IndexCaches, path: string): Promise<IndexFile> {
     const header = new Uint8Array(HEADER_BYTES);
     await caches.files.read(path, header, 0);
-    if (readU32(header, Header.checksum) !== shortCrc32(header, 0, Header.checksum))
+    if (readU32(header, Header.checksum) !== shortCrc32(header, 0, Header.checksum)) {
       throw new DamagedIndexError(`${path}: the header is damaged`);
+    }
     if (readU32(header, Header.magic) !== MAGIC || readU32(header, Header.version) !== VERSION) {
       throw new DamagedIndexError(`${path}: the format is not known to this release`);
     }
+
     const sizes = { slots: readU32(header, Header.slots), capacity: readU32(header, Header.capacity) };
     const isSealed = readU32(header, Header.sealed) === 1;
     const startPosition = readU53(header, Header.startPosition);
-    const loaded = new IndexFile(caches, path, sizes, startPosition, isSealed ? null : new Uint32Array(sizes.slots));
+    const slots = isSealed ? null : new Uint32Array(sizes.slots);
+    const loaded = new IndexFile(caches, path, sizes, startPosition, slots);
+
     loaded.beginTimeMs = readU53(header, Header.beginTimeMs);
     loaded.endTimeMs = readU53(header, Header.endTimeMs);
     loaded.itemCount = readU32(header, Header.itemCount);
@@ -174,6 +179,7 @@ export class IndexFile {
     loaded.coveredPosition = readU53(header, Header.coveredPosition);
     loaded.#syncedPosition = readU53(header, Header.syncedPosition);
     loaded.#syncedItems = readU32(header, Header.syncedItems);
+
     if (!isSealed) await loaded.#loadItems();
     return loaded;
   }
@@ -198,8 +204,10 @@ export class IndexFile {
   put(hash: number, position: number, logTimeMs: number): void {
     const slots = this.#slots;
     assert(slots !== null && this.accepts(logTimeMs), 'an index file that is not full');
+
     if (this.itemCount === 0) this.beginTimeMs = logTimeMs;
     this.endTimeMs = Math.max(this.endTimeMs, logTimeMs);
+
     const at = this.unflushedItems * ITEM_BYTES;
     if (at + ITEM_BYTES > this.#pending.length) this.#grow();
     const bytes = this.#pending;
@@ -209,6 +217,7 @@ export class IndexFile {
     writeU32(bytes, at + Item.timeDeltaMs, logTimeMs - this.beginTimeMs);
     writeU32(bytes, at + Item.previous, slots[slot] as number);
     writeU32(bytes, at + Item.checksum, shortCrc32(bytes, at, at + Item.checksum));
+
     this.itemCount++;
     // Item numbers start at 1, because 0 ends a chain.
     slots[slot] = this.itemCount;
@@ -228,26 +237,30 @@ export class IndexFile {
    */
   async flush(durablePosition: number, coveredPosition: number, complete: boolean): Promise<void> {
     let items = this.unflushedItems;
-    while (items > 0 && readU53(this.#pending, (items - 1) * ITEM_BYTES + Item.position) >= durablePosition) items--;
+    while (items > 0 && readU53(this.#pending, (items - 1) * ITEM_BYTES + Item.position) >= durablePosition) {
+      items--;
+    }
     const part = this.#pending.slice(0, items * ITEM_BYTES);
-    const seal = complete && this.#slots !== null && items === this.unflushedItems ? this.#slots : null;
+    const slotsToSeal = complete && items === this.unflushedItems ? this.#slots : null;
     const flushedItems = this.#flushedItems + items;
+
     await this.#files.use(this.path, true, async (file) => {
       if (part.length > 0) await file.write(part, HEADER_BYTES + this.#flushedItems * ITEM_BYTES);
-      if (seal !== null) {
-        await file.write(new Uint8Array(seal.buffer), HEADER_BYTES + this.sizes.capacity * ITEM_BYTES);
+      if (slotsToSeal !== null) {
+        await file.write(new Uint8Array(slotsToSeal.buffer), HEADER_BYTES + this.sizes.capacity * ITEM_BYTES);
         // A lost slot looks like an empty one, so the slots must be on stable storage before the header says that the
         // file is sealed.
         await file.sync();
         this.#syncedPosition = coveredPosition;
         this.#syncedItems = flushedItems;
       }
-      await file.write(this.#encodeHeader(flushedItems, coveredPosition, seal !== null), 0);
+      await file.write(this.#encodeHeader(flushedItems, coveredPosition, slotsToSeal !== null), 0);
     });
+
     this.#pending.copyWithin(0, part.length, this.unflushedItems * ITEM_BYTES);
     this.#flushedItems = flushedItems;
     this.coveredPosition = coveredPosition;
-    if (seal !== null) {
+    if (slotsToSeal !== null) {
       this.#slots = null;
       this.#pending = new Uint8Array(0);
     }
@@ -257,6 +270,7 @@ export class IndexFile {
     const covered = this.coveredPosition;
     const items = this.#flushedItems;
     await this.#files.use(this.path, false, (file) => file.sync());
+
     // These values reach the header with the next flush. Until then the header on disk has older, still valid ones.
     this.#syncedPosition = covered;
     this.#syncedItems = items;
@@ -280,7 +294,7 @@ export class IndexFile {
     return bytes;
   }
 
-  /** false: no item has this hash. Reads nothing. */
+  /** Returns false only if no item has this hash. Reads nothing from the disk. */
   mayHave(hash: number): boolean {
     return this.#filter === null || !this.#isFilterComplete || this.#filter.mayHave(hash);
   }
@@ -293,6 +307,7 @@ export class IndexFile {
   /** Reads all items, unless there is a filter. dropFilter() ends it early. @throws DamagedIndexError, DiskError */
   async buildFilter(scheduler: Scheduler): Promise<void> {
     if (this.#filter !== null) return;
+
     const filter = new BloomFilter(this.filterBytes);
     const count = this.itemCount;
     this.#filter = filter;
@@ -301,6 +316,7 @@ export class IndexFile {
       for (let first = 0; first < count; first += FILTER_ITEMS) {
         const items = await this.#items(first, Math.min(FILTER_ITEMS, count - first));
         for (let at = 0; at < items.length; at += ITEM_BYTES) filter.add(readU32(items, at + Item.hash));
+
         if (scheduler.shouldYield()) await scheduler.pause('background');
         if (this.#filter !== filter) return;
       }
@@ -341,9 +357,9 @@ export class IndexFile {
     beforePosition = Number.MAX_SAFE_INTEGER,
   ): Promise<Walked> {
     const slot = hash % this.sizes.slots;
-    let number = await (beforePosition === Number.MAX_SAFE_INTEGER
-      ? this.#slot(slot)
-      : this.#newestBefore(slot, beforePosition));
+    const isUnbounded = beforePosition === Number.MAX_SAFE_INTEGER;
+    let number = await (isUnbounded ? this.#slot(slot) : this.#newestBefore(slot, beforePosition));
+
     let steps = 0;
     let position = Number.MAX_SAFE_INTEGER;
     let block: Block | undefined;
@@ -352,19 +368,21 @@ export class IndexFile {
       const item = this.#itemIn(block, number);
       number = this.#previousOf(item, number, slot);
       steps++;
+
       position = readU53(item, Item.position);
       if (readU32(item, Item.hash) === hash) {
         const logTimeMs = this.beginTimeMs + readU32(item, Item.timeDeltaMs);
         if (!take({ position, logTimeMs })) return { steps, restBefore: null };
       }
     }
+
     return { steps, restBefore: number === 0 ? null : position + 1 };
   }
 
   #previousOf(item: Uint8Array, number: number, slot: number): number {
     const previous = readU32(item, Item.previous);
-    if (readU32(item, Item.hash) % this.sizes.slots !== slot || previous >= number)
-      throw new DamagedIndexError(`${this.path}: chain of slot ${slot}`);
+    const isInChain = readU32(item, Item.hash) % this.sizes.slots === slot;
+    if (!isInChain || previous >= number) throw new DamagedIndexError(`${this.path}: chain of slot ${slot}`);
     return previous;
   }
 
@@ -377,6 +395,7 @@ export class IndexFile {
       number = this.#previousOf(item, number, slot);
     }
 
+    // A long chain is not followed further. A binary search counts the items before `position` instead.
     let low = 0;
     let high = number;
     while (low < high) {
@@ -384,6 +403,7 @@ export class IndexFile {
       if ((await this.#positionOf(middle + 1)) >= position) high = middle;
       else low = middle + 1;
     }
+
     // A chain can be entered only at its head, so this scans backwards for one of its items. The chain is long, so that
     // is usually near.
     for (let end = low; end > 0; ) {
@@ -407,8 +427,10 @@ export class IndexFile {
     const from = (first + flushed - this.#flushedItems) * ITEM_BYTES;
     const unflushed = flushed === count ? null : this.#pending.slice(from, from + (count - flushed) * ITEM_BYTES);
     if (flushed === 0) return unflushed ?? new Uint8Array(0);
+
     const read = await this.#readItems(first, flushed);
     if (unflushed === null) return read;
+
     const all = new Uint8Array(count * ITEM_BYTES);
     all.set(read);
     all.set(unflushed, read.length);
@@ -417,7 +439,9 @@ export class IndexFile {
 
   async #slot(slot: number): Promise<number> {
     if (this.#slots !== null) return this.#slots[slot] as number;
-    return readU32(await this.#read(HEADER_BYTES + this.sizes.capacity * ITEM_BYTES + slot * 4, 4), 0);
+
+    const at = HEADER_BYTES + this.sizes.capacity * ITEM_BYTES + slot * 4;
+    return readU32(await this.#read(at, 4), 0);
   }
 
   async #item(number: number): Promise<Uint8Array> {
@@ -432,6 +456,7 @@ export class IndexFile {
 
   async #blockWith(number: number): Promise<Block> {
     if (number > this.itemCount) throw new DamagedIndexError(`${this.path}: item ${number} of ${this.itemCount}`);
+
     const start = number - 1 - ((number - 1) % BLOCK_ITEMS);
     if (number > this.#flushedItems) {
       const first = Math.max(start, this.#flushedItems);
@@ -450,9 +475,10 @@ export class IndexFile {
 
   async #read(at: number, sizeBytes: number): Promise<Uint8Array> {
     if (this.#isRemoved) throw new Error(`${this.path}: the file was removed`);
+
     const bytes = new Uint8Array(sizeBytes);
-    if ((await this.#files.read(this.path, bytes, at)) !== sizeBytes)
-      throw new DamagedIndexError(`${this.path}: the file is truncated`);
+    const readBytes = await this.#files.read(this.path, bytes, at);
+    if (readBytes !== sizeBytes) throw new DamagedIndexError(`${this.path}: the file is truncated`);
     return bytes;
   }
 
@@ -472,6 +498,7 @@ export class IndexFile {
     const whole = await this.#rebuildSlots(this.itemCount);
     if (whole === this.itemCount) return;
     if (whole < this.#syncedItems) throw new DamagedIndexError(`${this.path}: item ${whole + 1}`);
+
     this.itemCount = whole;
     this.#flushedItems = whole;
     this.coveredPosition = this.#syncedPosition;
@@ -485,13 +512,16 @@ export class IndexFile {
     const slots = new Uint32Array(this.sizes.slots);
     this.#slots = slots;
     this.endTimeMs = this.beginTimeMs;
+
     const block = new Uint8Array(Math.min(LOAD_ITEMS, items) * ITEM_BYTES);
     for (let first = 0; first < items; first += LOAD_ITEMS) {
       const wanted = block.subarray(0, Math.min(LOAD_ITEMS, items - first) * ITEM_BYTES);
       const read = await this.#files.read(this.path, wanted, HEADER_BYTES + first * ITEM_BYTES);
+
       for (let at = 0; at < wanted.length; at += ITEM_BYTES) {
         const number = first + at / ITEM_BYTES + 1;
         if (at + ITEM_BYTES > read || !itemIsWhole(wanted, at)) return number - 1;
+
         slots[readU32(wanted, at + Item.hash) % this.sizes.slots] = number;
         this.endTimeMs = Math.max(this.endTimeMs, this.beginTimeMs + readU32(wanted, at + Item.timeDeltaMs));
       }
@@ -505,16 +535,21 @@ export class IndexFile {
    */
   async truncateFrom(position: number): Promise<void> {
     assert(this.unflushedItems === 0, 'truncated at start only');
+
     let low = 0;
     let high = this.itemCount;
     while (low < high) {
       const middle = Math.floor((low + high) / 2);
-      if (readU53(await this.#readItems(middle, 1), Item.position) >= position) high = middle;
+      const item = await this.#readItems(middle, 1);
+      if (readU53(item, Item.position) >= position) high = middle;
       else low = middle + 1;
     }
-    if ((low < this.itemCount || this.#slots === null) && (await this.#rebuildSlots(low)) !== low) {
-      throw new DamagedIndexError(`${this.path}: items before position ${position}`);
+
+    if (low < this.itemCount || this.#slots === null) {
+      const whole = await this.#rebuildSlots(low);
+      if (whole !== low) throw new DamagedIndexError(`${this.path}: items before position ${position}`);
     }
+
     this.#syncedItems = Math.min(this.#syncedItems, low);
     this.#syncedPosition = Math.min(this.#syncedPosition, position);
     this.itemCount = low;
@@ -522,6 +557,7 @@ export class IndexFile {
     this.dropFilter();
     this.#blocks.clear();
     this.coveredPosition = Math.min(this.coveredPosition, position);
+
     // The header must not count items that later ones will overwrite.
     await this.flush(position, this.coveredPosition, false);
   }

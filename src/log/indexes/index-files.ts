@@ -105,6 +105,7 @@ export class IndexFiles {
     this.#options = options;
     this.#sizes = options.sizes ?? DEFAULT_SIZES;
     this.#maxSteps = options.maxSteps ?? MAX_STEPS;
+
     this.#caches = {
       files: new OpenFiles(options.disk, options.maxOpenFiles ?? MAX_OPEN_FILES),
       blocks: new IndexBlocks(),
@@ -120,12 +121,14 @@ export class IndexFiles {
     await options.disk.mkdir(options.directory);
     const found = await options.disk.list(options.directory);
     const names = found.filter((name) => /^\d{20}$/.test(name));
+
     let isWhole = !found.includes(DAMAGED);
     for (const name of names) {
       const path = `${options.directory}/${name}`;
       const file: IndexFile | null = isWhole ? await loadOrNull(index.#caches, path) : null;
       const previous: IndexFile | undefined = index.#list.at(-1);
-      // There is a gap if the previous file covers less than up to the start of this one.
+
+      // There is a gap if the previous file does not cover the log up to the start of this one.
       isWhole =
         file !== null &&
         file.startPosition === Number(name) &&
@@ -133,6 +136,7 @@ export class IndexFiles {
       if (file !== null && isWhole) index.#list.push(file);
       else await index.#removeFile(path);
     }
+
     if (found.includes(DAMAGED)) await options.disk.remove(`${options.directory}/${DAMAGED}`);
     return index;
   }
@@ -166,13 +170,13 @@ export class IndexFiles {
   put(hash: number, position: number, logTimeMs: number): void {
     let file: IndexFile | undefined = this.#list.at(-1);
     if (file?.accepts(logTimeMs) !== true) {
-      // An entry's first items may be in the previous file. The new file's start must then be after that entry's
-      // position.
+      // An entry's first items may be in the previous file. The new file must then start after that entry's position.
       const startPosition: number =
         file === undefined ? Math.min(this.#startPosition, position) : Math.max(position, this.#lastPosition + 1);
       assert(file === undefined || startPosition > file.startPosition, 'one entry fits into an index file');
       file = this.#make(startPosition);
     }
+
     file.put(hash, position, logTimeMs);
     this.#lastPosition = position;
   }
@@ -193,13 +197,15 @@ export class IndexFiles {
     const positions: number[] = [];
     let steps = 0;
     /** Start of the file that was searched last. */
-    let newer = beforePosition;
+    let searchedFrom = beforePosition;
+
     const take = ({ position, logTimeMs }: Found): boolean => {
       if (logTimeMs < fromTimeMs) return false;
       // Items of the same entry are adjacent, so comparing with the last position removes duplicates.
       if (logTimeMs <= toTimeMs && positions.at(-1) !== position) positions.push(position);
       return positions.length < max;
     };
+
     // If the last entry found has further items, they need not be read: the next search continues before that entry.
     const cutAt = (position: number): IndexHits => ({
       positions,
@@ -211,13 +217,14 @@ export class IndexFiles {
       if (file.itemCount === 0 || file.beginTimeMs > toTimeMs || file.endTimeMs < fromTimeMs) continue;
       // A file can begin with the last items of the entry at startPosition − 1.
       if (file.startPosition > beforePosition || !file.mayHave(hash)) continue;
-      if (steps >= this.#maxSteps) return cutAt(newer);
+      if (steps >= this.#maxSteps) return cutAt(searchedFrom);
+
       this.#filters?.request(file);
       try {
         const walked = await file.walk(hash, this.#maxSteps - steps, take, beforePosition);
         steps += walked.steps;
         if (walked.restBefore !== null) return cutAt(walked.restBefore);
-        newer = file.startPosition;
+        searchedFrom = file.startPosition;
       } catch (error) {
         // Retention removed the file during the search, and its entries, too.
         if (!this.#list.includes(file)) break;
@@ -225,7 +232,9 @@ export class IndexFiles {
         throw new LedgerError('INTERNAL', `cannot read the message index: ${(error as Error).message}`);
       }
     }
-    return { positions, restBefore: positions.length >= max && max > 0 ? (positions.at(-1) as number) : null };
+
+    const isFull = positions.length >= max && max > 0;
+    return { positions, restBefore: isFull ? (positions.at(-1) as number) : null };
   }
 
   /** Resolves when the filters that earlier searches have asked for are built, or have failed. */
@@ -235,12 +244,14 @@ export class IndexFiles {
 
   /** Like one call of search(), for entries at any position. */
   async find(hash: number, fromTimeMs: number, toTimeMs: number, max: number): Promise<readonly number[]> {
-    return (await this.search(hash, { fromTimeMs, toTimeMs, beforePosition: Number.MAX_SAFE_INTEGER, max })).positions;
+    const hits = await this.search(hash, { fromTimeMs, toTimeMs, beforePosition: Number.MAX_SAFE_INTEGER, max });
+    return hits.positions;
   }
 
   /** Like find(), by a message id. */
   findMessageId(id: { readonly high: Uint8Array; readonly low: number }, max: number): Promise<readonly number[]> {
-    return this.find(messageIdHash(id.high, 0, Math.floor(id.low / ID_BLOCK)), 0, Number.MAX_SAFE_INTEGER, max);
+    const hash = messageIdHash(id.high, 0, Math.floor(id.low / ID_BLOCK));
+    return this.find(hash, 0, Number.MAX_SAFE_INTEGER, max);
   }
 
   /**
@@ -255,15 +266,19 @@ export class IndexFiles {
   async #flush(position: number): Promise<void> {
     // A log without messages needs a file, too, to record what is covered.
     if (this.#list.length === 0 && position > this.#startPosition) this.#make(this.#startPosition);
+
     const files = [...this.#list];
     for (const [i, file] of files.entries()) {
       const next = files[i + 1];
       if (file.isSealed || file.startPosition > position) continue;
+
       const covered = Math.max(file.coveredPosition, Math.min(position, next?.startPosition ?? position));
-      if (file.unflushedItems === 0 && covered === file.coveredPosition && next === undefined) continue;
+      const isUnchanged = file.unflushedItems === 0 && covered === file.coveredPosition;
+      if (isUnchanged && next === undefined) continue;
+
       await file.flush(position, covered, next !== undefined);
-      // Only after a successful flush: on a full disk the file may not exist. The next flush writes again what a failed
-      // one left.
+      // The file is added only after a successful flush, because on a full disk it may not exist. The next flush
+      // repeats the writes of a failed one.
       this.#unsynced.add(file);
     }
   }
@@ -298,14 +313,13 @@ export class IndexFiles {
     await this.#work.run(async () => {
       // If entries before `position` are missing, the whole index is dropped and starts at `position`.
       const keepBefore = this.coveredPosition < position ? 0 : position;
-      for (
-        let file = this.#list.at(-1);
-        file !== undefined && file.startPosition >= keepBefore;
-        file = this.#list.at(-1)
-      ) {
+      let last = this.#list.at(-1);
+      while (last !== undefined && last.startPosition >= keepBefore) {
         this.#list.pop();
-        await this.#remove(file);
+        await this.#remove(last);
+        last = this.#list.at(-1);
       }
+
       try {
         await this.#list.at(-1)?.truncateFrom(position);
       } catch (error) {
@@ -313,6 +327,7 @@ export class IndexFiles {
         isWhole = false;
         for (const file of this.#list.splice(0).reverse()) await this.#remove(file);
       }
+
       if (this.#list.length === 0) this.#startPosition = position;
       this.#lastPosition = position - 1;
       this.#filters?.truncated();
@@ -324,7 +339,8 @@ export class IndexFiles {
   trimBefore(position: number): Promise<void> {
     return this.#work.run(async () => {
       for (let next = this.#list[1]; next !== undefined && next.startPosition <= position; next = this.#list[1]) {
-        await this.#remove(this.#list.shift() as IndexFile);
+        const oldest = this.#list.shift() as IndexFile;
+        await this.#remove(oldest);
       }
     });
   }

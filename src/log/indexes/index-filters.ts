@@ -33,14 +33,14 @@ export class IndexFilters {
     this.#onDamage = onDamage;
   }
 
-  /** A search has to read this file. */
+  /** Builds the file's filter in the background, once. Called when a search has to read the file. */
   request(file: IndexFile): void {
     if (this.#requested.has(file)) return;
     this.#requested.add(file);
     this.#builds.run(() => this.#build(file)).catch((error: Error) => this.#failed(file, error));
   }
 
-  /** The last file has lost its filter, and older ones may be within the limit again. */
+  /** Called after a truncation: the last file has lost its filter, and older ones may be within the limit again. */
   truncated(): void {
     this.#requested = new WeakSet();
   }
@@ -50,7 +50,7 @@ export class IndexFilters {
     return this.#builds.run(() => Promise.resolve());
   }
 
-  /** Waits for at most one read. */
+  /** Ends the builds. It waits for at most one read. */
   close(): Promise<void> {
     this.#isClosed = true;
     for (const file of this.#files) file.dropFilter();
@@ -70,7 +70,7 @@ export class IndexFilters {
   }
 
   #failed(file: IndexFile, error: Error): void {
-    // Another error can pass, such as a lack of descriptors. If it stays, the searches report it.
+    // Other errors may be temporary, such as a lack of descriptors. If one persists, the searches report it.
     if (error instanceof DamagedIndexError) this.#onDamage(error);
     else this.#requested.delete(file);
   }

@@ -32,6 +32,7 @@ export class OpenFiles {
     this.#slots.delete(path);
     this.#slots.set(path, slot);
     slot.users++;
+
     try {
       return await work(await slot.file);
     } catch (error) {
@@ -67,6 +68,7 @@ export class OpenFiles {
     // not be closed twice.
     for (const [name, slot] of this.#slots) {
       if (name !== path && !name.startsWith(`${path}/`)) continue;
+
       this.#slots.delete(name);
       slot.doomed = true;
       await this.#closeIdle(slot);
@@ -85,6 +87,7 @@ export class OpenFiles {
     for (const [name, slot] of this.#slots) {
       if (this.#slots.size <= this.#maxOpenFiles) return;
       if (slot.users > 0) continue;
+
       this.#slots.delete(name);
       slot.doomed = true;
       await this.#closeIdle(slot);

@@ -9,7 +9,7 @@ export const WINDOW_UNITS = 4_096;
 export const MAX_WINDOWS = 96;
 /** Enough for a few groups at different offsets. One long backlog then leaves the windows of other queues in place. */
 const MAX_WINDOWS_OF_QUEUE = 4;
-/** While there is no room, one of so many readers without a window gets one. */
+/** At MAX_WINDOWS, only one in this many readers without a window gets one. */
 const ADMITTED_EVERY = 16;
 
 /** The verified units [first, end) of a queue's files. */
@@ -30,7 +30,7 @@ export class UnitWindow {
     return offset >= readU53(this.#bytes, QueueUnit.baseOffset) && offset <= this.endOffset(this.end - 1);
   }
 
-  /** @param offset one that it reaches */
+  /** @param offset one for which reaches() is true */
   unitOf(offset: number): number {
     return firstWhere(this.first, this.end, (unit) => this.endOffset(unit) > offset);
   }
@@ -42,8 +42,8 @@ export class UnitWindow {
   /** @param into has capacity for `maxUnits` */
   read(from: number, maxUnits: number, into: UnitBatch): number {
     into.length = 0;
-    for (let unit = from; unit < Math.min(this.end, from + maxUnits); unit++)
-      takeUnit(this.#bytes, (unit - this.first) * UNIT, into);
+    const to = Math.min(this.end, from + maxUnits);
+    for (let unit = from; unit < to; unit++) takeUnit(this.#bytes, (unit - this.first) * UNIT, into);
     return into.length;
   }
 }
@@ -53,7 +53,7 @@ export class UnitWindow {
  * search the files for its first unit. Consumers move forwards, so the oldest window is dropped first.
  */
 export class UnitWindows {
-  /** Each with the list of its queue. Map and lists have the oldest first. */
+  /** Window → the list of windows of its queue. The map and the lists have the oldest first. */
   readonly #all = new Map<UnitWindow, UnitWindow[]>();
   #asked = 0;
 
@@ -62,17 +62,27 @@ export class UnitWindows {
    * before its second use, and every read would verify eight times the units that it needs.
    */
   admits(): boolean {
-    return this.#all.size < MAX_WINDOWS || this.#asked++ % ADMITTED_EVERY === 0;
+    if (this.#all.size < MAX_WINDOWS) return true;
+
+    const isAdmitted = this.#asked % ADMITTED_EVERY === 0;
+    this.#asked++;
+    return isAdmitted;
   }
 
   add(window: UnitWindow, ofQueue: UnitWindow[]): void {
-    if (ofQueue.length === MAX_WINDOWS_OF_QUEUE) this.#dropOldest(ofQueue);
-    else if (this.#all.size === MAX_WINDOWS) this.#dropOldest(this.#all.values().next().value as UnitWindow[]);
+    if (ofQueue.length === MAX_WINDOWS_OF_QUEUE) {
+      this.#dropOldest(ofQueue);
+    } else if (this.#all.size === MAX_WINDOWS) {
+      const listWithOldest = this.#all.values().next().value as UnitWindow[];
+      this.#dropOldest(listWithOldest);
+    }
+
     ofQueue.push(window);
     this.#all.set(window, ofQueue);
   }
 
   #dropOldest(ofQueue: UnitWindow[]): void {
-    this.#all.delete(ofQueue.shift() as UnitWindow);
+    const oldest = ofQueue.shift() as UnitWindow;
+    this.#all.delete(oldest);
   }
 }
