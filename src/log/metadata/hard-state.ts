@@ -59,6 +59,7 @@ export function encodeHardState(state: StoredHardState, sequence: number, into: 
     state.opaque.length <= MAX_HARD_STATE_OPAQUE_BYTES,
     `opaque part of the hard state too long: ${state.opaque.length}`,
   );
+
   into.fill(0, 0, SLOT_BYTES);
   writeU32(into, At.magic, MAGIC);
   writeU32(into, At.version, VERSION);
@@ -70,6 +71,7 @@ export function encodeHardState(state: StoredHardState, sequence: number, into: 
   writeU53(into, At.voteFloor, state.voteFloor);
   writeU53(into, At.voteFloorTerm, state.voteFloorTerm ?? 0);
   writeU32(into, At.recordsWrites, state.recordsWrites === true ? 1 : 0);
+
   into.set(state.opaque, At.opaque);
   writeU32(into, At.opaqueChecksum, crc32(state.opaque));
   writeU32(into, At.checksum, crc32(into.subarray(0, At.checksum)));
@@ -86,13 +88,17 @@ export interface HardStateSlot {
 export function decodeHardState(slot: Uint8Array): HardStateSlot | 'empty' | 'bad' {
   const head = slot.subarray(0, SECTOR_BYTES);
   if (head.every((byte) => byte === 0)) return 'empty';
-  if (slot.length < SLOT_BYTES || readU32(slot, At.magic) !== MAGIC || readU32(slot, At.version) !== VERSION)
-    return 'bad';
+
+  if (slot.length < SLOT_BYTES) return 'bad';
+  if (readU32(slot, At.magic) !== MAGIC || readU32(slot, At.version) !== VERSION) return 'bad';
   if (readU32(slot, At.checksum) !== crc32(head.subarray(0, At.checksum))) return 'bad';
+
   const opaqueBytes = readU32(slot, At.opaqueBytes);
   if (opaqueBytes > MAX_HARD_STATE_OPAQUE_BYTES) return 'bad';
   const opaque = slot.slice(At.opaque, At.opaque + opaqueBytes);
   const opaqueIsWhole = crc32(opaque) === readU32(slot, At.opaqueChecksum);
+
+  const voteFloorTerm = readU53(slot, At.voteFloorTerm);
   return {
     sequence: readU53(slot, At.sequence),
     opaqueIsWhole,
@@ -101,7 +107,7 @@ export function decodeHardState(slot: Uint8Array): HardStateSlot | 'empty' | 'ba
       votedFor: readU32(slot, At.votedFor),
       durableEndPosition: readU53(slot, At.durableEndPosition),
       voteFloor: readU53(slot, At.voteFloor),
-      ...(readU53(slot, At.voteFloorTerm) === 0 ? {} : { voteFloorTerm: readU53(slot, At.voteFloorTerm) }),
+      ...(voteFloorTerm === 0 ? {} : { voteFloorTerm }),
       ...(readU32(slot, At.recordsWrites) === 0 ? {} : { recordsWrites: true }),
       opaque: opaqueIsWhole ? opaque : new Uint8Array(0),
     },
@@ -122,21 +128,31 @@ function otherVersionOf(slot: Uint8Array): number | null {
  */
 function newestOf(bytes: Uint8Array, path: string): HardStateSlot | null {
   const slots = [decodeHardState(bytes.subarray(0, SLOT_BYTES)), decodeHardState(bytes.subarray(SLOT_BYTES))];
+
   let newest: HardStateSlot | null = null;
   let other: HardStateSlot | null = null;
   for (const [at, slot] of slots.entries()) {
     const version = slot === 'bad' ? otherVersionOf(bytes.subarray(at * SLOT_BYTES)) : null;
-    // As damage, it would make this replica quarantine its directory.
+    // If another release's file were reported as damage, this replica would quarantine its directory.
     if (version !== null) throw ofOtherRelease(`${path}: format ${version} of the file`);
     if (slot === 'bad') throw new HardStateCorrupt(`${path} is damaged`);
     if (slot === 'empty') continue;
-    [newest, other] = newest === null || slot.sequence > newest.sequence ? [slot, newest] : [newest, slot];
+
+    if (newest === null || slot.sequence > newest.sequence) {
+      other = newest;
+      newest = slot;
+    } else {
+      other = slot;
+    }
   }
   if (newest === null) return null;
+
   // The slots are written alternately, so the other slot has the previous sequence number. It is empty only beside
   // number 1.
   if (newest.sequence - (other?.sequence ?? 0) !== 1) throw new HardStateCorrupt(`${path} is missing its second copy`);
   if (newest.opaqueIsWhole) return newest;
+
+  // The newest write was torn. Its term and vote are valid; the opaque part is that of the previous save, if any.
   if (other === null) return { ...newest, state: { ...newest.state, opaque: new Uint8Array(0) } };
   if (!other.opaqueIsWhole) throw new HardStateCorrupt(`${path} has no intact data`);
   return { ...newest, state: { ...newest.state, opaque: other.state.opaque } };
@@ -178,20 +194,24 @@ export class HardStateFile {
     const path = `${directory}/hard-state`;
     const file = await disk.open(path, { access: 'readwrite', create: true, durable: true });
     const buffer = disk.allocateAligned(SLOT_BYTES);
+
     try {
       const bytes = new Uint8Array(2 * SLOT_BYTES);
       const readBytes = await file.read(bytes, 0);
       if (readBytes < bytes.length) {
         // Both slots are allocated before the first save, so a shorter file must be all zeros.
         if (bytes.some((byte) => byte !== 0)) throw new HardStateCorrupt(`${path} is truncated`);
+
         await file.write(buffer, 0);
         await file.write(buffer, SLOT_BYTES);
         await disk.syncDirectory(directory);
         return new HardStateFile(file, buffer, 0, null);
       }
+
       const newest = newestOf(bytes, path);
-      if (newest === null) await disk.syncDirectory(directory);
-      else {
+      if (newest === null) {
+        await disk.syncDirectory(directory);
+      } else {
         // The state may come from a cache and not be on disk, if its write was interrupted. So it is written again
         // before it is used.
         const at = (newest.sequence % 2) * SLOT_BYTES;
@@ -200,6 +220,7 @@ export class HardStateFile {
         else encodeHardState(newest.state, newest.sequence, buffer);
         await file.write(buffer, at);
       }
+
       return new HardStateFile(file, buffer, newest?.sequence ?? 0, newest?.state ?? null);
     } catch (error) {
       await file.close();
@@ -215,6 +236,7 @@ export class HardStateFile {
   /** Resolves when `state`, or a newer one, is on stable storage. The first failure is final. */
   save(state: StoredHardState): Promise<void> {
     if (this.#failed !== null) return Promise.reject(this.#failed);
+
     this.#next = state;
     const saved = new Promise<void>((resolve, reject) => this.#waiters.push({ resolve, reject }));
     if (!this.#writing) void this.#writeAll();
@@ -232,6 +254,7 @@ export class HardStateFile {
       const waiters = this.#waiters;
       this.#next = null;
       this.#waiters = [];
+
       try {
         encodeHardState(state, this.#sequence + 1, this.#buffer);
         await this.#file.write(this.#buffer, ((this.#sequence + 1) % 2) * SLOT_BYTES);
@@ -240,6 +263,7 @@ export class HardStateFile {
         for (const waiter of [...waiters, ...this.#waiters]) waiter.reject(this.#failed);
         break;
       }
+
       this.#sequence++;
       this.#state = state;
       for (const waiter of waiters) waiter.resolve();

@@ -30,15 +30,19 @@ interface Copy {
  */
 export async function repairMeta(disk: Disk, directory: string, identity: MetaIdentity): Promise<boolean> {
   const names = await disk.list(directory);
+  if (!names.includes(META_COPY_NAME)) return false;
+
   // A directory without data was emptied, so meta.json is not restored there.
-  if (!names.includes(META_COPY_NAME) || names.every((name) => name === 'meta.json' || NOT_DATA.has(name)))
-    return false;
+  const hasData = names.some((name) => name !== 'meta.json' && !NOT_DATA.has(name));
+  if (!hasData) return false;
+
   const copy = (await orDamaged(() => readCopy(disk, directory)))?.meta;
   if (copy === undefined || !isOf(copy, identity)) return false;
-  const meta = names.includes('meta.json')
-    ? await orDamaged(async () => parseMeta(await readText(disk, `${directory}/meta.json`), directory))
-    : null;
+
+  const readMeta = async (): Promise<Meta> => parseMeta(await readText(disk, `${directory}/meta.json`), directory);
+  const meta = names.includes('meta.json') ? await orDamaged(readMeta) : null;
   if (meta !== null && isOf(meta, identity) && isOfSameLife(meta, copy)) return false;
+
   await replaceMeta(disk, directory, copy);
   return true;
 }
@@ -57,22 +61,27 @@ export async function copyMeta(disk: Disk, directory: string, meta: Meta): Promi
 }
 
 /**
- * Keeps voters for which a full disk has refused a new meta.json. Rejects with a DiskError other than a full disk.
- * @param aheadOf `othersAsOf` in meta.json; 0 if it has none @returns whether they were kept
+ * Stores new voters in the copy when a full disk has refused a new meta.json. Rejects with a DiskError other than a
+ * full disk.
+ * @param aheadOf `othersAsOf` in meta.json; 0 if it has none
+ * @returns whether the voters were stored
  */
 export function copyAhead(disk: Disk, directory: string, meta: Meta, aheadOf: number): Promise<boolean> {
   return overwriteCopy(disk, directory, { ...meta, aheadOf });
 }
 
 /**
- * Takes no space, except on file systems that copy on write. A torn write destroys the copy, and the next start has
- * only meta.json. If this fails on a full disk, only the log has the new voters. If that part is then damaged, the
- * replica knows only the former ones, and as the last of those it refuses to start. It needs an empty directory, not
+ * Overwrites the copy in place, which takes no space, except on file systems that copy on write. A torn write destroys
+ * the copy, and the next start has only meta.json.
+ * If this fails on a full disk, only the log has the new voters. If that part of the log is then damaged, the replica
+ * knows only the former voters, and as the last of those it refuses to start. It then needs an empty directory, not
  * `raft recover`.
  * @returns false if there is no copy or no space
  */
 async function overwriteCopy(disk: Disk, directory: string, contents: CopyText): Promise<boolean> {
-  if (!(await disk.list(directory)).includes(META_COPY_NAME)) return false;
+  const names = await disk.list(directory);
+  if (!names.includes(META_COPY_NAME)) return false;
+
   const file = await disk.open(`${directory}/${META_COPY_NAME}`, { access: 'readwrite' });
   try {
     await file.write(encodeCopy(contents), 0);
@@ -88,12 +97,15 @@ async function overwriteCopy(disk: Disk, directory: string, contents: CopyText):
 
 /**
  * @param meta the contents of meta.json
- * @returns them with the voters of copyAhead(); null if the copy has no newer ones
+ * @returns `meta` with the voters that copyAhead() stored; null if the copy has no newer ones
  */
 export async function loadAhead(disk: Disk, directory: string, meta: Meta): Promise<Meta | null> {
-  if (!(await disk.list(directory)).includes(META_COPY_NAME)) return null;
+  const names = await disk.list(directory);
+  if (!names.includes(META_COPY_NAME)) return null;
+
   const copy = await orDamaged(() => readCopy(disk, directory));
   if (copy?.aheadOf !== (meta.othersAsOf ?? 0) || copy.meta.incarnation !== meta.incarnation) return null;
+
   const { others = [], othersAsOf = 0 } = copy.meta;
   return { ...meta, others, othersAsOf };
 }
@@ -118,8 +130,10 @@ function isOfSameLife(meta: Meta, copy: Meta): boolean {
 }
 
 export async function readCopy(disk: Disk, directory: string): Promise<Copy | null> {
-  const [checksum, text = ''] = (await readText(disk, `${directory}/${META_COPY_NAME}`)).split('\n');
+  const contents = await readText(disk, `${directory}/${META_COPY_NAME}`);
+  const [checksum, text = ''] = contents.split('\n');
   if (checksum !== String(crc32(Buffer.from(text)))) return null;
+
   const { aheadOf, ...meta }: CopyText = parseMeta(text, directory);
   return { meta, aheadOf: aheadOf ?? null };
 }

@@ -68,11 +68,14 @@ export function encodeSnapshotHeader(meta: SnapshotMeta): Uint8Array {
  */
 export function decodeSnapshotHeader(bytes: Uint8Array, name: string): SnapshotMeta {
   if (bytes.length < SNAPSHOT_HEADER_BYTES) throw new SnapshotDamagedError(`${name}: the header is incomplete`);
-  if (readU32(bytes, At.checksum) !== crc32(bytes.subarray(0, At.checksum)))
+  if (readU32(bytes, At.checksum) !== crc32(bytes.subarray(0, At.checksum))) {
     throw new SnapshotDamagedError(`${name}: the checksum of the header is wrong`);
+  }
   if (readU32(bytes, At.magic) !== MAGIC) throw new SnapshotDamagedError(`${name}: the file is not a snapshot`);
-  if (readU32(bytes, At.version) !== VERSION)
-    throw ofOtherRelease(`${name}: format ${readU32(bytes, At.version)} of the snapshot`);
+
+  const version = readU32(bytes, At.version);
+  if (version !== VERSION) throw ofOtherRelease(`${name}: format ${version} of the snapshot`);
+
   return {
     index: readU53(bytes, At.index),
     term: readU32(bytes, At.term),
@@ -99,6 +102,9 @@ const TRIM_NOTE = 'trimming-';
 /** Name of the empty file that says that the log is being trimmed to the snapshot at `position`. */
 export const trimNoteName = (position: number): string => `${TRIM_NOTE}${position}`;
 
-/** @param names of the files beside the snapshots @returns the positions that their notes of trims name */
+/**
+ * The positions of the trims that were announced by a note.
+ * @param names of the files in the directory of the snapshots
+ */
 export const announcedTrims = (names: readonly string[]): number[] =>
   names.filter((name) => name.startsWith(TRIM_NOTE)).map((name) => Number(name.slice(TRIM_NOTE.length)));

@@ -18,8 +18,8 @@ const NAME = /^\d{20}-\d+$/;
 const SAVING = 'saving.tmp';
 const RECEIVING = 'receiving.tmp';
 /**
- * For a lost snapshot that is received again. It has its own name, because one that replaces the log may be received at
- * the same time.
+ * Temporary file for a lost snapshot that is received again. It has its own name, because a snapshot that replaces the
+ * log may be received at the same time.
  */
 const REPAIRING = 'mending.tmp';
 /** A state is written in slices of this size, so that no single write delays the log for long. */
@@ -57,14 +57,16 @@ export class SnapshotStore {
   static async open(disk: Disk, directory: string): Promise<SnapshotStore> {
     const store = new SnapshotStore(disk, directory);
     await disk.mkdir(directory);
-    // The log is trimmed before a listed snapshot, so a power loss must not remove its name. A killed process may not
-    // have synced it.
+    // The log may be trimmed up to a listed snapshot, so a power loss must not remove that snapshot's name. A killed
+    // process may not have synced it.
     await disk.syncDirectory(directory);
+
     const names = await disk.list(directory);
     store.#announced = announcedTrims(names);
     for (const name of names) {
+      const isTemporary = name === SAVING || name === RECEIVING || name === REPAIRING;
       if (NAME.test(name)) await store.#readHeader(name);
-      else if (name === SAVING || name === RECEIVING || name === REPAIRING) await disk.remove(`${directory}/${name}`);
+      else if (isTemporary) await disk.remove(`${directory}/${name}`);
     }
     return store;
   }
@@ -90,6 +92,7 @@ export class SnapshotStore {
    */
   save(place: SnapshotPlace, state: Uint8Array): Promise<SnapshotMeta> {
     const meta: SnapshotMeta = { ...place, sizeBytes: state.length, stateChecksum: crc32(state) };
+
     return this.#run(async () => {
       await this.#disk.remove(`${this.#directory}/${SAVING}`);
       try {
@@ -100,6 +103,7 @@ export class SnapshotStore {
         if (isOutOfSpace(error)) await this.#disk.remove(`${this.#directory}/${SAVING}`);
         throw error;
       }
+
       this.savedCount++;
       return meta;
     });
@@ -112,20 +116,25 @@ export class SnapshotStore {
   async load(meta: SnapshotMeta): Promise<Uint8Array> {
     const name = snapshotName(meta);
     const bytes = new Uint8Array(SNAPSHOT_HEADER_BYTES + meta.sizeBytes);
+
     try {
       const read = await this.#withFile(name, false, (file) => file.read(bytes, 0));
       if (read !== bytes.length) throw new SnapshotDamagedError(`${name}: the file is truncated`);
+
       const state = bytes.subarray(SNAPSHOT_HEADER_BYTES);
       const stateChecksum = decodeSnapshotHeader(bytes, name).stateChecksum;
-      if (stateChecksum !== meta.stateChecksum || crc32(state) !== stateChecksum)
+      if (stateChecksum !== meta.stateChecksum || crc32(state) !== stateChecksum) {
         throw new SnapshotDamagedError(`${name}: the checksum of the state is wrong`);
+      }
       return state;
     } catch (error) {
       // A lack of descriptors says nothing about the file, which may be intact.
       if (!isOutOfSpace(error)) this.#exclude(name);
+
       // A sector that cannot be read counts as damage, so that the caller tries an older snapshot.
-      if (error instanceof DiskError && error.code === 'EIO')
+      if (error instanceof DiskError && error.code === 'EIO') {
         throw new SnapshotDamagedError(`${name}: ${error.message}`);
+      }
       throw error;
     }
   }
@@ -185,11 +194,12 @@ export class SnapshotStore {
     const path = `${this.#directory}/${name}`;
     await this.#disk.remove(path);
     const file = await this.#disk.open(path, { access: 'readwrite', create: true });
-    return new SnapshotReceiver(file, (meta) =>
+
+    const install = (meta: SnapshotMeta): Promise<void> =>
       this.#run(async () => {
         await this.#install(name, meta);
-      }),
-    );
+      });
+    return new SnapshotReceiver(file, install);
   }
 
   /**
@@ -197,9 +207,10 @@ export class SnapshotStore {
    * `keeps` returns true (segment heads). Rejects with a DiskError.
    */
   removeBefore(position: number, keeps: (position: number) => boolean = () => false): Promise<void> {
-    return this.#remove(
-      (name, newest) => snapshotPosition(name) < position && !keeps(snapshotPosition(name)) && name !== newest,
-    );
+    return this.#remove((name, newest) => {
+      const at = snapshotPosition(name);
+      return at < position && !keeps(at) && name !== newest;
+    });
   }
 
   /**
@@ -207,8 +218,9 @@ export class SnapshotStore {
    * deleted. Rejects with a DiskError; after a full disk it may be retried.
    */
   async announceTrim(fromPosition: number, position: number): Promise<void> {
-    // Frees space for the note.
+    // Removing snapshots first frees space for the note.
     await this.removeBefore(position, (one) => one <= fromPosition);
+
     await this.#run(async () => {
       await this.#withFile(trimNoteName(position), true, (file) => file.sync());
       await this.#disk.syncDirectory(this.#directory);
@@ -225,13 +237,13 @@ export class SnapshotStore {
   }
 
   /**
-   * Removes the notes of trims. One that a crash brings back names no position after the log's start, and so does no
-   * harm.
+   * Removes the notes of trims. A note that a crash brings back does no harm, because it names no position after the
+   * log's start.
    */
   endTrim(): Promise<void> {
     return this.#run(async () => {
-      for (const position of this.#announced.splice(0))
-        await this.#disk.remove(`${this.#directory}/${trimNoteName(position)}`);
+      const announced = this.#announced.splice(0);
+      for (const position of announced) await this.#disk.remove(`${this.#directory}/${trimNoteName(position)}`);
     });
   }
 
@@ -254,8 +266,10 @@ export class SnapshotStore {
     return this.#run(async () => {
       const whole = this.#snapshots.map(snapshotName);
       const gone = [...whole, ...this.#damaged].filter((name) => isGone(name, whole.at(-1)));
+
       this.#snapshots = this.#snapshots.filter((meta) => !gone.includes(snapshotName(meta)));
       this.#damaged = this.#damaged.filter((name) => !gone.includes(name));
+
       for (const name of gone) await this.#disk.remove(`${this.#directory}/${name}`);
       if (gone.length > 0) await this.#disk.syncDirectory(this.#directory);
     });
@@ -268,9 +282,11 @@ export class SnapshotStore {
         await file.read(bytes, 0);
         return file.sizeBytes();
       });
+
       const meta = decodeSnapshotHeader(bytes, name);
-      if (snapshotName(meta) !== name || sizeBytes !== this.fileBytes(meta))
+      if (snapshotName(meta) !== name || sizeBytes !== this.fileBytes(meta)) {
         throw new SnapshotDamagedError(`${name}: the size or the name does not match the header`);
+      }
       this.#add(meta);
     } catch (error) {
       if (!(error instanceof SnapshotDamagedError) && !isUnreadable(error)) throw error;
@@ -280,9 +296,8 @@ export class SnapshotStore {
 
   #add(meta: SnapshotMeta): void {
     const name = snapshotName(meta);
-    this.#snapshots = [...this.#snapshots.filter((one) => snapshotName(one) !== name), meta].sort(
-      (a, b) => a.index - b.index,
-    );
+    const others = this.#snapshots.filter((one) => snapshotName(one) !== name);
+    this.#snapshots = [...others, meta].sort((a, b) => a.index - b.index);
     this.#damaged = this.#damaged.filter((one) => one !== name);
   }
 
@@ -290,6 +305,7 @@ export class SnapshotStore {
     const others = this.#snapshots.filter((meta) => snapshotName(meta) !== name);
     // The snapshot was removed while it was read, so the failure is no damage.
     if (others.length === this.#snapshots.length) return;
+
     this.#snapshots = others;
     this.#damaged.push(name);
   }
@@ -301,7 +317,8 @@ export class SnapshotStore {
   }
 
   async #withFile<T>(name: string, create: boolean, work: (file: DiskFile) => Promise<T>): Promise<T> {
-    const file = await this.#disk.open(`${this.#directory}/${name}`, { access: create ? 'readwrite' : 'read', create });
+    const access = create ? 'readwrite' : 'read';
+    const file = await this.#disk.open(`${this.#directory}/${name}`, { access, create });
     try {
       return await work(file);
     } finally {
@@ -358,12 +375,16 @@ export class SnapshotReceiver {
   async write(slice: Uint8Array): Promise<void> {
     const at = this.#receivedBytes;
     this.#receivedBytes += slice.length;
+
     const headerPart = Math.min(Math.max(SNAPSHOT_HEADER_BYTES - at, 0), slice.length);
-    if (headerPart > 0) this.#header.set(slice.subarray(0, headerPart), at);
-    if (headerPart > 0 && this.#receivedBytes >= SNAPSHOT_HEADER_BYTES) this.#meta = this.#checkedHeader();
+    if (headerPart > 0) {
+      this.#header.set(slice.subarray(0, headerPart), at);
+      if (this.#receivedBytes >= SNAPSHOT_HEADER_BYTES) this.#meta = this.#checkedHeader();
+    }
     if (this.#meta !== null && this.#receivedBytes > SNAPSHOT_HEADER_BYTES + this.#meta.sizeBytes) {
       throw new SnapshotDamagedError('the received snapshot is larger than its header says');
     }
+
     this.#checksum = crc32(slice.subarray(headerPart), this.#checksum);
     await this.#file.write(slice, at);
   }
@@ -375,14 +396,17 @@ export class SnapshotReceiver {
   async finish(beforeInstall?: (meta: SnapshotMeta) => Promise<void>): Promise<SnapshotMeta> {
     const meta = this.#meta;
     try {
-      if (meta === null || this.#receivedBytes !== SNAPSHOT_HEADER_BYTES + meta.sizeBytes)
+      if (meta === null || this.#receivedBytes !== SNAPSHOT_HEADER_BYTES + meta.sizeBytes) {
         throw new SnapshotDamagedError('the received snapshot is incomplete');
-      if (this.#checksum !== meta.stateChecksum)
+      }
+      if (this.#checksum !== meta.stateChecksum) {
         throw new SnapshotDamagedError('the checksum of the received snapshot is wrong');
+      }
       await this.#file.sync();
     } finally {
       await this.abort();
     }
+
     await beforeInstall?.(meta);
     await this.#install(meta);
     return meta;
@@ -400,10 +424,11 @@ export class SnapshotReceiver {
 
   #checkedHeader(): SnapshotMeta {
     const meta = decodeSnapshotHeader(this.#header, 'received snapshot');
-    if (!(meta.sizeBytes <= MAX_STATE_BYTES))
+    if (!(meta.sizeBytes <= MAX_STATE_BYTES)) {
       throw new SnapshotDamagedError(
         `the snapshot claims ${meta.sizeBytes} bytes, more than the limit of ${MAX_STATE_BYTES}`,
       );
+    }
     return meta;
   }
 }
