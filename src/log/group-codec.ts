@@ -158,7 +158,11 @@ export function verifyGroup(bytes: Uint8Array, expected?: ExpectedGroup): Verifi
   const header = readGroupHeader(bytes);
   if (typeof header === 'string')
     return { ok: false, reason: header, at: 0, badBytes: GROUP_HEADER_BYTES, header: null };
-  const fault = bytes.length < header.sizeBytes ? 'short' : expected === undefined ? null : misplaced(header, expected);
+  if (bytes.length < header.sizeBytes) {
+    return { ok: false, reason: 'short', at: 0, badBytes: GROUP_HEADER_BYTES, header };
+  }
+
+  const fault = expected === undefined ? null : misplaced(header, expected);
   if (fault !== null) return { ok: false, reason: fault, at: 0, badBytes: GROUP_HEADER_BYTES, header };
 
   let previous = header.previousChecksum;

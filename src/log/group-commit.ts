@@ -144,7 +144,8 @@ export class GroupCommit {
    */
   #record(copy: Uint8Array): Promise<void> | null {
     const { recorder } = this.#options;
-    const [first, last] = [this.#flying[0], this.#flying.at(-1)];
+    const first = this.#flying[0];
+    const last = this.#flying.at(-1);
     if (recorder === null || first === undefined || last === undefined) return null;
     const { lastIndex: index, term, position, sizeBytes } = last.meta;
     const endPosition = position + sizeBytes;

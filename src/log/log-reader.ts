@@ -127,8 +127,12 @@ export class CommitLogReader {
     if (index < groups.firstIndex || index > groups.lastIndex) return null;
     let place = groups.positionAtOrBelow(index);
     let expected = groups.boundaryAtOrBelow(index);
-    for (const { firstIndex, position } of this.#recent)
-      if (firstIndex > expected && firstIndex <= index) [place, expected] = [position, firstIndex];
+    for (const { firstIndex, position } of this.#recent) {
+      if (firstIndex > expected && firstIndex <= index) {
+        place = position;
+        expected = firstIndex;
+      }
+    }
     for (;;) {
       const header = await this.#header(place, expected);
       if (index <= header.lastIndex) return header;

@@ -71,7 +71,8 @@ export class CompressedReader implements SegmentReader {
     const table = await this.#bytes(rowAt(first), count * ROW_BYTES);
     for (let frame = first; frame < first + count; ) {
       const rows = adjacentRows(table.subarray((frame - first) * ROW_BYTES));
-      const [head, tail] = [rows[0], rows.at(-1)];
+      const head = rows[0];
+      const tail = rows.at(-1);
       if (head === undefined || tail === undefined) {
         frame++;
         continue;
@@ -98,7 +99,8 @@ export class CompressedReader implements SegmentReader {
 function adjacentRows(table: Uint8Array): FrameRow[] {
   const rows: FrameRow[] = [];
   for (let at = 0; at < table.length && rows.length < FRAMES_PER_READ; at += ROW_BYTES) {
-    const [row, previous] = [readRow(table, at), rows.at(-1)];
+    const row = readRow(table, at);
+    const previous = rows.at(-1);
     if (row === null || (previous !== undefined && row.offset !== previous.offset + previous.sizeBytes)) break;
     rows.push(row);
   }

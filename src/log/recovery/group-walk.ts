@@ -30,9 +30,10 @@ export function verifyRun(
       previousChecksum,
       logTimeMs,
     });
-    const fault = !result.ok ? result.reason : result.header.term < term ? 'term' : null;
-    if (fault !== null && at === 0) return fault;
-    if (!result.ok || fault !== null) break;
+    if (!result.ok || result.header.term < term) {
+      if (at > 0) break;
+      return result.ok ? 'term' : result.reason;
+    }
     const { header, lastChecksum } = result;
     at += header.sizeBytes;
     end = {

@@ -104,8 +104,8 @@ export async function patchLog(input: PatchInput): Promise<PatchResult> {
     }
     await write(proven);
     const firstUnproven = different.ranges.find((range) => !proven.includes(range));
-    const wholeBytes =
-      unproven.length > 0 ? 0 : firstUnproven === undefined ? run.bytes.length : firstUnproven.position - run.position;
+    const provenBytes = firstUnproven === undefined ? run.bytes.length : firstUnproven.position - run.position;
+    const wholeBytes = unproven.length > 0 ? 0 : provenBytes;
     // The patch may end before the log does. The caller's scan continues from here and checks the rest.
     if (wholeBytes > 0) {
       const whole = verifyRun(run.bytes.subarray(0, wholeBytes), run.position, cursor, lastIndex);

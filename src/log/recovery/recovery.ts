@@ -443,14 +443,14 @@ class Recovery {
     const { bridge } = this.#input;
     if (bridge === undefined || this.#bridgedAt === damage.position) return false;
     this.#bridgedAt = damage.position;
-    const [index, term, endPosition, previousChecksum, logTimeMs] = [
-      this.#index,
-      this.#term,
-      this.#position,
-      this.#checksum,
-      this.#logTimeMs,
-    ];
-    const isRepaired = await bridge({ index, term, endPosition, previousChecksum, logTimeMs }, damage, laterIndex);
+    const from: LogCursor = {
+      index: this.#index,
+      term: this.#term,
+      endPosition: this.#position,
+      previousChecksum: this.#checksum,
+      logTimeMs: this.#logTimeMs,
+    };
+    const isRepaired = await bridge(from, damage, laterIndex);
     this.#window.forget();
     return isRepaired;
   }

@@ -180,7 +180,8 @@ export function ringRecords(bytes: Uint8Array, sequences: readonly number[] = se
 export function decodeRecord(bytes: Uint8Array, offset: number): RingRecord | null {
   if (readU32(bytes, Sector.part) !== 0 || readU32(bytes, At.magic) !== MAGIC || readU32(bytes, At.version) !== VERSION)
     return null;
-  const [position, endPosition] = [readU53(bytes, At.position), readU53(bytes, At.endPosition)];
+  const position = readU53(bytes, At.position);
+  const endPosition = readU53(bytes, At.endPosition);
   const storedBytes = readU32(bytes, At.storedBytes);
   const sizeBytes = recordBytes(storedBytes);
   const copyBytes = endPosition - position;
