@@ -8,7 +8,10 @@ export class LogForeign extends LogRefused {
   override name = 'LogForeign';
 }
 
-/** An intact file, entry or message of a format that this release cannot read. @param what names it, and its format */
+/**
+ * The error for an intact file, entry or message of a format that this release cannot read.
+ * @param what names it, and its format
+ */
 export const ofOtherRelease = (what: string): LogForeign =>
   new LogForeign(`${what} is not known to this release; start the release that wrote it, or a newer one`);
 

@@ -52,6 +52,7 @@ export function writeEntry(
   writeU32(into, at + Entry.topicId, fields.topicId);
   writeU32(into, at + Entry.bodyChecksum, fields.bodyChecksum);
   into.fill(0, at + Entry.previousChecksum + 4, at + Entry.checksum);
+
   into.set(body, at + ENTRY_HEADER_BYTES);
 }
 
@@ -76,10 +77,7 @@ export function sealEntries(
   return checksum;
 }
 
-/**
- * Writes the header of a group whose entries are complete, and zeroes its padding, where a recycled chunk has old
- * bytes.
- */
+/** Writes the header of a group with complete entries, and zeroes its padding, where a reused chunk has old bytes. */
 export function writeGroupHeader(into: Uint8Array, at: number, header: GroupHeader): void {
   writeU32(into, at + Group.magic, GROUP_MAGIC);
   writeU32(into, at + Group.sizeBytes, header.sizeBytes);
@@ -93,6 +91,7 @@ export function writeGroupHeader(into: Uint8Array, at: number, header: GroupHead
   writeU32(into, at + Group.version, FORMAT_VERSION);
   into.fill(0, at + Group.version + 4, at + Group.checksum);
   writeU32(into, at + Group.checksum, shortCrc32(into, at, at + Group.checksum));
+
   into.fill(0, at + header.dataBytes, at + header.sizeBytes);
 }
 
@@ -102,23 +101,21 @@ export function readGroupHeader(bytes: Uint8Array, at = 0): GroupHeader | GroupF
   if (readU32(bytes, at + Group.magic) !== GROUP_MAGIC) return 'magic';
   if (readU32(bytes, at + Group.checksum) !== shortCrc32(bytes, at, at + Group.checksum)) return 'headerChecksum';
   if (readU32(bytes, at + Group.version) !== FORMAT_VERSION) return 'version';
+
   const sizeBytes = readU32(bytes, at + Group.sizeBytes);
   const dataBytes = readU32(bytes, at + Group.dataBytes);
   const entryCount = readU32(bytes, at + Group.entryCount);
   const smallestBytes = GROUP_HEADER_BYTES + entryCount * (ENTRY_HEADER_BYTES + MIN_ENTRY_BODY_BYTES);
-  if (
-    entryCount === 0 ||
-    dataBytes < smallestBytes ||
-    sizeBytes !== paddedBytes(dataBytes) ||
-    sizeBytes > LARGEST_GROUP_BYTES
-  ) {
-    return 'size';
-  }
+  const hasEntries = entryCount !== 0 && dataBytes >= smallestBytes;
+  if (!hasEntries || sizeBytes !== paddedBytes(dataBytes) || sizeBytes > LARGEST_GROUP_BYTES) return 'size';
+
   const position = readU53(bytes, at + Group.position);
   const firstIndex = readU53(bytes, at + Group.firstIndex);
   const logTimeMs = readU53(bytes, at + Group.logTimeMs);
   const term = readU32(bytes, at + Group.term);
-  if (!(position % BLOCK_BYTES === 0 && firstIndex >= 1 && term >= 1 && logTimeMs >= 0)) return 'size';
+  const areFieldsValid = position % BLOCK_BYTES === 0 && firstIndex >= 1 && term >= 1 && logTimeMs >= 0;
+  if (!areFieldsValid) return 'size';
+
   return {
     firstIndex,
     lastIndex: firstIndex + entryCount - 1,
@@ -156,8 +153,9 @@ export type VerifiedGroup =
 /** Checks every byte of the group that starts at bytes[0]. `bytes` may be longer than the group. */
 export function verifyGroup(bytes: Uint8Array, expected?: ExpectedGroup): VerifiedGroup {
   const header = readGroupHeader(bytes);
-  if (typeof header === 'string')
+  if (typeof header === 'string') {
     return { ok: false, reason: header, at: 0, badBytes: GROUP_HEADER_BYTES, header: null };
+  }
   if (bytes.length < header.sizeBytes) {
     return { ok: false, reason: 'short', at: 0, badBytes: GROUP_HEADER_BYTES, header };
   }
@@ -170,21 +168,26 @@ export function verifyGroup(bytes: Uint8Array, expected?: ExpectedGroup): Verifi
   for (let index = header.firstIndex; index <= header.lastIndex; index++) {
     const headerFault = entryHeaderFault(bytes, at, header, index, previous);
     if (headerFault !== null) return { ok: false, reason: headerFault, at, badBytes: ENTRY_HEADER_BYTES, header };
+
     const end = at + readU32(bytes, at + Entry.sizeBytes);
     const bodyChecksum = readU32(bytes, at + Entry.bodyChecksum);
     const bodyAt = at + ENTRY_HEADER_BYTES;
     if (readU32(bytes, bodyAt) !== bodyChecksum || crc32(bytes.subarray(bodyAt + 4, end)) !== bodyChecksum) {
       return { ok: false, reason: 'bodyChecksum', at: bodyAt, badBytes: end - bodyAt, header };
     }
+
     previous = readU32(bytes, at + Entry.checksum);
     at = end;
   }
-  if (at !== header.dataBytes)
+
+  if (at !== header.dataBytes) {
     return { ok: false, reason: 'size', at, badBytes: Math.max(1, header.dataBytes - at), header };
+  }
   if (!isZero(bytes, at, header.sizeBytes)) {
     while (bytes[at] === 0) at++;
     return { ok: false, reason: 'padding', at, badBytes: 1, header };
   }
+
   return { ok: true, header, lastChecksum: previous };
 }
 
@@ -216,12 +219,14 @@ function entryHeaderFault(
   if (at + ENTRY_HEADER_BYTES > group.dataBytes || readU32(bytes, at + Entry.magic) !== ENTRY_MAGIC) return 'entry';
   if (readU32(bytes, at + Entry.checksum) !== shortCrc32(bytes, at, at + Entry.checksum)) return 'entryChecksum';
   if (bytes[at + Entry.version] !== FORMAT_VERSION) return 'version';
+
   const sizeBytes = readU32(bytes, at + Entry.sizeBytes);
   if (sizeBytes < ENTRY_HEADER_BYTES + MIN_ENTRY_BODY_BYTES || at + sizeBytes > group.dataBytes) return 'size';
+
   if (readU53(bytes, at + Entry.index) !== index) return 'index';
   if (readU53(bytes, at + Entry.position) !== group.position + at) return 'position';
-  if (readU32(bytes, at + Entry.term) !== group.term || readU53(bytes, at + Entry.logTimeMs) !== group.logTimeMs)
-    return 'entry';
+  if (readU32(bytes, at + Entry.term) !== group.term) return 'entry';
+  if (readU53(bytes, at + Entry.logTimeMs) !== group.logTimeMs) return 'entry';
   return readU32(bytes, at + Entry.previousChecksum) === previousChecksum ? null : 'chain';
 }
 
@@ -244,6 +249,7 @@ export function newEntryView(): EntryView {
 export function readEntry(bytes: Uint8Array, at: number, view: EntryView): number {
   assert(readU32(bytes, at + Entry.magic) === ENTRY_MAGIC, 'no entry header here');
   const end = at + readU32(bytes, at + Entry.sizeBytes);
+
   view.index = readU53(bytes, at + Entry.index);
   view.position = readU53(bytes, at + Entry.position);
   view.logTimeMs = readU53(bytes, at + Entry.logTimeMs);

@@ -38,10 +38,9 @@ export interface GroupCommitOptions {
 
 /**
  * Writes closed groups in order, with at most one disk write in flight. Groups that are closed during a write form the
- * next one, so that the size of writes adapts to the load. The queue is bounded by the hot tail, which holds the
- * groups.
+ * next one, so that the size of writes adapts to the load. The hot tail holds the groups, and so bounds the queue.
  *
- * A write is reported when it is durable and recorded. It takes one of three ways:
+ * A write is reported when it is durable and recorded. It takes one of three paths:
  *
  *  - A small write goes into its record in the ring, and the segment's write is deferred.
  *  - A small write that may not be deferred goes into its record and into the segment at the same time.
@@ -83,35 +82,43 @@ export class GroupCommit {
   pump(): void {
     const first = this.#pending[0];
     if (this.#isWriting || this.#holds > 0 || this.#failed || first === undefined) return;
+
     const { store } = this.#options;
     const { position } = first.meta;
     let sizeBytes = first.meta.sizeBytes;
-    // The space is not prepared yet. The store's onFilled() leads to another pump().
+    // If the space is not prepared yet, the store's onFilled() calls pump() again.
     if (!store.prepare(position, sizeBytes)) return;
+
     let count = 1;
     for (; count < this.#pending.length; count++) {
       const next = this.#pending[count] as PendingWrite;
       const total = sizeBytes + next.meta.sizeBytes;
-      const adjacent =
+      const isAdjacent =
         next.chunk === first.chunk &&
         next.offset === first.offset + sizeBytes &&
         next.meta.position === position + sizeBytes;
-      if (!adjacent || total > MAX_WRITE_BYTES || !store.isFilled(position, total)) break;
+      if (!isAdjacent || total > MAX_WRITE_BYTES || !store.isFilled(position, total)) break;
       sizeBytes = total;
     }
+
     this.#isWriting = true;
     this.#flying = this.#pending.splice(0, count);
     this.writtenEnd = Math.max(this.writtenEnd, position + sizeBytes);
     const { chunk, offset } = first;
     // A truncation may drop these groups while the disk still reads their memory.
     chunk.retain();
+
     const { clock, counts } = this.#options;
     const startedMs = clock.monotonicMs();
     const bytes = chunk.bytes.subarray(offset, offset + sizeBytes);
     const copied = sizeBytes <= MAX_COPY_BYTES ? this.#record(bytes) : null;
     this.#store(bytes, position, copied).then(
       (hasCapacity) => {
-        if (!hasCapacity) return this.#postpone(chunk, first.meta.firstIndex - 1);
+        if (!hasCapacity) {
+          this.#postpone(chunk, first.meta.firstIndex - 1);
+          return;
+        }
+
         counts.wrote(sizeBytes, count, startedMs, clock.monotonicMs());
         this.#written(chunk, copied !== null);
       },
@@ -131,6 +138,7 @@ export class GroupCommit {
       store.defer(bytes, position);
       return true;
     }
+
     // After a crash, either the segment or the copy is enough to complete the log, but the write is reported only when
     // both are durable. Deferred groups must be written, too: the next record may give up their copies.
     const [, hasCapacity] = await Promise.all([store.deferred.flush(), store.append(bytes, position), copied]);
@@ -147,6 +155,7 @@ export class GroupCommit {
     const first = this.#flying[0];
     const last = this.#flying.at(-1);
     if (recorder === null || first === undefined || last === undefined) return null;
+
     const { lastIndex: index, term, position, sizeBytes } = last.meta;
     const endPosition = position + sizeBytes;
     return recorder.keep({
@@ -200,6 +209,7 @@ export class GroupCommit {
       if (!this.#isWriting) break;
       await this.#whenWritten();
     }
+
     if (this.#syncTimer !== null) this.#options.clock.clearTimer(this.#syncTimer);
     this.#syncTimer = null;
     await this.#recording;
@@ -210,19 +220,23 @@ export class GroupCommit {
   #written(chunk: HotChunk, isRecorded: boolean): void {
     chunk.release();
     this.#isWriting = false;
+
     if (!this.#failed) {
       const last = this.#flying.at(-1);
       const recorded = isRecorded ? null : this.#record(NO_COPY);
       if (recorded !== null) this.#unrecorded.push(...this.#flying);
       this.#flying = [];
+
       if (last !== undefined) this.#finishedEnd = last.meta.position + last.meta.sizeBytes;
       if (this.#options.flush === 'async') this.#syncSoon();
       else this.syncedEnd = this.#finishedEnd;
+
       // Starts the next write first, so that the disk works while acknowledgements are sent.
       this.pump();
       if (recorded !== null && last !== undefined) this.#reportWhen(recorded, last.meta.position);
       else if (last !== undefined) this.#options.onDurable(last.meta);
     }
+
     this.#wakeIdle();
   }
 
@@ -247,13 +261,17 @@ export class GroupCommit {
   /** The disk had no space for the write in flight. Its groups wait until the store has space for them. */
   #postpone(chunk: HotChunk, lastIndex: number): void {
     const { recorder, termAt } = this.#options;
-    // Without this, the next start would complete the write from its copy, and fail while the disk is full.
-    Promise.resolve(recorder?.lower(this.#finishedEnd, lastIndex, termAt(lastIndex))).then(
+
+    // Lowers the record first. Otherwise the next start would complete the write from its copy, and fail while the
+    // disk is full.
+    const lowered = recorder?.lower(this.#finishedEnd, lastIndex, termAt(lastIndex));
+    Promise.resolve(lowered).then(
       () => {
         chunk.release();
         this.#isWriting = false;
         this.#pending.unshift(...this.#flying);
         this.#flying = [];
+
         this.#wakeIdle();
         this.pump();
       },
@@ -275,9 +293,11 @@ export class GroupCommit {
    */
   #syncSoon(): void {
     if (this.#syncTimer !== null) return;
+
     const due = (): void => {
       this.#syncTimer = null;
-      this.#syncing = (this.#syncing ?? Promise.resolve()).then(() => this.#sync());
+      const previous = this.#syncing ?? Promise.resolve();
+      this.#syncing = previous.then(() => this.#sync());
     };
     this.#syncTimer = this.#options.clock.setTimer(this.#options.asyncFlushMs, due);
   }
@@ -285,6 +305,7 @@ export class GroupCommit {
   async #sync(): Promise<void> {
     try {
       if (this.#failed) return;
+
       const end = this.#finishedEnd;
       await this.#options.store.syncDirty();
       // A truncation may have shortened the log during the sync.

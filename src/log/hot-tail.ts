@@ -12,10 +12,7 @@ interface Run {
   sizeBytes: number;
 }
 
-/**
- * One buffer of aligned memory. Groups are built in it, and written to disk, sent to peers and read from it without a
- * copy.
- */
+/** One buffer of aligned memory. Groups are built in it, then written, sent to peers and read without a copy. */
 export class HotChunk implements HotHold {
   readonly bytes: Uint8Array;
   readonly runs: Run[] = [];
@@ -63,6 +60,7 @@ export class HotTail {
       'chunk smaller than the largest group',
     );
     assert(options.maxChunks >= 2, 'a hot tail has at least two chunks');
+
     this.#options = options;
     this.#allocate = allocate;
     this.#onPinned = onPinned;
@@ -76,33 +74,38 @@ export class HotTail {
   chunkFor(sizeBytes: number, durablePosition: number): HotChunk | null {
     const current = this.#chunks.at(-1);
     if (current !== undefined && current.tailOffset + sizeBytes <= current.bytes.length) return current;
+
     if (this.#chunks.length < this.#options.maxChunks) {
       const chunk = new HotChunk(this.#allocate(this.#options.chunkBytes));
       this.#chunks.push(chunk);
       return chunk;
     }
+
     return this.#recycle(durablePosition) ?? this.#recycleAfterPinned(durablePosition);
   }
 
   /** Total size of the groups in memory. */
   get sizeBytes(): number {
     let sizeBytes = 0;
-    for (const chunk of this.#chunks) for (const run of chunk.runs) sizeBytes += run.sizeBytes;
+    for (const chunk of this.#chunks) {
+      for (const run of chunk.runs) sizeBytes += run.sizeBytes;
+    }
     return sizeBytes;
   }
 
   /** Registers the group at `position`, whose bytes are at the chunk's tail, and advances the tail. */
   add(chunk: HotChunk, position: number, sizeBytes: number): void {
     const last = chunk.runs.at(-1);
-    if (
+    const continuesLast =
       last !== undefined &&
       last.position + last.sizeBytes === position &&
-      last.offset + last.sizeBytes === chunk.tailOffset
-    ) {
+      last.offset + last.sizeBytes === chunk.tailOffset;
+    if (continuesLast) {
       last.sizeBytes += sizeBytes;
     } else {
       chunk.runs.push({ position, offset: chunk.tailOffset, sizeBytes });
     }
+
     chunk.tailOffset += sizeBytes;
   }
 
@@ -121,26 +124,31 @@ export class HotTail {
 
   read(position: number, sizeBytes: number): Uint8Array | null {
     const found = this.find(position, sizeBytes);
-    return found === null ? null : found.chunk.bytes.subarray(found.offset, found.offset + sizeBytes);
+    if (found === null) return null;
+    return found.chunk.bytes.subarray(found.offset, found.offset + sizeBytes);
   }
 
   /** Drops everything from `position` on. The bytes stay unchanged for senders that still hold the chunk. */
   truncate(position: number): void {
     for (const chunk of this.#chunks) {
-      while (chunk.runs.length > 0 && (chunk.runs.at(-1) as Run).position >= position) chunk.runs.pop();
+      while (chunk.runs.length > 0 && (chunk.runs.at(-1) as Run).position >= position) {
+        chunk.runs.pop();
+      }
+
       const last = chunk.runs.at(-1);
-      if (last !== undefined && last.position + last.sizeBytes > position) last.sizeBytes = position - last.position;
+      if (last !== undefined && last.position + last.sizeBytes > position) {
+        last.sizeBytes = position - last.position;
+      }
     }
   }
 
   #recycleAfterPinned(durablePosition: number): HotChunk | null {
     // onPinned() can only release holds. It would not help for chunks that wait for the disk.
-    if (
-      !this.#chunks.some(
-        (chunk, i) => i < this.#chunks.length - 1 && chunk.isHeld && chunk.endPosition <= durablePosition,
-      )
-    )
-      return null;
+    const hasHeldDurableChunk = this.#chunks.some(
+      (chunk, i) => i < this.#chunks.length - 1 && chunk.isHeld && chunk.endPosition <= durablePosition,
+    );
+    if (!hasHeldDurableChunk) return null;
+
     this.#onPinned();
     return this.#recycle(durablePosition);
   }
@@ -151,6 +159,7 @@ export class HotTail {
       (chunk, i) => i < this.#chunks.length - 1 && !chunk.isHeld && chunk.endPosition <= durablePosition,
     );
     if (at < 0) return null;
+
     const [chunk] = this.#chunks.splice(at, 1) as [HotChunk];
     chunk.runs.length = 0;
     chunk.tailOffset = 0;

@@ -22,6 +22,7 @@ export class LogCounts {
   wrote(sizeBytes: number, groups: number, startedMs: number, nowMs: number): void {
     const ms = nowMs - startedMs;
     this.slowWrites.note(ms, nowMs);
+
     this.writtenBytes += sizeBytes;
     this.writeGroups += groups;
     this.writeSeconds.observe(ms / 1000);

@@ -23,8 +23,9 @@ import type { EntryView, GroupRun } from './types.ts';
 const COLD_BUFFERS = 6;
 /** Pause between two slices of a hash, so that verification leaves disk time for other work. */
 const HASH_PAUSE_MS = 2;
-/** Bytes that are verified and hashed in one read, unless a single group is larger, and such reads in a slice. */
+/** Bytes that are verified and hashed in one read, unless a single group is larger. */
 const HASH_READ_BYTES = 1024 * 1024;
+/** Number of such reads between two pauses. */
 const READS_PER_SLICE = 4;
 
 export interface CommitLogReaderOptions {
@@ -59,10 +60,7 @@ export class CommitLogReader {
     this.#options = options;
   }
 
-  /**
-   * Entries were trimmed, truncated or replaced. Reads that are under way may find their bytes gone, which is no
-   * damage.
-   */
+  /** Entries were trimmed, truncated or replaced. Running reads may find their bytes gone, which is not damage. */
   entriesRemoved(): void {
     this.#removals++;
     this.#recent = [];
@@ -72,6 +70,7 @@ export class CommitLogReader {
   hotHeader(position: number): GroupHeader | null {
     const head = this.#options.hot.read(position, GROUP_HEADER_BYTES);
     if (head === null) return null;
+
     const header = readGroupHeader(head);
     assert(typeof header !== 'string', `no group in the hot tail at ${position}`);
     return header;
@@ -90,6 +89,7 @@ export class CommitLogReader {
       } catch (error) {
         if (!(error instanceof LogCorrupt)) throw error;
         if (removals !== this.#removals) continue;
+
         this.#options.counts.corruptions++;
         if (this.onDamage === null) throw error;
         await this.onDamage(error);
@@ -101,15 +101,18 @@ export class CommitLogReader {
   async #header(position: number, firstIndex: number): Promise<GroupHeader> {
     const hot = this.hotHeader(position);
     if (hot !== null) return hot;
+
     const bytes = new Uint8Array(BLOCK_BYTES);
     const got = await readWhatCan(this.#options.store, bytes, position);
     const header = readGroupHeader(bytes.subarray(0, got));
     if (typeof header === 'string') throw new LogCorrupt(position, `group header: ${header}`);
     if (header.position !== position) throw new LogCorrupt(position, 'a group of another position');
+
     // A group that was lost to zeros looks like the segment's end, and the walk goes on in the next segment. The index
     // shows the gap.
-    if (firstIndex !== 0 && header.firstIndex !== firstIndex)
+    if (firstIndex !== 0 && header.firstIndex !== firstIndex) {
       throw new LogCorrupt(position, `no group begins with index ${firstIndex}`);
+    }
     return header;
   }
 
@@ -119,12 +122,13 @@ export class CommitLogReader {
   }
 
   /**
-   * Starts again after each repair: a file that lost its end looks like the end of its segment, so the next position
-   * was wrong.
+   * A repair restarts the whole search: a file that lost its end looks like the end of its segment, so the search may
+   * have continued at a wrong position.
    */
   async #find(index: number): Promise<GroupHeader | null> {
     const { index: groups } = this.#options;
     if (index < groups.firstIndex || index > groups.lastIndex) return null;
+
     let place = groups.positionAtOrBelow(index);
     let expected = groups.boundaryAtOrBelow(index);
     for (const { firstIndex, position } of this.#recent) {
@@ -133,6 +137,7 @@ export class CommitLogReader {
         expected = firstIndex;
       }
     }
+
     for (;;) {
       const header = await this.#header(place, expected);
       if (index <= header.lastIndex) return header;
@@ -146,40 +151,45 @@ export class CommitLogReader {
     const end = header.position + header.sizeBytes;
     const { segmentBytes } = this.#options;
     const used = end % segmentBytes;
+
     if (used !== 0) {
       if (this.hotHeader(end) !== null) return end;
+
       const block = new Uint8Array(BLOCK_BYTES);
       const got = await readWhatCan(this.#options.store, block, end);
-      if (got === BLOCK_BYTES && block.subarray(0, 4).some((byte) => byte !== 0)) return end;
+      const isWritten = got === BLOCK_BYTES && block.subarray(0, 4).some((byte) => byte !== 0);
+      if (isWritten) return end;
     }
-    return (used === 0 ? end : end - used + segmentBytes) + BLOCK_BYTES;
+
+    const nextBase = used === 0 ? end : end - used + segmentBytes;
+    return nextBase + BLOCK_BYTES;
   }
 
   hotGroups(firstIndex: number, lastIndex: number, maxBytes: number): GroupRun[] | null {
     const { hot, index: groups } = this.#options;
     const runs: GroupRun[] = [];
     let left = maxBytes;
+
     for (let next = firstIndex; next <= lastIndex; ) {
       const meta = groups.groupContaining(next);
       if (meta === null || (meta.sizeBytes > left && runs.length > 0)) break;
       const found = hot.find(meta.position, meta.sizeBytes);
       if (found === null) break;
+
       const { chunk, offset } = found;
       let sizeBytes = meta.sizeBytes;
       let last = meta.lastIndex;
       while (last < lastIndex) {
         const following = groups.groupContaining(last + 1);
-        if (
-          following === null ||
-          sizeBytes + following.sizeBytes > left ||
-          following.position !== meta.position + sizeBytes
-        )
-          break;
+        if (following === null || sizeBytes + following.sizeBytes > left) break;
+        if (following.position !== meta.position + sizeBytes) break;
         const place = hot.find(following.position, following.sizeBytes);
         if (place === null || place.chunk !== chunk || place.offset !== offset + sizeBytes) break;
+
         sizeBytes += following.sizeBytes;
         last = following.lastIndex;
       }
+
       chunk.retain();
       runs.push({
         firstIndex: meta.firstIndex,
@@ -190,16 +200,15 @@ export class CommitLogReader {
       left -= sizeBytes;
       next = last + 1;
     }
+
     if (runs.length === 0) return null;
     this.#options.counts.hotReads++;
     return runs;
   }
 
   coldGroups(firstIndex: number, lastIndex: number, maxBytes: number): Promise<GroupRun> {
-    assert(
-      firstIndex <= Math.min(lastIndex, this.#options.durableIndex()),
-      `no entries ${firstIndex}…${lastIndex} in the files`,
-    );
+    const lastReadable = Math.min(lastIndex, this.#options.durableIndex());
+    assert(firstIndex <= lastReadable, `no entries ${firstIndex}…${lastIndex} in the files`);
     return this.#withRepair(() => this.#coldGroups(firstIndex, lastIndex, maxBytes));
   }
 
@@ -210,16 +219,22 @@ export class CommitLogReader {
     const recent = this.#recent;
     const first = firstIndex <= lastIndex ? await this.#find(firstIndex) : null;
     if (first === null) throw new RangeError(`index ${firstIndex} is not in the files of the log`);
+
     const buffer = await this.#takeBuffer();
     try {
       const wantedBytes = Math.min(maxBytes, this.#endOf(lastIndex) - first.position);
-      const into = buffer.subarray(0, Math.min(buffer.length, Math.max(wantedBytes, first.sizeBytes)));
+      const readBytes = Math.min(buffer.length, Math.max(wantedBytes, first.sizeBytes));
+      const into = buffer.subarray(0, readBytes);
+
       const { store, counts } = this.#options;
       const got = await readWhatCan(store, into, first.position);
       counts.coldReads++;
       counts.coldReadBytes += got;
+
       const last = verifyRun(into.subarray(0, got), first, lastIndex);
-      if (recent.push(last) > 2 * COLD_BUFFERS) recent.shift();
+      recent.push(last);
+      if (recent.length > 2 * COLD_BUFFERS) recent.shift();
+
       return {
         firstIndex: first.firstIndex,
         lastIndex: last.lastIndex,
@@ -243,8 +258,10 @@ export class CommitLogReader {
     let next = fromIndex;
     while (next <= toIndex) {
       const meta = groups.groupContaining(next);
-      const bytes = meta === null ? null : hot.read(meta.position, meta.sizeBytes);
-      if (meta === null || bytes === null) break;
+      if (meta === null) break;
+      const bytes = hot.read(meta.position, meta.sizeBytes);
+      if (bytes === null) break;
+
       visitRange(bytes, this.#view, next, toIndex, visit);
       next = Math.min(meta.lastIndex, toIndex) + 1;
     }
@@ -262,6 +279,7 @@ export class CommitLogReader {
         visitRange(run.bytes.subarray(at, at + header.sizeBytes), view, fromIndex, toIndex, visit);
         at += header.sizeBytes;
       }
+
       return Math.min(run.lastIndex, toIndex);
     } finally {
       run.hold.release();
@@ -273,9 +291,11 @@ export class CommitLogReader {
     let groups = 0;
     let sizeBytes = 0;
     const { clock } = this.#options;
+
     for (let next = fromIndex, reads = 1; next <= toIndex; reads++) {
       const hot = this.hotGroups(next, toIndex, HASH_READ_BYTES);
-      for (const run of hot ?? [await this.coldGroups(next, toIndex, HASH_READ_BYTES)]) {
+      const runs = hot ?? [await this.coldGroups(next, toIndex, HASH_READ_BYTES)];
+      for (const run of runs) {
         // Skips groups that are only partly in the range: the first may begin before it, the last may end after it.
         for (let at = 0; at < run.bytes.length; ) {
           const header = readGroupHeader(run.bytes, at);
@@ -287,21 +307,26 @@ export class CommitLogReader {
           }
           at += header.sizeBytes;
         }
+
         next = run.lastIndex + 1;
         run.hold.release();
       }
+
       if (reads % READS_PER_SLICE === 0 || next > toIndex) await sleep(clock, HASH_PAUSE_MS);
     }
+
     return { crc, groups, sizeBytes };
   }
 
   #takeBuffer(): Promise<Uint8Array> {
     const free = this.#free.pop();
     if (free !== undefined) return Promise.resolve(free);
+
     if (this.#buffers < COLD_BUFFERS) {
       this.#buffers++;
       return Promise.resolve(this.#options.allocate(LARGEST_GROUP_BYTES));
     }
+
     return new Promise((resolve) => this.#waiting.push(resolve));
   }
 
@@ -320,6 +345,7 @@ function verifyRun(bytes: Uint8Array, first: GroupHeader, lastIndex: number): Gr
   let last = first;
   let expected = { position: first.position, index: first.firstIndex, previousChecksum: first.previousChecksum };
   let at = 0;
+
   while (expected.index <= lastIndex) {
     const header = readGroupHeader(bytes, at);
     // The run ends at the end of the buffer or of the segment. If the first group is bad, it is damage.
@@ -328,8 +354,10 @@ function verifyRun(bytes: Uint8Array, first: GroupHeader, lastIndex: number): Gr
         ? bytes.length - at < BLOCK_BYTES || header === 'magic'
         : at + header.sizeBytes > bytes.length;
     if (isIncomplete && at > 0) break;
+
     const result = verifyGroup(bytes.subarray(at), expected);
     if (!result.ok) throw new LogCorrupt(expected.position, result.reason);
+
     last = result.header;
     at += result.header.sizeBytes;
     expected = {

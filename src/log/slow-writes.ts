@@ -1,7 +1,4 @@
-/**
- * These are the figures of the alert LedgerMQFsyncSlow: one write in a hundred, among those of five minutes, for ten
- * minutes.
- */
+/** The figures of the alert LedgerMQFsyncSlow: one write in a hundred is slow, within five minutes, for ten minutes. */
 const SLOW_MS = 100;
 const ONE_IN = 100;
 const WINDOW_MS = 300_000;
@@ -35,7 +32,9 @@ export class SlowWrites {
       this.#owed = 0;
       this.#run = 0;
     }
-    if (this.#run++ === 0) this.#runSinceMs = nowMs - writeMs;
+
+    if (this.#run === 0) this.#runSinceMs = nowMs - writeMs;
+    this.#run++;
     this.#owed = Math.min(this.#owed + ONE_IN, MAX_OWED);
     this.#lastEndMs = nowMs;
     this.#lastWriteMs = writeMs;
@@ -43,8 +42,12 @@ export class SlowWrites {
 
   /** @returns the time of the last slow write, and for how long the disk has been slow; null if it is not */
   report(nowMs: number): { readonly writeMs: number; readonly forMs: number } | null {
+    if (this.#hasEnded(nowMs)) return null;
+
     const areAllSlow = this.#run >= RUN_WRITES && this.#lastEndMs - this.#runSinceMs >= RUN_MS;
-    if (this.#hasEnded(nowMs) || !(areAllSlow || this.#lastEndMs - this.#sinceMs >= LASTING_MS)) return null;
+    const isLasting = this.#lastEndMs - this.#sinceMs >= LASTING_MS;
+    if (!areAllSlow && !isLasting) return null;
+
     return { writeMs: Math.round(this.#lastWriteMs), forMs: Math.round(nowMs - this.#sinceMs) };
   }
 

@@ -19,6 +19,7 @@ export class TailChain {
   /** Adds a group with the checksum and log time of the log before it. */
   push(firstIndex: number, previousChecksum: number, previousLogTimeMs: number): void {
     if (this.#count === this.#first.length) this.#ensureCapacity();
+
     const at = (this.#head + this.#count) & (this.#first.length - 1);
     this.#first[at] = firstIndex;
     this.#checksum[at] = previousChecksum;
@@ -31,9 +32,11 @@ export class TailChain {
     while (this.#count > 0) {
       this.#count--;
       const at = (this.#head + this.#count) & (this.#first.length - 1);
-      if (this.#first[at] === index)
+      if (this.#first[at] === index) {
         return { checksum: this.#checksum[at] as number, logTimeMs: this.#logTimeMs[at] as number };
+      }
     }
+
     assert(false, `truncation at ${index} goes back more than ${EXACT_GROUPS} groups`);
   }
 
@@ -47,6 +50,7 @@ export class TailChain {
       this.#count--;
       return;
     }
+
     this.#first = widened(this.#first, this.#head, this.#count);
     this.#checksum = widened(this.#checksum, this.#head, this.#count);
     this.#logTimeMs = widened(this.#logTimeMs, this.#head, this.#count);

@@ -34,14 +34,11 @@ export interface CommitLogHandlers {
    * The log is durable up to `lastIndex` (async flush: handed to the operating system). Never called after onPoisoned.
    */
   onDurable(lastIndex: number, term: number): void;
-  /**
-   * Called once, at the first failed write, sync or truncation. The replica must not acknowledge entries or vote
-   * afterwards.
-   */
+  /** Called once, at the first failed write, sync or truncation. The replica must then neither acknowledge nor vote. */
   onPoisoned(error: Error): void;
   /**
-   * No chunk of the hot tail is free because senders hold them. Must close the slowest connections, and release their
-   * holds, at once.
+   * No chunk of the hot tail is free because senders hold them.
+   * The handler must close the slowest connections at once, and release their holds.
    */
   onPinned?(): void;
   /**
@@ -79,10 +76,7 @@ export interface CommitLogOptions {
    * default 1.
    */
   readonly fillScale?: number | undefined;
-  /**
-   * Directory for files of deleted segments, and for measuring the disk. It is created when needed. Default: neither is
-   * done.
-   */
+  /** Directory for files of deleted segments and for measuring the disk, created on demand. Default: do neither. */
   readonly spareDirectory?: string;
   /** Existing directory for the marks of reused segments. Default: none are reused. */
   readonly markDirectory?: string;
@@ -238,10 +232,7 @@ export interface RecoveryReport {
   readonly voteFloor: number;
   /** Term of the entry at voteFloor; 0 = unknown. */
   readonly voteFloorTerm: number;
-  /**
-   * With a vote floor: last index of an intact group after the log's end. A peer may have the groups in between. 0 =
-   * none.
-   */
+  /** With a vote floor: last index of an intact group after the log's end; 0 = none. A peer may fill the gap. */
   readonly laterIndex: number;
   /** Bytes that were written and synced again before open() resolved. */
   readonly rewrittenBytes: number;
@@ -272,10 +263,7 @@ export interface GroupRun {
   readonly firstIndex: number;
   readonly lastIndex: number;
   readonly bytes: Uint8Array;
-  /**
-   * The caller must call release() once. It ends the hold on a hot chunk, or returns the buffer of a cold read to the
-   * pool.
-   */
+  /** The caller must call release() once. It releases a hot chunk, or returns a cold read's buffer to the pool. */
   readonly hold: Pick<HotHold, 'release'>;
 }
 
@@ -376,10 +364,7 @@ export interface Log {
   /** Access to the files, for verification and repair. */
   readonly verifier: LogFiles;
   readonly compressor: LogCompression;
-  /**
-   * Called when a cold read finds damage. The read is repeated when it resolves. null: the read rejects with
-   * LogCorrupt.
-   */
+  /** Called when a cold read finds damage. The read is repeated when it resolves. null: reads throw LogCorrupt. */
   set onDamage(repair: ((damage: LogCorrupt) => Promise<void>) | null);
 
   /**
@@ -397,10 +382,7 @@ export interface Log {
     term: number,
     logTimeMs: number,
   ): number | AppendRefusal;
-  /**
-   * Closes the open group and queues it for writing; null when no group is open. The next takeClosed() returns the
-   * group, too.
-   */
+  /** Closes the open group and queues it for writing; null when there is none. takeClosed() returns it, too. */
   closeGroup(): ClosedGroup | null;
   /**
    * Leader: the groups closed since the last call, oldest first. Call it after each closeGroup(): append() closes full
