@@ -6,8 +6,10 @@ import type { ByteSource, GroupFault, LogCursor, VerifiedRun } from '../types.ts
 /** Possible positions of the group after `endPosition`: `endPosition` itself, and the head of the next segment. */
 export function placesBehind(endPosition: number, segmentBytes: number): readonly number[] {
   const used = endPosition % segmentBytes;
-  const head = (used === 0 ? endPosition : endPosition - used + segmentBytes) + BLOCK_BYTES;
-  return used === 0 ? [head] : [endPosition, head];
+  if (used === 0) return [endPosition + BLOCK_BYTES];
+
+  const nextHead = endPosition - used + segmentBytes + BLOCK_BYTES;
+  return [endPosition, nextHead];
 }
 
 /**
@@ -34,6 +36,7 @@ export function verifyRun(
       if (at > 0) break;
       return result.ok ? 'term' : result.reason;
     }
+
     const { header, lastChecksum } = result;
     at += header.sizeBytes;
     end = {
@@ -44,6 +47,7 @@ export function verifyRun(
       logTimeMs: header.logTimeMs,
     };
   }
+
   return { position, bytes: bytes.subarray(0, at), end };
 }
 
@@ -64,8 +68,10 @@ export async function readRun(
     const got = await readWhatCan(source, buffer, place);
     const run = verifyRun(buffer.subarray(0, got), place, cursor, lastIndex);
     if (typeof run !== 'string') return run;
+
     // If there is no group at the first place, the fault at the second one is more informative.
-    if (i === 0 || (fault === 'magic' && run !== 'magic' && run !== 'short')) fault = run;
+    const isMoreInformative = fault === 'magic' && run !== 'magic' && run !== 'short';
+    if (i === 0 || isMoreInformative) fault = run;
   }
   return fault;
 }
@@ -75,16 +81,14 @@ export async function readRun(
  * @returns bytes read
  */
 export async function readWhatCan(source: ByteSource, into: Uint8Array, position: number): Promise<number> {
-  for (
-    let sizeBytes = into.length;
-    sizeBytes >= BLOCK_BYTES;
-    sizeBytes = BLOCK_BYTES * Math.floor(sizeBytes / 2 / BLOCK_BYTES)
-  ) {
+  let sizeBytes = into.length;
+  while (sizeBytes >= BLOCK_BYTES) {
     try {
       return await source.read(into.subarray(0, sizeBytes), position);
     } catch (error) {
       if (!isUnreadable(error)) throw error;
     }
+    sizeBytes = BLOCK_BYTES * Math.floor(sizeBytes / 2 / BLOCK_BYTES);
   }
   return 0;
 }
@@ -105,11 +109,13 @@ export async function readAround(
     await source.read(into, position);
   } catch (error) {
     if (!isUnreadable(error)) throw error;
+
     const before = position % blockBytes;
     if (before + into.length <= blockBytes) {
       into.fill(0);
       return;
     }
+
     const half = Math.ceil((before + into.length) / 2 / blockBytes) * blockBytes - before;
     await readAround(source, into.subarray(0, half), position, blockBytes);
     await readAround(source, into.subarray(half), position + half, blockBytes);

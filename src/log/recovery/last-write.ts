@@ -35,8 +35,8 @@ interface Slot extends WriteRecord {
 
 /**
  * DIR/raft/last-write has the record of the last write, below feature level 10. Two slots are written alternately, so
- * that a torn write leaves the previous record intact. Only the newest copy counts, so the segment must get each write
- * at the same time.
+ * a torn write leaves the previous record intact. Only the newest copy counts, so the segment must get each write at
+ * the same time as this file.
  */
 export class LastWriteFile implements RecordFile {
   readonly #file: DiskFile;
@@ -53,6 +53,7 @@ export class LastWriteFile implements RecordFile {
     const bytes = new Uint8Array(LAST_WRITE_FILE_BYTES);
     const buffer = disk.allocateAligned(SLOT_BYTES);
     await readAround(file, bytes, 0);
+
     if ((await file.sizeBytes()) < bytes.length) {
       // Allocates the whole file before its first use, so that later writes cannot fail because the disk is full.
       for (const at of [0, SLOT_BYTES]) {
@@ -61,7 +62,9 @@ export class LastWriteFile implements RecordFile {
       }
       await file.sync();
     }
-    return { file: new LastWriteFile(file, buffer, newestSlot(bytes)?.sequence ?? 0), recorded: readLastWrite(bytes) };
+
+    const sequence = newestSlot(bytes)?.sequence ?? 0;
+    return { file: new LastWriteFile(file, buffer, sequence), recorded: readLastWrite(bytes) };
   }
 
   async write(record: WriteRecord): Promise<number> {
@@ -83,12 +86,14 @@ export class LastWriteFile implements RecordFile {
 /** @param bytes the whole file, with zeros for bytes that are missing or cannot be read */
 export function readLastWrite(bytes: Uint8Array): Recorded {
   const end = newestSlot(bytes);
-  return { end, copies: end === null || end.copy.length === 0 ? [] : [{ position: end.position, bytes: end.copy }] };
+  if (end === null || end.copy.length === 0) return { end, copies: [] };
+  return { end, copies: [{ position: end.position, bytes: end.copy }] };
 }
 
 /** @returns number of bytes of the slot that are used */
 function encode(write: WriteRecord, sequence: number, into: Uint8Array): number {
   const { position, endPosition, index, term, copy } = write;
+
   into.fill(0, 0, BLOCK_BYTES);
   writeU32(into, At.magic, MAGIC);
   writeU32(into, At.version, VERSION);
@@ -99,23 +104,24 @@ function encode(write: WriteRecord, sequence: number, into: Uint8Array): number 
   writeU32(into, At.term, term);
   writeU32(into, At.copyBytes, copy.length);
   writeU32(into, At.checksum, crc32(into.subarray(0, At.checksum)));
+
   into.set(copy, BLOCK_BYTES);
   return BLOCK_BYTES + copy.length;
 }
 
 /** The newest intact record in the bytes of the file; null if there is none. */
 function newestSlot(bytes: Uint8Array): Slot | null {
-  const slots = [bytes.subarray(0, SLOT_BYTES), bytes.subarray(SLOT_BYTES)].map(decode).filter((slot) => slot !== null);
-  return slots.reduce<Slot | null>(
-    (best, slot) => (best === null || slot.sequence > best.sequence ? slot : best),
-    null,
-  );
+  const first = decode(bytes.subarray(0, SLOT_BYTES));
+  const second = decode(bytes.subarray(SLOT_BYTES));
+  if (first === null || second === null) return first ?? second;
+  return second.sequence > first.sequence ? second : first;
 }
 
 /** @returns null when the slot was never written, or is torn or damaged */
 function decode(slot: Uint8Array): Slot | null {
   if (readU32(slot, At.magic) !== MAGIC || readU32(slot, At.version) !== VERSION) return null;
   if (readU32(slot, At.checksum) !== crc32(slot.subarray(0, At.checksum))) return null;
+
   const copyBytes = readU32(slot, At.copyBytes);
   const copy = slot.slice(BLOCK_BYTES, BLOCK_BYTES + copyBytes);
   const found = {
@@ -126,6 +132,7 @@ function decode(slot: Uint8Array): Slot | null {
     term: readU32(slot, At.term),
     copy,
   };
+
   return copy.length === copyBytes && isWhole(found) ? found : null;
 }
 
@@ -139,8 +146,10 @@ function isWhole({ copy, position, endPosition, index }: WriteRecord): boolean {
     const header = readGroupHeader(copy, at);
     if (typeof header === 'string' || header.position !== position + at) return false;
     if (!verifyGroup(copy.subarray(at, at + header.sizeBytes)).ok) return false;
+
     at += header.sizeBytes;
     lastIndex = header.lastIndex;
   }
+
   return position + copy.length === endPosition && lastIndex === index;
 }

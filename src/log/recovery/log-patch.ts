@@ -66,23 +66,29 @@ export async function patchLog(input: PatchInput): Promise<PatchResult> {
   let repairedBytes = 0;
   let unproven: Range[] = [];
   let ahead: { readonly index: number; readonly groups: Promise<PeerGroups | null> } | null = null;
+
   const write = async (ranges: readonly Range[]): Promise<void> => {
     for (const range of merged(ranges)) {
       if (range.position < store.startCursor().endPosition) continue; // removed from the log meanwhile
+
       await store.rewrite(range.bytes, range.position);
       repairedBytes += range.bytes.length;
       await assertSame(store, range);
     }
   };
+
   for (;;) {
-    const groups: PeerGroups | null = await (ahead?.index === cursor.index ? ahead.groups : input.fetch(cursor));
-    if (groups === null)
-      return unproven.length > 0
-        ? { ok: false, reason: 'unproven', at: input.from, repairedBytes }
-        : { ok: false, reason: 'missing', at: cursor, repairedBytes };
+    const fetching: Promise<PeerGroups | null> = ahead?.index === cursor.index ? ahead.groups : input.fetch(cursor);
+    const groups = await fetching;
+    if (groups === null) {
+      if (unproven.length > 0) return { ok: false, reason: 'unproven', at: input.from, repairedBytes };
+      return { ok: false, reason: 'missing', at: cursor, repairedBytes };
+    }
     if (cursor.index < store.startCursor().index) return { ok: false, reason: 'missing', at: cursor, repairedBytes };
+
     const run = verifyPeerRun(groups.bytes, cursor, segmentBytes, lastIndex);
     if (run === null) return { ok: false, reason: 'mismatch', at: cursor, repairedBytes };
+
     // Uses the peer's commit index and not this replica's: above its own, the peer may have another, uncommitted group.
     const known = groups.committedIndex;
     const local = buffer.subarray(0, run.bytes.length);
@@ -91,6 +97,7 @@ export async function patchLog(input: PatchInput): Promise<PatchResult> {
     const proven = different.ranges.filter(
       (range) => range.lastIndex <= known || range.lastIndex < different.lastSameIndex,
     );
+
     ahead = null;
     if (different.lastSameIndex < run.end.index && run.end.index < lastIndex) {
       // The damage probably continues, so the next groups are fetched while these are written.
@@ -98,11 +105,13 @@ export async function patchLog(input: PatchInput): Promise<PatchResult> {
       coming.catch(() => undefined);
       ahead = { index: run.end.index, groups: coming };
     }
+
     if (different.lastSameIndex > 0 && unproven.length > 0) {
       await write(unproven);
       unproven = [];
     }
     await write(proven);
+
     const firstUnproven = different.ranges.find((range) => !proven.includes(range));
     const provenBytes = firstUnproven === undefined ? run.bytes.length : firstUnproven.position - run.position;
     const wholeBytes = unproven.length > 0 ? 0 : provenBytes;
@@ -112,18 +121,25 @@ export async function patchLog(input: PatchInput): Promise<PatchResult> {
       assert(typeof whole !== 'string', 'verified groups that are not whole');
       return { ok: true, end: whole.end, repairedBytes };
     }
+
     for (const range of different.ranges) {
       if (!proven.includes(range)) unproven.push({ ...range, bytes: range.bytes.slice() });
     }
     cursor = run.end;
-    const next =
-      cursor.index >= lastIndex ? null : await readRun(store, segmentBytes, cursor, cursor.index + 1, buffer);
-    // The next group of this log continues the peer's groups, which proves them.
-    if (next !== null && typeof next !== 'string') await write(unproven);
-    else if (next === null && unproven.length > 0)
-      return { ok: false, reason: 'unproven', at: input.from, repairedBytes };
-    if (next === null || typeof next !== 'string') return { ok: true, end: cursor, repairedBytes };
-    if (unproven.reduce((sum, range) => sum + range.bytes.length, 0) > MAX_UNPROVEN_BYTES) {
+    if (cursor.index >= lastIndex) {
+      if (unproven.length > 0) return { ok: false, reason: 'unproven', at: input.from, repairedBytes };
+      return { ok: true, end: cursor, repairedBytes };
+    }
+
+    const next = await readRun(store, segmentBytes, cursor, cursor.index + 1, buffer);
+    if (typeof next !== 'string') {
+      // The next group of this log continues the peer's groups, which proves them.
+      await write(unproven);
+      return { ok: true, end: cursor, repairedBytes };
+    }
+
+    const unprovenBytes = unproven.reduce((sum, range) => sum + range.bytes.length, 0);
+    if (unprovenBytes > MAX_UNPROVEN_BYTES) {
       return { ok: false, reason: 'unproven', at: input.from, repairedBytes };
     }
   }
@@ -132,8 +148,9 @@ export async function patchLog(input: PatchInput): Promise<PatchResult> {
 /** @returns the groups in a peer's `bytes` that continue `cursor`; null: none */
 export function verifyPeerRun(bytes: Uint8Array, cursor: LogCursor, segmentBytes: number, lastIndex: number) {
   const header = readGroupHeader(bytes);
-  if (typeof header === 'string' || !placesBehind(cursor.endPosition, segmentBytes).includes(header.position))
-    return null;
+  if (typeof header === 'string') return null;
+  if (!placesBehind(cursor.endPosition, segmentBytes).includes(header.position)) return null;
+
   const run = verifyRun(bytes, header.position, cursor, lastIndex);
   return typeof run === 'string' ? null : run;
 }
@@ -148,11 +165,14 @@ function differing(good: Uint8Array, local: Uint8Array, position: number): { ran
   for (let at = 0; at < good.length; ) {
     const header = readGroupHeader(good, at);
     assert(typeof header !== 'string' && header.sizeBytes >= GROUP_HEADER_BYTES, 'verified group without a header');
+
     const bytes = good.subarray(at, at + header.sizeBytes);
-    if (isEqual(bytes, local.subarray(at, at + header.sizeBytes))) lastSameIndex = header.lastIndex;
+    const localBytes = local.subarray(at, at + header.sizeBytes);
+    if (isEqual(bytes, localBytes)) lastSameIndex = header.lastIndex;
     else ranges.push({ position: position + at, bytes, lastIndex: header.lastIndex });
     at += header.sizeBytes;
   }
+
   return { ranges, lastSameIndex };
 }
 
@@ -161,16 +181,19 @@ function merged(ranges: readonly Range[]): Range[] {
   const result: Range[] = [];
   for (const range of ranges) {
     const last = result.at(-1);
-    const adjacent =
+    const isAdjacent =
       last !== undefined &&
       last.position + last.bytes.length === range.position &&
       last.bytes.buffer === range.bytes.buffer &&
       last.bytes.byteOffset + last.bytes.length === range.bytes.byteOffset;
-    if (!adjacent) result.push(range);
-    else {
-      const bytes = new Uint8Array(last.bytes.buffer, last.bytes.byteOffset, last.bytes.length + range.bytes.length);
-      result[result.length - 1] = { position: last.position, bytes, lastIndex: range.lastIndex };
+    if (!isAdjacent) {
+      result.push(range);
+      continue;
     }
+
+    const sizeBytes = last.bytes.length + range.bytes.length;
+    const bytes = new Uint8Array(last.bytes.buffer, last.bytes.byteOffset, sizeBytes);
+    result[result.length - 1] = { position: last.position, bytes, lastIndex: range.lastIndex };
   }
   return result;
 }

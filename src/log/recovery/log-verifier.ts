@@ -53,14 +53,16 @@ export class LogVerifier implements LogFiles {
     const { index: groups, store } = this.#options;
     const bytes = new Uint8Array(BLOCK_BYTES);
     let steps = stepsBack;
+
     for (let index = this.#indexAtOrBefore(position); index > groups.firstIndex; ) {
       const mark = groups.groupStartAtOrBelow(index);
       if (mark.index <= groups.firstIndex) break;
+
       const got = await readWhatCan(store, bytes, mark.position);
       const header = readGroupHeader(bytes.subarray(0, Math.min(got, GROUP_HEADER_BYTES)));
       const isHere =
         typeof header !== 'string' && header.position === mark.position && header.firstIndex === mark.index;
-      if (isHere && steps-- <= 0) {
+      if (isHere && steps <= 0) {
         const { previousChecksum } = header;
         return {
           index: mark.index - 1,
@@ -70,15 +72,17 @@ export class LogVerifier implements LogFiles {
           logTimeMs: 0,
         };
       }
+
+      if (isHere) steps--;
       index = mark.index - 1;
     }
+
     return this.startCursor();
   }
 
   repairEnd(position: number): number {
-    return this.#options.store.isCompressed(position)
-      ? baseOf(position, this.segmentBytes) + this.segmentBytes - 1
-      : position;
+    if (!this.#options.store.isCompressed(position)) return position;
+    return baseOf(position, this.segmentBytes) + this.segmentBytes - 1;
   }
 
   allocateRun(): Uint8Array {
@@ -100,14 +104,17 @@ export class LogVerifier implements LogFiles {
   async rewrite(bytes: Uint8Array, position: number): Promise<void> {
     const { disk, store, compressor, onError } = this.#options;
     this.#aligned ??= disk.allocateAligned(REWRITE_BYTES);
+
     try {
       // The disk may have no space for many expanded segments.
       if (store.isCompressed(position)) await compressor.settled();
       if (position < this.#options.start().position) return;
+
       await store.restore(position, bytes.length);
       for (let at = 0; at < bytes.length; at += REWRITE_BYTES) {
         // A trim or a snapshot from the leader removed this part of the log while the previous range was written.
         if (position < this.#options.start().position) return;
+
         const range = bytes.subarray(at, at + REWRITE_BYTES);
         this.#aligned.set(range);
         await store.write(this.#aligned.subarray(0, range.length), position + at);
@@ -144,6 +151,7 @@ export async function readForPeer(
   const got = await readWhatCan(source, buffer, place);
   const header = readGroupHeader(buffer.subarray(0, got));
   if (typeof header === 'string' || header.position !== place || header.firstIndex !== index) return null;
+
   const before = {
     index: index - 1,
     endPosition: place,

@@ -53,18 +53,23 @@ export async function recoverFiles(
   const recorded = recorder?.found ?? NOTHING_RECORDED;
   const durableEndPosition = Math.max(options.durableEndPosition ?? 0, recorded.end?.endPosition ?? 0);
   const store = createStore(options, segmentBytes, recorder, running);
+
   try {
     await options.disk.mkdir(options.directory);
     const { repair, bridge } = options;
     const { leftOver } = await store.load(start.position, repair !== undefined);
-    // They are no part of the log, and a repair may need their space.
+    // Spares are not part of the log, and a repair may need their space.
     await store.space.spares.clear();
     await store.findOldBytes(recorder === null ? null : wholeEndOf(recorder));
+
     // Without segment files the log is complete only if it ended where it starts, as after a snapshot from a peer and a
     // clean stop.
     const isEndKnown = recorded.end !== null && recorded.end.endPosition >= durableEndPosition;
-    if (store.bases.length === 0 && !isEndKnown && durableEndPosition > 0 && durableEndPosition !== start.position)
+    const expectsSegments = durableEndPosition > 0 && durableEndPosition !== start.position;
+    if (store.bases.length === 0 && !isEndKnown && expectsSegments) {
       throw new LogShortened('the segment files are missing');
+    }
+
     const index = new GroupIndex({ startIndex: start.index, startTerm: start.term, startPosition: start.position });
     const chain = new TailChain();
     const { disk, clock } = options;
@@ -74,6 +79,7 @@ export async function recoverFiles(
       running.onError(error);
     };
     const freeBytes = async (): Promise<number> => (await disk.space(options.directory)).freeBytes;
+
     const compressor = new Compressor({
       clock,
       store,
@@ -91,6 +97,7 @@ export async function recoverFiles(
       start: () => running.start() ?? start,
       onError,
     });
+
     const found = (from: LogCursor, damage: LogCorrupt) => ({
       verifier,
       from,
@@ -98,11 +105,13 @@ export async function recoverFiles(
       committedIndex: verifyFrom.index,
     });
     const repairFrom = async (from: LogCursor, damage: LogCorrupt): Promise<void> => {
-      if (options.mayCompress === true)
+      if (options.mayCompress === true) {
         await compressRepaired(compressor, Math.min(from.endPosition, verifyFrom.position));
+      }
       if (failure !== null) throw failure;
       await repair?.(found(from, damage));
     };
+
     const summaries = await SegmentSummaries.open({
       disk,
       directory: options.summaryDirectory,
@@ -135,12 +144,14 @@ export async function recoverFiles(
         options.onGroup?.(group, lone);
       },
     });
+
     // The directory is now known to belong to this log and to be usable, so it may be changed.
     await store.discard(leftOver);
     await store.restoreHeaders();
     const report = await settleEnd(options, store, segmentBytes, verifyFrom, end);
-    // Last, because the steps before may have freed that space.
+    // This step is the last, because the steps before it may have freed the space that it needs.
     await recorder?.reserveSpace();
+
     return { store, compressor, summaries, index, chain, verifier, start, verifyFrom, end, report, recorder };
   } catch (error) {
     await store.close();
@@ -192,24 +203,24 @@ async function settleEnd(
   end: RecoveredEnd,
 ): Promise<RecoveryReport> {
   // A log that lost its end may go on in segments that were sealed.
-  for (const base of store.bases) if (base + segmentBytes > end.endPosition) await store.expand(base);
+  for (const base of store.bases) {
+    if (base + segmentBytes > end.endPosition) await store.expand(base);
+  }
+
   const hasTear = end.voteFloor === 0 && end.dirtyEnd > end.endPosition;
   if (hasTear) await store.zero(end.endPosition, end.dirtyEnd);
+
   // A synced write starts only after the previous one is durable, so only the last one is uncertain. Buffered writes
   // are all uncertain.
-  const buffered = options.flush === 'async' || options.lastRunWasBuffered === true;
-  const from = buffered ? verifyFrom.position : end.unprovenPosition;
-  const rewrittenBytes = await rewriteTail(
-    store,
-    options.disk,
-    segmentBytes,
-    Math.min(from, end.endPosition),
-    end.endPosition,
-  );
-  // After the rewrite: until then, a power loss could still show old bytes within the last write.
+  const isBuffered = options.flush === 'async' || options.lastRunWasBuffered === true;
+  const uncertainFrom = isBuffered ? verifyFrom.position : end.unprovenPosition;
+  const from = Math.min(uncertainFrom, end.endPosition);
+  const rewrittenBytes = await rewriteTail(store, options.disk, segmentBytes, from, end.endPosition);
+
+  // This must follow the rewrite: until then, a power loss could still show old bytes within the last write.
   await store.truncateOldBytes();
-  const { verifiedBytes, voteFloor, voteFloorTerm, laterIndex } = end;
+
+  const { verifiedBytes, voteFloor, voteFloorTerm, laterIndex, isShortened } = end;
   const tornBytes = hasTear ? end.dirtyEnd - end.endPosition : 0;
-  const { isShortened } = end;
   return { verifiedBytes, tornBytes, voteFloor, voteFloorTerm, laterIndex, rewrittenBytes, isShortened };
 }

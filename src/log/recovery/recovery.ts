@@ -20,10 +20,7 @@ const SECTOR_BYTES = 512;
 const SCAN_BYTES = 2 * LARGEST_GROUP_BYTES;
 /** Read-ahead where only group headers are needed and groups are large, so that their bodies are skipped. */
 const HEADER_SCAN_BYTES = 64 * 1024;
-/**
- * After a group of at most this size, headers are read in large blocks: the bodies in between cost less than many small
- * reads.
- */
+/** After a group up to this size, headers are read in large blocks: the bodies cost less than many small reads. */
 const SMALL_GROUP_BYTES = 32 * 1024;
 
 export interface RecoveryInput {
@@ -74,10 +71,7 @@ export interface RecoveredEnd {
   readonly laterIndex: number;
 }
 
-/**
- * Reads bytes of the log by position, with read-ahead in one buffer. Bytes after the zeroed part of a file read as
- * zeros.
- */
+/** Reads the log by position, with read-ahead in one buffer. Bytes after the zeroed part of a file read as zeros. */
 class Window {
   readonly #store: SegmentStore;
   readonly #segmentBytes: number;
@@ -96,12 +90,15 @@ class Window {
   async at(position: number, sizeBytes: number, readAheadBytes: number): Promise<Uint8Array> {
     const left = this.#segmentBytes - (position % this.#segmentBytes);
     const wanted = Math.min(sizeBytes, left);
-    if (position < this.#position || position + wanted > this.#position + this.#size) {
+
+    const isBuffered = position >= this.#position && position + wanted <= this.#position + this.#size;
+    if (!isBuffered) {
       const size = Math.min(left, this.#buffer.length, Math.max(wanted, readAheadBytes));
       this.#size = 0;
       this.#size = await this.#fill(position, size);
       this.#position = position;
     }
+
     return this.#buffer.subarray(position - this.#position, this.#size);
   }
 
@@ -110,7 +107,8 @@ class Window {
     for (let size = sizeBytes; ; size = alignUp(size / 2, BLOCK_BYTES)) {
       try {
         const into = this.#buffer.subarray(0, size);
-        into.fill(0, await this.#store.read(into, position));
+        const got = await this.#store.read(into, position);
+        into.fill(0, got);
         return size;
       } catch (error) {
         if (!isUnreadable(error)) throw error;
@@ -160,6 +158,7 @@ class Recovery {
     this.#term = input.start.term;
     this.#position = input.start.position;
     this.#checksum = input.start.previousChecksum;
+
     const { index, term, position, previousChecksum } = input.start;
     this.#anchor = { index, term, endPosition: position, previousChecksum, logTimeMs: 0 };
   }
@@ -170,6 +169,7 @@ class Recovery {
     if (this.#index !== verifyFrom.index || this.#position > verifyFrom.position) {
       throw new LogCorrupt(this.#position, `no group ends at the checkpoint's index ${verifyFrom.index}`);
     }
+
     this.#checksum = verifyFrom.previousChecksum;
     for (;;) {
       const end = await this.#withRepair(() => this.#verifyNext());
@@ -179,15 +179,20 @@ class Recovery {
 
   /** Runs a step, and repeats it after the damage that it found was repaired. */
   async #withRepair<T>(step: () => Promise<T>): Promise<T> {
-    for (let last = -1; ; ) {
+    let repairedAt = -1;
+    for (;;) {
       try {
         return await step();
       } catch (error) {
         const { repair } = this.#input;
-        if ((error instanceof LogCorrupt || error instanceof LogShortened) && (await this.#completed())) continue;
+        const mayCopyHelp = error instanceof LogCorrupt || error instanceof LogShortened;
+        if (mayCopyHelp && (await this.#restoreCopy())) continue;
+
+        if (repair === undefined || !(error instanceof LogCorrupt)) throw error;
         // The same damage was found again after a repair, so another one would not help.
-        if (repair === undefined || !(error instanceof LogCorrupt) || error.position === last) throw error;
-        last = error.position;
+        if (error.position === repairedAt) throw error;
+
+        repairedAt = error.position;
         await repair(this.#anchor, error);
         this.#window.forget();
       }
@@ -197,7 +202,11 @@ class Recovery {
   /** Verifies every byte of the next group after the checkpoint. @returns null until the end of the log is found */
   async #verifyNext(): Promise<RecoveredEnd | null> {
     const place = await this.#place();
-    if (place === null) return (await this.#completed()) ? null : this.#end(this.#position, 0);
+    if (place === null) {
+      const isRestored = await this.#restoreCopy();
+      return isRestored ? null : this.#end(this.#position, 0);
+    }
+
     const bytes = await this.#window.at(place, LARGEST_GROUP_BYTES, SCAN_BYTES);
     const result = verifyGroup(bytes, {
       position: place,
@@ -205,15 +214,17 @@ class Recovery {
       previousChecksum: this.#checksum,
       logTimeMs: this.#logTimeMs,
     });
-    if (!result.ok) return (await this.#completed()) ? null : this.#badTail(place, result, bytes);
-    if (result.header.term < this.#term)
+    if (!result.ok) {
+      const isRestored = await this.#restoreCopy();
+      return isRestored ? null : this.#badTail(place, result, bytes);
+    }
+    if (result.header.term < this.#term) {
       throw new LogCorrupt(place, 'the term is lower than that of the previous entries');
+    }
+
     const { entryCount, dataBytes } = result.header;
-    this.#accept(
-      result.header,
-      result.lastChecksum,
-      entryCount === 1 ? bytes.subarray(GROUP_HEADER_BYTES, dataBytes) : null,
-    );
+    const lone = entryCount === 1 ? bytes.subarray(GROUP_HEADER_BYTES, dataBytes) : null;
+    this.#accept(result.header, result.lastChecksum, lone);
     this.#verifiedBytes += result.header.sizeBytes;
     return null;
   }
@@ -222,9 +233,10 @@ class Recovery {
    * Writes a copy into the log, each at most once, if it continues the log or lies behind a gap.
    * @returns whether it did
    */
-  async #completed(): Promise<boolean> {
+  async #restoreCopy(): Promise<boolean> {
     const copy = [...this.#copies].find((one) => this.#isContinuedBy(one)) ?? this.#copyBehindGap();
     if (copy === undefined) return false;
+
     this.#copies.delete(copy);
     await this.#input.rewrite(copy.bytes, copy.position);
     this.#window.forget();
@@ -243,8 +255,8 @@ class Recovery {
   }
 
   /**
-   * The chain must fit, because a damaged ring may hide a truncation. Before the checkpoint it is not known, but
-   * nothing is truncated.
+   * The copy must continue the chain of checksums, because a damaged ring may hide a truncation. Before the checkpoint
+   * the chain is not known, but no group is truncated there.
    */
   #isContinuedBy({ bytes, position }: Copy): boolean {
     const next = readGroupHeader(bytes, Math.max(0, this.#position - position));
@@ -256,27 +268,36 @@ class Recovery {
   async #step(): Promise<void> {
     const place = await this.#place();
     if (place === null) {
-      if (this.#input.endAccepted || this.#position < this.#input.durableEndPosition)
-        throw new LogShortened(
-          `the log ends at ${this.#position}, before its checkpoint`,
-          this.#recordedEnd === null && !this.#input.endAccepted ? null : this.#position,
-        );
+      const { endAccepted, durableEndPosition } = this.#input;
+      if (endAccepted || this.#position < durableEndPosition) {
+        const usableEnd = this.#recordedEnd === null && !endAccepted ? null : this.#position;
+        throw new LogShortened(`the log ends at ${this.#position}, before its checkpoint`, usableEnd);
+      }
       throw new LogCorrupt(this.#position, 'the log ends before its checkpoint');
     }
-    if (place % this.#input.segmentBytes === BLOCK_BYTES && (await this.#leap(place))) return;
+
+    const isSegmentHead = place % this.#input.segmentBytes === BLOCK_BYTES;
+    if (isSegmentHead && (await this.#skipSegment(place))) return;
+
     const header = await this.#headerAt(place);
-    if (header === 'version')
+    if (header === 'version') {
       throw ofOtherRelease(`the format of the write group at position ${place} of the CommitLog`);
-    if (typeof header === 'string') throw new LogCorrupt(place, `group header: ${header}`);
-    if (header.position !== place || header.firstIndex !== this.#index + 1 || header.term < this.#term) {
-      throw new LogCorrupt(place, 'the group does not continue the log');
     }
+    if (typeof header === 'string') throw new LogCorrupt(place, `group header: ${header}`);
+    if (!this.#isNextGroup(header, place)) throw new LogCorrupt(place, 'the group does not continue the log');
+
     this.#readAheadBytes = header.sizeBytes <= SMALL_GROUP_BYTES ? SCAN_BYTES : HEADER_SCAN_BYTES;
     this.#accept(header, 0, null);
   }
 
+  /** Whether a header that was read at `place` continues the log by its position, index and term. */
+  #isNextGroup(header: GroupHeader, place: number): boolean {
+    return header.position === place && header.firstIndex === this.#index + 1 && header.term >= this.#term;
+  }
+
   async #headerAt(place: number): Promise<GroupHeader | string> {
-    return readGroupHeader(await this.#window.at(place, GROUP_HEADER_BYTES, this.#readAheadBytes));
+    const bytes = await this.#window.at(place, GROUP_HEADER_BYTES, this.#readAheadBytes);
+    return readGroupHeader(bytes);
   }
 
   /**
@@ -285,27 +306,34 @@ class Recovery {
    * inside is found when it is read.
    * @returns false when the segment's headers must be read
    */
-  async #leap(place: number): Promise<boolean> {
+  async #skipSegment(place: number): Promise<boolean> {
     const { store, segmentBytes, verifyFrom, summaries, onSummary } = this.#input;
     const base = place - BLOCK_BYTES;
     const nextHead = place + segmentBytes;
     if (summaries === null || nextHead > verifyFrom.position) return false;
     if (store.filledBytes(base) < segmentBytes) return false;
+
     const summary = await summaries.load(base);
     if (summary === null || summary.lastIndex > verifyFrom.index) return false;
+
     this.#readAheadBytes = BLOCK_BYTES;
     const first = await this.#headerAt(place);
     const next = await this.#headerAt(nextHead);
     if (typeof first === 'string' || typeof next === 'string') return false;
-    const { index, term } = { index: summary.lastIndex, term: summary.terms.at(-1)?.term ?? 0 };
-    if (first.position !== place || first.firstIndex !== this.#index + 1 || first.term < this.#term) return false;
-    if (summary.marks[0]?.firstIndex !== first.firstIndex || summary.previousChecksum !== first.previousChecksum)
-      return false;
-    if (next.position !== nextHead || next.firstIndex !== index + 1 || next.previousChecksum !== summary.lastChecksum)
-      return false;
+    if (!this.#isNextGroup(first, place)) return false;
+
+    const index = summary.lastIndex;
+    const term = summary.terms.at(-1)?.term ?? 0;
+    const matchesFirst =
+      summary.marks[0]?.firstIndex === first.firstIndex && summary.previousChecksum === first.previousChecksum;
+    const matchesNext =
+      next.position === nextHead && next.firstIndex === index + 1 && next.previousChecksum === summary.lastChecksum;
+    if (!matchesFirst || !matchesNext) return false;
+
     const endPosition = base + segmentBytes;
     summaries.confirm(base);
     onSummary(summary, endPosition);
+
     this.#index = index;
     this.#term = term;
     this.#position = endPosition;
@@ -318,29 +346,27 @@ class Recovery {
 
   #accept(header: GroupHeader, lastChecksum: number, lone: Uint8Array | null): void {
     const previousLogTimeMs = this.#logTimeMs;
-    const { index, term: previousTerm } = { index: this.#index, term: this.#term };
     this.#anchor = {
-      index,
-      term: previousTerm,
+      index: this.#index,
+      term: this.#term,
       endPosition: header.position,
       previousChecksum: header.previousChecksum,
       logTimeMs: previousLogTimeMs,
     };
+
     this.#index = header.lastIndex;
     this.#term = header.term;
     this.#position = header.position + header.sizeBytes;
     this.#checksum = lastChecksum;
     this.#logTimeMs = header.logTimeMs;
+
+    const maxGroupsPerWrite = LAST_WRITE_BYTES / BLOCK_BYTES;
     this.#recent.push(header.position);
-    if (this.#recent.length > 2 * (LAST_WRITE_BYTES / BLOCK_BYTES))
-      this.#recent = this.#recent.slice(-(LAST_WRITE_BYTES / BLOCK_BYTES));
+    if (this.#recent.length > 2 * maxGroupsPerWrite) this.#recent = this.#recent.slice(-maxGroupsPerWrite);
+
     const { firstIndex, lastIndex, term, position, sizeBytes, previousChecksum } = header;
-    this.#input.onGroup(
-      { firstIndex, lastIndex, term, position, sizeBytes },
-      previousChecksum,
-      previousLogTimeMs,
-      lone,
-    );
+    const group = { firstIndex, lastIndex, term, position, sizeBytes };
+    this.#input.onGroup(group, previousChecksum, previousLogTimeMs, lone);
   }
 
   /**
@@ -351,46 +377,58 @@ class Recovery {
     const { segmentBytes } = this.#input;
     const used = this.#position % segmentBytes;
     const base = this.#position - used;
-    if (used > 0 && (await this.#firstNonZero(this.#position, this.#position + BLOCK_BYTES)) !== null)
-      return this.#position;
+    if (used > 0) {
+      const written = await this.#firstNonZero(this.#position, this.#position + BLOCK_BYTES);
+      if (written !== null) return this.#position;
+    }
+
     const head = used === 0 ? this.#position + BLOCK_BYTES : base + segmentBytes + BLOCK_BYTES;
     if ((await this.#firstNonZero(head, head + BLOCK_BYTES)) !== null) return head;
+
     // Both possible places are zero. Bytes after them belong to a torn write that lost its beginning, or are damage.
     if (used > 0 && (await this.#lastNonZeroIn(base)) >= this.#position) return this.#position;
     if ((await this.#lastNonZeroIn(head - BLOCK_BYTES)) >= head) return head;
+
     // An empty segment with groups after it means that its file was lost or replaced.
     return (await this.#hasGroupsBehind(head)) ? head : null;
   }
 
   async #hasGroupsBehind(position: number): Promise<boolean> {
-    for (const base of this.#input.store.bases)
+    for (const base of this.#input.store.bases) {
       if (base > position && (await this.#lastNonZeroIn(base)) >= 0) return true;
+    }
     return false;
   }
 
   async #firstNonZero(position: number, end: number): Promise<number | null> {
     const bytes = await this.#window.at(position, end - position, this.#readAheadBytes);
-    for (let i = 0; i < Math.min(bytes.length, end - position); i++) if (bytes[i] !== 0) return position + i;
+    const sizeBytes = Math.min(bytes.length, end - position);
+    for (let i = 0; i < sizeBytes; i++) {
+      if (bytes[i] !== 0) return position + i;
+    }
     return null;
   }
 
-  /**
-   * Position of the last byte of the segment's last non-zero word, without the segment header; -1 = none. Searches
-   * backwards.
-   */
+  /** Position of the last byte of the segment's last non-zero word, without the segment header; -1 = none. */
   async #lastNonZeroIn(base: number): Promise<number> {
     const { store } = this.#input;
     const first = Math.max(base + BLOCK_BYTES, base <= this.#position ? this.#position : 0);
     let end = base + store.filledBytes(base);
-    const buffer = new Uint8Array(Math.min(1024 * 1024, Math.max(0, end - first)));
+    const searchedBytes = Math.max(0, end - first);
+    const buffer = new Uint8Array(Math.min(1024 * 1024, searchedBytes));
+
     while (end > first) {
       const size = Math.min(buffer.length, end - first);
       const got = await readOrNull(store, buffer.subarray(0, size), end - size);
       // An unreadable range counts as written.
       if (got === null) return end - 1;
+
       // Usually all of it is zero, which a comparison finds much faster than this loop.
-      const words = new Uint32Array(buffer.buffer, 0, isZero(buffer, 0, got) ? 0 : got / 4);
-      for (let word = words.length - 1; word >= 0; word--) if (words[word] !== 0) return end - size + word * 4 + 3;
+      const wordCount = isZero(buffer, 0, got) ? 0 : got / 4;
+      const words = new Uint32Array(buffer.buffer, 0, wordCount);
+      for (let word = words.length - 1; word >= 0; word--) {
+        if (words[word] !== 0) return end - size + word * 4 + 3;
+      }
       end -= size;
     }
     return -1;
@@ -406,43 +444,53 @@ class Recovery {
     const base = place - (place % segmentBytes);
     const dirtyEnd = alignUp((await this.#lastNonZeroIn(base)) + 1, BLOCK_BYTES);
     let lastBase = base;
-    for (const next of store.bases) if (next > base && (await this.#lastNonZeroIn(next)) >= 0) lastBase = next;
-    const everything = lastBase === base ? dirtyEnd : lastBase + segmentBytes;
+    for (const next of store.bases) {
+      if (next > base && (await this.#lastNonZeroIn(next)) >= 0) lastBase = next;
+    }
+    const writtenEnd = lastBase === base ? dirtyEnd : lastBase + segmentBytes;
+
     const damaged = new LogCorrupt(place, bad.reason);
     const isShort = this.#position < durableEndPosition;
-    if (unsyncedTailLost && !isShort) return this.#end(everything, 0);
-    if (bad.reason === 'version')
+    if (unsyncedTailLost && !isShort) return this.#end(writtenEnd, 0);
+    if (bad.reason === 'version') {
       throw ofOtherRelease(`the format of the write group at position ${place} of the CommitLog`);
-    // A crash cannot leave an intact header that does not continue the log. It comes from a misdirected write or from
-    // an older log.
+    }
+
+    // A crash cannot leave an intact header that does not continue the log. A misdirected write or an older log can.
     if (bad.reason === 'index' || bad.reason === 'position' || bad.reason === 'logTime') throw damaged;
     if (bad.reason === 'chain' && bad.at === 0) throw damaged;
-    // One write stays within one segment and has a maximum size. Bytes beyond it were written after this place was
-    // durable.
+    // A write stays in one segment and has a maximum size. Bytes beyond it were written after this place was durable.
     if (lastBase !== base || dirtyEnd - place > LAST_WRITE_BYTES) throw damaged;
+
     const torn = hasMissingSector(bytes, bad);
     const { whole, last } = await this.#laterGroups(place, dirtyEnd);
     if (!torn && whole > 0) throw damaged;
+
     // The log was durable beyond this place, so this is not a torn write. Without intact groups after it, the log was
     // cut short and ends here. Otherwise the damage must be repaired, because the groups after it may be the last good
     // copies.
     if (isShort && torn && whole === 0 && this.#recordedEnd !== null) return this.#end(dirtyEnd, 0);
     if (isShort && torn) throw damaged;
     if (torn && last === null) return this.#end(dirtyEnd, 0);
+
     // An intact group after a torn one may belong to a later write, and then the torn one was acknowledged. This
     // replica cannot tell, so it first tries to get the torn groups from a peer. With a vote floor instead, a leader
     // may overwrite the later groups, which may be the last good copy.
     if (whole > 0 && (await this.#bridged(damaged, whole))) return null;
+
     const floor = last ?? bad.header;
     // The log was durable beyond the last group that is still visible, so the floor is above that group.
-    const hidden = isShort && floor !== null && floor.position + floor.sizeBytes < durableEndPosition ? 1 : 0;
-    return this.#end(dirtyEnd, (floor?.lastIndex ?? this.#index + 1) + hidden, floor?.term ?? 0, whole);
+    const hasHiddenGroup = isShort && floor !== null && floor.position + floor.sizeBytes < durableEndPosition;
+    const visibleIndex = floor?.lastIndex ?? this.#index + 1;
+    const voteFloor = hasHiddenGroup ? visibleIndex + 1 : visibleIndex;
+    return this.#end(dirtyEnd, voteFloor, floor?.term ?? 0, whole);
   }
 
   async #bridged(damage: LogCorrupt, laterIndex: number): Promise<boolean> {
     const { bridge } = this.#input;
     if (bridge === undefined || this.#bridgedAt === damage.position) return false;
     this.#bridgedAt = damage.position;
+
     const from: LogCursor = {
       index: this.#index,
       term: this.#term,
@@ -458,8 +506,7 @@ class Recovery {
   /**
    * Searches for groups between `place` and `end`. A damaged group that is not torn counts, too: it may have been
    * acknowledged, and with a vote floor below it a leader without it could be elected.
-   * @returns `whole`: last index of the last intact group, 0 = none; `last`: header of the last group, intact or
-   * damaged
+   * @returns `whole`: last index of the last intact group, 0 = none; `last`: header of the last group, even if damaged
    */
   async #laterGroups(
     place: number,
@@ -467,15 +514,20 @@ class Recovery {
   ): Promise<{ readonly whole: number; readonly last: GroupHeader | null }> {
     let whole = 0;
     let last: GroupHeader | null = null;
+
     for (let at = place + BLOCK_BYTES; at < end; at += BLOCK_BYTES) {
-      const head = readGroupHeader(await this.#window.at(at, GROUP_HEADER_BYTES, SCAN_BYTES));
+      const headBytes = await this.#window.at(at, GROUP_HEADER_BYTES, SCAN_BYTES);
+      const head = readGroupHeader(headBytes);
       if (typeof head === 'string' || head.position !== at || head.firstIndex <= this.#index) continue;
+
       const bytes = await this.#window.at(at, head.sizeBytes, SCAN_BYTES);
       const result = verifyGroup(bytes);
+      if (!result.ok && hasMissingSector(bytes, result)) continue;
+
       if (result.ok) whole = Math.max(whole, head.lastIndex);
-      else if (hasMissingSector(bytes, result)) continue;
       if (last === null || head.lastIndex > last.lastIndex) last = head;
     }
+
     return { whole, last };
   }
 
@@ -489,9 +541,13 @@ class Recovery {
         `the log ends at position ${this.#position}, but it was synced to disk up to ${durableEndPosition}`,
       );
     }
-    const lastWrite = this.#recent.find((position) => position >= this.#position - LAST_WRITE_BYTES) ?? this.#position;
+
+    const earliestLastWrite = this.#position - LAST_WRITE_BYTES;
+    const lastWrite = this.#recent.find((position) => position >= earliestLastWrite) ?? this.#position;
     // A write of deferred groups may have run beside the last write.
-    const copied = Math.max(this.#input.start.position, this.#input.recorded.copies[0]?.position ?? lastWrite);
+    const firstCopy = this.#input.recorded.copies[0]?.position ?? lastWrite;
+    const copied = Math.max(this.#input.start.position, firstCopy);
+
     return {
       index: this.#index,
       term: this.#term,
@@ -524,10 +580,7 @@ async function readOrNull(store: SegmentStore, into: Uint8Array, position: numbe
   }
 }
 
-/**
- * Whether the bad header or body covers a sector that was never written. The disk writes each sector completely or not
- * at all.
- */
+/** Whether the bad header or body covers a sector that was never written. Disks write a sector fully or not at all. */
 function hasMissingSector(bytes: Uint8Array, bad: VerifiedGroup & { ok: false }): boolean {
   const first = bad.at - (bad.at % SECTOR_BYTES);
   // Ignores the padding after the group's data: it is always zero.

@@ -24,8 +24,10 @@ export type WholeEnd = Pick<RecordedEnd, 'endPosition' | 'index'>;
 export function wholeEndOf({ found, stored }: Pick<WriteRecorder, 'found' | 'stored'>): WholeEnd | null {
   const [copy] = stored.copies;
   if (found.end !== null || stored.end === null || copy === undefined) return stored.end;
+
   const first = readGroupHeader(copy.bytes);
-  return typeof first === 'string' ? stored.end : { endPosition: copy.position, index: first.firstIndex - 1 };
+  if (typeof first === 'string') return stored.end;
+  return { endPosition: copy.position, index: first.firstIndex - 1 };
 }
 
 /**
@@ -43,30 +45,37 @@ export async function reusedEnd(
   const head = base + BLOCK_BYTES;
   const buffer = new Uint8Array(Math.min(LARGEST_GROUP_BYTES, fileEnd - base));
   if (recorded === null) return Math.min(fileEnd, await endOfLastHeader(source, head, fileEnd, buffer));
+
   let end = Math.max(head, recorded.endPosition);
-  // An old message may contain bytes that look like a group of this place. It can't know the index, and can't be at the
-  // segment's head.
+  // An old message may contain bytes that look like a group of this position. But such bytes cannot predict the index,
+  // and cannot lie at the segment's head.
   let index = end === head ? null : recorded.index;
   while (end < fileEnd) {
-    const header = readGroupHeader(buffer.subarray(0, await readWhatCan(source, buffer.subarray(0, BLOCK_BYTES), end)));
-    if (typeof header === 'string' || header.position !== end || (index !== null && header.firstIndex !== index + 1))
-      break;
+    const headerBytes = await readWhatCan(source, buffer.subarray(0, BLOCK_BYTES), end);
+    const header = readGroupHeader(buffer.subarray(0, headerBytes));
+    if (typeof header === 'string' || header.position !== end) break;
+    if (index !== null && header.firstIndex !== index + 1) break;
+
     const group = buffer.subarray(0, header.sizeBytes);
-    if (!verifyGroup(group.subarray(0, await readWhatCan(source, group, end))).ok) break;
+    const groupBytes = await readWhatCan(source, group, end);
+    if (!verifyGroup(group.subarray(0, groupBytes)).ok) break;
+
     end += header.sizeBytes;
     index = header.lastIndex;
   }
+
   return Math.min(fileEnd, end);
 }
 
 /**
- * Without a record, any group with a header of its own place may have been acknowledged. Old groups name an earlier
- * position.
+ * Without a record, any group whose header names the position at which it lies may have been acknowledged. Old groups
+ * name an earlier position.
  */
 async function endOfLastHeader(source: ByteSource, head: number, fileEnd: number, buffer: Uint8Array): Promise<number> {
   for (let end = fileEnd; end > head; end -= buffer.length) {
     const from = Math.max(head, end - buffer.length);
     await readAround(source, buffer.subarray(0, end - from), from);
+
     for (let at = end - BLOCK_BYTES; at >= from; at -= BLOCK_BYTES) {
       const header = readGroupHeader(buffer, at - from);
       if (typeof header !== 'string' && header.position === at) return at + header.sizeBytes;

@@ -47,7 +47,7 @@ const BLANK = 0;
 /** In place of the sequence number of a sector with a wrong checksum. */
 const DAMAGED = -1;
 
-/** A record whose sectors are all there. */
+/** A record of which all sectors are present. */
 export interface RingRecord extends WriteRecord {
   readonly sequence: number;
   /** Copies in records before this sequence number must not be used: the log may have been truncated since. */
@@ -81,31 +81,32 @@ export class Ring implements RecordFile {
     await readAround(file, bytes, 0);
     const sequences = sequencesOf(bytes);
     const records = ringRecords(bytes, sequences);
+
     const ring = new Ring(disk, file);
     ring.#offset = offsetAfter(records.at(-1));
-    // Also above a torn record, whose sectors must not pass for those of the next one.
+    // The number is above that of a torn record, too, whose sectors must not be mistaken for those of the next one.
     ring.#sequence = Math.max(BLANK, ...sequences) + 1;
-    // Recovery brings the copies into the segments, or gives them up.
+    // Recovery writes the existing copies into the segments, or discards them.
     ring.#firstSequence = ring.#sequence;
     ring.#damaged = blockOffsets().filter((offset) => sectorsOf(sequences, offset, BLOCK_BYTES).includes(DAMAGED));
+
     return { file: ring, recorded: recordedIn(records, sequences) };
   }
 
   /** Fills a file with blank sectors, so that no later write needs space. */
   static async create(disk: Disk, file: DiskFile): Promise<Ring> {
     const ring = new Ring(disk, file);
-    for (let offset = 0; offset < RING_BYTES; offset += MAX_COPY_BYTES)
+    for (let offset = 0; offset < RING_BYTES; offset += MAX_COPY_BYTES) {
       await ring.#writeSectors(BLANK, offset, MAX_COPY_BYTES);
+    }
     await file.sync();
     return ring;
   }
 
-  /**
-   * Gives a file that was cut its length back, so that no later write needs space. The added zeros still count as
-   * damage.
-   */
+  /** Restores the length of a shortened file, so that no later write needs space. The new zeros count as damage. */
   async restoreLength(): Promise<void> {
     if (this.#damaged.at(-1) !== RING_BYTES - BLOCK_BYTES) return;
+
     const sizeBytes = await this.#file.sizeBytes();
     for (let offset = sizeBytes - (sizeBytes % BLOCK_BYTES); offset < RING_BYTES; offset += this.#buffer.length) {
       const bytes = this.#buffer.subarray(0, RING_BYTES - offset);
@@ -117,11 +118,15 @@ export class Ring implements RecordFile {
 
   async write({ position, endPosition, index, term, copy }: WriteRecord): Promise<number> {
     const payload = this.#payload;
-    for (const offset of this.#damaged.splice(0)) await this.#writeSectors(BLANK, offset, BLOCK_BYTES);
+    for (const offset of this.#damaged.splice(0)) {
+      await this.#writeSectors(BLANK, offset, BLOCK_BYTES);
+    }
+
     const sequence = this.#sequence++;
     if (copy.length === 0) this.#firstSequence = sequence;
     const stored = withoutPadding(copy);
     const sizeBytes = recordBytes(stored.length);
+
     writeU32(payload, At.magic, MAGIC);
     writeU32(payload, At.version, VERSION);
     writeU53(payload, At.firstSequence, this.#firstSequence);
@@ -132,6 +137,7 @@ export class Ring implements RecordFile {
     writeU32(payload, At.storedBytes, stored.length);
     payload.set(stored, HEADER_BYTES);
     payload.fill(0, HEADER_BYTES + stored.length, sizeBytes);
+
     const offset = this.#offset;
     this.#offset = offsetAfter({ offset, sizeBytes });
     await this.#writeSectors(sequence, offset, sizeBytes);
@@ -170,25 +176,32 @@ export function ringRecords(bytes: Uint8Array, sequences: readonly number[] = se
   const records: RingRecord[] = [];
   for (const offset of blockOffsets()) {
     const record = decodeRecord(bytes.subarray(offset), offset);
-    if (record !== null && sectorsOf(sequences, offset, record.sizeBytes).every((one) => one === record.sequence))
-      records.push(record);
+    if (record === null) continue;
+
+    const sectors = sectorsOf(sequences, offset, record.sizeBytes);
+    if (sectors.every((sequence) => sequence === record.sequence)) records.push(record);
   }
   return records.sort((a, b) => a.sequence - b.sequence);
 }
 
 /** Decodes the record at bytes[0], which is at `offset` of the file, without checking its sectors. */
 export function decodeRecord(bytes: Uint8Array, offset: number): RingRecord | null {
-  if (readU32(bytes, Sector.part) !== 0 || readU32(bytes, At.magic) !== MAGIC || readU32(bytes, At.version) !== VERSION)
-    return null;
+  if (readU32(bytes, Sector.part) !== 0) return null;
+  if (readU32(bytes, At.magic) !== MAGIC || readU32(bytes, At.version) !== VERSION) return null;
+
   const position = readU53(bytes, At.position);
   const endPosition = readU53(bytes, At.endPosition);
   const storedBytes = readU32(bytes, At.storedBytes);
   const sizeBytes = recordBytes(storedBytes);
   const copyBytes = endPosition - position;
-  if (!(storedBytes <= copyBytes && copyBytes <= MAX_COPY_BYTES && sizeBytes <= bytes.length)) return null;
+  const areSizesValid = storedBytes <= copyBytes && copyBytes <= MAX_COPY_BYTES && sizeBytes <= bytes.length;
+  if (!areSizesValid) return null;
+
   const payload = new Uint8Array(sizeBytes + copyBytes);
-  for (let at = 0, to = 0; at < sizeBytes; at += SECTOR_BYTES, to += PAYLOAD_BYTES)
+  for (let at = 0, to = 0; at < sizeBytes; at += SECTOR_BYTES, to += PAYLOAD_BYTES) {
     payload.set(bytes.subarray(at, at + PAYLOAD_BYTES), to);
+  }
+
   return {
     sequence: readU53(bytes, Sector.sequence),
     firstSequence: readU53(bytes, At.firstSequence),
@@ -205,7 +218,9 @@ export function decodeRecord(bytes: Uint8Array, offset: number): RingRecord | nu
 function recordedIn(records: readonly RingRecord[], sequences: readonly number[]): Recorded {
   const newest = records.at(-1);
   if (newest === undefined) return { end: null, copies: [] };
-  const copies = joined(records.filter(({ sequence, copy }) => sequence >= newest.firstSequence && copy.length > 0));
+
+  const usable = records.filter(({ sequence, copy }) => sequence >= newest.firstSequence && copy.length > 0);
+  const copies = joined(usable);
   return { end: mayHaveLostNext(newest, sequences) ? null : newest, copies };
 }
 
@@ -228,6 +243,7 @@ function joined(records: readonly RingRecord[]): Copy[] {
     if (run?.at(-1)?.endPosition === record.position) run.push(record);
     else runs.push([record]);
   }
+
   return runs.map((run) => ({
     position: (run[0] as RingRecord).position,
     bytes: Buffer.concat(run.map(({ copy }) => copy)),
@@ -241,7 +257,8 @@ function offsetAfter(record: Pick<RingRecord, 'offset' | 'sizeBytes'> | undefine
 }
 
 function recordBytes(storedBytes: number): number {
-  return alignUp(Math.ceil((HEADER_BYTES + storedBytes) / PAYLOAD_BYTES) * SECTOR_BYTES, BLOCK_BYTES);
+  const sectors = Math.ceil((HEADER_BYTES + storedBytes) / PAYLOAD_BYTES);
+  return alignUp(sectors * SECTOR_BYTES, BLOCK_BYTES);
 }
 
 /** Without the zeros at its end, a group of one block usually fits into one block of the ring. */
@@ -254,9 +271,8 @@ function withoutPadding(copy: Uint8Array): Uint8Array {
 function sequencesOf(bytes: Uint8Array): number[] {
   return Array.from({ length: RING_BYTES / SECTOR_BYTES }, (_, sector) => {
     const at = sector * SECTOR_BYTES;
-    return readU32(bytes, at + Sector.checksum) === checksumOf(bytes, at, at)
-      ? readU53(bytes, at + Sector.sequence)
-      : DAMAGED;
+    const isIntact = readU32(bytes, at + Sector.checksum) === checksumOf(bytes, at, at);
+    return isIntact ? readU53(bytes, at + Sector.sequence) : DAMAGED;
   });
 }
 

@@ -9,10 +9,7 @@ import { segmentBase, segmentName } from '../segments/segment.ts';
 import type { SegmentStore } from '../segments/segment-store.ts';
 import { readWhatCan } from './group-walk.ts';
 
-/**
- * Summary of one sealed segment whose entries are all committed. With it a start need not read the segment's group
- * headers.
- */
+/** Summary of a sealed segment whose entries are all committed. With it a start need not read the group headers. */
 export interface SegmentSummary extends GroupSummary {
   readonly base: number;
   /** Chain checksum before its first group. */
@@ -72,8 +69,10 @@ export class SegmentSummaries {
   static async open(options: SegmentSummariesOptions): Promise<SegmentSummaries | null> {
     const { disk, directory } = options;
     if (directory === undefined) return null;
+
     await disk.mkdir(directory);
-    const bases = (await disk.list(directory)).map(segmentBase).filter((base) => base !== null);
+    const names = await disk.list(directory);
+    const bases = names.map(segmentBase).filter((base) => base !== null);
     return new SegmentSummaries({ ...options, directory }, new Set(bases));
   }
 
@@ -83,6 +82,7 @@ export class SegmentSummaries {
    */
   async load(base: number): Promise<SegmentSummary | null> {
     if (!this.#bases.has(base)) return null;
+
     this.#unconfirmed.add(base);
     return decode(await this.#read(base), base);
   }
@@ -92,16 +92,18 @@ export class SegmentSummaries {
   }
 
   /**
-   * Writes the missing summaries of the segments before `position`, which must all be committed. Rejects with a
-   * DiskError.
+   * Writes the missing summaries of the segments before `position`, which must all be committed.
+   * Rejects with a DiskError.
    */
   async keep(position: number): Promise<void> {
     for (const base of this.#unconfirmed) await this.#forget(base);
     this.#unconfirmed.clear();
+
     for (const base of [...this.#store.bases]) {
       if (base + this.#segmentBytes + BLOCK_BYTES > position) return;
       const summary = this.#bases.has(base) ? null : await this.#make(base);
       if (summary === null) continue;
+
       try {
         await this.#save(summary);
       } catch (error) {
@@ -117,7 +119,9 @@ export class SegmentSummaries {
    * for lost.
    */
   async removeBefore(base: number): Promise<void> {
-    for (const known of [...this.#bases]) if (known < base) await this.#forget(known);
+    for (const known of [...this.#bases]) {
+      if (known < base) await this.#forget(known);
+    }
     await this.#disk.syncDirectory(this.#directory);
   }
 
@@ -125,35 +129,35 @@ export class SegmentSummaries {
     await this.removeBefore(Number.POSITIVE_INFINITY);
   }
 
-  /**
-   * @returns null when the first group of this or of the next segment is damaged, or retention removed the segment
-   * meanwhile
-   */
+  /** @returns null when the first group of this or the next segment is damaged, or a trim removed the segment */
   async #make(base: number): Promise<SegmentSummary | null> {
     const first = await this.#headerAt(base + BLOCK_BYTES);
     const next = await this.#headerAt(base + this.#segmentBytes + BLOCK_BYTES);
     if (first === null || next === null || first.firstIndex < this.#index.firstIndex) return null;
+
     const summary = this.#index.summary(first.firstIndex, next.firstIndex - 1);
-    return (
-      summary && { ...summary, base, previousChecksum: first.previousChecksum, lastChecksum: next.previousChecksum }
-    );
+    if (summary === null) return null;
+    return { ...summary, base, previousChecksum: first.previousChecksum, lastChecksum: next.previousChecksum };
   }
 
   async #headerAt(position: number): Promise<GroupHeader | null> {
     const bytes = new Uint8Array(BLOCK_BYTES);
-    const header = readGroupHeader(bytes.subarray(0, await readWhatCan(this.#store, bytes, position)));
+    const got = await readWhatCan(this.#store, bytes, position);
+    const header = readGroupHeader(bytes.subarray(0, got));
     return typeof header === 'string' || header.position !== position ? null : header;
   }
 
   async #save(summary: SegmentSummary): Promise<void> {
     const path = this.#path(summary.base);
     await this.#disk.remove(path);
+
     const file = await this.#disk.open(path, { access: 'readwrite', create: true });
     try {
       await file.write(encode(summary), 0);
     } finally {
       await file.close();
     }
+
     this.#bases.add(summary.base);
   }
 
@@ -166,7 +170,8 @@ export class SegmentSummaries {
     const file = await this.#disk.open(this.#path(base), { access: 'read' });
     try {
       const bytes = new Uint8Array(await file.sizeBytes());
-      return bytes.subarray(0, await file.read(bytes, 0));
+      const got = await file.read(bytes, 0);
+      return bytes.subarray(0, got);
     } catch (error) {
       if (error instanceof DiskError) return new Uint8Array(0);
       throw error;
@@ -191,6 +196,7 @@ function encode({ base, lastIndex, previousChecksum, lastChecksum, marks, terms 
     terms.flatMap(({ firstIndex, term }) => [firstIndex, term]),
   ];
   const body = packr.pack(packed);
+
   const bytes = new Uint8Array(CHECKSUM_BYTES + body.length);
   bytes.set(body, CHECKSUM_BYTES);
   writeU32(bytes, 0, crc32(body));
@@ -198,10 +204,14 @@ function encode({ base, lastIndex, previousChecksum, lastChecksum, marks, terms 
 }
 
 function decode(bytes: Uint8Array, base: number): SegmentSummary | null {
-  if (bytes.length <= CHECKSUM_BYTES || readU32(bytes, 0) !== crc32(bytes.subarray(CHECKSUM_BYTES))) return null;
-  const [version, ...rest] = packr.unpack(bytes.subarray(CHECKSUM_BYTES)) as Packed;
+  if (bytes.length <= CHECKSUM_BYTES) return null;
+  const body = bytes.subarray(CHECKSUM_BYTES);
+  if (readU32(bytes, 0) !== crc32(body)) return null;
+
+  const [version, ...rest] = packr.unpack(body) as Packed;
   const [stored, lastIndex, previousChecksum, lastChecksum, marks, terms] = rest;
   if (version !== VERSION || stored !== base) return null;
+
   return {
     base,
     lastIndex,

@@ -23,7 +23,7 @@ export interface Copy {
   readonly bytes: Uint8Array;
 }
 
-/** What a start learns from the records of the last run. */
+/** The facts that a start reads from the records of the last run. */
 export interface Recorded {
   /** No write behind it was acknowledged. null: the newest record is missing or damaged. */
   readonly end: RecordedEnd | null;
@@ -40,7 +40,10 @@ export interface OpenedRecords {
 
 /** A file of records: `ring.ts`, or `last-write.ts` below feature level 10. */
 export interface RecordFile {
-  /** One write at a time. A crash during it leaves the previous record intact. @returns bytes written */
+  /**
+   * Only one write may be in flight. A crash during it leaves the previous record intact.
+   * @returns bytes written
+   */
   write(record: WriteRecord): Promise<number>;
   sync(): Promise<void>;
   close(): Promise<void>;

@@ -30,7 +30,7 @@ export interface WriteRecorderOptions {
   readonly directory: string;
   readonly flush: FlushMode;
   /**
-   * What still holds of the stored records. 'nothing': another release or another log has used the directory since.
+   * Which stored records are still valid. 'nothing': another release or another log has used the directory since.
    * 'copies': an operator has accepted the end of the log, wherever it is.
    */
   readonly trusts: 'all' | 'copies' | 'nothing';
@@ -59,8 +59,8 @@ export class WriteRecorder {
   /** The records of the last run, as far as they are trusted. */
   readonly found: Recorded;
   /**
-   * The records in the file, trusted or not. They are current for reused segments, because only a run that records
-   * leaves any.
+   * The records in the file, trusted or not. They are current for reused segments, because only a run that records its
+   * writes leaves such segments.
    */
   readonly stored: Recorded;
   /** Bytes written by this run. */
@@ -79,7 +79,8 @@ export class WriteRecorder {
     this.#options = options;
     this.#file = file;
     this.stored = recorded;
-    this.found = { all: recorded, copies: { ...recorded, end: null }, nothing: NOTHING_RECORDED }[options.trusts];
+    const trusted = { all: recorded, copies: { ...recorded, end: null }, nothing: NOTHING_RECORDED };
+    this.found = trusted[options.trusts];
   }
 
   /**
@@ -90,16 +91,20 @@ export class WriteRecorder {
     const { disk, directory } = options;
     const names = await disk.list(directory);
     const hasRing = names.includes(RING_NAME);
+
     let opened: OpenedRecords | null = null;
     try {
-      if (!hasRing || names.includes(LAST_WRITE_NAME))
+      if (!hasRing || names.includes(LAST_WRITE_NAME)) {
         opened = await openWith(options, LAST_WRITE_NAME, LastWriteFile.open);
+      }
+
       // Both exist if a crash interrupted the change to the ring, or if an older release was started.
       if (opened === null || (hasRing && opened.recorded.end === null)) {
         await opened?.file.close();
         opened = null;
         opened = await openWith(options, RING_NAME, Ring.open);
       }
+
       if (opened.file instanceof Ring) await disk.remove(`${directory}/${LAST_WRITE_NAME}`);
       else if (options.keepsHiddenRing !== true) await disk.remove(`${directory}/${RING_NAME}`);
       await disk.syncDirectory(directory);
@@ -112,7 +117,7 @@ export class WriteRecorder {
     }
   }
 
-  /** Takes the space that later records need. Called before the first one. Rejects with a DiskError */
+  /** Allocates the space that later records need. Called before the first one. Rejects with a DiskError. */
   async reserveSpace(): Promise<void> {
     if (this.#file instanceof Ring) await this.#file.restoreLength();
   }
@@ -131,19 +136,19 @@ export class WriteRecorder {
     if (this.#failed !== null) return Promise.reject(this.#failed);
     assert(record.copy.length <= MAX_COPY_BYTES, `copy of ${record.copy.length} bytes`);
     assert(this.#next === null || this.#next.copy.length === 0, 'a record replaces a copy that is not written yet');
+
     this.#newest = record;
     this.#next = record;
+
     const kept = new Promise<void>((resolve, reject) => this.#waiters.push({ resolve, reject }));
     this.#writing ??= this.#writeAll();
     return kept;
   }
 
-  /**
-   * Replaces the record of the last run by the given end of the log. Does nothing if this run has recorded a write
-   * already.
-   */
+  /** Replaces the last run's record by the given end of the log, unless this run has recorded a write already. */
   async accept(endPosition: number, index: number, term: number): Promise<void> {
-    if (this.#newest === null) await this.keep({ position: endPosition, endPosition, index, term, copy: NO_COPY });
+    if (this.#newest !== null) return;
+    await this.keep({ position: endPosition, endPosition, index, term, copy: NO_COPY });
   }
 
   /**
@@ -174,27 +179,30 @@ export class WriteRecorder {
       const waiters = this.#waiters;
       this.#next = null;
       this.#waiters = [];
+
       try {
         const ring = this.#isRingDue() ? await this.#createRing() : null;
-        this.writtenBytes += await (ring === null ? this.#file.write(record) : this.#changeTo(ring, record));
+        const writing = ring === null ? this.#file.write(record) : this.#changeTo(ring, record);
+        this.writtenBytes += await writing;
       } catch (error) {
         this.#failed = new LogPoisoned('cannot record the last write', { cause: error });
         for (const waiter of [...waiters, ...this.#waiters]) waiter.reject(this.#failed);
         break;
       }
+
       for (const waiter of waiters) waiter.resolve();
     }
     this.#writing = null;
   }
 
+  /** While a ring is allowed but missing, each call counts one record towards the next attempt to create it. */
   #isRingDue(): boolean {
     const { ring, keepsHiddenRing } = this.#options;
-    return (
-      !(this.#file instanceof Ring) &&
-      keepsHiddenRing !== true &&
-      ring?.isAllowed() === true &&
-      this.#recordsUntilRing-- <= 0
-    );
+    if (this.#file instanceof Ring || keepsHiddenRing === true || ring?.isAllowed() !== true) return false;
+
+    const isDue = this.#recordsUntilRing <= 0;
+    this.#recordsUntilRing--;
+    return isDue;
   }
 
   /** @returns null when the disk has no space for it */
@@ -207,6 +215,7 @@ export class WriteRecorder {
       });
     } catch (error) {
       if (!isOutOfSpace(error)) throw error;
+
       await disk.remove(`${directory}/${RING_NAME}`);
       this.#recordsUntilRing = RETRY_RECORDS;
       return null;
@@ -219,6 +228,7 @@ export class WriteRecorder {
     const former = this.#file;
     this.#file = ring;
     await former.close();
+
     const sizeBytes = await ring.write(record);
     await uncoverRing(disk, directory);
     return sizeBytes;
@@ -232,9 +242,11 @@ export class WriteRecorder {
 export async function hiddenRingEnd(disk: Disk, directory: string): Promise<RecordedEnd | null> {
   const names = await disk.list(directory);
   if (!names.includes(RING_NAME) || !names.includes(LAST_WRITE_NAME)) return null;
+
   const file = await disk.open(`${directory}/${RING_NAME}`, { access: 'read' });
   try {
-    return (await Ring.open(disk, file)).recorded.end;
+    const { recorded } = await Ring.open(disk, file);
+    return recorded.end;
   } finally {
     await file.close();
   }
@@ -258,6 +270,7 @@ async function openWith<T>(
     create: true,
     durable: flush === 'sync',
   });
+
   try {
     return await read(disk, file);
   } catch (error) {
