@@ -19,10 +19,7 @@ export interface DeferredWritesOptions {
   onError(error: Error): void;
 }
 
-/**
- * The end of the log that is durable in the ring, and not yet in its segment. It is one range, which is written in
- * large steps.
- */
+/** The end of the log that is durable in the ring but not yet in its segment: one range, written in large steps. */
 export class DeferredWrites {
   readonly #options: DeferredWritesOptions;
   #buffer: Uint8Array | null = null;
@@ -51,6 +48,7 @@ export class DeferredWrites {
   add(bytes: Uint8Array, position: number): void {
     this.#buffer ??= this.#options.disk.allocateAligned(MAX_DEFERRED_BYTES);
     if (this.#sizeBytes === 0) this.#position = position;
+
     this.#buffer.set(bytes, this.#sizeBytes);
     this.#sizeBytes += bytes.length;
     this.#schedule();
@@ -61,7 +59,9 @@ export class DeferredWrites {
     const from = Math.max(position, this.#position);
     const to = Math.min(position + sizeBytes, this.#position + this.#sizeBytes);
     if (from >= to || this.#buffer === null) return null;
-    return { position: from, bytes: this.#buffer.subarray(from - this.#position, to - this.#position) };
+
+    const bytes = this.#buffer.subarray(from - this.#position, to - this.#position);
+    return { position: from, bytes };
   }
 
   /**
@@ -80,6 +80,7 @@ export class DeferredWrites {
 
   #schedule(): void {
     if (this.#sizeBytes === 0 || this.#writing !== null || this.#isStopped) return;
+
     if (this.#sizeBytes >= FLUSH_BYTES) this.#writeInBackground();
     else this.#timer ??= this.#options.clock.setTimer(DELAY_MS, () => this.#writeInBackground());
   }
@@ -91,6 +92,7 @@ export class DeferredWrites {
   /** A failed write stays in #writing, so that it is never repeated. */
   #write(): Promise<void> {
     this.#clearTimer();
+
     const buffer = this.#buffer as Uint8Array;
     const sizeBytes = this.#sizeBytes;
     this.#writing ??= this.#options.write(buffer.subarray(0, sizeBytes), this.#position).then(() => {

@@ -12,8 +12,8 @@ export const MEASURE_MS = 60_000;
 /** Pairs of writes in a measurement. */
 const PAIRS = 15;
 /**
- * A measurement counts only if the middle half of its pairs agree within this factor. Under heavy load they differ by
- * far more.
+ * A measurement counts only if the middle half of its pairs agree within this factor.
+ * Under heavy load they differ by far more.
  */
 const MAX_SPREAD = 2;
 const ZEROINGS = 3;
@@ -58,9 +58,11 @@ export class HoleThreshold {
   consider(averageWriteBytes: number): void {
     const { clock, spareDirectory, holeWriteBytes, onError } = this.#options;
     if (holeWriteBytes !== null || spareDirectory === null) return;
+
     const matters = averageWriteBytes >= LOWEST_BYTES && averageWriteBytes < HIGHEST_BYTES;
     const isDue = this.#nextMs === null || (matters && clock.monotonicMs() >= this.#nextMs);
     if (this.#measuring !== null || !isDue) return;
+
     this.#measuring = this.#measure(spareDirectory)
       .catch((error: unknown) => {
         if (!isOutOfSpace(error)) onError(error as Error);
@@ -80,9 +82,11 @@ export class HoleThreshold {
     const path = `${directory}/speed`;
     await disk.mkdir(directory);
     const file = await disk.open(path, { access: 'readwrite', create: true, durable: true });
+
     try {
       const measured = await this.#breakEvenBytes(file);
       if (measured === null) return;
+
       this.bytes = Math.round(this.#isMeasured ? Math.sqrt(this.bytes * measured) : measured);
       this.#isMeasured = true;
     } finally {
@@ -99,22 +103,30 @@ export class HoleThreshold {
       await file.write(bytes, position);
       return clock.monotonicMs() - startedMs;
     };
+
     const block = this.#zeros.subarray(0, BLOCK_BYTES);
     await file.truncate(PAIRS * STRIDE_BYTES);
     await file.sync();
+
     const allocationsMs: number[] = [];
     for (let pair = 0; pair < PAIRS; pair++) {
       const intoHoleMs = await timed(block, pair * STRIDE_BYTES);
-      allocationsMs.push(intoHoleMs - (await timed(block, pair * STRIDE_BYTES)));
+      const overwriteMs = await timed(block, pair * STRIDE_BYTES);
+      allocationsMs.push(intoHoleMs - overwriteMs);
     }
+
     let zeroingMs = Number.POSITIVE_INFINITY;
-    for (let i = 0; i < ZEROINGS; i++)
-      zeroingMs = Math.min(zeroingMs, await timed(this.#zeros, PAIRS * STRIDE_BYTES + i * this.#zeros.length));
+    for (let i = 0; i < ZEROINGS; i++) {
+      const writeMs = await timed(this.#zeros, PAIRS * STRIDE_BYTES + i * this.#zeros.length);
+      zeroingMs = Math.min(zeroingMs, writeMs);
+    }
     if (zeroingMs <= 0) return null;
+
     allocationsMs.sort((a, b) => a - b);
     const quartile = (quarter: number): number => {
       const allocationMs = allocationsMs[(quarter * (PAIRS + 1)) / 4 - 1] as number;
-      return Math.min(HIGHEST_BYTES, Math.max(LOWEST_BYTES, (this.#zeros.length * allocationMs) / zeroingMs));
+      const breakEvenBytes = (this.#zeros.length * allocationMs) / zeroingMs;
+      return Math.min(HIGHEST_BYTES, Math.max(LOWEST_BYTES, breakEvenBytes));
     };
     return quartile(3) <= MAX_SPREAD * quartile(1) ? quartile(2) : null;
   }

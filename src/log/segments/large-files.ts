@@ -21,6 +21,7 @@ export type Pace = () => Promise<boolean>;
 export async function unlink(disk: Disk, path: string, sizeBytes: number): Promise<DiskFile | null> {
   // A file that cannot be opened is deleted at once.
   const file = sizeBytes > STEP_BYTES ? await disk.open(path, { access: 'readwrite' }).catch(() => null) : null;
+
   try {
     await disk.remove(path);
     await disk.syncDirectory(path.slice(0, path.lastIndexOf('/')));
@@ -36,12 +37,15 @@ export async function freeSpace(file: DiskFile, pace: Pace): Promise<void> {
   try {
     // An operator's copy of the directory may consist of hard links.
     if (await file.hasName?.()) return;
-    for (
-      let leftBytes = (await file.sizeBytes()) - STEP_BYTES;
-      leftBytes > 0 && (await pace());
-      leftBytes -= STEP_BYTES
-    )
+
+    let leftBytes = (await file.sizeBytes()) - STEP_BYTES;
+    while (leftBytes > 0) {
+      const usesSteps = await pace();
+      if (!usesSteps) break;
+
       await file.truncate(leftBytes);
+      leftBytes -= STEP_BYTES;
+    }
   } catch (error) {
     // A full copy-on-write file system cannot shorten a file. Closing frees it nevertheless.
     if (!isOutOfSpace(error)) throw error;

@@ -19,13 +19,16 @@ export class ReuseMarks {
 
   /** Bases of the marked segments. */
   async list(): Promise<number[]> {
-    const names = (await this.#disk.list(this.#directory)).filter((name) => name.startsWith(REUSE_MARK_PREFIX));
-    return names.map((name) => segmentBase(name.slice(REUSE_MARK_PREFIX.length))).filter((base) => base !== null);
+    const names = await this.#disk.list(this.#directory);
+    const marks = names.filter((name) => name.startsWith(REUSE_MARK_PREFIX));
+    const bases = marks.map((name) => segmentBase(name.slice(REUSE_MARK_PREFIX.length)));
+    return bases.filter((base) => base !== null);
   }
 
   /** Durable when it resolves. */
   async add(base: number): Promise<void> {
-    await (await this.#disk.open(this.#pathOf(base), { access: 'readwrite', create: true })).close();
+    const file = await this.#disk.open(this.#pathOf(base), { access: 'readwrite', create: true });
+    await file.close();
     await this.#disk.syncDirectory(this.#directory);
   }
 
@@ -36,8 +39,8 @@ export class ReuseMarks {
   }
 
   /**
-   * Removes all marks. One that a killed process has removed may not be gone from the disk, and this run may not record
-   * its writes.
+   * Removes all marks, and syncs even if there are none: a killed process may have removed a mark without a sync, and
+   * this run may not record its writes.
    */
   async clear(): Promise<void> {
     for (const base of await this.list()) await this.#disk.remove(this.#pathOf(base));

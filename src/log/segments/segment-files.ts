@@ -23,10 +23,7 @@ export interface Segment {
   /** Writes by this process. A copy of the file is current if no more have begun than had ended before the copy. */
   writesBegun: number;
   writesEnded: number;
-  /**
-   * There may be holes between these offsets, where a write fails if the disk is full. All other filled space is
-   * allocated.
-   */
+  /** Between these offsets there may be holes, where a write fails on a full disk. Other filled space is allocated. */
   holeStart: number;
   holeEnd: number;
   /**
@@ -92,6 +89,7 @@ export class SegmentFiles {
   /** Takes the segment's descriptor for writes; done() gives it back. */
   async use(segment: Segment): Promise<DiskFile> {
     assert(segment.compressedBytes === null, 'write to a compressed segment');
+
     segment.writer ??= this.#options.disk.open(segment.path, {
       access: 'readwrite',
       durable: this.#options.flush === 'sync',
@@ -101,11 +99,16 @@ export class SegmentFiles {
 
   /** Reads at an offset of the segment's raw form. */
   async read(segment: Segment, into: Uint8Array, offset: number, mayCache = false): Promise<number> {
-    if (segment.writer === null) segment.reader ??= openSegment(this.#options.disk, segment.path, segment.base);
-    const file = await this.#take(segment, segment.writer ?? (segment.reader as Promise<SegmentReader>));
+    if (segment.writer === null) {
+      segment.reader ??= openSegment(this.#options.disk, segment.path, segment.base);
+    }
+    const opened = segment.writer ?? (segment.reader as Promise<SegmentReader>);
+    const file = await this.#take(segment, opened);
+
     try {
-      if (mayCache && file instanceof CompressedReader)
+      if (mayCache && file instanceof CompressedReader) {
         return await this.#cache.read(file, into, offset, this.#options.segmentBytes);
+      }
       return await file.read(into, offset);
     } finally {
       await this.done(segment);
@@ -138,6 +141,7 @@ export class SegmentFiles {
 
   async closeIdle(): Promise<void> {
     if (this.#open.size <= MAX_OPEN_SEGMENTS) return;
+
     const idle = [...this.#open].filter(
       (segment) => segment.users === 0 && !segment.dirty && this.#isComplete(segment),
     );
@@ -150,14 +154,18 @@ export class SegmentFiles {
     segment.reader = null;
     segment.writer = null;
     this.#open.delete(segment);
-    await (await reader)?.close();
-    await (await writer)?.close();
+
+    const readerFile = await reader;
+    await readerFile?.close();
+    const writerFile = await writer;
+    await writerFile?.close();
   }
 
   async #take<File>(segment: Segment, opened: Promise<File>): Promise<File> {
     segment.users++;
     segment.lastUse = this.#uses++;
     this.#open.add(segment);
+
     try {
       return await opened;
     } catch (error) {

@@ -61,26 +61,31 @@ export class SegmentForms {
     const path = `${directory}/${segmentName(segment.base)}${isRaw ? COMPRESSED : ''}`;
     const { writesEnded } = segment;
     const isCurrent = (): boolean => !segment.removed && segment.writesBegun === writesEnded;
+
     const sizeBytes = await this.#writeTemporary(path + TEMPORARY, (file) => fill(file, isCurrent));
     if (sizeBytes === null) return false;
+
     const next = { ...this.#files.newSegment(segment.base, path), filledBytes: segmentBytes };
     // A raw file that is not synced yet would count after a crash, and no later sync would find it.
     const mayReplace = (): boolean => isCurrent() && !segment.dirty;
     const replaced = await this.exclusive(async () => {
       if (!mayReplace()) return disk.remove(path + TEMPORARY).then(() => null);
+
       await disk.rename(path + TEMPORARY, path).catch(async (error: unknown) => {
         await disk.remove(path + TEMPORARY);
         throw error;
       });
       await disk.syncDirectory(directory);
       if (!mayReplace()) return unlink(disk, path, 0).then(() => null);
-      this.#segments[this.#segments.indexOf(segment)] = isRaw
-        ? { ...next, compressedBytes: sizeBytes }
-        : { ...next, isExpanded: true };
+
+      const replacement = isRaw ? { ...next, compressedBytes: sizeBytes } : { ...next, isExpanded: true };
+      this.#segments[this.#segments.indexOf(segment)] = replacement;
       const isIdle = await this.#files.retire(segment);
-      return { file: await unlink(disk, segment.path, isRaw && isIdle ? segmentBytes : 0) };
+      const file = await unlink(disk, segment.path, isRaw && isIdle ? segmentBytes : 0);
+      return { file };
     });
-    // Outside of exclusive(), for which a trim waits while it stops all writes.
+
+    // This runs outside of exclusive(), because a trim stops all writes while it waits for that.
     if (replaced?.file) await freeSpace(replaced.file, pace);
     return replaced !== null;
   }
@@ -89,12 +94,12 @@ export class SegmentForms {
    * Makes a compressed segment raw, so that it can be written. Damaged frames become zeros. Rejects like exchange().
    */
   async expand(segment: Segment): Promise<void> {
-    const running =
-      this.#expanding.get(segment) ??
-      this.exchange(segment, (file, isCurrent) => this.#copyRaw(segment, file, isCurrent)).finally(() =>
-        this.#expanding.delete(segment),
-      );
-    this.#expanding.set(segment, running);
+    let running = this.#expanding.get(segment);
+    if (running === undefined) {
+      const fill: Fill = (file, isCurrent) => this.#copyRaw(segment, file, isCurrent);
+      running = this.exchange(segment, fill).finally(() => this.#expanding.delete(segment));
+      this.#expanding.set(segment, running);
+    }
     await running;
   }
 
@@ -106,10 +111,13 @@ export class SegmentForms {
   async #copyRaw(segment: Segment, file: DiskFile, isCurrent: () => boolean): Promise<boolean> {
     const { disk, directory, segmentBytes } = this.#options;
     // An attempt that cannot succeed would take the last space from the log.
-    if ((await disk.space(directory)).freeBytes < segmentBytes) throw new DiskError('ENOSPC', 'write', file.path);
+    const { freeBytes } = await disk.space(directory);
+    if (freeBytes < segmentBytes) throw new DiskError('ENOSPC', 'write', file.path);
+
     const buffer = new Uint8Array(Math.min(COPY_BYTES, segmentBytes));
     for (let at = 0; at < segmentBytes; at += COPY_BYTES) {
       if (!isCurrent()) return false;
+
       const bytes = buffer.subarray(0, segmentBytes - at);
       await this.#files.read(segment, bytes, at);
       if (at === 0) bytes.set(this.headerOf(segment));
@@ -119,25 +127,28 @@ export class SegmentForms {
     return true;
   }
 
-  /** @returns the size of the synced file; null when `fill` gave up. Only a whole file is left */
+  /** @returns the size of the synced file; null when `fill` gave up. An incomplete file is removed */
   async #writeTemporary(path: string, fill: (file: DiskFile) => Promise<boolean>): Promise<number | null> {
     const { disk } = this.#options;
     const write = async (file: DiskFile): Promise<number | null> => {
       await file.truncate(0);
-      if (!(await fill(file))) return null;
+      const isFilled = await fill(file);
+      if (!isFilled) return null;
+
       await file.sync();
       return file.sizeBytes();
     };
+
     let sizeBytes: number | null = null;
     try {
       const file = await disk.open(path, { access: 'readwrite', create: true });
       sizeBytes = await write(file).finally(() => file.close());
       return sizeBytes;
     } catch (error) {
-      // Buffered writes may find the disk full only in their sync. That is no failure of the log, because this file is
-      // discarded.
-      if (error instanceof DiskError && ['ENOSPC', 'EDQUOT'].includes(error.code))
+      // Buffered writes may find the disk full only in their sync. The log has not failed, as this file is discarded.
+      if (error instanceof DiskError && ['ENOSPC', 'EDQUOT'].includes(error.code)) {
         throw new DiskError(error.code, 'write', path);
+      }
       throw error;
     } finally {
       if (sizeBytes === null) await disk.remove(path);

@@ -10,7 +10,7 @@ import { readAround } from '../recovery/group-walk.ts';
 import { DEFAULT_SEGMENT_BYTES, segmentBytesIn } from './segment.ts';
 
 const MIB = 1024 * 1024;
-/** The least that the setting `segmentBytes` allows. It holds the largest write group three times. */
+/** The minimum of the setting `segmentBytes`. It holds the largest write group three times. */
 const MIN_SEGMENT_BYTES = 16 * MIB;
 /**
  * Backlogs may fill half of a volume of 20 segments or more. But each segment also keeps a snapshot, and millions of
@@ -29,13 +29,15 @@ export function segmentBytesFor(volumeBytes: number): number {
 
 /**
  * Rejects with a DiskError.
- * @param paths of segments, with their bases @returns the size in the first intact header; null if there is none
+ * @param paths of segments, with their bases
+ * @returns the size in the first intact header; null if there is none
  */
 export async function readSegmentBytes(disk: Disk, paths: Iterable<readonly [number, string]>): Promise<number | null> {
   const block = new Uint8Array(BLOCK_BYTES);
   for (const [base, path] of paths) {
     const reader = await openSegment(disk, path, base);
     await readAround(reader, block, 0).finally(() => reader.close());
+
     const segmentBytes = segmentBytesIn(block);
     if (segmentBytes !== null) return segmentBytes;
   }

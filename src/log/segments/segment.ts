@@ -21,13 +21,13 @@ export function segmentBase(name: string): number | null {
 }
 
 /**
- * The file of each segment among the sorted `names` of a directory, by base. If a crash left both forms, the raw one
- * counts.
+ * The file of each segment, by base, among a directory's sorted `names`. If a crash left both forms, the raw one wins.
  */
 export function segmentFilesIn(names: readonly string[]): Map<number, string> {
   const files = new Map<number, string>();
   for (const name of names) {
-    const base = segmentBase(name.endsWith(COMPRESSED) ? name.slice(0, -COMPRESSED.length) : name);
+    const rawName = name.endsWith(COMPRESSED) ? name.slice(0, -COMPRESSED.length) : name;
+    const base = segmentBase(rawName);
     if (base !== null && !files.has(base)) files.set(base, name);
   }
   return files;
@@ -60,8 +60,10 @@ export function mayFollow(
   const used = group.position % segmentBytes;
   if (used + group.sizeBytes > segmentBytes) return false;
   if (used !== 0 && group.position === endPosition) return true;
+
   const isFull = endPosition % segmentBytes === 0;
-  return group.position === (isFull ? endPosition : baseOf(endPosition, segmentBytes) + segmentBytes) + BLOCK_BYTES;
+  const nextBase = isFull ? endPosition : baseOf(endPosition, segmentBytes) + segmentBytes;
+  return group.position === nextBase + BLOCK_BYTES;
 }
 
 /** Fills the first block of a segment; the rest of the block is left as it is (zero). */
@@ -104,15 +106,25 @@ export function checkSegmentHeader(
   const refuse = (what: string): never => {
     throw new LogForeign(`${path}: ${what}`);
   };
+
   if (readU32(block, Header.magic) !== SEGMENT_MAGIC) refuse('the file is not a CommitLog segment');
-  if (readU32(block, Header.checksum) !== crc32(block.subarray(0, Header.checksum)))
+  if (readU32(block, Header.checksum) !== crc32(block.subarray(0, Header.checksum))) {
     refuse('the segment header is damaged');
-  if (readU32(block, Header.version) !== FORMAT_VERSION)
-    throw ofOtherRelease(`${path}: format ${readU32(block, Header.version)} of the file`);
+  }
+
+  const version = readU32(block, Header.version);
+  if (version !== FORMAT_VERSION) throw ofOtherRelease(`${path}: format ${version} of the file`);
   if (readU32(block, Header.clusterHash) !== clusterHash) refuse('the file belongs to another cluster');
-  if (readU53(block, Header.segmentBytes) !== segmentBytes)
-    refuse(`the segment has ${readU53(block, Header.segmentBytes)} bytes, but ${segmentBytes} are configured`);
-  if (readU53(block, Header.basePosition) !== basePosition)
-    refuse(`the segment begins at position ${readU53(block, Header.basePosition)}, not at ${basePosition}`);
+
+  const storedBytes = readU53(block, Header.segmentBytes);
+  if (storedBytes !== segmentBytes) {
+    refuse(`the segment has ${storedBytes} bytes, but ${segmentBytes} are configured`);
+  }
+
+  const storedBase = readU53(block, Header.basePosition);
+  if (storedBase !== basePosition) {
+    refuse(`the segment begins at position ${storedBase}, not at ${basePosition}`);
+  }
+
   if (block.subarray(Header.checksum + 4).some((byte) => byte !== 0)) refuse('the segment header is damaged');
 }

@@ -2,10 +2,7 @@ import type { Clock, Timer } from '../../io/clock.ts';
 import { type Disk, DiskError, type DiskSpace, isOutOfSpace } from '../../io/disk.ts';
 import { deleteFile } from './large-files.ts';
 
-/**
- * The log keeps as many spares as it began segments in this time. So a slow log keeps none, and frees its space at
- * once.
- */
+/** The log keeps as many spares as it began segments in this time. A slow log keeps none, and frees space at once. */
 export const SPARE_MS = 60_000;
 
 export interface SegmentReuse {
@@ -65,13 +62,19 @@ export class SpareSegments {
       reuse !== null &&
       leftBytes >= reserveBytes &&
       totalBytes - leftBytes <= (totalBytes * reuse.maxUsedPercent) / 100;
-    while (!this.#hasCapacity && this.#paths.length > 0) await this.#options.disk.remove(this.#paths.shift() as string);
+
+    while (!this.#hasCapacity && this.#paths.length > 0) {
+      const spare = this.#paths.shift() as string;
+      await this.#options.disk.remove(spare);
+    }
   }
 
   /** Takes the file of a deleted segment if another spare is wanted. @returns false: the caller must delete it */
   async offer(path: string): Promise<boolean> {
     const { disk, directory, spareDirectory, reuse } = this.#options;
-    if (spareDirectory === null || reuse?.isAllowed() !== true || this.#paths.length >= this.#wanted()) return false;
+    if (spareDirectory === null || reuse?.isAllowed() !== true) return false;
+    if (this.#paths.length >= this.#wanted()) return false;
+
     const spare = spareDirectory + path.slice(directory.length);
     try {
       await disk.mkdir(spareDirectory);
@@ -80,9 +83,11 @@ export class SpareSegments {
       if (cannotMove(error)) return false;
       throw error;
     }
+
     // Otherwise a power loss could give the old name back to a file that already has its next header.
     await disk.syncDirectory(spareDirectory);
     await disk.syncDirectory(directory);
+
     this.#paths.push(spare);
     this.#trimLater();
     return true;
@@ -93,6 +98,7 @@ export class SpareSegments {
     const { disk, spareDirectory } = this.#options;
     const spare = this.#paths.shift();
     if (spare === undefined || spareDirectory === null) return false;
+
     try {
       await disk.rename(spare, path);
     } catch (error) {
@@ -130,9 +136,11 @@ export class SpareSegments {
   async #deleteSurplus(): Promise<void> {
     const { disk, segmentBytes } = this.#options;
     while (this.#paths.length > this.#wanted()) {
-      await deleteFile(disk, this.#paths.shift() as string, segmentBytes).catch((error: unknown) => {
+      const spare = this.#paths.shift() as string;
+      await deleteFile(disk, spare, segmentBytes).catch((error: unknown) => {
         // clear() or an operator has deleted the directory of the spares.
-        if (!(error instanceof DiskError && error.code === 'ENOENT')) throw error;
+        const isGone = error instanceof DiskError && error.code === 'ENOENT';
+        if (!isGone) throw error;
       });
     }
   }
@@ -141,16 +149,14 @@ export class SpareSegments {
     this.#timer ??= this.#options.clock.setTimer(SPARE_MS, () => {
       this.#timer = null;
       if (this.#paths.length === 0) return;
+
       this.#trimLater();
       this.#deleteSurplus().catch((error: unknown) => this.#options.onError(error as Error));
     });
   }
 }
 
-/**
- * The log does without a spare if the disk is full, if it is on another file system, or if an operator has deleted the
- * spare.
- */
+/** The log does without a spare if the disk is full, or the spare is on another file system or was deleted by hand. */
 function cannotMove(error: unknown): boolean {
   return isOutOfSpace(error) || (error instanceof DiskError && ['EXDEV', 'ENOENT'].includes(error.code));
 }
