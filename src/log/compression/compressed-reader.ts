@@ -18,6 +18,7 @@ export type SegmentReader = Pick<DiskFile, 'read' | 'close'>;
 export async function openSegment(disk: Disk, path: string, base: number): Promise<SegmentReader> {
   const opened = disk.open(path, { access: 'read' });
   if (!path.endsWith(COMPRESSED)) return opened;
+
   try {
     return new CompressedReader(await opened, base);
   } catch (error) {
@@ -50,6 +51,7 @@ export class CompressedReader implements SegmentReader {
       const at = frame * FRAME_BYTES - offset;
       into.set(bytes.subarray(Math.max(0, -at), into.length - at), Math.max(0, at));
     };
+
     into.fill(0);
     if (count === 1 && this.#last?.frame === first) copy(first, this.#last.bytes);
     else await this.visit(first, count, copy);
@@ -77,6 +79,7 @@ export class CompressedReader implements SegmentReader {
         frame++;
         continue;
       }
+
       const packed = await this.#bytes(head.offset, tail.offset + tail.sizeBytes - head.offset);
       for (const row of rows) {
         const at = row.offset - head.offset;
@@ -101,7 +104,8 @@ function adjacentRows(table: Uint8Array): FrameRow[] {
   for (let at = 0; at < table.length && rows.length < FRAMES_PER_READ; at += ROW_BYTES) {
     const row = readRow(table, at);
     const previous = rows.at(-1);
-    if (row === null || (previous !== undefined && row.offset !== previous.offset + previous.sizeBytes)) break;
+    if (row === null) break;
+    if (previous !== undefined && row.offset !== previous.offset + previous.sizeBytes) break;
     rows.push(row);
   }
   return rows;

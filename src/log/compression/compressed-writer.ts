@@ -28,19 +28,23 @@ export class CompressedWriter {
   /** Takes the next bytes of the segment. After its last byte the file is complete, but not synced. */
   async append(bytes: Uint8Array): Promise<void> {
     assert(this.#takenBytes + bytes.length <= this.#segmentBytes, 'more bytes than a segment has');
+
     for (let at = 0; at < bytes.length; ) {
       const used = this.#takenBytes % FRAME_BYTES;
       const part = bytes.subarray(at, at + FRAME_BYTES - used);
       this.#frame.set(part, used);
       this.#takenBytes += part.length;
       at += part.length;
+
       const isLast = this.#takenBytes === this.#segmentBytes;
       if (isLast || used + part.length === FRAME_BYTES) this.#pack(used + part.length);
       if (!isLast && this.#packedBytes < WRITE_BYTES) continue;
+
       await this.#file.write(this.#packed.subarray(0, this.#packedBytes), this.#fileBytes);
       this.#fileBytes += this.#packedBytes;
       this.#packedBytes = 0;
-      await (isLast ? this.#file.write(this.#table, 0) : this.#file.sync());
+      if (isLast) await this.#file.write(this.#table, 0);
+      else await this.#file.sync();
     }
   }
 
@@ -48,11 +52,13 @@ export class CompressedWriter {
     const from = this.#takenBytes - sizeBytes;
     const packed = packFrame(this.#frame.subarray(0, sizeBytes));
     const checksum = frameChecksum(packed, this.#base + from);
+
     writeRow(this.#table, rowAt(from / FRAME_BYTES), {
       offset: this.#fileBytes + this.#packedBytes,
       sizeBytes: packed.length,
       checksum,
     });
+
     this.#packed.set(packed, this.#packedBytes);
     this.#packedBytes += packed.length;
   }

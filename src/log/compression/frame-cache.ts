@@ -44,13 +44,17 @@ export class FrameCache {
     for (let from = offset; from < end; ) {
       const number = Math.floor(from / FRAME_BYTES);
       const part = into.subarray(from - offset, (number + 1) * FRAME_BYTES - offset);
-      if (this.#get(reader, number) === null)
-        await this.#load(reader, number, this.#isScan(reader, number) ? segmentBytes : end);
+      if (this.#get(reader, number) === null) {
+        const loadEnd = this.#isScan(reader, number) ? segmentBytes : end;
+        await this.#load(reader, number, loadEnd);
+      }
+
       const frame = this.#get(reader, number);
       // The frame is damaged, or other reads have displaced it already.
       if (frame === null) await reader.read(part, from);
       else copyPadded(frame, from % FRAME_BYTES, part);
       from += part.length;
+
       this.#blocks += Math.ceil(part.length / BLOCK_BYTES);
       if (this.#blocks < BLOCKS_PER_TURN) continue;
       await new Promise<void>((resolve) => this.#clock.defer(resolve));
@@ -65,7 +69,9 @@ export class FrameCache {
   }
 
   #isScan(reader: CompressedReader, number: number): boolean {
-    for (let back = 1; back <= NEAR_FRAMES; back++) if (this.#get(reader, number - back) !== null) return true;
+    for (let back = 1; back <= NEAR_FRAMES; back++) {
+      if (this.#get(reader, number - back) !== null) return true;
+    }
     return false;
   }
 
@@ -73,10 +79,12 @@ export class FrameCache {
   async #load(reader: CompressedReader, first: number, endOffset: number): Promise<void> {
     const positions: number[] = [];
     for (let number = first; number < first + AHEAD_FRAMES && number * FRAME_BYTES < endOffset; number++) {
-      if (this.#get(reader, number) !== null || this.#loading.has(reader.positionOf(number))) break;
-      positions.push(reader.positionOf(number));
+      const position = reader.positionOf(number);
+      if (this.#get(reader, number) !== null || this.#loading.has(position)) break;
+      positions.push(position);
     }
     if (positions.length === 0) return this.#loading.get(reader.positionOf(first));
+
     const loading = reader.visit(first, positions.length, (number, bytes) =>
       this.#add(reader.positionOf(number), { reader, ...withoutPadding(bytes) }),
     );
@@ -92,7 +100,11 @@ export class FrameCache {
     this.#drop(position);
     this.#frames.set(position, frame);
     this.#sizeBytes += frame.bytes.length + OVERHEAD_BYTES;
-    while (this.#sizeBytes > CACHE_BYTES) this.#drop(this.#frames.keys().next().value as number);
+
+    while (this.#sizeBytes > CACHE_BYTES) {
+      const oldest = this.#frames.keys().next().value as number;
+      this.#drop(oldest);
+    }
   }
 
   #drop(position: number): void {
@@ -112,7 +124,8 @@ function withoutPadding(frame: Uint8Array): Omit<Frame, 'reader'> {
     parts.push(frame.subarray(at, at + usedBytes));
     ends.push((ends.at(-1) ?? 0) + usedBytes);
   }
-  // Not from Node's pool of buffers, where it would keep a larger allocation alive.
+
+  // The memory does not come from Node's pool of buffers, where it would keep a larger allocation alive.
   const bytes = new Uint8Array(ends.at(-1) as number);
   for (const [block, part] of parts.entries()) bytes.set(part, ends[block - 1] ?? 0);
   return { bytes, ends };
@@ -124,9 +137,8 @@ function copyPadded({ bytes, ends }: Frame, offset: number, into: Uint8Array): v
   for (let block = Math.floor(offset / BLOCK_BYTES); block * BLOCK_BYTES < offset + into.length; block++) {
     const at = block * BLOCK_BYTES - offset;
     const start = ends[block - 1] ?? 0;
-    into.set(
-      bytes.subarray(start + Math.max(0, -at), Math.min(ends[block] as number, start + into.length - at)),
-      Math.max(0, at),
-    );
+    const from = start + Math.max(0, -at);
+    const to = Math.min(ends[block] as number, start + into.length - at);
+    into.set(bytes.subarray(from, to), Math.max(0, at));
   }
 }

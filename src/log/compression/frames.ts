@@ -30,7 +30,8 @@ export const rowAt = (frame: number): number => TABLE_AT + frame * ROW_BYTES;
 
 /** The beginning of the file, with empty rows. */
 export function newTable(segmentBytes: number): Uint8Array {
-  const table = new Uint8Array(rowAt(Math.ceil(segmentBytes / FRAME_BYTES)));
+  const frames = Math.ceil(segmentBytes / FRAME_BYTES);
+  const table = new Uint8Array(rowAt(frames));
   writeU32(table, 0, SKIPPABLE_MAGIC);
   writeU32(table, 4, table.length - TABLE_AT);
   return table;
@@ -46,7 +47,9 @@ export function writeRow(into: Uint8Array, at: number, row: FrameRow): void {
 export function readRow(bytes: Uint8Array, at: number): FrameRow | null {
   const offset = readU53(bytes, at + Row.offset);
   const sizeBytes = readU32(bytes, at + Row.sizeBytes);
-  if (!(offset > 0 && offset < 2 ** 40) || sizeBytes === 0 || sizeBytes > MAX_PACKED_BYTES) return null;
+  const isOffsetValid = offset > 0 && offset < 2 ** 40;
+  if (!isOffsetValid || sizeBytes === 0 || sizeBytes > MAX_PACKED_BYTES) return null;
+
   return { offset, sizeBytes, checksum: readU32(bytes, at + Row.checksum) };
 }
 

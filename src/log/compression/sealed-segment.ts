@@ -15,16 +15,13 @@ const READ_BYTES = 256 * 1024;
 function samplesOf(base: number, segmentBytes: number): number[] {
   const blocks = segmentBytes / BLOCK_BYTES - 1;
   const length = Math.min(SAMPLES, Math.ceil(blocks / 8));
-  return Array.from(
-    { length },
-    (_, at) => base + BLOCK_BYTES * (1 + Math.floor((((at + 1) * GOLDEN_RATIO) % 1) * blocks)),
-  );
+  return Array.from({ length }, (_, at) => {
+    const share = ((at + 1) * GOLDEN_RATIO) % 1;
+    return base + BLOCK_BYTES * (1 + Math.floor(share * blocks));
+  });
 }
 
-/**
- * Whether at least half of a segment is padding, judged by some of its blocks. All replicas pick the same ones, and so
- * decide alike.
- */
+/** Whether at least half of a segment is padding. All replicas sample the same blocks, and so decide alike. */
 export async function isMostlyPadding(source: ByteSource, base: number, segmentBytes: number): Promise<boolean> {
   const samples = samplesOf(base, segmentBytes);
   let paddingBytes = 0;
@@ -39,11 +36,15 @@ export async function isMostlyPadding(source: ByteSource, base: number, segmentB
 export async function compressedShare(source: ByteSource, base: number, segmentBytes: number): Promise<number> {
   const samples = samplesOf(base, segmentBytes);
   const bytes = new Uint8Array(samples.length * BLOCK_BYTES);
-  for (const [at, position] of samples.entries())
-    await readWhatCan(source, bytes.subarray(at * BLOCK_BYTES, (at + 1) * BLOCK_BYTES), position);
+  for (const [at, position] of samples.entries()) {
+    const block = bytes.subarray(at * BLOCK_BYTES, (at + 1) * BLOCK_BYTES);
+    await readWhatCan(source, block, position);
+  }
+
   let packedBytes = 0;
-  for (let at = 0; at < bytes.length; at += FRAME_BYTES)
+  for (let at = 0; at < bytes.length; at += FRAME_BYTES) {
     packedBytes += packFrame(bytes.subarray(at, at + FRAME_BYTES)).length;
+  }
   return packedBytes / bytes.length;
 }
 
@@ -60,8 +61,11 @@ export async function* verifiedBytes(
   const end = base + segmentBytes;
   const first = await headerAt(source, base + BLOCK_BYTES);
   const next = await headerAt(source, end + BLOCK_BYTES);
-  if (first === null || next === null)
-    throw new LogCorrupt((first === null ? base : end) + BLOCK_BYTES, 'no group begins the segment');
+  if (first === null || next === null) {
+    const damagedBase = first === null ? base : end;
+    throw new LogCorrupt(damagedBase + BLOCK_BYTES, 'no group begins the segment');
+  }
+
   const buffer = Buffer.allocUnsafe(Math.min(LARGEST_GROUP_BYTES, segmentBytes));
   const { firstIndex, position, previousChecksum } = first;
   let cursor: LogCursor = { index: firstIndex - 1, endPosition: position, previousChecksum, term: 0, logTimeMs: 0 };
@@ -69,20 +73,25 @@ export async function* verifiedBytes(
     const got = await readWhatCan(source, buffer.subarray(0, sizeBytes), cursor.endPosition);
     return verifyRun(buffer.subarray(0, got), cursor.endPosition, cursor, next.firstIndex - 1);
   };
+
   while (cursor.index < next.firstIndex - 1) {
     let run = await read(READ_BYTES);
     if (run === 'short') run = await read(buffer.length);
     if (typeof run === 'string') throw new LogCorrupt(cursor.endPosition, run);
+
     yield run.bytes;
     cursor = run.end;
   }
   if (cursor.previousChecksum !== next.previousChecksum) throw new LogCorrupt(cursor.endPosition, 'chain');
-  for (let at = cursor.endPosition; at < end; at += READ_BYTES)
+
+  for (let at = cursor.endPosition; at < end; at += READ_BYTES) {
     yield buffer.subarray(0, Math.min(READ_BYTES, end - at)).fill(0);
+  }
 }
 
 async function headerAt(source: ByteSource, position: number): Promise<GroupHeader | null> {
   const block = new Uint8Array(BLOCK_BYTES);
-  const header = readGroupHeader(block.subarray(0, await readWhatCan(source, block, position)));
+  const got = await readWhatCan(source, block, position);
+  const header = readGroupHeader(block.subarray(0, got));
   return typeof header === 'string' || header.position !== position ? null : header;
 }
