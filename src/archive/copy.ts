@@ -21,7 +21,8 @@ export async function copyHistory(
   const copy = new History(target, source.place, source.info);
   await copy.putInfo();
   // First, so that an incomplete copy shows its missing end. It is never fresh: no broker writes here.
-  const [status, known] = [await source.status(), await copy.status()];
+  const status = await source.status();
+  const known = await copy.status();
   const { lastIndex, endPosition, untilMs: completeUntilMs } = plan;
   const { term = source.info.term, groups = [] } = status ?? {};
   const own = {

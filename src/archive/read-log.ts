@@ -100,7 +100,8 @@ export function groupsIn(history: History, chunk: Chunk, bytes: Uint8Array): Arc
     groups.push({ header, lastChecksum, bytes: bytes.subarray(at, at + header.sizeBytes) });
     at += header.sizeBytes;
   }
-  const [first, last] = [groups[0], groups.at(-1)];
+  const first = groups[0];
+  const last = groups.at(-1);
   const begins = first?.header.position === chunk.position && first.header.firstIndex === chunk.firstIndex;
   if (!begins || last?.header.lastIndex !== chunk.lastIndex || last.lastChecksum !== chunk.lastChecksum)
     throw damaged('it does not match its name');

@@ -26,7 +26,10 @@ export async function* restorePoints(history: History): AsyncGenerator<RestorePo
     for (const chunk of chunks) {
       if (chunk.lastIndex <= lastIndex) continue;
       const followsGap = chunk.firstIndex > lastIndex + 1;
-      if (followsGap) [start, heads] = [null, []];
+      if (followsGap) {
+        start = null;
+        heads = [];
+      }
       if (beginsSegment(chunk, base) && (hasSnapshot || base === 0)) heads.push(base);
       while (heads[0] !== undefined && heads[0] <= chunk.neededFrom) start = heads.shift() as number;
       lastIndex = chunk.lastIndex;

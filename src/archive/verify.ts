@@ -39,7 +39,8 @@ class Verification {
   async run(): Promise<Verified> {
     const history = this.#history;
     const status = await history.status().catch(this.#damageAt(Number.POSITIVE_INFINITY));
-    const [gaps, firstHead] = [await history.knownGaps(), await firstHeadOf(history)];
+    const gaps = await history.knownGaps();
+    const firstHead = await firstHeadOf(history);
     for await (const segment of history.segments()) {
       const before = this.#problems.length;
       await this.#check(segment, status, gaps);

@@ -50,12 +50,16 @@ export const Tag = {
   context3: 0xa3,
 } as const;
 
+function lengthBytes(length: number): number[] {
+  if (length < 0x80) return [length];
+  if (length < 0x100) return [0x81, length];
+  return [0x82, length >> 8, length & 0xff];
+}
+
 /** Encodes one value of DER: tag, length, parts. Values of 64 KiB or more are not supported. */
 export function der(tag: number, ...parts: readonly (Uint8Array | readonly number[])[]): Buffer {
   const body = Buffer.concat(parts.map((part) => Uint8Array.from(part)));
-  const { length } = body;
-  const head = length < 0x80 ? [length] : length < 0x100 ? [0x81, length] : [0x82, length >> 8, length & 0xff];
-  return Buffer.concat([Uint8Array.of(tag, ...head), body]);
+  return Buffer.concat([Uint8Array.of(tag, ...lengthBytes(body.length)), body]);
 }
 
 export const sequence = (...parts: readonly Uint8Array[]): Buffer => der(Tag.sequence, ...parts);

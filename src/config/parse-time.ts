@@ -93,7 +93,8 @@ function fromYearFirst(text: string): number | null {
 /** Parses dates like 12/24/2026 and 24.12.2026. Returns null for ambiguous ones like 3.12.2026. */
 function fromYearLast(text: string): number | null {
   const [, left, , right, year, clock] = YEAR_LAST.exec(text) ?? [];
-  const [first, second] = [Number(left), Number(right)];
+  const first = Number(left);
+  const second = Number(right);
   if (first > 12) return timeOf([Number(year), second, first], clock);
   return second > 12 || first === second ? timeOf([Number(year), first, second], clock) : null;
 }
@@ -120,7 +121,8 @@ function timeOf([year, month, date]: readonly [number, number, number], clock = 
   const daysOfMonth = new Date(Date.UTC(year, month, 0)).getUTCDate();
   if (month < 1 || month > 12 || date < 1 || date > daysOfMonth || hours > 23 || minutes > 59 || seconds >= 60)
     return null;
-  const [wholeSeconds, ms] = [Math.floor(seconds), Math.floor((seconds % 1) * 1000 + 1e-6)];
+  const wholeSeconds = Math.floor(seconds);
+  const ms = Math.floor((seconds % 1) * 1000 + 1e-6);
   if (zone === undefined) return new Date(year, month - 1, date, hours, minutes, wholeSeconds, ms).getTime();
   const [, sign, zoneHours = '0', zoneMinutes = '0'] = /([+-])(\d{2}):?(\d{2})?$/.exec(zone) ?? [];
   if (Number(zoneHours) > 23 || Number(zoneMinutes) > 59) return null;

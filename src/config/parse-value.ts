@@ -42,8 +42,7 @@ export function parseValue(setting: Setting, value: unknown): unknown {
     case 'text':
       return parseText(setting, value);
     case 'choice': {
-      const text =
-        typeof value === 'boolean' ? String(value) : typeof value === 'string' ? unquoted(value).toLowerCase() : '';
+      const text = choiceText(value);
       const meant = setting.choices.includes(text) ? text : SWITCH[text];
       if (meant === undefined || !setting.choices.includes(meant)) throw new Error(`one of ${rangeOf(setting)}`);
       return meant;
@@ -51,6 +50,11 @@ export function parseValue(setting: Setting, value: unknown): unknown {
     case 'replicas':
       return parseReplicas(setting, value);
   }
+}
+
+function choiceText(value: unknown): string {
+  if (typeof value === 'boolean') return String(value);
+  return typeof value === 'string' ? unquoted(value).toLowerCase() : '';
 }
 
 function parseNumber(setting: NumberSetting, value: unknown): number {
@@ -127,16 +131,15 @@ function addressesProblem(text: string): string | null {
   return null;
 }
 
+/** A value that is neither text nor a list gives one invalid item. */
+function replicaItems(value: unknown): readonly unknown[] {
+  if (typeof value !== 'string') return Array.isArray(value) ? value : [null];
+  const words = unquoted(value).split(/[\s,]+/);
+  return words.filter((word) => word !== '');
+}
+
 function parseReplicas(setting: Setting, value: unknown): readonly ReplicaAddress[] {
-  const items: readonly unknown[] =
-    typeof value === 'string'
-      ? unquoted(value)
-          .split(/[\s,]+/)
-          .filter((item) => item !== '')
-      : Array.isArray(value)
-        ? value
-        : [null];
-  return items.map((item) => {
+  return replicaItems(value).map((item) => {
     const replica = typeof item === 'string' ? replicaFromText(item) : (item as ReplicaAddress | null);
     const valid =
       replica !== null &&

@@ -171,8 +171,9 @@ function health(
     lines.push(`[${ok ? '+' : '-'}]${name} ${ok ? 'ok' : 'failed'}${detail === undefined ? '' : `: ${detail}`}`);
   }
   const verbose = query.has('verbose') || failed > 0;
-  const verdict = failed === 0 ? (verbose ? `${path} check passed` : 'ok') : `${path} check failed`;
-  send(response, failed === 0 ? 200 : 503, 'text/plain', `${verbose ? [...lines, verdict].join('\n') : verdict}\n`);
+  const verdict = `${path} check ${failed === 0 ? 'passed' : 'failed'}`;
+  const text = verbose ? [...lines, verdict].join('\n') : 'ok';
+  send(response, failed === 0 ? 200 : 503, 'text/plain', `${text}\n`);
 }
 
 /** A check that throws counts as failed: a probe must never get 500 because of a broken broker. */

@@ -12,8 +12,11 @@ const labelValue = (text: string): string => (/[\\\n"]/.test(text) ? escaped(tex
 
 export const labelText = (name: string, value: string): string => `${name}="${labelValue(value)}"`;
 
-const numberText = (value: number): string =>
-  Math.abs(value) === Number.POSITIVE_INFINITY ? (value > 0 ? '+Inf' : '-Inf') : `${value}`;
+function numberText(value: number): string {
+  if (value === Number.POSITIVE_INFINITY) return '+Inf';
+  if (value === Number.NEGATIVE_INFINITY) return '-Inf';
+  return `${value}`;
+}
 
 /**
  * Writes one metric in Prometheus' text format, and an empty line. A series may appear only once: counters with the

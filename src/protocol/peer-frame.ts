@@ -214,8 +214,14 @@ export class PeerFrameParser {
     }
   }
 
+  /** The buffer that the present stage fills. */
+  #target(): Uint8Array {
+    if (this.#stage === 'header') return this.#header;
+    return this.#stage === 'head' ? this.#head : this.#payload;
+  }
+
   #take(chunk: Uint8Array, from: number): number {
-    const into = this.#stage === 'header' ? this.#header : this.#stage === 'head' ? this.#head : this.#payload;
+    const into = this.#target();
     const count = Math.min(into.length - this.#filled, chunk.length - from);
     if (count < 64) {
       for (let i = 0; i < count; i++) into[this.#filled + i] = chunk[from + i] as number;

@@ -84,7 +84,8 @@ export async function inspect(source: LogSource, hooks: ReplayHooks = {}): Promi
   }
   for (const name of unchecked.values()) await source.loadSnapshot(name);
   const { name, brokerName, segmentBytes } = source;
-  const [state, faults] = [summaryOf(replay.state), source.faults.list()];
+  const state = summaryOf(replay.state);
+  const faults = source.faults.list();
   return {
     source: name,
     brokerName,

@@ -14,7 +14,8 @@ import type { Incarnation, TimeRange } from './topic-survey.ts';
 import { isTimer, WaitingMessages } from './waiting-messages.ts';
 
 /** First number of a cursor. */
-const [RETAINED, IN_LOG] = [0, 1];
+const RETAINED = 0;
+const IN_LOG = 1;
 
 /**
  * The messages of one incarnation of a topic in one log, as consumers saw them. Each queue's messages come in the order

@@ -42,7 +42,8 @@ export async function isAddedGroup(
   { clusterId, standbyOf, brokerName }: GroupIdentity,
   now: Handovers,
 ): Promise<boolean> {
-  const [own, other] = [await store.list(clusterId), await store.list(standbyOf)];
+  const own = await store.list(clusterId);
+  const other = await store.list(standbyOf);
   if ([...own, ...other, ...now.groups.map((record) => record.brokerName)].includes(brokerName)) return false;
   return now.groups.length > 0
     ? now.groups.every(({ site }) => site === clusterId)

@@ -80,7 +80,8 @@ export class Register {
         throw new StoreError(`${this.#store.url}/${this.#nameOf(taken)} exists, but cannot be read yet; try again`);
       const value = decide(now);
       if (value === null) return now;
-      const [version, writtenMs] = [this.#known.version + 1, Math.round(this.#clock.wallMs())];
+      const version = this.#known.version + 1;
+      const writtenMs = Math.round(this.#clock.wallMs());
       taken = version;
       if (
         !(await this.#store.create(

@@ -104,7 +104,7 @@ export class SiteWatch implements SitePort {
 
   report(): RoleReport {
     const { formation, state, broker, archiver } = this.#ports;
-    const role = broker.ready ? 'serving' : broker.isEstablished ? 'barred' : 'other';
+    const role = roleOf(broker);
     const isArchived = archiver.progress()?.lagBytes === 0;
     const member = {
       formation,
@@ -248,7 +248,8 @@ export class SiteWatch implements SitePort {
     const { broker, config, state } = this.#ports;
     const duty = this.#duty ?? { kind: 'serve' };
     const mayServe = duty.kind === 'serve' || duty.kind === 'claim' || duty.kind === 'reinstate';
-    broker.bar(mayServe ? (this.#isInDoubt ? doubtCause(config) : null) : supersededCause(config.brokerName));
+    if (mayServe) broker.bar(this.#isInDoubt ? doubtCause(config) : null);
+    else broker.bar(supersededCause(config.brokerName));
     if (duty.kind === 'rejoin') {
       this.close();
       this.#ports.rejoin();
@@ -279,6 +280,11 @@ export class SiteWatch implements SitePort {
         this.#isCommitting = false;
       });
   }
+}
+
+function roleOf(broker: SiteWatchPorts['broker']): 'serving' | 'barred' | 'other' {
+  if (broker.ready) return 'serving';
+  return broker.isEstablished ? 'barred' : 'other';
 }
 
 const doubtCause = ({ brokerName, standbyOf }: BrokerConfig): string =>

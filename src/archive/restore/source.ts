@@ -27,7 +27,8 @@ export async function findSource(
 ): Promise<RestoreSource> {
   const { clusterId, brokerName } = config;
   const all = await History.find(store, { brokerName });
-  let [term, epoch] = [0, 0];
+  let term = 0;
+  let epoch = 0;
   for (const each of all) {
     const status = await each.status();
     term = Math.max(term, each.info.term, status?.term ?? 0);

@@ -356,7 +356,8 @@ export class Archiver implements ArchivePort {
     const { clock, config, log, chunkBytes = CHUNK_BYTES } = this.#ports;
     const mender = this.#mender as Mender;
     const assertCurrent = (): void => this.#assertCurrent();
-    let [statusAtMs, endPosition] = [0, 0];
+    let statusAtMs = 0;
+    let endPosition = 0;
     let { echo } = this;
     for (;;) {
       this.#assertCurrent();

@@ -132,7 +132,8 @@ function noteUnprotected(context: Context, views: readonly ReplicaView[]): void 
     views
       .filter(({ status: found }) => found?.unprotected?.includes(what) === true)
       .map(({ brokerName, replicaId }) => `${brokerName}/${replicaId}`);
-  const [logins, encryption] = [lacking('logins'), lacking('encryption')];
+  const logins = lacking('logins');
+  const encryption = lacking('encryption');
   if (logins.length > 0)
     note(context, `other machines reach these replicas without a login: ${logins.join(', ')} (setting clientAccess)`);
   if (encryption.length > 0)

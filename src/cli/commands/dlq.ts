@@ -332,7 +332,8 @@ async function retryDeadLetters(
   named: readonly string[],
   flags: ChoiceFlags,
 ): Promise<void> {
-  const [places, filter] = [placesOf(named, flags, 'retry'), filterOf(flags)];
+  const places = placesOf(named, flags, 'retry');
+  const filter = filterOf(flags);
   context.outlivesReader = true;
   await withDeadLetters(context, group, flags, async (deadLetters) => {
     async function* retryChosen(): AsyncGenerator<[DeadLetter, RetryOutcome]> {
@@ -368,7 +369,8 @@ async function removeDeadLetters(
   named: readonly string[],
   flags: ChoiceFlags,
 ): Promise<void> {
-  const [places, filter] = [placesOf(named, flags, 'remove'), filterOf(flags)];
+  const places = placesOf(named, flags, 'remove');
+  const filter = filterOf(flags);
   context.outlivesReader = true;
   await withDeadLetters(context, group, flags, async (deadLetters) => {
     const letters =

@@ -99,8 +99,10 @@ function fieldsOf(
     isPartial = false,
   } = page;
   const health = page.queue ?? page.stream;
-  const countText = (count: number): string =>
-    !isPartial ? String(count) : count === 0 ? 'not known' : `at least ${count}`;
+  const countText = (count: number): string => {
+    if (!isPartial) return String(count);
+    return count === 0 ? 'not known' : `at least ${count}`;
+  };
   return [
     ['lag', trend === null ? countText(lag) : `${countText(lag)}, ${trend}`],
     ['oldest message', lag === 0 || oldestMs === null ? '-' : `${Math.round(oldestMs / 1_000)} s`],

@@ -346,7 +346,8 @@ async function reset(context: Context, group: string, flags: SkipFlags, to: Rese
   const results = outcome.queues.map(({ previous, ...rest }) => ({ ...rest, previous: previous ?? -1 }));
   const sum = (name: 'repeats' | 'skips'): number =>
     outcome.queues.reduce((total, queue) => total + (queue[name] ?? 0), 0);
-  const [repeats, skips] = [sum('repeats'), sum('skips')];
+  const repeats = sum('repeats');
+  const skips = sum('skips');
   if (flags.json)
     writeJson(context, { group, topic, queues: results, repeats, skips, dryRun, ...failedField(outcome.failed) });
   else {

@@ -226,7 +226,8 @@ async function keyMovesOf(
   brokerNames?: readonly string[],
 ): Promise<KeyMove[]> {
   const described = await session.topics().describe([topic]);
-  const [known, record] = [newestRecord(topic, described), planUpdate(topic, described, { queues }, brokerNames)];
+  const known = newestRecord(topic, described);
+  const record = planUpdate(topic, described, { queues }, brokerNames);
   if (configuredQueues(record).length === configuredQueues(known).length) return [];
   return [{ topic, placement: known.placement, changesGroups: openedBy(record, known).length > 0 }];
 }

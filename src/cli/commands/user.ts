@@ -239,7 +239,7 @@ async function change(context: Context, name: string, flags: UpdateFlags): Promi
       isGenerated ? password : null,
     );
   }
-  const isEnabled = enable === true ? { enabled: true } : disable === true ? { enabled: false } : {};
+  const isEnabled = enable === true || disable === true ? { enabled: enable === true } : {};
   let stored: readonly Permission[] = [];
   const outcome = await asked(context, flags, (users) =>
     users.update(name, ({ permissions }) => {

@@ -26,8 +26,7 @@ export function brokersOf(context: Context, flags: BrokerFlags & { readonly json
   const chosen = chosenContext(context, flags);
   const saved = chosen === null ? {} : contextOptions(context, chosen);
   const options = withEnvironment(endpoint === undefined ? saved : { ...saved, endpoints: endpoint }, context.env);
-  const source =
-    endpoint !== undefined ? '--endpoint' : chosen !== null ? `context ${chosen.named.name}` : 'LEDGERMQ_ENDPOINT';
+  const source = endpointSource(endpoint !== undefined, chosen?.named.name);
   const endpoints = addressesIn(options.endpoints ?? DEFAULT_ENDPOINT, source);
   // The context may have been chosen days ago, in another terminal.
   if (chosen?.by === 'use' && flags.json !== true && context.hasNamedCluster !== true) {
@@ -35,6 +34,12 @@ export function brokersOf(context: Context, flags: BrokerFlags & { readonly json
     note(context, `using context ${chosen.named.name}: ${endpoints.join(', ')}`);
   }
   return { ...options, endpoints };
+}
+
+/** Names the place where the endpoints came from, for error messages. */
+function endpointSource(hasFlag: boolean, contextName: string | undefined): string {
+  if (hasFlag) return '--endpoint';
+  return contextName === undefined ? 'LEDGERMQ_ENDPOINT' : `context ${contextName}`;
 }
 
 /**

@@ -67,7 +67,8 @@ export interface Kind<T extends object = object, E extends Existing<T> = Existin
 
 /** Such as `perm: "r" → "rw"`. */
 export function changedFields(wanted: object, existing: object): string[] {
-  const [now, then] = [new Map(Object.entries(existing)), new Map(Object.entries(wanted))];
+  const now = new Map(Object.entries(existing));
+  const then = new Map(Object.entries(wanted));
   return [...new Set([...now.keys(), ...then.keys()])].flatMap((name) => {
     const [from = 'none', to = 'none'] = [now, then].map((fields): string | undefined =>
       JSON.stringify(fields.get(name)),

@@ -48,7 +48,8 @@ export class ImportInput {
   async check(shown: Progress): Promise<{ messages: number; hash: string }> {
     const hash = createHash('sha256');
     const problems: string[] = [];
-    let [messages, bad] = [0, 0];
+    let messages = 0;
+    let bad = 0;
     const onBad = (problem: string): void => {
       if (bad++ < MAX_LISTED) problems.push(problem);
     };

@@ -166,14 +166,11 @@ function stateOf({ reports, isOwn, record }: GroupSurvey): string {
   if (reports.length === 0) return 'missing';
   if (record?.stop) return 'handing over';
   const leader = members.find(({ role }) => role !== 'other');
-  if (isOwn)
-    return leader === undefined
-      ? 'no leader'
-      : leader.isSuperseded
-        ? 'superseded'
-        : leader.isSuspended
-          ? 'suspended'
-          : 'serving';
+  if (isOwn) {
+    if (leader === undefined) return 'no leader';
+    if (leader.isSuperseded) return 'superseded';
+    return leader.isSuspended ? 'suspended' : 'serving';
+  }
   if (members.length > 0) return 'superseded';
   return (
     ['waiting', 'loading'].find((state) => reports.some(({ copy }) => (copy?.state ?? 'waiting') === state)) ??

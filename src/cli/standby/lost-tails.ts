@@ -24,7 +24,8 @@ export async function lostTails(context: Context, site: Site, groups: readonly G
     if (!tail) continue;
     for (const counts of tail.topics) {
       const since = new Date(tail.sinceMs).toISOString();
-      const [topic, from] = [quoted(counts.topic), quoted(site.store.url)];
+      const topic = quoted(counts.topic);
+      const from = quoted(site.store.url);
       const source = `--from ${from} --cluster-id ${fork.clusterId} --broker-group ${brokerName} --history ${tail.history}`;
       const selection = `--since ${since}${counts.delayed > 0 ? ` --waiting-since ${since}` : ''}`;
       lost.push({

@@ -54,7 +54,8 @@ export async function openSite(context: Context, flags: SiteFlags): Promise<Open
     }
     const { clock } = nodeIo();
     const register = new Register(store, clock, config);
-    const [reports, silences] = [ports.reports.bind(ports), ports.silences.bind(ports)];
+    const reports = ports.reports.bind(ports);
+    const silences = ports.silences.bind(ports);
     return { clusterId, standbyOf, clock, store, register, reports, silences, [Symbol.dispose]: () => store.close() };
   } catch (error) {
     store.close();
@@ -133,6 +134,11 @@ class AdminPorts {
 
 /** As a broker checks its peers. */
 function trustOf({ caFile, tlsCertFile }: BrokerConfig): string[] {
-  const named = caFile === '' ? defaultCas() : caFile.includes('-----BEGIN') ? caFile : readFileSync(caFile, 'utf8');
-  return [named, readFileSync(tlsCertFile, 'utf8')];
+  return [casOf(caFile), readFileSync(tlsCertFile, 'utf8')];
+}
+
+/** @param caFile the setting: empty, PEM text, or the name of a file */
+function casOf(caFile: string): string {
+  if (caFile === '') return defaultCas();
+  return caFile.includes('-----BEGIN') ? caFile : readFileSync(caFile, 'utf8');
 }

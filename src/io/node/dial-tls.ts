@@ -64,7 +64,7 @@ export class DialTls {
 
   #read(): Texts {
     const { ca, cert, key } = this.#options;
-    const cas = ca === undefined ? [] : typeof ca === 'string' || ca instanceof Uint8Array ? [ca] : ca;
+    const cas = listOf(ca);
     // Without this check, the client would trust the CAs of Node.js, which the caller has meant to replace.
     if (ca !== undefined && cas.length === 0)
       throw new Error(`${this.#caName} is an empty list: give at least one CA, or leave the option out`);
@@ -102,4 +102,11 @@ function readPem(name: string, source: PemSource): NamedPem {
       `${name} ${JSON.stringify(source)} is neither a PEM text nor a file that can be read: ${(error as Error).message}`,
     );
   }
+}
+
+function listOf(
+  ca: string | Uint8Array | readonly (string | Uint8Array)[] | undefined,
+): readonly (string | Uint8Array)[] {
+  if (ca === undefined) return [];
+  return typeof ca === 'string' || ca instanceof Uint8Array ? [ca] : ca;
 }

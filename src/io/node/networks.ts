@@ -3,7 +3,8 @@ import { BlockList, isIP, isIPv6 } from 'node:net';
 /** @returns null if the text is not an IP address */
 export function familyOf(text: string): 'ipv4' | 'ipv6' | null {
   const version = isIP(text);
-  return version === 0 ? null : version === 4 ? 'ipv4' : 'ipv6';
+  if (version === 0) return null;
+  return version === 4 ? 'ipv4' : 'ipv6';
 }
 
 /** @returns the address, or the network with its prefix length, in standard form; null if `typed` is neither */

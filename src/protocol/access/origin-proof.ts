@@ -26,6 +26,7 @@ export function relayProof(peerSecret: string, nonce: string, address: string, d
 }
 
 export function isSameProof(proof: string, expected: string): boolean {
-  const [given, wanted] = [Buffer.from(proof), Buffer.from(expected)];
+  const given = Buffer.from(proof);
+  const wanted = Buffer.from(expected);
   return given.length === wanted.length && timingSafeEqual(given, wanted);
 }

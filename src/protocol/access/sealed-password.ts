@@ -77,11 +77,9 @@ export class SigningKey {
   /** @returns null if the password was sealed with another key or for another user */
   open(user: string, sealed: string): string | null {
     const bytes = Buffer.from(sealed, 'base64');
-    const [sender, tag, text] = [
-      bytes.subarray(0, KEY_BYTES),
-      bytes.subarray(KEY_BYTES, KEY_BYTES + TAG_BYTES),
-      bytes.subarray(KEY_BYTES + TAG_BYTES),
-    ];
+    const sender = bytes.subarray(0, KEY_BYTES);
+    const tag = bytes.subarray(KEY_BYTES, KEY_BYTES + TAG_BYTES);
+    const text = bytes.subarray(KEY_BYTES + TAG_BYTES);
     try {
       const decipher = createDecipheriv('aes-256-gcm', passwordKey(this.#key, publicKey(sender), sender, user), NONCE, {
         authTagLength: TAG_BYTES,

@@ -102,7 +102,8 @@ class Compiler {
     }
     if (left.kind === 'property' && right.kind === 'property') {
       const { slots } = this;
-      const [a, b] = [this.#slot(left.name), this.#slot(right.name)];
+      const a = this.#slot(left.name);
+      const b = this.#slot(right.name);
       return () => (slots.has(a) && slots.has(b) ? truthOf(slots.equalSlots(a, b)) : UNKNOWN);
     }
     const property = (left.kind === 'property' ? left : right) as Value & { kind: 'property' };
@@ -137,8 +138,13 @@ const COMPARE: Readonly<Record<Comparison, (left: () => number, right: () => num
 /** @param from lowest sign of left − right for which the comparison is true; `to` is the highest */
 function compared(left: number, right: number, from: number, to: number): Truth {
   if (Number.isNaN(left) || Number.isNaN(right)) return UNKNOWN;
-  const order = left < right ? -1 : left > right ? 1 : 0;
+  const order = orderOf(left, right);
   return truthOf(order >= from && order <= to);
+}
+
+function orderOf(left: number, right: number): number {
+  if (left < right) return -1;
+  return left > right ? 1 : 0;
 }
 
 const NOT: Readonly<Record<Truth, Truth>> = { [FALSE]: TRUE, [TRUE]: FALSE, [UNKNOWN]: UNKNOWN };
@@ -152,7 +158,8 @@ function and(left: Test, right: Test): Test {
     const first = left();
     if (first === FALSE) return FALSE;
     const second = right();
-    return second === FALSE ? FALSE : first === UNKNOWN ? UNKNOWN : second;
+    if (second === FALSE) return FALSE;
+    return first === UNKNOWN ? UNKNOWN : second;
   };
 }
 
@@ -161,7 +168,8 @@ function or(left: Test, right: Test): Test {
     const first = left();
     if (first === TRUE) return TRUE;
     const second = right();
-    return second === TRUE ? TRUE : first === UNKNOWN ? UNKNOWN : second;
+    if (second === TRUE) return TRUE;
+    return first === UNKNOWN ? UNKNOWN : second;
   };
 }
 

@@ -142,9 +142,17 @@ class Parser {
     return { part: { kind: 'in', name, texts }, at: left.at };
   }
 
+  /** Consumes the operator, if one comes next. */
+  #unaryOperator(): 'NOT' | '-' | '+' | null {
+    if (this.#keyword('NOT')) return 'NOT';
+    if (this.#sign('-')) return '-';
+    if (this.#sign('+')) return '+';
+    return null;
+  }
+
   #unary(): Placed {
     const { at } = this.#peek();
-    const word = this.#keyword('NOT') ? 'NOT' : this.#sign('-') ? '-' : this.#sign('+') ? '+' : null;
+    const word = this.#unaryOperator();
     if (word === null) return this.#primary();
     this.#deeper(at);
     const operand = this.#unary();

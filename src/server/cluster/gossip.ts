@@ -297,9 +297,9 @@ export class ServerGossip implements OwnRoutes {
 
   #publishState(): void {
     const raft = this.#ports.raft();
-    const role = raft === null ? 'none' : raft.role === 'leader' ? 'leader' : 'follower';
+    const roleInRaft = raft?.role === 'leader' ? 'leader' : 'follower';
     this.routing.publishBroker({
-      role,
+      role: raft === null ? 'none' : roleInRaft,
       term: raft?.term ?? 0,
       belowReserve: this.#ports.belowReserve(),
       lagging: this.#ports.steppedAside() || (raft !== null && raft.commitIndex - raft.appliedIndex > MAX_LAG_ENTRIES),

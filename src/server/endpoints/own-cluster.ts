@@ -17,7 +17,13 @@ function trustedFiles({ caFile, tlsCertFile }: BrokerConfig): string[] {
  */
 export function ownEndpoint({ host, port, advertisedHost, clientTls }: BrokerConfig): string {
   if (clientTls !== 'off') return `wss://${hostPort(advertisedHost, port)}`;
-  return `ws://${hostPort(host === '0.0.0.0' ? '127.0.0.1' : host === '::' ? '::1' : host, port)}`;
+  return `ws://${hostPort(reachableHost(host), port)}`;
+}
+
+/** A port that listens on all addresses is reached through the loopback address. */
+function reachableHost(host: string): string {
+  if (host === '0.0.0.0') return '127.0.0.1';
+  return host === '::' ? '::1' : host;
 }
 
 /** The client ports of the other replicas in the configuration. */

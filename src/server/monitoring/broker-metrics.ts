@@ -146,10 +146,8 @@ function bindDedup(registry: MetricsRegistry, view: ServerView): void {
       const { stateMachine, replica, broker } = view;
       if (broker?.ready !== true || stateMachine === null || replica === null) return;
       for (const topicId of new Set([...stateMachine.dedupKeys.topicIds(), ...stateMachine.jobKeys.topicIds()])) {
-        const [topic, use] = [
-          stateMachine.topics.withId(topicId),
-          dedupUseOf(stateMachine, topicId, replica.logTimeMs()),
-        ];
+        const topic = stateMachine.topics.withId(topicId);
+        const use = dedupUseOf(stateMachine, topicId, replica.logTimeMs());
         if (topic !== undefined && use !== null) yield emit(use[field], topic.name);
       }
     });

@@ -70,7 +70,7 @@ export class RecentHistory implements HistorySource {
     readonly group?: string | undefined;
     readonly topic?: string | undefined;
   }): HistoryResponse {
-    const name = group !== undefined ? `group ${group}` : topic !== undefined ? `topic ${topic}` : 'all';
+    const name = seriesName(group, topic);
     const step = Math.floor(this.#clock.wallMs() / HISTORY_STEP_MS);
     const values = this.#series.get(name)?.upTo(step) ?? [];
     if (group === undefined) return { step, values, ...(name === 'all' && { sends: this.#sends.read() }) };
@@ -134,4 +134,9 @@ export class RecentHistory implements HistorySource {
     }
     series.add(step, value);
   }
+}
+
+function seriesName(group: string | undefined, topic: string | undefined): string {
+  if (group !== undefined) return `group ${group}`;
+  return topic === undefined ? 'all' : `topic ${topic}`;
 }

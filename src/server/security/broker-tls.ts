@@ -90,7 +90,8 @@ export class BrokerTls {
 /** Creates a key and a certificate that is signed with it. */
 function ownKeys(): TlsKeys {
   const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
-  const [from, to] = [new Date('2000-01-01'), new Date('2049-12-31')];
+  const from = new Date('2000-01-01');
+  const to = new Date('2049-12-31');
   const cert = createCertificate({
     subject: 'ledgermq',
     publicKey,

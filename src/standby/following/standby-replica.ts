@@ -49,6 +49,12 @@ export interface StandbyReplicaPorts extends LogCopyPorts {
 
 const isDamage = (error: unknown): error is Error => error instanceof LogCorrupt || error instanceof IdentityLost;
 
+/** @param history the one that the directory has chosen; '': none yet */
+function copyState(isFollowing: boolean, history: string): CopyReport['state'] {
+  if (isFollowing) return 'following';
+  return history === '' ? 'waiting' : 'loading';
+}
+
 /**
  * A replica of the standby, or an empty one that does not know yet which site serves. Each step derives its work from
  * the directory and the store, so a crash at any point only repeats some.
@@ -126,13 +132,9 @@ export class StandbyReplica {
     const isInLongRead = reading !== null && io.clock.monotonicMs() - reading.sinceMs > LOADING_MS;
     const isFar = isInLongRead && point.lastIndex > reading.afterIndex;
     const { isHeard, error } = this.#caller;
+    const isFollowing = log !== null && log === this.#caughtUp && this.#isUsable(log) && !isFar;
     const copy = {
-      state:
-        log !== null && log === this.#caughtUp && this.#isUsable(log) && !isFar
-          ? 'following'
-          : history
-            ? 'loading'
-            : 'waiting',
+      state: copyState(isFollowing, history),
       incarnation: directory.meta.incarnation,
       history,
       point,

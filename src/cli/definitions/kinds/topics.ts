@@ -120,7 +120,8 @@ async function newPlacementOf(
 
 /** The broker groups that get more queues. */
 function growth(placement: readonly TopicShare[], existing: readonly TopicShare[], { session }: Target): TopicShare[] {
-  const [now, then] = [byGroup(existing), byGroup(placement)];
+  const now = byGroup(existing);
+  const then = byGroup(placement);
   const known = session.brokers.map(({ brokerName }) => brokerName);
   const unknown = placement.find(({ brokerName }) => !known.includes(brokerName));
   if (unknown !== undefined)

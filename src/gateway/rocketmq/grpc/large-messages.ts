@@ -19,7 +19,8 @@ export const TOO_LARGE = `RocketMQ's clients for Node.js and Rust cannot receive
 /** Clients that limit the size of answers, by the metadata of their call. That for Node.js calls itself HTTP there. */
 export function languageOf(call: Pick<GrpcCall, 'metadata'>): Language | undefined {
   const name = call.metadata('x-mq-language');
-  return name === 'HTTP' || name === 'NODE_JS' ? Language.NODE_JS : name === 'RUST' ? Language.RUST : undefined;
+  if (name === 'HTTP' || name === 'NODE_JS') return Language.NODE_JS;
+  return name === 'RUST' ? Language.RUST : undefined;
 }
 
 /**

@@ -27,6 +27,11 @@ const ACCEPTED: Readonly<Record<TopicRoute['messageType'] | 'priority', MessageT
   normal: [MessageType.NORMAL, MessageType.FIFO, MessageType.DELAY, MessageType.TRANSACTION],
 };
 
+function schemeOf(host: string): AddressScheme {
+  if (/^[\d.]+$/.test(host)) return AddressScheme.IPv4;
+  return host.includes(':') ? AddressScheme.IPv6 : AddressScheme.DOMAIN_NAME;
+}
+
 /**
  * Tells clients where the queues of a topic are. For each queue they get the addresses that they use already, since any
  * broker passes requests on. So they work through port mappings, services and load balancers, and need one connection.
@@ -36,12 +41,7 @@ export class Routes {
 
   /** @param host address for clients that do not say which one they use */
   constructor(host: string, port: number) {
-    const scheme = /^[\d.]+$/.test(host)
-      ? AddressScheme.IPv4
-      : host.includes(':')
-        ? AddressScheme.IPv6
-        : AddressScheme.DOMAIN_NAME;
-    this.#own = { scheme, addresses: [{ host, port }] };
+    this.#own = { scheme: schemeOf(host), addresses: [{ host, port }] };
   }
 
   async queryRoute(request: Request<'queryRoute'>, { cluster }: ClientCall): Promise<Response<'queryRoute'>> {
@@ -93,7 +93,8 @@ export class Routes {
 }
 
 function permissionOf(perm: number): Permission {
-  const [reads, writes] = [(perm & Perm.read) !== 0, (perm & Perm.write) !== 0];
+  const reads = (perm & Perm.read) !== 0;
+  const writes = (perm & Perm.write) !== 0;
   if (reads) return writes ? Permission.READ_WRITE : Permission.READ;
   return writes ? Permission.WRITE : Permission.NONE;
 }

@@ -65,7 +65,8 @@ export class Clients implements RemotingPart {
 }
 
 function heartbeatOf(body: Fields): Heartbeat {
-  const [producers, consumers] = [body.objects('producerDataSet'), body.objects('consumerDataSet')];
+  const producers = body.objects('producerDataSet');
+  const consumers = body.objects('consumerDataSet');
   if (producers.length > MAX_GROUPS || consumers.length > MAX_GROUPS)
     throw new RemotingError(
       ResponseCode.INVALID_PARAMETER,

@@ -92,7 +92,8 @@ export class Consuming implements RemotingPart {
     const { brokerName, commitLogOffset } = placeIn(send.properties);
     const place = await placeOf(request.cluster, brokerName, commitLogOffset);
     const committer = this.#committer({ ...request, brokerName }, send.topic.slice(RETRY_TOPIC_PREFIX.length));
-    const [attempts, limit] = [send.reconsumeTimes, retryLimitOf(send.maxReconsumeTimes)];
+    const attempts = send.reconsumeTimes;
+    const limit = retryLimitOf(send.maxReconsumeTimes);
     const message = {
       offset: place.offset,
       delayLevel: attempts >= limit ? -1 : 0,
@@ -167,7 +168,9 @@ export class Consuming implements RemotingPart {
 
   async #commit(request: RemotingRequest): Promise<Answer> {
     const { fields } = request;
-    const [topic, queueId, offset] = [fields.text('topic'), fields.integer('queueId'), fields.integer('commitOffset')];
+    const topic = fields.text('topic');
+    const queueId = fields.integer('queueId');
+    const offset = fields.integer('commitOffset');
     // Clients commit −1 for a queue in which they have not begun.
     const failure =
       offset < 0 ? undefined : await this.#commits.commit(this.#committer(request), { topic, queueId, offset });

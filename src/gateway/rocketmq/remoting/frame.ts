@@ -173,14 +173,12 @@ function decodeBinary(header: Buffer, body: Buffer): Frame {
   };
   const int = (sizeBytes: number): number => header.readIntBE(skip(sizeBytes), sizeBytes);
   const text = (lengthBytes: number): string => header.toString('utf8', skip(int(lengthBytes)), at);
-  const [code, language, version, opaque, flag, remark] = [
-    int(2),
-    LANGUAGES[int(1)] ?? 'OTHER',
-    int(2),
-    int(4),
-    int(4),
-    text(4),
-  ];
+  const code = int(2);
+  const language = LANGUAGES[int(1)] ?? 'OTHER';
+  const version = int(2);
+  const opaque = int(4);
+  const flag = int(4);
+  const remark = text(4);
   if (int(4) !== header.length - at) throw new FrameError('the fields of a binary header do not end with it');
   const fields: [string, string][] = [];
   while (at < header.length)

@@ -146,11 +146,9 @@ export function outgoing(
     const immunitySeconds = wholeOf(given, Property.checkImmunitySeconds) ?? -1;
     if (immunitySeconds >= 0) reserved.push([Property.checkImmunitySeconds, String(immunitySeconds)]);
   }
-  const [tag, keys, orderingKey] = [
-    given.get(Property.tags),
-    given.get(Property.keys),
-    given.get(Property.shardingKey),
-  ];
+  const tag = given.get(Property.tags);
+  const keys = given.get(Property.keys);
+  const orderingKey = given.get(Property.shardingKey);
   const userFields = fieldsOfUserProperties(Object.fromEntries(own));
   const message: Message = {
     topic: send.topic,

@@ -89,7 +89,8 @@ function fromFile(text: string, profile: string): Fetched {
     const [, name, , value = ''] = /^(?:export\s+)?(\w+)\s*=\s*(["']?)(.*)\2$/.exec(line) ?? [];
     if (name !== undefined && isChosen) values.set(name.toLowerCase(), value);
   }
-  const [accessKeyId, secretAccessKey] = [values.get('aws_access_key_id'), values.get('aws_secret_access_key')];
+  const accessKeyId = values.get('aws_access_key_id');
+  const secretAccessKey = values.get('aws_secret_access_key');
   if (accessKeyId === undefined || secretAccessKey === undefined)
     throw new Error(
       `write the lines aws_access_key_id=… and aws_secret_access_key=… into the file, at its top or below [${profile}]`,

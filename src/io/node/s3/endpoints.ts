@@ -34,10 +34,8 @@ export const stsUrl = (region: string, env: Environment): URL =>
 
 /** Where a container gets its credentials. @throws Error unless the environment says so */
 export function containerUrl(env: Environment): URL {
-  const [full, path] = [
-    env['AWS_CONTAINER_CREDENTIALS_FULL_URI']?.trim(),
-    env['AWS_CONTAINER_CREDENTIALS_RELATIVE_URI']?.trim(),
-  ];
+  const full = env['AWS_CONTAINER_CREDENTIALS_FULL_URI']?.trim();
+  const path = env['AWS_CONTAINER_CREDENTIALS_RELATIVE_URI']?.trim();
   if (full) return new URL(full);
   if (path?.startsWith('/')) return new URL(`${ECS_AGENT}${path}`);
   throw new Error('set the environment variable AWS_CONTAINER_CREDENTIALS_FULL_URI; on ECS, give the task a role');

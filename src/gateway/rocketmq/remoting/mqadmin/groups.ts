@@ -65,11 +65,9 @@ async function update(request: RemotingRequest, config: Fields): Promise<Answer>
 function delaysOf(policy: Fields): Pick<GroupSettings, 'retryDelaysMs'> {
   if (policy.text('type', '') === 'EXPONENTIAL') {
     const rule = policy.has('exponentialRetryPolicy') ? policy.object('exponentialRetryPolicy') : new Fields({});
-    const [firstMs, maxMs, factor] = [
-      rule.integer('initial', 5_000),
-      rule.integer('max', 7_200_000),
-      rule.integer('multiplier', 2),
-    ];
+    const firstMs = rule.integer('initial', 5_000);
+    const maxMs = rule.integer('max', 7_200_000);
+    const factor = rule.integer('multiplier', 2);
     return {
       retryDelaysMs: [
         ...new Set(Array.from({ length: MAX_GROUP_RETRY_DELAYS }, (_, i) => Math.min(maxMs, firstMs * factor ** i))),
@@ -161,17 +159,25 @@ async function connections({ cluster, fields }: RemotingRequest): Promise<Answer
   });
 }
 
+function resetTarget(
+  queueId: number,
+  offset: number,
+  timeMs: number,
+): { offset: number } | { timeMs: number } | 'last' {
+  if (queueId >= 0 && offset >= 0) return { offset };
+  return timeMs < 0 ? 'last' : { timeMs };
+}
+
 async function reset(request: RemotingRequest): Promise<Answer> {
   const { fields } = request;
-  const [group, topic] = [fields.text('group'), fields.text('topic')];
-  const [timeMs, queueId, offset] = [
-    fields.integer('timestamp'),
-    fields.integer('queueId', -1),
-    fields.integer('offset', -1),
-  ];
+  const group = fields.text('group');
+  const topic = fields.text('topic');
+  const timeMs = fields.integer('timestamp');
+  const queueId = fields.integer('queueId', -1);
+  const offset = fields.integer('offset', -1);
   if (timeMs < -1)
     throw invalid(`the time must be milliseconds since 1970, or -1 for the end of the queues, not ${timeMs}`);
-  const target = queueId >= 0 && offset >= 0 ? { offset } : timeMs < 0 ? 'last' : { timeMs };
+  const target = resetTarget(queueId, offset, timeMs);
   const port = ownGroupOf(request);
   const scope = queueId < 0 ? {} : { queueId };
   if (!fields.boolean('isForce', true)) {

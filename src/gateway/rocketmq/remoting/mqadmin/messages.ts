@@ -43,7 +43,8 @@ export class MessageCommands implements RemotingPart {
   /** The index has the unique key of a message among its other keys, and the client drops what it did not ask for. */
   async #query(request: RemotingRequest): Promise<Answer> {
     const { cluster, brokerName, fields } = request;
-    const [topic, key] = [fields.text('topic'), fields.text('key')];
+    const topic = fields.text('topic');
+    const key = fields.text('key');
     const timeOf = (name: string): number => Math.min(Math.max(0, Number(fields.long(name))), Number.MAX_SAFE_INTEGER);
     const query = {
       topic,

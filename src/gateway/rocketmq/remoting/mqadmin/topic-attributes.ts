@@ -28,7 +28,8 @@ export function parseAttributes(text: string): Attributes {
 export function messageTypeOf(attributes: Attributes): 'normal' | 'fifo' | undefined {
   let type: 'normal' | 'fifo' | undefined;
   for (const [signed, value] of attributes) {
-    const [name, isReset] = [signed.replace(/^[+-]/, ''), signed.startsWith('-')];
+    const name = signed.replace(/^[+-]/, '');
+    const isReset = signed.startsWith('-');
     const refuse = (remedy: string): Error =>
       invalid(`the attribute ${JSON.stringify(`${name}=${value}`.slice(0, MAX_QUOTED))} is not supported: ${remedy}`);
     switch (name) {

@@ -61,11 +61,9 @@ async function updateList(request: RemotingRequest): Promise<Answer> {
 
 /** @returns null if nothing is to be done @throws RemotingError, LedgerError */
 function wantedOf(topic: string, config: Fields, attributes: Attributes): Wanted | null {
-  const [queues, readQueues, perm] = [
-    config.integer('writeQueueNums'),
-    config.integer('readQueueNums'),
-    config.integer('perm'),
-  ];
+  const queues = config.integer('writeQueueNums');
+  const readQueues = config.integer('readQueueNums');
+  const perm = config.integer('perm');
   if (queues !== readQueues)
     throw invalid(
       `a topic has the same queues for reading and writing: give -r and -w one value (in a list: readQueueNums and writeQueueNums), not ${readQueues} and ${queues}`,
