@@ -22,16 +22,20 @@ export async function* restorePoints(history: History): AsyncGenerator<RestorePo
   let start: number | null = null;
   /** Segments after `start` at whose head a restore can begin. */
   let heads: number[] = [];
+
   for await (const { base, hasSnapshot, chunks } of history.segments()) {
     for (const chunk of chunks) {
       if (chunk.lastIndex <= lastIndex) continue;
+
       const followsGap = chunk.firstIndex > lastIndex + 1;
       if (followsGap) {
         start = null;
         heads = [];
       }
-      if (beginsSegment(chunk, base) && (hasSnapshot || base === 0)) heads.push(base);
+      const canBeginHere = beginsSegment(chunk, base) && (hasSnapshot || base === 0);
+      if (canBeginHere) heads.push(base);
       while (heads[0] !== undefined && heads[0] <= chunk.neededFrom) start = heads.shift() as number;
+
       lastIndex = chunk.lastIndex;
       yield { chunk, followsGap, start };
     }
@@ -61,13 +65,16 @@ export function holeBetween(
   status: HistoryStatus | null,
   gaps: readonly LogRange[],
 ): Hole {
-  if (isKnownGap(gaps, { fromPosition: after.endPosition, toPosition: before.position }))
-    return { after, before, kind: 'gap' };
-  return { after, before, kind: status !== null && after.lastIndex >= status.lastIndex ? 'pending' : 'lost' };
+  const missing = { fromPosition: after.endPosition, toPosition: before.position };
+  if (isKnownGap(gaps, missing)) return { after, before, kind: 'gap' };
+
+  const isPending = status !== null && after.lastIndex >= status.lastIndex;
+  return { after, before, kind: isPending ? 'pending' : 'lost' };
 }
 
 export function describeHole(history: History, { after, before, kind }: Hole): string {
-  const entries = `the entries ${after.lastIndex + 1} to ${before.firstIndex - 1}, after ${new Date(after.logTimeMs).toISOString()},`;
+  const time = new Date(after.logTimeMs).toISOString();
+  const entries = `the entries ${after.lastIndex + 1} to ${before.firstIndex - 1}, after ${time},`;
   return kind === 'gap'
     ? `${history.url} has a known gap: ${entries} were never uploaded to it`
     : `${entries} are missing, before ${history.urlOf(before)}`;
@@ -90,9 +97,10 @@ export interface Survey {
 export async function surveyOf(history: History, visit?: (point: RestorePoint) => void): Promise<Survey> {
   // Read first, so that it names no chunk that is stored after the listing.
   const status = await history.status();
+  const gaps = await history.knownGaps();
+
   const ranges: { fromMs: number; untilMs: number }[] = [];
   let newest: RestorePoint | null = null;
-  const gaps = await history.knownGaps();
   const holes: Hole[] = [];
   let last: Chunk | null = null;
   let isInRange = false;
@@ -100,22 +108,23 @@ export async function surveyOf(history: History, visit?: (point: RestorePoint) =
   for await (const point of restorePoints(history)) {
     const { chunk, followsGap, start } = point;
     visit?.(point);
+
     if (followsGap && last !== null) holes.push(holeBetween(last, chunk, status, gaps));
     last = chunk;
     logBytes += chunk.endPosition - chunk.position;
-    if (start !== null && (followsGap || !isInRange)) ranges.push({ fromMs: chunk.logTimeMs, untilMs: 0 });
+
+    const beginsRange = start !== null && (followsGap || !isInRange);
+    if (beginsRange) ranges.push({ fromMs: chunk.logTimeMs, untilMs: 0 });
     isInRange = start !== null;
     const range = ranges.at(-1);
     if (!isInRange || range === undefined) continue;
-    range.untilMs = Math.max(chunk.logTimeMs, status?.lastIndex === chunk.lastIndex ? status.completeUntilMs : 0);
+
+    const completeUntilMs = status?.lastIndex === chunk.lastIndex ? status.completeUntilMs : 0;
+    range.untilMs = Math.max(chunk.logTimeMs, completeUntilMs);
     newest = point;
   }
-  return {
-    ranges,
-    newest,
-    status,
-    holes,
-    lacksEnd: ((status ?? last)?.lastIndex ?? 0) > (newest?.chunk.lastIndex ?? 0),
-    logBytes,
-  };
+
+  const knownLastIndex = (status ?? last)?.lastIndex ?? 0;
+  const lacksEnd = knownLastIndex > (newest?.chunk.lastIndex ?? 0);
+  return { ranges, newest, status, holes, lacksEnd, logBytes };
 }

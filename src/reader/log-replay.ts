@@ -89,20 +89,27 @@ export class LogReplay {
     const { lastIndex = Infinity, toPosition = Infinity, untilMs = Infinity } = this.#range;
     await this.#begin();
     if (this.#reached.index >= lastIndex) return;
+
     for await (const group of this.#source.groups(this.#reached.position, toPosition)) {
       const { header } = group;
       this.#hooks.onPosition?.(header.position);
-      if (header.firstIndex !== this.#reached.index + 1 || header.previousChecksum !== this.#reached.checksum) {
+
+      const reached = this.#reached;
+      const continuesLog = header.firstIndex === reached.index + 1 && header.previousChecksum === reached.checksum;
+      if (!continuesLog) {
         this.#knowsState = false;
         yield this.#gap(header.position, header.logTimeMs);
       }
       if (header.logTimeMs > untilMs || header.firstIndex > lastIndex) return;
+
       if (!this.#knowsState) await this.#restore(this.#snapshots.get(header.firstIndex - 1), header.previousChecksum);
       const position = header.position + header.sizeBytes;
       this.#reached = { index: header.lastIndex, checksum: group.lastChecksum, position, logTimeMs: header.logTimeMs };
-      yield { kind: 'group', group, units: this.#knowsState ? this.#apply(group, lastIndex) : null };
+      const units = this.#knowsState ? this.#apply(group, lastIndex) : null;
+      yield { kind: 'group', group, units };
       if (header.lastIndex >= lastIndex) return;
     }
+
     const end = this.#missingEnd();
     if (end !== null) yield this.#gap(end, null);
   }
@@ -126,13 +133,19 @@ export class LogReplay {
     if (position === BLOCK_BYTES) {
       this.#reached = { index: 0, checksum: 0, position, logTimeMs: null };
       this.#knowsState = true;
-    } else await this.#restore(this.#range.from ?? this.#source.snapshots.find((name) => name.position === position));
+      return;
+    }
+
+    const snapshot = this.#range.from ?? this.#source.snapshots.find((name) => name.position === position);
+    await this.#restore(snapshot);
   }
 
   /** @param checksum the chain value that the snapshot must have */
   async #restore(name: SnapshotName | undefined, checksum?: number): Promise<void> {
     const snapshot = name === undefined ? null : await this.#source.loadSnapshot(name);
-    if (snapshot === null || (checksum !== undefined && checksum !== snapshot.meta.previousChecksum)) return;
+    if (snapshot === null) return;
+    if (checksum !== undefined && checksum !== snapshot.meta.previousChecksum) return;
+
     const { index, previousChecksum, position, logTimeMs } = snapshot.meta;
     this.state.restore(snapshot.state);
     this.#reached = { index, checksum: previousChecksum, position, logTimeMs };
@@ -141,8 +154,9 @@ export class LogReplay {
 
   #apply({ header, bytes }: SourceGroup, lastIndex: number): Unit[] {
     this.#units = [];
-    if (header.position % this.#source.segmentBytes === BLOCK_BYTES)
-      this.state.onSegmentStart(header.position - BLOCK_BYTES);
+    const beginsSegment = header.position % this.#source.segmentBytes === BLOCK_BYTES;
+    if (beginsSegment) this.state.onSegmentStart(header.position - BLOCK_BYTES);
+
     forEachEntry(bytes, this.#entry, (entry) => {
       if (entry.index > lastIndex) return;
       this.state.apply(entry as AppliedEntry);
@@ -155,26 +169,28 @@ export class LogReplay {
   #missingEnd(): number | null {
     const { lastIndex = Infinity, toPosition = Infinity } = this.#range;
     const { index, position } = this.#reached;
+
     // A snapshot of the last entry may lie at the next segment's head, behind unused space.
     const reached = Math.max(position, this.#snapshots.get(index)?.position ?? 0);
     const next = this.#source.snapshots.find(
       (name) => name.index > index && name.position > position && name.position <= toPosition,
     );
     const end = Math.max(next?.position ?? 0, Math.min(this.#source.endPosition, toPosition));
-    return reached < end || lastIndex < Infinity ? Math.max(end, position) : null;
+
+    const isIncomplete = reached < end || lastIndex < Infinity;
+    return isIncomplete ? Math.max(end, position) : null;
   }
 
   #gap(toPosition: number, beforeMs: number | null): Step {
-    return {
-      kind: 'gap',
-      gap: { fromPosition: this.#reached.position, toPosition, afterMs: this.#reached.logTimeMs, beforeMs },
-    };
+    const { position: fromPosition, logTimeMs: afterMs } = this.#reached;
+    return { kind: 'gap', gap: { fromPosition, toPosition, afterMs, beforeMs } };
   }
 }
 
 export function describeGap({ fromPosition, toPosition, afterMs, beforeMs }: Gap): string {
   const time = (word: string, ms: number | null): string =>
     ms === null ? '' : `, ${word} ${new Date(ms).toISOString()}`;
+
   const end = toPosition > fromPosition ? `to ${toPosition}` : 'on';
   const lacksSnapshot = fromPosition === toPosition && beforeMs !== null;
   const what = lacksSnapshot
@@ -186,23 +202,31 @@ export function describeGap({ fromPosition, toPosition, afterMs, beforeMs }: Gap
 export class GapError extends SourceError {
   constructor(source: LogSource, gap: Gap) {
     const faults = source.faults.list().slice(-3);
-    super(`${source.name}: ${describeGap(gap)}${faults.length === 0 ? '' : ` (${faults.join('; ')})`}`);
+    const details = faults.length === 0 ? '' : ` (${faults.join('; ')})`;
+    super(`${source.name}: ${describeGap(gap)}${details}`);
   }
 }
 
 /** The newest intact snapshot within the source that includes no entry after `lastIndex`; null: there is none. */
 export async function newestSnapshot(source: LogSource, lastIndex = Infinity): Promise<SnapshotName | null> {
   for (const name of source.snapshots.toReversed()) {
-    if (name.index <= lastIndex && name.position >= source.startPosition && (await source.loadSnapshot(name)) !== null)
-      return name;
+    const isInRange = name.index <= lastIndex && name.position >= source.startPosition;
+    if (!isInRange) continue;
+
+    const snapshot = await source.loadSnapshot(name);
+    if (snapshot !== null) return name;
   }
   return null;
 }
 
 /** The last state that can be known within a range: at its end, or at a gap after which no snapshot is intact. */
 export async function lastState(source: LogSource, range: Omit<ReplayRange, 'from'> = {}): Promise<BrokerStateMachine> {
-  const replay = new LogReplay(source, { ...range, from: await newestSnapshot(source, range.lastIndex) });
-  for await (const step of replay.steps()) if (step.kind === 'gap') break;
+  const from = await newestSnapshot(source, range.lastIndex);
+  const replay = new LogReplay(source, { ...range, from });
+
+  for await (const step of replay.steps()) {
+    if (step.kind === 'gap') break;
+  }
   return replay.state;
 }
 

@@ -13,7 +13,7 @@ import { type Cursor, type FoundBatch, lazily, StoredBatches } from './stored-ba
 import type { Incarnation, TimeRange } from './topic-survey.ts';
 import { isTimer, WaitingMessages } from './waiting-messages.ts';
 
-/** First number of a cursor. */
+/** The first number of a cursor is one of these two. */
 const RETAINED = 0;
 const IN_LOG = 1;
 

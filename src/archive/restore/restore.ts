@@ -28,7 +28,7 @@ import type { RestoreSource } from './source.ts';
 /** The restored time may be before the group was upgraded, but the restore writes the files of this release. */
 export const RESTORED_LEVEL: number = NEWEST_FEATURE_LEVEL;
 
-/** Lies in the directory while a restore is under way, so that an interrupted one can be continued. */
+/** This file is in the directory while a restore is under way, so that an interrupted one can be continued. */
 interface RestoreNote extends RestorePlan {
   readonly history: string;
   /** The last entry from the archive, once it is durable. */
@@ -76,7 +76,8 @@ export async function restoreReplica(options: RestoreOptions): Promise<Restored>
   try {
     return await writeDirectory(options);
   } catch (error) {
-    if (!(error instanceof DiskError && ['ENOSPC', 'EDQUOT'].includes(error.code))) throw error;
+    const isDiskFull = error instanceof DiskError && ['ENOSPC', 'EDQUOT'].includes(error.code);
+    if (!isDiskFull) throw error;
     throw new LogRefused(
       `the disk of ${options.config.dataDir} is full (${error.message}), so the restore is unfinished; free space or enlarge the volume, and repeat the command to continue. It needs a volume as large as those of the original replicas`,
     );
@@ -88,39 +89,40 @@ async function writeDirectory(options: RestoreOptions): Promise<Restored> {
   const { disk } = io;
   const { dataDir, clusterId, brokerName, replicaId } = config;
   const { segmentBytes } = source.history.info;
+
   const note = await beginOrContinue(options);
   const incarnation = randomHex(io);
-  const writer = await LogWriter.open(
-    io,
-    { dataDir, clusterId, segmentBytes },
-    await restoreSnapshot(options, note.start),
-  );
+  const logStart = await restoreSnapshot(options, note.start);
+  const writer = await LogWriter.open(io, { dataDir, clusterId, segmentBytes }, logStart);
   const { log } = writer;
   const nextTerm = (): number => Math.max(source.term, log.lastTerm) + MISSED_TERMS;
+
   let restored: Restored;
   try {
     if (note.restoredIndex !== undefined) await log.truncateFrom(note.restoredIndex + 1);
     await download(writer, source.history, note, options);
     restored = { lastIndex: log.lastIndex, logTimeMs: log.lastLogTimeMs, logBytes: log.endPosition - note.start };
     await writeText(disk, dataDir, RESTORE_NOTE_NAME, JSON.stringify({ ...note, restoredIndex: log.lastIndex }));
+
     await writer.appendEntry(EntryType.command, encodeCommand({ type: 'featureLevelRaise', level: RESTORED_LEVEL }));
     await writer.appendEntry(EntryType.command, encodeCommand({ type: 'restored' }));
     if (options.isDrill) await writer.appendEntry(EntryType.command, encodeCommand({ type: 'drillBegin' }));
-    if (options.keepsOffsets)
+    if (options.keepsOffsets) {
       await writer.appendEntry(EntryType.command, encodeCommand({ type: 'offsetsKept', term: nextTerm() }));
-    await writer.appendEntry(
-      EntryType.membership,
-      encodeMembership(membershipOf(config, incarnation, source.epoch + 1)),
-    );
+    }
+    const membership = membershipOf(config, incarnation, source.epoch + 1);
+    await writer.appendEntry(EntryType.membership, encodeMembership(membership));
   } finally {
     await log.close();
   }
   if (log.poisoned !== null) throw log.poisoned;
+
   await disk.mkdir(`${dataDir}/raft`);
   const hardState = await HardStateFile.open(disk, `${dataDir}/raft`);
   await hardState
     .save({ ...NOTHING_STORED, term: nextTerm(), durableEndPosition: log.endPosition })
     .finally(() => hardState.close());
+
   const identity = { clusterId, brokerName, replicaId, incarnation, segmentBytes };
   await replaceMeta(disk, dataDir, {
     formatVersion: RESTORED_LEVEL,
@@ -135,35 +137,45 @@ async function beginOrContinue({ io: { disk }, config, source, plan, isToEnd }: 
   const { dataDir } = config;
   const { segmentBytes } = source.history.info;
   const history = source.history.place.name;
-  const names = (await disk.list(dataDir)).filter((name) => !NOT_DATA.has(name) && name !== `${RESTORE_NOTE_NAME}.tmp`);
-  if (names.includes(RESTORE_NOTE_NAME) && !names.includes('meta.json')) {
+
+  const listed = await disk.list(dataDir);
+  const names = listed.filter((name) => !NOT_DATA.has(name) && name !== `${RESTORE_NOTE_NAME}.tmp`);
+  const isInterrupted = names.includes(RESTORE_NOTE_NAME) && !names.includes('meta.json');
+  if (isInterrupted) {
     const note = JSON.parse(await readText(disk, `${dataDir}/${RESTORE_NOTE_NAME}`)) as RestoreNote;
-    if (note.history === history && note.untilMs === plan.untilMs && !isToEnd) return note;
-    if (note.history === history && isToEnd && plan.lastIndex >= note.lastIndex && plan.start <= note.endPosition) {
+    const isSameHistory = note.history === history;
+    if (isSameHistory && note.untilMs === plan.untilMs && !isToEnd) return note;
+
+    const extendsNote = plan.lastIndex >= note.lastIndex && plan.start <= note.endPosition;
+    if (isSameHistory && isToEnd && extendsNote) {
       const extended = { ...note, ...plan, start: note.start };
       await writeText(disk, dataDir, RESTORE_NOTE_NAME, JSON.stringify(extended));
       return extended;
     }
+
     throw new LogRefused(
       `${dataDir} has an interrupted restore. Continue it with --history ${note.history} --time ${isoTime(note.untilMs)}, or empty the directory`,
     );
   }
+
   if (names.length > 0)
     throw new LogRefused(
       `${dataDir} is not empty (${names.slice(0, 5).join(', ')}); a restore needs an empty directory as dataDir`,
     );
+
   await disk.mkdir(dataDir);
-  // A replica needs two free segments as its reserve. The size of the sealed segments is known only when they are
-  // compressed.
+  // A replica needs two free segments as its reserve. The size of sealed segments is unknown until they are compressed.
   const neededBytes = Math.min(plan.endPosition - plan.start, segmentBytes) + 2 * segmentBytes;
   const { freeBytes } = await disk.space(dataDir);
   if (freeBytes < neededBytes)
     throw new LogRefused(
       `the restore needs ${neededBytes} bytes in ${dataDir}, but only ${freeBytes} are free; use a larger disk`,
     );
+
   // A start would take a former replica's identity from this copy, and would then accept even an unfinished restore.
   await disk.remove(`${dataDir}/${META_COPY_NAME}`);
   await disk.syncDirectory(dataDir);
+
   const note = { history, ...plan };
   await writeText(disk, dataDir, RESTORE_NOTE_NAME, JSON.stringify(note));
   return note;
@@ -172,6 +184,7 @@ async function beginOrContinue({ io: { disk }, config, source, plan, isToEnd }: 
 /** @returns the log's start; null if it begins with its very first entry */
 async function restoreSnapshot({ io, config, source }: RestoreOptions, base: number): Promise<LogBoundary | null> {
   if (base === 0) return null;
+
   const { meta, state } = await source.history.snapshot(base);
   const snapshots = await SnapshotStore.open(io.disk, `${config.dataDir}/snapshot`);
   return await snapshots.save(meta, state);
@@ -185,12 +198,14 @@ async function download(
 ): Promise<void> {
   const { log } = writer;
   const end = { index: log.lastIndex, position: log.endPosition, previousChecksum: log.lastChecksum };
+
   let readIndex = log.lastIndex;
   for await (const groups of readLog(history, end, plan.lastIndex)) {
     await writer.appendGroups(groups.filter(({ header }) => header.logTimeMs <= plan.untilMs));
     readIndex = groups.at(-1)?.header.lastIndex ?? readIndex;
     onProgress?.(log.endPosition - plan.start, plan.endPosition - plan.start);
   }
+
   if (readIndex < plan.lastIndex)
     throw new LogRefused(
       `${history.url} has lost the entries after ${readIndex} during the restore; empty the directory and begin again`,

@@ -80,16 +80,15 @@ export class Archiver implements ArchivePort {
   echo = 0;
   readonly #ports: ArchiverPorts;
   readonly #reader: ChunkReader;
-  /** What the fields below refer to; term 0: this replica does not lead. */
+  /** The term and the history that the fields below refer to; term 0: this replica does not lead. */
   #led = { term: 0, historyId: 0 };
   /** All chunks up to this one are stored. */
   #last: Chunk | null = null;
   /** Log time up to which everything is archived; while that is unknown, the beginning of the leadership. */
   #completeMs = 0;
-  /**
-   * Log times: the latest that sync() was called with, and one before which everything is checked and can be restored.
-   */
+  /** The latest log time that sync() was called with. */
   #wantedMs = -1;
+  /** Everything before this log time is checked and can be restored. */
   #syncedMs = 0;
   /** The group committed nothing after this entry until this log time. */
   #idle = { lastIndex: 0, untilMs: 0 };
@@ -124,13 +123,16 @@ export class Archiver implements ArchivePort {
     const { clock, config, replica, state, onEvent } = this.#ports;
     const lacksSuccessor = this.#led.term > 0 && replica.role().leader === 0;
     if (state.featureLevel < LevelOf.archive || (ledTerm === 0 && !lacksSuccessor)) return;
+
     this.#isStopping = true;
     this.#wake();
+
     const ended = Promise.withResolvers<void>();
     const timer = clock.setTimer(config.drainTimeoutMs, () =>
       ended.reject(new Error('the upload did not end within drainTimeoutMs')),
     );
     this.#running.then(() => this.#uploadRest(ledTerm)).then(ended.resolve, ended.reject);
+
     await ended.promise.catch(({ message }: Error) => onEvent('archive incomplete', { error: message }));
     clock.clearTimer(timer);
   }
@@ -145,11 +147,13 @@ export class Archiver implements ArchivePort {
 
   neededFrom(): number {
     if (this.#ports.isDiskShort()) return Number.POSITIVE_INFINITY;
-    return this.#isCurrent() && !this.#mender?.hasHole ? (this.#last?.position ?? 0) : 0;
+    if (!this.#isCurrent() || this.#mender?.hasHole) return 0;
+    return this.#last?.position ?? 0;
   }
 
   sync(logTimeMs: number): boolean {
     if (this.#isCurrent() && this.#syncedMs > logTimeMs) return true;
+
     // Polls must not shorten the pause after a failure.
     if (logTimeMs > this.#wantedMs) this.#wake();
     this.#wantedMs = Math.max(this.#wantedMs, logTimeMs);
@@ -165,11 +169,13 @@ export class Archiver implements ArchivePort {
   progress(): ArchiveProgress | null {
     const { log, replica } = this.#ports;
     if (this.#led.term !== replica.role().term || !this.#ports.isReady()) return null;
+
     const { checkedMs = 0, problem = '' } = this.#mender ?? {};
+    const uploadFrom = Math.max(log.start.position, this.#last?.endPosition ?? 0);
     return {
       history: this.#led.historyId === 0 ? '' : historyName(this.#led.historyId),
       lagMs: Math.max(0, replica.logTimeMs() - this.#completeMs),
-      lagBytes: Math.max(0, log.endPosition - Math.max(log.start.position, this.#last?.endPosition ?? 0)),
+      lagBytes: Math.max(0, log.endPosition - uploadFrom),
       gaps: this.gaps,
       error: (problem || this.#uploadError || this.#pruneError).slice(0, MAX_TEXT),
       ...(checkedMs > 0 && { checkAgeMs: Math.max(0, replica.logTimeMs() - checkedMs) }),
@@ -197,6 +203,7 @@ export class Archiver implements ArchivePort {
         await this.#pause(Math.min(IDLE_POLL_MS, config.archiveIntervalMs));
         continue;
       }
+
       if (!this.#isCurrent()) {
         this.#led = { term: replica.role().term, historyId: state.archive.historyId };
         this.#last = null;
@@ -205,10 +212,12 @@ export class Archiver implements ArchivePort {
         this.#mender = this.#newMender();
         this.#uploadError = '';
       }
+
       try {
         await this.#lead();
       } catch (error) {
         if (!this.#isCurrent()) continue;
+
         const { message } = error as Error;
         if (message !== this.#uploadError) onEvent('archive fails', { error: message });
         this.#uploadError = message;
@@ -228,10 +237,13 @@ export class Archiver implements ArchivePort {
         `the archive needs feature level ${LevelOf.archive}; upgrade all replicas, and run \`ledgermq cluster upgrade\``,
       );
     }
+
     if (this.#led.historyId === 0) return await this.#beginHistory('archive history begun');
+
     const history = await this.#openHistory();
     const end = await findArchivedEnd(history, log);
     this.#assertCurrent();
+
     if (end.chunk !== null) {
       if (await hasDiverged(log, end.chunk)) return await this.#beginHistory('archive diverged');
       if (this.#last === null) {
@@ -239,6 +251,7 @@ export class Archiver implements ArchivePort {
         this.#completeMs = end.chunk.logTimeMs;
       }
     }
+
     this.#last = end.chunk;
     const upload = this.#newUpload(history, end, () => this.#assertCurrent());
     try {
@@ -254,22 +267,28 @@ export class Archiver implements ArchivePort {
       if (this.#isClosed) throw new Superseded();
     };
     assertOpen();
+
     const isOwn = ledTerm === this.#led.term && state.archive.historyId === this.#led.historyId;
-    const known = isOwn && (this.#last?.lastIndex ?? 0) >= log.start.index ? this.#last : null;
+    const reachesLog = (this.#last?.lastIndex ?? 0) >= log.start.index;
+    const known = isOwn && reachesLog ? this.#last : null;
+
     if (state.archive.historyId === 0) await this.#beginHistory('archive history begun');
     const history = await this.#openHistory();
     const end = known === null ? await findArchivedEnd(history, log) : { chunk: known, withoutSnapshot: [] };
     assertOpen();
+
     if (known === null && end.chunk !== null) {
       if (end.chunk.lastIndex >= state.appliedIndex) return;
       if (await hasDiverged(log, end.chunk)) throw new Error(`${history.url} has other entries than the log`);
       await assertReadable(history, end.chunk);
     }
+
     this.#last = end.chunk;
     const upload = this.#newUpload(history, end, assertOpen);
     await upload.advance(() => this.#goalNow(assertOpen));
     await upload.settled();
     upload.check();
+
     if (replica.role().role === 'leader') await this.#writeStatus(history, assertOpen);
   }
 
@@ -285,6 +304,7 @@ export class Archiver implements ArchivePort {
       term: replica.role().term,
       epoch: replica.membership().epoch,
     };
+
     const found = await History.open(store, place);
     const history = new History(store, place, found?.info ?? info, scheduler);
     if (found === null) await history.putInfo();
@@ -359,18 +379,23 @@ export class Archiver implements ArchivePort {
     let statusAtMs = 0;
     let endPosition = 0;
     let { echo } = this;
+
     for (;;) {
       this.#assertCurrent();
       upload.check();
+
       const nowMs = clock.monotonicMs();
       mender.poll(upload.history, this.#last, this.#wantedMs);
+
       // A sync ends with an upload after the check: its last chunk then needs no log that the check has left out.
       const { checkedMs } = mender;
-      const isStatusDue =
-        nowMs >= statusAtMs || echo !== this.echo || (this.#wantedMs >= this.#syncedMs && checkedMs > this.#syncedMs);
-      if (isStatusDue || nowMs >= this.#uploadAtMs || upload.waitingBytes >= chunkBytes / 2) {
+      const canAdvanceSync = this.#wantedMs >= this.#syncedMs && checkedMs > this.#syncedMs;
+      const isStatusDue = nowMs >= statusAtMs || echo !== this.echo || canAdvanceSync;
+      const isUploadDue = isStatusDue || nowMs >= this.#uploadAtMs || upload.waitingBytes >= chunkBytes / 2;
+      if (isUploadDue) {
         this.#uploadAtMs = nowMs + config.archiveIntervalMs;
         await upload.advance(() => this.#goalNow(assertCurrent));
+
         if (isStatusDue) {
           echo = this.echo;
           statusAtMs = nowMs + STATUS_INTERVALS * config.archiveIntervalMs;
@@ -380,30 +405,36 @@ export class Archiver implements ArchivePort {
           this.#syncedMs = Math.min(checkedMs, restorableMs + 1);
         }
       }
+
       if (nowMs >= this.#pruneAtMs && config.archiveRetentionHours > 0) void this.#prune(upload.history);
+
       const isBusy = log.endPosition !== endPosition || this.#wantedMs >= this.#syncedMs;
       endPosition = log.endPosition;
-      await this.#pause(
-        Math.min(isBusy ? GROWING_POLL_MS : IDLE_POLL_MS, Math.max(1, this.#uploadAtMs - clock.monotonicMs())),
-      );
+      const pollMs = isBusy ? GROWING_POLL_MS : IDLE_POLL_MS;
+      const untilUploadMs = Math.max(1, this.#uploadAtMs - clock.monotonicMs());
+      await this.#pause(Math.min(pollMs, untilUploadMs));
     }
   }
 
   /** @returns the latest log time that can be restored */
   async #writeStatus(history: History, assertWanted: () => void): Promise<number> {
     const { clock, config, store, log, state, replica, groups, onEvent } = this.#ports;
-    if ((await History.open(store, history.place)) === null)
-      throw new Error(`${history.url} was deleted; it is uploaded again`);
+
+    const stored = await History.open(store, history.place);
+    if (stored === null) throw new Error(`${history.url} was deleted; it is uploaded again`);
     assertWanted();
+
     const { lastIndex, endPosition, logTimeMs } = this.#last as Chunk;
     const { standbyOf } = config;
     const { term } = replica.role();
     const nowMs = replica.logTimeMs();
     const isIdle = replica.allApplied() && log.lastIndex === lastIndex;
+
     // If this replica still leads afterwards, each further entry has the log time `nowMs` or a later one.
     const leads = await new Promise<boolean>((resolve) => replica.readBarrier(resolve));
     assertWanted();
     if (isIdle && leads) this.#idle = { lastIndex, untilMs: nowMs - 1 };
+
     const completeUntilMs = this.#idle.lastIndex === lastIndex ? this.#idle.untilMs : 0;
     const freshUntilMs = Math.round(clock.wallMs() + 2 * STATUS_INTERVALS * config.archiveIntervalMs);
     const status = {
@@ -415,9 +446,9 @@ export class Archiver implements ArchivePort {
       groups: groups(),
       ...(standbyOf && { standbyOf, echo: this.echo }),
     };
-    await (state.featureLevel >= LevelOf.immutableArchive
-      ? history.addStatus(status, nowMs)
-      : history.putStatus(status));
+    if (state.featureLevel >= LevelOf.immutableArchive) await history.addStatus(status, nowMs);
+    else await history.putStatus(status);
+
     if (this.#uploadError !== '') onEvent('archive works again', {});
     this.#uploadError = '';
     return Math.max(logTimeMs, completeUntilMs);
@@ -428,6 +459,7 @@ export class Archiver implements ArchivePort {
     const { clock, config, replica, onEvent } = this.#ports;
     const retentionMs = config.archiveRetentionHours * HOUR_MS;
     this.#pruneAtMs = Number.POSITIVE_INFINITY;
+
     try {
       const beforeMs = replica.logTimeMs() - retentionMs - Math.min(PRUNE_MARGIN_MS, retentionMs);
       const segments = await pruneBefore(history, beforeMs, () => this.#isCurrent());
@@ -437,7 +469,9 @@ export class Archiver implements ArchivePort {
       this.#pruneError = (error as Error).message;
       if (!this.#isClosed) onEvent('archive not pruned', { error: this.#pruneError });
     }
-    this.#pruneAtMs = clock.monotonicMs() + Math.min(this.#pruneError === '' ? HOUR_MS : 60_000, retentionMs / 4);
+
+    const pauseMs = this.#pruneError === '' ? HOUR_MS : 60_000;
+    this.#pruneAtMs = clock.monotonicMs() + Math.min(pauseMs, retentionMs / 4);
   }
 
   /** sync(), finish() and close() end it early. */

@@ -15,7 +15,7 @@ import { type ImportPlan, QueueChoice, Round, type RoundBatch } from './rounds.t
 /** An import gives up when a broker group has stored nothing for so long. */
 const STALL_MS = 60_000;
 const RETRY_MS = 100;
-/** An earlier run has stored the batch. FENCED: it has even begun a later round, which it does only after this one. */
+/** An earlier run has stored the batch. FENCED: it has begun a later round, which it does only once this is stored. */
 const STORED_BEFORE: ReadonlySet<ErrorCode> = new Set(['DUPLICATE_FORGOTTEN', 'FENCED']);
 
 /** How far an import is: all input up to `cursor` is stored. */
@@ -29,8 +29,8 @@ export interface Imported {
 }
 
 /**
- * @param keepsQueues messages go to their old queues even if their priority says otherwise, as that of an earlier
- * release's producer does
+ * @param keepsQueues messages go to their old queues even if their priority does not fit, as happens with messages from
+ * a producer of an earlier release
  * @throws LedgerError if the topic does not exist or takes no messages
  */
 export async function planImport(
@@ -43,10 +43,12 @@ export async function planImport(
   const record = newestRecord(topic, await session.topics().describe([topic]));
   const queues = configuredQueues(record);
   if (queues.length === 0) throw new LedgerError('QUEUES_CLOSED', `${topic} has no queue that takes messages`);
+
   const { random, clock } = session.core.io;
   const idHigh = Buffer.alloc(8);
   random.fill(idHigh);
   const producerId = 1 + random.u32() + (random.u32() % 2 ** 20) * 2 ** 32;
+
   const plan = {
     topic,
     queues,
@@ -80,25 +82,29 @@ export async function importMessages(
   const choice = new QueueChoice(plan.queues, plan.priorities);
   let progress = from;
   let storing: Promise<void> = Promise.resolve();
+
   const store = async (round: Round, cursor: Cursor): Promise<void> => {
     const byGroup = Map.groupBy(round.encode(), ({ queue }) => queue.brokerName);
     await storing;
-    storing = Promise.all([...byGroup].map(([brokerName, batches]) => sendAll(session, brokerName, batches))).then(
-      () => {
-        const byQueue = plan.queues.map((queue, at) => (progress.byQueue[at] as number) + round.messagesIn(queue));
-        progress = { plan, rounds: round.number, cursor, messages: progress.messages + round.messages, byQueue };
-        return onStored(progress);
-      },
-    );
-    // The next call, or the end, throws it.
+
+    const sends = [...byGroup].map(([brokerName, batches]) => sendAll(session, brokerName, batches));
+    storing = Promise.all(sends).then(() => {
+      const byQueue = plan.queues.map((queue, at) => (progress.byQueue[at] as number) + round.messagesIn(queue));
+      progress = { plan, rounds: round.number, cursor, messages: progress.messages + round.messages, byQueue };
+      return onStored(progress);
+    });
+    // A failure is thrown by the next call, or at the end of the import.
     storing.catch(() => undefined);
   };
+
   let round = new Round(from.rounds + 1, plan, choice);
   let last = from.cursor;
   try {
     for await (const { value, cursor } of input) {
       if (!isAfter(cursor, from.cursor)) continue;
-      if (!round.add(value)) {
+
+      const isAdded = round.add(value);
+      if (!isAdded) {
         await store(round, last);
         round = new Round(round.number + 1, plan, choice);
         round.add(value);
@@ -117,18 +123,24 @@ async function sendAll(session: AdminSession, brokerName: string, batches: reado
   const { core } = session;
   let left = batches;
   let deadlineMs = core.io.clock.monotonicMs() + STALL_MS;
+
   for (;;) {
     const parts = left.map(({ queue: { topic, queueId }, bytes }) => ({ topic, queueId, sizeBytes: bytes.length }));
     const request = { oneWay: false, replication: ReplicationMode.quorum, parts };
     const sent = Buffer.concat(left.map(({ bytes }) => bytes));
     const { results } = (await core.askLeader(brokerName, Op.send, request, STALL_MS, { sent })).body;
+
     const isRefused = results.map(({ error }) => error !== 0 && !STORED_BEFORE.has(errorCodeOf(error)));
     const first = results[isRefused.indexOf(true)];
     if (first === undefined) return;
+
     const failure = new LedgerError(errorCodeOf(first.error), first.cause);
     const isLimited = failure.code === 'QUOTA_EXCEEDED';
-    if (isLimited || isRefused.includes(false)) deadlineMs = core.io.clock.monotonicMs() + STALL_MS;
-    if (!(isLimited || isRetried(failure)) || core.io.clock.monotonicMs() > deadlineMs) throw failure;
+    const hasStoredSome = isRefused.includes(false);
+    if (isLimited || hasStoredSome) deadlineMs = core.io.clock.monotonicMs() + STALL_MS;
+    const mayRetry = isLimited || isRetried(failure);
+    if (!mayRetry || core.io.clock.monotonicMs() > deadlineMs) throw failure;
+
     left = left.filter((_, at) => isRefused[at]);
     if (!isLimited) core.router.suspect();
     await core.sleep(isLimited ? Math.max(1, first.logTimeMs) : RETRY_MS);
