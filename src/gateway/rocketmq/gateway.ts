@@ -101,6 +101,7 @@ export class RocketMqGateway {
       access = 'open',
       originKey = '',
     } = settings;
+
     const common = {
       clientId,
       maxBodyBytes,
@@ -113,21 +114,17 @@ export class RocketMqGateway {
       users,
       connect: (login) => {
         // A gateway that outlasts its own broker must find the cluster through another one.
-        const options = {
-          ...common,
-          endpoints: this.#isStopping ? [...new Set([...endpoints, ...this.#replicas()])] : endpoints,
-        };
+        const known = this.#isStopping ? [...new Set([...endpoints, ...this.#replicas()])] : endpoints;
+        const options = { ...common, endpoints: known };
         if (login === null) return new GatewayCluster(options, GATEWAY_AGENT);
+
         const { user, password, address } = login;
         const origin = (data: string) => ({ address, proof: originProof(originKey, address, data) });
-        return new GatewayCluster(
-          { ...options, credentials: { user, password } },
-          GATEWAY_AGENT,
-          `${user} ${hostOf(address)}`,
-          origin,
-        );
+        const withLogin = { ...options, credentials: { user, password } };
+        return new GatewayCluster(withLogin, GATEWAY_AGENT, `${user} ${hostOf(address)}`, origin);
       },
     });
+
     const clusterOf = (call: GrpcCall): Promise<GatewayCluster> => clusterOfCall(logins, call);
     this.#producerGroups = new ProducerGroups(io.clock);
     const maxUnauthenticated = Math.ceil(settings.maxConnections / 2);
@@ -142,17 +139,20 @@ export class RocketMqGateway {
       onError,
       onRefused: (host, reason) => tls?.refused(host, reason),
     });
+
     const bounds = {
       maxUnauthenticated,
       maxCalls: MAX_CALLS,
       maxRequestBytes: maxBodyBytes + FIELDS_BYTES,
       idleMs: IDLE_MS,
     };
-    this.#grpc = grpcServer(new Map([...this.#service.methods, ...this.#health.methods]), bounds, onError, tls);
+    const methods = new Map([...this.#service.methods, ...this.#health.methods]);
+    this.#grpc = grpcServer(methods, bounds, onError, tls);
     this.#servers = {
       grpc: this.#grpc.accept,
       remoting: byteServer((stream) => this.#remoting.accept(stream), IDLE_MS, tls),
     };
+
     this.#settings = settings;
     this.#logins = logins;
     this.#clock = io.clock;
@@ -169,16 +169,21 @@ export class RocketMqGateway {
   /** Opens a port in this thread. @param onBlocked see SocketPort */
   async listen(protocol: Protocol, port: number, onBlocked: (error: Error) => void): Promise<void> {
     const options = { host: this.#settings.host, port, clock: this.#clock, isForOtherThread: false, onBlocked };
-    this.#ports.set(protocol, await SocketPort.open({ ...options, accept: (socket) => this.accept(protocol, socket) }));
+    const opened = await SocketPort.open({ ...options, accept: (socket) => this.accept(protocol, socket) });
+    this.#ports.set(protocol, opened);
   }
 
   accept(protocol: Protocol, socket: AcceptedSocket): void {
     // A socket from another thread has lost its listeners.
     containErrors(socket);
-    if (this.#sockets.size >= this.#settings.maxConnections && !this.#closeSilent()) {
+
+    const isFull = this.#sockets.size >= this.#settings.maxConnections;
+    const hasRoom = !isFull || this.#closeSilent();
+    if (!hasRoom) {
       socket.destroy();
       return;
     }
+
     this.#sockets.add(socket);
     socket.once('close', () => this.#sockets.delete(socket));
     this.#servers[protocol](socket);
@@ -196,7 +201,9 @@ export class RocketMqGateway {
   async drain(protocols: readonly Protocol[] = ['grpc', 'remoting']): Promise<void> {
     this.#isStopping = true;
     for (const protocol of protocols) this.#ports.get(protocol)?.close();
-    await Promise.all(protocols.map((protocol) => (protocol === 'grpc' ? this.#drainGrpc() : this.#remoting.drain())));
+
+    const drained = protocols.map((protocol) => (protocol === 'grpc' ? this.#drainGrpc() : this.#remoting.drain()));
+    await Promise.all(drained);
   }
 
   /**
@@ -214,6 +221,7 @@ export class RocketMqGateway {
     );
     this.#grpc.close();
     await Promise.all(closed);
+
     await this.#remoting.close();
     await this.#senders.close();
     this.#service.close();
@@ -226,7 +234,12 @@ export class RocketMqGateway {
    * @returns false if there is none
    */
   #closeSilent(): boolean {
-    for (const socket of this.#sockets) if (socket.bytesRead === 0) return this.#sockets.delete(socket.destroy());
+    for (const socket of this.#sockets) {
+      if (socket.bytesRead !== 0) continue;
+
+      socket.destroy();
+      return this.#sockets.delete(socket);
+    }
     return false;
   }
 

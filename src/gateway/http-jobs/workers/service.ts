@@ -24,7 +24,7 @@ const LATE_SHARE = 1 / 10;
 /** Larger answers count towards MAX_UNSENT_BYTES until their clients have read them. */
 const SMALL_ANSWER_BYTES = 64 * 1024;
 const MAX_UNSENT_BYTES = 64 * 1024 * 1024;
-/** Jobs that could not be handed over let others pass for this time. */
+/** Jobs that could not be handed over are delayed by this time, so that other jobs can pass. */
 const SET_ASIDE_MS = 2_000;
 
 const NO_JOBS = json(200, { jobs: [] });
@@ -65,9 +65,11 @@ export class WorkerService {
     const host = hostOf(address);
     const waitMs = waitMsOf(headers, DEFAULT_WAIT_MS);
     const { invisibleMs, maxAttempts } = POP_CONSUMER_DEFAULTS;
-    // A take without a place still looks once, or idle workers would keep out those of busy queues.
+
+    // A take that may not wait still looks for jobs once. Otherwise idle workers would keep out those of busy queues.
     const waits = waitMs > 0 && this.#waiting.take(host);
     const untilMs = this.#clock.monotonicMs() + (waits ? waitMs : 0);
+
     const absent = new Set<string>();
     const take = {
       max: 1,
@@ -85,7 +87,11 @@ export class WorkerService {
     try {
       const answer = await this.#unlessEnded(this.#take(take), signal);
       if (answer !== NO_JOBS) return answer;
-      if (waits || waitMs === 0) return json(200, { jobs: [] }, warningHeader(...Array.from(absent, absenceText)));
+
+      if (waits || waitMs === 0) {
+        const warnings = Array.from(absent, absenceText);
+        return json(200, { jobs: [] }, warningHeader(...warnings));
+      }
       throw new LedgerError(
         'TOO_MANY',
         `there is no job now, and too many takes wait at this broker, which allows ${this.#waiting.capacity}`,
@@ -104,6 +110,7 @@ export class WorkerService {
     body: Uint8Array,
   ): Promise<HttpAnswer> {
     const { attempts } = this.#partsOf(queue);
+
     try {
       if (verb === 'renew') await attempts.renew(receipt, address, body);
       else if (verb === 'finish') await attempts.finish(receipt, body);
@@ -111,7 +118,9 @@ export class WorkerService {
       else await attempts.giveBack(receipt, query.delayMs);
       return NO_CONTENT;
     } catch (error) {
-      if (!(await hasEnded(queue, receipt, errorOf(error)))) throw error;
+      const isOver = await hasEnded(queue, receipt, errorOf(error));
+      if (!isOver) throw error;
+
       const causes = `It was finished, failed, returned or removed, or another worker took it after ${receipt.invisibleMs} ms without a renewal`;
       throw new HttpRefusal(
         410,
@@ -124,7 +133,11 @@ export class WorkerService {
   /** A stopping broker must not wait for a leader that is away. */
   #unlessEnded(answer: Promise<HttpAnswer>, signal: AbortSignal): Promise<HttpAnswer> {
     return new Promise((resolve, reject) => {
-      const end = (): void => resolve(within(this.#clock, ENDING_MS, answer).then((given) => given ?? NO_JOBS));
+      const end = (): void => {
+        const lastChance = within(this.#clock, ENDING_MS, answer);
+        resolve(lastChance.then((given) => given ?? NO_JOBS));
+      };
+
       if (signal.aborted) end();
       signal.addEventListener('abort', end);
       answer.finally(() => signal.removeEventListener('abort', end)).then(resolve, reject);
@@ -140,7 +153,8 @@ export class WorkerService {
       if (take.signal.aborted) return await giveBack(jobs).then(() => NO_JOBS);
 
       void giveBack(jobs.slice(texts.length));
-      return this.#answerOf(Buffer.from(`{"jobs":[${texts.join()}]}\n`), hostOf(take.address));
+      const bytes = Buffer.from(`{"jobs":[${texts.join()}]}\n`);
+      return this.#answerOf(bytes, hostOf(take.address));
     } catch (error) {
       void giveBack(jobs, SET_ASIDE_MS);
       if (errorOf(error).code === 'RECEIPT_EXPIRED') return NO_JOBS;
@@ -150,11 +164,12 @@ export class WorkerService {
 
   async #describe(jobs: readonly PoppedMessage[], take: Take): Promise<string[]> {
     const texts = await describeJobs(jobs, take);
+
     const { attempts } = this.#partsOf(take.queue);
-    const late = jobs.filter(
-      ({ receivedMs }) => this.#clock.monotonicMs() - receivedMs > take.invisibleMs * LATE_SHARE,
-    );
+    const lateMs = take.invisibleMs * LATE_SHARE;
+    const late = jobs.filter(({ receivedMs }) => this.#clock.monotonicMs() - receivedMs > lateMs);
     await Promise.all(late.map((job) => attempts.renew(receiptOf(job, take), take.address)));
+
     return texts;
   }
 
@@ -162,7 +177,9 @@ export class WorkerService {
   #answerOf(bytes: Uint8Array, host: string): HttpAnswer {
     const { length } = bytes;
     if (length <= SMALL_ANSWER_BYTES) return { ...NO_JOBS, body: bytes };
-    if (!this.#unsent.take(host, length))
+
+    const hasRoom = this.#unsent.take(host, length);
+    if (!hasRoom)
       throw new LedgerError(
         'BUSY',
         `workers have not yet read ${this.#unsent.total} bytes of jobs from this broker; try again`,
@@ -200,7 +217,6 @@ async function* inOnePart(bytes: Uint8Array, onEnd: () => void): AsyncGenerator<
 }
 
 async function hasEnded({ core }: JobQueue, { brokerName, topic }: Receipt, { code }: LedgerError): Promise<boolean> {
-  return code === 'NO_ROUTE'
-    ? hasLeft(core, brokerName, topic)
-    : code === 'RECEIPT_EXPIRED' || code === 'TOPIC_NOT_FOUND';
+  if (code === 'NO_ROUTE') return hasLeft(core, brokerName, topic);
+  return code === 'RECEIPT_EXPIRED' || code === 'TOPIC_NOT_FOUND';
 }

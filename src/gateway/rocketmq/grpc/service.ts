@@ -40,9 +40,11 @@ export class RocketMqService {
     const sending = new Sending(senders, maxBodyBytes);
     const receiving = new Receiving(clock);
     const routes = new Routes(host, port);
+
     this.clients = clients;
     this.calls = new CallCounts(clock);
     this.#receiving = receiving;
+
     this.methods = grpcMethods<ClientCall>(
       {
         queryRoute: (request, call) => routes.queryRoute(request, call).finally(() => clients.routed(call)),

@@ -91,7 +91,9 @@ export class Consuming implements RemotingPart {
   async sendToRetryTopic(send: Send, request: RemotingRequest): Promise<Answer> {
     const { brokerName, commitLogOffset } = placeIn(send.properties);
     const place = await placeOf(request.cluster, brokerName, commitLogOffset);
-    const committer = this.#committer({ ...request, brokerName }, send.topic.slice(RETRY_TOPIC_PREFIX.length));
+    const group = send.topic.slice(RETRY_TOPIC_PREFIX.length);
+    const committer = this.#committer({ ...request, brokerName }, group);
+
     const attempts = send.reconsumeTimes;
     const limit = retryLimitOf(send.maxReconsumeTimes);
     const message = {
@@ -102,6 +104,7 @@ export class Consuming implements RemotingPart {
       mayBeLate: true,
     };
     await sendBack(committer, place, message, limit);
+
     const msgId = offsetMessageId(this.#addresses.storeHost(brokerName, request), commitLogOffset);
     return { fields: { msgId, queueId: '0', queueOffset: '0' } };
   }
@@ -128,7 +131,9 @@ export class Consuming implements RemotingPart {
   #committer(request: RemotingRequest, group = request.fields.text('consumerGroup')): Committer {
     const { cluster, brokerName } = request;
     if (group === '') throw new RemotingError(ResponseCode.INVALID_PARAMETER, 'the consumer group is empty');
-    return { cluster, brokerName, group, member: this.#members.of(request, group)?.nameAt(brokerName) ?? '' };
+
+    const member = this.#members.of(request, group)?.nameAt(brokerName) ?? '';
+    return { cluster, brokerName, group, member };
   }
 
   async #pull(request: RemotingRequest): Promise<Answer> {
@@ -142,12 +147,14 @@ export class Consuming implements RemotingPart {
     const group = fields.text('consumerGroup');
     const ask = async (): Promise<readonly string[]> => {
       await this.#members.of(request, group)?.join(brokerName);
-      return (await cluster.core.askLeader(brokerName, Op.groupMembers, { group }, REQUEST_TIMEOUT_MS)).body.members;
+      const reply = await cluster.core.askLeader(brokerName, Op.groupMembers, { group }, REQUEST_TIMEOUT_MS);
+      return reply.body.members;
     };
+
     let members = await ask();
-    // A client asks as soon as one broker group has accepted it, while its first heartbeat to the others is still on
-    // its way.
+    // A client asks once one broker group has accepted it. Its first heartbeat to the others may still be on its way.
     if (members.length === 0 && (await this.#members.hears(request, group))) members = await ask();
+
     // With an empty list, a client would drop its queues.
     if (members.length === 0)
       throw new RemotingError(ResponseCode.SYSTEM_ERROR, `no consumer for this group, ${group}`);
@@ -158,11 +165,15 @@ export class Consuming implements RemotingPart {
     const { cluster, fields } = request;
     const group = fields.text('consumerGroup');
     const queue = queueOf(request);
+
     const [committed = -1] = await committedOffsets(cluster, group, queue, [queue.queueId]);
     if (committed >= 0) return offsetAnswer(committed);
+
     const wanted = this.#members.of(request, group)?.declared.start ?? 'unknown';
-    const start = fields.boolean('setZeroIfNotFound', true) ? await startOffset(cluster, group, queue, wanted) : null;
+    const wantsStart = fields.boolean('setZeroIfNotFound', true);
+    const start = wantsStart ? await startOffset(cluster, group, queue, wanted) : null;
     if (start !== null) return offsetAnswer(start);
+
     return { code: ResponseCode.QUERY_NOT_FOUND, remark: `consumer group ${group} has no offset in this queue` };
   }
 
@@ -172,8 +183,9 @@ export class Consuming implements RemotingPart {
     const queueId = fields.integer('queueId');
     const offset = fields.integer('commitOffset');
     // Clients commit −1 for a queue in which they have not begun.
-    const failure =
-      offset < 0 ? undefined : await this.#commits.commit(this.#committer(request), { topic, queueId, offset });
+    if (offset < 0) return {};
+
+    const failure = await this.#commits.commit(this.#committer(request), { topic, queueId, offset });
     if (failure !== undefined && !isNotYetCreated(failure, topic)) throw failure;
     return {};
   }
@@ -183,10 +195,12 @@ export class Consuming implements RemotingPart {
     const timeoutMs = sendBackTimeoutMs(request.language);
     const place = await placeOf(cluster, brokerName, fields.long('offset'), timeoutMs);
     await checkOrigin(request, place);
-    // After the look-ups, during which the consumer may have left.
+
+    // This comes after the look-ups, because the consumer may have left during them.
     const committer = this.#committer(request, fields.text('group'));
     // A client that gives up closes its connection, and so leaves its group.
     const member = timeoutMs > REQUEST_TIMEOUT_MS ? '' : committer.member;
+
     const message = {
       offset: place.offset,
       delayLevel: fields.integer('delayLevel', 0),
@@ -194,13 +208,8 @@ export class Consuming implements RemotingPart {
       attempts: 1,
       mayBeLate: true,
     };
-    await sendBack(
-      { ...committer, member },
-      place,
-      message,
-      retryLimitOf(fields.integer('maxReconsumeTimes', -1)),
-      timeoutMs,
-    );
+    const limit = retryLimitOf(fields.integer('maxReconsumeTimes', -1));
+    await sendBack({ ...committer, member }, place, message, limit, timeoutMs);
     return {};
   }
 }
@@ -217,8 +226,12 @@ const rangeOf = (request: RemotingRequest, timeMs = 0): Promise<QueueRange> =>
 /** The first offset at or after a time; with the boundary UPPER, the last one at or before it. */
 async function searchOffset(request: RemotingRequest): Promise<Answer> {
   const timeMs = Math.max(0, request.fields.integer('timestamp'));
-  if (request.fields.text('boundaryType', '').toUpperCase() !== 'UPPER')
-    return offsetAnswer((await rangeOf(request, timeMs)).timeOffset);
+  const isUpper = request.fields.text('boundaryType', '').toUpperCase() === 'UPPER';
+  if (!isUpper) {
+    const { timeOffset } = await rangeOf(request, timeMs);
+    return offsetAnswer(timeOffset);
+  }
+
   const { minOffset, timeOffset } = await rangeOf(request, timeMs + 1);
   return offsetAnswer(Math.max(minOffset, timeOffset - 1));
 }

@@ -25,30 +25,35 @@ export class Locking {
   async lock(request: RemotingRequest): Promise<Answer> {
     const { cluster, connection } = request;
     const { brokerName, ...locks } = locksOf(request);
-    const reply = await unless(
-      'GROUP_NOT_FOUND',
-      cluster.core.askLeader(brokerName, Op.groupLock, locks, REQUEST_TIMEOUT_MS),
-    );
+
+    const asked = cluster.core.askLeader(brokerName, Op.groupLock, locks, REQUEST_TIMEOUT_MS);
+    const reply = await unless('GROUP_NOT_FOUND', asked);
     // The client's first heartbeat is still on its way. Its join makes it ask again.
     if (reply === null) return { body: JSON.stringify({ lockOKMQSet: [] }) };
+
     const { index, errors } = reply.body;
-    this.#answered.set(
-      connection,
-      (this.#answered.get(connection) ?? new Map<string, number>()).set(brokerName, index),
-    );
+    const indexes = this.#answered.get(connection) ?? new Map<string, number>();
+    indexes.set(brokerName, index);
+    this.#answered.set(connection, indexes);
+
     const locked = locks.queues.filter((_, at) => errors[at] === 0);
-    return { body: JSON.stringify({ lockOKMQSet: locked.map((queue) => ({ brokerName, ...queue })) }) };
+    const lockOKMQSet = locked.map((queue) => ({ brokerName, ...queue }));
+    return { body: JSON.stringify({ lockOKMQSet }) };
   }
 
   async unlock(request: RemotingRequest): Promise<Answer> {
     const { cluster, connection } = request;
     const { brokerName, ...locks } = locksOf(request);
+
     // Read before any wait: a renewal that is still under way may be as late as this request.
     const upToIndex = this.#answered.get(connection)?.get(brokerName);
     if (upToIndex === undefined) return {};
+
     // The next holder must find the last offset of this one.
-    for (const member of [locks.member, ''])
+    for (const member of [locks.member, '']) {
       await this.#commits.settled({ cluster, brokerName, group: locks.group, member });
+    }
+
     await cluster.core.askLeader(brokerName, Op.groupUnlock, { ...locks, upToIndex }, REQUEST_TIMEOUT_MS);
     return {};
   }
@@ -57,6 +62,7 @@ export class Locking {
 function locksOf(request: RemotingRequest): RequestBody<'groupLock'> & { readonly brokerName: string } {
   const body = Fields.ofJson(request.body);
   const mqSet = body.objects('mqSet');
+
   // Clients send one request for each broker group.
   const brokerName = mqSet[0]?.text('brokerName') ?? request.brokerName;
   const queues = mqSet

@@ -93,13 +93,17 @@ export class RemotingService {
       new Consuming(options.clock, addresses),
       ...mqadmin,
     ];
+
     this.#options = options;
     this.#clients = new Clients(this.#parts);
     this.#admission = new Admission(options.maxUnauthenticated);
     this.#calls = new CallCounts(options.clock);
-    for (const { handlers } of [this.#clients, ...this.#parts])
-      for (const [name, handle] of Object.entries(handlers))
+
+    for (const { handlers } of [this.#clients, ...this.#parts]) {
+      for (const [name, handle] of Object.entries(handlers)) {
         this.#handlers.set(RequestCode[name as RequestName], { name, handle });
+      }
+    }
   }
 
   accept(stream: ByteStream): RemotingConnection {
@@ -109,7 +113,7 @@ export class RemotingService {
       maxFrameBytes: Math.max(CLIENTS_FRAME_BYTES, maxBodyBytes + MAX_HEADER_BYTES),
       unauthenticated: this.#admission.enter(() => stream.destroy()),
       serve: (frame) => {
-        // One login after the other, so that no send overtakes an earlier one whose user is being looked up.
+        // Logins run one after the other, so that no send overtakes an earlier one whose user is being looked up.
         const logIn = (): Promise<GatewayCluster> => logins.clusterOf(connection, frame, REMOTING_LOGIN);
         const login = previous.then(logIn, (error) => (connection.isClosed ? Promise.reject(error) : logIn()));
         previous = login;
@@ -117,6 +121,7 @@ export class RemotingService {
       },
       onRefused: (reason) => onRefused(hostOf(stream.remoteAddress), reason),
     });
+
     this.#connections.add(connection);
     connection.whenClosed(() => this.#connections.delete(connection));
     return connection;
@@ -139,14 +144,17 @@ export class RemotingService {
   async drain(): Promise<void> {
     this.#state = 'draining';
     for (const part of this.#parts) part.drain?.();
+
     for (let waitedMs = 0; this.#connections.size > 0 && waitedMs < AWAIT_QUIET_MS; waitedMs += QUIET_MS) {
       for (const connection of this.#connections) connection.endIfQuiet();
       await sleep(this.#options.clock, QUIET_MS);
     }
+
     this.#state = 'refusing';
     const connections = [...this.#connections];
     for (const connection of connections) connection.end();
-    await Promise.all(connections.map((connection) => new Promise<void>((resolve) => connection.whenClosed(resolve))));
+    const closed = connections.map((connection) => new Promise<void>((resolve) => connection.whenClosed(resolve)));
+    await Promise.all(closed);
   }
 
   async close(): Promise<void> {
@@ -156,12 +164,14 @@ export class RemotingService {
   async #answer(frame: Frame, connection: RemotingConnection, login: Promise<GatewayCluster>): Promise<Answer | null> {
     const startedMs = this.#calls.nowMs();
     const handler = this.#handlers.get(frame.code);
+
     let answer: Answer;
     try {
       const cluster = await login;
       connection.admit();
       if (handler === undefined) throw notServed(frame.code);
       this.#checkStillServed(frame);
+
       answer = await handler.handle(this.#requestOf(frame, connection, cluster));
       // The consumer would pull again at once, and that pull could cross the close.
       if (answer.code === ResponseCode.PULL_NOT_FOUND) this.#checkStillServed(frame);
@@ -169,22 +179,24 @@ export class RemotingService {
       if (!isRefusal(error)) this.#options.onError(error);
       answer = refusalOf(error);
     }
-    this.#calls.count(
-      handler?.name ?? 'other',
-      RESPONSE_NAMES.get(answer.code ?? ResponseCode.SUCCESS) ?? 'OTHER',
-      startedMs,
-    );
+
+    const outcome = RESPONSE_NAMES.get(answer.code ?? ResponseCode.SUCCESS) ?? 'OTHER';
+    this.#calls.count(handler?.name ?? 'other', outcome, startedMs);
     return safeAnswer(frame, answer);
   }
 
   /** @throws RemotingError if the broker is stopping, and the client should make this request elsewhere */
   #checkStillServed({ code, flag, language, version }: Frame): void {
     // A one-way request would be lost.
-    if (this.#state === 'serving' || (flag & FrameFlag.oneWay) !== 0) return;
-    if (language === 'JAVA' && version >= GO_AWAY_VERSION)
-      throw new RemotingError(ResponseCode.GO_AWAY, 'this broker is stopping');
+    const isOneWay = (flag & FrameFlag.oneWay) !== 0;
+    if (this.#state === 'serving' || isOneWay) return;
+
+    const handlesGoAway = language === 'JAVA' && version >= GO_AWAY_VERSION;
+    if (handlesGoAway) throw new RemotingError(ResponseCode.GO_AWAY, 'this broker is stopping');
+
     // Consumers pause only after a refusal.
-    if (this.#state === 'refusing' || code === RequestCode.pullMessage || code === RequestCode.litePullMessage)
+    const isPull = code === RequestCode.pullMessage || code === RequestCode.litePullMessage;
+    if (this.#state === 'refusing' || isPull)
       throw new RemotingError(ResponseCode.SERVICE_NOT_AVAILABLE, 'this broker is stopping');
   }
 
