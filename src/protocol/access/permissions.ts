@@ -35,11 +35,14 @@ export const permissions = list(permission, MAX_PERMISSIONS);
 export function resourceOf(typed: string): string {
   const text = typed.trim();
   if (text === '*') return text;
+
   const [typedKind = '', ...rest] = text.split(':');
   const kind = KINDS.find((each) => each.toLowerCase() === typedKind.trim().toLowerCase());
   const name = rest.join(':').trim();
+
   const allowed = 'use Topic:NAME, Group:NAME, Cluster:* or *; a name can end with * (Topic:orders*)';
-  if (kind === undefined || name === '' || !PATTERN.test(name) || (kind === 'Cluster' && name !== '*'))
+  const isValidName = kind === 'Cluster' ? name === '*' : name !== '' && PATTERN.test(name);
+  if (kind === undefined || !isValidName)
     throw new LedgerError('BAD_REQUEST', `${JSON.stringify(typed)} is not a resource: ${allowed}`);
   return `${kind}:${name}`;
 }
@@ -50,6 +53,7 @@ export function actionsOf(typed: string): Permission['actions'] {
   const actions = words.map((word) => {
     const found = ACTION_WORDS.find((action) => action.toLowerCase() === word.toLowerCase());
     if (found !== undefined) return found;
+
     const near = nearestName(word, ACTION_WORDS);
     const hint = near === null ? '' : `; did you mean ${near}?`;
     throw new LedgerError(
@@ -57,6 +61,7 @@ export function actionsOf(typed: string): Permission['actions'] {
       `${JSON.stringify(word)} is not an action; use ${ACTION_WORDS.join(', ')}${hint}`,
     );
   });
+
   if (actions.length === 0)
     throw new LedgerError('BAD_REQUEST', `an action is missing; use ${ACTION_WORDS.join(', ')}`);
   return ACTION_WORDS.filter((action) => actions.includes(action));
@@ -90,12 +95,14 @@ export function permissionWarning({ resource, actions }: Pick<Permission, 'resou
     return `no request needs a permission on ${resource}: retries and dead letters belong to their consumer group, Group:NAME`;
   if (kind === 'Group' && actions.includes('Pub'))
     return `no request needs Pub on ${resource}: a consumer needs Sub on its group, a producer Pub on its topics`;
-  const idle = kind === 'Cluster' ? actions.filter((action) => !['Get', 'Update', 'All'].includes(action)) : [];
-  return idle.length === 0
-    ? null
-    : `no request needs ${idle.join(',')} on ${resource}: the actions on the cluster are Get and Update`;
+  if (kind !== 'Cluster') return null;
+
+  const idle = actions.filter((action) => !['Get', 'Update', 'All'].includes(action));
+  if (idle.length === 0) return null;
+  return `no request needs ${idle.join(',')} on ${resource}: the actions on the cluster are Get and Update`;
 }
 
 export function showPermission({ resource, actions, sources, effect }: Permission): string {
-  return `${effect} ${actions.join(',')} ${resource}${sources.length === 0 ? '' : ` from ${sources.join(', ')}`}`;
+  const from = sources.length === 0 ? '' : ` from ${sources.join(', ')}`;
+  return `${effect} ${actions.join(',')} ${resource}${from}`;
 }
