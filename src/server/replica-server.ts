@@ -84,6 +84,7 @@ export class Server implements ServerView {
   constructor(config: BrokerConfig, io: Io, options: ServerOptions = {}) {
     const announced = new AnnouncedAddresses(config, () => this.#parts.gossip?.liveBrokers() ?? []);
     const event = options.onEvent ?? (() => undefined);
+
     this.#host = {
       config,
       io: { ...io, net: io.net.withHints?.(announced) ?? io.net },
@@ -103,6 +104,7 @@ export class Server implements ServerView {
       failed: (error) => this.#failed(error),
       retired: () => this.#end(new Retired('the replica must start again, as a standby replica')),
     };
+
     this.ended = new Promise((resolve) => {
       this.#end = resolve;
     });
@@ -176,10 +178,13 @@ export class Server implements ServerView {
     const { config, io, options, directory } = this.#host;
     await directory.identify();
     await directory.findSegmentBytes();
-    if (config.standbyOf !== '' && options.archiveStore)
+    if (config.standbyOf !== '' && options.archiveStore) {
       this.watches.push(noteAddress(options.archiveStore, io.clock, config));
+    }
+
     if (!mustFollow(this.#host)) await this.#startMember();
     else if (this.#state === 'recovering') this.#following = this.#follow().catch(this.#host.failed);
+
     await options.stopMark?.take();
   }
 
@@ -188,10 +193,13 @@ export class Server implements ServerView {
     while (this.#state === 'recovering') {
       const isForced = (await readRecoverNote(io.disk, config.dataDir)) !== null;
       if (isForced) await refuseBesideFormerGroup(config, io, directory.meta);
-      const storage = this.#keep(await openStorage(this.#host, isForced, (opened) => this.#linkUp(opened)));
+
+      const storage = await openStorage(this.#host, isForced, (opened) => this.#linkUp(opened));
+      this.#keep(storage);
       // stop() may have been called before the repair existed. It waits for the start to end, so a wait for peers must
       // be interrupted here.
       if (this.#state !== 'recovering') void storage.repair.stop();
+
       const recovered = await this.#recover(storage).catch((error: unknown) => this.#rejoin(storage, error));
       if (recovered !== undefined && this.#state === 'recovering') await this.#meetPeers(storage, recovered);
     }
@@ -199,8 +207,12 @@ export class Server implements ServerView {
 
   async #follow(): Promise<void> {
     this.#state = 'following';
-    const { standby } = this.#keep({ standby: makeStandbyReplica(this.#host) });
-    if (!(await standby.run()) || this.#state !== 'following') return;
+    const standby = makeStandbyReplica(this.#host);
+    this.#keep({ standby });
+
+    const isMember = await standby.run();
+    if (!isMember || this.#state !== 'following') return;
+
     this.#parts = {};
     this.#state = 'recovering';
     await this.#startMember();
@@ -220,6 +232,7 @@ export class Server implements ServerView {
     });
     this.#keep({ recovered });
     if (this.#state !== 'recovering') return recovered;
+
     reportRecovery(this.#host, recovered, startedMs);
     storage.repair.recovered(recovered.log);
     return recovered;
@@ -233,17 +246,22 @@ export class Server implements ServerView {
    */
   async #rejoin(storage: Storage, cause: unknown): Promise<undefined> {
     const { directory, event } = this.#host;
-    if (!isUnreliable(cause) || directory.meta.formedWith === null || this.#state !== 'recovering') throw cause;
+    const mayRejoin = isUnreliable(cause) && directory.meta.formedWith !== null;
+    if (!mayRejoin || this.#state !== 'recovering') throw cause;
+
     const peers = await this.#linkUp(storage);
     if (peers.otherVoters().length === 0) throw cause;
+
     event('directory not relied upon', { reason: cause.message });
     const leader = await storage.repair.untilOthersLead();
     if (this.#state !== 'recovering') return;
+
     await storage.repair.stop();
     await peers.links.stop();
     await storage.derived.close();
     await directory.quarantine(cause.message);
     event('directory set aside', { reason: cause.message, incarnation: directory.meta.incarnation, leader });
+
     this.#parts = {};
     await directory.identify();
   }
@@ -254,7 +272,10 @@ export class Server implements ServerView {
    */
   async #linkUp(storage: Storage): Promise<GroupPeers> {
     if (this.#parts.peers !== undefined) return this.#parts.peers;
-    const { peers } = this.#keep({ peers: makePeers(this.#host, storage, () => this.#onFormed()) });
+
+    const peers = makePeers(this.#host, storage, () => this.#onFormed());
+    this.#keep({ peers });
+
     storage.repair.link(peers.links);
     await peers.links.start();
     peers.membershipChanged();
@@ -263,13 +284,18 @@ export class Server implements ServerView {
 
   async #meetPeers(storage: Storage, recovered: Recovered): Promise<void> {
     this.#state = 'forming';
-    // The first report to a leader must have the disk already.
+    // The first report to a leader must already include the use of the disk.
     this.#host.diskUse.refresh();
-    const { gossip } = this.#keep({ gossip: await startGossip(this.#host, storage) });
+
+    const gossip = await startGossip(this.#host, storage);
+    this.#keep({ gossip });
     if (this.#state !== 'forming') return;
+
     const peers = await this.#linkUp(storage);
-    if (!recovered.isForced && peers.otherVoters().length === 0)
+    if (!recovered.isForced && peers.otherVoters().length === 0) {
       refuseShortened(this.#host.config.dataDir, recovered.log);
+    }
+
     const connected = { ...storage, recovered, gossip, peers };
     this.#onFormed = () => {
       this.#forming = this.#form(connected).catch(this.#host.failed);
@@ -288,9 +314,11 @@ export class Server implements ServerView {
     const { formedWith } = peers.formation;
     const isWanted = (): boolean => this.#state === 'forming';
     if (formedWith === null || !isWanted()) return;
+
     const isNew = directory.meta.formedWith === null;
     const recovered = isNew ? await this.#enterGroup(met, formedWith, isWanted) : met.recovered;
     if (!isWanted()) return;
+
     const connected = { ...met, recovered };
     const { incarnation } = directory.meta;
     const { raft, forced } = await startRaft({
@@ -303,13 +331,18 @@ export class Server implements ServerView {
       onEvent: event,
     });
     if (!isWanted()) return;
-    const { replica } = this.#keep({ replica: makeReplica(host, connected, raft, forced) });
+
+    const replica = makeReplica(host, connected, raft, forced);
+    this.#keep({ replica });
     const { broker, archiver } = this.#keep(makeServices(host, connected, replica));
     this.#keep({ siteWatch: watchSite(host, connected, replica, { broker, archiver }) });
+
     // A membership that an operator forced replaces the noted one.
     if (forced || !hasLostMembership(host)) await directory.noteOthers(replica.membership(), replica.membershipIndex);
     if (!isWanted()) return;
-    this.#keep({ gateway: await listen(host, connected, broker, Object.values(formedWith), () => isReady(this)) });
+
+    const gateway = await listen(host, connected, broker, Object.values(formedWith), () => isReady(this));
+    this.#keep({ gateway });
     if (!isWanted()) return;
 
     this.#state = 'running';
@@ -319,13 +352,17 @@ export class Server implements ServerView {
       first: Number(isNew),
       segmentBytes: directory.segmentBytes,
     });
+
     replica.start();
     this.#keep({ balance: startLeaderBalance(config, io, replica, () => gossip.routing.members()) });
     watchLog(connected, replica);
     archiver?.start();
-    if (isNew) peers.links.reintroduce();
-    if (isNew) gossip.newlyFormed((term) => replica.heardTerm(term));
-    if (isNew && formedWith[config.replicaId] === incarnation) gossip.founded();
+
+    if (isNew) {
+      peers.links.reintroduce();
+      gossip.newlyFormed((term) => replica.heardTerm(term));
+      if (formedWith[config.replicaId] === incarnation) gossip.founded();
+    }
     this.#keep({ quarantineWatch: watchQuarantine(host, recovered, replica) });
   }
 
@@ -362,14 +399,17 @@ export class Server implements ServerView {
     const { config, options, event } = this.#host;
     const { replica, broker, gateway, archiver } = this.#parts;
     if (this.#state !== 'running' || replica === undefined) return;
+
     this.#state = 'draining';
     event('draining', {});
+
     const ledTerm = replica.role().role === 'leader' ? replica.role().term : 0;
     if (ledTerm > 0 && replica.membership().voters.length > 1) {
       await replica
         .transfer(0)
         .catch((error: unknown) => event('leadership not handed over', { error: String(error) }));
     }
+
     await Promise.all([this.rocketmq?.drain(replica.membership().voters.length > 2), options.httpJobs?.drain(gateway)]);
     broker?.drain();
     await gateway?.drain(config.drainTimeoutMs);
@@ -385,6 +425,7 @@ export class Server implements ServerView {
   async #stop(): Promise<void> {
     const hasFailed = this.#state === 'failed';
     this.#state = 'stopped';
+
     // A running start stops at its next step; what it has opened is closed below. A start that waits for peers must be
     // interrupted here.
     if (this.#parts.replica === undefined) await this.#parts.repair?.stop();
@@ -392,9 +433,11 @@ export class Server implements ServerView {
     await this.#starting.catch(() => undefined);
     await this.#following;
     await this.#forming;
+
     const { options, directory, event } = this.#host;
     const { derived, repair, recovered, gossip, peers, replica, broker, archiver, gateway, balance, quarantineWatch } =
       this.#parts;
+
     for (const watch of this.watches) watch.close();
     this.#host.diskUse.close();
     this.#parts.siteWatch?.close();
@@ -404,19 +447,23 @@ export class Server implements ServerView {
     options.history?.close();
     await quarantineWatch?.stop();
     await gossip?.close();
+
     if (this.rocketmq?.lingers === false) await this.rocketmq.close();
     await options.httpJobs?.close();
     await gateway?.close();
     broker?.close();
+
     await repair?.stop();
     await peers?.links.stop();
     await directory.close();
     if (replica !== undefined) await replica.stop();
     else await recovered?.log.close();
+
     if (!hasFailed) await this.#flushDerived();
     await derived?.close();
     await recovered?.hardState.close();
     if (!hasFailed) await options.stopMark?.leave();
+
     // The files are closed first, so a supervisor that kills the process during this wait causes no recovery.
     if (this.rocketmq?.lingers === true) await this.rocketmq.close();
     await this.admin?.close();
@@ -438,9 +485,11 @@ export class Server implements ServerView {
 
   #failed(error: unknown): void {
     if (this.#state === 'failed' || this.#state === 'stopped') return;
+
     this.#state = 'failed';
     const cause = error instanceof Error ? error : new Error(String(error));
     this.#host.event('failed', { error: cause.stack ?? cause.message });
+
     const { replica, repair } = this.#parts;
     this.#parts.standby?.stop();
     if (replica === undefined) void repair?.stop();

@@ -10,7 +10,7 @@ import { reportDescriptors } from './descriptors.ts';
 import { openAdmin } from './endpoints/admin.ts';
 import { HttpJobs } from './endpoints/http-jobs/http-jobs.ts';
 import { clientAddressOf } from './endpoints/proxied-clients.ts';
-import { RocketMqPort } from './endpoints/rocketmq-gateway.ts';
+import { RocketMqPort, type RocketMqPorts } from './endpoints/rocketmq-gateway.ts';
 import { RecentHistory } from './monitoring/recent-history.ts';
 import { RepeatedEvents } from './monitoring/repeated-events.ts';
 import { ServerMetrics } from './monitoring/server-metrics.ts';
@@ -50,46 +50,55 @@ export async function startServer(config: BrokerConfig, io: Io, options: Process
   };
   const metrics = new ServerMetrics(config, io, onEvent);
   reportDescriptors(io.descriptorLimit, config.maxConnections, onEvent);
+
   let access: BrokerAccess | null = null;
   let tls: BrokerTls | null = null;
   let server: Server | null = null;
   try {
     access = await BrokerAccess.open(config, io, onEvent).catch(asConfigError);
-    for (const warning of await checkTrust(config, io.disk).catch(asConfigError))
-      logEvent(logger, 'doubtful configuration', { warning });
+    const warnings = await checkTrust(config, io.disk).catch(asConfigError);
+    for (const warning of warnings) logEvent(logger, 'doubtful configuration', { warning });
     tls = await BrokerTls.open(config, io, onEvent).catch(asConfigError);
     const archive = await openArchiveStore(config, io).catch(asConfigError);
+
     const history = new RecentHistory(io, metrics.broker);
-    const originKeys = originKeysOf(config, config.replicas.length === 1 && config.seeds === '', io.random);
-    server = new Server(
-      config,
-      { ...io, net: netWithTls(io.net, tls, await relayTrust(config, io.disk)) },
-      {
-        metrics: metrics.broker,
-        access: { ...access.options, originKeys: originKeys.accepted },
-        history,
-        stopMark: new StopMark(io.disk, config.dataDir),
-        archiveStore: archive?.store,
-        archiveKeys: archive?.keys,
-        clientAddress: clientAddressOf(config),
-        httpJobs: new HttpJobs(config, io, access.options.signingKey?.originKey ?? originKeys.own, onEvent),
-        ...options,
-        onEvent,
-      },
-    );
+    const isAlone = config.replicas.length === 1 && config.seeds === '';
+    const originKeys = originKeysOf(config, isAlone, io.random);
+    const trusted = await relayTrust(config, io.disk);
+    const serverIo = { ...io, net: netWithTls(io.net, tls, trusted) };
+
+    server = new Server(config, serverIo, {
+      metrics: metrics.broker,
+      access: { ...access.options, originKeys: originKeys.accepted },
+      history,
+      stopMark: new StopMark(io.disk, config.dataDir),
+      archiveStore: archive?.store,
+      archiveKeys: archive?.keys,
+      clientAddress: clientAddressOf(config),
+      httpJobs: new HttpJobs(config, io, access.options.signingKey?.originKey ?? originKeys.own, onEvent),
+      ...options,
+      onEvent,
+    });
     server.tls = tls;
     server.access = access;
     server.watches.push(metrics);
     metrics.watch(server);
-    if (options.adminHttp ?? true)
+
+    if (options.adminHttp ?? true) {
       server.admin = await openAdmin(server, config, io, metrics, options.settings ?? {}, access, onEvent);
+    }
     history.start(server);
     await serve(server, config, io, { tls, access }, onEvent);
     return server;
   } catch (error) {
-    logEvent(logger, 'start refused', { error: String(error instanceof ConfigError ? (error.cause ?? error) : error) });
-    if (server !== null) await server.stop();
-    else for (const opened of [metrics, access, tls]) opened?.close();
+    const cause = error instanceof ConfigError ? (error.cause ?? error) : error;
+    logEvent(logger, 'start refused', { error: String(cause) });
+
+    if (server === null) {
+      for (const opened of [metrics, access, tls]) opened?.close();
+    } else {
+      await server.stop();
+    }
     throw error;
   }
 }
@@ -108,29 +117,23 @@ async function serve(
   onEvent: ServerEvents,
 ): Promise<void> {
   access.watch(() => server.broker?.adminChanged());
-  server.rocketmq = await RocketMqPort.prepare(
-    config,
-    {
-      tls,
-      access: access.options,
-      logins: () => server.broker?.logins ?? null,
-      hasGateways: () => server.gateway?.hasAgent(GATEWAY_AGENT) ?? false,
-    },
-    io,
-    onEvent,
-  );
+  const ports: RocketMqPorts = {
+    tls,
+    access: access.options,
+    logins: () => server.broker?.logins ?? null,
+    hasGateways: () => server.gateway?.hasAgent(GATEWAY_AGENT) ?? false,
+  };
+  server.rocketmq = await RocketMqPort.prepare(config, ports, io, onEvent);
+
   await server.start();
+
   checkSegments(server, config, io, onEvent);
+  const isDiskFull = (): boolean => server.recovered?.log.diskFull ?? false;
   server.watches.push(
     new FormationWatch(config, io.clock, () => server.missing, onEvent),
-    new ReserveWatch(
-      config.dataDir,
-      () => server.segmentBytes,
-      io.clock,
-      () => server.recovered?.log.diskFull ?? false,
-      onEvent,
-    ),
+    new ReserveWatch(config.dataDir, () => server.segmentBytes, io.clock, isDiskFull, onEvent),
   );
+
   // A standby replica opens this port when it is promoted.
   if (server.state !== 'following') await server.rocketmq?.open();
 }
@@ -138,10 +141,11 @@ async function serve(
 /** Warns if the segments are too large for the volume or for `retentionBytes`. */
 function checkSegments({ segmentBytes }: Server, config: BrokerConfig, io: Io, onEvent: ServerEvents): void {
   void checkVolume({ dataDir: config.dataDir, segmentBytes }, io.disk, onEvent);
+
   // A configured size was compared when the settings were read.
   if (config.segmentBytes !== 0) return;
-  for (const warning of retentionWarnings(config.retentionBytes, segmentBytes))
-    onEvent('doubtful configuration', { warning });
+  const warnings = retentionWarnings(config.retentionBytes, segmentBytes);
+  for (const warning of warnings) onEvent('doubtful configuration', { warning });
 }
 
 function netWithTls(net: Net, tls: BrokerTls, trusted: readonly string[] | undefined): Net {

@@ -104,9 +104,7 @@ function readPem(name: string, source: PemSource): NamedPem {
   }
 }
 
-function listOf(
-  ca: string | Uint8Array | readonly (string | Uint8Array)[] | undefined,
-): readonly (string | Uint8Array)[] {
+function listOf(ca: PemSource | readonly PemSource[] | undefined): readonly PemSource[] {
   if (ca === undefined) return [];
   return typeof ca === 'string' || ca instanceof Uint8Array ? [ca] : ca;
 }

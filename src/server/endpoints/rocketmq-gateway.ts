@@ -31,7 +31,7 @@ export interface RocketMqPorts {
 type PortIo = Pick<Io, 'clock' | 'descriptorLimit'>;
 
 const LOOK_FOR_GATEWAYS_MS = 2_000;
-/** A gateway that cannot start is not tried again before, unless a client comes. */
+/** A gateway that cannot start is tried again after this time, or when a client comes. */
 const START_AGAIN_MS = 60_000;
 const PORT_REMEDY =
   'free it, choose another client port P with the setting port (RocketMQ clients use P+3 and P+4), or set rocketmqClients to off';
@@ -70,10 +70,12 @@ export class RocketMqPort {
   ) {
     const { host, advertisedHost, brokerName, replicaId, clientTls, clientAccess, maxMessageBytes, maxConnections } =
       config;
+
     this.#event = event;
     this.#config = config;
     this.#hasGateways = hasGateways;
     this.#movesSockets = movesSockets;
+
     this.#options = {
       program: WORKER,
       settings: {
@@ -119,6 +121,7 @@ export class RocketMqPort {
     event: ReportEvent,
   ): Promise<RocketMqPort | null> {
     if (config.rocketmqClients === 'off') return null;
+
     const prepared = new RocketMqPort(config, ports, io, event);
     if (!prepared.#movesSockets) prepared.#start();
     await prepared.#thread?.loaded;
@@ -153,15 +156,20 @@ export class RocketMqPort {
   async drain(othersServe: boolean): Promise<void> {
     const { remotingAddresses, brokerName } = this.#config;
     this.#stopWatching();
+
     this.#lingers =
       othersServe &&
       this.#thread !== null &&
       remotingAddressOf(remotingAddresses, brokerName, brokerName) === undefined;
-    await Promise.all([this.#drain('grpc'), this.#lingers || this.#drain('remoting')]);
+
+    const grpcDrained = this.#drain('grpc');
+    const remotingDrained = this.#lingers ? undefined : this.#drain('remoting');
+    await Promise.all([grpcDrained, remotingDrained]);
   }
 
   async close(): Promise<void> {
     this.#stopWatching();
+
     if (this.#lingers) {
       const { remotingLingerMs } = this.#config;
       this.#event('rocketmq gateway lingers', {
@@ -171,6 +179,7 @@ export class RocketMqPort {
       await this.#thread?.linger(remotingLingerMs);
       await this.#drain('remoting');
     }
+
     for (const port of this.#ports.values()) port.close();
     await this.#thread?.close();
   }
@@ -188,15 +197,15 @@ export class RocketMqPort {
   async #open(protocol: Protocol, port: number): Promise<void> {
     const { clock, events } = this.#options;
     const neighbour = replicaWithPort(this.#config, port);
+
     if (neighbour !== null) {
       events.onBlocked(port, `replica ${neighbour} on the same host needs it`);
     } else if (this.#movesSockets) {
       const accept = (socket: AcceptedSocket): void => this.#accept(protocol, port, socket);
       const onBlocked = ({ message }: Error): void => events.onBlocked(port, message);
-      this.#ports.set(
-        protocol,
-        await SocketPort.open({ host: this.#config.host, port, clock, isForOtherThread: true, accept, onBlocked }),
-      );
+      const { host } = this.#config;
+      const opened = await SocketPort.open({ host, port, clock, isForOtherThread: true, accept, onBlocked });
+      this.#ports.set(protocol, opened);
     } else {
       this.#threadPorts.set(protocol, port);
       await this.#thread?.listen(protocol, port);
@@ -212,8 +221,8 @@ export class RocketMqPort {
   #watch(): void {
     const { clock } = this.#options;
     this.#timer = clock.setTimer(untilBeat(clock, LOOK_FOR_GATEWAYS_MS), () => {
-      if (clock.monotonicMs() - this.#startedMs >= START_AGAIN_MS && (!this.#movesSockets || this.#hasGateways()))
-        this.#start();
+      const mayStart = clock.monotonicMs() - this.#startedMs >= START_AGAIN_MS;
+      if (mayStart && (!this.#movesSockets || this.#hasGateways())) this.#start();
       this.#watch();
     });
   }
@@ -221,6 +230,7 @@ export class RocketMqPort {
   /** Does nothing if the gateway runs. @param port of its first client, for the log */
   #start(port: number = this.#options.settings.port): void {
     if (this.#thread !== null) return;
+
     this.#startedMs = this.#options.clock.monotonicMs();
     try {
       this.#thread = new GatewayThread(this.#options);
@@ -228,8 +238,11 @@ export class RocketMqPort {
       this.#options.events.onEnded(String(error));
       return;
     }
+
     for (const [protocol, number] of this.#threadPorts) void this.#thread.listen(protocol, number);
-    void this.#thread.loaded.then((isLoaded) => isLoaded && this.#event('rocketmq gateway started', { port }));
+    void this.#thread.loaded.then((isLoaded) => {
+      if (isLoaded) this.#event('rocketmq gateway started', { port });
+    });
     void this.#thread.ended.then(() => {
       this.#thread = null;
     });
