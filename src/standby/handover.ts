@@ -33,7 +33,7 @@ import { MISSED_TERMS } from '../routing/records.ts';
 
 /** Enough for a replica that was down during several handovers. */
 const MAX_RETIRED = 8;
-/** A stop that has not been written again for this long has lost its command. */
+/** A stop that has not been written again for this long is abandoned: the command that wrote it has ended. */
 export const ABANDONED_MS = 60_000;
 /**
  * A promotion raises the term by this much. Clients follow the highest term, so it must stay above that of the former
@@ -51,13 +51,13 @@ const takeover = map({
   point: logPoint,
   /** The former site had stopped by then, so nothing is lost. */
   isComplete: bool,
-  /** Of the entries that the standby replicas append. */
+  /** The term of the entries that the standby replicas append. */
   term: u32,
   epoch: u53,
   isSuspended: bool,
   /** The offsets are not shifted, even if messages are lost. */
   keepsOffsets: optional(bool),
-  /** Those with an incarnation vote from the start. The others are added when they appear. */
+  /** Members with an incarnation vote from the start. The others are added when they appear. */
   members: list(map({ replicaId: u16, host: text, port: u16, incarnation: text })),
 });
 export type Takeover = Value<typeof takeover>;
@@ -115,13 +115,19 @@ export type Duty =
 export function dutyOf(now: Handovers, own: Standing): Duty {
   const record = recordOf(now, own.brokerName);
   const isStopped = own.supersededBy > 0;
+
   if (own.generation > (record?.generation ?? 0) && !isStopped) return { kind: 'claim' };
   if (record === undefined) return { kind: isStopped ? 'stayStopped' : 'serve' };
-  if (record.retired.includes(own.formation) && own.generation <= record.generation) return { kind: 'rejoin' };
-  if (record.site === own.site && record.generation === own.generation && record.stop === null) {
+
+  const isRetired = record.retired.includes(own.formation) && own.generation <= record.generation;
+  if (isRetired) return { kind: 'rejoin' };
+
+  const isServingSite = record.site === own.site && record.generation === own.generation;
+  if (isServingSite && record.stop === null) {
     if (!isStopped) return { kind: 'serve' };
     return { kind: now.lastNumber >= own.supersededBy ? 'reinstate' : 'stayStopped' };
   }
+
   const handover = Math.max(record.stop?.handover ?? record.generation, 1);
   return own.supersededBy < handover ? { kind: 'stop', handover } : { kind: 'stayStopped' };
 }
@@ -141,6 +147,7 @@ export function withStop(
 ): Handovers | null {
   const records = names.map((name) => recordOf(now, name) ?? firstRecord(name, from));
   if (records.some(({ site }) => site !== from)) return null;
+
   const handover = Math.max(now.lastNumber, generation) + 1;
   const stopped = records.map((record) => ({ ...record, stop: { handover, isForced } }));
   return withRecords(now, stopped, handover);
@@ -171,6 +178,7 @@ export function withTakeovers(
 
 export function withClaim(now: Handovers, own: Standing): Handovers | null {
   if (dutyOf(now, own).kind !== 'claim') return null;
+
   const { brokerName, site, generation, formation } = own;
   const { rejoin, retired } = recordOf(now, brokerName) ?? firstRecord(brokerName, site);
   const record = {
@@ -191,8 +199,10 @@ export function withRejoin(
   const rejoin = now.lastNumber + 1;
   const records = [...formations].map(([brokerName, added]) => {
     const record = recordOf(now, brokerName) ?? firstRecord(brokerName, serving);
-    return { ...record, rejoin, retired: [...new Set([...record.retired, ...added])].slice(-MAX_RETIRED) };
+    const retired = [...new Set([...record.retired, ...added])].slice(-MAX_RETIRED);
+    return { ...record, rejoin, retired };
   });
+
   return records.some(({ site }) => site !== serving) ? null : withRecords(now, records, rejoin);
 }
 

@@ -72,7 +72,7 @@ export class SiteWatch implements SitePort {
   #proven = 0;
   /** null: the store has not answered yet. */
   #known: Handovers | null = null;
-  /** Why the last read of the register has failed, and the last commit; '': it has not. */
+  /** Why the last read of the register has failed, and why the last commit has; '': it has not failed. */
   #readError = '';
   #commitError = '';
   #isInDoubt = true;
@@ -93,6 +93,7 @@ export class SiteWatch implements SitePort {
     this.#register = new Register(ports.store, ports.clock, ports.config);
     this.#listener = new Listener(ports.store, ports.clock, ports.config);
     this.#informedMs = ports.clock.monotonicMs();
+
     ports.broker.archive.site = this;
     this.#tick();
   }
@@ -118,13 +119,16 @@ export class SiteWatch implements SitePort {
 
   get mayBeReplaced(): boolean {
     const { clock, state } = this.#ports;
-    return state.supersededBy > 0 || this.#readError !== '' || clock.monotonicMs() - this.#informedMs > UNINFORMED_MS;
+    if (state.supersededBy > 0 || this.#readError !== '') return true;
+    return clock.monotonicMs() - this.#informedMs > UNINFORMED_MS;
   }
 
   compare({ challenge, proof }: RequestBody<'siteStanding'>): ResponseBody<'siteStanding'> {
     const { config, proofs, state, onEvent } = this.#ports;
     const { generation } = state;
-    if (proof !== undefined && proof.generation > Math.max(generation, this.#proven) && proofs.isOfOtherSite(proof)) {
+
+    const claimsNewer = proof !== undefined && proof.generation > Math.max(generation, this.#proven);
+    if (claimsNewer && proofs.isOfOtherSite(proof)) {
       this.#proven = proof.generation;
       onEvent('promotion proved', { site: config.standbyOf, generation: proof.generation });
       this.#act();
@@ -132,9 +136,8 @@ export class SiteWatch implements SitePort {
 
     const isStopped = state.supersededBy > 0 || this.#proven > generation;
     const standing = { generation, isStopped, challenge: proofs.challenge };
-    return challenge === undefined || isStopped
-      ? standing
-      : { ...standing, proof: proofs.prove(generation, challenge) };
+    if (challenge === undefined || isStopped) return standing;
+    return { ...standing, proof: proofs.prove(generation, challenge) };
   }
 
   get #problem(): string {
@@ -142,12 +145,14 @@ export class SiteWatch implements SitePort {
     const error = this.#readError || (broker.ready ? this.#listener.error : '');
     if (error !== '') return `it would not notice a promotion of the other site: ${error}`;
     if (!broker.isEstablished || this.#known === null) return '';
+
     const duty = this.#duty?.kind;
-    if (duty === 'stop' || duty === 'reinstate')
-      return (
-        this.#commitError &&
-        `its leader cannot commit that it ${duty === 'stop' ? 'has stopped' : 'serves again'}: ${this.#commitError}`
-      );
+    if (duty === 'stop' || duty === 'reinstate') {
+      if (this.#commitError === '') return '';
+      const change = duty === 'stop' ? 'has stopped' : 'serves again';
+      return `its leader cannot commit that it ${change}: ${this.#commitError}`;
+    }
+
     const record = recordOf(this.#known, config.brokerName);
     const isExplained =
       record !== undefined && (record.site !== config.clusterId || record.generation === state.generation);
@@ -179,8 +184,11 @@ export class SiteWatch implements SitePort {
     this.#updateDoubt(nowMs);
     this.#act();
     if (this.#isClosed) return;
+
     const isBarred = this.#isInDoubt || (this.#duty?.kind ?? 'serve') !== 'serve';
-    this.#timer = clock.setTimer(untilBeat(clock, isBarred ? BARRED_TICK_MS : TICK_MS), () => this.#tick());
+    const tickMs = isBarred ? BARRED_TICK_MS : TICK_MS;
+    this.#timer = clock.setTimer(untilBeat(clock, tickMs), () => this.#tick());
+
     const intervalMs = isBarred || replica.role().role === 'leader' ? URGENT_READ_MS : READ_MS;
     if (!this.#isAsking && nowMs - this.#askedMs >= intervalMs) void this.#ask();
 
@@ -194,6 +202,7 @@ export class SiteWatch implements SitePort {
       this.#ledSinceMs = null;
     }
     if (this.#ports.replica.role().leader === 0) return;
+
     this.#presentMs = nowMs;
     this.#ledSinceMs ??= nowMs;
     if (nowMs - this.#ledSinceMs >= DOUBT_MS) this.#isInDoubt = false;
@@ -203,6 +212,7 @@ export class SiteWatch implements SitePort {
     const { clock, broker, failed, onEvent } = this.#ports;
     this.#isAsking = true;
     this.#askedMs = clock.monotonicMs();
+
     try {
       this.#heard(await this.#register.read());
       if (broker.isEstablished) await this.#write();
@@ -212,6 +222,7 @@ export class SiteWatch implements SitePort {
       if (this.#readError === '' && !this.#isClosed) onEvent('handovers unknown', { error: error.message });
       this.#readError = error.message;
     }
+
     this.#isAsking = false;
   }
 
@@ -219,8 +230,9 @@ export class SiteWatch implements SitePort {
     const nowMs = this.#ports.clock.monotonicMs();
     const handover = recordOf(now, this.#ports.config.brokerName)?.stop?.handover ?? 0;
     const { version } = this.#register;
-    if (handover !== this.#stop.handover || version !== this.#stop.version)
-      this.#stop = { handover, version, sinceMs: nowMs };
+    const hasChanged = handover !== this.#stop.handover || version !== this.#stop.version;
+    if (hasChanged) this.#stop = { handover, version, sinceMs: nowMs };
+
     this.#known = now;
     this.#informedMs = nowMs;
     this.#presentMs = nowMs;
@@ -228,15 +240,18 @@ export class SiteWatch implements SitePort {
     this.#act();
   }
 
-  /** The changes of the register that are a leader's business. */
+  /** Makes the changes of the register for which the leader is responsible. */
   async #write(): Promise<void> {
     const { clock, onEvent } = this.#ports;
     const { handover, sinceMs } = this.#stop;
+
     if (this.#duty?.kind === 'claim') {
-      this.#heard(await this.#register.change((now) => withClaim(now, this.#standing)));
+      const claimed = await this.#register.change((now) => withClaim(now, this.#standing));
+      this.#heard(claimed);
       onEvent('group claimed', { generation: this.#standing.generation });
     } else if (handover > 0 && clock.monotonicMs() - sinceMs >= ABANDONED_MS) {
-      this.#heard(await this.#register.change((now) => withoutStop(now, handover)));
+      const cancelled = await this.#register.change((now) => withoutStop(now, handover));
+      this.#heard(cancelled);
       if (this.#duty?.kind === 'reinstate') onEvent('handover cancelled', { handover });
     } else if (this.#register.ageMs > RENEW_MS) {
       this.#heard(await this.#register.renew(RENEW_MS));
@@ -245,22 +260,28 @@ export class SiteWatch implements SitePort {
 
   #act(): void {
     if (this.#isClosed) return;
+
     const { broker, config, state } = this.#ports;
     const duty = this.#duty ?? { kind: 'serve' };
     const mayServe = duty.kind === 'serve' || duty.kind === 'claim' || duty.kind === 'reinstate';
     if (mayServe) broker.bar(this.#isInDoubt ? doubtCause(config) : null);
     else broker.bar(supersededCause(config.brokerName));
+
     if (duty.kind === 'rejoin') {
       this.close();
       this.#ports.rejoin();
-    } else if (duty.kind === 'stop') this.#commit({ type: 'superseded', handover: duty.handover });
-    else if (duty.kind === 'reinstate') this.#commit({ type: 'reinstated', generation: state.generation });
+    } else if (duty.kind === 'stop') {
+      this.#commit({ type: 'superseded', handover: duty.handover });
+    } else if (duty.kind === 'reinstate') {
+      this.#commit({ type: 'reinstated', generation: state.generation });
+    }
   }
 
   /** After a refusal, the next tick tries again. */
   #commit(command: Parameters<Broker['archive']['commit']>[0]): void {
     const { broker, archiver, config, onEvent } = this.#ports;
     if (this.#isCommitting || !broker.isEstablished) return;
+
     this.#isCommitting = true;
     const { type, ...fields } = command;
     void broker.archive
@@ -268,10 +289,8 @@ export class SiteWatch implements SitePort {
       .then(() => {
         this.#commitError = '';
         archiver.hurry();
-        onEvent(type === 'superseded' ? 'group superseded' : 'group reinstated', {
-          brokerName: config.brokerName,
-          ...fields,
-        });
+        const event = type === 'superseded' ? 'group superseded' : 'group reinstated';
+        onEvent(event, { brokerName: config.brokerName, ...fields });
       })
       .catch(({ message }: Error) => {
         this.#commitError = message;

@@ -29,15 +29,13 @@ import { ArchiveTail, isTooNew, tooNew } from './archive-tail.ts';
 import type { FollowedLog, Promotion } from './followed-log.ts';
 import { LogCopy, type LogCopyPorts } from './log-copy.ts';
 
-/** Listings cost money. */
+/** Polls are rare, because listings of the store cost money. */
 const POLL_MS = 1_000;
-/** No site serves meanwhile. */
+/** Polls are frequent during a handover, because no site serves meanwhile. */
 const HANDOVER_POLL_MS = 100;
 /** A standby replica whose read brings entries and has lasted this long is far from the archive's end. */
 const LOADING_MS = 5_000;
-/**
- * Planning a load lists a whole history. After a failure, the next attempt waits this many times as long as that took.
- */
+/** Planning a load lists a whole history. After a failure, the next attempt waits this many times the time it took. */
 const REPLAN_FACTOR = 10;
 const MAX_REPLAN_MS = 60_000;
 
@@ -99,12 +97,18 @@ export class StandbyReplica {
    */
   async run(): Promise<boolean> {
     this.#caller.start();
+
     try {
       while (!this.#isStopped) {
-        if (await this.#step().catch((error: unknown) => this.#survive(error))) return true;
-        const woken = new Promise<void>((wake) => (this.#wake = wake));
+        const isMember = await this.#step().catch((error: unknown) => this.#survive(error));
+        if (isMember) return true;
+
+        const woken = new Promise<void>((wake) => {
+          this.#wake = wake;
+        });
         const isHandingOver = this.#record?.stop && this.#register.ageMs < ABANDONED_MS;
-        if (!this.#isStopped) await within(this.#ports.io.clock, isHandingOver ? HANDOVER_POLL_MS : POLL_MS, woken);
+        const pollMs = isHandingOver ? HANDOVER_POLL_MS : POLL_MS;
+        if (!this.#isStopped) await within(this.#ports.io.clock, pollMs, woken);
       }
       return false;
     } finally {
@@ -127,19 +131,22 @@ export class StandbyReplica {
     const point = log?.point ?? { lastIndex: 0, lastChecksum: 0, endPosition: 0, logTimeMs: 0 };
     const status = this.#tail?.status;
     const idleUntilMs = status && status.lastIndex <= point.lastIndex ? status.completeUntilMs : 0;
+    const completeUntilMs = Math.max(point.logTimeMs, idleUntilMs) || this.#startedMs;
     const history = directory.meta.following?.history ?? '';
+
     const reading = this.#reading;
     const isInLongRead = reading !== null && io.clock.monotonicMs() - reading.sinceMs > LOADING_MS;
     const isFar = isInLongRead && point.lastIndex > reading.afterIndex;
-    const { isHeard, error } = this.#caller;
     const isFollowing = log !== null && log === this.#caughtUp && this.#isUsable(log) && !isFar;
+
+    const { isHeard, error } = this.#caller;
     const copy = {
       state: copyState(isFollowing, history),
       incarnation: directory.meta.incarnation,
       history,
       point,
       lastTerm: log?.files.log.lastTerm ?? 0,
-      lagMs: Math.max(0, Math.round(io.clock.wallMs() - (Math.max(point.logTimeMs, idleUntilMs) || this.#startedMs))),
+      lagMs: Math.max(0, Math.round(io.clock.wallMs() - completeUntilMs)),
       featureLevel: log?.files.state.featureLevel ?? 0,
       generation: log?.files.state.archive.generation ?? 0,
       finalFor: this.#finalFor,
@@ -158,15 +165,19 @@ export class StandbyReplica {
     const { io, config, directory } = this.#ports;
     const { following } = directory.meta;
     if (following === undefined && (await this.#joinPeers())) return true;
+
     if (this.#copy.log === null && following !== undefined) {
-      if ((await readRecoverNote(io.disk, config.dataDir)) !== null) return await this.#continueAlone();
-      // Before the store is asked: a rollout must not depend on it.
+      const recoverNote = await readRecoverNote(io.disk, config.dataDir);
+      if (recoverNote !== null) return await this.#continueAlone();
+      // The copy is opened before the store is asked, because a rollout must not depend on the store.
       if (following.history !== undefined && (await this.#copy.exists())) await this.#copy.open();
     }
+
     const now = await this.#register.read();
     const record = recordOf(now, config.brokerName);
     this.#record = record;
     if (record?.site === config.clusterId) return await this.#takeOver(record);
+
     const tail = await this.#chooseTail(record);
     if (tail === null) return await this.#withoutHistory(now);
     if (this.#finalFor !== record?.stop?.handover) await this.#follow(tail, record);
@@ -176,6 +187,7 @@ export class StandbyReplica {
   async #survive(error: unknown): Promise<false> {
     this.#reading = null;
     if (this.#isStopped && error instanceof StoreError) return false;
+
     if (error instanceof StoreError) this.#setProblem(error.message);
     else if (isOutOfSpace(error)) this.#setProblem(await this.#copy.describeFullDisk(), true);
     else if (isDamage(error)) await this.#discard(error.message);
@@ -185,6 +197,7 @@ export class StandbyReplica {
 
   #setProblem(problem: string, isDiskFull = false): void {
     this.#isDiskFull = isDiskFull;
+
     const text = problem.slice(0, MAX_TEXT);
     if (text !== '' && text !== this.#problem) this.#ports.onEvent('standby waits', { reason: text });
     this.#problem = text;
@@ -212,13 +225,18 @@ export class StandbyReplica {
     const { following } = directory.meta;
     const isChosen = following?.history !== undefined && following.rejoin === (record?.rejoin ?? 0);
     if (isChosen && this.#tail !== null) return this.#tail;
+
     const history = isChosen ? await this.#history(following.history) : await historyToFollow(store, config, record);
     if (history === null) return null;
+
     checkSegmentBytes(history, config);
     if (following === undefined && !this.#hasProbed) await this.#probeStore();
+
     const chosen = { of: config.standbyOf, history: history.place.name, rejoin: record?.rejoin ?? 0 };
-    if (await this.#continues(history, record?.takeover ?? null)) await directory.follow(chosen);
+    const continuesCopy = await this.#continues(history, record?.takeover ?? null);
+    if (continuesCopy) await directory.follow(chosen);
     else await this.#load(history, chosen, `its log does not lead into the history ${chosen.history}`);
+
     onEvent('standby follows', { history: history.url });
     this.#tail = new ArchiveTail(store, io.clock, history);
     return this.#tail;
@@ -230,11 +248,9 @@ export class StandbyReplica {
   async #probeStore(): Promise<void> {
     const { io, config, store, onEvent } = this.#ports;
     this.#hasProbed = true;
-    const reason = await storeWarning(
-      store,
-      config,
-      `${config.brokerName}-${config.replicaId}-${Math.round(io.clock.wallMs())}`,
-    );
+
+    const probeId = `${config.brokerName}-${config.replicaId}-${Math.round(io.clock.wallMs())}`;
+    const reason = await storeWarning(store, config, probeId);
     if (reason !== null && !this.#isStopped) onEvent('store probe failed', { store: store.url, reason });
   }
 
@@ -258,13 +274,15 @@ export class StandbyReplica {
     const { clock } = this.#ports.io;
     const beganMs = clock.monotonicMs();
     if (this.#unplanned !== null && beganMs < this.#unplanned.untilMs) throw this.#unplanned.error;
+
     try {
       const { plan, survey } = await planRestore(history, null);
       if (survey.newest !== null && isTooNew(survey.newest.chunk)) throw tooNew(history, survey.newest.chunk);
       return plan.start;
     } catch (error) {
       const nowMs = clock.monotonicMs();
-      this.#unplanned = { error, untilMs: nowMs + Math.min(REPLAN_FACTOR * (nowMs - beganMs), MAX_REPLAN_MS) };
+      const waitMs = Math.min(REPLAN_FACTOR * (nowMs - beganMs), MAX_REPLAN_MS);
+      this.#unplanned = { error, untilMs: nowMs + waitMs };
       throw error;
     }
   }
@@ -275,6 +293,7 @@ export class StandbyReplica {
     const log = await this.#copy.open();
     this.#finalFor = 0;
     if (!tail.isDue && !isForced) return;
+
     this.#reading = { sinceMs: this.#ports.io.clock.monotonicMs(), afterIndex: log.end.index };
     await tail.read(
       () => log.end,
@@ -283,34 +302,48 @@ export class StandbyReplica {
     );
     await log.settled();
     this.#reading = null;
+
     this.#caller.echoed(tail.status?.echo);
     const { obstruction, successor } = tail;
     if (obstruction === null || obstruction.isLasting) this.#caughtUp = log;
+
     const replaced =
       successor &&
       `site ${tail.history.place.clusterId} has begun another history, ${successor}; \`ledgermq standby rejoin\` loads it`;
     // A forced promotion cannot wait for an obstruction to last.
     const cause = obstruction?.isLasting || isForced ? obstruction?.error.message : undefined;
     this.#setProblem([replaced, cause].filter((text) => text).join('; '));
-    if (stop === null) await this.#reloadIfStuck(tail, log);
-    else if (this.#isUsable(log) && (isForced || log.files.state.archive.supersededBy === stop.handover))
-      this.#finalFor = stop.handover;
+
+    if (stop === null) {
+      await this.#reloadIfStuck(tail, log);
+      return;
+    }
+
+    const isFinal = this.#isUsable(log) && (isForced || log.files.state.archive.supersededBy === stop.handover);
+    if (isFinal) this.#finalFor = stop.handover;
   }
 
   /** After a gap, the copy is kept until the archive has a restore point behind it. */
   async #reloadIfStuck({ history, obstruction, status }: ArchiveTail, log: FollowedLog): Promise<void> {
     const following = this.#ports.directory.meta.following as Following;
     const isAtEnd = obstruction === null && status !== null && status.lastIndex <= log.end.index;
-    if (!this.#isUsable(log) && (isAtEnd || obstruction?.error instanceof ArchiveMismatch))
+    const doesNotFit = !this.#isUsable(log) && (isAtEnd || obstruction?.error instanceof ArchiveMismatch);
+    if (doesNotFit) {
       await this.#load(history, following, 'its log does not fit the archive');
-    else if (obstruction?.isLasting && ((await surveyOf(history)).newest?.start ?? 0) > log.end.position)
-      await this.#load(history, following, obstruction.error.message);
+      return;
+    }
+    if (!obstruction?.isLasting) return;
+
+    const { newest } = await surveyOf(history);
+    const hasLaterStart = (newest?.start ?? 0) > log.end.position;
+    if (hasLaterStart) await this.#load(history, following, obstruction.error.message);
   }
 
   async #history(name: string): Promise<History> {
     const { store, config } = this.#ports;
     const history = await History.open(store, { clusterId: config.standbyOf, brokerName: config.brokerName, name });
     if (history !== null) return history;
+
     throw new StoreError(
       `${store.url} has lost the history ${name} of site ${config.standbyOf}; \`ledgermq standby rejoin\` loads its newest one`,
     );
@@ -321,6 +354,7 @@ export class StandbyReplica {
   async #withoutHistory(now: Handovers): Promise<boolean> {
     const { store, config, directory } = this.#ports;
     if (directory.meta.following === undefined && (await isAddedGroup(store, config, now))) return true;
+
     this.#setProblem(
       `no replica of broker group ${config.brokerName} answers at this site, and ${store.url} has no current log of it from site ${config.standbyOf}. If neither site has the group yet, start it at one site without standbyOf`,
     );
@@ -330,11 +364,13 @@ export class StandbyReplica {
   /** This site serves the group. */
   async #takeOver({ takeover, generation }: GroupRecord): Promise<boolean> {
     const { config, directory } = this.#ports;
-    if (directory.meta.following !== undefined && (await this.#copy.exists())) {
-      if (takeover !== null && (await this.#reach(takeover)))
-        return await this.#promote(takeover.point.lastIndex, { ...takeover, generation });
+    const hasCopy = directory.meta.following !== undefined && (await this.#copy.exists());
+    if (hasCopy) {
+      const hasReached = takeover !== null && (await this.#reach(takeover));
+      if (hasReached) return await this.#promote(takeover.point.lastIndex, { ...takeover, generation });
       await this.#discard('its log is not that of the promoted group');
     }
+
     this.#setProblem(
       `this site serves broker group ${config.brokerName}, but no other replica answers that this empty one could join`,
     );
@@ -354,8 +390,10 @@ export class StandbyReplica {
       );
     } catch (error) {
       if (!(error instanceof StoreError) || this.#isStopped) throw error;
-      if (error instanceof ArchiveMismatch || (await this.#ports.askPeers()).some(({ hasLeader }) => hasLeader))
-        return false;
+      if (error instanceof ArchiveMismatch) return false;
+
+      const peers = await this.#ports.askPeers();
+      if (peers.some(({ hasLeader }) => hasLeader)) return false;
       throw error;
     }
   }
@@ -371,20 +409,24 @@ export class StandbyReplica {
         `${config.dataDir} cannot be recovered: ${why}. To cancel the recovery, delete its file ${RECOVER_NOTE}`,
       );
     };
+
     // A member's start refuses this, too, but then the log would have the higher generation already.
-    if ((await this.#ports.askPeers()).some(({ hasLeader }) => hasLeader))
-      refuse('its broker group has a leader at this site');
+    const peers = await this.#ports.askPeers();
+    if (peers.some(({ hasLeader }) => hasLeader)) refuse('its broker group has a leader at this site');
+
     // The archive may be lost, so damage must not make it load again.
     const unlessDamaged = (error: unknown): Promise<never> =>
       isDamage(error) ? refuse(error.message) : Promise.reject(error);
     const log = (await this.#copy.exists()) ? await this.#copy.open().catch(unlessDamaged) : null;
     if (log?.isWhole !== true) return refuse('it has no complete log');
+
     const { state } = log.files;
     const membership = state.membership();
     const members = config.replicas.map((one) => ({
       ...one,
       incarnation: one.replicaId === config.replicaId ? directory.meta.incarnation : '',
     }));
+
     return await this.#promote(log.end.index, {
       generation: Math.max(state.archive.generation, state.archive.supersededBy) + 1,
       term: log.files.log.lastTerm + PROMOTION_TERMS,
@@ -397,10 +439,13 @@ export class StandbyReplica {
 
   async #promote(afterIndex: number, promotion: Promotion): Promise<true> {
     const { directory, onEvent } = this.#ports;
-    await (await this.#copy.open()).promote(afterIndex, promotion);
+    const log = await this.#copy.open();
+    await log.promote(afterIndex, promotion);
     await this.#copy.close();
+
     const voters = promotion.members.filter(({ incarnation }) => incarnation !== '');
-    await directory.join(Object.fromEntries(voters.map(({ replicaId, incarnation }) => [replicaId, incarnation])));
+    const formedWith = Object.fromEntries(voters.map(({ replicaId, incarnation }) => [replicaId, incarnation]));
+    await directory.join(formedWith);
     onEvent('standby promoted', { lastIndex: afterIndex, generation: promotion.generation });
     return true;
   }
@@ -409,7 +454,10 @@ export class StandbyReplica {
    * An empty replica may start as a member once another one is. It can then never take part in forming the group again.
    */
   async #joinPeers(): Promise<boolean> {
-    if (!(await this.#ports.askPeers()).some(({ formedWith }) => formedWith !== null)) return false;
+    const peers = await this.#ports.askPeers();
+    const hasMember = peers.some(({ formedWith }) => formedWith !== null);
+    if (!hasMember) return false;
+
     await this.#ports.directory.join(null);
     return true;
   }
