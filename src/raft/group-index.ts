@@ -205,12 +205,7 @@ export class GroupIndex {
       const at = this.#ringAtOrBelow(index);
       const slot = (this.#ringHead + at) & this.#mask;
       assert(this.#ringFirst[slot] === index, `truncation at ${index}, inside a group`);
-      this.#endPosition =
-        at > 0
-          ? this.#endOf(at - 1)
-          : this.#markCount === 0
-            ? this.#startPosition // the whole log is truncated
-            : (this.#ringPosition[slot] as number);
+      this.#endPosition = this.#endAfterTruncation(at);
       this.#ringCount = at;
     } else {
       // The truncated tail is longer than the exact window. The end of the group before it is unknown: the log ends
@@ -361,6 +356,13 @@ export class GroupIndex {
     return this.#ringCount - 1 - this.#ringAtOrBelow(index);
   }
 
+  /** Where the log ends once the group at offset `at` of the ring and all later ones are dropped. */
+  #endAfterTruncation(at: number): number {
+    if (at > 0) return this.#endOf(at - 1);
+    if (this.#markCount === 0) return this.#startPosition; // the whole log is truncated
+    return this.#ringPosition[(this.#ringHead + at) & this.#mask] as number;
+  }
+
   #endOf(at: number): number {
     const slot = (this.#ringHead + at) & this.#mask;
     return (this.#ringPosition[slot] as number) + (this.#ringSize[slot] as number);
@@ -411,7 +413,8 @@ export class GroupIndex {
   }
 
   #widenMarks(): void {
-    const [first, position] = [this.#markFirst, this.#markPosition];
+    const first = this.#markFirst;
+    const position = this.#markPosition;
     const length = Math.min(2 * first.length, this.#maxMarks);
     this.#markFirst = new Float64Array(length);
     this.#markPosition = new Float64Array(length);

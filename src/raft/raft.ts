@@ -51,8 +51,8 @@ import type {
  *     `stored` with its last index and the term of that entry. Never report a write that a later truncation overlaps,
  *     even when the same index and term was written again since: report only the last write.
  *  6. The leader's own groups: create one at `log.lastIndex + 1` in the current term, call `propose`, and write it as
- *     in 5.
- *     The messages of the next `takeEffects` name its range, so the same memory is written to disk and sent to peers in parallel.
+ *     in 5. The messages of the next `takeEffects` name its range, so the same memory is written to disk and sent to
+ *     peers in parallel.
  *  7. `roleChange` to leader: append a no-op group at once. Until it commits, no entry of older terms commits and no
  *     read is served.
  *  8. `messages` are sent in order per peer; they may be lost, delayed or duplicated. An appendRequest names a range of

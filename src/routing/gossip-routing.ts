@@ -229,10 +229,7 @@ export class GossipRouting implements ClusterGossip {
 
   members(): readonly Member[] {
     const members = [this.#self(), ...[...this.gossip.members.values()].map((row) => this.#member(row))];
-    return members.sort(
-      ({ broker: x }, { broker: y }) =>
-        (x.brokerName < y.brokerName ? -1 : x.brokerName > y.brokerName ? 1 : 0) || x.replicaId - y.replicaId,
-    );
+    return members.sort(compareMembers);
   }
 
   #self(): Member {
@@ -348,6 +345,12 @@ export class GossipRouting implements ClusterGossip {
   #alarm(alarm: GossipAlarm, key: string): void {
     this.#options.onEvent?.(alarm, { key });
   }
+}
+
+function compareMembers({ broker: x }: Member, { broker: y }: Member): number {
+  if (x.brokerName < y.brokerName) return -1;
+  if (x.brokerName > y.brokerName) return 1;
+  return x.replicaId - y.replicaId;
 }
 
 function listen<T>(listeners: Set<T>, listener: T): () => void {

@@ -87,7 +87,8 @@ export class JobHints implements JobHintPort {
     const hint = HINTS[body.u8()];
     if (hint === undefined || this.#ports.leaderOf(brokerName) !== sender) return;
 
-    const [topic, group] = [body.text(MAX_TOPIC_CHARACTERS), body.text(MAX_GROUP_CHARACTERS)];
+    const topic = body.text(MAX_TOPIC_CHARACTERS);
+    const group = body.text(MAX_GROUP_CHARACTERS);
     if (body.left % ID_BYTES !== 0 || !/^[!-~]+ [!-~]+$/.test(`${topic} ${group}`))
       throw new MalformedBytes('a hint about jobs');
     while (body.left > 0) {

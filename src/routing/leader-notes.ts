@@ -75,7 +75,8 @@ export class LeaderNotes implements LeaderNotePort {
     const kind = KINDS[body.u8()];
     if (kind === undefined || this.#ports.leaderOf(peer) !== sender) return;
 
-    const [topic, group] = [body.text(MAX_TOPIC_CHARACTERS), body.text(MAX_GROUP_CHARACTERS)];
+    const topic = body.text(MAX_TOPIC_CHARACTERS);
+    const group = body.text(MAX_GROUP_CHARACTERS);
     const numbers = Object.fromEntries(FIELDS[kind].map((field) => [field, body.u53()]));
     const ids: string[] = [];
     while (body.left >= ID_BYTES) ids.push(Buffer.from(body.bytes(ID_BYTES)).toString('hex').toUpperCase());
