@@ -88,9 +88,10 @@ export class Election {
   postponeForBacklog(): boolean {
     const { config, nowMs, quorum } = this.#core;
     if (this.#hasPostponed || !this.hasLastingBacklog) return false;
+
+    const part = this.#suspected ? RESET_STAGGER_PART * quorum.voters.length : 1;
     this.#hasPostponed = true;
-    this.#deadlineMs =
-      nowMs + config.electionTimeoutMs * (this.#suspected ? RESET_STAGGER_PART * quorum.voters.length : 1);
+    this.#deadlineMs = nowMs + config.electionTimeoutMs * part;
     return true;
   }
 
@@ -101,6 +102,7 @@ export class Election {
   leaderSuspected(leader: ReplicaId): void {
     const { config, nowMs, quorum } = this.#core;
     this.#suspected = true;
+
     const rank = quorum.voters.filter((id) => id < config.id && id !== leader).length;
     const part = RESET_STAGGER_PART * rank + RESET_JITTER_PART * config.random();
     this.#deadlineMs = Math.min(this.#deadlineMs, nowMs + config.electionTimeoutMs * part);
@@ -143,9 +145,12 @@ export class Election {
     const { config, nowMs } = this.#core;
     this.#votes.fill(0);
     this.#votes[config.id] = 1;
-    if (preVote && this.#suspected)
+
+    if (preVote && this.#suspected) {
       this.#deadlineMs = nowMs + config.electionTimeoutMs * PRE_VOTE_RETRY_PART * (1 + config.random());
-    else this.restartTimer();
+    } else {
+      this.restartTimer();
+    }
   }
 
   count(from: ReplicaId, granted: boolean): void {

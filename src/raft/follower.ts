@@ -61,28 +61,34 @@ export class Follower {
   append(message: AppendRequest): void {
     // A snapshot is replacing the log, so entries cannot be appended. Without an answer the leader retries.
     if (this.#installing !== null || !isWellFormed(message)) return;
+
     const { log } = this.#core;
     this.#leaderCommitIndex = Math.max(this.#leaderCommitIndex, message.commitIndex);
     if (!this.#holds(message.prevIndex, message.prevTerm)) {
       this.#reject(message);
       return;
     }
+
     const fresh = this.#firstNotHeld(message.groups);
     if (fresh < message.groups.length) this.#take(message.groups, fresh);
     const lastNew = message.groups.length > 0 ? message.lastIndex : message.prevIndex;
     this.#matchedIndex = Math.max(this.#matchedIndex, Math.min(lastNew, log.lastIndex));
-    const before = this.#core.commitIndex;
+
+    const commitIndexBefore = this.#core.commitIndex;
     this.#commitTo(message.commitIndex);
     if (fresh < message.groups.length) return; // answered when stored
+
     // An empty append that only advances the commit index gets no answer: it would tell the leader nothing and double
     // the traffic. That also holds while the entries before it are being written, as on the slower of two followers:
     // stored() answers for them.
     const isAcknowledged = this.#acknowledgedIndex >= Math.min(message.prevIndex, this.#core.storedIndex);
-    if (message.groups.length > 0 || this.#core.commitIndex === before || !isAcknowledged) this.#ackDue = true;
+    const onlyCommits = message.groups.length === 0 && this.#core.commitIndex !== commitIndexBefore;
+    if (!onlyCommits || !isAcknowledged) this.#ackDue = true;
   }
 
   heartbeat(message: HeartbeatRequest): void {
     this.#commitTo(message.commitIndex);
+
     const { outbox, config, term } = this.#core;
     outbox.messages.push({
       type: 'heartbeatResponse',
@@ -96,6 +102,7 @@ export class Follower {
   snapshot(message: SnapshotRequest): void {
     const { log, outbox } = this.#core;
     if (this.#installing !== null) return;
+
     if (message.index <= this.#core.commitIndex || log.termAt(message.index) === message.lastTerm) {
       // This log already has the snapshot's last entry. The acknowledgement tells the leader where to continue.
       this.#matchedIndex = Math.max(this.#matchedIndex, message.index);
@@ -103,6 +110,7 @@ export class Follower {
       this.#ackDue = true;
       return;
     }
+
     this.#installing = { index: message.index, lastTerm: message.lastTerm };
     outbox.install = { from: message.from, index: message.index, lastTerm: message.lastTerm };
   }
@@ -114,12 +122,14 @@ export class Follower {
       `no snapshot at ${index} was asked for`,
     );
     assert(index > core.commitIndex, `snapshot at ${index} would undo commits up to ${core.commitIndex}`);
+
     this.#installing = null;
     core.log.reset(index, term, position);
     core.storedIndex = index;
     core.commitIndex = index;
     core.memberships.reset(membership);
     membershipChanged(core);
+
     this.#matchedIndex = index;
     this.#answerSnapshot(index, true);
   }
@@ -135,14 +145,15 @@ export class Follower {
    * none, it sends nothing, because a new leader would take the message for the answer to its first probe.
    */
   stored(): void {
-    if (Math.min(this.#core.storedIndex, this.#matchedIndex) > Math.max(this.#acknowledgedIndex, 0))
-      this.#ackDue = true;
+    const acknowledgeableIndex = Math.min(this.#core.storedIndex, this.#matchedIndex);
+    if (acknowledgeableIndex > Math.max(this.#acknowledgedIndex, 0)) this.#ackDue = true;
   }
 
   /** Sends one cumulative acknowledgement for the whole turn. */
   flush(): void {
     const { outbox, config, term, leader, storedIndex } = this.#core;
     if (!this.#ackDue || leader === 0) return;
+
     this.#ackDue = false;
     this.#acknowledgedIndex = Math.min(storedIndex, this.#matchedIndex);
     outbox.messages.push({
@@ -160,10 +171,12 @@ export class Follower {
   #holds(index: number, term: number): boolean {
     const own = this.#core.log.termAt(index);
     if (index > this.#core.commitIndex) return own === term;
+
     // The entry is committed, so the leader has the same one (leader completeness). This holds even if retention
     // removed it here.
-    if (own !== null && own !== term)
+    if (own !== null && own !== term) {
       throw new LogDiverged(`committed entry ${index} has term ${own} here and ${term} at the leader`);
+    }
     return true;
   }
 
@@ -181,15 +194,20 @@ export class Follower {
   #take(groups: readonly GroupMeta[], from: number): void {
     const { log, outbox } = this.#core;
     const first = (groups[from] as GroupMeta).firstIndex;
+
     let truncateFrom: number | null = null;
     if (first <= log.lastIndex) {
-      if (first <= this.#core.commitIndex)
+      if (first <= this.#core.commitIndex) {
         throw new LogDiverged(`the leader has another entry than the committed one at ${first}`);
+      }
+
       log.truncateFrom(first);
-      if (this.#core.memberships.truncateFrom(first)) membershipChanged(this.#core);
+      const hasMembershipChanged = this.#core.memberships.truncateFrom(first);
+      if (hasMembershipChanged) membershipChanged(this.#core);
       this.#core.storedIndex = Math.min(this.#core.storedIndex, first - 1);
       truncateFrom = first;
     }
+
     for (let at = from; at < groups.length; at += 1) this.#append(groups[at] as GroupMeta);
     outbox.toStore(truncateFrom, from === 0 ? groups : groups.slice(from));
   }
@@ -197,6 +215,7 @@ export class Follower {
   #append(group: GroupMeta): void {
     this.#core.log.append(group);
     if (group.membership === undefined) return;
+
     this.#core.memberships.append(group.lastIndex, group.membership);
     membershipChanged(this.#core);
   }
@@ -208,6 +227,7 @@ export class Follower {
   #commitTo(index: number): void {
     const known = Math.min(index, this.#matchedIndex);
     if (known <= this.#core.commitIndex) return;
+
     this.#core.commitIndex = known;
     this.#core.memberships.committed(known);
   }
@@ -218,6 +238,7 @@ export class Follower {
     const hint = log.lastIndexWithTermAtMost(Math.min(message.prevIndex, log.lastIndex), message.prevTerm);
     // Every leader has all committed entries, so the hint need not be lower than the commit index.
     const hintIndex = Math.max(hint, this.#core.commitIndex);
+
     outbox.messages.push({
       type: 'appendResponse',
       from: config.id,
@@ -244,15 +265,18 @@ export class Follower {
 function isWellFormed(message: AppendRequest): boolean {
   const { groups, firstIndex, lastIndex, prevIndex } = message;
   if (groups.length === 0) return lastIndex < firstIndex;
+
   let next = firstIndex;
   let position = 0;
   let term = message.prevTerm;
   for (const group of groups) {
     if (group.firstIndex !== next || group.lastIndex < next || group.position < position) return false;
     if (group.term < term || group.term > message.term) return false;
+
     next = group.lastIndex + 1;
     position = group.position + group.sizeBytes;
     term = group.term;
   }
+
   return firstIndex === prevIndex + 1 && next === lastIndex + 1;
 }

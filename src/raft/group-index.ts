@@ -79,17 +79,20 @@ export class GroupIndex {
   constructor(start: GroupIndexStart, limits: GroupIndexLimits = {}) {
     this.#capacity = limits.exactGroups ?? EXACT_GROUPS;
     assert(this.#capacity > 0 && (this.#capacity & (this.#capacity - 1)) === 0, 'exactGroups is not a power of two');
+
     const slots = Math.min(FIRST_RING_SLOTS, this.#capacity);
     this.#mask = slots - 1;
     this.#ringFirst = new Float64Array(slots);
     this.#ringPosition = new Float64Array(slots);
     this.#ringSize = new Uint32Array(slots);
+
     this.#markStrideBytes = limits.markStrideBytes ?? MARK_STRIDE_BYTES;
     this.#maxMarks = limits.maxMarks ?? MAX_MARKS;
     assert(this.#maxMarks >= 2, 'maxMarks is below 2');
     const marks = Math.min(FIRST_RING_SLOTS, this.#maxMarks);
     this.#markFirst = new Float64Array(marks);
     this.#markPosition = new Float64Array(marks);
+
     this.#startIndex = start.startIndex;
     this.#startTerm = start.startTerm;
     this.#startPosition = start.startPosition;
@@ -124,7 +127,7 @@ export class GroupIndex {
   }
   /** Smallest first index of the exact window; lastIndex + 1 when it is empty. */
   get exactFirstIndex(): number {
-    return this.#ringCount === 0 ? this.#lastIndex + 1 : (this.#ringFirst[this.#ringHead & this.#mask] as number);
+    return this.#ringCount === 0 ? this.#lastIndex + 1 : this.#firstIndexOf(0);
   }
   /** Maximum number of groups that are known exactly. */
   get exactCapacity(): number {
@@ -142,15 +145,19 @@ export class GroupIndex {
     assert(group.term >= this.lastTerm, `term goes back from ${this.lastTerm} to ${group.term}`);
     assertU53(group.position + group.sizeBytes, 'endPosition');
     assertU53(group.lastIndex, 'lastIndex');
+
     if (this.#ringCount === this.#capacity) this.#evictOldest();
     else if (this.#ringCount > this.#mask) this.#widenRing();
+
     if (this.#lastIndex === this.#startIndex) this.#startPosition = group.position;
     if (group.position !== this.#endPosition) this.#heads.set(group.firstIndex, group.position);
+
     const slot = (this.#ringHead + this.#ringCount) & this.#mask;
     this.#ringFirst[slot] = group.firstIndex;
     this.#ringPosition[slot] = group.position;
     this.#ringSize[slot] = group.sizeBytes;
     this.#ringCount += 1;
+
     this.#runs.append(group.firstIndex, group.term);
     this.#lastIndex = group.lastIndex;
     this.#endPosition = group.position + group.sizeBytes;
@@ -170,30 +177,40 @@ export class GroupIndex {
       first.position >= this.#endPosition && lastIndex >= first.firstIndex,
       `summary of ${first.firstIndex} to ${lastIndex}`,
     );
+
     while (this.#ringCount > 0) this.#evictOldest();
     if (this.#lastIndex === this.#startIndex) this.#startPosition = first.position;
     if (first.position !== this.#endPosition) this.#heads.set(first.firstIndex, first.position);
+
     for (const { firstIndex, position } of marks) this.#mark(firstIndex, position);
     for (const { firstIndex, term } of terms) this.#runs.append(firstIndex, term);
     this.#lastIndex = lastIndex;
     this.#endPosition = endPosition;
   }
 
-  /** @param firstIndex in the log @returns null when `firstIndex` is not a known group start */
+  /**
+   * @param firstIndex an index in the log
+   * @returns null when `firstIndex` is not a known group start
+   */
   summary(firstIndex: number, lastIndex: number): GroupSummary | null {
     const head = this.#heads.get(firstIndex);
     if (head === undefined && this.boundaryAtOrBelow(firstIndex) !== firstIndex) return null;
+
     const marks = [{ firstIndex, position: head ?? this.positionAtOrBelow(firstIndex) }];
     const add = (first: number, position: number): void => {
-      const last = marks.at(-1)?.position as number;
-      if (first > firstIndex && first <= lastIndex && position >= last + this.#markStrideBytes)
-        marks.push({ firstIndex: first, position });
+      const lastPosition = marks.at(-1)?.position as number;
+      const isInRange = first > firstIndex && first <= lastIndex;
+      if (isInRange && position >= lastPosition + this.#markStrideBytes) marks.push({ firstIndex: first, position });
     };
-    for (let at = 0; at < this.#markCount; at++) add(this.#markFirst[at] as number, this.#markPosition[at] as number);
+
+    for (let at = 0; at < this.#markCount; at++) {
+      add(this.#markFirst[at] as number, this.#markPosition[at] as number);
+    }
     for (let at = 0; at < this.#ringCount; at++) {
       const slot = (this.#ringHead + at) & this.#mask;
       add(this.#ringFirst[slot] as number, this.#ringPosition[slot] as number);
     }
+
     return { marks, terms: this.#runs.within(firstIndex, lastIndex), lastIndex };
   }
 
@@ -201,10 +218,10 @@ export class GroupIndex {
   truncateFrom(index: number): void {
     if (index === this.#lastIndex + 1) return;
     assert(index > this.#startIndex && index <= this.#lastIndex, `truncation at ${index} is outside the log`);
+
     if (this.#ringCount > 0 && index >= this.exactFirstIndex) {
       const at = this.#ringAtOrBelow(index);
-      const slot = (this.#ringHead + at) & this.#mask;
-      assert(this.#ringFirst[slot] === index, `truncation at ${index}, inside a group`);
+      assert(this.#firstIndexOf(at) === index, `truncation at ${index}, inside a group`);
       this.#endPosition = this.#endAfterTruncation(at);
       this.#ringCount = at;
     } else {
@@ -216,7 +233,10 @@ export class GroupIndex {
       this.#ringCount = 0;
       this.#markCount = mark;
     }
-    for (const first of this.#heads.keys()) if (first >= index) this.#heads.delete(first);
+
+    for (const first of this.#heads.keys()) {
+      if (first >= index) this.#heads.delete(first);
+    }
     this.#runs.truncateFrom(index);
     this.#lastIndex = index - 1;
   }
@@ -225,14 +245,16 @@ export class GroupIndex {
   trimTo(startIndex: number, startTerm: number, startPosition: number): void {
     assert(startIndex >= this.#startIndex && startIndex <= this.#lastIndex, `trim at ${startIndex} is outside the log`);
     assert(this.termAt(startIndex) === startTerm, `trim at ${startIndex} with another term than the log's`);
+
     if (startIndex === this.#lastIndex) {
       this.reset(startIndex, startTerm, startPosition);
       return;
     }
+
     const first = startIndex + 1;
     if (first >= this.exactFirstIndex) {
       const at = this.#ringAtOrBelow(first);
-      assert(this.#ringFirst[(this.#ringHead + at) & this.#mask] === first, `trim at ${startIndex}, inside a group`);
+      assert(this.#firstIndexOf(at) === first, `trim at ${startIndex}, inside a group`);
       this.#ringHead += at;
       this.#ringCount -= at;
       this.#markCount = 0;
@@ -245,7 +267,10 @@ export class GroupIndex {
       this.#markFirst[0] = first;
       this.#markPosition[0] = startPosition;
     }
-    for (const head of this.#heads.keys()) if (head < first) this.#heads.delete(head);
+
+    for (const head of this.#heads.keys()) {
+      if (head < first) this.#heads.delete(head);
+    }
     this.#runs.trimBefore(first);
     this.#startIndex = startIndex;
     this.#startTerm = startTerm;
@@ -258,6 +283,7 @@ export class GroupIndex {
     this.#markCount = 0;
     this.#heads.clear();
     this.#runs.clear();
+
     this.#startIndex = startIndex;
     this.#startTerm = startTerm;
     this.#startPosition = startPosition;
@@ -277,12 +303,15 @@ export class GroupIndex {
     const from = Math.min(index, this.#lastIndex);
     const found = from <= this.#startIndex ? from : this.#runs.lastIndexWithTermAtMost(from, term);
     if (found > this.#startIndex) return found;
-    return from >= this.#startIndex && this.#startTerm <= term ? this.#startIndex : this.#startIndex - 1;
+
+    const startQualifies = from >= this.#startIndex && this.#startTerm <= term;
+    return startQualifies ? this.#startIndex : this.#startIndex - 1;
   }
 
   /** The group that holds `index`, or null when it is outside the log or no longer known exactly. */
   groupContaining(index: number): GroupMeta | null {
     if (index > this.#lastIndex || this.#ringCount === 0 || index < this.exactFirstIndex) return null;
+
     const at = this.#ringAtOrBelow(index);
     const slot = (this.#ringHead + at) & this.#mask;
     return {
@@ -298,8 +327,7 @@ export class GroupIndex {
   boundaryAtOrBelow(index: number): number {
     if (index > this.#lastIndex) return this.#lastIndex + 1;
     if (index <= this.#startIndex + 1) return this.#startIndex + 1;
-    if (index >= this.exactFirstIndex)
-      return this.#ringFirst[(this.#ringHead + this.#ringAtOrBelow(index)) & this.#mask] as number;
+    if (index >= this.exactFirstIndex) return this.#firstIndexOf(this.#ringAtOrBelow(index));
     return this.#markFirst[this.#markAtOrBelow(index)] as number;
   }
 
@@ -307,8 +335,7 @@ export class GroupIndex {
   positionAtOrBelow(index: number): number {
     if (index > this.#lastIndex) return this.#endPosition;
     if (index <= this.#startIndex + 1) return this.#startPosition;
-    if (index >= this.exactFirstIndex)
-      return this.#ringPosition[(this.#ringHead + this.#ringAtOrBelow(index)) & this.#mask] as number;
+    if (index >= this.exactFirstIndex) return this.#positionOf(this.#ringAtOrBelow(index));
     return this.#markPosition[this.#markAtOrBelow(index)] as number;
   }
 
@@ -322,24 +349,26 @@ export class GroupIndex {
    */
   rangeEnd(fromIndex: number, maxBytes: number): number {
     assert(fromIndex > this.#startIndex && fromIndex <= this.#lastIndex, `range from ${fromIndex} is outside the log`);
+
     const limit = this.positionAtOrBelow(fromIndex) + maxBytes;
     if (this.#endPosition <= limit) return this.#lastIndex;
+
     const exactFirst = this.exactFirstIndex;
-    const exactPosition =
-      this.#ringCount === 0 ? this.#endPosition : (this.#ringPosition[this.#ringHead & this.#mask] as number);
+    const exactPosition = this.#ringCount === 0 ? this.#endPosition : this.#positionOf(0);
     if (fromIndex < exactFirst && exactPosition > limit) {
       const from = this.#markAtOrBelow(fromIndex);
       assert(this.#markFirst[from] === fromIndex, `range from ${fromIndex}, which is no boundary`);
+
       // Finds the last mark within the limit. The range ends before a mark or before the ring's first group.
       const last = lastWhere(from, this.#markCount - 1, (mark) => (this.#markPosition[mark] as number) <= limit);
       const next = last > from ? last : from + 1;
-      return (next < this.#markCount ? (this.#markFirst[next] as number) : exactFirst) - 1;
+      const nextFirstIndex = next < this.#markCount ? (this.#markFirst[next] as number) : exactFirst;
+      return nextFirstIndex - 1;
     }
+
     const first = fromIndex < exactFirst ? -1 : this.#ringAtOrBelow(fromIndex);
-    assert(
-      first < 0 || this.#ringFirst[(this.#ringHead + first) & this.#mask] === fromIndex,
-      `range from ${fromIndex}, inside a group`,
-    );
+    assert(first < 0 || this.#firstIndexOf(first) === fromIndex, `range from ${fromIndex}, inside a group`);
+
     const last = lastWhere(first, this.#ringCount - 1, (group) => this.#endOf(group) <= limit);
     return last < 0 ? exactFirst - 1 : this.#lastIndexOf(last);
   }
@@ -360,6 +389,15 @@ export class GroupIndex {
   #endAfterTruncation(at: number): number {
     if (at > 0) return this.#endOf(at - 1);
     if (this.#markCount === 0) return this.#startPosition; // the whole log is truncated
+    return this.#positionOf(at);
+  }
+
+  /** First index of the group at offset `at` of the ring. */
+  #firstIndexOf(at: number): number {
+    return this.#ringFirst[(this.#ringHead + at) & this.#mask] as number;
+  }
+
+  #positionOf(at: number): number {
     return this.#ringPosition[(this.#ringHead + at) & this.#mask] as number;
   }
 
@@ -369,17 +407,15 @@ export class GroupIndex {
   }
 
   #lastIndexOf(at: number): number {
-    return at + 1 < this.#ringCount
-      ? (this.#ringFirst[(this.#ringHead + at + 1) & this.#mask] as number) - 1
-      : this.#lastIndex;
+    return at + 1 < this.#ringCount ? this.#firstIndexOf(at + 1) - 1 : this.#lastIndex;
   }
 
   /** Offset in the ring of the last group that starts at or below `index`. The caller makes sure that there is one. */
   #ringAtOrBelow(index: number): number {
     const last = this.#ringCount - 1;
     // Most lookups are for the last group.
-    if ((this.#ringFirst[(this.#ringHead + last) & this.#mask] as number) <= index) return last;
-    return lastWhere(0, last, (group) => (this.#ringFirst[(this.#ringHead + group) & this.#mask] as number) <= index);
+    if (this.#firstIndexOf(last) <= index) return last;
+    return lastWhere(0, last, (group) => this.#firstIndexOf(group) <= index);
   }
 
   #markAtOrBelow(index: number): number {
@@ -405,8 +441,10 @@ export class GroupIndex {
   #mark(firstIndex: number, position: number): void {
     const last = this.#markCount - 1;
     if (last >= 0 && position < (this.#markPosition[last] as number) + this.#markStrideBytes) return;
+
     if (this.#markCount === this.#maxMarks) this.#thinMarks();
     else if (this.#markCount === this.#markFirst.length) this.#widenMarks();
+
     this.#markFirst[this.#markCount] = firstIndex;
     this.#markPosition[this.#markCount] = position;
     this.#markCount += 1;
@@ -416,6 +454,7 @@ export class GroupIndex {
     const first = this.#markFirst;
     const position = this.#markPosition;
     const length = Math.min(2 * first.length, this.#maxMarks);
+
     this.#markFirst = new Float64Array(length);
     this.#markPosition = new Float64Array(length);
     this.#markFirst.set(first);
@@ -428,6 +467,7 @@ export class GroupIndex {
       this.#markFirst[at] = this.#markFirst[at * 2] as number;
       this.#markPosition[at] = this.#markPosition[at * 2] as number;
     }
+
     this.#markCount = kept;
     this.#markStrideBytes *= 2;
   }

@@ -50,6 +50,7 @@ export class Leader {
   membershipChanged(): void {
     const { config, others, memberships, log, nowMs } = this.#core;
     const { learners } = memberships.current;
+
     this.#peers = others.map(
       (id) => this.#byId[id] ?? new Progress(id, false, log.lastIndex + 1, config.maxInflightMessages, nowMs),
     );
@@ -58,8 +59,12 @@ export class Leader {
       this.#byId[peer.id] = peer;
       peer.learner = learners.includes(peer.id);
     }
-    for (let id = 0; id < this.#match.length; id++) if (this.#byId[id] === undefined) this.#match[id] = 0;
+
+    for (let id = 0; id < this.#match.length; id++) {
+      if (this.#byId[id] === undefined) this.#match[id] = 0;
+    }
     if (this.#transferTo !== 0 && !this.#core.quorum.isVoter(this.#transferTo)) this.#transferTo = 0;
+
     this.advanceCommit();
     // The remaining voters may all have answered the open read round. No further response would finish it then, and
     // later reads would hang.
@@ -93,15 +98,19 @@ export class Leader {
   tick(): 'ok' | 'quorumSilent' | 'diskStuck' {
     const { nowMs, config, storedIndex, log, quorum } = this.#core;
     if (!this.quorumFresh(nowMs)) return 'quorumSilent';
+
     const isOnlyVoter = quorum.voters.length === 1 && quorum.isVoter(config.id);
-    if (isOnlyVoter || storedIndex === log.lastIndex || storedIndex !== this.#storedSeen) {
+    const isDiskKeepingUp = storedIndex === log.lastIndex || storedIndex !== this.#storedSeen;
+    if (isOnlyVoter || isDiskKeepingUp) {
       this.#storedSeen = storedIndex;
       this.#storedSeenMs = nowMs;
     } else if (nowMs - this.#storedSeenMs >= config.electionTimeoutMs) {
       return 'diskStuck';
     }
+
     // Thesis 3.10: a transfer is abandoned after an election timeout, so that the leader accepts proposals again.
     if (this.#transferTo !== 0 && nowMs >= this.#transferDeadlineMs) this.#transferTo = 0;
+
     if (nowMs >= this.#heartbeatAtMs) {
       this.#heartbeatDue = true;
       this.#heartbeatAtMs = nowMs + config.heartbeatIntervalMs;
@@ -112,7 +121,9 @@ export class Leader {
   /** The earliest of the deadlines that tick() checks. */
   get dueMs(): number {
     const { config, storedIndex, log } = this.#core;
-    let dueMs = Math.min(this.#heartbeatAtMs, this.#quorumHeardMs(Number.POSITIVE_INFINITY) + config.electionTimeoutMs);
+    const quorumDeadlineMs = this.#quorumHeardMs(Number.POSITIVE_INFINITY) + config.electionTimeoutMs;
+
+    let dueMs = Math.min(this.#heartbeatAtMs, quorumDeadlineMs);
     if (storedIndex !== log.lastIndex) dueMs = Math.min(dueMs, this.#storedSeenMs + config.electionTimeoutMs);
     return this.#transferTo === 0 ? dueMs : Math.min(dueMs, this.#transferDeadlineMs);
   }
@@ -139,6 +150,7 @@ export class Leader {
     const { log, commitIndex, config } = this.#core;
     if (log.lastIndex < this.#termStartIndex) return true; // without this term's no-op no entry of older terms commits
     if (this.#transferTo !== 0) return false;
+
     if (commitIndex === log.lastIndex) return true;
     if (this.uncommittedBytes + sizeBytes > config.maxUncommittedBytes) return false;
     // Truncation needs exact group starts, so the uncommitted tail must fit into the index's exact window.
@@ -147,10 +159,11 @@ export class Leader {
 
   propose(group: GroupMeta): boolean {
     assert(group.term === this.#core.term, `proposal of term ${group.term} in term ${this.#core.term}`);
+
     // The wait for an idle disk begins with this group, however long ago the last tick was.
     if (this.#core.storedIndex === this.#core.log.lastIndex) this.#storedSeenMs = this.#core.nowMs;
-    // No limits are checked here: the CommitLog already holds the group. canPropose() checks them before a group is
-    // created.
+
+    // No limits apply here: the CommitLog already holds the group. canPropose() checks them before it is created.
     this.#core.log.append(group);
     if (group.membership !== undefined) {
       assert(this.mayChangeMembership, `a second change of membership at ${group.firstIndex}`);
@@ -170,6 +183,7 @@ export class Leader {
     this.#match[core.config.id] = core.storedIndex;
     const index = core.quorum.reached(this.#match);
     if (index <= core.commitIndex || index < this.#termStartIndex) return;
+
     core.commitIndex = index;
     core.memberships.committed(index);
   }
@@ -184,29 +198,33 @@ export class Leader {
   heartbeatResponse(message: HeartbeatResponse): void {
     const peer = this.#heard(message.from);
     if (peer === undefined) return;
+
     const { nowMs, config, log } = this.#core;
     // After a heartbeat interval without progress the answer to a probe counts as lost, so the probe may be sent again.
     if (nowMs - peer.progressMs >= config.heartbeatIntervalMs) peer.waiting = false;
+
     if (message.readContext > peer.readRound) {
       peer.readRound = message.readContext;
       this.#finishReads();
     }
-    if (peer.state === 'snapshot' && nowMs - peer.snapshotSentMs >= config.electionTimeoutMs)
+
+    if (peer.state === 'snapshot' && nowMs - peer.snapshotSentMs >= config.electionTimeoutMs) {
       this.#requestSnapshot(peer);
-    if (
-      peer.state === 'replicate' &&
-      peer.matchIndex < log.lastIndex &&
-      nowMs - peer.progressMs >= config.heartbeatIntervalMs
-    ) {
+    }
+
+    const isBehind = peer.state === 'replicate' && peer.matchIndex < log.lastIndex;
+    if (isBehind && nowMs - peer.progressMs >= config.heartbeatIntervalMs) {
       peer.nudgeDue = true;
       peer.progressMs = nowMs;
     }
+
     if (peer.id === this.#transferTo) this.#finishTransfer(peer);
   }
 
   snapshotResponse(message: SnapshotResponse): void {
     const peer = this.#heard(message.from);
     if (peer === undefined || peer.state !== 'snapshot' || message.index !== peer.snapshotIndex) return;
+
     if (message.success) {
       this.#acknowledged(peer, message.index);
     } else {
@@ -220,14 +238,14 @@ export class Leader {
   readIndex(context: number): void {
     // Until an entry of this term is committed, the commit index may be lower than that of earlier leaders, and a read
     // could be stale.
-    if (this.#core.commitIndex < this.#termStartIndex || !this.#reads.add(context)) {
-      this.#core.outbox.reads.push({ context, index: null });
-    }
+    const isQueued = this.#core.commitIndex >= this.#termStartIndex && this.#reads.add(context);
+    if (!isQueued) this.#core.outbox.reads.push({ context, index: null });
   }
 
   transfer(to: ReplicaId): boolean {
     const peer = this.#byId[to];
     if (peer === undefined || !this.#core.quorum.isVoter(to) || this.#transferTo !== 0) return false;
+
     this.#transferTo = to;
     this.#transferDeadlineMs = this.#core.nowMs + this.#core.config.electionTimeoutMs;
     this.#finishTransfer(peer);
@@ -238,8 +256,10 @@ export class Leader {
   handOver(): void {
     let best: Progress | null = null;
     for (const peer of this.#peers) {
-      if (this.#core.quorum.isVoter(peer.id) && (best === null || peer.matchIndex > best.matchIndex)) best = peer;
+      if (!this.#core.quorum.isVoter(peer.id)) continue;
+      if (best === null || peer.matchIndex > best.matchIndex) best = peer;
     }
+
     if (best !== null) this.#sendTimeoutNow(best);
   }
 
@@ -251,6 +271,7 @@ export class Leader {
   connectionLost(id: ReplicaId): void {
     const peer = this.#byId[id];
     if (peer === undefined) return;
+
     peer.becomeProbe(peer.state === 'replicate' ? peer.matchIndex + 1 : peer.nextIndex);
     this.#match[id] = 0;
   }
@@ -266,6 +287,7 @@ export class Leader {
   /** Called at the end of a turn: queues all messages that may be sent. */
   flush(): void {
     this.#beginReads();
+
     for (const peer of this.#peers) {
       if (this.#heartbeatDue) this.#sendHeartbeat(peer);
       if (peer.state === 'probe') this.#probe(peer);
@@ -282,10 +304,12 @@ export class Leader {
 
   #acknowledged(peer: Progress, lastIndex: number): void {
     if (lastIndex > this.#core.log.lastIndex) return; // from a faulty peer: the leader has no such entry
-    const news = peer.acknowledged(lastIndex);
+
+    const hasAdvanced = peer.acknowledged(lastIndex);
     if (peer.state === 'probe' && lastIndex >= peer.matchIndex) peer.becomeReplicate();
     if (peer.state === 'snapshot' && peer.matchIndex >= peer.snapshotIndex) peer.becomeReplicate();
-    if (!news && lastIndex <= (this.#match[peer.id] as number)) return;
+    if (!hasAdvanced && lastIndex <= (this.#match[peer.id] as number)) return;
+
     peer.progressMs = this.#core.nowMs;
     this.#match[peer.id] = lastIndex;
     this.advanceCommit();
@@ -301,17 +325,20 @@ export class Leader {
       peer.lost();
       this.#match[peer.id] = 0;
     }
+
     if (peer.state === 'replicate') {
       peer.becomeProbe(peer.matchIndex + 1);
     } else if (answersProbe) {
       const { log } = this.#core;
       const agreed = log.lastIndexWithTermAtMost(message.lastIndex, message.hintTerm);
-      peer.becomeProbe(Math.max(peer.matchIndex + 1, Math.min(message.rejectedIndex, agreed + 1)));
+      const hintedNextIndex = Math.min(message.rejectedIndex, agreed + 1);
+      peer.becomeProbe(Math.max(peer.matchIndex + 1, hintedNextIndex));
     }
   }
 
   #beginReads(): void {
     if (!this.#reads.canBegin) return;
+
     this.#reads.begin(this.#core.commitIndex);
     this.#heartbeatDue = true;
     this.#finishReads();
@@ -320,6 +347,7 @@ export class Leader {
   #finishReads(): void {
     const round = this.#reads.openRound;
     if (round === 0) return;
+
     for (const peer of this.#peers) this.#scratch[peer.id] = peer.readRound;
     this.#scratch[this.#core.config.id] = round;
     if (this.#core.quorum.reached(this.#scratch) >= round) this.#reads.finish(this.#core.outbox.reads);
@@ -338,6 +366,7 @@ export class Leader {
     const { outbox, config, term, commitIndex } = this.#core;
     const usable = Math.min(peer.matchIndex, commitIndex);
     peer.sentCommit = Math.max(peer.sentCommit, usable);
+
     outbox.messages.push({
       type: 'heartbeatRequest',
       from: config.id,
@@ -350,40 +379,47 @@ export class Leader {
 
   #probe(peer: Progress): void {
     const { log, config, nowMs } = this.#core;
-    // The first probe of a term waits for the no-op, so that it carries it. The driver appends the no-op in the same
-    // turn.
+    // A term's first probe waits for the no-op, so that it carries it. The driver appends the no-op in the same turn.
     if (peer.waiting || log.lastIndex < this.#termStartIndex) return;
     if (peer.nextIndex < log.firstIndex) {
       this.#requestSnapshot(peer);
       return;
     }
+
     const from = log.boundaryAtOrBelow(peer.nextIndex);
     peer.waiting = true;
     peer.progressMs = nowMs;
     peer.probedIndex = from - 1;
-    this.#sendAppend(peer, from, from > log.lastIndex ? from - 1 : log.rangeEnd(from, config.maxAppendBytes));
+
+    const to = from > log.lastIndex ? from - 1 : log.rangeEnd(from, config.maxAppendBytes);
+    this.#sendAppend(peer, from, to);
   }
 
   #replicate(peer: Progress): void {
     const { log, config, commitIndex } = this.#core;
+
     let sent = false;
     while (peer.nextIndex <= log.lastIndex && !peer.windowIsFull) {
       if (peer.nextIndex < log.firstIndex) {
         this.#requestSnapshot(peer);
         return;
       }
+
       // For a slow follower, nextIndex may be older than the exact window and is rounded down. The follower ignores
       // groups that it has.
       const from = log.boundaryAtOrBelow(peer.nextIndex);
       const capacityBytes = config.maxInflightBytes - peer.inflightBytes;
-      const to = log.rangeEnd(from, Math.min(config.maxAppendBytes, Math.max(capacityBytes, 0)));
+      const maxBytes = Math.min(config.maxAppendBytes, Math.max(capacityBytes, 0));
+      const to = log.rangeEnd(from, maxBytes);
       const sizeBytes = log.rangeBytes(from, to);
       // A single group larger than the window is sent when no other message is in flight.
       if (sizeBytes > capacityBytes && peer.inflightMessages > 0) break;
+
       this.#sendAppend(peer, from, to);
       peer.sent(to, sizeBytes);
       sent = true;
     }
+
     const usable = Math.min(commitIndex, peer.nextIndex - 1);
     if (!sent && (peer.nudgeDue || usable > peer.sentCommit)) {
       if (peer.nextIndex < log.firstIndex) this.#requestSnapshot(peer);
@@ -396,6 +432,7 @@ export class Leader {
     const { outbox, config, term, log, commitIndex } = this.#core;
     const prevTerm = log.termAt(firstIndex - 1);
     assert(prevTerm !== null, `no term is known at ${firstIndex - 1}`);
+
     peer.sentCommit = Math.max(peer.sentCommit, Math.min(commitIndex, lastIndex));
     outbox.messages.push({
       type: 'appendRequest',
@@ -414,6 +451,7 @@ export class Leader {
   #requestSnapshot(peer: Progress): void {
     const { outbox, config, term, log, nowMs } = this.#core;
     peer.becomeSnapshot(log.startIndex, nowMs);
+
     outbox.messages.push({
       type: 'snapshotRequest',
       from: config.id,

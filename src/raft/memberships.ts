@@ -1,9 +1,7 @@
 import { assert } from '../base/assert.ts';
 import type { Membership, ReplicaId } from './types.ts';
 
-/**
- * Limit for memberships in the log after the newest one that is known to be committed. A leader proposes one at a time.
- */
+/** Limit for memberships after the newest one that is known to be committed. A leader proposes one at a time. */
 const MAX_UNCOMMITTED = 1024;
 
 export interface MembershipAt {
@@ -45,10 +43,10 @@ export class Memberships {
    * campaign until the change is committed.
    */
   mayLead(id: ReplicaId, isSelf: (membership: Membership) => boolean = () => true): boolean {
-    return this.#known.some(
-      ({ membership }) =>
-        (membership.voters.includes(id) || (membership.outgoing?.includes(id) ?? false)) && isSelf(membership),
-    );
+    return this.#known.some(({ membership }) => {
+      const isVoter = membership.voters.includes(id) || (membership.outgoing?.includes(id) ?? false);
+      return isVoter && isSelf(membership);
+    });
   }
 
   get #last(): MembershipAt {
@@ -59,6 +57,7 @@ export class Memberships {
     assert(index > this.index, `membership at ${index} is not behind the one at ${this.index}`);
     assert(membership.voters.length > 0, `a membership without voters at ${index}`);
     assert(this.#known.length <= MAX_UNCOMMITTED, 'too many uncommitted memberships');
+
     this.#known.push({ index, membership });
   }
 
@@ -72,12 +71,14 @@ export class Memberships {
 
   /** Drops memberships before the newest committed one: no truncation can restore them. */
   committed(commitIndex: number): void {
-    while (this.#known.length > 1 && (this.#known[1] as MembershipAt).index <= commitIndex) this.#known.shift();
+    while (this.#known.length > 1 && (this.#known[1] as MembershipAt).index <= commitIndex) {
+      this.#known.shift();
+    }
   }
 
   /**
-   * A snapshot replaced the log. Without a membership in it the committed one stays. Later ones are dropped with the
-   * log.
+   * A snapshot replaced the log. If the snapshot has no membership, the committed one stays. Later memberships are
+   * dropped with the log.
    */
   reset(base: MembershipAt = this.#known[0] as MembershipAt): void {
     this.#known.length = 0;

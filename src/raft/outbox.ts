@@ -31,28 +31,30 @@ export class Outbox {
   }
 
   take(term: number, votedFor: number, commitIndex: number, role: Role, leader: number): Effects {
-    const hardState = term !== this.#term || votedFor !== this.#votedFor ? { term, votedFor } : null;
-    const roleChange =
-      role !== this.#role || term !== this.#roleTerm || leader !== this.#leader ? { role, term, leader } : null;
+    const hasHardStateChanged = term !== this.#term || votedFor !== this.#votedFor;
+    const hasRoleChanged = role !== this.#role || term !== this.#roleTerm || leader !== this.#leader;
     const effects: Effects = {
-      hardState,
+      hardState: hasHardStateChanged ? { term, votedFor } : null,
       store: this.store.length > 0 ? this.store : NO_STORE,
       messages: this.messages.length > 0 ? this.messages : NO_MESSAGES,
       commitIndex: commitIndex !== this.#commitIndex ? commitIndex : null,
       reads: this.reads.length > 0 ? this.reads : NO_READS,
-      roleChange,
+      roleChange: hasRoleChanged ? { role, term, leader } : null,
       install: this.install,
     };
+
     if (this.store.length > 0) this.store = [];
     if (this.messages.length > 0) this.messages = [];
     if (this.reads.length > 0) this.reads = [];
     this.install = null;
+
     this.#term = term;
     this.#votedFor = votedFor;
     this.#commitIndex = commitIndex;
     this.#role = role;
     this.#roleTerm = term;
     this.#leader = leader;
+
     return effects;
   }
 }

@@ -79,6 +79,7 @@ export class Progress {
     const slot = (this.#inflightHead + this.inflightMessages) % this.#inflightEnd.length;
     this.#inflightEnd[slot] = lastIndex;
     this.#inflightSize[slot] = sizeBytes;
+
     this.inflightMessages += 1;
     this.inflightBytes += sizeBytes;
     this.nextIndex = lastIndex + 1;
@@ -91,6 +92,7 @@ export class Progress {
       this.inflightMessages -= 1;
       this.#inflightHead = (this.#inflightHead + 1) % this.#inflightEnd.length;
     }
+
     if (index <= this.matchIndex) return false;
     this.matchIndex = index;
     this.nextIndex = Math.max(this.nextIndex, index + 1);

@@ -17,6 +17,7 @@ export class Quorum {
   constructor(membership: Membership) {
     this.#sets = membership.outgoing === null ? [membership.voters] : [membership.voters, membership.outgoing];
     this.voters = [...new Set(this.#sets.flat())].sort((a, b) => a - b);
+
     for (const id of [...this.voters, ...membership.learners]) {
       assert(Number.isInteger(id) && id >= 1 && id <= MAX_REPLICAS, `replica id ${id} is not in 1…${MAX_REPLICAS}`);
     }
@@ -33,6 +34,7 @@ export class Quorum {
     for (const set of this.#sets) {
       const count = set.length;
       if (count === 0) continue;
+
       // Insertion sort, ascending: at most seven values.
       for (let at = 0; at < count; at += 1) {
         const value = values[set[at] as number] as number;
@@ -43,8 +45,10 @@ export class Quorum {
         }
         this.#scratch[hole] = value;
       }
+
       least = Math.min(least, this.#scratch[count - (count >> 1) - 1] as number);
     }
+
     // Without voters there is no majority.
     return this.voters.length === 0 ? Number.NEGATIVE_INFINITY : least;
   }
@@ -52,11 +56,15 @@ export class Quorum {
   /** Outcome of an election. @param votes by replica id: 1 granted, -1 refused, 0 no answer yet */
   tally(votes: Float64Array): 'won' | 'lost' | 'open' {
     if (this.reached(votes) >= 1) return 'won';
+
     for (const set of this.#sets) {
       let possible = 0;
-      for (const id of set) if ((votes[id] as number) >= 0) possible += 1;
+      for (const id of set) {
+        if ((votes[id] as number) >= 0) possible += 1;
+      }
       if (set.length > 0 && possible < (set.length >> 1) + 1) return 'lost';
     }
+
     return 'open';
   }
 }

@@ -28,8 +28,8 @@ import type {
  * # Raft, without a clock, a disk or a network
  *
  * One `Raft` is one replica's consensus state. The driver reports events to it and carries out the effects that it
- * returns.
- * It knows write groups (`GroupMeta`), not bytes. One driver calls it from one event loop; calls must not be nested.
+ * returns. It knows write groups (`GroupMeta`), not bytes. One driver calls it from one event loop; calls must not be
+ * nested.
  *
  * Sources: "paper" is Ongaro and Ousterhout, In Search of an Understandable Consensus Algorithm (extended version);
  * "thesis" is Ongaro, Consensus: Bridging Theory and Practice.
@@ -108,9 +108,11 @@ export class Raft implements RaftCore {
       config.electionTimeoutMs > config.heartbeatIntervalMs,
       'electionTimeoutMs must be above heartbeatIntervalMs',
     );
+
     const base = { index: config.membershipIndex ?? 0, membership: config.membership };
     const memberships = new Memberships(base, config.laterMemberships);
     memberships.committed(committedIndex);
+
     // The log may have a newer term than the hard state. This replica then got entries from that term's leader but
     // never voted in the term.
     const known = hardState.term >= log.lastTerm ? hardState : { term: log.lastTerm, votedFor: 0 };
@@ -130,6 +132,7 @@ export class Raft implements RaftCore {
       storedIndex: log.lastIndex,
     };
     membershipChanged(this.#core);
+
     this.#election = new Election(this.#core);
     this.#follower = new Follower(this.#core);
   }
@@ -194,14 +197,16 @@ export class Raft implements RaftCore {
 
   setTime(nowMs: number): void {
     const core = this.#core;
-    if (this.#ticked && nowMs < core.nowMs)
+    if (this.#ticked && nowMs < core.nowMs) {
       assert(false, `the monotonic clock went back from ${core.nowMs} to ${nowMs}`);
+    }
     core.nowMs = nowMs;
   }
 
   tick(nowMs: number): void {
     const core = this.#core;
     this.setTime(nowMs);
+
     if (!this.#ticked) {
       this.#ticked = true;
       // A single voter needs no other votes, so it campaigns without waiting for a timeout.
@@ -209,6 +214,7 @@ export class Raft implements RaftCore {
       else this.#election.restartTimer();
       return;
     }
+
     if (this.#leading !== null) {
       const verdict = this.#leading.tick();
       if (verdict === 'quorumSilent') this.#becomeFollower(core.term, 0);
@@ -219,6 +225,7 @@ export class Raft implements RaftCore {
       }
       return;
     }
+
     if (!this.#election.isDue) return;
     if (!this.#election.mayCampaign || this.#follower.isInstalling) this.#election.restartTimer();
     else if (!this.#election.postponeForBacklog()) this.#preCampaign();
@@ -228,12 +235,18 @@ export class Raft implements RaftCore {
     const core = this.#core;
     // The sender need not be a known member: a replica that is behind may not know yet that its leader or a candidate
     // was added.
-    if (message.to !== core.config.id || message.from === core.config.id || !isReplicaId(message.from)) return;
+    const isFromPeer = message.from !== core.config.id && isReplicaId(message.from);
+    if (message.to !== core.config.id || !isFromPeer) return;
+
     if (message.term < core.term) {
       this.#answerOlderTerm(message);
       return;
     }
-    if (message.term > core.term && !this.#adoptTerm(message)) return;
+    if (message.term > core.term) {
+      const isRelevant = this.#adoptTerm(message);
+      if (!isRelevant) return;
+    }
+
     this.#dispatch(message);
   }
 
@@ -248,8 +261,10 @@ export class Raft implements RaftCore {
   stored(lastIndex: number, term: number): void {
     const core = this.#core;
     if (lastIndex <= core.storedIndex || core.log.termAt(lastIndex) !== term) return;
+
     core.storedIndex = lastIndex;
     if (lastIndex === core.log.lastIndex) this.#election.diskStuck = false;
+
     if (this.#leading !== null) this.#leading.advanceCommit();
     else this.#follower.stored();
   }
@@ -268,6 +283,7 @@ export class Raft implements RaftCore {
       this.#leading.connectionLost(id);
       return;
     }
+
     if (this.#core.role !== 'follower' || this.#core.leader !== id) return;
     this.#follower.connectionLost();
     this.#core.leader = 0;
@@ -281,6 +297,7 @@ export class Raft implements RaftCore {
   stepDown(): void {
     this.#election.barred = true;
     if (this.#core.role === 'follower') return;
+
     this.#leading?.handOver();
     this.#becomeFollower(this.#core.term, 0);
   }
@@ -325,8 +342,10 @@ export class Raft implements RaftCore {
       this.#leading.handOver();
       this.#becomeFollower(this.#core.term, 0);
     }
+
     if (this.#leading !== null) this.#leading.flush();
     else this.#follower.flush();
+
     const { outbox, term, votedFor, commitIndex, role, leader } = this.#core;
     return outbox.take(term, votedFor, commitIndex, role, leader);
   }
@@ -351,6 +370,7 @@ export class Raft implements RaftCore {
   #answerOlderTerm(message: Message): void {
     const { outbox, config, term } = this.#core;
     const reply = { from: config.id, to: message.from, term };
+
     switch (message.type) {
       case 'appendRequest':
         outbox.messages.push({
@@ -437,8 +457,9 @@ export class Raft implements RaftCore {
         this.#leading?.snapshotResponse(message);
         return;
       case 'timeoutNow':
-        if (this.#core.role === 'follower' && this.#election.mayCampaign && !this.#follower.isInstalling)
+        if (this.#core.role === 'follower' && this.#election.mayCampaign && !this.#follower.isInstalling) {
           this.#campaign(true);
+        }
         return;
       default:
         unreachable(message);
@@ -458,6 +479,7 @@ export class Raft implements RaftCore {
       this.#isUnused(message.term) &&
       !this.#election.hasLiveLeader &&
       this.#election.mayGrant(message.lastIndex, message.lastTerm);
+
     outbox.messages.push({
       type: 'preVoteResponse',
       from: config.id,
@@ -474,17 +496,19 @@ export class Raft implements RaftCore {
    */
   #isUnused(term: number): boolean {
     const { votedFor, leader, log, term: own } = this.#core;
-    return term > own || (term === own && votedFor === 0 && leader === 0 && log.lastTerm < term);
+    if (term > own) return true;
+    return term === own && votedFor === 0 && leader === 0 && log.lastTerm < term;
   }
 
   #onVoteRequest(message: VoteRequest): void {
     const core = this.#core;
-    const free = core.votedFor === message.from || (core.votedFor === 0 && core.leader === 0);
-    const granted = free && this.#election.mayGrant(message.lastIndex, message.lastTerm);
+    const isFreeToVote = core.votedFor === message.from || (core.votedFor === 0 && core.leader === 0);
+    const granted = isFreeToVote && this.#election.mayGrant(message.lastIndex, message.lastTerm);
     if (granted) {
       core.votedFor = message.from;
       this.#election.restartTimer();
     }
+
     core.outbox.messages.push({
       type: 'voteResponse',
       from: core.config.id,
@@ -498,6 +522,7 @@ export class Raft implements RaftCore {
     const core = this.#core;
     const wanted: Role = message.type === 'voteResponse' ? 'candidate' : 'preCandidate';
     if (core.role !== wanted || !core.quorum.isVoter(message.from)) return;
+
     this.#election.count(message.from, message.granted);
     const outcome = this.#election.outcome();
     if (outcome === 'lost') this.#becomeFollower(core.term, 0);
@@ -510,11 +535,13 @@ export class Raft implements RaftCore {
     const core = this.#core;
     core.role = 'preCandidate';
     core.leader = 0;
+
     this.#election.beginRound(true);
     if (this.#election.outcome() === 'won') {
       this.#campaign(false);
       return;
     }
+
     this.#askVoters('preVoteRequest', core.term + 1, false);
   }
 
@@ -526,11 +553,13 @@ export class Raft implements RaftCore {
     core.term += 1;
     core.votedFor = core.config.id;
     this.#follower.forgetLeader();
+
     this.#election.beginRound(false);
     if (this.#election.outcome() === 'won') {
       this.#becomeLeader();
       return;
     }
+
     this.#askVoters('voteRequest', core.term, transfer);
   }
 
@@ -557,8 +586,10 @@ export class Raft implements RaftCore {
       core.votedFor = 0;
       this.#follower.forgetLeader();
     }
+
     core.role = 'follower';
     core.leader = leader;
+
     if (this.#leading === null) return;
     this.#leading.stop();
     this.#leading = null;

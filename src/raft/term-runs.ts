@@ -27,8 +27,10 @@ export class TermRuns {
     const last = this.lastTerm(0);
     assert(term >= last, `term goes back from ${last} to ${term} at index ${firstIndex}`);
     if (this.#count > 0 && term === last) return;
+
     assert(this.#count < MAX_TERM_RUNS, 'more terms in the log than MAX_TERM_RUNS');
     if (this.#count === this.#first.length) this.#grow();
+
     this.#first[this.#count] = firstIndex;
     this.#term[this.#count] = term;
     this.#count += 1;
@@ -45,6 +47,7 @@ export class TermRuns {
   lastIndexWithTermAtMost(index: number, term: number): number {
     const run = this.#runAt(index);
     if (run >= 0 && (this.#term[run] as number) <= term) return index;
+
     const newer = firstWhere(0, run, (at) => (this.#term[at] as number) > term);
     return newer === 0 ? 0 : (this.#first[newer] as number) - 1;
   }
@@ -52,8 +55,10 @@ export class TermRuns {
   /** Where each term of a range begins; the first one at `firstIndex`, which is in the log. */
   within(firstIndex: number, lastIndex: number): { firstIndex: number; term: number }[] {
     const runs = [{ firstIndex, term: this.termAt(firstIndex) }];
-    for (let run = this.#runAt(firstIndex) + 1; run < this.#count && (this.#first[run] as number) <= lastIndex; run++) {
-      runs.push({ firstIndex: this.#first[run] as number, term: this.#term[run] as number });
+    for (let run = this.#runAt(firstIndex) + 1; run < this.#count; run++) {
+      const first = this.#first[run] as number;
+      if (first > lastIndex) break;
+      runs.push({ firstIndex: first, term: this.#term[run] as number });
     }
     return runs;
   }
@@ -66,6 +71,7 @@ export class TermRuns {
   trimBefore(firstIndex: number): void {
     const run = this.#runAt(firstIndex);
     if (run <= 0) return;
+
     this.#first.copyWithin(0, run, this.#count);
     this.#term.copyWithin(0, run, this.#count);
     this.#count -= run;
@@ -88,6 +94,7 @@ export class TermRuns {
     const term = new Float64Array(capacity);
     first.set(this.#first);
     term.set(this.#term);
+
     this.#first = first;
     this.#term = term;
   }

@@ -21,8 +21,8 @@ export interface GroupMeta {
   /** Padded size, a multiple of the block size. */
   readonly sizeBytes: number;
   /**
-   * Set when the group is one membership entry, which is always alone in its group. It is in force once it is in the
-   * log.
+   * Set when the group is a membership entry, which is always alone in its group. The membership is in force as soon
+   * as the entry is in the log.
    */
   readonly membership?: Membership;
 }
@@ -39,9 +39,8 @@ export interface HardState {
 
 /**
  * The voters and learners of a group (paper section 6; thesis 4.2.1 learners, 4.3 joint consensus: `outgoing` is null
- * outside it).
- * A replica that was not added to a group yet has a membership without voters: it accepts a leader's entries and never
- * campaigns.
+ * outside it). A replica that was not added to a group yet has a membership without voters: it accepts a leader's
+ * entries and never campaigns.
  */
 export interface Membership {
   readonly voters: readonly ReplicaId[];
@@ -78,9 +77,9 @@ export interface VoteResponse extends MessageBase {
 }
 
 /**
- * AppendEntries. The core names the range to send (`firstIndex`…`lastIndex`, whole groups; empty when lastIndex <
- * firstIndex).
- * The sending driver adds the bytes of these groups, and the receiving driver decodes `groups` from them.
+ * AppendEntries. The core names the range to send: `firstIndex`…`lastIndex`, in whole groups. The range is empty when
+ * lastIndex < firstIndex. The sending driver adds the bytes of these groups, and the receiving driver decodes `groups`
+ * from them.
  */
 export interface AppendRequest extends MessageBase {
   readonly type: 'appendRequest';
@@ -95,8 +94,8 @@ export interface AppendRequest extends MessageBase {
 export interface AppendResponse extends MessageBase {
   readonly type: 'appendResponse';
   /**
-   * false: prevIndex/prevTerm did not match; `lastIndex`, `hintTerm` say where to try next. A rejection counts as
-   * contact.
+   * false: prevIndex or prevTerm did not match, and `lastIndex` and `hintTerm` say where to try next. A rejection
+   * counts as contact.
    */
   readonly success: boolean;
   /**
@@ -161,8 +160,8 @@ export interface Effects {
   /** Must be on stable storage before `messages`, or any later message with this term or vote, is sent. */
   readonly hardState: HardState | null;
   /**
-   * Follower: truncate the log from index truncateFrom on (null: no truncation), then append `groups`. Report with
-   * stored().
+   * Follower: truncate the log from index truncateFrom on (null: no truncation), then append `groups`. Report the
+   * durable write with stored().
    */
   readonly store: readonly StoreEffect[];
   readonly messages: readonly Message[];
@@ -285,8 +284,8 @@ export interface RaftCore {
   setTime(nowMs: number): void;
   step(message: Message): void;
   /**
-   * Leader: adds `group`, which starts at lastIndex + 1 and has the current term. Checks no limits: ask canPropose()
-   * before.
+   * Leader: adds `group`, which starts at lastIndex + 1 and has the current term. It checks no limits, so the caller
+   * must ask canPropose() first.
    * @returns false when this replica is not the leader
    */
   propose(group: GroupMeta): boolean;
@@ -345,8 +344,8 @@ export interface RaftCore {
   ): void;
   installFailed(index: number): void;
   /**
-   * Retention removed the head of the log: the first retained entry is startIndex + 1, at startPosition. startIndex <=
-   * commitIndex.
+   * Retention removed the head of the log: the first retained entry is startIndex + 1, at startPosition. startIndex
+   * must not exceed the commit index.
    */
   trimStart(startIndex: number, startTerm: number, startPosition: number): void;
   /** Returns the effects that accumulated since the last call. */
