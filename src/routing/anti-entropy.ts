@@ -79,6 +79,7 @@ export class AntiEntropy {
       a[bucket] = body.u32();
       b[bucket] = body.u32();
     }
+
     const differing = this.#fingerprints.differing({ a, b });
     if (differing.length === 0) this.#ports.send(this.#ports.begin('equal', from), from);
     else this.#list(differing, from);
@@ -89,13 +90,17 @@ export class AntiEntropy {
   #list(buckets: readonly number[], to: Destination): void {
     let datagram = this.#ports.begin('digest', to);
     let pages = 1;
+
     for (const bucket of buckets) {
       for (const range of this.#fingerprints.ranges(bucket, MAX_RANGE_ENTRIES)) {
-        if (this.#ports.capacity(datagram) < RANGE_HEADER_BYTES + range.entries.length * ENTRY_BYTES) {
+        const sizeBytes = RANGE_HEADER_BYTES + range.entries.length * ENTRY_BYTES;
+        if (this.#ports.capacity(datagram) < sizeBytes) {
           this.#ports.send(datagram, to);
-          if (pages++ === MAX_PAGES) return;
+          if (pages === MAX_PAGES) return;
+          pages++;
           datagram = this.#ports.begin('digest', to);
         }
+
         datagram.u48(range.from);
         datagram.u48(range.to);
         datagram.u16(range.entries.length);
@@ -105,6 +110,7 @@ export class AntiEntropy {
         }
       }
     }
+
     this.#ports.send(datagram, to);
   }
 
@@ -113,7 +119,9 @@ export class AntiEntropy {
     while (body.left > 0) {
       const start = body.u48();
       const end = body.u48();
-      const entries: Fingerprint[] = Array.from({ length: body.u16() }, () => ({ id: body.u48(), hash: body.u32() }));
+      const count = body.u16();
+      const entries: Fingerprint[] = Array.from({ length: count }, () => ({ id: body.u48(), hash: body.u32() }));
+
       const listed = new Set<number>();
       for (const { id, hash } of entries) {
         listed.add(id);
@@ -122,14 +130,16 @@ export class AntiEntropy {
         wanted.push(id);
         if (own !== null) this.#queueId(id, from);
       }
+
       for (const id of this.#fingerprints.within(start, end)) {
         if (listed.has(id)) continue;
         const isFull = this.#queue.length >= MAX_QUEUED_ROWS;
         this.#queueId(id, from);
-        // One datagram of a broker without rows covers the whole table.
+        // Stop at a full queue: one datagram of a broker without rows covers the whole table.
         if (isFull) break;
       }
     }
+
     if (wanted.length === 0) return;
     const datagram = this.#ports.begin('want', from);
     for (const id of wanted) datagram.u48(id);
@@ -146,6 +156,7 @@ export class AntiEntropy {
       this.dropped++;
       return;
     }
+
     this.#queue.push({ to, row });
     this.#burst ??= this.#clock.setTimer(0, () => this.#sendBurst());
   }
@@ -157,9 +168,13 @@ export class AntiEntropy {
 
   #sendBurst(): void {
     this.#burst = null;
+
     let taken = 0;
-    for (let sent = 0; sent < BURST_DATAGRAMS && taken < this.#queue.length; sent++) taken = this.#sendRows(taken);
+    for (let sent = 0; sent < BURST_DATAGRAMS && taken < this.#queue.length; sent++) {
+      taken = this.#sendRows(taken);
+    }
     this.#queue.splice(0, taken);
+
     if (this.#queue.length > 0) this.#burst = this.#clock.setTimer(BURST_INTERVAL_MS, () => this.#sendBurst());
   }
 
@@ -167,13 +182,16 @@ export class AntiEntropy {
   #sendRows(at: number): number {
     const { to } = this.#queue[at] as QueuedRow;
     const datagram = this.#ports.begin('rows', to);
+
     let next = at;
     for (; next < this.#queue.length; next++) {
       const queued = this.#queue[next] as QueuedRow;
       if (queued.to.host !== to.host || queued.to.port !== to.port) break;
+
       const all = typeof queued.row === 'string' ? this.#ports.itemsOf(queued.row) : [queued.row];
       const items = all.filter((item) => this.#ports.admits(datagram, item));
       const sizeBytes = items.reduce((sum, { bytes }) => sum + bytes.length + 3, 0);
+
       if (items.length > 1) {
         // A record in fragments: each one gets a datagram of its own.
         if (next > at) break;
@@ -184,9 +202,11 @@ export class AntiEntropy {
         }
         return next + 1;
       }
+
       if (sizeBytes > this.#ports.capacity(datagram) + 3) break;
       for (const item of items) this.#ports.item(datagram, item);
     }
+
     this.#ports.send(datagram, to);
     return Math.max(next, at + 1);
   }

@@ -42,34 +42,42 @@ function replicasOf(
 ): BrokerRoute['replicas'] {
   const members =
     group === null ? null : new Set([...group.voters, ...group.learners].map(({ replicaId }) => replicaId));
-  const found = new Map<number, string>();
   const heard = new Set(brokers.map(({ broker }) => broker.replicaId));
+  const found = new Map<number, string>();
+
   for (const { replicaId, endpoint } of own?.configured ?? []) {
     const listed = members === null || members.has(replicaId);
     if (listed && !heard.has(replicaId) && own?.present(replicaId)) found.set(replicaId, endpoint);
   }
+
   for (const { broker, state } of brokers) {
     const { replicaId, endpoint } = broker;
+    const listed = members === null || members.has(replicaId);
     const leads = own !== null && own.leader === replicaId;
     // A leader that the local Raft hears is alive: datagrams can be lost where connections work.
-    if ((state !== 'dead' || leads) && (members === null || members.has(replicaId))) found.set(replicaId, endpoint);
+    if (listed && (state !== 'dead' || leads)) found.set(replicaId, endpoint);
   }
-  return [...found].sort(([x], [y]) => x - y).map(([replicaId, endpoint]) => ({ replicaId, endpoint }));
+
+  const byId = [...found].sort(([x], [y]) => x - y);
+  return byId.map(([replicaId, endpoint]) => ({ replicaId, endpoint }));
 }
 
 function ownLeader({ term, leader }: OwnGroupView, group: GroupRecord | null): { term: number; leader: number } {
   // A replica that has lost its group's Raft leader may learn of a new one by gossip.
-  return group !== null && group.term > term ? { term: group.term, leader: group.leader } : { term, leader };
+  if (group !== null && group.term > term) return { term: group.term, leader: group.leader };
+  return { term, leader };
 }
 
 function leaderOf(brokers: readonly Broker[], group: GroupRecord | null): { term: number; leader: number } {
   const newest = Math.max(0, ...brokers.map(({ broker }) => broker.term));
   if (group === null) return { term: newest, leader: 0 };
+
   const { term, leader } = group;
-  const said = brokers.find(({ broker }) => broker.replicaId === leader);
-  if (said === undefined || said.state === 'dead') return { term, leader: 0 };
+  const named = brokers.find(({ broker }) => broker.replicaId === leader);
+  if (named === undefined || named.state === 'dead') return { term, leader: 0 };
+
   // The named leader may have stepped down since the group's record was made.
-  const leads = said.broker.role === 'leader' || said.broker.term < term;
+  const leads = named.broker.role === 'leader' || named.broker.term < term;
   return { term, leader: leads ? leader : 0 };
 }
 

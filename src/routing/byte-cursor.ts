@@ -52,8 +52,10 @@ export class ByteWriter {
 
   #take(sizeBytes: number): number {
     const at = this.at;
-    if (at + sizeBytes > this.buffer.length)
+    if (at + sizeBytes > this.buffer.length) {
       throw new RangeError(`${sizeBytes} bytes at ${at} of ${this.buffer.length}`);
+    }
+
     this.at = at + sizeBytes;
     return at;
   }
@@ -95,6 +97,7 @@ export class ByteReader {
   text(maxBytes: number): string {
     const sizeBytes = this.u16();
     if (sizeBytes > maxBytes) throw new MalformedBytes(`a text of ${sizeBytes} bytes`);
+
     const at = this.#take(sizeBytes);
     return this.#bytes.toString('utf8', at, at + sizeBytes);
   }
@@ -107,6 +110,7 @@ export class ByteReader {
   #take(sizeBytes: number): number {
     const at = this.at;
     if (at + sizeBytes > this.end) throw new MalformedBytes(`${sizeBytes} bytes at ${at} of ${this.end}`);
+
     this.at = at + sizeBytes;
     return at;
   }

@@ -59,13 +59,13 @@ export const DatagramType = {
   want: 7,
   equal: 8,
   rows: 9,
-  // Of the exchange of users, always encrypted.
+  // These four belong to the exchange of users, and are always encrypted.
   userSummary: 10,
   userDigest: 11,
   userWant: 12,
   userEqual: 13,
-  // Sent to the discovery address, always encrypted: IP address (length u16, bytes) and port u16 at which to greet the
-  // sender.
+  // Sent to the discovery address, and always encrypted. The body has the IP address (length u16, bytes) and the
+  // port (u16) at which to greet the sender.
   announce: 14,
   // Between leaders; see job-hints.ts.
   jobHints: 15,
@@ -116,10 +116,11 @@ export class DatagramCodec {
 
   constructor({ clusterId, secret, secretAlso, random, encryptedOnly = false }: CodecOptions, firstSequence = 0) {
     const secrets: readonly [string, ...string[]] = secretAlso === undefined ? [secret] : [secret, secretAlso];
-    this.#hmacs = secrets.map(
-      (one) =>
-        new ShortHmac(createHmac('sha256', one).update(`ledgermq gossip\0${clusterId}`).digest(), MAX_DATAGRAM_BYTES),
-    );
+    this.#hmacs = secrets.map((one) => {
+      const key = createHmac('sha256', one).update(`ledgermq gossip\0${clusterId}`).digest();
+      return new ShortHmac(key, MAX_DATAGRAM_BYTES);
+    });
+
     this.#cipher = new DatagramCipher(clusterId, secrets, random);
     this.#clusterHash = crc32(Buffer.from(clusterId));
     this.#hasSecret = secret !== '';
@@ -134,6 +135,7 @@ export class DatagramCodec {
   begin(type: number, sender: DatagramSender, encrypted: boolean): ByteWriter {
     const to = this.#writer;
     const sequence = this.#nextSequence();
+
     to.at = 0;
     to.u8(MAGIC);
     if (encrypted || this.#encryptedOnly) {
@@ -149,6 +151,7 @@ export class DatagramCodec {
       to.u32(this.#clusterHash);
       to.u32(sequence);
     }
+
     to.u53(sender.generation);
     to.u53(sender.version);
     to.u16(sender.replicaId);
@@ -180,14 +183,13 @@ export class DatagramCodec {
       to.bytes(macOf(this.#hmacs[0] as ShortHmac, to.written));
       return to.written;
     }
+
     assert(to.buffer[0] === MAGIC, 'a datagram was sealed twice, with the same nonce');
+    const sequence = to.buffer.readUInt32LE(6);
+    const plain = to.buffer.subarray(ENCRYPTED_FROM, to.at);
     this.#sealed.set(to.buffer.subarray(0, ENCRYPTED_FROM));
-    this.#cipher.seal(
-      to.buffer.readUInt32LE(6),
-      to.buffer.subarray(ENCRYPTED_FROM, to.at),
-      this.#sealed,
-      ENCRYPTED_FROM,
-    );
+    this.#cipher.seal(sequence, plain, this.#sealed, ENCRYPTED_FROM);
+
     to.buffer[0] = 0;
     return this.#sealed.subarray(0, to.at + TAG_BYTES);
   }
@@ -195,6 +197,7 @@ export class DatagramCodec {
   /** Authenticates the datagram before any field is used, except for those that show a foreign one. */
   open(bytes: Uint8Array): Opened | Refusal {
     if (bytes[0] !== MAGIC) return 'foreign';
+
     try {
       if (bytes[1] === ENCRYPTED) return this.#openEncrypted(bytes);
       return bytes[1] === SIGNED ? this.#openSigned(bytes) : 'foreign';
@@ -206,25 +209,38 @@ export class DatagramCodec {
   #openSigned(bytes: Uint8Array): Opened | Refusal {
     const end = bytes.length - MAC_BYTES;
     if (end < 0) return 'foreign';
+
     const body = new ByteReader(bytes, 2, end);
     const type = body.u8();
     body.u8();
     if (body.u32() !== this.#clusterHash) return 'foreign';
     if (this.#encryptedOnly) return 'unencrypted';
+
     const mac = bytes.subarray(end);
-    if (!this.#hmacs.some((hmac) => timingSafeEqual(macOf(hmac, bytes.subarray(0, end)), mac))) return 'mac';
-    return { type, sequence: body.u32(), sender: readSender(body), body, isEncrypted: false, isPrivate: false };
+    const isAuthentic = this.#hmacs.some((hmac) => timingSafeEqual(macOf(hmac, bytes.subarray(0, end)), mac));
+    if (!isAuthentic) return 'mac';
+
+    const sequence = body.u32();
+    const sender = readSender(body);
+    return { type, sequence, sender, body, isEncrypted: false, isPrivate: false };
   }
 
   #openEncrypted(bytes: Uint8Array): Opened | Refusal {
     if (bytes.length < ENCRYPTED_FROM + TAG_BYTES) return 'foreign';
+
     const head = new ByteReader(bytes, 2);
     if (head.u32() !== this.#clusterHash) return 'foreign';
+
     const sequence = head.u32();
-    const opened = this.#cipher.open(head.bytes(SALT_BYTES), sequence, head.bytes(head.left));
+    const salt = head.bytes(SALT_BYTES);
+    const sealed = head.bytes(head.left);
+    const opened = this.#cipher.open(salt, sequence, sealed);
     if (opened === null) return 'mac';
+
     const body = new ByteReader(opened.bytes);
-    return { type: body.u8(), sequence, sender: readSender(body), body, isEncrypted: true, isPrivate: opened.isSecret };
+    const type = body.u8();
+    const sender = readSender(body);
+    return { type, sequence, sender, body, isEncrypted: true, isPrivate: opened.isSecret };
   }
 
   #nextSequence(): number {

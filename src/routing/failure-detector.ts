@@ -15,8 +15,8 @@ const PROBE = { pingsAtMs: [0, 120, 240, 360, 480], indirectAtMs: 480, verdictAt
 const URGENT_PROBE = { pingsAtMs: [0, 80, 160, 240, 320], indirectAtMs: 160, verdictAtMs: 450 } as const;
 const INDIRECT_MEDIATORS = 3;
 /**
- * Concurrent probes of this broker at most. Each period starts one, which lasts two periods at most; suspicions add
- * some.
+ * Limit for concurrent probes of this broker. Each period starts one probe, which lasts two periods at most.
+ * Suspicions add some more.
  */
 const MAX_PROBES = 64;
 
@@ -41,8 +41,8 @@ const RESET_SUSPECT_PING_MS = 200;
  */
 const STALL_MS = 250;
 /**
- * Lifeguard's local health (Dadgar, Phillips, Currey 2018): a broker that was stalled or hears nothing uses longer
- * timeouts.
+ * Limit for Lifeguard's local health score (Dadgar, Phillips, Currey 2018). A broker that was stalled or hears nothing
+ * raises its score, and so uses longer timeouts.
  */
 const MAX_HEALTH_SCORE = 3;
 
@@ -126,6 +126,7 @@ export class FailureDetector {
   answered(probeId: number, key: string): boolean {
     const probe = this.#probes.get(probeId);
     if (probe === undefined || probe.row.key !== key) return false;
+
     this.#end(probe);
     if (this.healthScore > 0 && probe.attempt <= 1) this.healthScore--;
     return true;
@@ -137,27 +138,34 @@ export class FailureDetector {
       if (!this.#watches.has(row)) this.#armWatch(row, 0, this.#pingDelayMs(row));
       return;
     }
+
     this.#endWatch(row);
     if (row.state === 'dead') {
-      for (const probe of this.#probes.values()) if (probe.row === row) this.#end(probe);
+      this.#endProbesOf(row);
     } else if (!this.#toProbe.includes(row)) {
-      this.#toProbe.splice(Math.floor(this.#random.unit() * (this.#toProbe.length + 1)), 0, row);
+      const at = Math.floor(this.#random.unit() * (this.#toProbe.length + 1));
+      this.#toProbe.splice(at, 0, row);
     }
   }
 
   /** Called when a row was removed from the table. */
   forget(row: MemberRow): void {
     this.#endWatch(row);
-    for (const probe of this.#probes.values()) if (probe.row === row) this.#end(probe);
+    this.#endProbesOf(row);
+
     const at = this.#toProbe.indexOf(row);
     if (at !== -1) this.#toProbe.splice(at, 1);
   }
 
   look(row: MemberRow, evidence: Evidence): void {
     if (row.state === 'dead') return;
+
     const reset = evidence === 'reset';
     // Several broken connections may report the same broker: one probe is enough.
-    for (const probe of this.#probes.values()) if (probe.row === row && (probe.reset || !reset)) return;
+    for (const probe of this.#probes.values()) {
+      if (probe.row === row && (probe.reset || !reset)) return;
+    }
+
     this.#probe(row, URGENT_PROBE, reset);
   }
 
@@ -171,8 +179,10 @@ export class FailureDetector {
 
   #onPeriod(): void {
     this.#checkStall(this.#periodDueMs);
+
     const row = this.#nextInRotation();
     if (row !== null) this.#probe(row, PROBE, false);
+
     // The beats of different processes begin at their starts, so brokers don't probe in step.
     this.#armPeriod(untilBeat(this.#clock, this.#stretched(PROBE_INTERVAL_MS)));
   }
@@ -182,6 +192,7 @@ export class FailureDetector {
       for (let row = this.#toProbe.pop(); row !== undefined; row = this.#toProbe.pop()) {
         if (row.state !== 'dead') return row;
       }
+
       this.#toProbe = [...this.#members.values()].filter(({ state }) => state !== 'dead');
       shuffle(this.#toProbe, this.#random);
     }
@@ -190,6 +201,7 @@ export class FailureDetector {
 
   #probe(row: MemberRow, plan: Probe['plan'], reset: boolean): void {
     if (this.#stopped || this.#probes.size >= MAX_PROBES) return;
+
     const id = this.#nextProbe;
     this.#nextProbe = (id + 1) >>> 0;
     const startedMs = this.#clock.monotonicMs();
@@ -204,6 +216,7 @@ export class FailureDetector {
       timer: null,
       dueMs: startedMs,
     };
+
     this.#probes.set(id, probe);
     this.#step(probe);
   }
@@ -211,24 +224,32 @@ export class FailureDetector {
   #step(probe: Probe): void {
     const { plan, row, id } = probe;
     const elapsedMs = this.#clock.monotonicMs() - probe.startedMs;
-    if (this.#checkStall(probe.dueMs)) return;
+    const wasStalled = this.#checkStall(probe.dueMs);
+    if (wasStalled) return;
+
     if (elapsedMs >= this.#stretched(plan.verdictAtMs)) {
       this.#end(probe);
       this.#unanswered(probe);
       return;
     }
-    if (elapsedMs >= this.#stretched(plan.pingsAtMs[probe.attempt] ?? Number.POSITIVE_INFINITY))
-      this.#ports.ping(row, id, probe.attempt++);
+
+    const { attempt } = probe;
+    const pingAtMs = plan.pingsAtMs[attempt] ?? Number.POSITIVE_INFINITY;
+    if (elapsedMs >= this.#stretched(pingAtMs)) {
+      probe.attempt++;
+      this.#ports.ping(row, id, attempt);
+    }
+
     if (!probe.indirect && elapsedMs >= this.#stretched(plan.indirectAtMs)) {
       probe.indirect = true;
       for (const mediator of this.#mediators(row)) this.#ports.pingThrough(mediator, row, id);
     }
+
     const nextMs = probe.startedMs + this.#stretched(plan.pingsAtMs[probe.attempt] ?? plan.verdictAtMs);
     probe.dueMs = nextMs;
     // Whole milliseconds: a remainder of 10^-13 ms would never elapse.
-    probe.timer = this.#clock.setTimer(Math.max(1, Math.ceil(nextMs - this.#clock.monotonicMs())), () =>
-      this.#step(probe),
-    );
+    const delayMs = Math.max(1, Math.ceil(nextMs - this.#clock.monotonicMs()));
+    probe.timer = this.#clock.setTimer(delayMs, () => this.#step(probe));
   }
 
   #stretched(ms: number): number {
@@ -252,6 +273,12 @@ export class FailureDetector {
     this.#probes.delete(probe.id);
   }
 
+  #endProbesOf(row: MemberRow): void {
+    for (const probe of this.#probes.values()) {
+      if (probe.row === row) this.#end(probe);
+    }
+  }
+
   #abandonProbes(): void {
     for (const probe of this.#probes.values()) this.#end(probe);
   }
@@ -260,6 +287,7 @@ export class FailureDetector {
   #checkStall(dueMs: number): boolean {
     const lateMs = this.#clock.monotonicMs() - dueMs;
     if (lateMs < STALL_MS) return false;
+
     this.#worse();
     this.#abandonProbes();
     for (const watch of this.#watches.values()) watch.graceMs += lateMs + SUSPECT_PING_MS;
@@ -289,19 +317,24 @@ export class FailureDetector {
   #onWatch(row: MemberRow, watch: Watch): void {
     if (row.suspicion === null) return;
     this.#checkStall(watch.dueMs);
-    const leftMs = row.suspicion.sinceMs + this.#suspicionMs(row) + watch.graceMs - this.#clock.monotonicMs();
+
+    const deadlineMs = row.suspicion.sinceMs + this.#suspicionMs(row) + watch.graceMs;
+    const leftMs = deadlineMs - this.#clock.monotonicMs();
     if (leftMs <= 0) {
       this.#watches.delete(row);
       this.#ports.tombstone(row);
       return;
     }
+
     this.#ports.ping(row, this.#nextProbe, 0);
-    this.#armWatch(row, watch.graceMs, Math.ceil(Math.min(leftMs, this.#pingDelayMs(row))));
+    const delayMs = Math.ceil(Math.min(leftMs, this.#pingDelayMs(row)));
+    this.#armWatch(row, watch.graceMs, delayMs);
   }
 
   #endWatch(row: MemberRow): void {
     const watch = this.#watches.get(row);
     if (watch === undefined) return;
+
     this.#clock.clearTimer(watch.timer);
     this.#watches.delete(row);
   }
@@ -318,8 +351,10 @@ export class FailureDetector {
   #suspicionMs(row: MemberRow): number {
     const scale = this.#scale();
     if (row.suspicion?.reset) return RESET_SUSPICION_MS * scale;
+
     const wanted = Math.min(CONFIRMATIONS, this.#members.size - 1);
     if (wanted <= 0) return SUSPICION_MIN_MS * scale;
+
     const agreed = Math.min(wanted, (row.suspicion?.accusers.size ?? 1) - 1);
     const range = SUSPICION_MAX_MS - SUSPICION_MIN_MS;
     return scale * (SUSPICION_MAX_MS - (range * Math.log(agreed + 1)) / Math.log(wanted + 1));

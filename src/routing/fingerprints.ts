@@ -45,11 +45,13 @@ export class Fingerprints {
   set(key: string, bytes: Uint8Array, variant: number): void {
     const id = this.#ids.get(key) ?? idOf(key);
     this.#ids.set(key, id);
+
     const hash = mix(crc32(bytes) ^ variant);
     const bucket = this.#buckets[bucketOf(id)] as Map<number, { readonly key: string; hash: number }>;
     const row = bucket.get(id);
-    if (row === undefined) bucket.set(id, { key, hash });
-    else {
+    if (row === undefined) {
+      bucket.set(id, { key, hash });
+    } else {
       this.#toggle(id, row.hash);
       row.hash = hash;
     }
@@ -60,10 +62,12 @@ export class Fingerprints {
     const id = this.#ids.get(key);
     if (id === undefined) return;
     this.#ids.delete(key);
+
     const bucket = this.#buckets[bucketOf(id)];
     const row = bucket?.get(id);
     // Two keys had the same id (once in 300,000 tables of 30,000 rows), and the later key replaced this one.
     if (row === undefined || row.key !== key) return;
+
     this.#toggle(id, row.hash);
     bucket?.delete(id);
   }
@@ -86,7 +90,9 @@ export class Fingerprints {
 
   /** A bucket's rows in ranges of at most `maxEntries`, which cover it without a gap. */
   *ranges(bucket: number, maxEntries: number): IterableIterator<FingerprintRange> {
-    const rows = [...(this.#buckets[bucket] ?? [])].map(([id, { hash }]) => ({ id, hash })).sort((x, y) => x.id - y.id);
+    const rows = [...(this.#buckets[bucket] ?? [])].map(([id, { hash }]) => ({ id, hash }));
+    rows.sort((x, y) => x.id - y.id);
+
     let from = bucket * BUCKET_SPAN;
     const end = from + BUCKET_SPAN;
     for (let at = 0; at === 0 || at < rows.length; at += maxEntries) {
@@ -99,13 +105,14 @@ export class Fingerprints {
   /** Ids in [from, to). */
   *within(from: number, to: number): IterableIterator<number> {
     for (let bucket = bucketOf(from); bucket < BUCKETS && bucket * BUCKET_SPAN < to; bucket++) {
-      for (const id of this.#buckets[bucket]?.keys() ?? []) if (id >= from && id < to) yield id;
+      for (const id of this.#buckets[bucket]?.keys() ?? []) {
+        if (id >= from && id < to) yield id;
+      }
     }
   }
 
   /**
-   * Mixes each hash with the id. Without this, two rows that changed in the same way would cancel each other out of the
-   * sum.
+   * Mixes each hash with the id. Otherwise two rows that changed in the same way would cancel out in the sum.
    */
   #toggle(id: number, hash: number): void {
     const bucket = bucketOf(id);
@@ -123,7 +130,8 @@ function bucketOf(id: number): number {
 function idOf(key: string): number {
   const bytes = Buffer.from(key);
   const low = crc32(bytes);
-  return mix(low) + (mix(crc32(bytes, 0x5bd1e995)) % 0x1_0000) * TWO_32;
+  const high = mix(crc32(bytes, 0x5bd1e995)) % 0x1_0000;
+  return mix(low) + high * TWO_32;
 }
 
 /** The finalizer of MurmurHash3 (public domain): each input bit affects every output bit. */

@@ -21,8 +21,8 @@ const MAX_LISTENERS = 64;
  */
 const ABSENT_AFTER_MS = 10_000;
 /**
- * Longer than a client repeats the creation of a topic, after it has looked for the name in the groups that had a
- * leader then.
+ * A client looks for a topic's name in the groups that have a leader at that moment, and then repeats the topic's
+ * creation for a while. This time is longer than those repetitions last.
  */
 const SETTLED_AFTER_MS = 30_000;
 
@@ -86,6 +86,7 @@ export class GossipRouting implements ClusterGossip {
     this.#options = options;
     this.#clock = options.clock;
     this.#startedMs = options.clock.monotonicMs();
+
     this.memory = new TopicMemory(this.#ownName, {
       isAccountedFor: (brokerName) => this.isSettled(brokerName) || this.isGivenUp(brokerName),
       changed: (topic) => this.#resolve(topic),
@@ -100,6 +101,7 @@ export class GossipRouting implements ClusterGossip {
       onTopicsForgotten: (brokerName, topics) => this.#topicsForgotten(brokerName, topics),
       onAlarm: (alarm, key) => this.#alarm(alarm, key),
     });
+
     this.#groupChanged(this.#ownName);
   }
 
@@ -127,10 +129,8 @@ export class GossipRouting implements ClusterGossip {
       const route = this.#topicRoutes.get(topic);
       if (route !== undefined) known.push(route);
     }
-    const absent = [...this.#placed.keys()].filter(
-      (brokerName) =>
-        !this.#brokerRoutes.has(brokerName) && this.gossip.table.groups.get(brokerName)?.record.isRemoved !== true,
-    );
+
+    const absent = [...this.#placed.keys()].filter((name) => !this.#brokerRoutes.has(name) && !this.#isRemoved(name));
     return { brokers: this.#brokers, topics: known, ...(absent.length > 0 && { absent }) };
   }
 
@@ -168,6 +168,7 @@ export class GossipRouting implements ClusterGossip {
       this.#options.onEvent?.('topic record refused', { topic: record.name, problem });
       return;
     }
+
     const leads = this.#leader === this.#options.own.replicaId;
     this.gossip.publishTopic({ brokerName: this.#ownName, logIndex, record }, leads, floor);
   }
@@ -205,13 +206,16 @@ export class GossipRouting implements ClusterGossip {
   }
 
   isSettled(brokerName: string): boolean {
-    return (
-      this.#clock.monotonicMs() - (this.#ledSinceMs.get(brokerName) ?? Number.POSITIVE_INFINITY) >= SETTLED_AFTER_MS
-    );
+    const ledSinceMs = this.#ledSinceMs.get(brokerName) ?? Number.POSITIVE_INFINITY;
+    return this.#clock.monotonicMs() - ledSinceMs >= SETTLED_AFTER_MS;
   }
 
   isGivenUp(brokerName: string): boolean {
-    return this.#dropped.has(brokerName) || this.gossip.table.groups.get(brokerName)?.record.isRemoved === true;
+    return this.#dropped.has(brokerName) || this.#isRemoved(brokerName);
+  }
+
+  #isRemoved(brokerName: string): boolean {
+    return this.gossip.table.groups.get(brokerName)?.record.isRemoved === true;
   }
 
   shareUsers(shared: SharedUsers): void {
@@ -250,33 +254,41 @@ export class GossipRouting implements ClusterGossip {
   #memberChanged(row: MemberRow): void {
     if (row.state === 'alive') this.#dropped.delete(row.record.brokerName);
     this.#groupChanged(row.record.brokerName);
+
     const member = this.#member(row);
     for (const listener of this.#memberListeners) listener(member);
   }
 
   #groupChanged(brokerName: string): void {
     this.#hasOthers ||= brokerName !== this.#ownName;
+
     const brokers: Pick<Member, 'broker' | 'state'>[] = [];
     for (const { record, state } of this.gossip.members.values()) {
       if (record.brokerName === brokerName) brokers.push({ broker: record, state });
     }
-    const own = brokerName === this.#ownName;
-    if (own) brokers.push({ broker: this.gossip.own.record, state: 'alive' });
+    const isOwn = brokerName === this.#ownName;
+    if (isOwn) brokers.push({ broker: this.gossip.own.record, state: 'alive' });
+
     const group = this.gossip.table.groups.get(brokerName)?.record ?? null;
     const isForgotten = group === null && brokers.length === 0;
     if (isForgotten && !this.#placed.has(brokerName)) this.#dropped.delete(brokerName);
+
     const isGone = isForgotten || (this.isGivenUp(brokerName) && brokers.every(({ state }) => state === 'dead'));
     if (isGone) {
       this.#ledSinceMs.delete(brokerName);
-      if (this.#brokerRoutes.delete(brokerName)) this.#brokers = [...this.#brokerRoutes.values()];
+      const hadRoute = this.#brokerRoutes.delete(brokerName);
+      if (hadRoute) this.#brokers = [...this.#brokerRoutes.values()];
       return;
     }
-    const route = resolveGroup(brokers, group, own ? this.#ownGroup() : null);
+
+    const route = resolveGroup(brokers, group, isOwn ? this.#ownGroup() : null);
     const known = this.#brokerRoutes.get(brokerName);
     if (known !== undefined && sameBrokerRoute(known, route)) return;
+
+    const isNewLeadership = route.leader !== known?.leader || route.term !== known.term;
     if (route.leader === 0) this.#ledSinceMs.delete(brokerName);
-    else if (route.leader !== known?.leader || route.term !== known.term)
-      this.#ledSinceMs.set(brokerName, this.#clock.monotonicMs());
+    else if (isNewLeadership) this.#ledSinceMs.set(brokerName, this.#clock.monotonicMs());
+
     this.#brokerRoutes.set(brokerName, route);
     this.#brokers = [...this.#brokerRoutes.values()];
     for (const listener of this.#routeListeners) listener({ brokers: [route], topics: [], deletedTopics: [] });
@@ -297,12 +309,14 @@ export class GossipRouting implements ClusterGossip {
   #topicApplied(applied: AppliedTopic): void {
     const { name, placement } = applied.record;
     this.#hasOthers ||= placement.some(({ brokerName }) => brokerName !== this.#ownName);
+
     let groups = this.#applied.get(name);
     if (groups === undefined) {
       groups = new Map();
       this.#applied.set(name, groups);
     }
     groups.set(applied.brokerName, applied);
+
     this.#resolve(name);
     for (const listener of this.#topicListeners) listener(applied);
   }
@@ -314,22 +328,27 @@ export class GossipRouting implements ClusterGossip {
       if (groups?.size === 0) this.#applied.delete(topic);
       this.#resolve(topic);
     }
+
     this.#groupChanged(brokerName);
   }
 
   #resolve(topic: string): void {
     const { route, conflict } = this.memory.resolve(topic, this.appliedTopics(topic));
-    if (!conflict) this.#conflicts.delete(topic);
-    else if (!this.#conflicts.has(topic)) {
+    if (!conflict) {
+      this.#conflicts.delete(topic);
+    } else if (!this.#conflicts.has(topic)) {
       this.#conflicts.add(topic);
       this.#alarm('topic incarnation conflict', topic);
     }
+
     const known = this.#topicRoutes.get(topic) ?? null;
     if (sameTopicRoute(known, route)) return;
+
     this.#countPlaces(known, -1);
     this.#countPlaces(route, 1);
     if (route === null) this.#topicRoutes.delete(topic);
     else this.#topicRoutes.set(topic, route);
+
     const change = route === null ? { topics: [], deletedTopics: [topic] } : { topics: [route], deletedTopics: [] };
     for (const listener of this.#routeListeners) listener({ brokers: [], ...change });
   }

@@ -3,7 +3,7 @@ import type { DatagramSocket } from '../io/net.ts';
 import { AntiEntropy, type Item } from './anti-entropy.ts';
 import { type ByteWriter, MalformedBytes } from './byte-cursor.ts';
 import { Contacts } from './contacts.ts';
-import { DatagramCodec, DatagramType, type Opened } from './datagram.ts';
+import { DatagramCodec, type DatagramSender, DatagramType, type Opened } from './datagram.ts';
 import { FailureDetector, shuffle } from './failure-detector.ts';
 import { Fingerprints } from './fingerprints.ts';
 import { fragmentsOf, isConfidential, Reassembly } from './fragments.ts';
@@ -49,8 +49,8 @@ import { UserExchange, type UserExchangePorts } from './user-exchange.ts';
 const GOSSIP_FANOUT = 3;
 const GOSSIP_INTERVAL_MS = 100;
 /**
- * Datagrams per interval at most: one for every 6 waiting rumors. Many rumors wait when hundreds of brokers start at
- * once.
+ * Limit for datagrams per interval. One is sent for every 6 waiting rumors, and many rumors wait when hundreds of
+ * brokers start at once.
  */
 const MAX_GOSSIP_DATAGRAMS = 4;
 const RUMORS_PER_DATAGRAM = 6;
@@ -101,8 +101,8 @@ export class Gossip {
    */
   #speaker: string | null = null;
   /**
-   * Set while rows of an exchange are read. They cause no datagrams: other members have them, or get them by exchanges
-   * too.
+   * Set while the rows of an exchange are read. These rows cause no datagrams, because other members have them already
+   * or get them in their own exchanges.
    */
   #syncing = false;
   #stopped = false;
@@ -114,6 +114,7 @@ export class Gossip {
     this.members = new MemberTable((row, was) => this.#memberChanged(row, was));
     this.own = new OwnRecord(options.own, options.generation, (outrun) => this.#ownChanged(outrun));
     this.#fingerprints.set(`b/${this.own.key}`, this.own.bytes, 0);
+
     const outbox = new Outbox(this.#codec, this.own, this.members, this.#rumors, this.counts);
     this.#outbox = outbox;
     this.detector = new FailureDetector(clock, random, this.members, {
@@ -123,6 +124,7 @@ export class Gossip {
       tombstone: (row) => this.#tombstone(row, row.stateVersion, this.own.record),
       stalled: (forMs) => options.onEvent?.('gossip stood still', { forMs: Math.round(forMs) }),
     });
+
     const exchange: Omit<UserExchangePorts, 'foreignBroker'> = {
       begin: (type, to) => this.#begin(type, to),
       capacity: (datagram) => outbox.capacity(datagram),
@@ -136,11 +138,13 @@ export class Gossip {
       ...exchange,
       foreignBroker: () => this.#foreignBroker(),
     });
+
     this.#timers = new Timers(clock);
     const betweenLeaders = { ...exchange, leaderOf: (brokerName: string) => this.#livingLeaderOf(brokerName) };
     this.jobHints = new JobHints({ ...betweenLeaders, clock, timers: this.#timers, table: this.table });
     this.leaderNotes = new LeaderNotes(betweenLeaders);
-    this.#quickSyncs = new QuickSyncs(this.#timers, () => this.#syncWithSomebody());
+    this.#quickSyncs = new QuickSyncs(this.#timers, () => this.#syncWithRandomMember());
+
     this.#identityConflicts = new IdentityConflicts(clock, this.#timers, this.own, 0x8000_0000, {
       ask: (row, probe) => this.#probing.ask(row, probe),
       take: (bytes) => this.#takeBroker(bytes),
@@ -153,6 +157,7 @@ export class Gossip {
       this.counts.conflicts++;
       options.onEvent?.('recovered replica refused', fields);
     });
+
     this.#probing = new Probing(clock, this.members, this.own, this.detector, {
       begin: (type, to) => this.#begin(type, to),
       send: (datagram, to, about) => outbox.sendFilled(datagram, to, about),
@@ -164,6 +169,7 @@ export class Gossip {
       // only one of the two.
       this.#probing.greet({ ...to, readsEncrypted: probe % 2 === 1 }, probe),
     );
+
     this.#retirement = new Retirement(clock, this.members, this.table, this.own, {
       forget: (row) => this.#forget(row),
       forgetGroup: (brokerName, maxTopics) => this.#forgetGroup(brokerName, maxTopics),
@@ -183,20 +189,23 @@ export class Gossip {
 
   start(socket: DatagramSocket): void {
     this.#outbox.socket = socket;
-    const { random } = this.#options;
     this.#retirement.start();
     this.detector.start();
     this.contacts.start();
-    this.#timers.every(SYNC_INTERVAL_MS * (0.8 + 0.4 * random.unit()), () => this.#syncWithSomebody());
+
+    const { random } = this.#options;
+    this.#timers.every(SYNC_INTERVAL_MS * (0.8 + 0.4 * random.unit()), () => this.#syncWithRandomMember());
     this.#timers.every(REFRESH_INTERVAL_MS * (0.8 + 0.2 * random.unit()), () => this.#refresh());
   }
 
   /** Announces to a few members, in one datagram each, that this broker leaves. Sends nothing afterwards. */
   stop(): void {
     if (this.#stopped) return;
+
     this.#sayGoodbye();
     this.#outbox.socket = null;
     this.#stopped = true;
+
     this.detector.stop();
     this.contacts.stop();
     this.#retirement.stop();
@@ -215,12 +224,14 @@ export class Gossip {
   publishGroup(record: GroupRecord): Merged {
     const merged = this.table.mergeGroup(record);
     this.#groupMerged(merged, record, true);
-    // A removed group may be killed before the next round of rumors, and no other broker would ever learn of the
-    // removal.
+
+    // A removed group may be killed before the next round of rumors. Then no other broker would learn of the removal.
     if (record.isRemoved === true && !this.#stopped && this.#outbox.socket !== null) {
       this.#retirement.checkSleep();
-      this.#notifySome(this.members.live().filter((row) => row.record.brokerName !== record.brokerName));
+      const foreign = this.members.live().filter((row) => row.record.brokerName !== record.brokerName);
+      this.#notifySome(foreign);
     }
+
     return merged;
   }
 
@@ -236,10 +247,14 @@ export class Gossip {
     if (row !== undefined) this.detector.look(row, evidence);
   }
 
-  /** Asks the broker to which `to` leads to greet this one at its IP address. @param socket any but that of gossip */
+  /**
+   * Asks the broker to which `to` leads to greet this one at its IP address.
+   * @param socket any socket other than that of gossip
+   */
   announce(socket: DatagramSocket, to: HostPort): void {
     const { ip, address } = this.own.record;
     if (ip === undefined) return;
+
     // With version 0, older releases do not take the source of this datagram for this broker's address.
     const datagram = this.#codec.begin(DatagramType.announce, { ...this.own.sender, version: 0 }, true);
     datagram.text(ip);
@@ -251,33 +266,36 @@ export class Gossip {
 
   receive(bytes: Uint8Array, host: string, port: number): void {
     if (this.#stopped) return;
+
     const { counts } = this;
     counts.datagramsIn++;
     counts.bytesIn += bytes.length;
+
     const opened = this.#codec.open(bytes);
     if (typeof opened === 'string') {
       counts.refused[opened]++;
       return;
     }
+
     this.#retirement.checkSleep();
     if (this.#options.clock.monotonicMs() < this.#deafUntilMs) return;
+
     const row = this.members.find(opened.sender) ?? null;
-    const isReader = opened.isEncrypted || (row !== null && readsEncrypted(row, opened.sender.version));
-    const from = { host, port, readsEncrypted: isReader };
+    const canDecrypt = opened.isEncrypted || (row !== null && readsEncrypted(row, opened.sender.version));
+    const from = { host, port, readsEncrypted: canDecrypt };
+
     try {
       if (opened.type === DatagramType.announce) {
         this.#onAnnounce(opened, row);
         return;
       }
       if (this.#copies.isSender(opened.sender, from) || this.#isIdentityConflict(opened, from)) return;
+
       this.detector.heard();
       this.#speaker = brokerKeyOf(opened.sender);
       this.#dispatch(opened, from, row);
-      if (
-        row !== null &&
-        !this.#identityConflicts.isConflicting(opened.sender, from) &&
-        !this.#copies.isSender(opened.sender, from)
-      ) {
+
+      if (row !== null && !this.#isInDoubt(opened.sender, from)) {
         this.#identityConflicts.spoke(row, opened.sender.version, from);
         this.members.learnAddress(row, opened.sender.version, opened.sequence, from);
       }
@@ -285,7 +303,13 @@ export class Gossip {
       if (!(error instanceof MalformedBytes)) throw error;
       counts.refused.malformed++;
     }
+
     if (row === null) this.#introduce(opened, from);
+  }
+
+  /** Whether the sender is a conflicting process or a recovered copy. Its own datagram may just have shown that. */
+  #isInDoubt(sender: DatagramSender, from: HostPort): boolean {
+    return this.#identityConflicts.isConflicting(sender, from) || this.#copies.isSender(sender, from);
   }
 
   /**
@@ -295,37 +319,42 @@ export class Gossip {
   #onAnnounce({ sender, body }: Opened, row: MemberRow | null): void {
     if (brokerKeyOf(sender) === this.own.key) return;
     if (row?.state === 'alive' && generationOf(row.record.version) >= sender.generation) return;
+
     const to = { host: body.text(MAX_IP_BYTES), port: body.u16(), readsEncrypted: true };
     this.#probing.greet(to);
-    // Each of the two may have met others already.
+
+    // Each of the two brokers may already know members that the other does not.
     this.counts.syncs++;
     this.#antiEntropy.begin(to);
   }
 
   /**
-   * Detects a sender that uses the name of another member or of this broker. Its items are ignored; a ping is answered
-   * with the holder.
+   * Detects a sender that uses the name of another member or of this broker. Its items are ignored. Its ping is
+   * answered with the record of the name's known holder.
    */
   #isIdentityConflict({ type, sender, body, isEncrypted }: Opened, from: HostPort): boolean {
     const isOwnName = brokerKeyOf(sender) === this.own.key;
     if (!isOwnName && !this.#identityConflicts.isConflicting(sender, from)) return false;
+
     // This broker's own datagram came back, because a seed can be its own address.
     if (isOwnName && sender.generation === this.own.generation) {
       if (type === DatagramType.ping) this.contacts.answered(this.#probing.readPing(body).probe);
       return true;
     }
+
     if (isOwnName) this.#identityConflicts.ownNameSpoke(from);
     const holder = isOwnName ? this.own : this.members.find(sender);
     if (type === DatagramType.ping && holder !== undefined) {
       const to = { ...from, readsEncrypted: isEncrypted };
-      this.#probing.onPing(this.#probing.readPing(body), sender, to, [{ kind: ItemKind.broker, bytes: holder.bytes }]);
+      const ping = this.#probing.readPing(body);
+      this.#probing.onPing(ping, sender, to, [{ kind: ItemKind.broker, bytes: holder.bytes }]);
     }
     return true;
   }
 
   /**
-   * Greets a sender without a record here, so that it sends one. An `ack` already brought it; a full table may have
-   * dropped it.
+   * Greets a sender whose record this broker lacks, so that it sends the record. An `ack` gets no greeting: it already
+   * brought the record, which a full table may have dropped.
    */
   #introduce({ sender, type }: Opened, from: Destination): void {
     if (this.members.find(sender) !== undefined) this.#met(from);
@@ -377,22 +406,25 @@ export class Gossip {
         // Unknown types come from later versions and are skipped.
         if (opened.isPrivate) this.users.receive(type, body, from);
     }
+
     if (row !== null) this.#met(from);
   }
 
   #items({ body, isPrivate }: Opened, from: Destination, ofSync: boolean): void {
     const before = this.counts.recordsTaken;
+
     this.#syncing = ofSync;
     try {
       // Stop as soon as the sender's identity is in doubt.
       while (body.left > 0 && this.#speaker !== null) {
         const item = { kind: body.u8(), bytes: body.bytes(body.u16()) };
-        // A confidential item in another datagram may be forged.
+        // A confidential item in a datagram that is not private may be forged.
         if (isPrivate || !isConfidential(item)) this.#item(item, from);
       }
     } finally {
       this.#syncing = false;
     }
+
     if (ofSync && this.counts.recordsTaken > before) this.#quickSyncs.begin();
   }
 
@@ -428,9 +460,11 @@ export class Gossip {
     const key = brokerKeyOf(broker);
     if (key === this.own.key) {
       this.#identityConflicts.ownNameHeard(decodeBroker(bytes));
-      if (this.own.outrun(version, bytes)) this.#alarm('broker record conflict', key);
+      const isConflict = this.own.outrun(version, bytes);
+      if (isConflict) this.#alarm('broker record conflict', key);
       return;
     }
+
     const row = this.members.get(key);
     if (row !== undefined) {
       if (row.stale) this.#confirmed(row);
@@ -445,23 +479,30 @@ export class Gossip {
         return;
       }
     }
-    if (row === undefined && this.members.size >= MAX_MEMBERS && !this.#retirement.freeCapacity()) {
+
+    const needsCapacity = row === undefined && this.members.size >= MAX_MEMBERS;
+    const hasCapacity = !needsCapacity || this.#retirement.freeCapacity();
+    if (!hasCapacity) {
       this.counts.dropped++;
       return;
     }
+
     const isDirect = this.#speaker === key;
     const record = decodeBroker(bytes);
     const source = isDirect ? from : null;
     const isAdmitted =
       this.#copies.admitsBroker(record, source) &&
       (row === undefined || this.#identityConflicts.admits(row, record, bytes, source));
+
     if (isAdmitted) this.#takeBroker(bytes);
     else if (isDirect) this.#speaker = null;
   }
 
   #takeBroker(bytes: Uint8Array): void {
     const record = decodeBroker(bytes);
-    if (this.members.mergeRecord(record, bytes, this.#options.clock.monotonicMs()) !== 'taken') return;
+    const merged = this.members.mergeRecord(record, bytes, this.#options.clock.monotonicMs());
+    if (merged !== 'taken') return;
+
     this.counts.recordsTaken++;
     const key = brokerKeyOf(record);
     const taken = this.members.get(key) as MemberRow;
@@ -473,9 +514,12 @@ export class Gossip {
     const { broker, version, state, reset, by } = decodeState(bytes);
     const key = brokerKeyOf(broker);
     if (key === this.own.key) {
-      if (state !== 'alive' && this.own.refute(version)) this.counts.refutations++;
+      if (state === 'alive') return;
+      const isRefuted = this.own.refute(version);
+      if (isRefuted) this.counts.refutations++;
       return;
     }
+
     const row = this.members.get(key);
     if (row === undefined) return;
     if (state === 'suspect') this.#accuse(row, version, by, reset);
@@ -486,13 +530,17 @@ export class Gossip {
     const record = decodeGroup(bytes);
     // Ignore groups without a known member: their late records would bring forgotten groups back.
     if (!this.#retirement.hasMember(record.brokerName)) return;
-    if (!this.#identityConflicts.hasConflictingMember(record) && this.#copies.admitsGroup(record, this.#speaker))
-      this.#groupMerged(this.table.mergeGroup(record, bytes), record, true);
+    if (this.#identityConflicts.hasConflictingMember(record)) return;
+    if (!this.#copies.admitsGroup(record, this.#speaker)) return;
+
+    const merged = this.table.mergeGroup(record, bytes);
+    this.#groupMerged(merged, record, true);
   }
 
   #onTopic(bytes: Uint8Array): void {
     const { brokerName, name } = readTopicHead(bytes);
     if (!this.#retirement.hasMember(brokerName)) return;
+
     const { merged, applied } = this.table.mergeTopicBytes(bytes);
     this.#topicMerged(merged, brokerName, name, applied, true);
   }
@@ -504,6 +552,7 @@ export class Gossip {
     if (merged === 'conflict') this.#alarm('group record conflict', record.brokerName);
     if (merged === 'full') this.counts.dropped++;
     if (merged !== 'taken') return;
+
     this.counts.recordsTaken++;
     const { bytes } = this.table.groups.get(record.brokerName) as { readonly bytes: Uint8Array };
     this.#fingerprints.set(key, bytes, 0);
@@ -516,6 +565,7 @@ export class Gossip {
     if (merged === 'conflict') this.#alarm('topic record conflict', key);
     if (merged === 'full') this.counts.dropped++;
     if (merged !== 'taken' || applied === null) return;
+
     this.counts.recordsTaken++;
     const { bytes } = this.table.topic(brokerName, name) as { readonly bytes: Uint8Array };
     this.#fingerprints.set(key, bytes, 0);
@@ -524,26 +574,31 @@ export class Gossip {
   }
 
   #accuse(row: MemberRow, version: number, by: BrokerKey, reset: boolean): void {
-    if (!this.members.accuse(row, version, brokerKeyOf(by), reset, this.#options.clock.monotonicMs())) return;
+    const accuser = brokerKeyOf(by);
+    const isNew = this.members.accuse(row, version, accuser, reset, this.#options.clock.monotonicMs());
+    if (!isNew) return;
     if (row.suspicion === null || row.suspicion.accusers.size > MAX_SPREAD_ACCUSERS) return;
-    this.#spread(`s/${row.key}/${brokerKeyOf(by)}`, ItemKind.state, stateItem(row, version, by, reset).bytes, false);
+
+    const { bytes } = stateItem(row, version, by, reset);
+    this.#spread(`s/${row.key}/${accuser}`, ItemKind.state, bytes, false);
   }
 
   #tombstone(row: MemberRow, version: number, by: BrokerKey): void {
-    if (!this.members.tombstone(row, version, this.#options.clock.monotonicMs())) return;
+    const hasDied = this.members.tombstone(row, version, this.#options.clock.monotonicMs());
+    if (!hasDied) return;
+
     this.#fingerprints.delete(`b/${row.key}`);
     this.#rumors.delete(`b/${row.key}`);
-    const item: Item = {
-      kind: ItemKind.state,
-      bytes: encodeState({ broker: row.record, version, state: 'dead', reset: false, by }),
-    };
-    this.#spread(`s/${row.key}`, item.kind, item.bytes, false);
+
+    const bytes = encodeState({ broker: row.record, version, state: 'dead', reset: false, by });
+    this.#spread(`s/${row.key}`, ItemKind.state, bytes, false);
   }
 
   #memberChanged(row: MemberRow, was: MemberState | null): void {
     if (row.state === 'suspect' && was !== 'suspect') this.counts.suspicions++;
     if (row.state === 'dead' && was !== 'dead') this.counts.deaths++;
     if (was === 'suspect' && row.state === 'alive') this.counts.suspicionsEnded++;
+
     if (was === null) this.#retirement.added(row);
     if (was !== row.state) this.detector.changed(row);
     this.#options.onMember(row, was);
@@ -604,16 +659,18 @@ export class Gossip {
   // ---- outgoing datagrams -------------------------------------------------------------------------------------------
 
   #begin(type: keyof typeof DatagramType, to: Destination): ByteWriter {
-    // After a sleep, a timer of the detector may run before anything else. Its ping must not carry the rumors of former
-    // times.
+    // After a sleep, a timer of the detector may run first. Its ping must not carry rumors from before the sleep.
     this.#retirement.checkSleep();
     return this.#outbox.begin(type, to);
   }
 
   #spread(key: string, kind: number, bytes: Uint8Array, lazy: boolean): void {
     const fragments = fragmentsOf({ kind, bytes });
-    for (const [at, fragment] of fragments.entries())
-      this.#rumors.add(at === 0 ? key : `${key}#${at}`, fragment.kind, fragment.bytes, lazy);
+    for (const [at, fragment] of fragments.entries()) {
+      const rumorKey = at === 0 ? key : `${key}#${at}`;
+      this.#rumors.add(rumorKey, fragment.kind, fragment.bytes, lazy);
+    }
+
     if (lazy || this.#notifying || this.#outbox.socket === null) return;
     this.#notifying = true;
     // Deferred, so that one datagram carries all rumors of this turn of the event loop.
@@ -623,11 +680,13 @@ export class Gossip {
   #notify(): void {
     if (this.#stopped) return;
     this.#retirement.checkSleep();
+
     const live = this.members.live();
     if (!this.#rumors.urgent || live.length === 0) {
       this.#notifying = false;
       return;
     }
+
     const datagrams = Math.min(MAX_GOSSIP_DATAGRAMS, 1 + Math.floor(this.#rumors.size / RUMORS_PER_DATAGRAM));
     for (let sent = 0; sent < datagrams; sent++) this.#notifySome(live);
     this.#timers.after(GOSSIP_INTERVAL_MS, () => this.#notify());
@@ -640,9 +699,10 @@ export class Gossip {
 
   #refresh(): void {
     this.#spread(`b/${this.own.key}`, ItemKind.broker, this.own.bytes, true);
-    const group = this.table.groups.get(this.own.record.brokerName);
-    const leads =
-      group !== undefined && group.record.leader === this.own.record.replicaId && this.own.record.role === 'leader';
+
+    const { brokerName, replicaId, role } = this.own.record;
+    const group = this.table.groups.get(brokerName);
+    const leads = group !== undefined && group.record.leader === replicaId && role === 'leader';
     if (leads) this.#spread(`g/${group.record.brokerName}`, ItemKind.group, group.bytes, true);
   }
 
@@ -650,6 +710,7 @@ export class Gossip {
     const { record } = this.own;
     const live = this.members.live();
     shuffle(live, this.#options.random, 2 * GOSSIP_FANOUT);
+
     const bytes = encodeState({ broker: record, version: record.version, state: 'dead', reset: false, by: record });
     this.#outbox.notify(live.slice(0, 2 * GOSSIP_FANOUT), { kind: ItemKind.state, bytes });
   }
@@ -660,11 +721,14 @@ export class Gossip {
   #foreignBroker(): Destination | null {
     const others = this.#reachable().filter(({ record }) => record.brokerName !== this.own.record.brokerName);
     if (others.length === 0) return null;
-    return destinationOf(others[Math.floor(this.#options.random.unit() * others.length)] as MemberRow);
+
+    const at = Math.floor(this.#options.random.unit() * others.length);
+    return destinationOf(others[at] as MemberRow);
   }
 
   #livingLeaderOf(brokerName: string): MemberRow | undefined {
-    const row = this.members.find({ brokerName, replicaId: this.table.groups.get(brokerName)?.record.leader ?? 0 });
+    const leader = this.table.groups.get(brokerName)?.record.leader ?? 0;
+    const row = this.members.find({ brokerName, replicaId: leader });
     return row?.state === 'dead' ? undefined : row;
   }
 
@@ -672,11 +736,13 @@ export class Gossip {
     return [...this.members.values()].filter(({ state, stale }) => state === 'alive' && !stale);
   }
 
-  #syncWithSomebody(): void {
+  #syncWithRandomMember(): void {
     this.#retirement.checkSleep();
+
     const live = this.#reachable();
     const row = live[Math.floor(this.#options.random.unit() * live.length)];
     if (row === undefined) return;
+
     this.counts.syncs++;
     this.#antiEntropy.begin(destinationOf(row));
     if (row.record.brokerName !== this.own.record.brokerName) this.users.begin(destinationOf(row));
@@ -684,7 +750,9 @@ export class Gossip {
 
   /** Starts an exchange with the first member that this broker hears. */
   #met(from: Destination): void {
-    if (!this.contacts.met()) return;
+    const isFirst = this.contacts.met();
+    if (!isFirst) return;
+
     this.counts.syncs++;
     this.#antiEntropy.begin(from);
     this.#quickSyncs.begin();

@@ -8,7 +8,7 @@ import type { RecordTable } from './record-table.ts';
 import type { Destination } from './records.ts';
 import type { Timers } from './timers.ts';
 
-/** A datagram has the position in this list. */
+/** A datagram encodes a hint as its position in this list. */
 const HINTS = ['question', 'unfinished', 'ended'] as const;
 export type Hint = (typeof HINTS)[number];
 
@@ -22,7 +22,7 @@ const MAX_UNSENT = 100_000;
  * the other group.
  */
 export interface JobHintPort {
-  /** Of a broker group's leader; 0 if no living one is known. */
+  /** The term of a broker group's leader; 0 if no living leader is known. */
   termOf(brokerName: string): number;
   /** @param job with valid names and id */
   send(hint: Hint, job: NamedJob): void;
@@ -64,14 +64,16 @@ export class JobHints implements JobHintPort {
   }
 
   termOf(brokerName: string): number {
-    return this.#ports.leaderOf(brokerName) === undefined
-      ? 0
-      : (this.#ports.table.groups.get(brokerName)?.record.term ?? 0);
+    if (this.#ports.leaderOf(brokerName) === undefined) return 0;
+    return this.#ports.table.groups.get(brokerName)?.record.term ?? 0;
   }
 
   send(hint: Hint, { brokerName, topic, group, msgId }: NamedJob): void {
     if (this.#isStopped || this.#unsentIds >= MAX_UNSENT) return;
-    if (this.#unsentIds++ === 0) this.#ports.clock.defer(() => this.#sendSome());
+
+    this.#unsentIds++;
+    if (this.#unsentIds === 1) this.#ports.clock.defer(() => this.#sendSome());
+
     const key = `${hint} ${brokerName} ${topic} ${group}`;
     const unsent = this.#unsent.get(key);
     if (unsent === undefined) this.#unsent.set(key, { hint, brokerName, topic, group, ids: [msgId] });
@@ -89,8 +91,9 @@ export class JobHints implements JobHintPort {
 
     const topic = body.text(MAX_TOPIC_CHARACTERS);
     const group = body.text(MAX_GROUP_CHARACTERS);
-    if (body.left % ID_BYTES !== 0 || !/^[!-~]+ [!-~]+$/.test(`${topic} ${group}`))
-      throw new MalformedBytes('a hint about jobs');
+    const isWellFormed = body.left % ID_BYTES === 0 && /^[!-~]+ [!-~]+$/.test(`${topic} ${group}`);
+    if (!isWellFormed) throw new MalformedBytes('a hint about jobs');
+
     while (body.left > 0) {
       const msgId = Buffer.from(body.bytes(ID_BYTES)).toString('hex').toUpperCase();
       this.#listener?.(hint, { brokerName, topic, group, msgId });
@@ -102,15 +105,18 @@ export class JobHints implements JobHintPort {
     this.#unsent.clear();
   }
 
-  /** The lists take turns, so a long one delays no other. */
+  /** Serves the lists in rotation, so that a long one delays no other. */
   #sendSome(): void {
     for (const [key, unsent] of take(this.#unsent, BURST.datagrams)) {
       const leader = this.#ports.leaderOf(unsent.brokerName);
       const sent = leader === undefined ? unsent.ids.length : this.#sendOne(unsent, destinationOf(leader));
-      this.#unsentIds -= unsent.ids.splice(0, sent).length;
+      const sentIds = unsent.ids.splice(0, sent);
+      this.#unsentIds -= sentIds.length;
+
       this.#unsent.delete(key);
       if (unsent.ids.length > 0) this.#unsent.set(key, unsent);
     }
+
     if (this.#unsent.size > 0) this.#ports.timers.after(BURST.pauseMs, () => this.#sendSome());
   }
 
@@ -120,7 +126,9 @@ export class JobHints implements JobHintPort {
     datagram.u8(HINTS.indexOf(hint));
     datagram.text(topic);
     datagram.text(group);
-    const fitting = ids.slice(0, Math.floor(this.#ports.capacity(datagram) / ID_BYTES));
+
+    const maxIds = Math.floor(this.#ports.capacity(datagram) / ID_BYTES);
+    const fitting = ids.slice(0, maxIds);
     datagram.bytes(Buffer.from(fitting.join(''), 'hex'));
     this.#ports.send(datagram, to);
     return fitting.length;

@@ -3,7 +3,7 @@ import type { ByteReader, ByteWriter } from './byte-cursor.ts';
 import { destinationOf, type MemberRow } from './member-table.ts';
 import type { Destination } from './records.ts';
 
-/** The numbers of each kind of note, in the order of the datagram. That has the kind's position here. */
+/** The numeric fields of each kind of note, in their order in the datagram. A kind is encoded as its position here. */
 const FIELDS = {
   finished: ['version', 'token', 'wantsAnswer'],
   borrow: ['version', 'term', 'serial', 'running', 'wantsLoan'],
@@ -63,6 +63,7 @@ export class LeaderNotes implements LeaderNotePort {
     datagram.text(note.group);
     for (const field of FIELDS[kind]) datagram.u53((note as LeaderNote<Kind>)[field]);
     for (const id of note.ids ?? []) datagram.bytes(Buffer.from(id, 'hex'));
+
     this.#ports.send(datagram, to);
   }
 
@@ -79,7 +80,11 @@ export class LeaderNotes implements LeaderNotePort {
     const group = body.text(MAX_GROUP_CHARACTERS);
     const numbers = Object.fromEntries(FIELDS[kind].map((field) => [field, body.u53()]));
     const ids: string[] = [];
-    while (body.left >= ID_BYTES) ids.push(Buffer.from(body.bytes(ID_BYTES)).toString('hex').toUpperCase());
+    while (body.left >= ID_BYTES) {
+      const id = Buffer.from(body.bytes(ID_BYTES));
+      ids.push(id.toString('hex').toUpperCase());
+    }
+
     this.#listeners.get(kind)?.({ peer, topic, group, ...numbers, ids } as never);
   }
 }

@@ -58,7 +58,7 @@ export interface MemberRow {
  */
 export const ENCRYPTION_LEVEL = 7;
 
-/** @param heardVersion record version in the member's newest datagram */
+/** @param newestVersion record version in the member's newest datagram */
 export function readsEncrypted({ record, heardVersion }: MemberRow, newestVersion = heardVersion): boolean {
   // A member that has restarted since it sent its record may run an older release now.
   return record.featureLevel >= ENCRYPTION_LEVEL && generationOf(newestVersion) <= generationOf(record.version);
@@ -124,8 +124,10 @@ export class MemberTable {
     if (row === undefined) return this.#add(key, record, bytes, nowMs);
     if (record.version < row.record.version) return 'older';
     if (record.version === row.record.version) return equalBytes(bytes, row.bytes) ? 'known' : 'conflict';
+
     row.record = record;
     row.bytes = Uint8Array.from(bytes);
+
     const was = row.state;
     if (record.version > row.stateVersion) {
       row.stateVersion = record.version;
@@ -133,6 +135,7 @@ export class MemberTable {
       if (was !== 'alive') row.sinceMs = nowMs;
       row.state = 'alive';
     }
+
     this.#onChange(row, was);
     return 'taken';
   }
@@ -140,7 +143,10 @@ export class MemberTable {
   /** Stores the source address of the member's newest datagram. */
   learnAddress(row: MemberRow, version: number, sequence: number, from: HostPort): void {
     // The sequence wraps around at 2^32.
-    if (version < row.heardVersion || (version === row.heardVersion && ((sequence - row.sequence) | 0) <= 0)) return;
+    const isLaterInSequence = ((sequence - row.sequence) | 0) > 0;
+    const isNewest = version > row.heardVersion || (version === row.heardVersion && isLaterInSequence);
+    if (!isNewest) return;
+
     row.heardVersion = version;
     row.sequence = sequence;
     if (row.heardFrom?.host !== from.host || row.heardFrom.port !== from.port) row.heardFrom = from;
@@ -149,6 +155,7 @@ export class MemberTable {
   /** @returns whether the state changed or another accuser was added */
   accuse(row: MemberRow, version: number, by: string, reset: boolean, nowMs: number): boolean {
     if (version < row.stateVersion || row.state === 'dead') return false;
+
     // A report about a later version means that the former suspicion was refuted: its time and accusers do not count
     // for this one.
     const suspicion = version > row.stateVersion ? null : row.suspicion;
@@ -158,6 +165,7 @@ export class MemberTable {
       this.#move(row, 'suspect', nowMs);
       return true;
     }
+
     if (reset) suspicion.reset = true;
     if (suspicion.accusers.has(by) || suspicion.accusers.size >= MAX_ACCUSERS) return false;
     suspicion.accusers.add(by);
@@ -167,6 +175,7 @@ export class MemberTable {
   /** @returns whether the state changed */
   tombstone(row: MemberRow, version: number, nowMs: number): boolean {
     if (version < row.stateVersion || row.state === 'dead') return false;
+
     row.stateVersion = version;
     row.suspicion = null;
     this.#move(row, 'dead', nowMs);
@@ -180,6 +189,7 @@ export class MemberTable {
   #move(row: MemberRow, state: MemberState, nowMs: number): void {
     const was = row.state;
     if (RANK[state] <= RANK[was]) return;
+
     row.state = state;
     row.sinceMs = nowMs;
     this.#onChange(row, was);
@@ -187,6 +197,7 @@ export class MemberTable {
 
   #add(key: string, record: BrokerRecord, bytes: Uint8Array, nowMs: number): Merged {
     if (this.#rows.size >= MAX_MEMBERS) return 'full';
+
     const row: MemberRow = {
       key,
       record,
@@ -200,6 +211,7 @@ export class MemberTable {
       sequence: -1,
       stale: false,
     };
+
     this.#rows.set(key, row);
     this.#onChange(row, null);
     return 'taken';

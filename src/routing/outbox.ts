@@ -66,17 +66,19 @@ export class Outbox {
   }
 
   /**
-   * Sends rumors, or only `item`, to several members: one datagram for all that read encrypted ones, and one for the
-   * others.
+   * Sends rumors, or only `item`, to several members. All members that read encrypted datagrams share one datagram, and
+   * the others share a second one.
    */
   notify(rows: readonly MemberRow[], item?: Item): void {
     const places = rows.map((row) => destinationOf(row));
     for (const isEncrypted of [true, false]) {
       const [first, ...more] = places.filter(({ readsEncrypted }) => readsEncrypted === isEncrypted);
       if (first === undefined || this.socket === null) continue;
+
       const datagram = this.begin('gossip', first);
       if (item === undefined) this.#fill(datagram, 1 + more.length);
       else this.#write(datagram, [item]);
+
       const bytes = this.#codec.seal(datagram);
       for (const to of [first, ...more]) this.#transmit(bytes, to);
     }
@@ -84,19 +86,24 @@ export class Outbox {
 
   #write(datagram: ByteWriter, items: readonly (Item | MemberRow)[]): void {
     for (const one of items) {
-      const item =
-        'key' in one ? stateItem(one, one.stateVersion, this.#own.record, one.suspicion?.reset ?? false) : one;
+      const item = 'key' in one ? this.#currentStateOf(one) : one;
       // With names of 250 characters, not all items fit. An exchange brings the rest.
       if (item.bytes.length <= this.capacity(datagram) && this.admits(datagram, item)) this.item(datagram, item);
     }
   }
 
+  #currentStateOf(row: MemberRow): Item {
+    return stateItem(row, row.stateVersion, this.#own.record, row.suspicion?.reset ?? false);
+  }
+
   #fill(datagram: ByteWriter, targets: number): void {
     this.#rumors.fill(targets, retransmitLimit(this.#members.size), (kind, bytes) => {
       const item = { kind, bytes };
-      // Counts as sent. Otherwise it would wait for ever where no member may have it.
+      // A rumor that the datagram does not admit counts as sent. Otherwise it would wait for ever if no member is
+      // allowed to have it.
       if (!this.admits(datagram, item)) return true;
       if (bytes.length > this.capacity(datagram)) return false;
+
       this.item(datagram, item);
       return true;
     });

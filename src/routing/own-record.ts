@@ -22,9 +22,9 @@ export class OwnRecord {
   #bytes: Uint8Array;
 
   constructor(record: Omit<BrokerRecord, 'version'>, generation: number, changed: (outrun: boolean) => void) {
-    if (!(Number.isSafeInteger(generation) && generation >= 1 && generation < MAX_GENERATION)) {
-      throw new RangeError(`generation ${generation}`);
-    }
+    const isValid = Number.isSafeInteger(generation) && generation >= 1 && generation < MAX_GENERATION;
+    if (!isValid) throw new RangeError(`generation ${generation}`);
+
     this.key = brokerKeyOf(record);
     this.#changed = changed;
     this.#record = { ...record, version: generation * VERSIONS_PER_GENERATION };
@@ -60,7 +60,7 @@ export class OwnRecord {
   /** Another broker reported this one as suspect or dead. @returns whether a new version was needed */
   refute(version: number): boolean {
     if (version < this.#record.version) return false;
-    this.#next({ ...this.#record, version: version + 1 }, generationOf(version + 1) > this.generation);
+    this.#supersede(version);
     return true;
   }
 
@@ -71,10 +71,18 @@ export class OwnRecord {
    */
   outrun(version: number, bytes: Uint8Array): boolean {
     if (version < this.#record.version) return false;
+
     const same = version === this.#record.version;
     if (same && equalBytes(bytes, this.#bytes)) return false;
-    this.#next({ ...this.#record, version: version + 1 }, generationOf(version + 1) > this.generation);
+
+    this.#supersede(version);
     return same;
+  }
+
+  /** Publishes the same record with the version after `version`. */
+  #supersede(version: number): void {
+    const isLaterGeneration = generationOf(version + 1) > this.generation;
+    this.#next({ ...this.#record, version: version + 1 }, isLaterGeneration);
   }
 
   #next(record: BrokerRecord, outrun: boolean): void {

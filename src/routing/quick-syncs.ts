@@ -1,13 +1,13 @@
 import type { Timers } from './timers.ts';
 
 /**
- * Delay until the next exchange after one that brought new records: there may be more, and datagrams may have been
- * lost.
+ * Delay until the next exchange after one that brought new records. The delay is short, because more records may be
+ * missing and datagrams may have been lost.
  */
 const INTERVAL_MS = 250;
 /**
- * Quick exchanges in a row that may bring no new record. Some differences persist: only one side remembers a dead
- * member.
+ * Limit for quick exchanges in a row that bring no new record. Some differences persist, such as a dead member that
+ * only one side remembers.
  */
 const MAX_IN_A_ROW = 6;
 
@@ -35,10 +35,12 @@ export class QuickSyncs {
 
   #schedule(): void {
     if (this.#isScheduled) return;
+
     this.#isScheduled = true;
     this.#timers.after(INTERVAL_MS, () => {
       this.#isScheduled = false;
       if (this.#left === 0) return;
+
       this.#left--;
       this.#sync();
       this.#schedule();

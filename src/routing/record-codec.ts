@@ -37,7 +37,7 @@ const GROUP_REMOVED = 1;
 const HAS_LEVEL = 2;
 const MESSAGE_TYPES = ['normal', 'fifo'] as const;
 const DELETED = 1;
-/** Their number is that of the queues of each place. Earlier releases ignore the flag, and pass it on. */
+/** The topic has as many priorities as each place has queues. Earlier releases ignore the flag, and pass it on. */
 const HAS_PRIORITIES = 2;
 /** Marks a place that has no permissions of its own: those of the topic apply. */
 const TOPIC_PERM = 0xff;
@@ -87,15 +87,16 @@ export function encodeBroker(record: BrokerRecord): Uint8Array {
     to.text(record.address.host);
     to.u16(record.address.port);
     to.text(record.machine);
+
     to.u8(record.perm);
     to.u8(ROLES.indexOf(record.role));
     to.u53(record.term);
     to.u16(record.featureLevel);
-    to.u8(
-      (record.belowReserve ? BELOW_RESERVE : 0) |
-        (record.lagging ? LAGGING : 0) |
-        (record.ip === undefined ? 0 : HAS_IP),
-    );
+
+    const reserveFlag = record.belowReserve ? BELOW_RESERVE : 0;
+    const laggingFlag = record.lagging ? LAGGING : 0;
+    const ipFlag = record.ip === undefined ? 0 : HAS_IP;
+    to.u8(reserveFlag | laggingFlag | ipFlag);
     to.u16(record.priority);
     if (record.ip !== undefined) to.text(record.ip);
   });
@@ -116,15 +117,18 @@ export function decodeBroker(bytes: Uint8Array): BrokerRecord {
   const admin = from.text(MAX_ADDRESS_BYTES);
   const address = { host: from.text(MAX_NAME_BYTES), port: from.u16() };
   const machine = from.text(MAX_NAME_BYTES);
+
   const perm = from.u8();
   // A role that only later releases know is treated as 'none'.
   const role = ROLES[from.u8()] ?? 'none';
   const term = from.u53();
   const featureLevel = from.u16();
+
   const flags = from.u8();
   const belowReserve = (flags & BELOW_RESERVE) !== 0;
   const lagging = (flags & LAGGING) !== 0;
   const priority = from.u16();
+
   return {
     ...key,
     version,
@@ -172,6 +176,7 @@ export function encodeGroup(record: GroupRecord): Uint8Array {
       to.u16(port);
     }
   };
+
   return made((to) => {
     to.text(record.brokerName);
     to.u53(record.term);
@@ -180,8 +185,11 @@ export function encodeGroup(record: GroupRecord): Uint8Array {
     to.u16(record.leader);
     writeReplicas(to, record.voters);
     writeReplicas(to, record.learners);
+
     // The byte of flags is left out if it is 0, so each field behind it needs a flag.
-    const flags = (record.isRemoved === true ? GROUP_REMOVED : 0) | (record.featureLevel === undefined ? 0 : HAS_LEVEL);
+    const removedFlag = record.isRemoved === true ? GROUP_REMOVED : 0;
+    const levelFlag = record.featureLevel === undefined ? 0 : HAS_LEVEL;
+    const flags = removedFlag | levelFlag;
     if (flags !== 0) to.u8(flags);
     if (record.featureLevel !== undefined) to.u16(record.featureLevel);
   });
@@ -198,6 +206,7 @@ export function decodeGroup(bytes: Uint8Array): GroupRecord {
       port: from.u16(),
     }));
   };
+
   const brokerName = from.text(MAX_NAME_BYTES);
   const term = from.u53();
   const configVersion = from.u53();
@@ -206,6 +215,7 @@ export function decodeGroup(bytes: Uint8Array): GroupRecord {
   const voters = readReplicas();
   const learners = readReplicas();
   const flags = from.left > 0 ? from.u8() : 0;
+
   return {
     brokerName,
     term,
@@ -229,7 +239,11 @@ export function encodeTopic({ brokerName, logIndex, record }: AppliedTopic): Uin
     to.u8(record.perm);
     to.u8(MESSAGE_TYPES.indexOf(record.messageType));
     to.u8(record.replication);
-    to.u8((record.deleted ? DELETED : 0) | (record.priorities === undefined ? 0 : HAS_PRIORITIES));
+
+    const deletedFlag = record.deleted ? DELETED : 0;
+    const prioritiesFlag = record.priorities === undefined ? 0 : HAS_PRIORITIES;
+    to.u8(deletedFlag | prioritiesFlag);
+
     to.u16(record.placement.length);
     for (const { brokerName: place, queues, perm } of record.placement) {
       to.text(place);
@@ -261,10 +275,12 @@ export function decodeTopic(bytes: Uint8Array): AppliedTopic {
   const replication = from.u8();
   const flags = from.u8();
   const deleted = (flags & DELETED) !== 0;
+
   const count = from.u16();
   if (count > MAX_PLACES) throw new MalformedBytes(`${count} groups in a placement`);
   const placement = Array.from({ length: count }, () => readPlace(from));
   const priorities = prioritiesField((flags & HAS_PRIORITIES) === 0 ? 0 : placement[0]?.queues);
+
   const record: TopicRecord = {
     name,
     incarnation,
@@ -289,6 +305,7 @@ function readPlace(from: ByteReader): TopicShare {
 export function untellable(record: TopicRecord): string | null {
   if (record.placement.length > MAX_PLACES) return `${record.placement.length} groups in a placement`;
   if (record.placement.some(({ queues }) => queues > MAX_QUEUES)) return 'queues of a group';
+
   const sizeBytes = record.placement.reduce(
     (sum, { brokerName }) => sum + Buffer.byteLength(brokerName) + 5,
     2 * MAX_NAME_BYTES + 64,

@@ -3,12 +3,15 @@ import { decodeTopic, encodeGroup, encodeTopic, readTopicHead } from './record-c
 import type { AppliedTopic, GroupRecord, HostPort, TopicRecord } from './records.ts';
 
 /**
- * Far above the size of real clusters (30 groups; 10,000 topics on three of them). Further records are dropped and
- * counted.
+ * These limits are far above the size of real clusters (30 groups; 10,000 topics on three of them). Further records
+ * are dropped and counted.
  */
 const MAX_GROUPS = 1_024;
 export const MAX_APPLIED_TOPICS = 100_000;
-/** Deleted topics that are examined for one that all its groups have deleted, when a new row needs capacity. */
+/**
+ * When a new row needs capacity, at most this many deleted topics are examined to find one that all its groups have
+ * deleted.
+ */
 const MAX_LOOKS = 64;
 
 /**
@@ -81,6 +84,7 @@ export class RecordTable {
       if (order < 0) return 'older';
       if (order === 0) return equalBytes(bytes, known.bytes) ? 'known' : 'conflict';
     }
+
     this.groups.set(record.brokerName, { record, bytes: Uint8Array.from(bytes) });
     return 'taken';
   }
@@ -93,10 +97,13 @@ export class RecordTable {
     const known = this.topic(applied.brokerName, applied.record.name);
     // The same record was published again at a later index, after a restart: nothing has changed.
     const isCurrent = known !== undefined && known.applied.logIndex >= floor;
-    if (isCurrent && equalBytes(encodeTopic({ ...applied, logIndex: known.applied.logIndex }), known.bytes))
+    if (isCurrent && equalBytes(encodeTopic({ ...applied, logIndex: known.applied.logIndex }), known.bytes)) {
       return 'known';
+    }
+
     const verdict = this.#judge(applied.brokerName, applied.record.name, applied.logIndex);
-    return verdict === 'older' ? verdict : this.#takeTopic(applied, encodeTopic(applied), verdict);
+    if (verdict === 'older') return verdict;
+    return this.#takeTopic(applied, encodeTopic(applied), verdict);
   }
 
   /**
@@ -107,10 +114,14 @@ export class RecordTable {
     const { brokerName, name, logIndex } = readTopicHead(bytes);
     const verdict = this.#judge(brokerName, name, logIndex);
     if (verdict === 'older') return { merged: verdict, applied: null };
-    if (verdict === 'same')
-      return { merged: this.#sameBytes(brokerName, name, bytes) ? 'known' : 'conflict', applied: null };
+    if (verdict === 'same') {
+      const merged = this.#sameBytes(brokerName, name, bytes) ? 'known' : 'conflict';
+      return { merged, applied: null };
+    }
+
     const applied = decodeTopic(bytes);
-    return { merged: this.#takeTopic(applied, Uint8Array.from(bytes), verdict), applied };
+    const merged = this.#takeTopic(applied, Uint8Array.from(bytes), verdict);
+    return { merged, applied };
   }
 
   topic(brokerName: string, name: string): TopicRow | undefined {
@@ -124,11 +135,13 @@ export class RecordTable {
   forgetGroup(brokerName: string, maxTopics: number): string[] {
     const rows = this.topics.get(brokerName) ?? new Map<string, TopicRow>();
     const names = [...rows.keys()].slice(0, maxTopics);
+
     for (const name of names) {
       rows.delete(name);
       this.#deleted.delete(`${brokerName}/${name}`);
     }
     this.#topicRows -= names.length;
+
     if (rows.size === 0) {
       this.topics.delete(brokerName);
       this.groups.delete(brokerName);
@@ -151,11 +164,18 @@ export class RecordTable {
   #takeTopic(applied: AppliedTopic, bytes: Uint8Array, verdict: 'new' | 'same'): Merged {
     const { brokerName, record } = applied;
     if (verdict === 'same') return this.#sameBytes(brokerName, record.name, bytes) ? 'known' : 'conflict';
+
     const isKnown = this.topic(brokerName, record.name) !== undefined;
-    if (!isKnown && this.#topicRows >= MAX_APPLIED_TOPICS && (record.deleted || !this.#freeCapacity())) return 'full';
+    if (!isKnown && this.#topicRows >= MAX_APPLIED_TOPICS) {
+      if (record.deleted) return 'full';
+      const isFreed = this.#freeCapacity();
+      if (!isFreed) return 'full';
+    }
+
     const key = `${brokerName}/${record.name}`;
     if (record.deleted) this.#deleted.set(key, applied);
     else this.#deleted.delete(key);
+
     let rows = this.topics.get(brokerName);
     if (rows === undefined) {
       rows = new Map();
@@ -169,18 +189,24 @@ export class RecordTable {
   /** @returns whether a deleted topic could be removed */
   #freeCapacity(): boolean {
     let [first] = this.#deleted;
-    for (let looks = 0; first !== undefined && looks < MAX_LOOKS && !this.#isFollowed(first[1].record); looks++) {
+    for (let looks = 0; first !== undefined && looks < MAX_LOOKS; looks++) {
+      const [key, applied] = first;
+      if (this.#isFollowed(applied.record)) break;
+
       // A group that was offline has not applied this deletion yet and still needs the record: examine it later.
-      this.#deleted.delete(first[0]);
-      this.#deleted.set(...first);
+      this.#deleted.delete(key);
+      this.#deleted.set(key, applied);
       [first] = this.#deleted;
     }
     if (first === undefined) return false;
+
     const { name } = first[1].record;
     // Remove the records of all groups together. From a single one that stayed, the other groups would learn of the
     // deletion again, and wait for confirmations that no longer exist.
     for (const [brokerName, rows] of this.topics) {
-      if (!this.#deleted.delete(`${brokerName}/${name}`)) continue;
+      const isDeletedThere = this.#deleted.delete(`${brokerName}/${name}`);
+      if (!isDeletedThere) continue;
+
       rows.delete(name);
       this.#topicRows--;
       this.#onForgotten(brokerName, name);
@@ -191,8 +217,8 @@ export class RecordTable {
   /** Whether every group of the placement has deleted the topic, or has another topic under its name. */
   #isFollowed({ name, incarnation, placement }: TopicRecord): boolean {
     return placement.every(({ brokerName }) => {
-      const said = this.topic(brokerName, name)?.applied.record;
-      return said !== undefined && (said.deleted || said.incarnation !== incarnation);
+      const record = this.topic(brokerName, name)?.applied.record;
+      return record !== undefined && (record.deleted || record.incarnation !== incarnation);
     });
   }
 }

@@ -8,7 +8,7 @@ import type { RecordTable } from './record-table.ts';
 export const DEAD_RETENTION_MS = 15 * 60_000;
 /**
  * Groups without members are kept for this long, so that their queues remain in the routes during a long outage.
- * Removed ones are not.
+ * Groups that an operator has removed are not kept.
  */
 const GROUP_RETENTION_MS = 24 * 3_600_000;
 /**
@@ -85,20 +85,25 @@ export class Retirement {
   freeCapacity(): boolean {
     let oldest: MemberRow | null = null;
     for (const row of this.#members.values()) {
-      if (row.state === 'dead' && (oldest === null || row.sinceMs < oldest.sinceMs)) oldest = row;
+      if (row.state !== 'dead') continue;
+      if (oldest === null || row.sinceMs < oldest.sinceMs) oldest = row;
     }
-    if (oldest !== null) this.#retire(oldest, this.#clock.monotonicMs());
-    return oldest !== null;
+    if (oldest === null) return false;
+
+    this.#retire(oldest, this.#clock.monotonicMs());
+    return true;
   }
 
   #sweep(): void {
     const nowMs = this.#clock.monotonicMs();
     this.checkSleep();
     if (nowMs >= this.#confirmByMs) this.#endConfirmation(nowMs);
+
     for (const row of [...this.#members.values()]) {
       if (row.state === 'dead' && nowMs - row.sinceMs > DEAD_RETENTION_MS) this.#retire(row, nowMs);
     }
     this.#forgetOrphans(nowMs);
+
     this.#timer = this.#clock.setTimer(untilBeat(this.#clock, SWEEP_INTERVAL_MS), () => this.#sweep());
   }
 
@@ -109,11 +114,14 @@ export class Retirement {
   #forgetOrphans(nowMs: number): void {
     let maxTopics = TOPICS_PER_SWEEP;
     for (const [brokerName, sinceMs] of [...this.#orphans]) {
-      if (this.#orphans.size <= MAX_ORPHANED_GROUPS && nowMs - sinceMs <= GROUP_RETENTION_MS) continue;
+      const mayStay = this.#orphans.size <= MAX_ORPHANED_GROUPS && nowMs - sinceMs <= GROUP_RETENTION_MS;
+      if (mayStay) continue;
+
       const topics = this.#table.topics.get(brokerName)?.size ?? 0;
       // An unfinished removal continues even if the number of groups falls below its limit.
       if (topics > maxTopics) this.#orphans.set(brokerName, Number.NEGATIVE_INFINITY);
       else this.#orphans.delete(brokerName);
+
       this.#ports.forgetGroup(brokerName, maxTopics);
       maxTopics -= topics;
       if (maxTopics <= 0) return;
@@ -123,16 +131,19 @@ export class Retirement {
   #retire(row: MemberRow, nowMs: number): void {
     const { brokerName } = row.record;
     this.#ports.forget(row);
+
     const left = (this.#rows.get(brokerName) ?? 1) - 1;
     if (left > 0) {
       this.#rows.set(brokerName, left);
       return;
     }
+
     this.#rows.delete(brokerName);
     const known = this.#table.groups.has(brokerName) || this.#table.topics.has(brokerName);
     const isRemoved = this.#table.groups.get(brokerName)?.record.isRemoved === true;
-    if (known && brokerName !== this.#own.record.brokerName)
+    if (known && brokerName !== this.#own.record.brokerName) {
       this.#orphans.set(brokerName, isRemoved ? Number.NEGATIVE_INFINITY : nowMs);
+    }
   }
 
   /**
@@ -148,6 +159,7 @@ export class Retirement {
     this.#wallMs = wallMs;
     this.#monotonicMs = nowMs;
     if (forMs < SLEEP_MS) return;
+
     for (const row of this.#members.values()) {
       row.stale = true;
       this.#ports.hide(row);
@@ -163,7 +175,10 @@ export class Retirement {
       this.#confirmByMs = nowMs + CONFIRM_MS;
       return;
     }
+
     this.#confirmByMs = Number.POSITIVE_INFINITY;
-    for (const row of rows) if (row.stale) this.#retire(row, nowMs);
+    for (const row of rows) {
+      if (row.stale) this.#retire(row, nowMs);
+    }
   }
 }

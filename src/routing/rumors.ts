@@ -1,6 +1,5 @@
 /**
- * Maximum number of waiting rumors. Above it, the one that was sent longest ago is dropped; anti-entropy repairs the
- * loss.
+ * Limit for waiting rumors. Above it, the one that was sent longest ago is dropped; anti-entropy repairs the loss.
  */
 const MAX_RUMORS = 4_096;
 /**
@@ -47,6 +46,7 @@ export class Rumors {
   add(key: string, kind: number, bytes: Uint8Array, lazy: boolean): void {
     this.delete(key);
     if (this.size >= MAX_RUMORS) this.#dropOne();
+
     this.#fresh.set(key, { kind, bytes, lazy, sent: 0 });
     if (!lazy) this.#eager++;
   }
@@ -54,6 +54,7 @@ export class Rumors {
   delete(key: string): void {
     const rumor = this.#fresh.get(key) ?? this.#sent.get(key);
     if (rumor === undefined) return;
+
     this.#fresh.delete(key);
     this.#sent.delete(key);
     if (!rumor.lazy) this.#eager--;
@@ -87,11 +88,15 @@ export class Rumors {
     let left = count;
     let misses = 0;
     for (const [key, rumor] of from) {
-      if (left-- === 0 || misses === MAX_MISSES) return;
-      if (!put(rumor.kind, rumor.bytes)) {
+      if (left === 0 || misses === MAX_MISSES) return;
+      left--;
+
+      const fits = put(rumor.kind, rumor.bytes);
+      if (!fits) {
         misses++;
         continue;
       }
+
       from.delete(key);
       rumor.sent += targets;
       if (rumor.sent < limit) this.#sent.set(key, rumor);

@@ -12,6 +12,7 @@ export class Timers {
 
   after(delayMs: number, callback: () => void): void {
     if (this.#stopped) return;
+
     const timer = this.#clock.setTimer(delayMs, () => {
       this.#armed.delete(timer);
       if (!this.#stopped) callback();

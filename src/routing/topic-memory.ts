@@ -3,7 +3,7 @@ import { encodeTopic } from './record-codec.ts';
 import type { AppliedTopic, TopicRecord } from './records.ts';
 import { type ResolvedTopic, resolveTopic } from './topic-routes.ts';
 
-/** What the own group should remember under a name; null: nothing. */
+/** The record that the own group should store under a topic's name; null: none. */
 export type MemoryChange = readonly [name: string, record: TopicRecord | null];
 
 export interface TopicMemoryPorts {
@@ -30,7 +30,7 @@ export class TopicMemory {
   readonly #ownName: string;
   readonly #ports: TopicMemoryPorts;
   readonly #stored = new Map<string, TopicRecord>();
-  /** Where gossip differs from the stored records. */
+  /** The topics in which gossip differs from the stored records, each with the record to store; null: none. */
   readonly #outdated = new Map<string, TopicRecord | null>();
   /** The topics that have a route only because they are stored. */
   readonly #unconfirmed = new Map<string, TopicRecord>();
@@ -47,21 +47,22 @@ export class TopicMemory {
     this.#ports.changed(name);
   }
 
-  /** Call it whenever the topic's records have changed. @param applied those of gossip */
+  /** Call it whenever the topic's records have changed. @param applied the topic's records in gossip */
   resolve(name: string, applied: readonly AppliedTopic[]): ResolvedTopic {
     const stored = this.#stored.get(name) ?? null;
     const heard = resolveTopic(applied);
+
     const isRecalled =
       heard.record === null && stored !== null && !applied.some(({ record }) => deletes(record, stored));
     const resolved = isRecalled ? resolveTopic([...applied, ...asApplied(stored)]) : heard;
     if (isRecalled && resolved.record !== null) this.#unconfirmed.set(name, resolved.record);
     else this.#unconfirmed.delete(name);
 
-    const wanted = resolved.record?.placement.some(({ brokerName }) => brokerName === this.#ownName)
-      ? null
-      : resolved.record;
+    const hasOwnQueues = resolved.record?.placement.some(({ brokerName }) => brokerName === this.#ownName);
+    const wanted = hasOwnQueues ? null : resolved.record;
     if (isSame(wanted, stored)) this.#outdated.delete(name);
     else this.#outdated.set(name, wanted);
+
     return resolved;
   }
 

@@ -25,21 +25,25 @@ export function resolveTopic(applied: Iterable<AppliedTopic>): ResolvedTopic {
    * Incarnations that are confirmed by a group of their own placement. A group that a topic has left never updates its
    * record again, so that record alone does not prove that the topic exists.
    */
-  const held = new Set<number>();
-  /** By incarnation. A group of an earlier release announces the topic without them. */
+  const confirmed = new Set<number>();
+  /** Number of priorities, by incarnation. A group of an earlier release announces the topic without them. */
   const priorities = new Map<number, number>();
+
   for (const { brokerName, record } of applied) {
-    if (!record.deleted && record.placement.some((place) => place.brokerName === brokerName))
-      held.add(record.incarnation);
+    const confirms = !record.deleted && record.placement.some((place) => place.brokerName === brokerName);
+    if (confirms) confirmed.add(record.incarnation);
     if (record.priorities !== undefined) priorities.set(record.incarnation, record.priorities);
+
     const known = newest.get(record.incarnation);
     if (known === undefined || record.version > known.version) newest.set(record.incarnation, record);
   }
+
   const existing = [...newest.values()]
-    .filter(({ deleted, incarnation }) => !deleted && held.has(incarnation))
+    .filter(({ deleted, incarnation }) => !deleted && confirmed.has(incarnation))
     .sort((x, y) => x.incarnation - y.incarnation);
   const record = existing[0];
   if (record === undefined) return { route: null, record: null, conflict: false };
+
   const { name, incarnation, version, perm, messageType, placement } = record;
   const route = {
     topic: name,
@@ -56,14 +60,11 @@ export function resolveTopic(applied: Iterable<AppliedTopic>): ResolvedTopic {
 export function sameTopicRoute(x: TopicRoute | null, y: TopicRoute | null): boolean {
   if (x === null || y === null) return x === y;
   if (x.priorities !== y.priorities) return false;
-  return (
-    x.topicId === y.topicId && x.version === y.version && x.perm === y.perm && samePlacement(x.placement, y.placement)
-  );
+  if (x.topicId !== y.topicId || x.version !== y.version || x.perm !== y.perm) return false;
+  return samePlacement(x.placement, y.placement);
 }
 
 function samePlacement(x: TopicRoute['placement'], y: TopicRoute['placement']): boolean {
-  return (
-    x.length === y.length &&
-    x.every((place, at) => place.brokerName === y[at]?.brokerName && place.queues === y[at].queues)
-  );
+  if (x.length !== y.length) return false;
+  return x.every((place, at) => place.brokerName === y[at]?.brokerName && place.queues === y[at].queues);
 }

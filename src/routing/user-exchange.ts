@@ -26,7 +26,7 @@ export interface SharedUsers {
   heard(user: UserRecord): void;
 }
 
-/** Messages of this exchange, by those of the common one. */
+/** The datagram type that this exchange uses for each message of anti-entropy. */
 const TYPES = {
   summary: 'userSummary',
   digest: 'userDigest',
@@ -69,6 +69,7 @@ export class UserExchange {
     this.#hasSecret = hasSecret;
     this.#clock = clock;
     this.#foreignBroker = ports.foreignBroker;
+
     this.#antiEntropy = new AntiEntropy(clock, this.#fingerprints, {
       ...ports,
       begin: (type, to) => ports.begin(TYPES[type], to),
@@ -94,13 +95,18 @@ export class UserExchange {
     return this.#isCompared || !this.#hasSecret;
   }
 
-  /** A broker without users begins only after its start: later, those that have some will ask it. */
+  /**
+   * A broker without users begins exchanges only after its start, until it has found a group with the same users.
+   * Later, the brokers that have users will ask it.
+   */
   begin(to: Destination): void {
-    if (this.#isOpenTo(to) && (this.#known.size > 0 || !this.#isCompared)) this.#antiEntropy.begin(to);
+    if (!this.#prepareFor(to)) return;
+    if (this.#known.size > 0 || !this.#isCompared) this.#antiEntropy.begin(to);
   }
 
   #compareFirst(left: number): void {
     if (this.isCompared || left === 0) return;
+
     const to = this.#foreignBroker();
     if (to !== null) this.begin(to);
     this.#timer = this.#clock.setTimer(FIRST_INTERVAL_MS, () => this.#compareFirst(left - 1));
@@ -108,11 +114,26 @@ export class UserExchange {
 
   /** @param type of a datagram that was encrypted with the secret */
   receive(type: number, body: ByteReader, from: Destination): void {
-    if (!this.#isOpenTo(from)) return;
-    if (type === Type.userEqual) this.#isCompared = true;
-    else if (type === Type.userSummary) this.#isCompared = this.#antiEntropy.onSummary(body, from) || this.#isCompared;
-    else if (type === Type.userDigest) this.#antiEntropy.onDigest(body, from);
-    else if (type === Type.userWant) this.#antiEntropy.onWant(body, from);
+    if (!this.#prepareFor(from)) return;
+
+    switch (type) {
+      case Type.userEqual:
+        this.#isCompared = true;
+        break;
+      case Type.userSummary: {
+        const isEqual = this.#antiEntropy.onSummary(body, from);
+        if (isEqual) this.#isCompared = true;
+        break;
+      }
+      case Type.userDigest:
+        this.#antiEntropy.onDigest(body, from);
+        break;
+      case Type.userWant:
+        this.#antiEntropy.onWant(body, from);
+        break;
+      default:
+        break;
+    }
   }
 
   /** @throws MalformedBytes */
@@ -120,9 +141,10 @@ export class UserExchange {
     if (this.#shared?.accepts() === true) this.#shared.heard(decodeUser(bytes));
   }
 
-  /** Brings the fingerprints up to date, too. */
-  #isOpenTo(to: Destination): boolean {
+  /** @returns whether users may be exchanged with `to`. If so, it has brought the fingerprints up to date */
+  #prepareFor(to: Destination): boolean {
     if (!this.#hasSecret || !to.readsEncrypted || this.#shared?.accepts() !== true) return false;
+
     const { users } = this.#shared;
     if (users.version !== this.#version) this.#renew(users);
     return true;
@@ -131,12 +153,14 @@ export class UserExchange {
   /** Hashes only the users that have changed. */
   #renew(users: SharedUsers['users']): void {
     this.#version = users.version;
+
     for (const name of users.names()) {
       const bytes = users.encoded(name);
       if (bytes === undefined || this.#known.get(name) === bytes) continue;
       this.#known.set(name, bytes);
       this.#fingerprints.set(name, bytes, 0);
     }
+
     // Users disappear when the state is replaced by that of a snapshot.
     for (const name of this.#known.keys()) {
       if (users.encoded(name) !== undefined) continue;
