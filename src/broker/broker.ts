@@ -208,7 +208,8 @@ export class Broker implements RequestHandler, ApplyListener {
     const catchUp = new FirstCatchUp(replica);
     const knowledge = new UserKnowledge(clock, catchUp, () => options.clusterUsers?.mayLackUsers() === true);
     this.logins = random === null ? null : new Logins(accounts, mode, random, report, knowledge);
-    const [leadership, observations] = [new Leadership(), new Observations(clock)];
+    const leadership = new Leadership();
+    const observations = new Observations(clock);
     this.#context = {
       clock,
       scheduler,

@@ -57,14 +57,7 @@ export class ClusterAdminService {
   /** Marks the group as open, drained or removed. The mark is replicated state; the event log names the requester. */
   mark({ mark, forced }: RequestBody<'groupMark'>): Answer<'groupMark'> {
     checkReady(this.#context);
-    const event: EventName =
-      mark === 'removed'
-        ? forced
-          ? 'group remove forced'
-          : 'group remove'
-        : mark === 'drained'
-          ? 'group drain'
-          : 'group open';
+    const event = eventOfMark(mark, forced);
     return change({
       command: { type: 'setSetting', name: 'groupMark', value: GROUP_MARKS.indexOf(mark) },
       logged: [event, { brokerName: this.#options.brokerName }],
@@ -126,4 +119,9 @@ export class ClusterAdminService {
   verifyChain(request: VerifyChainRequest): Answer<'verifyChain'> {
     return this.#options.hooks.verifyChain(request);
   }
+}
+
+function eventOfMark(mark: RequestBody<'groupMark'>['mark'], forced: boolean | undefined): EventName {
+  if (mark === 'removed') return forced ? 'group remove forced' : 'group remove';
+  return mark === 'drained' ? 'group drain' : 'group open';
 }

@@ -214,8 +214,8 @@ export class Logins {
     // Not counted and not logged: after each restart, clients with the right password would look like attackers.
     if (!knowsUsers) return null;
     const user = this.#accounts.credentials(name);
-    const found = user === undefined ? 'there is no such user' : user.enabled ? reason : 'the user is disabled';
-    this.refused(name, address, found);
+    if (user === undefined) this.refused(name, address, 'there is no such user');
+    else this.refused(name, address, user.enabled ? reason : 'the user is disabled');
     return null;
   }
 

@@ -72,10 +72,16 @@ export class UserService {
     });
   }
 
+  /** The user of this name, if it exists. Without a name, all users whose names come after `after`. */
+  #namesToList(name: string, after: string): string[] {
+    const { users } = this.#context.state;
+    if (name === '') return users.names().filter((each) => each > after);
+    return users.encoded(name) === undefined ? [] : [name];
+  }
+
   list({ name, after, keys }: RequestBody<'userList'>): Answer<'userList'> {
     const { users } = this.#context.state;
-    const found =
-      name === '' ? users.names().filter((each) => each > after) : users.encoded(name) === undefined ? [] : [name];
+    const found = this.#namesToList(name, after);
     const page: ListedUser[] = [];
     let pageBytes = 0;
     for (const each of found.slice(0, PAGE)) {

@@ -92,7 +92,8 @@ export function dedupUseOf(
   topicId: number,
   nowMs: number,
 ): DedupUse | null {
-  const [windows, jobs] = [dedupKeys.use(topicId, nowMs), jobKeys.use(topicId)];
+  const windows = dedupKeys.use(topicId, nowMs);
+  const jobs = jobKeys.use(topicId);
   if (windows === null || jobs === null) return windows ?? jobs;
   const maxKeys = Math.min(windows.maxKeys + jobs.keys, jobs.maxKeys + windows.keys);
   return { keys: windows.keys + jobs.keys, maxKeys, duplicates: windows.duplicates + jobs.duplicates };
@@ -125,7 +126,8 @@ export function getDedupKey(context: BrokerContext, request: RequestBody<'dedupK
   const { state, replica } = context;
   const topic = state.topics.named(request.topic);
   if (topic === undefined) throw refusalError(context, 'TOPIC_NOT_FOUND', request);
-  const [key, nowMs] = [Buffer.from(request.key), replica.logTimeMs()];
+  const key = Buffer.from(request.key);
+  const nowMs = replica.logTimeMs();
   const stored =
     state.jobKeys.find(topic.id, key, request.group ?? null, nowMs) ?? state.dedupKeys.find(topic.id, key, nowMs);
   return stored === null ? {} : { stored };

@@ -162,7 +162,8 @@ export class UniqueSends {
     const { replica, state } = this.#context;
     const claims: Claim[] = [];
     for (let i = 0; i < Math.min(batchCount(batch, 0), MAX_DEDUP_BATCH_MESSAGES); i++) {
-      const [bytes, group] = [dedupKeyOf(batch, i), dedupGroupOf(batch, i)];
+      const bytes = dedupKeyOf(batch, i);
+      const group = dedupGroupOf(batch, i);
       const key = bytes && state.dedupKeys.held(topic.id, bytes, replica.logTimeMs());
       if (key !== null && group !== null && dedupUntilOf(batch, i) === null) claims.push({ key, group });
     }

@@ -33,7 +33,8 @@ async function overdueIn({ scheduler, state }: BrokerContext, queue: QueueState,
     const length = await queue.index.readUnits(offset, UNITS_PER_READ, units);
     if (length === 0) break;
     for (let i = 0; i < length; i++) {
-      const [dueMs, position] = [units.logTimeMs[i] as number, units.position[i] as number];
+      const dueMs = units.logTimeMs[i] as number;
+      const position = units.position[i] as number;
       if (dueMs <= nowMs && state.timers.isWaiting(dueMs, position)) messages += units.count[i] as number;
     }
     offset = (units.baseOffset[length - 1] as number) + (units.count[length - 1] as number);

@@ -11,7 +11,11 @@ import { type Join, NO_FILTER_HASH } from './state/groups.ts';
 /** Maximum length of all queue and zone names in one join: every replica stores them for each member. */
 const MAX_SAID_CHARACTERS = 128 * 1024;
 
-const byText = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0);
+function byText(a: string, b: string): number {
+  if (a < b) return -1;
+  return a > b ? 1 : 0;
+}
+
 const sortedSet = (texts: readonly string[]): string[] => [...new Set(texts)].sort();
 
 const isOfClient = ({ strategy, address }: GroupJoinRequest): boolean =>

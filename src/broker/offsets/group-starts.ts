@@ -153,7 +153,7 @@ export class GroupStarts {
       // messages.
       const isAdded = queueId > (known.get(topicId) ?? Number.POSITIVE_INFINITY);
       const isPreset = state.groups.named(groupName)?.preset.has(queueKey(topicId, queueId)) === true;
-      const placed = isPreset ? KEEP_PRESET : isAdded ? queue.minOffset : null;
+      const placed = fixedStart(queue, isPreset, isAdded);
       const offset = placed ?? (await beginOffset(queue, begin, state.endPosition));
       if (placed === null && begin.from === 'young') this.#context.observations.skipped.note(groupName, queue, offset);
       const offsets = byOwner.get(owner) ?? [];
@@ -230,4 +230,10 @@ export class GroupStarts {
     if (unplaced.length === 0) this.#placedAt.set(group, group.epoch);
     return unplaced;
   }
+}
+
+/** The start offset of a queue in which the group's choice of a beginning does not apply; null if it applies. */
+function fixedStart(queue: QueueState, isPreset: boolean, isAdded: boolean): number | null {
+  if (isPreset) return KEEP_PRESET;
+  return isAdded ? queue.minOffset : null;
 }

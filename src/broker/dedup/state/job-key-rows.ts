@@ -8,7 +8,9 @@ import { NO_ROW } from './key-table.ts';
  * type.
  */
 const ROW_BYTES = 64;
-const [ROW_HALVES, ROW_WORDS, ROW_FLOATS] = [ROW_BYTES / 2, ROW_BYTES / 4, ROW_BYTES / 8];
+const ROW_HALVES = ROW_BYTES / 2;
+const ROW_WORDS = ROW_BYTES / 4;
+const ROW_FLOATS = ROW_BYTES / 8;
 const ID_AT_BYTE = 16;
 const Float = { untilMs: 4, expiresAtMs: 5, place: 6 } as const;
 const TOPIC_WORD = 14;

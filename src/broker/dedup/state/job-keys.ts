@@ -127,7 +127,9 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     let newKeys = 0;
     this.#taken = 0;
     for (let i = 0; i < count; i++) {
-      const [key, group, until] = [dedupKeyOf(body, i), dedupGroupOf(body, i), dedupUntilOf(body, i)];
+      const key = dedupKeyOf(body, i);
+      const group = dedupGroupOf(body, i);
+      const until = dedupUntilOf(body, i);
       if (key === null || until === null || group === null || group.length > MAX_GROUP_CHARACTERS) return 'BAD_REQUEST';
       const digest = digestOf(key, this.#digests[i]);
       if (dedupWindowOf(body, i) === 0 || isRepeated(this.#digests, i)) return 'BAD_REQUEST';
@@ -157,7 +159,8 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
       ? Math.max(logTimeMs, this.#state.timers.dueMsOf({ flag, delay: batchDelay(body, 0) }, logTimeMs))
       : logTimeMs;
     for (let i = 0; i < batchCount(body, 0); i++) {
-      const [digest, group] = [this.#digests[i] as Uint32Array, this.#groups[i] as string];
+      const digest = this.#digests[i] as Uint32Array;
+      const group = this.#groups[i] as string;
       const before = this.#find(topicId, group, digest);
       if (before !== NO_ROW) this.#remove(before);
       this.#rows.add(digest, idOf(body, i, this.#id), {

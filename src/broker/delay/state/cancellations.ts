@@ -11,7 +11,10 @@ import type { MovedPart } from './moved-units.ts';
  * than messages, so the keys of a batch are neighbours, and lie below those of the next batch. EARLY is 1 if the
  * message was delivered before its time.
  */
-const [KEY, POSITION, TOPIC_ID, EARLY] = [0, 1, 2, 3];
+const KEY = 0;
+const POSITION = 1;
+const TOPIC_ID = 2;
+const EARLY = 3;
 const COLUMNS = 4;
 /** The topic of a message that was cancelled below feature level 10. */
 export const NO_TOPIC = 0;
@@ -59,7 +62,8 @@ export class Cancellations {
       for (let at = 0; at < numbers.length; at = endOfBatch(at), batches++) if (out.shouldYield()) yield;
       out.list(batches);
       for (let at = 0; at < numbers.length; ) {
-        const [position, topicId] = [numbers[at + POSITION] as number, numbers[at + TOPIC_ID] as number];
+        const position = numbers[at + POSITION] as number;
+        const topicId = numbers[at + TOPIC_ID] as number;
         const isEarly = numbers[at + EARLY] === 1;
         const indexes: number[] = [];
         for (const end = endOfBatch(at); at < end; at += COLUMNS)

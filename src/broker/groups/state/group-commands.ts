@@ -185,7 +185,8 @@ export class GroupCommands implements CommandHandler<typeof GROUP_COMMANDS> {
 
   #forget({ group: name, topicId }: CommandOf<'groupForget'>, logTimeMs: number): CommandResult {
     const { backlogs, groups, pop, topics } = this.#ports;
-    const [group, topic] = [groups.named(name), topics.withId(topicId)];
+    const group = groups.named(name);
+    const topic = topics.withId(topicId);
     if (group === undefined || topic === undefined) return resultOf(null, [0, 0]);
     // Broadcasting members do not use the group's offsets.
     const isSubscribed =
