@@ -78,10 +78,7 @@ export interface BrokerGauges {
   readonly oldBacklogs: readonly OldBacklog[];
   /** Quota of kept results. Its default depends on the disks, which only the leader measures. */
   readonly resultQuotaBytes: number;
-  /**
-   * Bytes of entries that were appended to the log again since the process started, so that a trim could remove the
-   * originals.
-   */
+  /** Bytes of entries that were appended again since the process started, so that a trim could remove the originals. */
   readonly relocatedBytes: number;
   /** Pulls answered since the process started, from the hot tail (hot) and from segment files (cold). */
   readonly hotAnswers: number;
@@ -192,6 +189,7 @@ export class Broker implements RequestHandler, ApplyListener {
     const { signal } = this.#closing;
     this.#options = options;
     this.#supersededCause = supersededCause(options.brokerName);
+
     const report: ReportEvent = (name, fields) => metrics.event(name, fields);
     const {
       mode = 'open',
@@ -202,12 +200,14 @@ export class Broker implements RequestHandler, ApplyListener {
     } = options.access ?? {};
     const accounts = new Accounts(state.users, admin, decoyKey, signingKey, options.access?.originKeys);
     this.access = new Access(mode, accounts, clock, report);
+
     const quotas = new QuotaMeters(clock, state.quotas, state.topics);
     const { access } = this;
     const deadlines = new Deadlines(clock);
     const catchUp = new FirstCatchUp(replica);
     const knowledge = new UserKnowledge(clock, catchUp, () => options.clusterUsers?.mayLackUsers() === true);
     this.logins = random === null ? null : new Logins(accounts, mode, random, report, knowledge);
+
     const leadership = new Leadership();
     const observations = new Observations(clock);
     this.#context = {
@@ -224,10 +224,12 @@ export class Broker implements RequestHandler, ApplyListener {
       access,
       observations,
     };
+
     this.#services = createServices(this.#context, options, accounts, catchUp);
     this.#dispatcher = new Dispatcher(this.#context, this.#services);
     this.#lifecycle = lifecycleOrder(this.#services, this.#context);
     this.#afterApply = this.#lifecycle.filter((service) => service.afterApply !== undefined);
+
     state.users.onChange = (name) => this.#services.revocation.changed(name);
     state.listen(this, (role) => this.#roleChanged(role));
     this.onRestored();
@@ -274,8 +276,8 @@ export class Broker implements RequestHandler, ApplyListener {
   }
 
   /**
-   * The controls of consumer groups and the use of their limits; none unless this replica is the ready leader. Turns
-   * may pass between them.
+   * The controls of consumer groups and the use of their limits; none unless this replica is the ready leader. The
+   * caller may pause between two of them.
    */
   *groupControls(): Generator<ListedControls> {
     for (const group of this.ready ? this.#context.state.controls.groups() : []) {
@@ -360,6 +362,7 @@ export class Broker implements RequestHandler, ApplyListener {
     const knows = { series: true, routeVersions: true };
     const { site } = this.#services.archive;
     const ofSite = site && { mayBeReplaced: site.mayBeReplaced };
+
     return {
       ...own,
       ...knows,
@@ -371,13 +374,16 @@ export class Broker implements RequestHandler, ApplyListener {
 
   opened(session: Session, hello: RequestBody<'hello'>): LedgerError | null {
     // Namespaces are not applied here: a client that asks for one would work on the topics outside of it.
-    if (hello.namespace !== '')
+    if (hello.namespace !== '') {
       return new LedgerError(
         'BAD_REQUEST',
         'hello must have no namespace: write it in front of topic names, like shop%orders',
       );
-    if (!this.#context.quotas.opened(session))
-      return new LedgerError('QUOTA_EXCEEDED', this.#context.quotas.connectionsCause(session));
+    }
+
+    const isWithinQuota = this.#context.quotas.opened(session);
+    if (!isWithinQuota) return new LedgerError('QUOTA_EXCEEDED', this.#context.quotas.connectionsCause(session));
+
     this.#services.revocation.opened(session);
     this.#services.pops.opened(session);
     return null;
@@ -389,6 +395,7 @@ export class Broker implements RequestHandler, ApplyListener {
     } catch (error) {
       // A broken invariant ends the process. Any other error fails only this request.
       if (error instanceof AssertionError) throw error;
+
       const { op, requestId } = request;
       this.#context.metrics.event('request failed', { op, requestId, client: session.clientId, error: String(error) });
       refuse(this.#context, session, request.requestId, 'INTERNAL', ANY_REQUEST);
@@ -432,7 +439,9 @@ export class Broker implements RequestHandler, ApplyListener {
 
   onTopicChanged(record: TopicRecord, topicId: number, index: number): void {
     this.#services.publisher.publish(record, index);
-    if (this.#context.state.topics.named(record.name) !== undefined) return;
+
+    const isDeleted = this.#context.state.topics.named(record.name) === undefined;
+    if (!isDeleted) return;
     this.#services.pulls.waiters.wakeIf((waiter) => topicIdOf(waiter.key) === topicId);
     this.#services.pops.topicDeleted(topicId);
   }
@@ -443,10 +452,12 @@ export class Broker implements RequestHandler, ApplyListener {
 
   onApplied(): void {
     this.#updateBar();
+
     if (this.#becameReady) {
       this.#becameReady = false;
       for (const service of this.#lifecycle) service.becameReady?.();
     }
+
     for (const service of this.#afterApply) service.afterApply?.();
   }
 
@@ -465,8 +476,10 @@ export class Broker implements RequestHandler, ApplyListener {
   #updateBar(): void {
     const { leadership, state, replica } = this.#context;
     const cause = state.archive.supersededBy > 0 ? this.#supersededCause : this.#siteBar;
-    // The services begin anew, so they must find the results of all their earlier proposals in the state.
-    if (cause === leadership.bar || (cause === null && leadership.isEstablished && !replica.allApplied())) return;
+    if (cause === leadership.bar) return;
+    // Lifting the bar restarts the services. They must find the results of all their earlier proposals in the state.
+    if (cause === null && leadership.isEstablished && !replica.allApplied()) return;
+
     const wasReady = leadership.ready;
     leadership.setBar(cause);
     if (leadership.ready) this.#becameReady = true;

@@ -164,10 +164,12 @@ export function createServices(
 ): Services {
   const { scheduler, state, access, leadership } = context;
   const { brokerName, ids, clusterTopics, clusterMemory, clusterUsers, hints, leaderNotes = NO_LEADER_NOTES } = options;
+
   const disks = new DiskGuard(context, options.diskWatermark ?? null);
   const commands = new PendingCommands(context, (command) => disks.admits(command));
   const gathered = new GatheredCommands(context, commands);
   const lists = new ListQueue(scheduler);
+
   const pulls = new PullService(context);
   const { reader } = pulls;
   const retryCounts = new RetryCounts(context, reader);
@@ -178,12 +180,14 @@ export function createServices(
   const delays = new DelayService(context, commands, entries, ids, timers);
   const groups = new GroupService(context, commands, pops.abandoned, retryCounts);
   const transactions = new TransactionService(context, commands, gathered, reader);
+
   const outlook = new Outlook(context, () => disks.refusesSends);
   const produce = new ProduceService(
     context,
     () => disks.sendRefusal,
     (queue, index, batch, isGuarded) => pops.batchProposed(queue, index, batch, isGuarded),
   );
+
   const jobParts = {
     context,
     commands,
@@ -196,6 +200,7 @@ export function createServices(
     refusesSends: () => disks.refusesSends,
   };
   const ofJobs = createJobs(jobParts, produce, retryCounts, leaderNotes, outlook);
+
   return {
     commands,
     groups,
@@ -249,22 +254,17 @@ export function createServices(
 
 function createGroupAdmin(
   context: BrokerContext,
-  {
-    commands,
-    groups,
-    lists,
-    pops,
-    pulls,
-    retryCounts,
-  }: Pick<Services, 'commands' | 'groups' | 'lists' | 'pops' | 'pulls' | 'retryCounts'>,
+  services: Pick<Services, 'commands' | 'groups' | 'lists' | 'pops' | 'pulls' | 'retryCounts'>,
   leaderNotes: LeaderNotePort,
 ): Pick<Services, 'controlChanges' | 'controls' | 'groupAdmin' | 'groupRemoval' | 'sealWaits'> {
+  const { commands, groups, lists, pops, pulls, retryCounts } = services;
   const wakePulls = (group: string): void => pulls.waiters.wakeIf(({ request }) => request.group === group);
   const sealWaits = new SealWaits(context, commands, leaderNotes, {
     wakePulls,
     popsStopAt: (seal, group) => pops.gate.stopsAt(seal, group),
   });
   const isWaiting = (group: string): boolean => pops.isWaitedFor(group) || retryCounts.of(group) !== 0;
+
   return {
     controls: new ControlService(context, pops.gate),
     controlChanges: new ControlChanges(context, commands, {
@@ -301,10 +301,12 @@ function createJobs(
     notes: jobs.notes,
     sleepers: jobs.flows.sleepers,
   });
+
   const formerHomes = new FormerHomes({ context, commands, leaderNotes, hasEnded: (...job) => jobs.hasEnded(...job) });
   const sends = new UniqueSends(context, commands, produce, formerHomes);
   const stuckSchedules = new StuckSchedules(context, outlook, (...job) => formerHomes.hasEnded(...job));
   const schedules = new ScheduleService(context, outlook, stuckSchedules);
+
   const jobHealth = new HealthService({ context, pops, retryCounts, stuckSchedules }, delayedCounts, commands);
   return { jobs, sends, schedules, formerHomes, moves: new MoveService(parts), delayedCounts, jobLists, jobHealth };
 }
@@ -317,6 +319,7 @@ function createRetention(
   const references = new WaitingReferences(context, reader);
   context.state.retained.runs.readEntry = (position, sizeBytes) => reader.command(position, sizeBytes);
   const relocation = new RelocationService(context, commands, references);
+
   const expiry = new BacklogExpiry(context, commands, reader);
   const costs = { backlogCosts: new CopyCosts(context, references), trimCosts: new TrimCosts(context, references) };
   const results = new ResultPacker({ context, commands, disks, entries, ids });
@@ -329,6 +332,7 @@ function createRetention(
     results,
     archive: archive ?? null,
   });
+
   return {
     relocation,
     resultPacker: results,

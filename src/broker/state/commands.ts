@@ -86,8 +86,7 @@ export type PlainCommand = { readonly [T in PlainType]: CommandOf<T> }[PlainType
 
 /**
  * The command of a request that a client may retry (protocol/request-key.ts). It is applied only if no earlier attempt
- * was, and its answer is remembered. `redo`: apply it again, because the result of the earlier attempt is of no use any
- * more.
+ * was, and its answer is remembered. `redo`: apply it again, because the earlier attempt's result is no longer useful.
  */
 export interface Once extends RequestKey {
   readonly type: 'once';
@@ -161,6 +160,7 @@ function valuesOf(command: Command): unknown[] {
     if (command.type === 'together' && field === 'commands') return command.commands.map(valuesOf);
     return (command as unknown as Record<string, unknown>)[field];
   };
+
   const values = fields.map(encoded);
   return [levelOf(command), number, ...values];
 }
@@ -185,6 +185,7 @@ export function decodeCommand(body: Uint8Array, newestLevel = NEWEST_FEATURE_LEV
 function commandOf(values: readonly unknown[], newestLevel: number): Command {
   assert(Array.isArray(values), 'a command is a list');
   assertLevelKnown(values[0] as number, newestLevel, 'a command of the log');
+
   const type = TYPE_OF.get(values[1] as number);
   assert(
     type !== undefined,
@@ -192,14 +193,19 @@ function commandOf(values: readonly unknown[], newestLevel: number): Command {
   );
   const { fields } = LAYOUT[type];
   assert(values.length === fields.length + 2, `command ${type} has ${values.length - 2} fields`);
+
   const command: Record<string, unknown> = { type };
   fields.forEach((field, i) => {
     const value = values[i + 2];
-    if (type === 'once' && field === 'command') command[field] = commandOf(value as unknown[], newestLevel);
-    else if (type === 'together' && field === 'commands')
+    if (type === 'once' && field === 'command') {
+      command[field] = commandOf(value as unknown[], newestLevel);
+    } else if (type === 'together' && field === 'commands') {
       command[field] = (value as unknown[][]).map((each) => commandOf(each, newestLevel));
-    else command[field] = value;
+    } else {
+      command[field] = value;
+    }
   });
+
   const read = command as unknown as Command;
   assert(
     levelOf(read) === values[0],
