@@ -23,7 +23,7 @@ const MAX_REASON = 200;
 
 /** A login whose client must still prove that it has the password. */
 export interface OpenLogin {
-  /** For the client. */
+  /** The server's first message, to be sent to the client. */
   readonly first: string;
   /** Whether Logins.knowsUsers has been true since this login began. */
   readonly knowsUsers: boolean;
@@ -100,9 +100,12 @@ export class Logins {
   }
 
   #begin({ mechanism, data, origin }: Auth, connection: LoginConnection): OpenLogin | Identity | null {
-    if (mechanism === SCRAM)
-      return this.#byPassword(data, origin === undefined ? connection : this.#forwarded(connection, origin, data));
+    if (mechanism === SCRAM) {
+      const client = origin === undefined ? connection : this.#forwarded(connection, origin, data);
+      return this.#byPassword(data, client);
+    }
     if (mechanism === EXTERNAL) return this.#byCertificate(data, connection);
+
     throw new LedgerError(
       'BAD_REQUEST',
       `the login mechanism ${JSON.stringify(mechanism)} is unknown; this broker has ${SCRAM} and ${EXTERNAL}`,
@@ -110,8 +113,8 @@ export class Logins {
   }
 
   /**
-   * The user of a login that begin() has taken, for diagnoses. Empty if there is no such user: strangers can send any
-   * number of names, and a mistyped one may be a password.
+   * The user of a login that begin() has accepted, for diagnoses. Empty if there is no such user: unauthenticated
+   * clients can send any number of names, and a mistyped one may be a password.
    */
   userOf({ mechanism, data }: Auth): string {
     const name = mechanism === SCRAM ? readClientFirst(data).user : data;
@@ -145,11 +148,13 @@ export class Logins {
   }
 
   #forwarded(connection: LoginConnection, origin: NonNullable<Auth['origin']>, data: string): LoginConnection {
-    if (!this.#accounts.provesOrigin(origin, data))
+    if (!this.#accounts.provesOrigin(origin, data)) {
       throw new LedgerError(
         'BAD_REQUEST',
         `another broker logs in for a client, but has another signingKeyFile than this one: give all brokers the same file, and the same peerSecret`,
       );
+    }
+
     const { address, scope } = origin;
     return { ...connection, address, forwarded: { origin: address, ...(scope !== undefined && { scope }) } };
   }
@@ -159,8 +164,10 @@ export class Logins {
     const name = asked.user;
     const knewUsers = this.knowsUsers;
     const knowsUsers = (): boolean => knewUsers && this.knowsUsers;
+
     const { salt, iterations, verifiers } = this.#accounts.passwordRecord(name);
     const scram = new ScramServer(asked, this.#nonce(), salt, iterations, verifiers);
+
     return {
       first: scram.first,
       get knowsUsers() {
@@ -170,10 +177,13 @@ export class Logins {
         const done = this.#loggingErrors(name, connection, () => scram.finish(clientFinal));
         const { tls, forwarded, address } = connection;
         const identity = done && { user: name, storedKey: done.verifier.storedKey, tls, ...forwarded };
+
         // The record may have changed since the login began.
-        if (done === null || identity === null || !isStillValid(identity, this.#accounts.credentials(name)))
+        if (done === null || identity === null || !isStillValid(identity, this.#accounts.credentials(name))) {
           return this.#failed(name, connection, 'the password is wrong', knowsUsers());
+        }
         if (this.#mustWait(name)) return null;
+
         this.#succeeded(identity, connection, SCRAM);
         const scope = forwarded && scopeOf(this.#accounts.get(name)?.permissions ?? [], hostOf(address));
         return { message: done.message, identity, ...(scope !== undefined && { scope }) };
@@ -183,22 +193,22 @@ export class Logins {
 
   #byCertificate(name: string, connection: LoginConnection): Identity | null {
     const identity = { user: name, storedKey: null, tls: connection.tls };
-    if (!isStillValid(identity, this.#accounts.credentials(name)))
-      return this.#failed(
-        name,
-        connection,
+    if (!isStillValid(identity, this.#accounts.credentials(name))) {
+      const reason =
         connection.tls === undefined
           ? 'the connection is not encrypted'
-          : 'the client has no valid certificate for a DNS name of the user',
-      );
+          : 'the client has no valid certificate for a DNS name of the user';
+      return this.#failed(name, connection, reason);
+    }
     if (this.#mustWait(name)) return null;
+
     this.#succeeded(identity, connection, EXTERNAL);
     return identity;
   }
 
   /**
-   * The user may have been deleted while this broker was down. The super user in the configuration is always the newest
-   * one.
+   * Whether the login must wait until this broker knows the current users: the user may have been deleted while the
+   * broker was down. The super user in the configuration is always current.
    */
   #mustWait(name: string): boolean {
     return this.#knowledge.isAwaited && !this.#accounts.isConfigured(name);
@@ -209,10 +219,11 @@ export class Logins {
     this.#event('login', { user: identity.user, address: shownAddress(address, identity), mechanism });
   }
 
-  /** @param reason if the user exists and is enabled */
+  /** @param reason is logged if the user exists and is enabled */
   #failed(name: string, { address }: LoginConnection, reason: string, knowsUsers = this.knowsUsers): null {
     // Not counted and not logged: after each restart, clients with the right password would look like attackers.
     if (!knowsUsers) return null;
+
     const user = this.#accounts.credentials(name);
     if (user === undefined) this.refused(name, address, 'there is no such user');
     else this.refused(name, address, user.enabled ? reason : 'the user is disabled');
