@@ -43,9 +43,7 @@ import { UnversionedSenders } from './unversioned-senders.ts';
 
 const HOLD = encodeCommand({ type: 'timerHold' });
 const NO_OFFSET = -1;
-/**
- * Next sequence after a batch that apply may still reject. NaN equals no sequence, so no batch counts as the next one.
- */
+/** Next sequence after a batch that apply may still reject. NaN equals no sequence, so no batch counts as the next. */
 const UNCERTAIN = Number.NaN;
 
 export type RefusedParts = ReadonlyMap<number, LedgerError>;
@@ -135,9 +133,11 @@ export class ProduceService implements Lifecycle {
     raw: Uint8Array,
     refused?: RefusedParts,
   ): void {
-    if (request.oneWay)
+    if (request.oneWay) {
       session.refuse(requestId, 'BAD_REQUEST', 'a deduplicated send cannot be one-way: set oneWay to 0');
-    else this.#send(session, requestId, request, raw, op, refused);
+      return;
+    }
+    this.#send(session, requestId, request, raw, op, refused);
   }
 
   #send(
@@ -153,23 +153,27 @@ export class ProduceService implements Lifecycle {
       this.#refuse(session, requestId, request, refusal, this.#causeOf(refusal));
       return;
     }
+
     const denied = this.#context.access.refusalsToSend(session, request.parts);
     // Clients of earlier releases read only the numbers of parts, but the text of a refused request.
     if (denied !== null && denied.parts.size === request.parts.length) {
       this.#refuse(session, requestId, request, 'NO_PERMISSION', denied.reason);
       return;
     }
+
     const gather = request.oneWay ? null : this.#gather(session, requestId, request.parts, guarded);
     let at = 0;
     for (let part = 0; part < request.parts.length; part++) {
       const { topic, sizeBytes } = request.parts[part] as SendPart;
       const batch = raw.subarray(at, at + sizeBytes);
       at += sizeBytes;
+
       if (denied?.parts.has(part) === true) {
         gather?.set(part, ERRORS.NO_PERMISSION.number, NO_OFFSET, 0, denied.parts.get(part));
         this.#noteDropped(session, request, 'NO_PERMISSION', denied.parts.get(part), part);
         continue;
       }
+
       // The quota is checked first, so that a client above its quota does not cost a pass over its bytes.
       const waitMs = this.#context.quotas.waitMs(session, topic);
       if (waitMs > 0) {
@@ -179,10 +183,13 @@ export class ProduceService implements Lifecycle {
         this.#noteDropped(session, request, 'QUOTA_EXCEEDED', cause, part);
         continue;
       }
+
       const fault = refused?.get(part) ?? this.#sendPart(session, request, part, batch, gather, guarded);
-      if (fault === null) this.#context.quotas.take(session, topic, batchCount(batch, 0), sizeBytes);
-      else {
-        const [code, cause] = typeof fault === 'string' ? [fault] : [fault.code, fault.detail];
+      if (fault === null) {
+        this.#context.quotas.take(session, topic, batchCount(batch, 0), sizeBytes);
+      } else {
+        const code = typeof fault === 'string' ? fault : fault.code;
+        const cause = typeof fault === 'string' ? undefined : fault.detail;
         this.#noteDropped(session, request, code, cause, part);
         gather?.set(part, ERRORS[code].number, NO_OFFSET, 0, cause);
       }
@@ -192,6 +199,7 @@ export class ProduceService implements Lifecycle {
   #refuse(session: Session, requestId: number, request: SendRequest, code: ErrorCode, cause: string): void {
     this.#noteDropped(session, request, code, cause);
     if (request.oneWay) return;
+
     session.refuse(requestId, code, cause);
     if (this.#context.leadership.ready) this.#context.metrics.sendLatencyMs(0, ERRORS[code].number);
   }
@@ -204,13 +212,13 @@ export class ProduceService implements Lifecycle {
   #gather(session: Session, requestId: number, parts: readonly SendPart[], guarded: GuardedOp | null): SendGather {
     const { clock, metrics } = this.#context;
     const arrivedMs = clock.monotonicMs();
+
     const explain =
       guarded === null
         ? this.#explain
         : (error: number, part: SendPart) => guardedSendCause(this.#context, errorCodeOf(error), part, guarded);
-    return new SendGather(session, requestId, parts, explain, (error) =>
-      metrics.sendLatencyMs(clock.monotonicMs() - arrivedMs, error),
-    );
+    const recordLatency = (error: number): void => metrics.sendLatencyMs(clock.monotonicMs() - arrivedMs, error);
+    return new SendGather(session, requestId, parts, explain, recordLatency);
   }
 
   #causeOf(refusal: ErrorCode): string {
@@ -222,9 +230,12 @@ export class ProduceService implements Lifecycle {
   #requestRefusal(request: SendRequest, raw: Uint8Array): ErrorCode | null {
     const refusal = this.#context.leadership.refusal() ?? this.#diskRefusal();
     if (refusal !== null) return refusal;
+
     const { parts, replication } = request;
     if (parts.length === 0 || parts.length > this.#context.limits.maxPartsPerSend) return 'BAD_REQUEST';
-    if (!(replication >= ReplicationMode.topicMinimum && replication <= ReplicationMode.all)) return 'BAD_REQUEST';
+    const isKnownMode = replication >= ReplicationMode.topicMinimum && replication <= ReplicationMode.all;
+    if (!isKnownMode) return 'BAD_REQUEST';
+
     let total = 0;
     for (const part of parts) total += part.sizeBytes;
     return total === raw.length ? null : 'BAD_REQUEST';
@@ -246,31 +257,33 @@ export class ProduceService implements Lifecycle {
     const isGuarded = guarded !== null;
     const sent = request.parts[part] as SendPart;
     const { topic: topicName, queueId } = sent;
+
     const topic = state.topics.named(topicName);
     if (topic === undefined) return 'TOPIC_NOT_FOUND';
     if ((topic.perm & Perm.write) === 0) return 'NO_PERMISSION';
+
     if (sent.routeVersion === undefined) this.#unversioned.add(session, topic.id);
-    const misrouted =
-      guarded === 'sendRetries' && this.#routes.admitsRetry(batch) ? null : this.#routes.refusal(topic, sent, batch);
+    const isAdmittedRetry = guarded === 'sendRetries' && this.#routes.admitsRetry(batch);
+    const misrouted = isAdmittedRetry ? null : this.#routes.refusal(topic, sent, batch);
     if (misrouted !== null) return misrouted;
     const queue = topic.queues[queueId];
     if (queue === undefined) return 'QUEUE_NOT_FOUND';
+
     if (gather !== null && this.#pending.isFullFor(gather.session)) return 'BUSY';
-    const fault =
-      checkBatch(batch, this.#limits) ??
-      (isGuarded && gather !== null ? guardedRefusal(this.#context, gather.session, batch) : null);
-    if (fault !== null) return fault;
-    const refusal = this.#codecRefusal(batch) ?? this.#deferralRefusal(batch) ?? this.#hold(batch);
+    const batchFault = checkBatch(batch, this.#limits);
+    if (batchFault !== null) return batchFault;
+    const guardFault = isGuarded && gather !== null ? guardedRefusal(this.#context, gather.session, batch) : null;
+    if (guardFault !== null) return guardFault;
+    const refusal = this.#codecRefusal(batch) ?? this.#deferralRefusal(batch);
     if (refusal !== null) return refusal;
+
+    const holdRefusal = this.#hold(batch);
+    if (holdRefusal !== null) return holdRefusal;
     const sequenced = batchHasSequence(batch, 0);
-    const index = replica.propose(
-      isGuarded ? EntryType.guarded : EntryType.batch,
-      topic.id,
-      queueId,
-      batchChecksum(batch, 0),
-      batch,
-    );
+    const type = isGuarded ? EntryType.guarded : EntryType.batch;
+    const index = replica.propose(type, topic.id, queueId, batchChecksum(batch, 0), batch);
     if (typeof index === 'string') return refusalCode(index);
+
     this.#routes.proposed(index);
     const next = sequenced && this.#isNext(queue, batch, index);
     const isDeferred = (batchFlags(batch, 0) & DEFERRED_FLAGS) !== 0;
@@ -280,10 +293,11 @@ export class ProduceService implements Lifecycle {
     metrics.messagesIn(topicName, batchCount(batch, 0), batch.length);
     if (!isDeferred) this.#onProposed(queue, index, batch, isGuarded);
     if (gather === null) return null;
+
     const mode = Math.max(request.replication, topic.replication, ReplicationMode.leader);
     // A batch whose sequence apply may reject must wait for apply, or a rejected batch would be acknowledged.
-    if (mode === ReplicationMode.leader && next && placed && replica.quorumIsFresh())
-      gather.set(part, 0, NO_OFFSET, replica.logTimeMs());
+    const acknowledgesNow = mode === ReplicationMode.leader && next && placed && replica.quorumIsFresh();
+    if (acknowledgesNow) gather.set(part, 0, NO_OFFSET, replica.logTimeMs());
     else this.#pending.push(index, gather, part, mode);
     return null;
   }
@@ -302,7 +316,8 @@ export class ProduceService implements Lifecycle {
     const { limits } = state.timers;
     const logTimeMs = replica.logTimeMs();
     if (flag === BatchFlag.half) return halfRefusal(batch, state.featureLevel, limits, logTimeMs);
-    return limits.allows(dueOf(flag, batchDelay(batch, 0), logTimeMs), logTimeMs, 'send') ? null : 'BAD_DELAY';
+    const dueMs = dueOf(flag, batchDelay(batch, 0), logTimeMs);
+    return limits.allows(dueMs, logTimeMs, 'send') ? null : 'BAD_DELAY';
   }
 
   /**
@@ -319,9 +334,13 @@ export class ProduceService implements Lifecycle {
     const { state, replica } = this.#context;
     const producerId = batchProducerId(batch, 0);
     const known = queue.producers.get(producerId);
+
     // If the producer's state may be forgotten before this batch is applied, apply may reject the sequence.
-    if (known !== undefined && !state.producers.outlasts(known, index - 1 - state.appliedIndex, replica.logTimeMs()))
-      return false;
+    if (known !== undefined) {
+      const entriesAhead = index - 1 - state.appliedIndex;
+      if (!state.producers.outlasts(known, entriesAhead, replica.logTimeMs())) return false;
+    }
+
     return this.#uncommitted.isNext(queue, producerId, batchProducerEpoch(batch, 0), batchFirstSequence(batch, 0));
   }
 
@@ -336,18 +355,22 @@ export class ProduceService implements Lifecycle {
     const pending = this.#pending;
     this.#uncommitted.applied(topicId, queueId, index);
     if (pending.firstIndex() !== index) return;
+
     const mode = pending.firstMode();
     const part = pending.firstPart();
     const gather = pending.shift();
+
     const dropped = error === 0 ? droppedOfOffset(baseOffset) : 0;
     const holders = dropped === 0 ? undefined : holdersOf(this.#context, topicId, body, dropped);
     // A half message is acknowledged with the number of its transaction.
-    const offset =
-      (batchFlags(body, 0) & BatchFlag.half) === 0 ? this.#context.state.shift.shifted(baseOffset) : baseOffset;
+    const isHalf = (batchFlags(body, 0) & BatchFlag.half) !== 0;
+    const offset = isHalf ? baseOffset : this.#context.state.shift.shifted(baseOffset);
+
     if (mode !== ReplicationMode.all || error !== 0) {
       gather.set(part, error, offset, logTimeMs, holders);
       return;
     }
+
     this.#context.replica.whenAllInSync(index, (ok) => {
       if (ok) gather.set(part, 0, offset, logTimeMs, holders);
       else this.#failInSync(() => gather.set(part, ERRORS.OUTCOME_UNKNOWN.number, NO_OFFSET, logTimeMs));
@@ -372,6 +395,7 @@ export class ProduceService implements Lifecycle {
     this.#pending = new PendingSends(this.#context.limits.maxPendingSends);
     const { scheduler } = this.#context;
     scheduler.spawn(answerUnknown(unanswered, scheduler), { priority: 'apply' });
+
     this.#uncommitted.clear();
     this.#routes.clear();
   }

@@ -84,24 +84,32 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
     const count = batchCount(body, 0);
     const table = this.#topics.get(topicId)?.table;
     this.#taken = 0;
+
     for (let i = 0; i < count; i++) {
       const key = dedupKeyOf(body, i);
       this.#windowsMs[i] = dedupWindowOf(body, i);
       if (key === null || this.#windowsMs[i] === 0) return 'BAD_REQUEST';
+
       const digest = digestOf(key, this.#digests[i] as Uint32Array);
       if (isRepeated(this.#digests, i)) return 'BAD_REQUEST';
+
       if (table !== undefined && table.find(digest, logTimeMs) !== NO_ROW) this.#taken |= 1 << i;
       if (this.#moves.holderOf(body, i) !== undefined) this.#taken |= 1 << i;
     }
+
     if (this.#taken !== 0) return 'drop';
-    return isWithinShare(table?.size ?? 0, count, this.#size, StateLimits.maxDedupKeys) ? 'admit' : 'TOO_MANY';
+    const hasRoom = isWithinShare(table?.size ?? 0, count, this.#size, StateLimits.maxDedupKeys);
+    return hasRoom ? 'admit' : 'TOO_MANY';
   }
 
   admitted({ body, topicId, logTimeMs }: AppliedEntry): void {
     const count = batchCount(body, 0);
     const { table } = this.#keysOf(topicId);
-    for (let i = 0; i < count; i++)
-      table.add(this.#digests[i] as Uint32Array, idOf(body, i, this.#id), logTimeMs + (this.#windowsMs[i] as number));
+    for (let i = 0; i < count; i++) {
+      const untilMs = logTimeMs + (this.#windowsMs[i] as number);
+      table.add(this.#digests[i] as Uint32Array, idOf(body, i, this.#id), untilMs);
+    }
+
     this.#size += count;
     this.#firstUntilMs = Math.min(this.#firstUntilMs, table.firstUntilMs);
   }
@@ -134,16 +142,17 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
     const table = this.#topics.get(topicId)?.table;
     const digest = digestOf(key);
     const row = table?.find(digest, nowMs) ?? NO_ROW;
-    return table === undefined || row === NO_ROW ? null : [topicId, [...digest], holderOf(table, row)];
+    if (table === undefined || row === NO_ROW) return null;
+    return [topicId, [...digest], holderOf(table, row)];
   }
 
   /** Up to `max` of a topic's taken keys. */
   some(topicId: number, max: number, nowMs: number): MovedKey[] {
     const table = this.#topics.get(topicId)?.table;
     if (table === undefined) return [];
-    return table
-      .openRows(max, nowMs)
-      .map((row) => ({ digest: table.digest(row), msgId: holderOf(table, row), untilMs: table.untilMs(row) }));
+
+    const rows = table.openRows(max, nowMs);
+    return rows.map((row) => ({ digest: table.digest(row), msgId: holderOf(table, row), untilMs: table.untilMs(row) }));
   }
 
   handle(command: CommandsIn<typeof DEDUP_COMMANDS>, { logTimeMs }: AppliedEntry): CommandResult {
@@ -153,12 +162,14 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
   #adopt({ topicId, keys }: CommandOf<'dedupAdopt'>, logTimeMs: number): CommandResult {
     const { table } = this.#keysOf(topicId);
     if (!isWithinShare(table.size, keys.length, this.#size, StateLimits.maxDedupKeys)) return resultOf('TOO_MANY');
+
     for (const [words, msgId, untilMs] of keys) {
       const digest = Uint32Array.from(words);
       if (table.find(digest, logTimeMs) !== NO_ROW) continue;
       table.add(digest, idBytes(msgId, this.#id), Math.min(untilMs, logTimeMs + MAX_DEDUP_WINDOW_MS));
       this.#size++;
     }
+
     this.#firstUntilMs = Math.min(this.#firstUntilMs, table.firstUntilMs);
     return resultOf(null);
   }
@@ -169,9 +180,11 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
       const table = this.#topics.get(topicId)?.table;
       const row = table?.find(Uint32Array.from(digest), logTimeMs) ?? NO_ROW;
       if (table === undefined || row === NO_ROW || holderOf(table, row) !== msgId) continue;
+
       table.remove(row);
       this.#size--;
     }
+
     return { error: 0, results: [before - this.#size] };
   }
 
@@ -179,6 +192,7 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
   use(topicId: number, nowMs: number): DedupUse | null {
     const keys = this.#topics.get(topicId);
     if (keys === undefined) return null;
+
     const { table, duplicates } = keys;
     return {
       keys: table.countOpen(nowMs),
@@ -234,6 +248,7 @@ export class DedupKeys implements LargeStateTable, BatchGuard, CommandHandler<ty
   #removeExpired(logTimeMs: number): void {
     let left = REMOVED_PER_ENTRY;
     this.#firstUntilMs = Number.POSITIVE_INFINITY;
+
     for (const { table } of this.#topics.values()) {
       for (; left > 0 && table.firstUntilMs <= logTimeMs; left--) {
         table.removeFirst();

@@ -5,11 +5,11 @@
  * has not started. The key's row has the place of that job, and apply compares it with what the group has done
  * (job-progress.ts). So a reused key costs no read and no further entry, and acknowledgements know nothing of keys.
  *
- * - A delayed job has no offset yet. Its row names its batch, and is told when that is placed, moved within the log, or
- *   cancelled.
+ * - A delayed job has no offset yet. Its row names its batch, and is updated when that is placed, moved within the log,
+ *   or cancelled.
  * - Nothing reports the end of a job. Apply sweeps instead: it examines a few rows, which the entry's index chooses,
- *   and goes on while it finds ended jobs. The larger their share is, the faster they go. It does so before new keys,
- *   and at a command (../key-sweeper.ts).
+ *   and continues while it finds ended jobs. The larger their share is, the faster they are removed. Apply sweeps
+ *   before it adds new keys, and at a command (../key-sweeper.ts).
  */
 
 import { isWithinShare, largestShare } from '../../../base/fair-share.ts';
@@ -50,7 +50,7 @@ import { NO_ROW } from './key-table.ts';
  */
 const MISSES = { perCommand: 512, perMessage: 2, atLimit: 2_048 } as const;
 const MAX_SWEPT_PER_ENTRY = 2_048;
-/** A command is worth it if so many of the sampled rows are of ended jobs. */
+/** A sweep command is worth proposing if more than this share of the sampled rows are of ended jobs. */
 const SAMPLE = { rows: 64, ended: 1 / 16 } as const;
 const TIME = /^\d{1,15}$/;
 
@@ -121,33 +121,39 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     return this.judge(batch, false);
   }
 
-  /** @param hasRoom the keys need not fit into their topic's share */
-  judge({ body, topicId, logTimeMs }: GuardedBatch, hasRoom: boolean): GuardVerdict {
+  /** @param ignoresShare the keys need not fit into their topic's share */
+  judge({ body, topicId, logTimeMs }: GuardedBatch, ignoresShare: boolean): GuardVerdict {
     const count = batchCount(body, 0);
     let newKeys = 0;
     this.#taken = 0;
+
     for (let i = 0; i < count; i++) {
       const key = dedupKeyOf(body, i);
       const group = dedupGroupOf(body, i);
       const until = dedupUntilOf(body, i);
       if (key === null || until === null || group === null || group.length > MAX_GROUP_CHARACTERS) return 'BAD_REQUEST';
+
       const digest = digestOf(key, this.#digests[i]);
       if (dedupWindowOf(body, i) === 0 || isRepeated(this.#digests, i)) return 'BAD_REQUEST';
       this.#groups[i] = group;
+
       const row = this.#find(topicId, group, digest);
       if (row === NO_ROW) newKeys++;
       else if (isTaken(this.#progress(row, logTimeMs), until)) this.#taken |= 1 << i;
       if (this.#state.moves.holderOf(body, i) !== undefined) this.#taken |= 1 << i;
     }
+
     if (this.#taken !== 0) return 'drop';
-    return newKeys === 0 || ((hasRoom || this.#hasRoom(topicId, newKeys)) && this.#hasSlots(topicId, count))
-      ? 'admit'
-      : 'TOO_MANY';
+    if (newKeys === 0) return 'admit';
+    const hasRoom = ignoresShare || this.#hasRoom(topicId, newKeys);
+    return hasRoom && this.#hasSlots(topicId, count) ? 'admit' : 'TOO_MANY';
   }
 
   #hasSlots(topicId: number, count: number): boolean {
     const names = new Set(this.#groups.slice(0, count));
-    for (const { name, rows } of this.#topics.get(topicId)?.groups ?? []) if (rows > 0) names.add(name);
+    for (const { name, rows } of this.#topics.get(topicId)?.groups ?? []) {
+      if (rows > 0) names.add(name);
+    }
     return names.size <= StateLimits.maxJobKeyGroups;
   }
 
@@ -158,11 +164,13 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
     const dueMs = isDelayed
       ? Math.max(logTimeMs, this.#state.timers.dueMsOf({ flag, delay: batchDelay(body, 0) }, logTimeMs))
       : logTimeMs;
+
     for (let i = 0; i < batchCount(body, 0); i++) {
       const digest = this.#digests[i] as Uint32Array;
       const group = this.#groups[i] as string;
       const before = this.#find(topicId, group, digest);
       if (before !== NO_ROW) this.#remove(before);
+
       this.#rows.add(digest, idOf(body, i, this.#id), {
         topicId,
         queueId,
@@ -186,12 +194,13 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
   /** A reference has placed messages in a queue. */
   placed({ position, messageIndex, count, topicId }: DeliveryReference, baseOffset: number): void {
     if (this.size === 0) return;
+
     const first = messageIndex === WHOLE_BATCH ? 0 : messageIndex;
     for (const row of this.#rows.delayedAt(position)) {
       const job = this.#rows.read(row, this.#row);
       const distance = (job.messageIndex as number) - first;
-      if (job.topicId === topicId && distance >= 0 && distance < count)
-        this.#rows.move(row, baseOffset + distance, null);
+      const isPlaced = job.topicId === topicId && distance >= 0 && distance < count;
+      if (isPlaced) this.#rows.move(row, baseOffset + distance, null);
     }
   }
 
@@ -204,16 +213,17 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
   }
 
   cancelled(position: number, messageIndex: number): void {
-    const row = this.#rows
-      .delayedAt(position)
-      .find((each) => this.#rows.read(each, this.#row).messageIndex === messageIndex);
+    const rows = this.#rows.delayedAt(position);
+    const row = rows.find((each) => this.#rows.read(each, this.#row).messageIndex === messageIndex);
     if (row !== undefined) this.#remove(row);
   }
 
   /** Another broker group has stored a delayed job of this one, with its key. @param batch has only that job */
   left(topicId: number, msgId: string, batch: Uint8Array): void {
     const key = dedupKeyOf(batch, 0);
-    const row = key === null ? NO_ROW : this.#find(topicId, dedupGroupOf(batch, 0) ?? '', digestOf(key));
+    if (key === null) return;
+
+    const row = this.#find(topicId, dedupGroupOf(batch, 0) ?? '', digestOf(key));
     if (row !== NO_ROW && idText(this.#rows.messageId(row)) === msgId) this.#remove(row);
   }
 
@@ -226,7 +236,9 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
   /** Called before a guarded batch is applied. */
   makeRoom(entry: AppliedEntry): void {
     if (this.size === 0) return;
-    this.#sweep(entry, this.isFullFor(entry.topicId) ? MISSES.atLimit : MISSES.perMessage * batchCount(entry.body, 0));
+    const isFull = this.isFullFor(entry.topicId);
+    const maxMisses = isFull ? MISSES.atLimit : MISSES.perMessage * batchCount(entry.body, 0);
+    this.#sweep(entry, maxMisses);
   }
 
   handle(_command: unknown, entry: AppliedEntry): CommandResult {
@@ -238,19 +250,27 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
   needsSweep(nowMs: number): boolean {
     const rows = Math.min(this.size, SAMPLE.rows);
     let ended = 0;
-    for (let i = 0; i < rows; i++) if (this.#progress(Math.floor((i * this.size) / rows), nowMs) === 'ended') ended++;
+    for (let i = 0; i < rows; i++) {
+      const row = Math.floor((i * this.size) / rows);
+      if (this.#progress(row, nowMs) === 'ended') ended++;
+    }
     return ended > SAMPLE.ended * rows;
   }
 
   #sweep({ index, logTimeMs }: AppliedEntry, maxMisses: number): void {
     let random = Math.imul(index, 0x9e37_79b1);
-    for (let misses = 0, swept = 0; misses < Math.min(maxMisses, 2 * this.size) && swept < MAX_SWEPT_PER_ENTRY; ) {
+    let misses = 0;
+    let swept = 0;
+
+    while (misses < Math.min(maxMisses, 2 * this.size) && swept < MAX_SWEPT_PER_ENTRY) {
       random = (Math.imul(random, 1_664_525) + 1_013_904_223) >>> 0;
       const row = Math.floor((random / 2 ** 32) * this.size);
       if (this.#progress(row, logTimeMs) === 'ended') {
         this.#remove(row);
         swept++;
-      } else misses++;
+      } else {
+        misses++;
+      }
     }
   }
 
@@ -259,9 +279,11 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
   /** The unfinished job with a key. @param group null: any @returns null if there is none */
   find(topicId: number, key: Uint8Array, group: string | null, nowMs: number): KeyHolder | null {
     for (const { name } of this.#topics.get(topicId)?.groups ?? []) {
-      const row = name === (group ?? name) ? this.#find(topicId, name, digestOf(key)) : NO_ROW;
-      if (row !== NO_ROW && this.#progress(row, nowMs) !== 'ended')
-        return { msgId: idText(this.#rows.messageId(row)), untilMs: this.#rows.read(row, this.#row).untilMs };
+      if (group !== null && name !== group) continue;
+      const row = this.#find(topicId, name, digestOf(key));
+      if (row === NO_ROW || this.#progress(row, nowMs) === 'ended') continue;
+
+      return { msgId: idText(this.#rows.messageId(row)), untilMs: this.#rows.read(row, this.#row).untilMs };
     }
     return null;
   }
@@ -269,13 +291,15 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
   /** The id of the job that would make a new one a duplicate; null if there is none. */
   blockerOf(topicId: number, group: string, digest: Uint32Array, until: DedupUntil, nowMs: number): string | null {
     const row = this.#find(topicId, group, digest);
-    return row !== NO_ROW && isTaken(this.#progress(row, nowMs), until) ? idText(this.#rows.messageId(row)) : null;
+    if (row === NO_ROW || !isTaken(this.#progress(row, nowMs), until)) return null;
+    return idText(this.#rows.messageId(row));
   }
 
   /** @returns null if the topic never had such a key */
   use(topicId: number): DedupUse | null {
     const keys = this.#topics.get(topicId);
     if (keys === undefined) return null;
+
     return {
       keys: keys.size,
       maxKeys: largestShare(this.size - keys.size, StateLimits.maxJobKeys),
@@ -307,6 +331,7 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
         ...groups.map(({ name, rows }) => [name, rows] as const),
       ],
     );
+
     const rows = CapturedTable.ofBytes(yield* this.#rows.copy(budget));
     return CapturedTable.ofList([CapturedTable.ofRows(topics, (topic) => 3 * topic.length), rows]);
   }
@@ -314,9 +339,11 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
   unpack(packed: unknown): void {
     const [topics, copy] = packed as [PackedTopic[], Uint8Array];
     this.#rows = new JobKeyRows(copy);
+
     for (const [topicId, duplicates, ...pairs] of topics) {
       const groups = pairs.map(([name, rows]) => ({ name, rows }));
-      this.#topics.set(topicId, { groups, size: groups.reduce((sum, { rows }) => sum + rows, 0), duplicates });
+      const size = groups.reduce((sum, { rows }) => sum + rows, 0);
+      this.#topics.set(topicId, { groups, size, duplicates });
     }
   }
 
@@ -343,6 +370,7 @@ export class JobKeys implements LargeStateTable, BatchGuard, CommandHandler<type
   #remove(row: number): void {
     const { topicId, slot } = this.#rows.read(row, this.#row);
     this.#rows.remove(row);
+
     const keys = this.#topics.get(topicId);
     const group = keys?.groups[slot];
     if (keys === undefined || group === undefined) return;
@@ -357,6 +385,7 @@ function takeSlot(keys: TopicKeys, name: string): number {
   let slot = groups.findIndex((group) => group.name === name);
   if (slot < 0) slot = groups.findIndex(({ rows }) => rows === 0);
   if (slot < 0) slot = groups.length;
+
   groups[slot] = { name, rows: (groups[slot]?.rows ?? 0) + 1 };
   keys.size++;
   return slot;

@@ -89,8 +89,10 @@ export class BatchPlacement {
     this.#ids = ports.ids;
     this.#digest = ports.digest;
     this.#listener = ports.listener;
-    for (const flag of [BatchFlag.delayLevel, BatchFlag.deliverAt, BatchFlag.delayMs])
+
+    for (const flag of [BatchFlag.delayLevel, BatchFlag.deliverAt, BatchFlag.delayMs]) {
       this.#deferred.set(flag, ports.timers);
+    }
     this.#deferred.set(BatchFlag.half, ports.transactions);
   }
 
@@ -102,17 +104,27 @@ export class BatchPlacement {
       this.#batchDone(entry, ERRORS[code].number, -1, entry.logTimeMs);
       return;
     }
+
     const count = batchCount(body, 0);
     if (!this.#isNext(entry, queue, count)) return;
     const guard = entry.type === EntryType.guarded ? this.#admittingGuard(entry, queue, count) : undefined;
     if (guard === null) return;
+
     const flag = batchFlags(body, 0) & DEFERRED_FLAGS;
-    const deferral = (flag & DELAY_FLAGS) !== 0 && this.#timers.isDue(flag, entry) ? 0 : flag;
-    if (deferral !== 0 && !this.#defer(deferral, entry, queue, count)) return;
+    const isAlreadyDue = (flag & DELAY_FLAGS) !== 0 && this.#timers.isDue(flag, entry);
+    const deferral = isAlreadyDue ? 0 : flag;
+    if (deferral !== 0) {
+      const isAccepted = this.#defer(deferral, entry, queue, count);
+      if (!isAccepted) return;
+    }
+
     const baseOffset = deferral === 0 ? queue.nextOffset : deferredOffset(deferral, entry);
     this.#advanceSequence(entry, queue, count, baseOffset);
-    guard?.admitted(entry, baseOffset);
-    if (guard !== undefined) this.indexDedupKeys(entry, guard);
+    if (guard !== undefined) {
+      guard.admitted(entry, baseOffset);
+      this.indexDedupKeys(entry, guard);
+    }
+
     if (deferral === 0) this.#place(entry, queue, count);
     else this.#batchDone(entry, 0, baseOffset, entry.logTimeMs);
   }
@@ -121,37 +133,26 @@ export class BatchPlacement {
   #isNext(entry: AppliedEntry, queue: QueueState, count: number): boolean {
     const { body } = entry;
     if (!batchHasSequence(body, 0)) return true;
-    const verdict = this.#producers.check(
-      queue,
-      batchProducerId(body, 0),
-      batchProducerEpoch(body, 0),
-      batchFirstSequence(body, 0),
-      count,
-    );
+
+    const producerId = batchProducerId(body, 0);
+    const epoch = batchProducerEpoch(body, 0);
+    const verdict = this.#producers.check(queue, producerId, epoch, batchFirstSequence(body, 0), count);
     if (verdict.error === null && !verdict.duplicate) return true;
+
     if (verdict.duplicate) this.duplicates++;
-    this.#batchDone(
-      entry,
-      numberOf(verdict.error),
-      verdict.baseOffset,
-      verdict.duplicate ? verdict.logTimeMs : entry.logTimeMs,
-    );
+    const storedMs = verdict.duplicate ? verdict.logTimeMs : entry.logTimeMs;
+    this.#batchDone(entry, numberOf(verdict.error), verdict.baseOffset, storedMs);
     return false;
   }
 
   /** @param baseOffset the answer to a repetition of the batch */
   #advanceSequence({ body, logTimeMs }: AppliedEntry, queue: QueueState, count: number, baseOffset: number): void {
     if (!batchHasSequence(body, 0)) return;
+
     const producerId = batchProducerId(body, 0);
-    this.#producers.accept(
-      queue,
-      producerId,
-      batchProducerEpoch(body, 0),
-      batchFirstSequence(body, 0),
-      count,
-      baseOffset,
-      logTimeMs,
-    );
+    const epoch = batchProducerEpoch(body, 0);
+    const firstSequence = batchFirstSequence(body, 0);
+    this.#producers.accept(queue, producerId, epoch, firstSequence, count, baseOffset, logTimeMs);
   }
 
   /** @returns null if the guarded batch is dropped or refused; its result is reported then */
@@ -159,21 +160,26 @@ export class BatchPlacement {
     const found = this.#guards.of(entry.body);
     const verdict = found?.guard.check(entry, found.value) ?? 'BAD_REQUEST';
     if (verdict === 'admit') return found?.guard ?? null;
+
     if (verdict === 'drop') {
-      const baseOffset = offsetOfDropped(found?.guard.dropped?.(entry) ?? 1);
+      const droppedBits = found?.guard.dropped?.(entry) ?? 1;
+      const baseOffset = offsetOfDropped(droppedBits);
       this.#advanceSequence(entry, queue, count, baseOffset);
       this.#batchDone(entry, 0, baseOffset, entry.logTimeMs);
-    } else this.#batchDone(entry, numberOf(verdict), NO_OFFSET, entry.logTimeMs);
+    } else {
+      this.#batchDone(entry, numberOf(verdict), NO_OFFSET, entry.logTimeMs);
+    }
     return null;
   }
 
   /**
-   * @returns false when the batch was rejected: its sequence must not advance then, so that the producer may send it
-   * again
+   * Passes the batch to the feature that holds it back.
+   * @returns false if it was rejected. Its sequence must not advance then, so that the producer may send it again
    */
   #defer(flag: number, entry: AppliedEntry, queue: QueueState, count: number): boolean {
     const taker = this.#deferred.get(flag);
     assert(taker !== undefined, `batches of flag ${flag} are known to this release`);
+
     const error = taker.defer(flag, entry, queue, count);
     if (error !== 0) this.#batchDone(entry, error, NO_OFFSET, entry.logTimeMs);
     else this.index(entry);
@@ -188,13 +194,16 @@ export class BatchPlacement {
   placeReference(reference: DeliveryReference, position: number, logTimeMs: number): number {
     const queue = this.#topics.queue(reference.topicId, reference.queueId);
     if (queue === undefined) return NO_OFFSET;
+
     const baseOffset = queue.nextOffset;
     queue.nextOffset += reference.count;
     queue.openIndex().append(baseOffset, position, logTimeMs, REFERENCE_BYTES, reference.count, reference.tagBloom);
+
     this.#jobKeys.placed(reference, baseOffset);
     this.#pinned.pin(position, reference.position);
     this.#relocated.refer(reference.position, reference.sizeBytes);
     this.#ids.putReference(reference.position, position, logTimeMs);
+
     this.#digest.mix(baseOffset + 1);
     this.#listener()?.onPlaced(reference.topicId, reference.queueId);
     return baseOffset;
@@ -203,28 +212,25 @@ export class BatchPlacement {
   /** Appends the batch to its queue. */
   #place(entry: AppliedEntry, queue: QueueState, count: number): void {
     const { body, position, logTimeMs } = entry;
+    const sizeBytes = ENTRY_HEADER_BYTES + body.length;
     const baseOffset = queue.nextOffset;
     queue.nextOffset += count;
-    queue
-      .openIndex()
-      .append(baseOffset, position, logTimeMs, ENTRY_HEADER_BYTES + body.length, count, tagBloom(body, 0));
+    queue.openIndex().append(baseOffset, position, logTimeMs, sizeBytes, count, tagBloom(body, 0));
+
     this.index(entry);
     this.#batchDone(entry, 0, baseOffset, logTimeMs);
   }
 
   /** Indexes the batch's message ids and keys: once where it is stored, and again where its bytes are copied to. */
-  index({
-    body,
-    topicId,
-    position,
-    logTimeMs,
-  }: Pick<AppliedEntry, 'body' | 'topicId' | 'position' | 'logTimeMs'>): void {
+  index(entry: Pick<AppliedEntry, 'body' | 'topicId' | 'position' | 'logTimeMs'>): void {
+    const { body, topicId, position, logTimeMs } = entry;
     this.#ids.putIds(batchIdHigh(body, 0), batchIdLow(body, 0), batchCount(body, 0), position, logTimeMs);
+
     batchKeyHashes(body, 0, this.#keyHashes);
     if (this.#keyHashes.length > 0) this.#ids.putKeys(topicId, this.#keyHashes, position, logTimeMs);
   }
 
-  /** @param guard which has admitted the batch; null for a copy that retention has made */
+  /** @param guard the one that admitted the batch; null for a copy that retention has made */
   indexDedupKeys(entry: AppliedEntry, guard: BatchGuard | null): void {
     const hashes = this.#dedupHashes(entry, guard);
     if (hashes.length > 0) this.#ids.putKeys(entry.topicId, hashes, entry.position, entry.logTimeMs);

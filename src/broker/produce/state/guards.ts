@@ -27,9 +27,7 @@ export type GuardVerdict = 'admit' | 'drop' | ErrorCode;
 /** What a guard may know about a batch. The leader knows it before apply, too. */
 export type GuardedBatch = Pick<AppliedEntry, 'body' | 'topicId' | 'logTimeMs'>;
 
-/**
- * The condition of a feature. It is asked after the batch's queue was found and its producer's sequence was checked.
- */
+/** The condition of a feature. It is checked after the batch's queue was found and its sequence was checked. */
 export interface BatchGuard {
   /** Name of the reserved property that states the condition. */
   readonly property: string;
@@ -82,18 +80,22 @@ export class BatchGuards {
    * batch has too many messages.
    */
   of(batch: Uint8Array): { readonly guard: BatchGuard; readonly value: Uint8Array } | null {
-    if (isMovedJob(batch) && this.#featureLevel() >= LevelOf.queueMoves)
+    if (isMovedJob(batch) && this.#featureLevel() >= LevelOf.queueMoves) {
       return { guard: this.#ofMovedJobs, value: batch };
-    if (this.#featureLevel() >= LevelOf.jobKeys)
+    }
+
+    if (this.#featureLevel() >= LevelOf.jobKeys) {
       for (const guard of this.#overriding) {
         const value = findMessageProperty(batch, 0, guard.property);
-        if (value !== null) return batchCount(batch, 0) > (guard.maxMessages ?? 1) ? null : { guard, value };
+        if (value !== null) return hasTooManyMessages(batch, guard) ? null : { guard, value };
       }
+    }
+
     let found: ReturnType<BatchGuards['of']> = null;
     for (const guard of this.#guards) {
       const value = findMessageProperty(batch, 0, guard.property);
       if (value === null) continue;
-      if (found !== null || batchCount(batch, 0) > (guard.maxMessages ?? 1)) return null;
+      if (found !== null || hasTooManyMessages(batch, guard)) return null;
       found = { guard, value };
     }
     return found;
@@ -104,6 +106,10 @@ export class BatchGuards {
     const found = this.of(batch.body);
     return found?.guard.check(batch, found.value) === 'admit';
   }
+}
+
+function hasTooManyMessages(batch: Uint8Array, guard: BatchGuard): boolean {
+  return batchCount(batch, 0) > (guard.maxMessages ?? 1);
 }
 
 /**

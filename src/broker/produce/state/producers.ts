@@ -18,10 +18,7 @@ export interface SequencedQueue {
   producers: Map<number, ProducerState>;
 }
 
-/**
- * Shared by all queues without a producer, and always empty. A map for each would be most of the cost of creating a
- * queue.
- */
+/** All queues without a producer share this empty map. A map for each would be most of the cost of creating a queue. */
 export const NO_PRODUCERS: Map<number, ProducerState> = new Map();
 
 function putInQueue(state: ProducerState): void {
@@ -59,6 +56,7 @@ export class ProducerState {
     this.results[row + COUNT] = count;
     this.results[row + BASE] = baseOffset;
     this.results[row + TIME] = logTimeMs;
+
     this.written++;
     this.nextSequence = firstSequence + count;
     this.lastTimeMs = logTimeMs;
@@ -125,29 +123,38 @@ export class Producers {
     verdict.error = null;
     verdict.duplicate = false;
     verdict.baseOffset = -1;
+
     const state = queue.producers.get(producerId);
-    if (state !== undefined && epoch < state.epoch) verdict.error = 'FENCED';
-    else if (state === undefined || epoch > state.epoch) {
+    if (state !== undefined && epoch < state.epoch) {
+      verdict.error = 'FENCED';
+    } else if (state === undefined || epoch > state.epoch) {
       // A sequence that does not start at 0 belongs to a state that expired, or follows a batch that was rejected.
       if (firstSequence !== 0) verdict.error = 'UNKNOWN_PRODUCER';
-    } else if (firstSequence > state.nextSequence) verdict.error = 'OUT_OF_SEQUENCE';
-    else if (firstSequence < state.nextSequence) this.#duplicate(state, firstSequence, count);
+    } else if (firstSequence > state.nextSequence) {
+      verdict.error = 'OUT_OF_SEQUENCE';
+    } else if (firstSequence < state.nextSequence) {
+      this.#duplicate(state, firstSequence, count);
+    }
     return verdict;
   }
 
   #duplicate(state: ProducerState, firstSequence: number, count: number): void {
     const { results, written } = state;
     const verdict = this.verdict;
-    for (let i = Math.max(0, written - KEPT); i < written; i++) {
+    const oldest = Math.max(0, written - KEPT);
+
+    for (let i = oldest; i < written; i++) {
       const row = (i % KEPT) * COLUMNS;
       if (results[row + FIRST] !== firstSequence) continue;
       if (results[row + COUNT] !== count) break;
+
       verdict.duplicate = true;
       verdict.baseOffset = results[row + BASE] as number;
       verdict.logTimeMs = results[row + TIME] as number;
       return;
     }
-    const oldestKept = results[(Math.max(0, written - KEPT) % KEPT) * COLUMNS + FIRST] as number;
+
+    const oldestKept = results[(oldest % KEPT) * COLUMNS + FIRST] as number;
     // A batch older than the retained results was stored, but its offset is forgotten. A range that overlaps them with
     // other bounds is not a retry, so it is rejected.
     verdict.error = firstSequence + count <= oldestKept ? 'DUPLICATE_FORGOTTEN' : 'OUT_OF_SEQUENCE';
@@ -180,6 +187,7 @@ export class Producers {
         state.written = 0;
       }
     }
+
     state.keep(firstSequence, count, baseOffset, logTimeMs);
     this.#linkNewest(state);
   }
@@ -195,6 +203,7 @@ export class Producers {
    */
   outlasts(state: ProducerState, entries: number, logTimeMs: number): boolean {
     if (state.isExpired(logTimeMs)) return false;
+
     // Each entry takes at most one free place or evicts one older state. Every use after this state's last one may have
     // made another state newer.
     const older = this.#size - 1 - (this.#uses - state.use);
@@ -215,6 +224,7 @@ export class Producers {
    */
   *capture(budget: Budget): Task<ProducerState[]> {
     this.#capturedUses = this.#uses;
+
     const states = new Array<ProducerState>(this.#size);
     let at = 0;
     for (let state = this.#oldest; state !== null; state = state.newer) {
@@ -244,12 +254,15 @@ export class Producers {
     // with one entry.
     if (queue.producers.size === 1) queue.producers = NO_PRODUCERS;
     else queue.producers.delete(state.producerId);
+
     this.#unlink(state);
     this.#size--;
   }
 
   #linkNewest(state: ProducerState): void {
-    state.use = ++this.#uses;
+    this.#uses++;
+    state.use = this.#uses;
+
     state.older = this.#newest;
     state.newer = null;
     if (this.#newest === null) this.#oldest = state;
@@ -260,8 +273,10 @@ export class Producers {
   #unlink(state: ProducerState): void {
     if (state.older === null) this.#oldest = state.newer;
     else state.older.newer = state.newer;
+
     if (state.newer === null) this.#newest = state.older;
     else state.newer.older = state.older;
+
     state.older = null;
     state.newer = null;
   }
