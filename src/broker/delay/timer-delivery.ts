@@ -35,22 +35,21 @@ export class TimerDelivery implements TimersListener, Lifecycle {
 
   /** Log time at which the next message is due; −1 if none is known to wait. */
   get nextDueMs(): number {
-    const dues = [this.#wheel.near.nextDueMs, ...this.#levels.map((level) => level.nextDueMs)].filter(
-      (dueMs) => dueMs >= 0,
-    );
+    const all = [this.#wheel.near.nextDueMs, ...this.#levels.map((level) => level.nextDueMs)];
+    const dues = all.filter((dueMs) => dueMs >= 0);
     return dues.length === 0 ? -1 : Math.min(...dues);
   }
 
   onWaits(topicId: number, messages: number, askedDelayMs: number | null): void {
     const topic = this.#context.state.topics.withId(topicId);
-    if (topic !== undefined && this.#context.leadership.ready)
-      this.#context.metrics.timersEnqueued(topic.name, messages, askedDelayMs);
+    if (topic === undefined || !this.#context.leadership.ready) return;
+    this.#context.metrics.timersEnqueued(topic.name, messages, askedDelayMs);
   }
 
   onPlaced(topicId: number, messages: number): void {
     const topic = this.#context.state.topics.withId(topicId);
-    if (topic !== undefined && this.#context.leadership.ready)
-      this.#context.metrics.timersDequeued(topic.name, messages);
+    if (topic === undefined || !this.#context.leadership.ready) return;
+    this.#context.metrics.timersDequeued(topic.name, messages);
   }
 
   onLevel(level: number): void {
@@ -87,8 +86,12 @@ export class TimerDelivery implements TimersListener, Lifecycle {
       this.#grown.clear();
       return;
     }
-    for (const level of this.#levels) if (level.loop.awaitsApply) level.loop.run();
+
+    for (const level of this.#levels) {
+      if (level.loop.awaitsApply) level.loop.run();
+    }
     this.#wheel.applied();
+
     if (this.#grown.size === 0) return;
     for (const level of this.#grown) this.#level(level).loop.run();
     this.#grown.clear();

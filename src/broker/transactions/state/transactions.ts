@@ -52,7 +52,7 @@ export interface TransactionsPorts {
 export interface TransactionsListener {
   onHalfMessage(half: HalfMessage): void;
   onHalfMessageEnded(half: HalfMessage, how: Ended, logTimeMs: number): void;
-  /** Replaces onHalfEnded() if a deleted topic had many transactions. */
+  /** Replaces onHalfMessageEnded() if a deleted topic had many transactions. */
   onHalfMessagesGone(halfMessages: readonly HalfMessage[]): void;
 }
 
@@ -145,9 +145,11 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
       if (budget.shouldYield(1)) yield;
     }
     if (gone.length <= MAX_ENDED_BY_ENTRY) return;
+
     const halfMessages = new HalfMessages();
     const ended = this.ended.copy();
     yield;
+
     for (const half of this.halfMessages.all()) {
       if (half.topicId === topic.id) addOutcome(ended, half, Ended.gone, NO_OFFSET, goneMs(half, ended));
       else halfMessages.add(half);
@@ -169,6 +171,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
       this.#listener?.onHalfMessagesGone(prepared.gone);
       return;
     }
+
     for (const half of [...this.halfMessages.all()]) {
       if (half.topicId === topic.id) this.#finish(half, Ended.gone, NO_OFFSET, goneMs(half, this.ended));
     }
@@ -176,26 +179,26 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
 
   /** The log before `position` is lost, and with it the messages of these transactions. */
   rollBackBefore(position: number, logTimeMs: number): void {
-    for (const half of [...this.halfMessages.all()])
+    for (const half of [...this.halfMessages.all()]) {
       if (half.position < position) this.#finish(half, Ended.rolledBack, NO_OFFSET, logTimeMs);
+    }
   }
 
   defer(_flag: number, { body, position, logTimeMs }: AppliedEntry, { topic, queueId }: QueueState): number {
     const header = readHalf(body);
     if (typeof header === 'string') return ERRORS[header].number;
     const { producerGroup, checkImmunityMs, delay } = header;
-    if (
-      delay !== null &&
-      !this.#ports.timers.limits.allows(dueOf(delay.flag, delay.delay, logTimeMs), logTimeMs, 'half')
-    )
-      return ERRORS.BAD_DELAY.number;
+    if (delay !== null) {
+      const dueMs = dueOf(delay.flag, delay.delay, logTimeMs);
+      if (!this.#ports.timers.limits.allows(dueMs, logTimeMs, 'half')) return ERRORS.BAD_DELAY.number;
+    }
     if (!this.halfMessages.hasCapacityFor(producerGroup)) return ERRORS.TOO_MANY.number;
+
     // Creates the topic early: the leader needs its id to propose discarded messages.
     this.#ports.topics.internal(DISCARDED_HALF_MESSAGES_TOPIC, 1);
-    const waitMs = Math.min(
-      checkImmunityMs ?? this.#ports.setting('transactionTimeoutMs'),
-      StateLimits.maxCheckImmunityMs,
-    );
+
+    const immunityMs = checkImmunityMs ?? this.#ports.setting('transactionTimeoutMs');
+    const waitMs = Math.min(immunityMs, StateLimits.maxCheckImmunityMs);
     const half: HalfMessage = {
       transaction: position,
       position,
@@ -210,6 +213,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
       checks: 0,
       nextCheckMs: logTimeMs + waitMs,
     };
+
     this.halfMessages.add(half);
     this.#listener?.onHalfMessage(half);
     return 0;
@@ -221,6 +225,7 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     placed: PlacedReferences,
   ): CommandResult {
     this.ended.expire(entry.logTimeMs);
+
     switch (command.type) {
       case 'transactionEnd': {
         const { transaction, messageId, producerGroup, commit } = command;
@@ -243,21 +248,19 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     const { producerGroup, transactions, messageIds, outcomes } = command;
     const results: number[] = [];
     let nextReference = 0;
+
     for (let i = 0; i < transactions.length; i++) {
+      const transaction = transactions[i] as number;
+      const messageId = messageIds[i] as string;
       const commit = outcomes[i] !== Outcome.rollback;
-      const referenceAt = outcomes[i] === Outcome.commitWithReference ? nextReference++ : null;
-      const ended = this.#end(
-        transactions[i] as number,
-        messageIds[i] as string,
-        producerGroup,
-        commit,
-        entry,
-        placed,
-        referenceAt,
-      );
+      const referenceAt = outcomes[i] === Outcome.commitWithReference ? nextReference : null;
+      if (referenceAt !== null) nextReference++;
+
+      const ended = this.#end(transaction, messageId, producerGroup, commit, entry, placed, referenceAt);
       if (typeof ended === 'number') results.push(0, ended);
       else results.push(ERRORS[ended].number, NO_OFFSET);
     }
+
     return { error: 0, results };
   }
 
@@ -277,17 +280,21 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     const half = this.halfMessages.get(transaction);
     if (half === undefined) return this.#endedBefore(transaction, proofOf(messageId, producerGroup), commit);
     if (half.messageId !== messageId || half.producerGroup !== producerGroup) return 'TRANSACTION_NOT_FOUND';
+
     if (!commit) {
       this.#finish(half, Ended.rolledBack, NO_OFFSET, entry.logTimeMs);
       return NO_OFFSET;
     }
+
     const reference = referenceAt === null ? undefined : placed.references[referenceAt];
     // The message was moved within the log after the proposal: the client has to try again.
     if (referenceAt === null || reference?.position !== half.position) return 'NOT_READY';
+
     const position = placed.referencePosition(referenceAt);
     let offset = NO_OFFSET;
     if (half.dueMs === undefined) offset = this.#ports.placeReference(reference, position, entry.logTimeMs);
     else this.#ports.timers.deferCommitted(reference, position, half.dueMs, entry);
+
     this.#finish(half, Ended.committed, offset, entry.logTimeMs);
     return offset;
   }
@@ -303,15 +310,17 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
   #check({ checks }: CommandOf<'transactionChecks'>, { logTimeMs }: AppliedEntry): CommandResult {
     const intervalMs = this.#ports.setting('transactionCheckIntervalMs');
     const max = this.#ports.setting('transactionCheckMax');
-    return done(
-      ...checks.map(([transaction, before]) => {
-        const half = this.halfMessages.get(transaction);
-        if (half === undefined || half.checks !== before || before >= max || half.nextCheckMs > logTimeMs) return 0;
-        half.checks++;
-        half.nextCheckMs = logTimeMs + intervalMs;
-        return 1;
-      }),
-    );
+
+    const results = checks.map(([transaction, before]) => {
+      const half = this.halfMessages.get(transaction);
+      if (half === undefined || half.checks !== before) return 0;
+      if (before >= max || half.nextCheckMs > logTimeMs) return 0;
+
+      half.checks++;
+      half.nextCheckMs = logTimeMs + intervalMs;
+      return 1;
+    });
+    return done(...results);
   }
 
   /**
@@ -324,22 +333,18 @@ export class Transactions implements LargeStateTable, CommandHandler<typeof TRAN
     placed: PlacedReferences,
   ): CommandResult {
     const max = this.#ports.setting('transactionCheckMax');
-    return done(
-      ...transactions.map((transaction, i) => {
-        const half = this.halfMessages.get(transaction);
-        const reference = placed.references[i];
-        if (
-          half === undefined ||
-          half.checks < max ||
-          half.nextCheckMs > logTimeMs ||
-          reference?.position !== half.position
-        )
-          return 0;
-        this.#ports.placeReference(reference, placed.referencePosition(i), logTimeMs);
-        this.#finish(half, Ended.rolledBack, NO_OFFSET, logTimeMs);
-        return 1;
-      }),
-    );
+
+    const results = transactions.map((transaction, i) => {
+      const half = this.halfMessages.get(transaction);
+      if (half === undefined || half.checks < max || half.nextCheckMs > logTimeMs) return 0;
+      const reference = placed.references[i];
+      if (reference?.position !== half.position) return 0;
+
+      this.#ports.placeReference(reference, placed.referencePosition(i), logTimeMs);
+      this.#finish(half, Ended.rolledBack, NO_OFFSET, logTimeMs);
+      return 1;
+    });
+    return done(...results);
   }
 
   /** Skips transactions that have ended, or whose messages another entry has moved. */
