@@ -117,9 +117,7 @@ export class Groups {
    * or the state was replaced. Not part of the state.
    */
   rewinds = 0;
-  /**
-   * Result of the last preparation. Its entry takes it, unless the entry is refused or turns out to be a repetition.
-   */
+  /** Result of the last preparation. Its entry uses it, unless the entry is refused or is a repetition. */
   #prepared: {
     readonly index: number;
     readonly changes: readonly Change[];
@@ -207,7 +205,9 @@ export class Groups {
 
   delete(name: string): void {
     this.#offsetCount -= this.#byName.get(name)?.offsets.size ?? 0;
-    if (this.#byName.delete(name)) this.#sorted.splice(this.#placeOf(name), 1);
+    const existed = this.#byName.delete(name);
+    if (existed) this.#sorted.splice(this.#placeOf(name), 1);
+
     this.hangCounts.forget(name);
     this.deathCounts.forget(name);
     this.#assignments.remember(name, null);
@@ -215,12 +215,12 @@ export class Groups {
 
   /** Gets or creates the group; null if it is missing and the maximum number of groups is reached. */
   #demand(name: string): GroupState | null {
-    let group = this.#byName.get(name);
-    if (group === undefined) {
-      if (this.#byName.size >= this.maxGroups) return null;
-      group = new GroupState(name);
-      this.#add(group);
-    }
+    const known = this.#byName.get(name);
+    if (known !== undefined) return known;
+    if (this.#byName.size >= this.maxGroups) return null;
+
+    const group = new GroupState(name);
+    this.#add(group);
     return group;
   }
 
@@ -229,12 +229,14 @@ export class Groups {
     if (refusal !== null) return refusal;
     const group = this.#demand(command.group);
     if (group === null) return 'TOO_MANY';
+
     const member = memberOf(command, index);
-    // Such members own nothing here, so no rebalance would tell the others.
+    // Self-assigned members own no queues in this state, so no rebalance would notify the other members.
     if (command.strategy === 'byClients' && !group.members.has(member.name)) group.epoch = this.#tokens.of(index);
     const isUnmoved = this.#settled.isUnmovedBy(group, member, planOf(command));
     group.members.set(member.name, member);
     if (isUnmoved) return null;
+
     group.plan = planOf(command);
     this.rewinds++;
     this.#rebalance(group, index);
@@ -244,17 +246,20 @@ export class Groups {
 
   #refusalOf(command: Join): ErrorCode | null {
     // One missing topic must not keep members from their other topics. Its queues are assigned when it is created.
-    if (command.type !== 'groupJoinClient' && command.topics.every((topic) => this.#topics.named(topic) === undefined))
-      return 'TOPIC_NOT_FOUND';
+    const lacksAllTopics =
+      command.type !== 'groupJoinClient' && command.topics.every((topic) => this.#topics.named(topic) === undefined);
+    if (lacksAllTopics) return 'TOPIC_NOT_FOUND';
+
     const known = this.#byName.get(command.group);
     if (known === undefined) return this.#byName.size >= this.maxGroups ? 'TOO_MANY' : null;
+
     // The holder of a lock may still be at work after its membership has ended.
-    if (known.locks !== null && command.strategy !== 'byClients' && command.strategy !== 'broadcasting')
-      return 'GROUP_MODE_CONFLICT';
-    if (!(agrees(known, command, planOf(command)) && filtersAlike(known, command))) return 'GROUP_MODE_CONFLICT';
-    return !known.members.has(command.member) && known.members.size >= StateLimits.maxMembersPerGroup
-      ? 'TOO_MANY'
-      : null;
+    const getsQueuesAssigned = command.strategy !== 'byClients' && command.strategy !== 'broadcasting';
+    if (known.locks !== null && getsQueuesAssigned) return 'GROUP_MODE_CONFLICT';
+    if (!agrees(known, command, planOf(command)) || !filtersAlike(known, command)) return 'GROUP_MODE_CONFLICT';
+
+    const isNewMember = !known.members.has(command.member);
+    return isNewMember && known.members.size >= StateLimits.maxMembersPerGroup ? 'TOO_MANY' : null;
   }
 
   /** Does the long work of join(). Like the other preparations, it changes no state. @param index of the entry */
@@ -263,13 +268,10 @@ export class Groups {
     const group = this.#byName.get(command.group);
     const member = memberOf(command, index);
     if (group !== undefined && this.#settled.isUnmovedBy(group, member, planOf(command))) return;
+
     const members = new Map(group?.members).set(member.name, member);
-    const change = yield* this.#changeOf(
-      { name: command.group, plan: planOf(command), members },
-      this.#findTopic,
-      index,
-      budget,
-    );
+    const after = { name: command.group, plan: planOf(command), members };
+    const change = yield* this.#changeOf(after, this.#findTopic, index, budget);
     this.#prepared = { index, changes: [change] };
   }
 
@@ -277,12 +279,11 @@ export class Groups {
   *prepareWithout(name: string, member: string, index: number, budget: Budget): Task {
     const group = this.#byName.get(name);
     if (group?.members.has(member) !== true) return;
+
     const members = new Map(group.members);
     members.delete(member);
-    this.#prepared = {
-      index,
-      changes: [yield* this.#changeOf({ name, plan: group.plan, members }, this.#findTopic, index, budget)],
-    };
+    const change = yield* this.#changeOf({ name, plan: group.plan, members }, this.#findTopic, index, budget);
+    this.#prepared = { index, changes: [change] };
   }
 
   /**
@@ -293,16 +294,19 @@ export class Groups {
     const find: FindTopic = (name) => (name === topic ? after : this.#findTopic(name));
     const dropped = after === undefined ? this.#topics.named(topic) : undefined;
     const drops = dropped === undefined ? undefined : yield* offsetDrops(this.consumersOf(dropped), dropped, budget);
-    this.#prepared = { index, changes: yield* this.#changesFor(topic, find, index, budget), drops };
+    const changes = yield* this.#changesFor(topic, find, index, budget);
+    this.#prepared = { index, changes, drops };
   }
 
   /** Does the long work of retryTopicMade(). */
   *prepareRetryTopic(name: string, index: number, budget: Budget): Task {
     const group = this.#byName.get(name);
     if (group === undefined) return;
+
     const made = { name: retryTopicOf(name), placement: this.#topics.ownPlacement(1) };
     const find: FindTopic = (topic) => this.#findTopic(topic) ?? (topic === made.name ? made : undefined);
-    this.#prepared = { index, changes: [yield* this.#changeOf(group, find, index, budget)] };
+    const change = yield* this.#changeOf(group, find, index, budget);
+    this.#prepared = { index, changes: [change] };
   }
 
   *#changesFor(topic: string, find: FindTopic, index: number, budget: Budget): Task<Change[]> {
@@ -319,14 +323,14 @@ export class Groups {
   *#changeOf(after: AssignableGroup, find: FindTopic, index: number, budget: Budget): Task<Change> {
     const { name, members } = after;
     const { parts, memorable } = yield* this.#assignments.of(after, find, budget);
+
     // A topic that is not here yet is the one that the entry creates.
-    const shares = sharesOf(
-      parts,
-      this.#brokerName,
-      (topic) => this.#topics.named(topic)?.id ?? this.#topics.nextTopicId,
-    );
+    const idOf = (topic: string): number => this.#topics.named(topic)?.id ?? this.#topics.nextTopicId;
+    const shares = sharesOf(parts, this.#brokerName, idOf);
+
     const owned = this.#byName.get(name)?.owned ?? new Map<number, OwnedQueue>();
-    return { name, memorable, rebalance: yield* Rebalance.of(owned, members, shares, this.#tokens.of(index), budget) };
+    const rebalance = yield* Rebalance.of(owned, members, shares, this.#tokens.of(index), budget);
+    return { name, memorable, rebalance };
   }
 
   /** The changes that were prepared for this entry, once; null if there are none. */
@@ -345,8 +349,9 @@ export class Groups {
   remove(groupName: string, memberName: string, joinIndex: number, index: number): boolean {
     const group = this.#byName.get(groupName);
     const member = group?.members.get(memberName);
-    if (group === undefined || member === undefined || (joinIndex !== 0 && member.joinIndex !== joinIndex))
-      return false;
+    if (group === undefined || member === undefined) return false;
+    if (joinIndex !== 0 && member.joinIndex !== joinIndex) return false;
+
     group.members.delete(memberName);
     group.epoch = this.#tokens.of(index);
     this.#rebalance(group, index);
@@ -364,42 +369,46 @@ export class Groups {
   expire(groupName: string, memberName: string, joinIndex: number, index: number, hangs: boolean): boolean {
     const group = this.#byName.get(groupName);
     if (group?.members.get(memberName)?.joinIndex !== joinIndex) return false;
+
     for (const [key, { owner, topicId, queueId }] of group.owned) {
       const offset = group.offsets.get(key);
       const isUndone = offset !== undefined && offset < (this.#topics.queue(topicId, queueId)?.nextOffset ?? 0);
       if (owner !== memberName || !isUndone) continue;
+
       if (hangs) this.hangCounts.note(groupName, key, offset);
       else this.deathCounts.died(groupName, key, offset);
     }
+
     return this.remove(groupName, memberName, joinIndex, index);
   }
 
-  /** The owner begins or ceases to run nothing but the message at the committed offset. @returns an error, or null */
-  isolate({
-    type,
-    group: name,
-    member,
-    topicId,
-    queueId,
-    epoch,
-    offset,
-  }: CommandOf<'groupIsolate' | 'groupIsolationEnd'>): ErrorCode | null {
+  /**
+   * Records that the owner starts or stops running only the message at the committed offset.
+   * @returns an error, or null
+   */
+  isolate(command: CommandOf<'groupIsolate' | 'groupIsolationEnd'>): ErrorCode | null {
+    const { type, group: name, member, topicId, queueId, epoch, offset } = command;
     const group = this.#byName.get(name);
     if (group === undefined) return 'GROUP_NOT_FOUND';
+
     const key = queueKey(topicId, queueId);
-    const refusal =
-      ownership(group, member, topicId, queueId, epoch) ?? (group.offsets.get(key) === offset ? null : 'FENCED');
-    if (refusal === null) this.deathCounts.isolated(name, key, offset, type === 'groupIsolate');
-    return refusal;
+    const refusal = ownership(group, member, topicId, queueId, epoch);
+    if (refusal !== null) return refusal;
+    if (group.offsets.get(key) !== offset) return 'FENCED';
+
+    this.deathCounts.isolated(name, key, offset, type === 'groupIsolate');
+    return null;
   }
 
   /** The owner releases queues and commits its final offsets. @returns one error number per queue, in order */
   release(groupName: string, member: string, queues: readonly QueueOffset[], index: number): number[] {
     const group = this.#byName.get(groupName);
     if (group === undefined) return queues.map(() => ERRORS.GROUP_NOT_FOUND.number);
+
     return queues.map((entry) => {
       const error = this.#commitOne(group, member, entry);
       if (error !== OK) return error;
+
       const key = queueKey(entry[0], entry[1]);
       this.deathCounts.released(groupName, key);
       // Can be missing while the group has no members: offsets with an empty member name are accepted then.
@@ -412,8 +421,9 @@ export class Groups {
   revokeTimedOut(groupName: string, topicId: number, queueId: number, epoch: number, index: number): boolean {
     const group = this.#byName.get(groupName);
     const queue = group?.owned.get(queueKey(topicId, queueId));
-    if (group === undefined || queue === undefined || queue.ownerEpoch !== epoch || queue.owner === queue.target)
-      return false;
+    if (group === undefined || queue === undefined) return false;
+    if (queue.ownerEpoch !== epoch || queue.owner === queue.target) return false;
+
     handOver(group, queue, this.#tokens.of(index));
     return true;
   }
@@ -423,6 +433,7 @@ export class Groups {
     const [groupName, member, offsets] = commit;
     const known = this.#byName.get(groupName);
     if (known === undefined && member !== '') return offsets.map(() => ERRORS.UNKNOWN_MEMBER.number);
+
     const group = known ?? this.#demand(groupName);
     if (group === null) return offsets.map(() => ERRORS.TOO_MANY.number);
     return offsets.map((entry) => this.#commitOne(group, member, entry, mayRewind));
@@ -441,19 +452,22 @@ export class Groups {
     const refusal = ownership(group, member, topicId, queueId, epoch);
     if (refusal !== null) return ERRORS[refusal].number;
     if (offset > queue.nextOffset) return ERRORS.OFFSET_OUT_OF_RANGE.number;
-    // A release without an offset. Storing 0 would make the next owner begin at the first message, whatever it asked
-    // for.
+    // A release may have no offset. Storing 0 would make the next owner begin at the first message, whatever start
+    // it asked for.
     if (offset < 0) return OK;
+
     const key = queueKey(topicId, queueId);
     const old = group.offsets.get(key);
     // A self-assigned member has no epoch. It confirms a reset by committing exactly its offset; other commits were
     // made before it.
     if (isResetPending(group, key) && offset !== old) return ERRORS.FENCED.number;
+
     group.preset.delete(key);
     if (old === undefined) {
       if (this.#offsetCount >= StateLimits.maxOffsets) return ERRORS.TOO_MANY.number;
       this.#countOffset(group, topicId);
     }
+
     // An ordinary commit never moves an offset back, because it may be a late retry of an earlier commit.
     if (old === undefined || offset > old) {
       group.offsets.set(key, offset);
@@ -491,11 +505,13 @@ export class Groups {
     if (place === undefined) return 'QUEUE_NOT_FOUND';
     // An offset beyond the end would silently skip all messages up to it, and the lag would be negative.
     if (offset > place.nextOffset) return 'OFFSET_OUT_OF_RANGE';
+
     const key = queueKey(topicId, queueId);
     const known = this.#byName.get(groupName);
     if (!known?.offsets.has(key) && this.#offsetCount >= StateLimits.maxOffsets) return 'TOO_MANY';
     const group = this.#demand(groupName);
     if (group === null) return 'TOO_MANY';
+
     if (!group.offsets.has(key)) {
       this.#countOffset(group, topicId);
       if (this.#featureLevel() >= LevelOf.presetOffsets) group.preset.add(key);
@@ -504,6 +520,7 @@ export class Groups {
     group.offsets.set(key, offset);
     if (isSelfAssigned(group)) group.preset.add(key);
     this.#listener.reset(group, key);
+
     const queue = group.owned.get(key);
     if (queue !== undefined && queue.owner !== '') queue.ownerEpoch = this.#tokens.of(index);
     group.epoch = this.#tokens.of(index);
@@ -528,7 +545,9 @@ export class Groups {
     const groups = this.#sorted.filter(({ members }) => members.size > 0);
     for (const group of groups) {
       group.epoch = token;
-      for (const queue of group.owned.values()) if (queue.owner !== '') queue.ownerEpoch = token;
+      for (const queue of group.owned.values()) {
+        if (queue.owner !== '') queue.ownerEpoch = token;
+      }
     }
     return groups.map(({ name }) => name);
   }
@@ -537,9 +556,11 @@ export class Groups {
   renewEpochsIn(name: string, topicId: number, index: number): void {
     const group = this.#byName.get(name);
     if (group === undefined || group.owned.size === 0) return;
+
     group.epoch = this.#tokens.of(index);
-    for (const queue of group.owned.values())
+    for (const queue of group.owned.values()) {
       if (queue.topicId === topicId && queue.owner !== '') queue.ownerEpoch = group.epoch;
+    }
   }
 
   /** Removes all members of all groups. @returns sorted names of the groups that had any */
@@ -563,6 +584,7 @@ export class Groups {
     if (isNew && this.#offsetCount >= StateLimits.maxOffsets) return 'TOO_MANY';
     const group = this.#demand(groupName);
     if (group === null) return 'TOO_MANY';
+
     if (isNew) this.#countOffset(group, topicId);
     if (offset < (group.offsets.get(key) ?? 0)) this.rewinds++;
     group.offsets.set(key, offset);
@@ -573,7 +595,13 @@ export class Groups {
   /** A topic was created, changed or deleted. @returns sorted names of the groups whose assignment changed */
   topicChanged(topic: string, index: number): string[] {
     const changes = this.#takePrepared(index) ?? atOnce(this.#changesFor(topic, this.#findTopic, index, NO_LIMIT));
-    return changes.filter((change) => this.#make(change, index)).map(({ name }) => name);
+
+    const changed: string[] = [];
+    for (const change of changes) {
+      const hasChanged = this.#make(change, index);
+      if (hasChanged) changed.push(change.name);
+    }
+    return changed;
   }
 
   /** The group's %RETRY% topic was created. @returns whether anything changed */
@@ -586,6 +614,7 @@ export class Groups {
   dropTopic(topic: TopicState, index?: number): void {
     const consumers = this.consumersOf(topic);
     this.#consumers.delete(topic.id);
+
     const drops = this.#prepared?.index === index ? this.#prepared?.drops : undefined;
     if (drops !== undefined) {
       for (const drop of drops) {
@@ -594,6 +623,7 @@ export class Groups {
       }
       return;
     }
+
     for (const { offsets, preset } of consumers) {
       this.#offsetCount -= dropQueues(offsets, topic);
       dropQueues(preset, topic);
@@ -611,6 +641,7 @@ export class Groups {
     const group = this.#byName.get(name) as GroupState;
     this.#assignments.remember(name, memorable);
     this.#settled.unsettle(group);
+
     const changed = rebalance.applyTo(group);
     if (changed) group.epoch = this.#tokens.of(index);
     return changed;
@@ -659,12 +690,10 @@ export function planOf(command: Join): AssignmentPlan {
 function agrees(group: GroupState, { type, member, topics }: Join, plan: AssignmentPlan): boolean {
   for (const other of group.members.values()) {
     if (other.name === member) continue;
-    if (type === 'groupJoinClient') return samePlan(group.plan, plan);
-    return (
-      samePlan(group.plan, plan) &&
-      other.topics.length === topics.length &&
-      other.topics.every((topic, i) => topic === topics[i])
-    );
+
+    if (!samePlan(group.plan, plan)) return false;
+    if (type === 'groupJoinClient') return true;
+    return other.topics.length === topics.length && other.topics.every((topic, i) => topic === topics[i]);
   }
   return true;
 }
@@ -677,6 +706,7 @@ function filtersAlike(group: GroupState, command: Join): boolean {
   if (command.type !== 'groupJoinBy' || command.filterHash === NO_FILTER_HASH) return true;
   // The member was compared with the others when it joined before.
   if (group.members.get(command.member)?.filterHash === command.filterHash) return true;
+
   for (const { name, filterHash } of group.members.values()) {
     if (name !== command.member && filterHash !== NO_FILTER_HASH && filterHash !== command.filterHash) return false;
   }
@@ -712,8 +742,12 @@ export function ownership(
   if (member === '') return group.members.size === 0 || isSelfAssigned(group) ? null : 'NOT_OWNER';
   if (!group.members.has(member)) return 'UNKNOWN_MEMBER';
   if (group.plan.strategy === 'broadcasting') return null;
-  if (isSelfAssigned(group))
-    return (group.locks?.get(queueKey(topicId, queueId))?.holder ?? member) === member ? null : 'NOT_OWNER';
+
+  if (isSelfAssigned(group)) {
+    const holder = group.locks?.get(queueKey(topicId, queueId))?.holder;
+    return holder === undefined || holder === member ? null : 'NOT_OWNER';
+  }
+
   const queue = group.owned.get(queueKey(topicId, queueId));
   if (queue === undefined || queue.owner !== member) return 'NOT_OWNER';
   return queue.ownerEpoch === epoch ? null : 'FENCED';
@@ -725,9 +759,13 @@ export function ownership(
  */
 function dropQueues(keys: Map<number, number> | Set<number>, { id, queues }: TopicState): number {
   const before = keys.size;
-  if (before > queues.length)
+  if (before > queues.length) {
     for (let queueId = 0; queueId < queues.length; queueId++) keys.delete(queueKey(id, queueId));
-  else if (before > 0) for (const key of keys.keys()) if (topicIdOf(key) === id) keys.delete(key);
+  } else if (before > 0) {
+    for (const key of keys.keys()) {
+      if (topicIdOf(key) === id) keys.delete(key);
+    }
+  }
   return before - keys.size;
 }
 

@@ -41,21 +41,35 @@ export class QueueLocks implements StateTable, CommandHandler<typeof LOCK_COMMAN
 
   /** Whether a lock was not renewed after this entry. */
   hasUpTo(index: number): boolean {
-    for (const { locks } of this.#locking)
-      for (const lock of locks?.values() ?? []) if (lock.index <= index) return true;
+    for (const { locks } of this.#locking) {
+      for (const lock of locks?.values() ?? []) {
+        if (lock.index <= index) return true;
+      }
+    }
     return false;
   }
 
   handle(command: CommandsIn<typeof LOCK_COMMANDS>, { index }: AppliedEntry): CommandResult {
     if (command.type === 'queuesLock') return this.#lock(command, index);
-    if (command.type === 'queueLocksExpire') {
-      for (const group of this.#locking)
-        for (const [key, lock] of group.locks ?? []) if (lock.index <= command.upToIndex) this.#remove(group, key);
-      return resultOf(null);
+    if (command.type === 'queueLocksExpire') return this.#expire(command.upToIndex);
+    return this.#unlock(command);
+  }
+
+  #expire(upToIndex: number): CommandResult {
+    for (const group of this.#locking) {
+      for (const [key, lock] of group.locks ?? []) {
+        if (lock.index <= upToIndex) this.#remove(group, key);
+      }
     }
+    return resultOf(null);
+  }
+
+  #unlock(command: CommandOf<'queuesUnlock'>): CommandResult {
     const group = this.#groups.named(command.group);
     if (group === undefined) return resultOf(null);
-    for (const key of command.queues.map(([topicId, queueId]) => queueKey(topicId, queueId))) {
+
+    for (const [topicId, queueId] of command.queues) {
+      const key = queueKey(topicId, queueId);
       const lock = group.locks?.get(key);
       if (lock?.holder === command.member && lock.index <= command.upToIndex) this.#remove(group, key);
     }
@@ -66,14 +80,17 @@ export class QueueLocks implements StateTable, CommandHandler<typeof LOCK_COMMAN
   #lock({ group: name, member: holder, queues }: CommandOf<'queuesLock'>, index: number): CommandResult {
     const group = this.#groups.named(name);
     if (group === undefined) return resultOf('GROUP_NOT_FOUND');
-    if (group.members.size > 0 ? group.plan.strategy !== 'byClients' : this.#isPopping(name))
-      return resultOf('NOT_OWNER');
+    const isInOtherMode = group.members.size > 0 ? group.plan.strategy !== 'byClients' : this.#isPopping(name);
+    if (isInOtherMode) return resultOf('NOT_OWNER');
+
     const errors = queues.map(([topicId, queueId]): number => {
       if (this.#topics.queue(topicId, queueId) === undefined) return ERRORS.QUEUE_NOT_FOUND.number;
+
       const key = queueKey(topicId, queueId);
       const old = group.locks?.get(key);
       if (old !== undefined && old.holder !== holder) return ERRORS.NOT_OWNER.number;
       if (old === undefined && this.#size >= StateLimits.maxQueueLocks) return ERRORS.TOO_MANY.number;
+
       this.#put(group, key, { holder, index });
       return 0;
     });
@@ -88,9 +105,12 @@ export class QueueLocks implements StateTable, CommandHandler<typeof LOCK_COMMAN
   }
 
   #remove(group: GroupState, key: number): void {
-    if (group.locks?.delete(key) !== true) return;
+    if (group.locks?.has(key) !== true) return;
+
+    group.locks.delete(key);
     this.#size--;
     if (group.locks.size > 0) return;
+
     group.locks = null;
     this.#locking.delete(group);
   }
@@ -98,7 +118,8 @@ export class QueueLocks implements StateTable, CommandHandler<typeof LOCK_COMMAN
   /** Called before the group is deleted. */
   dropGroup(name: string): void {
     const group = this.#groups.named(name);
-    if (group !== undefined) for (const key of group.locks?.keys() ?? []) this.#remove(group, key);
+    if (group === undefined) return;
+    for (const key of group.locks?.keys() ?? []) this.#remove(group, key);
   }
 
   clear(): void {
@@ -107,17 +128,17 @@ export class QueueLocks implements StateTable, CommandHandler<typeof LOCK_COMMAN
   }
 
   pack(): unknown {
-    return [...this.#locking]
-      .sort((a, b) => (a.name < b.name ? -1 : 1))
-      .map(({ name, locks }): PackedLocks => {
-        const sorted = [...(locks ?? [])].sort(([a], [b]) => a - b);
-        return [name, sorted.map(([key, { holder, index }]) => [key, holder, index])];
-      });
+    const groups = [...this.#locking].sort((a, b) => (a.name < b.name ? -1 : 1));
+    return groups.map(({ name, locks }): PackedLocks => {
+      const sorted = [...(locks ?? [])].sort(([a], [b]) => a - b);
+      return [name, sorted.map(([key, { holder, index }]) => [key, holder, index])];
+    });
   }
 
   unpack(packed: unknown): void {
-    for (const [name, locks] of packed as PackedLocks[])
-      for (const [key, holder, index] of locks)
-        this.#put(this.#groups.named(name) as GroupState, key, { holder, index });
+    for (const [name, locks] of packed as PackedLocks[]) {
+      const group = this.#groups.named(name) as GroupState;
+      for (const [key, holder, index] of locks) this.#put(group, key, { holder, index });
+    }
   }
 }

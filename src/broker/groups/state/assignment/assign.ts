@@ -62,20 +62,24 @@ export function* assignInSteps(
   plan: AssignmentPlan,
   before?: Assigned,
 ): Task<Assigned> {
-  const known =
-    before !== undefined && samePlan(before.plan, plan) && sameMembers(before.members, members)
-      ? before.topics
-      : undefined;
+  const isReusable = before !== undefined && samePlan(before.plan, plan) && sameMembers(before.members, members);
+  const known = isReusable ? before.topics : undefined;
+
   let share: ShareTopic | undefined;
   const assigned = new Map<string, AssignedTopic>();
   for (const { name, seed = name, placement } of topics) {
     const old = known?.get(name);
-    if (old !== undefined && sameQueues(old.placement, placement)) assigned.set(name, old);
-    else {
-      share ??= members.length === 0 ? toNobody : STRATEGIES[plan.strategy](members, plan);
-      assigned.set(name, { placement, owners: yield* share(seed, yield* queuesOf(placement, budget), budget) });
+    if (old !== undefined && sameQueues(old.placement, placement)) {
+      assigned.set(name, old);
+      continue;
     }
+
+    share ??= members.length === 0 ? toNobody : STRATEGIES[plan.strategy](members, plan);
+    const queues = yield* queuesOf(placement, budget);
+    const owners = yield* share(seed, queues, budget);
+    assigned.set(name, { placement, owners });
   }
+
   return { members, plan, topics: assigned };
 }
 
@@ -89,11 +93,9 @@ function* queuesOf(placement: readonly QueueCount[], budget: Budget): Task<Assig
 }
 
 function sameQueues(a: readonly QueueCount[], b: readonly QueueCount[]): boolean {
-  return (
-    a === b ||
-    (a.length === b.length &&
-      a.every(({ brokerName, queues }, i) => brokerName === b[i]?.brokerName && queues === b[i].queues))
-  );
+  if (a === b) return true;
+  if (a.length !== b.length) return false;
+  return a.every(({ brokerName, queues }, i) => brokerName === b[i]?.brokerName && queues === b[i].queues);
 }
 
 function sameMembers(some: readonly AssignableMember[], others: readonly AssignableMember[]): boolean {
@@ -102,6 +104,7 @@ function sameMembers(some: readonly AssignableMember[], others: readonly Assigna
 
 export function sameMember(a: AssignableMember, b: AssignableMember): boolean {
   if (a === b) return true;
+
   const sameWishes =
     a.queues.length === b.queues.length &&
     a.queues.every((queue, i) => queue.every((part, j) => part === b.queues[i]?.[j]));
@@ -110,13 +113,13 @@ export function sameMember(a: AssignableMember, b: AssignableMember): boolean {
 
 /** Expects sorted lists: joinCommand() sorts them. */
 export function samePlan(a: AssignmentPlan, b: AssignmentPlan): boolean {
-  return (
-    a.strategy === b.strategy &&
+  if (a.strategy !== b.strategy) return false;
+
+  const sameZones =
     a.brokerZones.length === b.brokerZones.length &&
-    a.brokerZones.every(
-      ([brokerName, zone], i) => brokerName === b.brokerZones[i]?.[0] && zone === b.brokerZones[i]?.[1],
-    ) &&
-    a.machineRooms.length === b.machineRooms.length &&
-    a.machineRooms.every((room, i) => room === b.machineRooms[i])
-  );
+    a.brokerZones.every(([name, zone], i) => name === b.brokerZones[i]?.[0] && zone === b.brokerZones[i]?.[1]);
+  if (!sameZones) return false;
+
+  if (a.machineRooms.length !== b.machineRooms.length) return false;
+  return a.machineRooms.every((room, i) => room === b.machineRooms[i]);
 }
