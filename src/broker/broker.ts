@@ -145,6 +145,7 @@ export interface BrokerGauges {
  * | `settings/`     | replicated settings and the feature level                                         |
  * | `topics/`       | topics and queues, their routes, and agreement on them with other broker groups   |
  * | `seals/`        | changes of a topic's queues that keep the order of keys                           |
+ * | `moves/`        | moving a job queue, with its delayed jobs and keys, to another broker group       |
  * | `loans/`        | one limit for a job queue that has moved to another broker group                  |
  * | `produce/`      | sends, and the sequences that detect duplicates                                   |
  * | `dedup/`        | keys by which an application's repeated messages are dropped                      |
@@ -156,6 +157,7 @@ export interface BrokerGauges {
  * | `schedules/`    | messages that are stored at the times of a cron pattern or an interval            |
  * | `offsets/`      | committed offsets, start offsets, backlog                                         |
  * | `pop/`          | consumption by message, with an invisible time                                    |
+ * | `jobs/`         | job queues: states, lists, results, flows and removal of jobs; workers; health    |
  * | `retries/`      | messages that consumers send back, and dead letters                               |
  * | `delay/`        | delay levels and timers                                                           |
  * | `transactions/` | half messages and their checks                                                    |
