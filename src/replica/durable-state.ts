@@ -21,7 +21,8 @@ export function higherFloor(
   a: VoteFloor,
   b: VoteFloor,
 ): { readonly voteFloor: number; readonly voteFloorTerm: number } {
-  const [aTerm, bTerm] = [a.voteFloorTerm ?? 0, b.voteFloorTerm ?? 0];
+  const aTerm = a.voteFloorTerm ?? 0;
+  const bTerm = b.voteFloorTerm ?? 0;
   const first = aTerm > bTerm || (aTerm === bTerm && a.voteFloor >= b.voteFloor);
   return first ? { voteFloor: a.voteFloor, voteFloorTerm: aTerm } : { voteFloor: b.voteFloor, voteFloorTerm: bTerm };
 }

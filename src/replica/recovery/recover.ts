@@ -152,7 +152,7 @@ async function recoverBehind(
   const isForced = options.forced === true;
   const hasRecords = stored.recordsWrites === true && !halfInstalled && !tailLost;
   const isRecorded = hasRecords && !isForced;
-  const trusts = isRecorded ? 'all' : hasRecords ? 'copies' : 'nothing';
+  const trusts = trustOf(hasRecords, isForced);
   const lastRunWasBuffered = bufferedBoot !== null;
   const findings: Findings = { snapshots, start, durableEndPosition, isForced, trusts, lastRunWasBuffered, tailLost };
   if (hasRecords) {
@@ -189,6 +189,11 @@ async function recoverBehind(
   const applied =
     restored === null ? { index: 0, position: BLOCK_BYTES } : { index: restored.index, position: restored.position };
   return { log, hardState, snapshots, groupIndex, applied, memberships, isForced };
+}
+
+function trustOf(hasRecords: boolean, isForced: boolean): WriteRecorderOptions['trusts'] {
+  if (!hasRecords) return 'nothing';
+  return isForced ? 'copies' : 'all';
 }
 
 /** What recovery knows before it opens the log. */

@@ -149,7 +149,10 @@ export class LogRepair {
       if (this.#stopped) throw new RepairStopped('stopped');
       const start = verifier.startCursor();
       // Retention has deleted this position in the meantime.
-      if (cursor.index < start.index) [cursor, anchor] = [start, start];
+      if (cursor.index < start.index) {
+        cursor = start;
+        anchor = start;
+      }
       const run = await verifier.readRun(cursor, view.lastIndex(), this.#buffer);
       if (typeof run !== 'string') {
         cursor = run.end;

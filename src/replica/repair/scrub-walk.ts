@@ -50,7 +50,8 @@ export class ScrubWalk {
   /** Verifies up to `stepBytes`, unless the next group is larger. @returns the number of bytes that were verified */
   async step(buffer: Uint8Array, stepBytes: number): Promise<number> {
     const { log } = this.#ports;
-    const [cursor, lastIndex] = [this.cursor, this.#ports.lastIndex()];
+    const cursor = this.cursor;
+    const lastIndex = this.#ports.lastIndex();
     const run = await this.#read(cursor, lastIndex, buffer, stepBytes);
     if (this.#isStopped()) return 0;
     if (typeof run === 'string') {
