@@ -22,8 +22,8 @@ export interface AppendStreamPorts {
 const MAX_QUEUED_MESSAGES = 4096;
 
 /**
- * Adds the bytes to Raft's append messages: from the hot tail's memory, or from the files for a follower that is
- * behind.
+ * Adds the bytes to Raft's append messages: from the hot tail, or from the files for a follower that is behind.
+ *
  * Messages to one follower keep their order, even when one of them must wait for the disk: a follower rejects a
  * pipelined append that overtakes its predecessor. Heartbeats may overtake: they refer only to what the follower has
  * confirmed, and a leader that cannot send them while its disk is slow or under repair would lose its followers.
@@ -51,11 +51,14 @@ export class AppendStreams {
     if (queue !== undefined && message.type !== 'heartbeatRequest') {
       // When a heartbeat overtakes an append, Raft takes the answer as a sign that the append was lost, and repeats it.
       // Such repeats are dropped.
-      if (queue.length < MAX_QUEUED_MESSAGES && !queue.some((waiting) => isRepeated(waiting, message)))
-        queue.push(message);
+      const isDropped = queue.length >= MAX_QUEUED_MESSAGES || queue.some((waiting) => isRepeated(waiting, message));
+      if (!isDropped) queue.push(message);
       return;
     }
-    if (this.#sendNow(message)) return;
+
+    const isDone = this.#sendNow(message);
+    if (isDone) return;
+
     this.#queues.set(message.to, [message]);
     void this.#drainCold(message.to);
   }
@@ -79,18 +82,21 @@ export class AppendStreams {
       this.#ports.send(message);
       return true;
     }
+
     const { log } = this.#ports;
-    // The log was truncated after the core created this message (for example by a new leader's first append): drop the
-    // message.
+    // Drop the message if the log was truncated after the core created it, for example by a new leader's first append.
     if (log.lastIndex < message.lastIndex || message.term !== this.#ports.term()) return true;
+
     const runs = log.hotGroups(message.firstIndex, message.lastIndex, Number.MAX_SAFE_INTEGER);
     if (runs === null) return false;
-    // A chunk that is held may outlive newer ones, so the groups after it may be only in the files. Then read the whole
-    // range from there.
+
+    // A chunk that is held may outlive newer ones, so the groups after it may be only in the files. The whole range is
+    // then read from there.
     if (runs.at(-1)?.lastIndex !== message.lastIndex) {
       for (const run of runs) run.hold.release();
       return false;
     }
+
     this.#ports.sendAppend(message, runs);
     return true;
   }
@@ -101,7 +107,9 @@ export class AppendStreams {
       for (;;) {
         const message = queue[0];
         if (message === undefined || this.#stopped) break;
-        if (!this.#sendNow(message)) await this.#sendCold(message as AppendRequest, queue);
+
+        const isDone = this.#sendNow(message);
+        if (!isDone) await this.#sendCold(message as AppendRequest, queue);
         if (queue[0] === message) queue.shift();
       }
     } catch (error) {
@@ -118,20 +126,26 @@ export class AppendStreams {
       await this.#pace();
       // One buffer per follower: a slow follower must not take the buffers that others, or apply, need.
       await this.#onTheWay.get(message.to);
+
       // Retention deleted the range, or the link closed. Raft notices that by itself and retries from the right index.
       if (queue[0] !== message || rest.firstIndex < log.firstIndex || !this.#isCurrent(message)) return;
-      // The remaining entries may be newer than the own disk, and thus only in memory. After a truncation, all of them
-      // may be.
-      if (this.#sendNow(rest)) return;
+
+      // The remaining entries may be ahead of the own disk, and so only in memory. After a truncation, all may be.
+      const isDone = this.#sendNow(rest);
+      if (isDone) return;
+
       const run = await this.#readCold(message, rest.firstIndex);
       if (run === null) return;
+
       this.#charge(run.bytes.length);
       if (queue[0] !== message || this.#stopped || !this.#isCurrent(message)) {
         run.hold.release();
         return;
       }
-      this.#ports.sendAppend({ ...rest, lastIndex: run.lastIndex }, [this.#watched(message.to, run)]);
-      rest = { ...rest, prevIndex: run.lastIndex, prevTerm: log.termAt(run.lastIndex), firstIndex: run.lastIndex + 1 };
+
+      const { lastIndex } = run;
+      this.#ports.sendAppend({ ...rest, lastIndex }, [this.#watched(message.to, run)]);
+      rest = { ...rest, prevIndex: lastIndex, prevTerm: log.termAt(lastIndex), firstIndex: lastIndex + 1 };
     }
   }
 
@@ -141,11 +155,13 @@ export class AppendStreams {
       taken = resolve;
     });
     this.#onTheWay.set(peer, onTheWay);
+
     const release = (): void => {
       run.hold.release();
       if (this.#onTheWay.get(peer) === onTheWay) this.#onTheWay.delete(peer);
       taken();
     };
+
     return { ...run, hold: { release } };
   }
 
@@ -166,7 +182,8 @@ export class AppendStreams {
 
   #charge(sizeBytes: number): void {
     const nowMs = this.#ports.clock.monotonicMs();
-    this.#paidUntilMs = Math.max(this.#paidUntilMs, nowMs) + (sizeBytes * 1000) / this.#ports.catchUpBytesPerSecond;
+    const costMs = (sizeBytes * 1000) / this.#ports.catchUpBytesPerSecond;
+    this.#paidUntilMs = Math.max(this.#paidUntilMs, nowMs) + costMs;
   }
 
   #pace(): Promise<void> {
@@ -177,8 +194,9 @@ export class AppendStreams {
 }
 
 function isRepeated(waiting: Message, message: Message): boolean {
-  if (waiting.type !== 'appendRequest' || message.type !== 'appendRequest' || message.lastIndex < message.firstIndex)
-    return false;
+  if (waiting.type !== 'appendRequest' || message.type !== 'appendRequest') return false;
+  if (message.lastIndex < message.firstIndex) return false;
+
   return (
     waiting.term === message.term &&
     waiting.firstIndex === message.firstIndex &&

@@ -12,12 +12,12 @@ interface PeerNotices {
 }
 
 /**
- * Saves the empty appends by which a leader tells its followers a new commit index. Senders that wait for each answer
- * cause one after each write group. It wakes the follower, although the next append has the commit index too.
+ * Avoids most of the empty appends by which a leader sends its followers a new commit index. Producers that wait for
+ * each answer cause such a notice after each write group. It wakes the follower, although the next append has the
+ * commit index too.
  *
- * So in a streak of commits a notice is held back for 10 ms, and dropped if another append follows. For Raft that is a
- * late or lost message. On a quiet leader notices go at once, so that followers apply an operator's change without
- * delay.
+ * So in a streak of commits a notice is delayed by 10 ms, and dropped if another append follows. For Raft that is a
+ * late or lost message. A quiet leader sends notices at once, so that followers apply an operator's change promptly.
  */
 export class CommitNotices {
   readonly #clock: Clock;
@@ -34,11 +34,15 @@ export class CommitNotices {
   /** Sends any message, unless it is a notice that has to wait. Messages to one follower keep their order. */
   deliver(message: Message): void {
     const notices = this.#noticesOf(message.to);
-    if (message.type !== 'appendRequest') this.#release(notices);
-    else {
+    if (message.type === 'appendRequest') {
       notices.held = null;
-      if (message.lastIndex < message.firstIndex && this.#holds(notices, message)) return;
+      const isNotice = message.lastIndex < message.firstIndex;
+      const isHeld = isNotice && this.#holdInStreak(notices, message);
+      if (isHeld) return;
+    } else {
+      this.#release(notices);
     }
+
     this.#send(message);
   }
 
@@ -47,7 +51,7 @@ export class CommitNotices {
     this.#byPeer.delete(peer);
   }
 
-  /** Sends what is held back. */
+  /** Sends the delayed notices. */
   stop(): void {
     for (const notices of this.#byPeer.values()) this.#release(notices);
     if (this.#timer !== null) this.#clock.clearTimer(this.#timer);
@@ -63,9 +67,11 @@ export class CommitNotices {
     return notices;
   }
 
-  #holds(notices: PeerNotices, notice: Message): boolean {
+  #holdInStreak(notices: PeerNotices, notice: Message): boolean {
     const nowMs = this.#clock.monotonicMs();
-    if (!notices.streak.extend(nowMs)) return false;
+    const isStreak = notices.streak.extend(nowMs);
+    if (!isStreak) return false;
+
     notices.held = notice;
     notices.dueMs = nowMs + HOLD_MS;
     this.#timer ??= this.#clock.setTimer(HOLD_MS, this.#releaseDue);
@@ -79,7 +85,9 @@ export class CommitNotices {
       if (notices.dueMs <= nowMs) this.#release(notices);
       else if (notices.held !== null) nextMs = Math.min(nextMs, notices.dueMs);
     }
-    this.#timer = Number.isFinite(nextMs) ? this.#clock.setTimer(Math.ceil(nextMs - nowMs), this.#releaseDue) : null;
+
+    const delayMs = Math.ceil(nextMs - nowMs);
+    this.#timer = Number.isFinite(nextMs) ? this.#clock.setTimer(delayMs, this.#releaseDue) : null;
   };
 
   #release(notices: PeerNotices): void {

@@ -28,9 +28,7 @@ const wireHealth = map({
   isDuplicate: optional(bool),
 });
 
-/**
- * `isDuplicate`: the sender refuses the receiver, because another process answers at the address of the receiver's id.
- */
+/** `isDuplicate`: the sender refuses the receiver, because another process answers at the receiver's address. */
 export type KeepAlive = PeerHealth & { readonly isDuplicate?: boolean };
 
 export interface PeerLinkEvents {
@@ -82,6 +80,7 @@ export class PeerLink {
   constructor(options: PeerLinkOptions) {
     this.#options = options;
     this.heardAtMs = options.clock.monotonicMs();
+
     const { events } = options;
     this.#channel = new PeerChannel({
       role: options.role,
@@ -98,8 +97,9 @@ export class PeerLink {
         events.ready(this, peer);
       },
       allocate: (_type, _head, sizeBytes) => {
-        if (this.#receiveBuffer.length < sizeBytes)
+        if (this.#receiveBuffer.length < sizeBytes) {
           this.#receiveBuffer = new Uint8Array(Math.max(FIRST_RECEIVE_BYTES, sizeBytes));
+        }
         return this.#receiveBuffer.subarray(0, sizeBytes);
       },
       frame: (type, head, payload) => this.#onFrame(type, head, payload),
@@ -159,24 +159,30 @@ export class PeerLink {
   sendAppend(message: AppendRequest, runs: readonly GroupRun[]): void {
     let payloadBytes = 0;
     for (const run of runs) payloadBytes += run.bytes.length;
-    if (this.#ended || !this.#writeHead(message, payloadBytes)) {
+
+    const isHeadWritten = !this.#ended && this.#writeHead(message, payloadBytes);
+    if (!isHeadWritten) {
       for (const run of runs) run.hold.release();
       return;
     }
+
     for (const run of runs) {
       this.#held.add(run);
       (this.#connection as StreamConnection).write(run.bytes, () => this.#release(run));
     }
+
     if (this.#ended) this.#releaseAll();
   }
 
   /**
-   * @param onFlushed called when the socket has taken the bytes, and the next slice may follow; not called when the
-   * link closes
+   * @param onFlushed called when the socket has taken the bytes, so that the next slice may follow. It is not called if
+   * the link closes
    */
   sendSnapshotSlice(head: Uint8Array, bytes: Uint8Array, onFlushed: () => void): void {
     if (this.#ended || this.#connection === null || !this.#channel.ready) return;
-    this.#connection.write(this.#channel.writer.encodeFrame(PeerFrameType.snapshotSlice, head, bytes.length));
+
+    const frame = this.#channel.writer.encodeFrame(PeerFrameType.snapshotSlice, head, bytes.length);
+    this.#connection.write(frame);
     this.#connection.write(bytes, onFlushed);
   }
 
@@ -189,6 +195,7 @@ export class PeerLink {
   /** @returns false: the link is not open */
   sendRepair(type: PeerFrameType, head: Uint8Array, bytes: Uint8Array | null, onFlushed?: () => void): boolean {
     if (this.#ended || this.#destroyed || this.#connection === null || this.#peer === null) return false;
+
     this.#connection.write(this.#channel.writer.encodeFrame(type, head, bytes?.length ?? 0));
     if (bytes !== null && bytes.length > 0) this.#connection.write(bytes, onFlushed);
     else onFlushed?.();
@@ -197,6 +204,7 @@ export class PeerLink {
 
   sendKeepAlive(health: KeepAlive | null): void {
     if (this.#ended || !this.#channel.ready) return;
+
     const head = health === null ? KEEP_ALIVE : encodeControl(health);
     this.#connection?.write(this.#channel.writer.encodeFrame(PeerFrameType.control, head));
   }
@@ -211,9 +219,11 @@ export class PeerLink {
 
   #writeHead(message: Message, payloadBytes: number): boolean {
     if (this.#ended || this.#destroyed || this.#connection === null || !this.#channel.ready) return false;
+
     const frame = shortLivedBytes(PEER_HEADER_BYTES + MAX_MESSAGE_HEAD_BYTES);
     const headBytes = encodeMessage(message, this.#options.clock.wallMs(), frame, PEER_HEADER_BYTES);
     this.#channel.writer.encodeFrameHeader(frame, 0, PeerFrameType[message.type], headBytes, payloadBytes);
+
     this.#connection.write(frame.subarray(0, PEER_HEADER_BYTES + headBytes));
     return true;
   }
@@ -232,27 +242,35 @@ export class PeerLink {
   #onFrame(type: PeerFrameType, head: Uint8Array, payload: Uint8Array): void {
     const { events, own } = this.#options;
     const peer = this.peerId;
+
     if (type === PeerFrameType.snapshotSlice) {
       events.snapshotSlice(peer, head, payload);
       return;
     }
+
     if (type === PeerFrameType.repairQuestion || type === PeerFrameType.repairAnswer) {
       events.repair(peer, type, head, payload);
       return;
     }
-    if (type === PeerFrameType.control && head.length > 0) events.health?.(peer, decodeControl(head, wireHealth));
+
+    if (type === PeerFrameType.control && head.length > 0) {
+      events.health?.(peer, decodeControl(head, wireHealth));
+    }
     if (!isRaftMessage(type)) return;
+
     const message = decodeMessage(type, head, peer, own.replicaId);
     events.clock(peer, messageWallMs(head));
     if (message.type === 'appendRequest' && payload.length > 0) {
-      if (!events.append(message, payload)) throw new PeerFrameError('badHead', 'damaged write group');
+      const isDamaged = !events.append(message, payload);
+      if (isDamaged) throw new PeerFrameError('badHead', 'damaged write group');
     } else {
       events.message(message);
     }
   }
 
   #release(run: GroupRun): void {
-    if (this.#held.delete(run)) run.hold.release();
+    const wasHeld = this.#held.delete(run);
+    if (wasHeld) run.hold.release();
   }
 
   #releaseAll(): void {

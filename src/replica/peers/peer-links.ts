@@ -25,13 +25,13 @@ const MAX_HANDSHAKES = 16;
 /** Accepted links that may be on standby. Further ones are closed. */
 const MAX_STANDBY = 16;
 /**
- * LINK_SILENCE_MS for a dialled link while another process claims its peer's id: the peer has probably restarted or
- * moved.
+ * Replaces LINK_SILENCE_MS for a dialled link while another process claims the id of its peer. That peer has probably
+ * restarted or moved.
  */
 const CONTESTED_SILENCE_MS = 1500;
 /**
- * Two processes run under one id if both are heard this long after the second one connected. Earlier bytes may be those
- * of a dead one.
+ * Two processes run under one id if both are heard this long after the second one connected. Bytes that arrive earlier
+ * may come from a process that has died since.
  */
 const DUPLICATE_AFTER_MS = 2000;
 
@@ -77,7 +77,7 @@ export interface PeerLinksOptions {
   identity(): PeerIdentity;
   /** Health that this replica reports with each keep-alive. */
   health?(): PeerHealth;
-  /** Called for a dialled peer before it learns who dials. @returns the reason to refuse it; null: none */
+  /** Called for a dialled peer before it learns this replica's identity. @returns the reason to refuse it, or null */
   screen?(peer: PeerIdentity): string | null;
   /**
    * @param isDialled the peer answered at the address that this replica has for its id
@@ -119,10 +119,7 @@ export interface PeerHandlers {
   onLost(peer: ReplicaId, reset: boolean): void;
 }
 
-/**
- * Handlers for questions and answers about the log's bytes. They also work before the group is formed, when Raft does
- * not run.
- */
+/** Handlers for questions and answers about the log's bytes. They work even before formation, without Raft. */
 export interface RepairFrameHandlers {
   /** `head` and `bytes` are valid during the call only. Throws PeerFrameError: the link is closed. */
   onFrame(peer: ReplicaId, type: PeerFrameType, head: Uint8Array, bytes: Uint8Array): void;
@@ -149,7 +146,7 @@ export class PeerLinks {
   readonly #outbound = new Map<ReplicaId, PeerLink>();
   /** All open links, including those with an unfinished handshake. */
   readonly #open = new Set<PeerLink>();
-  /** Accepted links of other processes than the one last reached under their id, with the monotonic ms since when. */
+  /** Accepted links from a process other than the one last reached under its id, and since when (monotonic ms). */
   readonly #standby = new Map<PeerLink, number>();
   /** The last dial of each id that succeeded: its address, and the process that answered. */
   readonly #reached = new Map<ReplicaId, { readonly address: PeerAddress; readonly peer: PeerIdentity }>();
@@ -180,6 +177,7 @@ export class PeerLinks {
       await listener.close();
       return;
     }
+
     this.#listener = listener;
     for (const peer of this.#peers.values()) this.#dial(peer);
     this.#after(untilBeat(this.#options.clock, KEEPALIVE_INTERVAL_MS), () => this.#keepAlive());
@@ -200,7 +198,10 @@ export class PeerLinks {
   /** Sets the group's other members. Removed members are not dialled again; their open links stay. */
   setPeers(peers: readonly PeerAddress[]): void {
     const ids = new Set(peers.map(({ replicaId }) => replicaId));
-    for (const id of [...this.#peers.keys()]) if (!ids.has(id)) this.#peers.delete(id);
+    for (const id of [...this.#peers.keys()]) {
+      if (!ids.has(id)) this.#peers.delete(id);
+    }
+
     this.dialAlso(peers);
   }
 
@@ -213,9 +214,7 @@ export class PeerLinks {
     }
   }
 
-  /**
-   * The peer has announced a new address. Gives up a dial that may wait for the former one, and skips the redial delay.
-   */
+  /** The peer has announced a new address. Aborts a dial that may wait for the old one, and skips the redial delay. */
   moved(peer: ReplicaId): void {
     this.#redialMs.delete(peer);
     this.#dialling.get(peer)?.destroy();
@@ -227,7 +226,8 @@ export class PeerLinks {
   identityOf(peer: ReplicaId): PeerIdentity | null {
     const heard = this.#inbound.get(peer)?.peer ?? null;
     const dialed = this.#outbound.get(peer)?.peer ?? null;
-    return heard !== null && dialed !== null && heard.incarnation === dialed.incarnation ? heard : null;
+    if (heard === null || dialed === null) return null;
+    return heard.incarnation === dialed.incarnation ? heard : null;
   }
 
   /**
@@ -238,8 +238,10 @@ export class PeerLinks {
   reach(address: PeerAddress): PeerIdentity | null {
     const { replicaId, host, port } = address;
     this.dialAlso([address]);
+
     const reached = this.reachedAt(replicaId);
     if (reached?.host === host && reached.port === port) return this.identityOf(replicaId);
+
     this.#inbound.get(replicaId)?.destroy();
     return null;
   }
@@ -254,9 +256,9 @@ export class PeerLinks {
   }
 
   #accepts(link: PeerLink, type: Message['type']): boolean {
-    return (
-      this.#trusted(link) || (link.peer !== null && !ANSWERS.has(type) && (this.#options.hears?.(link.peer) ?? false))
-    );
+    if (this.#trusted(link)) return true;
+    if (link.peer === null || ANSWERS.has(type)) return false;
+    return this.#options.hears?.(link.peer) ?? false;
   }
 
   /** The link for Raft messages to a peer, if it is trusted. */
@@ -278,15 +280,20 @@ export class PeerLinks {
 
   /** Messages to a peer without a link are dropped: Raft retries what matters. */
   send(message: Message): void {
-    const link = ANSWERS.has(message.type) ? this.#answeredOutbound(message.to) : this.#trustedOutbound(message.to);
+    const { type, to } = message;
+    const link = ANSWERS.has(type) ? this.#answeredOutbound(to) : this.#trustedOutbound(to);
     link?.sendMessage(message);
   }
 
   /** Takes over the runs' holds. Each is released when the socket has taken its bytes or the link closes. */
   sendAppend(message: AppendRequest, runs: readonly GroupRun[]): void {
     const link = this.#trustedOutbound(message.to);
-    if (link !== undefined) link.sendAppend(message, runs);
-    else for (const run of runs) run.hold.release();
+    if (link === undefined) {
+      for (const run of runs) run.hold.release();
+      return;
+    }
+
+    link.sendAppend(message, runs);
   }
 
   sendSnapshotSlice(to: ReplicaId, head: Uint8Array, bytes: Uint8Array, onFlushed: () => void): boolean {
@@ -312,7 +319,8 @@ export class PeerLinks {
 
   /** Peers with open links in both directions. */
   repairPeers(): ReplicaId[] {
-    return [...this.#outbound].filter(([id, link]) => link.peer !== null && this.#inbound.has(id)).map(([id]) => id);
+    const linked = [...this.#outbound].filter(([id, link]) => link.peer !== null && this.#inbound.has(id));
+    return linked.map(([id]) => id);
   }
 
   /**
@@ -321,7 +329,9 @@ export class PeerLinks {
    */
   destroySlowest(): void {
     let slowest: PeerLink | null = null;
-    for (const link of this.#outbound.values()) if (link.heldBytes > (slowest?.heldBytes ?? 0)) slowest = link;
+    for (const link of this.#outbound.values()) {
+      if (link.heldBytes > (slowest?.heldBytes ?? 0)) slowest = link;
+    }
     slowest?.destroy();
   }
 
@@ -330,7 +340,9 @@ export class PeerLinks {
    * handshake tells them.
    */
   reintroduce(): void {
-    for (const link of this.#established()) if (!link.peerWasFormed) link.destroy();
+    for (const link of this.#established()) {
+      if (!link.peerWasFormed) link.destroy();
+    }
   }
 
   /**
@@ -338,12 +350,16 @@ export class PeerLinks {
    * replica on them.
    */
   enterEpoch(epoch: number): void {
-    for (const link of this.#established()) if (link.saidEpoch < epoch) link.destroy();
+    for (const link of this.#established()) {
+      if (link.saidEpoch < epoch) link.destroy();
+    }
   }
 
   /** Closes the links to these peers. Their next handshake is judged by what this replica knows then. */
   disconnect(isUnwanted: (peer: PeerIdentity) => boolean): void {
-    for (const link of this.#established()) if (link.peer !== null && isUnwanted(link.peer)) link.destroy();
+    for (const link of this.#established()) {
+      if (link.peer !== null && isUnwanted(link.peer)) link.destroy();
+    }
   }
 
   #after(delayMs: number, callback: () => void): Timer {
@@ -361,6 +377,7 @@ export class PeerLinks {
 
   #dial(peer: PeerAddress): void {
     if (this.#stopped || this.#dialling.has(peer.replicaId)) return;
+
     const link = this.#link(null, peer);
     this.#dialling.set(peer.replicaId, link);
     link.attach(this.#options.net.dialStream(peer.host, peer.port, link.streamHandlers));
@@ -369,6 +386,7 @@ export class PeerLinks {
   #link(connection: StreamConnection | null, dialled: PeerAddress | null): PeerLink {
     const { clusterId, brokerName, secret, secretAlso, host, port, random, clock, identity } = this.#options;
     const own = identity();
+
     this.#handshakes++;
     let pending = true;
     const handshakeEnds = (): void => {
@@ -378,6 +396,7 @@ export class PeerLinks {
       this.#options.clock.clearTimer(timer);
       this.#timers.delete(timer);
     };
+
     const events: PeerLinkEvents = {
       ready: (link, peer) => {
         handshakeEnds();
@@ -386,8 +405,10 @@ export class PeerLinks {
       message: (message) => {
         if (this.#accepts(link, message.type)) this.handlers?.onMessage(message);
       },
-      append: (message, bytes) =>
-        !this.#accepts(link, message.type) || (this.handlers?.onAppend(message, bytes) ?? true),
+      append: (message, bytes) => {
+        if (!this.#accepts(link, message.type)) return true;
+        return this.handlers?.onAppend(message, bytes) ?? true;
+      },
       clock: (peer, wallMs) => this.handlers?.onClock(peer, wallMs),
       health: (peer, health) => {
         if (health.isDuplicate) this.#options.refusedAsDuplicate?.(peer);
@@ -412,6 +433,8 @@ export class PeerLinks {
         this.#closed(link, reset, dialled);
       },
     };
+
+    const screen = (peer: PeerIdentity): string | null => this.#options.screen?.(peer) ?? null;
     const link: PeerLink = new PeerLink({
       role: dialled === null ? 'acceptor' : 'dialer',
       own: { clusterId, brokerName, ...own },
@@ -419,11 +442,10 @@ export class PeerLinks {
       ...(secretAlso === undefined ? {} : { secretAlso }),
       random,
       clock,
-      ...(dialled === null
-        ? {}
-        : { expected: dialled.replicaId, screen: (peer) => this.#options.screen?.(peer) ?? null }),
+      ...(dialled === null ? {} : { expected: dialled.replicaId, screen }),
       events,
     });
+
     const timer = this.#after(HANDSHAKE_TIMEOUT_MS, () => link.destroy());
     this.#open.add(link);
     if (connection !== null) link.attach(connection);
@@ -431,21 +453,26 @@ export class PeerLinks {
   }
 
   #ready(link: PeerLink, peer: PeerIdentity, dialled: PeerAddress | null): void {
-    const expected = dialled === null || dialled.replicaId === peer.replicaId;
-    if (!expected || !this.#options.met(peer, dialled !== null)) {
+    const isExpected = dialled === null || dialled.replicaId === peer.replicaId;
+    const isAccepted = isExpected && this.#options.met(peer, dialled !== null);
+    if (!isAccepted) {
       link.destroy();
       return;
     }
+
     if (dialled !== null) {
       this.#dialling.delete(dialled.replicaId);
       this.#reached.set(dialled.replicaId, { address: dialled, peer });
       this.#use(this.#inbound, link);
       this.#chooseOutbound(peer.replicaId);
-    } else if (this.#isOfMember(link)) this.#use(this.#outbound, link);
-    else this.#putOnStandby(link);
+    } else if (this.#isOfMember(link)) {
+      this.#use(this.#outbound, link);
+    } else {
+      this.#putOnStandby(link);
+    }
+
     this.#redialMs.delete(peer.replicaId);
-    // A peer that dials is up. Dial it back at once instead of waiting for the redial delay: its answers arrive over
-    // that link.
+    // A peer that dials is up. Dial it back without the redial delay, because its answers arrive over that link.
     const redial = this.#redials.get(peer.replicaId);
     if (dialled === null && redial !== undefined) this.#redial(peer.replicaId, redial);
   }
@@ -454,6 +481,7 @@ export class PeerLinks {
     const old = links.get(link.peerId);
     // Messages in flight on the old link are lost. Report that before anything is sent on the new one.
     if (old !== undefined) this.handlers?.onLost(link.peerId, false);
+
     links.set(link.peerId, link);
     old?.destroy();
     if (links === this.#outbound) this.reportHealth(link.peerId);
@@ -462,7 +490,8 @@ export class PeerLinks {
   /** Whether the link leads to the process that was last reached under its id, or none was reached yet. */
   #isOfMember({ peer, peerId }: PeerLink): boolean {
     const member = this.#reached.get(peerId)?.peer;
-    return member === undefined || (member.incarnation === peer?.incarnation && member.startedMs === peer.startedMs);
+    if (member === undefined) return true;
+    return member.incarnation === peer?.incarnation && member.startedMs === peer.startedMs;
   }
 
   #putOnStandby(link: PeerLink): void {
@@ -479,6 +508,7 @@ export class PeerLinks {
       this.repair?.onLost(peer);
       current.destroy();
     }
+
     for (const link of [...this.#standby.keys()]) {
       if (link.peerId !== peer || !this.#isOfMember(link)) continue;
       this.#standby.delete(link);
@@ -491,8 +521,14 @@ export class PeerLinks {
     for (const [link, sinceMs] of this.#standby) {
       const member = this.#inbound.get(link.peerId);
       if (member === undefined) continue;
-      if (nowMs - member.heardAtMs > CONTESTED_SILENCE_MS) member.destroy();
-      else if (Math.min(member.heardAtMs, link.heardAtMs) - sinceMs >= DUPLICATE_AFTER_MS) {
+
+      if (nowMs - member.heardAtMs > CONTESTED_SILENCE_MS) {
+        member.destroy();
+        continue;
+      }
+
+      const bothHeardAtMs = Math.min(member.heardAtMs, link.heardAtMs);
+      if (bothHeardAtMs - sinceMs >= DUPLICATE_AFTER_MS) {
         const { host, port } = this.reachedAt(link.peerId) as PeerAddress;
         this.#options.duplicate?.({ peer: link.peerId, address: hostPort(host, port), other: link.remoteHost });
         if (health !== null) link.sendKeepAlive({ ...health, isDuplicate: true });
@@ -503,6 +539,7 @@ export class PeerLinks {
   #closed(link: PeerLink, reset: boolean, dialled: PeerAddress | null): void {
     this.#open.delete(link);
     this.#standby.delete(link);
+
     const peer = link.peerId;
     const links = dialled === null ? this.#outbound : this.#inbound;
     if (peer !== 0 && links.get(peer) === link) {
@@ -511,14 +548,17 @@ export class PeerLinks {
       this.repair?.onLost(peer);
       this.#options.lost?.(peer, reset);
     }
+
     if (dialled === null) return;
     const { replicaId } = dialled;
     if (this.#dialling.get(replicaId) === link) this.#dialling.delete(replicaId);
     // At most one inbound link or pending dial per peer: two would replace each other for ever.
     if (this.#stopped || !this.#peers.has(replicaId) || this.#isLookedFor(replicaId)) return;
+
     const waitMs = this.#redialMs.get(replicaId) ?? REDIAL_MS;
     this.#redialMs.set(replicaId, Math.min(MAX_REDIAL_MS, waitMs * 2));
-    const timer = this.#after(waitMs * (0.5 + this.#options.random.unit()), () => this.#redial(replicaId, timer));
+    const delayMs = waitMs * (0.5 + this.#options.random.unit());
+    const timer = this.#after(delayMs, () => this.#redial(replicaId, timer));
     this.#redials.set(replicaId, timer);
   }
 
@@ -526,6 +566,7 @@ export class PeerLinks {
     this.#options.clock.clearTimer(timer);
     this.#timers.delete(timer);
     this.#redials.delete(replicaId);
+
     const peer = this.#peers.get(replicaId);
     if (peer !== undefined) this.#dial(peer);
   }
@@ -541,6 +582,7 @@ export class PeerLinks {
       if (nowMs - link.heardAtMs > LINK_SILENCE_MS) link.destroy();
       else link.sendKeepAlive(health);
     }
+
     this.#watchStandby(nowMs, health);
     this.#after(untilBeat(this.#options.clock, KEEPALIVE_INTERVAL_MS), () => this.#keepAlive());
   }

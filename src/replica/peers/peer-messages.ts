@@ -3,9 +3,9 @@ import { PeerFrameError, PeerFrameType } from '../../protocol/peer-frame.ts';
 import type { Message, ReplicaId } from '../../raft/types.ts';
 
 /**
- * Raft messages as heads of peer frames: term, the sender's wall clock, then the fields of the type in this order, each
- * as 64 bits; booleans are 0 or 1. The link identifies sender and receiver. The groups of an appendRequest are its
- * payload.
+ * Raft messages as heads of peer frames: the term, the sender's wall clock, then the fields of the type in this order.
+ * Each takes 64 bits, and booleans are 0 or 1. The link identifies sender and receiver. The groups of an appendRequest
+ * are its payload.
  */
 type FieldsOf<M> = M extends unknown ? Exclude<keyof M, 'type' | 'from' | 'to' | 'term' | 'groups'> : never;
 const NUMBERS: { readonly [M in Message as M['type']]: readonly FieldsOf<M>[] } = {
@@ -42,6 +42,7 @@ export function isRaftMessage(type: PeerFrameType): boolean {
 export function encodeMessage(message: Message, wallMs: number, into: Uint8Array, at: number): number {
   writeU53(into, at + TERM_AT, message.term);
   writeU53(into, at + WALL_AT, wallMs);
+
   let end = at + FIELDS_AT;
   const values = message as unknown as Record<string, number | boolean>;
   for (const field of NUMBERS[message.type]) {
@@ -63,11 +64,16 @@ export function messageWallMs(head: Uint8Array): number {
 export function decodeMessage(frameType: PeerFrameType, head: Uint8Array, from: ReplicaId, to: ReplicaId): Message {
   const type = TYPE_NAMES.get(frameType);
   if (type === undefined) throw new PeerFrameError('badType', `type ${frameType} is no Raft message`);
+
   const fields = NUMBERS[type];
-  if (head.length !== FIELDS_AT + fields.length * 8)
+  if (head.length !== FIELDS_AT + fields.length * 8) {
     throw new PeerFrameError('badHead', `${type}: ${head.length} bytes`);
+  }
+
   const message: Record<string, unknown> = { type, from, to, term: field(head, TERM_AT, type) };
+  // Only validates the wall clock, which messageWallMs() reads.
   field(head, WALL_AT, type);
+
   let at = FIELDS_AT;
   for (const name of fields) {
     const value = field(head, at, type);
@@ -79,6 +85,7 @@ export function decodeMessage(frameType: PeerFrameType, head: Uint8Array, from: 
     }
     at += 8;
   }
+
   if (type === 'appendRequest') message['groups'] = [];
   return message as unknown as Message;
 }
@@ -118,8 +125,10 @@ export function encodeSnapshotSlice(slice: SnapshotSlice, into: Uint8Array, at: 
 
 /** @throws PeerFrameError badHead */
 export function decodeSnapshotSlice(head: Uint8Array): SnapshotSlice {
-  if (head.length !== SNAPSHOT_SLICE_HEAD_BYTES)
+  if (head.length !== SNAPSHOT_SLICE_HEAD_BYTES) {
     throw new PeerFrameError('badHead', `snapshotSlice: ${head.length} bytes`);
+  }
+
   const value = (i: number): number => field(head, i * 8, 'snapshotSlice');
   return {
     term: value(0),
