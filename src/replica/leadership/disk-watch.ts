@@ -38,15 +38,17 @@ export class DiskWatch {
   }
 
   /**
-   * @returns the waiting time in ms, once when it has become too long; 0, once when the disk syncs again; null: nothing
-   * changed
+   * Reports each change once.
+   * @returns the waiting time in ms when it has become too long; 0 when the disk syncs again; null: nothing changed
    */
   changed(nowMs: number): number | null {
     // The groups that waited may have been truncated, and then no write reports them.
     if (!this.#waits) this.#sinceMs = 0;
+
     const waitingMs = this.#sinceMs === 0 ? 0 : nowMs - this.#sinceMs;
     const stuck = waitingMs > this.#timeoutMs;
     if (stuck === this.#stuck) return null;
+
     this.#stuck = stuck;
     return stuck ? waitingMs : 0;
   }

@@ -23,17 +23,14 @@ export interface HandOversPorts {
   health(): PeerHealth;
 }
 
-/**
- * How long an operator's choice of leader overrides priorities and balance. An election or another command ends it
- * earlier.
- */
+/** How long an operator's choice of leader overrides priorities and balance, unless an election or command ends it. */
 const STEP_ASIDE_MS = 3_600_000;
 
 /** Decides whether a leader should hand over, and which replicas may take over. The replica carries it out. */
 export class HandOvers {
   readonly #ports: HandOversPorts;
   readonly #watch = new LeadershipWatch();
-  /** Commit index at the last check of who should lead. A replica in sync has stored it. */
+  /** Commit index at the last check of which replica should lead. A replica in sync has stored it. */
   #committedBefore = 0;
   readonly counts: Record<HandOverReason | 'balance', number> = { disk: 0, clock: 0, priority: 0, balance: 0 };
 
@@ -46,18 +43,20 @@ export class HandOvers {
 
   /**
    * Waits until a transfer that a command requested is done. This replica then steps aside, because it may be about to
-   * stop:
-   * until it leads or restarts, it reports to its peers that it prefers not to lead. Otherwise they would hand
+   * stop. Until it leads or restarts, it reports to its peers that it prefers not to lead. Otherwise they would hand
    * leadership back to it within seconds.
    */
   async commanded(to: ReplicaId, tickMs: number): Promise<void> {
     const { raft, clock, electionTimeoutMs } = this.#ports;
     const deadlineMs = clock.monotonicMs() + 2 * electionTimeoutMs;
+
     while (raft.role === 'leader') {
-      if (clock.monotonicMs() > deadlineMs)
+      if (clock.monotonicMs() > deadlineMs) {
         throw new LedgerError('DEADLINE_EXCEEDED', `replica ${to} did not take over the leadership in time`);
+      }
       await sleep(clock, tickMs);
     }
+
     this.#asideUntilMs = clock.monotonicMs() + STEP_ASIDE_MS;
   }
 
@@ -82,14 +81,16 @@ export class HandOvers {
     return this.#ports.raft.role === 'leader' ? this.#watch.dueMs : Number.POSITIVE_INFINITY;
   }
 
-  /**
-   * @returns a transfer to a better leader, because of a full disk, a wrong clock or a higher priority; null: none is
-   * due
-   */
+  /** @returns a transfer to a better leader, because of a full disk, a wrong clock or a higher priority; else null */
   due(nowMs: number): HandOver | null {
     const { raft, logClock, health } = this.#ports;
-    if (raft.role !== 'leader' || !this.#watch.isDue(nowMs)) return null;
-    const handOver = this.#watch.check(nowMs, { ...health(), skewMs: logClock.skewMs() }, this.#candidates());
+    if (raft.role !== 'leader') return null;
+
+    const isDue = this.#watch.isDue(nowMs);
+    if (!isDue) return null;
+
+    const own = { ...health(), skewMs: logClock.skewMs() };
+    const handOver = this.#watch.check(nowMs, own, this.#candidates());
     this.#committedBefore = raft.commitIndex;
     return handOver;
   }
@@ -121,24 +122,31 @@ export class HandOvers {
   /** Voters that are fit to lead and whose priority is not lower than this replica's. */
   targets(): ReplicaId[] {
     const { belowReserve, priority } = this.#ports.health();
-    return this.#candidates()
-      .filter((peer) => isFit(peer) && (belowReserve || peer.health !== null) && priorityOf(peer) >= priority)
-      .map(({ replicaId }) => replicaId);
+    const isTarget = (peer: Candidate): boolean => {
+      const lacksReport = !belowReserve && peer.health === null;
+      return isFit(peer) && !lacksReport && priorityOf(peer) >= priority;
+    };
+
+    const targets = this.#candidates().filter(isTarget);
+    return targets.map(({ replicaId }) => replicaId);
   }
 
   /**
-   * The most advanced voter among those heard from recently; 0 = none. One that is behind in applying gives way to a
-   * fit one.
+   * The most advanced voter among those heard from recently; 0 = none. A voter that is behind in applying is skipped if
+   * another voter is fit to lead.
    */
   best(): ReplicaId {
     const { raft, clock, electionTimeoutMs } = this.#ports;
     const nowMs = clock.monotonicMs();
     const hasChoice = this.#candidates().some(isFit);
+
     let best = 0;
     let bestMatch = -1;
     for (const { id, learner, lastContactMs, matchIndex } of raft.progress()) {
-      if (learner || nowMs - lastContactMs > electionTimeoutMs || matchIndex <= bestMatch) continue;
+      const isSilent = nowMs - lastContactMs > electionTimeoutMs;
+      if (learner || isSilent || matchIndex <= bestMatch) continue;
       if (hasChoice && this.#watch.health(id, nowMs)?.isApplying === true) continue;
+
       best = id;
       bestMatch = matchIndex;
     }
@@ -148,15 +156,16 @@ export class HandOvers {
   #candidates(): Candidate[] {
     const { raft, clock, logClock, electionTimeoutMs } = this.#ports;
     const nowMs = clock.monotonicMs();
-    return raft
-      .progress()
-      .filter((peer) => !peer.learner)
-      .map(({ id, lastContactMs, matchIndex, state }) => ({
+    const voters = raft.progress().filter((peer) => !peer.learner);
+
+    return voters.map(({ id, lastContactMs, matchIndex, state }) => {
+      const isHeard = nowMs - lastContactMs <= electionTimeoutMs;
+      return {
         replicaId: id,
-        inSync:
-          state === 'replicate' && nowMs - lastContactMs <= electionTimeoutMs && matchIndex >= this.#committedBefore,
+        inSync: state === 'replicate' && isHeard && matchIndex >= this.#committedBefore,
         health: this.#watch.health(id, nowMs),
         skewMs: logClock.peerSkewMs(id),
-      }));
+      };
+    });
   }
 }

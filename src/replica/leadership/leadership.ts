@@ -3,7 +3,7 @@ import type { ReplicaId } from '../../raft/types.ts';
 
 /** A leader whose wall clock is off the group's median by more than this hands over. */
 export const MAX_CLOCK_SKEW_MS = 500;
-/** Interval between two checks of who should lead. */
+/** Interval between two checks of which replica should lead. */
 const CHECK_INTERVAL_MS = 250;
 /** How long a peer's last health report is valid: three keep-alives. */
 const HEALTH_MAX_AGE_MS = 3_000;
@@ -28,8 +28,8 @@ export interface PeerHealth {
   /** End of its log when `disk` was measured. Missing: an older release, or the log was not recovered yet. */
   readonly diskPosition?: number;
   /**
-   * It is behind in applying its log, and would serve no client until that is done. Missing: it is not, or an older
-   * release.
+   * The replica is behind in applying its log, and would serve no client until that is done. Missing: it is not behind,
+   * or runs an older release.
    */
   readonly isApplying?: boolean;
   /** Start of the log after the trims that it has applied. Missing: an older release. */
@@ -76,9 +76,12 @@ export function isFitWithRoom(candidate: Candidate): boolean {
  * and forth.
  */
 export function decideHandOver(own: LeaderState, candidates: readonly Candidate[]): HandOver | null {
-  const fit = candidates.filter(isFit).sort((a, b) => priorityOf(b) - priorityOf(a) || a.replicaId - b.replicaId);
+  const fit = candidates.filter(isFit);
+  fit.sort((a, b) => priorityOf(b) - priorityOf(a) || a.replicaId - b.replicaId);
+
   const roomy = fit.find(isFitWithRoom);
   if (own.belowReserve) return roomy === undefined ? null : { to: roomy.replicaId, reason: 'disk' };
+
   const first = fit[0];
   if (first === undefined) return null;
   if (!clockIsRight(own.skewMs)) return { to: first.replicaId, reason: 'clock' };
@@ -125,12 +128,15 @@ export class LeadershipWatch {
   /** @returns the hand-over to start now; null: none */
   check(nowMs: number, own: LeaderState, candidates: readonly Candidate[]): HandOver | null {
     const wanted = decideHandOver(own, candidates);
-    if (wanted === null || wanted.to !== this.#wanted?.to || wanted.reason !== this.#wanted.reason) {
+    const isSame = wanted !== null && wanted.to === this.#wanted?.to && wanted.reason === this.#wanted.reason;
+    if (!isSame) {
       this.#wanted = wanted;
       this.#wantedSinceMs = nowMs;
     }
-    if (wanted === null || nowMs < this.#notBeforeMs || nowMs - this.#wantedSinceMs < HOLD_MS[wanted.reason])
-      return null;
+
+    if (wanted === null || nowMs < this.#notBeforeMs) return null;
+    if (nowMs - this.#wantedSinceMs < HOLD_MS[wanted.reason]) return null;
+
     this.#notBeforeMs = nowMs + RETRY_MS;
     return wanted;
   }

@@ -11,7 +11,7 @@ const MAX_NOTE_BYTES = 4096;
  * out at the next start.
  */
 export interface RecoverNote {
-  /** Who decided, and why. Logged at the start that carries it out. */
+  /** The author of the decision, and why it was made. Logged at the start that carries it out. */
   readonly reason: string;
   /** New messages get the offsets of lost ones. */
   readonly keepsOffsets?: boolean;
@@ -22,13 +22,16 @@ export async function writeRecoverNote(disk: Disk, dataDirectory: string, note: 
   await disk.mkdir(`${dataDirectory}/raft`);
   const path = `${dataDirectory}/${RECOVER_NOTE}`;
   await disk.remove(path);
+
   const file = await disk.open(path, { access: 'readwrite', create: true });
   try {
-    await file.write(new TextEncoder().encode(JSON.stringify(note).slice(0, MAX_NOTE_BYTES)), 0);
+    const text = JSON.stringify(note).slice(0, MAX_NOTE_BYTES);
+    await file.write(new TextEncoder().encode(text), 0);
     await file.sync();
   } finally {
     await file.close();
   }
+
   await disk.syncDirectory(`${dataDirectory}/raft`);
 }
 
@@ -36,12 +39,16 @@ export async function writeRecoverNote(disk: Disk, dataDirectory: string, note: 
 export async function readRecoverNote(disk: Disk, dataDirectory: string): Promise<RecoverNote | null> {
   const path = `${dataDirectory}/${RECOVER_NOTE}`;
   if (!(await disk.exists(path))) return null;
+
   const file = await disk.open(path, { access: 'read' });
   try {
     const bytes = new Uint8Array(Math.min(MAX_NOTE_BYTES, await file.sizeBytes()));
     await file.read(bytes, 0);
-    const { reason, keepsOffsets }: Record<string, unknown> = JSON.parse(new TextDecoder().decode(bytes)) ?? {};
-    return typeof reason === 'string' ? { reason, ...(keepsOffsets === true && { keepsOffsets }) } : null;
+
+    const text = new TextDecoder().decode(bytes);
+    const { reason, keepsOffsets }: Record<string, unknown> = JSON.parse(text) ?? {};
+    if (typeof reason !== 'string') return null;
+    return { reason, ...(keepsOffsets === true && { keepsOffsets }) };
   } catch (error) {
     if (error instanceof SyntaxError) return null;
     throw error;
@@ -60,21 +67,20 @@ export async function removeRecoverNote(disk: Disk, dataDirectory: string): Prom
  * the same note and ends the process.
  */
 export function majorityLossOf(
-  {
-    onMajorityLoss,
-    majorityLossGraceMs,
-    dataDir,
-  }: { onMajorityLoss: string; majorityLossGraceMs: number; dataDir: string },
+  settings: { onMajorityLoss: string; majorityLossGraceMs: number; dataDir: string },
   disk: Disk,
   failed: (error: unknown) => void,
 ): { readonly majorityLoss?: { readonly graceMs: number; lost(reason: string): void } } {
+  const { onMajorityLoss, majorityLossGraceMs, dataDir } = settings;
   if (onMajorityLoss !== 'recover') return {};
+
   const lost = (reason: string): void => {
     writeRecoverNote(disk, dataDir, { reason }).then(
       () => failed(new Error(`${reason}: this replica stops, and continues alone at its next start`)),
       failed,
     );
   };
+
   return { majorityLoss: { graceMs: majorityLossGraceMs, lost } };
 }
 
@@ -85,10 +91,9 @@ export function majorityLossOf(
  */
 function recoveredMembership(before: GroupMembership, own: Member): GroupMembership {
   const { voters, learners, replacing } = before;
-  const others = before.members.filter(
-    ({ replicaId }) =>
-      replicaId !== own.replicaId && [voters, learners, replacing].some((ids) => ids.includes(replicaId)),
-  );
+  const isNamed = (id: number): boolean => [voters, learners, replacing].some((ids) => ids.includes(id));
+  const others = before.members.filter(({ replicaId }) => replicaId !== own.replicaId && isNamed(replicaId));
+
   return {
     voters: [own.replicaId],
     learners: [],
@@ -107,10 +112,9 @@ export function forcedMembership(
   known: Memberships,
   onEvent: ReportEvent,
 ): Memberships {
-  const membership = recoveredMembership(
-    (known.laterMemberships?.at(-1)?.membership ?? known.membership) as GroupMembership,
-    own,
-  );
+  const newest = known.laterMemberships?.at(-1)?.membership ?? known.membership;
+  const membership = recoveredMembership(newest as GroupMembership, own);
+
   onEvent('membership forced', {
     reason: note.reason,
     epoch: membership.epoch,

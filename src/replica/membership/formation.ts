@@ -22,12 +22,11 @@ export type FormationVerdict =
  *
  * Each replica records the incarnations of all replicas, until the log names the members. A replica whose directory was
  * emptied returns with a new incarnation. It is no longer the voter of that id, because it may have lost entries that
- * it acknowledged.
- * It learns that the group is formed, and waits to be added. Two emptied replicas out of three can never form a second
- * group: formation needs every configured replica, and the third one is already formed.
+ * it acknowledged. It learns that the group is formed, and waits to be added. Two emptied replicas out of three can
+ * never form a second group: formation needs every configured replica, and the third one is already formed.
  *
- * The formation also decides the size of the segments. Each replica works it out from the same hellos, or hears it with
- * the formation.
+ * The formation also decides the size of the segments. Each replica computes it from the same hellos, or learns it from
+ * a peer that is already formed.
  */
 export class Formation {
   readonly #own: PeerIdentity;
@@ -40,6 +39,7 @@ export class Formation {
     this.#own = own;
     this.#configured = configured;
     this.#formedWith = own.formedWith;
+
     this.#heard.set(own.replicaId, own);
     this.#formWhenComplete();
   }
@@ -56,15 +56,18 @@ export class Formation {
 
   hear(peer: PeerIdentity): FormationVerdict {
     if (this.#formedWith !== null) return peer.formedWith === null ? 'waiting' : 'formed';
+
     if (peer.formedWith !== null) {
-      const own = peer.formedWith[this.#own.replicaId] === this.#own.incarnation;
+      const isFounder = peer.formedWith[this.#own.replicaId] === this.#own.incarnation;
       // The group includes this replica, but is not the one configured here: a peer was configured with only a part of
       // the group, and met this replica while it was empty. Joining it would create a second group with the same name.
-      if (own && !this.#isConfigured(peer.formedWith)) return 'waiting';
+      if (isFounder && !this.#isConfigured(peer.formedWith)) return 'waiting';
+
       this.#formedWith = peer.formedWith;
       this.#segmentBytes = agreedSegmentBytes([peer]);
-      return peer.formedWith[this.#own.replicaId] === this.#own.incarnation ? 'formed' : 'joining';
+      return isFounder ? 'formed' : 'joining';
     }
+
     this.#heard.set(peer.replicaId, peer);
     this.#formWhenComplete();
     return this.#formedWith === null ? 'waiting' : 'formed';
@@ -89,10 +92,10 @@ export class Formation {
 
   #formWhenComplete(): void {
     if (this.#formedWith !== null || !this.#configured.every((id) => this.#heard.has(id))) return;
+
     const founders = this.#configured.map((id) => this.#heard.get(id) as PeerIdentity);
-    this.#formedWith = Object.fromEntries(
-      founders.map(({ replicaId, incarnation }) => [String(replicaId), incarnation]),
-    );
+    const incarnations = founders.map(({ replicaId, incarnation }) => [String(replicaId), incarnation]);
+    this.#formedWith = Object.fromEntries(incarnations);
     this.#segmentBytes = agreedSegmentBytes(founders);
   }
 }

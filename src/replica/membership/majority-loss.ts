@@ -37,13 +37,16 @@ export class MajorityLoss {
   /** @param leader the leader as far as this replica knows; 0 = none */
   tick(now: GroupMembership, leader: ReplicaId, nowMs: number): void {
     if (this.#notified) return;
+
     const { graceMs, lost } = this.#ports;
     if (leader !== 0 || !this.#isLost(now)) {
       this.#sinceMs = null;
       return;
     }
+
     this.#sinceMs ??= nowMs;
     if (nowMs - this.#sinceMs < graceMs) return;
+
     this.#notified = true;
     lost(`onMajorityLoss=recover: all other voters answer with other directories for ${graceMs} ms`);
   }
@@ -52,6 +55,7 @@ export class MajorityLoss {
     const { id, identity } = this.#ports;
     const voters = votersOf(now);
     if (!voters.has(id) || voters.size < 2) return false;
+
     return lostVoters(now, id, identity).length === voters.size - 1;
   }
 }
@@ -62,8 +66,10 @@ const votersOf = (now: GroupMembership): Set<ReplicaId> => new Set([...now.voter
 export function lostVoters(now: GroupMembership, id: ReplicaId, identity: MajorityLossPorts['identity']): ReplicaId[] {
   return [...votersOf(now)].filter((voter) => {
     if (voter === id) return false;
+
     const answers = identity(voter);
     if (answers === null || answers.incarnation === memberOf(now, voter)?.incarnation) return false;
+
     return (answers.featureLevel ?? EMPTY_STATE_LEVEL) <= EMPTY_STATE_LEVEL;
   });
 }

@@ -49,7 +49,7 @@ export interface MembershipChangesPorts {
 
 type MemberAddress = Pick<Member, 'replicaId' | 'host' | 'port'>;
 
-/** The ports that the links provide. A member's address has its client port, and a link's the peer port above it. */
+/** The ports that the links provide. A member's address has the client port; a link uses the peer port, one above. */
 export function memberPortsOf(links: PeerLinks): Pick<MembershipChangesPorts, 'identity' | 'reach' | 'reachedAt'> {
   return {
     identity: (id) => links.identityOf(id),
@@ -108,29 +108,36 @@ export class MembershipChanges {
     const { raft } = this.#ports;
     if (this.#wishes.length > 0) return true;
     if (raft.role !== 'leader') return false;
+
     const { outgoing, learners, replacing } = raft.membership as GroupMembership;
-    return (
-      this.#forced !== null || outgoing !== null || learners.length + replacing.length + this.#strangeSince.size > 0
-    );
+    const awaitedReplicas = learners.length + replacing.length + this.#strangeSince.size;
+    return this.#forced !== null || outgoing !== null || awaitedReplicas > 0;
   }
 
   /** Call it on every tick, in any role. */
   tick(nowMs: number): void {
     this.#settle();
+
     const { raft } = this.#ports;
     if (raft.role !== 'leader') {
       this.#strangeSince.clear();
       this.#committedBefore = Number.POSITIVE_INFINITY;
-      for (const wish of this.#wishes.splice(0))
+      for (const wish of this.#wishes.splice(0)) {
         wish.outcome.reject(new LedgerError('NOT_LEADER', 'another replica has become the leader'));
+      }
       return;
     }
+
     if (this.#forced !== null) {
       this.#keepForced();
     } else if (raft.mayChangeMembership && this.#ports.mayChange()) {
       const next = this.#next(raft.membership as GroupMembership, nowMs);
-      if (next !== null && this.#ports.propose(next)) this.#notify(next);
+      if (next !== null) {
+        const isProposed = this.#ports.propose(next);
+        if (isProposed) this.#notify(next);
+      }
     }
+
     this.#committedBefore = raft.commitIndex;
   }
 
@@ -141,8 +148,10 @@ export class MembershipChanges {
   #keepForced(): void {
     const { raft, mayChange, propose, forcedIsKept } = this.#ports;
     if (this.#forced === true) {
-      if (raft.mayChangeMembership && mayChange() && propose(raft.membership as GroupMembership))
-        this.#forced = raft.membershipIndex;
+      if (!raft.mayChangeMembership || !mayChange()) return;
+
+      const isProposed = propose(raft.membership as GroupMembership);
+      if (isProposed) this.#forced = raft.membershipIndex;
     } else if (this.#forced !== null && raft.commitIndex >= this.#forced) {
       this.#forced = null;
       forcedIsKept();
@@ -151,27 +160,29 @@ export class MembershipChanges {
 
   #wish(replicaId: ReplicaId, added: Wish['added']): Promise<void> {
     const { raft, mayChange } = this.#ports;
-    if (raft.role !== 'leader')
-      return Promise.reject(
-        new LedgerError('NOT_LEADER', 'this replica is not the leader; `ledgermq raft status` shows which one is'),
-      );
-    if (!mayChange())
-      return Promise.reject(
-        new LedgerError(
-          'FEATURE_LEVEL',
-          'a replica of the broker group runs a release that cannot change the membership; upgrade it first',
-        ),
-      );
+    if (raft.role !== 'leader') {
+      const message = 'this replica is not the leader; `ledgermq raft status` shows which one is';
+      return Promise.reject(new LedgerError('NOT_LEADER', message));
+    }
+    if (!mayChange()) {
+      const message =
+        'a replica of the broker group runs a release that cannot change the membership; upgrade it first';
+      return Promise.reject(new LedgerError('FEATURE_LEVEL', message));
+    }
+
     const refusal = this.#refusal(replicaId, added);
     if (refusal !== null) return Promise.reject(new LedgerError('BAD_REQUEST', refusal));
+
     const before = this.#wishes.find((wish) => wish.replicaId === replicaId);
     if (before !== undefined && isSameAddress(before.added, added)) return before.outcome.promise;
     // If the earlier request kept waiting, it would undo the later one as soon as that is done.
     if (before !== undefined) this.#refuse(before, `a later request for replica ${replicaId} has replaced this one`);
-    if (this.#wishes.length >= MAX_WAITING)
-      return Promise.reject(
-        new LedgerError('TOO_MANY', `${MAX_WAITING} membership changes are waiting, the maximum; try again`),
-      );
+
+    if (this.#wishes.length >= MAX_WAITING) {
+      const message = `${MAX_WAITING} membership changes are waiting, the maximum; try again`;
+      return Promise.reject(new LedgerError('TOO_MANY', message));
+    }
+
     const outcome = Promise.withResolvers<void>();
     this.#wishes.push({ replicaId, added, outcome });
     this.#settle();
@@ -187,6 +198,7 @@ export class MembershipChanges {
   #refusal(replicaId: ReplicaId, added: Wish['added']): string | null {
     const now = this.#ports.raft.membership as GroupMembership;
     if (added === null) return now.voters.includes(replicaId) ? this.#neededVoter(now, replicaId) : null;
+
     const known = memberOf(now, replicaId);
     const taken = known !== undefined && !now.replacing.includes(replicaId) && !isSameAddress(known, added);
     return taken ? `replica ${replicaId} is already a member, at ${hostPort(known.host, known.port)}` : null;
@@ -200,19 +212,27 @@ export class MembershipChanges {
     const { raft, clock, electionTimeoutMs } = this.#ports;
     const staying = now.voters.filter((voter) => voter !== id);
     if (staying.length === 0) return 'the last voter cannot be removed';
+
     const heardSinceMs = clock.monotonicMs() - electionTimeoutMs;
     const silent = raft.progress().filter((peer) => staying.includes(peer.id) && peer.lastContactMs < heardSinceMs);
-    if (2 * (staying.length - silent.length) > staying.length) return null;
-    return `without replica ${id} the group would have no majority: replica ${silent.map((peer) => peer.id).join(' and ')} does not answer`;
+    const hasMajority = 2 * (staying.length - silent.length) > staying.length;
+    if (hasMajority) return null;
+
+    const silentIds = silent.map((peer) => peer.id).join(' and ');
+    return `without replica ${id} the group would have no majority: replica ${silentIds} does not answer`;
   }
 
   #settle(): void {
-    const now = this.#ports.raft.membership as GroupMembership;
-    if (now.outgoing !== null || this.#ports.raft.membershipIndex > this.#ports.raft.commitIndex) return;
-    const isFulfilled = ({ replicaId, added }: Wish): boolean =>
-      added !== null
-        ? now.voters.includes(replicaId)
-        : ![now.voters, now.learners, now.replacing].some((ids) => ids.includes(replicaId));
+    const { raft } = this.#ports;
+    const now = raft.membership as GroupMembership;
+    const isChanging = now.outgoing !== null || raft.membershipIndex > raft.commitIndex;
+    if (isChanging) return;
+
+    const isFulfilled = ({ replicaId, added }: Wish): boolean => {
+      if (added !== null) return now.voters.includes(replicaId);
+      return ![now.voters, now.learners, now.replacing].some((ids) => ids.includes(replicaId));
+    };
+
     const fulfilled = this.#wishes.filter(isFulfilled);
     this.#wishes = this.#wishes.filter((wish) => !isFulfilled(wish));
     for (const wish of fulfilled) wish.outcome.resolve();
@@ -229,32 +249,34 @@ export class MembershipChanges {
       const { replicaId, added } = wish;
       // Check again: a request that was allowed when it was made may by now leave the group without a majority.
       const refusal = this.#refusal(replicaId, added);
-      if (refusal !== null) this.#refuse(wish, refusal);
-      else if (added === null) return removing(now, replicaId, false);
-      else if (!now.voters.includes(replicaId) && !now.learners.includes(replicaId)) {
-        const identity = this.#ports.reach(added);
-        if (identity !== null) return withLearner(now, { ...added, incarnation: identity.incarnation });
+      if (refusal !== null) {
+        this.#refuse(wish, refusal);
+        continue;
       }
+
+      if (added === null) return removing(now, replicaId, false);
+      if (now.voters.includes(replicaId) || now.learners.includes(replicaId)) continue;
+
+      const identity = this.#ports.reach(added);
+      if (identity !== null) return withLearner(now, { ...added, incarnation: identity.incarnation });
     }
     return null;
   }
 
   /**
-   * Promotes a learner that has stored everything committed at the last tick: the group need not wait for it when it
-   * votes.
+   * Promotes a learner that has stored everything committed at the last tick, so that the group need not wait for it
+   * once it votes.
    */
   #promoted(now: GroupMembership): GroupMembership | null {
-    const ready = this.#ports.raft
-      .progress()
-      .find(
-        ({ id, learner, state, matchIndex }) =>
-          learner && state === 'replicate' && matchIndex >= this.#committedBefore && this.#is(now, id),
-      );
+    const ready = this.#ports.raft.progress().find(({ id, learner, state, matchIndex }) => {
+      const hasCaughtUp = state === 'replicate' && matchIndex >= this.#committedBefore;
+      return learner && hasCaughtUp && this.#answersItself(now, id);
+    });
     return ready === undefined ? null : promoting(now, ready.id);
   }
 
   /** Whether the member itself answers under its id, not a replica with another data directory. */
-  #is(now: GroupMembership, id: ReplicaId): boolean {
+  #answersItself(now: GroupMembership, id: ReplicaId): boolean {
     return this.#ports.identity(id)?.incarnation === memberOf(now, id)?.incarnation;
   }
 
@@ -264,12 +286,17 @@ export class MembershipChanges {
    */
   #replaced(now: GroupMembership, nowMs: number): GroupMembership | null {
     const ids = [...now.voters, ...now.learners];
-    for (const id of this.#strangeSince.keys()) if (!ids.includes(id)) this.#strangeSince.delete(id);
+    for (const id of this.#strangeSince.keys()) {
+      if (!ids.includes(id)) this.#strangeSince.delete(id);
+    }
+
     for (const id of ids) {
-      if (id === this.#ports.id || this.#ports.identity(id) === null || this.#is(now, id)) {
+      const peerAnswers = id !== this.#ports.id && this.#ports.identity(id) !== null;
+      if (!peerAnswers || this.#answersItself(now, id)) {
         this.#strangeSince.delete(id);
         continue;
       }
+
       const since = this.#strangeSince.get(id) ?? nowMs;
       this.#strangeSince.set(id, since);
       if (nowMs - since >= REPLACE_AFTER_MS) return removing(now, id, true);
@@ -280,9 +307,11 @@ export class MembershipChanges {
   #returned(now: GroupMembership): GroupMembership | null {
     for (const id of now.replacing) {
       const identity = this.#ports.identity(id);
-      // Not the address in the log: after `raft recover` on a copy, that belongs to a replica of the original group.
+      // The address in the log is not used: after `raft recover` on a copy, it is that of the original group's replica.
       const address = this.#ports.reachedAt(id);
-      if (identity === null || address === null || now.voters.includes(id) || now.learners.includes(id)) continue;
+      if (identity === null || address === null) continue;
+      if (now.voters.includes(id) || now.learners.includes(id)) continue;
+
       return withLearner(now, { ...address, incarnation: identity.incarnation });
     }
     return null;

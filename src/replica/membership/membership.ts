@@ -54,6 +54,7 @@ const versionAlone = map({ version: u16 });
 export function encodeMembership(membership: GroupMembership): Uint8Array {
   const { voters, learners, outgoing, members, replacing, epoch } = membership;
   const packed = pack({ version: MEMBERSHIP_VERSION, voters, learners, outgoing, members, replacing, epoch });
+
   const body = new Uint8Array(4 + packed.length);
   body.set(packed, 4);
   writeU32(body, 0, crc32(body.subarray(4)));
@@ -63,10 +64,13 @@ export function encodeMembership(membership: GroupMembership): Uint8Array {
 /** @throws LogForeign when this release cannot read all of it: a part of a membership would form another quorum */
 export function decodeMembership(body: Uint8Array): GroupMembership {
   const fields = unpack(body.subarray(4));
+
   // Checked first: the other fields may have another form in another version.
   const { version } = versionAlone(fields, 'membership');
-  if (version !== MEMBERSHIP_VERSION)
+  if (version !== MEMBERSHIP_VERSION) {
     throw ofOtherRelease(`format ${version} of a membership in the log of the broker group`);
+  }
+
   const { version: _, ...membership } = wire(fields, 'membership');
   return membership;
 }
@@ -87,42 +91,45 @@ export const NOBODY: GroupMembership = {
   epoch: 0,
 };
 
+function sorted(replicas: Iterable<ReplicaId>): ReplicaId[] {
+  return [...replicas].sort((a, b) => a - b);
+}
+
+function without(replicas: readonly ReplicaId[], id: ReplicaId): ReplicaId[] {
+  return replicas.filter((one) => one !== id);
+}
+
 /** Keeps only the members that the membership names, sorted by id. Replicas in `replacing` keep their address. */
 function named(membership: GroupMembership, members: readonly Member[]): GroupMembership {
   const { voters, learners, outgoing, replacing } = membership;
   const all = new Set([...voters, ...learners, ...(outgoing ?? []), ...replacing]);
-  return {
-    ...membership,
-    members: members.filter((member) => all.has(member.replicaId)).sort((a, b) => a.replicaId - b.replicaId),
-  };
+  const kept = members.filter((member) => all.has(member.replicaId));
+  return { ...membership, members: kept.sort((a, b) => a.replicaId - b.replicaId) };
 }
 
 export function withLearner(now: GroupMembership, member: Member): GroupMembership {
-  const learners = [...now.learners.filter((id) => id !== member.replicaId), member.replicaId].sort((a, b) => a - b);
-  const members = [...now.members.filter((one) => one.replicaId !== member.replicaId), member];
-  return named({ ...now, learners, replacing: now.replacing.filter((id) => id !== member.replicaId) }, members);
+  const { replicaId: id } = member;
+  const learners = sorted([...without(now.learners, id), id]);
+  const members = [...now.members.filter((one) => one.replicaId !== id), member];
+  return named({ ...now, learners, replacing: without(now.replacing, id) }, members);
 }
 
 /** Makes a learner vote, in a joint membership: both majorities must agree until leaving() follows. */
 export function promoting(now: GroupMembership, id: ReplicaId): GroupMembership {
-  const voters = [...now.voters, id].sort((a, b) => a - b);
-  return named(
-    { ...now, voters, learners: now.learners.filter((one) => one !== id), outgoing: now.voters },
-    now.members,
-  );
+  const voters = sorted([...now.voters, id]);
+  const learners = without(now.learners, id);
+  return named({ ...now, voters, learners, outgoing: now.voters }, now.members);
 }
 
 /** @param replaced its directory was lost: it will be added again under the same id, as another replica */
 export function removing(now: GroupMembership, id: ReplicaId, replaced: boolean): GroupMembership {
-  const replacing = replaced
-    ? [...new Set([...now.replacing, id])].sort((a, b) => a - b)
-    : now.replacing.filter((one) => one !== id);
-  if (!now.voters.includes(id))
-    return named({ ...now, learners: now.learners.filter((one) => one !== id), replacing }, now.members);
-  return named(
-    { ...now, voters: now.voters.filter((one) => one !== id), outgoing: now.voters, replacing },
-    now.members,
-  );
+  const replacing = replaced ? sorted(new Set([...now.replacing, id])) : without(now.replacing, id);
+  if (!now.voters.includes(id)) {
+    return named({ ...now, learners: without(now.learners, id), replacing }, now.members);
+  }
+
+  const voters = without(now.voters, id);
+  return named({ ...now, voters, outgoing: now.voters, replacing }, now.members);
 }
 
 /** Ends a joint membership. */
@@ -140,9 +147,8 @@ export function formedMembership(
   formedWith: Readonly<Record<string, string>>,
 ): GroupMembership {
   if (formedWith[own.replicaId] !== incarnation) return NOBODY;
-  const voters = Object.keys(formedWith)
-    .map(Number)
-    .sort((a, b) => a - b);
+
+  const voters = sorted(Object.keys(formedWith).map(Number));
   const members = own.replicas.flatMap(({ replicaId, host, port }) => {
     const known = formedWith[replicaId];
     return known === undefined ? [] : [{ replicaId, incarnation: known, host, port }];
@@ -160,10 +166,8 @@ export function membershipsOf(
   },
   formed: GroupMembership,
 ): Memberships {
-  const base = recovered.memberships.filter(({ index }) => index <= recovered.applied.index).at(-1) ?? {
-    index: 0,
-    membership: formed,
-  };
+  const applied = recovered.memberships.filter(({ index }) => index <= recovered.applied.index);
+  const base = applied.at(-1) ?? { index: 0, membership: formed };
   const later = recovered.memberships.filter(({ index }) => index > base.index);
   return { membership: base.membership, membershipIndex: base.index, laterMemberships: later };
 }
