@@ -26,8 +26,10 @@ export async function untilOthersLead({ clock, peers, onEvent }: LeaderQuestionP
     const answers = await Promise.all(asked.map((peer) => peers.ask(peer, RepairKind.leads, 0, 0)));
     const leader = asked.find((_, at) => answers[at]?.status === RepairStatus.ok);
     if (leader !== undefined) return leader;
+
     if (!waits) onEvent('waits for a majority of the others', { reached: asked.length });
     await sleep(clock, ASK_INTERVAL_MS);
   }
+
   throw new RepairStopped('stopped');
 }

@@ -9,8 +9,8 @@ import type { RepairPeers } from '../repair/repair-peers.ts';
 /** Pause between two rounds over the peers. */
 const RETRY_MS = 500;
 /**
- * After it has found a peer with the missing groups, this replica waits this long for a leader, then restarts. Each
- * replica adds up to STAGGERS - 1 times STAGGER_MS.
+ * After it has found a peer with the missing groups, this replica waits this long for a leader, and then restarts. To
+ * that, each replica adds up to (STAGGERS - 1) × STAGGER_MS.
  */
 const TIMEOUT_MS = 8_000;
 const STAGGERS = 5;
@@ -59,17 +59,21 @@ export class LogRemainder {
    */
   async watch(): Promise<void> {
     const { clock, others } = this.#ports;
-    // A peer that has them may soon lead, or may be under repair. Different delays keep two waiting replicas from
+    // A peer that has the groups may soon lead, or may be under repair. Different delays keep two waiting replicas from
     // stopping together.
-    const timeoutMs = TIMEOUT_MS + (others().reduce((sum, id) => sum + id, 0) % STAGGERS) * STAGGER_MS;
+    const stagger = others().reduce((sum, id) => sum + id, 0) % STAGGERS;
+    const timeoutMs = TIMEOUT_MS + stagger * STAGGER_MS;
+
     let sinceMs = Number.POSITIVE_INFINITY;
     while (this.isOpen && !this.#stopped) {
       const peer = await this.#look();
       sinceMs = peer === null ? Number.POSITIVE_INFINITY : Math.min(sinceMs, clock.monotonicMs());
-      if (this.isOpen && clock.monotonicMs() - sinceMs >= timeoutMs)
+      if (this.isOpen && clock.monotonicMs() - sinceMs >= timeoutMs) {
         throw new Error(
           `entries are missing before the end of this log, and replica ${peer} has them: this replica stops, and fetches them at its next start`,
         );
+      }
+
       await sleep(clock, RETRY_MS);
     }
   }
@@ -84,20 +88,22 @@ export class LogRemainder {
     for (const peer of peers.reachable) {
       if (!this.isOpen) return null;
       if (this.#without.has(peer)) continue;
-      const {
-        lastIndex: index,
-        endPosition,
-        lastChecksum: previousChecksum,
-        lastTerm: term,
-        lastLogTimeMs: logTimeMs,
-      } = log;
-      const answer = await peers.ask(peer, RepairKind.groups, index + 1, endPosition);
+
+      const cursor = {
+        index: log.lastIndex,
+        endPosition: log.endPosition,
+        previousChecksum: log.lastChecksum,
+        term: log.lastTerm,
+        logTimeMs: log.lastLogTimeMs,
+      };
+      const answer = await peers.ask(peer, RepairKind.groups, cursor.index + 1, cursor.endPosition);
       if (answer === null || answer.status === RepairStatus.busy || !this.isOpen) continue;
-      const cursor = { index, endPosition, previousChecksum, term, logTimeMs };
-      const goesOn =
+
+      const continuesLog =
         answer.status === RepairStatus.ok &&
         verifyPeerRun(answer.bytes, cursor, log.verifier.segmentBytes, Number.MAX_SAFE_INTEGER) !== null;
-      if (goesOn) return peer;
+      if (continuesLog) return peer;
+
       this.#without.add(peer);
     }
     return null;

@@ -20,6 +20,7 @@ export class LostEnd {
   /** A torn last write is not reported: it was never synced, and any power loss may leave one. */
   recovered({ isShortened, voteFloor }: RecoveryReport, lastIndex: number): void {
     if (!isShortened) return;
+
     this.#lost = { index: lastIndex + 1, toIndex: voteFloor };
     this.#counts.damages++;
     this.#onEvent('log end lost', {
@@ -31,6 +32,7 @@ export class LostEnd {
   /** The log has reached its former end again. */
   restored(): void {
     if (this.#lost === null) return;
+
     this.#counts.repairs++;
     this.#onEvent('log end restored', this.#lost);
     this.#lost = null;
@@ -39,6 +41,7 @@ export class LostEnd {
   /** All other voters have answered, and none of their logs reaches the former end. */
   givenUp(): void {
     if (this.#lost === null) return;
+
     const reason =
       'no other replica has the last of these entries; a majority never stored it, unless other disks have lost data, too';
     this.#onEvent('log end not restored', { ...this.#lost, reason });

@@ -27,9 +27,8 @@ export function lostHeads(
   oldestBase: number,
 ): LogBoundary[] {
   const bases = new Set(summaries.map(segmentBase));
-  return [EMPTY_LOG_START, ...heads].filter(
-    ({ position }) => position < oldestBase && bases.has(position - BLOCK_BYTES),
-  );
+  const isLost = ({ position }: LogBoundary): boolean => position < oldestBase && bases.has(position - BLOCK_BYTES);
+  return [EMPTY_LOG_START, ...heads].filter(isLost);
 }
 
 /** @returns the first of `heads` at which a peer still has the log; null: none */
@@ -39,14 +38,16 @@ export async function firstHeadAtPeer(
   heads: readonly LogBoundary[],
 ): Promise<LogBoundary | null> {
   const untilMs = clock.monotonicMs() + TIMEOUT_MS;
+
   while (others().length > 0 && clock.monotonicMs() < untilMs) {
     for (const head of heads) {
       for (const peer of peers.reachable) {
-        if ((await peers.ask(peer, RepairKind.groups, head.index + 1, head.position))?.status === RepairStatus.ok)
-          return head;
+        const answer = await peers.ask(peer, RepairKind.groups, head.index + 1, head.position);
+        if (answer?.status === RepairStatus.ok) return head;
       }
     }
     await sleep(clock, RETRY_MS);
   }
+
   return null;
 }

@@ -10,10 +10,7 @@ const REASON = 'reason.json';
  * that rejoining does not repair.
  */
 export const MAX_QUARANTINED = 2;
-/**
- * Names that are not moved: the replica's identity, its process lock, its gossip generation, and what was quarantined
- * before.
- */
+/** Names that are not moved: the replica's identity, process lock and gossip generation, and earlier quarantines. */
 export const STAYS: ReadonlySet<string> = new Set([
   'meta.json',
   'meta.json.tmp',
@@ -36,10 +33,10 @@ export function listQuarantined(disk: Disk, dataDirectory: string): Promise<stri
 
 /**
  * Moves the directory's contents to DIR/set-aside/<its incarnation>, next to a note with the reason. The directory then
- * belongs to a replica with a new incarnation, which took no part in forming the group. The new meta.json comes first,
- * in one rename:
- * from then on the old contents are not this replica's any more, and a start after a crash finishes the move. Rejects
- * with LogRefused at MAX_QUARANTINED, or with a DiskError.
+ * belongs to a replica with a new incarnation, which took no part in forming the group.
+ *
+ * The new meta.json comes first, in one rename. From then on the old contents do not belong to this replica, and a
+ * start after a crash finishes the move. Rejects with LogRefused at MAX_QUARANTINED, or with a DiskError.
  */
 export async function quarantine(
   disk: Disk,
@@ -54,13 +51,16 @@ export async function quarantine(
       `${dataDirectory}/${DIRECTORY} already has ${kept.length} former data directories of this replica, the maximum. Find out why they were damaged, delete them, and start the replica again`,
     );
   }
+
   const target = `${dataDirectory}/${DIRECTORY}/${meta.incarnation}`;
   await disk.mkdir(target);
   await writeFile(disk, target, 'meta.json', meta);
   await writeFile(disk, target, REASON, { reason: why.reason, wallMs: why.wallMs });
+
   // Keep the known other voters. The log index at which they were recorded does not apply to the new incarnation.
   const { othersAsOf: _former, distrusted: _why, ...known } = meta;
-  const next = await replaceMeta(disk, dataDirectory, { ...known, incarnation, setAside: meta.incarnation });
+  const renewed = { ...known, incarnation, setAside: meta.incarnation };
+  const next = await replaceMeta(disk, dataDirectory, renewed);
   return finishQuarantine(disk, dataDirectory, next);
 }
 
@@ -73,14 +73,17 @@ export async function removeQuarantined(disk: Disk, dataDirectory: string, incar
 /** Finishes a move that a crash interrupted; otherwise does nothing. */
 export async function finishQuarantine(disk: Disk, dataDirectory: string, meta: Meta): Promise<Meta> {
   if (meta.setAside === undefined) return meta;
+
   const target = `${dataDirectory}/${DIRECTORY}/${meta.setAside}`;
   await disk.mkdir(target);
   await disk.remove(`${dataDirectory}/spare`);
+
   for (const name of await disk.list(dataDirectory)) {
     if (!STAYS.has(name)) await disk.rename(`${dataDirectory}/${name}`, `${target}/${name}`);
   }
   await disk.syncDirectory(target);
   await disk.syncDirectory(dataDirectory);
+
   const { setAside: _done, ...rest } = meta;
   return replaceMeta(disk, dataDirectory, rest);
 }
@@ -88,12 +91,15 @@ export async function finishQuarantine(disk: Disk, dataDirectory: string, meta: 
 async function writeFile(disk: Disk, directory: string, name: string, value: object): Promise<void> {
   const path = `${directory}/${name}`;
   await disk.remove(path);
+
   const file = await disk.open(path, { access: 'readwrite', create: true });
   try {
-    await file.write(new TextEncoder().encode(`${JSON.stringify(value, null, 2)}\n`), 0);
+    const text = `${JSON.stringify(value, null, 2)}\n`;
+    await file.write(new TextEncoder().encode(text), 0);
     await file.sync();
   } finally {
     await file.close();
   }
+
   await disk.syncDirectory(directory);
 }

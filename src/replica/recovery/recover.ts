@@ -61,9 +61,7 @@ export interface RecoverOptions {
   readonly logHandlers: CommitLogHandlers;
   /** Fetches damaged data from the peers before this replica relies on it. Without it, recovery fails on damage. */
   readonly repair?: RecoveryRepair;
-  /**
-   * A membership was found in the restored state or in the log, newer than the one before. It tells which peers to ask.
-   */
+  /** Reports each newer membership in the restored state or in the log. It names the peers to ask. */
   onMembership?(index: number, membership: GroupMembership): void;
 }
 
@@ -104,18 +102,20 @@ export interface Recovered {
 export async function recoverReplica(options: RecoverOptions): Promise<Recovered> {
   const { disk, directory, distrusted } = options;
   if (distrusted !== undefined) throw new IdentityLost(`${directory}: ${distrusted}`);
+
   for (const name of ['raft', 'snapshot']) await disk.mkdir(`${directory}/${name}`);
   const halfInstalled = await discardHalfInstalled(disk, directory);
+
   const hardState = await HardStateFile.open(disk, `${directory}/raft`);
   try {
-    return await recoverBehind(options, hardState, halfInstalled);
+    return await recoverWithHardState(options, hardState, halfInstalled);
   } catch (error) {
     await hardState.close();
     throw error;
   }
 }
 
-async function recoverBehind(
+async function recoverWithHardState(
   options: RecoverOptions,
   hardState: HardStateFile,
   halfInstalled: boolean,
@@ -127,6 +127,7 @@ async function recoverBehind(
     `${directory}: the file with the votes of this replica is missing, but the log has entries`,
   );
   if (before === null && (halfInstalled || options.hasVoted === true)) throw gone;
+
   const stored = before ?? NOTHING_STORED;
   const bootId = await disk.bootId();
   const bufferedBoot = bufferedBootOf(stored);
@@ -136,8 +137,10 @@ async function recoverBehind(
       `${directory}: the machine stopped while this replica was running with flush=async. Acknowledged messages may be missing here, so the replica must not vote. If a majority of the group is in this state, run 'ledgermq raft recover'.`,
     );
   }
+
   const snapshots = await SnapshotStore.open(disk, `${directory}/snapshot`);
   options.repair?.opened(snapshots);
+
   let durableEndPosition = stored.durableEndPosition;
   if (halfInstalled) {
     await derived.truncateFrom(0);
@@ -147,7 +150,9 @@ async function recoverBehind(
     await hardState.save({ ...stored, durableEndPosition, recordsWrites: false });
     await removeInstallNote(disk, `${directory}/raft`);
   }
+
   const start = await startOf(disk, directory, snapshots, options.segmentBytes, options.repair);
+
   // The operator's decision is to continue with the existing data.
   const isForced = options.forced === true;
   const hasRecords = stored.recordsWrites === true && !halfInstalled && !tailLost;
@@ -155,11 +160,13 @@ async function recoverBehind(
   const trusts = trustOf(hasRecords, isForced);
   const lastRunWasBuffered = bufferedBoot !== null;
   const findings: Findings = { snapshots, start, durableEndPosition, isForced, trusts, lastRunWasBuffered, tailLost };
+
   if (hasRecords) {
     const open = (): Promise<OpenedLog> => openNewest(options, { ...findings, keepsHiddenRing: true });
     await undoOlderRun({ disk, directory: `${directory}/raft`, hardState, open });
     durableEndPosition = (hardState.load() ?? stored).durableEndPosition;
   }
+
   const { log, recorder, restored, groupIndex, memberships } = await openNewest(options, {
     ...findings,
     durableEndPosition,
@@ -168,26 +175,30 @@ async function recoverBehind(
     await log.close();
     throw gone;
   }
+
   const hasLostEnd = log.recovery.voteFloor > 0 || isForced;
   // Other entries will take the places of the lost ones. A snapshot that includes lost entries would then not belong to
   // the log: the next start would verify the log from there, and replicas behind the log's start would get a wrong
   // state. A snapshot at the head of the next segment includes nothing that is lost, but after a loss, more entries may
   // come before that head.
   await snapshots.removeAfter(log.lastIndex, hasLostEnd ? log.endPosition : undefined);
+
   // Under a vote floor, the log ends before its recorded durable end, and a leader will overwrite the damage there.
   if (hasLostEnd) durableEndPosition = Math.min(durableEndPosition, log.endPosition);
+
   const isEndKnown = !isRecorded || (recorder !== null && recorder.found.end !== null);
-  const floor = isEndKnown
-    ? floorOf(log, isForced ? 0 : (options.newestMembershipIndex ?? 0), isRecorded)
-    : UNKNOWN_END;
+  const membershipIndex = isForced ? 0 : (options.newestMembershipIndex ?? 0);
+  const floor = isEndKnown ? floorOf(log, membershipIndex, isRecorded) : UNKNOWN_END;
+
   // Save the record of the log's end before the hard state says that there is one. A record that shows missing entries
-  // stays as it is.
+  // is not overwritten.
   const isWhole = isEndKnown && !log.recovery.isShortened;
   if (isWhole) await log.acceptEnd();
-  const run = { ...stored, durableEndPosition, recordsWrites: recorder !== null && (isWhole || isRecorded) };
+  const recordsWrites = recorder !== null && (isWhole || isRecorded);
+  const run = { ...stored, durableEndPosition, recordsWrites };
   await markRun(hardState, run, options.flush === 'async' ? bootId : null, floor);
-  const applied =
-    restored === null ? { index: 0, position: BLOCK_BYTES } : { index: restored.index, position: restored.position };
+
+  const applied = { index: restored?.index ?? 0, position: restored?.position ?? BLOCK_BYTES };
   return { log, hardState, snapshots, groupIndex, applied, memberships, isForced };
 }
 
@@ -219,10 +230,10 @@ interface OpenedLog extends Pick<Recovered, 'log' | 'groupIndex' | 'memberships'
 
 function openNewest(options: RecoverOptions, findings: Findings): Promise<OpenedLog> {
   return restoreAndOpen(options, findings, Number.MAX_SAFE_INTEGER).catch((error: unknown) => {
-    // The newest snapshots include entries that the log has lost. Use an older one; a leader sends the missing entries
-    // again.
-    if (error instanceof LogShortened && error.endPosition !== null)
+    // The newest snapshots include entries that the log has lost. Use an older one: a leader resends the entries.
+    if (error instanceof LogShortened && error.endPosition !== null) {
       return restoreAndOpen(options, findings, error.endPosition);
+    }
     throw error;
   });
 }
@@ -230,23 +241,17 @@ function openNewest(options: RecoverOptions, findings: Findings): Promise<Opened
 /** Restores the newest usable snapshot at or before `maxPosition`, then opens the log and verifies it from there. */
 async function restoreAndOpen(options: RecoverOptions, findings: Findings, maxPosition: number): Promise<OpenedLog> {
   const { disk, clock, directory, stateMachine, derived } = options;
-  const {
-    snapshots,
-    start,
-    durableEndPosition,
-    isForced,
-    trusts,
-    lastRunWasBuffered,
-    tailLost,
-    keepsHiddenRing = false,
-  } = findings;
+  const { snapshots, start, durableEndPosition, isForced, trusts, lastRunWasBuffered, tailLost } = findings;
+
   const restored = await restoreState(snapshots, options, start, options.repair, maxPosition);
   await derived.dropUnclaimed();
+
   const groupIndex = new GroupIndex(
     start === null
       ? { startIndex: 0, startTerm: 0, startPosition: BLOCK_BYTES }
       : { startIndex: start.index, startTerm: start.term, startPosition: start.position },
   );
+
   const restoredMembership = stateMachine.membership?.() ?? null;
   const memberships: { index: number; membership: GroupMembership }[] = [];
   const found = (index: number, membership: GroupMembership): void => {
@@ -256,14 +261,16 @@ async function restoreAndOpen(options: RecoverOptions, findings: Findings, maxPo
   if (restoredMembership !== null) {
     found(restoredMembership.index, decodeMembership(restoredMembership.body));
   }
+
   const recorder = await WriteRecorder.open({
     disk,
     directory: `${directory}/raft`,
     flush: options.flush,
     trusts,
     ring: options.ring,
-    keepsHiddenRing,
+    keepsHiddenRing: findings.keepsHiddenRing ?? false,
   });
+
   const log = await CommitLog.open(
     {
       disk,
@@ -299,6 +306,7 @@ async function restoreAndOpen(options: RecoverOptions, findings: Findings, maxPo
     },
     recorder,
   );
+
   return { log, recorder, restored, groupIndex, memberships };
 }
 
@@ -307,7 +315,8 @@ async function restoreAndOpen(options: RecoverOptions, findings: Findings, maxPo
  * @param isRecorded the log's end is recorded: then a membership behind it was never acknowledged
  */
 function floorOf({ recovery, lastIndex }: CommitLog, newestMembershipIndex: number, isRecorded: boolean): VoteFloor {
-  if (isRecorded || lastIndex >= newestMembershipIndex || recovery.voteFloor >= newestMembershipIndex) return recovery;
+  const coversMembership = lastIndex >= newestMembershipIndex || recovery.voteFloor >= newestMembershipIndex;
+  if (isRecorded || coversMembership) return recovery;
   return { voteFloor: newestMembershipIndex };
 }
 
@@ -317,9 +326,9 @@ const repairOf = (repair: RecoveryRepair): Pick<CommitLogOptions, 'repair' | 'br
 });
 
 /**
- * Saves, before this replica sends anything, whether this run flushes asynchronously, and its vote floor: a leader's
- * first append overwrites the damage that the floor stands for. The first start always saves. So entries without a hard
- * state mean that it was lost, and that this replica could vote twice in a term.
+ * Saves whether this run flushes asynchronously, and its vote floor. That must happen before this replica sends
+ * anything, because a leader's first append overwrites the damage that the floor stands for. The first start always
+ * saves. So entries without a hard state mean that it was lost, and that this replica could vote twice in a term.
  */
 async function markRun(
   hardState: HardStateFile,
@@ -329,10 +338,12 @@ async function markRun(
 ): Promise<void> {
   const floor = higherFloor(stored, found);
   const known = hardState.load();
-  const same =
-    known !== null && floor.voteFloor === known.voteFloor && stored.durableEndPosition === known.durableEndPosition;
-  const isMarked = known?.recordsWrites === stored.recordsWrites;
-  if (same && isMarked && bufferedBootOf(stored) === bufferedBoot) return;
+
+  const hasSameFloor = known !== null && floor.voteFloor === known.voteFloor;
+  const hasSameEnd = known?.durableEndPosition === stored.durableEndPosition;
+  const hasSameMark = known?.recordsWrites === stored.recordsWrites;
+  if (hasSameFloor && hasSameEnd && hasSameMark && bufferedBootOf(stored) === bufferedBoot) return;
+
   await hardState.save({ ...withBufferedBoot(stored, bufferedBoot), ...floor });
 }
 
@@ -346,32 +357,37 @@ async function restoreState(
 ): Promise<SnapshotMeta | null> {
   const { stateMachine, derived } = options;
   const startPosition = start?.position ?? 0;
+
   let maxPosition = newestPosition;
   for (;;) {
     const found = await snapshots.loadNewest(maxPosition);
     if (found === null || found.meta.position < startPosition) break;
+
     const { position } = found.meta;
     await derived.truncateFrom(position);
     // The log may start behind the start in the state: it was trimmed, or replaced by a peer's snapshot, after the
     // state was saved.
-    const whole =
-      stateMachine.restore(found.state) &&
-      derived.covers(Math.max(stateMachine.startPosition(), startPosition), position);
-    if (whole) return found.meta;
+    const isRestored = stateMachine.restore(found.state);
+    const isWhole = isRestored && derived.covers(Math.max(stateMachine.startPosition(), startPosition), position);
+    if (isWhole) return found.meta;
+
     if (position === startPosition) {
-      // Entries before the log's start can neither be replayed nor are they needed. Remove what the derived files still
-      // have of them.
+      // Entries before the log's start cannot be replayed, and are not needed. Remove them from the derived files.
       await derived.truncateFrom(0);
       stateMachine.restore(found.state);
       return found.meta;
     }
+
     maxPosition = position - 1;
   }
+
   // The snapshot's header was good, but its state is damaged: fetch it from a peer, once.
-  if (start !== null && repair !== undefined && (await repair.recoverSnapshot(snapshots, startPosition))) {
-    return restoreState(snapshots, options, start, undefined, newestPosition);
+  if (start !== null && repair !== undefined) {
+    const isFetched = await repair.recoverSnapshot(snapshots, startPosition);
+    if (isFetched) return restoreState(snapshots, options, start, undefined, newestPosition);
   }
   if (start !== null) throw new LogCorrupt(startPosition, 'no whole snapshot at or behind the start of the log');
+
   await derived.truncateFrom(0);
   stateMachine.clear();
   return null;
@@ -391,26 +407,28 @@ async function startOf(
   repair: RecoveryRepair | undefined,
 ): Promise<LogBoundary | null> {
   const heads = snapshots.list().filter((meta) => meta.position % segmentBytes === BLOCK_BYTES);
-  const [oldest = null] = segmentFilesIn(await disk.list(`${directory}/commitlog`)).keys();
+  const names = await disk.list(`${directory}/commitlog`);
+  const [oldest = null] = segmentFilesIn(names).keys();
   if (oldest === 0) return null;
-  const lost = oldest === null ? [] : lostHeads(await disk.list(`${directory}/outline`), heads.map(boundaryOf), oldest);
+
+  // Without segments, the log is new, or was replaced by a peer's snapshot.
+  if (oldest === null) {
+    const newest = heads.at(-1);
+    return newest === undefined ? null : boundaryOf(newest);
+  }
+
+  const summaries = await disk.list(`${directory}/outline`);
+  const lost = lostHeads(summaries, heads.map(boundaryOf), oldest);
   const earlier = lost.length > 0 && repair !== undefined ? await repair.lostStart(lost) : null;
   if (earlier !== null) return earlier.index === 0 ? null : earlier;
-  // No segments: the log is new, or was replaced by a peer's snapshot.
-  const head =
-    oldest === null
-      ? heads.at(-1)
-      : (heads.find((meta) => meta.position === oldest + BLOCK_BYTES) ?? snapshots.interruptedTrim(oldest));
-  if (
-    head === undefined &&
-    oldest !== null &&
-    (await repair?.recoverSnapshot(snapshots, oldest + BLOCK_BYTES)) === true
-  ) {
-    return startOf(disk, directory, snapshots, segmentBytes, undefined);
-  }
-  if (head === undefined && oldest !== null)
-    throw new LogCorrupt(oldest, 'the snapshot at the head of the oldest segment is gone');
-  return head === undefined ? null : boundaryOf(head);
+
+  const headPosition = oldest + BLOCK_BYTES;
+  const head = heads.find((meta) => meta.position === headPosition) ?? snapshots.interruptedTrim(oldest);
+  if (head !== undefined) return boundaryOf(head);
+
+  const isFetched = await repair?.recoverSnapshot(snapshots, headPosition);
+  if (isFetched === true) return startOf(disk, directory, snapshots, segmentBytes, undefined);
+  throw new LogCorrupt(oldest, 'the snapshot at the head of the oldest segment is gone');
 }
 
 function boundaryOf(meta: SnapshotMeta): LogBoundary {

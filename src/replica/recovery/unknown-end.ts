@@ -3,17 +3,17 @@ import type { VoteFloor } from '../durable-state.ts';
 
 /**
  * The floor of a replica that has lost the record of its log's end, and so cannot tell whether its log is whole. No log
- * reaches it. It ends by the answers of all other voters (VoteFloorQuestion), or by a leader (CatchUp).
+ * reaches it. The answers of all other voters end it (VoteFloorQuestion), or a leader does (CatchUp).
  */
 export const UNKNOWN_END: VoteFloor = { voteFloor: Number.MAX_SAFE_INTEGER, voteFloorTerm: Number.MAX_SAFE_INTEGER };
 
 /**
- * Tells when a replica has stored every entry that was committed with an acknowledgement from before its start. A
+ * Detects when a replica has stored every entry that was committed with an acknowledgement from before its start. A
  * leader stops counting those acknowledgements before it sends anything to the restarted process. So the first commit
  * index that it confirms covers them all.
  */
 export class CatchUp {
-  /** Stays the same, because under load the commit index may always be ahead of a slow disk. */
+  /** Set only once, because under load the commit index may always be ahead of a slow disk. */
   #targetIndex: number | null = null;
 
   isComplete({ confirmedIndex, storedIndex }: Pick<RaftCore, 'confirmedIndex' | 'storedIndex'>): boolean {

@@ -7,10 +7,7 @@ import type { RepairPeers } from '../repair/repair-peers.ts';
 
 const ASK_INTERVAL_MS = 500;
 
-/**
- * End of a log, or a floor for votes. Compared like candidates' logs: by term, then by index (Raft paper, section
- * 5.4.1).
- */
+/** End of a log, or a vote floor. Compared like candidates' logs: by term, then by index (Raft paper, 5.4.1). */
 export interface LogEnd {
   /** 0 = empty log, or no floor. */
   readonly index: number;
@@ -58,22 +55,28 @@ export class VoteFloorQuestion {
   /** Asks until the floor is lifted. */
   async ask({ floor: current, end, lower }: FloorHolder): Promise<void> {
     const { clock, onEvent, others } = this.#ports;
-    for (let waits = false; !this.#stopped; ) {
+    let waits = false;
+    while (!this.#stopped) {
       const floor = current();
       if (floor.index === 0) return;
+
       const below = await this.#below(floor);
       if (this.#stopped || current().index !== floor.index) continue;
+
       if (others().every((id) => below.has(id))) {
-        const best = [...below.values()].reduce((highest, one) => (reaches(one, highest) ? one : highest), NOTHING);
+        const ends = [...below.values()];
+        const best = ends.reduce((highest, one) => (reaches(one, highest) ? one : highest), NOTHING);
         // While another log has more, the floor must stay: this replica may have lost acknowledged entries that are in
         // that log, and without a floor it could vote for a replica that lacks them.
         const next = reaches(end(), best) ? NOTHING : best;
-        onEvent(next.index === 0 ? 'vote floor lifted' : 'vote floor lowered', { index: floor.index, to: next.index });
+        const change = { index: floor.index, to: next.index };
+        onEvent(next.index === 0 ? 'vote floor lifted' : 'vote floor lowered', change);
         lower(next);
       } else if (!waits) {
         waits = true;
         onEvent('vote floor waits', { index: floor.index, heard: below.size, of: others().length });
       }
+
       await sleep(clock, ASK_INTERVAL_MS);
     }
   }
@@ -90,6 +93,7 @@ export class VoteFloorQuestion {
       const answer = await peers.ask(peer, RepairKind.floor, floor.index, floor.term);
       if (answer?.status === RepairStatus.missing) below.set(peer, { index: answer.a, term: answer.b });
     });
+
     await Promise.all(answers);
     return below;
   }
