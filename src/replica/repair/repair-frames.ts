@@ -4,20 +4,23 @@ import { PeerFrameError } from '../../protocol/peer-frame.ts';
 /** Questions to another replica about its log. The numbers are on the wire. */
 export const RepairKind = {
   /**
-   * a: index, b: position where the log before it ends. Answer: payload: whole groups from that index on; a: committed
-   * index.
+   * Question: a: index, b: position where the log before it ends.
+   * Answer: payload: whole groups from that index on; a: committed index.
    */
   groups: 1,
-  /** a: first index, b: last index. Answer: a: CRC-32 of the whole groups in that range, b: their size. */
+  /**
+   * Question: a: first index, b: last index.
+   * Answer: a: CRC-32 of the whole groups in that range, b: their size.
+   */
   hash: 2,
   /**
-   * a: position of a segment's head, b: offset in its snapshot file. Answer: payload: a slice of that file; a: size of
-   * the file.
+   * Question: a: position of a segment's head, b: offset in its snapshot file.
+   * Answer: payload: a slice of that file; a: size of the file.
    */
   snapshot: 3,
   /**
-   * a: index of a vote floor, b: its term. Answer: `ok` if the peer's log reaches it, else `missing`; a, b: index and
-   * term of the log's end.
+   * Question: a: index of a vote floor, b: its term.
+   * Answer: `ok` if the peer's log reaches it, else `missing`; a, b: index and term of the log's end.
    */
   floor: 4,
   /**
@@ -46,6 +49,7 @@ export interface RepairQuestion {
   readonly a: number;
   readonly b: number;
 }
+
 export interface RepairAnswer {
   readonly id: number;
   readonly status: RepairStatus;
@@ -64,6 +68,7 @@ function encode(values: readonly number[]): Uint8Array {
 /** @throws PeerFrameError badHead. A longer head comes from a newer release: its additional fields are ignored. */
 function decode(head: Uint8Array): [number, number, number, number] {
   if (head.length < HEAD_BYTES) throw new PeerFrameError('badHead', `repair: ${head.length} bytes`);
+
   const values = [0, 8, 16, 24].map((at) => readU53(head, at)) as [number, number, number, number];
   if (values.some(Number.isNaN)) throw new PeerFrameError('badHead', 'repair: a field is not below 2^53');
   return values;
@@ -72,13 +77,16 @@ function decode(head: Uint8Array): [number, number, number, number] {
 export function encodeQuestion({ id, kind, a, b }: RepairQuestion): Uint8Array {
   return encode([id, kind, a, b]);
 }
+
 export function decodeQuestion(head: Uint8Array): RepairQuestion {
   const [id, kind, a, b] = decode(head);
   return { id, kind: kind as RepairKind, a, b };
 }
+
 export function encodeAnswer({ id, status, a, b }: RepairAnswer): Uint8Array {
   return encode([id, status, a, b]);
 }
+
 export function decodeAnswer(head: Uint8Array): RepairAnswer {
   const [id, status, a, b] = decode(head);
   return { id, status: status as RepairStatus, a, b };

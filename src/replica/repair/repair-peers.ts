@@ -69,18 +69,22 @@ export class RepairPeers {
   /** @returns null when the peer cannot be reached or does not answer in time */
   ask(peer: ReplicaId, kind: RepairKind, a: number, b: number): Promise<PeerAnswer | null> {
     const { links, clock } = this.#options;
-    const id = ++this.#questions;
+    this.#questions++;
+    const id = this.#questions;
+
     return new Promise((resolve) => {
       const done = (answer: PeerAnswer | null): void => {
-        if (!this.#waiting.delete(id)) return;
+        const wasWaiting = this.#waiting.delete(id);
+        if (!wasWaiting) return;
+
         clock.clearTimer(timer);
         resolve(answer);
       };
       const timer = clock.setTimer(ANSWER_TIMEOUT_MS, () => done(null));
       this.#waiting.set(id, { peer, timer, done });
-      const sent =
-        !this.#stopped &&
-        links.sendRepair(peer, PeerFrameType.repairQuestion, encodeQuestion({ id, kind, a, b }), null);
+
+      const question = encodeQuestion({ id, kind, a, b });
+      const sent = !this.#stopped && links.sendRepair(peer, PeerFrameType.repairQuestion, question, null);
       if (!sent) done(null);
     });
   }
@@ -88,19 +92,23 @@ export class RepairPeers {
   /** `head` and `bytes` are valid during the call only. @throws PeerFrameError */
   onFrame(peer: ReplicaId, type: PeerFrameType, head: Uint8Array, bytes: Uint8Array): void {
     if (this.#stopped) return;
+
     if (type === PeerFrameType.repairQuestion) {
       this.#answer(peer, decodeQuestion(head)).catch((error: unknown) => {
         if (!this.#stopped) this.#options.failed(error);
       });
       return;
     }
+
     const answer = decodeAnswer(head);
     const waiting = this.#waiting.get(answer.id);
     if (waiting?.peer === peer) waiting.done({ ...answer, bytes: bytes.slice() });
   }
 
   onLost(peer: ReplicaId): void {
-    for (const waiting of [...this.#waiting.values()]) if (waiting.peer === peer) waiting.done(null);
+    for (const waiting of [...this.#waiting.values()]) {
+      if (waiting.peer === peer) waiting.done(null);
+    }
   }
 
   stop(): void {
@@ -114,9 +122,11 @@ export class RepairPeers {
       this.#send(peer, id, { status: RepairStatus.busy });
       return;
     }
+
     this.#open.set(peer, open + 1);
     try {
-      this.#send(peer, id, await this.#options.answer({ kind, a, b }, peer));
+      const answer = await this.#options.answer({ kind, a, b }, peer);
+      this.#send(peer, id, answer);
     } finally {
       this.#open.set(peer, (this.#open.get(peer) ?? 1) - 1);
     }

@@ -23,15 +23,13 @@ import { answerSnapshot, askForSnapshot, repairSnapshot } from './snapshot-repai
 /** A read fails when it still finds the same position damaged after this many searches that repaired nothing. */
 const MAX_TRIES = 8;
 /**
- * How long a starting replica waits for a peer that has the groups missing from its last write. Then it starts under a
- * vote floor.
+ * How long a starting replica waits for a peer that has the groups missing from its last write. After that, it starts
+ * under a vote floor.
  */
 const BRIDGE_TIMEOUT_MS = 2_000;
-/** Pause before damage is looked at again that is not known to be committed yet. */
+/** Pause before the next check of damage that is not known to be committed yet. */
 const UNCOMMITTED_RETRY_MS = 100;
-/**
- * While this many damages are under repair, further reports from reads are dropped: the next read reports them again.
- */
+/** While this many damages are under repair, reports from reads are dropped: the next read reports them again. */
 const MAX_REPORTED = 64;
 const NO_READ = { position: -1, tries: 0 };
 
@@ -87,6 +85,7 @@ export class RepairService {
   constructor(ports: RepairServicePorts) {
     this.#ports = ports;
     const { clock, onEvent } = ports;
+
     this.#peers = new RepairPeers({
       clock,
       links: {
@@ -96,6 +95,7 @@ export class RepairService {
       answer: (question) => this.#answer(question),
       failed: (error) => this.#failed(error),
     });
+
     this.#repair = new LogRepair({
       clock,
       peers: this.#peers,
@@ -103,6 +103,7 @@ export class RepairService {
       bytesPerSecond: ports.bytesPerSecond,
       onEvent,
     });
+
     this.#floor = new VoteFloorQuestion({ clock, peers: this.#peers, others: ports.others, onEvent });
     this.#lostEnd = new LostEnd(this.#repair.counts, onEvent);
     this.#comparer = (log) => new SliceComparer({ log, peers: this.#peers, onEvent });
@@ -128,14 +129,12 @@ export class RepairService {
       givenIndex: all,
       isNeeded: () => true,
     };
+
     await this.#ports.linkUp();
     await this.#watched(damage, () => this.#repair.repairRange(this.#view as RepairView, from, damage.position));
   }
 
-  /**
-   * For CommitLog.open(): replaces an apparently torn last write by a peer's groups, if the groups behind it in this
-   * log continue them.
-   */
+  /** For CommitLog.open(): replaces an apparently torn last write by a peer's groups, if this log continues them. */
   async bridging({ verifier, from, committedIndex }: RecoveryDamage, laterIndex: number): Promise<boolean> {
     const all = (): number => Number.MAX_SAFE_INTEGER;
     this.#view = {
@@ -145,13 +144,14 @@ export class RepairService {
       givenIndex: all,
       isNeeded: () => true,
     };
+
     await this.#ports.linkUp();
     return this.#repair.bridge(this.#view, from, BRIDGE_TIMEOUT_MS);
   }
 
   /**
-   * The data here cannot be relied upon: waits until another replica leads with a majority of the others. Rejects with
-   * RepairStopped.
+   * Waits until another replica leads with a majority of the others. Used when the data here cannot be relied upon.
+   * Rejects with RepairStopped.
    */
   async untilOthersLead(): Promise<ReplicaId> {
     await this.#ports.linkUp();
@@ -187,6 +187,7 @@ export class RepairService {
     const { log } = running;
     this.#running = running;
     this.#snapshots = running.snapshots;
+
     const lastIndex = (): number => Math.min(running.commitIndex(), log.durableIndex);
     // Only committed groups are repaired, because others may be truncated and rewritten in place. Peers may fetch more:
     // under a vote floor, whole groups behind the log's end may be the last good copy.
@@ -198,8 +199,10 @@ export class RepairService {
     // A leader's first append moves the commit index at once, but truncates the files a moment later. Until then they
     // still have the old tail.
     this.#view = { verifier: log.verifier, committedIndex: lastIndex, lastIndex, givenIndex, isNeeded };
+
     log.onDamage = (damage) => this.#onDamage(damage);
     log.compressor.onDamage = (fromPosition, toPosition) => this.#repairSealed(fromPosition, toPosition);
+
     this.#compared = this.#comparer(log);
     this.#scrub = new Scrub({
       clock: this.#ports.clock,
@@ -212,6 +215,7 @@ export class RepairService {
       idle: () => this.#askForDamagedSnapshots(),
       failed: (error) => this.#failed(error),
     });
+
     this.#scrub.start();
   }
 
@@ -222,9 +226,11 @@ export class RepairService {
     };
     noteLifted();
     if (holder.floor().index === 0) return;
+
     const { log } = this.#running as RunningLog;
     const { clock, others } = this.#ports;
     this.#remainder = new LogRemainder({ clock, log, peers: this.#peers, others, asked: this.#repair.withoutBridge });
+
     const lower: FloorHolder['lower'] = (floor) => {
       this.#lostEnd.givenUp();
       holder.lower(floor);
@@ -235,7 +241,9 @@ export class RepairService {
 
   /** A read found the bytes at `position` damaged and did not serve them. */
   reportDamage(position: number): void {
-    if (this.#damaged.has(position) || this.#damaged.size >= MAX_REPORTED || this.#running === null) return;
+    if (this.#running === null) return;
+    if (this.#damaged.has(position) || this.#damaged.size >= MAX_REPORTED) return;
+
     this.#repairAt(position, 'damaged entry').catch((error: unknown) => this.#failed(error));
   }
 
@@ -280,9 +288,11 @@ export class RepairService {
       await sleep(this.#ports.clock, UNCOMMITTED_RETRY_MS);
       return;
     }
+
     const { position, tries } = this.#lastRead;
     this.#lastRead = { position: damage.position, tries: position === damage.position ? tries + 1 : 0 };
     if (this.#lastRead.tries > MAX_TRIES) throw damage;
+
     const before = this.#repair.counts.repairs;
     await this.#repairAt(damage.position, damage.message, this.#lastRead.tries);
     if (this.#repair.counts.repairs > before) this.#lastRead = NO_READ;
@@ -300,11 +310,12 @@ export class RepairService {
   }
 
   /**
-   * Without a good copy the segment only stays raw: no reader needs its bytes yet.
+   * Without a good copy, the segment just stays uncompressed: no reader needs its bytes yet.
    * @returns whether anything was repaired
    */
   async #repairSealed(fromPosition: number, toPosition: number): Promise<boolean> {
     if (this.#stopped) return false;
+
     const before = this.#repair.counts.repairs;
     await this.#repairAt(fromPosition, 'found by the compressor', 0, toPosition).catch((error: unknown) => {
       if (!(error instanceof LogCorrupt)) this.#failed(error);
@@ -334,48 +345,59 @@ export class RepairService {
     const { snapshots } = this.#running as RunningLog;
     for (const meta of snapshots.list()) {
       if (this.#stopped) return;
-      if (await snapshots.isWhole(meta)) continue;
-      this.#ports.onEvent('snapshot damaged', { index: meta.index, position: meta.position });
+
+      const isWhole = await snapshots.isWhole(meta);
+      if (!isWhole) this.#ports.onEvent('snapshot damaged', { index: meta.index, position: meta.position });
     }
+
     await this.#askForDamagedSnapshots();
   }
 
-  /** Includes those of earlier passes, for which no peer had a copy or answered. */
+  /** Also asks for the snapshots that earlier passes found damaged, and that no peer has provided so far. */
   async #askForDamagedSnapshots(): Promise<void> {
     const { snapshots, log } = this.#running as RunningLog;
     for (const name of snapshots.damaged()) {
       const position = snapshotPosition(name);
-      if (position >= log.start.position) await askForSnapshot(this.#ports, this.#peers, snapshots, position);
+      if (position >= log.start.position) {
+        await askForSnapshot(this.#ports, this.#peers, snapshots, position);
+      }
     }
   }
 
   async #answer({ kind, a, b }: Omit<RepairQuestion, 'id'>): Promise<OwnAnswer> {
     const view = this.#view;
-    if (kind === RepairKind.floor) {
-      // The end of this log is unknown while it recovers, and while whole groups behind its end may still become a part
-      // of it.
-      if (this.#running === null || this.#remainder?.isOpen === true) return { status: RepairStatus.busy };
-      const { log } = this.#running;
-      const end = { index: log.durableIndex, term: log.termAt(log.durableIndex) };
-      return {
-        status: reaches(end, { index: a, term: b }) ? RepairStatus.ok : RepairStatus.missing,
-        a: end.index,
-        b: end.term,
-      };
-    }
+    if (kind === RepairKind.floor) return this.#answerFloor(a, b);
+
     if (kind === RepairKind.leads) {
       const running = this.#running;
-      const leads = running !== null && (await new Promise<boolean>((resolve) => running.confirmLeads(resolve)));
+      if (running === null) return { status: RepairStatus.missing };
+
+      const leads = await new Promise<boolean>((resolve) => running.confirmLeads(resolve));
       return { status: leads ? RepairStatus.ok : RepairStatus.missing };
     }
-    // Not `missing` while this replica recovers: it may have the snapshot, and the asking peer would give up.
-    if (kind === RepairKind.snapshot)
-      return this.#snapshots === null ? { status: RepairStatus.busy } : answerSnapshot(this.#snapshots, a, b);
+
+    if (kind === RepairKind.snapshot) {
+      // A recovering replica may have the snapshot. After the answer `missing`, the asking peer would give up.
+      if (this.#snapshots === null) return { status: RepairStatus.busy };
+      return answerSnapshot(this.#snapshots, a, b);
+    }
+
     if (view === null) return { status: RepairStatus.busy };
     if (kind === RepairKind.groups) return answerGroups(view, a, b, (position) => this.reportDamage(position));
-    if (kind === RepairKind.hash && this.#running !== null)
+    if (kind === RepairKind.hash && this.#running !== null) {
       return answerHash(this.#running.log, a, b, view.committedIndex());
+    }
     return { status: RepairStatus.missing };
+  }
+
+  #answerFloor(index: number, term: number): OwnAnswer {
+    // The end of this log is unknown while it recovers, and while whole groups behind its end may still join it.
+    if (this.#running === null || this.#remainder?.isOpen === true) return { status: RepairStatus.busy };
+
+    const { log } = this.#running;
+    const end = { index: log.durableIndex, term: log.termAt(log.durableIndex) };
+    const status = reaches(end, { index, term }) ? RepairStatus.ok : RepairStatus.missing;
+    return { status, a: end.index, b: end.term };
   }
 
   #failed(error: unknown): void {

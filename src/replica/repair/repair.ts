@@ -21,13 +21,11 @@ export interface RepairView {
   readonly verifier: LogFiles;
   /** Last index that is known here to be committed. */
   committedIndex(): number;
-  /**
-   * Last index to repair: the files should hold whole groups up to it. Number.MAX_SAFE_INTEGER while that is unknown.
-   */
+  /** Last index to repair: the files should hold whole groups up to it. Number.MAX_SAFE_INTEGER while unknown. */
   lastIndex(): number;
   /**
-   * Last index that a peer may fetch, committed or not: damaged replicas need help even while their broker group has no
-   * leader.
+   * Last index that a peer may fetch, committed or not. Damaged replicas need help even while their broker group is
+   * without a leader.
    */
   givenIndex(): number;
   /**
@@ -107,11 +105,14 @@ export class LogRepair {
   async bridge(view: RepairView, from: LogCursor, timeoutMs: number): Promise<boolean> {
     const untilMs = this.#ports.clock.monotonicMs() + timeoutMs;
     const where = { index: from.index + 1, position: from.endPosition, fault: 'torn' };
-    for (let wasHopeless = false; ; ) {
+
+    let wasHopeless = false;
+    for (;;) {
       const without = new Set<ReplicaId>();
       for (const peer of this.#ports.peers.reachable) {
         const { result, refusal } = await this.#patchFrom(view, peer, from, true);
         if (this.#stopped) throw new RepairStopped('stopped');
+
         if (result.ok) {
           this.counts.damages++;
           this.counts.repairs++;
@@ -127,10 +128,12 @@ export class LogRepair {
         if (refusal !== 'unheard') without.add(peer);
       }
       this.withoutBridge = without;
+
       const isHopeless = this.#ports.others().every((id) => without.has(id));
       // Ask twice: a peer may have been repaired in the meantime.
       if ((isHopeless && wasHopeless) || this.#ports.clock.monotonicMs() >= untilMs) return false;
       wasHopeless = isHopeless;
+
       await sleep(this.#ports.clock, RETRY_MS);
       if (this.#stopped) throw new RepairStopped('stopped');
     }
@@ -145,23 +148,28 @@ export class LogRepair {
     let cursor = from;
     let anchor = from;
     let stepsBack = 0;
+
     while (cursor.endPosition <= position && cursor.index < view.lastIndex()) {
       if (this.#stopped) throw new RepairStopped('stopped');
+
       const start = verifier.startCursor();
       // Retention has deleted this position in the meantime.
       if (cursor.index < start.index) {
         cursor = start;
         anchor = start;
       }
+
       const run = await verifier.readRun(cursor, view.lastIndex(), this.#buffer);
       if (typeof run !== 'string') {
         cursor = run.end;
         continue;
       }
+
       this.counts.damages++;
       const where = { index: cursor.index + 1, position: cursor.endPosition, fault: run };
       this.found = [...this.found.slice(1 - MAX_FOUND), where];
       this.#ports.onEvent('log damaged', where);
+
       const startedMs = this.#ports.clock.monotonicMs();
       const bytesBefore = this.counts.repairedBytes;
       const fromStart = anchor.index <= start.index;
@@ -179,10 +187,14 @@ export class LogRepair {
         cursor = result.end;
         continue;
       }
+
       // The groups before the damage are whole, but the peers' groups do not continue them: the damage (a stale write)
       // begins further back.
       if (fromStart) throw new LogCorrupt(cursor.endPosition, `${run}, and no replica has a good copy`);
-      anchor = await verifier.cursorBefore(anchor.endPosition - 1, 2 ** stepsBack++ - 1);
+
+      const steps = 2 ** stepsBack - 1;
+      stepsBack++;
+      anchor = await verifier.cursorBefore(anchor.endPosition - 1, steps);
       cursor = anchor;
     }
     return cursor;
@@ -193,6 +205,7 @@ export class LogRepair {
     let at = cursor;
     let waits = false;
     let wasHopeless = false;
+
     for (;;) {
       const refusals = new Map<ReplicaId, Refusal>();
       let mismatch: PatchResult | null = null;
@@ -202,10 +215,12 @@ export class LogRepair {
         if (refusal !== null) refusals.set(peer, refusal);
         if (this.#stopped) throw new RepairStopped('stopped');
         if (result.ok) return result;
+
         if (result.reason === 'mismatch') {
           mismatch = result;
           refusals.set(peer, 'never');
         }
+
         if (result.at.index > at.index) {
           // Refusals for an earlier position say nothing about the groups that are missing here.
           refusals.clear();
@@ -213,22 +228,29 @@ export class LogRepair {
           at = result.at;
           moved = true;
         }
+
         if (result.reason === 'unproven') refusals.set(peer, 'later');
       }
+
       const isHopeless = !moved && this.#ports.others().every((id) => refusals.get(id) === 'never');
-      // A peer that was damaged when asked may have been repaired while the next one became damaged: ask all of them
-      // once more.
+      // A peer that was damaged when asked may be repaired by now, while the next one became damaged. So all of them
+      // are asked once more.
       const isCertain = isHopeless && wasHopeless;
       wasHopeless = isHopeless;
+
       // Nothing precedes the log's start: only a peer that has not answered yet can help.
       if (mismatch !== null && (isCertain || !fromStart)) return mismatch;
       if (isCertain) throw new LogCorrupt(at.endPosition, `${fault}, and no replica has a good copy`);
       if (moved) continue;
-      if (!waits && !isHopeless)
+
+      if (!waits && !isHopeless) {
+        waits = true;
         this.#ports.onEvent('repair waits for a good copy', { index: at.index + 1, position: at.endPosition });
-      waits ||= !isHopeless;
+      }
+
       await sleep(this.#ports.clock, RETRY_MS);
       if (this.#stopped) throw new RepairStopped('stopped');
+
       const start = view.verifier.startCursor();
       // Retention has deleted the damage here as well: nothing is left to repair.
       if (at.index < start.index) return { ok: true, end: start, repairedBytes: 0 };
@@ -236,8 +258,8 @@ export class LogRepair {
   }
 
   /**
-   * @param provenHere a whole group in this log must continue the peer's groups; that the peer has committed them is
-   * not enough
+   * @param provenHere a whole group in this log must continue the peer's groups. It is not enough that the peer has
+   * committed them
    */
   async #patchFrom(
     view: RepairView,
@@ -249,18 +271,25 @@ export class LogRepair {
     const fetch = async (cursor: LogCursor): Promise<PeerGroups | null> => {
       await this.#pace();
       if (this.#stopped) return null;
+
       const answer = await this.#ports.peers.ask(peer, RepairKind.groups, cursor.index + 1, cursor.endPosition);
       if (answer?.status === RepairStatus.ok && answer.bytes.length > 0) {
         this.#charge(answer.bytes.length);
         return { bytes: answer.bytes, committedIndex: provenHere ? 0 : answer.a };
       }
+
+      if (answer === null || answer.status === RepairStatus.busy) {
+        refusal = 'unheard';
+        return null;
+      }
+
       // The peer had committed this group and has deleted it: it will never be available there again.
-      const gone =
-        answer?.status === RepairStatus.missing && answer.a > cursor.index && view.isNeeded(cursor.index + 1);
-      if (answer === null || answer.status === RepairStatus.busy) refusal = 'unheard';
-      else refusal = gone || answer.status === RepairStatus.damaged ? 'never' : 'later';
+      const isDeleted = answer.status === RepairStatus.missing && answer.a > cursor.index;
+      const isGone = isDeleted && view.isNeeded(cursor.index + 1);
+      refusal = isGone || answer.status === RepairStatus.damaged ? 'never' : 'later';
       return null;
     };
+
     const { verifier } = view;
     const result = await patchLog({
       store: verifier,
@@ -275,19 +304,24 @@ export class LogRepair {
       refusal = 'later';
       return { ok: false, reason: 'missing', at: from, repairedBytes: 0 };
     });
+
     // Counts bytes of a failed attempt too: the next peer continues behind them.
     this.counts.repairedBytes += result.repairedBytes;
+
     const start = verifier.startCursor();
     // Retention deleted the range during the repair: continue where the log begins now.
     if (result.ok && result.end.index < start.index) return { result: { ...result, end: start }, refusal: null };
-    // patchLog() fetches ahead, so a refusal may concern a position that it did not reach. It counts only when groups
-    // were missing.
-    return { result, refusal: !result.ok && result.reason === 'missing' ? refusal : null };
+
+    // patchLog() fetches ahead, so a refusal may concern a position that it did not reach. The refusal counts only when
+    // groups were missing.
+    const wereMissing = !result.ok && result.reason === 'missing';
+    return { result, refusal: wereMissing ? refusal : null };
   }
 
   #charge(sizeBytes: number): void {
     const nowMs = this.#ports.clock.monotonicMs();
-    this.#paidUntilMs = Math.max(this.#paidUntilMs, nowMs) + (sizeBytes * 1000) / this.#ports.bytesPerSecond;
+    const costMs = (sizeBytes * 1000) / this.#ports.bytesPerSecond;
+    this.#paidUntilMs = Math.max(this.#paidUntilMs, nowMs) + costMs;
   }
 
   #pace(): Promise<void> {
@@ -306,11 +340,13 @@ export async function answerGroups(
   const { verifier } = view;
   const a = view.committedIndex();
   if (index <= verifier.startCursor().index) return { status: RepairStatus.missing, a };
+
   const buffer = new Uint8Array(PEER_RUN_BYTES);
   for (const place of placesBehind(endPosition, verifier.segmentBytes)) {
     const run = await readForPeer(verifier, place, index, Math.max(a, view.givenIndex()), buffer);
     if (run !== null) return { status: RepairStatus.ok, a, bytes: run.bytes };
   }
+
   if (index > a) return { status: RepairStatus.missing, a };
   damaged(endPosition);
   return { status: RepairStatus.damaged, a };

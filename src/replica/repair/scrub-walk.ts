@@ -2,7 +2,7 @@ import { crc32 } from '../../base/crc.ts';
 import type { GroupFault, Log, LogCursor, VerifiedRun } from '../../log/types.ts';
 import type { SliceComparer } from './slice-comparer.ts';
 
-/** A read that has no whole group is repeated with this many times the size. */
+/** A read that contains no whole group is repeated with this many times the size. */
 const GROWTH = 4;
 /** Bytes that replicas compare with one hash. */
 const SLICE_BYTES = 16 * 1024 * 1024;
@@ -54,15 +54,21 @@ export class ScrubWalk {
     const lastIndex = this.#ports.lastIndex();
     const run = await this.#read(cursor, lastIndex, buffer, stepBytes);
     if (this.#isStopped()) return 0;
+
     if (typeof run === 'string') {
       // Retention, or a snapshot from the leader, may have removed these groups during the read.
       const isRemoved = cursor.index < log.start.index || this.#ports.lastIndex() < lastIndex;
-      if (!isRemoved) this.#moveTo(await this.#ports.repair(cursor));
+      if (!isRemoved) {
+        const repairedEnd = await this.#ports.repair(cursor);
+        this.#moveTo(repairedEnd);
+      }
       return 0;
     }
+
     const { from, crc, sizeBytes } = this.#slice;
     this.#cursor = run.end;
     this.#slice = { from, crc: crc32(run.bytes, crc), sizeBytes: sizeBytes + run.bytes.length };
+
     if (this.#slice.sizeBytes >= SLICE_BYTES) await this.compare();
     return run.bytes.length;
   }
@@ -71,6 +77,7 @@ export class ScrubWalk {
   async compare(): Promise<void> {
     const { from, crc, sizeBytes } = this.#slice;
     if (sizeBytes === 0) return;
+
     this.#moveTo(this.#cursor);
     await this.#ports.comparer.compare(from, this.#cursor.index, crc, sizeBytes);
   }

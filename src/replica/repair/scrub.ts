@@ -3,7 +3,7 @@ import { baseOf } from '../../log/segments/segment.ts';
 import type { LogCursor } from '../../log/types.ts';
 import { ScrubWalk, type WalkPorts } from './scrub-walk.ts';
 
-/** Time between two looks for work, and the shortest time between two passes. */
+/** Time between two checks for work, and the shortest time between two passes. */
 const IDLE_PAUSE_MS = 5_000;
 /** With more unwritten bytes than this, the disk is busy with work that cannot wait. */
 const BUSY_BYTES = 1024 * 1024;
@@ -17,9 +17,7 @@ const STEP_BYTES = 256 * 1024;
 const FAST = { bytesPerSecond: 32 * 1024 * 1024, stepBytes: 1024 * 1024 } as const;
 /** The share of the rate at which sealed segments are verified while there is time. All replicas do that at once. */
 const UNHURRIED_SHARE = 1 / 4;
-/**
- * There is time while their walk is at most this many segments behind the end of the log. It begins one segment behind.
- */
+/** There is time while that walk is at most this many segments behind the log's end. It begins one segment behind. */
 const UNHURRIED_SEGMENTS = 1.5;
 
 export interface ScrubPace {
@@ -56,7 +54,7 @@ interface Pass {
  * - Each segment is verified after it is sealed, which finds a write that the disk has lost. While there is time, this
  *   walk is slow, and waits for the compressor: it is the first to read the compressed file.
  *
- * No progress is saved. The first pass begins at the share of the log that the wall clock has of `passMs`, so a replica
+ * No progress is saved. The wall clock, modulo `passMs`, decides where in the log the first pass begins. So a replica
  * that is restarted often still reaches all of its log.
  */
 export class Scrub {
@@ -100,6 +98,7 @@ export class Scrub {
   #later(delayMs: number): void {
     this.#ports.clock.setTimer(delayMs, () => {
       if (this.#stopped) return;
+
       this.#work = this.#step()
         .then((pauseMs) => this.#later(pauseMs))
         .catch((error: unknown) => {
@@ -112,6 +111,7 @@ export class Scrub {
   async #step(): Promise<number> {
     const { log, clock, bytesPerSecond } = this.#ports;
     if (log.endPosition - log.durablePosition > BUSY_BYTES) return BUSY_PAUSE_MS;
+
     const startedMs = clock.monotonicMs();
     const dueMs = Math.min(this.#passDueMs, this.#sealedDueMs);
     if (startedMs < dueMs) return Math.max(1, dueMs - startedMs);
@@ -121,8 +121,11 @@ export class Scrub {
       await this.#ports.idle();
       return Math.max(1, Math.min(IDLE_PAUSE_MS, this.#passDueMs - clock.monotonicMs()));
     }
+
     this.bytes += bytes;
-    return Math.max(0, (bytes * 1000) / bytesPerSecond - (clock.monotonicMs() - startedMs));
+    const costMs = (bytes * 1000) / bytesPerSecond;
+    const tookMs = clock.monotonicMs() - startedMs;
+    return Math.max(0, costMs - tookMs);
   }
 
   /** @returns the number of verified bytes */
@@ -130,12 +133,15 @@ export class Scrub {
     const { clock, passMs } = this.#ports;
     this.#pass ??= await this.#beginPass();
     const { walk, lastIndex, sizeBytes, isWhole } = this.#pass;
+
     const hasRest = (): boolean => walk.cursor.index < Math.min(lastIndex, this.#ports.lastIndex());
     const bytes = hasRest() ? await this.#verify(walk) : 0;
     this.#passDueMs = nowMs + passMs * Math.min(1, bytes / Math.max(1, sizeBytes));
     if (hasRest() || this.#stopped) return bytes;
+
     await walk.compare();
     await this.#ports.passed();
+
     this.#pass = null;
     this.#isFirstPass = false;
     this.#passDueMs = Math.max(this.#passDueMs, clock.monotonicMs() + IDLE_PAUSE_MS);
@@ -151,8 +157,9 @@ export class Scrub {
     const sizeBytes = log.durablePosition - log.start.position;
     const share = this.#isFirstPass && passMs > 0 ? (clock.wallMs() % passMs) / passMs : 0;
     const lastIndex = this.#ports.lastIndex();
-    const walk =
-      (await this.#walkFrom(log.start.position + share * sizeBytes)) ?? this.#walk(log.verifier.startCursor());
+
+    const position = log.start.position + share * sizeBytes;
+    const walk = (await this.#walkFrom(position)) ?? this.#walk(log.verifier.startCursor());
     return { walk, lastIndex, sizeBytes, isWhole: walk.cursor.index <= log.start.index };
   }
 
@@ -161,9 +168,12 @@ export class Scrub {
     const { log, bytesPerSecond } = this.#ports;
     const openBase = baseOf(log.durablePosition, log.verifier.segmentBytes);
     this.#sealed ??= await this.#walkFrom(openBase);
+
     const walk = this.#sealed;
-    if (walk === null || walk.cursor.endPosition >= openBase || walk.cursor.index >= this.#ports.lastIndex())
-      return null;
+    if (walk === null) return null;
+
+    const isAtEnd = walk.cursor.endPosition >= openBase || walk.cursor.index >= this.#ports.lastIndex();
+    if (isAtEnd) return null;
     if (this.#hasTime() && log.compressor.isWaiting(walk.cursor.endPosition)) return null;
 
     const bytes = await this.#verify(walk);
@@ -175,7 +185,9 @@ export class Scrub {
   #hasTime(): boolean {
     const { log, passMs } = this.#ports;
     if (passMs === 0 || this.#sealed === null) return false;
-    return log.durablePosition - this.#sealed.cursor.endPosition <= UNHURRIED_SEGMENTS * log.verifier.segmentBytes;
+
+    const behindBytes = log.durablePosition - this.#sealed.cursor.endPosition;
+    return behindBytes <= UNHURRIED_SEGMENTS * log.verifier.segmentBytes;
   }
 
   /** @returns null if the log is not committed up to there: those groups may still be replaced */
@@ -191,6 +203,7 @@ export class Scrub {
 
   #verify(walk: ScrubWalk): Promise<number> {
     this.#buffer ??= this.#ports.log.verifier.allocateRun();
-    return walk.step(this.#buffer, this.#ports.bytesPerSecond > FAST.bytesPerSecond ? FAST.stepBytes : STEP_BYTES);
+    const stepBytes = this.#ports.bytesPerSecond > FAST.bytesPerSecond ? FAST.stepBytes : STEP_BYTES;
+    return walk.step(this.#buffer, stepBytes);
   }
 }

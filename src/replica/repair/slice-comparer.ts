@@ -30,18 +30,24 @@ export class SliceComparer {
   /** @param crc checksum of the whole groups behind `from` up to `lastIndex`, which have `sizeBytes` in total */
   async compare(from: LogCursor, lastIndex: number, crc: number, sizeBytes: number): Promise<void> {
     const { peers, log, onEvent } = this.#ports;
-    const peer = peers.reachable[this.#rotation++ % Math.max(1, peers.reachable.length)];
+    const { reachable } = peers;
+    const peer = reachable[this.#rotation % Math.max(1, reachable.length)];
+    this.#rotation++;
     if (peer === undefined) return;
+
     const answer = await peers.ask(peer, RepairKind.hash, from.index + 1, lastIndex);
     // The peer is behind, has trimmed its log further, or is repairing its own copy: a later pass compares again.
     if (answer?.status !== RepairStatus.ok) return;
+
     this.compared++;
     if (answer.a === crc && answer.b === sizeBytes) return;
+
     const index = await this.#firstDifference(peer, from.index + 1, lastIndex);
     if (index === null || index < log.firstIndex) return;
+
     this.differences++;
-    const position = (await log.boundaryAt(index - 1))?.position ?? 0;
-    onEvent('logs differ', { peer, index, position });
+    const boundary = await log.boundaryAt(index - 1);
+    onEvent('logs differ', { peer, index, position: boundary?.position ?? 0 });
   }
 
   /** Binary search: one more question for each doubling of the slice. */
@@ -50,10 +56,14 @@ export class SliceComparer {
     const differs = async (toIndex: number): Promise<boolean | null> => {
       const answer = await peers.ask(peer, RepairKind.hash, firstIndex, toIndex);
       if (answer?.status !== RepairStatus.ok) return null;
+
       const own = await log.hashRange(firstIndex, toIndex);
       return own.crc !== answer.a || own.sizeBytes !== answer.b;
     };
-    if ((await differs(lastIndex)) !== true) return null;
+
+    const rangeDiffers = await differs(lastIndex);
+    if (rangeDiffers !== true) return null;
+
     let low = firstIndex;
     let high = lastIndex;
     while (low < high) {
@@ -74,9 +84,10 @@ export async function answerHash(
   lastIndex: number,
   committedIndex: number,
 ): Promise<OwnAnswer> {
-  const isHere =
-    firstIndex >= log.firstIndex && lastIndex <= Math.min(committedIndex, log.durableIndex) && firstIndex <= lastIndex;
+  const maxIndex = Math.min(committedIndex, log.durableIndex);
+  const isHere = firstIndex >= log.firstIndex && lastIndex <= maxIndex && firstIndex <= lastIndex;
   if (!isHere || lastIndex - firstIndex > MAX_HASH_ENTRIES) return { status: RepairStatus.missing };
+
   try {
     const { crc, sizeBytes } = await log.hashRange(firstIndex, lastIndex);
     return { status: RepairStatus.ok, a: crc, b: sizeBytes };

@@ -49,6 +49,7 @@ export async function askForSnapshot(
   position: number,
 ): Promise<Given> {
   if (peers.isStopped) throw new RepairStopped('stopped');
+
   const without = new Set<ReplicaId>();
   for (const peer of peers.reachable) {
     const found = await fetchFrom(peers, peer, store, position);
@@ -58,6 +59,7 @@ export async function askForSnapshot(
     }
     if (found === 'missing') without.add(peer);
   }
+
   return ports.others().every((id) => without.has(id)) ? 'missing' : 'later';
 }
 
@@ -73,10 +75,12 @@ async function fetchFrom(
       const answer = await peers.ask(peer, RepairKind.snapshot, position, receiver?.receivedBytes ?? 0);
       if (answer === null || answer.status === RepairStatus.busy) return 'later';
       if (answer.status !== RepairStatus.ok || answer.bytes.length === 0) return 'missing';
+
       receiver ??= await store.receive(true);
       await receiver.write(answer.bytes);
       if (receiver.receivedBytes < answer.a) continue;
       if (receiver.meta?.position !== position) return 'missing';
+
       const whole = receiver;
       receiver = null;
       await whole.finish();
@@ -96,10 +100,11 @@ async function fetchFrom(
 export async function answerSnapshot(store: SnapshotStore, position: number, offset: number): Promise<OwnAnswer> {
   const meta = store.list().find((one) => one.position === position);
   if (meta === undefined) return { status: RepairStatus.missing };
+
   const bytes = new Uint8Array(SLICE_BYTES);
   try {
-    const got = await store.readSlice(meta, bytes, offset);
-    return { status: RepairStatus.ok, a: store.fileBytes(meta), bytes: bytes.subarray(0, got) };
+    const readBytes = await store.readSlice(meta, bytes, offset);
+    return { status: RepairStatus.ok, a: store.fileBytes(meta), bytes: bytes.subarray(0, readBytes) };
   } catch (error) {
     // The snapshot is damaged, or retention deleted it during the read.
     if (!store.list().includes(meta)) return { status: RepairStatus.missing };

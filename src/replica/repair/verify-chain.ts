@@ -39,25 +39,33 @@ async function hashSlices(
   const toIndex = Math.min(request.toIndex, log.durableIndex);
   const slices: VerifyChainResponse['slices'][number][] = [];
   const known = new Set(damages());
+
   let first = fromIndex;
   while (first <= toIndex) {
     // Read the boundary from the log: after a restart, a replica has fewer groups in memory than others.
     const before = await log.boundaryAt(first - 1);
-    let last = 0;
+
     // One group may hold more entries than a slice.
-    for (let wanted = first - 1; last < first && wanted < toIndex; ) {
+    let last = 0;
+    let wanted = first - 1;
+    while (last < first && wanted < toIndex) {
       wanted = Math.min(toIndex, wanted + SLICE_ENTRIES);
-      last = (await log.boundaryAt(wanted))?.index ?? 0;
+      const boundary = await log.boundaryAt(wanted);
+      last = boundary?.index ?? 0;
     }
     if (before === null || last < first || last > toIndex) break;
+
     const { crc } = await log.hashRange(first, last);
     slices.push({ firstIndex: first, lastIndex: last, position: before.position, hash: crc });
     first = last + 1;
   }
+
   const digestIndex = appliedIndex();
-  // A read that finds damage waits for its repair. So the hash covers the repaired bytes, and the damage is reported
-  // separately.
-  const met = damages().filter((damage) => !known.has(damage) && damage.index >= fromIndex && damage.index < first);
+  // A read that finds damage waits for its repair. So the hash covers the repaired bytes, and the answer lists the
+  // damage separately.
+  const isHashed = ({ index }: LogDamage): boolean => index >= fromIndex && index < first;
+  const met = damages().filter((damage) => !known.has(damage) && isHashed(damage));
+
   const checkpoint = stateMachine.digestCheckpoint;
   const answer = {
     fromIndex,
