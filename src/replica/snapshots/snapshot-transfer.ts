@@ -59,24 +59,29 @@ export class SnapshotSender {
   async send(request: SnapshotRequest): Promise<void> {
     const meta = this.#store.list().find(({ index }) => index === request.index);
     if (meta === undefined || this.#sending.has(request.to)) return;
+
     const transfer: Sending = { index: meta.index, writtenBytes: null, resume: () => undefined };
     this.#sending.set(request.to, transfer);
+
     try {
       this.#links.send(request);
       const totalBytes = this.#store.fileBytes(meta);
       const bytes = new Uint8Array(SLICE_BYTES);
+
       for (let offset = 0; offset < totalBytes; ) {
-        if (!(await this.#hasCapacity(transfer, offset))) return;
-        const slice = bytes.subarray(0, await this.#store.readSlice(meta, bytes, offset));
+        const hasCapacity = await this.#hasCapacity(transfer, offset);
+        if (!hasCapacity) return;
+
+        const readBytes = await this.#store.readSlice(meta, bytes, offset);
+        const slice = bytes.subarray(0, readBytes);
         if (slice.length === 0 || this.#sending.get(request.to) !== transfer) return;
-        const head = new Uint8Array(SNAPSHOT_SLICE_HEAD_BYTES);
+
         const { index, term: lastTerm, position } = meta;
-        encodeSnapshotSlice(
-          { term: request.term, index, lastTerm, position, offset, totalBytes, checksum: crc32(slice) },
-          head,
-          0,
-        );
-        if (!(await this.#flushed(request.to, head, slice))) return;
+        const checksum = crc32(slice);
+        const head = headOf({ term: request.term, index, lastTerm, position, offset, totalBytes, checksum });
+        const isFlushed = await this.#flushed(request.to, head, slice);
+        if (!isFlushed) return;
+
         offset += slice.length;
       }
       this.sentCount++;
@@ -93,13 +98,14 @@ export class SnapshotSender {
     const { index, offset } = decodeSnapshotSlice(head);
     const transfer = this.#sending.get(peer);
     if (transfer?.index !== index) return;
+
     transfer.writtenBytes = offset;
     transfer.resume();
   }
 
   /**
-   * Stops the transfer when the follower has given up on the snapshot, for example for lack of space. The rest would be
-   * sent in vain.
+   * Stops the transfer when the follower has given up on the snapshot, for example for lack of space. The follower
+   * would discard the rest.
    */
   answered({ from, success }: SnapshotResponse): void {
     if (!success) this.lost(from);
@@ -122,6 +128,7 @@ export class SnapshotSender {
       const resumed = Promise.withResolvers<void>();
       transfer.resume = resumed.resolve;
       await within(this.#clock, MAX_SILENCE_MS, resumed.promise);
+
       if (transfer.writtenBytes === writtenBytes) return false;
     }
     return true;
@@ -129,9 +136,16 @@ export class SnapshotSender {
 
   #flushed(to: ReplicaId, head: Uint8Array, slice: Uint8Array): Promise<boolean> {
     return new Promise((resolve) => {
-      if (!this.#links.sendSnapshotSlice(to, head, slice, () => resolve(true))) resolve(false);
+      const isSent = this.#links.sendSnapshotSlice(to, head, slice, () => resolve(true));
+      if (!isSent) resolve(false);
     });
   }
+}
+
+function headOf(slice: SnapshotSlice): Uint8Array {
+  const head = new Uint8Array(SNAPSHOT_SLICE_HEAD_BYTES);
+  encodeSnapshotSlice(slice, head, 0);
+  return head;
 }
 
 export interface InstallerPorts {
@@ -186,10 +200,7 @@ export class SnapshotInstaller {
     this.#ports = ports;
   }
 
-  /**
-   * A transfer or an installation is under way. It needs ticks, which also carry out the effects that it leaves in
-   * Raft.
-   */
+  /** A transfer or an installation is under way. It needs ticks, which also carry out its effects in Raft. */
   get isBusy(): boolean {
     return this.#steps > 0 || this.#receiving !== null;
   }
@@ -197,11 +208,14 @@ export class SnapshotInstaller {
   begin(install: NonNullable<Effects['install']>): void {
     const { term } = this.#ports.raft;
     const { index, lastTerm } = install;
+
     // Report to the leader before using the disk: from then on it waits for this replica's progress.
     this.#notifyWritten(install.from, { term, index, lastTerm, position: 0, offset: 0, totalBytes: 0, checksum: 0 });
+
     this.#run(async () => {
       await this.#receiving?.receiver.abort();
       this.#receiving = null;
+
       try {
         const receiver = await this.#ports.store.receive();
         this.#receiving = { from: install.from, term, index: install.index, receiver };
@@ -217,9 +231,11 @@ export class SnapshotInstaller {
   slice(from: ReplicaId, head: Uint8Array, bytes: Uint8Array): void {
     const slice = decodeSnapshotSlice(head);
     // A slice that is dropped here leaves a gap, which aborts the transfer.
-    const copy = this.#unwrittenBytes + bytes.length > MAX_UNWRITTEN_BYTES ? null : bytes.slice();
+    const isDropped = this.#unwrittenBytes + bytes.length > MAX_UNWRITTEN_BYTES;
+    const copy = isDropped ? null : bytes.slice();
     const written = { ...slice, offset: slice.offset + bytes.length };
     this.#unwrittenBytes += copy?.length ?? 0;
+
     this.#run(async () => {
       if (copy !== null) await this.#take(from, slice, copy);
       // Report the slice in any case: the leader sends to the end, and starts again when it is asked to.
@@ -231,30 +247,34 @@ export class SnapshotInstaller {
     const receiving = this.#receiving;
     this.#unwrittenBytes -= bytes.length;
     if (receiving === null || slice.term < receiving.term) return;
+
     // A slice of another snapshot means that the leader trimmed its log further, or that another replica leads: the old
     // one will never be complete.
-    const other = receiving.from !== from || receiving.index !== slice.index;
-    if (other || crc32(bytes) !== slice.checksum || slice.offset !== receiving.receiver.receivedBytes) {
+    const isOfOther = receiving.from !== from || receiving.index !== slice.index;
+    if (isOfOther || crc32(bytes) !== slice.checksum || slice.offset !== receiving.receiver.receivedBytes) {
       await this.#abandon(receiving);
       return;
     }
+
     try {
       await receiving.receiver.write(bytes);
       if (receiving.receiver.receivedBytes < slice.totalBytes) return;
+
       this.#receiving = null;
       await this.#install(receiving.receiver);
     } catch (error) {
       // While nothing has changed yet, the leader is notified and tries again; on a full disk, until there is space.
-      if (this.#replacing || ((error as Error).name !== 'SnapshotDamagedError' && !isOutOfSpace(error))) throw error;
+      if (this.#replacing) throw error;
+      const isDamaged = (error as Error).name === 'SnapshotDamagedError';
+      if (!isDamaged && !isOutOfSpace(error)) throw error;
+
       if (isOutOfSpace(error)) this.#ports.lacksSpace();
       await this.#abandon(receiving);
     }
   }
 
   #notifyWritten(to: ReplicaId, slice: SnapshotSlice): void {
-    const head = new Uint8Array(SNAPSHOT_SLICE_HEAD_BYTES);
-    encodeSnapshotSlice(slice, head, 0);
-    this.#ports.notifyWritten(to, head);
+    this.#ports.notifyWritten(to, headOf(slice));
   }
 
   /**
@@ -265,6 +285,7 @@ export class SnapshotInstaller {
   tick(nowMs: number): void {
     const receiving = this.#receiving;
     const receivedBytes = receiving?.receiver.receivedBytes ?? -1;
+
     if (receiving === null || receivedBytes !== this.#receivedBytes) {
       this.#receivedBytes = receivedBytes;
       this.#receivedMs = nowMs;
@@ -300,9 +321,11 @@ export class SnapshotInstaller {
           if (isOutOfSpace(error)) await removeInstallNote(disk, directory);
           throw error;
         }
+
         this.#replacing = true;
         this.#ports.pauseApply();
       });
+
       await this.#replaceLog(meta);
       this.#replacing = false;
     });
@@ -316,20 +339,23 @@ export class SnapshotInstaller {
       position: meta.position,
       previousChecksum: meta.previousChecksum,
     };
+
     await this.#ports.lowerDurableEnd(0);
     await log.reset(boundary);
     await store.removeOthers(meta);
     await derived.truncateFrom(0);
+
     const state = await store.load(meta);
     await removeInstallNote(disk, directory);
-    // Restore the state in the same step as its index. A request in between would get the digest of one with the index
-    // of the other.
+
+    // Restore the state and its index in one step. A request in between would get a digest for the wrong index.
     stateMachine.restore(state);
     const restoredMembership = stateMachine.membership?.() ?? null;
     const membership =
       restoredMembership === null
         ? undefined
         : { index: restoredMembership.index, membership: decodeMembership(restoredMembership.body) };
+
     raft.installed(meta.index, meta.term, meta.position, membership);
     this.#ports.installed(boundary);
   }
@@ -355,13 +381,16 @@ const NOTE = 'installing';
 
 async function writeInstallNote(disk: Disk, directory: string, meta: SnapshotMeta): Promise<void> {
   await disk.remove(`${directory}/${NOTE}`);
+
   const file = await disk.open(`${directory}/${NOTE}`, { access: 'readwrite', create: true });
   try {
-    await file.write(new TextEncoder().encode(JSON.stringify({ snapshot: snapshotName(meta) })), 0);
+    const text = JSON.stringify({ snapshot: snapshotName(meta) });
+    await file.write(new TextEncoder().encode(text), 0);
     await file.sync();
   } finally {
     await file.close();
   }
+
   await disk.syncDirectory(directory);
 }
 
@@ -381,19 +410,25 @@ export async function discardHalfInstalled(disk: Disk, dataDirectory: string): P
   // A process may have removed the note and been killed before that was synced. If a power loss restored the note, a
   // good log would be deleted.
   await disk.syncDirectory(`${dataDirectory}/raft`);
+
   const path = `${dataDirectory}/raft/${NOTE}`;
   if (!(await disk.exists(path))) return false;
+
   const received = await readNote(disk, path);
   if (received === null) {
     // The note is incomplete, so the installation had not changed anything yet.
     await removeInstallNote(disk, `${dataDirectory}/raft`);
     return false;
   }
+
   await disk.remove(`${dataDirectory}/outline`);
   await disk.remove(`${dataDirectory}/commitlog`);
   await disk.syncDirectory(dataDirectory);
+
   const snapshots = `${dataDirectory}/snapshot`;
-  for (const name of await disk.list(snapshots)) if (name !== received) await disk.remove(`${snapshots}/${name}`);
+  for (const name of await disk.list(snapshots)) {
+    if (name !== received) await disk.remove(`${snapshots}/${name}`);
+  }
   await disk.syncDirectory(snapshots);
   return true;
 }
@@ -404,9 +439,10 @@ async function readNote(disk: Disk, path: string): Promise<string | null> {
   try {
     const bytes = new Uint8Array(Math.min(4096, await file.sizeBytes()));
     await file.read(bytes, 0);
+
     const note: unknown = JSON.parse(new TextDecoder().decode(bytes));
-    const name = typeof note === 'object' && note !== null && 'snapshot' in note ? note.snapshot : null;
-    return typeof name === 'string' ? name : null;
+    if (typeof note !== 'object' || note === null || !('snapshot' in note)) return null;
+    return typeof note.snapshot === 'string' ? note.snapshot : null;
   } catch (error) {
     if (error instanceof SyntaxError) return null;
     throw error;

@@ -11,8 +11,8 @@ import type { DerivedFiles } from '../derived.ts';
 import type { StateMachine } from '../types.ts';
 
 /**
- * Time between two writes of the derived files. With thousands of queues one can take longer, and half of this remains
- * as a pause.
+ * Time between two writes of the derived files. With thousands of queues a write can take longer. A pause of at least
+ * half this time still follows it.
  */
 const FLUSH_INTERVAL_MS = 500;
 /** Interval at which a snapshot checks whether the log has become durable up to it. */
@@ -27,13 +27,13 @@ const MAX_REPLAY_MS = 1_000;
 /** A larger interval between snapshots raises that time in proportion. */
 const USUAL_INTERVAL_BYTES = 256 * 1024 * 1024;
 /**
- * Applying must also have taken this many times as long as the last snapshot, so that a large state is not saved
- * constantly.
+ * Applying must also have taken this many times as long as the last snapshot did. Otherwise a large state would be
+ * saved constantly.
  */
 const MIN_GAIN = 10;
 /**
- * Snapshots that may wait to be saved. Each holds a state in memory, and trims and restarts need them. Beyond, no new
- * segment is applied.
+ * Snapshots that may wait to be saved. Each holds a state in memory, and trims and restarts need them. At this number,
+ * no new segment is applied.
  */
 const MAX_PENDING = 3;
 
@@ -68,6 +68,15 @@ interface Taken {
   readonly stateDigest: number;
   /** Whether this state or a later one may begin the log at a segment's base. */
   mayBeginAt(base: number): boolean;
+}
+
+/** The arguments of an advanced() that left the log's new start unsaved. */
+interface UnsavedStart {
+  readonly index: number;
+  readonly logTimeMs: number;
+  readonly position: number;
+  /** One flush has passed without a further entry, so the group is idle. */
+  isOld: boolean;
 }
 
 /**
@@ -108,12 +117,8 @@ export class Snapshots {
   #leaderStart = 0;
   /** No new snapshot before this time, because the last one found no space. */
   #notBeforeMs = 0;
-  /**
-   * The last advanced() that left the log's new start unsaved. isOld: one flush has passed without a further entry, so
-   * the group is idle.
-   */
-  #unsaved: { readonly index: number; readonly logTimeMs: number; readonly position: number; isOld: boolean } | null =
-    null;
+  /** Set by advanced() while the log's new start is unsaved; see #saveStartWhenIdle(). */
+  #unsaved: UnsavedStart | null = null;
   /** Callers of saveNext(). */
   #askers: { readonly position: number; resolve(isSaved: boolean): void }[] = [];
 
@@ -126,23 +131,22 @@ export class Snapshots {
   }
 
   /**
-   * Start of the part of the log whose files still take space. It moves when a trim has deleted all of them. If the
-   * snapshot at the state's start is lost, no deletion is to come before a later trim, and retention must not wait for
-   * one: the files before it do not count then.
+   * Start of the part of the log whose files still take space. It moves when a trim has deleted all of its files. If
+   * the snapshot at the state's start is lost, nothing is deleted before a later trim, and retention must not wait for
+   * a deletion. The files before that start do not count then.
    */
   get filesBegin(): number {
     const { log, stateMachine, store } = this.#ports;
     const head = stateMachine.startPosition() + BLOCK_BYTES;
-    const isLost =
-      head > log.start.position &&
-      !this.#unsavedHeads.has(head) &&
-      !store.list().some(({ position }) => position === head);
+    const isExpectedOnDisk = head > log.start.position && !this.#unsavedHeads.has(head);
+    const isLost = isExpectedOnDisk && !store.list().some(({ position }) => position === head);
+
     return this.#trimmingFrom ?? (isLost ? head : log.start.position);
   }
 
   /**
-   * @returns null if the next segment may be applied; else it has to wait for the result, because too many snapshots
-   * are not saved
+   * @returns null if the next segment may be applied. If too many snapshots are unsaved, a promise that applying must
+   * wait for
    */
   lag(): Promise<void> | null {
     if (this.#pending < MAX_PENDING) return null;
@@ -155,13 +159,17 @@ export class Snapshots {
    * `position`.
    */
   advanced(appliedIndex: number, logTimeMs: number, position: number): void {
-    const start = this.#ports.stateMachine.startPosition();
-    const due =
-      position - this.#lastPosition >= this.#ports.intervalBytes || start > this.#savedStart || this.#isReplayLong();
-    this.#unsaved = start > this.#savedStart ? { index: appliedIndex, logTimeMs, position, isOld: false } : null;
-    const isWanted = due || this.#askers.length > 0;
-    if (isWanted && this.#pending === 0 && this.#ports.clock.monotonicMs() >= this.#notBeforeMs)
+    const { stateMachine, intervalBytes, clock } = this.#ports;
+    const start = stateMachine.startPosition();
+    const isStartUnsaved = start > this.#savedStart;
+    const isDue = position - this.#lastPosition >= intervalBytes || isStartUnsaved || this.#isReplayLong();
+    this.#unsaved = isStartUnsaved ? { index: appliedIndex, logTimeMs, position, isOld: false } : null;
+
+    const isWanted = isDue || this.#askers.length > 0;
+    if (isWanted && this.#pending === 0 && clock.monotonicMs() >= this.#notBeforeMs) {
       this.#take(appliedIndex, logTimeMs, null);
+    }
+
     if (start > this.#trimAsked) {
       this.#trimAsked = start;
       // If the snapshot that the trim needs is saved only later, #flush() tries again.
@@ -172,13 +180,15 @@ export class Snapshots {
   /** Like advanced(), when the next entry is the first of the segment at `basePosition`. */
   segmentStarts(appliedIndex: number, logTimeMs: number, basePosition: number): void {
     const position = basePosition + BLOCK_BYTES;
-    if (!this.#ports.store.list().some((meta) => meta.position === position))
-      this.#take(appliedIndex, logTimeMs, position);
+    const isSaved = this.#ports.store.list().some((meta) => meta.position === position);
+    if (!isSaved) this.#take(appliedIndex, logTimeMs, position);
   }
 
   /** Makes a snapshot due. @returns true when the present state or a later one is saved, and false after stop() */
   saveNext(): Promise<boolean> {
-    return new Promise((resolve) => this.#askers.push({ position: this.#ports.appliedPosition(), resolve }));
+    return new Promise((resolve) => {
+      this.#askers.push({ position: this.#ports.appliedPosition(), resolve });
+    });
   }
 
   /** The leader has applied a trim to `position`. This replica may not have that entry yet. */
@@ -198,11 +208,13 @@ export class Snapshots {
    */
   exclusive(work: () => Promise<void>): Promise<void> {
     this.#givesWay = true;
+
     const done = this.#work.then(() => {
       this.#givesWay = false;
       this.#unsaved = null;
       return this.#stopped ? undefined : work();
     });
+
     this.#work = done.catch(() => undefined);
     return done;
   }
@@ -225,7 +237,8 @@ export class Snapshots {
 
   #isReplayLong(): boolean {
     const allowedMs = MAX_REPLAY_MS * Math.max(1, this.#ports.intervalBytes / USUAL_INTERVAL_BYTES);
-    return this.#ports.applyMs() - this.#last.applyMs >= Math.max(allowedMs, MIN_GAIN * this.#last.tookMs);
+    const replayMs = this.#ports.applyMs() - this.#last.applyMs;
+    return replayMs >= Math.max(allowedMs, MIN_GAIN * this.#last.tookMs);
   }
 
   #take(index: number, logTimeMs: number, headPosition: number | null): void {
@@ -233,18 +246,24 @@ export class Snapshots {
     const applyMs = this.#ports.applyMs();
     const packing = stateMachine.snapshotInSteps?.() ?? stateMachine.snapshot();
     const stateDigest = stateMachine.digest();
+
     const start = stateMachine.startPosition();
     const places = stateMachine.trimPlaces?.();
     // The files may not be trimmed to `start` yet, nor to an earlier start.
     const mayBeginAt = (base: number): boolean => base <= start || (places?.includes(base) ?? true);
+
     this.#pending++;
     if (headPosition !== null) this.#unsavedHeads.add(headPosition);
+
     this.#run(async () => {
       const beganMs = clock.monotonicMs();
       const state = packing instanceof Uint8Array ? packing : await scheduler.run(packing, { priority: 'background' });
       const taken = { index, logTimeMs, headPosition, state, stateDigest, mayBeginAt };
+
       try {
-        if (!(await this.#trySave(taken))) return;
+        const isSaved = await this.#trySave(taken);
+        if (!isSaved) return;
+
         this.#savedStart = Math.max(this.#savedStart, start);
         this.#last = { applyMs, tookMs: clock.monotonicMs() - beganMs };
       } catch (error) {
@@ -255,7 +274,8 @@ export class Snapshots {
         if (headPosition !== null) this.#saveLater(taken);
         throw error;
       } finally {
-        if (--this.#pending < MAX_PENDING) {
+        this.#pending--;
+        if (this.#pending < MAX_PENDING) {
           this.#caughtUp?.resolve();
           this.#caughtUp = null;
         }
@@ -286,50 +306,60 @@ export class Snapshots {
 
   async #save({ index, logTimeMs, headPosition, state, stateDigest, mayBeginAt }: Taken): Promise<boolean> {
     const { log, store } = this.#ports;
+
     // Committed entries may be ahead of the own disk, when a majority without this replica has stored them.
     while (log.durableIndex < index) {
-      if (this.#stopped || this.#givesWay || log.poisoned !== null) return false;
+      if (this.#mustGiveUp) return false;
       // The log may wait for space, and no flush runs meanwhile.
       await this.#makeRoom();
       await sleep(this.#ports.clock, DURABLE_POLL_MS);
     }
-    // Durable entries may be only in the ring, or unsynced with asynchronous flush. The segments must have all that the
-    // state includes.
+
+    // Durable entries may be only in the ring, or unsynced with asynchronous flush. The segments must have every entry
+    // that the state includes.
     const writtenEnd = log.durablePosition;
     while (log.syncedPosition < Math.min(writtenEnd, log.durablePosition)) {
-      if (this.#stopped || this.#givesWay || log.poisoned !== null) return false;
+      if (this.#mustGiveUp) return false;
       await sleep(this.#ports.clock, DURABLE_POLL_MS);
     }
+
     const boundary = await log.boundaryAt(index);
     if (boundary === null || boundary.index !== index) return false;
     // The group at the next segment's head may still be truncated, and its successor may begin earlier. Only
     // segmentStarts() saves a state there.
     if (headPosition === null && this.#isHead(boundary.position)) return false;
+
     const position = headPosition ?? boundary.position;
     await this.#syncDerived(position);
-    await store.save(
-      { index, term: boundary.term, position, logTimeMs, previousChecksum: boundary.previousChecksum, stateDigest },
-      state,
-    );
+    const { term, previousChecksum } = boundary;
+    await store.save({ index, term, position, logTimeMs, previousChecksum, stateDigest }, state);
+
     this.#lastPosition = Math.max(this.#lastPosition, position);
-    for (const asker of this.#askers) if (asker.position <= position) asker.resolve(true);
+    for (const asker of this.#askers) {
+      if (asker.position <= position) asker.resolve(true);
+    }
     this.#askers = this.#askers.filter((asker) => asker.position > position);
+
     if (headPosition !== null) await log.summarizeSegments(headPosition);
     // The files can begin behind the state's start, and at a place that is merged later.
-    await store.removeBefore(
-      position,
-      (one) => this.#isHead(one) && (one <= log.start.position || mayBeginAt(one - BLOCK_BYTES)),
-    );
+    const isNeeded = (one: number): boolean =>
+      this.#isHead(one) && (one <= log.start.position || mayBeginAt(one - BLOCK_BYTES));
+    await store.removeBefore(position, isNeeded);
     return true;
   }
 
+  /** Whether a snapshot must stop waiting for the log. */
+  get #mustGiveUp(): boolean {
+    return this.#stopped || this.#givesWay || this.#ports.log.poisoned !== null;
+  }
+
   /**
-   * Syncs the derived files at least up to `position`. It goes as far as it can, so that the snapshots that wait behind
-   * this one need no sync of their own. With thousands of queues, they would otherwise fall further and further behind
-   * the log.
+   * Syncs the derived files at least up to `position`. It goes as far as it can, so that the snapshots behind this one
+   * need no sync of their own. With thousands of queues, they would otherwise fall ever further behind the log.
    */
   async #syncDerived(position: number): Promise<void> {
     if (position <= this.#derivedSynced) return;
+
     const end = Math.max(position, this.#flushableEnd);
     await this.#ports.derived.flush(end);
     await this.#ports.derived.sync();
@@ -350,7 +380,8 @@ export class Snapshots {
    * state must also name the new start: after a restart, an older state would look for deleted segments.
    */
   async #trim(startPosition: number): Promise<void> {
-    const head = this.#ports.store.list().find((meta) => meta.position === startPosition + BLOCK_BYTES);
+    const headPosition = startPosition + BLOCK_BYTES;
+    const head = this.#ports.store.list().find((meta) => meta.position === headPosition);
     if (head !== undefined && this.#savedStart >= startPosition) await this.#deleteBefore(head);
   }
 
@@ -361,7 +392,9 @@ export class Snapshots {
    */
   async #makeRoom(): Promise<void> {
     const { log, store, appliedPosition } = this.#ports;
-    if (!log.diskFull && !this.#noSpace && !this.#cannotReceive) return;
+    const lacksSpace = log.diskFull || this.#noSpace || this.#cannotReceive;
+    if (!lacksSpace) return;
+
     // A replay that rebuilds the derived files is behind the snapshots, and still reads its segments.
     const limit = Math.min(this.#leaderStart + BLOCK_BYTES, log.syncedPosition, appliedPosition());
     const head = store.list().findLast(({ position }) => this.#isHead(position) && position <= limit);
@@ -371,16 +404,19 @@ export class Snapshots {
   async #deleteBefore(head: SnapshotMeta): Promise<void> {
     const { log, store, derived, segmentBytes } = this.#ports;
     const from = log.start.position;
-    const between = store
-      .list()
-      .filter(({ position }) => this.#isHead(position) && position > from && position < head.position);
+    const heads = store.list().filter(({ position }) => this.#isHead(position));
+    const between = heads.filter(({ position }) => position > from && position < head.position);
+
     this.#trimmingFrom = from;
     try {
       // Segments are deleted one by one, so a crash could leave an oldest one without a snapshot.
-      if (between.length < (head.position - from) / segmentBytes - 1) await store.announceTrim(from, head.position);
+      const segmentsBetween = (head.position - from) / segmentBytes - 1;
+      if (between.length < segmentsBetween) await store.announceTrim(from, head.position);
+
       const start = await log.trimTo(head.position - BLOCK_BYTES, head);
       this.#ports.startTrimmed(start);
       this.#cannotReceive = false;
+
       await derived.trimBefore(start.position);
       await store.removeBefore(start.position);
       await store.endTrim();
@@ -398,17 +434,20 @@ export class Snapshots {
 
   async #flush(): Promise<void> {
     const { derived, log, stateMachine, onEvent } = this.#ports;
-    // Trims come first, because on a full disk the write fails. This one is retried if its head snapshot did not exist
-    // yet.
+
+    // Trims come first, because on a full disk the write fails. This retries a trim whose head snapshot was missing.
     const start = stateMachine.startPosition();
     if (start > log.start.position) await this.#trim(start);
     await this.#makeRoom();
-    // A waiting snapshot writes the derived files anyway. With thousands of queues, a write before it would delay it by
-    // seconds.
+
+    // A waiting snapshot writes the derived files anyway. With thousands of queues, a separate write before it would
+    // delay that snapshot by seconds.
     if (this.#pending > 0 && !this.#noSpace) return;
+
     await derived.flush(this.#flushableEnd);
     if (this.#noSpace) onEvent('derived files written again', {});
     this.#noSpace = false;
+
     this.#saveStartWhenIdle();
   }
 
@@ -419,9 +458,12 @@ export class Snapshots {
   #saveStartWhenIdle(): void {
     const unsaved = this.#unsaved;
     if (unsaved === null || this.#ports.stateMachine.startPosition() <= this.#savedStart) return;
-    if (unsaved.isOld && this.#ports.restsAt(unsaved.index))
+
+    if (unsaved.isOld && this.#ports.restsAt(unsaved.index)) {
       this.advanced(unsaved.index, unsaved.logTimeMs, unsaved.position);
-    else unsaved.isOld = true;
+    } else {
+      unsaved.isOld = true;
+    }
   }
 
   #run(work: () => Promise<void>): void {
