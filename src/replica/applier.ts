@@ -21,10 +21,7 @@ export interface ApplierPorts {
   readonly log: Log;
   readonly stateMachine: StateMachine;
   readonly segmentBytes: number;
-  /**
-   * The next entry to apply is the first of a segment: the current state belongs in the snapshot at that segment's
-   * head.
-   */
+  /** The next entry is the first of a segment. The current state belongs in the snapshot at that segment's head. */
   segmentStarts(appliedIndex: number, logTimeMs: number, basePosition: number): void;
   /** Asked before segmentStarts(). If it returns a promise, applying waits for that. */
   segmentWaits?(): Promise<void> | null;
@@ -63,7 +60,7 @@ export class Applier {
   #stopped = false;
   /** Work of the state machine that the next entry waits for. */
   #preparing: Iterator<void, void> | null = null;
-  /** What the next entry waits for, as the first of a segment. */
+  /** The next entry is the first of a segment, and waits for this promise. */
   #waiting: Promise<void> | null = null;
   /** Copies of entries that were read from the files but not applied yet, in reverse order. */
   #left: EntryView[] = [];
@@ -75,6 +72,7 @@ export class Applier {
     this.#endPosition = position;
     this.#commitIndex = appliedIndex;
     this.#segment = segmentBefore(position, ports.segmentBytes);
+
     this.#visit = (entry) => {
       this.#offer(entry);
     };
@@ -123,16 +121,21 @@ export class Applier {
     const { clock } = this.#ports;
     if (commitIndex <= this.#commitIndex) return;
     this.#commitIndex = commitIndex;
-    if (!this.#streak.extend(clock.monotonicMs())) this.applyCommitted();
+
+    const isStreak = this.#streak.extend(clock.monotonicMs());
+    if (!isStreak) this.applyCommitted();
     else if (!this.#busy) this.#collecting ??= clock.setTimer(COLLECT_MS, () => this.applyCommitted());
   }
 
   /** Begins to apply what commitSoon() has collected. */
   applyCommitted(): void {
     this.#endCollecting();
-    if (this.#busy || this.#paused || this.#stopped || this.#appliedIndex === this.#commitIndex) return;
+    const mayBegin = !this.#busy && !this.#paused && !this.#stopped;
+    if (!mayBegin || this.#appliedIndex === this.#commitIndex) return;
+
     this.#busy = true;
-    if (this.#step()) this.#continue();
+    const hasMore = this.#step();
+    if (hasMore) this.#continue();
   }
 
   /**
@@ -142,9 +145,11 @@ export class Applier {
   pause(): void {
     this.#paused = true;
     this.#busy = false;
+
     this.#abort.abort();
     // An installation can outlast stop(). A task would then find a backlog that it may not apply, and never end.
     if (!this.#stopped) this.#abort = new AbortController();
+
     this.#preparing = null;
     this.#left = [];
   }
@@ -169,31 +174,39 @@ export class Applier {
   }
 
   /**
-   * @returns whether another step must follow. If the next entries are only in the files or must wait, that continues
-   * the work
+   * @returns whether the caller must run another step. If the next entries are only in the files or must wait, the end
+   * of that read or wait continues the work instead
    */
   #step(): boolean {
     const { log, scheduler } = this.#ports;
     const { signal } = this.#abort;
+
     this.#beginStep();
     const before = this.#appliedIndex;
     let cold = false;
     this.#catchUp();
+
     while (this.#appliedIndex < this.#commitIndex && !this.#stopped && !this.#stepIsOver) {
       const to = Math.min(this.#commitIndex, this.#appliedIndex + ENTRIES_PER_SLICE);
       const visited = log.visitHot(this.#appliedIndex + 1, to, this.#visit);
       // Check this first: entries left for the next step are still in memory, and may not be in the files yet.
       if (this.#stepIsOver) break;
+
       cold = visited < to;
-      if (cold || (to < this.#commitIndex && scheduler.shouldYield())) break;
+      if (cold) break;
+      if (to < this.#commitIndex && scheduler.shouldYield()) break;
     }
     this.#endStep(before);
+
     const hasBacklog = this.#appliedIndex < this.#commitIndex;
     this.#ports.backlog?.(hasBacklog);
     if (signal.aborted) return false;
+
     this.#busy = hasBacklog;
     if (cold) void this.#runCold();
-    void this.#waiting?.then(() => signal.aborted || this.#continue());
+    void this.#waiting?.then(() => {
+      if (!signal.aborted) this.#continue();
+    });
     return hasBacklog && !cold && this.#waiting === null;
   }
 
@@ -203,19 +216,28 @@ export class Applier {
     this.#waiting = null;
   }
 
-  /** @param before the applied index at the step's begin */
+  /** @param before the applied index when the step began */
   #endStep(before: number): void {
     this.#workedMs += this.#ports.clock.monotonicMs() - this.#stepBeganMs;
     if (this.#appliedIndex === before) return;
+
     this.#ports.stateMachine.applied(this.#appliedIndex);
     this.#ports.advanced(this.#appliedIndex);
   }
 
   /** Continues what the last step left unfinished. */
   #catchUp(): void {
-    if (this.#preparing?.next().done === true) this.#preparing = null;
-    else if (this.#preparing !== null) this.#stepIsOver = true;
-    while (this.#left.length > 0 && this.#offer(this.#left.at(-1) as EntryView)) this.#left.pop();
+    if (this.#preparing !== null) {
+      const { done } = this.#preparing.next();
+      if (done === true) this.#preparing = null;
+      else this.#stepIsOver = true;
+    }
+
+    while (this.#left.length > 0) {
+      const isApplied = this.#offer(this.#left.at(-1) as EntryView);
+      if (!isApplied) break;
+      this.#left.pop();
+    }
   }
 
   async #runCold(): Promise<void> {
@@ -225,13 +247,17 @@ export class Applier {
       const { log } = this.#ports;
       // Committed entries may be ahead of the own disk: in memory, but not yet whole in the files.
       const to = Math.min(this.#commitIndex, Math.max(log.durableIndex, before + 1));
+
       const left: EntryView[] = [];
       await log.visitCold(before + 1, to, (entry) => {
         if (signal.aborted) return;
         if (entry.index === before + 1) this.#beginStep();
-        if (!this.#offer(entry)) left.push({ ...entry, body: new Uint8Array(entry.body) });
+
+        const isApplied = this.#offer(entry);
+        if (!isApplied) left.push({ ...entry, body: new Uint8Array(entry.body) });
       });
       if (signal.aborted) return;
+
       assert(this.#appliedIndex > before || left.length > 0, `no committed entry at ${before + 1}`);
       this.#left = left.reverse();
       this.#endStep(before);
@@ -245,23 +271,27 @@ export class Applier {
   #offer(entry: EntryView): boolean {
     if (this.#stepIsOver || this.#stopped) return false;
     assert(entry.index === this.#appliedIndex + 1, `apply out of order: ${entry.index} after ${this.#appliedIndex}`);
+
     const segment = Math.floor(entry.position / this.#ports.segmentBytes);
     if (!this.#isPrepared(entry)) return false;
     if (segment !== this.#segment) {
       this.#waiting = this.#ports.segmentWaits?.() ?? null;
       this.#stepIsOver = this.#waiting !== null;
       if (this.#stepIsOver) return false;
+
       this.#ports.segmentStarts(this.#appliedIndex, this.#logTimeMs, segment * this.#ports.segmentBytes);
       this.#segment = segment;
-      // A snapshot has begun to copy the state.
+      // A snapshot has begun to copy the state, so the entry may need further preparation.
       if (!this.#isPrepared(entry)) return false;
     }
+
     this.#ports.stateMachine.apply(entry as AppliedEntry);
     this.#appliedIndex = entry.index;
     this.#logTimeMs = entry.logTimeMs;
     this.#endPosition = entry.position + ENTRY_HEADER_BYTES + entry.body.length;
-    // #step() checks the budget for batches. A read of the files brings about 4 MiB at most: copying them would save
-    // little.
+
+    // For batches, #step() checks the budget. A read of the files does not: it brings about 4 MiB at most, and copying
+    // those entries for a later step would save little.
     if (entry.type !== EntryType.batch) this.#stepIsOver = this.#ports.scheduler.shouldYield();
     return true;
   }

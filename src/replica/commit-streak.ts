@@ -7,8 +7,8 @@ const STREAK_GAP_MS = 50;
 const SHORT_STREAK = 20;
 
 /**
- * Tells a steady stream of commits from a few single ones. In a stream, work for one commit that no client waits for is
- * better left to the next.
+ * Distinguishes a steady stream of commits from a few single ones. In a stream, work that no client waits for can be
+ * left to the next commit.
  */
 export class CommitStreak {
   #lastMs = Number.NEGATIVE_INFINITY;

@@ -29,10 +29,7 @@ interface Incoming {
   readonly bytes: Uint8Array;
 }
 
-/**
- * Messages held back while a vote is being written. Beyond this number the newest are dropped: Raft retries what
- * matters.
- */
+/** Messages that may wait while a vote is written. Further ones are dropped: Raft retries what matters. */
 const MAX_HELD_MESSAGES = 4096;
 
 /**
@@ -60,12 +57,16 @@ export class RaftDriver {
   /** Carries out the core's effects. Call it after every event that the core was given. */
   run(): void {
     if (this.#running) return;
+
     this.#running = true;
     try {
-      for (let effects = this.#take(); effects !== null; effects = this.#take()) this.#carryOut(effects);
+      for (let effects = this.#take(); effects !== null; effects = this.#take()) {
+        this.#carryOut(effects);
+      }
     } finally {
       this.#running = false;
     }
+
     this.#ports.ran?.();
   }
 
@@ -77,15 +78,18 @@ export class RaftDriver {
       this.#ports.failed(error);
       return;
     }
+
     this.run();
   }
 
   /** @returns the fault found in the bytes; null: they are whole */
   stepAppend(message: AppendRequest, bytes: Uint8Array): GroupFault | null {
-    // A follower that catches up waits for its compressor; entries that still need a quorum never do. The leader
-    // repeats the append after a heartbeat. After an answer it would do so at once, again and again.
-    if (bytes.length > 0 && message.commitIndex >= message.lastIndex && this.#ports.log.compressor.isBehind)
-      return null;
+    // A follower that catches up waits for its compressor, but entries that still need a quorum never wait. It does not
+    // answer: the leader then repeats the append after a heartbeat, instead of at once and again and again.
+    const hasEntries = bytes.length > 0;
+    const isCatchingUp = hasEntries && message.commitIndex >= message.lastIndex;
+    if (isCatchingUp && this.#ports.log.compressor.isBehind) return null;
+
     const groups: CheckedGroup[] = [];
     const metas: GroupMeta[] = [];
     let index = message.firstIndex;
@@ -93,24 +97,28 @@ export class RaftDriver {
     for (let at = 0; at < bytes.length; ) {
       const verified = verifyGroup(bytes.subarray(at));
       if (!verified.ok) return verified.reason;
+
       const { header } = verified;
       if (header.firstIndex !== index) return 'index';
       if (chain !== null && header.previousChecksum !== chain) return 'chain';
+
+      const entries = bytes.subarray(at + GROUP_HEADER_BYTES, at + header.dataBytes);
       groups.push(verified);
-      metas.push(
-        withMembership(header, header.entryCount, bytes.subarray(at + GROUP_HEADER_BYTES, at + header.dataBytes)),
-      );
+      metas.push(withMembership(header, header.entryCount, entries));
+
       chain = verified.lastChecksum;
       index = header.lastIndex + 1;
       at += header.sizeBytes;
     }
-    if (index !== message.lastIndex + 1 && bytes.length > 0) return 'index';
+    if (hasEntries && index !== message.lastIndex + 1) return 'index';
+
     // The core cannot take back entries that it accepted. When the log has no capacity for them, the core gets an empty
     // append instead: it hears its leader and reports its progress, and the leader sends the entries again.
-    if (bytes.length > 0 && !this.#ports.log.hasCapacity(bytes.length)) {
+    if (hasEntries && !this.#ports.log.hasCapacity(bytes.length)) {
       this.step({ ...message, lastIndex: message.firstIndex - 1, groups: [] });
       return null;
     }
+
     this.#incoming = { groups, bytes };
     try {
       this.step({ ...message, groups: metas });
@@ -123,6 +131,7 @@ export class RaftDriver {
   /** Own writes do not count before `work` resolves; messages are still sent. A rejection ends the replica. */
   reportAfter(work: Promise<void> | undefined): void {
     if (work === undefined) return;
+
     this.#awaited++;
     work.then(() => {
       this.#awaited--;
@@ -136,6 +145,7 @@ export class RaftDriver {
       this.#heldStored = { lastIndex, term };
       return;
     }
+
     this.#ports.raft.stored(lastIndex, term);
     this.run();
   }
@@ -156,12 +166,15 @@ export class RaftDriver {
   #carryOut(effects: Effects): void {
     if (effects.hardState !== null) this.#ports.durable.saveVote(effects.hardState, () => this.#settled());
     for (const store of effects.store) this.#store(store.truncateFrom, store.groups);
+
     // Before the messages: after a step down, nothing may be answered in the old role.
     if (effects.roleChange !== null) this.#ports.roleChanged(effects.roleChange);
     for (const message of effects.messages) {
-      if (this.#ports.durable.settled && this.#held.length === 0) this.#ports.deliver(message);
+      const maySend = this.#ports.durable.settled && this.#held.length === 0;
+      if (maySend) this.#ports.deliver(message);
       else if (this.#held.length < MAX_HELD_MESSAGES) this.#held.push(message);
     }
+
     if (effects.commitIndex !== null) this.#ports.committed(effects.commitIndex);
     if (effects.reads.length > 0) this.#ports.reads(effects.reads);
     if (effects.install !== null) this.#ports.install(effects.install);
@@ -169,14 +182,17 @@ export class RaftDriver {
 
   #settled(): void {
     if (!this.#ports.durable.settled) return;
+
     const held = this.#held;
     this.#held = [];
     for (const message of held) this.#ports.deliver(message);
+
     const stored = this.#awaited > 0 ? null : this.#heldStored;
     if (stored !== null) {
       this.#heldStored = null;
       this.#ports.raft.stored(stored.lastIndex, stored.term);
     }
+
     this.run();
   }
 
@@ -187,6 +203,7 @@ export class RaftDriver {
   #truncateHeldStored(truncateFrom: number): void {
     const held = this.#heldStored;
     if (held === null || held.lastIndex < truncateFrom) return;
+
     const lastIndex = truncateFrom - 1;
     this.#heldStored = lastIndex === 0 ? null : { lastIndex, term: this.#ports.log.termAt(lastIndex) };
   }
@@ -197,24 +214,31 @@ export class RaftDriver {
       this.#truncateHeldStored(truncateFrom);
       log.truncateFrom(truncateFrom).catch((error: unknown) => this.#ports.failed(error));
     }
+
     if (groups.length === 0) return;
     const incoming = this.#incoming;
     assert(incoming !== null, 'entries to store without their bytes');
+
     const skipped = incoming.groups.length - groups.length;
     let offset = 0;
-    for (let at = 0; at < skipped; at++) offset += (incoming.groups[at] as CheckedGroup).header.sizeBytes;
+    for (let at = 0; at < skipped; at++) {
+      offset += (incoming.groups[at] as CheckedGroup).header.sizeBytes;
+    }
+
     const result = log.appendGroups(incoming.bytes.subarray(offset), incoming.groups.slice(skipped));
     if (result.ok || result.reason === 'poisoned') return;
-    // The preceding entries have the same index and term, but different bytes.
-    const isOther = result.reason === 'chain';
+
+    // A broken chain means that the preceding entries have the same index and term, but different bytes.
+    const hasDiverged = result.reason === 'chain';
     const what = `log refused verified groups from ${groups[0]?.firstIndex} on: ${result.reason}`;
-    this.#ports.failed(isOther ? new LogDiverged(what) : new Error(what));
+    this.#ports.failed(hasDiverged ? new LogDiverged(what) : new Error(what));
   }
 }
 
 /** A membership is the only entry of its group. @param entry verified header and body; a view */
 export function withMembership(group: GroupMeta, entryCount: number, entry: Uint8Array): GroupMeta {
   if (entryCount !== 1 || entry[Entry.type] !== EntryType.membership) return group;
+
   const { firstIndex, lastIndex, term, position, sizeBytes } = group;
   return {
     firstIndex,

@@ -14,17 +14,17 @@ export interface VoteFloor {
   readonly voteFloorTerm?: number;
 }
 
-/**
- * Returns the stricter of two floors, which fewer logs reach. Floors are compared like logs: by term, then by index.
- */
+/** Returns the stricter of two floors, which fewer logs reach. Floors are compared like logs: by term, then index. */
 export function higherFloor(
   a: VoteFloor,
   b: VoteFloor,
 ): { readonly voteFloor: number; readonly voteFloorTerm: number } {
   const aTerm = a.voteFloorTerm ?? 0;
   const bTerm = b.voteFloorTerm ?? 0;
-  const first = aTerm > bTerm || (aTerm === bTerm && a.voteFloor >= b.voteFloor);
-  return first ? { voteFloor: a.voteFloor, voteFloorTerm: aTerm } : { voteFloor: b.voteFloor, voteFloorTerm: bTerm };
+
+  const isAHigher = aTerm > bTerm || (aTerm === bTerm && a.voteFloor >= b.voteFloor);
+  if (isAHigher) return { voteFloor: a.voteFloor, voteFloorTerm: aTerm };
+  return { voteFloor: b.voteFloor, voteFloorTerm: bTerm };
 }
 
 export const NOTHING_STORED: StoredHardState = {
@@ -92,7 +92,9 @@ export class DurableState {
    */
   noteDurableEnd(position: number): void {
     const noted = this.#state.durableEndPosition;
-    if (position <= noted || (noted !== 0 && position < noted + DURABLE_END_STEP_BYTES)) return;
+    const isSmallStep = noted !== 0 && position < noted + DURABLE_END_STEP_BYTES;
+    if (position <= noted || isSmallStep) return;
+
     this.#state = { ...this.#state, durableEndPosition: position };
     this.#file.save(this.#state).catch(this.#failed);
   }

@@ -30,17 +30,21 @@ export class InSyncWaiters {
   inSyncIndex(peers: readonly PeerStatus[], nowMs: number): number {
     let lowest = Number.POSITIVE_INFINITY;
     for (const peer of peers) {
-      if (!peer.learner && nowMs - peer.lastContactMs <= this.#silenceMs) lowest = Math.min(lowest, peer.matchIndex);
+      const isInSync = !peer.learner && nowMs - peer.lastContactMs <= this.#silenceMs;
+      if (isInSync) lowest = Math.min(lowest, peer.matchIndex);
     }
     return lowest;
   }
 
   progressed(peers: readonly PeerStatus[], nowMs: number): void {
-    if (this.#waiting.length === 0) return;
+    const waiting = this.#waiting;
+    if (waiting.length === 0) return;
+
     const index = this.inSyncIndex(peers, nowMs);
     let ready = 0;
-    while (ready < this.#waiting.length && (this.#waiting[ready] as { index: number }).index <= index) ready++;
-    for (const { done } of this.#waiting.splice(0, ready)) done(true);
+    while (ready < waiting.length && (waiting[ready] as { index: number }).index <= index) ready++;
+
+    for (const { done } of waiting.splice(0, ready)) done(true);
   }
 
   failAll(): void {

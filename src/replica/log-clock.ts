@@ -23,9 +23,7 @@ const CATCH_UP_RATE = 0.5;
 const REBASE_MS = 1;
 
 interface PeerClock {
-  /**
-   * Wall clock minus the own monotonic clock: the best value since `sinceMs`, and the best one of the interval before.
-   */
+  /** Wall clock minus the own monotonic clock: the best value since `sinceMs`, and that of the interval before. */
   offsetMs: number;
   formerMs: number;
   /** The value of the newest message. */
@@ -63,17 +61,20 @@ export class LogClock {
   heard(peer: ReplicaId, wallMs: number): void {
     const now = this.#clock.monotonicMs();
     const offsetMs = wallMs - now;
+
     const known = this.#peers.get(peer);
     if (known === undefined || now - known.heardAtMs > PEER_CLOCK_MAX_AGE_MS) {
       this.#peers.set(peer, { offsetMs, formerMs: offsetMs, latestMs: offsetMs, sinceMs: now, heardAtMs: now });
       return;
     }
+
     known.heardAtMs = now;
     known.latestMs = offsetMs;
     if (now - known.sinceMs < BEST_OF_MS) {
       known.offsetMs = Math.max(known.offsetMs, offsetMs);
       return;
     }
+
     known.formerMs = known.offsetMs;
     known.offsetMs = offsetMs;
     known.sinceMs = now;
@@ -92,19 +93,27 @@ export class LogClock {
    */
   #median(offset = offsetOf): { readonly lower: number; readonly upper: number } {
     const now = this.#clock.monotonicMs();
-    // A busy leader needs the median a thousand times a second, and sort() costs several times as much as these
-    // insertions.
+
+    // A busy leader needs the median a thousand times a second. sort() costs several times as much as these insertions.
     const walls = this.#walls;
     let count = 1;
     walls[0] = this.#clock.wallMs();
     for (const peer of this.#peers.values()) {
       if (now - peer.heardAtMs > PEER_CLOCK_MAX_AGE_MS) continue;
+
       const wallMs = offset(peer) + now;
-      let at = count++;
-      for (; at > 0 && (walls[at - 1] as number) > wallMs; at--) walls[at] = walls[at - 1] as number;
+      let at = count;
+      while (at > 0 && (walls[at - 1] as number) > wallMs) {
+        walls[at] = walls[at - 1] as number;
+        at--;
+      }
       walls[at] = wallMs;
+      count++;
     }
-    return { lower: Math.floor(walls[(count - 1) >> 1] as number), upper: Math.floor(walls[count >> 1] as number) };
+
+    const lower = Math.floor(walls[(count - 1) >> 1] as number);
+    const upper = Math.floor(walls[count >> 1] as number);
+    return { lower, upper };
   }
 
   /**
@@ -122,6 +131,7 @@ export class LogClock {
     const known = this.#peers.get(peer);
     const now = this.#clock.monotonicMs();
     if (known === undefined || now - known.heardAtMs > PEER_CLOCK_MAX_AGE_MS) return null;
+
     return offsetOf(known) + now - this.medianMs();
   }
 
@@ -145,7 +155,9 @@ export class LogClock {
   nowMs(): number {
     const monotonic = this.#clock.monotonicMs();
     if (monotonic - this.#baseMonotonicMs >= REBASE_MS) this.#rebase(monotonic);
-    this.#lastMs = Math.max(this.#lastMs, Math.floor(this.#baseLogMs + (monotonic - this.#baseMonotonicMs)));
+
+    const logMs = Math.floor(this.#baseLogMs + (monotonic - this.#baseMonotonicMs));
+    this.#lastMs = Math.max(this.#lastMs, logMs);
     return this.#lastMs;
   }
 
@@ -156,9 +168,7 @@ export class LogClock {
     this.#baseMonotonicMs = monotonic;
   }
 
-  /**
-   * How far log time is ahead of the clocks, ms; negative: behind. 0 anywhere between two middle clocks that disagree.
-   */
+  /** How far log time is ahead of the clocks, ms; negative: behind. 0 anywhere between two differing middle clocks. */
   aheadMs(): number {
     this.#rebase(this.#clock.monotonicMs());
     return this.#aheadMs();
@@ -172,12 +182,16 @@ export class LogClock {
   /** @param error clocks minus log time, ms @returns what log time gains in addition to the elapsed time */
   #correction(error: number, elapsed: number, monotonic: number): number {
     const slew = Math.max(-MAX_SLEW * elapsed, Math.min(MAX_SLEW * elapsed, error));
+
     if (error <= CORRECTION_MS) {
       this.#behindSinceMs = null;
-      return error < -CORRECTION_MS ? Math.max(error, (CATCH_UP_RATE - 1) * elapsed) : slew;
+      const isFarAhead = error < -CORRECTION_MS;
+      return isFarAhead ? Math.max(error, (CATCH_UP_RATE - 1) * elapsed) : slew;
     }
+
     this.#behindSinceMs ??= monotonic;
     if (monotonic - this.#behindSinceMs < SETTLED_MS) return slew;
+
     this.#behindSinceMs = null;
     return error;
   }

@@ -18,12 +18,9 @@ export interface MaintenanceParts {
   readonly logClock: LogClock;
   readonly changes: MembershipChanges;
   readonly installer: SnapshotInstaller;
-  /** Another object after each change. */
+  /** Returns a new object after each change, so roles can be compared by identity. */
   role(): ReplicaRole;
-  /**
-   * retry() has work: a term's no-op waits for capacity in the log, or sends wait for a follower that may have fallen
-   * silent.
-   */
+  /** retry() has work: a term's no-op waits for capacity in the log, or sends wait for a possibly silent follower. */
   isWaiting(): boolean;
   retry(): void;
   /** Gives Raft the open write group, before the leader steps down. */
@@ -33,9 +30,9 @@ export interface MaintenanceParts {
 }
 
 /**
- * All that a replica does because time has passed. Each line of #tick() is covered by a deadline in #dueMs() or by a
- * condition in #isPolling(), or it would stall. A leader's log time, and its look for peers with an emptied directory,
- * need neither: their time limits are seconds, and a leader ticks at each heartbeat.
+ * The work that a replica does because time has passed. Each line of #tick() is covered by a deadline in #dueMs() or by
+ * a condition in #isPolling(), or it would stall. A leader's log time, and its check for peers with an emptied
+ * directory, need neither: their time limits are seconds, and a leader ticks at each heartbeat.
  */
 export class Maintenance {
   readonly ticker: Ticker;
@@ -49,11 +46,13 @@ export class Maintenance {
     const { id, clock, log, links, tickMs, majorityLoss } = ports;
     this.#ports = ports;
     this.#parts = parts;
+
     this.#disk = new DiskWatch(log, ports.electionTimeoutMs);
     this.#majorityLoss =
       majorityLoss === undefined
         ? null
         : new MajorityLoss({ id, identity: (peer) => links.identityOf(peer), ...majorityLoss });
+
     this.ticker = new Ticker({
       clock,
       tickMs,
@@ -65,7 +64,8 @@ export class Maintenance {
 
   /** Groups were given to the disk. */
   diskGiven(nowMs: number): void {
-    if (this.#disk.given(nowMs)) this.ticker.update();
+    const hasBegunToWait = this.#disk.given(nowMs);
+    if (hasBegunToWait) this.ticker.update();
   }
 
   /** The disk has stored something. */
@@ -81,7 +81,10 @@ export class Maintenance {
   #isPolling(): boolean {
     const parts = this.#parts;
     const role = parts.role();
-    if (role !== this.#roleAtTick || (role.leader === 0 && this.#majorityLoss !== null)) return true;
+    const hasNewRole = role !== this.#roleAtTick;
+    const watchesMajority = role.leader === 0 && this.#majorityLoss !== null;
+    if (hasNewRole || watchesMajority) return true;
+
     return parts.isWaiting() || this.#disk.isStuck || parts.changes.isBusy || parts.installer.isBusy;
   }
 
@@ -90,13 +93,16 @@ export class Maintenance {
     const parts = this.#parts;
     this.#roleAtTick = parts.role();
     this.#watchDisk(clock.monotonicMs());
+
     // The clock is read again, because a leader that has just ended its term has given Raft a later time.
     const nowMs = clock.monotonicMs();
     raft.tick(nowMs);
     parts.driver.run();
     parts.retry();
+
     const handOver = parts.handOvers.due(nowMs);
     if (handOver !== null) parts.handOver(handOver);
+
     if (parts.role().role === 'leader') parts.logClock.nowMs();
     parts.changes.tick(nowMs);
     parts.installer.tick(nowMs);
@@ -105,19 +111,23 @@ export class Maintenance {
   }
 
   /**
-   * A leader whose disk is stuck steps down, and does not campaign before the disk syncs again. The only voter has no
-   * successor.
+   * A leader whose disk is stuck steps down, and does not campaign before the disk syncs again. A single voter does not
+   * step down, because it has no successor.
    */
   #watchDisk(nowMs: number): void {
     const { raft, onEvent } = this.#ports;
     const waitingMs = this.#disk.changed(nowMs);
-    if (waitingMs === 0) raft.allowCampaign();
-    else if (waitingMs !== null) {
-      onEvent('disk stuck', { waitingMs: Math.round(waitingMs) });
-      if (raft.isSingleVoter) return;
-      raft.setTime(nowMs);
-      this.#parts.endTerm();
-      raft.stepDown();
+    if (waitingMs === null) return;
+    if (waitingMs === 0) {
+      raft.allowCampaign();
+      return;
     }
+
+    onEvent('disk stuck', { waitingMs: Math.round(waitingMs) });
+    if (raft.isSingleVoter) return;
+
+    raft.setTime(nowMs);
+    this.#parts.endTerm();
+    raft.stepDown();
   }
 }

@@ -1,6 +1,6 @@
 /**
- * The body of the no-op that opens a term: a checksum of the rest, and perhaps one byte. Earlier releases ignore that
- * byte.
+ * The body of the no-op that opens a term. It is a checksum of the rest, followed by an optional byte that earlier
+ * releases ignore.
  */
 import { writeU32 } from '../base/bytes.ts';
 import { crc32 } from '../base/crc.ts';
@@ -9,8 +9,8 @@ import type { AppliedEntry } from './types.ts';
 const CHECKSUM_BYTES = 4;
 
 /**
- * @param keepsOffsets after `raft recover --keep-offsets`. No command could say so in time: the no-op is the first
- * entry after the loss
+ * @param keepsOffsets true after `raft recover --keep-offsets`. A command would come too late to say so, because the
+ * no-op is the first entry after the loss
  */
 export function encodeNoop(keepsOffsets: boolean): Uint8Array {
   const body = new Uint8Array(CHECKSUM_BYTES + (keepsOffsets ? 1 : 0)).fill(1);

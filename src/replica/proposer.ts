@@ -59,14 +59,19 @@ export class Proposer {
     const term = this.#ports.leadingTerm();
     if (term === 0) return 'notLeader';
     if (!this.#ports.canPropose(log.openBytes + body.length)) return 'tooManyUncommitted';
+
     const index = log.append(type, topicId, queueId, bodyChecksum, body, term, this.#ports.logTimeMs());
     // append() closes a full group by itself. Notify Raft at once: the group's write may end before this turn does, and
     // a group that Raft does not know would stay in the log when leadership ends.
     if (log.hasClosed) this.#handOver();
     if (index === 'full') return 'tooManyUncommitted';
     if (index === 'poisoned') return 'poisoned';
-    if (!mayWait || log.openBytes >= EAGER_CLOSE_BYTES) this.hurry();
-    else if (!this.#isUrgent) this.#waitTimer ??= this.#ports.clock.setTimer(MAX_WAIT_MS, () => this.hurry());
+
+    if (!mayWait || log.openBytes >= EAGER_CLOSE_BYTES) {
+      this.hurry();
+    } else if (!this.#isUrgent) {
+      this.#waitTimer ??= this.#ports.clock.setTimer(MAX_WAIT_MS, () => this.hurry());
+    }
     return index;
   }
 
@@ -74,6 +79,7 @@ export class Proposer {
   hurry(): void {
     this.#endWait(this.#ports.log.openBytes > 0);
     if (this.#turnEndAwaited) return;
+
     this.#turnEndAwaited = true;
     this.#ports.scheduler.endOfTurn(() => {
       this.#turnEndAwaited = false;
@@ -92,10 +98,13 @@ export class Proposer {
     this.flush();
     const term = this.#ports.leadingTerm();
     if (term === 0) return 'notLeader';
+
     const body = encodeMembership(membership);
-    const index = log.append(EntryType.membership, 0, 0, membershipChecksum(body), body, term, this.#ports.logTimeMs());
+    const checksum = membershipChecksum(body);
+    const index = log.append(EntryType.membership, 0, 0, checksum, body, term, this.#ports.logTimeMs());
     if (index === 'full') return 'tooManyUncommitted';
     if (index === 'poisoned') return 'poisoned';
+
     log.closeGroup();
     this.#handOver(membership);
     return index;
@@ -104,7 +113,10 @@ export class Proposer {
   /** The commit index has advanced, which frees capacity for the next group. */
   committed(commitIndex: number): void {
     const before = this.#inFlight.length;
-    while (this.#inFlight.length > 0 && (this.#inFlight[0] as number) <= commitIndex) this.#inFlight.shift();
+    while (this.#inFlight.length > 0 && (this.#inFlight[0] as number) <= commitIndex) {
+      this.#inFlight.shift();
+    }
+
     if (this.#inFlight.length < before) this.#closeWhenDue();
   }
 
@@ -116,6 +128,7 @@ export class Proposer {
       log.discardOpen();
       return;
     }
+
     log.closeGroup();
     this.#handOver();
   }
@@ -145,7 +158,10 @@ export class Proposer {
   #closeWhenDue(): void {
     const { openBytes } = this.#ports.log;
     if (openBytes === 0 || !this.#isUrgent) return;
-    if (this.#inFlight.length >= MAX_GROUPS_IN_FLIGHT && openBytes < EAGER_CLOSE_BYTES) return;
+
+    const waitsForCommit = this.#inFlight.length >= MAX_GROUPS_IN_FLIGHT && openBytes < EAGER_CLOSE_BYTES;
+    if (waitsForCommit) return;
+
     for (const callback of this.#beforeClose.splice(0)) callback();
     this.flush();
   }

@@ -37,13 +37,16 @@ export class ReadBarriers {
       done(false);
       return;
     }
+
     this.#waiting++;
     this.#gathering.push(done);
     if (this.#gathering.length > 1) return;
+
     this.#scheduler.endOfTurn(() => {
       const reads = this.#gathering;
       this.#gathering = [];
       if (reads.length === 0) return;
+
       const context = this.#nextContext++;
       this.#rounds.set(context, { reads, index: null });
       this.#ask(context);
@@ -54,11 +57,14 @@ export class ReadBarriers {
   confirmed(context: number, index: number | null, appliedIndex: number): void {
     const round = this.#rounds.get(context);
     if (!round) return;
-    if (index === null) this.#finish(context, round, false);
-    else {
-      round.index = index;
-      this.applied(appliedIndex);
+
+    if (index === null) {
+      this.#finish(context, round, false);
+      return;
     }
+
+    round.index = index;
+    this.applied(appliedIndex);
   }
 
   applied(appliedIndex: number): void {
@@ -70,6 +76,7 @@ export class ReadBarriers {
   /** Leadership ended or the replica stops: nothing pending can be confirmed any more. */
   failAll(): void {
     for (const [context, round] of this.#rounds) this.#finish(context, round, false);
+
     const reads = this.#gathering;
     this.#gathering = [];
     this.#waiting -= reads.length;

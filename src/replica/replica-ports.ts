@@ -29,7 +29,7 @@ export interface ReplicaPorts {
   /** Among replicas that are equally fit to lead, the one with the highest priority should lead. Default 0. */
   readonly leaderPriority?: number;
   readonly electionTimeoutMs: number;
-  /** Time between two looks at a condition that has no deadline and no event. */
+  /** Time between two checks of a condition that has no deadline and no event. */
   readonly tickMs: number;
   readonly catchUpBytesPerSecond: number;
   readonly segmentBytes: number;

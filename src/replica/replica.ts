@@ -119,6 +119,7 @@ export class Replica implements ReplicaApi {
     this.id = ports.id;
     this.#ports = ports;
     const { clock, raft, links, electionTimeoutMs } = ports;
+
     this.#durable = new DurableState(ports.hardState, (error) => this.fail(error));
     this.#logClock = new LogClock(clock);
     this.#handOvers = new HandOvers({
@@ -133,11 +134,13 @@ export class Replica implements ReplicaApi {
       this.#driver.run();
     });
     this.#inSync = new InSyncWaiters(IN_SYNC_ELECTION_TIMEOUTS * ports.electionTimeoutMs);
+
     this.#streams = this.#createAppendStreams(ports);
     this.#sender = new SnapshotSender(clock, ports.snapshots, links);
     this.#snapshots = this.#createSnapshots(ports);
     this.#installer = this.#createSnapshotInstaller(ports);
     this.#applier = this.#createApplier(ports);
+
     this.#proposer = this.#createProposer(ports);
     this.#membership = this.membership();
     this.#changes = this.#createMembershipChanges(ports);
@@ -182,6 +185,7 @@ export class Replica implements ReplicaApi {
           fault = this.#driver.stepAppend(message, bytes);
           this.#maintenance.diskGiven(this.#ports.clock.monotonicMs());
         }, message.term);
+
         if (fault !== null) this.#ports.onEvent('append refused', { from: message.from, fault });
         return fault === null;
       },
@@ -198,6 +202,7 @@ export class Replica implements ReplicaApi {
         this.#streams.lost(peer);
         this.#sender.lost(peer);
         this.#installer.lost(peer);
+
         // A leader must resend what was in flight, however the link ended. For a follower only a reset is evidence that
         // the peer died.
         if (!this.#stopped && (reset || raft.role === 'leader')) {
@@ -207,8 +212,10 @@ export class Replica implements ReplicaApi {
         }
       },
     };
+
     if (this.voteFloor > 0) raft.setVoteFloor(this.voteFloor, this.voteFloorTerm);
     this.compressCommitted();
+
     this.#maintenance.ticker.tick();
     raft.hastenFirstElection();
     this.#maintenance.ticker.update();
@@ -267,9 +274,10 @@ export class Replica implements ReplicaApi {
   }
 
   whenAllInSync(index: number, done: (ok: boolean) => void): void {
-    if (this.#role.role !== 'leader') done(false);
-    else if (!this.#inSync.add(index, done)) done(false);
-    else this.#checkInSync();
+    const isWaiting = this.#role.role === 'leader' && this.#inSync.add(index, done);
+    if (isWaiting) this.#checkInSync();
+    else done(false);
+
     this.#maintenance.ticker.update();
   }
 
@@ -308,8 +316,10 @@ export class Replica implements ReplicaApi {
 
   diskBytes(fromPosition: number, toPosition: number): number {
     const { log, snapshots } = this.#ports;
-    const within = snapshots.list().filter(({ position }) => position >= fromPosition && position < toPosition);
-    return within.reduce((sum, meta) => sum + snapshots.fileBytes(meta), log.diskBytes(fromPosition, toPosition));
+    const isWithin = (position: number): boolean => position >= fromPosition && position < toPosition;
+    const within = snapshots.list().filter(({ position }) => isWithin(position));
+    const logBytes = log.diskBytes(fromPosition, toPosition);
+    return within.reduce((sum, meta) => sum + snapshots.fileBytes(meta), logBytes);
   }
 
   endPosition(): number {
@@ -351,20 +361,27 @@ export class Replica implements ReplicaApi {
    */
   async transfer(target: ReplicaId): Promise<void> {
     const { raft } = this.#ports;
-    if (raft.role !== 'leader')
+    if (raft.role !== 'leader') {
       throw new LedgerError('NOT_LEADER', 'this replica is not the leader; see `ledgermq raft status`');
+    }
+
     const to = target !== 0 ? target : this.#handOvers.best();
-    if (to === 0)
+    if (to === 0) {
       throw new LedgerError(
         'BAD_REQUEST',
         'no follower can take over the leadership now: none is connected and up to date',
       );
+    }
     if (to === this.id) return;
-    if (!this.#beginTransfer(to))
+
+    const hasBegun = this.#beginTransfer(to);
+    if (!hasBegun) {
       throw new LedgerError(
         'BAD_REQUEST',
         `replica ${to} cannot take over the leadership: it is not a voting follower that is connected`,
       );
+    }
+
     this.#driver.run();
     await this.#handOvers.commanded(to, this.#ports.tickMs);
   }
@@ -399,7 +416,10 @@ export class Replica implements ReplicaApi {
   /** Starts a leadership transfer. @returns false: this replica does not lead (any more), or a transfer is under way */
   handOver(to: ReplicaId, reason: HandOverReason | 'balance'): boolean {
     if (this.#ports.raft.role !== 'leader' || this.#stopped || this.#failed) return false;
-    if (!this.#beginTransfer(to)) return false;
+
+    const hasBegun = this.#beginTransfer(to);
+    if (!hasBegun) return false;
+
     this.#handOvers.counts[reason]++;
     this.#ports.onEvent('leadership handed over', { to, reason });
     this.#driver.run();
@@ -408,6 +428,7 @@ export class Replica implements ReplicaApi {
 
   verifyChain(request: VerifyChainRequest): Promise<VerifyChainResponse> {
     const { log, stateMachine, damages } = this.#ports;
+
     // Digests can be compared only at one index, so a follower must not stay behind.
     this.applyCommitted();
     return verifyChain(log, stateMachine, () => this.appliedIndex(), request, damages);
@@ -424,8 +445,8 @@ export class Replica implements ReplicaApi {
   }
 
   /**
-   * role() is not enough: a replica that may not campaign goes on naming a leader that has fallen silent. Raft's time
-   * stands still after a stop, which a stuck disk can make last.
+   * role() is not enough: a replica that may not campaign still names a leader that has fallen silent. After a stop,
+   * Raft's time stands still, and a stuck disk can make the stop take long.
    */
   get hasLiveLeader(): boolean {
     return !this.#stopped && !this.#failed && this.#ports.raft.hasLiveLeader;
@@ -437,6 +458,7 @@ export class Replica implements ReplicaApi {
    */
   get caughtUp(): boolean {
     this.applyCommitted();
+
     const { isVoter, confirmedIndex } = this.#ports.raft;
     if (isVoter) this.#inStepIndex ??= confirmedIndex;
     return isVoter && this.#inStepIndex !== null && this.appliedIndex() >= this.#inStepIndex;
@@ -460,21 +482,24 @@ export class Replica implements ReplicaApi {
   get voteFloor(): number {
     return this.#durable.state.voteFloor;
   }
+
   get voteFloorTerm(): number {
     return this.#durable.state.voteFloorTerm ?? 0;
   }
 
   /**
-   * The entries that this replica has acknowledged and may still have to protect end here. 0: its log lacks none of
-   * them.
+   * Lowers the vote floor to the last acknowledged entry that this replica may still have to protect.
+   * @param index 0: its log lacks no such entry, and the floor is lifted
    */
   lowerVoteFloor(index: number, term: number): void {
     if (this.#failed || this.#stopped || this.voteFloor === 0) return;
     this.#setVoteFloor(index, term);
+
     // Accepts the log's end as complete. Otherwise the next start would again miss entries that no replica has. A
     // pending write records the end by itself.
     const { log } = this.#ports;
-    if (index === 0 && log.durableIndex === log.lastIndex) log.acceptEnd().catch((error: unknown) => this.fail(error));
+    const acceptsEnd = index === 0 && log.durableIndex === log.lastIndex;
+    if (acceptsEnd) log.acceptEnd().catch((error: unknown) => this.fail(error));
   }
 
   get failed(): boolean {
@@ -486,14 +511,17 @@ export class Replica implements ReplicaApi {
   /** The log's `onDurable`. */
   onDurable(lastIndex: number, term: number): void {
     if (this.#failed || this.#stopped) return;
+
     const { log, raft } = this.#ports;
     const nowMs = this.#ports.clock.monotonicMs();
     // Tick first: a leader that was paused must step down before its own disk counts towards a quorum.
     raft.tick(nowMs);
+
     this.#maintenance.diskStored(nowMs);
     this.#durable.noteDurableEnd(log.syncedPosition);
     if (this.voteFloor > 0 && lastIndex >= this.voteFloor) this.#setVoteFloor(0, 0);
     this.#watchMembership();
+
     this.#driver.stored(lastIndex, term);
     this.#liftFloorIfCaughtUp();
   }
@@ -509,15 +537,18 @@ export class Replica implements ReplicaApi {
    */
   fail(error: unknown): void {
     if (this.#failed || this.#stopped) return;
+
     if (this.#ports.raft.role === 'leader') {
       this.#ports.raft.stepDown();
       this.#driver.run();
     }
+
     this.#failed = true;
     this.#maintenance.ticker.stop();
     this.#applier.stop();
     this.#barriers.failAll();
     this.#inSync.failAll();
+
     this.#ports.onFailed(error);
   }
 
@@ -530,6 +561,7 @@ export class Replica implements ReplicaApi {
     this.#proposer.reset();
     this.#barriers.failAll();
     this.#inSync.failAll();
+
     const { log } = this.#ports;
     await this.#installer.stop();
     await this.#snapshots.stop();
@@ -547,8 +579,11 @@ export class Replica implements ReplicaApi {
       term: () => raft.term,
       catchUpBytesPerSecond: ports.catchUpBytesPerSecond,
       send: (message) => {
-        if (message.type === 'snapshotRequest') this.#sender.send(message).catch((error: unknown) => this.fail(error));
-        else links.send(message);
+        if (message.type === 'snapshotRequest') {
+          this.#sender.send(message).catch((error: unknown) => this.fail(error));
+        } else {
+          links.send(message);
+        }
       },
       sendAppend: (message, runs) => links.sendAppend(message, runs),
       failed: (error) => this.fail(error),
@@ -629,12 +664,16 @@ export class Replica implements ReplicaApi {
       clock,
       scheduler: ports.scheduler,
       log,
-      leadingTerm: () => (raft.role === 'leader' && !this.#failed && !this.#stopped ? raft.term : 0),
+      leadingTerm: () => {
+        const leads = raft.role === 'leader' && !this.#failed && !this.#stopped;
+        return leads ? raft.term : 0;
+      },
       canPropose: (sizeBytes) => raft.canPropose(sizeBytes),
       logTimeMs: () => this.#logClock.nowMs(),
       closed: ({ meta }, membership) => {
         const nowMs = clock.monotonicMs();
         this.#maintenance.diskGiven(nowMs);
+
         raft.setTime(nowMs);
         const accepted = raft.propose(membership === null ? meta : { ...meta, membership });
         assert(accepted, `the core refused the group at ${meta.firstIndex} that the log holds`);
@@ -650,10 +689,15 @@ export class Replica implements ReplicaApi {
       clock,
       raft,
       mayChange: () => !this.#noopDue && (ports.mayChangeMembership?.() ?? false),
-      propose: (membership) => typeof this.#proposer.proposeMembership(membership) === 'number',
+      propose: (membership) => {
+        const index = this.#proposer.proposeMembership(membership);
+        return typeof index === 'number';
+      },
       wished: () => this.#maintenance.ticker.update(),
       forced: ports.forced !== undefined,
-      forcedIsKept: () => void ports.onForced?.().catch((error: unknown) => this.fail(error)),
+      forcedIsKept: () => {
+        ports.onForced?.().catch((error: unknown) => this.fail(error));
+      },
       electionTimeoutMs,
       ...memberPortsOf(links),
       onEvent: ports.onEvent,
@@ -677,7 +721,9 @@ export class Replica implements ReplicaApi {
         this.compressCommitted();
       },
       reads: (reads) => {
-        for (const read of reads) this.#barriers.confirmed(read.context, read.index, this.#applier.appliedIndex);
+        for (const { context, index } of reads) {
+          this.#barriers.confirmed(context, index, this.#applier.appliedIndex);
+        }
       },
       roleChanged: (change) => this.#roleChanged(change),
       install: (install) => this.#installer.begin(install),
@@ -708,10 +754,12 @@ export class Replica implements ReplicaApi {
   // ---- internal -----------------------------------------------------------------------------------------------------
 
   #refusalOf(type: EntryType): ProposeRefusal | null {
-    // Only batches are rejected on a full disk. Commands may use the reserve: offsets, log trims and membership changes
-    // free space.
-    if (!bringsMessages(type) || !this.#ports.log.diskFull) return this.#noopDue ? 'tooManyUncommitted' : null;
-    return this.handsOverForSpace() ? 'tooManyUncommitted' : 'diskFull';
+    // Only batches are rejected on a full disk. Commands may use the reserve, because offsets, log trims and membership
+    // changes free space.
+    const lacksSpace = bringsMessages(type) && this.#ports.log.diskFull;
+    if (lacksSpace) return this.handsOverForSpace() ? 'tooManyUncommitted' : 'diskFull';
+
+    return this.#noopDue ? 'tooManyUncommitted' : null;
   }
 
   #beginTransfer(to: ReplicaId): boolean {
@@ -732,7 +780,11 @@ export class Replica implements ReplicaApi {
   }
 
   #liftFloorIfCaughtUp(): void {
-    if (this.voteFloor !== UNKNOWN_END.voteFloor || this.#failed || !this.#catchUp.isComplete(this.#ports.raft)) return;
+    if (this.voteFloor !== UNKNOWN_END.voteFloor || this.#failed) return;
+
+    const hasCaughtUp = this.#catchUp.isComplete(this.#ports.raft);
+    if (!hasCaughtUp) return;
+
     this.#ports.onEvent('vote floor lifted', { index: this.voteFloor, to: 0 });
     this.lowerVoteFloor(0, 0);
   }
@@ -741,19 +793,22 @@ export class Replica implements ReplicaApi {
   #watchMembership(isNewest = false): void {
     const now = this.membership();
     if (now === this.#membership && !isNewest) return;
+
     this.#membership = now;
     this.#driver.reportAfter(this.#ports.onMembership?.(now));
   }
 
   #receive(step: () => void, term: number): void {
     if (this.#stopped || this.#failed) return;
+
     // Tick first: a leader that was paused must step down before it counts old answers.
     this.#ports.raft.tick(this.#ports.clock.monotonicMs());
     this.#driver.run();
-    // A message with a higher term ends this leadership. Earlier proposals belong to the old term, so Raft must get
-    // them first.
+
+    // A message with a higher term ends this leadership. Raft must first get the proposals of the old term.
     if (term > this.#ports.raft.term) this.#endTerm();
     step();
+
     this.#liftFloorIfCaughtUp();
     this.#watchMembership();
     if (this.#inSync.size > 0) this.#checkInSync();
@@ -764,28 +819,32 @@ export class Replica implements ReplicaApi {
   }
 
   #roleChanged(change: NonNullable<Effects['roleChange']>): void {
-    const led = this.#role.role === 'leader';
+    const wasLeader = this.#role.role === 'leader';
     if (change.leader !== 0 && change.leader !== this.#knownLeader) {
       this.#knownLeader = change.leader;
       this.#leaderChanges++;
     }
+
     this.#role = { role: change.role, term: change.term, leader: change.leader };
     this.#ports.onEvent('role', { role: change.role, term: change.term, leader: change.leader });
-    // The leader guards this replica's disk, which a peak could fill before the next keep-alive.
+    // The leader needs this replica's health to protect its disk, which a peak could fill before the next keep-alive.
     if (change.role !== 'leader' && change.leader !== 0) this.#ports.links.reportHealth(change.leader);
-    if (led && change.role !== 'leader') {
+
+    if (wasLeader && change.role !== 'leader') {
       this.#noopDue = false;
       this.#proposer.reset();
       this.#barriers.failAll();
       this.#inSync.failAll();
     }
-    if (change.role === 'leader' && !led) {
+
+    if (!wasLeader && change.role === 'leader') {
       this.#handOvers.restart(this.#ports.log.lastIndex);
       this.#logClock.lead(this.#ports.log.lastLogTimeMs);
       this.#proposer.reset();
       this.#noopDue = true;
       this.#appendNoop();
     }
+
     this.#ports.stateMachine.onRoleChange(this.#role);
     // This replica may lead soon, and serves no client before it has applied its log.
     this.#applier.applyCommitted();
@@ -799,6 +858,7 @@ export class Replica implements ReplicaApi {
     const body = encodeNoop(this.#ports.forced?.keepsOffsets === true);
     const index = this.#proposer.propose(EntryType.noop, 0, 0, readU32(body, 0), body);
     if (index === 'tooManyUncommitted') return;
+
     this.#noopDue = false;
     if (typeof index === 'number') this.#proposer.flush();
   }
@@ -807,8 +867,10 @@ export class Replica implements ReplicaApi {
     this.#barriers.applied(appliedIndex);
     this.#ports.onApplied?.();
     this.compressCommitted();
-    if (appliedIndex === this.#ports.raft.commitIndex)
+
+    if (appliedIndex === this.#ports.raft.commitIndex) {
       this.#snapshots.advanced(appliedIndex, logTimeMs, this.#applier.endPosition);
+    }
   }
 
   /** See Snapshots.saveNext(). */
@@ -823,6 +885,9 @@ export class Replica implements ReplicaApi {
   }
 
   #checkInSync(): void {
-    if (this.#inSync.size > 0) this.#inSync.progressed(this.#ports.raft.progress(), this.#ports.clock.monotonicMs());
+    if (this.#inSync.size === 0) return;
+
+    const { raft, clock } = this.#ports;
+    this.#inSync.progressed(raft.progress(), clock.monotonicMs());
   }
 }

@@ -18,10 +18,7 @@ export interface TickerPorts {
 export class Ticker {
   readonly #ports: TickerPorts;
   #timer: Timer | null = null;
-  /**
-   * Time of the next tick. Negative infinity while no timer may be set: before the start, within a tick and after the
-   * stop.
-   */
+  /** Time of the next tick. -Infinity while no timer may be set: before the start, in a tick and after the stop. */
   #nextMs = Number.NEGATIVE_INFINITY;
   #lastMs = 0;
   #stopped = false;
@@ -37,10 +34,12 @@ export class Ticker {
   /** Ticks at once, and sets the timer. The first call starts the ticker. */
   tick(): void {
     if (this.#stopped) return;
+
     this.#disarm();
     this.#lastMs = this.#ports.clock.monotonicMs();
     this.#ports.tick();
     if (this.#stopped) return;
+
     this.#nextMs = Number.POSITIVE_INFINITY;
     this.update();
   }
@@ -48,13 +47,18 @@ export class Ticker {
   /** Must follow every event that can make work due earlier. */
   update(): void {
     const ports = this.#ports;
-    const dueMs = Math.min(ports.dueMs(), ports.isPolling() ? this.#lastMs + ports.tickMs : Number.POSITIVE_INFINITY);
+    const deadlineMs = ports.dueMs();
+    const pollMs = ports.isPolling() ? this.#lastMs + ports.tickMs : Number.POSITIVE_INFINITY;
+    const dueMs = Math.min(deadlineMs, pollMs);
     if (dueMs >= this.#nextMs) return;
+
     this.#disarm();
     this.#nextMs = dueMs;
+
     // The deadline may have passed since it was computed, and Node's timers can fire a fraction of a millisecond early.
     // The tick then finds nothing due and sets the timer again, so a delay of 0 could spin.
-    this.#timer = ports.clock.setTimer(Math.max(1, Math.ceil(dueMs - ports.clock.monotonicMs())), () => this.tick());
+    const delayMs = Math.max(1, Math.ceil(dueMs - ports.clock.monotonicMs()));
+    this.#timer = ports.clock.setTimer(delayMs, () => this.tick());
   }
 
   stop(): void {

@@ -7,7 +7,7 @@ export const EntryType = {
   noop: 1,
   /** Raft membership; applied by the replica. */
   membership: 2,
-  /** A record batch of one topic and queue, as the client laid it out. */
+  /** A record batch of one topic and queue, as the client encoded it. */
   batch: 3,
   /** A msgpack-encoded command of the state machine. */
   command: 4,
@@ -68,8 +68,8 @@ export interface StateMachine {
    */
   startPosition(): number;
   /**
-   * Bases of the segments after that start to which the log may still be trimmed. A base never returns to it. Default:
-   * all.
+   * Bases of the segments after that start to which the log may still be trimmed. A base that has left the list never
+   * returns. Default: all bases.
    */
   trimPlaces?(): readonly number[];
   /** Serialised state at the current applied index (msgpack). Deterministic: equal states give equal bytes. */
@@ -129,7 +129,7 @@ export interface ReplicaApi extends LogReader {
   /**
    * Appends `body` to the open write group.
    * @returns the entry's index, or the reason for a refusal. The body is copied during the call.
-   * @param mayWait the entry is not worth a write of its own: the group stays open for up to 20 ms, until an urgent one
+   * @param mayWait the entry is not worth its own write: the group stays open for up to 20 ms, or until an urgent entry
    * joins it
    */
   propose(
@@ -143,15 +143,12 @@ export interface ReplicaApi extends LogReader {
   /** The proposed entries do not wait for an urgent one any longer. */
   hurry(): void;
   /**
-   * Calls back once, at the last moment at which entries can join the open write group. If that must close early, at
-   * the next one.
+   * Calls back once, at the last moment at which entries can join the open write group. If that group must close early,
+   * the call comes for the next group.
    */
   beforeGroupCloses(callback: () => void): void;
   appliedIndex(): number;
-  /**
-   * A busy follower applies committed entries up to 20 ms late. This begins to apply them during the call, for a
-   * reader.
-   */
+  /** A busy follower applies committed entries up to 20 ms late. This begins to apply them at once, for a reader. */
   applyCommitted?(): void;
   /** No entry waits to be written, committed or applied. The next entry then carries the current log time. */
   allApplied(): boolean;
