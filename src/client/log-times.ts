@@ -35,7 +35,8 @@ export class LogTimes {
     if (isEstimated && known?.isEstimated === false) return;
     // The broker read its clock between request and answer. A slow answer must not replace a better value that fits
     // into this range.
-    const [least, most] = [logTimeMs - answeredMs, logTimeMs + 1 - askedMs];
+    const least = logTimeMs - answeredMs;
+    const most = logTimeMs + 1 - askedMs;
     const fits = known !== undefined && known.offsetMs >= least && known.offsetMs <= most;
     this.#groups.set(brokerName, { offsetMs: fits ? known.offsetMs : least, isEstimated });
   }

@@ -51,7 +51,8 @@ function causeOf(thrown: unknown): unknown {
 
 function ownText(thrown: unknown): string {
   if (typeof thrown !== 'object' || thrown === null) return String(thrown);
-  const [name, message] = [fieldOf(thrown, 'name'), fieldOf(thrown, 'message')];
+  const name = fieldOf(thrown, 'name');
+  const message = fieldOf(thrown, 'message');
   if (typeof message !== 'string') return 'object';
   return typeof name === 'string' ? `${name}: ${message}` : message;
 }

@@ -102,7 +102,8 @@ export class LetterFailures {
   /** @throws LedgerError REPAIRING */
   async at(offset: number): Promise<Failure> {
     if (this.#known === null || offset < this.#known.from || offset >= this.#known.to) {
-      const [from, to] = [Math.max(0, offset + 1 - this.#perRead), offset + 1];
+      const from = Math.max(0, offset + 1 - this.#perRead);
+      const to = offset + 1;
       this.#known = { from, to, reasons: await this.#reasons.between(this.#group, from, to) };
     }
     const why = this.#known.reasons.get(offset);

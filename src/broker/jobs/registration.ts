@@ -64,7 +64,8 @@ export class WorkerRegistration {
 
   list({ from }: RequestBody<'jobQueueList'>, session: Session): Answer<'jobQueueList'> {
     const { access, state } = this.#context;
-    const [groups, viewer] = [state.groups.from(from), access.pinned(session)];
+    const groups = state.groups.from(from);
+    const viewer = access.pinned(session);
     return inSteps(function* (budget) {
       const queues: ResponseBody<'jobQueueList'>['queues'][number][] = [];
       for (const group of groups) {

@@ -271,7 +271,8 @@ async function placeIn(
   const findsDeleted = isDlqTopic(queue.topic.name);
   const units = await unitAt(queue, position, findsDeleted ? 0 : queue.logMinOffset);
   const copy = units === null ? await queue.copyOf(position) : null;
-  const [baseOffset, timeMs] = [units?.baseOffset[0] ?? copy?.baseOffset, units?.logTimeMs[0] ?? copy?.logTimeMs];
+  const baseOffset = units?.baseOffset[0] ?? copy?.baseOffset;
+  const timeMs = units?.logTimeMs[0] ?? copy?.logTimeMs;
   if (baseOffset === undefined || timeMs === undefined) return null;
   if (baseOffset + distance < queue.minOffset && !findsDeleted) return null;
   return { queue, offset: baseOffset + distance, timeMs };

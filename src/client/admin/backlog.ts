@@ -118,8 +118,14 @@ function queueLags(brokerName: string, { queues, logTimeMs }: GroupLagResponse):
     ...queue,
     brokerName,
     committedOffset: committedOffset < 0 ? null : committedOffset,
-    ageMs: queue.lag === 0 ? 0 : oldestTimeMs < 0 ? null : Math.max(0, logTimeMs - oldestTimeMs),
+    ageMs: ageMsOf(queue.lag, oldestTimeMs, logTimeMs),
   }));
+}
+
+function ageMsOf(lag: number, oldestTimeMs: number, logTimeMs: number): number | null {
+  if (lag === 0) return 0;
+  if (oldestTimeMs < 0) return null;
+  return Math.max(0, logTimeMs - oldestTimeMs);
 }
 
 /**
@@ -184,9 +190,10 @@ export async function resetOffsets(
       for (const result of settled) if (result.status === 'rejected') throw result.reason;
     }
   });
-  const queues = done.toSorted((a, b) =>
-    a.brokerName === b.brokerName ? a.queueId - b.queueId : a.brokerName < b.brokerName ? -1 : 1,
-  );
+  const queues = done.toSorted((a, b) => {
+    if (a.brokerName === b.brokerName) return a.queueId - b.queueId;
+    return a.brokerName < b.brokerName ? -1 : 1;
+  });
   return { queues, failed: [...placed.failed, ...failed] };
 }
 

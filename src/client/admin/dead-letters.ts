@@ -444,7 +444,8 @@ export class DeadLetters {
   }
 
   async #marks(brokerName: string, messages: readonly ReceivedMessage[]): Promise<Notes> {
-    const [first, last] = [messages[0], messages.at(-1)];
+    const first = messages[0];
+    const last = messages.at(-1);
     if (first === undefined || last === undefined) return { marks: new Map(), reasons: new Map(), deletedBefore: 0 };
     const request = { group: this.group, from: first.offset, to: last.offset + 1 };
     const {

@@ -197,10 +197,8 @@ export class GroupControlAdmin {
       [...new Set(named)].filter((name) => !names.includes(name)),
       askEach,
     );
-    const [answers, failed] = [
-      [...known.answers, ...further.answers],
-      [...known.failed, ...further.failed],
-    ];
+    const answers = [...known.answers, ...further.answers];
+    const failed = [...known.failed, ...further.failed];
     return {
       done: answers.map(({ brokerName }) => brokerName),
       failed,

@@ -52,7 +52,8 @@ export class JobRemoval {
   /** @throws LedgerError of a broker group, if none answers the first step */
   async run(): Promise<RemovedJobs> {
     const failed: FailedGroup[] = [];
-    let [removed, running] = [0, 0];
+    let removed = 0;
+    let running = 0;
     let isLowerBound = false;
     let places: readonly RemovalPlace[] | undefined;
     do {

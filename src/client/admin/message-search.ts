@@ -216,10 +216,15 @@ function merged(brokerNames: readonly string[], answers: readonly Answered[], ma
     if (own.length > 0) return { brokerName, status: 'truncated' };
     return { brokerName, status: taken.some(({ answer }) => answer.brokerName === brokerName) ? 'found' : 'notFound' };
   });
-  const has = (status: SearchStatus): boolean => groups.some((group) => group.status === status);
-  const status = has('failed') ? 'failed' : has('truncated') ? 'truncated' : taken.length > 0 ? 'found' : 'notFound';
+  const status = overallStatus(groups, taken.length);
   const next = unfinished.some(({ error }) => error === null) ? cursorOf(unfinished) : null;
   return { status, found: taken.map(({ hit }) => hit.found), groups, next };
+}
+
+function overallStatus(groups: KeySearchResult['groups'], foundCount: number): SearchStatus {
+  if (groups.some(({ status }) => status === 'failed')) return 'failed';
+  if (groups.some(({ status }) => status === 'truncated')) return 'truncated';
+  return foundCount > 0 ? 'found' : 'notFound';
 }
 
 function byName(a: Answered, b: Answered): number {

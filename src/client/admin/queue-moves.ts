@@ -22,7 +22,8 @@ export async function jobQueuesAt(port: GroupPort, brokerName: string, timeoutMs
       const { queues, next }: ResponseBody<'jobQueueList'> = (
         await port.askLeader(brokerName, Op.jobQueueList, { from }, timeoutMs)
       ).body;
-      [rows, from] = [rows.concat(queues), next];
+      rows = rows.concat(queues);
+      from = next;
     }
   } catch (error) {
     if (!isFromOlderBroker(error)) throw error;

@@ -53,9 +53,12 @@ export async function replicasOf(
   const missing = brokers.flatMap(({ brokerName }) => missingOf(brokerName, views));
   // Refresh the routes, so that the next call finds replicas that have returned.
   if (missing.length > 0) core.router.suspect();
-  return [...views, ...missing].sort((a, b) =>
-    a.brokerName === b.brokerName ? a.replicaId - b.replicaId : a.brokerName < b.brokerName ? -1 : 1,
-  );
+  return [...views, ...missing].sort(byGroupAndId);
+}
+
+function byGroupAndId(a: ReplicaView, b: ReplicaView): number {
+  if (a.brokerName === b.brokerName) return a.replicaId - b.replicaId;
+  return a.brokerName < b.brokerName ? -1 : 1;
 }
 
 /**

@@ -136,7 +136,10 @@ function verdictAnywhere(
 ): Verdict {
   // Of two equally specific entries the first Allow or the last Deny decides. That must be one for all addresses, if
   // there is one.
-  const order = ({ sources, effect }: Permission): number => (sources.length > 0 ? 1 : effect === 'Allow' ? 0 : 2);
+  const order = ({ sources, effect }: Permission): number => {
+    if (sources.length > 0) return 1;
+    return effect === 'Allow' ? 0 : 2;
+  };
   const sorted = [...entries].sort((a, b) => order(a) - order(b));
   const anywhere = sorted.map((entry): Permission => ({ ...entry, sources: [] }));
   const { allowed, index } = new PermissionRules(anywhere).verdict(kind, name, action, '');

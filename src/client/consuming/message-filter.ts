@@ -112,4 +112,7 @@ export function filterHash(filters: ReadonlyMap<string, MessageFilter | null>): 
   return said.length === 0 ? 0 : crc32(Buffer.from(said.sort(byText).join('\n'))) || 1;
 }
 
-const byText = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0);
+function byText(a: string, b: string): number {
+  if (a < b) return -1;
+  return a > b ? 1 : 0;
+}

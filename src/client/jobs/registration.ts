@@ -221,9 +221,14 @@ export class Registration {
     this.#refusal = failed.find(({ error }) => !isUnreached(error) && !isMissing(error))?.error;
     const isRefused =
       this.#marking.refusal === null && unreached.length === 0 && !failed.every(({ error }) => isMissing(error));
-    this.#againMs =
-      io.clock.monotonicMs() + (this.#isComplete ? AGAIN_MS.done : isRefused ? AGAIN_MS.refused : AGAIN_MS.unreached);
+    this.#againMs = io.clock.monotonicMs() + this.#pauseMs(isRefused);
     return failed;
+  }
+
+  /** The time from the attempt that has just ended to its repetition. */
+  #pauseMs(isRefused: boolean): number {
+    if (this.#isComplete) return AGAIN_MS.done;
+    return isRefused ? AGAIN_MS.refused : AGAIN_MS.unreached;
   }
 
   #hold<T>(timeoutMs: number, action: () => Promise<T>): Promise<T> {
@@ -252,7 +257,8 @@ export class Registration {
 
   #refresh(): void {
     const { io, router } = this.#core;
-    const [known, registered] = [router.topic(this.names.topic)?.route, this.#route];
+    const known = router.topic(this.names.topic)?.route;
+    const registered = this.#route;
     const hasChanged = known?.topicId !== registered?.topicId || known?.version !== registered?.version;
     const nowMs = io.clock.monotonicMs();
     if (this.#attempt !== null || !(nowMs >= this.#againMs || (hasChanged && this.#isComplete))) return;

@@ -132,12 +132,16 @@ export class PopFetcher {
     }
   }
 
-  #mayPop({ source, flow, pops, shares, isResting }: Feed): boolean {
-    const { ordered } = this.#settings;
+  #mayPop(feed: Feed): boolean {
+    if (feed.isResting || feed.pops >= this.#maxPops(feed)) return false;
+    return (this.#settings.ordered ? this.#handlers.freeHandlers : this.#handlers.wanted) > this.#claimed;
+  }
+
+  #maxPops({ source, flow, shares }: Feed): number {
+    if (flow === 'idle' || this.#settings.ordered) return 1;
+    if (flow !== 'backlog') return shares.count;
     // Under a limit nothing is fetched ahead, so each handler that ends must pop at once.
-    const maxPops = flow !== 'backlog' ? shares.count : source.receipts.acks.frees === 'place' ? MAX_POPS : NEAR_POPS;
-    if (isResting || pops >= (flow === 'idle' || ordered ? 1 : maxPops)) return false;
-    return (ordered ? this.#handlers.freeHandlers : this.#handlers.wanted) > this.#claimed;
+    return source.receipts.acks.frees === 'place' ? MAX_POPS : NEAR_POPS;
   }
 
   /** @param backlogs number of sources that have one */

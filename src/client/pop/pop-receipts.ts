@@ -83,7 +83,8 @@ export class PopReceipts {
     forMs: number,
     controls?: ControlsNotice,
   ): Promise<void> {
-    const [group, topic] = [this.#group, this.#topic];
+    const group = this.#group;
+    const topic = this.#topic;
     const request = { group, topic, queueId, checkpoint, offset, forMs };
     const { body } = await this.ask(Op.popBackOff, request).catch(throwAsFeatureLevel);
     // With an order, the message itself holds its key back.

@@ -122,7 +122,10 @@ export class PopSource {
     const reply = await answer.catch(async (error: unknown) => {
       const { code } = error as LedgerError;
       if (code === 'TOPIC_NOT_FOUND' || code === 'QUEUE_NOT_FOUND') this.#from = 'first';
-      if (code === 'GROUP_MODE_CONFLICT') [this.#isKnown, this.#wasRefused] = [false, true];
+      if (code === 'GROUP_MODE_CONFLICT') {
+        this.#isKnown = false;
+        this.#wasRefused = true;
+      }
       if (code === 'DEADLINE_EXCEEDED')
         this.#maxBytes = Math.min(maxBytes, Math.max(MIN_POP_BYTES, Math.floor(maxBytes / 2)));
       // A broker group that joins a topic may learn of it later than the clients, and one that leaves it earlier.
@@ -144,7 +147,8 @@ export class PopSource {
     const { controls } = body;
     acks.hasRanges = body.hasRanges === true;
     const isOrdered = this.#request.ordered || this.#isByKey || controls?.order !== undefined;
-    acks.frees = controls?.isLimited === true ? 'place' : isOrdered ? 'order' : 'nothing';
+    if (controls?.isLimited === true) acks.frees = 'place';
+    else acks.frees = isOrdered ? 'order' : 'nothing';
     const popped: PoppedMessage[] = [];
     let at = 0;
     for (const delivery of [body, ...(body.more ?? [])]) {
@@ -152,8 +156,12 @@ export class PopSource {
       for (const { sizeBytes } of delivery.batches) at += sizeBytes;
     }
     if (body.isolate === true) for (const { delivery } of popped) delivery.mustIsolate = true;
-    if (body.rate !== undefined)
-      for (const { delivery } of popped) [delivery.isCharged, delivery.rateCostMs] = [true, body.rate.costMs];
+    if (body.rate !== undefined) {
+      for (const { delivery } of popped) {
+        delivery.isCharged = true;
+        delivery.rateCostMs = body.rate.costMs;
+      }
+    }
     // A handler may keep one of them for a long time.
     detachFew(popped, raw.length);
     return popped;

@@ -315,7 +315,7 @@ export class ProducerCore {
     checkFields(message, this.tagCheck);
     if (!this.#topics.has(message.topic)) checkSendTopicName(message.topic);
     const { tag, keys, properties, body, orderingKey } = message;
-    const list = properties === undefined ? (tracing === null ? undefined : []) : propertyList(properties);
+    const list = userPropertiesOf(properties, tracing !== null);
     const bytes = bytesOf(body);
     const ofJob = (message as JobMessage)[JOB_PROPERTIES];
     const reserved = withDedupProperties(message, ofJob === undefined ? given : [...given, ...ofJob]);
@@ -642,3 +642,9 @@ function laneOf(
 }
 
 function nothing(): void {}
+
+/** A traced message has a list even without properties, because its trace context is added to that list. */
+function userPropertiesOf(properties: Message['properties'], isTraced: boolean): PropertyList | undefined {
+  if (properties !== undefined) return propertyList(properties);
+  return isTraced ? [] : undefined;
+}

@@ -108,7 +108,8 @@ export class ProducerPool {
 function isSame(a: object, b: object): boolean {
   const names = Object.keys(a) as (keyof typeof a)[];
   return names.every((name) => {
-    const [one, other] = [a[name] as unknown, b[name] as unknown];
+    const one: unknown = a[name];
+    const other: unknown = b[name];
     return (
       name === 'messageQueueSelector' ||
       Object.is(one, other) ||

@@ -16,9 +16,10 @@ export function configuredQueues(route: TopicRoute): MessageQueue[] {
 
 /** All queues of a topic in the same order, including those of drained groups, which still have messages. */
 export function queuesOf(route: TopicRoute): MessageQueue[] {
-  const placement = [...route.placement].sort((a, b) =>
-    a.brokerName < b.brokerName ? -1 : a.brokerName > b.brokerName ? 1 : 0,
-  );
+  const placement = [...route.placement].sort((a, b) => {
+    if (a.brokerName === b.brokerName) return 0;
+    return a.brokerName < b.brokerName ? -1 : 1;
+  });
   return placement.flatMap(({ brokerName, queues }) =>
     Array.from({ length: queues }, (_, queueId) => ({ topic: route.topic, brokerName, queueId })),
   );

@@ -38,7 +38,9 @@ export function encodeAfter(
   if (jobs.length > MAX_AFTER_JOBS)
     throw new LedgerError('BAD_REQUEST', `after can name ${MAX_AFTER_JOBS} jobs, not ${jobs.length}: ${remedy}`);
   const open = new Map<string, { readonly number: number; low: number }>();
-  const [runs, runOfJob, distances] = [[] as Run[], [] as number[], [] as number[]];
+  const runs: Run[] = [];
+  const runOfJob: number[] = [];
+  const distances: number[] = [];
   for (const job of jobs) {
     const { topic, resultGroup, brokerName, queueId, msgId } = job;
     const { low } = parseMessageId(msgId);

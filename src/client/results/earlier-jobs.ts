@@ -55,7 +55,10 @@ export class EarlierJobs {
   async look(notes: WaitNotes): Promise<boolean> {
     const { jobs, runsAfterFailures } = this.#list;
     const last = waitNoteOf(await notes.read());
-    if (last?.jobs === jobs.length) [this.#ended, this.#finished] = [last.ended, last.finished];
+    if (last?.jobs === jobs.length) {
+      this.#ended = last.ended;
+      this.#finished = last.finished;
+    }
     const skipsFailures = this.#ended > this.#finished;
     try {
       await this.#advance(this.#ended);
@@ -85,7 +88,9 @@ export class EarlierJobs {
 
   async #note(last: WaitNote | null, notes: WaitNotes): Promise<void> {
     const { jobs } = this.#list;
-    const [ended, finished, atMs] = [this.#ended, this.#finished, notes.nowMs()];
+    const ended = this.#ended;
+    const finished = this.#finished;
+    const atMs = notes.nowMs();
     const isCurrent = last?.ended === ended && last.finished === finished && atMs - last.atMs < REWRITE_MS;
     // A job that never had to wait needs no note.
     if (isCurrent || (last === null && ended === jobs.length)) return;

@@ -25,7 +25,10 @@ export interface TaggedJobs<Kinds = unknown> {
  * Gives each tag of a job queue the types of its data and its result. Pass the result to client.jobs(). Only the
  * compiler checks them.
  *
- *     const Mails = defineJobs<{ welcome: { data: { to: string } }; receipt: { data: Order; result: string } }>('mails');
+ *     const Mails = defineJobs<{
+ *       welcome: { data: { to: string } };
+ *       receipt: { data: Order; result: string };
+ *     }>('mails');
  *
  * @throws LedgerError BAD_NAME
  */

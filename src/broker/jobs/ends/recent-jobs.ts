@@ -74,7 +74,9 @@ export class RecentJobs {
 
   /** Apply has appended a batch to its queue. */
   stored(queue: QueueState, batch: Uint8Array, baseOffset: number): void {
-    const [high, low, count] = [batchIdHigh(batch, 0), batchIdLow(batch, 0), batchCount(batch, 0)];
+    const high = batchIdHigh(batch, 0);
+    const low = batchIdLow(batch, 0);
+    const count = batchCount(batch, 0);
     for (let i = 0; i < count; i++) {
       const group = propertyOf(batch, i, Property.keepResult);
       if (group === undefined || !this.#state.notes.isMarked(group, queue.topic.id)) continue;

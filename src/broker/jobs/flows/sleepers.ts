@@ -120,7 +120,8 @@ export class Sleepers {
     const { replica, state } = this.#parts.context;
     const { checkpoint, watch } = sleeper;
     const { group, topicId, queueId } = sleeper.queue;
-    const [stored, popped] = [state.topics.queue(topicId, queueId), state.pop.queue(group, topicId, queueId)];
+    const stored = state.topics.queue(topicId, queueId);
+    const popped = state.pop.queue(group, topicId, queueId);
     const nowMs = replica.logTimeMs();
     // With order by key, an unfinished part with the job's own key is behind it, and would never run. The look reports
     // that.

@@ -67,7 +67,8 @@ export function noteExpired(context: BrokerContext, group: string, topicId: numb
 
 export function noteProgress(context: BrokerContext, group: string, topicId: number, msgId: string): void {
   const { awaited } = context.observations.attempts;
-  const [key, nowMs] = [jobKeyOf(group, msgId), context.clock.monotonicMs()];
+  const key = jobKeyOf(group, msgId);
+  const nowMs = context.clock.monotonicMs();
   attemptsOf(context, group, topicId).progressMs = nowMs;
   if (awaited.has(key)) awaited.set(key, nowMs);
 }

@@ -129,7 +129,7 @@ export function* readQueue(sources: HealthSources, group: GroupState, topic: Top
     consumers,
     sealed,
     crashes: crashes.description(),
-    heldBy: pause !== null ? 'pause' : isLimited ? 'limit' : heldByKeys > 0 ? 'keyLimit' : undefined,
+    heldBy: heldByOf(pause !== null, isLimited, heldByKeys),
     hasLimit: [share?.limit, share?.limit.perKey].some(
       (limit) => limit !== undefined && limit.messages + limit.concurrency > 0,
     ),
@@ -137,6 +137,12 @@ export function* readQueue(sources: HealthSources, group: GroupState, topic: Top
     awaitedProgressMs: stuckSchedules.progressMsIn(topic.id, group.name),
     pause,
   };
+}
+
+function heldByOf(isPaused: boolean, isLimited: boolean, heldByKeys: number): Reading['heldBy'] {
+  if (isPaused) return 'pause';
+  if (isLimited) return 'limit';
+  return heldByKeys > 0 ? 'keyLimit' : undefined;
 }
 
 /** Counts the messages that a stream has finished since the last call. */
@@ -190,14 +196,16 @@ function* countJobs(
   );
   for (const queue of topic.queues) {
     if (state.topics.queue(topic.id, queue.queueId) !== queue) break;
-    const [popped, logTimeMs] = [state.pop.queue(group.name, topic.id, queue.queueId), replica.logTimeMs()];
+    const popped = state.pop.queue(group.name, topic.id, queue.queueId);
+    const logTimeMs = replica.logTimeMs();
     sum.arrived += queue.nextOffset;
     sum.unfinished += lagOf(group, queue, state);
     if (popped !== undefined) {
       sum.heldByKeys += countHeldByKeys(queue, popped, logTimeMs);
       blocked.add(popped, queue, logTimeMs, state.pop.room);
       for (const checkpoint of popped.checkpoints.values()) {
-        const [jobState, left] = [stateOfCheckpoint(checkpoint, logTimeMs), checkpoint.leftFrom(queue.minOffset)];
+        const jobState = stateOfCheckpoint(checkpoint, logTimeMs);
+        const left = checkpoint.leftFrom(queue.minOffset);
         crashes?.add(checkpoint, queue, logTimeMs);
         const isDue = checkpoint.invisibleUntilMs <= logTimeMs;
         if (jobState !== 'waiting') sum[isDue ? 'dueRetries' : jobState] += left;

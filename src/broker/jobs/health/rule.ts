@@ -112,8 +112,9 @@ export function possibleHoldOf(now: Reading): Hold | null {
 
 /** In a quiet queue, a new leader would need minutes to see a streak again. So it goes on until a job is finished. */
 export function assumeStreak({ attempts, sample }: Reading, kind: Trouble): void {
-  const streak = kind === 'failing' ? attempts.failures : kind === 'postponed' ? attempts.postponements : null;
-  if (attempts.finished === 0) streak?.add(MANY_JOBS, sample.atMs);
+  if (attempts.finished !== 0) return;
+  if (kind === 'failing') attempts.failures.add(MANY_JOBS, sample.atMs);
+  else if (kind === 'postponed') attempts.postponements.add(MANY_JOBS, sample.atMs);
 }
 
 /** A worker that fails every job, while another one finishes jobs. That one may fail some, too. */
@@ -153,7 +154,8 @@ function isExpiring({ sample, attempts }: Reading, before: Sample, leastJobs: nu
 function backlogTrouble(reading: Reading, earlier: readonly Sample[], rises: number): 'stalled' | 'behind' | null {
   const { sample: now, hasLanes, isStream } = reading;
   const backlog = earlier.slice(earlier.findLastIndex(({ ready }) => ready === 0) + 1);
-  const [first, last] = [backlog[0], backlog.at(isStream ? -RECENT_STEPS : -1)];
+  const first = backlog[0];
+  const last = backlog.at(isStream ? -RECENT_STEPS : -1);
   // A busy queue has ready jobs at any moment. They are a backlog only if some have waited for a whole step.
   // Those of a stream may be running, and get more time.
   if (first === undefined || last === undefined || now.ready === 0 || now.moved - last.moved >= last.ready) return null;

@@ -64,7 +64,8 @@ export function nextVerdict(
   found: Readonly<Record<'fault' | 'hold', Trouble | null>>,
   nowMs: number,
 ): Verdict {
-  const [fault, hold] = [continued(before.fault, found.fault, nowMs), continued(before.hold, found.hold, nowMs)];
+  const fault = continued(before.fault, found.fault, nowMs);
+  const hold = continued(before.hold, found.hold, nowMs);
   const shown = [
     found.fault !== null && before.fault !== null && fault,
     found.hold !== null && hold && nowMs - hold.sinceMs >= HELD_MS && hold,

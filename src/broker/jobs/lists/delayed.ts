@@ -53,6 +53,13 @@ export async function* delayedJobs(
   }
 }
 
+/** The lowest log position that is wanted among the timers that are due at the very time of a place. */
+function firstPositionOf(order: number, rest: readonly number[]): number {
+  if (order === Order.byId) return 0;
+  if (order === Order.byPosition) return rest[0] ?? 0;
+  return Number.POSITIVE_INFINITY;
+}
+
 /** Reads the levels first: a timer that is moved meanwhile goes to the end of a bucket. */
 async function earliestTimers(
   { context }: Scope,
@@ -62,12 +69,12 @@ async function earliestTimers(
   const { levels, wheel } = state.timers;
   const walk = { scheduler, unitsPerRead: PER_PASS };
   const earliest = new Earliest<Timer>(PER_PASS);
-  const fromPosition =
-    order === Order.byId ? 0 : order === Order.byPosition ? (rest[0] ?? 0) : Number.POSITIVE_INFINITY;
+  const fromPosition = firstPositionOf(order, rest);
   const isWanted = (dueMs: number, position: number): boolean =>
     (dueMs > fromMs || (dueMs === fromMs && position >= fromPosition)) && earliest.mayKeep(dueMs);
   for (let level = 1; level <= levels.count; level++) {
-    const [queue, waitMs] = [levels.known(level), levels.waitMs(level)];
+    const queue = levels.known(level);
+    const waitMs = levels.waitMs(level);
     if (queue === undefined || levels.pending(level) === 0) continue;
     const offset = Math.max(await queue.offsetAtTime(Math.max(0, fromMs - waitMs)), levels.delivered(level));
     let read = 0;

@@ -44,11 +44,9 @@ export class Removals {
     const { changes } = relocated;
     for (let at = 0; at < jobs.length; at += PER_ENTRY) {
       const piece = jobs.slice(at, at + PER_ENTRY);
-      await (state === 'delayed'
-        ? this.#cancel(piece)
-        : state === 'deadLetter'
-          ? this.#delete(piece)
-          : this.#skip(piece));
+      if (state === 'delayed') await this.#cancel(piece);
+      else if (state === 'deadLetter') await this.#delete(piece);
+      else await this.#skip(piece);
     }
     return { removed: this.#removed, mayHaveMissed: this.#hasMetDelivered && relocated.changes !== changes };
   }

@@ -65,7 +65,8 @@ export class WorkerGroups implements StateTable, CommandHandler<typeof WORKER_CO
 
   #register({ group: name, topicId, begin }: CommandOf<'workersRegister'>): ErrorCode | null {
     const { beginnings, groups, topics } = this.#tables;
-    const [group, topic] = [groups.named(name), topics.withId(topicId)];
+    const group = groups.named(name);
+    const topic = topics.withId(topicId);
     if (topic === undefined) return 'TOPIC_NOT_FOUND';
     if (isClaimed(group)) return 'GROUP_MODE_CONFLICT';
     if (begin === 'alone' && this.isSecond(name, topic)) return 'SECOND_GROUP';
