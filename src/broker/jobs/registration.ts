@@ -45,19 +45,22 @@ export class WorkerRegistration {
     checkUserGroupName(group);
     const topic = state.topics.named(request.topic);
     if (topic === undefined) throw topicNotFound(request.topic);
-    // Before the permission: a user who may only send needs no warning then.
+
+    // This comes before the permission check, so a user who may only send gets no warning for a registered group.
     if (state.workerGroups.isRegistered(group, topic)) return { isKnown: true, isRegistered: true };
     access.check(session, 'jobQueueRegister', [{ kind: 'Group', name: group, actions: bitsOf(['Sub', 'Create']) }]);
+
     const isKnown = readsTopic(state.groups.named(group), topic);
-    if (begin === 'alone' && state.workerGroups.isSecond(group, topic)) throw this.#secondGroup(session, group, topic);
+    const isUnwantedSecond = begin === 'alone' && state.workerGroups.isSecond(group, topic);
+    if (isUnwantedSecond) throw this.#secondGroup(session, group, topic);
     if (isTrial) return { isKnown, isRegistered: false };
+
     const error = await new Promise<ErrorCode | null>((done) =>
       this.#commands.propose({ type: 'workersRegister', group, topicId: topic.id, begin }, done),
     );
-    if (error !== null)
-      throw error === 'SECOND_GROUP'
-        ? this.#secondGroup(session, group, topic)
-        : refusalError(this.#context, error, request);
+    if (error === 'SECOND_GROUP') throw this.#secondGroup(session, group, topic);
+    if (error !== null) throw refusalError(this.#context, error, request);
+
     metrics.event('job queue register', { topic: topic.name, group, begin, ...requester(session) });
     return { isKnown, isRegistered: true };
   }
@@ -66,44 +69,50 @@ export class WorkerRegistration {
     const { access, state } = this.#context;
     const groups = state.groups.from(from);
     const viewer = access.pinned(session);
+
     return inSteps(function* (budget) {
       const queues: ResponseBody<'jobQueueList'>['queues'][number][] = [];
       for (const group of groups) {
         if (budget.shouldYield(1 + group.offsets.size)) yield;
-        if (!state.workerGroups.has(group.name) || isClaimed(group) || !access.seesGroup(viewer, group.name)) continue;
+        const isOfWorkers = state.workerGroups.has(group.name) && !isClaimed(group);
+        if (!isOfWorkers || !access.seesGroup(viewer, group.name)) continue;
         if (queues.length >= PART_ROWS) return { queues, next: group.name };
-        for (const id of new Set(Array.from(group.offsets.keys(), topicIdOf))) {
+
+        const topicIds = new Set(Array.from(group.offsets.keys(), topicIdOf));
+        for (const id of topicIds) {
           const topic = state.topics.withId(id);
           if (topic === undefined || topic.internal || !access.seesTopic(viewer, topic.name)) continue;
-          queues.push({
-            topic: topic.name,
-            group: group.name,
-            isRegistered: state.workerGroups.isRegistered(group.name, topic),
-          });
+
+          const isRegistered = state.workerGroups.isRegistered(group.name, topic);
+          queues.push({ topic: topic.name, group: group.name, isRegistered });
         }
       }
       return { queues };
     });
   }
 
-  /**
-   * Called before each pop. Warns a worker of this project's client that begins a second group without saying where.
-   */
+  /** Called before each pop. Warns a worker of our own client that begins a second group without saying where. */
   popping(session: Session, { group, topic: name, young, consumer }: PopRequest): void {
     const { leadership, state } = this.#context;
     this.#seen(group);
+
     if (young !== true || consumer?.kind !== 'handler' || consumer.id !== undefined || !leadership.ready) return;
     const topic = state.topics.named(name);
     if (topic === undefined || !state.workerGroups.isSecond(group, topic)) return;
+
     const text = `${this.#othersText(session, topic)}. The new group ${group} gets each job, too, also those that are finished. Check its name, or set consumeFromWhere`;
     session.push(PushKind.groupWarning, { group, topic: name, text });
   }
 
-  /** For a group that began in an earlier release, or as a stream. A new one is noted with its start offsets. */
+  /**
+   * Records that a group has workers, if it began in an earlier release or as a stream. A new group is recorded
+   * together with its start offsets.
+   */
   #seen(group: string): void {
     const { leadership, state } = this.#context;
     if (state.workerGroups.has(group) || state.featureLevel < LevelOf.workerGroups || !leadership.ready) return;
     if (state.groups.named(group)?.members.size !== 0 || this.#proposed.has(group)) return;
+
     this.#proposed.add(group);
     this.#commands.propose({ type: 'workersSeen', group }, () => this.#proposed.delete(group));
   }

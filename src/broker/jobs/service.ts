@@ -30,8 +30,8 @@ import { type Sighting, type Trace, Tracer, type TracerParts } from './trace.ts'
 /** Requests that read the log at a time. Clients repeat the others. */
 const MAX_RUNNING = 256;
 /**
- * A worker has a job with `after` for a moment whenever it looks at the earlier ones. A removal waits for that, with
- * these pauses.
+ * A job with `after` is in progress for a moment whenever a worker looks at the jobs before it. A removal waits for
+ * the end of that look, with pauses that double from the first value to the last.
  */
 const FIRST_LOOK_MS = 15;
 const LAST_LOOK_MS = 240;
@@ -79,6 +79,7 @@ export class JobService {
     this.#tracer = new Tracer(parts);
     this.#states = new JobStates(parts.context, parts.pops.registry);
     this.#readership = new Readership(parts.context, parts.pops.registry);
+
     const notes = new NoteReader(parts);
     this.ends = new EndService({
       ...parts,
@@ -101,15 +102,19 @@ export class JobService {
       const groups =
         group === '' ? await scheduler.run(this.#readership.groupsOf(topic, viewer), { priority: 'request' }) : [group];
       const listed = groups.slice(0, MAX_JOB_GROUPS);
+
       const { trace, traced } = await this.#tracer.follow(topic, parseMessageId(id), listed, (trace) => ({
         trace,
         traced: listed.map((each) => this.#states.of(each, trace)),
       }));
       const states = await Promise.all(traced.map((state) => this.#withResult(trace, id, state)));
-      if (trace.sightings.length === 0 && states.every(({ state }) => state !== 'finished') && trace.isComplete)
-        return { hasMore: false };
-      if (group !== '' && !states.every(({ state }) => STATES_WITHOUT_READING.has(state)))
-        this.#readership.checkReads(group, topic);
+
+      const leftNoTrace = trace.sightings.length === 0 && states.every(({ state }) => state !== 'finished');
+      if (leftNoTrace && trace.isComplete) return { hasMore: false };
+
+      const mustRead = group !== '' && !states.every(({ state }) => STATES_WITHOUT_READING.has(state));
+      if (mustRead) this.#readership.checkReads(group, topic);
+
       const explained: NotedState[] = [];
       for (const { failurePosition, ...state } of states) {
         // An error may quote its message.
@@ -117,23 +122,25 @@ export class JobService {
         const failure = mayRead && (await failureAt(this.#parts, failurePosition));
         const letter = (mayRead || access.mayReadLetters(viewer, state.group)) && state.letter;
         const ofLetter = letter && (await new LetterFailures(this.#parts, state.group).at(letter.offset));
+
         const wait = mayRead && state.state === 'waiting' ? await this.flows.noteOf(trace, state.group) : undefined;
-        explained.push({
-          ...state,
-          ...ofLetter,
-          ...failure,
-          ...(mayRead && (await this.notes.of(topic, id, state, wait))),
-        });
+        const notes = mayRead && (await this.notes.of(topic, id, state, wait));
+        explained.push({ ...state, ...ofLetter, ...failure, ...notes });
       }
+
       return { groups: explained, hasMore: groups.length > MAX_JOB_GROUPS };
     });
   }
 
   async #withResult(trace: Trace, id: string, job: State & JobState): Promise<State & JobState> {
     const { group } = job;
-    const hasResult = async (): Promise<boolean> =>
-      (await this.notes.read({ topic: trace.topic.name, group, id, kind: 'result' })).json !== undefined;
-    return { group, ...(await stateByResult(this.#parts.context, trace, group, job, hasResult)) };
+    const hasResult = async (): Promise<boolean> => {
+      const { json } = await this.notes.read({ topic: trace.topic.name, group, id, kind: 'result' });
+      return json !== undefined;
+    };
+
+    const state = await stateByResult(this.#parts.context, trace, group, job, hasResult);
+    return { group, ...state };
   }
 
   /** @throws LedgerError TOPIC_NOT_FOUND, BUSY, REPAIRING */
@@ -143,12 +150,8 @@ export class JobService {
 
   /** Whether the group will certainly not get the message again by itself. @throws as Tracer.follow() */
   hasEnded(topic: TopicState, id: string, group: string): Promise<boolean> {
-    return this.#tracer.follow(
-      topic,
-      parseMessageId(id),
-      [],
-      (trace) => trace.isComplete && !isUnfinished(this.#states.of(group, trace)),
-    );
+    const showsEnd = (trace: Trace): boolean => trace.isComplete && !isUnfinished(this.#states.of(group, trace));
+    return this.#tracer.follow(topic, parseMessageId(id), [], showsEnd);
   }
 
   /**
@@ -165,8 +168,9 @@ export class JobService {
           const code = error instanceof LedgerError ? error.code : null;
           // Its delay has ended since the search, so it is in its queue now.
           if (code === 'ALREADY_DELIVERED') return this.#remove(topic, job);
-          if (code !== 'JOB_RUNNING' || waitMs > LAST_LOOK_MS || !state.notes.isMarked(job.group, topic.id))
-            throw error;
+
+          const mayBeLook = code === 'JOB_RUNNING' && state.notes.isMarked(job.group, topic.id);
+          if (!mayBeLook || waitMs > LAST_LOOK_MS) throw error;
           await sleep(clock, waitMs);
         }
       }
@@ -183,22 +187,22 @@ export class JobService {
       const places = commands.answerOf(key) === null ? await this.#placesOf(topic, job) : [];
       // An earlier attempt of this request may also have been applied during the search.
       if (commands.answerOf(key) !== null) return true;
+
       const place = places.find(({ state }) => state === 'retrying' || state === 'delayed');
       if (place === undefined) {
         if (places.length > 0) this.#readership.checkReads(job.group, topic);
         const { queue, offset = null } = places.find(({ state }) => state === 'waiting') ?? {};
         if (queue?.topic !== topic || offset === null) return false;
+
         const resting = await restingWith(context, reader, job.group, queue, offset);
         return this.#retries.runPostponed(job.group, queue, [...resting, offset], key);
       }
+
       if (place.queue.topic !== topic) throw this.#readership.noWorkers(job.group, topic);
       if (place.offset === null) return delays.runEarly(job.id, topic, key);
-      await this.#retries.runPostponed(
-        job.group,
-        place.queue,
-        await restingWith(context, reader, job.group, place.queue, place.offset),
-        null,
-      );
+
+      const resting = await restingWith(context, reader, job.group, place.queue, place.offset);
+      await this.#retries.runPostponed(job.group, place.queue, resting, null);
       return this.#retries.runOne(job.group, place.queue, place.offset, key);
     });
   }
@@ -208,15 +212,19 @@ export class JobService {
     return this.#serve(name, async (topic) => {
       this.#readership.checkWorkers(group, topic);
       if (upTo === undefined) return { upTo: this.#retries.newestId, started: 0, hasMore: true };
-      return { upTo, ...(await this.#retries.runAll(group, topic, upTo, only)) };
+
+      const progress = await this.#retries.runAll(group, topic, upTo, only);
+      return { upTo, ...progress };
     });
   }
 
   async #serve<T>(name: string, work: (topic: TopicState) => Promise<T>): Promise<T> {
     const topic = this.#parts.context.state.topics.named(name);
     if (topic === undefined) throw topicNotFound(name);
-    if (this.#running >= MAX_RUNNING)
+    if (this.#running >= MAX_RUNNING) {
       throw new LedgerError('BUSY', `${MAX_RUNNING} jobs are being looked up, the maximum; try again`);
+    }
+
     this.#running++;
     return work(topic).finally(() => this.#running--);
   }
@@ -230,13 +238,20 @@ export class JobService {
 
   async #remove(topic: TopicState, job: Removal): Promise<boolean> {
     const places = await this.#placesOf(topic, job);
-    if (job.force !== true && places.some(({ state }) => state === 'inProgress'))
-      throw this.#refusal('JOB_RUNNING', job);
+    const isRunning = places.some(({ state }) => state === 'inProgress');
+    if (isRunning && job.force !== true) throw this.#refusal('JOB_RUNNING', job);
+
     let isRemoved = places.some(({ state }) => state === 'removed');
     for (const { queue, offset } of places.filter(isUnfinished)) {
       if (queue.topic !== topic) throw this.#refusal('GROUP_MODE_CONFLICT', job);
-      if (offset === null) await this.#parts.delays.cancel(job, null);
-      if (offset === null || (await this.#removeAt(job, queue, offset))) isRemoved = true;
+
+      if (offset === null) {
+        await this.#parts.delays.cancel(job, null);
+        isRemoved = true;
+      } else {
+        const isRemovedHere = await this.#removeAt(job, queue, offset);
+        isRemoved ||= isRemovedHere;
+      }
     }
     return isRemoved;
   }
@@ -244,16 +259,16 @@ export class JobService {
   async #removeAt(job: Removal, queue: QueueState, offset: number): Promise<boolean> {
     const { commands, pops } = this.#parts;
     const { group } = job;
-    // Members would get the job nevertheless, and a group without any may just be restarting them.
+    // The members of a stream would get the job nevertheless, and a group without members may just be restarting them.
     if (!this.#readership.isOfWorkers(group)) throw this.#refusal('GROUP_MODE_CONFLICT', job);
+
+    const type = job.force === true ? 'popRevoke' : 'popRemove';
     const error = await new Promise<ErrorCode | null>((done) =>
-      commands.propose(
-        { type: job.force === true ? 'popRevoke' : 'popRemove', ...placeOf(group, queue), offset },
-        done,
-      ),
+      commands.propose({ type, ...placeOf(group, queue), offset }, done),
     );
     if (error === 'MESSAGE_NOT_FOUND') return false;
     if (error !== null) throw this.#refusal(error, job);
+
     pops.receipts.removed(job.topic, group);
     return true;
   }
@@ -265,8 +280,8 @@ export class JobService {
       GROUP_MODE_CONFLICT: `a job can be removed only for a group of workers, and consumer group ${group} is none at broker group ${brokerName}: check the name, or register it with \`ledgermq topic create ${topic} --workers ${group}\``,
       TOO_MANY: tooManyRemoved(context.state, topic),
     };
-    return code in causes
-      ? new LedgerError(code, causes[code])
-      : refusalError(context, code, { topic, group, messageId: id });
+
+    if (code in causes) return new LedgerError(code, causes[code]);
+    return refusalError(context, code, { topic, group, messageId: id });
   }
 }

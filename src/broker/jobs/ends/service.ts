@@ -31,6 +31,7 @@ export class EndService implements Lifecycle {
     const places = new Places(parts);
     this.#context = context;
     this.#recent = new RecentJobs(context.state);
+
     const ends = new EndReader({ ...parts, places, recent: this.#recent });
     this.watches = new EndWatches(context, ends, places);
     this.outcomes = new Outcomes(context, ends, this.watches);
@@ -39,10 +40,13 @@ export class EndService implements Lifecycle {
   /** @param baseOffset of a half message, it is the number of its transaction */
   batchApplied({ topicId, queueId, body }: AppliedEntry, baseOffset: number): void {
     const { leadership, state } = this.#context;
-    const queue =
-      leadership.ready && state.notes.hasMarksOf(topicId) ? state.topics.queue(topicId, queueId) : undefined;
-    if (queue !== undefined && (batchFlags(body, 0) & BatchFlag.half) === 0)
-      this.#recent.stored(queue, body, baseOffset);
+    if (!leadership.ready || !state.notes.hasMarksOf(topicId)) return;
+
+    const queue = state.topics.queue(topicId, queueId);
+    if (queue === undefined) return;
+
+    const isHalf = (batchFlags(body, 0) & BatchFlag.half) !== 0;
+    if (!isHalf) this.#recent.stored(queue, body, baseOffset);
   }
 
   /** Apply has accepted a result. */

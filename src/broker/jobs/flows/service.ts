@@ -49,9 +49,11 @@ export class FlowService implements Lifecycle {
     const { context, watches, hints = NO_HINTS } = parts;
     const { leadership, scheduler, state } = context;
     const remote = new RemoteWatches(context, hints);
-    const pool = new PartPool(scheduler, (part, listener) =>
-      (part.brokerName === state.brokerName ? watches : remote).watch(part, listener),
-    );
+    const pool = new PartPool(scheduler, (part, listener) => {
+      const isLocal = part.brokerName === state.brokerName;
+      return isLocal ? watches.watch(part, listener) : remote.watch(part, listener);
+    });
+
     this.#context = context;
     this.#wakes = new Wakes(parts);
     this.#reports = new WaitReports(context, pool);
@@ -63,17 +65,20 @@ export class FlowService implements Lifecycle {
       if (hint === 'question') questions.asked(job);
       else remote.answered(job, hint);
     });
+
     state.pop.onSleep = (queue, checkpoint) => {
       if (leadership.ready) this.sleepers.add(queue, checkpoint);
     };
   }
 
-  /** What a job waits for now, as PartWatch.note() tells it. The worker's own note is as old as its last look. */
+  /** The job's current wait, in the form of PartWatch.note(). The worker's own note is as old as its last look. */
   async noteOf({ after, sightings }: Trace, group: string): Promise<string | undefined> {
     if (!isAfterFor(after, group)) return undefined;
+
     let note = await this.#reports.noteOf(after, group);
-    for (const { queue, offset } of sightings)
+    for (const { queue, offset } of sightings) {
       if (offset !== null) note ??= this.sleepers.noteOf(placeOf(group, queue), offset);
+    }
     return note;
   }
 

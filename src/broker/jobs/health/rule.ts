@@ -20,7 +20,7 @@ import { UNTIL_RESUMED } from '../../controls/state/group-controls.ts';
 import type { Streak } from './attempts.ts';
 import type { Reading, Sample } from './reading.ts';
 
-/** Fewer jobs that fail or are postponed say nothing about their queue. */
+/** Below this number, jobs that fail or are postponed say nothing about their queue. */
 const MANY_JOBS = 5;
 /** An event is current for this long. It is less than an alert waits, so one burst raises none. */
 const CURRENT_MS = 120_000;
@@ -41,7 +41,7 @@ export const HELD_MS = 1_800_000;
 
 type Hold = Extract<Trouble, 'paused' | 'sealed' | 'limited'>;
 
-/** What earlier readings have found. */
+/** The findings of earlier readings. */
 export interface Past {
   /** The samples of the last minutes, oldest first. */
   readonly earlier: readonly Sample[];
@@ -54,18 +54,27 @@ export function faultOf(now: Reading, { earlier, rises, fault }: Past): Trouble 
   const { sample, attempts, unfinished, pause } = now;
   const isBackingOff = pause?.isBackOff === true;
   if (pause !== null && !isBackingOff) return null;
+
   // An operator's pause excuses missing workers. A handler's back-off does not.
-  if ((isBackingOff ? unfinished : sample.ready) > 0 && isDeserted(now, earlier)) return 'noWorker';
-  if (isBackingOff && unfinished > 0 && sample.finished === earlier[0]?.finished) return 'postponed';
-  if (!now.isStream && unfinished > 0 && sample.atMs - attempts.unknownTagMs < UNKNOWN_TAG_MS) return 'unknownTag';
+  const needsWorker = (isBackingOff ? unfinished : sample.ready) > 0;
+  if (needsWorker && isDeserted(now, earlier)) return 'noWorker';
+
+  const hasFinishedNone = sample.finished === earlier[0]?.finished;
+  if (isBackingOff && unfinished > 0 && hasFinishedNone) return 'postponed';
+
+  const hasMetUnknownTag = sample.atMs - attempts.unknownTagMs < UNKNOWN_TAG_MS;
+  if (!now.isStream && unfinished > 0 && hasMetUnknownTag) return 'unknownTag';
+
   if (failingWorkerOf(now) !== undefined) return 'failingWorker';
   if (isFailing(now, earlier.at(-RECENT_STEPS) ?? earlier[0] ?? sample)) return 'failing';
   if (now.postponed >= MANY_JOBS && isCurrent(attempts.postponements, sample)) return 'postponed';
 
   const [first = sample] = earlier;
   // A new leader has few samples, so one more job confirms what it has inherited.
-  const leastFor = (kind: Trouble): number => (fault === kind && earlier.length < HEALTH_STEPS ? 1 : MANY_JOBS);
+  const hasFewSamples = earlier.length < HEALTH_STEPS;
+  const leastFor = (kind: Trouble): number => (fault === kind && hasFewSamples ? 1 : MANY_JOBS);
   if (isExpiring(now, first, leastFor('expiring'))) return 'expiring';
+
   const backlog = backlogTrouble(now, earlier, rises);
   if (backlog !== null && 2 * now.blocked > sample.ready) return 'blocked';
   if (backlog !== 'stalled' && isPartlyFailing(now, first, leastFor('partlyFailing'))) return 'partlyFailing';
@@ -74,7 +83,10 @@ export function faultOf(now: Reading, { earlier, rises, fault }: Past): Trouble 
 
 /** Long jobs arrive too seldom for the samples to show a trend. So this count lasts as long as the backlog. */
 export function risesOf({ sample: { ready } }: Reading, last: Sample | undefined, rises: number): number {
-  return ready === 0 ? 0 : Math.min(MANY_RISES + 1, Math.max(0, rises + Math.sign(ready - (last?.ready ?? ready))));
+  if (ready === 0) return 0;
+
+  const direction = Math.sign(ready - (last?.ready ?? ready));
+  return Math.min(MANY_RISES + 1, Math.max(0, rises + direction));
 }
 
 export const isProgressing = ({ attempts, inProgress, sample }: Reading): boolean =>
@@ -85,7 +97,9 @@ const isSkipping = ({ awaitedProgressMs, inProgress, sample }: Reading): boolean
 
 /** A program may commit the offsets of a stream without being a member. */
 function isDeserted({ consumers, inProgress, isStream, sample }: Reading, earlier: readonly Sample[]): boolean {
-  return consumers + inProgress === 0 && (!isStream || sample.moved === (earlier.at(-1) ?? sample).moved);
+  const last = earlier.at(-1) ?? sample;
+  const hasCommitted = isStream && sample.moved !== last.moved;
+  return consumers + inProgress === 0 && !hasCommitted;
 }
 
 /**
@@ -94,11 +108,15 @@ function isDeserted({ consumers, inProgress, isStream, sample }: Reading, earlie
  */
 export function holdOf(now: Reading, earlier: readonly Sample[]): Hold | null {
   const { sample, pause } = now;
-  if (pause !== null && !pause.isBackOff) return pause.untilMs === UNTIL_RESUMED && sample.held > 0 ? 'paused' : null;
+  if (pause !== null && !pause.isBackOff) {
+    return pause.untilMs === UNTIL_RESUMED && sample.held > 0 ? 'paused' : null;
+  }
+
   const [first = sample] = earlier;
-  // A limit is not reached at each moment.
+  // A limited queue is not at its limit in every sample, so the recent ones count, too.
   const isHeld = [...earlier.slice(-RECENT_STEPS), sample].some(({ held }) => held > 0);
-  return isHeld && sample.ready + sample.held > first.ready + first.held ? barrierOf(now) : null;
+  const hasGrown = sample.ready + sample.held > first.ready + first.held;
+  return isHeld && hasGrown ? barrierOf(now) : null;
 }
 
 const barrierOf = ({ sealed, sample }: Reading): Hold => (2 * sealed > sample.held ? 'sealed' : 'limited');
@@ -119,7 +137,8 @@ export function assumeStreak({ attempts, sample }: Reading, kind: Trouble): void
 
 /** A worker that fails every job, while another one finishes jobs. That one may fail some, too. */
 export function failingWorkerOf({ workers, sample }: Reading): string | undefined {
-  if (!workers.some(({ acknowledged, failures }) => acknowledged > 0 && failures.length < MANY_JOBS)) return undefined;
+  const isAnyFinishing = workers.some(({ acknowledged, failures }) => acknowledged > 0 && failures.length < MANY_JOBS);
+  if (!isAnyFinishing) return undefined;
   return workers.find(({ failures }) => isCurrent(failures, sample))?.name;
 }
 
@@ -129,8 +148,10 @@ const isCurrent = ({ length, lastMs }: Streak, { atMs }: Sample): boolean =>
 /** All jobs fail, or retries and dead letters pile up faster than jobs are finished. */
 function isFailing({ sample, attempts: { failures } }: Reading, before: Sample): boolean {
   if (isCurrent(failures, sample) || Math.min(failures.length, sample.retrying) >= MANY_JOBS) return true;
+
   const died = Math.min(sample.died - before.died, sample.failed - before.failed);
-  return newRetries(sample, before) + died >= Math.max(MANY_JOBS, sample.finished - before.finished);
+  const finished = sample.finished - before.finished;
+  return newRetries(sample, before) + died >= Math.max(MANY_JOBS, finished);
 }
 
 /** The count of a stream's retries jumps when a new leader has recounted them. */
@@ -141,6 +162,7 @@ const newRetries = (now: Sample, before: Sample): number =>
 function isPartlyFailing({ sample, attempts }: Reading, before: Sample, leastJobs: number): boolean {
   const added = newRetries(sample, before);
   if (added < leastJobs || sample.atMs - attempts.failures.lastMs >= CURRENT_MS) return false;
+
   const failAgain = sample.failed - before.failed > 2 * (sample.failedFirst - before.failedFirst);
   return failAgain || added >= PILING * (sample.finished - before.finished);
 }
@@ -156,23 +178,29 @@ function backlogTrouble(reading: Reading, earlier: readonly Sample[], rises: num
   const backlog = earlier.slice(earlier.findLastIndex(({ ready }) => ready === 0) + 1);
   const first = backlog[0];
   const last = backlog.at(isStream ? -RECENT_STEPS : -1);
+  if (first === undefined || last === undefined || now.ready === 0) return null;
+
   // A busy queue has ready jobs at any moment. They are a backlog only if some have waited for a whole step.
   // Those of a stream may be running, and get more time.
-  if (first === undefined || last === undefined || now.ready === 0 || now.moved - last.moved >= last.ready) return null;
+  const haveAllMovedOn = now.moved - last.moved >= last.ready;
+  if (haveAllMovedOn) return null;
 
   const recent = backlog.at(-RECENT_STEPS) ?? first;
   const isAlive = isProgressing(reading);
   if (!isAlive && now.moved === recent.moved) return 'stalled';
+
   // Behind long jobs, a bulk or a few others may wait for a free handler.
-  if (isAlive && rises < MANY_RISES && (now.arrived === first.arrived || now.ready < MANY_JOBS)) return null;
+  const isBulkOrFew = now.arrived === first.arrived || now.ready < MANY_JOBS;
+  if (isAlive && rises < MANY_RISES && isBulkOrFew) return null;
 
   const isWorkedOffSince = ({ arrived, ready, atMs }: Sample): boolean => {
     const shrinksPerMs = (ready - now.ready) / (now.atMs - atMs);
     // A bulk may take as long as it needs, unless new jobs wait behind it.
     return hasLanes || now.arrived === arrived ? shrinksPerMs > 0 : shrinksPerMs * CATCH_UP_MS >= now.ready;
   };
+  if (isWorkedOffSince(first)) return null;
+
   // Trouble ends soon when more workers start, but a lull between two bursts must not end it.
-  return isWorkedOffSince(first) || (isWorkedOffSince(recent) && recent.ready - now.ready >= now.ready * REVERSAL)
-    ? null
-    : 'behind';
+  const hasReversed = isWorkedOffSince(recent) && recent.ready - now.ready >= now.ready * REVERSAL;
+  return hasReversed ? null : 'behind';
 }

@@ -5,8 +5,8 @@ import type { TroubleRow } from './commands.ts';
 import { HELD_MS } from './rule.ts';
 
 /**
- * From then on a finding survives a lull, and a change of leader. Healthy queues have only shorter ones, so they cause
- * no writes.
+ * A finding that has lasted this long survives a lull, and a change of leader. Healthy queues have only shorter
+ * findings, so they cause no writes.
  */
 const LASTING_MS = 60_000;
 /** Readings in a row that may miss a lasting finding. */
@@ -30,7 +30,7 @@ export interface Verdict {
   readonly trouble: { readonly kind: Trouble; readonly forMs: number } | undefined;
 }
 
-/** What the leaders before this one have found. */
+/** The findings of earlier leaders. */
 export function inheritedVerdict(row: TroubleRow | undefined): Verdict {
   const [, , kind = '', sinceMs = 0, heldSinceMs = 0] = row ?? [];
   return {
@@ -42,20 +42,25 @@ export function inheritedVerdict(row: TroubleRow | undefined): Verdict {
 
 /**
  * The trouble as it would be now, if nothing has changed since its row was written.
- * @param hold the result of possibleHoldOf(). A row outlasts its hold by some readings, and does not say which kind
- * that was
+ * @param hold the result of possibleHoldOf(). A row outlasts its hold by some readings, and does not store its kind
  */
 export function lastKnownTrouble(row: TroubleRow | undefined, hold: Trouble | null, nowMs: number): Verdict['trouble'] {
   const before = inheritedVerdict(row);
-  return nextVerdict(before, { fault: before.fault?.kind ?? null, hold: before.hold && hold }, nowMs).trouble;
+  const found = { fault: before.fault?.kind ?? null, hold: before.hold && hold };
+  return nextVerdict(before, found, nowMs).trouble;
 }
 
 /** @returns null if the next leader needs to know nothing */
 export function rowOf(topicId: number, group: string, verdict: Verdict, nowMs: number): TroubleRow | null {
-  const [fault, hold] = [verdict.fault, verdict.hold].map((span) =>
-    span !== null && nowMs - span.sinceMs >= LASTING_MS ? span : null,
-  );
-  return (fault ?? hold) ? [topicId, group, fault?.kind ?? '', fault?.sinceMs ?? 0, hold?.sinceMs ?? 0] : null;
+  const fault = ifLasting(verdict.fault, nowMs);
+  const hold = ifLasting(verdict.hold, nowMs);
+  if (fault === null && hold === null) return null;
+
+  return [topicId, group, fault?.kind ?? '', fault?.sinceMs ?? 0, hold?.sinceMs ?? 0];
+}
+
+function ifLasting(span: Span | null, nowMs: number): Span | null {
+  return span !== null && nowMs - span.sinceMs >= LASTING_MS ? span : null;
 }
 
 /** @param found the results of faultOf() and holdOf() */
@@ -66,19 +71,24 @@ export function nextVerdict(
 ): Verdict {
   const fault = continued(before.fault, found.fault, nowMs);
   const hold = continued(before.hold, found.hold, nowMs);
-  const shown = [
-    found.fault !== null && before.fault !== null && fault,
-    found.hold !== null && hold && nowMs - hold.sinceMs >= HELD_MS && hold,
-  ];
-  const spans = shown.flatMap((span) => span || []);
-  const [first] = spans;
-  const trouble = first && { kind: first.kind, forMs: Math.max(0, ...spans.map(({ sinceMs }) => nowMs - sinceMs)) };
-  return { fault, hold, trouble };
+
+  const shown: Span[] = [];
+  if (fault !== null && found.fault !== null && before.fault !== null) shown.push(fault);
+  if (hold !== null && found.hold !== null && nowMs - hold.sinceMs >= HELD_MS) shown.push(hold);
+
+  const [first] = shown;
+  if (first === undefined) return { fault, hold, trouble: undefined };
+
+  const forMs = Math.max(0, ...shown.map(({ sinceMs }) => nowMs - sinceMs));
+  return { fault, hold, trouble: { kind: first.kind, forMs } };
 }
 
 function continued(span: Span | null, kind: Trouble | null, nowMs: number): Span | null {
-  if (kind === null)
-    return span === null || span.spareSteps === 0 ? null : { ...span, spareSteps: span.spareSteps - 1 };
+  if (kind === null) {
+    if (span === null || span.spareSteps === 0) return null;
+    return { ...span, spareSteps: span.spareSteps - 1 };
+  }
+
   const sinceMs = span?.sinceMs ?? nowMs;
   return { kind, sinceMs, spareSteps: nowMs - sinceMs >= LASTING_MS ? LULL_STEPS : 0 };
 }

@@ -77,10 +77,12 @@ export class JobListService {
       const { group, state } = request;
       if (state === 'inProgress' || state === 'retrying') this.#readership.checkWorkers(group, scope.topic);
       else if (state !== 'delayed' || group !== '') this.#checkReads(request, scope);
+
       const { rows, ...cursor } = await this.#parts.entries.steadily(
         () => this.#page(scope, request, endMs),
         () => false,
       );
+
       return {
         response: { jobs: rows.map(({ job }) => job), ...cursor },
         bodies: Buffer.concat(rows.map(({ bodyStart }) => bodyStart)),
@@ -93,12 +95,14 @@ export class JobListService {
     const { context, delayedCounts, retryCounts } = this.#parts;
     return this.#serve(request, async (scope, endMs) => {
       this.#checkReads(request, scope);
+
       const inQueues = await context.scheduler.run(countInQueues(scope), { priority: 'request' });
       const [delayed, dead, ofStream] = await Promise.all([
         delayedCounts.of(request.topic),
         countDead(scope, endMs),
         retryCounts.whenCounted(() => countStreamRetries(scope, retryCounts, endMs), request.group),
       ]);
+
       // Only the new broker group knows how many jobs of a parcel it counts already.
       const hasParcel = context.state.moves.parcels.has(scope.topic.id);
       return {
@@ -132,14 +136,15 @@ export class JobListService {
     const { clock, leadership, limits, state } = context;
     const topic = state.topics.named(name);
     if (topic === undefined) throw topicNotFound(name);
-    if (this.#running >= limits.maxQueries)
+    if (this.#running >= limits.maxQueries) {
       throw new LedgerError('BUSY', `${this.#running} lists are being read, the maximum; try again`);
+    }
+
     this.#running++;
     try {
-      const result = await work(
-        { context, reader, locator: new Locator(reader), group, topic },
-        clock.monotonicMs() + MAX_READ_MS,
-      );
+      const scope: Scope = { context, reader, locator: new Locator(reader), group, topic };
+      const result = await work(scope, clock.monotonicMs() + MAX_READ_MS);
+
       // A replica that has ceased to lead may have replaced its indexes, and half a list would pass for a whole.
       const refusal = leadership.refusal();
       if (refusal !== null) throw refusalError(context, refusal, { topic: name, group });
@@ -158,18 +163,19 @@ export class JobListService {
     const { queueId, offset = -1 } = job;
     const queue = context.state.pop.queue(group, topic.id, queueId);
     const checkpoint = queue?.checkpointWith(offset);
-    if (
-      state !== 'inProgress' &&
-      (state !== 'waiting' || (job.dueAtMs === undefined && checkpoint?.isSleeping !== true))
-    )
-      return row;
+
+    const isPutOff = job.dueAtMs !== undefined || checkpoint?.isSleeping === true;
+    const needsNotes = state === 'inProgress' || (state === 'waiting' && isPutOff);
+    if (!needsNotes) return row;
 
     // A job that its handler has postponed waits for no others, whatever the note of an earlier look says.
     const isDependent =
       checkpoint !== undefined && (checkpoint.isSleeping || context.observations.attempts.dependent.has(checkpoint));
-    const wait =
-      isDependent || context.state.featureLevel < LevelOf.sleepingJobs ? queue && sleepers.noteOf(queue, offset) : '';
-    return { ...row, job: { ...job, ...(await notes.of(topic, job.msgId, { group, state }, wait)) } };
+    const mayWaitForOthers = isDependent || context.state.featureLevel < LevelOf.sleepingJobs;
+    const wait = mayWaitForOthers ? queue && sleepers.noteOf(queue, offset) : '';
+
+    const noted = await notes.of(topic, job.msgId, { group, state }, wait);
+    return { ...row, job: { ...job, ...noted } };
   }
 
   /** It passes at least one place, however long that takes, so every page makes progress. */
@@ -179,16 +185,19 @@ export class JobListService {
     const rows: Row[] = [];
     let passed: ListPlace | null = null;
     let untilMs = endMs;
+
     for await (const candidate of CANDIDATES[request.state](scope, request.after)) {
       if (passed === null) untilMs = Math.max(endMs, clock.monotonicMs() + MIN_ROWS_MS);
       const isCandidate = 'queue' in candidate;
       const isOver = (isCandidate && rows.length === request.limit) || clock.monotonicMs() >= untilMs;
       if (isOver && passed !== null) return { rows, next: passed, ...maker.passedOver };
+
       const row = isCandidate ? await maker.of(candidate) : null;
       if (row !== null) rows.push(await this.#withNotes(scope, request.state, row));
       passed = candidate.place;
       if (scheduler.shouldYield()) await scheduler.pause('request');
     }
+
     return { rows, ...maker.passedOver };
   }
 }

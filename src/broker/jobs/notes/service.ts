@@ -61,6 +61,7 @@ export class NoteService {
       session.refuse(requestId, 'BAD_REQUEST', fault);
       return;
     }
+
     const notes = request.notes.map(
       ({ queueId, checkpoint, offset, id, json }): StoredNote => [queueId, checkpoint, offset, id, json],
     );
@@ -69,6 +70,7 @@ export class NoteService {
       if (!isRepeated) this.#written(request, expired);
       session.respond(Op.popNotes, requestId, { expired });
     };
+
     if (kind === 'result') {
       const ranges = notes.map(([queueId, checkpoint, offset]): PopRange => [queueId, checkpoint, offset, 1]);
       this.#parts.pops.acks.acknowledge(session, requestId, key, {
@@ -82,11 +84,13 @@ export class NoteService {
       });
       return;
     }
-    const done: CommandDone = (error, expired, _index, before) =>
-      error === null
-        ? respond(expired, before !== null)
-        : refuse(this.#context, session, requestId, error, { group, topic });
+
+    const done: CommandDone = (error, expired, _index, before) => {
+      if (error === null) respond(expired, before !== null);
+      else refuse(this.#context, session, requestId, error, { group, topic });
+    };
     if (this.#parts.commands.repeated(key, done)) return;
+
     const topicId = this.#context.state.topics.named(topic)?.id;
     const refusal = popRefusal(this.#context, group) ?? (this.#parts.refusesSends() ? 'DISK_FULL' : null);
     if (refusal !== null || topicId === undefined) done(refusal ?? 'TOPIC_NOT_FOUND', [], 0, null);
@@ -96,8 +100,10 @@ export class NoteService {
   #written({ group, topic: name, kind, notes }: NotesRequest, expired: readonly number[]): void {
     const { metrics, state } = this.#context;
     metrics.notesWritten(kind, notes.length - expired.length);
+
     const topic = state.topics.named(name);
     if (topic === undefined) return;
+
     for (const [at, { id, json }] of notes.entries()) {
       if (expired.includes(at)) continue;
       if (kind === 'progress') noteProgress(this.#context, group, topic.id, id);
@@ -107,7 +113,9 @@ export class NoteService {
 
   /** @throws LedgerError TOPIC_NOT_FOUND, BAD_REQUEST, FEATURE_LEVEL, REPAIRING */
   async read({ topic, group, id, kind }: RequestBody<'jobNote'>): Promise<ResponseBody<'jobNote'>> {
-    const json = await this.#notes.newest(this.#topicNamed(topic), group, formatMessageId(parseMessageId(id)), kind);
+    const stored = this.#topicNamed(topic);
+    const msgId = formatMessageId(parseMessageId(id));
+    const json = await this.#notes.newest(stored, group, msgId, kind);
     return json === undefined ? {} : { json };
   }
 
@@ -119,17 +127,18 @@ export class NoteService {
   async of(topic: TopicState, id: string, job: JobState, wait?: string): Promise<Pick<NotedState, 'notes'>> {
     const { featureLevel } = this.#context.state;
     if (featureLevel < LevelOf.jobNotes) return {};
+
     const kinds: NoteKind[] = ['progress'];
     if (job.state === 'finished') kinds.push('result');
     if (job.state === 'waiting') kinds.push('wait');
+
     const notes: { [Kind in NoteKind]?: string } = {};
     for (const kind of kinds) {
-      const json =
-        kind === 'wait' && wait !== undefined
-          ? wait
-          : await this.#notes.newest(topic, job.group, id.toUpperCase(), kind);
+      const given = kind === 'wait' ? wait : undefined;
+      const json = given ?? (await this.#notes.newest(topic, job.group, id.toUpperCase(), kind));
       if (json !== undefined && json !== '') notes[kind] = json;
     }
+
     return Object.keys(notes).length === 0 ? {} : { notes };
   }
 
@@ -142,6 +151,7 @@ export class NoteService {
     const { id: topicId } = this.#topicNamed(name);
     if (this.#context.state.notes.isMarked(group, topicId)) return;
     this.#checkWorkers(session, group, name);
+
     await this.#parts.commands.commit({ type: 'queueMark', group, topicId }).catch((error: LedgerError) => {
       if (error.code !== 'TOO_MANY') throw error;
       const cause = `at most ${StateLimits.maxMarkedGroups} groups of ${name} can use keepResult and after`;
@@ -152,7 +162,8 @@ export class NoteService {
   /** One refused job is better than a queue whose workers all stop. @throws LedgerError GROUP_MODE_CONFLICT */
   #checkWorkers(session: Session, group: string, topic: string): void {
     const { access, state } = this.#context;
-    const workers = this.#parts.pops.registry.withPaused(group).filter(({ topics }) => topics.has(topic));
+    const { registry } = this.#parts.pops;
+    const workers = registry.withPaused(group).filter(({ topics }) => topics.has(topic));
     const [older] = workers;
     if (older === undefined || workers.some(({ levelForNotes }) => state.featureLevel >= levelForNotes)) return;
 
@@ -168,6 +179,7 @@ export class NoteService {
     const topic = topics.named(name);
     if (topic === undefined) throw topicNotFound(name);
     if (featureLevel >= LevelOf.jobNotes) return topic;
+
     const cause = `results and progress of jobs need feature level ${LevelOf.jobNotes}, and broker group ${brokerName} has ${featureLevel}`;
     throw new LedgerError('FEATURE_LEVEL', `${cause}: complete the upgrade of its brokers`);
   }
@@ -182,8 +194,11 @@ function faultOf({ group, kind, notes }: NotesRequest): string | null {
     if (bytes > MAX_NOTE_BYTES[kind]) return `a ${kind} can have ${MAX_NOTE_BYTES[kind]} bytes at most, not ${bytes}`;
     totalBytes += bytes;
   }
-  if (totalBytes > MAX_NOTES.bytes)
+
+  if (totalBytes > MAX_NOTES.bytes) {
     return `the notes of a request can have ${MAX_NOTES.bytes} bytes at most, not ${totalBytes}`;
+  }
+
   const hashes = new Set(notes.map(({ id }) => noteHash(kind, group, id)));
   return hashes.size === notes.length ? null : 'two notes have the same hash: send them in separate requests';
 }

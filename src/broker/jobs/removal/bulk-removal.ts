@@ -79,11 +79,11 @@ export class BulkRemoval {
     const { commands, entries, pops } = this.#parts;
     const { context, group, topic } = scope;
     if (context.state.featureLevel < LevelOf.bulkRemoval) throw refusalError(context, 'FEATURE_LEVEL', request);
-    if (isNarrowed(request) && !context.access.mayRead(session, topic.name))
-      throw new LedgerError(
-        'NO_PERMISSION',
-        `a filter reads the jobs, so it needs the permission Sub on topic ${topic.name}`,
-      );
+    if (isNarrowed(request) && !context.access.mayRead(session, topic.name)) {
+      const text = `a filter reads the jobs, so it needs the permission Sub on topic ${topic.name}`;
+      throw new LedgerError('NO_PERMISSION', text);
+    }
+
     const states = statesOf(request);
     const [number = 0, beganMs = Math.ceil(context.replica.logTimeMs()), ...after] = request.after;
     const state = states[number];
@@ -91,19 +91,23 @@ export class BulkRemoval {
       checkNoParcel(context.state, topic);
       return { removed: 0, running: 0, movedTo: laterHomes(context.state, topic) };
     }
-    if (state === undefined)
+    if (state === undefined) {
       throw new LedgerError('BAD_REQUEST', 'after is not valid: pass `next` of the previous answer unchanged');
+    }
+
     const walk = { wanted: { ...request, state }, after, beganMs, endMs };
     const { jobs, next, ...passedOver } = await entries.steadily(
       () => this.#find(scope, walk),
       () => false,
     );
+
     const place = next === null ? [number + 1] : [number, beganMs, ...next];
     const mayHaveLeft = !request.isTrial && states.includes('delayed') && laterHomes(context.state, topic).length > 0;
-    const rest =
-      next !== null || number + 1 < states.length || mayHaveLeft ? { next: place, ...passedOver } : passedOver;
+    const hasNextStep = next !== null || number + 1 < states.length || mayHaveLeft;
+    const rest = hasNextStep ? { next: place, ...passedOver } : passedOver;
     if (state === 'inProgress') return { removed: 0, running: jobs.length, ...rest };
     if (request.isTrial) return { removed: jobs.length, running: 0, ...rest };
+
     const { removed, mayHaveMissed } = await new Removals(scope, commands)
       .of(state, jobs)
       .finally(() => pops.receipts.removed(topic.name, group));
@@ -116,20 +120,27 @@ export class BulkRemoval {
     const rows = new Rows(scope, this.#parts.states, wanted);
     // A delayed job is cancelled for all groups, so it must pass this group's filter.
     const readsJobs = isNarrowed(wanted) || wanted.state === 'delayed';
+
     const jobs: Candidate[] = [];
     let untilMs: number | null = null;
     for await (const candidate of CANDIDATES[wanted.state](scope, after)) {
       untilMs ??= Math.max(endMs, clock.monotonicMs() + MIN_WALK_MS);
       if ('queue' in candidate) {
-        // Otherwise a flood that goes on would never let the walk end. With priorities, older jobs can follow.
+        // Jobs that came after the walk began are left out, or a steady flood would never let it end. With priorities,
+        // older jobs can follow them.
         const isLater = wanted.state === 'waiting' && (candidate.located?.timeMs ?? 0) > beganMs;
         if (isLater && scope.topic.priorities === 0) break;
-        if (!isLater && (readsJobs ? await rows.has(candidate) : rows.counts(candidate))) jobs.push(candidate);
+        if (!isLater) {
+          const isWanted = readsJobs ? await rows.has(candidate) : rows.counts(candidate);
+          if (isWanted) jobs.push(candidate);
+        }
       }
-      if (jobs.length === MAX_FOUND || clock.monotonicMs() >= untilMs)
-        return { jobs, next: candidate.place, ...rows.passedOver };
+
+      const isOver = jobs.length === MAX_FOUND || clock.monotonicMs() >= untilMs;
+      if (isOver) return { jobs, next: candidate.place, ...rows.passedOver };
       if (scheduler.shouldYield()) await scheduler.pause('request');
     }
+
     return { jobs, next: null, ...rows.passedOver };
   }
 }

@@ -45,7 +45,7 @@ export class RemovedJobs implements LargeStateTable {
     return this.#rows.size === 0 ? undefined : this.#rows.get(keyOf(place))?.offsets;
   }
 
-  /** Those of [from, to), ascending. A long range can have millions. */
+  /** The removed offsets in [from, to), ascending. A long range can have millions. */
   between(place: PopQueueAddress, from: number, to: number): readonly number[] {
     const offsets: number[] = [];
     for (const [start, end] of this.of(place)?.runs(from) ?? []) {
@@ -55,9 +55,10 @@ export class RemovedJobs implements LargeStateTable {
     return offsets;
   }
 
-  /** Number of consecutive ones that begin at `from`, up to `max`. */
+  /** Number of consecutive removed offsets that begin at `from`, up to `max`. */
   countInRow(place: PopQueueAddress, from: number, max: number): number {
-    return Math.min(max, (this.of(place)?.firstMissing(from) ?? from) - from);
+    const end = this.of(place)?.firstMissing(from) ?? from;
+    return Math.min(max, end - from);
   }
 
   /** @param offset not in the table yet @returns false if there is no room */
@@ -71,6 +72,7 @@ export class RemovedJobs implements LargeStateTable {
     const key = keyOf({ group, topicId, queueId });
     const row = this.#rows.get(key) ?? { group, topicId, queueId, offsets: new CountedRuns() };
     this.#rows.set(key, row);
+
     this.#count(row, -1);
     row.offsets.add(from, to);
     this.#count(row, 1);
@@ -85,9 +87,13 @@ export class RemovedJobs implements LargeStateTable {
     const unit = this.countsRuns ? 'runCount' : 'size';
     const max = this.countsRuns ? StateLimits.maxRemovedRuns : StateLimits.maxRemovedJobs;
     if (hasFairCapacity(this.#total[unit], this.#total[unit], max)) return true;
+
     this.#forgetBelow(this.#cursorOf);
+
     let own = 0;
-    for (const row of this.#rows.values()) if (row.topicId === topicId) own += row.offsets[unit];
+    for (const row of this.#rows.values()) {
+      if (row.topicId === topicId) own += row.offsets[unit];
+    }
     return hasFairCapacity(this.#total[unit], own, max);
   }
 
@@ -118,7 +124,8 @@ export class RemovedJobs implements LargeStateTable {
     const rows: CapturedTable[] = [];
     for (const { group, topicId, queueId, offsets } of this.#rows.values()) {
       const packed = this.countsRuns ? CapturedTable.ofBytes(offsets.copy()) : CapturedTable.of([...offsets.all]);
-      rows.push(CapturedTable.ofList([...[group, topicId, queueId].map((value) => CapturedTable.of(value)), packed]));
+      const address = [group, topicId, queueId].map((value) => CapturedTable.of(value));
+      rows.push(CapturedTable.ofList([...address, packed]));
       if (budget.shouldYield()) yield;
     }
     return CapturedTable.ofList(rows);
@@ -129,8 +136,12 @@ export class RemovedJobs implements LargeStateTable {
       const runs = Array.isArray(offsets)
         ? offsets.flatMap((offset) => [offset + 1, offset])
         : new Float64Array(Uint8Array.from(offsets).buffer);
-      for (let at = 0; at < runs.length; at += 2)
-        this.#add({ group, topicId, queueId }, runs[at + 1] as number, runs[at] as number);
+
+      for (let at = 0; at < runs.length; at += 2) {
+        const to = runs[at] as number;
+        const from = runs[at + 1] as number;
+        this.#add({ group, topicId, queueId }, from, to);
+      }
     }
   }
 }

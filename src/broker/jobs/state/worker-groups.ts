@@ -70,8 +70,10 @@ export class WorkerGroups implements StateTable, CommandHandler<typeof WORKER_CO
     if (topic === undefined) return 'TOPIC_NOT_FOUND';
     if (isClaimed(group)) return 'GROUP_MODE_CONFLICT';
     if (begin === 'alone' && this.isSecond(name, topic)) return 'SECOND_GROUP';
+
     const missing = topic.queues.filter(({ queueId }) => group?.offsets.has(queueKey(topicId, queueId)) !== true);
     if (groups.offsetCount + missing.length > StateLimits.maxOffsets) return 'TOO_MANY';
+
     // Queues that were added after the group began hold only jobs for it.
     const skips = begin === 'last' && missing.length === topic.queues.length;
     for (const { queueId, minOffset, nextOffset } of missing) {
@@ -79,11 +81,13 @@ export class WorkerGroups implements StateTable, CommandHandler<typeof WORKER_CO
       const code = groups.setOffset(name, topicId, queueId, skips ? nextOffset : minOffset);
       if (code !== null) return code;
     }
-    if (skips)
+
+    if (skips) {
       beginnings.add(
         name,
         missing.map(({ queueId, nextOffset }) => [topicId, queueId, nextOffset]),
       );
+    }
     return null;
   }
 
