@@ -29,8 +29,8 @@ function onlyHomeOf({ placement }: Pick<TopicDescription, 'placement'>): string 
 }
 
 /**
- * A job queue that has moved away does not open beside its new home. One that an operator has spread since the drain
- * does.
+ * Does not reopen a job queue that has moved away, because it would then be open beside its new home. It does reopen
+ * one that an operator has spread since the drain.
  */
 const planReopen: GroupPlan = (topic, described, brokerName) => {
   const movedAway = described.find(({ describedBy }) => describedBy === brokerName)?.movedAway;
@@ -38,13 +38,12 @@ const planReopen: GroupPlan = (topic, described, brokerName) => {
 };
 
 /**
- * A removal needs no permission for messages. A user who lacks it is warned of the keys, and leftOn() finds the delayed
- * jobs.
+ * Says why a queue's delayed jobs and keys cannot leave. A missing permission for messages is no obstacle, because a
+ * removal needs none: such a user is warned of the keys, and leftOn() finds the delayed jobs.
  */
 function stuckText({ topic, obstacle }: Carried): string[] {
-  return obstacle === null || obstacle.code === 'NO_PERMISSION'
-    ? []
-    : [`the delayed jobs and keys of ${topic} cannot leave (${obstacle.detail})`];
+  if (obstacle === null || obstacle.code === 'NO_PERMISSION') return [];
+  return [`the delayed jobs and keys of ${topic} cannot leave (${obstacle.detail})`];
 }
 
 /** Takes one broker group out of the cluster, or back into it. Each call is safe to repeat. */
@@ -70,31 +69,38 @@ export class GroupDrain {
    */
   async drain(keepsOrder: boolean): Promise<TopicOutcome[]> {
     const brokerName = this.#brokerName;
+
     // Plan first, to report a topic that cannot leave the group before the group is marked: from then on, new topics
     // avoid it.
     const { described, closed, failed } = await this.#topics.described([]);
     const isTarget = (name: string): boolean => name !== brokerName && !failed.some((each) => each.brokerName === name);
     const targets = (await this.#topics.openGroups(closed)).filter(isTarget);
+
     const byTopic = Map.groupBy(described, ({ topic }) => topic);
     const confined = [...byTopic].filter(([topic, ofTopic]) => isOnlyOpenIn(newestRecord(topic, ofTopic), brokerName));
-    if (confined.length > 0 && failed.length === 0 && targets.length === 0)
-      throw new LedgerError(
-        'BAD_REQUEST',
-        `${brokerName} is the last open broker group: add another one first, or undo the drain of one`,
-      );
+    const isLastOpen = failed.length === 0 && targets.length === 0;
+    if (confined.length > 0 && isLastOpen) {
+      const remedy = 'add another one first, or undo the drain of one';
+      throw new LedgerError('BAD_REQUEST', `${brokerName} is the last open broker group: ${remedy}`);
+    }
 
-    const moves = await this.#mover.planAll(brokerName, new Map(targets.length > 0 ? confined : []), (topic) =>
-      homeOf(topic, targets),
-    );
+    const leaving = new Map(targets.length > 0 ? confined : []);
+    const moves = await this.#mover.planAll(brokerName, leaving, (topic) => homeOf(topic, targets));
     for (const { record } of moves) byTopic.delete(record.topic);
     for (const [topic, ofTopic] of byTopic) planDrain(topic, ofTopic, brokerName);
-    if (keepsOrder) for (const { record } of moves) await assertSealable(this.#port, record);
+    if (keepsOrder) {
+      for (const { record } of moves) await assertSealable(this.#port, record);
+    }
 
     await this.#mark('drained', false);
     const outcomes = await this.#switchAll(moves, 'drain', keepsOrder);
     if (!outcomes.every(isApplied)) return outcomes;
-    outcomes.push(...(await this.#changeAll(planDrain, keepsOrder)));
-    const closedHere = (await this.#topics.describe([])).filter((topic) => topic.describedBy === brokerName);
+
+    const changed = await this.#changeAll(planDrain, keepsOrder);
+    outcomes.push(...changed);
+
+    const afterDrain = await this.#topics.describe([]);
+    const closedHere = afterDrain.filter((topic) => topic.describedBy === brokerName);
     if (failed.length === 0) await redivideLimits(this.#port, closedHere);
     await this.#carry('out', keepsOrder);
     return outcomes;
@@ -104,6 +110,7 @@ export class GroupDrain {
   async undo(keepsOrder: boolean): Promise<TopicOutcome[]> {
     const brokerName = this.#brokerName;
     await this.#mark('open', false);
+
     const byTopic = Map.groupBy(await this.#topics.describe([]), ({ topic }) => topic);
     const drained = [...byTopic].filter(([, all]) =>
       all.some((each) => each.describedBy === brokerName && each.movedAway === 'drain'),
@@ -111,19 +118,28 @@ export class GroupDrain {
     // A move needs all broker groups of its queue. Without one, the queue opens like any topic, so that it takes jobs.
     const movable = new Map(drained.filter(([topic, all]) => all.length >= newestRecord(topic, all).placement.length));
     const spread = new Set(drained.map(([topic]) => topic).filter((topic) => !movable.has(topic)));
+
     const moves: QueueMove[] = [];
-    for (const [home, topics] of Map.groupBy(movable, (topic) => onlyHomeOf(newestRecord(...topic))))
-      if (home !== undefined) moves.push(...(await this.#mover.planAll(home, new Map(topics), () => brokerName)));
+    const byHome = Map.groupBy(movable, ([topic, all]) => onlyHomeOf(newestRecord(topic, all)));
+    for (const [home, topics] of byHome) {
+      if (home === undefined) continue;
+      const planned = await this.#mover.planAll(home, new Map(topics), () => brokerName);
+      moves.push(...planned);
+    }
 
     const outcomes = await this.#switchAll(moves, 'move', keepsOrder);
     if (!outcomes.every(isApplied)) return outcomes;
-    const reopened = (await this.#planAll(planReopen)).map(({ record }) => ({ ...record, describedBy: brokerName }));
+
+    const plans = await this.#planAll(planReopen);
+    const reopened = plans.map(({ record }) => ({ ...record, describedBy: brokerName }));
     await redivideLimits(this.#port, reopened);
+
     for (const outcome of await this.#changeAll(planReopen, keepsOrder)) {
       const { topic } = outcome.record;
       const warning = `${topic} is spread now: when all its broker groups answer, run \`ledgermq topic move ${topic} --to ${brokerName}\``;
       outcomes.push(spread.has(topic) ? { ...outcome, warning } : outcome);
     }
+
     await this.#carry('in', keepsOrder);
     return outcomes;
   }
@@ -136,8 +152,9 @@ export class GroupDrain {
    * @throws LedgerError BAD_REQUEST if the group is not drained, or has such messages
    */
   async remove(force: boolean, onLoss?: (what: string) => void): Promise<TopicOutcome[]> {
-    if (force) await this.drain(false);
-    else {
+    if (force) {
+      await this.drain(false);
+    } else {
       // Clients up to 0.5.0 lose track of a job that moves, so a removal that must wait anyway moves none.
       await this.#carry('out', false);
       this.#assertEmpty(await leftOn(this.#port, this.#brokerName, 'beforeMoves'));
@@ -155,6 +172,7 @@ export class GroupDrain {
 
     await this.#mark('removed', force);
     for (const what of left) onLoss?.(what);
+
     const outcomes = await this.#changeAll(planRemove, false);
     if (outcomes.every(isApplied)) await redivideLimits(this.#port, await this.#topics.describe([]));
     return outcomes;
@@ -162,6 +180,7 @@ export class GroupDrain {
 
   #assertEmpty(left: readonly string[]): void {
     if (left.length === 0) return;
+
     const saving = '`ledgermq message export`, or delayed ones with `ledgermq log salvage`';
     const remedy = `Repeat the command when these messages are finished or have expired. Or save them with ${saving}, and give them up with --force`;
     throw new LedgerError(
@@ -182,8 +201,8 @@ export class GroupDrain {
   }
 
   /**
-   * For all job queues that have moved out of the group, or into it. It goes by their state, and so completes an
-   * interrupted command.
+   * Runs a QueueCarrier for each job queue that has moved out of the group, or into it. It finds them by their state,
+   * and so completes an interrupted command.
    */
   async #carry(
     direction: 'out' | 'in',
@@ -191,15 +210,21 @@ export class GroupDrain {
     withJobs: (former: DescribedTopic) => boolean = () => keepsOrder,
   ): Promise<Carried[]> {
     const carried: Carried[] = [];
-    for (const [topic, described] of Map.groupBy(await this.#topics.describe([]), (each) => each.topic)) {
+    const byTopic = Map.groupBy(await this.#topics.describe([]), (each) => each.topic);
+    for (const [topic, described] of byTopic) {
       for (const former of described.filter(({ movedAway }) => movedAway !== undefined)) {
         const from = former.describedBy;
         const record = newestRecord(topic, described);
         const home = onlyHomeOf(record);
-        if (home === undefined || home === from || (direction === 'out' ? from : home) !== this.#brokerName) continue;
+        const concernsThisGroup = (direction === 'out' ? from : home) === this.#brokerName;
+        if (home === undefined || home === from || !concernsThisGroup) continue;
+
         // An earlier command without `--keep-order` may have switched the queue.
-        if (keepsOrder)
-          await this.#port.askLeader(home, Op.moveExpect, { topic, isLenient: false, from }, ADMIN_TIMEOUT_MS);
+        if (keepsOrder) {
+          const request = { topic, isLenient: false, from };
+          await this.#port.askLeader(home, Op.moveExpect, request, ADMIN_TIMEOUT_MS);
+        }
+
         const carrier = new QueueCarrier(this.#port, record, home, this.#listener);
         await carrier.finishParcels(described.map(({ describedBy }) => describedBy));
         carried.push(await carrier.carry(from, withJobs(former)));
@@ -217,13 +242,12 @@ export class GroupDrain {
     }
   }
 
-  /**
-   * Plans all changes before it applies any, to report a topic that cannot leave the group before others have left it.
-   */
+  /** Plans all changes first, so that a topic that cannot leave the group is reported before others have left it. */
   async #changeAll(plan: GroupPlan, keepsOrder: boolean): Promise<TopicOutcome[]> {
     const outcomes: TopicOutcome[] = [];
-    for (const { record, described } of await this.#planAll(plan))
+    for (const { record, described } of await this.#planAll(plan)) {
       outcomes.push(await this.#topics.moveKeys(record, described, keepsOrder));
+    }
     return outcomes;
   }
 

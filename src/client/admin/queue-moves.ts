@@ -19,11 +19,10 @@ export async function jobQueuesAt(port: GroupPort, brokerName: string, timeoutMs
   let rows: JobQueueRow[] = [];
   try {
     for (let from: string | undefined = ''; from !== undefined; ) {
-      const { queues, next }: ResponseBody<'jobQueueList'> = (
-        await port.askLeader(brokerName, Op.jobQueueList, { from }, timeoutMs)
-      ).body;
-      rows = rows.concat(queues);
-      from = next;
+      const request: RequestBody<'jobQueueList'> = { from };
+      const { body } = await port.askLeader(brokerName, Op.jobQueueList, request, timeoutMs);
+      rows = rows.concat(body.queues);
+      from = body.next;
     }
   } catch (error) {
     if (!isFromOlderBroker(error)) throw error;
@@ -57,7 +56,10 @@ function withQueuesIn(to: string, topic: string, described: readonly DescribedTo
   const queues = Math.max(...known.placement.map((place) => place.queues));
   const hasThem =
     isOpenIn(known, to) || known.placement.some((place) => place.brokerName === to && place.queues === queues);
-  return hasThem ? known : closedIn(planUpdate(topic, described, { queues }, [to]), [to]);
+  if (hasThem) return known;
+
+  const extended = planUpdate(topic, described, { queues }, [to]);
+  return closedIn(extended, [to]);
 }
 
 function onlyOpenIn(to: string, record: TopicRecord): TopicRecord {
@@ -79,8 +81,9 @@ export class QueueMover {
   async planOne(topic: string, described: readonly DescribedTopic[], to: string): Promise<QueueMove> {
     const record = withQueuesIn(to, topic, described);
     await assertSealable(this.#port, record);
-    const from =
-      openPlaces(record.placement)[0]?.brokerName ?? described.find(({ movedAway }) => movedAway)?.describedBy ?? to;
+
+    const [open] = openPlaces(record.placement);
+    const from = open?.brokerName ?? described.find(({ movedAway }) => movedAway)?.describedBy ?? to;
     const [move] = await this.planAll(from, new Map([[topic, described]]), () => to);
     if (move !== undefined) return move;
 
@@ -98,15 +101,18 @@ export class QueueMover {
     targetOf: (topic: string) => string,
   ): Promise<QueueMove[]> {
     const rows = topics.size === 0 ? [] : await jobQueuesAt(this.#port, from, ADMIN_TIMEOUT_MS);
+
     const moves: Omit<QueueMove, 'spread'>[] = [];
     for (const [topic, described] of topics) {
       const workers = rows.filter((row) => row.topic === topic).map(({ group }) => group);
       // A topic that has moved before must be able to go back, even if its groups of workers were deleted since.
       if (workers.length === 0 && described.every(({ movedAway }) => movedAway === undefined)) continue;
+
       const to = targetOf(topic);
       const record = withQueuesIn(to, topic, described);
       if (record.priorities !== undefined) await this.#topics.assertKnowPriorities(topic, [to]);
-      moves.push({ from, to, record, described, workers, isSealed: await this.#canSeal(record) });
+      const isSealed = await this.#canSeal(record);
+      moves.push({ from, to, record, described, workers, isSealed });
     }
 
     const records = moves.map(({ record, to }) =>
@@ -133,7 +139,9 @@ export class QueueMover {
   async switch(move: QueueMove, purpose: 'move' | 'drain', isLenient = false): Promise<TopicOutcome> {
     const { to, record, described } = move;
     const prepared = await this.#topics.put(record, described);
-    if (prepared.groups.some(({ error }) => error !== null) || isOnlyOpenIn(record, to)) return prepared;
+    const hasFailed = prepared.groups.some(({ error }) => error !== null);
+    if (hasFailed || isOnlyOpenIn(record, to)) return prepared;
+
     if (!isOpenIn(record, to)) await this.#copySettings(move);
 
     const unfenced = isLenient ? await fencingObstacle(this.#port, record) : undefined;
@@ -150,30 +158,39 @@ export class QueueMover {
     const { topic } = record;
     const carrier = new QueueCarrier(this.#port, record, from);
     await carrier.finishParcels();
-    for (const { group, isMarked } of (await carrier.status(from)).workers)
+
+    const { workers } = await carrier.status(from);
+    for (const { group, isMarked } of workers) {
       if (isMarked) await this.#port.askLeader(to, Op.jobQueueMark, { topic, group }, ADMIN_TIMEOUT_MS);
+    }
+
     await this.#port.askLeader(to, Op.moveExpect, { topic, isLenient }, ADMIN_TIMEOUT_MS);
     return this.#topics.putSealed(onlyOpenIn(to, record), described, { purpose, isLenient });
   }
 
   async #copySettings({ to, record: { topic }, workers, spread }: QueueMove): Promise<void> {
     await spread.copyTo([to]);
-    for (const group of workers)
-      assertEverywhere(
-        await registerWorkers(this.#port, [to], { topic, group, consumeFromWhere: 'first' }, ADMIN_TIMEOUT_MS),
-      );
+
+    for (const group of workers) {
+      const names = { topic, group, consumeFromWhere: 'first' } as const;
+      const outcome = await registerWorkers(this.#port, [to], names, ADMIN_TIMEOUT_MS);
+      assertEverywhere(outcome);
+    }
   }
 
   /** After the switch: gives the new broker group the whole of each limit, and all that can leave the others. */
   async settle(record: TopicRecord, to: string, listener?: CarryListener): Promise<void> {
-    for (const spread of await TopicSpread.read(this.#port, [record], [to])) await spread.copyTo([]);
+    const spreads = await TopicSpread.read(this.#port, [record], [to]);
+    for (const spread of spreads) await spread.copyTo([]);
+
     // A drain below feature level 12 has switched the queue without this.
     await this.#port.askLeader(to, Op.moveExpect, { topic: record.topic, isLenient: false }, ADMIN_TIMEOUT_MS);
 
     const carrier = new QueueCarrier(this.#port, record, to, listener);
     await carrier.finishParcels();
     for (const from of othersOf(record, to)) {
-      const [failed] = (await carrier.carry(from, true)).schedules.failed;
+      const { schedules } = await carrier.carry(from, true);
+      const [failed] = schedules.failed;
       if (failed !== undefined) throw failed.error;
     }
   }

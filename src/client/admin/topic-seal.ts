@@ -28,6 +28,7 @@ export async function assertSealable(port: GroupPort, record: TopicRecord): Prom
   const { topic } = record;
   const older = await groupsWithout('seals', port, record).catch(unchanged(topic));
   if (older.length === 0) return;
+
   throw new LedgerError(
     'FEATURE_LEVEL',
     `keeping the order of ${topic} needs feature level 12 in each of its broker groups: finish the upgrade of ${older.join(', ')} first`,
@@ -52,9 +53,12 @@ export async function fencingObstacle(port: GroupPort, record: TopicRecord): Pro
 export async function commitSealed(port: GroupPort, record: TopicRecord, options: SealOptions): Promise<string[]> {
   const { topic, topicId, version, placement } = record;
   const [decider = '', ...others] = placement.map(({ brokerName }) => brokerName);
-  const seal = async (brokerName: string): Promise<readonly string[]> =>
-    (await port.askLeader(brokerName, Op.topicSeal, { topic, topicId, version: version - 1, ...options }, SEAL_MS)).body
-      .unversioned;
+  const seal = async (brokerName: string): Promise<readonly string[]> => {
+    const request = { topic, topicId, version: version - 1, ...options };
+    const { body } = await port.askLeader(brokerName, Op.topicSeal, request, SEAL_MS);
+    return body.unversioned;
+  };
+
   await assertSealable(port, record);
 
   // The decider seals first, because only it can reopen the others.
@@ -64,13 +68,17 @@ export async function commitSealed(port: GroupPort, record: TopicRecord, options
 
   await port.askLeader(decider, Op.topicPut, { ...record, known: true }, ADMIN_TIMEOUT_MS).catch((thrown: unknown) => {
     const { code, detail } = asLedgerError(thrown);
-    if (code !== 'TOPIC_CONFLICT')
+    if (code !== 'TOPIC_CONFLICT') {
       throw new LedgerError(code, `${topic} may not have changed, so repeat the command: ${detail}`);
+    }
     unchanged(topic)(new LedgerError(code, `the change took over ${SEAL_MS} ms, or another one came first`));
   });
-  return [...new Set([...first, ...answers.flatMap(({ body }) => body)])];
+
+  const unversioned = [...first, ...answers.flatMap(({ body }) => body)];
+  return [...new Set(unversioned)];
 }
 
+/** Returns a function that throws its error again, with the statement that the topic has not changed. */
 const unchanged =
   (topic: string) =>
   (thrown: unknown): never => {

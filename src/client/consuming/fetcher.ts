@@ -31,10 +31,7 @@ const PARKED_FOR_SURE_MS = 1_000;
  */
 const SLOW_ANSWER_MS = 2_000;
 const MIN_PULL_BYTES = 16 * 1024;
-/**
- * A follower returns only messages that it has, without waiting. If it does not answer in this time, the leader is
- * used.
- */
+/** A follower returns the messages that it has, without waiting. After this timeout, the leader is used. */
 const FOLLOWER_TIMEOUT_MS = 3_000;
 
 export interface FetcherEvents {
@@ -102,6 +99,7 @@ export class Fetcher {
     this.#member = member;
     this.#events = events;
     this.#pauses = pauses;
+
     this.#shortestParkedMs = Math.max(PARKED_AT_LEAST_MS, Math.min(settings.pullWaitMs / 2, PARKED_FOR_SURE_MS));
     this.#forget = core.router.onChange(() => this.#routeChanged());
   }
@@ -122,6 +120,7 @@ export class Fetcher {
     this.#queues.delete(queue);
     this.#suggested.delete(queue);
     this.#awake(queue);
+
     const fetch = this.#fetches.get(queue);
     if (fetch !== undefined) fetch.abandoned = true;
     this.#fetches.delete(queue);
@@ -131,8 +130,12 @@ export class Fetcher {
   changed(queue: ProcessQueue): void {
     const wasTight = this.#isTight();
     this.#count(queue);
-    if (wasTight && !this.#isTight()) for (const each of this.#queues) this.#fetch(each);
-    else this.#fetch(queue);
+
+    if (wasTight && !this.#isTight()) {
+      for (const each of this.#queues) this.#fetch(each);
+    } else {
+      this.#fetch(queue);
+    }
   }
 
   #count(queue: ProcessQueue): void {
@@ -141,11 +144,13 @@ export class Fetcher {
       counted = { messages: 0, bytes: 0 };
       this.#counted.set(queue, counted);
     }
+
     const isLost = queue.state === 'lost';
     const messages = isLost ? 0 : queue.undoneMessages;
     const bytes = isLost ? 0 : queue.heldBytes;
     this.#heldMessages += messages - counted.messages;
     this.#heldBytes += bytes - counted.bytes;
+
     counted.messages = messages;
     counted.bytes = bytes;
     if (isLost) this.#counted.delete(queue);
@@ -178,6 +183,7 @@ export class Fetcher {
   #capacityBytes(queue: ProcessQueue): number {
     const { prefetchBytesPerQueue, prefetchBytes, prefetchMessages } = this.#settings;
     if (!this.#isTight()) return prefetchBytesPerQueue - queue.heldBytes;
+
     const parts = 2 * Math.max(1, this.#queues.size);
     if (queue.undoneMessages >= prefetchMessages / parts) return 0;
     return Math.min(prefetchBytesPerQueue, Math.ceil(prefetchBytes / parts)) - queue.heldBytes;
@@ -188,6 +194,7 @@ export class Fetcher {
     if (this.#fetches.has(queue) || this.#resting.has(queue) || this.#pauses.has(queue.queue.topic)) return false;
     if (queue.heldMessages >= this.#settings.prefetchMessagesPerQueue) return false;
     if (this.#capacityBytes(queue) > 0) return true;
+
     // A few remaining messages may keep whole responses in memory.
     queue.tidy(null);
     this.#count(queue);
@@ -196,6 +203,7 @@ export class Fetcher {
 
   #fetch(queue: ProcessQueue): void {
     if (!this.#mayFetch(queue)) return;
+
     const settings = this.#settings;
     const follower = this.#follower(queue);
     const link = follower ?? this.#core.router.leader(queue.queue.brokerName);
@@ -204,21 +212,23 @@ export class Fetcher {
       this.#rest(queue, REDIRECT_BACKOFF.capMs);
       return;
     }
+
     const fetch: Fetch = { link, atFollower: follower !== null, abandoned: false };
-    const { clock, random } = this.#core.io;
+    const { clock } = this.#core.io;
     const askedMs = clock.monotonicMs();
     const term = this.#core.router.term(queue.queue.brokerName);
     this.#fetches.set(queue, fetch);
+
     const { topic, queueId } = queue.queue;
+    const maxBytes = Math.min(settings.pullBatchBytes, queue.pullBytes, this.#capacityBytes(queue));
+    const freeMessages = settings.prefetchMessagesPerQueue - queue.heldMessages;
+    const maxMessages = Math.min(settings.pullBatchSize, freeMessages);
     const request = {
       topic,
       queueId,
       offset: queue.nextOffset,
-      maxBytes: Math.max(1, Math.min(settings.pullBatchBytes, queue.pullBytes, this.#capacityBytes(queue))),
-      maxMessages: Math.max(
-        1,
-        Math.min(settings.pullBatchSize, settings.prefetchMessagesPerQueue - queue.heldMessages),
-      ),
+      maxBytes: Math.max(1, maxBytes),
+      maxMessages: Math.max(1, maxMessages),
       waitMs: fetch.atFollower ? 0 : settings.pullWaitMs,
       group: settings.group,
       member: this.#member,
@@ -227,35 +237,45 @@ export class Fetcher {
       ...(fetch.atFollower ? { suggested: true } : {}),
       ...(link.hello?.series === true ? { series: true } : {}),
     };
+
     const timeoutMs = fetch.atFollower ? FOLLOWER_TIMEOUT_MS : settings.pullWaitMs + ANSWER_GRACE_MS;
     link.request(Op.pull, request, timeoutMs, (error, body, raw) => {
       if (fetch.abandoned) return;
       this.#fetches.delete(queue);
       this.#measure(queue, request.maxBytes, raw.length, clock.monotonicMs() - askedMs, error);
-      if (error !== null && fetch.atFollower) this.#leaveFollower(queue);
-      else if (error !== null) this.#refused(queue, error, term);
-      // The buffer was cleared meanwhile, so this response starts too late: adding it would skip the dropped messages.
-      else if (queue.nextOffset !== request.offset) this.#fetch(queue);
-      else {
-        const { nextOffset, batches, suggest = 0 } = body as PullResponse;
-        if (suggest === 0 || settings.ordered) this.#suggested.delete(queue);
-        else this.#suggested.set(queue, suggest);
-        // A broker with too many long polls, or asked not to wait, answers at once. Without a delay, all consumers
-        // would overload it.
-        const notParked =
-          batches.length === 0 &&
-          nextOffset === request.offset &&
-          clock.monotonicMs() - askedMs < this.#shortestParkedMs;
-        if (notParked) this.#rest(queue, NOT_PARKED_DELAY_MS * (0.5 + random.unit() / 2));
-        this.#took(queue, body as PullResponse, raw);
-      }
+
+      if (error === null) this.#answered(queue, request.offset, askedMs, body as PullResponse, raw);
+      else if (fetch.atFollower) this.#leaveFollower(queue);
+      else this.#refused(queue, error, term);
     });
+  }
+
+  #answered(queue: ProcessQueue, askedOffset: number, askedMs: number, body: PullResponse, raw: Uint8Array): void {
+    // The buffer was cleared meanwhile, so this response starts too late: adding it would skip the dropped messages.
+    if (queue.nextOffset !== askedOffset) {
+      this.#fetch(queue);
+      return;
+    }
+
+    const { nextOffset, batches, suggest = 0 } = body;
+    if (suggest === 0 || this.#settings.ordered) this.#suggested.delete(queue);
+    else this.#suggested.set(queue, suggest);
+
+    // A broker with too many long polls, or asked not to wait, answers at once. Without a delay, all consumers would
+    // overload it.
+    const { clock, random } = this.#core.io;
+    const isEmpty = batches.length === 0 && nextOffset === askedOffset;
+    const notParked = isEmpty && clock.monotonicMs() - askedMs < this.#shortestParkedMs;
+    if (notParked) this.#rest(queue, NOT_PARKED_DELAY_MS * (0.5 + random.unit() / 2));
+
+    this.#took(queue, body, raw);
   }
 
   #measure(queue: ProcessQueue, askedBytes: number, gotBytes: number, tookMs: number, error: LedgerError | null): void {
     const tooLate = error?.code === 'DEADLINE_EXCEEDED' || error?.code === 'CONNECTION_LOST';
     // A long poll takes long for another reason, and returns only the few messages that have just arrived.
     const wasSlow = tookMs > SLOW_ANSWER_MS && gotBytes >= askedBytes / 2;
+
     if (tooLate || wasSlow) queue.pullBytes = Math.max(MIN_PULL_BYTES, Math.floor(askedBytes / 2));
     else if (gotBytes > 0 && tookMs < SLOW_ANSWER_MS / 2) queue.pullBytes *= 2;
   }
@@ -278,6 +298,7 @@ export class Fetcher {
     const raw = compact(received);
     const arrival = new Arrival(raw.length);
     let added = 0;
+
     try {
       let at = 0;
       let openedBytes = 0;
@@ -286,20 +307,18 @@ export class Fetcher {
         // The size limit of a pull applies to compressed data, which may grow a thousandfold. The remaining batches are
         // pulled again.
         if (openedBytes > 0 && this.#capacityBytes(queue) <= 0) break;
-        const batch = new ReceivedBatch(
-          raw.subarray(at, at + sizeBytes),
-          queue.queue,
-          baseOffset,
-          logTimeMs,
-          reference,
-        );
+
+        const bytes = raw.subarray(at, at + sizeBytes);
+        const batch = new ReceivedBatch(bytes, queue.queue, baseOffset, logTimeMs, reference);
         batch.receivedMs = receivedMs;
         batch.recipient = this.#recipient;
+
         added += queue.add(batch, arrival);
         this.#count(queue);
         at += sizeBytes;
         openedBytes += batch.openedBytes;
       }
+
       queue.tidy(arrival);
       if (at === raw.length) queue.nextOffset = Math.max(queue.nextOffset, body.nextOffset);
     } catch (error) {
@@ -307,6 +326,7 @@ export class Fetcher {
       this.#rest(queue, REFUSED_DELAY_MS);
       this.#events.failed(error as LedgerError);
     }
+
     this.#count(queue);
     if (added > 0) this.#events.arrived(queue);
     this.#fetch(queue);
@@ -332,6 +352,7 @@ export class Fetcher {
           else this.#rest(queue, delayMs);
           return;
         }
+
         this.#events.failed(error);
         this.#rest(queue, REFUSED_DELAY_MS);
     }
@@ -345,11 +366,12 @@ export class Fetcher {
     this.#rest(queue, REFUSED_DELAY_MS);
     const { nextOffset } = queue;
     const { topic, queueId, brokerName } = queue.queue;
+
     try {
       const { body } = await this.#core.askLeader(brokerName, Op.queueRange, { topic, queueId, timeMs: 0 });
+      const isStillBeyondEnd = nextOffset > body.maxOffset && queue.nextOffset === nextOffset;
       if (queue.nextOffset < body.minOffset) queue.nextOffset = body.minOffset;
-      else if (nextOffset > body.maxOffset && queue.nextOffset === nextOffset && this.#queues.has(queue))
-        this.#events.endLost(queue, body.maxOffset);
+      else if (isStillBeyondEnd && this.#queues.has(queue)) this.#events.endLost(queue, body.maxOffset);
     } catch (error) {
       this.#events.failed(error as LedgerError);
     }
@@ -360,6 +382,7 @@ export class Fetcher {
     this.#awake(queue);
     // A removed queue needs no retry, and its timer would keep the process alive.
     if (!this.#queues.has(queue)) return;
+
     const timer = this.#core.io.clock.setTimer(delayMs, () => {
       this.#resting.delete(queue);
       this.#fetch(queue);
@@ -379,11 +402,13 @@ export class Fetcher {
     for (const queue of this.#queues) {
       const link = this.#core.router.leader(queue.queue.brokerName);
       if (link === null || !link.ready) continue;
+
       const fetch = this.#fetches.get(queue);
       if (fetch !== undefined && !fetch.atFollower && fetch.link !== link) {
         fetch.abandoned = true;
         this.#fetches.delete(queue);
       }
+
       const stale = this.#resting.get(queue)?.staleTerm === this.#core.router.term(queue.queue.brokerName);
       if (!this.#fetches.has(queue) && !stale) {
         this.#awake(queue);

@@ -12,8 +12,9 @@ import { creationRemedy } from './missing-queue.ts';
 import { type QueueNames, registerWorkers } from './register-workers.ts';
 
 /**
- * Time until a use of the queue repeats the registration. An outage ends sooner than a refusal. One that has succeeded
- * is repeated, too: nothing tells a sender that the group was deleted, and that its jobs are kept for no workers.
+ * Time until a use of the queue repeats the registration. An outage ends sooner than a refusal. A successful
+ * registration is repeated, too: a sender is not notified when the group is deleted, and its jobs would then be kept
+ * for no workers.
  */
 const AGAIN_MS = { unreached: 5_000, refused: 60_000, done: 10_000 } as const;
 
@@ -96,6 +97,7 @@ export class Registration {
    */
   after<T>(timeoutMs: number, action: () => Promise<T>): Promise<T> {
     if (this.#isNeeded || this.#releasing !== null) return this.#hold(timeoutMs, action);
+
     this.#refresh();
     return action().catch((error: unknown) => {
       if (!isMissing(error)) throw error;
@@ -136,9 +138,7 @@ export class Registration {
     return false;
   }
 
-  /**
-   * A job may go to a broker group that the topic has got since the last attempt, or that has missed it and is back.
-   */
+  /** A job may go to a broker group that the topic has got since the last attempt, or that missed it and is back. */
   #mayLackMark(): boolean {
     const { router } = this.#core;
     const known = router.topic(this.names.topic)?.route;
@@ -156,6 +156,7 @@ export class Registration {
     } catch (error) {
       if (this.#isNeeded || !isUnreached(error)) throw error;
     }
+
     if (this.#mayWork) return;
     const { topic, group } = this.names;
     // A pop would take a job. Ending pops needs the same permissions, and any broker answers it at once.
@@ -190,37 +191,40 @@ export class Registration {
     const { io, router, requestTimeoutMs } = this.#core;
     const { route } = await router.find(this.names.topic, requestTimeoutMs);
     const brokerNames = route.placement.map(({ brokerName }) => brokerName);
+
     if (route.topicId !== (this.#route ?? route).topicId) this.#firstBrokers = new Set();
     const first = this.#firstBrokers ?? new Set(brokerNames);
-    const register = (isFirst: boolean, names: QueueNames) =>
-      registerWorkers(
-        groupsOf(this.#core),
-        brokerNames.filter((name) => first.has(name) === isFirst),
-        names,
-        requestTimeoutMs,
-      );
+    const register = (isFirst: boolean, names: QueueNames): ReturnType<typeof registerWorkers> => {
+      const chosen = brokerNames.filter((name) => first.has(name) === isFirst);
+      return registerWorkers(groupsOf(this.#core), chosen, names, requestTimeoutMs);
+    };
     const outcomes = [
       await register(true, this.names),
       await register(false, { ...this.names, consumeFromWhere: 'first' }),
     ];
+
     const failed = outcomes.flatMap((outcome) => outcome.failed);
     const unreached = failed.filter(({ error }) => isUnreached(error));
     if (unreached[0] !== undefined && unreached.length === brokerNames.length) throw unreached[0].error;
     // The router keeps the route of a deleted topic.
-    if (failed.filter(({ error }) => isMissing(error)).length === brokerNames.length) throw topicNotFound(route.topic);
+    const missing = failed.filter(({ error }) => isMissing(error));
+    if (missing.length === brokerNames.length) throw topicNotFound(route.topic);
+
     this.#needsMark ||= this.#hasValidCandidate(route);
-    if (this.#needsMark)
+    if (this.#needsMark) {
       this.#marking = await markQueue(groupsOf(this.#core), brokerNames, this.names, requestTimeoutMs);
+    }
     // An older worker is in the way. A repetition in the background would lock it out as soon as it restarts.
     if (this.#marking.refusal?.code === 'GROUP_MODE_CONFLICT') this.#needsMark = false;
+
     for (const brokerName of outcomes.flatMap(({ done }) => done)) this.#confirmedBy.add(brokerName);
     this.#firstBrokers = first;
     this.#route = route;
     this.#isNeeded = false;
     this.#isComplete = failed.length === 0;
     this.#refusal = failed.find(({ error }) => !isUnreached(error) && !isMissing(error))?.error;
-    const isRefused =
-      this.#marking.refusal === null && unreached.length === 0 && !failed.every(({ error }) => isMissing(error));
+
+    const isRefused = this.#marking.refusal === null && unreached.length === 0 && missing.length < failed.length;
     this.#againMs = io.clock.monotonicMs() + this.#pauseMs(isRefused);
     return failed;
   }
@@ -233,8 +237,11 @@ export class Registration {
 
   #hold<T>(timeoutMs: number, action: () => Promise<T>): Promise<T> {
     const { size } = this.#held;
-    if (size >= PRODUCER_DEFAULTS.maxWaitingSends)
-      return Promise.reject(new LedgerError('BUSY', `${size} jobs wait for a broker to register ${this.names.topic}`));
+    if (size >= PRODUCER_DEFAULTS.maxWaitingSends) {
+      const text = `${size} jobs wait for a broker to register ${this.names.topic}`;
+      return Promise.reject(new LedgerError('BUSY', text));
+    }
+
     const result = this.#held.add(timeoutMs, action);
     this.#releasing ??= this.#release();
     return result;
@@ -251,6 +258,7 @@ export class Registration {
         else if (this.#held.size > 0) await this.#core.sleep(UNREACHED_PAUSE_MS);
       }
     }
+
     this.#outage = null;
     this.#releasing = null;
   }
@@ -261,26 +269,31 @@ export class Registration {
     const registered = this.#route;
     const hasChanged = known?.topicId !== registered?.topicId || known?.version !== registered?.version;
     const nowMs = io.clock.monotonicMs();
-    if (this.#attempt !== null || !(nowMs >= this.#againMs || (hasChanged && this.#isComplete))) return;
+    const isDue = nowMs >= this.#againMs || (hasChanged && this.#isComplete);
+    if (this.#attempt !== null || !isDue) return;
+
     this.#isComplete = false;
     this.#againMs = nowMs + AGAIN_MS.unreached;
     this.attempt().then(
       (failed) => this.#warn(failed),
-      // Sends and pops report an outage themselves.
-      (error: LedgerError) => isUnreached(error) || error.code === 'CLOSED' || this.#warn([{ brokerName: '', error }]),
+      (error: LedgerError) => {
+        // Sends and pops report an outage themselves.
+        if (isUnreached(error) || error.code === 'CLOSED') return;
+        this.#warn([{ brokerName: '', error }]);
+      },
     );
   }
 
-  /** Once for each cause. */
+  /** Warns once for each cause. */
   #warn(failed: readonly FailedGroup[]): void {
     for (const { brokerName, error } of failed) {
       if (this.#confirmedBy.has(brokerName) && (isUnreached(error) || error.code === 'CLOSED')) continue;
       // A broker group learns of a new topic within moments.
       if (this.#warned.has(error.code) || error.code === 'TOPIC_NOT_FOUND') continue;
+
       this.#warned.add(error.code);
-      this.#core.warnings.warn(`registration of ${this.names.topic} ${error.code}`, () =>
-        unregisteredText(this.names, error),
-      );
+      const key = `registration of ${this.names.topic} ${error.code}`;
+      this.#core.warnings.warn(key, () => unregisteredText(this.names, error));
     }
   }
 }
@@ -290,6 +303,7 @@ function unregisteredText({ topic, group, consumeFromWhere }: QueueNames, error:
   const effect = isLast
     ? `If group ${group} is new, it skips the jobs that are added until it is registered`
     : `Until a worker of group ${group} has run, retention may delete waiting jobs`;
+
   const command = `ledgermq topic create ${topic} --workers ${group}${isLast ? ' --from last' : ''}`;
   const remedy = error.code === 'NO_PERMISSION' ? `. An operator can register it: \`${command}\`` : '';
   return `job queue ${topic} is not registered: ${error.message}. ${effect}${remedy}`;

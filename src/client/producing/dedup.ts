@@ -27,24 +27,26 @@ export function withDedupProperties(message: JobMessage, reserved: PropertyList)
   const { dedupKey, dedupWindowMs, dedupUntilFinishedBy: group } = message;
   if (dedupKey === undefined) {
     if (dedupWindowMs === undefined && group === undefined) return reserved;
-    throw new LedgerError(
-      'BAD_REQUEST',
-      `${group === undefined ? 'dedupWindowMs' : 'dedupUntilFinishedBy'} needs a dedupKey`,
-    );
+    const option = group === undefined ? 'dedupWindowMs' : 'dedupUntilFinishedBy';
+    throw new LedgerError('BAD_REQUEST', `${option} needs a dedupKey`);
   }
+
   checkDedupKey(text.read(dedupKey, 'dedupKey'), 'dedupKey');
   const windowMs = dedupWindowMs === undefined ? undefined : DEDUP_WINDOW.read(dedupWindowMs, 'dedupWindowMs');
   const properties = [...reserved, ...dedupProperties(dedupKey, windowMs)];
+
   const job = message[FOLLOWS_JOB];
   if (job !== undefined) return [...properties, [Property.dedupGroup, job.group], [Property.dedupUntil, job.until]];
   if (group === undefined) return properties;
+
   checkUserGroupName(text.read(group, 'dedupUntilFinishedBy'));
   // No default fits: a short window ends while the job still waits, and a long one fills the table of keys.
-  if (windowMs === undefined)
+  if (windowMs === undefined) {
     throw new LedgerError(
       'BAD_REQUEST',
       'dedupUntilFinishedBy needs a dedupWindowMs: the longest time that the job may stay unfinished',
     );
+  }
   return [...properties, [Property.dedupGroup, group]];
 }
 
@@ -64,8 +66,8 @@ const WITHOUT_KEYS = {
 
 /** For the ways of sending that cannot deduplicate. @throws LedgerError BAD_REQUEST */
 export function refuseDedupKey(message: Message, way: keyof typeof WITHOUT_KEYS): void {
-  if (message?.dedupKey !== undefined)
-    throw new LedgerError('BAD_REQUEST', `dedupKey cannot be combined with ${WITHOUT_KEYS[way]}`);
+  if (message?.dedupKey === undefined) return;
+  throw new LedgerError('BAD_REQUEST', `dedupKey cannot be combined with ${WITHOUT_KEYS[way]}`);
 }
 
 interface GroupQueues {
@@ -77,12 +79,12 @@ interface GroupQueues {
 const GROUPS = new WeakMap<readonly MessageQueue[], readonly GroupQueues[]>();
 
 function groupsOf(queues: readonly MessageQueue[]): readonly GroupQueues[] {
-  let groups = GROUPS.get(queues);
-  if (groups === undefined) {
-    const byName = Map.groupBy(queues, ({ brokerName }) => brokerName);
-    groups = [...byName].map(([brokerName, own]) => ({ seed: mixed(tagHash(brokerName)), queues: own }));
-    GROUPS.set(queues, groups);
-  }
+  const known = GROUPS.get(queues);
+  if (known !== undefined) return known;
+
+  const byName = Map.groupBy(queues, ({ brokerName }) => brokerName);
+  const groups = [...byName].map(([brokerName, own]) => ({ seed: mixed(tagHash(brokerName)), queues: own }));
+  GROUPS.set(queues, groups);
   return groups;
 }
 
@@ -100,6 +102,7 @@ function mixed(value: number): number {
  */
 export function queueOfDedupKey(queues: readonly MessageQueue[], key: string): MessageQueue | null {
   const hash = tagHash(key);
+
   let chosen: GroupQueues | null = null;
   let highest = -1;
   for (const group of groupsOf(queues)) {
@@ -109,5 +112,6 @@ export function queueOfDedupKey(queues: readonly MessageQueue[], key: string): M
       highest = weight;
     }
   }
+
   return chosen?.queues[highest % chosen.queues.length] ?? null;
 }

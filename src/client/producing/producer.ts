@@ -45,6 +45,7 @@ export class Producer {
     this.#settings = pool.settings(options);
     this.#selector = options.messageQueueSelector ?? selectByOrderingKeyHash;
     this.#warnings = warnings;
+
     this.#order = pool.newOrder();
     this.#target = {
       words: { call: 'sendMany()', item: 'message' },
@@ -87,6 +88,7 @@ export class Producer {
   sendOneWay<T extends TypedTopic = never>(message: AnyMessage<T>): void {
     // biome-ignore lint/complexity/noArguments: the types must not offer this argument
     warnOfStrayOptions(this.#warnings, 'sendOneWay()', 'message', arguments[1]);
+
     const core = this.#use();
     try {
       core.sendOneWay(message);
@@ -105,6 +107,7 @@ export class Producer {
 
     // biome-ignore lint/complexity/noArguments: the types must not offer this argument
     warnOfStrayOptions(this.#warnings, 'sendMany()', 'message', arguments[1]);
+
     const results = await this.#order.many(this.#target, MESSAGES.read(messages, 'messages'));
     if (!results.every((result) => result.status === 'fulfilled')) throw new PartlySentError(results);
     return results.map(({ value }) => value);
@@ -120,8 +123,9 @@ export class Producer {
     if (Array.isArray(messages)) {
       this.#warnOfIgnored(messages);
       this.#warnOfUnread('sendBatch()', messages[0], arg);
-      if (this.#mustWait(messages[0], arg))
+      if (this.#mustWait(messages[0], arg)) {
         return this.#later(messages, arg, (core, copies) => core.sendBatch(copies, arg));
+      }
     }
 
     const core = this.#use();
@@ -157,8 +161,9 @@ export class Producer {
   /** @internal Sends a message with reserved properties. */
   sendWith(message: Message, properties: PropertyList): Promise<SendResult> {
     const details = { properties, isHalf: false };
-    if (this.#mustWait(message, undefined))
+    if (this.#mustWait(message, undefined)) {
       return this.#later([message], undefined, (core, [copy]) => core.sendWith(copy, details));
+    }
 
     const core = this.#use();
     const sent = core.sendWith(message, details);
@@ -200,16 +205,16 @@ export class Producer {
 
   /** Whether a message would overtake one that sendMany() has not sent yet. */
   #mustWait(message: AnyMessage, arg: unknown): boolean {
-    return this.#order.sendings.size > 0 && !this.#closed && this.#order.holdsBack(this.#target, withKey(message, arg));
+    if (this.#order.sendings.size === 0 || this.#closed) return false;
+    return this.#order.holdsBack(this.#target, withKey(message, arg));
   }
 
   #sendLater(message: AnyMessage, argOrCallback: unknown): Promise<SendResult> | undefined {
-    if (typeof argOrCallback !== 'function')
-      return this.#later(
-        [message],
-        argOrCallback,
-        (core, [copy]) => core.send(copy, argOrCallback) as Promise<SendResult>,
-      );
+    if (typeof argOrCallback !== 'function') {
+      const send = (core: ProducerCore, [copy]: Copies): Promise<SendResult> =>
+        core.send(copy, argOrCallback) as Promise<SendResult>;
+      return this.#later([message], argOrCallback, send);
+    }
 
     const callback = argOrCallback as SendCallback;
     void this.#sendLater(message, undefined)?.then(
@@ -227,9 +232,8 @@ export class Producer {
   ): Promise<Result> {
     try {
       const copies = messages.map(copyOf) as Copies;
-      return this.#order.behind(this.#target, withKey(copies[0], arg), () =>
-        this.#continue((core) => send(core, copies)),
-      );
+      const first = withKey(copies[0], arg);
+      return this.#order.behind(this.#target, first, () => this.#continue((core) => send(core, copies)));
     } catch (error) {
       return Promise.reject(asLedgerError(error));
     }
@@ -258,6 +262,7 @@ export class Producer {
       this.#pool.give(core);
       return;
     }
+
     this.#core = core;
     core.whenIdle(() => {
       this.#core = null;

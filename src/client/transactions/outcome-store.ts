@@ -39,8 +39,8 @@ export interface OutcomeStore<Tx> {
 export const OUTCOMES_TABLE = 'ledgermq_outcomes';
 
 /**
- * The id of the row whose time is that of the table's creation. It is pruned like an outcome, when no message from
- * before is open.
+ * The id of the row whose time is that of the table's creation. It is pruned like an outcome, when no message that
+ * is older than the table is still open.
  */
 export const CREATION_ID = 'table created';
 
