@@ -10,15 +10,46 @@ import { type PlaceParts, Places } from './places.ts';
 import { RecentJobs } from './recent-jobs.ts';
 
 /**
- * # The ends of jobs
+ * # Waiting for the end of a job
  *
  * A job with `keepResult` is acknowledged by its result. So a job that its group has passed without one has not
- * finished. The log can always tell which it is (`end-reader.ts`), but that takes several reads, and callers ask again
- * and again while they wait.
+ * finished. The log can always tell which it is, but that takes several reads, and callers ask again and again while
+ * they wait. The leader therefore remembers jobs, and watches them.
  *
- * The leader therefore remembers where recent jobs are, and their results (`recent-jobs.ts`). Whether a job is still at
- * its place needs only the state (`places.ts`). `end-watches.ts` checks that for each awaited job. None of this is
- * replicated.
+ * ## One job and its waiters
+ *
+ * Job A has `keepResult`, and a caller waits for its outcome. Job B has A in its list `after`: A is a *part* of B.
+ *
+ *  1. Add. When apply appends A to its queue, this file (`service.ts`) passes it to `recent-jobs.ts`, a bounded cache
+ *     of the places and results of jobs.
+ *  2. Ask. The caller sends `jobOutcomes` (`client/results/outcome.ts`). `outcomes.ts` serves it, and asks
+ *     `end-reader.ts`. That uses the cache if it has A's result, or a place at which A still is; `places.ts` checks a
+ *     place against the state, without a read. Otherwise it searches the log for a result, and then traces A.
+ *  3. Watch. A is unfinished, so the request waits for up to 2 s, and the client then repeats it. `end-watches.ts` has
+ *     one watch for A, however many requests and jobs wait for it.
+ *  4. Look. A worker pops B, and asks for the ends of its parts with the same request, but without waiting
+ *     (`client/results/earlier-jobs.ts`). Only this *look* lets B start. A is unfinished, so the worker returns B, and
+ *     B *sleeps*: the command `popSleep` gives its checkpoint that phase, and the longest invisible time, 12 hours.
+ *  5. Sleep. On B's leader, `../flows/service.ts` passes that checkpoint to `../flows/sleepers.ts`, which reads B's
+ *     list from the log. `../flows/part-watch.ts` watches the parts. In the same broker group, it joins the watch of
+ *     step 3. For another group, `../flows/remote-watches.ts` asks A's leader by datagram, again and again because
+ *     datagrams get lost. There `../flows/remote-questions.ts` joins the watch, and answers. If a client asks for B's
+ *     state meanwhile, `../flows/wait-reports.ts` counts the unfinished parts with the same watches.
+ *  6. End. A's worker writes the result. Once that is applied, `finished()` caches it and ends the watch. No other end
+ *     is reported: not a dead letter, a removal or an expiry. So `rounds.ts` visits all watches at a bounded rate, and
+ *     a job that has left its place is looked up again. It has either ended or got a new place.
+ *  7. Wake. The waiting request is answered with A's end, and a datagram goes to each leader that has asked. When all
+ *     parts of B have ended, `../flows/wakes.ts` proposes `popWake`, which makes B due. A worker then looks again.
+ *
+ * ## What is replicated
+ *
+ * The log has both jobs, A's result, and the note in which B's worker records how many parts have ended. The state has
+ * B's sleeping checkpoint. All else is only in the leader's memory: the cache, watches, waiting requests, questions of
+ * other leaders, and wakes that are not proposed yet. Watches and wakes decide only when an end is looked up. A wake
+ * that comes too early costs one look. One that never comes delays B until its invisible time ends.
+ *
+ * A new leader begins with none of that. It finds the sleeping checkpoints in the state, and repeats step 5 for each.
+ * Callers repeat their requests. The leaders of other groups see the new term, and repeat their questions.
  */
 export class EndService implements Lifecycle {
   readonly outcomes: Outcomes;

@@ -27,17 +27,8 @@ const NO_HINTS: JobHintPort = { termOf: () => 0, send: () => undefined, listen: 
 /**
  * # Flows: jobs that wait for other jobs, their *parts*
  *
- * A worker asks for the ends of the parts before it calls the handler (`client/results/earlier-jobs.ts`). Only this
- * *look* lets a job start. If a part is unfinished, the worker returns the job, and it sleeps: its checkpoint has that
- * phase, and the longest invisible time.
- *
- * The leader reads the list of each sleeping job (`sleepers.ts`), watches the parts (`part-watch.ts`), and makes the
- * job due when they have ended (`wakes.ts`). For parts in another broker group it exchanges datagrams with that group's
- * leader (`remote-watches.ts`).
- *
- * All of that is only in memory, and decides nothing but the time of the next look. A wake that comes too early costs
- * one look. One that never comes delays the job until its invisible time ends. Below feature level 12 no job sleeps,
- * and workers look at intervals.
+ * The overview in `../ends/service.ts` follows such a job from its worker's first look to its wake (steps 4 to 7).
+ * Below feature level 12 no job sleeps, and workers look at intervals.
  */
 export class FlowService implements Lifecycle {
   readonly sleepers: Sleepers;
