@@ -251,7 +251,10 @@ export class PopGate {
     const held = this.#held.get(share);
     const recent =
       held !== undefined && (isLent || clock.monotonicMs() - held.atMs < REACHED_MS) ? held.kind : undefined;
-    const reached = inProgress >= share.concurrency ? 'concurrency' : share.allowance(logTimeMs) <= 0 ? 'rate' : recent;
+
+    let reached = recent;
+    if (inProgress >= share.concurrency) reached = 'concurrency';
+    else if (share.allowance(logTimeMs) <= 0) reached = 'rate';
     return { ...share.limit, inProgress, ...(reached !== undefined && { reached }) };
   }
 

@@ -30,7 +30,8 @@ export class MemberFilters {
     const rows = new Map<string, UnlikeFilters>();
     for (const member of [...group.members.values()]) {
       for (const [topic, filter] of this.#byMember.get(member) ?? []) {
-        const [seen, key] = [first.get(topic), keyOf(filter)];
+        const seen = first.get(topic);
+        const key = keyOf(filter);
         if (seen === undefined) first.set(topic, { member: member.name, key });
         else if (seen.key !== key)
           rows.set(topic, { group: group.name, topic, member: seen.member, other: member.name });

@@ -24,14 +24,16 @@ export async function findUnreadTopics(context: BrokerContext): Promise<UnreadTo
   const found: UnreadTopic[] = [];
   for (const topic of await scheduler.run(withoutReaders(context), { priority: 'background' })) {
     const logTimeMs = replica.logTimeMs();
-    let [messages, oldestMs] = [0, logTimeMs];
+    let messages = 0;
+    let oldestMs = logTimeMs;
     for (const queue of topic.queues) {
       if (queue.minOffset === queue.nextOffset) continue;
       if (scheduler.shouldYield()) await scheduler.pause('background');
       messages += queue.messageCount;
       oldestMs = Math.min(oldestMs, (await oldestTimeMs(queue, 0, unit)) ?? logTimeMs);
     }
-    const [ageMs, retentionMs] = [Math.floor(logTimeMs - oldestMs), state.setting('retentionMs')];
+    const ageMs = Math.floor(logTimeMs - oldestMs);
+    const retentionMs = state.setting('retentionMs');
     if (messages > 0)
       found.push({
         topic: topic.name,

@@ -83,13 +83,9 @@ export class Quotas implements StateTable, CommandHandler<typeof QUOTA_COMMANDS>
   }
 
   handle(command: CommandsIn<typeof QUOTA_COMMANDS>): CommandResult {
-    const error =
-      command.type === 'quotaSet'
-        ? this.#set(command)
-        : command.type === 'quotaRemove'
-          ? this.#remove(command)
-          : 'INTERNAL';
-    return resultOf(error);
+    if (command.type === 'quotaSet') return resultOf(this.#set(command));
+    if (command.type === 'quotaRemove') return resultOf(this.#remove(command));
+    return resultOf('INTERNAL');
   }
 
   #set({ type: _, ...quota }: CommandOf<'quotaSet'>): ErrorCode | null {

@@ -38,7 +38,8 @@ function differenceOf(
   isSeen: (topic: string) => boolean,
 ): string | null {
   if (!samePlan(plan, planOf(join))) return `uses ${planText(plan)}, and this one ${planText(planOf(join))}`;
-  const [theirs, ours] = [new Set(other.topics), new Set(join.topics)];
+  const theirs = new Set(other.topics);
+  const ours = new Set(join.topics);
   const onlyTheirs = other.topics.filter((topic) => !ours.has(topic));
   const onlyOurs = join.topics.filter((topic) => !theirs.has(topic));
   const seen =

@@ -42,7 +42,8 @@ async function lostIn({ scheduler, state }: BrokerContext, bucket: number, posit
   const { timers } = state;
   const queue = timers.wheel.known(bucket);
   const read = new UnitBatch(UNITS_PER_READ);
-  const [duesMs, positions]: [number[], number[]] = [[], []];
+  const duesMs: number[] = [];
+  const positions: number[] = [];
   for (let offset = queue?.minOffset ?? 0; queue !== undefined && offset < queue.nextOffset; ) {
     await scheduler.pause('background');
     const length = await queue.index.readUnits(offset, UNITS_PER_READ, read);

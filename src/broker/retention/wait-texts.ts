@@ -43,14 +43,17 @@ const TRIM_CAUSES = {
   diskLimit: 'the disks are fuller than retentionDiskPercent',
 } as const;
 
+function trimCauseOf({ cause, isForced, isOfConsumed }: Trim): keyof typeof TRIM_CAUSES {
+  if (isOfConsumed) return 'consumed';
+  return cause === 'disk' && isForced ? 'diskLimit' : cause;
+}
+
 /** Says why the log is trimmed, as the fields of an event. */
-export function whyTrimmed({ cause, isForced, isOfConsumed, isStep }: Trim): {
+export function whyTrimmed(trim: Trim): {
   readonly reason: string;
   readonly cause: string;
 } {
-  const reason = isOfConsumed ? 'consumed' : cause === 'disk' && isForced ? 'diskLimit' : cause;
-  return {
-    reason,
-    cause: `${TRIM_CAUSES[reason]}${isStep ? '; this is one step, and later ones free the space' : ''}`,
-  };
+  const reason = trimCauseOf(trim);
+  const aboutStep = trim.isStep ? '; this is one step, and later ones free the space' : '';
+  return { reason, cause: `${TRIM_CAUSES[reason]}${aboutStep}` };
 }

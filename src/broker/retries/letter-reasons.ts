@@ -39,7 +39,8 @@ export class LetterReasons {
     for (let offset = Math.max(from, queue.minOffset); offset < Math.min(to, queue.nextOffset); ) {
       if (scheduler.shouldYield()) await scheduler.pause('request');
       if (state.topics.withId(queue.topic.id) === undefined) break;
-      const [start, logMinOffset] = [state.startPosition(), queue.logMinOffset];
+      const start = state.startPosition();
+      const { logMinOffset } = queue;
       // After a trim, the letters are gone or have new references, so they are read again.
       const isTrimmed = (): boolean => state.startPosition() !== start || queue.logMinOffset !== logMinOffset;
       const next = await this.#readSome(queue, offset, to, reasons).catch((error: unknown) => {

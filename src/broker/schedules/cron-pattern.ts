@@ -80,7 +80,8 @@ function isValidAt(at: number, field: string): boolean {
 }
 
 function dayProblem(fields: readonly string[], givenCount: number): string | null {
-  const [day, dayOfWeek] = [fields[DAY] as string, fields[DAY_OF_WEEK] as string];
+  const day = fields[DAY] as string;
+  const dayOfWeek = fields[DAY_OF_WEEK] as string;
   const isAny = (field: string): boolean => field === '*' || field === '?';
   if (isAny(dayOfWeek)) return null;
   if (!isAny(day))

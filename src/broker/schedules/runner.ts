@@ -173,7 +173,8 @@ export class ScheduleRunner implements Lifecycle, Deadline {
     // A change of the timing may have raced with an occurrence while the clocks went back.
     const laterMs = allMs.filter((dueMs) => dueMs > lastDueMs);
     // Several that were missed would overlap each other.
-    const duesMs = group === undefined ? laterMs : isUnfinished ? [] : laterMs.slice(-1);
+    const candidatesMs = group === undefined ? laterMs : laterMs.slice(-1);
+    const duesMs = isUnfinished ? [] : candidatesMs;
     if (isUnfinished)
       this.#context.metrics.event('schedule skip', {
         topic: topic.name,

@@ -73,14 +73,13 @@ export class StuckSchedules {
   #watchProgress(stuck: readonly Stuck[]): void {
     const { observations, state } = this.#context;
     const { attempts } = observations;
-    const [byJob, byQueue] = [new Map<string, number>(), new Map<string, number>()];
+    const byJob = new Map<string, number>();
+    const byQueue = new Map<string, number>();
     for (const { row, group } of stuck) {
       const topic = state.topics.withId(row.topicId);
       if (topic === undefined) continue;
-      const [job, queue] = [
-        jobKeyOf(group, occurrenceId(topic.name, row.name, row.lastDueMs)),
-        queueKeyOf(topic.id, group),
-      ];
+      const job = jobKeyOf(group, occurrenceId(topic.name, row.name, row.lastDueMs));
+      const queue = queueKeyOf(topic.id, group);
       // Before a job was watched, any report in its queue may have been its own.
       const progressMs = attempts.awaited.get(job) ?? attempts.of(state.groups.named(group), topic).progressMs;
       byJob.set(job, progressMs);

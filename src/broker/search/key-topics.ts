@@ -51,7 +51,8 @@ function keyTest(ids: MessageIdIndex, { key, fromTimeMs, toTimeMs }: KeyTopicsRe
 }
 
 function dedupKeyTest({ state, replica }: BrokerContext, request: KeyTopicsRequest): Test {
-  const [key, nowMs] = [Buffer.from(request.key), replica.logTimeMs()];
+  const key = Buffer.from(request.key);
+  const nowMs = replica.logTimeMs();
   return (topicId) =>
     (state.jobKeys.find(topicId, key, null, nowMs) ?? state.dedupKeys.find(topicId, key, nowMs)) !== null;
 }

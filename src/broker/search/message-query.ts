@@ -222,7 +222,8 @@ export class MessageQuery {
     if (timer === null || queue === undefined) return places;
     const placed = new Set(places.flatMap(({ messageIndexes }) => messageIndexes));
     const messageIndexes = waiting.filter((index) => !placed.has(index));
-    const [logTimeMs, pendingUntilMs] = [readU53(entry, Entry.logTimeMs), pendingUntilMsOf(entry, timer)];
+    const logTimeMs = readU53(entry, Entry.logTimeMs);
+    const pendingUntilMs = pendingUntilMsOf(entry, timer);
     return [...places, { queueId: queue.queueId, baseOffset: 0, logTimeMs, messageIndexes, pendingUntilMs }];
   }
 

@@ -17,7 +17,8 @@ export async function readForKeys(
   queue: QueueState,
   only: readonly number[],
 ): Promise<ReadResult | null> {
-  const [offset, endOffset] = [only[0] as number, (only.at(-1) as number) + 1];
+  const offset = only[0] as number;
+  const endOffset = (only.at(-1) as number) + 1;
   const bounds = { maxBytes: READ_BYTES, maxMessages: Number.POSITIVE_INFINITY, maxExcess: 1 };
   return await reader.read(queue, {
     offset,

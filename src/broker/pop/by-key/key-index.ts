@@ -521,5 +521,6 @@ function delivers({ isHeld, delivery }: Checkpoint, chosen: Job): boolean {
 
 function invisibleState({ isHeld, delivery: { phase } }: Checkpoint): JobState {
   if (isHeld) return 'running';
-  return phase === Phase.failed ? 'retrying' : phase === Phase.resting ? 'resting' : 'postponed';
+  if (phase === Phase.failed) return 'retrying';
+  return phase === Phase.resting ? 'resting' : 'postponed';
 }

@@ -3,7 +3,9 @@ import { SortedRows } from '../../../base/sorted-rows.ts';
 /** Marks the ends of a line. It compares as behind all offsets. */
 const END = Number.POSITIVE_INFINITY;
 /** The columns after the offset. */
-const [HASH, PREVIOUS, NEXT] = [1, 2, 3];
+const HASH = 1;
+const PREVIOUS = 2;
+const NEXT = 3;
 
 /** The waiting messages of one key, in the order of their offsets. */
 export class KeyLine {
@@ -38,8 +40,14 @@ export class KeyLines {
 
   /** Quick at the tail, where new messages join, and near the head, where chosen ones come back. */
   add(line: KeyLine, offset: number): void {
-    let [previous, next] = offset > line.tail ? [line.tail, END] : [END, line.head];
-    while (next < offset) [previous, next] = [next, this.#rows.get(next, NEXT) as number];
+    const isLast = offset > line.tail;
+    let previous = isLast ? line.tail : END;
+    let next = isLast ? END : line.head;
+    while (next < offset) {
+      previous = next;
+      next = this.#rows.get(next, NEXT) as number;
+    }
+
     this.#rows.set([offset, line.hash, previous, next]);
     this.#link(line, previous, offset, next, offset);
     line.length++;

@@ -116,7 +116,10 @@ export class ConsumerRegistry {
   working(session: Session, group: string, topic: string): void {
     const known = this.#byGroup.get(group)?.get(session);
     const consumer = known ?? this.#add(group, session, '');
-    if (known === undefined) [consumer.kind, consumer.poppedMs] = ['handler', this.#clock.monotonicMs()];
+    if (known === undefined) {
+      consumer.kind = 'handler';
+      consumer.poppedMs = this.#clock.monotonicMs();
+    }
     if (consumer.topics.size < MAX_LISTED_TOPICS) consumer.topics.add(topic);
     this.#expect(consumer, 0);
   }

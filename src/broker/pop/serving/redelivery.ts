@@ -51,16 +51,23 @@ export function nextStep(
   const isDeath = isKnown && isHeld && hasDied;
   const wasLast = attempts + 1 >= maxAttempts;
   if (wasLast && (!isDeath || delivery.phase === Phase.isolated)) {
-    const reason = isDeath
-      ? CONSUMER_DIED
-      : isHeld
-        ? 'it was not acknowledged within its invisible time'
-        : 'its last attempt failed';
+    const reason = spentReason(isDeath, isHeld);
     return { isSpent: true, reason: isKnown ? reason : undefined };
   }
-  const deaths = isDeath ? delivery.deaths + 1 : isHeld ? 0 : delivery.deaths;
+
+  const deaths = deathsAfter(delivery.deaths, isDeath, isHeld);
   const next = wasLast ? attempts : attempts + 1;
   return { isSpent: false, attempts: next, deaths, isIsolated: isIsolated(next, deaths, maxAttempts) };
+}
+
+function spentReason(isDeath: boolean, isHeld: boolean): string {
+  if (isDeath) return CONSUMER_DIED;
+  return isHeld ? 'it was not acknowledged within its invisible time' : 'its last attempt failed';
+}
+
+function deathsAfter(deaths: number, isDeath: boolean, isHeld: boolean): number {
+  if (isDeath) return deaths + 1;
+  return isHeld ? 0 : deaths;
 }
 
 /**

@@ -269,11 +269,12 @@ export class PopQueue {
     const { cursor } = this;
     const head = [this.group, this.topicId, this.queueId, cursor];
     const checkpoints = [...this.checkpoints.values()];
-    const waiting = this.#waiting === null ? [] : hasRuns ? this.#waiting.copy() : [...this.#waiting.all];
+    const waiting = this.#copyWaiting(hasRuns);
     const words: number[] = [];
     for (const checkpoint of checkpoints) checkpoint.copyAckedTo(words);
     return new CapturedTable(function* (out) {
-      out.list(head.length + (waiting.length === 0 ? 1 : hasRuns ? 3 : 2));
+      const waitingLists = hasRuns ? 2 : 1;
+      out.list(head.length + 1 + (waiting.length === 0 ? 0 : waitingLists));
       for (const value of head) out.value(value);
       out.list(checkpoints.length);
       let at = 0;
@@ -299,6 +300,11 @@ export class PopQueue {
         if (out.shouldYield()) yield;
       }
     });
+  }
+
+  #copyWaiting(hasRuns: boolean): ArrayLike<number> {
+    if (this.#waiting === null) return [];
+    return hasRuns ? this.#waiting.copy() : [...this.#waiting.all];
   }
 
   static unpack([group, topicId, queueId, cursor, checkpoints, waiting = [], runs = []]: PackedPopQueue): PopQueue {

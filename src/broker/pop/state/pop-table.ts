@@ -332,7 +332,8 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     queue.pick(offsets);
     queue.lastDeliveryMs = entry.logTimeMs;
     this.room.update(queue);
-    const [id, count] = [this.#state.tokens.of(entry.index), (distances.at(-1) as number) + 1];
+    const id = this.#state.tokens.of(entry.index);
+    const count = (distances.at(-1) as number) + 1;
     const delivery = this.#delivery(Phase.held, entry.logTimeMs, 0);
     this.#put(
       queue,
@@ -386,7 +387,8 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     }
     if (moved.length > 0) {
       if (checkpoint.left === 0) this.#remove(queue, checkpoint);
-      const [token, count] = [this.#state.tokens.of(entry.index), (moved.at(-1) as number) + 1];
+      const token = this.#state.tokens.of(entry.index);
+      const count = (moved.at(-1) as number) + 1;
       const delivery = this.#delivery(phase, entry.logTimeMs, deaths);
       queue.lastDeliveryMs = entry.logTimeMs;
       this.#put(
@@ -445,15 +447,9 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     const checkpoint = queue?.checkpoints.get(id);
     if (queue === undefined || checkpoint === undefined || !checkpoint.contains(offset) || checkpoint.isAcked(offset))
       return refused('RECEIPT_EXPIRED');
-    const { attempts, delivery: old, isHeld } = checkpoint;
+    const { attempts, delivery: old } = checkpoint;
     const isFailure = command.type === 'popFail';
-    const phase = isFailure
-      ? Phase.failed
-      : command.type === 'popChangePhase'
-        ? command.phase
-        : isHeld
-          ? old.phase
-          : Phase.held;
+    const phase = phaseAfter(command, checkpoint);
     if (checkpoint.left > 1 && !this.#maySplit(queue, phase)) return refused('TOO_MANY');
     queue.ack(checkpoint, offset);
     if (checkpoint.left === 0) this.#remove(queue, checkpoint);
@@ -546,7 +542,8 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     }
     const { baseOffset: from, attempts, delivery: old } = sleeping[0];
     const distances = sleeping.map(({ baseOffset }) => baseOffset - from);
-    const [id, count] = [this.#state.tokens.of(entry.index), (distances.at(-1) as number) + 1];
+    const id = this.#state.tokens.of(entry.index);
+    const count = (distances.at(-1) as number) + 1;
     const delivery = this.#delivery(Phase.returned, old.sinceMs, old.deaths);
     this.#put(
       queue,
@@ -777,4 +774,13 @@ export class PopTable implements LargeStateTable, CommandHandler<typeof POP_COMM
     // Cannot be rejected: the group and its offset exist since the first take.
     this.#state.setOffset(queue.group, queue.topicId, queue.queueId, queue.doneOffset());
   }
+}
+
+function phaseAfter(
+  command: CommandOf<'popChange' | 'popChangePhase' | 'popFail'>,
+  { isHeld, delivery }: Checkpoint,
+): PhaseNumber {
+  if (command.type === 'popFail') return Phase.failed;
+  if (command.type === 'popChangePhase') return command.phase;
+  return isHeld ? delivery.phase : Phase.held;
 }

@@ -159,7 +159,8 @@ export function encodeDelivery(command: Uint8Array, references: readonly Deliver
   writeU32(body, 4, command.length);
   body.set(command, FIXED_BYTES);
   references.forEach((reference, i) => {
-    const [at, reason] = [referencesAt + i * REFERENCE_BYTES, reasons[i]];
+    const at = referencesAt + i * REFERENCE_BYTES;
+    const reason = reasons[i];
     encodeReference(reference, body, at, reason && { distance: reason.at - at, sizeBytes: reason.bytes.length });
   });
   for (const { at, bytes } of stored.values()) body.set(bytes, at);

@@ -16,7 +16,8 @@ const encoder = new TextEncoder();
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
 export function encodeReason({ member, reason }: Reason): Uint8Array {
-  const [name, text] = [encoder.encode(member), encoder.encode(reason)];
+  const name = encoder.encode(member);
+  const text = encoder.encode(reason);
   const bytes = new Uint8Array(Layout.texts + name.length + text.length);
   writeU32(bytes, Layout.magic, REASON_MAGIC);
   writeU16(bytes, Layout.memberBytes, name.length);

@@ -103,7 +103,8 @@ export class BacklogWatch implements Deadline, Lifecycle {
     if (!state.backlogPolicies.keepsAny) return [];
     const moment = { logTimeMs: replica.logTimeMs(), upTo: state.endPosition };
     const kept = await scheduler.run(state.backlogs.keptOffsets(moment, scheduler), { priority: 'background' });
-    const [old, pinning] = [await this.#old(kept, moment.logTimeMs), await this.#pinning(kept)];
+    const old = await this.#old(kept, moment.logTimeMs);
+    const pinning = await this.#pinning(kept);
     if (old.size + pinning.size === 0) return [];
     const tallies = new Map<string, Tally>();
     const visit = (backlog: Backlog): void => {
@@ -176,7 +177,8 @@ export class BacklogWatch implements Deadline, Lifecycle {
     const { observations, scheduler, state } = this.#context;
     const { starts } = state.segments;
     const borders = new Map<QueueState, number>();
-    const [middle, last] = [starts[starts.length >> 1]?.position, starts.at(-1)?.position ?? 0];
+    const middle = starts[starts.length >> 1]?.position;
+    const last = starts.at(-1)?.position ?? 0;
     if (middle === undefined || kept.size === 0 || this.#disks.usedPercent < DISK_THRESHOLDS.reporting) return borders;
     const { reaches, shares } = await this.#costs.survey(kept, last);
     if (reaches.at(-1)?.position === last && observations.retentionWait?.reason !== 'backlog') return borders;

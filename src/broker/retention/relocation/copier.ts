@@ -193,7 +193,8 @@ function* windowsOf(batches: readonly StoredBatch[]): Generator<StoredBatch[]> {
     if (batch.position === window.at(-1)?.position) continue;
     if (window.length >= WINDOW_ENTRIES || (window.length > 0 && bytes + batch.sizeBytes > WINDOW_BYTES)) {
       yield window;
-      [window, bytes] = [[], 0];
+      window = [];
+      bytes = 0;
     }
     window.push(batch);
     bytes += batch.sizeBytes;

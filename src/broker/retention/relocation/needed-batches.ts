@@ -29,7 +29,8 @@ export class NeededBatches {
     const taken = new Map<number, number>();
     let rest = Number.POSITIVE_INFINITY;
     for (const row of this.#rows.between(0, rest)) {
-      const [name, sizeBytes] = [row[0] as number, row[1] as number];
+      const name = row[0] as number;
+      const sizeBytes = row[1] as number;
       if (taken.size === count) {
         rest = name;
         break;

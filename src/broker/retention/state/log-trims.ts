@@ -11,7 +11,7 @@ import type { RetainedTrim } from '../extended/state/retained-trim.ts';
 import type { GapTable } from '../gaps/state/gap-table.ts';
 import type { PendingReferences, PinnedSegments } from '../relocation/state/pinned-segments.ts';
 import type { RelocatedBatches } from '../relocation/state/relocated-batches.ts';
-import { LOST, type TRIM_COMMANDS, UNCHECKED } from './commands.ts';
+import { LOST, type TRIM_COMMANDS, type TrimReason, UNCHECKED } from './commands.ts';
 import type { Segments } from './segments.ts';
 
 /** The state that a trim of the log changes or has to respect. */
@@ -43,6 +43,11 @@ interface Effect {
 
 const DONE: CommandResult = { error: 0, results: [] };
 const expiredOf = (command: TrimCommand): number => ('expired' in command ? command.expired : command.position);
+
+function reasonOf(command: TrimCommand): TrimReason {
+  if ('cause' in command) return command;
+  return command.type === 'trimLost' ? LOST : UNCHECKED;
+}
 
 /** Trims the log at apply, so that all replicas make the same trims, refuse the same ones, and count the same drops. */
 export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
@@ -86,7 +91,7 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
     // A second proposal of the same trim, or one of an earlier leader, finds nothing to do.
     if (!segments.isStart(position)) return DONE;
     const { losses, retained: rest } = prepared ?? atOnce(this.#effectOf(command, logTimeMs, NO_LIMIT));
-    const { cause, isForced } = 'cause' in command ? command : command.type === 'trimLost' ? LOST : UNCHECKED;
+    const { cause, isForced } = reasonOf(command);
     // A group has begun or moved back since the leader's plan, or a policy has changed.
     if (losses.includeKept && !isForced) return refused('FENCED');
     relocated.trim(position);

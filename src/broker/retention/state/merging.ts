@@ -31,7 +31,8 @@ export function smallestPair(spans: readonly Span[]): number {
  */
 export function mergedOffsets(earlier: readonly number[], later: readonly number[]): number[] {
   const merged: number[] = [];
-  let [i, j] = [0, 0];
+  let i = 0;
+  let j = 0;
   while (i < earlier.length || j < later.length) {
     const earlierKey = earlier[i] ?? Number.POSITIVE_INFINITY;
     const laterKey = later[j] ?? Number.POSITIVE_INFINITY;

@@ -56,7 +56,9 @@ export interface RetryPorts {
  * Columns of a mark: the offset of the dead letter, how often it was retried or replayed, and the log time in ms of the
  * last time. A mark without replays is that of a removed letter. A letter counts as dead only while it has no mark.
  */
-const [OFFSET, REPLAYS, LAST_REPLAY_MS] = [0, 1, 2];
+const OFFSET = 0;
+const REPLAYS = 1;
+const LAST_REPLAY_MS = 2;
 const MARK_COLUMNS = 3;
 /**
  * A deleted letter is still found while the log has its entry, and would pass for dead without its mark. So its mark

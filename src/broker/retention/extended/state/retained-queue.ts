@@ -74,7 +74,8 @@ export class RetainedQueue {
     const end = endOf(last);
     const from = this.indexOf(first.baseOffset);
     let to = this.indexOf(end);
-    const [head, tail] = [this.#units[from], this.#units[to]];
+    const head = this.#units[from];
+    const tail = this.#units[to];
     const added = [...units];
     if (head?.run !== undefined && head.baseOffset < first.baseOffset)
       added.unshift(partOfRun(head, head.baseOffset, first.baseOffset));

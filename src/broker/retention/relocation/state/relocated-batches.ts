@@ -34,7 +34,9 @@ interface PreparedTrim {
 }
 
 /** Columns of a batch: its name, the position of its copy, and the log time in ms at which it was stored first. */
-const [NAME, PLACE, STORED_MS] = [0, 1, 2];
+const NAME = 0;
+const PLACE = 1;
+const STORED_MS = 2;
 const COLUMNS = 3;
 const FIELDS = 3;
 
