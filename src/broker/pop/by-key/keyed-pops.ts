@@ -25,8 +25,7 @@
  *  - Apply knows no keys. It only checks that picked messages still wait, and a reset makes that false.
  *  - The index follows the applied state. It offers nothing until it knows the key of every message in a checkpoint.
  *  - A job counts as in progress from its choice until its time is over, or the entry that ends its delivery is
- *    proposed.
- *    With order by key, a pick names a pending acknowledgement, and apply checks that it has succeeded.
+ *    proposed. With order by key, a pick names a pending acknowledgement, and apply checks that it has succeeded.
  *  - All that the limits need is in the checkpoints, so a new leader enforces them exactly. Rates are the exception
  *    (key-rates.ts).
  *
@@ -50,8 +49,8 @@ import { KeyIndex } from './key-index.ts';
 import { endForPop, isKeyed, type ServedRequest } from './pop-order.ts';
 
 /**
- * Messages of one read for keys. The index adds the most in a few milliseconds. The least are read while there is room
- * for few keys.
+ * Number of messages in one read for keys. The index adds the maximum in a few milliseconds. The minimum applies while
+ * there is room for only a few keys.
  */
 const READ_MESSAGES = { min: 64, max: 4_096 } as const;
 /** Removed jobs that one look passes. Apply takes a step for each. */
@@ -78,7 +77,10 @@ export function needsPreparing(
 ): boolean {
   const index = KeyIndex.of(popped);
   if (hasTrimmed(queue, popped) || index?.knowsStarted === false) return true;
-  return room.keysFor(popped) > 0 && (index?.hasUnread === true || (cursor < end && room.messagesFor(popped) > 0));
+
+  const hasRoomForKeys = room.keysFor(popped) > 0;
+  if (!hasRoomForKeys) return false;
+  return index?.hasUnread === true || (cursor < end && room.messagesFor(popped) > 0);
 }
 
 /**
@@ -88,11 +90,12 @@ export function needsPreparing(
 export function isOutOfRoom(queue: QueueState, popped: PopQueue, room: WaitingRoom): boolean {
   const index = KeyIndex.of(popped);
   if (index === null) return false;
+
   const unseen = queue.countBetween(Math.max(popped.cursor, queue.minOffset), queue.nextOffset);
-  return (
-    unseen > room.messagesFor(popped) ||
-    ((index.hasUnread || unseen > 0) && 16 * room.keysFor(popped) < index.keys.size)
-  );
+  if (unseen > room.messagesFor(popped)) return true;
+
+  const hasKeysToRead = index.hasUnread || unseen > 0;
+  return hasKeysToRead && 16 * room.keysFor(popped) < index.keys.size;
 }
 
 /** Whether retention has deleted messages that wait. Nothing is picked until a look has dropped them. */
@@ -103,6 +106,7 @@ export const hasTrimmed = (queue: QueueState, popped: PopQueue | undefined): boo
 export function countHeldByKeys(queue: QueueState, popped: PopQueue, logTimeMs: number): number {
   const index = hasTrimmed(queue, popped) ? null : KeyIndex.of(popped);
   if (index?.rule.limit === undefined) return 0;
+
   index.advance(logTimeMs);
   return index.heldCount;
 }
@@ -128,33 +132,28 @@ export class KeyedPops {
    */
   prepare(source: Source, request: ServedRequest): Promise<void> {
     const name = `${source.queue.topic.id} ${source.queue.queueId} ${source.group}`;
-    const piece =
-      this.#preparing.get(name) ?? this.#prepare(source, request).finally(() => this.#preparing.delete(name));
+    const running = this.#preparing.get(name);
+    if (running !== undefined) return running;
+
+    const piece = this.#prepare(source, request).finally(() => this.#preparing.delete(name));
     this.#preparing.set(name, piece);
     return piece;
   }
 
   async #prepare(source: Source, request: ServedRequest): Promise<void> {
-    const { leadership, replica, scheduler, state } = this.#context;
+    const { leadership, replica, scheduler } = this.#context;
     const { group, queue, from } = source;
     const before = this.#popped(source);
     const isTrimmed = hasTrimmed(queue, before);
-    // Apply would forget them all in one turn.
-    if (isTrimmed && KeyIndex.of(before)?.forgetBelow(queue.minOffset, READ_MESSAGES.max) === true)
-      return scheduler.pause('request');
+
+    if (isTrimmed) {
+      // The index forgets deleted messages in steps, because apply would forget them all in one turn.
+      const hasMore = KeyIndex.of(before)?.forgetBelow(queue.minOffset, READ_MESSAGES.max) === true;
+      if (hasMore) return scheduler.pause('request');
+    }
+
     if (isTrimmed || KeyIndex.of(before)?.hasUnread !== true) {
-      // Order by key looks twice as far each time, so it passes a flood in a few entries.
-      const wanted =
-        request.perKey === undefined ? Math.max(MAX_POP_MESSAGES, before?.waiting.size ?? 0) : Number.POSITIVE_INFINITY;
-      const removed = state.pop.removed.of(placeOf(group, queue))?.lowest(MAX_PASSED_REMOVED + 1, undefined, from);
-      // Apply takes a step for each gap, as for each removed job.
-      const end = Math.min(
-        removed?.[MAX_PASSED_REMOVED] ?? queue.nextOffset,
-        queue.gaps.startAfter(from, MAX_PASSED_REMOVED),
-      );
-      const count = isTrimmed
-        ? 0
-        : Math.min(wanted, end - from, Math.max(0, endForPop(state.seals, queue, request) - from));
+      const count = isTrimmed ? 0 : this.#lookCount(source, request, before);
       await this.#commands.commit({
         type: 'popLook',
         group,
@@ -165,29 +164,53 @@ export class KeyedPops {
       });
     }
     if (scheduler.shouldYield()) await scheduler.pause('request');
+
     const popped = this.#popped(source);
-    if (isKeyed(request) && popped !== undefined && leadership.refusal() === null)
-      await this.#readKeys(queue, popped, KeyIndex.of(popped) ?? KeyIndex.for(popped, request, replica.logTimeMs()));
+    if (!isKeyed(request) || popped === undefined || leadership.refusal() !== null) return;
+
+    const index = KeyIndex.of(popped) ?? KeyIndex.for(popped, request, replica.logTimeMs());
+    await this.#readKeys(queue, popped, index);
+  }
+
+  /** Number of offsets that the next look passes. */
+  #lookCount({ group, queue, from }: Source, request: ServedRequest, popped: PopQueue | undefined): number {
+    const { pop, seals } = this.#context.state;
+
+    // Order by key looks twice as far each time, so it passes a flood in a few entries.
+    const doubling = Math.max(MAX_POP_MESSAGES, popped?.waiting.size ?? 0);
+    const wanted = request.perKey === undefined ? doubling : Number.POSITIVE_INFINITY;
+
+    // Apply takes a step for each gap, as for each removed job.
+    const removed = pop.removed.of(placeOf(group, queue))?.lowest(MAX_PASSED_REMOVED + 1, undefined, from);
+    const endByRemoved = removed?.[MAX_PASSED_REMOVED] ?? queue.nextOffset;
+    const end = Math.min(endByRemoved, queue.gaps.startAfter(from, MAX_PASSED_REMOVED));
+
+    const available = Math.max(0, endForPop(seals, queue, request) - from);
+    return Math.min(wanted, end - from, available);
   }
 
   async #readKeys(queue: QueueState, popped: PopQueue, index: KeyIndex): Promise<void> {
     const { scheduler, state } = this.#context;
     const room = index.knowsStarted ? state.pop.room.keysFor(popped) : Number.POSITIVE_INFINITY;
-    const unread = index.unread(Math.min(READ_MESSAGES.max, Math.max(READ_MESSAGES.min, room)));
+    const maxMessages = Math.min(READ_MESSAGES.max, Math.max(READ_MESSAGES.min, room));
+    const unread = index.unread(maxMessages);
+
     const stored = unread.filter((offset) => offset >= queue.minOffset);
     const [first] = stored;
     const read = first === undefined ? null : await readForKeys(this.#reader, queue, stored);
-    if (first !== undefined && (read === null || read.nextOffset <= first))
-      throw new LedgerError(
-        'NOT_READY',
-        `the message at offset ${state.shift.shifted(first)} cannot be read yet; try again`,
-      );
+    if (first !== undefined && (read === null || read.nextOffset <= first)) {
+      const shifted = state.shift.shifted(first);
+      throw new LedgerError('NOT_READY', `the message at offset ${shifted} cannot be read yet; try again`);
+    }
+
     if (scheduler.shouldYield()) await scheduler.pause('request');
     if (KeyIndex.of(popped) !== index) return;
+
     const hashOf = read === null ? (): number => NO_KEY : keyHashesOf(read);
     const maxKeys = index.keys.size + room;
     for (const offset of unread) {
-      if ((read !== null && offset >= read.nextOffset) || index.keys.size >= maxKeys) break;
+      const isBeyondRead = read !== null && offset >= read.nextOffset;
+      if (isBeyondRead || index.keys.size >= maxKeys) break;
       index.learn(offset, hashOf(offset));
     }
   }
@@ -198,17 +221,18 @@ export class KeyedPops {
    */
   choose(source: Source, request: ServedRequest, maxMessages: number): Choice {
     const popped = this.#popped(source) as PopQueue;
+
     if (!isKeyed(request)) {
       const { controls, pop } = this.#context.state;
-      // Fairness was switched off. Its index would stay until the last waiting message is gone, and name limits that
-      // have ended.
-      if (
-        KeyIndex.of(popped)?.rule.limit !== undefined &&
-        controls.keyLimit(source.group, source.queue.topic) === undefined
-      )
+      const hasFairIndex = KeyIndex.of(popped)?.rule.limit !== undefined;
+      // Fairness was switched off. Its index would otherwise stay until the last waiting message is gone, and report
+      // limits that have ended.
+      if (hasFairIndex && controls.keyLimit(source.group, source.queue.topic) === undefined) {
         pop.unwatch(popped);
+      }
       return plainChoice(source.queue, popped, maxMessages, () => this.#popped(source) === popped);
     }
+
     const index = KeyIndex.of(popped) as KeyIndex;
     const choice = new KeyChoice(source.queue, index, () => this.#popped(source));
     while (choice.size < maxMessages) {
@@ -221,12 +245,9 @@ export class KeyedPops {
 
   /** For a fair group. Call it in the turn in which the bids were made. */
   chooseFairly(group: string, bids: readonly Bid[], maxMessages: number, maxQueues: number): KeyChoice[] {
-    return chooseFairly(
-      bids,
-      maxMessages,
-      maxQueues,
-      ({ queue, index }) => new KeyChoice(queue, index, () => this.#popped({ group, queue })),
-    );
+    const newChoice = ({ queue, index }: Pick<Bid, 'queue' | 'index'>): KeyChoice =>
+      new KeyChoice(queue, index, () => this.#popped({ group, queue }));
+    return chooseFairly(bids, maxMessages, maxQueues, newChoice);
   }
 
   /**
@@ -239,13 +260,18 @@ export class KeyedPops {
       const index = KeyIndex.of(this.#popped({ group, queue }));
       if (index !== null) index.expectsTakesTo = from + count;
     }
+
     return (outcome) => {
-      for (const { queue, messages, read } of outcome.kind === 'deliver' ? outcome.parts : []) {
+      const parts = outcome.kind === 'deliver' ? outcome.parts : [];
+      for (const { queue, messages, read } of parts) {
         const index = KeyIndex.of(this.#popped({ group, queue }));
         const hashOf = keyHashesOf(read);
-        for (let offset = messages.baseOffset; offset < messages.baseOffset + messages.count; offset++)
+        const end = messages.baseOffset + messages.count;
+        for (let offset = messages.baseOffset; offset < end; offset++) {
           index?.learnTaken(offset, hashOf(offset));
+        }
       }
+
       done(outcome);
     };
   }

@@ -87,12 +87,19 @@ export class PopSearch {
     const { group } = request;
     const search = this.#begin(topic, request, logTimeMs, withoutSuspects);
     const rotation = this.#rotations.get(group)?.get(topic) ?? { nextNew: 0, nextDue: 0, credit: 1 };
+
     let found: PopSource | null;
     if (request.perKey !== undefined) found = this.#findBids(search) ?? this.#findNew(search, rotation.nextNew);
-    else found = topic.priorities === 0 ? this.#findInRotation(search, rotation) : this.#findHighest(search, rotation);
+    else if (topic.priorities === 0) found = this.#findInRotation(search, rotation);
+    else found = this.#findHighest(search, rotation);
     if (found === null) return nextLookMs(search);
-    rotation[found.checkpoint === null ? 'nextNew' : 'nextDue'] = found.queue.queueId + 1;
-    this.#rotations.set(group, (this.#rotations.get(group) ?? new WeakMap()).set(topic, rotation));
+
+    if (found.checkpoint === null) rotation.nextNew = found.queue.queueId + 1;
+    else rotation.nextDue = found.queue.queueId + 1;
+
+    const byTopic = this.#rotations.get(group) ?? new WeakMap<TopicState, Rotation>();
+    byTopic.set(topic, rotation);
+    this.#rotations.set(group, byTopic);
     return found;
   }
 
@@ -103,8 +110,9 @@ export class PopSearch {
       const popped = this.#state.pop.queue(request.group, topic.id, queue.queueId);
       return popped !== undefined && countHeldByKeys(queue, popped, logTimeMs) > 0;
     };
-    const found =
-      (request.perKey === undefined ? this.#findDue(search, 0) : this.#findBids(search)) ?? this.#findNew(search, 0);
+
+    const due = request.perKey === undefined ? this.#findDue(search, 0) : this.#findBids(search);
+    const found = due ?? this.#findNew(search, 0);
     return found !== null || topic.queues.some(isHeldByKeys) ? 0 : nextLookMs(search);
   }
 
@@ -118,11 +126,15 @@ export class PopSearch {
     const rotation = this.#rotations.get(group)?.get(topic);
     const hasPriorities = topic.priorities > 0;
     const { length } = topic.queues;
+
     for (let i = 1; i <= length; i++) {
-      const queue = topic.queues[hasPriorities ? length - i : (first.queueId + i) % length] as QueueState;
+      const queueId = hasPriorities ? length - i : (first.queueId + i) % length;
+      const queue = topic.queues[queueId] as QueueState;
       const source = queue === first ? null : this.#newIn(search, queue);
       if (source !== null) {
-        if (source.step !== 'take' && (source.step !== 'pick' || request.byKey === undefined)) return;
+        const mayJoin = source.step === 'take' || (source.step === 'pick' && request.byKey !== undefined);
+        if (!mayJoin) return;
+
         yield source;
         if (rotation !== undefined) rotation.nextNew = queue.queueId + 1;
       }
@@ -132,8 +144,7 @@ export class PopSearch {
 
   /**
    * Where a pop can take messages before they are stored: in the queues in which its group has taken all others. There
-   * are none unless the pop would get those messages whatever they contain. A fair group must also ask
-   * leavesNoChoice().
+   * are none unless the pop would get those messages whatever they contain. A fair group also needs leavesNoChoice().
    * @param growing the queues for which sends are proposed
    */
   *ahead(
@@ -144,31 +155,37 @@ export class PopSearch {
   ): Iterable<Omit<Take, 'count'>> {
     const { group, queueId, ordered, tagHashes, filter } = request;
     if (ordered || isLimitedByKey(request) || tagHashes.length > 0 || filter !== undefined) return;
+
     const search = topic.priorities === 0 ? null : this.#begin(topic, request, logTimeMs, false);
     for (const queue of search?.queues.toReversed() ?? growing) {
       if (search !== null && this.#holdsUpLower(search, queue)) return;
+
       const popped = this.#state.pop.queue(group, topic.id, queue.queueId);
       const initial = request.from === 'first' ? queue.minOffset : WHOLE_QUEUE;
-      const from =
-        this.#reservations.cursor(group, queue) ?? this.#state.pop.cursor(group, topic.id, queue.queueId, initial);
+      const reservedTo = this.#reservations.cursor(group, queue);
+      const from = reservedTo ?? this.#state.pop.cursor(group, topic.id, queue.queueId, initial);
+
       const isCaughtUp = from >= queue.nextOffset && from !== WHOLE_QUEUE && (popped?.waiting.size ?? 0) === 0;
-      if (isCaughtUp && (queueId < 0 || queueId === queue.queueId)) yield { queue, from };
+      const isRequested = queueId < 0 || queueId === queue.queueId;
+      if (isCaughtUp && isRequested) yield { queue, from };
     }
   }
 
   /**
    * Whether a fair group may take arriving messages without their keys: none can belong to a key that is held back, and
    * no other job of the queue could start in their place.
-   * @param taken number of them in this queue; may be 0 @param end where the queue is going to end
+   * @param taken number of those messages in this queue; may be 0
+   * @param end where the queue is going to end
    */
   leavesNoChoice(queue: QueueState, taken: number, end: number, request: ServedRequest, logTimeMs: number): boolean {
     const { group } = request;
-    const from =
-      this.#reservations.cursor(group, queue) ??
-      this.#state.pop.cursor(group, queue.topic.id, queue.queueId, queue.minOffset);
+    const reservedTo = this.#reservations.cursor(group, queue);
+    const from = reservedTo ?? this.#state.pop.cursor(group, queue.topic.id, queue.queueId, queue.minOffset);
     if (from + taken !== end) return false;
+
     const popped = this.#state.pop.queue(group, queue.topic.id, queue.queueId);
     if (popped === undefined || (taken === 0 && !popped.isPopping())) return true;
+
     const index = this.#indexOf(popped, { request, logTimeMs });
     return !index.hasUnread && !index.hasReady && (taken === 0 || !index.holdsAnyKey);
   }
@@ -177,9 +194,11 @@ export class PopSearch {
   toPrepare(topic: TopicState, request: ServedRequest, logTimeMs: number, first: number, count: number): PopSource[] {
     const search = this.#begin(topic, request, logTimeMs, false);
     const { queues } = search;
+
     const sources: PopSource[] = [];
     for (let searched = 0; searched < queues.length && sources.length < count; searched++) {
-      const source = this.#newIn(search, queues[(first + searched) % queues.length] as QueueState);
+      const queue = queues[(first + searched) % queues.length] as QueueState;
+      const source = this.#newIn(search, queue);
       if (source?.step === 'prepare') sources.push(source);
     }
     return sources;
@@ -190,6 +209,7 @@ export class PopSearch {
     const queues = queueId >= 0 ? [topic.queues[queueId] as QueueState] : topic.queues;
     const resting = this.#resting.size === 0 ? undefined : this.#resting.get(keyOf(group, topic));
     const nowMs = resting === undefined ? 0 : this.#clock.monotonicMs();
+
     const never = Number.POSITIVE_INFINITY;
     return { request, queues, logTimeMs, withoutSuspects, resting, nowMs, visibleMs: never, restEndMs: never };
   }
@@ -210,9 +230,8 @@ export class PopSearch {
 
   #findInRotation(search: Search, rotation: Rotation): PopSource | null {
     const due = this.#findDue(search, rotation.nextDue);
-    return due !== null && (rotation.credit > 0 || this.#isCrowded(due))
-      ? due
-      : (this.#findNew(search, rotation.nextNew) ?? due);
+    if (due !== null && (rotation.credit > 0 || this.#isCrowded(due))) return due;
+    return this.#findNew(search, rotation.nextNew) ?? due;
   }
 
   #findHighest(search: Search, rotation: Rotation): PopSource | null {
@@ -230,34 +249,41 @@ export class PopSearch {
    */
   #isAboutToFree(group: string, queue: QueueState): boolean {
     if (this.#reservations.cursor(group, queue) === WHOLE_QUEUE) return true;
+
     const checkpoints = this.#state.pop.queue(group, queue.topic.id, queue.queueId)?.checkpoints;
     return this.#reservations.splitting(group, queue).some((id) => checkpoints?.has(id));
   }
 
   /** For a fair group: the best job of each queue, best first. The source has the queue of the first. */
   #findBids(search: Search): PopSource | null {
-    const { request, queues, logTimeMs, resting, nowMs } = search;
+    const { request, queues, logTimeMs } = search;
     const { group } = request;
+
     const bids: Bid[] = [];
     for (const queue of queues) {
       const popped = this.#state.pop.queue(group, queue.topic.id, queue.queueId);
-      if (popped?.isPopping() !== true || hasTrimmed(queue, popped) || (resting?.get(queue.queueId) ?? nowMs) > nowMs)
-        continue;
+      if (popped?.isPopping() !== true || hasTrimmed(queue, popped)) continue;
+      if (isResting(search, queue)) continue;
+
       const index = this.#indexOf(popped, search);
       const skipped = this.#skipped(queue, popped, search);
-      // No key would ever offer it.
+
+      // No key would ever offer a checkpoint without unacknowledged messages.
       const empty = popped.firstIfEmpty(logTimeMs);
-      if (empty !== null && !skipped.has(empty.id))
+      if (empty !== null && !skipped.has(empty.id)) {
         return { group, queue, from: 0, step: 'redeliver', checkpoint: empty };
+      }
+
       const prefersRetries = popped.hasExpired(logTimeMs) && this.#isCrowded({ group, queue });
-      const filter = { skipped, onlyRetries: prefersRetries && index.offer({ skipped, onlyRetries: true }) !== null };
+      const onlyRetries = prefersRetries && index.offer({ skipped, onlyRetries: true }) !== null;
+      const filter = { skipped, onlyRetries };
       const offer = index.offer(filter);
       if (offer !== null) bids.push({ queue, index, filter, offer });
     }
+
     const [best] = bids.sort(byBid);
-    return best === undefined
-      ? null
-      : { group, queue: best.queue, from: 0, step: 'chooseFairly', checkpoint: null, bids };
+    if (best === undefined) return null;
+    return { group, queue: best.queue, from: 0, step: 'chooseFairly', checkpoint: null, bids };
   }
 
   #indexOf(popped: PopQueue, { request, logTimeMs }: Pick<Search, 'request' | 'logTimeMs'>): KeyIndex {
@@ -268,13 +294,15 @@ export class PopSearch {
   }
 
   #findDue(search: Search, first: number): PopSource | null {
-    const { request, queues, logTimeMs, resting, nowMs } = search;
+    const { request, queues, logTimeMs } = search;
     const { group, ordered } = request;
     const ofGroup = this.#state.pop.queuesOf(group);
+
     for (let searched = 0; searched < queues.length; searched++) {
       const queue = queues[(first + searched) % queues.length] as QueueState;
       const popped = ofGroup?.get(queueKey(queue.topic.id, queue.queueId));
-      if (popped?.hasExpired(logTimeMs) !== true || (resting?.get(queue.queueId) ?? nowMs) > nowMs) continue;
+      if (popped?.hasExpired(logTimeMs) !== true || isResting(search, queue)) continue;
+
       const skipped = this.#skipped(queue, popped, search);
       const checkpoint = ordered ? popped.firstIfExpired(logTimeMs, skipped) : popped.expired(logTimeMs, skipped);
       if (checkpoint !== null) return { group, queue, from: 0, step: 'redeliver', checkpoint };
@@ -282,10 +310,11 @@ export class PopSearch {
     return null;
   }
 
-  /** Without a result, it has noted in the search when to look again. */
+  /** If it finds nothing, it records in `search` when to look again. */
   #findNew(search: Search, first: number): PopSource | null {
     const { request, queues, resting, nowMs } = search;
     const ofGroup = this.#state.pop.queuesOf(request.group);
+
     for (let searched = 0; searched < queues.length; searched++) {
       const queue = queues[(first + searched) % queues.length] as QueueState;
       const restsUntilMs = resting?.get(queue.queueId);
@@ -293,12 +322,17 @@ export class PopSearch {
         search.restEndMs = Math.min(search.restEndMs, restsUntilMs);
         continue;
       }
+
       const popped = ofGroup?.get(queueKey(queue.topic.id, queue.queueId));
       const found = this.#unpopped(queue, popped, search);
-      if (found !== null)
+      if (found !== null) {
         return this.#isOvertaken(found, popped) ? { ...found, step: 'forget', checkpoint: null } : found;
-      if (popped !== undefined)
-        search.visibleMs = Math.min(search.visibleMs, this.#nextVisibleMs(queue, popped, search));
+      }
+
+      if (popped !== undefined) {
+        const visibleMs = this.#nextVisibleMs(queue, popped, search);
+        search.visibleMs = Math.min(search.visibleMs, visibleMs);
+      }
     }
     return null;
   }
@@ -314,21 +348,28 @@ export class PopSearch {
    * offset back.
    */
   #isOvertaken({ group, queue, from }: PopSource, popped: PopQueue | undefined): boolean {
-    const committed = this.#state.groups.named(group)?.offsets.get(queueKey(queue.topic.id, queue.queueId)) ?? 0;
+    const key = queueKey(queue.topic.id, queue.queueId);
+    const committed = this.#state.groups.named(group)?.offsets.get(key) ?? 0;
     return committed > from && (popped?.checkpoints.size ?? 0) === 0;
   }
 
   #skipped(queue: QueueState, popped: PopQueue, { request, withoutSuspects, logTimeMs }: Search): Skipped {
     const { group, checkpoints } = popped;
     const reserved = this.#reservations.checkpoints(group, queue);
+
     // In a fair group, the index offers only retries whose keys are free.
     const checksKeys = request.byKey !== undefined && request.perKey === undefined;
     if (!withoutSuspects && !checksKeys) return reserved;
-    const waitsForKey = (checkpoint: Checkpoint): boolean =>
-      checksKeys && checkpoint.left > 0 && (KeyIndex.of(popped)?.firstsIn(checkpoint, queue.minOffset) ?? 0) === 0;
-    const isWithheld = (checkpoint: Checkpoint): boolean =>
-      checkpoint.invisibleUntilMs <= logTimeMs &&
-      ((withoutSuspects && mayBeSuspect(checkpoint)) || waitsForKey(checkpoint));
+
+    const waitsForKey = (checkpoint: Checkpoint): boolean => {
+      if (!checksKeys || checkpoint.left === 0) return false;
+      const firsts = KeyIndex.of(popped)?.firstsIn(checkpoint, queue.minOffset) ?? 0;
+      return firsts === 0;
+    };
+    const isWithheld = (checkpoint: Checkpoint): boolean => {
+      if (checkpoint.invisibleUntilMs > logTimeMs) return false;
+      return (withoutSuspects && mayBeSuspect(checkpoint)) || waitsForKey(checkpoint);
+    };
     return { has: (id) => reserved.has(id) || isWithheld(checkpoints.get(id) as Checkpoint) };
   }
 
@@ -343,8 +384,8 @@ export class PopSearch {
   /** Counts the messages of a delivery towards the share of their kind. */
   count({ group, queue, checkpoint }: PopSource, messages: number): void {
     const rotation = this.#rotations.get(group)?.get(queue.topic);
-    if (rotation !== undefined)
-      rotation.credit = checkpoint === null ? messages : Math.max(0, rotation.credit - messages);
+    if (rotation === undefined) return;
+    rotation.credit = checkpoint === null ? messages : Math.max(0, rotation.credit - messages);
   }
 
   /** The next search for new messages begins at this queue again. */
@@ -353,22 +394,25 @@ export class PopSearch {
     if (rotation !== undefined) rotation.nextNew = queue.queueId;
   }
 
-  /**
-   * Skips a queue for REST_MS after it could not be read: damage is being repaired, or there are too many reads at
-   * once.
-   */
+  /** Skips a queue for REST_MS after a failed read: damage is being repaired, or there are too many reads at once. */
   rest(group: string, queue: QueueState): void {
     const now = this.#clock.monotonicMs();
+
     // The entry of a queue that is never popped again would stay. A pass in each call would take quadratic time.
     if (now >= this.#sweepMs) {
       for (const [key, resting] of this.#resting) {
-        for (const [queueId, untilMs] of resting) if (untilMs <= now) resting.delete(queueId);
+        for (const [queueId, untilMs] of resting) {
+          if (untilMs <= now) resting.delete(queueId);
+        }
         if (resting.size === 0) this.#resting.delete(key);
       }
       this.#sweepMs = now + REST_MS;
     }
+
     const key = keyOf(group, queue.topic);
-    this.#resting.set(key, (this.#resting.get(key) ?? new Map<number, number>()).set(queue.queueId, now + REST_MS));
+    const byQueue = this.#resting.get(key) ?? new Map<number, number>();
+    byQueue.set(queue.queueId, now + REST_MS);
+    this.#resting.set(key, byQueue);
   }
 
   /** Includes queues whose rest is over, until they are removed. */
@@ -383,16 +427,20 @@ export class PopSearch {
     const { pop } = this.#state;
     const topicId = queue.topic.id;
     const reservedTo = this.#reservations.cursor(group, queue);
-    if (isKeyed(request) || (popped?.waiting.size ?? 0) > 0)
-      return this.#waiting(queue, popped, search, reservedTo !== undefined);
-    if ((reservedTo ?? Math.max(popped?.cursor ?? 0, queue.minOffset)) >= queue.nextOffset) return null;
-    if (ordered && (reservedTo !== undefined || (popped?.first() ?? null) !== null)) return null;
+    const isReserved = reservedTo !== undefined;
+    if (isKeyed(request) || (popped?.waiting.size ?? 0) > 0) {
+      return this.#waiting(queue, popped, search, isReserved);
+    }
+
+    const takenTo = reservedTo ?? Math.max(popped?.cursor ?? 0, queue.minOffset);
+    if (takenTo >= queue.nextOffset) return null;
+    if (ordered && (isReserved || (popped?.first() ?? null) !== null)) return null;
+
     const initial = from === 'first' ? queue.minOffset : queue.nextOffset;
     const cursor =
       reservedTo === undefined ? pop.cursor(group, topicId, queue.queueId, initial) : queue.gaps.skip(reservedTo);
-    return cursor < endForPop(this.#state.seals, queue, request)
-      ? { group, queue, from: cursor, step: 'take', checkpoint: null }
-      : null;
+    const end = endForPop(this.#state.seals, queue, request);
+    return cursor < end ? { group, queue, from: cursor, step: 'take', checkpoint: null } : null;
   }
 
   /**
@@ -403,22 +451,25 @@ export class PopSearch {
     const { request } = search;
     const { group, ordered, perKey } = request;
     const { pop } = this.#state;
-    const from = pop.cursor(
-      group,
-      queue.topic.id,
-      queue.queueId,
-      request.from === 'first' ? queue.minOffset : queue.nextOffset,
-    );
+    const initial = request.from === 'first' ? queue.minOffset : queue.nextOffset;
+    const from = pop.cursor(group, queue.topic.id, queue.queueId, initial);
     const isTrimmed = hasTrimmed(queue, popped);
+
     let step: KeyedStep | null = null;
     if (isKeyed(request)) {
-      const index =
-        popped !== undefined && (popped.isPopping() || popped.watcher !== null) ? this.#indexOf(popped, search) : null;
-      if (perKey === undefined && index?.hasReady === true && !isTrimmed) step = 'pick';
-      else if (!isBusy && needsPreparing(queue, popped, from, pop.room, endForPop(this.#state.seals, queue, request)))
-        step = 'prepare';
-    } else if (popped !== undefined && !isBusy && !(ordered && popped.first() !== null))
-      step = isTrimmed ? 'prepare' : 'pick';
+      const needsIndex = popped !== undefined && (popped.isPopping() || popped.watcher !== null);
+      const index = needsIndex ? this.#indexOf(popped, search) : null;
+      if (perKey === undefined && index?.hasReady === true && !isTrimmed) {
+        step = 'pick';
+      } else if (!isBusy) {
+        const end = endForPop(this.#state.seals, queue, request);
+        if (needsPreparing(queue, popped, from, pop.room, end)) step = 'prepare';
+      }
+    } else if (popped !== undefined && !isBusy) {
+      const isBlocked = ordered && popped.first() !== null;
+      if (!isBlocked) step = isTrimmed ? 'prepare' : 'pick';
+    }
+
     return step === null ? null : { group, queue, from, checkpoint: null, step };
   }
 
@@ -436,6 +487,8 @@ export class PopSearch {
   }
 }
 
+const isResting = ({ resting, nowMs }: Search, { queueId }: QueueState): boolean =>
+  (resting?.get(queueId) ?? nowMs) > nowMs;
 const nextLookMs = ({ visibleMs, logTimeMs, restEndMs, nowMs }: Search): number =>
   Math.min(visibleMs, logTimeMs + Math.ceil(restEndMs - nowMs));
 const keyOf = (group: string, { id }: TopicState): string => `${id} ${group}`;

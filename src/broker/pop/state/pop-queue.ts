@@ -46,11 +46,11 @@ export class PopQueue {
   readonly group: string;
   readonly topicId: number;
   readonly queueId: number;
-  /** No part of the state. It is removed at each change that it is not told about. */
+  /** Not part of the state. A change that does not notify the watcher removes it. */
   watcher: QueueWatcher | null = null;
   /** Offset of the first message that was never popped. */
   cursor: number;
-  /** Log time of the last delivery; Infinity: it is not known, since it was before a snapshot. No part of the state. */
+  /** Log time of the last delivery; Infinity: unknown, since it was before a snapshot. Not part of the state. */
   lastDeliveryMs = 0;
   #waiting: OffsetRuns | null = null;
   readonly #checkpoints = new Map<number, Checkpoint>();
@@ -60,7 +60,7 @@ export class PopQueue {
   #acking: Checkpoint | null = null;
   #heldCount = 0;
   #sleepingCount = 0;
-  /** No checkpoint spans more offsets. It bounds a search, and is no part of the state. */
+  /** No checkpoint spans more offsets. It bounds a search, and is not part of the state. */
   #largestCount = 0;
 
   constructor(group: string, topicId: number, queueId: number, cursor: number) {
@@ -118,9 +118,14 @@ export class PopQueue {
     let isBefore = ({ invisibleUntilMs }: Checkpoint): boolean => invisibleUntilMs < timeMs;
     for (;;) {
       const copied: Checkpoint[] = [];
-      for (const checkpoint of this.#byTime.after(isBefore)) if (copied.push(checkpoint) === COPIED_AT_ONCE) break;
+      for (const checkpoint of this.#byTime.after(isBefore)) {
+        copied.push(checkpoint);
+        if (copied.length === COPIED_AT_ONCE) break;
+      }
+
       const last = copied.at(-1);
       if (last === undefined) return;
+
       yield* copied;
       isBefore = (checkpoint) => byTime(checkpoint, last) <= 0;
     }
@@ -137,10 +142,12 @@ export class PopQueue {
 
   put(checkpoint: Checkpoint): void {
     assert(!this.#checkpoints.has(checkpoint.id), 'an entry makes at most one checkpoint in a queue');
+
     this.#checkpoints.set(checkpoint.id, checkpoint);
     if (checkpoint.isHeld) this.#heldCount++;
     if (checkpoint.isSleeping) this.#sleepingCount++;
     this.#largestCount = Math.max(this.#largestCount, checkpoint.count);
+
     this.#byTime.add(checkpoint);
     this.#byOffset.add(checkpoint);
     this.watcher?.placed(checkpoint);
@@ -150,6 +157,7 @@ export class PopQueue {
     this.#checkpoints.delete(checkpoint.id);
     if (checkpoint.isHeld) this.#heldCount--;
     if (checkpoint.isSleeping) this.#sleepingCount--;
+
     this.#byTime.delete(checkpoint);
     if (checkpoint === this.#acking) this.#acking = null;
     else this.#byOffset.delete(checkpoint);
@@ -195,13 +203,17 @@ export class PopQueue {
    */
   hasInvisible(logTimeMs: number): boolean {
     if (this.#sleepingCount === this.#checkpoints.size) return false;
-    for (const { isSleeping } of this.visibleAfter(logTimeMs)) if (!isSleeping) return true;
+
+    for (const { isSleeping } of this.visibleAfter(logTimeMs)) {
+      if (!isSleeping) return true;
+    }
     return false;
   }
 
   /** All messages below are done: acknowledged, dead, or deleted by retention. */
   doneOffset(): number {
-    return Math.min(this.cursor, this.waiting.first, this.#allByOffset().first?.firstLeft() ?? this.cursor);
+    const firstUnacked = this.#allByOffset().first?.firstLeft() ?? this.cursor;
+    return Math.min(this.cursor, this.waiting.first, firstUnacked);
   }
 
   /** The checkpoint in which a message is not acknowledged. */
@@ -218,7 +230,9 @@ export class PopQueue {
   doneAhead(minOffset: number): number {
     let done = Math.max(0, this.cursor - Math.max(minOffset, this.doneOffset()));
     for (const checkpoint of this.#checkpoints.values()) done -= checkpoint.leftFrom(minOffset);
-    return done - (this.waiting.size - this.waiting.countBelow(minOffset));
+
+    const waiting = this.waiting.size - this.waiting.countBelow(minOffset);
+    return done - waiting;
   }
 
   /**
@@ -251,7 +265,8 @@ export class PopQueue {
    */
   firstIfExpired(logTimeMs: number, skip: Skipped): Checkpoint | null {
     const first = this.first() ?? this.expired(logTimeMs, skip);
-    return first !== null && first.invisibleUntilMs <= logTimeMs && !skip.has(first.id) ? first : null;
+    if (first === null) return null;
+    return first.invisibleUntilMs <= logTimeMs && !skip.has(first.id) ? first : null;
   }
 
   /** Log time at which messages become visible again; Infinity: none are invisible. @param skip as in expired() */
@@ -272,24 +287,29 @@ export class PopQueue {
     const waiting = this.#copyWaiting(hasRuns);
     const words: number[] = [];
     for (const checkpoint of checkpoints) checkpoint.copyAckedTo(words);
+
     return new CapturedTable(function* (out) {
       const waitingLists = hasRuns ? 2 : 1;
       out.list(head.length + 1 + (waiting.length === 0 ? 0 : waitingLists));
       for (const value of head) out.value(value);
+
       out.list(checkpoints.length);
       let at = 0;
       for (const { id, baseOffset, count, invisibleUntilMs, attempts, delivery, wordCount } of checkpoints) {
         const acked = words.slice(at, at + wordCount);
         at += wordCount;
+
         const { phase, sinceMs, deaths, failurePosition } = delivery;
-        const packed: PackedCheckpoint =
-          phase === Phase.held && sinceMs === 0 && deaths === 0
-            ? [id, baseOffset, count, invisibleUntilMs, attempts, acked]
-            : [id, baseOffset, count, invisibleUntilMs, attempts, acked, phase, sinceMs, deaths];
+        const isPlain = phase === Phase.held && sinceMs === 0 && deaths === 0;
+        const packed: PackedCheckpoint = isPlain
+          ? [id, baseOffset, count, invisibleUntilMs, attempts, acked]
+          : [id, baseOffset, count, invisibleUntilMs, attempts, acked, phase, sinceMs, deaths];
         if (failurePosition !== undefined) packed.push(failurePosition);
+
         out.value(packed, 2 + packed.length + wordCount);
         if (out.shouldYield()) yield;
       }
+
       if (waiting.length === 0) return;
       if (hasRuns) out.list(0);
       out.list(waiting.length);
@@ -309,6 +329,7 @@ export class PopQueue {
 
   static unpack([group, topicId, queueId, cursor, checkpoints, waiting = [], runs = []]: PackedPopQueue): PopQueue {
     const queue = new PopQueue(group, topicId, queueId, cursor);
+
     for (const distance of waiting) queue.look(cursor - distance, cursor - distance + 1);
     for (let at = 0; at < runs.length; at += 2) {
       const start = cursor - (runs[at] as number);
@@ -316,25 +337,29 @@ export class PopQueue {
     }
     queue.cursor = cursor;
     queue.lastDeliveryMs = Number.POSITIVE_INFINITY;
-    for (const packed of checkpoints) {
-      const [
-        id,
-        baseOffset,
-        count,
-        invisibleUntilMs,
-        attempts,
-        acked,
-        phase = Phase.held,
-        sinceMs = 0,
-        deaths = 0,
-        failurePosition,
-      ] = packed;
-      const delivery =
-        failurePosition === undefined ? { phase, sinceMs, deaths } : { phase, sinceMs, deaths, failurePosition };
-      queue.put(new Checkpoint(id, baseOffset, count, invisibleUntilMs, attempts, delivery, acked));
-    }
+
+    for (const packed of checkpoints) queue.put(unpackCheckpoint(packed));
     return queue;
   }
+}
+
+function unpackCheckpoint(packed: PackedCheckpoint): Checkpoint {
+  const [
+    id,
+    baseOffset,
+    count,
+    invisibleUntilMs,
+    attempts,
+    acked,
+    phase = Phase.held,
+    sinceMs = 0,
+    deaths = 0,
+    failurePosition,
+  ] = packed;
+
+  const delivery =
+    failurePosition === undefined ? { phase, sinceMs, deaths } : { phase, sinceMs, deaths, failurePosition };
+  return new Checkpoint(id, baseOffset, count, invisibleUntilMs, attempts, delivery, acked);
 }
 
 type PackedCheckpoint = [
