@@ -7,8 +7,8 @@ import type { Gaps } from './state/gaps.ts';
 import { thinned } from './state/thinned.ts';
 
 /**
- * The backlogs that are worth thinning: between which offsets that spares copies, and the gaps that each queue then
- * has.
+ * The backlogs that are worth thinning. Each has the range of offsets in which thinning spares copies, and the gaps
+ * that its queue then has.
  */
 export type PlannedGaps = ReadonlyMap<QueueState, { readonly from: number; readonly to: number; readonly gaps: Gaps }>;
 export const NO_PLANNED_GAPS: PlannedGaps = new Map();
@@ -31,6 +31,7 @@ export class GapPlanner {
   async plan(kept: KeptOffsets, upTo: number): Promise<PlannedGaps> {
     const { scheduler, state } = this.#context;
     if (state.featureLevel < LevelOf.gaps) return NO_PLANNED_GAPS;
+
     const ends = await scheduler.run(state.segments.offsetsAt(upTo, scheduler), { priority: 'background' });
     const byQueue = await scheduler.run(state.gaps.backlogsOf(kept.keys(), scheduler), { priority: 'background' });
     const planned = new Map(NO_PLANNED_GAPS);
@@ -38,6 +39,7 @@ export class GapPlanner {
 
     for (const [queue, backlogs] of byQueue) {
       if (scheduler.shouldYield()) await scheduler.pause('background');
+
       const keptFrom = kept.get(queue) as number;
       const to = Math.max(queue.logMinOffset, ends.get(queue.topic.id)?.[queue.queueId] ?? 0);
       if (keptFrom >= to || backlogs.every(({ popped }) => popped === null)) continue;
@@ -46,7 +48,10 @@ export class GapPlanner {
       // The batch of the first unfinished job may begin with finished ones.
       const from = state.featureLevel >= LevelOf.slicedBatches ? Math.max(queue.minOffset, keptFrom - 1) : keptFrom;
       const added = Math.max(0, gaps.length - queue.gaps.length);
-      if (added > room || gaps.countBetween(from, to) <= queue.gaps.countBetween(from, to)) continue;
+      if (added > room) continue;
+      const sparesCopies = gaps.countBetween(from, to) > queue.gaps.countBetween(from, to);
+      if (!sparesCopies) continue;
+
       room -= added;
       planned.set(queue, { from, to, gaps });
     }

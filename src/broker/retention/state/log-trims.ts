@@ -28,7 +28,10 @@ export interface LogTrimsPorts {
   readonly pending: readonly PendingReferences[];
   /** Whether the topic's queues hold delayed messages. */
   waitIn(topic: TopicState): boolean;
-  /** Called after each trim. @param lostTimers null unless it has removed what was pending */
+  /**
+   * Called after each trim.
+   * @param lostTimers null unless the trim has removed bytes that pending references needed
+   */
   trimmed(position: number, lostTimers: readonly number[] | null, logTimeMs: number): void;
   featureLevel(): number;
 }
@@ -86,14 +89,17 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
     const { position } = command;
     const prepared = this.#prepared?.index === index ? this.#prepared.effect : null;
     this.#prepared = null;
+
     // The log before `position` was referred to after the proposal.
     if (!this.#isAllowed(command) || this.#hasLostPlace(command)) return refused('NOT_READY');
     // A second proposal of the same trim, or one of an earlier leader, finds nothing to do.
     if (!segments.isStart(position)) return DONE;
+
     const { losses, retained: rest } = prepared ?? atOnce(this.#effectOf(command, logTimeMs, NO_LIMIT));
     const { cause, isForced } = reasonOf(command);
     // A group has begun or moved back since the leader's plan, or a policy has changed.
     if (losses.includeKept && !isForced) return refused('FENCED');
+
     relocated.trim(position);
     if (command.type === 'cut') segments.trim(position);
     else segments.trimRelocated(position, expiredOf(command), waitIn);
@@ -101,15 +107,15 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
     this.#ports.gaps.trimmed();
     pinned.trim(position);
     this.#ports.trimmed(position, command.type === 'trimLost' ? command.timers : null, logTimeMs);
+
     drops.record(losses, cause, logTimeMs);
     return losses.messages === 0 ? DONE : { error: 0, results: [losses.messages] };
   }
 
   #isAllowed(command: TrimCommand): boolean {
     if (command.type === 'trimLost') return true;
-    return command.type === 'cut'
-      ? this.mayTrim(command.position)
-      : this.#ports.relocated.mayTrim(command.position, command.asOf);
+    if (command.type === 'cut') return this.mayTrim(command.position);
+    return this.#ports.relocated.mayTrim(command.position, command.asOf);
   }
 
   /** Whether a place of the trim was merged after the leader's plan. Its copies are right for no other place. */
@@ -123,18 +129,22 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
     const { relocated, segments } = this.#ports;
     yield* segments.prepareTrim(command.position, expiredOf(command), budget);
     yield* relocated.prepareTrim(command.position, index, budget);
-    // A segment can begin between preparation and apply. Its note leaves the first offsets as they are only if
-    // `expired` is noted already.
-    if (segments.isStart(expiredOf(command)))
-      this.#prepared = { index, effect: yield* this.#effectOf(command, logTimeMs, budget) };
+
+    // A segment can begin between preparation and apply. Recording it leaves the first offsets unchanged only if the
+    // segment at `expired` is recorded already.
+    if (!segments.isStart(expiredOf(command))) return;
+
+    const effect = yield* this.#effectOf(command, logTimeMs, budget);
+    this.#prepared = { index, effect };
   }
 
-  /** It changes no state. */
+  /** Computes the effect of a trim without changing the state. */
   *#effectOf(command: TrimCommand, logTimeMs: number, budget: Budget): Task<Effect> {
     const { backlogs, featureLevel, segments, waitIn } = this.#ports;
     const { position } = command;
     const moment = { logTimeMs, upTo: expiredOf(command) };
     const logMinOffsetOf = segments.afterTrimRelocated(position, expiredOf(command), waitIn);
+
     const kept = yield* backlogs.keptOffsets(moment, budget);
     const retained = yield* this.#ports.retained.after({ position, logTimeMs, logMinOffsetOf, kept }, budget);
     const losses = new Losses();
@@ -144,9 +154,10 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
       const copies = retained.rests.has(queue) ? retained.rests.get(queue) : queue.retained;
       return Math.min(logMinOffsetOf(queue), copies?.begin ?? Number.POSITIVE_INFINITY);
     };
-    yield* backlogs.each(moment, budget, (backlog) =>
-      losses.add(backlog, backlogs.countBefore(backlog, minOffsetOf(backlog.queue))),
-    );
+    yield* backlogs.each(moment, budget, (backlog) => {
+      const count = backlogs.countBefore(backlog, minOffsetOf(backlog.queue));
+      losses.add(backlog, count);
+    });
     if (featureLevel() < LevelOf.retentionDrops) return { retained, losses };
 
     const wanted = new Map(retained.crowdedOut);
@@ -154,8 +165,10 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
       wanted.set(queue, Math.min(from, wanted.get(queue) ?? from));
       if (budget.shouldYield(1)) yield;
     }
+
     for (const [queue, from] of wanted) {
-      losses.addExtended(queue, queue.countBetween(Math.max(from, queue.minOffset), minOffsetOf(queue)));
+      const count = queue.countBetween(Math.max(from, queue.minOffset), minOffsetOf(queue));
+      losses.addExtended(queue, count);
       if (budget.shouldYield(1)) yield;
     }
     return { retained, losses };
@@ -166,6 +179,7 @@ export class LogTrims implements CommandHandler<typeof TRIM_COMMANDS> {
     const { retained, topics } = this.#ports;
     if (command.type === 'trimLost') yield* retained.youngOffsets(logTimeMs);
     if (command.type !== 'trimAbandoning') return;
+
     for (let at = 0; at < command.wanted.length; at += 2) {
       const key = command.wanted[at] as number;
       const queue = topics.queue(topicIdOf(key), queueIdOf(key));

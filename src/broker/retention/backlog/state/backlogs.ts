@@ -83,10 +83,12 @@ export class Backlogs {
   *each(moment: Moment, budget: Budget, visit: (backlog: Backlog) => void): Task {
     const { groups, topics } = this.#state;
     for (const group of groups.all()) yield* this.#eachOf(group, budget, visit);
+
     let old: Offsets | null = null;
     for (const topic of topics.all()) {
       if (budget.shouldYield(1)) yield;
       if (!isDlqTopic(topic.name)) continue;
+
       old ??= yield* this.#oldOffsets(moment, budget);
       const letters = this.#deadLetters(topic.queues[0] as QueueState, moment, old);
       if (letters !== null) visit(letters);
@@ -95,6 +97,7 @@ export class Backlogs {
 
   *keptOffsets(moment: Moment, budget: Budget): Task<KeptOffsets> {
     if (!this.#state.backlogPolicies.keepsAny) return NOTHING_KEPT;
+
     const kept = new Map<QueueState, number>();
     yield* this.each(moment, budget, ({ queue, from, isKept }) => {
       if (isKept) kept.set(queue, Math.min(from, kept.get(queue) ?? from));
@@ -105,15 +108,22 @@ export class Backlogs {
   in(queue: QueueState, moment: Moment): Backlog[] {
     const { groups } = this.#state;
     const { topic } = queue;
+
     const consumers = new Set(groups.consumersOf(topic));
     const retrying = isRetryTopic(topic.name) ? groups.named(topic.name.slice(RETRY_TOPIC_PREFIX.length)) : undefined;
     if (retrying !== undefined) consumers.add(retrying);
+
+    const mayHaveBacklog = (group: GroupState): boolean =>
+      !group.name.startsWith(BROADCAST_PREFIX) && (group === retrying || hasOffsetIn(group, topic));
     const found = [...consumers]
-      .filter((group) => !group.name.startsWith(BROADCAST_PREFIX) && (group === retrying || hasOffsetIn(group, topic)))
+      .filter(mayHaveBacklog)
       .sort((a, b) => (a.name < b.name ? -1 : 1))
       .map((group) => this.#backlog(group, queue, this.#isKept(group.name, topic)));
-    if (isDlqTopic(topic.name))
-      found.push(this.#deadLetters(queue, moment, atOnce(this.#oldOffsets(moment, NO_LIMIT))));
+
+    if (isDlqTopic(topic.name)) {
+      const old = atOnce(this.#oldOffsets(moment, NO_LIMIT));
+      found.push(this.#deadLetters(queue, moment, old));
+    }
     return found.filter((backlog) => backlog !== null);
   }
 
@@ -125,16 +135,17 @@ export class Backlogs {
     if (end <= from) return 0;
     const { pop, retries } = this.#state;
     if (queue.topic.name === dlqTopicOf(group)) return end - from - retries.countReplayed(group, from, end);
+
     const passed = { gaps: queue.gaps, removed: pop.removed.of(placeOf(group, queue)) };
-    if (popped === null)
-      return countLeft(from, end, {
-        ...passed,
-        sentBack: retries.sentBackIn(group, queueKey(queue.topic.id, queue.queueId)),
-      });
+    if (popped === null) {
+      const sentBack = retries.sentBackIn(group, queueKey(queue.topic.id, queue.queueId));
+      return countLeft(from, end, { ...passed, sentBack });
+    }
 
     // Gaps and removed jobs before the cursor are acknowledged already.
     const reached = Math.min(end, Math.max(from, popped.cursor));
-    return reached - from - (popped.doneAhead(from) - popped.doneAhead(end)) + countLeft(reached, end, passed);
+    const done = popped.doneAhead(from) - popped.doneAhead(end);
+    return reached - from - done + countLeft(reached, end, passed);
   }
 
   of(group: GroupState): Backlog[] {
@@ -147,6 +158,7 @@ export class Backlogs {
   consumesKeptTopic({ name, offsets }: GroupState): boolean {
     const { backlogPolicies, topics } = this.#state;
     if (name.startsWith(BROADCAST_PREFIX)) return false;
+
     for (const key of offsets.keys()) {
       const topic = topics.withId(topicIdOf(key));
       if (topic !== undefined && backlogPolicies.keeps(topic)) return true;
@@ -156,12 +168,15 @@ export class Backlogs {
 
   *#eachOf(group: GroupState, budget: Budget, visit: (backlog: Backlog) => void): Task {
     if (budget.shouldYield(1)) yield;
+
     for (const topic of yield* this.topicsOf(group, budget)) {
       const isKept = this.#isKept(group.name, topic);
       for (const queue of topic.queues) {
         const backlog = this.#backlog(group, queue, isKept);
         if (backlog !== null) visit(backlog);
-        if (budget.shouldYield(1 + (backlog?.popped?.checkpoints.size ?? 0))) yield;
+
+        const checkpoints = backlog?.popped?.checkpoints.size ?? 0;
+        if (budget.shouldYield(1 + checkpoints)) yield;
       }
     }
   }
@@ -170,12 +185,14 @@ export class Backlogs {
   *topicsOf({ name, offsets }: GroupState, budget: Budget): Task<TopicState[]> {
     const { topics } = this.#state;
     if (name.startsWith(BROADCAST_PREFIX)) return [];
+
     const retries = topics.named(retryTopicOf(name));
     const ids = new Set(retries === undefined ? [] : [retries.id]);
     for (const key of offsets.keys()) {
       ids.add(topicIdOf(key));
       if (budget.shouldYield(1)) yield;
     }
+
     return [...ids].sort((a, b) => a - b).flatMap((id) => topics.withId(id) ?? []);
   }
 
@@ -189,12 +206,13 @@ export class Backlogs {
   #backlog({ name, offsets }: GroupState, queue: QueueState, isKept: boolean): Backlog | null {
     const pops = this.#state.pop.queue(name, queue.topic.id, queue.queueId);
     const popped = pops?.isPopping() === true ? pops : null;
+
     // A queue without an offset was added while the group was away, and is read from its first message.
-    const done = Math.max(
-      queue.minOffset,
-      popped?.doneOffset() ?? offsets.get(queueKey(queue.topic.id, queue.queueId)) ?? 0,
-    );
-    const from = queue.gaps.skip(this.#state.pop.removed.of(placeOf(name, queue))?.firstMissing(done) ?? done);
+    const offset = popped?.doneOffset() ?? offsets.get(queueKey(queue.topic.id, queue.queueId)) ?? 0;
+    const done = Math.max(queue.minOffset, offset);
+
+    const removed = this.#state.pop.removed.of(placeOf(name, queue));
+    const from = queue.gaps.skip(removed?.firstMissing(done) ?? done);
     return from < queue.nextOffset ? { group: name, queue, from, isKept, popped } : null;
   }
 
@@ -202,12 +220,16 @@ export class Backlogs {
   #deadLetters(queue: QueueState, moment: Moment, old: Offsets): Backlog | null {
     const { topic, retained, minOffset, nextOffset } = queue;
     const group = topic.name.slice(DLQ_TOPIC_PREFIX.length);
-    const firstYoungCopy =
-      retained?.begin === minOffset
-        ? (retained.unitAtTime(this.#oldestLetterMs(moment))?.baseOffset ?? retained.end)
-        : 0;
+
+    let firstYoungCopy = 0;
+    if (retained?.begin === minOffset) {
+      const unit = retained.unitAtTime(this.#oldestLetterMs(moment));
+      firstYoungCopy = unit?.baseOffset ?? retained.end;
+    }
+
     const from = Math.max(minOffset, firstYoungCopy, old.get(topic.id)?.[0] ?? 0);
-    return from < nextOffset && this.#isKept(group, topic) ? { group, queue, from, isKept: true, popped: null } : null;
+    if (from >= nextOffset || !this.#isKept(group, topic)) return null;
+    return { group, queue, from, isKept: true, popped: null };
   }
 
   /** The offsets after the segments that are older than any kept dead letter. */

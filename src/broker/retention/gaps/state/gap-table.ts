@@ -4,7 +4,7 @@
  *
  *  - The leader measures a trim with the gaps that it expects (`../planner.ts`), proposes `thin`, and copies the jobs
  *    that are left.
- *  - Apply works out the gaps from its own tables. So a gap never takes a message that a group needs, whatever the
+ *  - Apply computes the gaps from its own tables. So a gap never takes a message that a group needs, whatever the
  *    leader knew.
  *  - No checkpoint and no waiting room has an offset of a gap, also after a reset (`../../../pop/state/pop-table.ts`).
  *    So gaps never shrink. They end when the queue begins behind them.
@@ -83,31 +83,37 @@ export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMM
       if (!queue.topic.internal) found.set(queue, []);
       if (budget.shouldYield(1)) yield;
     }
+
     yield* this.#state.backlogs.each(ANY_MOMENT, budget, (backlog) => found.get(backlog.queue)?.push(backlog));
     return found;
   }
 
   *prepare({ topicId, queueId, to }: Thin, index: number, budget: Budget): Task {
     const queue = this.#state.topics.queue(topicId, queueId);
-    if (queue !== undefined)
-      this.#prepared = { index, gaps: yield* thinned(queue, this.backlogsIn(queue), to, budget) };
+    if (queue === undefined) return;
+
+    const gaps = yield* thinned(queue, this.backlogsIn(queue), to, budget);
+    this.#prepared = { index, gaps };
   }
 
   handle({ topicId, queueId, to, wantedFrom, cause }: Thin, { index, logTimeMs }: AppliedEntry): CommandResult {
     const prepared = this.#prepared?.index === index ? this.#prepared.gaps : null;
     this.#prepared = null;
+
     const queue = this.#state.topics.queue(topicId, queueId);
     if (queue === undefined) return refused('QUEUE_NOT_FOUND');
     if (queue.topic.internal) return refused('BAD_REQUEST');
 
     const gaps = prepared ?? atOnce(thinned(queue, this.backlogsIn(queue), to, NO_LIMIT));
-    // The leader plans within the limit, so more jobs have been finished since.
-    if (this.#size - queue.gaps.length + gaps.length > StateLimits.maxGaps) return refused('FENCED');
+    const newSize = this.#size - queue.gaps.length + gaps.length;
+    // The leader plans within the limit. If it is exceeded here, more jobs have been finished since the plan.
+    if (newSize > StateLimits.maxGaps) return refused('FENCED');
 
     const losses = new Losses();
     const from = Math.max(wantedFrom, queue.minOffset);
     losses.addExtended(queue, gaps.countBetween(from, to) - queue.gaps.countBetween(from, to));
     this.#state.drops.record(losses, cause, logTimeMs);
+
     this.#set(queue, gaps);
     return resultOf(null, [gaps.length, queue.messageCount]);
   }
@@ -116,6 +122,7 @@ export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMM
     const key = queueKey(queue.topic.id, queue.queueId);
     this.#size += gaps.length - queue.gaps.length;
     queue.gaps = gaps;
+
     if (gaps.length === 0) this.#queues.delete(key);
     else this.#queues.set(key, queue);
   }
@@ -126,7 +133,9 @@ export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMM
   }
 
   topicDropped({ queues }: TopicState): void {
-    for (const queue of queues) if (queue.gaps.length > 0) this.#set(queue, Gaps.NONE);
+    for (const queue of queues) {
+      if (queue.gaps.length > 0) this.#set(queue, Gaps.NONE);
+    }
   }
 
   clear(): void {
@@ -135,8 +144,10 @@ export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMM
   }
 
   *capture(budget: Budget): Task<CapturedTable> {
+    const keys = yield* sortedInSteps(this.#queues.keys(), budget);
+
     const rows: CapturedTable[] = [];
-    for (const key of yield* sortedInSteps(this.#queues.keys(), budget)) {
+    for (const key of keys) {
       const { gaps } = this.#queues.get(key) as QueueState;
       rows.push(CapturedTable.ofList([CapturedTable.of(key), CapturedTable.ofBytes(gaps.bounds)]));
       if (budget.shouldYield(1)) yield;
@@ -148,8 +159,10 @@ export class GapTable implements LargeStateTable, CommandHandler<typeof GAP_COMM
     for (const [key, bytes] of packed as [number, Uint8Array][]) {
       const queue = this.#state.topics.queue(topicIdOf(key), queueIdOf(key));
       assert(queue !== undefined, 'gaps end with their topic');
+
       // Copies the bytes, since numbers have to begin at a multiple of 8.
-      this.#set(queue, atOnce(Gaps.of(new Float64Array(new Uint8Array(bytes).buffer), NO_LIMIT)));
+      const bounds = new Float64Array(new Uint8Array(bytes).buffer);
+      this.#set(queue, atOnce(Gaps.of(bounds, NO_LIMIT)));
     }
   }
 }
