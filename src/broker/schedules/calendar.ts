@@ -48,6 +48,7 @@ export class Calendar {
     this.#startMs = timing.startAtMs ?? 0;
     this.#endMs = timing.endAtMs ?? Number.POSITIVE_INFINITY;
     this.#missed = timing.missed;
+
     if (this.#endMs < this.#startMs) throw invalid('the end of the schedule is before its start');
   }
 
@@ -82,14 +83,22 @@ export class Calendar {
     const isBehind = secondMs !== NEVER && secondMs <= nowMs;
     const oldestMs = this.#missed === 'skip' ? nowMs - MAX_LATE_MS : 0;
     const most = this.#missed === 'once' ? 1 : MAX_MADE_UP;
-    const latestMs = isBehind ? Math.max(secondMs, this.#recurrence.before(Math.min(nowMs, this.#endMs) + 1)) : firstMs;
+
+    let latestMs = firstMs;
+    if (isBehind) {
+      const untilMs = Math.min(nowMs, this.#endMs);
+      latestMs = Math.max(secondMs, this.#recurrence.before(untilMs + 1));
+    }
+
     const duesMs: number[] = [];
     for (let dueMs = latestMs; dueMs >= oldestMs; ) {
       duesMs.push(dueMs);
       if (dueMs === firstMs || duesMs.length === most) break;
+
       dueMs = dueMs === secondMs ? firstMs : Math.max(secondMs, this.#recurrence.before(dueMs));
       if (budget.shouldYield(EVALUATION_ROWS)) yield;
     }
+
     return { duesMs: duesMs.reverse(), nextDueMs: isBehind ? this.following(latestMs) : secondMs };
   }
 }
@@ -99,9 +108,11 @@ const invalid = (text: string): LedgerError => new LedgerError('BAD_REQUEST', te
 /** @throws LedgerError BAD_REQUEST */
 export function recurrenceOf({ cron, timeZone, everyMs, startAtMs = 0 }: ScheduleTiming): Recurrence {
   if (cron !== undefined && everyMs === undefined) return new CronRecurrence(cron, timeZone ?? 'UTC');
-  if (cron !== undefined || everyMs === undefined)
+  if (cron !== undefined || everyMs === undefined) {
     throw invalid('a schedule needs either a cron pattern or an interval');
+  }
   if (timeZone !== undefined) throw invalid('an interval has no time zone; use a cron pattern for local times');
+
   return {
     after: (timeMs) => startAtMs + (Math.floor((timeMs - startAtMs) / everyMs) + 1) * everyMs,
     before: (timeMs) => startAtMs + (Math.ceil((timeMs - startAtMs) / everyMs) - 1) * everyMs,
@@ -122,12 +133,14 @@ class CronRecurrence implements Recurrence {
   constructor(typed: string, timeZone: string) {
     const pattern = readCronPattern(typed);
     checkTimeZone(timeZone);
+
     this.#cron = new Cron(pattern, { ...CRON_OPTIONS, timezone: timeZone });
     this.isDaily = new CronPattern(pattern, timeZone, { ...CRON_OPTIONS, fixedTimeRule: 'single-value' }).isFixedTime;
-    if (this.after(PROBE_MS) === NEVER)
-      throw invalid(
-        `cron pattern ${JSON.stringify(typed)}: it never matches, because its month does not have its day of month`,
-      );
+
+    if (this.after(PROBE_MS) === NEVER) {
+      const quoted = JSON.stringify(typed);
+      throw invalid(`cron pattern ${quoted}: it never matches, because its month does not have its day of month`);
+    }
   }
 
   after(timeMs: number): number {
@@ -140,7 +153,8 @@ class CronRecurrence implements Recurrence {
 
   before(timeMs: number): number {
     // The library ignores the milliseconds of its argument.
-    return this.#cron.previousRuns(1, new Date(Math.ceil(timeMs / 1_000) * 1_000))[0]?.getTime() ?? NEVER;
+    const date = new Date(Math.ceil(timeMs / 1_000) * 1_000);
+    return this.#cron.previousRuns(1, date)[0]?.getTime() ?? NEVER;
   }
 }
 
@@ -153,6 +167,7 @@ function checkTimeZone(timeZone: string): void {
     invalid(
       `the time zone ${JSON.stringify(timeZone)} is not known; write UTC, or a name like Europe/Berlin or America/New_York`,
     );
+
   if (!/^(UTC|GMT|\w+\/.+)$/i.test(timeZone)) throw refusal();
   try {
     new Intl.DateTimeFormat('en-US', { timeZone });

@@ -64,7 +64,9 @@ export class ScheduleRunner implements Lifecycle, Deadline {
     this.#context = context;
     this.#commands = commands;
     this.#outlook = outlook;
-    this.#overlaps = new Overlaps(hasEnded, () => context.leadership.ready && this.#wakeWithin(MIN_SLEEP_MS));
+    this.#overlaps = new Overlaps(hasEnded, () => {
+      if (context.leadership.ready) this.#wakeWithin(MIN_SLEEP_MS);
+    });
   }
 
   becameReady(): void {
@@ -74,10 +76,14 @@ export class ScheduleRunner implements Lifecycle, Deadline {
   afterApply(): void {
     const { leadership, state } = this.#context;
     if (!leadership.ready || this.#isInRound) return;
+
     if (this.#awaitedIndex > 0) {
       if (state.appliedIndex < this.#awaitedIndex) return;
       this.#awaitedIndex = 0;
-    } else if (state.schedules.changes === this.#seenChanges) return;
+    } else if (state.schedules.changes === this.#seenChanges) {
+      return;
+    }
+
     this.#seenChanges = state.schedules.changes;
     this.#wakeWithin(MIN_SLEEP_MS);
   }
@@ -96,14 +102,9 @@ export class ScheduleRunner implements Lifecycle, Deadline {
   /** Begins a round, unless the last one is not applied yet: its end wakes the runner again. */
   due(): void {
     const { leadership, scheduler, state } = this.#context;
-    if (
-      !leadership.ready ||
-      this.#isInRound ||
-      this.#awaitedIndex > 0 ||
-      this.#awaitedSkips > 0 ||
-      state.schedules.size === 0
-    )
-      return;
+    const isBusy = this.#isInRound || this.#awaitedIndex > 0 || this.#awaitedSkips > 0;
+    if (!leadership.ready || isBusy || state.schedules.size === 0) return;
+
     this.#isInRound = true;
     this.#seenChanges = state.schedules.changes;
     scheduler.spawn(this.#round(), { priority: 'request', key: this, signal: leadership.signal });
@@ -117,6 +118,7 @@ export class ScheduleRunner implements Lifecycle, Deadline {
   *#round(): Task {
     const { scheduler, state } = this.#context;
     const nowMs = this.#outlook.nowMs();
+
     const due: ScheduleRow[] = [];
     let wakeMs = nowMs + MAX_SLEEP_MS;
     for (const row of state.schedules.rows()) {
@@ -125,15 +127,18 @@ export class ScheduleRunner implements Lifecycle, Deadline {
     }
     // Longest overdue first, so that frequent schedules cannot fill every round.
     due.sort((a, b) => a.nextDueMs - b.nextDueMs);
+
     const round: Round = { entries: 0, sizeBytes: 0, skips: 0, isRefused: false };
     for (const row of due) {
       if (!hasRoom(round)) break;
       yield* this.#serve(row, round);
       if (scheduler.shouldYield()) yield;
     }
+
     this.#isInRound = false;
     if (round.isRefused) this.#wakeWithin(RETRY_MS);
     else this.#wakeWithin(Math.max(MIN_SLEEP_MS, wakeMs - this.#outlook.nowMs()));
+
     // Entries may have been applied while the round paused.
     this.afterApply();
   }
@@ -142,19 +147,26 @@ export class ScheduleRunner implements Lifecycle, Deadline {
     const { metrics, replica, scheduler, state } = this.#context;
     const topic = state.topics.withId(row.topicId);
     if (topic === undefined || this.#outlook.obstacle(topic) !== null) return;
+
     const template = JSON.parse(row.message) as MessageTemplate;
     const queueId = queueOf(topic, state.brokerName, row.name, template);
     const nowMs = this.#outlook.nowMs();
-    for (const occurrence of [...(yield* this.#dueOccurrences(topic, row, nowMs, round)), ...extraRuns(row, nowMs)]) {
+    const due = yield* this.#dueOccurrences(topic, row, nowMs, round);
+
+    for (const occurrence of [...due, ...extraRuns(row, nowMs)]) {
       const batch = occurrenceBatch(topic, template, occurrence);
       const index = proposeGuarded(replica, topic.id, queueId, batch);
-      // Later occurrences must not overtake a refused one: the guard would take that as passed over.
-      round.isRefused ||= typeof index === 'string';
-      if (typeof index === 'string') return;
+      // Later occurrences must not overtake a refused one: the guard would treat the refused one as skipped.
+      if (typeof index === 'string') {
+        round.isRefused = true;
+        return;
+      }
+
       this.#awaitedIndex = index;
       round.entries++;
       round.sizeBytes += batch.length;
       metrics.messagesIn(topic.name, 1, batch.length);
+
       if (round.sizeBytes >= ROUND_BYTES) return;
       if (scheduler.shouldYield()) yield;
     }
@@ -164,24 +176,30 @@ export class ScheduleRunner implements Lifecycle, Deadline {
   *#dueOccurrences(topic: TopicState, row: ScheduleRow, nowMs: number, round: Round): Task<Occurrence[]> {
     const { topicId, name, revision, lastDueMs } = row;
     if (!isRunning(row) || row.nextDueMs > nowMs) return [];
+
     const calendar = this.#outlook.calendarOf(row.timing);
     if (calendar instanceof LedgerError) return [];
+
     const { skipIfUnfinishedIn: group } = JSON.parse(row.timing) as ScheduleTiming;
     const isUnfinished = group !== undefined && this.#overlaps.isUnfinished(topic, row, group);
     if (isUnfinished === null) return [];
+
     const { duesMs: allMs, nextDueMs } = yield* calendar.due(row.nextDueMs, nowMs, this.#context.scheduler);
     // A change of the timing may have raced with an occurrence while the clocks went back.
     const laterMs = allMs.filter((dueMs) => dueMs > lastDueMs);
-    // Several that were missed would overlap each other.
+    // With `skipIfUnfinishedIn`, only the latest is stored: several missed occurrences would overlap each other.
     const candidatesMs = group === undefined ? laterMs : laterMs.slice(-1);
     const duesMs = isUnfinished ? [] : candidatesMs;
-    if (isUnfinished)
+
+    if (isUnfinished) {
       this.#context.metrics.event('schedule skip', {
         topic: topic.name,
         schedule: name,
         group,
         reason: 'its last job is unfinished',
       });
+    }
+
     if (duesMs.length === 0) {
       round.skips++;
       this.#awaitedSkips++;
@@ -190,6 +208,7 @@ export class ScheduleRunner implements Lifecycle, Deadline {
         if (this.#context.leadership.ready) this.#wakeWithin(error === null ? MIN_SLEEP_MS : RETRY_MS);
       });
     }
+
     return duesMs.map((dueMs, i) => ({
       name,
       revision,

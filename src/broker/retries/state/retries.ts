@@ -107,8 +107,10 @@ function* copyByGroup<T>(
 function* copySentBack(group: string, queues: ReadonlyMap<number, OffsetRanges>, budget: Budget): Task<CapturedTable> {
   const unsorted = new Float64Array([...queues.keys()]);
   const copies = yield* mapInSteps(budget, queues.values(), (offsets) => offsets.copy());
+
   return new CapturedTable(function* (out) {
     const [keys, rows] = yield* sortedByKey(unsorted, copies, out);
+
     out.list(1 + rows.length);
     out.value(group);
     for (const [at, offsets] of rows.entries()) {
@@ -121,6 +123,7 @@ function* copySentBack(group: string, queues: ReadonlyMap<number, OffsetRanges>,
 
 function* copyMarks(group: string, marks: SortedRows, budget: Budget): Task<CapturedTable> {
   const numbers = yield* marks.copy(budget);
+
   return new CapturedTable(function* (out) {
     out.list(1 + numbers.length / MARK_COLUMNS);
     out.value(group);
@@ -135,8 +138,8 @@ function* copyMarks(group: string, marks: SortedRows, budget: Budget): Task<Capt
  * Retries and dead letters in the replicated state.
  *
  * A consumer sends back a message that it could not process. The message's offset then counts as consumed, and a
- * reference that refers to the same entry delivers the message again later in the group's %RETRY% queue, or at once as
- * a dead letter in %DLQ%. One log entry does both, so the message cannot be lost in between.
+ * reference to the same entry delivers the message again later in the group's %RETRY% queue, or at once as a dead
+ * letter in %DLQ%. One log entry does both, so the message cannot be lost in between.
  *
  * The table records which offsets above the committed one were sent back. This prevents a second copy when a send-back
  * is repeated because its answer was lost, or when the queue's next owner gets the message again before the offset is
@@ -160,12 +163,8 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
 
   /** Whether any of the `count` offsets from `offset` on was sent back. */
   isSentBack(group: string, key: number, offset: number, count = 1): boolean {
-    return (
-      this.#sentBack
-        .get(group)
-        ?.get(key)
-        ?.overlaps(offset, offset + count) === true
-    );
+    const offsets = this.#sentBack.get(group)?.get(key);
+    return offsets?.overlaps(offset, offset + count) === true;
   }
 
   /** The offsets of a queue that were sent back, from the committed one on. */
@@ -187,7 +186,9 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     from: number,
     to: number,
   ): { readonly offset: number; readonly replays: number; readonly lastReplayMs: number }[] {
-    return Array.from(this.#marks.get(group)?.between(from, Math.min(to, from + MAX_LIST)) ?? [], (mark) => ({
+    const end = Math.min(to, from + MAX_LIST);
+    const rows = this.#marks.get(group)?.between(from, end) ?? [];
+    return Array.from(rows, (mark) => ({
       offset: mark[OFFSET] as number,
       replays: mark[REPLAYS] as number,
       lastReplayMs: mark[LAST_REPLAY_MS] as number,
@@ -210,19 +211,22 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   }
 
   prepare(command: CommandsIn<typeof RETRY_COMMANDS>, index: number, budget: Budget): Task | null {
-    return command.type === 'retryTopicMake' && !command.dead
-      ? this.#ports.groups().prepareRetryTopic(command.group, index, budget)
-      : null;
+    if (command.type !== 'retryTopicMake' || command.dead) return null;
+    return this.#ports.groups().prepareRetryTopic(command.group, index, budget);
   }
 
   /** A group has at most two internal topics, of one queue each, so the number of groups bounds theirs. */
   #make({ group, dead }: CommandOf<'retryTopicMake'>, index: number): CommandResult {
     const groups = this.#ports.groups();
     if (groups.named(group) === undefined) return refused('GROUP_NOT_FOUND');
+
     this.#ports.topics.internal(dead ? dlqTopicOf(group) : retryTopicOf(group), 1);
-    // Members get the retry queue now, not when the first retry is due: one that learned of it late would consume that
-    // retry late.
-    if (!dead && groups.retryTopicMade(group, index)) this.#ports.groupChanged(group);
+
+    // Members get the retry queue now, not when the first retry is due. Otherwise they could consume that retry late.
+    if (!dead) {
+      const hasChanged = groups.retryTopicMade(group, index);
+      if (hasChanged) this.#ports.groupChanged(group);
+    }
     return { error: OK, results: NONE };
   }
 
@@ -230,28 +234,38 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     const { member, topicId, queueId, epoch, messages } = command;
     const group = this.#ports.groups().named(command.group);
     if (group === undefined) return refused('UNKNOWN_MEMBER');
+
     // A previous owner that was paused must not send back messages that the next owner is processing.
     const refusal = ownership(group, member, topicId, queueId, epoch);
     if (refusal !== null) return refused(refusal);
     assert(placed.references.length === messages.length, 'a row for each message');
+
     const key = queueKey(topicId, queueId);
     const committed = group.offsets.get(key) ?? 0;
     if (command.type === 'sendBackSeries') return this.#sendBackSeries(command, key, committed, entry, placed);
+
     const results = messages.map(([offset, delayLevel, delayMs], i) => {
       const isLate = offset < committed;
-      if (isLate ? command.type !== 'sendBackLate' : this.isSentBack(group.name, key, offset)) return OK;
+      const isRepetition = isLate ? command.type !== 'sendBackLate' : this.isSentBack(group.name, key, offset);
+      if (isRepetition) return OK;
       if (!isLate && !this.#hasCapacity(group.name, key, 1)) return ERRORS.TOO_MANY.number;
+
       const reference = placed.references[i] as DeliveryReference;
-      // The topic was created before this command was proposed, and a group's internal topics live as long as the
-      // group.
-      if (this.#ports.topics.queue(reference.topicId, reference.queueId) === undefined)
-        return ERRORS.QUEUE_NOT_FOUND.number;
+      // The topic was created before this command was proposed, and internal topics live as long as their group.
+      const queue = this.#ports.topics.queue(reference.topicId, reference.queueId);
+      if (queue === undefined) return ERRORS.QUEUE_NOT_FOUND.number;
+
       if (!isLate) this.#remember(group.name, key, offset, 1);
-      if (delayLevel >= 0) this.#defer(reference, placed.referencePosition(i), entry, delayLevel, delayMs);
-      else {
-        const deadLetterOffset = this.#ports.placeReference(reference, placed.referencePosition(i), entry.logTimeMs);
-        if (command.type === 'sendBackFor' && deadLetterOffset >= 0)
-          this.#ports.reasons.note(group.name, deadLetterOffset, member, command.reason);
+
+      const position = placed.referencePosition(i);
+      if (delayLevel >= 0) {
+        this.#defer(reference, position, entry, delayLevel, delayMs);
+        return OK;
+      }
+
+      const deadLetterOffset = this.#ports.placeReference(reference, position, entry.logTimeMs);
+      if (command.type === 'sendBackFor' && deadLetterOffset >= 0) {
+        this.#ports.reasons.note(group.name, deadLetterOffset, member, command.reason);
       }
       return OK;
     });
@@ -273,9 +287,12 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     const areAllNew = messages.every(([offset], i) => {
       const { count, topicId, queueId } = placed.references[i] as DeliveryReference;
       if (offset < committed || this.isSentBack(group, key, offset, count)) return false;
-      return own.add(offset, offset + count) === count && this.#ports.topics.queue(topicId, queueId) !== undefined;
+
+      const added = own.add(offset, offset + count);
+      return added === count && this.#ports.topics.queue(topicId, queueId) !== undefined;
     });
     if (!areAllNew || !this.#hasCapacity(group, key, own.size)) return refused('NOT_READY');
+
     messages.forEach(([offset, delayLevel, delayMs], i) => {
       const reference = placed.references[i] as DeliveryReference;
       this.#remember(group, key, offset, reference.count);
@@ -291,8 +308,9 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     delayLevel: number,
     delayMs: number,
   ): void {
-    if (delayMs > 0) this.#ports.deferral().deferReference(reference, position, entry.logTimeMs + delayMs, entry);
-    else this.#ports.deferral().deferReferenceAtLevel(reference, position, delayLevel, entry);
+    const deferral = this.#ports.deferral();
+    if (delayMs > 0) deferral.deferReference(reference, position, entry.logTimeMs + delayMs, entry);
+    else deferral.deferReferenceAtLevel(reference, position, delayLevel, entry);
   }
 
   #hasCapacity(group: string, key: number, count: number): boolean {
@@ -305,6 +323,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     const offsets = queues.get(key) ?? new OffsetRanges();
     this.#sentBack.set(group, queues);
     queues.set(key, offsets);
+
     this.#sentBackCount += offsets.add(offset, offset + count);
   }
 
@@ -312,6 +331,7 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
     const queues = this.#sentBack.get(group.name);
     const offsets = queues?.get(key);
     if (queues === undefined || offsets === undefined) return;
+
     this.#sentBackCount -= offsets.deleteBelow(offset);
     if (offsets.size === 0) this.#forgetQueue(group.name, key);
   }
@@ -324,18 +344,18 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   #forgetQueue(group: string, key: number): void {
     const queues = this.#sentBack.get(group);
     this.#sentBackCount -= queues?.get(key)?.size ?? 0;
-    if (queues?.delete(key) === true && queues.size === 0) this.#sentBack.delete(group);
+
+    const wasPresent = queues?.delete(key) === true;
+    if (wasPresent && queues.size === 0) this.#sentBack.delete(group);
   }
 
   /** Whether the group has a dead letter at this offset that was not retried, replayed or removed. */
   isDead(group: string, offset: number): boolean {
     const queue = this.#lettersOf(group);
-    return (
-      queue !== undefined &&
-      offset >= queue.minOffset &&
-      offset < queue.nextOffset &&
-      this.#marks.get(group)?.has(offset) !== true
-    );
+    if (queue === undefined) return false;
+
+    const isStored = offset >= queue.minOffset && offset < queue.nextOffset;
+    return isStored && this.#marks.get(group)?.has(offset) !== true;
   }
 
   /** Number of the letters for which isDead() holds; null if the group has never had one. */
@@ -346,9 +366,8 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
 
   /** The marks of the group's deleted letters make room for a new one. */
   hasRoomForMark(group: string): boolean {
-    return (
-      this.#markCount < StateLimits.maxReplayMarks || this.countSettled(group) < (this.#marks.get(group)?.size ?? 0)
-    );
+    if (this.#markCount < StateLimits.maxReplayMarks) return true;
+    return this.countSettled(group) < (this.#marks.get(group)?.size ?? 0);
   }
 
   /** @param offset of a letter that is dead, and for which there is room */
@@ -363,7 +382,10 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   /** Number of the group's stored letters that were retried, replayed or removed. */
   countSettled(group: string): number {
     const marks = this.#marks.get(group);
-    return marks === undefined ? 0 : marks.size - marks.countBelow(this.#lettersOf(group)?.minOffset ?? 0);
+    if (marks === undefined) return 0;
+
+    const minOffset = this.#lettersOf(group)?.minOffset ?? 0;
+    return marks.size - marks.countBelow(minOffset);
   }
 
   /** Number of the dead letters from `from` to before `to` that were replayed or removed. */
@@ -375,15 +397,18 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
 
   /** @param deadLetters whether the dead letters are deleted too, together with their replay marks */
   dropGroup(group: string, deadLetters: boolean): void {
-    for (const key of [...(this.#sentBack.get(group)?.keys() ?? [])]) this.#forgetQueue(group, key);
+    const keys = [...(this.#sentBack.get(group)?.keys() ?? [])];
+    for (const key of keys) this.#forgetQueue(group, key);
     if (!deadLetters) return;
+
     this.#markCount -= this.#marks.get(group)?.size ?? 0;
     this.#marks.delete(group);
   }
 
   /** Does the long work of topicDropped(), without changing the state. */
   *prepareDrop(topic: TopicState, index: number, budget: Budget): Task {
-    this.#prepared.set(index, yield* copyWithoutTopic(this.#sentBack, topic, offsetsIn, budget));
+    const withoutTopic = yield* copyWithoutTopic(this.#sentBack, topic, offsetsIn, budget);
+    this.#prepared.set(index, withoutTopic);
   }
 
   discardDrop(): void {
@@ -399,21 +424,31 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
   #note({ type, group, offsets }: CommandOf<'deadLetterMark' | 'deadLetterRemove'>, logTimeMs: number): CommandResult {
     const queue = this.#lettersOf(group);
     if (queue === undefined) return refused('GROUP_NOT_FOUND');
+
     const marks = this.#marks.get(group) ?? new SortedRows(MARK_COLUMNS);
     this.#marks.set(group, marks);
+
     const hasRoom = this.#markCount < LASTING_MARKS_SHARE * StateLimits.maxReplayMarks;
-    if (!hasRoom || this.#ports.featureLevel() < LevelOf.lastingMarks)
+    if (!hasRoom || this.#ports.featureLevel() < LevelOf.lastingMarks) {
       this.#markCount -= marks.deleteBelow(queue.minOffset);
+    }
+
     const results = offsets.map((offset) => {
       if (offset < queue.minOffset || offset >= queue.nextOffset) return ERRORS.MESSAGE_NOT_FOUND.number;
+
       const replays = marks.get(offset, REPLAYS);
-      if (type === 'deadLetterRemove' && replays !== undefined)
+      if (replays === undefined) {
+        if (this.#markCount >= StateLimits.maxReplayMarks) return ERRORS.TOO_MANY.number;
+        this.#markCount++;
+      } else if (type === 'deadLetterRemove') {
         return replays === 0 ? OK : ERRORS.MESSAGE_NOT_FOUND.number;
-      if (replays === undefined && this.#markCount >= StateLimits.maxReplayMarks) return ERRORS.TOO_MANY.number;
-      if (replays === undefined) this.#markCount++;
-      marks.set([offset, type === 'deadLetterRemove' ? 0 : (replays ?? 0) + 1, logTimeMs]);
+      }
+
+      const newReplays = type === 'deadLetterRemove' ? 0 : (replays ?? 0) + 1;
+      marks.set([offset, newReplays, logTimeMs]);
       return OK;
     });
+
     if (marks.size === 0) this.#marks.delete(group);
     return { error: OK, results };
   }
@@ -434,10 +469,13 @@ export class Retries implements LargeStateTable, CommandHandler<typeof RETRY_COM
 
   unpack(packed: unknown): void {
     const [sentBack, marks] = packed as PackedRetries;
+
     for (const [group, ...queues] of sentBack) {
-      for (const [key, ...offsets] of queues)
+      for (const [key, ...offsets] of queues) {
         for (const offset of offsets) this.#remember(group, key as number, offset, 1);
+      }
     }
+
     for (const [group, ...noted] of marks) {
       const own = this.#marks.get(group) ?? new SortedRows(MARK_COLUMNS);
       this.#marks.set(group, own);

@@ -34,9 +34,11 @@ export class RetryGuard implements BatchGuard {
     const { retries } = this.#state;
     const letter = this.#letterOf(entry.body);
     if (letter === null) return 'BAD_REQUEST';
+
     this.#drop = RetryDrop.notDead;
     if (!retries.isDead(letter.group, letter.offset)) return 'drop';
     if (!retries.hasRoomForMark(letter.group)) return 'TOO_MANY';
+
     this.#drop = RetryDrop.keyTaken;
     return this.#keysOf(entry.body, letter.group)?.check(entry, value) ?? 'admit';
   }
@@ -44,6 +46,7 @@ export class RetryGuard implements BatchGuard {
   admitted(entry: AppliedEntry, baseOffset: number): void {
     const letter = this.#letterOf(entry.body);
     if (letter === null) return;
+
     this.#state.retries.markRetried(letter.group, letter.offset, entry.logTimeMs);
     this.#keysOf(entry.body, letter.group)?.admitted(entry, baseOffset);
   }
@@ -55,9 +58,10 @@ export class RetryGuard implements BatchGuard {
   /** The client has written the offset into the batch, so it is still shifted. */
   #letterOf(batch: Uint8Array): ReturnType<typeof retriedLetterOf> {
     const letter = retriedLetterOf(batch);
-    return (
-      letter && { ...letter, offset: this.#state.shift.plain(letter.offset, 'message', dlqTopicOf(letter.group), 0) }
-    );
+    if (letter === null) return null;
+
+    const offset = this.#state.shift.plain(letter.offset, 'message', dlqTopicOf(letter.group), 0);
+    return { ...letter, offset };
   }
 
   /**
@@ -66,6 +70,8 @@ export class RetryGuard implements BatchGuard {
    */
   #keysOf(batch: Uint8Array, group: string): BatchGuard | null {
     if (dedupGroupOf(batch, 0) !== group) return null;
-    return findMessageProperty(batch, 0, Property.dedupUntil) === null ? this.#state.dedupKeys : this.#state.jobKeys;
+
+    const hasDedupUntil = findMessageProperty(batch, 0, Property.dedupUntil) !== null;
+    return hasDedupUntil ? this.#state.jobKeys : this.#state.dedupKeys;
   }
 }

@@ -78,10 +78,12 @@ export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDUL
     const row = this.get(topicId, name);
     if (row === undefined || row.revision !== revision) return false;
     if (extraRun > 0) return hasRunToStore(row) && extraRun === row.runsStored + 1;
-    return isRunning(row) && dueMs >= row.nextDueMs && dueMs > row.lastDueMs && dueMs <= logTimeMs;
+
+    const isPending = dueMs >= row.nextDueMs && dueMs > row.lastDueMs;
+    return isRunning(row) && isPending && dueMs <= logTimeMs;
   }
 
-  /** The message of an occurrence that the schedule awaits was placed. */
+  /** Records that the message of an awaited occurrence was placed in its queue. */
   record(topicId: number, { name, dueMs, nextDueMs, extraRun }: Occurrence): void {
     const row = this.get(topicId, name) as ScheduleRow;
     this.#put(extraRun > 0 ? { ...row, runsStored: extraRun } : { ...row, lastDueMs: dueMs, nextDueMs });
@@ -97,14 +99,17 @@ export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDUL
     const row = this.get(command.topicId, command.name);
     if (command.type === 'scheduleSet') return this.#set(command, row, revision);
     if (command.type === 'scheduleAdopt') {
+      if (row !== undefined && !row.isMoving) return null;
       const { type: _, waitingRuns: runsAsked, ...adopted } = command;
-      return row === undefined || row.isMoving ? this.#put({ ...UNUSED, ...adopted, runsAsked, revision }) : null;
+      return this.#put({ ...UNUSED, ...adopted, runsAsked, revision });
     }
+
     if (row === undefined) return 'SCHEDULE_NOT_FOUND';
     if (command.type === 'scheduleStop') return this.#put({ ...row, isMoving: true, revision });
     if (command.type === 'scheduleRemove' && command.isMoved) return row.isMoving ? this.#delete(row) : null;
     // The copy that is on its way to the other broker group would undo the change.
     if (row.isMoving) return 'SCHEDULE_MOVING';
+
     switch (command.type) {
       case 'scheduleRemove':
         return this.#delete(row);
@@ -112,13 +117,11 @@ export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDUL
         return row.isPaused ? null : this.#put({ ...row, isPaused: true, revision });
       case 'scheduleResume':
         if (!row.isPaused) return null;
-        return row.revision === command.revision
-          ? this.#put({ ...row, isPaused: false, nextDueMs: command.nextDueMs, revision })
-          : 'NOT_READY';
+        if (row.revision !== command.revision) return 'NOT_READY';
+        return this.#put({ ...row, isPaused: false, nextDueMs: command.nextDueMs, revision });
       case 'scheduleRun':
-        return row.runsAsked - row.runsStored < StateLimits.maxWaitingRuns
-          ? this.#put({ ...row, runsAsked: row.runsAsked + 1 })
-          : 'TOO_MANY';
+        if (row.runsAsked - row.runsStored >= StateLimits.maxWaitingRuns) return 'TOO_MANY';
+        return this.#put({ ...row, runsAsked: row.runsAsked + 1 });
       case 'scheduleSkip':
         return row.revision === command.revision ? this.#put({ ...row, nextDueMs: command.nextDueMs }) : null;
     }
@@ -130,19 +133,23 @@ export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDUL
     revision: number,
   ): ErrorCode | null {
     if (row === undefined) return this.#put({ ...UNUSED, ...wanted, revision });
+
     const hasSameTiming = row.timing === wanted.timing;
     if (hasSameTiming && row.message === wanted.message) return null;
     if (row.isMoving) return 'SCHEDULE_MOVING';
+
     // A change of the message alone must not lose an occurrence that is due.
-    return this.#put({ ...row, ...wanted, nextDueMs: hasSameTiming ? row.nextDueMs : wanted.nextDueMs, revision });
+    const nextDueMs = hasSameTiming ? row.nextDueMs : wanted.nextDueMs;
+    return this.#put({ ...row, ...wanted, nextDueMs, revision });
   }
 
   #put(row: ScheduleRow): ErrorCode | null {
     const key = keyOf(row.topicId, row.name);
     const old = this.#rows.get(key);
     const sizeBytes = this.#sizeBytes + sizeOf(row) - sizeOf(old);
-    if (sizeBytes > StateLimits.maxScheduleBytes || (old === undefined && this.#rows.size >= StateLimits.maxSchedules))
-      return 'TOO_MANY';
+    if (sizeBytes > StateLimits.maxScheduleBytes) return 'TOO_MANY';
+    if (old === undefined && this.#rows.size >= StateLimits.maxSchedules) return 'TOO_MANY';
+
     this.#rows.set(key, row);
     this.#sizeBytes = sizeBytes;
     return null;
@@ -155,7 +162,9 @@ export class Schedules implements LargeStateTable, CommandHandler<typeof SCHEDUL
   }
 
   topicDropped({ id }: TopicState): void {
-    for (const row of this.#rows.values()) if (row.topicId === id) this.#delete(row);
+    for (const row of this.#rows.values()) {
+      if (row.topicId === id) this.#delete(row);
+    }
   }
 
   clear(): void {
