@@ -8,12 +8,13 @@ export const supersededCause = (brokerName: string): string =>
   `broker group ${brokerName} of this site has stopped for the other site; give clients an address of each site. \`ledgermq standby status\` shows more`;
 
 /**
- * For a service that acts when time has passed: in a held group, it learns of the leadership only when the group
- * resumes. Log time has jumped from the restored entry to the present, so it would deliver, roll back or delete
- * everything at once.
+ * Wraps a service that acts when time has passed. In a suspended broker group, the service learns of the leadership
+ * only when the group resumes. Log time has jumped from the restored entry to the present, so the service would
+ * otherwise deliver, roll back or delete everything at once.
  */
 export function restingWhileHeld(archive: ArchiveState, service: Lifecycle): Lifecycle {
   let isWaiting = false;
+
   return {
     becameReady: (): void => {
       isWaiting = archive.isHeld;

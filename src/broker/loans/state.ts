@@ -11,8 +11,8 @@
  * With priorities or fairness, the two can take turns (parts.ts). The borrower ends its turn by asking again with its
  * next ticket. A lender without due jobs grants that at once; any other first takes a turn of its own.
  *
- * After a drain without flags, the lender also ends the loan of a silent borrower. If that is only cut off, both
- * deliver meanwhile.
+ * After a drain without flags, the lender also ends the loan of a silent borrower. If the borrower is only
+ * disconnected, both deliver meanwhile.
  */
 import { openPlaces } from '../../protocol/open-places.ts';
 import { type GroupControls, isUnbounded } from '../controls/state/group-controls.ts';
@@ -42,8 +42,9 @@ export const lenderOf = ({ placement }: TopicState): string | undefined => openP
 
 /** Whether the broker group has no share of its own. */
 export function borrows(brokerName: string, { placement }: TopicState, limit: GroupLimit | undefined): boolean {
-  if (limit === undefined || limit.parts >= placement.length || (isUnbounded(limit) && isUnbounded(limit.perKey)))
-    return false;
+  if (limit === undefined || limit.parts >= placement.length) return false;
+  if (isUnbounded(limit) && isUnbounded(limit.perKey)) return false;
+
   const owners = openPlaces(placement).slice(0, limit.parts);
   return owners.length > 0 && placeOf(owners, brokerName) === undefined;
 }
@@ -87,28 +88,32 @@ export class Loans implements StateTable, CommandHandler<typeof LOAN_COMMANDS> {
   handle({ type: _, isEnded, version, ...loan }: CommandsIn<typeof LOAN_COMMANDS>): CommandResult {
     const known = this.of(loan.topicId, loan.group).find(({ borrower }) => borrower === loan.borrower);
     const isCurrent = this.#ports.topics.withId(loan.topicId)?.version === version && this.#mayLend(loan);
-    if (!isCurrent || (known !== undefined && compareTickets(loan, known) <= 0)) return resultOf('FENCED');
+    if (!isCurrent) return resultOf('FENCED');
+    if (known !== undefined && compareTickets(loan, known) <= 0) return resultOf('FENCED');
+
     this.#set(loan, isEnded);
     return resultOf(null);
   }
 
   #mayLend({ topicId, borrower }: Loan): boolean {
     const topic = this.#ports.topics.withId(topicId);
-    return (
-      topic !== undefined &&
-      lenderOf(topic) === this.#ports.brokerName &&
-      placeOf(topic.placement, borrower) !== undefined
-    );
+    if (topic === undefined || lenderOf(topic) !== this.#ports.brokerName) return false;
+    return placeOf(topic.placement, borrower) !== undefined;
   }
 
   #set(loan: Loan, isEnded: boolean): void {
     const { topicId, group } = loan;
+    const key = loanKey(topicId, group);
     const others = this.of(topicId, group).filter(({ borrower }) => borrower !== loan.borrower);
-    if (isEnded && others.length === 0) this.#loans.delete(loanKey(topicId, group));
-    else this.#loans.set(loanKey(topicId, group), isEnded ? others : [...others, loan]);
+
+    if (isEnded && others.length === 0) this.#loans.delete(key);
+    else this.#loans.set(key, isEnded ? others : [...others, loan]);
   }
 
-  /** @param hasMoved under a seal. The other groups may be using the limits then, so each begins with a loan */
+  /**
+   * @param hasMoved the topic has moved under a seal. The other broker groups may be using the limits then, so each
+   * begins with a loan
+   */
   topicChanged(topic: TopicState, hasMoved: boolean): void {
     const { brokerName, controls } = this.#ports;
     for (const loan of this.all()) {
@@ -116,18 +121,22 @@ export class Loans implements StateTable, CommandHandler<typeof LOAN_COMMANDS> {
       this.#set(loan, true);
       this.#groupChanged(loan.group);
     }
+
     if (!hasMoved || lenderOf(topic) !== brokerName) return;
 
     for (const group of controls.groups()) {
       const limit = controls.of(group)?.limits.get(topic.name)?.limit;
-      for (const { brokerName: borrower } of topic.placement)
-        if (borrows(borrower, topic, limit))
-          this.#set({ topicId: topic.id, group, borrower, term: 0, serial: 0 }, false);
+      for (const { brokerName: borrower } of topic.placement) {
+        if (!borrows(borrower, topic, limit)) continue;
+        this.#set({ topicId: topic.id, group, borrower, term: 0, serial: 0 }, false);
+      }
     }
   }
 
   topicDropped({ id }: TopicState): void {
-    for (const loan of this.all()) if (loan.topicId === id) this.#set(loan, true);
+    for (const loan of this.all()) {
+      if (loan.topicId === id) this.#set(loan, true);
+    }
   }
 
   clear(): void {
@@ -139,7 +148,8 @@ export class Loans implements StateTable, CommandHandler<typeof LOAN_COMMANDS> {
   }
 
   unpack(packed: unknown): void {
-    for (const [topicId, group, borrower, term, serial] of packed as PackedLoan[])
+    for (const [topicId, group, borrower, term, serial] of packed as PackedLoan[]) {
       this.#set({ topicId, group, borrower, term, serial }, false);
+    }
   }
 }

@@ -24,7 +24,7 @@ import { Packer } from './packer.ts';
 import { countUnfinished, isClosedIn } from './remains.ts';
 import { isMovedJob } from './state/moved-batch.ts';
 
-/** A count of waiting messages that has found some ends after this time. */
+/** A count of waiting messages stops after this time, once it has found any. */
 const MAX_COUNT_MS = 1_000;
 const MAX_NAMED_TOPICS = 16;
 
@@ -40,9 +40,9 @@ type Walked = Omit<ResponseBody<'moveJobsOut'>, 'parcel'>;
 /**
  * # The move of a job queue
  *
- * A command carries delayed jobs and keys from a broker group whose queues are closed to the open one. This service
- * answers it at both ends; docs/internals/decisions/0045 has the steps. What stays behind (`remains.ts`) is asked for
- * by the new group's leader (`former-homes.ts`).
+ * A command moves delayed jobs and keys from a broker group whose queues are closed to the open one. This service
+ * answers it at both ends; docs/internals/decisions/0045 has the steps. The new group's leader (`former-homes.ts`) asks
+ * for the jobs that stay behind (`remains.ts`).
  */
 export class MoveService {
   readonly #parts: Parts;
@@ -56,10 +56,10 @@ export class MoveService {
   status(request: RequestBody<'moveStatus'>): ResponseBody<'moveStatus'> {
     const { state } = this.#parts.context;
     const topic = this.#topicOf(request);
+    const workers = state.workerGroups.of(topic);
+
     return {
-      workers: state.workerGroups
-        .of(topic)
-        .map((group) => ({ group, isMarked: state.notes.isMarked(group, topic.id) })),
+      workers: workers.map((group) => ({ group, isMarked: state.notes.isMarked(group, topic.id) })),
       unfinished: countUnfinished(state, topic),
       lastParcel: state.moves.lastArrival(topic.id),
       hasParcel: state.moves.parcels.has(topic.id),
@@ -70,8 +70,10 @@ export class MoveService {
   async expect(request: RequestBody<'moveExpect'>): Promise<void> {
     const { commands, context } = this.#parts;
     const { id: topicId, placement } = this.#topicOf(request);
+
     const others = placement.map(({ brokerName }) => brokerName).filter((name) => name !== context.state.brokerName);
     const brokerNames = others.filter((name) => request.from === undefined || name === request.from);
+
     await commands.commit({ type: 'formerHomesAdd', topicId, brokerNames, isLenient: request.isLenient });
   }
 
@@ -80,21 +82,22 @@ export class MoveService {
     const { parcels } = context.state.moves;
     const { stored, pack } = request;
     const topic = this.#topicOf(request);
-    if (parcels.get(topic.id)?.number === stored)
+    if (parcels.get(topic.id)?.number === stored) {
       await commands.commit({ type: 'parcelConfirm', topicId: topic.id, number: stored });
+    }
 
     let walked: Walked = { left: 0 };
-    if (pack !== undefined)
+    if (pack !== undefined) {
       walked = parcels.has(topic.id) ? { left: 0, next: pack.cursor } : await this.#pack(topic, pack);
+    }
+
     const parcel = parcels.get(topic.id);
     if (parcel === undefined) return walked;
 
     const jobs = parcel.jobs.map(([, queueId, batch]) => ({ queueId, sizeBytes: batch.length }));
     const batches = Buffer.concat(parcel.jobs.map(([, , batch]) => batch));
-    return withBytes<ResponseBody<'moveJobsOut'>>(
-      { ...walked, parcel: { number: parcel.number, to: parcel.to, jobs } },
-      batches,
-    );
+    const body = { ...walked, parcel: { number: parcel.number, to: parcel.to, jobs } };
+    return withBytes<ResponseBody<'moveJobsOut'>>(body, batches);
   }
 
   async #pack(
@@ -103,6 +106,7 @@ export class MoveService {
   ): Promise<Walked> {
     const { commands, context } = this.#parts;
     this.#checkIs('closed', topic);
+
     const packer = new Packer(context, this.#waiting, topic.id, takesLongDelays);
     const next = await packer.fill(cursor);
 
@@ -110,8 +114,10 @@ export class MoveService {
     if (jobs.length > 0) {
       this.#checkSpace();
       await commands.commit({ type: 'parcelPack', topicId: topic.id, to, above, jobs }, references);
+
       // A timer that apply has left out may have moved within the log, so the same stretch is read again.
-      if (context.state.moves.parcels.get(topic.id)?.jobs.length !== jobs.length) return { left: 0, next: cursor };
+      const packedCount = context.state.moves.parcels.get(topic.id)?.jobs.length;
+      if (packedCount !== jobs.length) return { left: 0, next: cursor };
     }
     return { left, ...(next !== undefined && { next }) };
   }
@@ -120,21 +126,27 @@ export class MoveService {
   async jobsIn(request: RequestBody<'moveJobsIn'>, raw: Uint8Array): Promise<void> {
     const { commands, context } = this.#parts;
     const { from, number } = request;
+
     checkReady(context);
     const topic = this.#topicOf(request);
     const jobs = jobsOf(request, new Uint8Array(raw));
-    if (!topic.placement.some(({ brokerName }) => brokerName === from))
+    if (!topic.placement.some(({ brokerName }) => brokerName === from)) {
       throw new LedgerError('TOPIC_CONFLICT', `${topic.name} has no queues in broker group ${from}`);
+    }
     if (jobs.length === 0) return this.#checkTakesParcel(topic);
 
     const announcement = { type: 'parcelAnnounce', topicId: topic.id, from, number } as const;
     await commands.commit({ ...announcement, ids: jobs.map(({ msgId }) => msgId) });
     checkReady(context);
+
     const awaited = context.state.moves.awaited(topic.id, from, number);
     const queueOf = queueChooser(topic, context.state.brokerName);
     for (const job of jobs.filter(({ msgId }) => awaited.has(msgId))) {
-      if (needsHold(context, job.batch) && commands.propose({ type: 'timerHold' }, () => undefined) === null)
-        throw refusalError(context, 'BUSY', ANY_REQUEST);
+      if (needsHold(context, job.batch)) {
+        const hold = commands.propose({ type: 'timerHold' }, () => undefined);
+        if (hold === null) throw refusalError(context, 'BUSY', ANY_REQUEST);
+      }
+
       const index = proposeGuarded(context.replica, topic.id, queueOf(job), job.batch);
       if (typeof index === 'string') throw refusalError(context, refusalCode(index), ANY_REQUEST);
     }
@@ -143,6 +155,7 @@ export class MoveService {
     await commands.commit({ ...announcement, ids: [] });
     const { size } = context.state.moves.awaited(topic.id, from, number);
     if (size === 0) return;
+
     const causes = `it has no room for their keys (\`ledgermq topic describe ${topic.name}\`), or its clocks are behind those of ${from}`;
     throw new LedgerError(
       'TOO_MANY',
@@ -151,37 +164,44 @@ export class MoveService {
   }
 
   /**
-   * Asked before each parcel is packed. Afterwards its jobs have no timers, so none of this is a reason to refuse them.
+   * Runs before each parcel is packed. Once it is packed, its jobs have no timers, so none of these conditions is a
+   * reason to refuse them.
    */
   #checkTakesParcel(topic: TopicState): void {
     const { brokerName, jobKeys } = this.#parts.context.state;
     this.#checkIs('open', topic);
     this.#checkSpace();
-    if (jobKeys.isFullFor(topic.id))
+    if (jobKeys.isFullFor(topic.id)) {
       throw new LedgerError(
         'TOO_MANY',
         `broker group ${brokerName} has no room for further jobs of ${topic.name} with dedupUntil`,
       );
+    }
   }
 
   async keysOut(request: RequestBody<'moveKeysOut'>): Promise<ResponseBody<'moveKeysOut'>> {
     const { commands, context } = this.#parts;
     const topic = this.#topicOf(request);
     this.#checkIs('closed', topic);
+
     const keys = request.stored.map(({ digest, msgId }) => [topic.id, digest, msgId] as const);
     if (keys.length > 0) await commands.commit({ type: 'dedupRelease', keys });
+
     return { keys: context.state.dedupKeys.some(topic.id, MAX_MOVED_KEYS, context.replica.logTimeMs()) };
   }
 
   async keysIn(request: RequestBody<'moveKeysIn'>): Promise<void> {
     const topic = this.#topicOf(request);
     this.#checkIs('open', topic);
+
     const keys = request.keys.map(({ digest, msgId, untilMs }) => {
       parseMessageId(msgId);
-      if (digest.length !== DIGEST_WORDS)
+      if (digest.length !== DIGEST_WORDS) {
         throw new LedgerError('BAD_REQUEST', `the digest of a key has ${DIGEST_WORDS} numbers`);
+      }
       return [digest, msgId, untilMs] as const;
     });
+
     await this.#parts.commands.commit({ type: 'dedupAdopt', topicId: topic.id, keys });
   }
 
@@ -192,12 +212,14 @@ export class MoveService {
     const { context } = this.#parts;
     const { access, clock, state } = context;
     const endMs = clock.monotonicMs() + MAX_COUNT_MS;
+
     const named = new Map<string, { topic: string; origin: string }>();
     let waiting = 0;
     for await (const timers of pendingTimers(context, this.#waiting)) {
       for (const { reference, messages } of timers) {
         const topic = state.topics.withId(reference.topicId)?.name;
         if (topic === undefined || messages === 0) continue;
+
         waiting += messages;
         const origin = state.topics.withId(reference.originTopicId)?.name ?? topic;
         if (named.size < MAX_NAMED_TOPICS) named.set(`${topic} ${origin}`, { topic, origin });
@@ -205,6 +227,7 @@ export class MoveService {
       if (waiting > 0 && clock.monotonicMs() > endMs) break;
     }
     for (const { jobs } of state.moves.parcels.values()) waiting += jobs.length;
+
     const waitingIn = [...named.values()].filter(
       ({ topic, origin }) => access.seesTopic(session, topic) && access.seesTopic(session, origin),
     );
@@ -220,11 +243,12 @@ export class MoveService {
   #checkIs(expected: 'open' | 'closed', topic: TopicState): void {
     const { brokerName } = this.#parts.context.state;
     const found = isClosedIn(topic, brokerName) ? 'closed' : 'open';
-    if (found !== expected)
-      throw new LedgerError(
-        'TOPIC_CONFLICT',
-        `${topic.name} is ${found} in broker group ${brokerName}: another command has changed it`,
-      );
+    if (found === expected) return;
+
+    throw new LedgerError(
+      'TOPIC_CONFLICT',
+      `${topic.name} is ${found} in broker group ${brokerName}: another command has changed it`,
+    );
   }
 
   #checkSpace(): void {
@@ -245,8 +269,10 @@ function jobsOf({ jobs }: RequestBody<'moveJobsIn'>, raw: Uint8Array): ArrivingJ
   return jobs.map(({ queueId, sizeBytes }) => {
     const batch = raw.subarray(at, at + sizeBytes);
     at += sizeBytes;
-    if (checkBatch(batch, DEFAULT_BATCH_LIMITS) !== null || !isMovedJob(batch))
+
+    if (checkBatch(batch, DEFAULT_BATCH_LIMITS) !== null || !isMovedJob(batch)) {
       throw new LedgerError('CORRUPT_BATCH', 'a parcel must have the batches that moveJobsOut has returned');
+    }
     return { msgId: msgIdOf(batch, 0), queueId, batch };
   });
 }
@@ -258,12 +284,13 @@ function jobsOf({ jobs }: RequestBody<'moveJobsIn'>, raw: Uint8Array): ArrivingJ
 function queueChooser(topic: TopicState, brokerName: string): (job: ArrivingJob) => number {
   const placement = [{ brokerName, queues: topic.queues.length }];
   const queues = configuredQueues({ ...topic, placement, topic: topic.name, topicId: topic.incarnation });
+
   return ({ batch, queueId }) => {
     const orderingKey = topic.priorities > 0 ? undefined : propertyOf(batch, 0, Property.shardingKey);
-    const chosen =
-      orderingKey === undefined
-        ? null
-        : selectByOrderingKeyHash(queues, { topic: topic.name, body: '', orderingKey }, undefined);
+    if (orderingKey === undefined) return queueId % topic.queues.length;
+
+    const message = { topic: topic.name, body: '', orderingKey };
+    const chosen = selectByOrderingKeyHash(queues, message, undefined);
     return chosen?.queueId ?? queueId % topic.queues.length;
   };
 }

@@ -65,7 +65,7 @@ export class OffsetShift implements StateTable {
     return this.#forks.map(({ shift }) => shift);
   }
 
-  /** An offset as clients see it. Negative numbers stand for "none", and stay. */
+  /** An offset as clients see it. Negative numbers stand for "none", and are not shifted. */
   shifted(plain: number): number {
     return plain < 0 ? plain : plain + this.current;
   }
@@ -75,12 +75,13 @@ export class OffsetShift implements StateTable {
     if (offset >= this.current) return offset - this.current;
 
     const at = this.#forks.findIndex(({ shift }) => offset < shift);
-    const end = this.#forks[at]?.ends.get(this.#topics.named(topic)?.id ?? 0)?.[queueId] ?? 0;
+    const topicId = this.#topics.named(topic)?.id ?? 0;
+    const end = this.#forks[at]?.ends.get(topicId)?.[queueId] ?? 0;
     const plain = offset - (this.#forks[at - 1]?.shift ?? 0);
     if (plain < end) return plain;
     if (kind === 'message') return LOST_OFFSET;
 
-    // It may have the unknown shift of a log that was given up, and its reader may not have reached the fork there.
+    // The offset may have the unknown shift of an abandoned log, and its reader may not have reached the fork there.
     const nearest = plain - Math.round((plain - end) / SHIFT_STEP) * SHIFT_STEP;
     return Math.max(0, Math.min(nearest, end));
   }
@@ -108,8 +109,7 @@ export class OffsetShift implements StateTable {
   }
 
   /**
-   * The shift follows the clock, because it must also exceed that of an earlier recovery of which this log knows
-   * nothing.
+   * The shift follows the clock, because it must also exceed that of an earlier recovery that this log does not know.
    */
   fork(logTimeMs: number): void {
     const ends = new Map<number, readonly number[]>();
@@ -139,7 +139,11 @@ export class OffsetShift implements StateTable {
   }
 
   pack(): Packed {
-    return [this.#term, this.#forks.map(({ shift, ends }) => [shift, [...ends].sort(([a], [b]) => a - b)])];
+    const forks: Packed[1] = this.#forks.map(({ shift, ends }) => {
+      const byTopicId = [...ends].sort(([a], [b]) => a - b);
+      return [shift, byTopicId];
+    });
+    return [this.#term, forks];
   }
 
   unpack(packed: unknown): void {

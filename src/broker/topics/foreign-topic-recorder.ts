@@ -27,7 +27,7 @@ export class ForeignTopicRecorder implements Deadline, Lifecycle {
   readonly #commands: PendingCommands;
   readonly #memory: TopicMemory;
   readonly #endListener: () => void;
-  /** A command is gathered or in flight. */
+  /** Changes are being gathered for a command, or the command is in flight. */
   #isBusy = false;
   #hasWarned = false;
   dueMs = 0;
@@ -37,6 +37,7 @@ export class ForeignTopicRecorder implements Deadline, Lifecycle {
     this.#context = context;
     this.#commands = commands;
     this.#memory = cluster.memory;
+
     context.state.foreignTopics.listen((name, record) => cluster.memory.set(name, record));
     this.#endListener = cluster.onTopic(() => {
       if (!this.#isBusy && cluster.memory.isOutdated) this.#schedule(GATHER_MS);
@@ -59,6 +60,7 @@ export class ForeignTopicRecorder implements Deadline, Lifecycle {
   due(): void {
     const command = this.#nextCommand();
     this.#isBusy = command !== null;
+
     if (command === null) this.#schedule(PASS_MS);
     else this.#commands.propose(command, (error) => this.#schedule(error === null ? GATHER_MS : PASS_MS));
   }
@@ -66,6 +68,7 @@ export class ForeignTopicRecorder implements Deadline, Lifecycle {
   #schedule(delayMs: number): void {
     const { deadlines, leadership, state } = this.#context;
     const isNeeded = leadership.ready && (this.#memory.isOutdated || state.foreignTopics.size > 0);
+
     this.#isBusy = isNeeded && delayMs === GATHER_MS;
     if (isNeeded) deadlines.set(this, delayMs);
   }
@@ -77,14 +80,17 @@ export class ForeignTopicRecorder implements Deadline, Lifecycle {
       if (record === null) ended.push(name);
       else if (this.#context.state.foreignTopics.hasRoomFor(name)) records.push(packRecord(record));
       else this.#warnOfLimit(name);
+
       if (records.length + ended.length === MAX_CHANGES_PER_COMMAND) break;
     }
+
     return records.length + ended.length === 0 ? null : { type: 'foreignTopics', records, ended };
   }
 
   #warnOfLimit(topic: string): void {
     if (this.#hasWarned) return;
     this.#hasWarned = true;
+
     this.#context.metrics.event('topic not remembered', {
       topic,
       reason: `more than ${StateLimits.maxForeignTopics} topics have queues only in other broker groups`,

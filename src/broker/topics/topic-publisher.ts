@@ -24,6 +24,7 @@ export class TopicPublisher implements Lifecycle {
     const isHere = record.placement.some(({ brokerName }) => brokerName === this.#brokerName);
     if (record.deleted || !isHere) this.#published.delete(record.name);
     else this.#published.set(record.name, record);
+
     const { tokens } = this.#state;
     this.#routes.publishTopic(record, tokens.of(logIndex), tokens.floor);
   }
@@ -32,13 +33,17 @@ export class TopicPublisher implements Lifecycle {
   restored(): void {
     if (this.#closed) return;
     const { topics, pastTopics, appliedIndex } = this.#state;
+
     // A published topic that the snapshot lacks was deleted, or it was moved to other groups. Only a deleted one may be
     // published as deleted: for a moved topic, the other groups would delete it with all its messages.
     for (const old of this.#published.values()) {
-      if (topics.record(old.name) === null && pastTopics.wasDeleted(old))
+      if (topics.record(old.name) === null && pastTopics.wasDeleted(old)) {
         this.publish({ ...old, version: versionAfter(old), deleted: true }, appliedIndex);
+      }
     }
-    for (const record of [...topics.public().map(recordOf), ...topics.allGone()]) this.publish(record, appliedIndex);
+
+    const records = [...topics.public().map(recordOf), ...topics.allGone()];
+    for (const record of records) this.publish(record, appliedIndex);
   }
 
   /** The installation of a snapshot may still be running, and restore the state after this. */

@@ -31,17 +31,22 @@ export function heardOf(
   heard: TopicRecord,
   brokerName: string,
 ): Heard {
-  const mine = placeOf(heard.placement, brokerName) !== undefined;
+  const isPlacedHere = placeOf(heard.placement, brokerName) !== undefined;
   if (own === null) {
-    if (!mine) return null;
+    if (!isPlacedHere) return null;
     // A deleted record wins over every version, in gossip too: the current leader may have received the other groups'
     // deletion after that of its own group.
     return announced?.incarnation === heard.incarnation && announced.deleted ? null : 'put';
   }
+
   if (own.incarnation !== heard.incarnation) return own.deleted || heard.deleted ? null : 'conflict';
   if (own.deleted) return null;
   if (heard.deleted) return 'put';
-  if (heard.version > own.version) return mine || placeOf(own.placement, brokerName) !== undefined ? 'put' : null;
+
+  if (heard.version > own.version) {
+    const wasPlacedHere = placeOf(own.placement, brokerName) !== undefined;
+    return isPlacedHere || wasPlacedHere ? 'put' : null;
+  }
   return heard.version === own.version && !sameRecord(heard, own) ? 'conflict' : null;
 }
 
@@ -97,8 +102,10 @@ export class TopicReconciler implements Deadline, Lifecycle {
   due(): void {
     const { deadlines, leadership, scheduler } = this.#context;
     if (!leadership.ready) return;
+
     deadlines.set(this, PASS_MS);
     if (this.#isChecking) return;
+
     this.#isChecking = true;
     scheduler.spawn(this.#checkAll(scheduler), { priority: 'background', signal: leadership.signal });
   }
@@ -108,12 +115,14 @@ export class TopicReconciler implements Deadline, Lifecycle {
       this.#heard(applied);
       if (budget.shouldYield(1)) yield;
     }
+
     const { topics } = this.#context.state;
     for (const gone of topics.allGone()) {
       // The tombstone may have been dropped or replaced between the steps.
       if (topics.gone(gone.name) === gone) this.#endTombstone(gone);
       if (budget.shouldYield(1)) yield;
     }
+
     this.#isChecking = false;
   }
 
@@ -121,15 +130,19 @@ export class TopicReconciler implements Deadline, Lifecycle {
     if (!this.#context.leadership.ready || brokerName === this.#brokerName) return;
     const { topics, pastTopics } = this.#context.state;
     if (pastTopics.has(record)) return;
+
     const own = topics.record(record.name);
     const announced = own === null ? this.#applied(record.name, this.#brokerName) : undefined;
     // Gossip may have forgotten that this group applied the deletion. A second tombstone would wait forever for
     // confirmations that the other groups no longer send.
-    if (own === null && announced === undefined && record.deleted && this.#cluster.forgetsDeleted()) return;
+    const isUnknown = own === null && announced === undefined;
+    if (isUnknown && record.deleted && this.#cluster.forgetsDeleted()) return;
+
     const verdict = heardOf(own, announced, record, this.#brokerName);
     const reason = verdict === 'put' ? overlookedQueues(this.#context.state, record) : null;
     if (verdict === 'conflict' || reason !== null) this.#report(brokerName, record, reason);
     else if (verdict === 'put') this.#put(brokerName, record);
+
     const gone = topics.gone(record.name);
     if (gone !== null) this.#endTombstone(gone);
   }
@@ -140,19 +153,22 @@ export class TopicReconciler implements Deadline, Lifecycle {
 
   #put(from: string, record: TopicRecord): void {
     if (putFault(record) !== null) return;
+
     const { topics, archive } = this.#context.state;
     this.#once(record.name, (done) => {
       const endsRestored = record.deleted && topics.named(record.name) !== undefined && archive.isHeld;
       this.#commands.propose(putOfRecord(record), (error) => {
         done();
+
         const { name: topic, incarnation, version } = record;
         this.#context.metrics.event('topic reconciled', { topic, incarnation, version, from, error: error ?? '' });
-        if (endsRestored && error === null)
+        if (endsRestored && error === null) {
           this.#context.metrics.event('restored topic deleted', {
             topic,
             reason: `broker group ${from} has deleted it after the restored time`,
             remedy: `to bring it back, run 'ledgermq archive replay ${topic} --from URL --create --groups --waiting'`,
           });
+        }
       });
     });
   }
@@ -163,6 +179,7 @@ export class TopicReconciler implements Deadline, Lifecycle {
       ({ brokerName }) => brokerName === this.#brokerName || hasFollowed(gone, this.#applied(name, brokerName)),
     );
     if (!followed) return;
+
     this.#once(name, (done) => this.#commands.propose({ type: 'topicForget', name, incarnation, version }, done));
   }
 
@@ -175,8 +192,10 @@ export class TopicReconciler implements Deadline, Lifecycle {
   #report(from: string, { name, incarnation, version }: TopicRecord, reason: string | null): void {
     const key = `${name} ${from} ${incarnation} ${version}`;
     if (this.#reported.has(key)) return;
+
     if (this.#reported.size >= MAX_REPORTED) this.#reported.clear();
     this.#reported.add(key);
+
     this.#context.metrics.event('topic conflict', {
       topic: name,
       incarnation,

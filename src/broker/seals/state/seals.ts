@@ -37,8 +37,8 @@ export interface Seal {
   readonly peers: readonly string[];
   readonly waiting: Set<string>;
   /**
-   * By consumer group, in all broker groups (../stragglers.ts). Other keys need not wait. Only a leader knows them: no
-   * part of the state.
+   * By consumer group: the keys with unfinished messages before the seal, in all broker groups (../stragglers.ts).
+   * Other keys need not wait. Only a leader knows them, so they are not part of the state.
    */
   readonly stragglers: Map<string, KeyFilter>;
 }
@@ -137,7 +137,9 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
   /** Where the queue ends for the pulls of a consumer group. */
   endFor(group: string, queue: QueueState): number {
     const first = this.before(group, queue.topic.id);
-    if (first?.isLenient !== true || hasSoleReader(this.#ports.groups.named(group), queue)) return endAt(first, queue);
+    if (first?.isLenient !== true) return endAt(first, queue);
+    if (hasSoleReader(this.#ports.groups.named(group), queue)) return endAt(first, queue);
+
     const strict = this.of(queue.topic.id).find(({ isLenient, waiting }) => !isLenient && waiting.has(group));
     return endAt(strict, queue);
   }
@@ -159,8 +161,10 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     const topic = this.#ports.topics.named(name);
     if (topic === undefined || topic.internal) return 'TOPIC_NOT_FOUND';
     if (topic.incarnation !== incarnation || topic.version !== version) return 'TOPIC_CONFLICT';
+
     const lasting = this.of(topic.id).filter((seal) => !(seal.isLenient && this.#holdsAllGroups));
     if (lasting.length >= StateLimits.maxSealsPerTopic) return 'TOO_MANY';
+
     this.#sealing.set(topic.id, [version, keyLayoutOf(topic.placement), purpose, logTimeMs, isLenient]);
     return null;
   }
@@ -170,9 +174,12 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
       this.#ports.tokens.lift(index, token);
       this.#groupChanged(group);
     }
+
     for (const [topicId, version] of seals) {
       const seal = this.of(topicId).find((each) => each.version === version);
-      if (seal?.waiting.delete(group) !== true) continue;
+      const wasWaiting = seal?.waiting.delete(group) === true;
+      if (!wasWaiting) continue;
+
       this.#set(topicId, this.of(topicId));
       this.#ports.tokens.lift(index, token);
       // Under a new epoch, a member drops the queues that it is handing over, and their running messages are repeated.
@@ -196,13 +203,18 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     const { id: topicId, placement, queues } = topic;
     const isOpenIn = (name: string): boolean => openPlaces(placement).some((place) => place.brokerName === name);
     const isOpen = isOpenIn(brokerName);
+
     const change = this.#changes.get(topicId);
     const closed = placement.flatMap((place) => (isOpenIn(place.brokerName) ? [] : place.brokerName));
     const stillStrict = closed.filter((name) => this.isStrictlyClosed(topicId, name));
-    if (change !== undefined) this.#changes.set(topicId, [change[0], isOpen ? null : change[1], stillStrict]);
+    if (change !== undefined) {
+      const [sealedVersion, closedBy] = change;
+      this.#changes.set(topicId, [sealedVersion, isOpen ? null : closedBy, stillStrict]);
+    }
 
     const sealing = this.#sealing.get(topicId);
     if (sealing === undefined || sealing[0] === topic.version) return false;
+
     const [version, layout, purpose, , isLenient] = sealing;
     this.#sealing.delete(topicId);
     if (layout === keyLayoutOf(placement)) return false;
@@ -210,16 +222,18 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     // The end of a drain must not bring back a queue that an operator has moved since.
     const closedBy = purpose === 'move' ? purpose : (change?.[1] ?? purpose);
     this.#changes.set(topicId, [version, isOpen ? null : closedBy, isLenient ? stillStrict : closed]);
+
     const ends = queues.map(({ nextOffset }) => nextOffset);
     const peers = placement.flatMap((place) => (place.brokerName === brokerName ? [] : place.brokerName));
-    const waits = (group: GroupState): boolean =>
-      consumes(group, topic) &&
-      (!isLenient || this.#holdsAllGroups || controls.of(group.name)?.settings.order === 'key');
-    const waiting = new Set(groups.consumersOf(topic).flatMap((group) => (waits(group) ? group.name : [])));
-    this.#set(topicId, [
-      ...this.of(topicId),
-      { topicId, version, purpose, isLenient, isOpen, ends, peers, waiting, stragglers: new Map() },
-    ]);
+    const waits = (group: GroupState): boolean => {
+      if (!consumes(group, topic)) return false;
+      return !isLenient || this.#holdsAllGroups || controls.of(group.name)?.settings.order === 'key';
+    };
+    const waitingGroups = groups.consumersOf(topic).filter(waits);
+    const waiting = new Set(waitingGroups.map(({ name }) => name));
+
+    const seal: Seal = { topicId, version, purpose, isLenient, isOpen, ends, peers, waiting, stragglers: new Map() };
+    this.#set(topicId, [...this.of(topicId), seal]);
     if (this.#holdsAllGroups) this.#dropSurplus(topicId);
     return true;
   }
@@ -230,13 +244,13 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
    */
   #dropSurplus(topicId: number): void {
     const seals = this.of(topicId);
-    const surplus = seals.length > StateLimits.maxSealsPerTopic ? seals.find(({ isLenient }) => isLenient) : undefined;
+    if (seals.length <= StateLimits.maxSealsPerTopic) return;
+
+    const surplus = seals.find(({ isLenient }) => isLenient);
     if (surplus === undefined) return;
 
-    this.#set(
-      topicId,
-      seals.filter((seal) => seal !== surplus),
-    );
+    const remaining = seals.filter((seal) => seal !== surplus);
+    this.#set(topicId, remaining);
     for (const group of surplus.waiting) this.#groupChanged(group);
   }
 
@@ -266,10 +280,11 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     const [sealing, changes, seals] = packed as Packed;
     for (const row of sealing) this.#sealing.set(...row);
     for (const row of changes) this.#changes.set(...row);
-    for (const [topicId, version, purpose, isLenient, isOpen, ends, peers, waiting] of seals)
-      this.#set(topicId, [
-        ...this.of(topicId),
-        { topicId, version, purpose, isLenient, isOpen, ends, peers, waiting: new Set(waiting), stragglers: new Map() },
-      ]);
+
+    for (const [topicId, version, purpose, isLenient, isOpen, ends, peers, groups] of seals) {
+      const waiting = new Set(groups);
+      const seal: Seal = { topicId, version, purpose, isLenient, isOpen, ends, peers, waiting, stragglers: new Map() };
+      this.#set(topicId, [...this.of(topicId), seal]);
+    }
   }
 }
