@@ -20,6 +20,7 @@ const MAX_SUSPECTED_LENGTH = 8;
 /** Why the positions may not be those of the messages. */
 export const DOUBTS = {
   lostOrder: 'batchHandler has taken messages out of its list in another order than the list had, or has put some back',
+  sorted: 'batchHandler has sorted its list in place',
   otherWork: 'batchHandler has returned a list of this length for a batch of another size, too',
   onlyRetries:
     'all batches of this consumer were retries of this size, so the list of its batchHandler may have that length by chance',
@@ -29,6 +30,7 @@ type Doubt = keyof typeof DOUBTS;
 
 const REMEDIES: Readonly<Record<Doubt, string>> = {
   lostOrder: 'take them from the front, or leave them in the list',
+  sorted: 'sort a copy, and return the results in the order of the list that it got',
   otherWork: 'return one result for each message, or await Promise.all() and return nothing',
   onlyRetries: 'this is a precaution, and needs no change of the handler',
 };
@@ -42,6 +44,7 @@ export interface Judgement {
 /** Judges the calls of one consumer's batchHandler. */
 export class BatchJudge {
   readonly #onError: (error: unknown) => void;
+  readonly #isOfWorker: boolean;
   /**
    * Lengths of lists that did not match their batch, as in `Promise.allSettled([store(batch), index(batch)])`. Failed
    * batches shrink, so one of them will have that length.
@@ -54,7 +57,8 @@ export class BatchJudge {
   #sizeOfRetries: number | null = 0;
 
   /** @param onError gets the errors of invalid values in the context */
-  constructor(onError: (error: unknown) => void) {
+  constructor(consumer: 'worker' | 'stream', onError: (error: unknown) => void) {
+    this.#isOfWorker = consumer === 'worker';
     this.#onError = onError;
   }
 
@@ -68,10 +72,14 @@ export class BatchJudge {
     const ofLength = context.ackIndex === null ? doubtOfLength : null;
     const doubt = isCertain ? ofLength : 'lostOrder';
     if (doubt !== null && !areAlike(verdicts)) return { verdicts: failingAll(verdicts, doubt, context), doubt };
-    if (order === batch) return { verdicts, doubt };
+    if (order.every((message, at) => message === batch[at])) return { verdicts, doubt };
 
     const byMessage = new Map(order.map((message, at) => [message, verdicts[at]]));
-    return { verdicts: batch.map((message) => byMessage.get(message) as Verdict), doubt };
+    const bySortedList = batch.map((message) => byMessage.get(message) as Verdict);
+    if (!this.#isOfWorker) return { verdicts: bySortedList, doubt };
+
+    // Workers up to 0.6.0 read results in the order before the sort, so a handler may answer in either order.
+    return { verdicts: failingInEither(bySortedList, verdicts, context), doubt: doubt ?? 'sorted' };
   }
 
   /** Also remembers the call for later ones. */
@@ -100,9 +108,24 @@ const areAlike = (verdicts: readonly Verdict[]): boolean =>
 
 function failingAll(verdicts: readonly Verdict[], doubt: Doubt, context: HandlerContext): Verdict[] {
   const cause = verdicts.find(({ retry }) => retry !== null)?.error ?? 'it was not acknowledged';
-  const what = `all ${verdicts.length} messages of a batch fail with a part of its work (${thrownText(cause)}), because ${DOUBTS[doubt]}`;
-  const error = new LedgerError('BAD_REQUEST', `${what}: ${REMEDIES[doubt]}`);
+  const what = `all ${verdicts.length} messages of a batch fail with a part of its work (${thrownText(cause)})`;
 
-  const verdict = new Verdict(context.retryRequest(error), threw(error), NO_RESULT);
+  const verdict = retryFor(what, doubt, context);
   return verdicts.map(() => verdict);
+}
+
+/** Also retries each message that has failed if the results have the other order. */
+function failingInEither(verdicts: readonly Verdict[], others: readonly Verdict[], context: HandlerContext): Verdict[] {
+  return verdicts.map((verdict, at) => {
+    const other = others[at] as Verdict;
+    if (verdict.retry !== null || other.retry === null) return verdict;
+
+    const cause = thrownText(other.error ?? 'it was not acknowledged');
+    return retryFor(`a job may be the one of its batch that has failed (${cause})`, 'sorted', context);
+  });
+}
+
+function retryFor(what: string, doubt: Doubt, context: HandlerContext): Verdict {
+  const error = new LedgerError('BAD_REQUEST', `${what}, because ${DOUBTS[doubt]}: ${REMEDIES[doubt]}`);
+  return new Verdict(context.retryRequest(error), threw(error), NO_RESULT);
 }

@@ -183,6 +183,15 @@ const B_RETRIED = {
   dead: '',
   differences: [{ with: ['ordered'], because: 'no message may finish before a failed one', calls: 'abcd1 bcd2' }],
 } as const;
+const EITHER_ORDER = { with: ['worker'], because: 'the results of a sorted list may have either order' } as const;
+/** For a handler that has sorted its list, so that `b` stands in the place of another message. */
+const retriedInPlaceOf = (other: string) => {
+  const both = ['b', other].sort().join('');
+  return {
+    ...B_RETRIED,
+    differences: [...B_RETRIED.differences, { ...EITHER_ORDER, calls: `abcd1 ${both}2`, errors: both }],
+  };
+};
 // biome-ignore lint/suspicious/noThenProperty: the queries of database clients have one
 const asQuery = (promise: Promise<unknown>) => ({ then: promise.then.bind(promise) });
 const refusingB = ({ names }: Scene) => names.includes('b') && fail();
@@ -231,23 +240,23 @@ const OF_BATCHES: readonly Behaviour[] = [
     handler: once(() => ['SUCCESS', 'RECONSUME_LATER']),
     ...ALL_RETRIED,
   },
-  { does: 'reverses its list', handler: once(({ list }) => settling(list.reverse())), ...B_RETRIED },
+  { does: 'reverses its list', handler: once(({ list }) => settling(list.reverse())), ...retriedInPlaceOf('c') },
   { does: 'empties its list', handler: once(({ list }) => settling(list.splice(0))), ...B_RETRIED },
   {
     does: 'reverses and empties its list',
     handler: once(({ list }) => settling(list.reverse().splice(0))),
-    ...B_RETRIED,
+    ...retriedInPlaceOf('c'),
   },
   { does: 'clears its list', handler: once(({ list }) => cleared(list, settling(list))), ...B_RETRIED },
   {
     does: 'reverses and clears its list',
     handler: once(({ list }) => cleared(list, settling(list.reverse()))),
-    ...B_RETRIED,
+    ...retriedInPlaceOf('c'),
   },
   {
     does: 'sorts, takes a chunk, and reverses the rest',
     handler: once(({ list }) => settling([...list.reverse().splice(0, 2), ...list.reverse()])),
-    ...B_RETRIED,
+    ...retriedInPlaceOf('d'),
   },
   {
     does: 'replaces its messages with their results',
@@ -257,7 +266,7 @@ const OF_BATCHES: readonly Behaviour[] = [
   {
     does: 'reverses its list as a library does, and takes chunks',
     handler: once(({ list }) => settling([Array.prototype.reverse.call(list).shift(), ...list.splice(0)])),
-    ...B_RETRIED,
+    ...retriedInPlaceOf('c'),
   },
   {
     does: 'removes a message as a library does, and works on it first',
@@ -302,7 +311,7 @@ const OF_BATCHES: readonly Behaviour[] = [
   {
     does: 'moves a message to the end of its list, and acknowledges the others',
     handler: once((scene) => scene.list.push(...scene.list.splice(1, 1)) && setting({ ackIndex: 2 }, fail)(scene)),
-    ...B_RETRIED,
+    ...retriedInPlaceOf('d'),
   },
   {
     does: 'reverses its list, acknowledges a part, and exceeds its time limit',
@@ -315,6 +324,7 @@ const OF_BATCHES: readonly Behaviour[] = [
     differences: [
       { with: ['ordered', 'broadcasting'], because: 'they have no time limit', errors: '' },
       { with: ['ordered'], because: 'no message may finish before a failed one', calls: 'abcd1 abcd2' },
+      { ...EITHER_ORDER, calls: 'abcd1 abcd2', errors: 'abcd' },
     ],
   },
   {

@@ -24,12 +24,7 @@ describe('the results of a batch that returns', () => {
     ['a list of lists', (batch) => batch.map((job) => [job.text()]), [['0'], ['1'], ['2']]],
     ['too few values', (batch) => Promise.all(batch.slice(1).map(link)), NONE],
     ['too few settled values', (batch) => Promise.allSettled(batch.slice(1).map(link)), NONE],
-    ['Promise.all() over a sorted list', (batch) => Promise.all((batch as PoppedMessage[]).reverse().map(link)), OWN],
-    [
-      'Promise.all() over an emptied list',
-      (batch) => Promise.all((batch as PoppedMessage[]).reverse().splice(0).map(link)),
-      OWN,
-    ],
+    ['Promise.all() over an emptied list', (batch) => Promise.all((batch as PoppedMessage[]).splice(0).map(link)), OWN],
     [
       'Promise.all() over a list that it clears',
       (batch) => Promise.all(batch.map(link)).finally(() => Object.assign(batch, { length: 0 })),
@@ -47,6 +42,46 @@ describe('the results of a batch that returns', () => {
         results.map((result) => ['finished', result]),
       );
       expect(errors).toEqual(results === NONE ? [expect.stringContaining('2 results for a batch of 3')] : []);
+    }),
+  );
+});
+
+describe('a batchHandler that sorts its list in place', () => {
+  test.each<[string, (list: PoppedMessage[]) => PoppedMessage[]]>([
+    ['the sorted order', (list) => list.reverse()],
+    ['the earlier order', (list) => list.reverse().toReversed()],
+  ])('has its failed job retried if it answers in %s', (_, ordered) =>
+    withQueue(async (jobs) => {
+      const done: string[] = [];
+      const work = async (job: PoppedMessage) => {
+        if (job.text() === '0' && job.reconsumeTimes === 0) throw new Error('the database was busy');
+        done.push(job.text());
+      };
+      const added = await jobs.addMany(numbered(4));
+      const batchHandler = (batch: readonly PoppedMessage[]) =>
+        Promise.allSettled(ordered(batch as PoppedMessage[]).map(work));
+      await jobs.work({ batchHandler, ...QUIET });
+
+      await Promise.all(added.map((job) => jobs.outcome(job)));
+      expect(done.sort()).toEqual(['0', '1', '2', '3', '3']);
+    }),
+  );
+
+  test.each<[string, (list: PoppedMessage[]) => PoppedMessage[]]>([
+    ['keeps', (list) => list.reverse()],
+    ['empties', (list) => list.reverse().splice(0)],
+  ])('and %s it, has results in the sorted order, with one report', (_, sorted) =>
+    withQueue(async (jobs) => {
+      const errors: string[] = [];
+      const added = await jobs.addMany(numbered(6));
+      await jobs.work({
+        batchSize: 3,
+        batchHandler: (batch) => sorted(batch as PoppedMessage[]).map((job) => job.text()),
+        onError: (error) => errors.push(String(error)),
+      });
+
+      expect(await Promise.all(added.map((job) => jobs.result(job)))).toEqual(['0', '1', '2', '3', '4', '5']);
+      expect(errors).toEqual([expect.stringContaining('has sorted its list in place')]);
     }),
   );
 });
