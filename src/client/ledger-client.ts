@@ -167,7 +167,10 @@ export class LedgerClient {
     topic: string,
     options?: JobQueueOptions<KeepResult>,
   ): JobQueue<Data & JobBody, Data, unknown, Result>;
-  jobs<Kinds>(topic: TaggedJobs<Kinds>, options?: JobQueueOptions<KeepResult>): TaggedJobQueue<Kinds>;
+  jobs<Kinds>(
+    topic: TaggedJobs<Kinds>,
+    options?: JobQueueOptions<KeepResult>,
+  ): TaggedJobQueue<Kinds> & Pick<JobQueue, 'create'>;
   jobs(topic: string | TypedTopic, options?: JobQueueOptions<KeepResult>): JobQueue;
   jobs(given: string | TypedTopic | TaggedJobs, options: JobQueueOptions<KeepResult> = {}): object {
     const topic = isTaggedJobs(given) ? given.queue : given;

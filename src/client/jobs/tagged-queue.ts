@@ -58,7 +58,9 @@ type JobOfSchedule<Kinds, Name> = Name extends keyof Kinds
 
 /** A job queue whose tags have types. JobQueue describes the methods. */
 export interface TaggedJobQueue<Kinds>
-  extends Omit<JobQueue, 'add' | 'addMany' | 'work' | 'result' | 'outcome' | 'get' | 'setSchedule'> {
+  extends Omit<JobQueue, 'create' | 'add' | 'addMany' | 'work' | 'result' | 'outcome' | 'get' | 'setSchedule'> {
+  /** Every queue of a client has it. It is optional only for users' own implementations of this interface. */
+  create?: JobQueue['create'];
   add<Tag extends TagOf<Kinds>>(
     body: NoInfer<DataIn<Kinds[Tag]>>,
     options: AddOptions<KeepResult> & { readonly tag: Tag },

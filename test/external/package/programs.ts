@@ -142,6 +142,9 @@ const fake: Partial<mq.JobQueue> = {
   state: async (job: mq.JobId) => null,
   outcome: (job: mq.AddedJob | string) => mails.outcome(job),
 };
+declare const older: Omit<mq.TaggedJobQueue<{ welcome: {} }>, 'create'>;
+const whole: mq.TaggedJobQueue<{ welcome: {} }> = older;
+client.jobs(mq.defineJobs<{ welcome: {} }>('mails')).create({ queues: 1 });
 const wrapper: Pick<mq.TaggedJobQueue<{ welcome: {} }>, 'list'> = { list: async (query) => mails.list({ ...query, limit: 10 }) };
 `;
 
