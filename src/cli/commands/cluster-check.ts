@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 import type { Disagreement } from '../../client/admin/stored-settings.ts';
+import { withoutReferences } from '../../dashboard/diagnosis/findings.ts';
 import { causeWithCommand } from '../../dashboard/texts/health-texts.ts';
 import { type Context, Exit } from '../context.ts';
 import { type ClientFlags, withClientFlags } from '../input/options.ts';
@@ -33,11 +34,18 @@ async function check(context: Context, flags: ClientFlags): Promise<void> {
   answers.endWith(overview);
   if (problems.length > 0) context.exit = Exit.failed;
   if (flags.json) {
-    const found = problems.map(({ kind, severity, object, remedy }) => ({ kind, severity, object, remedy }));
+    // A script may pass on a single row, so each row states its whole cause.
+    const whole = (text: string, group: string): string => withoutReferences(text, group, overview.problems);
+    const found = problems.map(({ kind, severity, object, remedy }) => ({
+      kind,
+      severity,
+      object,
+      remedy: whole(remedy, object),
+    }));
     return writeJson(context, {
       problems: found,
       ...(advice.length > 0 && { advice }),
-      groupsBehind: toWatch,
+      groupsBehind: toWatch.map((row) => ({ ...row, cause: row.cause && whole(row.cause, row.group) })),
       groupsBehindCount: watched,
       brokerGroups,
       failed,
