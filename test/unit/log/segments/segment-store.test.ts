@@ -11,14 +11,20 @@ const SEGMENT_BYTES = 256 * 1024;
 
 type World = ReturnType<typeof newDisk>;
 
-function storeOn({ disk, clock }: World, segmentBytes: number, onFilled: () => void, reserveBytes = 0): SegmentStore {
+function storeOn(
+  { disk, clock }: World,
+  segmentBytes: number,
+  onFilled: () => void,
+  reserveBytes = 0,
+  flush: 'sync' | 'async' = 'sync',
+): SegmentStore {
   return new SegmentStore({
     disk,
     clock,
     directory: DIRECTORY,
     segmentBytes,
     clusterHash: 7,
-    flush: 'sync',
+    flush,
     reserveBytes,
     holeWriteBytes: HOLE_WRITE_BYTES,
     spareDirectory: null,
@@ -74,6 +80,38 @@ describe('SegmentStore', () => {
     expect(files.most).toBeLessThanOrEqual(20);
     await store.close();
     expect(files.now).toBe(0);
+  });
+
+  test('an asynchronous flush reaches every written segment, although a trim removes older ones meanwhile', async () => {
+    const world = newDisk();
+    const synced: string[] = [];
+    let duringSync = async (): Promise<void> => {};
+    const open = world.disk.open.bind(world.disk);
+    world.disk.open = async (path, options) => {
+      const file = await open(path, options);
+      const sync = async (): Promise<void> => {
+        synced.push(path);
+        await Promise.all([file.sync(), duringSync()]);
+      };
+      return { ...file, sync };
+    };
+
+    const store = storeOn(world, SEGMENT_BYTES, () => undefined, 0, 'async');
+    await store.load(BLOCK_BYTES);
+    store.startAt(BLOCK_BYTES);
+    store.demand(3 * SEGMENT_BYTES);
+    await until(world.clock, () => store.isFilled(3 * SEGMENT_BYTES - BLOCK_BYTES, BLOCK_BYTES));
+    for (const segment of [1, 2]) await store.write(new Uint8Array(BLOCK_BYTES), segment * SEGMENT_BYTES + BLOCK_BYTES);
+
+    duringSync = () => {
+      duringSync = async () => {};
+      return store.removeBefore(SEGMENT_BYTES, () => undefined);
+    };
+    synced.length = 0;
+    await store.syncDirty();
+
+    expect(synced.map((path) => Number(path.match(/\d{10,}/)?.[0]) / SEGMENT_BYTES)).toEqual([1, 2]);
+    await store.close();
   });
 
   test('a log that grows steadily, in small steps, notices that its disk is filling up', async () => {
