@@ -4,7 +4,6 @@ import type { GroupMembership, Member, Memberships } from './membership.ts';
 
 /** Path of the note in the data directory. */
 export const RECOVER_NOTE = 'raft/recover';
-const MAX_NOTE_BYTES = 4096;
 
 /**
  * An operator's decision that a majority is lost for good and this replica continues alone. Written offline, carried
@@ -25,8 +24,7 @@ export async function writeRecoverNote(disk: Disk, dataDirectory: string, note: 
 
   const file = await disk.open(path, { access: 'readwrite', create: true });
   try {
-    const text = JSON.stringify(note).slice(0, MAX_NOTE_BYTES);
-    await file.write(new TextEncoder().encode(text), 0);
+    await file.write(new TextEncoder().encode(JSON.stringify(note)), 0);
     await file.sync();
   } finally {
     await file.close();
@@ -42,7 +40,7 @@ export async function readRecoverNote(disk: Disk, dataDirectory: string): Promis
 
   const file = await disk.open(path, { access: 'read' });
   try {
-    const bytes = new Uint8Array(Math.min(MAX_NOTE_BYTES, await file.sizeBytes()));
+    const bytes = new Uint8Array(await file.sizeBytes());
     await file.read(bytes, 0);
 
     const text = new TextDecoder().decode(bytes);
