@@ -18,6 +18,7 @@ interface Measured {
   readonly tookMs: number;
   readonly startPosition: number;
   readonly retentionChanges: number;
+  readonly wereDisksShort: boolean;
 }
 
 /**
@@ -41,9 +42,10 @@ export class TrimCosts {
     const { clock, state } = this.#context;
     const factor = areDisksShort ? REMEMBERED_FACTOR.short : REMEMBERED_FACTOR.roomy;
     this.#measured = this.#measured.filter(
-      ({ cost, endedMs, tookMs, startPosition, retentionChanges }) =>
+      ({ cost, endedMs, tookMs, startPosition, retentionChanges, wereDisksShort }) =>
         clock.monotonicMs() - endedMs < Math.min(factor * tookMs, MAX_REMEMBERED_MS) &&
         startPosition === state.startPosition() &&
+        wereDisksShort === areDisksShort &&
         // An operator's way out takes effect at the next check.
         retentionChanges === state.retentions.changes &&
         (cost.waitingTopic === '' || state.topics.named(cost.waitingTopic) !== undefined),
@@ -52,11 +54,16 @@ export class TrimCosts {
   }
 
   /** @param backlogUnits retained units that backlogs take; extended retentions get the rest */
-  async measure({ position, queuesFrom }: Extent, backlogUnits: number): Promise<Cost> {
+  async measure({ position, queuesFrom }: Extent, backlogUnits: number, areDisksShort: boolean): Promise<Cost> {
     const { clock, state } = this.#context;
-    const validFor = { startPosition: state.startPosition(), retentionChanges: state.retentions.changes };
+    const validFor = {
+      startPosition: state.startPosition(),
+      retentionChanges: state.retentions.changes,
+      wereDisksShort: areDisksShort,
+    };
     const beganMs = clock.monotonicMs();
-    const needed = await new RelocationScan(this.#context, this.#references, position, queuesFrom).cost();
+    const scan = new RelocationScan(this.#context, this.#references, position, queuesFrom, areDisksShort);
+    const needed = await scan.cost();
     const extended = await this.#planner.plan(position, queuesFrom, StateLimits.maxRetainedUnits - backlogUnits);
     const { bytes: extendedBytes, resultBytes, surplusBytes } = extended;
     const cost = { position, queuesFrom, ...needed, extendedBytes, resultBytes, surplusBytes };

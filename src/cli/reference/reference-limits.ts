@@ -78,7 +78,7 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
     'A message for a further hour is refused. Round its time to midnight in UTC, which is always accepted.',
   ],
   maxCancelledMessagesSinceV10: [
-    'delayed messages that you have cancelled or run early, until retention deletes them; 80 % of this in one topic',
+    'delayed messages that you have cancelled or run early, until they are due or retention deletes them; 80 % of this in one topic',
     REFUSED,
   ],
   maxRelocatedBatches: [

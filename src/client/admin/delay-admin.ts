@@ -9,7 +9,7 @@ export interface DelayedInGroup extends DelayListResponse {
 }
 
 /**
- * Cancels a delayed message. Safe to repeat until its delivery time.
+ * Cancels a delayed message. Safe to repeat, as Admin.cancelDelayed() describes.
  * @param topic topic to which it was sent
  * @throws LedgerError ALREADY_DELIVERED: it is in its queue, or was never delayed; MESSAGE_NOT_FOUND, TOPIC_NOT_FOUND;
  *   BAD_REQUEST: it belongs to a batch of more than 1,024 messages

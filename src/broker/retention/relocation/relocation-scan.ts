@@ -1,3 +1,4 @@
+import { MAX_DELAY_MS } from '../../../base/delay-table.ts';
 import { UnitBatch } from '../../../log/indexes/consume-queue-types.ts';
 import type { BrokerContext } from '../../context.ts';
 import { BUCKET_MS } from '../../delay/state/timer-wheel.ts';
@@ -64,19 +65,27 @@ export class RelocationScan {
    * dropped.
    */
   readonly #movesTimers: boolean;
-  /** From feature level 13 on, cancelled messages are not copied. */
+  /** From feature level 13 on, a copy can leave out cancelled messages. */
   readonly slicesTimers: boolean;
+  readonly #areDisksShort: boolean;
   readonly #units = new UnitBatch(UNITS_PER_READ);
 
   /**
    * @param before where the log is to begin
    * @param retainedFrom where the retained messages of queues begin; both are bases of segments
    */
-  constructor(context: BrokerContext, references: WaitingReferences, before: number, retainedFrom: number) {
+  constructor(
+    context: BrokerContext,
+    references: WaitingReferences,
+    before: number,
+    retainedFrom: number,
+    areDisksShort = false,
+  ) {
     this.#context = context;
     this.#references = references;
     this.#before = before;
     this.#retainedFrom = retainedFrom;
+    this.#areDisksShort = areDisksShort;
     this.#movesTimers = context.state.featureLevel >= LevelOf.movedTimers;
     this.slicesTimers = context.state.featureLevel >= LevelOf.slicedTimers;
   }
@@ -86,7 +95,8 @@ export class RelocationScan {
     const { relocated, topics } = this.#context.state;
     const names = new NeededBatches();
     const byTopic = new Map<number, number>();
-    let [waitingBytes, rows] = [0, 0];
+    let waitingBytes = 0;
+    let rows = 0;
     const count = (topicId: number, bytes: number): void => {
       waitingBytes += bytes;
       byTopic.set(topicId, (byTopic.get(topicId) ?? 0) + bytes);
@@ -279,6 +289,15 @@ export class RelocationScan {
   }
 
   /**
+   * A repeated cancellation succeeds only while the message is in the log. Users may rely on that until the delivery
+   * time, for the delays that all releases allow. So a cancelled message is copied if it is due within those, unless
+   * the disks need the space.
+   */
+  #endsCancellations(dueMs: number): boolean {
+    return this.#areDisksShort || dueMs > this.#context.replica.logTimeMs() + MAX_DELAY_MS;
+  }
+
+  /**
    * The cancelled messages that a move of this timer leaves out. Such a timer takes its batch wherever that lies:
    * otherwise the two could be moved by different trims for ever.
    */
@@ -353,10 +372,11 @@ export class RelocationScan {
       if (from > 0) await scheduler.pause('background');
       for (const [i, reference] of (await this.#references.of(units.slice(from, from + UNITS_PER_READ))).entries()) {
         const { position } = units[from + i] as WaitingUnit;
-        const cancelled = this.#cancelledIn(reference);
+        const unitDueMs = dueMs[from + i] as number;
+        const cancelled = this.#endsCancellations(unitDueMs) ? this.#cancelledIn(reference) : undefined;
         const need = cancelled === undefined ? { reference } : needOfTimer(reference, cancelled);
         const takesBatch = cancelled !== undefined || this.#takesBatch(position, reference);
-        relocated.push({ ...need, position, dueMs: dueMs[from + i] as number, takesBatch });
+        relocated.push({ ...need, position, dueMs: unitDueMs, takesBatch });
         if (cancelled !== undefined && scheduler.shouldYield(cancelled.length)) await scheduler.pause('background');
       }
     }

@@ -242,7 +242,7 @@ describe('a reminder that retention has passed', () => {
       body: Buffer.concat([noise(i), Buffer.alloc(300)]),
       bornTimeMs: log.now,
     }));
-    const deferral = { flag: BatchFlag.delayMs, delay: 30 * DAY };
+    const deferral = { flag: BatchFlag.delayMs, delay: 100 * DAY };
     const header = {
       producerId: 0,
       producerEpoch: 0,
@@ -260,7 +260,7 @@ describe('a reminder that retention has passed', () => {
     for (let low = 0; low < cancelled; low++) await cancel(log, low);
     await log.fill(6);
     expect([log.start > 0, log.broker.machine.timers.cancelled.messages]).toEqual([true, left]);
-    await skip(log, 30 * DAY);
+    await skip(log, 100 * DAY);
     expect(log.delivered()).toBe(20 - cancelled);
   });
 
