@@ -170,6 +170,11 @@ describe('tidy', () => {
     expect(offending).toEqual([]);
   });
 
+  test('no declaration takes a list apart that it has just written, as in `const [a, b] = [x, y]`', () => {
+    const habit = /\b(const|let) \[[^\]]*\](: [^=]+)? = \[(?!\s*\.\.\.)/;
+    expect(files.filter(({ text }) => habit.test(text)).map(({ path }) => path)).toEqual([]);
+  });
+
   test('no module exports a `let`, because the bundles of the package export values', () => {
     expect(files.filter(({ text }) => /^export let /m.test(text)).map(({ path }) => path)).toEqual([]);
   });

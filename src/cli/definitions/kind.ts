@@ -70,9 +70,8 @@ export function changedFields(wanted: object, existing: object): string[] {
   const now = new Map(Object.entries(existing));
   const then = new Map(Object.entries(wanted));
   return [...new Set([...now.keys(), ...then.keys()])].flatMap((name) => {
-    const [from = 'none', to = 'none'] = [now, then].map((fields): string | undefined =>
-      JSON.stringify(fields.get(name)),
-    );
+    const from = JSON.stringify(now.get(name)) ?? 'none';
+    const to = JSON.stringify(then.get(name)) ?? 'none';
     return from === to ? [] : [`${name}: ${from} → ${to}`];
   });
 }

@@ -42,8 +42,7 @@ export function timeOption(context: Context, past?: 'past'): (text: string) => n
 export function showTime(timeMs: number): string {
   const offset = -new Date(timeMs).getTimezoneOffset();
   const local = new Date(timeMs + offset * 60_000).toISOString().slice(0, -1);
-  const [hours, minutes] = [Math.trunc(Math.abs(offset) / 60), Math.abs(offset) % 60].map((part) =>
-    String(part).padStart(2, '0'),
-  );
+  const hours = String(Math.trunc(Math.abs(offset) / 60)).padStart(2, '0');
+  const minutes = String(Math.abs(offset) % 60).padStart(2, '0');
   return `${local}${offset < 0 ? '-' : '+'}${hours}:${minutes} (${Intl.DateTimeFormat().resolvedOptions().timeZone})`;
 }

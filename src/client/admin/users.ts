@@ -255,11 +255,10 @@ export class UserAdmin {
     const { answers } = await this.#ask((brokerName) =>
       this.#list(brokerName, { name: ADMIN, after: '', keys: false }),
     );
-    const [has, lacks] = [true, false].map((wanted) =>
-      answers.filter(({ body }) => body.admin === wanted).map((each) => each.brokerName),
-    );
-    if (has === undefined || has.length === 0) return null;
-    if (lacks === undefined || lacks.length === 0)
+    const has = answers.filter(({ body }) => body.admin === true).map(({ brokerName }) => brokerName);
+    const lacks = answers.filter(({ body }) => body.admin === false).map(({ brokerName }) => brokerName);
+    if (has.length === 0) return null;
+    if (lacks.length === 0)
       return {
         allowed: true,
         by: null,

@@ -89,10 +89,8 @@ export function trimFindings({ retention }: Diagnosed): Finding[] {
 export function policyFindings(diagnosis: Diagnosed): Finding[] {
   const { keep, drop } = Object.groupBy(statusesOf(diagnosis), (status) => policyOf(status, ALL_TOPICS));
   if (keep === undefined || drop === undefined) return [];
-  const [keeping, dropping] = [keep, drop].map((some) => some.map(({ brokerName }) => brokerName).sort()) as [
-    string[],
-    string[],
-  ];
+  const keeping = keep.map(({ brokerName }) => brokerName).sort();
+  const dropping = drop.map(({ brokerName }) => brokerName).sort();
   const remedy = `Backlogs are kept at ${keeping.join(', ')}, but dropped at ${dropping.join(', ')}. Choose one policy for all: \`ledgermq retention backlog keep\` or \`drop\`.`;
   const object = dropping[0] as string;
   return [

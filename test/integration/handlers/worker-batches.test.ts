@@ -63,7 +63,7 @@ describe('a batchHandler that sorts its list in place', () => {
       await jobs.work({ batchHandler, ...QUIET });
 
       await Promise.all(added.map((job) => jobs.outcome(job)));
-      expect(done.sort()).toEqual(['0', '1', '2', '3', '3']);
+      expect(done.sort((a, b) => a.localeCompare(b))).toEqual(['0', '1', '2', '3', '3']);
     }),
   );
 

@@ -214,7 +214,8 @@ export const TOPICS: Kind<Definition, Topic> = {
     const wanted = withPresentQueues(given, placement, target);
     if (wanted !== given) target.warn(`topic ${wanted.name} has more queues than "queues" names, and keeps them`);
     const queues = byGroup(await nextPlacementOf(wanted, placement, target));
-    const [named, used] = [byGroup(placementOf(wanted, placement)), queues].map((each) => Object.keys(each).join(', '));
+    const named = Object.keys(byGroup(placementOf(wanted, placement))).join(', ');
+    const used = Object.keys(queues).join(', ');
     const isLeft = (name: string): boolean => openPlaces(placement).every(({ brokerName }) => brokerName !== name);
     if (named !== used && placementOf(wanted, placement).some(({ brokerName }) => isLeft(brokerName)))
       target.warn(
