@@ -5,6 +5,7 @@
  */
 
 import assert from 'node:assert/strict';
+import { MAX_DELAY_MS } from '../../src/base/delay-table.ts';
 import type { JobQueue } from '../../src/client/jobs/job-queue.ts';
 import { LedgerClient } from '../../src/client/ledger-client.ts';
 import { resolveConfig } from '../../src/config.ts';
@@ -44,6 +45,8 @@ class Years {
   readonly #segmentBytes: number;
   /** By user. */
   readonly #waiting = new Map<number, Reminder>();
+  /** The due time of each reminder that was removed. */
+  readonly #removedDueMs: number[] = [];
   #server!: Server;
   ran = 0;
   replaced = 0;
@@ -160,7 +163,7 @@ class Years {
     for (const user of [...due]) {
       const isSoon = (this.#waiting.get(user)?.dueMs ?? 0) > nowMs;
       if (!isSoon || !(await queue.remove({ dedupKey: `${user}` }).catch(() => false))) continue;
-      this.#waiting.delete(user);
+      this.#noteRemoved(user);
       due.delete(user);
     }
     while (due.size > 0 && wrong.length === 0) await sleep(io, 100);
@@ -173,11 +176,17 @@ class Years {
     const removeNext = async (): Promise<void> => {
       for (let user = users.pop(); user !== undefined; user = users.pop()) {
         assert.ok(await queue.remove({ dedupKey: `${user}` }), `the reminder of user ${user} is not found`);
-        this.#waiting.delete(user);
+        this.#noteRemoved(user);
         this.replaced++;
       }
     };
     await Promise.all(range(8).map(removeNext));
+  }
+
+  #noteRemoved(user: number): void {
+    const { dueMs } = this.#waiting.get(user) ?? assert.fail();
+    this.#removedDueMs.push(dueMs);
+    this.#waiting.delete(user);
   }
 
   /** Other traffic, so that a trim frees more than it copies. It ends the segments that have the reminders. */
@@ -194,13 +203,22 @@ class Years {
 
   /**
    * Waits until retention has passed a position, and checks that nothing is left of the reminders that ended before it.
+   * Only removed ones that are due within 40 days stay.
    */
   async untilTrimmed(position: number, io: Io): Promise<void> {
     while (this.#state.startPosition() < position) await sleep(io, 1_000);
     const { cancelled, wheel } = this.#state.timers;
     const hours = new Set([...this.#waiting.values()].map(({ dueMs }) => Math.floor(dueMs / HOUR_MS)));
     const emptyHours = wheel.buckets().filter((hour) => !hours.has(hour) && !hours.has(hour - 1));
-    assert.deepEqual([cancelled.messages, emptyHours.filter((hour) => hour * HOUR_MS > io.clock.wallMs())], [0, []]);
+
+    const nowMs = io.clock.wallMs();
+    const horizonMs = nowMs + MAX_DELAY_MS;
+    const mayStay = this.#removedDueMs.filter((dueMs) => dueMs > nowMs - MONTH_MS && dueMs <= horizonMs).length;
+    assert.ok(cancelled.messages <= mayStay, `${cancelled.messages} removed reminders stay, and ${mayStay} may`);
+    assert.deepEqual(
+      emptyHours.filter((hour) => hour * HOUR_MS > horizonMs),
+      [],
+    );
   }
 
   async checkCount(queue: JobQueue, io: Io): Promise<void> {
