@@ -1,6 +1,5 @@
 import type { Command } from 'commander';
 import type { Disagreement } from '../../client/admin/stored-settings.ts';
-import { withoutReferences } from '../../dashboard/diagnosis/findings.ts';
 import { causeWithCommand } from '../../dashboard/texts/health-texts.ts';
 import { type Context, Exit } from '../context.ts';
 import { type ClientFlags, withClientFlags } from '../input/options.ts';
@@ -27,25 +26,19 @@ async function check(context: Context, flags: ClientFlags): Promise<void> {
   const { PageAnswers } = await import('./page-answers.ts');
   using answers = await PageAnswers.open(context, flags);
   await answers.readBacklogs();
-  const overview = await answers.of('overview');
+  // A script may pass on a single row, so each row of the JSON states its whole cause.
+  const overview = await answers.of('overview', flags.json ? { causes: 'whole' } : {});
   const { advice = [], checked, watched, brokerGroups, failed } = overview;
   const toWatch = overview.toWatch.map((row) => ({ ...row, cause: causeWithCommand(row) }));
   const problems = [...overview.problems, ...(await answers.disagreements(failed)).map(problemOf)];
   answers.endWith(overview);
   if (problems.length > 0) context.exit = Exit.failed;
   if (flags.json) {
-    // A script may pass on a single row, so each row states its whole cause.
-    const whole = (text: string, group: string): string => withoutReferences(text, group, overview.problems);
-    const found = problems.map(({ kind, severity, object, remedy }) => ({
-      kind,
-      severity,
-      object,
-      remedy: whole(remedy, object),
-    }));
+    const found = problems.map(({ kind, severity, object, remedy }) => ({ kind, severity, object, remedy }));
     return writeJson(context, {
       problems: found,
       ...(advice.length > 0 && { advice }),
-      groupsBehind: toWatch.map((row) => ({ ...row, cause: row.cause && whole(row.cause, row.group) })),
+      groupsBehind: toWatch,
       groupsBehindCount: watched,
       brokerGroups,
       failed,

@@ -46,13 +46,15 @@ import { SERIES } from '../readings/lists.ts';
 import { replicaKey } from '../readings/rates.ts';
 import { askHistory, plotOf } from '../readings/recent-plot.ts';
 import { failedGroups } from '../refusal.ts';
+import type { Query } from '../rows.ts';
 import { answerOf, diagnosisOf, type Sources, type Viewer } from '../sources.ts';
 import { groupRows } from './groups.ts';
 import { scheduleProblems } from './schedules.ts';
 
 const TRAFFIC = 'stored per second';
 
-export async function overviewPage(sources: Sources): Promise<OverviewPage> {
+/** With `causes=whole`, a group's cause repeats a listed problem instead of referring to it. */
+export async function overviewPage(sources: Sources, query?: Query): Promise<OverviewPage> {
   const { cluster, lists, backlogs, problemAges } = sources;
   const [topics, groups, views, diagnosis, overdue, { value: judged }] = await Promise.all([
     lists.topics.get(),
@@ -100,7 +102,8 @@ export async function overviewPage(sources: Sources): Promise<OverviewPage> {
   ];
 
   const rows = groupRows(sources, groups, judged);
-  const { problems: late, ...behind } = await groupsBehind(sources, rows, retries, diagnosis, listed);
+  const referable = query?.text('causes') === 'whole' ? [] : listed;
+  const { problems: late, ...behind } = await groupsBehind(sources, rows, retries, diagnosis, referable);
   const found = [...listed, ...late, ...deadLetterProblems(known, diagnosis)];
   const answer = answerOf(sources, [topics, groups, views], unchecked, topics.value.failed, groups.value.failed);
   const problems = problemAges

@@ -17,8 +17,6 @@ import { type Finding, longestOf } from './finding.ts';
 /** A filter is a problem when it has passed over so many messages, and matched none. */
 const MIN_SKIPPED = 20;
 
-type ListedProblem = Pick<Finding, 'title' | 'object' | 'remedy'>;
-
 interface Viewer {
   readonly isReadOnly: boolean;
 }
@@ -279,15 +277,8 @@ const saysDeserted = (cause: string | null): boolean => [NO_CONSUMER, NO_WORKER]
 /** @returns null unless one of the problems says the same */
 function referenceTo(text: string, group: string, listed: readonly Finding[]): string | null {
   const problem = listed.find(({ remedy }) => remedy.startsWith(text));
-  return problem === undefined ? null : referenceText(problem, group);
-}
-
-const referenceText = ({ title, object }: ListedProblem, group: string): string =>
-  `See the problem “${title}”${object === group ? '' : ` of ${object}`}.`;
-
-/** Replaces each reference in a group's cause by the text of its problem, for a reader that shows the cause alone. */
-export function withoutReferences(cause: string, group: string, listed: readonly ListedProblem[]): string {
-  return listed.reduce((text, problem) => text.replaceAll(referenceText(problem, group), () => problem.remedy), cause);
+  if (problem === undefined) return null;
+  return `See the problem “${problem.title}”${problem.object === group ? '' : ` of ${problem.object}`}.`;
 }
 
 /** A refused connection that may explain groups without consumers, and is too rare to be a problem. */

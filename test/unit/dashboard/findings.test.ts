@@ -3,7 +3,6 @@ import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { StateLimits } from '../../../src/broker/limits.ts';
 import { answerPage } from '../../../src/dashboard/answers/dispatch.ts';
 import type { PageName, Pages } from '../../../src/dashboard/api/pages.ts';
-import { withoutReferences } from '../../../src/dashboard/diagnosis/findings.ts';
 import { sourcesOf } from '../../../src/dashboard/sources.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import type { PopRequest, PopResponse } from '../../../src/protocol/operations/pops.ts';
@@ -331,9 +330,10 @@ describe('refusals', () => {
     }
 
     expect(await ages()).toEqual([['refused', 200_000]]);
-    const overview = await page('overview');
-    expect(overview.toWatch).toMatchObject([{ cause: 'See the problem “Requests refused”.' }]);
-    expect(withoutReferences(overview.toWatch[0]?.cause as string, 'g', overview.problems)).toContain('BAD_FILTER');
+    expect((await page('overview')).toWatch).toMatchObject([{ cause: 'See the problem “Requests refused”.' }]);
+    expect((await page('overview', { causes: 'whole' })).toWatch).toMatchObject([
+      { cause: expect.stringContaining('BAD_FILTER') },
+    ]);
   });
 
   describe('of a login', () => {
