@@ -6,6 +6,7 @@
  * A list of another length than the batch names no message: all succeed, unless it has a rejected promise.
  */
 import { LedgerError } from '../../protocol/errors.ts';
+import { NO_FURTHER_ATTEMPT } from '../consuming/failed-messages.ts';
 import type { ReceivedMessage } from '../message.ts';
 import { thrownText } from '../thrown.ts';
 import type { HandlerContext } from './call-signals.ts';
@@ -79,7 +80,7 @@ export class BatchJudge {
     if (!this.#isOfWorker) return { verdicts: bySortedList, doubt };
 
     // Workers up to 0.6.0 read results in the order before the sort, so a handler may answer in either order.
-    return { verdicts: failingInEither(bySortedList, verdicts, context), doubt: doubt ?? 'sorted' };
+    return { verdicts: retryingUnlessAlike(bySortedList, verdicts, context), doubt: doubt ?? 'sorted' };
   }
 
   /** Also remembers the call for later ones. */
@@ -114,13 +115,18 @@ function failingAll(verdicts: readonly Verdict[], doubt: Doubt, context: Handler
   return verdicts.map(() => verdict);
 }
 
-/** Also retries each message that has failed if the results have the other order. */
-function failingInEither(verdicts: readonly Verdict[], others: readonly Verdict[], context: HandlerContext): Verdict[] {
+/** Retries each message that would be finished or given up, unless it also is if the results have the other order. */
+function retryingUnlessAlike(
+  verdicts: readonly Verdict[],
+  others: readonly Verdict[],
+  context: HandlerContext,
+): Verdict[] {
   return verdicts.map((verdict, at) => {
     const other = others[at] as Verdict;
-    if (verdict.retry !== null || other.retry === null) return verdict;
+    const isRetried = verdict.retry !== null && verdict.retry.delayLevel !== NO_FURTHER_ATTEMPT;
+    if (isRetried || areAlike([verdict, other])) return verdict;
 
-    const cause = thrownText(other.error ?? 'it was not acknowledged');
+    const cause = thrownText(verdict.error ?? other.error ?? 'it was not acknowledged');
     return retryFor(`a job may be the one of its batch that has failed (${cause})`, 'sorted', context);
   });
 }

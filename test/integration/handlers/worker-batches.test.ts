@@ -1,6 +1,12 @@
 import { describe, expect, test } from 'vitest';
 import { z } from 'zod';
-import { defineTopic, type JobQueue, type LedgerError, type PoppedMessage } from '../../../src/index.ts';
+import {
+  defineTopic,
+  type JobQueue,
+  type LedgerError,
+  NonRetryableError,
+  type PoppedMessage,
+} from '../../../src/index.ts';
 import { type Cluster, simulate } from '../jobs/cluster.ts';
 
 const QUIET = { onError: () => {} };
@@ -47,10 +53,27 @@ describe('the results of a batch that returns', () => {
 });
 
 describe('a batchHandler that sorts its list in place', () => {
-  test.each<[string, (list: PoppedMessage[]) => PoppedMessage[]]>([
+  const ORDERS: [string, (list: PoppedMessage[]) => PoppedMessage[]][] = [
     ['the sorted order', (list) => list.reverse()],
     ['the earlier order', (list) => list.reverse().toReversed()],
-  ])('has its failed job retried if it answers in %s', (_, ordered) =>
+  ];
+
+  test.each(ORDERS)('gives up only its bad job if it answers in %s', (_, ordered) =>
+    withQueue(async (jobs) => {
+      const work = async (job: PoppedMessage) => {
+        if (job.text() === '0') throw new NonRetryableError('no such account');
+      };
+      const added = await jobs.addMany(numbered(4));
+      const batchHandler = (batch: readonly PoppedMessage[]) =>
+        Promise.allSettled(ordered(batch as PoppedMessage[]).map(work));
+      await jobs.work({ batchHandler, ...QUIET });
+
+      const outcomes = await Promise.all(added.map((job) => jobs.outcome(job)));
+      expect(outcomes.map(({ state }) => state)).toEqual(['deadLetter', 'finished', 'finished', 'finished']);
+    }),
+  );
+
+  test.each(ORDERS)('has its failed job retried if it answers in %s', (_, ordered) =>
     withQueue(async (jobs) => {
       const done: string[] = [];
       const work = async (job: PoppedMessage) => {
