@@ -702,7 +702,7 @@ export class Admin {
 
   /**
    * Cancels a delayed message, so that it is never delivered. Safe to repeat until its delivery time, unless retention
-   * has deleted the message: it does so if that time is over 40 days away, or if the disks are above 85 %.
+   * has deleted the message: it does so if that time is over 40 days away, or if the disks are nearly full.
    * @param msgId message id returned by send() @param topic topic of the message
    * @throws LedgerError ALREADY_DELIVERED if it is in its queue or was never delayed; MESSAGE_NOT_FOUND,
    * TOPIC_NOT_FOUND
