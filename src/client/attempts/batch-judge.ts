@@ -6,11 +6,11 @@
  * A list of another length than the batch names no message: all succeed, unless it has a rejected promise.
  */
 import { LedgerError } from '../../protocol/errors.ts';
-import { NO_FURTHER_ATTEMPT } from '../consuming/failed-messages.ts';
+import { NO_FURTHER_ATTEMPT, retryAtLevel } from '../consuming/failed-messages.ts';
 import type { ReceivedMessage } from '../message.ts';
 import { thrownText } from '../thrown.ts';
 import type { HandlerContext } from './call-signals.ts';
-import { orderOf } from './handed-list.ts';
+import { handedList, orderOf, wasSorted, wasSortedUnread, watchReads } from './handed-list.ts';
 import { type Ending, judgeBatch, NO_RESULT, threw, Verdict } from './verdict.ts';
 
 type Messages = readonly ReceivedMessage[];
@@ -21,7 +21,7 @@ const MAX_SUSPECTED_LENGTH = 8;
 /** Why the positions may not be those of the messages. */
 export const DOUBTS = {
   lostOrder: 'batchHandler has taken messages out of its list in another order than the list had, or has put some back',
-  sorted: 'batchHandler has sorted its list in place',
+  sorted: 'batchHandler has sorted its list in place, and may have kept the earlier order',
   otherWork: 'batchHandler has returned a list of this length for a batch of another size, too',
   onlyRetries:
     'all batches of this consumer were retries of this size, so the list of its batchHandler may have that length by chance',
@@ -56,6 +56,8 @@ export class BatchJudge {
    * consumer.
    */
   #sizeOfRetries: number | null = 0;
+  /** Whether the handler has ever sorted its list. null until it has finished a list of several messages. */
+  #sorts: boolean | null = null;
 
   /** @param onError gets the errors of invalid values in the context */
   constructor(consumer: 'worker' | 'stream', onError: (error: unknown) => void) {
@@ -63,11 +65,19 @@ export class BatchJudge {
     this.#onError = onError;
   }
 
-  /** @param list from handedList(), as the handler has left it */
+  /** The argument for the handler. Watching takes time, so it ends for a handler that does not sort. */
+  listFor<M extends ReceivedMessage>(batch: readonly M[]): readonly M[] {
+    const list = handedList(batch);
+    if (this.#isOfWorker && this.#sorts !== false && list.length > 1) watchReads(list);
+    return list;
+  }
+
+  /** @param list from listFor(), as the handler has left it */
   judge(batch: Messages, list: Messages, ending: Ending, context: HandlerContext): Judgement {
     const verdicts = judgeBatch(ending, batch.length, context, this.#onError);
     const { order, isCertain } = orderOf(list, batch);
     const doubtOfLength = this.#doubtOfLength(batch, ending);
+    if (batch.length > 1) this.#sorts ||= wasSorted(list);
 
     // With ackIndex, the returned list decides nothing.
     const ofLength = context.ackIndex === null ? doubtOfLength : null;
@@ -77,9 +87,9 @@ export class BatchJudge {
 
     const byMessage = new Map(order.map((message, at) => [message, verdicts[at]]));
     const bySortedList = batch.map((message) => byMessage.get(message) as Verdict);
-    if (!this.#isOfWorker) return { verdicts: bySortedList, doubt };
+    if (!this.#isOfWorker || wasSortedUnread(list)) return { verdicts: bySortedList, doubt };
 
-    // Workers up to 0.6.0 read results in the order before the sort, so a handler may answer in either order.
+    // Workers up to 0.6.0 read results in the order before the sort, so one that has seen it may answer in either.
     return { verdicts: retryingUnlessAlike(bySortedList, verdicts, context), doubt: doubt ?? 'sorted' };
   }
 
@@ -133,5 +143,8 @@ function retryingUnlessAlike(
 
 function retryFor(what: string, doubt: Doubt, context: HandlerContext): Verdict {
   const error = new LedgerError('BAD_REQUEST', `${what}, because ${DOUBTS[doubt]}: ${REMEDIES[doubt]}`);
-  return new Verdict(context.retryRequest(error), threw(error), NO_RESULT);
+  // The handler wants to give up the message that has failed, which may be another one.
+  const asked = context.retryRequest(error);
+  const retry = asked.delayLevel === NO_FURTHER_ATTEMPT ? retryAtLevel(0) : asked;
+  return new Verdict(retry, threw(error), NO_RESULT);
 }

@@ -184,7 +184,7 @@ const B_RETRIED = {
   differences: [{ with: ['ordered'], because: 'no message may finish before a failed one', calls: 'abcd1 bcd2' }],
 } as const;
 const EITHER_ORDER = { with: ['worker'], because: 'the results of a sorted list may have either order' } as const;
-/** For a handler that has sorted its list, so that `b` stands in the place of another message. */
+/** For a handler that has read and then sorted its list, so that `b` stands in the place of another message. */
 const retriedInPlaceOf = (other: string) => {
   const both = ['b', other].sort().join('');
   return {

@@ -1,3 +1,4 @@
+import { inspect } from 'node:util';
 import { describe, expect, test } from 'vitest';
 import { z } from 'zod';
 import {
@@ -52,10 +53,47 @@ describe('the results of a batch that returns', () => {
   );
 });
 
-describe('a batchHandler that sorts its list in place', () => {
+test('a batchHandler that sorts its list before it reads it has exact verdicts and results, and no report', () =>
+  withQueue(async (jobs) => {
+    const done: string[] = [];
+    const errors: string[] = [];
+    const work = async (job: PoppedMessage) => {
+      if (Number(job.text()) % 3 === 0 && job.reconsumeTimes === 0) throw new Error('busy');
+      done.push(job.text());
+      return job.text();
+    };
+    const added = await jobs.addMany(numbered(9));
+    await jobs.work({
+      batchSize: 3,
+      concurrency: 1,
+      batchHandler: (batch) => Promise.allSettled((batch as PoppedMessage[]).reverse().map(work)),
+      onError: (error) => errors.push(String(error)),
+    });
+
+    const texts = numbered(9).map(({ body }) => body);
+    expect(await Promise.all(added.map((job) => jobs.result(job)))).toEqual(texts);
+    expect(done.sort((a, b) => a.localeCompare(b))).toEqual(texts);
+    expect(errors).toEqual(Array(3).fill('Error: busy'));
+  }));
+
+test('the list of a batchHandler prints and compares as a plain list', () =>
+  withQueue(async (jobs) => {
+    const handed = Promise.withResolvers<readonly PoppedMessage[]>();
+    await jobs.addMany(numbered(3));
+    await jobs.work({ batchHandler: (batch) => handed.resolve(batch) });
+    const list = await handed.promise;
+
+    expect(list).toHaveLength(3);
+    expect(inspect(list)).toBe(inspect([...list]));
+    expect(list).toStrictEqual([...list]);
+  }));
+
+describe('a batchHandler that reads its list and then sorts it in place', () => {
+  /** @returns the earlier order and the sorted one */
+  const sort = (list: PoppedMessage[]) => ({ earlier: [...list], sorted: list.reverse() });
   const ORDERS: [string, (list: PoppedMessage[]) => PoppedMessage[]][] = [
-    ['the sorted order', (list) => list.reverse()],
-    ['the earlier order', (list) => list.reverse().toReversed()],
+    ['the sorted order', (list) => sort(list).sorted],
+    ['the earlier order', (list) => sort(list).earlier],
   ];
 
   test.each(ORDERS)('gives up only its bad job if it answers in %s', (_, ordered) =>
@@ -67,6 +105,22 @@ describe('a batchHandler that sorts its list in place', () => {
       const batchHandler = (batch: readonly PoppedMessage[]) =>
         Promise.allSettled(ordered(batch as PoppedMessage[]).map(work));
       await jobs.work({ batchHandler, ...QUIET });
+
+      const outcomes = await Promise.all(added.map((job) => jobs.outcome(job)));
+      expect(outcomes.map(({ state }) => state)).toEqual(['deadLetter', 'finished', 'finished', 'finished']);
+    }),
+  );
+
+  test.each(ORDERS)('gives up only its bad job with the delay level -1, if it answers in %s', (_, ordered) =>
+    withQueue(async (jobs) => {
+      const added = await jobs.addMany(numbered(4));
+      await jobs.work({
+        ...QUIET,
+        batchHandler: (batch, context) => {
+          context.delayLevelWhenNextConsume = -1;
+          return ordered(batch as PoppedMessage[]).map(async (job) => job.text() === '0' && Promise.reject('bad'));
+        },
+      });
 
       const outcomes = await Promise.all(added.map((job) => jobs.outcome(job)));
       expect(outcomes.map(({ state }) => state)).toEqual(['deadLetter', 'finished', 'finished', 'finished']);
@@ -91,8 +145,8 @@ describe('a batchHandler that sorts its list in place', () => {
   );
 
   test.each<[string, (list: PoppedMessage[]) => PoppedMessage[]]>([
-    ['keeps', (list) => list.reverse()],
-    ['empties', (list) => list.reverse().splice(0)],
+    ['keeps', (list) => sort(list).sorted],
+    ['empties', (list) => sort(list).sorted.splice(0)],
   ])('and %s it, has results in the sorted order, with one report', (_, sorted) =>
     withQueue(async (jobs) => {
       const errors: string[] = [];
