@@ -40,7 +40,8 @@ export interface GroupCommitOptions {
  * Writes closed groups in order, with at most one disk write in flight. Groups that are closed during a write form the
  * next one, so that the size of writes adapts to the load. The hot tail holds the groups, and so bounds the queue.
  *
- * A write is reported when it is durable and recorded. It takes one of three paths:
+ * A write is reported when it is durable and has a record in the ring, a file from which recovery learns how far the log
+ * was written (recovery/write-recorder.ts). It takes one of three paths:
  *
  *  - A small write goes into its record in the ring, and the segment's write is deferred.
  *  - A small write that may not be deferred goes into its record and into the segment at the same time.
