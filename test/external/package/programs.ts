@@ -120,6 +120,7 @@ client.close().then(() => client.jobs('mails')).catch((error) => console.log(err
 /** Only compiled. Each line depends on a detail of inference or assignability. */
 export const HABITS = `
 import type * as mq from 'ledgermq';
+import { defineJobs } from 'ledgermq';
 
 declare const client: mq.LedgerClient, options: mq.ConsumerOptions, failed: mq.FailedAttempt;
 declare const message: mq.ReceivedMessage, context: mq.ConsumeContext;
@@ -144,7 +145,7 @@ const fake: Partial<mq.JobQueue> = {
 };
 declare const older: Omit<mq.TaggedJobQueue<{ welcome: {} }>, 'create'>;
 const whole: mq.TaggedJobQueue<{ welcome: {} }> = older;
-client.jobs(mq.defineJobs<{ welcome: {} }>('mails')).create({ queues: 1 });
+client.jobs(defineJobs<{ welcome: {} }>('mails')).create({ queues: 1 });
 const wrapper: Pick<mq.TaggedJobQueue<{ welcome: {} }>, 'list'> = { list: async (query) => mails.list({ ...query, limit: 10 }) };
 `;
 
