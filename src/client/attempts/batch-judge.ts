@@ -56,7 +56,7 @@ export class BatchJudge {
    * consumer.
    */
   #sizeOfRetries: number | null = 0;
-  /** Whether the handler has ever sorted its list. null until it has finished a list of several messages. */
+  /** Whether the handler has ever sorted a list, and taken nothing out. null until it has finished several messages. */
   #sorts: boolean | null = null;
 
   /** @param onError gets the errors of invalid values in the context */
@@ -77,7 +77,8 @@ export class BatchJudge {
     const verdicts = judgeBatch(ending, batch.length, context, this.#onError);
     const { order, isCertain } = orderOf(list, batch);
     const doubtOfLength = this.#doubtOfLength(batch, ending);
-    if (batch.length > 1) this.#sorts ||= wasSorted(list);
+    if (batch.length > 1 && ending.status === 'fulfilled')
+      this.#sorts ||= wasSorted(list) && list.length === batch.length;
 
     // With ackIndex, the returned list decides nothing.
     const ofLength = context.ackIndex === null ? doubtOfLength : null;
@@ -89,7 +90,7 @@ export class BatchJudge {
     const bySortedList = batch.map((message) => byMessage.get(message) as Verdict);
     if (!this.#isOfWorker || wasSortedUnread(list)) return { verdicts: bySortedList, doubt };
 
-    // Workers up to 0.6.0 read results in the order before the sort, so one that has seen it may answer in either.
+    // Workers up to 0.6.0 read results in the order before the sort, so a handler that knows it may answer in either.
     return { verdicts: retryingUnlessAlike(bySortedList, verdicts, context), doubt: doubt ?? 'sorted' };
   }
 
@@ -143,7 +144,7 @@ function retryingUnlessAlike(
 
 function retryFor(what: string, doubt: Doubt, context: HandlerContext): Verdict {
   const error = new LedgerError('BAD_REQUEST', `${what}, because ${DOUBTS[doubt]}: ${REMEDIES[doubt]}`);
-  // The handler wants to give up the message that has failed, which may be another one.
+  // Level -1 is meant for the message that has failed, and this may be another one.
   const asked = context.retryRequest(error);
   const retry = asked.delayLevel === NO_FURTHER_ATTEMPT ? retryAtLevel(0) : asked;
   return new Verdict(retry, threw(error), NO_RESULT);

@@ -15,7 +15,7 @@ const lengths = new WeakMap<readonly unknown[], number>();
 const uncertain = new WeakSet<readonly unknown[]>();
 /** Watched lists whose first element nobody has read. */
 const unread = new WeakSet<readonly unknown[]>();
-/** Whether each list that was sorted was still unread then. */
+/** For each list that was sorted or reversed: whether its earlier order is unknown to the handler. */
 const sorts = new WeakMap<readonly unknown[], boolean>();
 
 /** A length that has changed unseen, as by push() or a library, makes the order uncertain. */
@@ -30,7 +30,8 @@ function record(list: readonly unknown[]): void {
 function sorting(name: 'sort' | 'reverse'): PropertyDescriptor {
   function value(this: unknown[], ...given: unknown[]): unknown {
     checkLength(this);
-    if (!sorts.has(this)) sorts.set(this, unread.has(this));
+    // A second reversal gives the earlier order back. A sort reads the list, so only the first one counts.
+    sorts.set(this, name === 'sort' && unread.has(this));
 
     Reflect.apply(Array.prototype[name], this, given);
     record(this);
@@ -76,7 +77,7 @@ export function handedList<M>(batch: readonly M[]): readonly M[] {
 
 /**
  * Records whether the handler reads its list before it sorts it. Every copy and every loop reads the first element.
- * The list becomes slower by about 0.1 µs for each message.
+ * Reading the list then takes about 0.1 µs more for each message, and shift() and splice() become slow.
  */
 export function watchReads(list: readonly unknown[]): void {
   let first = list[0];
@@ -95,7 +96,7 @@ export function watchReads(list: readonly unknown[]): void {
 }
 
 export const wasSorted = (list: readonly unknown[]): boolean => sorts.has(list);
-/** If so, the handler has never seen the earlier order. */
+/** Whether the handler has sorted its list without having seen the earlier order. */
 export const wasSortedUnread = (list: readonly unknown[]): boolean => sorts.get(list) === true;
 
 export interface ListOrder<M> {

@@ -12,6 +12,7 @@ import { type Cluster, simulate } from '../jobs/cluster.ts';
 
 const QUIET = { onError: () => {} };
 const numbered = (count: number) => Array.from({ length: count }, (_, i) => ({ body: `${i}`, keepResult: true }));
+const highestFirst = (a: PoppedMessage, b: PoppedMessage) => Number(b.text()) - Number(a.text());
 const withQueue = (run: (jobs: JobQueue, cluster: Cluster) => Promise<void>) =>
   simulate(1, ['a'], async (cluster) => {
     const client = cluster.client();
@@ -57,8 +58,10 @@ test('a batchHandler that sorts its list before it reads it has exact verdicts a
   withQueue(async (jobs) => {
     const done: string[] = [];
     const errors: string[] = [];
+    const busy = new Set(['0', '3', '6']);
+    let calls = 0;
     const work = async (job: PoppedMessage) => {
-      if (Number(job.text()) % 3 === 0 && job.reconsumeTimes === 0) throw new Error('busy');
+      if (busy.delete(job.text())) throw new Error('busy');
       done.push(job.text());
       return job.text();
     };
@@ -66,14 +69,17 @@ test('a batchHandler that sorts its list before it reads it has exact verdicts a
     await jobs.work({
       batchSize: 3,
       concurrency: 1,
-      batchHandler: (batch) => Promise.allSettled((batch as PoppedMessage[]).reverse().map(work)),
+      batchHandler: (batch) => {
+        if (calls++ === 0) throw new Error('down');
+        return Promise.allSettled((batch as PoppedMessage[]).sort(highestFirst).map(work));
+      },
       onError: (error) => errors.push(String(error)),
     });
 
     const texts = numbered(9).map(({ body }) => body);
     expect(await Promise.all(added.map((job) => jobs.result(job)))).toEqual(texts);
     expect(done.sort((a, b) => a.localeCompare(b))).toEqual(texts);
-    expect(errors).toEqual(Array(3).fill('Error: busy'));
+    expect(new Set(errors)).toEqual(new Set(['Error: down', 'Error: busy']));
   }));
 
 test('the list of a batchHandler prints and compares as a plain list', () =>
@@ -88,12 +94,14 @@ test('the list of a batchHandler prints and compares as a plain list', () =>
     expect(list).toStrictEqual([...list]);
   }));
 
-describe('a batchHandler that reads its list and then sorts it in place', () => {
+describe('a batchHandler that knows an earlier order of the list that it sorts', () => {
   /** @returns the earlier order and the sorted one */
-  const sort = (list: PoppedMessage[]) => ({ earlier: [...list], sorted: list.reverse() });
+  const sort = (list: PoppedMessage[]) => ({ earlier: [...list], sorted: list.sort(highestFirst) });
   const ORDERS: [string, (list: PoppedMessage[]) => PoppedMessage[]][] = [
     ['the sorted order', (list) => sort(list).sorted],
     ['the earlier order', (list) => sort(list).earlier],
+    ['the order before reverse()', (list) => list.reverse().toReversed()],
+    ['the order before a second sort', (list) => sort(list.sort((a, b) => highestFirst(b, a))).earlier],
   ];
 
   test.each(ORDERS)('gives up only its bad job if it answers in %s', (_, ordered) =>
