@@ -7,7 +7,7 @@ import type { BrokerConfig } from '../config.ts';
 import type { Clock, Timer } from '../io/clock.ts';
 import { type ObjectStore, StoreError } from '../io/object-store.ts';
 import { untilBeat } from '../io/waits.ts';
-import type { ReportEvent } from '../metrics/events.ts';
+import type { EventName, ReportEvent } from '../metrics/events.ts';
 import type { RequestBody, ResponseBody } from '../protocol/operations.ts';
 import { MAX_TEXT } from '../protocol/schema.ts';
 import type { Replica } from '../replica/replica.ts';
@@ -289,7 +289,7 @@ export class SiteWatch implements SitePort {
       .then(() => {
         this.#commitError = '';
         archiver.hurry();
-        const event = type === 'superseded' ? 'group superseded' : 'group reinstated';
+        const event: EventName = type === 'superseded' ? 'group superseded' : 'group reinstated';
         onEvent(event, { brokerName: config.brokerName, ...fields });
       })
       .catch(({ message }: Error) => {
