@@ -56,7 +56,7 @@ export class BatchJudge {
    * consumer.
    */
   #sizeOfRetries: number | null = 0;
-  /** Whether the handler has ever sorted a list, and taken nothing out. null until it has finished several messages. */
+  /** Whether the handler ever reordered a list, and took nothing out. null until it has finished a batch of 2 or more. */
   #sorts: boolean | null = null;
 
   /** @param onError gets the errors of invalid values in the context */

@@ -101,7 +101,7 @@ describe('a batchHandler that knows an earlier order of the list that it sorts',
     ['the sorted order', (list) => sort(list).sorted],
     ['the earlier order', (list) => sort(list).earlier],
     ['the order before reverse()', (list) => list.reverse().toReversed()],
-    ['the order before a second sort', (list) => sort(list.sort((a, b) => highestFirst(b, a))).earlier],
+    ['the earlier order, after two sorts', (list) => sort(list.sort((a, b) => highestFirst(b, a))).earlier],
   ];
 
   test.each(ORDERS)('gives up only its bad job if it answers in %s', (_, ordered) =>
