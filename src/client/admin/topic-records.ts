@@ -62,6 +62,8 @@ export const awayError = (topic: string, away: readonly string[]): LedgerError =
 const LIST_TIMEOUT_MS = 5_000;
 const PUT_TIMEOUT_MS = 15_000;
 const AGAIN_MS = 200;
+/** Each reopening of a topic uses one up, and so does each competing update that changes nothing. */
+const SEAL_RETRIES = 5;
 /** Time for the first leader of a new broker group to raise its feature level. */
 const RAISE_MS = 3_000;
 
@@ -227,7 +229,7 @@ export class TopicRecords {
         ? await fencingObstacle(this.port, record)
         : `broker group ${silent.brokerName} does not answer`;
     if (unfenced !== undefined) return { ...(await this.put(record, described)), unfenced };
-    return this.#putLenient(record, described, 1);
+    return this.#putLenient(record, described, SEAL_RETRIES);
   }
 
   /** @param retries how often to seal again @throws LedgerError if another change has come first */
@@ -244,18 +246,18 @@ export class TopicRecords {
     if (isSameDefinition(newest, record)) return this.put(newest, described);
     if (!isSameDefinition(newest, newestRecord(record.topic, before))) throw sealed;
 
+    if (sealed.code === 'TOPIC_CONFLICT' && retries > 0) {
+      // A broker group is behind, or only the version has changed. All need the same record before they can be sealed.
+      // It keeps its version, because a higher one would break the seal of a competing change.
+      await this.put(newest, described);
+      return this.#putLenient({ ...record, version: newest.version + 1 }, described, retries - 1);
+    }
+
     // The decider may give the record's own version to the old placement, and two records of one version would conflict
     // for good.
     const version = Math.max(record.version, newest.version) + 1;
-    if (sealed.code !== 'TOPIC_CONFLICT' || retries === 0)
-      return {
-        ...(await this.put({ ...record, version }, described)),
-        unfenced: `their seal has failed with ${sealed.code}`,
-      };
-
-    // A broker group is behind, or the topic was reopened. All need the same record before they can be sealed.
-    await this.put({ ...newest, version }, described);
-    return this.#putLenient({ ...record, version: version + 1 }, described, retries - 1);
+    const outcome = await this.put({ ...record, version }, described);
+    return { ...outcome, unfenced: `their seal has failed with ${sealed.code}` };
   }
 
   async #has(brokerName: string, topic: string): Promise<boolean> {

@@ -184,15 +184,13 @@ describe('a topic that cannot be sealed changes all the same, and the outcome sa
       { featureLevelAutoRaise: 'off' },
     ));
 
-  test('if the command stalls twice until the topic is reopened', () =>
+  test('if the command stalls each time until the topic is reopened', () =>
     inLab(6, async (lab) => {
       await create(lab);
-      const outcome = await lab
-        .interrupted((at) => [2, 7].includes(at) && lab.sleep(2 * SEAL_MS))
-        .update(topic, { queues: 5 });
+      const outcome = await lab.interrupted(() => lab.sleep(2 * SEAL_MS)).update(topic, { queues: 5 });
       assertApplied(outcome);
       expect(outcome.unfenced).toContain('TOPIC_CONFLICT');
-      expect(await queuesOf(lab)).toEqual(range(2).map(() => [5, 5]));
+      expect(await queuesOf(lab)).toEqual(range(2).map(() => [8, 5]));
     }));
 
   test.each(seedsOr([1, 2]))('if a broker group dies between the seals, seed %i', (seed) =>
@@ -214,7 +212,7 @@ test.each([1, 2])('a command that stalls at step %i until the topic is reopened 
     const outcome = await lab.interrupted((at) => at === step && lab.sleep(2 * SEAL_MS)).update(topic, { queues: 5 });
     assertApplied(outcome);
     expect(outcome.unfenced).toBeUndefined();
-    expect(await queuesOf(lab)).toEqual(range(2).map(() => [4, 5]));
+    expect(await queuesOf(lab)).toEqual(range(2).map(() => [3, 5]));
   }),
 );
 
@@ -247,3 +245,22 @@ test('a change that another one overtakes succeeds if they are the same, and oth
     await expect(after({ perm: 4 }).update(topic, { queues: 5 })).rejects.toMatchObject({ code: 'TOPIC_CONFLICT' });
     expect(await lab.topics.describe([topic])).toMatchObject([{ perm: 4 }, { perm: 4 }]);
   }));
+
+test.each(seedsOr([1, 2]))('changes that compete in a broker group all take a seal, seed %i', (seed) =>
+  inLab(seed, async (lab) => {
+    const causes: unknown[] = [];
+    for (const name of range(10).map((i) => `${topic}-${i}`)) {
+      await lab.app.admin().createTopic(name, { queues: 1 }, ['a']);
+      const change = async () => {
+        const command = lab.interrupted(() => lab.sleep(lab.any([0, 1, 5])));
+        for (const queues of range(5)) {
+          const outcome = await command.update(name, { queues: queues + lab.any([1, 2]) }).catch(() => null);
+          const isApplied = outcome?.groups.some(({ error }) => error === null);
+          if (isApplied && outcome?.unfenced !== undefined) causes.push(outcome.unfenced);
+        }
+      };
+      await Promise.all(range(3).map(change));
+    }
+    expect(causes).toEqual([]);
+  }),
+);
