@@ -250,7 +250,9 @@ export class TopicRecords {
       // A broker group is behind, or only the version has changed. All need the same record before they can be sealed.
       // It keeps its version, because a higher one would break the seal of a competing change.
       await this.put(newest, described);
-      return this.#putLenient({ ...record, version: newest.version + 1 }, described, retries - 1);
+      // A silent decider may hold a version above the newest that the others describe.
+      const version = Math.max(record.version, newest.version + 1);
+      return this.#putLenient({ ...record, version }, described, retries - 1);
     }
 
     // The decider may give the record's own version to the old placement, and two records of one version would conflict

@@ -165,7 +165,10 @@ export class Seals implements StateTable, CommandHandler<typeof SEAL_COMMANDS> {
     const lasting = this.of(topic.id).filter((seal) => !(seal.isLenient && this.#holdsAllGroups));
     if (lasting.length >= StateLimits.maxSealsPerTopic) return 'TOO_MANY';
 
-    this.#sealing.set(topic.id, [version, keyLayoutOf(topic.placement), purpose, logTimeMs, isLenient]);
+    // Either of two competing commands may write the next record, so the stricter one decides about the wait.
+    const [, , , , wasLenient = true] = this.#sealing.get(topic.id) ?? [];
+    const staysLenient = isLenient && (wasLenient || !this.#holdsAllGroups);
+    this.#sealing.set(topic.id, [version, keyLayoutOf(topic.placement), purpose, logTimeMs, staysLenient]);
     return null;
   }
 

@@ -113,6 +113,28 @@ describe('behind an older message that does not end', () => {
       expect(Math.floor(waitMs / 1_000)).toBe(10);
     }));
 
+  test('it waits to the end after a change with --keep-order, also if one without the flag has competed', () =>
+    inLab(3, async (lab) => {
+      await lab.app.admin().createTopic(topic, { queues: 1 }, ['a']);
+      const handled: string[] = [];
+      await READERS['ordered streams'](lab, async (message) => {
+        if (message.text() === 'old') await lab.sleep(60_000);
+        handled.push(message.text());
+      });
+      await lab.app.producer().send({ topic, orderingKey: 'slow', body: 'old' });
+      await lab.sleep(5_100);
+
+      async function sealAndAbandon() {
+        void lab.interrupted((at) => at === 1 && new Promise(() => {})).update(topic, { queues: 3 });
+        await lab.sleep(500);
+      }
+      const command = lab.interrupted((at) => at === 1 && sealAndAbandon());
+      assertApplied(await command.update(topic, { queues: 4 }, undefined, true));
+      await send(lab, 'new');
+      await lab.until(() => handled.length > KEYS.length);
+      expect(handled[0]).toBe('old');
+    }));
+
   test.each<[string, (lab: Lab, handler: Handle) => Promise<unknown>]>([
     ['a stream', ({ app }, handler) => app.consumer({ group, topic, heartbeatIntervalMs: 5_000, handler }).start()],
     ['a worker', ({ app }, handler) => app.jobs(topic).work(handler)],
@@ -215,6 +237,29 @@ test.each([1, 2])('a command that stalls at step %i until the topic is reopened 
     expect(await queuesOf(lab)).toEqual(range(2).map(() => [3, 5]));
   }),
 );
+
+test('a change that seals again does not reuse the version with which the decider has reopened the topic', () =>
+  inLab(6, async (lab) => {
+    await lab.app.admin().createTopic(topic, { queues: 2 }, ['a', 'b']);
+    const setCut = (cut: boolean) => {
+      for (const name of ['b', 'c']) {
+        lab.links.set('a', name, { cut });
+        lab.links.set(name, 'a', { cut });
+      }
+    };
+
+    // Only the decider learns of the reopening after this abandoned command.
+    setCut(true);
+    void lab.interrupted((at) => at === 1 && new Promise(() => {})).update(topic, { queues: 3 });
+    await lab.sleep(SEAL_MS + 1_000);
+    await lab.interrupted((at) => at === 1 && lab.kill('a')).update(topic, { queues: 5 });
+
+    lab.start('a');
+    await lab.sleep(2 * SEAL_MS);
+    setCut(false);
+    await lab.sleep(120_000);
+    expect(await queuesOf(lab)).toEqual(range(2).map(() => [4, 5]));
+  }));
 
 test('the ten seconds do not pass while a consumer group is paused', () =>
   inLab(8, async (lab) => {
