@@ -173,6 +173,8 @@ export const StateLimits = {
    */
   maxAnsweredClients: 65_536,
   answerMs: 10 * 60_000,
+  /** From feature level 13 on, a longer pause between the requests of all clients adds only this much to their age. */
+  answerPauseMs: 60_000,
   /**
    * Total size of the answers, in numbers of ≈ 8 bytes: 16 for each answer and those that it contains; beyond, the
    * client with the most loses its oldest answers.

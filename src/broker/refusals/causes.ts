@@ -176,7 +176,7 @@ const CAUSES: { readonly [Code in Exclude<ErrorCode, ExplainedInPlace>]: Cause }
   UNSUPPORTED_VERSION: (context) =>
     `${here(context)} does not know the format, codec or flags of the batch; upgrade it to the release of the client`,
   ANSWER_FORGOTTEN: () =>
-    `this request was sent before, and the broker no longer has its answer: answers are kept for at most ${StateLimits.answerMs / 60_000} minutes; check whether the first attempt took effect`,
+    `this request was sent before, and the broker no longer has its answer: answers are kept for about ${StateLimits.answerMs / 60_000} minutes; check whether the first attempt took effect`,
   BAD_REQUEST: () =>
     `the request is malformed, or needs a log entry of more than ${MAX_ENTRY_BODY_BYTES} bytes; divide it into smaller ones`,
   BAD_NAME: (_context, { group, topic }) =>

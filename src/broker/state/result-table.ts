@@ -17,7 +17,7 @@ interface ClientAnswers {
   open: number;
   /** Up to this number, answers were dropped that the client may still ask for. */
   forgotten: number;
-  /** Log time of the last request. */
+  /** Log time of the last request, plus the pauses that have been skipped since. */
   usedMs: number;
   /** By request number, in log order. */
   readonly answers: Map<number, StoredResult>;
@@ -54,6 +54,13 @@ export class ResultTable implements LargeStateTable {
   /** In the order of their last requests. */
   #clients = new Map<number, ClientAnswers>();
   #size = 0;
+  /** `usedMs` of the last client. */
+  #lastMs = 0;
+  readonly #featureLevel: () => number;
+
+  constructor(featureLevel: () => number) {
+    this.#featureLevel = featureLevel;
+  }
 
   find({ client, number }: RequestKey): StoredResult | null {
     return this.#clients.get(client)?.answers.get(number) ?? null;
@@ -69,7 +76,10 @@ export class ResultTable implements LargeStateTable {
    * @returns the answer of an earlier execution; null if the command is to be executed
    */
   begin({ client: id, number, open, redo }: Once, logTimeMs: number): StoredResult | typeof FORGOTTEN | null {
+    if (this.#featureLevel() >= LevelOf.lastingAnswers) this.#skipPause(logTimeMs);
+    this.#lastMs = logTimeMs;
     this.#expire(logTimeMs);
+
     const client = this.#clients.get(id) ?? {
       open: 0,
       forgotten: 0,
@@ -102,6 +112,14 @@ export class ResultTable implements LargeStateTable {
     client.size += sizeOf(answer);
     this.#size += sizeOf(answer);
     while (this.#size > StateLimits.maxAnswerNumbers) this.#halve(this.#largest());
+  }
+
+  /** A long pause between two requests may be a jump of log time, during which clients still wait for their answers. */
+  #skipPause(logTimeMs: number): void {
+    const skippedMs = logTimeMs - this.#lastMs - StateLimits.answerPauseMs;
+    if (skippedMs <= 0) return;
+
+    for (const client of this.#clients.values()) client.usedMs += skippedMs;
   }
 
   #expire(logTimeMs: number): void {
@@ -176,6 +194,7 @@ export class ResultTable implements LargeStateTable {
     for (const [id, open, forgotten, usedMs, answers] of packed as readonly PackedClient[]) {
       const client: ClientAnswers = { open, forgotten, usedMs, answers: new Map(), size: 0 };
       this.#clients.set(id, client);
+      this.#lastMs = usedMs;
       for (const [number, index, results, note, put] of answers) {
         const answer: StoredResult = { index, results, note, topic: put === null ? null : recordOfPut(put) };
         client.answers.set(number, answer);

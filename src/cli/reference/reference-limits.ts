@@ -120,6 +120,7 @@ const ROWS: Readonly<Record<keyof typeof StateLimits, readonly [what: string, be
   endedTransactionMs: null,
   maxAnsweredClients: null,
   answerMs: null,
+  answerPauseMs: null,
   maxAnswerNumbers: null,
   maxTrimPlaces: null,
   maxGaps: null,
