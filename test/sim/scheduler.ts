@@ -29,8 +29,6 @@ export interface Owner {
   failed(error: unknown): void;
 }
 
-/** More events than this at one instant are a busy loop, in which simulated time would never advance. */
-const MAX_EVENTS_AT_ONCE = 100_000;
 /** Events that one turn of Node's loop runs before it looks for unhandled rejections. */
 const EVENTS_PER_TURN = 4096;
 
@@ -39,6 +37,8 @@ const EVENTS_PER_TURN = 4096;
  * all microtasks run. Everything that happens is a function of the seed.
  */
 export class SimScheduler {
+  /** More events than this at one instant are a busy loop, in which simulated time would never advance. */
+  maxEventsAtOnce = 100_000;
   readonly prng: Prng;
   readonly trace: Trace;
   #nowUs = 0;
@@ -145,7 +145,7 @@ export class SimScheduler {
     }
     this.#pop();
     this.#eventsNow = event.timeUs === this.#nowUs ? this.#eventsNow + 1 : 0;
-    if (this.#eventsNow > MAX_EVENTS_AT_ONCE)
+    if (this.#eventsNow > this.maxEventsAtOnce)
       this.fail(
         new Error(`busy loop: ${this.#eventsNow} events at one time, the last of ${event.owner?.name ?? 'the world'}`),
       );

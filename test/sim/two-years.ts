@@ -53,6 +53,8 @@ class Years {
 
   constructor(seed: number, users: number) {
     this.#world = toyWorld(seed);
+    // Work takes no simulated time, and a slow process needs a turn of two events for each row of a table.
+    this.#world.scheduler.maxEventsAtOnce += 4 * users;
     this.#prng = new Prng(seed);
     this.#broker = this.#world.process(HOST);
     this.#broker.disk.capacityBytes = Number.POSITIVE_INFINITY;
