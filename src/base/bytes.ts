@@ -47,6 +47,13 @@ export function writeU53(bytes: Uint8Array, at: number, value: number): void {
   writeU32(bytes, at + 4, high);
 }
 
+/** Unlike Buffer.from(), it never uses Node's pool, where `buffer` would show other data of the process. */
+export function ownCopy(bytes: Uint8Array): Buffer {
+  const copy = Buffer.allocUnsafeSlow(bytes.length);
+  copy.set(bytes);
+  return copy;
+}
+
 export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
   if (a.length !== b.length) return false;
   for (let i = 0; i < a.length; i++) if (a[i] !== b[i]) return false;

@@ -23,7 +23,7 @@ interface Shown {
   readonly priority: number | undefined;
   readonly schedule: ScheduleOccurrence | undefined;
   readonly properties: Readonly<Record<string, string>>;
-  readonly body: Uint8Array;
+  readonly bodyView: Uint8Array;
   readonly charset: string | undefined;
 }
 
@@ -45,12 +45,12 @@ export function messageView(message: Shown): Readonly<Record<string, unknown>> {
     ...(schedule && { schedule }),
   };
   return hasBody
-    ? { ...described, bodyBytes: message.body.length, body: bodyView(message) }
+    ? { ...described, bodyBytes: message.bodyView.length, body: shownBody(message) }
     : { ...described, body: '(cannot be decompressed)' };
 }
 
 /** The body as text, or in hex if it is none. Truncated, so that large messages do not produce long log lines. */
-function bodyView({ body, charset }: Shown): string {
+function shownBody({ bodyView: body, charset }: Shown): string {
   const isCut = body.length > MAX_SHOWN_BYTES;
   const start = body.subarray(0, MAX_SHOWN_BYTES);
   try {

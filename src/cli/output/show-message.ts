@@ -69,7 +69,7 @@ const strictUtf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 export function shownBody(message: ReceivedMessage): { body: string | null; bodyBase64?: string } {
   if (!message.hasBody) return { body: null };
-  const { body } = message;
+  const body = message.bodyView;
   try {
     return { body: strictUtf8.decode(body) };
   } catch {
@@ -82,5 +82,5 @@ export function shownBody(message: ReceivedMessage): { body: string | null; body
  * it is no text.
  */
 export function readableBody(message: ReceivedMessage): string | null {
-  return message.hasBody ? (declaredText(message.body, message.charset) ?? shownBody(message).body) : null;
+  return message.hasBody ? (declaredText(message.bodyView, message.charset) ?? shownBody(message).body) : null;
 }

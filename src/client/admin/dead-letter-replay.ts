@@ -178,7 +178,7 @@ export function replayMessage(
   // another client.
   const given = withoutObject({
     topic,
-    body: changes.body ?? message.body,
+    body: changes.body ?? message.bodyView,
     tag: changes.tag,
     keys: changes.keys ?? [],
   } as JsonMessage);

@@ -93,8 +93,8 @@ function exported(letter: DeadLetter): ExportedDeadLetter {
   const { message, reason } = letter;
   const row = { ...factsOf(letter), reason, properties: message.hasSoundProperties ? message.properties : {} };
   if (!message.hasBody) return row;
-  const body = textOf(message.body);
-  return body === null ? { ...row, bodyBase64: Buffer.from(message.body).toString('base64') } : { ...row, body };
+  const body = textOf(message.bodyView);
+  return body === null ? { ...row, bodyBase64: Buffer.from(message.bodyView).toString('base64') } : { ...row, body };
 }
 
 const rowOf = (letter: DeadLetter): DeadLetterRow => ({ ...factsOf(letter), bodyStart: bodyStartOf(letter.message) });

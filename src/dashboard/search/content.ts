@@ -13,7 +13,7 @@ export function contentOf(message: ReceivedMessage): MessageContent {
   const none = { text: null, base64: null, cut: false, properties };
   if (!message.hasBody) return { ...none, fault: 'The body cannot be decompressed: it is damaged.' };
   const fault = message.hasSoundProperties ? null : 'The properties cannot be decoded: they are damaged.';
-  const { body, charset } = message;
+  const { bodyView: body, charset } = message;
   const text = textOf(body, MAX_TEXT_BYTES, charset);
   if (text !== null) return { ...none, text, cut: body.length > MAX_TEXT_BYTES, fault };
   const base64 = Buffer.from(body.subarray(0, MAX_BINARY_BYTES)).toString('base64');
@@ -22,7 +22,7 @@ export function contentOf(message: ReceivedMessage): MessageContent {
 
 /** null if the body is damaged */
 export function bodyStartOf(message: ReceivedMessage): BodyStart | null {
-  return message.hasBody ? startOf(message.body, message.charset) : null;
+  return message.hasBody ? startOf(message.bodyView, message.charset) : null;
 }
 
 export function startOf(body: Uint8Array, charset: string | undefined): BodyStart {
@@ -52,7 +52,7 @@ export function labelsOf(message: ReceivedMessage): {
   readonly keys: readonly string[];
   readonly size: number;
 } {
-  const size = message.hasBody ? message.body.length : message.sizeBytes;
+  const size = message.hasBody ? message.bodyBytes : message.sizeBytes;
   return message.hasSoundProperties
     ? { tag: message.tag ?? null, keys: message.keys, size }
     : { tag: null, keys: [], size };

@@ -1,145 +1,144 @@
-/** Retries in place after a handler has read the body, has written into it, or has given its memory away. */
-import { randomBytes } from 'node:crypto';
-import { expect, test } from 'vitest';
-import { openCore } from '../../../src/client/open-core.ts';
-import type { ReceivedMessage } from '../../../src/index.ts';
-import { Op } from '../../../src/protocol/operations.ts';
+/** A program may do with `body` what it likes: that neither shows nor harms another message, or a later attempt. */
+import { describe, expect, test } from 'vitest';
+import type { LedgerClient, ReceivedMessage } from '../../../src/index.ts';
 import { type Cluster, simulate } from '../jobs/cluster.ts';
 
 const STREAM = { group: 'g', topic: 'T', ordered: true, consumeFromWhere: 'first', sessionTimeoutMs: 60_000 } as const;
-const BROADCASTING = { ...STREAM, ordered: false, messageModel: 'broadcasting' } as const;
-/** Such bodies are compressed, so their memory is not that of the simulated network. */
-const LARGE_BYTES = 100_000;
+const QUEUE = { topic: 'T', brokerName: 'a', queueId: 0 };
 
-async function send({ client }: Cluster, bodies: readonly string[]) {
+const BODIES = {
+  small: ['a', 'b', 'c'],
+  compressed: ['a', 'b', 'c'].map((name) => name.repeat(100_000)),
+};
+
+const CHANGES: Record<string, (body: Uint8Array) => unknown> = {
+  'overwrites the body': (body) => body.fill(0),
+  'overwrites its whole buffer': (body) => new Uint8Array(body.buffer).fill(0),
+  'transfers its buffer': (body) => structuredClone(body, { transfer: [body.buffer as ArrayBuffer] }),
+};
+
+const bufferText = (bytes: Uint8Array): string => Buffer.from(bytes.buffer).toString();
+
+async function send({ client }: Cluster, bodies: readonly string[]): Promise<LedgerClient> {
   const app = client();
   await app.admin().createTopic('T', { queues: 1 });
-  await app.producer().sendBatch(bodies.map((body) => ({ topic: 'T', body })));
+  await app.producer().sendBatch(bodies.map((body) => ({ topic: 'T', body, keys: ['k'] })));
   return app;
 }
 
-test('first attempts get views of the received bytes', () =>
+/** The messages that a consumer gives to its handler, or to onError. */
+async function collected(
+  { sleep }: Cluster,
+  start: (take: (message: ReceivedMessage) => void) => Promise<unknown>,
+): Promise<ReceivedMessage[]> {
+  const messages: ReceivedMessage[] = [];
+  await start((message) => void messages.push(message));
+  await sleep(2_000);
+  return messages.sort((a, b) => a.offset - b.offset);
+}
+
+function refuse(): never {
+  throw new Error('no');
+}
+
+async function deadLetters(app: LedgerClient): Promise<ReceivedMessage[]> {
+  const { letters } = await app.admin().deadLetters('g').list();
+  return letters.map(({ message }) => message);
+}
+
+const SOURCES: Record<string, (app: LedgerClient, cluster: Cluster) => Promise<readonly ReceivedMessage[]>> = {
+  "a stream's handler": (app, cluster) => collected(cluster, (handler) => app.consumer({ ...STREAM, handler }).start()),
+  "a worker's handler": (app, cluster) =>
+    collected(cluster, (handler) =>
+      app.popConsumer({ group: 'g', topic: 'T', consumeFromWhere: 'first', handler }).start(),
+    ),
+  onError: (app, cluster) =>
+    collected(cluster, (take) =>
+      app
+        .consumer({
+          ...STREAM,
+          maxAttempts: 1,
+          handler: refuse,
+          onError: (_, failed) => failed && take(failed.message),
+        })
+        .start(),
+    ),
+  'a pull': async (app) => (await app.pullConsumer().pull(QUEUE, 0)).messages,
+  'admin.message()': (app) => Promise.all([0, 1, 2].map((offset) => app.admin().message({ ...QUEUE, offset }))),
+  'the dead letters': async (app, { sleep }) => {
+    await app.consumer({ ...STREAM, maxAttempts: 1, handler: refuse, onError: () => {} }).start();
+    await sleep(2_000);
+    return deadLetters(app);
+  },
+};
+
+describe.each(Object.entries(BODIES))('%s bodies', (_, bodies) => {
+  test.each(Object.entries(SOURCES))('from %s have buffers of their own', (_, read) =>
+    simulate(1, ['a'], async (cluster) => {
+      const messages = await read(await send(cluster, bodies), cluster);
+      expect(messages.map(({ body }) => bufferText(body))).toEqual(bodies);
+    }),
+  );
+
+  test.each(Object.entries(CHANGES))('stay as they were sent for everything else, if a handler %s', (_, change) =>
+    simulate(1, ['a'], async (cluster) => {
+      const app = await send(cluster, bodies);
+      const attempts: string[] = [];
+      const reported: unknown[] = [];
+      const handler = ({ body }: ReceivedMessage): void => {
+        attempts.push(bufferText(body));
+        change(body);
+        refuse();
+      };
+
+      await app
+        .consumer({ ...STREAM, maxAttempts: 2, handler, onError: (_, failed) => reported.push(failed?.message.text()) })
+        .start();
+      await cluster.sleep(20_000);
+
+      const twice = bodies.flatMap((body) => [body, body]);
+      expect([attempts, reported]).toEqual([twice, twice]);
+      expect((await deadLetters(app)).map((letter) => letter.text())).toEqual(bodies);
+    }),
+  );
+});
+
+test('each read of a body gives the same copy, also after detach()', () =>
   simulate(1, ['a'], async (cluster) => {
-    const app = await send(cluster, ['a', 'b']);
-    const buffers = new Set<ArrayBufferLike>();
-    await app.consumer({ ...STREAM, handler: ({ body }) => void buffers.add(body.buffer) }).start();
-    await cluster.sleep(1_000);
-    expect(buffers.size).toBe(1);
+    const { messages } = await (await send(cluster, ['a', 'b'])).pullConsumer().pull(QUEUE, 0);
+    const message = messages[1] as ReceivedMessage;
+    message.body[0] = 0x7a;
+    message.detach();
+    expect([bufferText(message.body), message.text()]).toEqual(['z', 'b']);
   }));
 
-test.each([
-  ['has only read the body needs no broker', false, ['sent', 'sent']],
-  ['has changed the body waits for the broker', true, ['sent']],
-])('the retry of a handler that %s', (_, isChanging, duringOutage) =>
+test('the start of a listed job has a buffer of its own', () =>
+  simulate(1, ['a'], async ({ client }) => {
+    const queue = client().jobs('mails');
+    await queue.create({ queues: 1 });
+    await queue.addMany(BODIES.small.map((body) => ({ body })));
+    const { jobs } = await queue.list({ state: 'waiting' });
+    expect(jobs.map(({ bodyStart }) => bufferText(bodyStart))).toEqual(BODIES.small);
+  }));
+
+test('the retry of a handler that has changed the body needs no broker', () =>
   simulate(1, ['a'], async (cluster) => {
     const app = await send(cluster, ['sent']);
     const seen: string[] = [];
     const handler = ({ body }: ReceivedMessage): void => {
-      if (seen.push(Buffer.from(body).toString()) > 1) return;
-      if (isChanging) body.reverse();
+      if (seen.push(bufferText(body)) > 1) return;
+      body.reverse();
       cluster.kill('a');
-      throw new Error('no');
+      refuse();
     };
     await app.consumer({ ...STREAM, handler, onError: () => {} }).start();
     await cluster.sleep(8_000);
-    expect(seen).toEqual(duringOutage);
-
-    cluster.start('a');
-    await cluster.sleep(10_000);
     expect(seen).toEqual(['sent', 'sent']);
-    expect(await app.admin().lag('g')).toBe(0);
-  }),
-);
-
-test('a changed message does not fall behind the others that its loop has left', () =>
-  simulate(1, ['a'], async (cluster) => {
-    const consumer = (await send(cluster, ['a', 'b'])).consumer(STREAM);
-    const first = consumer[Symbol.asyncIterator]();
-    const [{ value }] = await Promise.all([first.next(), first.next()]);
-    value.body.fill(0);
-    await first.return?.();
-
-    const seen: string[] = [];
-    for await (const message of consumer) if (seen.push(message.text()) === 2) break;
-    expect(seen).toEqual(['a', 'b']);
-  }));
-
-test("the pull of a changed message leaves the broker's record of the group's filter", () =>
-  simulate(1, ['a'], async (cluster) => {
-    const app = await send(cluster, []);
-    await app.producer().send({ topic: 'T', body: 'sent', tag: 'paid' });
-    const seen: string[] = [];
-    const handler = (message: ReceivedMessage): void => {
-      if (seen.push(message.text()) > 1) return;
-      message.body.reverse();
-      throw new Error('no');
-    };
-
-    await app.consumer({ ...STREAM, filter: 'paid', handler, onError: () => {} }).start();
-    await cluster.sleep(4_000);
-    const { body } = await openCore(cluster.options, 'test').askLeader('a', Op.diagnose, {});
-    expect([seen, body.filters]).toMatchObject([['sent', 'sent'], [{ group: 'g', hasMatched: true }]]);
-  }));
-
-test('changed messages that fail together are pulled together', () =>
-  simulate(1, ['a'], async (cluster) => {
-    const app = await send(cluster, Array(200).fill('sent'));
-    cluster.setRoundTrip('a', 100);
-    const retried: string[] = [];
-    const handler = (message: ReceivedMessage): void => {
-      if (message.reconsumeTimes > 0) return void retried.push(message.text());
-      message.body.reverse();
-      throw new Error('no');
-    };
-
-    await app
-      .consumer({ ...BROADCASTING, maxAttempts: 2, retryBackoffBaseMs: 100, handler, onError: () => {} })
-      .start();
-    await cluster.sleep(5_000);
-    expect(retried).toEqual(Array(200).fill('sent'));
-  }));
-
-test.each([
-  ['fails', ['a', 'a', 'b']],
-  ['succeeds', ['a', 'b']],
-])('a handler that transfers the memory of its batch, and %s, gets all messages', (ending, expected) =>
-  simulate(1, ['a'], async (cluster) => {
-    const app = await send(
-      cluster,
-      ['a', 'b'].map((name) => name.padEnd(LARGE_BYTES)),
-    );
-    const seen: string[] = [];
-    const handler = (message: ReceivedMessage): void => {
-      if (seen.push(message.text().trim()) > 1) return;
-      structuredClone(message.body, { transfer: [message.body.buffer as ArrayBuffer] });
-      if (ending === 'fails') throw new Error('no');
-    };
-
-    await app.consumer({ ...STREAM, handler, onError: () => {} }).start();
-    await cluster.sleep(10_000);
-    expect(seen).toEqual(expected);
-    expect(await app.admin().lag('g')).toBe(0);
-  }),
-);
-
-test('a slow handler that has transferred its message is reported with its id', () =>
-  simulate(1, ['a'], async (cluster) => {
-    const app = await send(cluster, ['a']);
-    const ids: string[] = [];
-    const handler = (message: ReceivedMessage): Promise<void> => {
-      message.detach();
-      structuredClone(message.body, { transfer: [message.body.buffer as ArrayBuffer] });
-      return cluster.sleep(2_000);
-    };
-
-    await app.consumer({ ...STREAM, handler, onSlowHandler: ({ msgIds }) => ids.push(...msgIds) }).start();
-    await cluster.sleep(5_000);
-    expect(ids).toEqual([(await app.admin().message({ topic: 'T', brokerName: 'a', queueId: 0, offset: 0 })).msgId]);
   }));
 
 test('messages that their handler has detached count as held only until they are finished', () =>
   simulate(1, ['a'], async (cluster) => {
-    const consumer = (await send(cluster, ['a', 'b', 'c'])).consumer({
+    const consumer = (await send(cluster, BODIES.small)).consumer({
       ...STREAM,
       handler: (message) => message.detach(),
     });
@@ -147,35 +146,3 @@ test('messages that their handler has detached count as held only until they are
     await cluster.sleep(8_000);
     expect([await cluster.client().admin().lag('g'), consumer.heldBytes]).toEqual([0, 0]);
   }));
-
-test('a message that retention has deleted is retried as it is, with a report that it may have changed', () => {
-  const run = async (cluster: Cluster): Promise<void> => {
-    const app = await send(cluster, ['a', 'b']);
-    const seen: string[] = [];
-    const errors: string[] = [];
-    const handler = async (message: ReceivedMessage): Promise<void> => {
-      if (seen.push(message.text()) > 1) return;
-      void message.body;
-      message.detach();
-      while ((await app.pullConsumer().range(message.queue)).minOffset === 0) {
-        await app.producer().send({ topic: 'filler', body: randomBytes(2 ** 20) });
-        await cluster.sleep(5_000);
-      }
-      throw new Error('no');
-    };
-
-    // Retention keeps no backlog for a broadcasting consumer.
-    const options = {
-      ...BROADCASTING,
-      ordered: true,
-      onError: (error: unknown) => errors.push(String(error)),
-    } as const;
-    await app.admin().createTopic('filler');
-    await app.consumer({ ...options, handler }).start();
-    while (!seen.includes('b')) await cluster.sleep(1_000);
-
-    expect(seen).toEqual(['a', 'a', 'b']);
-    expect(errors).toEqual(['Error: no', expect.stringContaining('the brokers have deleted it')]);
-  };
-  return simulate(1, ['a'], run, { retentionBytes: 32 * 2 ** 20 });
-});

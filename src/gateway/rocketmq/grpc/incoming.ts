@@ -31,7 +31,7 @@ export function incoming(
   namespace: string,
   delivery: DeliveryProperties = {},
 ): IncomingMessage {
-  const { tag, orderingKey, body, offset, queueId, brokerName, origin, deliverAtMs, priority } = message;
+  const { tag, orderingKey, bodyView: body, offset, queueId, brokerName, origin, deliverAtMs, priority } = message;
   const traceContext = message.property(Property.traceContext);
   const isDead = origin !== null && isDlqTopic(message.queue.topic);
   const topic = isDead ? message.queue.topic : message.topic;

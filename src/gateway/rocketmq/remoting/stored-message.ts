@@ -37,7 +37,7 @@ export function encodeMessage(
   message: ReceivedMessage,
   { commitLogOffset, storeHost, properties = [] }: GatewayFields,
 ): Buffer {
-  const { body, queue } = message;
+  const { bodyView: body, queue } = message;
   const { [FLAG_PROPERTY]: flagText = '0', ...own } = userPropertiesOf(message);
   const isFlag = INT32.test(flagText) && (Number(flagText) | 0) === Number(flagText);
   const bornAddress = message.property(Property.bornHost) ?? '';

@@ -72,7 +72,7 @@ type Answer = (error: LedgerError | null, body: PullResponse, raw: Uint8Array) =
 
 /** Size of all buffers that the messages keep in memory. */
 function memoryOf(messages: readonly ReceivedMessage[]): number {
-  const buffers = new Set(messages.map(({ body }) => body.buffer));
+  const buffers = new Set(messages.map(({ bodyView }) => bodyView.buffer));
   return [...buffers].reduce((sum, { byteLength }) => sum + byteLength, 0);
 }
 
