@@ -8,8 +8,8 @@ import { DEFAULT_BATCH_LIMITS } from '../../protocol/record-batch.ts';
 import { checkMessage } from '../../protocol/record-batch-encoder.ts';
 import type { ClientCore } from '../client-core.ts';
 import type { MessageQueue } from '../message-queue.ts';
-import { flag, refused } from '../options/field.ts';
-import { isPlain, suggestion } from '../options/shape.ts';
+import { asGiven, flag, refused, text } from '../options/field.ts';
+import { Shape } from '../options/shape.ts';
 import { bytesOf, checkFields, propertyList, withoutObject } from '../producing/message-checks.ts';
 import type { JsonMessage } from '../types.ts';
 import { COPY_TIMEOUT_MS, type CopySender } from './copy-sender.ts';
@@ -32,20 +32,21 @@ export interface DeadLetterChanges {
   /** Sends to this topic instead of the original one. */
   readonly topic?: string;
   /**
-   * Only the group of the dead letter gets the message; the other groups of the topic skip it. Readers without a group
-   * still get it. Default: false.
+   * true: only the group of the dead letter gets the message, and readers without a group. false: all groups of the
+   * topic get it. Default: true in its own topic, and false in another one.
    */
   readonly ownGroupOnly?: boolean;
 }
 
-const CHANGES: readonly string[] = [
-  'body',
-  'properties',
-  'tag',
-  'keys',
-  'topic',
-  'ownGroupOnly',
-] satisfies (keyof DeadLetterChanges)[];
+/** replayMessage() checks the parts of the message as send() does. */
+const CHANGES = new Shape<DeadLetterChanges>('the changes of a replay', {
+  body: asGiven('a string, a Uint8Array, or an object that is sent as JSON'),
+  properties: asGiven('an object of strings'),
+  tag: text,
+  keys: asGiven('a list of strings'),
+  topic: text,
+  ownGroupOnly: flag,
+});
 
 /** The place where the replayed message was stored. It has the same message id as the dead letter. */
 export interface ReplayedLetter extends MessageQueue {
@@ -74,16 +75,19 @@ export class Replayer {
     this.#copies = copies;
   }
 
-  replay(letter: DeadLetter, changes: DeadLetterChanges, ownGroupOnly = false): Promise<ReplayedLetter> {
-    return this.#copies.serially(() => this.#replay(letter, changes, ownGroupOnly));
+  /** @param ownGroupOnly holds unless the changes say otherwise */
+  replay(letter: DeadLetter, changes: DeadLetterChanges, ownGroupOnly?: boolean): Promise<ReplayedLetter> {
+    return this.#copies.serially(() => this.#replay(letter, CHANGES.read(changes), ownGroupOnly));
   }
 
-  async #replay(letter: DeadLetter, changes: DeadLetterChanges, ownGroupOnly: boolean): Promise<ReplayedLetter> {
+  async #replay(letter: DeadLetter, changes: DeadLetterChanges, ownGroupOnly?: boolean): Promise<ReplayedLetter> {
     if (typeof letter?.origin !== 'object') throw refused('letter', 'a dead letter from list() or get()', letter);
-    this.#warnOfIgnored(changes);
     const topic = changes.topic ?? letter.origin.topic;
     if (topic === '') throw topicNotFound('(deleted since)');
-    const onlyGroup = flag.read(changes.ownGroupOnly ?? ownGroupOnly, 'ownGroupOnly') ? this.#group : null;
+
+    // The other groups of its own topic have had the message, and would do its work again.
+    const isForOwnGroup = changes.ownGroupOnly ?? ownGroupOnly ?? topic === letter.origin.topic;
+    const onlyGroup = isForOwnGroup ? this.#group : null;
     const message = replayMessage(letter, topic, changes, onlyGroup);
     checkTarget(topic);
     const stored = await this.#send(letter, topic, message);
@@ -100,15 +104,6 @@ export class Replayer {
       this.#core.warnings.warn('replay marks', () => `${cause}. \`ledgermq dlq purge ${this.#group}\` makes room`);
     }
     return stored;
-  }
-
-  /** Programs may pass a whole message as changes, so further fields are no error. */
-  #warnOfIgnored(changes: DeadLetterChanges): void {
-    if (!isPlain(changes)) return;
-    const [name] =
-      Object.entries(changes).find(([each, value]) => !CHANGES.includes(each) && value !== undefined) ?? [];
-    if (name === undefined) return;
-    this.#core.warnings.warn('replay changes', () => `a replay ignores the change ${name}${suggestion(name, CHANGES)}`);
   }
 
   /**

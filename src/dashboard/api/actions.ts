@@ -224,7 +224,7 @@ export interface Actions {
       readonly group: string;
       readonly letters: readonly DeadLetterChoice[];
       readonly changes?: DeadLetterEdits;
-      /** The other groups of the topics skip the messages. Default: false. */
+      /** The other groups of the topics skip the messages. Default: true, unless `changes` name another topic. */
       readonly ownGroupOnly?: boolean;
       /**
        * Retries the letters as `ledgermq dlq retry` does: once, for their own group, and with their keys. Not with

@@ -499,6 +499,17 @@ describe('actions', () => {
     });
   });
 
+  test.each([
+    ['orders ', true],
+    ['refunds', false],
+  ])('a dead letter of orders that is sent to "%s" is for its own group alone: %s', async (topic, isForOwnGroup) => {
+    await open('dead-letters/billing/a/101');
+    await page.getByRole('button', { name: 'Edit and replay…' }).click();
+    await page.getByRole('textbox', { name: 'Topic' }).fill(topic);
+    await page.getByRole('button', { name: 'Continue' }).click();
+    expect(await page.getByLabel('Only for this group').isChecked()).toBe(isForOwnGroup);
+  });
+
   test('a correction that is refused comes back with its text and the reason', async () => {
     host.actionAnswers.replay = {
       replayed: [],

@@ -46,11 +46,11 @@ describe('one job, with users and TLS', SLOW, () => {
         /failing .*dead letter +after 1 attempt.*no price/,
       );
 
-      await admin.deadLetters(failing).replayAll({ ownGroupOnly: true });
+      await admin.deadLetters(failing).replayAll();
       await expect
         .poll(() => admin.jobState(failing, topic, msgId), WAIT)
         .toMatchObject({ state: 'deadLetter', letter: { offset: 1 } });
-      await broker.cli('dlq', 'replay', failing, msgId, '--own-group-only', '--set-tag', 'corrected');
+      await broker.cli('dlq', 'replay', failing, msgId, '--set-tag', 'corrected');
       await expect.poll(() => admin.jobState(failing, topic, msgId), WAIT).toMatchObject({ state: 'finished' });
       await client.producer().send({ topic, body: 'x', tag: 'last' });
       await expect.poll(() => seen, WAIT).toEqual(['bad', 'last']);

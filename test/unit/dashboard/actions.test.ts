@@ -109,7 +109,7 @@ describe('dead letters', () => {
     cluster.addDeadLetter(3, 0);
     const letters = [3, 2, 1, 9].map((offset) => ({ brokerName: 'a', offset, replays: 0 }));
     const { replayed, refused } = await act<ReplayResult>({ act: 'replay', group: 'billing', letters });
-    expect(cluster.done).toEqual(['replay 1 {"ownGroupOnly":false}', 'replay 3 {"ownGroupOnly":false}']);
+    expect(cluster.done).toEqual(['replay 1 {}', 'replay 3 {}']);
     expect(replayed.map(({ offset, to }) => [offset, to.topic, to.offset])).toEqual([
       [1, 'orders', 90],
       [3, 'orders', 90],
@@ -129,7 +129,7 @@ describe('dead letters', () => {
       'only a single letter can be corrected',
     );
     await act({ act: 'replay', group: 'billing', letters: letters.slice(1), changes });
-    expect(cluster.done).toEqual([`replay 2 ${JSON.stringify({ ...changes, ownGroupOnly: false })}`]);
+    expect(cluster.done).toEqual([`replay 2 ${JSON.stringify(changes)}`]);
   });
 
   test('the preview names the groups that will receive the messages', async () => {

@@ -113,9 +113,10 @@ export type Fields = { readonly body: string; readonly topic: string; readonly t
 
 function changesOf(before: Fields, now: Fields): DeadLetterEdits {
   const body = withLineEndsOf(before.body, now.body);
+  const topic = now.topic.trim();
   return {
     ...(body === before.body ? {} : { body }),
-    ...(now.topic === before.topic ? {} : { topic: now.topic.trim() }),
+    ...(topic === before.topic ? {} : { topic }),
     ...(now.tag === before.tag ? {} : { tag: now.tag.trim() }),
     ...(now.keys === before.keys ? {} : { keys: now.keys.split('\n').filter((key) => key !== '') }),
   };

@@ -188,16 +188,17 @@ describe('replay', () => {
     expect(warned).toEqual([expect.stringContaining('a:5 was replayed, but still shows as dead')]);
   });
 
-  test('a body that is an object is sent as JSON, and a misspelt change is named', async () => {
+  test('a body that is an object is sent as JSON', async () => {
     const { deadLetters, batches, warned } = replaying();
     const letter = await deadLettersAt(DEAD_LETTERS).get(idOf(10));
     await deadLetters.replay(letter, { body: { id: 99 } });
     expect([batches, warned]).toEqual([[expect.stringContaining('{"id":99}')], []]);
-    await deadLetters.replay(letter, { key: ['k'] } as object);
-    expect(warned).toEqual(['a replay ignores the change key; did you mean keys?']);
   });
 
   test.each<[object, string]>([
+    [{ key: ['k'] }, 'key: the changes of a replay have no such field; did you mean keys?'],
+    [{ ownGroup: false }, 'ownGroup: the changes of a replay have no such field'],
+    ['a new body' as never, 'the changes of a replay must be an object'],
     [{ body: 5 }, 'body must be a string, a Uint8Array, or an object that is sent as JSON, not number 5'],
     [{ body: new Map([[1, 2]]) }, 'not a Map'],
     [{ keys: 'o-1' }, 'keys must be a list of strings'],
