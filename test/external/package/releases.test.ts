@@ -47,6 +47,7 @@ const RELEASES = [
   { name: 'level-10', changed: [] },
   { name: 'level-11', changed: [] },
   { name: 'level-12', changed: [] },
+  { name: 'level-13', changed: [] },
 ];
 /** Examples that print measurements or dates. */
 const VARYING = /answering-sooner|from-bullmq|log-collection|peak-shaving|recurring|scaling-out|webhooks/;

@@ -28,6 +28,8 @@ export const FIFTH_RELEASE: Release = { name: 'level-10', level: 10 };
 export const SIXTH_RELEASE: Release = { name: 'level-11', level: 11 };
 /** Commit c8cde8eb. */
 export const SEVENTH_RELEASE: Release = { name: 'level-12', level: 12 };
+/** Commit 5eba3c1a. */
+export const EIGHTH_RELEASE: Release = { name: 'level-13', level: 13 };
 export const RELEASES: readonly Release[] = [
   FIRST_RELEASE,
   SECOND_RELEASE,
@@ -36,6 +38,7 @@ export const RELEASES: readonly Release[] = [
   FIFTH_RELEASE,
   SIXTH_RELEASE,
   SEVENTH_RELEASE,
+  EIGHTH_RELEASE,
 ];
 
 /** An unpacked build of an earlier commit (see README.md). */

@@ -35,6 +35,15 @@ import {
 import { checkLevel10, finishLevel10, LEVEL_10_TOPIC, type Level10Ids } from './data-level-10.ts';
 import { checkLevel11, finishLevel11, LEVEL_11_TOPICS, type Level11Ids } from './data-level-11.ts';
 import { checkLevel12, expectLevel12In, finishLevel12, LEVEL_12_TOPICS, type Level12Ids } from './data-level-12.ts';
+import {
+  checkLevel13,
+  expectLevel13In,
+  expectReminded,
+  finishLevel13,
+  LEVEL_13_TOPICS,
+  type Level13Ids,
+  LONGEST_DELAY_MS,
+} from './data-level-13.ts';
 
 const idsOf = ({ name }: Release): unknown =>
   JSON.parse(readFileSync(join(import.meta.dirname, 'builds', `${name}-data.json`), 'utf8'));
@@ -153,6 +162,7 @@ async function finishAll(client: LedgerClient, release: Release): Promise<void> 
   if (level >= 10) await finishLevel10(client);
   if (level >= 11) await finishLevel11(client, idsOf(release) as Level11Ids);
   if (level >= 12) await finishLevel12(client);
+  if (level >= 13) await finishLevel13(client, idsOf(release) as Level13Ids);
 }
 
 async function checkAll(client: LedgerClient, endpoint: string, release: Release): Promise<void> {
@@ -162,6 +172,7 @@ async function checkAll(client: LedgerClient, endpoint: string, release: Release
     ...(level >= 10 ? [LEVEL_10_TOPIC] : []),
     ...(level >= 11 ? Object.values(LEVEL_11_TOPICS) : []),
     ...(level >= 12 ? Object.values(LEVEL_12_TOPICS) : []),
+    ...(level >= 13 ? Object.values(LEVEL_13_TOPICS) : []),
     ...(level >= 7 ? ['level-7'] : []),
     ...(level >= 8 ? Object.values(LEVEL_8_TOPICS) : []),
     ...(level >= 9 ? Object.values(LEVEL_9_TOPICS) : []),
@@ -174,6 +185,7 @@ async function checkAll(client: LedgerClient, endpoint: string, release: Release
   if (level >= 10) await checkLevel10(client, idsOf(release) as Level10Ids);
   if (level >= 11) await checkLevel11(client, idsOf(release) as Level11Ids);
   if (level >= 12) await checkLevel12(client, idsOf(release) as Level12Ids);
+  if (level >= 13) await checkLevel13(client, idsOf(release) as Level13Ids);
 }
 
 /**
@@ -186,7 +198,7 @@ function clockFor(release: Release): Record<string, string> {
 }
 
 /** Unpacks the release's data, and prepares a replica on the directory `name` beside it. */
-async function prepare(release: Release, name: string, more: readonly string[] = []) {
+async function prepare(release: Release, name: string, more: readonly string[] = [], env = clockFor(release)) {
   const dir = mkdtempSync(join(tmpdir(), 'ledgermq-data-'));
   unpackData(release, dir);
   const dataDir = join(dir, name);
@@ -201,7 +213,7 @@ async function prepare(release: Release, name: string, more: readonly string[] =
     port,
     dataDir,
     args,
-    env: clockFor(release),
+    env,
   });
   onTestFinished(async () => {
     await replica.end('SIGKILL', 0);
@@ -222,6 +234,7 @@ test.each(RELEASES)(
     expect(hasReusedSegment(dataDir)).toBe(release.level === 7 || release.level === 8);
     expect(hasCompressedSegment(dataDir) && !hasFirstSegment(dataDir)).toBe(release.level >= 9);
     if (release.level >= 12) await expectLevel12In(dataDir);
+    if (release.level >= 13) await expectLevel13In(dataDir, idsOf(release) as Level13Ids);
     for (const added of [0, 1]) {
       await start(replica);
       await until(
@@ -236,6 +249,22 @@ test.each(RELEASES)(
       if (added === 1) await finishAll(client, release);
       await replica.end('SIGKILL', 0);
     }
+  },
+);
+
+test.each(RELEASES.filter(({ level }) => level >= 13))(
+  'the far delays of $name end after ten years, and the cancelled ones stay cancelled',
+  async (release) => {
+    const { remindedFromMs } = idsOf(release) as Level13Ids;
+    const { replica } = await prepare(
+      release,
+      'data',
+      [],
+      shiftedClock(remindedFromMs + LONGEST_DELAY_MS - Date.now()),
+    );
+    await start(replica);
+    await using client = new LedgerClient({ endpoints: replica.endpoint });
+    await expectReminded(client);
   },
 );
 

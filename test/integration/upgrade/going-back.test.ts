@@ -9,6 +9,7 @@ import type { Meta } from '../../../src/log/metadata/meta.ts';
 import { dense, drain, texts, until } from '../e2e/test-cluster.ts';
 import {
   clientOf,
+  EIGHTH_RELEASE,
   FIFTH_RELEASE,
   FOURTH_RELEASE,
   RELEASES,
@@ -86,6 +87,7 @@ test('after a crash just behind the raise, each release of a lower level refuses
 }, 240_000);
 
 test.for([
+  { version: '0.7.0', release: EIGHTH_RELEASE },
   { version: '0.6.0', release: SEVENTH_RELEASE },
   { version: '0.5.0', release: SIXTH_RELEASE },
 ])(
@@ -109,6 +111,7 @@ test.for([
 );
 
 test.each([
+  { name: 'of 0.7.0', release: EIGHTH_RELEASE, older: null },
   { name: 'of 0.6.0', release: SEVENTH_RELEASE, older: null },
   { name: 'of 0.5.0', release: SIXTH_RELEASE, older: null },
   { name: 'of 0.4.0', release: FIFTH_RELEASE, older: null },

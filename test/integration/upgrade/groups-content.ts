@@ -5,6 +5,8 @@ export interface PinnedGroups {
   readonly shift: number;
   /** The fencing token of the last job that was finished before the seal. */
   readonly lastToken: number;
+  /** From level 13 on: the same for the stream at the lenient seal. */
+  readonly lastStreamToken?: number;
   /** The jobs of the moved queue. */
   readonly due: string;
   readonly delayed: string;
@@ -22,6 +24,9 @@ export const EVENTS = {
 /** Each key has an older job in `a`, and a newer one that was added after the topic had got a queue in `b`. */
 export const SEALED = { group: 'tracking', topic: 'parcels', ordered: 'key', consumeFromWhere: 'first' } as const;
 export const SEALED_KEYS = Array.from({ length: 8 }, (_, number) => `parcel-${number}`);
+
+/** The same for a stream, whose topic has got its queue without `--keep-order`. */
+export const LENIENT = { group: 'booking', topic: 'invoices', ordered: true, consumeFromWhere: 'first' } as const;
 
 /** It has moved from `a` to `b`. */
 export const MOVED_QUEUE = 'mails';

@@ -7,6 +7,7 @@ import { LedgerClient, type PoppedMessage } from '../../../src/index.ts';
 import { until } from '../e2e/test-cluster.ts';
 import {
   clientOf,
+  EIGHTH_RELEASE,
   FIFTH_RELEASE,
   FIRST_RELEASE,
   FOURTH_RELEASE,
@@ -179,6 +180,7 @@ test('replicas and clients of all earlier releases and of this one share all fea
   const fifth = unpackBuild(FIFTH_RELEASE, dir);
   const sixth = unpackBuild(SIXTH_RELEASE, dir);
   const seventh = unpackBuild(SEVENTH_RELEASE, dir);
+  const eighth = unpackBuild(EIGHTH_RELEASE, dir);
   await using group = await UpgradeGroup.make();
   await group.start(first.program);
   await using client = new LedgerClient({ endpoints: group.endpoints });
@@ -189,6 +191,7 @@ test('replicas and clients of all earlier releases and of this one share all fea
   await using fifthClient = new (clientOf(fifth))({ endpoints: group.endpoints });
   await using sixthClient = new (clientOf(sixth))({ endpoints: group.endpoints });
   await using seventhClient = new (clientOf(seventh))({ endpoints: group.endpoints });
+  await using eighthClient = new (clientOf(eighth))({ endpoints: group.endpoints });
   const reaches = (level: number): Promise<void> =>
     until(`every replica is at level ${level}`, async () => (await group.levels()).every((each) => each === level));
   const useAll = async (when: string, ...older: LedgerClient[]): Promise<void> => {
@@ -252,9 +255,25 @@ test('replicas and clients of all earlier releases and of this one share all fea
   await useAll('seventh-leads', seventhClient);
   await group.lead(3);
   await useAll('leads-seventh', seventhClient);
+  for (const replicaId of [1, 2]) await group.replace(replicaId, eighth.program);
+  await reaches(EIGHTH_RELEASE.level);
+  await group.lead(1);
+  await useAll('eighth-leads', eighthClient);
+  await group.lead(3);
+  await useAll('leads-eighth', eighthClient);
   for (const replicaId of [1, 2]) await group.replace(replicaId, TODAYS_PROGRAM);
   await reaches(NEWEST_FEATURE_LEVEL);
   await Promise.all([firstClient, secondClient].map((older, i) => usePriorities(client, older, `priorities-${i}`)));
   await Promise.all([secondClient, fourthClient].map((older, i) => useFairness(client, older, `fair-${i}`)));
-  await useAll('raised', firstClient, secondClient, thirdClient, fourthClient, fifthClient, sixthClient, seventhClient);
+  await useAll(
+    'raised',
+    firstClient,
+    secondClient,
+    thirdClient,
+    fourthClient,
+    fifthClient,
+    sixthClient,
+    seventhClient,
+    eighthClient,
+  );
 }, 300_000);

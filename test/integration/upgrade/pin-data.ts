@@ -15,6 +15,7 @@ import { BACKLOG_AGE_MS, hasCompressedSegment, hasFirstSegment, keepLevel9, leav
 import { keepLevel10 } from './data-level-10.ts';
 import { keepLevel11 } from './data-level-11.ts';
 import { expectLevel12In, leaveLevel12 } from './data-level-12.ts';
+import { expectLevel13In, leaveLevel13 } from './data-level-13.ts';
 
 /**
  * Usage: node test/integration/upgrade/pin-data.ts BUILD. Creates builds/BUILD-data.tar.gz: a data directory of that
@@ -64,6 +65,7 @@ const producer = client.producer({ compressType: 'none' });
 await producer.send({ topic: 'gone', body: 'deleted with its topic' });
 if (hasLevel9) await leaveBacklogs(client);
 const level12 = release.level >= 12 ? await leaveLevel12(client) : {};
+const level13 = release.level >= 13 ? await leaveLevel13(client) : null;
 if (hasLevel7) await fillLog(client, 'gone');
 if (hasLevel9) {
   await replica.end('SIGTERM', 20_000);
@@ -94,6 +96,7 @@ const kept = {
   ...level10,
   ...level11,
   ...level12,
+  ...level13,
   ...(hasLevel7 ? await keepLevel7(client) : {}),
   ...(await keepSomethingOfEverything(client)),
 };
@@ -102,6 +105,7 @@ if (hasLevel8) execFileSync(process.execPath, [pinned.program, 'archive', 'sync'
 await replica.end('SIGKILL', 0);
 if (reusesSegments && !hasReusedSegment(dataDir)) throw new Error('the log does not end in a reused segment');
 if (release.level >= 12) await expectLevel12In(dataDir);
+if (level13 !== null) await expectLevel13In(dataDir, level13);
 execFileSync('tar', [
   ...['--sort=name', '--owner=0', '--group=0', '--numeric-owner', '-C', dir],
   ...[

@@ -1,6 +1,6 @@
 /**
  * Usage: node test/integration/upgrade/pin-groups.ts BUILD. Creates builds/BUILD-groups.tar.gz: the directories of two
- * broker groups of that build after a SIGKILL, with a shift, a seal and a moved queue.
+ * broker groups of that build after a SIGKILL, with a shift, seals and a moved queue.
  */
 import { execFileSync } from 'node:child_process';
 import { cpSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
@@ -11,6 +11,7 @@ import { clientOf, RELEASES, unpackBuild } from './builds.ts';
 import {
   DELAY_MS,
   EVENTS,
+  LENIENT,
   MOVED_KEYS,
   MOVED_QUEUE,
   type PinnedGroups,
@@ -58,23 +59,45 @@ async function loseEnd(): Promise<number> {
   return (await sendEvents(EVENTS.later)) - EVENTS.kept.length;
 }
 
-/** @returns the last fencing token before the seal */
-async function seal(client: LedgerClient): Promise<number> {
-  const { topic } = SEALED;
-  const sendAll = (body: string) =>
-    client.producer().sendMany(SEALED_KEYS.map((orderingKey) => ({ topic, body, orderingKey })));
+async function createInA(client: LedgerClient, topic: string): Promise<void> {
   operate('topic', 'create', topic, '--group', 'a', '--queues', '1');
   await client.producer().send({ topic, body: 'finished', orderingKey: 'other' });
+}
+
+/** Gives the topic a queue in `b`, between two messages of each key. */
+async function growIntoB(client: LedgerClient, topic: string, ...flags: string[]): Promise<void> {
+  const sendAll = (body: string) =>
+    client.producer().sendMany(SEALED_KEYS.map((orderingKey) => ({ topic, body, orderingKey })));
+  await sendAll('older');
+  operate('topic', 'update', topic, '--group', 'b', '--queues', '1', ...flags);
+  await sendAll('newer');
+}
+
+/** @returns the last fencing token before the seal */
+async function seal(client: LedgerClient): Promise<number> {
+  await createInA(client, SEALED.topic);
 
   const worker = client.popConsumer(SEALED);
   const [first] = await worker.pop(1);
   await first?.ack();
   await worker.close();
 
-  await sendAll('older');
-  operate('topic', 'update', topic, '--group', 'b', '--queues', '1', '--keep-order');
-  await sendAll('newer');
+  await growIntoB(client, SEALED.topic, '--keep-order');
   return first?.receipt.checkpoint as number;
+}
+
+/** @returns the last fencing token before the seal */
+async function sealLeniently(client: LedgerClient): Promise<number> {
+  await createInA(client, LENIENT.topic);
+
+  const token = Promise.withResolvers<number>();
+  const consumer = client.consumer({ ...LENIENT, handler: (_, { fencingToken }) => token.resolve(fencingToken) });
+  await consumer.start();
+  await token.promise;
+  await consumer.close();
+
+  await growIntoB(client, LENIENT.topic, '--yes');
+  return await token.promise;
 }
 
 async function move(client: LedgerClient): Promise<Pick<PinnedGroups, 'due' | 'delayed' | 'finished'>> {
@@ -112,7 +135,13 @@ const shift = await loseEnd();
 await groups.start(build.program);
 await groups.untilAcquainted();
 const client = connect(groups.endpoints);
-const pinned: PinnedGroups = { shift, lastToken: await seal(client), ...(await move(client)), writtenAtMs: Date.now() };
+const pinned: PinnedGroups = {
+  shift,
+  lastToken: await seal(client),
+  ...(release.level >= 13 && { lastStreamToken: await sealLeniently(client) }),
+  ...(await move(client)),
+  writtenAtMs: Date.now(),
+};
 await beginSegments(client);
 await client.close();
 await groups.kill();

@@ -7,15 +7,11 @@ import { LedgerClient } from '../../../src/index.ts';
 import { until } from '../e2e/test-cluster.ts';
 import {
   clientOf,
-  FIFTH_RELEASE,
   FIRST_RELEASE,
-  FOURTH_RELEASE,
   type PinnedBuild,
   RELEASES,
-  SECOND_RELEASE,
-  SEVENTH_RELEASE,
+  type Release,
   SIXTH_RELEASE,
-  THIRD_RELEASE,
   TODAYS_PROGRAM,
   unpackBuild,
 } from './builds.ts';
@@ -26,37 +22,23 @@ const QUEUES = 4;
 const IDS = [1, 2, 3] as const;
 
 let dir: string;
-let first: PinnedBuild;
-let second: PinnedBuild;
-let third: PinnedBuild;
-let fourth: PinnedBuild;
-let fifth: PinnedBuild;
-let sixth: PinnedBuild;
-let seventh: PinnedBuild;
+let builds: Map<Release, PinnedBuild>;
+const buildOf = (release: Release): PinnedBuild => builds.get(release) as PinnedBuild;
 beforeAll(() => {
   dir = mkdtempSync(join(tmpdir(), 'ledgermq-builds-'));
-  first = unpackBuild(FIRST_RELEASE, dir);
-  second = unpackBuild(SECOND_RELEASE, dir);
-  third = unpackBuild(THIRD_RELEASE, dir);
-  fourth = unpackBuild(FOURTH_RELEASE, dir);
-  fifth = unpackBuild(FIFTH_RELEASE, dir);
-  sixth = unpackBuild(SIXTH_RELEASE, dir);
-  seventh = unpackBuild(SEVENTH_RELEASE, dir);
+  builds = new Map(RELEASES.map((release) => [release, unpackBuild(release, dir)]));
 });
 afterAll(() => rmSync(dir, { recursive: true, force: true, maxRetries: 5 }));
 
 /** Runs `work` under load from clients of all pinned releases and of this one, and then checks the load. */
 async function withLoad(group: UpgradeGroup, topic: string, work: (load: Load) => Promise<void>): Promise<void> {
   await using client = new LedgerClient({ endpoints: group.endpoints });
-  await using oldest = new (clientOf(first))({ endpoints: group.endpoints });
-  await using older = new (clientOf(second))({ endpoints: group.endpoints });
-  await using old = new (clientOf(third))({ endpoints: group.endpoints });
-  await using recent = new (clientOf(fourth))({ endpoints: group.endpoints });
-  await using newer = new (clientOf(fifth))({ endpoints: group.endpoints });
-  await using previous = new (clientOf(sixth))({ endpoints: group.endpoints });
-  await using latest = new (clientOf(seventh))({ endpoints: group.endpoints });
-  await (topic === 'orders' ? oldest : client).admin().createTopic(topic, { queues: QUEUES });
-  const load = new Load(topic, [client, oldest, older, old, recent, newer, previous, latest], QUEUES);
+  await using clients = new AsyncDisposableStack();
+  const older = RELEASES.map((release) =>
+    clients.use(new (clientOf(buildOf(release)))({ endpoints: group.endpoints })),
+  );
+  await (topic === 'orders' ? older[0] : client)?.admin().createTopic(topic, { queues: QUEUES });
+  const load = new Load(topic, [client, ...older], QUEUES);
   await load.start();
   await work(load);
   await load.check(client);
@@ -86,7 +68,7 @@ describe('rolling upgrade', () => {
     { timeout: 240_000 },
     async (release) => {
       await using group = await UpgradeGroup.make({ env: { LEDGERMQ_FEATURE_LEVEL_AUTO_RAISE: 'off' } });
-      const { program } = unpackBuild(release, group.dir);
+      const { program } = buildOf(release);
       await group.start(program);
       expect(await group.json('cluster', 'upgrade')).toMatchObject({ groups: [{ featureLevel: release.level }] });
       await withLoad(group, 'orders', async (load) => {
@@ -137,6 +119,7 @@ describe('rolling upgrade', () => {
 
   test('a waiting job of 0.5.0 falls asleep under its own worker, and is woken by another leader', async () => {
     await using group = await UpgradeGroup.make();
+    const sixth = buildOf(SIXTH_RELEASE);
     await group.start(sixth.program);
     await using client = new (clientOf(sixth))({ endpoints: group.endpoints, logger: false });
     for (const topic of ['parts', 'mails']) await client.admin().createTopic(topic, { queues: 1 });
@@ -159,6 +142,7 @@ describe('rolling upgrade', () => {
 
   test('the level is raised by itself once the last replica runs the new release; the first release is kept out from then on', async () => {
     await using group = await UpgradeGroup.make();
+    const first = buildOf(FIRST_RELEASE);
     await group.start(first.program);
     await until('the older release has its level', async () =>
       (await group.levels()).every((level) => level === FIRST_RELEASE.level),

@@ -12,6 +12,7 @@ import { RELEASES, shiftedClock, TODAYS_PROGRAM } from './builds.ts';
 import {
   DELAY_MS,
   EVENTS,
+  LENIENT,
   MOVED_KEYS,
   MOVED_QUEUE,
   type PinnedGroups,
@@ -23,7 +24,7 @@ import { storedState } from './stored-state.ts';
 import { TwoGroups } from './two-groups.ts';
 
 /** Both logs give the states of their snapshots, and these have what the other checks are about. */
-async function expectPinnedStates(groups: TwoGroups, { shift }: PinnedGroups): Promise<void> {
+async function expectPinnedStates(groups: TwoGroups, { shift, lastStreamToken }: PinnedGroups): Promise<void> {
   for (const { dataDir } of groups.replicas) {
     const [report] = JSON.parse((await cli(['log', 'inspect', dataDir, '--json'])).stdout).logs as [LogReport];
     expect(report).toMatchObject({ gaps: [], faults: [] });
@@ -38,6 +39,9 @@ async function expectPinnedStates(groups: TwoGroups, { shift }: PinnedGroups): P
   for (const { seals, topics } of [a, b])
     expect(seals.before(SEALED.group, topics.named(SEALED.topic)?.id as number)).toBeDefined();
   expect(b.topics.named(SEALED.topic)?.queues[0]?.messageCount).toBeGreaterThan(0);
+
+  for (const { seals, topics } of lastStreamToken === undefined ? [] : [a, b])
+    expect(seals.before(LENIENT.group, topics.named(LENIENT.topic)?.id as number)).toMatchObject({ isLenient: true });
 
   const movedId = b.topics.named(MOVED_QUEUE)?.id as number;
   expect(b.moves.lastArrival(movedId)).toBeGreaterThan(0);
@@ -84,6 +88,25 @@ async function passSeal(client: LedgerClient, { lastToken }: PinnedGroups): Prom
   expect(Math.min(...tokensOf(newer))).toBeGreaterThan(Math.max(...tokensOf(older)));
 }
 
+/** Only the seal lifts the tokens of `b` above those that the stream has had in the recovered `a`. */
+async function passLenientSeal(client: LedgerClient, lastToken: number): Promise<void> {
+  const handled: { readonly step: string; readonly brokerName: string; readonly token: number }[] = [];
+  await using consumer = client.consumer({
+    ...LENIENT,
+    handler: (message, { fencingToken }) => {
+      const step = `${message.orderingKey} ${message.text()}`;
+      handled.push({ step, brokerName: message.brokerName, token: fencingToken });
+    },
+  });
+  await consumer.start();
+  await until('the stream is handled', () => handled.length >= 2 * SEALED_KEYS.length, 30_000);
+
+  const steps = SEALED_KEYS.flatMap((key) => [`${key} older`, `${key} newer`]);
+  expect(new Set(handled.map(({ step }) => step))).toEqual(new Set(steps));
+  expect(handled.map(({ brokerName }) => brokerName)).toContain('b');
+  expect(Math.min(...handled.map(({ token }) => token))).toBeGreaterThan(lastToken);
+}
+
 async function checkMove(client: LedgerClient, pinned: PinnedGroups): Promise<void> {
   const queue = client.jobs(MOVED_QUEUE);
   for (const name of ['due', 'delayed', 'finished'] as const)
@@ -108,7 +131,7 @@ async function finishMove(client: LedgerClient, { delayed }: PinnedGroups): Prom
 }
 
 test.each(RELEASES.filter(({ level }) => level >= 12))(
-  'two broker groups of $name, killed with -9, keep their shift, their seal and their moved queue',
+  'two broker groups of $name, killed with -9, keep their shift, their seals and their moved queue',
   async ({ name }) => {
     const path = join(import.meta.dirname, 'builds', `${name}-groups`);
     const pinned = JSON.parse(readFileSync(`${path}.json`, 'utf8')) as PinnedGroups;
@@ -130,6 +153,8 @@ test.each(RELEASES.filter(({ level }) => level >= 12))(
 
     await checkShift(client, pinned);
     await checkMove(client, pinned);
+    // The strict seal would lift the tokens, too.
+    if (pinned.lastStreamToken !== undefined) await passLenientSeal(client, pinned.lastStreamToken);
     await passSeal(client, pinned);
     await finishMove(client, pinned);
   },

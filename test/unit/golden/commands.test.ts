@@ -395,6 +395,11 @@ const LEVEL_12: readonly Command[] = [
   { type: 'popWake', ...POPPED, checkpoints: [77, 79], invisibleMs: 500 },
   { type: 'featureLevelRaise', level: 12 },
 ];
+const LEVEL_13: readonly Command[] = [
+  { type: 'delayLevelSlice', level: 2, from: 5, to: 9, units: [2 ** 40, 2 ** 40, TIME_MS], slices: [0, 0, 0, 3] },
+  { type: 'timersSlice', isNear: true, units: [2 ** 41, 2 ** 40, TIME_MS], slices: [0, 1] },
+  { type: 'featureLevelRaise', level: 13 },
+];
 const SAMPLES: ReadonlyMap<number, readonly Command[]> = new Map([
   [1, LEVEL_1],
   [2, LEVEL_2],
@@ -406,6 +411,7 @@ const SAMPLES: ReadonlyMap<number, readonly Command[]> = new Map([
   [10, LEVEL_10],
   [11, LEVEL_11],
   [12, LEVEL_12],
+  [13, LEVEL_13],
 ]);
 
 describe('golden files', () => {

@@ -120,6 +120,14 @@ describe('golden files', () => {
     expect([[...read.command], read.references]).toEqual([[1, 2, 3], rows]);
   });
 
+  test('the bucket of a reference is written and read as ever', () => {
+    const origin = { originTopicId: 0, originQueueId: 0, originOffset: 0, attempts: 0 };
+    const row = { position: 2 ** 40, sizeBytes: 900, messageIndex: WHOLE_BATCH, count: 2, topicId: 7, queueId: 2 };
+    const rows = [{ ...row, ...origin, tagBloom: 0, bucket: 587_840 }];
+    const pinned = golden('delivery-13', only(encodeDelivery(Uint8Array.of(1, 2, 3), rows))).get('bytes') as Uint8Array;
+    expect(new DeliveryEntry(pinned, 4096).references).toEqual(rows);
+  });
+
   test('the reason of a dead letter is written and read as ever', () => {
     const why = { member: 'c@1', reason: 'Error: no such account' };
     const row = {

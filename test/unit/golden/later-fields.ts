@@ -1,6 +1,7 @@
 import { Op, type Requests, type Responses } from '../../../src/protocol/operations.ts';
 import { REQUESTS, RESPONSES } from '../protocol/samples.ts';
 import { LEVEL_12_FIELDS } from './later-fields-12.ts';
+import { LEVEL_13_FIELDS } from './later-fields-13.ts';
 
 /**
  * Bodies with every field that came after the first version of their operation, by the feature level whose releases say
@@ -175,4 +176,5 @@ export const LATER_FIELDS: ReadonlyMap<number, LaterFields> = new Map<number, La
     },
   ],
   [12, LEVEL_12_FIELDS],
+  [13, LEVEL_13_FIELDS],
 ]);
