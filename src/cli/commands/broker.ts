@@ -1,8 +1,8 @@
-import { readFileSync } from 'node:fs';
 import { flushCompileCache } from 'node:module';
 import { type Command, Option } from 'commander';
 import { parseConfigFile } from '../../config/file.ts';
 import { CONFIG_KEYS, ConfigError, type Configuration, defaultOf, flagOf, rangeOf, settingOf } from '../../config.ts';
+import { readBoundedFile } from '../../io/node/bounded-file.ts';
 import { localConfiguration, type NamedConfigFile } from '../../server/process/configuration.ts';
 import { CommandError, type Context, Exit } from '../context.ts';
 import { typedPath } from '../input/typed-path.ts';
@@ -98,7 +98,7 @@ export function configuration(context: Context, flags: BrokerFlags): Configurati
 function readConfigFile(given: string): NamedConfigFile {
   try {
     const path = typedPath(given);
-    return { ...parseConfigFile(path, readFileSync(path)), path };
+    return { ...parseConfigFile(path, readBoundedFile(path)), path };
   } catch (error) {
     throw new CommandError(Exit.usage, `--config: ${(error as Error).message}`);
   }

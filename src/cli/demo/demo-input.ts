@@ -1,14 +1,13 @@
-import { isUtf8 } from 'node:buffer';
 import { createReadStream, readFileSync } from 'node:fs';
 import { pathToFileURL } from 'node:url';
 import { zstdDecompressSync } from 'node:zlib';
-import { readLines } from '../input/lines.ts';
+import { bodyLines } from '../input/body-lines.ts';
 import { type DemoDataOptions, demoFile, FLIGHT_DATA, PARQUET_READER } from './demo-data.ts';
 
 /** A message of the demo: its body, and the key whose order is checked. */
 export interface DemoMessage {
   readonly key: string;
-  readonly body: string | Uint8Array;
+  readonly body: string;
 }
 
 const FLIGHTS = 200_000;
@@ -39,10 +38,10 @@ function jsonValue(_key: string, value: unknown): unknown {
 /** Reads one message from each line. @throws Error when the file is empty or has more than five million lines */
 export async function linesOf(path: string): Promise<DemoMessage[]> {
   const messages: DemoMessage[] = [];
-  for await (const line of readLines(createReadStream(path))) {
+  for await (const line of bodyLines(path, createReadStream(path))) {
     if (messages.length === MAX_FILE_LINES)
       throw new Error(`${path} has more than ${MAX_FILE_LINES} lines, the maximum`);
-    messages.push({ key: `key-${messages.length % FILE_KEYS}`, body: isUtf8(line) ? line.toString() : line });
+    messages.push({ key: `key-${messages.length % FILE_KEYS}`, body: line });
   }
   if (messages.length === 0) throw new Error(`${path} is empty; each line of the file becomes a message`);
   return messages;

@@ -1,5 +1,5 @@
-import { readFileSync, statSync } from 'node:fs';
 import type { Command } from 'commander';
+import { readBoundedFile } from '../../io/node/bounded-file.ts';
 import {
   addressProblem,
   CREDENTIAL_SOURCES,
@@ -84,8 +84,7 @@ export function openArchiveFor(
 
 function readKeyFile(path: string, maxBytes: number): Uint8Array {
   try {
-    if (statSync(path).size > maxBytes) throw new Error(`it has more than ${maxBytes} bytes`);
-    return readFileSync(path);
+    return readBoundedFile(path, maxBytes);
   } catch (error) {
     throw new StoreError(
       `the key file ${path} cannot be read (${(error as Error).message}); correct --archive-key-file`,

@@ -1,7 +1,7 @@
-import { readFileSync } from 'node:fs';
 import { type ConnectionOptions, createSecureContext, type SecureContext } from 'node:tls';
 import { isDeepStrictEqual } from 'node:util';
 import { decodePem, type NamedPem, readCertificates, readKeyPair } from '../../base/key-pair.ts';
+import { readBoundedFile } from './bounded-file.ts';
 
 /** A PEM text, or the path of a file that contains one. */
 export type PemSource = string | Uint8Array;
@@ -96,7 +96,7 @@ function readPem(name: string, source: PemSource): NamedPem {
   if (typeof source !== 'string') return { name, text: decodePem(source) };
   if (source.includes('-----BEGIN')) return { name, text: source };
   try {
-    return { name: `${name} ${source}`, text: decodePem(readFileSync(source)) };
+    return { name: `${name} ${source}`, text: decodePem(readBoundedFile(source)) };
   } catch (error) {
     throw new Error(
       `${name} ${JSON.stringify(source)} is neither a PEM text nor a file that can be read: ${(error as Error).message}`,

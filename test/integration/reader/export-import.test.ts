@@ -179,7 +179,7 @@ test('an import that continues from any earlier progress stores nothing twice', 
           .padStart(32, '0')
           .replace(/^0/, '1'),
       };
-      yield { value: parseLine(Buffer.from(JSON.stringify(line)), 0) as ImportedMessage, cursor: [n] };
+      yield { value: parseLine(JSON.stringify(line), 0) as ImportedMessage, cursor: [n] };
     }
   }
   const saves: Imported[] = [await planImport(session, 'again', false)];

@@ -106,12 +106,31 @@ test('a long input waits while 2,048 results are missing', async () => {
   expect(await typed.prints(3_000)).toHaveLength(3_000);
 });
 
+test('long lines wait while 32 MiB of them have no result', async () => {
+  const typed = new Typed();
+  for (let line = 0; line < 10; line++) typed.input.write(`${'x'.repeat(4 * 1024 * 1024)}\n`);
+  await typed.sends(9);
+  await new Promise(setImmediate);
+  expect(typed.sent).toHaveLength(9);
+});
+
+test('a bad line ends the input, after the results of the lines that were sent', async () => {
+  const typed = new Typed();
+  typed.input.write('one\n');
+  await typed.sends(1);
+  typed.input.write(Buffer.from('two\nM\xfcller\n', 'latin1'));
+  await new Promise(setImmediate);
+  typed.sent[0]?.acknowledge();
+
+  await expect(typed.done).rejects.toThrow('standard input: line 3 is not UTF-8');
+  expect(await typed.prints(1)).toEqual(['one']);
+  expect([typed.sent.length, typed.notes]).toEqual([1, ['the lines up to line 1 were sent, and no later one\n']]);
+});
+
 test.each([
   ['one\r\ntwo\n', ['one', 'two'], []],
   ['one\n\r\n\ntwo', ['one', '', '', 'two'], [/line 2 is empty/]],
-  ['one\rtwo\rthree\r', ['one\rtwo\rthree'], [/line 1 has a CR/]],
-  ['a\rb\nc\rd\n\n', ['a\rb', 'c\rd', ''], [/line 1 has a CR/, /line 3 is empty/]],
-])('%j is sent as it is, with one note for each kind of doubtful line', async (text, bodies, notes) => {
+])('%j is sent as it is, with one note for empty lines', async (text, bodies, notes) => {
   const typed = new Typed();
   typed.input.end(text);
   await typed.sends(bodies.length);

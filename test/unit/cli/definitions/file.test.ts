@@ -6,28 +6,28 @@ const parse = (text: string | Buffer): Record<string, object[]> =>
     parseDefinitions('f.json', Buffer.from(text)).map(({ kind, wanted }) => [kind.section, [...wanted.values()]]),
   );
 
-test('defaults, units and spellings are filled in, in any encoding', () => {
+test('defaults, units and spellings are filled in', () => {
   const text = `\ufeff{\r\n"topics": [{"name": "orders"}],\r\n"retentions": [{"name": "orders", "retentionMs": "2d", "maxBytes": "1GiB"}],
     "users": [{"name": "u", "permissions": [{"resource": "topic:orders", "actions": ["sub", "pub"]}]}]}`;
-  for (const bytes of [Buffer.from(text), Buffer.from(text, 'utf16le')])
-    expect(parse(bytes)).toMatchObject({
-      topics: [{ name: 'orders', perm: 'rw', messageType: 'normal' }],
-      retentions: [{ retentionMs: 172_800_000, maxBytes: 2 ** 30 }],
-      users: [
-        {
-          type: 'normal',
-          enabled: true,
-          permissions: [{ resource: 'Topic:orders', actions: ['Pub', 'Sub'], effect: 'Allow' }],
-        },
-      ],
-    });
+  expect(() => parse(Buffer.from(text, 'utf16le'))).toThrow('f.json is not UTF-8 text');
+  expect(parse(text)).toMatchObject({
+    topics: [{ name: 'orders', perm: 'rw', messageType: 'normal' }],
+    retentions: [{ retentionMs: 172_800_000, maxBytes: 2 ** 30 }],
+    users: [
+      {
+        type: 'normal',
+        enabled: true,
+        permissions: [{ resource: 'Topic:orders', actions: ['Pub', 'Sub'], effect: 'Allow' }],
+      },
+    ],
+  });
 });
 
 test.each([
   ['{\n"topics": [],\n}', 'f.json line 3'],
   ['[]', 'a JSON object is expected'],
   ['{"topic": []}', 'did you mean topics?'],
-  ['{"topics": [{"name": "a"}],\n"topics": []}', 'line 2: topics replaces the value of line 1'],
+  ['{"topics": [{"name": "a"}],\n"topics": []}', 'line 2: topics is also in line 1'],
   ['{"topics": {"orders": {}}}', 'topics must be a list of objects'],
   ['{"topics": [null]}', 'entry 1 of topics: topics must be an object'],
   ['{"topics": [{"name": "a"}, {"name": "a"}]}', 'entry 2 of topics (a): topic a is defined twice'],

@@ -61,7 +61,7 @@ describe('demo input', () => {
       expect(rows[1]).toEqual({ key: 'key-1', body: 'line 1' });
       expect(rows[FILE_KEYS]?.key).toBe('key-0');
       writeFileSync(join(dir, 'latin1'), 'caf\xe9', 'latin1');
-      expect(await linesOf(join(dir, 'latin1'))).toEqual([{ key: 'key-0', body: Buffer.from('caf\xe9', 'latin1') }]);
+      await expect(linesOf(join(dir, 'latin1'))).rejects.toThrow('line 1 is not UTF-8');
       writeFileSync(join(dir, 'empty'), '');
       await expect(linesOf(join(dir, 'empty'))).rejects.toThrow('is empty');
     } finally {

@@ -1,46 +1,57 @@
-import { Readable } from 'node:stream';
+import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { readLines } from '../../../../src/cli/input/lines.ts';
+import { type Bytes, readLines } from '../../../../src/cli/input/lines.ts';
 
-/** The lines as latin1, a character a byte. */
-async function linesOf(...chunks: string[]): Promise<string[]> {
+async function linesOf(input: Bytes, maxBytes = 1_000): Promise<string[]> {
   const lines: string[] = [];
-  for await (const line of readLines(Readable.from(chunks.map((chunk) => Buffer.from(chunk, 'latin1')))))
-    lines.push(line.toString('latin1'));
+  for await (const line of readLines(input, maxBytes)) lines.push(line);
   return lines;
 }
 
-test('command line: lines keep their bytes, whatever the encoding; only LF and CR LF end them', async () => {
-  expect(await linesOf('a\nb')).toEqual(['a', 'b']);
-  expect(await linesOf('a\r', '\n\r\n', 'b\r\n')).toEqual(['a', '', 'b']);
-  expect(await linesOf('caf\xe9 \xff\x00\n', 'a\rb\n', '{"u2028":"\xe2\x80', '\xa8"}')).toEqual([
-    'caf\xe9 \xff\x00',
-    'a\rb',
-    '{"u2028":"\xe2\x80\xa8"}',
-  ]);
-  expect(await linesOf('\xef\xbb', '\xbfa\n\xef\xbb\xbfb')).toEqual(['a', '\xef\xbb\xbfb']);
-  expect(await linesOf('')).toEqual([]);
+const anyLine = fc.string({ unit: 'binary', maxLength: 20 }).filter((line) => !/[\0\r\n]|^\uFEFF/.test(line));
+
+test('lines of UTF-8 are read exactly, wherever the blocks end', async () => {
+  const forms = fc.tuple(fc.constantFrom('', '\uFEFF'), fc.constantFrom('\n', '\r\n'), fc.nat());
+  await fc.assert(
+    fc.asyncProperty(fc.array(anyLine, { minLength: 1 }), forms, async (lines, [mark, end, cut]) => {
+      const bytes = Buffer.from(mark + lines.map((line) => line + end).join(''));
+      const at = cut % bytes.length;
+      expect(await linesOf([bytes.subarray(0, at), bytes.subarray(at)])).toEqual(lines);
+    }),
+  );
 });
 
-test('command line: a text in UTF-16 is sent as UTF-8, with a byte order mark and without', async () => {
-  const text = 'caf\u00e9 \ud83d\ude00\r\nb\n';
-  const lines = ['caf\xc3\xa9 \xf0\x9f\x98\x80', 'b'];
-  const little = Buffer.from(text, 'utf16le').toString('latin1');
-  const big = Buffer.from(text, 'utf16le').swap16().toString('latin1');
-  for (const bytes of [`\xff\xfe${little}`, little, `\xfe\xff${big}`, big]) {
-    expect(await linesOf(bytes)).toEqual(lines);
-    // A character may be cut anywhere.
-    expect(await linesOf(bytes.slice(0, 11), bytes.slice(11))).toEqual(lines);
-  }
-  expect(await linesOf('\xff', `\xfe${little}`)).toEqual(lines);
+test('the last line needs no end, and U+2028 ends none', async () => {
+  expect(await linesOf(['a\u2028b\nc'])).toEqual(['a\u2028b', 'c']);
+  expect(await linesOf([''])).toEqual([]);
 });
 
-test('command line: lines whose contents are in UTF-16 stay as they are', async () => {
-  for (const isBig of [false, true]) {
-    const lines = ['first', 'second', 'third'].map((body) => {
-      const bytes = Buffer.from(body, 'utf16le');
-      return (isBig ? bytes.swap16() : bytes).toString('latin1');
-    });
-    expect(await linesOf(`${lines.join('\n')}\n`)).toEqual(lines);
+test('no line of UTF-16 is yielded, with or without a byte order mark', async () => {
+  // Both bytes of each of these characters are ASCII.
+  const line = fc.oneof(anyLine, fc.constant('你好'));
+  await fc.assert(
+    fc.asyncProperty(line, fc.constantFrom('', '\uFEFF'), fc.boolean(), async (text, mark, isBigEndian) => {
+      const bytes = Buffer.from(`${mark}${text}\n`, 'utf16le');
+      await expect(readLines([isBigEndian ? bytes.swap16() : bytes], 1_000).next()).rejects.toThrow(/^line \d+ /);
+    }),
+  );
+});
+
+test.each([
+  ['a\nM\xfcller\n', 'line 2 is not UTF-8 text; save it as UTF-8'],
+  ['a\ncut \xc3', 'line 2 is not UTF-8'],
+  ['a\rb\rc\r', 'line 1 has a CR'],
+  ['a\r\r\n', 'line 1 has a CR'],
+  ['1234567890\r\n12345678901\n', 'line 2 has more than 10 bytes'],
+])('%j is refused: %s', async (bytes, problem) => {
+  await expect(linesOf([Buffer.from(bytes, 'latin1')], 10)).rejects.toThrow(problem);
+});
+
+test('a line without an end is refused as soon as it passes the limit', async () => {
+  let blocks = 0;
+  function* endless(): Generator<Buffer> {
+    for (;;) yield Buffer.alloc(1_000, `${++blocks}`);
   }
+  await expect(linesOf(endless(), 2_500)).rejects.toThrow('line 1 has more than 2500 bytes');
+  expect(blocks).toBe(3);
 });

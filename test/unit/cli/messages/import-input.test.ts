@@ -2,10 +2,8 @@ import { Readable } from 'node:stream';
 import { expect, test } from 'vitest';
 import { holdPipe } from '../../../../src/cli/messages/import-input.ts';
 
-test.for([
-  [6, true],
-  [3, false],
-] as const)('a pipe of 6 bytes loses none with a limit of %i', async ([maxBytes, isWhole]) => {
-  const held = await holdPipe(Readable.from(['ab', 'cd', 'ef']), maxBytes);
-  expect([held.isWhole, await Readable.from(held.bytes).toArray()]).toEqual([isWhole, ['ab', 'cd', 'ef']]);
+test('a pipe is kept up to its limit, and refused beyond it', async () => {
+  const held = (maxBytes: number) => holdPipe('standard input', Readable.from(['ab', 'cd', 'ef']), maxBytes);
+  expect(await held(6)).toEqual(['ab', 'cd', 'ef']);
+  await expect(held(5)).rejects.toThrow('more than 5 bytes, the maximum for a pipe; write it to a file');
 });

@@ -1,12 +1,10 @@
-import { Readable } from 'node:stream';
 import { describe, expect, test } from 'vitest';
-import { readLines } from '../../../../src/cli/input/lines.ts';
 import { type ImportedMessage, parseLine } from '../../../../src/cli/messages/message-line.ts';
 import { isAfter } from '../../../../src/cli/messages/progress-file.ts';
 import { QueueChoice, Round } from '../../../../src/cli/messages/rounds.ts';
 import { BatchReader } from '../../../../src/protocol/record-batch-reader.ts';
 
-const parse = (line: string | Buffer): ImportedMessage => parseLine(Buffer.from(line), 0) as ImportedMessage;
+const parse = (line: string): ImportedMessage => parseLine(line, 0) as ImportedMessage;
 
 describe('a line of an import', () => {
   test.each([
@@ -32,21 +30,12 @@ describe('a line of an import', () => {
     expect(() => parse(line)).toThrow(reason);
   });
 
-  test('bytes of another encoding are refused, not replaced', () => {
-    expect(() => parse(Buffer.from('{"body":"é"}', 'latin1'))).toThrow('not UTF-8');
-  });
-
   test('a body above the limit is refused', () => {
     expect(() => parse(`{"body":"${'x'.repeat(4 * 1024 * 1024 + 1)}"}`)).toThrow('the limit is 4194304');
   });
 
   test('both alphabets of base64 are read, with or without padding', () => {
     for (const text of ['+/8=', '-_8']) expect([...parse(`{"bodyBase64":"${text}"}`).body]).toEqual([0xfb, 0xff]);
-  });
-
-  test('input without line ends is not collected without a limit', async () => {
-    const endless = Readable.from(Array.from({ length: 5 }, () => Buffer.alloc(1_000, 'x')));
-    await expect(readLines(endless, 2_500).next()).rejects.toThrow('more than 2500 bytes');
   });
 });
 

@@ -72,7 +72,7 @@ async function working({ options }: BrokerAccess, ...passwords: string[]): Promi
 test.each([
   ['of echo', 'top secret \n'],
   ['of Windows', 'top secret \r\n'],
-  ['of PowerShell', Buffer.from('\uFEFFtop secret \r\n', 'utf16le')],
+  ['with a byte order mark', '\uFEFFtop secret \r\n'],
   ['without a line break', 'top secret '],
 ])('the administrator can log in with the password from a file %s', async (_, content) => {
   const world = new World();
@@ -92,6 +92,7 @@ test.each([
   ['that is a directory', (at: string) => mkdirSync(at), 'it is a directory; name the file in it'],
   ['without a password', (at: string) => writeFileSync(at, '\n'), 'is empty: write the secret into it'],
   ['with other characters', (at: string) => writeFileSync(at, 'Gef\u00e4hrlich'), 'printable ASCII'],
+  ['in UTF-16', (at: string) => writeFileSync(at, 'top secret', 'utf16le'), 'save it as UTF-8'],
   ['of another kind', (at: string) => writeFileSync(at, 'x'.repeat(5_000)), 'more than 4096 bytes'],
 ])('a file %s stops the start with an error that names it', async (_, make, problem) => {
   const world = new World();
