@@ -140,7 +140,6 @@ export const EVENTS = {
   'fairness ignored': 'warn',
   'worker breaks the order': 'warn',
   'waiting job blocks its key': 'warn',
-  'broadcasting strands retries': 'warn',
   'feature level raised': 'info',
   'topic reconciled': 'info',
   'restored topic deleted': 'warn',

@@ -1,6 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { expect, test, vi } from 'vitest';
-import { NO_METRICS } from '../../../src/broker/ports.ts';
+import { expect, test } from 'vitest';
 import { type GroupPort, groupsOf } from '../../../src/client/admin/every-group.ts';
 import { topicsOf } from '../../../src/client/admin/topic-admin.ts';
 import { openCore } from '../../../src/client/open-core.ts';
@@ -78,47 +77,38 @@ test.each(['run', 'skipped'])('workers are told to wait, and begin by themselves
   }),
 );
 
-test.each(['run', 'skipped'])('a change to broadcasting warns of the retries until they were %s', (way) =>
+test.each(['run', 'skipped'])('a change to broadcasting is refused until the retries were %s', (way) =>
   simulate(1, ['a'], async ({ client, sleep }) => {
-    using event = vi.spyOn(NO_METRICS, 'event');
-    const logged = () =>
-      event.mock.calls.flatMap(([name, fields]) => (name === 'broadcasting strands retries' ? [fields] : []));
-    const broadcast = async () => {
-      const members = [1, 2].map(() =>
-        client().consumer({ ...STREAM, messageModel: 'broadcasting', handler: () => {} }),
-      );
-      await Promise.all(members.map((member) => member.start()));
-      await sleep(15_000);
-      return () => Promise.all(members.map((member) => member.close()));
-    };
     const app = client();
     await sendOrders(app, 20);
     const failing = app.consumer({ ...STREAM, handler: () => 'RECONSUME_LATER' });
     await failing.start();
     await sleep(2_000);
-    await failing.close();
 
-    const stop = await broadcast();
-    const remedy = expect.stringMatching(
-      /without broadcasting.*ledgermq group lag sms.*ledgermq group skip sms --topic %RETRY%sms/,
+    // As in a deployment, the new consumer starts before the old one stops.
+    const errors: string[] = [];
+    let broadcast = 0;
+    const broadcasting = { ...STREAM, messageModel: 'broadcasting', handler: () => void broadcast++ } as const;
+    await app.consumer({ ...broadcasting, onError: (error) => void errors.push(String(error)) }).start();
+    expect(errors).toEqual([expect.stringMatching(/GROUP_MODE_CONFLICT.* uses the strategy sticky/)]);
+    await failing.close();
+    await sleep(15_000);
+    expect(errors).toContainEqual(expect.stringMatching(/GROUP_MODE_CONFLICT.*20 waiting, 0 due/));
+    expect(errors.at(-1)).toMatch(
+      /0 waiting, 20 due.*without broadcasting.*ledgermq group lag sms.*ledgermq group skip sms --topic %RETRY%sms/,
     );
-    expect(logged()).toEqual([{ group: 'sms', retries: 20, remedy }]);
-    expect(await app.admin().backlog('sms')).toMatchObject({ lag: 20 });
+    expect(broadcast).toBe(0);
 
     if (way === 'skipped') await app.admin().resetOffsets('sms', '%RETRY%sms', 'last');
-    await stop();
-    let retried = 0;
-    const consumer = app.consumer({ ...STREAM, handler: () => void retried++ });
-    await consumer.start();
-    await sleep(2_000);
-    await consumer.close();
-    expect(retried).toBe(way === 'run' ? 20 : 0);
-    expect(await app.admin().backlog('sms')).toMatchObject({ lag: 0 });
-
-    // Longer than the leader suppresses a repeated warning.
-    await sleep(700_000);
-    await broadcast();
-    expect(logged()).toHaveLength(1);
+    else {
+      let retried = 0;
+      await using consumer = app.consumer({ ...STREAM, handler: () => void retried++ });
+      await consumer.start();
+      await sleep(2_000);
+      expect(retried).toBe(20);
+    }
+    await sleep(5_000);
+    expect(broadcast).toBe(20);
   }),
 );
 
