@@ -25,6 +25,8 @@ export interface GroupSessionOptions {
    * themselves.
    */
   readonly begin: ((again: boolean) => GroupBegin) | null;
+  /** Awaited before each join. If it rejects, that counts as a refused join. */
+  readonly check?: () => Promise<unknown> | null;
 }
 
 /** Settings that all members of a group must agree on, and this member's own ones. */
@@ -151,9 +153,13 @@ export class GroupSession {
   }
 
   async #join(): Promise<void> {
-    const { group, member, topics, sessionTimeoutMs, share, retries, begin } = this.#options;
+    const { group, member, topics, sessionTimeoutMs, share, retries, begin, check } = this.#options;
     let delayMs = 0;
     try {
+      const checking = check?.() ?? null;
+      if (checking !== null) await checking;
+      if (this.#closed) return;
+
       const from = begin === null ? {} : { begin: begin(this.#placed) };
       const request = { group, member, topics, sessionTimeoutMs, ...share, retries, ...from };
       const { body } = await this.#core.askLeader(this.brokerName, Op.groupJoin, request, sessionTimeoutMs);

@@ -47,6 +47,7 @@ export function popGroups(
   let ends = 0;
   const sleep = (delayMs: number) => new Promise<void>((resolve) => clock.setTimer(delayMs, resolve));
   const askLeader = async (brokerName: string, op: number, request: PopFields) => {
+    if (op === Op.offsetFetch) return { body: { offsets: [0] } };
     asked.push(op);
     requests.push(request);
     await sleep(answerMs);
@@ -102,6 +103,7 @@ export function popGroups(
       io: { clock, random: new SeededRandom() },
       router,
       askLeader,
+      askAny: async () => ({ body: {} }),
       sleep,
       within: ClientCore.prototype.within,
       onClosed: () => {},

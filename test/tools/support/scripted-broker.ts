@@ -220,6 +220,10 @@ export class ScriptedGroup {
       connection.send(encodeResponse(Op.ping, requestId, {}));
       return;
     }
+    if (request.op === Op.popEnd) {
+      connection.send(encodeResponse(Op.popEnd, requestId, {}));
+      return;
+    }
     if (request.op === Op.route) {
       const route = this.route();
       const topics = route.topics.filter(({ topic }) => request.body.topics.includes(topic));
@@ -313,6 +317,11 @@ export class ScriptedGroup {
         connection.send(encodeResponse(Op.offsetCommit, requestId, { errors: request.body.offsets.map(() => 0) }));
         return;
       }
+      case Op.offsetFetch: {
+        const offsets = request.body.queues.map(({ queueId }) => this.committed.get(queueId) ?? -1);
+        connection.send(encodeResponse(Op.offsetFetch, requestId, { offsets }));
+        return;
+      }
       case Op.queueRange: {
         if (this.refuseRanges !== null) {
           connection.send(encodeRefusal(requestId, this.refuseRanges));
@@ -321,9 +330,9 @@ export class ScriptedGroup {
         const { queueId, timeMs } = request.body;
         const end = this.#end(queueId);
         const timeOffset = this.stored.get(queueId)?.find(({ storedMs }) => storedMs >= timeMs)?.baseOffset ?? end;
-        connection.send(
-          encodeResponse(Op.queueRange, requestId, { minOffset: this.minOffset, maxOffset: end, timeOffset }),
-        );
+        const { minOffset } = this;
+        const range = { minOffset, maxOffset: end, timeOffset, youngOffset: minOffset === 0 ? 0 : end };
+        connection.send(encodeResponse(Op.queueRange, requestId, range));
         return;
       }
       case Op.producerHeartbeat:

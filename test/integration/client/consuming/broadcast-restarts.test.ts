@@ -38,6 +38,7 @@ async function runWith(
     messageModel: 'broadcasting',
     instanceName: 'web-1',
     offsetStore: storeOf(kind, cluster),
+    consumeFromWhere: 'last',
     handler: (message) => void seen.push(message.text()),
     ...options,
   });
@@ -72,9 +73,14 @@ describe.each(['broker', 'file', 'store without hasTopic()'])(
           'old queue',
         ]);
         expect(await run(cluster)).toEqual([]);
-        const skipped = kind === 'file' ? [] : ['prices', 'stock'];
-        expect(cluster.warnings).toEqual(
-          skipped.map((topic) => expect.stringContaining(`skips the stored messages of ${topic}`)),
+      }));
+
+    test('must say where it begins', () =>
+      simulate(1, ['a'], async (cluster) => {
+        const options = { group: 'web', topic: 'prices', messageModel: 'broadcasting', instanceName: 'web-1' } as const;
+
+        expect(() => cluster.client().consumer({ ...options, offsetStore: storeOf(kind, cluster) })).toThrow(
+          /^BAD_REQUEST: consumeFromWhere is required with an offsetStore.*'first'.*'last'/,
         );
       }));
 
@@ -148,19 +154,17 @@ describe.each(['broker', 'store without hasTopic()'])(
   'a topic is created while a consumer with a %s is stopped',
   (kind) => {
     test.each([
-      [{}, [], [expect.stringMatching(/web-1 of group web .* skips the stored messages of prices.*consumeFromWhere/)]],
-      [{ consumeFromWhere: 'first' }, ['0', '1'], []],
-      [{ consumeFromWhere: 'last' }, [], []],
-    ] as const)('with %o it gets %o, and only the default warns', (start, bodies, warnings) =>
+      ['first', ['0', '1']],
+      ['last', []],
+    ] as const)('from %s it gets %o', (consumeFromWhere, bodies) =>
       simulate(1, ['a'], async (cluster) => {
-        const run = () => runWith(kind, cluster, { ...start, onError: () => {} });
+        const run = () => runWith(kind, cluster, { consumeFromWhere, onError: () => {} });
         await run();
         await cluster.client().admin().createTopic('prices', { queues: 2 });
         for (const queueId of [0, 1]) await send(cluster, String(queueId), 'a', queueId);
 
         expect(await run()).toEqual(bodies);
         expect(await run()).toEqual([]);
-        expect(cluster.warnings).toEqual(warnings);
       }),
     );
   },
