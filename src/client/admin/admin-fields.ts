@@ -1,12 +1,13 @@
 import {
   amount,
   either,
+  endInstant,
   type Field,
   flag,
-  instant,
   list,
   MAX_TIMER_MS,
   milliseconds,
+  startInstant,
   text,
   textOrNone,
   whole,
@@ -26,7 +27,7 @@ export const NAMES = list(text, 'names');
 export const TOPICS = list(TOPIC_NAME, 'names');
 
 const place = new Shape<{ readonly timeMs?: number; readonly offset?: number }>('places', {
-  timeMs: instant,
+  timeMs: startInstant,
   offset: whole(0, Number.MAX_SAFE_INTEGER),
 });
 const target: Field<ResetTarget> = {
@@ -55,8 +56,8 @@ export const MESSAGE_QUERY = new Shape<MessageQuery>(
   {
     topic: TOPIC_NAME,
     key: text,
-    fromTimeMs: instant,
-    toTimeMs: instant,
+    fromTimeMs: startInstant,
+    toTimeMs: endInstant,
     max: whole(1, Number.MAX_SAFE_INTEGER, 'messages'),
     cursor: textOrNone,
     timeoutMs: milliseconds(1),

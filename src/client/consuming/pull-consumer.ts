@@ -6,7 +6,7 @@ import { ANSWER_GRACE_MS } from '../link.ts';
 import { ReceivedBatch, type ReceivedMessage } from '../message.ts';
 import type { MessageQueue } from '../message-queue.ts';
 import { QUEUE } from '../options/consumer-fields.ts';
-import { callable, either, flag, instant, milliseconds, textOrNone, whole } from '../options/field.ts';
+import { callable, either, flag, milliseconds, startInstant, textOrNone, whole } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { queuesOf } from '../producing/selector.ts';
 import { Recipient } from '../recipient.ts';
@@ -90,7 +90,7 @@ export class PullConsumer {
    */
   async range(queue: MessageQueue, time: number | Date = 0): Promise<QueueRange> {
     const { topic, queueId, brokerName } = QUEUE.read(queue, 'queue');
-    const timeMs = instant.read(time, 'time');
+    const timeMs = startInstant.read(time, 'time');
     return (await this.#core.askLeader(brokerName, Op.queueRange, { topic, queueId, timeMs })).body;
   }
 

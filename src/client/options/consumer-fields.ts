@@ -13,12 +13,12 @@ import {
   either,
   type Field,
   flag,
-  instant,
   list,
   milliseconds,
   orEndless,
   recordOf,
   refused,
+  startInstant,
   text,
   textOrNone,
   whole,
@@ -42,7 +42,7 @@ export const QUEUE = new Shape<MessageQueue>(
   { required: ['topic', 'brokerName', 'queueId'], open: true },
 );
 
-const time = new Shape<{ readonly timeMs: number }>('times', { timeMs: instant }, { required: ['timeMs'] });
+const time = new Shape<{ readonly timeMs: number }>('times', { timeMs: startInstant }, { required: ['timeMs'] });
 /** Also accepts a Date instead of { timeMs }. */
 const from: Field<{ readonly timeMs: number }> = {
   allowed: '{ timeMs } with a Date or ms since 1970',

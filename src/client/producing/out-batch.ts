@@ -8,14 +8,16 @@ import type { BatchMessage, EncodedBatch } from '../../protocol/record-batch-enc
 import type { MessageQueue } from '../message-queue.ts';
 import type { SendTrace } from '../tracing.ts';
 import type { SendCallback, SendResult } from '../types.ts';
+import type { CopiedBody, Slab } from './body-copies.ts';
 import type { SendExpiry } from './send-expiry.ts';
 
 type Resolve = (result: SendResult) => void;
 type Reject = (error: LedgerError) => void;
 
 /** A message between send() and its outcome: the input of the encoder, and the callbacks for the result. */
-export class PendingMessage implements BatchMessage {
-  readonly body: Uint8Array;
+export class PendingMessage implements BatchMessage, CopiedBody {
+  body: Uint8Array;
+  slab: Slab | null = null;
   readonly bornTimeMs: number;
   readonly tag: string | undefined;
   readonly keys: readonly string[] | undefined;
@@ -161,14 +163,6 @@ export class OutBatch {
     for (const message of messages) part.add(message);
     part.closed = true;
     return part;
-  }
-
-  /** Two parts, in order. null if the batch cannot be split: it has one message, or is stored all or none. */
-  halves(): OutBatch[] | null {
-    const middle = this.count >>> 1;
-    return middle === 0 || this.whole
-      ? null
-      : [this.part(this.messages.slice(0, middle)), this.part(this.messages.slice(middle))];
   }
 
   add(message: PendingMessage): void {

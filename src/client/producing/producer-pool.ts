@@ -4,7 +4,6 @@ import type { ProducerOptions } from '../options.ts';
 import type { Router } from '../router.ts';
 import type { Tracing } from '../tracing.ts';
 import type { MessageQueueSelector } from '../types.ts';
-import type { Warnings } from '../warnings.ts';
 import { CallOrder, type ClientBulks } from './bulks/call-order.ts';
 import { ProducerCore } from './producer-core.ts';
 import { type ProducerSettings, producerSettings } from './producer-settings.ts';
@@ -22,7 +21,6 @@ export class ProducerPool {
   readonly #io: ClientIo;
   readonly #router: Router;
   readonly #tracing: Tracing | null;
-  readonly #warnings: Warnings | undefined;
   readonly #buffers = new BufferPool();
   readonly #bulks: ClientBulks = { weight: 0, sendings: new Set() };
   readonly #busy = new Set<ProducerCore>();
@@ -31,11 +29,10 @@ export class ProducerPool {
   #refusing: ProducerCore | null = null;
   #closed = false;
 
-  constructor(io: ClientIo, router: Router, tracing: Tracing | null = null, warnings?: Warnings) {
+  constructor(io: ClientIo, router: Router, tracing: Tracing | null = null) {
     this.#io = io;
     this.#router = router;
     this.#tracing = tracing;
-    this.#warnings = warnings;
   }
 
   /** Number of cores. It grows only with the number of producers that send at the same time. */
@@ -99,9 +96,7 @@ export class ProducerPool {
   }
 
   #made(settings: ProducerSettings): ProducerCore {
-    const core = new ProducerCore(this.#io, this.#router, settings, this.#tracing, this.#buffers);
-    core.warnings = this.#warnings;
-    return core;
+    return new ProducerCore(this.#io, this.#router, settings, this.#tracing, this.#buffers);
   }
 }
 

@@ -3,6 +3,7 @@ import { asLedgerError, LedgerError } from '../../protocol/errors.ts';
 import type { MessageQueue } from '../message-queue.ts';
 import type { Message } from '../types.ts';
 import type { GroupSender } from './group-sender.ts';
+import { withBody } from './message-copies.ts';
 import type { PendingMessage } from './out-batch.ts';
 import type { ProducerTopic } from './producer-topic.ts';
 import type { BufferShare, SendBuffer } from './send-buffer.ts';
@@ -22,6 +23,14 @@ export interface Unplaced {
 
 export function single(message: Message, pending: PendingMessage, arg?: unknown, oneWay = false): Unplaced {
   return { message, pending, whole: null, sizeBytes: pending.sizeBytes, arg, oneWay };
+}
+
+/** The selector is asked when the wait is over. By then, the caller may have reused its message for the next send. */
+function forWaiting(unplaced: Unplaced): Unplaced {
+  const { message, pending } = unplaced;
+  const { buffer, byteOffset, length } = pending.body;
+  const body = pending.isText ? message.body : Buffer.from(buffer, byteOffset, length);
+  return { ...unplaced, message: withBody(message, body) };
 }
 
 const countOf = ({ whole }: Unplaced): number => whole?.length ?? 1;
@@ -63,8 +72,10 @@ export class SendAdmission {
     const group = this.#producer.group(placed.queue.brokerName);
     if (this.#buffer.take(group.share, unplaced.sizeBytes, countOf(unplaced)))
       this.#producer.enqueue(topic, placed, group, wanted === null, unplaced);
-    else
-      this.#findCapacity(topic, wanted, wanted === null ? this.#leastLoaded(topic, group) : group, unplaced, mayWait);
+    else {
+      const first = wanted === null ? this.#leastLoaded(topic, group) : group;
+      this.#findCapacity(topic, wanted, first, forWaiting(unplaced), mayWait);
+    }
   }
 
   /** The route is known, so a broker has answered. @throws LedgerError FEATURE_LEVEL */
@@ -136,7 +147,8 @@ export class SendAdmission {
   }
 
   /** Until the route is known, the topic itself counts as the destination. @throws LedgerError BUSY */
-  awaitRoute(topic: ProducerTopic, unplaced: Unplaced): void {
+  awaitRoute(topic: ProducerTopic, given: Unplaced): void {
+    const unplaced = forWaiting(given);
     const { share } = topic;
     const hasCapacity = this.#buffer.take(share, unplaced.sizeBytes, countOf(unplaced));
     if (!hasCapacity && unplaced.oneWay) throw this.#full(share);

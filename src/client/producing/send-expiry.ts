@@ -2,23 +2,19 @@ import { LedgerError } from '../../protocol/errors.ts';
 import type { Deferral } from '../../protocol/half-delay.ts';
 import { Property } from '../../protocol/properties.ts';
 import { BatchFlag } from '../../protocol/record-batch.ts';
-import { type Field, instant, milliseconds, refused } from '../options/field.ts';
+import { endInstant, type Field, milliseconds, refused } from '../options/field.ts';
 import type { Message } from '../types.ts';
 
 export const MAX_TTL_MS = 3_650 * 86_400_000;
 export const TTL_MS: Field<number> = milliseconds(1, MAX_TTL_MS);
 /** The property has at most 15 digits. */
 const MAX_EXPIRES_AT_MS = 10 ** 15 - 1;
-/** March 1973. A smaller number is in seconds, or is a duration: the message would be skipped at once. */
-const MIN_EXPIRES_AT_MS = 10 ** 11;
 
 export const EXPIRES_AT: Field<number> = {
-  allowed: instant.allowed,
+  allowed: endInstant.allowed,
   read(value, name) {
-    const timeMs = instant.read(value, name);
-    if (timeMs < MIN_EXPIRES_AT_MS)
-      throw refused(name, `${instant.allowed} (not seconds; for a duration, use ttlMs)`, value);
-    if (timeMs > MAX_EXPIRES_AT_MS) throw refused(name, instant.allowed, value);
+    const timeMs = endInstant.read(value, name);
+    if (timeMs > MAX_EXPIRES_AT_MS) throw refused(name, endInstant.allowed, value);
     return timeMs;
   },
 };

@@ -7,7 +7,8 @@ import type { ReceivedMessage } from '../message.ts';
 import { milliseconds, withMethods } from '../options/field.ts';
 import { Shape } from '../options/shape.ts';
 import { refuseDedupKey } from '../producing/dedup.ts';
-import { checkFields, withoutObject } from '../producing/message-checks.ts';
+import { checkFields } from '../producing/message-checks.ts';
+import { copyOf } from '../producing/message-copies.ts';
 import { parseChecked } from '../typed/json-body.ts';
 import { isTypedTopic } from '../typed/typed-topic.ts';
 import type { AnyMessage, Message } from '../types.ts';
@@ -171,15 +172,14 @@ export class Requests {
  */
 function checkedRequest(given: AnyMessage): Message {
   try {
-    const message = withoutObject(given);
+    const message = copyOf(given);
     checkFields(message);
     checkSendTopicName(message.topic);
     for (const [field, reason] of Object.entries(EXCLUDED)) {
       if (message[field as keyof typeof EXCLUDED] !== undefined)
         throw new LedgerError('BAD_REQUEST', `a request cannot have ${field}: ${reason}`);
     }
-    // A copy, so that the caller may use its object for the next request.
-    return { ...message };
+    return message;
   } catch (error) {
     throw asLedgerError(error);
   }

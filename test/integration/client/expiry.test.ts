@@ -207,7 +207,7 @@ test.each<[Partial<Message>, RegExp]>([
   [{ ttlMs: '1m' as never }, /ttlMs must be .* not string "1m"/],
   [{ ttlMs: 1, expiresAt: new Date() }, /only one of ttlMs and expiresAt/],
   [{ ttlMs: 1, delayTimeLevel: 3 }, /cannot be combined with delayTimeLevel/],
-  [{ expiresAt: 1_800_000_000 }, /not seconds; for a duration, use ttlMs/],
+  [{ expiresAt: 1_800_000_000 }, /is a time in 1970: multiply seconds by 1000/],
   [{ expiresAt: new Date(Number.NaN) }, /expiresAt must be a Date/],
   [{ expiresAt: 2e12, deliverAt: 2e12 }, /later than deliverAt/],
   [{ ttl: 5 } as never, /ttlMs/],

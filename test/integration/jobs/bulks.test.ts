@@ -124,38 +124,38 @@ test('an invalid job does not stop the later parts, and close() waits for them',
     expect(await cluster.client().jobs('mails').counts()).toMatchObject({ waiting: 4_999 });
   }));
 
-test("a time in seconds is warned of, a date before 1970 is due, and BullMQ's bulk gets a hint", () =>
+test("a date before 1970 is due, and BullMQ's bulk gets a hint", () =>
   simulate(1, ['a'], async (cluster) => {
     const { mails } = await open(cluster);
     await mails.add('x', { deliverAt: new Date('1960-01-01') });
-    expect(cluster.warnings).toEqual([]);
-    await mails.add('x', { deliverAt: 1_830_618_878 });
-    expect([cluster.warnings, (await mails.counts()).waiting]).toEqual([
-      [expect.stringContaining('multiply the seconds by 1000')],
-      2,
-    ]);
+    expect(await mails.counts()).toMatchObject({ waiting: 1 });
 
     await expect(mails.addMany([{ name: 'n', data: {} }] as never)).rejects.toThrow('{ tag: name, body: data');
   }));
 
-test('options in a second argument are warned of, and the index from map() is not', () =>
+test('options in a second argument are refused, and the index from map() is not', () =>
   simulate(1, ['a'], async (cluster) => {
     const { app, mails } = await open(cluster);
     const producer = app.producer();
     const message = { topic: 'mails', body: 'x', orderingKey: 'acme' };
-    const callAll = async (second: unknown) => {
-      await Reflect.apply(mails.addMany, mails, [[{ body: 'x' }], second]);
-      await Reflect.apply(producer.sendMany, producer, [[message], second]);
-      await producer.sendBatch([message], second);
-      await producer.send(message, second);
-      Reflect.apply(producer.sendOneWay, producer, [message, second]);
+    const calls: Record<string, (second: unknown) => unknown> = {
+      addMany: (second) => Reflect.apply(mails.addMany, mails, [[{ body: 'x' }], second]),
+      sendMany: (second) => Reflect.apply(producer.sendMany, producer, [[message], second]),
+      sendOneWay: (second) => Reflect.apply(producer.sendOneWay, producer, [message, second]),
+      sendBatch: (second) => producer.sendBatch([message], second),
+      send: (second) => producer.send(message, second),
     };
-    await callAll(0);
-    expect(cluster.warnings).toEqual([]);
+    class Options {
+      delayMs = 5;
+    }
 
-    await callAll({ delayMs: 5 });
-    const calls = ['addMany', 'sendMany', 'sendBatch', 'send', 'sendOneWay'];
-    expect(cluster.warnings).toEqual(
-      calls.map((call) => expect.stringContaining(`${call}() ignores its second argument: put delayMs`)),
-    );
+    for (const [name, call] of Object.entries(calls)) {
+      await call(0);
+      for (const options of [{ delayMs: 5 }, new Options()])
+        await expect(async () => call(options)).rejects.toThrow(`${name}() takes no options: put delayMs`);
+    }
+    expect(await mails.counts()).toMatchObject({ waiting: 5 });
+
+    const selecting = app.producer({ messageQueueSelector: (queues, _, arg) => queues[(arg as { at: number }).at] });
+    expect(await selecting.send(message, { at: 1 })).toMatchObject({ queueId: 1 });
   }));

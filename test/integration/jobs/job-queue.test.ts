@@ -266,26 +266,19 @@ test('wrong arguments are refused with their remedy', () =>
     await expect(app.jobs('mials').add('x')).rejects.toMatchObject(missing);
   }));
 
-test("the third argument of BullMQ's add() is warned of", () =>
+test("the arguments of BullMQ's add(), and another topic among the fields of a job, are refused", () =>
   simulate(31, ['a'], async (cluster) => {
     const queue = (await withTopic(cluster)).jobs('mails');
     const add = queue.add.bind(queue) as (...given: unknown[]) => Promise<unknown>;
+    const ofNews = { body: 'x', topic: 'news' } as { body: string };
     await add('cleanup', {}, undefined);
-    expect(cluster.warnings).toEqual([]);
-    await add('cleanup', {}, { delay: 5 });
-    expect(cluster.warnings).toEqual([expect.stringMatching(/ignores its third argument.*add\(data, { tag: name }\)/)]);
-  }));
-
-test('a body or another topic among the options of a job is warned of', () =>
-  simulate(31, ['a'], async (cluster) => {
-    const { warnings } = cluster;
-    const queue = (await withTopic(cluster)).jobs('mails');
     await queue.addMany([{ body: 'x', topic: 'mails' } as { body: string }]);
-    expect(warnings).toEqual([]);
-    await queue.add('sms', { body: 'Hello' } as object);
-    await queue.addMany([{ body: 'x', topic: 'news' } as { body: string }]);
-    expect(warnings).toEqual([
-      expect.stringMatching(/`body`.*add\(data, { tag: name }\)/),
-      expect.stringContaining('`topic`'),
-    ]);
+
+    await expect(add('cleanup', {}, { delay: 5 })).rejects.toThrow(/no third argument.*add\(data, { tag: name/);
+    await expect(add('sms', { body: 'Hello' })).rejects.toThrow(/body: .*add\(data, { tag: name/);
+    const otherTopic = 'a job of mails cannot have the topic string "news"';
+    await expect(add('x', { topic: 'news' })).rejects.toThrow(otherTopic);
+    await expect(queue.addMany([{ body: 'x' }, ofNews])).rejects.toThrow(otherTopic);
+    await expect(queue.setSchedule('s', { everyMs: 1_000, job: ofNews })).rejects.toThrow(otherTopic);
+    expect(await queue.counts()).toMatchObject({ waiting: 2 });
   }));

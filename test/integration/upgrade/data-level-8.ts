@@ -38,8 +38,8 @@ export async function keepLevel8(client: LedgerClient): Promise<Level8Ids> {
   await admin.createTopic(ranked, { priorities: 3 });
   for (const priority of [0, 2]) await producer.send({ topic: ranked, body: `priority ${priority}`, priority });
 
-  await producer.sendBatch(
-    ['a1', 'a2', 'b1', 'a3'].map((body) => ({ topic: keyed, body, orderingKey: body.charAt(0) })),
+  await Promise.all(
+    ['a1', 'a2', 'b1', 'a3'].map((body) => producer.send({ topic: keyed, body, orderingKey: body.charAt(0) })),
   );
   const [, second] = await client.popConsumer({ ...BY_KEY, invisibleMs: LEASE_MS }).pop();
   if (second?.text() !== 'b1') throw new Error('b1 has not passed the messages that wait for their key');

@@ -79,7 +79,7 @@ async function useFeatures(client: LedgerClient, topic: string): Promise<void> {
 /** Each key keeps its order, whether the leader can order by key or not. If it cannot, the consumer says so. */
 async function useOrderByKey(client: LedgerClient, topic: string, isSupported: boolean): Promise<void> {
   await client.admin().createTopic(topic, { queues: 1 });
-  await client.producer().sendBatch(['a1', 'a2', 'b1'].map((body) => ({ topic, body, orderingKey: body.charAt(0) })));
+  await client.producer().sendMany(['a1', 'a2', 'b1'].map((body) => ({ topic, body, orderingKey: body.charAt(0) })));
   const errors: unknown[] = [];
   const onError = (error: unknown): void => void errors.push(error);
   await using consumer = client.popConsumer({

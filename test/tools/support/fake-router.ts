@@ -4,7 +4,6 @@ import { Producer } from '../../../src/client/producing/producer.ts';
 import { ProducerPool } from '../../../src/client/producing/producer-pool.ts';
 import { configuredQueues } from '../../../src/client/producing/selector.ts';
 import type { KnownTopic, Router } from '../../../src/client/router.ts';
-import { Warnings } from '../../../src/client/warnings.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import type { ManualClock } from './manual-clock.ts';
 import { SeededRandom } from './scripted-broker.ts';
@@ -52,7 +51,6 @@ export function producerTo(
   return new Producer(
     new ProducerPool({ clock, random: new SeededRandom(), net: null as never }, router as Router),
     null as never,
-    new Warnings(clock, false),
     options,
   );
 }

@@ -18,8 +18,8 @@ describe('options of a consumer', () => {
   test.each([
     [{ consumeFromWhere: 'CONSUME_FROM_FIRST_OFFSET' }, { consumeFromWhere: 'first' }],
     [{ consumeFromWhere: 'CONSUME_FROM_LAST_OFFSET' }, { consumeFromWhere: 'last' }],
-    [{ consumeFromWhere: { timeMs: new Date(5) } }, { consumeFromWhere: { timeMs: 5 } }],
-    [{ consumeFromWhere: new Date(5) }, { consumeFromWhere: { timeMs: 5 } }],
+    [{ consumeFromWhere: { timeMs: new Date(2e12) } }, { consumeFromWhere: { timeMs: 2e12 } }],
+    [{ consumeFromWhere: new Date(2e12) }, { consumeFromWhere: { timeMs: 2e12 } }],
     [{ messageModel: 'BROADCASTING' }, { broadcasting: true }],
     [{ messageModel: 'CLUSTERING' }, { broadcasting: false }],
     [

@@ -149,20 +149,25 @@ describe('sendBatch() stores its messages in one queue', () => {
   const inQueue = (queueId: number) => ({ queue: { topic: 'orders', brokerName: 'a', queueId } });
   const [ann, bob] = [{ orderingKey: 'ann' }, { orderingKey: 'bob' }];
 
-  test.each([
-    ['warns of several keys', [ann, ann, bob], ['orderingKey']],
-    ['warns of a key that the first message lacks', [{}, bob], ['orderingKey']],
-    ['warns of several queues', [inQueue(0), inQueue(1)], ['queue']],
-    ['is silent about one key', [ann, ann, {}], []],
-    ['is silent about keys in a chosen queue', [ann, bob].map((key) => ({ ...key, ...inQueue(1) })), []],
-  ])('and %s', (_title, fields, named) =>
-    scenario(async (producer, _app, { warnings }) => {
-      const results = await producer.sendBatch(fields.map((each) => ({ topic: 'orders', body: 'x', ...each })));
+  const batchOf = (fields: readonly object[]) => fields.map((each) => ({ topic: 'orders', body: 'x', ...each }));
 
-      expect(new Set(results.map(placeOf)).size).toBe(1);
-      expect(warnings).toEqual(
-        named.map((field) => expect.stringMatching(`to orders .* differ in ${field}.*use sendMany`)),
-      );
+  test.each([
+    ['one key', [ann, ann, {}]],
+    ['keys in a chosen queue', [ann, bob].map((key) => ({ ...key, ...inQueue(1) }))],
+  ])('and takes %s', (_title, fields) =>
+    scenario(async (producer) => {
+      expect(new Set((await producer.sendBatch(batchOf(fields))).map(placeOf)).size).toBe(1);
+    }),
+  );
+
+  test.each([
+    ['several keys', [ann, ann, bob], 'the orderingKey "ann" and another the orderingKey "bob"'],
+    ['a key that the first message lacks', [{}, bob], 'no orderingKey and another the orderingKey "bob"'],
+    ['several queues', [inQueue(0), inQueue(1)], 'the queue a/0 and another the queue a/1'],
+    ['a key behind a chosen queue', [inQueue(0), bob], 'the queue a/0 and another the orderingKey "bob"'],
+  ])('and refuses %s', (_title, fields, text) =>
+    scenario(async (producer) => {
+      await expect(producer.sendBatch(batchOf(fields))).rejects.toThrow(`the first has ${text}: use sendMany()`);
     }),
   );
 });

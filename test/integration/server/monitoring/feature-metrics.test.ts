@@ -126,7 +126,7 @@ describe('metrics of features', () => {
 
   test('order by key: blocked keys and their messages', async () => {
     await client.admin().createTopic('keyed', { queues: 1 });
-    await client.producer().sendBatch([...'aaabb'].map((orderingKey) => ({ topic: 'keyed', body: 'x', orderingKey })));
+    await client.producer().sendMany([...'aaabb'].map((orderingKey) => ({ topic: 'keyed', body: 'x', orderingKey })));
     await using consumer = client.popConsumer({ group: 'sync', topic: 'keyed', ordered: 'key', invisibleMs: 600_000 });
     const [failed, done] = await consumer.pop();
     await Promise.all([failed?.changeInvisibleTime(300_000), done?.ack()]);

@@ -4,44 +4,25 @@ import { ScriptedGroup } from '../../../tools/support/scripted-broker.ts';
 
 /** A body, and a function that makes it unreadable, as postMessage() with a transfer list does. */
 function transferable(): { body: Uint8Array; transfer(): void } {
-  const body = new Uint8Array(8);
+  const body = Uint8Array.from(Buffer.from('b'));
   return { body, transfer: () => void body.buffer.transfer() };
 }
 
 const outcomeOf = (sent: Promise<unknown>): Promise<string> => sent.then(() => 'stored', String);
 
 describe('input of a send that turns bad after the call', () => {
-  test('a transferred body fails alone, and the other messages of its batch are stored in order', async () => {
+  test('a body that is transferred after the call is stored, and one that was transferred before is refused', async () => {
     const group = new ScriptedGroup();
     const producer = group.client().producer();
     const { body, transfer } = transferable();
-    const outcomes = ['a', 'b', body, 'c', 'd'].map((each) => outcomeOf(producer.send({ topic: 't', body: each })));
+    const outcomes = ['a', body].map((each) => outcomeOf(producer.send({ topic: 't', body: each })));
     transfer();
+    outcomes.push(...[body, 'd'].map((each) => outcomeOf(producer.send({ topic: 't', body: each }))));
     await group.clock.run(100);
-    const refused = expect.stringMatching(/BAD_REQUEST: the message cannot be encoded .* keep its body unchanged/);
-    expect(await Promise.all(outcomes)).toEqual(['stored', 'stored', refused, 'stored', 'stored']);
-    expect([group.bodies(), producer.bufferedBytes]).toEqual([['a', 'b', 'c', 'd'], 0]);
-  });
 
-  test('a transferred body fails all of sendBatch()', async () => {
-    const group = new ScriptedGroup();
-    const producer = group.client().producer();
-    const { body, transfer } = transferable();
-    const outcome = outcomeOf(producer.sendBatch(['a', body].map((each) => ({ topic: 't', body: each }))));
-    void producer.send({ topic: 't', body: 'b' });
-    transfer();
-    await group.clock.run(100);
-    expect([await outcome, group.bodies()]).toEqual([expect.stringContaining('cannot be encoded'), ['b']]);
-  });
-
-  test('of one-way messages, only the transferred one is lost', async () => {
-    const group = new ScriptedGroup();
-    const producer = group.client().producer();
-    const { body, transfer } = transferable();
-    for (const each of ['a', body, 'b']) producer.sendOneWay({ topic: 't', body: each });
-    transfer();
-    await group.clock.run(100);
-    expect([group.bodies(), producer.bufferedBytes]).toEqual([['a', 'b'], 0]);
+    const refused = expect.stringMatching(/BAD_REQUEST: .*detached/);
+    expect(await Promise.all(outcomes)).toEqual(['stored', 'stored', refused, 'stored']);
+    expect([group.bodies(), producer.bufferedBytes]).toEqual([['a', 'b', 'd'], 0]);
   });
 
   test('a message has the keys that its list had at the call', async () => {

@@ -1,0 +1,59 @@
+/** A message is stored as it was at its call. These copies are for calls that wait before a core accepts them. */
+import { isUint8Array } from 'node:util/types';
+import { type Field, list } from '../options/field.ts';
+import { isPlain } from '../options/shape.ts';
+import type { AnyMessage, Message } from '../types.ts';
+import { MESSAGE, withoutObject } from './message-checks.ts';
+
+/** Encodes and copies a message. @throws as producer.send() */
+export function copyOf(given: AnyMessage): Message {
+  const message = withoutObject(given);
+  if (typeof message !== 'object' || message === null) return message;
+  return withBody(message, isUint8Array(message.body) ? Buffer.from(message.body) : message.body);
+}
+
+/** Copies all but the body. Values of a wrong kind stay as they are, and the producer refuses them. */
+export function withBody<Item extends { readonly body: unknown }>(message: Item, body: Item['body']): Item {
+  const copy: { -readonly [Name in keyof Message]?: unknown } = { ...message, body };
+  // A class may have getters for the fields.
+  if (!isPlain(message)) {
+    for (const name of Object.keys(MESSAGE.fields) as (keyof Message)[]) copy[name] ??= Reflect.get(message, name);
+  }
+
+  const { keys, properties, queue, deliverAt, expiresAt } = copy;
+  if (Array.isArray(keys)) copy.keys = [...keys];
+  if (isPlainObject(properties)) copy.properties = { ...properties };
+  if (isPlainObject(queue)) copy.queue = { ...queue };
+  if (deliverAt instanceof Date) copy.deliverAt = new Date(deliverAt);
+  if (expiresAt instanceof Date) copy.expiresAt = new Date(expiresAt);
+  return copy as Item;
+}
+
+/**
+ * Reads the argument of sendMany() or addMany(). Each item is copied before the next is read, because a generator may
+ * refill one buffer. Bodies that are objects are encoded only when they are sent: their JSON could fill the memory.
+ * @throws LedgerError BAD_REQUEST
+ */
+export function copiesOf<Item extends { readonly body: unknown }>(
+  items: unknown,
+  name: string,
+  item: Field<Item>,
+): readonly Item[] {
+  // One attachment for many messages is copied once.
+  const copies = new Map<Uint8Array, Buffer>();
+  const copyBytes = (bytes: Uint8Array): Buffer => {
+    const known = copies.get(bytes);
+    const copy = known?.equals(bytes) ? known : Buffer.from(bytes);
+    copies.set(bytes, copy);
+    return copy;
+  };
+
+  const read = (value: unknown, itemName: string): Item => {
+    const given = item.read(value, itemName);
+    return withBody(given, isUint8Array(given.body) ? copyBytes(given.body) : given.body);
+  };
+  return list({ allowed: item.allowed, read }, `${name}, each ${item.allowed}`).read(items, name);
+}
+
+const isPlainObject = (value: unknown): value is object =>
+  typeof value === 'object' && value !== null && isPlain(value);
