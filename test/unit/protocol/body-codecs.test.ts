@@ -4,7 +4,7 @@ import { zstdCompressSync } from 'node:zlib';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { writeU32 } from '../../../src/base/bytes.ts';
-import { type Compress, compressor, decompressBodies } from '../../../src/protocol/body-codecs.ts';
+import { compressor, decompressBodies } from '../../../src/protocol/body-codecs.ts';
 import { LedgerError } from '../../../src/protocol/errors.ts';
 import {
   BATCH_HEADER_BYTES,
@@ -22,7 +22,7 @@ import { SqlFilter } from '../../../src/protocol/sql-filter/sql-filter.ts';
 import { tagHash } from '../../../src/protocol/tag-hash.ts';
 
 const HEADER = { producerId: 7, producerEpoch: 1, firstSequence: 2, idHigh: new Uint8Array(8).fill(9), idLow: 3 };
-const compress = compressor(1) as Compress;
+const compress = compressor(1);
 
 function packed(messages: readonly BatchMessage[], headroomBytes = 0): Uint8Array {
   return encodeBatch(messages, HEADER, headroomBytes, 0, messages.length, undefined, compress).bytes;
