@@ -12,6 +12,7 @@ kind: Certificate
 metadata: { name: ledgermq-ca, namespace: ledgermq }
 spec:
   isCA: true
+  usages: [cert sign, crl sign]
   commonName: LedgerMQ CA
   secretName: ledgermq-ca
   duration: 87600h
@@ -31,6 +32,7 @@ metadata: { name: ledgermq, namespace: ledgermq }
 spec:
   secretName: ledgermq-tls
   privateKey: { algorithm: ECDSA, size: 256, rotationPolicy: Always }
+  usages: [digital signature]
   dnsNames:
     # The client service, the command line in the pods, and the replicas and the service of each broker group.
     - ledgermq

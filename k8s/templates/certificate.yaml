@@ -18,6 +18,7 @@ metadata:
 spec:
   secretName: {{ $name }}-tls
   privateKey: { algorithm: ECDSA, size: 256, rotationPolicy: Always }
+  usages: [digital signature]
   dnsNames: {{ concat $names .dnsNames | toJson }}
   issuerRef: {{ toJson .issuerRef }}
 {{- end }}

@@ -1,9 +1,19 @@
-import { generateKeyPairSync, type KeyObject } from 'node:crypto';
+import { createHash, createPublicKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { isIPv4 } from 'node:net';
 import { createCertificate, der, sequence, Tag } from '../../../src/base/certificate.ts';
 
-const SUBJECT_ALT_NAME = [0x55, 0x1d, 17];
-const BASIC_CONSTRAINTS = [0x55, 0x1d, 19];
+/** The last number of each extension's id, 2.5.29.N. */
+const Extension = {
+  subjectKeyId: 14,
+  keyUsage: 15,
+  subjectAltName: 17,
+  basicConstraints: 19,
+  authorityKeyId: 35,
+} as const;
+/** Values of keyUsage: the count of unused bits, and the bits. */
+const SIGNS_CERTIFICATES = [2, 0x04];
+const SIGNS_HANDSHAKES = [7, 0x80];
+const TRUE = der(Tag.boolean, [0xff]);
 const DAY_MS = 86_400_000;
 
 export interface CertificateOptions {
@@ -75,15 +85,14 @@ interface Contents extends CertificateOptions {
 
 let serial = 0;
 
+/** Strict clients, such as Python from 3.13 on, demand the key's usage and the ids of both keys. */
 function certificate({ isCa, names = [], ...contents }: Contents): string {
-  const constraints = sequence(der(Tag.boolean, [0xff]));
   const extensions = [
-    ...(isCa
-      ? [sequence(der(Tag.objectId, BASIC_CONSTRAINTS), der(Tag.boolean, [0xff]), der(Tag.octetString, constraints))]
-      : []),
-    ...(names.length === 0
-      ? []
-      : [sequence(der(Tag.objectId, SUBJECT_ALT_NAME), der(Tag.octetString, sequence(...names.map(nameOf))))]),
+    extension(Extension.keyUsage, der(Tag.bitString, isCa ? SIGNS_CERTIFICATES : SIGNS_HANDSHAKES), TRUE),
+    extension(Extension.subjectKeyId, der(Tag.octetString, idOf(contents.publicKey))),
+    extension(Extension.authorityKeyId, sequence(der(0x80, idOf(createPublicKey(contents.issuerKey))))),
+    ...(isCa ? [extension(Extension.basicConstraints, sequence(TRUE), TRUE)] : []),
+    ...(names.length === 0 ? [] : [extension(Extension.subjectAltName, sequence(...names.map(nameOf)))]),
   ];
   const now = Date.now();
   return createCertificate({
@@ -94,6 +103,14 @@ function certificate({ isCa, names = [], ...contents }: Contents): string {
     extensions,
   });
 }
+
+const extension = (id: number, value: Buffer, critical: Uint8Array = new Uint8Array()): Buffer =>
+  sequence(der(Tag.objectId, [0x55, 0x1d, id]), critical, der(Tag.octetString, value));
+
+const idOf = (key: KeyObject): Buffer =>
+  createHash('sha1')
+    .update(key.export({ type: 'spki', format: 'der' }))
+    .digest();
 
 const pem = (key: KeyObject): string => key.export({ type: 'pkcs8', format: 'pem' }) as string;
 

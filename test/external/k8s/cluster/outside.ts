@@ -57,7 +57,7 @@ export function clientsOutside(site: Site): void {
   site.scenario('clients use an ingress with TLS and a path', async () => {
     await site.run(`
       openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=ingress -keyout mq.key -out mq.crt \\
-        -addext subjectAltName=DNS:${INGRESS_HOST}
+        -addext subjectAltName=DNS:${INGRESS_HOST} -addext keyUsage=critical,keyCertSign,digitalSignature
       kubectl -n ledgermq create secret tls mq-tls --cert mq.crt --key mq.key`);
     await site.run(runbook('kubernetes.md', 'An ingress')(0).replace('mq.example.com', INGRESS_HOST));
     await expectServes(site, 'ingress', {
