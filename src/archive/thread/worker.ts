@@ -7,11 +7,13 @@ import { SealedStore } from '../sealed-store.ts';
 import { type Answer, type Call, movable, type ThreadData } from './thread-store.ts';
 
 const { address, keys } = workerData as ThreadData;
-const store = new SealedStore(openStore(address, process.env), keys, new NodeRandom());
+// A rejection ends the thread, which fails its calls with the reason.
+const opened = openStore(address, process.env).then((inner) => new SealedStore(inner, keys, new NodeRandom()));
 const broker = parentPort as MessagePort;
 
 broker.on('message', async (call: Call & { readonly id: number }) => {
   const { id } = call;
+  const store = await opened;
   try {
     const result = await ('bytes' in call
       ? store[call.method](call.name, call.bytes)

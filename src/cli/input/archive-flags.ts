@@ -18,6 +18,9 @@ export interface ArchiveFlags {
   readonly archiveKeyFile?: string | undefined;
 }
 
+/** A command would lose hours of work, so it waits about two minutes for a store that fails. */
+const PATIENT_RETRY_MS = [100, 500, 1_000, 2_000, 4_000, 8_000, 15_000, 30_000, 30_000, 30_000];
+
 export function withArchiveFlags(command: Command): Command {
   return command
     .option('--archive-key-file <file>', 'keys of the archive (default: none, for one that is not encrypted)')
@@ -45,7 +48,6 @@ export async function openArchive(
   const { MAX_KEY_FILE_BYTES, NO_KEY, NO_KEYS, parseKeys } = await import('../../archive/keys.ts');
   const { SealedStore } = await import('../../archive/sealed-store.ts');
   const { openStore } = await import('../../io/node/open-store.ts');
-  const { PATIENT_RETRY_MS } = await import('../../io/node/s3/s3-store.ts');
   const { NodeRandom } = await import('../../io/node/random.ts');
   const address: StoreAddress = {
     url,
@@ -65,7 +67,7 @@ export async function openArchive(
   const keys =
     keyFile === NO_KEY ? NO_KEYS : parseKeys(readKeyFile(keyFile, MAX_KEY_FILE_BYTES), `the key file ${keyFile}`);
   return new SealedStore(
-    openStore(address, env, { pausesMs: PATIENT_RETRY_MS, onPause: onRetry }),
+    await openStore(address, env, { pausesMs: PATIENT_RETRY_MS, onPause: onRetry }),
     keys,
     new NodeRandom(),
   );

@@ -24,9 +24,14 @@ export async function bundlePage(): Promise<PageBundle> {
   const { output } = await bundle.generate({ format: 'iife', minify: true, comments: false });
   await bundle.close();
   const [{ code, moduleIds }] = output;
-  const packages = new Set(moduleIds.flatMap((id) => PACKAGE_DIRECTORY.exec(id)?.[0] ?? []));
-  const licences = [...packages].sort().map(licenceOf).join('\n');
+  const licences = licencesOf(moduleIds);
   return { code: `/*!\n${licences}*/\n${code}`, licences };
+}
+
+/** The licence of each library that has one of these modules, as sections of Markdown. */
+export function licencesOf(moduleIds: readonly string[]): string {
+  const packages = new Set(moduleIds.flatMap((id) => PACKAGE_DIRECTORY.exec(id)?.[0] ?? []));
+  return [...packages].sort().map(licenceOf).join('\n');
 }
 
 function licenceOf(directory: string): string {

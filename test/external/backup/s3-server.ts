@@ -1,14 +1,24 @@
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, openSync, readFileSync, writeFileSync } from 'node:fs';
+import { Agent } from 'node:http';
 import { join } from 'node:path';
+import { CreateBucketCommand, S3Client } from '@aws-sdk/client-s3';
 import { freeBasePort } from '../../../src/cli/local/local-ports.ts';
 import { S3Store } from '../../../src/io/node/s3/s3-store.ts';
+import { sdkSettings } from '../../../src/io/node/s3/sdk.ts';
 import { until } from '../../integration/e2e/test-cluster.ts';
 
 const BUCKET = 'backups';
 const KEYS = { accessKey: 'test-key', secretKey: 'test-secret' };
 const PORT_FLAGS = ['master', 'volume', 'filer', 's3'].flatMap((part) => [`${part}.port`, `${part}.port.grpc`]);
+
+async function createBucket(endpoint: string): Promise<void> {
+  const connection = { url: new URL(endpoint), agent: new Agent(), maxBytes: 64 * 1024, timeoutMs: 30_000 };
+  const credentials = { accessKeyId: KEYS.accessKey, secretAccessKey: KEYS.secretKey };
+  const client = new S3Client({ ...sdkSettings('us-east-1', connection), credentials, forcePathStyle: true });
+  await client.send(new CreateBucketCommand({ Bucket: BUCKET }));
+}
 
 /** SeaweedFS with one bucket. It checks signatures. */
 export class S3Server {
@@ -60,9 +70,8 @@ export class S3Server {
     const child = spawn(weed, args, { cwd: dir, stdio: ['ignore', output, output] });
     const server = new S3Server(`http://${host}:${portOf('s3.port')}`, `file:${credentials}`, child);
     const store = server.store('');
-    // Writing the empty name creates the bucket.
     const works = (): Promise<boolean> =>
-      Promise.allSettled([store.put('', new Uint8Array(0))])
+      Promise.allSettled([createBucket(server.endpoint)])
         .then(() => store.put('ready', new Uint8Array(10_000)))
         .then(
           () => true,

@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
@@ -8,9 +9,9 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { openArchive } from '../../../src/cli/input/archive-flags.ts';
 import { resolveConfig } from '../../../src/config.ts';
 import { DirectoryStore } from '../../../src/io/node/directory-store.ts';
+import { httpCall } from '../../../src/io/node/http-call.ts';
 import { CredentialSource } from '../../../src/io/node/s3/credentials.ts';
 import { bucketUrl, containerUrl, type Environment, proxyVariable } from '../../../src/io/node/s3/endpoints.ts';
-import { httpCall } from '../../../src/io/node/s3/http-call.ts';
 import { S3Store } from '../../../src/io/node/s3/s3-store.ts';
 import { tempDisk } from '../../tools/support/temp-disk.ts';
 
@@ -41,6 +42,14 @@ const KEYS = { AWS_ACCESS_KEY_ID: 'id', AWS_SECRET_ACCESS_KEY: 'secret' };
 const TEMPORARY = { accessKeyId: 'id', secretAccessKey: 'secret', sessionToken: 'token' };
 const asJson = (id = 'id'): string =>
   JSON.stringify({ AccessKeyId: id, SecretAccessKey: 'secret', Token: 'token', Expiration: '2200-01-01T00:00:00Z' });
+const ASSUMED_ROLE = `<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>
+  <AccessKeyId>id</AccessKeyId><SecretAccessKey>secret</SecretAccessKey><SessionToken>token</SessionToken>
+  <Expiration>2200-01-01T00:00:00Z</Expiration>
+</Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`;
+const refusal = (code: string, message = ''): string =>
+  `<Error><Code>${code}</Code>${message && `<Message>${message}</Message>`}</Error>`;
+const page = (inner: string): string => `<ListBucketResult><Prefix>a&amp;b/f/</Prefix>${inner}</ListBucketResult>`;
+const withoutQuery = (url = ''): string => url.replace(/\?.*/, '');
 const s3At = (endpoint: string, credentials = 'env', env: Environment = KEYS): S3Store =>
   new S3Store({ url: 's3://bucket/a&b', endpoint, region: '', credentials }, env);
 
@@ -70,9 +79,8 @@ describe('a directory as a store', () => {
 
 describe('S3', () => {
   test('a listing follows its pages', async () => {
-    const page = (inner: string): string => `<ListBucketResult><Prefix>a&amp;b/f/</Prefix>${inner}</ListBucketResult>`;
     const endpoint = await serve(({ url = '' }) =>
-      url.endsWith('&continuation-token=x%2F%3D')
+      url.includes('continuation-token=x%2F%3D')
         ? [
             200,
             page('<IsTruncated>false</IsTruncated><CommonPrefixes><Prefix>a&#38;b/f/folder/</Prefix></CommonPrefixes>'),
@@ -80,40 +88,125 @@ describe('S3', () => {
         : [
             200,
             page(
-              '<IsTruncated>true</IsTruncated><NextContinuationToken>x/=</NextContinuationToken><Key>a&amp;b/f/object</Key>',
+              '<IsTruncated>true</IsTruncated><NextContinuationToken>x/=</NextContinuationToken><Contents><Key>a&amp;b/f/object</Key></Contents>',
             ),
           ],
     );
     expect(await s3At(endpoint).list('f')).toEqual(['folder', 'object']);
   });
 
+  test.for(['', '<NextContinuationToken/>', '<NextContinuationToken>same</NextContinuationToken>'])(
+    'a cut listing that cannot be continued is an error: %j',
+    async (token) => {
+      const endpoint = await serve(() => [200, page(`<IsTruncated>true</IsTruncated>${token}`)]);
+      await expect(s3At(endpoint).list('f')).rejects.toThrow('the listing is cut, and has no token for its next page');
+    },
+  );
+
   test('a server that is not S3 does not look like an empty archive', async () => {
-    await expect(s3At(await serve(() => [200, '<html></html>'])).list('')).rejects.toThrow(
-      'the answer is not that of S3',
-    );
+    for (const answer of ['<html></html>', '', 'It works', '<ListBucketResult><IsTruncated>false</IsTruncated>'])
+      await expect(s3At(await serve(() => [200, answer])).list('')).rejects.toThrow('the answer is not that of S3');
     await expect(s3At(await serve(() => [404, 'not found'])).get('x')).rejects.toThrow('answers 404');
   });
 
   test("a refusal has the server's own words", async () => {
-    const endpoint = await serve(() => [
-      403,
-      '<Code>AccessDenied</Code><Message>not authorized for kms:Decrypt</Message>',
-    ]);
+    const endpoint = await serve(() => [403, refusal('AccessDenied', 'not authorized for kms:Decrypt')]);
     await expect(s3At(endpoint).get('x')).rejects.toThrow('403 AccessDenied "not authorized for kms:Decrypt"; check');
     await expect(s3At(await serve(() => [413, '<h1>Too\nlarge</h1>'])).get('x')).rejects.toThrow('413 "Too large"');
+    await expect(s3At(await serve(() => [400, 'No <b>such'])).get('x')).rejects.toThrow('400 "No such"; check the');
   });
 
   test('a server without conditional writes is called unfit for a standby', async () => {
-    const store = s3At(await serve(() => [501, '<Code>NotImplemented</Code>']));
+    const store = s3At(await serve(() => [501, refusal('NotImplemented')]));
     await expect(store.create('x', new Uint8Array(1))).rejects.toThrow(
       '501 NotImplemented; it lacks conditional writes',
     );
     await expect(store.put('x', new Uint8Array(1))).rejects.toThrow(/501 NotImplemented$/);
   });
 
+  test('an upload is one plain request with its MD5, and no request asks for a newer checksum', async () => {
+    const seen: { readonly headers: IncomingMessage['headers']; readonly body: string }[] = [];
+    const store = s3At(
+      await serve(({ headers }, body) => {
+        seen.push({ headers, body });
+        return [200, ''];
+      }),
+    );
+    const body = 'x'.repeat(3 * 2 ** 20);
+
+    await store.put('x', Buffer.from(body));
+    await store.get('x');
+
+    const md5 = createHash('md5').update(body).digest('base64');
+    expect(seen[0]?.headers).toMatchObject({ 'content-md5': md5, 'content-length': String(body.length) });
+    expect(seen[0]?.body === body).toBe(true);
+    const names = seen.flatMap(({ headers }) => Object.keys(headers));
+    expect(names.filter((name) => /checksum|trailer|encoding|expect|security-token/.test(name))).toEqual([]);
+  });
+
+  test.for<[number, string]>([
+    [500, 'InternalError'],
+    [503, 'SlowDown'],
+    [409, 'ConditionalRequestConflict'],
+    [403, 'RequestTimeTooSkewed'],
+    [400, 'ExpiredToken'],
+    [301, 'PermanentRedirect'],
+  ])('the SDK does not repeat a conditional write after %i %s', async ([status, code]) => {
+    const conditions: unknown[] = [];
+    const endpoint = await serve(({ headers }) => {
+      conditions.push(headers['if-none-match']);
+      return [status, refusal(code)];
+    });
+    const store = new S3Store({ url: 's3://bucket', endpoint, region: '', credentials: 'env' }, KEYS, { pausesMs: [] });
+
+    await expect(store.create('x', new Uint8Array(1))).rejects.toThrow(new RegExp(`answers ${status} ${code}(;|$)`));
+    expect(conditions).toEqual(['*']);
+  });
+
+  test('a name that is taken and an object that is missing are results, and a missing bucket is not', async () => {
+    const store = s3At(await serve(({ method }) => (method === 'PUT' ? [412, ''] : [404, refusal('NoSuchKey')])));
+    expect(await store.create('x', new Uint8Array(1))).toBe(false);
+    expect(await store.get('x')).toBeNull();
+    await store.delete('x');
+    await expect(store.put('x', new Uint8Array(1))).rejects.toThrow('answers 412');
+    await expect(s3At(await serve(() => [404, refusal('NoSuchBucket')])).get('x')).rejects.toThrow('create the bucket');
+  });
+
+  test("the SDK takes nothing from the process's environment, from AWS's files or from a metadata service", async () => {
+    let strays = 0;
+    const stray = await serve(() => [404, String(++strays)]);
+    const ambient = {
+      AWS_EC2_METADATA_SERVICE_ENDPOINT: stray,
+      AWS_CONTAINER_CREDENTIALS_FULL_URI: stray,
+      AWS_ENDPOINT_URL: stray,
+      AWS_DEFAULTS_MODE: 'auto',
+      AWS_USE_FIPS_ENDPOINT: 'true',
+      AWS_USE_DUALSTACK_ENDPOINT: 'true',
+      AWS_REQUEST_CHECKSUM_CALCULATION: 'wrong',
+      AWS_CONFIG_FILE: file('[default]\nregion = eu-west-1\nmax_attempts = wrong\ns3_use_arn_region = wrong\n'),
+      AWS_SHARED_CREDENTIALS_FILE: file('[default]\naws_access_key_id = other\naws_secret_access_key = other\n'),
+    };
+    for (const [name, value] of Object.entries(ambient)) vi.stubEnv(name, value);
+    onTestFinished(() => void vi.unstubAllEnvs());
+    const endpoint = await serve(({ headers }) => [200, String(headers.authorization)]);
+    const role = {
+      AWS_ENDPOINT_URL_STS: await serve(() => [200, ASSUMED_ROLE]),
+      AWS_ROLE_ARN: 'role',
+      AWS_WEB_IDENTITY_TOKEN_FILE: file('jwt'),
+    };
+
+    for (const store of [s3At(endpoint), s3At(endpoint, 'web-identity', role)]) {
+      await store.put('x', new Uint8Array(1));
+      expect(String(await store.get('x'))).toMatch(/Credential=id\/\d+\/us-east-1\/s3\//);
+    }
+    const address = { url: 's3://bucket', endpoint, region: '', credentials: 'env' };
+    await expect(new S3Store(address, {}, { pausesMs: [] }).get('x')).rejects.toThrow('no credentials from env');
+    expect(strays).toBe(0);
+  });
+
   test('a command outlasts SlowDown, and close() ends its pause', async () => {
     let calls = 0;
-    const endpoint = await serve(() => (++calls === 4 ? [200, 'data'] : [503, '<Code>SlowDown</Code>']));
+    const endpoint = await serve(() => (++calls === 4 ? [200, 'data'] : [503, refusal('SlowDown')]));
     const address = { url: 's3://bucket', endpoint, region: '', credentials: 'env' };
     const archive = await openArchive(address.url, { archiveEndpoint: endpoint }, KEYS);
     expect(String(await archive.get('x.json'))).toBe('data');
@@ -139,7 +232,10 @@ describe('S3', () => {
   });
 
   test('the proxy of the environment is used, except for NO_PROXY and for the credentials of a container', async () => {
-    const [endpoint, proxy] = [await serve(() => [200, 'direct']), await serve(({ url }) => [200, `proxied ${url}`])];
+    const [endpoint, proxy] = [
+      await serve(() => [200, 'direct']),
+      await serve(({ url }) => [200, `proxied ${withoutQuery(url)}`]),
+    ];
     const env = {
       HTTP_PROXY: new URL(proxy).host,
       AWS_CONTAINER_CREDENTIALS_FULL_URI: await serve(() => [200, asJson()]),
@@ -181,7 +277,7 @@ describe('S3', () => {
   });
 
   test('requests go to AWS_ENDPOINT_URL, and a bucket in the host name is not in the path', async () => {
-    const origin = await serve(({ headers, url }) => [200, `http://${headers.host}${url}`]);
+    const origin = await serve(({ headers, url }) => [200, `http://${headers.host}${withoutQuery(url)}`]);
     // The name of this bucket completes the server's address.
     const get = async (endpoint: string, env: Environment): Promise<string> => {
       expect(new URL(bucketUrl('127', endpoint, 'us-east-1', env)).origin).toBe(origin);
@@ -217,7 +313,7 @@ describe('S3', () => {
     const env = { AWS_CONTAINER_CREDENTIALS_FULL_URI: await serve(() => [200, asJson(`id${++issued}`)]) };
     const endpoint = await serve(({ headers }) =>
       headers.authorization?.includes('Credential=id1/')
-        ? [400, '<Code>ExpiredToken</Code>']
+        ? [400, refusal('ExpiredToken')]
         : [200, String(headers['x-amz-security-token'])],
     );
     const store = s3At(endpoint, 'container', env);
@@ -237,15 +333,14 @@ describe('sources of credentials', () => {
   });
 
   test('web-identity exchanges the token of a file', async () => {
-    const answer =
-      '<AccessKeyId>id</AccessKeyId><SecretAccessKey>secret</SecretAccessKey><SessionToken>token</SessionToken>';
+    const refused = `<ErrorResponse>${refusal('InvalidIdentityToken', 'no')}</ErrorResponse>`;
     const sts = await serve((_, body) =>
-      new URLSearchParams(body).get('WebIdentityToken') === 'jwt' ? [200, answer] : [400, '<Message>no</Message>'],
+      new URLSearchParams(body).get('WebIdentityToken') === 'jwt' ? [200, ASSUMED_ROLE] : [400, refused],
     );
     const env = { AWS_ENDPOINT_URL_STS: sts, AWS_ROLE_ARN: 'role', AWS_WEB_IDENTITY_TOKEN_FILE: file('jwt\n') };
     expect(await from('web-identity', env)).toMatchObject(TEMPORARY);
     await expect(from('web-identity', { ...env, AWS_WEB_IDENTITY_TOKEN_FILE: file('x') })).rejects.toThrow(
-      `${sts} answers 400: no`,
+      `${sts} answers 400 InvalidIdentityToken "no"`,
     );
   });
 

@@ -1,6 +1,8 @@
+import { AssumeRoleWithWebIdentityCommand, STSClient } from '@aws-sdk/client-sts';
+import { type HttpCall, httpCall } from '../http-call.ts';
 import { readSecretFile } from '../secret-file.ts';
 import { agentFor, containerUrl, type Environment, stsUrl } from './endpoints.ts';
-import { type HttpCall, httpCall, xmlTexts } from './http-call.ts';
+import { inWords, refusalOf, sdkSettings } from './sdk.ts';
 
 export interface Credentials {
   readonly accessKeyId: string;
@@ -17,10 +19,11 @@ interface Fetched extends Credentials {
 const RENEW_BEFORE_MS = 5 * 60_000;
 /** A file is read again after this time, so that its keys can be replaced. No source is asked more often. */
 const MIN_KEEP_MS = 10_000;
+const LIMITS = { maxBytes: 64 * 1024, timeoutMs: 10_000 };
 
 /**
  * Credentials from exactly one source. No other is tried. `container` and `instance` ask a service only if the
- * environment points to it, and never through a proxy.
+ * environment points to it, and never through a proxy. The SDK's providers for these two would choose an address.
  */
 export class CredentialSource {
   readonly #fetch: () => Promise<Fetched>;
@@ -99,29 +102,28 @@ function fromFile(text: string, profile: string): Fetched {
 }
 
 async function fromWebIdentity(region: string, env: Environment): Promise<Fetched> {
-  const form = new URLSearchParams({
-    Action: 'AssumeRoleWithWebIdentity',
-    Version: '2011-06-15',
+  const command = new AssumeRoleWithWebIdentityCommand({
     RoleArn: variable(env, 'AWS_ROLE_ARN'),
     RoleSessionName: env['AWS_ROLE_SESSION_NAME'] ?? 'ledgermq',
     WebIdentityToken: readSecretFile(variable(env, 'AWS_WEB_IDENTITY_TOKEN_FILE')),
   });
   const url = stsUrl(region, env);
   const agent = agentFor(url, env);
-  const xml = await ask({
-    method: 'POST',
-    url,
-    agent,
-    headers: { 'content-type': 'application/x-www-form-urlencoded' },
-    body: Buffer.from(form.toString()),
-  }).finally(() => agent.destroy());
-  const field = (name: string): string => xmlTexts(xml, name)[0] ?? '';
-  return {
-    accessKeyId: field('AccessKeyId'),
-    secretAccessKey: field('SecretAccessKey'),
-    sessionToken: field('SessionToken'),
-    expiration: field('Expiration'),
-  };
+
+  try {
+    const { Credentials: issued } = await new STSClient(sdkSettings(region, { url, agent, ...LIMITS })).send(command);
+    return {
+      accessKeyId: issued?.AccessKeyId ?? '',
+      secretAccessKey: issued?.SecretAccessKey ?? '',
+      sessionToken: issued?.SessionToken,
+      expiration: issued?.Expiration?.toISOString(),
+    };
+  } catch (error) {
+    const refusal = refusalOf(error as Error);
+    throw refusal === null ? unreachable(url, error as Error) : new Error(`${url.origin} answers ${inWords(refusal)}`);
+  } finally {
+    agent.destroy();
+  }
 }
 
 async function fromContainer(env: Environment): Promise<Fetched> {
@@ -154,15 +156,15 @@ function fromJson(json: string): Fetched {
 }
 
 async function ask(call: Omit<HttpCall, 'maxBytes' | 'timeoutMs'>): Promise<string> {
-  const { status, body } = await httpCall({ ...call, maxBytes: 64 * 1024, timeoutMs: 10_000 }).catch(
-    (error: NodeJS.ErrnoException) => {
-      // The caller's message names only the store, which may well be reachable.
-      const remedy = 'check that firewalls and network policies admit this address';
-      throw new Error(`cannot ask ${call.url.origin}: ${error.message || error.code}; ${remedy}`, { cause: error });
-    },
-  );
-  const text = body.toString();
-  if (status !== 200)
-    throw new Error(`${call.url.origin} answers ${[status, ...xmlTexts(text, 'Message')].join(': ')}`);
-  return text;
+  const { status, body } = await httpCall({ ...call, ...LIMITS }).catch((error: Error) => {
+    throw unreachable(call.url, error);
+  });
+  if (status !== 200) throw new Error(`${call.url.origin} answers ${status}`);
+  return body.toString();
+}
+
+/** The caller's message names only the store, which may well be reachable. */
+function unreachable(url: URL, cause: NodeJS.ErrnoException): Error {
+  const remedy = 'check that firewalls and network policies admit this address';
+  return new Error(`cannot ask ${url.origin}: ${cause.message || cause.code}; ${remedy}`, { cause });
 }

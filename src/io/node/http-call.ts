@@ -1,6 +1,6 @@
 import type { Agent, ClientRequest, OutgoingHttpHeaders } from 'node:http';
 import { request as httpsRequest } from 'node:https';
-import { httpModule } from '../http-module.ts';
+import { httpModule } from './http-module.ts';
 
 export interface HttpCall {
   readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE';
@@ -93,15 +93,4 @@ function send(
       onSent(to);
       send(request, body, to, onSent);
     });
-}
-
-const ENTITIES: Readonly<Record<string, string>> = { amp: '&', lt: '<', gt: '>', quot: '"', apos: "'" };
-
-/** The texts of all elements with this name that have no children. The answers of S3 and STS need no more of XML. */
-export function xmlTexts(xml: string, element: string): string[] {
-  return [...xml.matchAll(new RegExp(`<${element}>([^<]*)</${element}>`, 'g'))].map(([, text = '']) =>
-    text.replace(/&(?:#(x[\da-f]{1,5}|\d{1,6})|(\w+));/gi, (whole, number: string | undefined, name: string) =>
-      number === undefined ? (ENTITIES[name] ?? whole) : String.fromCodePoint(Number(`0${number}`)),
-    ),
-  );
 }
