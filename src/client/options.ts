@@ -356,8 +356,8 @@ export interface ConsumerOptions<T extends TypedTopic = never> extends CommonCon
   /** Called with each message. Without a handler, iterate over the consumer with `for await`. */
   readonly handler?: HandlerOption<ReceivedMessage<DataOf<T>, ReplyBodyOf<T>>>;
   /**
-   * Instead of `handler`: called with up to `batchSize` messages of one queue. A list from `Promise.allSettled()` fails
-   * single ones.
+   * Instead of `handler`: called with up to `batchSize` messages of one queue. All succeed if it returns, and all fail
+   * if it throws, except those whose ack() or fail() it has called.
    */
   readonly batchHandler?: HandlerOption<readonly ReceivedMessage<DataOf<T>, ReplyBodyOf<T>>[]>;
   /** Maximum number of messages in one call of batchHandler, 1…65535. Default 1, or 100 with batchWaitMs. */

@@ -51,10 +51,16 @@ export class Worker {
     return result.value;
   };
 
-  /** Returns a plain list if no job has failed, as Promise.all() does. */
-  readonly #handleBatch = async (jobs: readonly PoppedMessage[], context: JobContext): Promise<unknown[]> => {
-    const results = await this.#runAll(sorted(jobs), context);
-    return results.every((result) => result.status === 'fulfilled') ? results.map(({ value }) => value) : results;
+  readonly #handleBatch = async (batch: readonly PoppedMessage[], context: JobContext): Promise<void> => {
+    const jobs = sorted(batch);
+    const results = await this.#runAll(jobs, context);
+    await Promise.all(
+      jobs.map((job, at) => {
+        const result = results[at] as PromiseSettledResult<unknown>;
+        if (result.status === 'rejected') return job.fail(result.reason);
+        return result.value === undefined ? undefined : job.ack(result.value);
+      }),
+    );
   };
 
   /**

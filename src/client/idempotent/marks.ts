@@ -1,4 +1,5 @@
 import { LedgerError } from '../../protocol/errors.ts';
+import { awaited, failureIn } from '../attempts/returned-values.ts';
 import type { ReceivedMessage } from '../message.ts';
 import { PoppedMessage } from '../pop/popped-message.ts';
 import type { ConsumeContext } from '../types.ts';
@@ -28,8 +29,16 @@ export interface MarkStore {
   claim(mark: string, owner: string, leaseMs: number): Promise<Claim>;
   /** @returns false when the claim is no longer the owner's */
   renew(mark: string, owner: string, leaseMs: number): Promise<boolean>;
-  /** Marks the work as done for `retainMs`, even if another attempt holds the claim by now. */
-  complete(mark: string, retainMs: number): Promise<void>;
+  /**
+   * Marks the work as done for `retainMs`, even if another attempt holds the claim by now.
+   * @param result JSON or '', for a job with `keepResult: true`. Keep it for as long as the mark
+   */
+  complete(mark: string, retainMs: number, result?: string): Promise<void>;
+  /**
+   * The result that complete() has got; undefined if there is none. A duplicate with `keepResult: true` then becomes a
+   * dead letter, as it does if the store lacks this method.
+   */
+  resultOf?(mark: string): Promise<string | undefined>;
   /** Releases the claim after a failure, so that the next attempt need not wait for the lease to expire. */
   release(mark: string, owner: string): Promise<void>;
 }
@@ -66,6 +75,12 @@ export interface StatementMarkStore {
   hasAfterOthers(group: string, key: string): Promise<boolean>;
 }
 
+/**
+ * A wrapped handler. Its promise has the value of the handler, which is meant for the worker. The type leaves that out,
+ * so that it fits wherever a handler is expected.
+ */
+export type Wrapped<M> = (message: M, context: ConsumeContext) => Promise<void>;
+
 export const MARKS_TABLE = 'ledgermq_done';
 
 export const byMessageId: IdempotenceKey = (message) => message.msgId;
@@ -81,9 +96,22 @@ export function checkedKey(key: unknown): string {
 }
 
 /**
- * A handler can also reject its message without throwing: by a negative ackIndex, or by giveBack() or deadLetter() of a
- * popped one.
+ * A handler can also reject its message without throwing: by its fail(), by a negative ackIndex, or by giveBack() or
+ * deadLetter() of a popped one.
  */
 export function isRefused(message: ReceivedMessage, context: ConsumeContext): boolean {
-  return (context.ackIndex !== null && context.ackIndex < 0) || (message instanceof PoppedMessage && message.isRefused);
+  if (message.ownFailure || (context.ackIndex !== null && context.ackIndex < 0)) return true;
+  return message instanceof PoppedMessage && message.isRefused;
+}
+
+/** Waits for the promises in a handler's value. @returns the value @throws the failure that it reports */
+export async function succeeded(returned: unknown): Promise<unknown> {
+  return unlessFailed(await awaited(returned));
+}
+
+/** The same for a synchronous handler. */
+export function unlessFailed(value: unknown): unknown {
+  const error = failureIn(value);
+  if (error !== null) throw error;
+  return value;
 }

@@ -19,6 +19,7 @@ interface Mark {
   /** null: the work is done. */
   readonly owner: string | null;
   readonly endsAtMs: number;
+  readonly result?: string | undefined;
 }
 
 /**
@@ -61,11 +62,15 @@ export class MemoryMarks implements MarkStore {
     return true;
   }
 
-  async complete(mark: string, retainMs: number): Promise<void> {
+  async complete(mark: string, retainMs: number, result?: string): Promise<void> {
     this.#claims.delete(mark);
     this.#done.delete(mark);
     this.#freeCapacity();
-    this.#done.set(mark, { owner: null, endsAtMs: this.#clock.monotonicMs() + retainMs });
+    this.#done.set(mark, { owner: null, endsAtMs: this.#clock.monotonicMs() + retainMs, result });
+  }
+
+  async resultOf(mark: string): Promise<string | undefined> {
+    return this.#alive(this.#done, mark)?.result;
   }
 
   async release(mark: string, owner: string): Promise<void> {

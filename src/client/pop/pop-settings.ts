@@ -2,6 +2,7 @@ import { LedgerError } from '../../protocol/errors.ts';
 import { checkUserGroupName } from '../../protocol/names.ts';
 import { MAX_POP_MESSAGES } from '../../protocol/operations/pops.ts';
 import { RETRY_BACKOFF_DEFAULTS, retryBackoffOf } from '../attempts/retry-backoff.ts';
+import { awaiting, awaitingBatches } from '../attempts/returned-values.ts';
 import type { BackoffOptions } from '../backoff.ts';
 import type { MessageFilter } from '../consuming/message-filter.ts';
 import { filtersByTopic, typedTopicsOf } from '../consuming/subscriptions.ts';
@@ -12,7 +13,8 @@ import {
   FIRST_OR_LAST,
   MAX_BATCH_WAIT_MS,
 } from '../options/consumer-fields.ts';
-import { callable, type Field, flag, milliseconds, recordOf, refused, whole } from '../options/field.ts';
+import { type Field, flag, milliseconds, recordOf, refused, whole } from '../options/field.ts';
+import { HANDLER } from '../options/handler-field.ts';
 import { Shape } from '../options/shape.ts';
 import { COMMON_CONSUMER_DEFAULTS, type CommonConsumerOptions, withDefaults } from '../options.ts';
 import type { TypedTopics } from '../recipient.ts';
@@ -42,8 +44,8 @@ export type TagHandlers<Data = unknown, Reply = unknown> = Readonly<
   Record<string, JobHandler<Data, Reply> | (TagOptions & { readonly handler: JobHandler<Data, Reply> })>
 >;
 /**
- * Handles several jobs. All succeed if it returns, and all fail if it throws. A returned list with one element for each
- * job, such as that of `Promise.all()` or `Promise.allSettled()`, gives each job its own result or error.
+ * Handles several jobs. All succeed if it returns, and all fail if it throws, except those whose ack(), fail(),
+ * giveBack() or deadLetter() it has called. Its value is no job's result: give that to `job.ack(result)`.
  */
 export type JobBatchHandler<Data = unknown, Reply = unknown> = (
   jobs: readonly PoppedMessage<Data, Reply>[],
@@ -145,9 +147,9 @@ export const POP_CONSUMER_OPTIONS = new Shape<PopConsumerOptions>(
     ...COMMON_CONSUMER_FIELDS,
     maxAttempts: POP_ATTEMPTS,
     ordered,
-    handler: callable(),
+    handler: HANDLER,
     handlers: recordOf(TAG_HANDLER, 'functions by tag'),
-    batchHandler: callable(),
+    batchHandler: HANDLER,
     batchSize: whole(1, MAX_POP_MESSAGES, 'jobs'),
     batchWaitMs: milliseconds(0, MAX_BATCH_WAIT_MS),
     abortsAtClose: flag,
@@ -200,7 +202,7 @@ export interface PopSettings extends Required<Pick<PopConsumerOptions, keyof typ
 }
 
 /**
- * @param warn receives errors when the options have no onError
+ * @param warn receives warnings, and errors when the options have no onError
  * @throws LedgerError BAD_NAME, BAD_REQUEST, BAD_FILTER
  */
 export function popSettings(options: PopConsumerOptions, warn: ErrorListener): PopSettings {
@@ -208,10 +210,12 @@ export function popSettings(options: PopConsumerOptions, warn: ErrorListener): P
   checkUserGroupName(given.group);
   checkHandlers(given);
   const settings = withDefaults(POP_CONSUMER_DEFAULTS, { ...given, ordered: order === true });
-  const { onError = warn, onSlowHandler = () => {} } = given;
+  const { handler, batchHandler, onError = warn, onSlowHandler = () => {} } = given;
   const renewEveryMs = Math.ceil(settings.invisibleMs / RENEWALS);
   return {
     ...settings,
+    ...(handler && { handler: awaiting(handler) }),
+    ...(batchHandler && { batchHandler: awaitingBatches(batchHandler, warn) }),
     ...tagSettings(given, settings),
     isByKey: order === 'key',
     filters: filtersByTopic(given, onError),
@@ -234,13 +238,13 @@ function tagSettings(
   const ofTags = new Map<string, AttemptSettings>();
   if (given.handlers === undefined) return { ofTags };
   const handlers = Object.entries<TagHandlers[string]>(given.handlers).map(([tag, each]): [string, JobHandler] => {
-    if (typeof each === 'function') return [tag, each];
+    if (typeof each === 'function') return [tag, awaiting(each)];
     const { handler, maxAttempts = worker.maxAttempts, consumeTimeoutMs = worker.consumeTimeoutMs, ...delays } = each;
     const retryBackoff = retryBackoffOf({ ...given, ...delays });
     // The worker's cap must not shorten the first delay that the tag has chosen.
     const capMs = delays.retryBackoffCapMs ?? Math.max(retryBackoff.capMs, delays.retryBackoffBaseMs ?? 0);
     ofTags.set(tag, { maxAttempts, consumeTimeoutMs, retryBackoff: { ...retryBackoff, capMs } });
-    return [tag, handler];
+    return [tag, awaiting(handler)];
   });
   return { handlers: Object.fromEntries(handlers), ofTags };
 }

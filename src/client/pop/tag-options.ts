@@ -1,7 +1,8 @@
 import type { BackoffOptions } from '../backoff.ts';
 import type { ReceivedMessage } from '../message.ts';
 import { COMMON_CONSUMER_FIELDS, COMMON_CONSUMER_NAMES } from '../options/consumer-fields.ts';
-import { callable, type Field, whole } from '../options/field.ts';
+import { type Field, whole } from '../options/field.ts';
+import { HANDLER } from '../options/handler-field.ts';
 import { Shape } from '../options/shape.ts';
 import type { CommonConsumerOptions } from '../options.ts';
 import type { PoppedMessage } from './popped-message.ts';
@@ -27,7 +28,7 @@ const OF_WORKER = 'the options of work(), which apply to all tags';
 const WITH_OPTIONS = new Shape<TagOptions & { readonly handler: unknown }>(
   'options of a tag',
   {
-    handler: callable(),
+    handler: HANDLER,
     maxAttempts: POP_ATTEMPTS,
     consumeTimeoutMs,
     retryBackoffBaseMs,
@@ -43,7 +44,7 @@ const WITH_OPTIONS = new Shape<TagOptions & { readonly handler: unknown }>(
 /** The handler of a tag, alone or with options. */
 export const TAG_HANDLER: Field = {
   allowed: 'a function, or { handler } with options',
-  read: (value, name) => (typeof value === 'object' && value !== null ? WITH_OPTIONS : callable()).read(value, name),
+  read: (value, name) => (typeof value === 'object' && value !== null ? WITH_OPTIONS : HANDLER).read(value, name),
 };
 
 /** The name of a job's handler: its tag, or without one the name of its schedule. */

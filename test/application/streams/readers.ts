@@ -15,7 +15,7 @@ export interface OrderEvent {
 export interface Reader {
   /** In the account. */
   readonly name: string;
-  readonly kind: 'ordered' | 'concurrent' | 'broadcasting' | 'loop' | 'settledBatches' | 'atomicBatches';
+  readonly kind: 'ordered' | 'concurrent' | 'broadcasting' | 'loop' | 'singlyFailingBatches' | 'atomicBatches';
   readonly group: string;
   /** It runs in the workers whose name begins with this. */
   readonly workers: string;
@@ -29,7 +29,7 @@ export const READERS: readonly Reader[] = [
   { name: 'billing', kind: 'ordered', group: 'billing', workers: 'deployed' },
   { name: 'search', kind: 'concurrent', group: 'search', workers: 'deployed' },
   { name: 'history', kind: 'loop', group: 'history', workers: 'deployed' },
-  { name: 'mailer', kind: 'settledBatches', group: 'mailer', workers: 'deployed' },
+  { name: 'mailer', kind: 'singlyFailingBatches', group: 'mailer', workers: 'deployed' },
   { name: 'warehouse', kind: 'atomicBatches', group: 'warehouse', workers: 'deployed' },
   { name: 'cache-1', kind: 'broadcasting', group: 'caches', workers: 'lasting-1' },
   { name: 'cache-2', kind: 'broadcasting', group: 'caches', workers: 'lasting-2' },
@@ -40,7 +40,7 @@ const OPTIONS = {
   concurrent: {},
   broadcasting: { messageModel: 'broadcasting' },
   loop: {},
-  settledBatches: { batchSize: 10, batchWaitMs: 2_000 },
+  singlyFailingBatches: { batchSize: 10, batchWaitMs: 2_000 },
   atomicBatches: { batchSize: 8, batchWaitMs: 2_000, ordered: true },
 } as const satisfies Record<Reader['kind'], Partial<ConsumerOptions>>;
 
@@ -75,8 +75,11 @@ function programOf(worker: Worker, reader: Reader): Partial<ConsumerOptions> {
   switch (reader.kind) {
     case 'loop':
       return {};
-    case 'settledBatches':
-      return { batchHandler: (messages) => Promise.allSettled(sorted(messages).map((message) => handler(message))) };
+    case 'singlyFailingBatches':
+      return {
+        batchHandler: (messages) =>
+          Promise.all(sorted(messages).map((message) => handler(message).catch(message.fail))),
+      };
     case 'atomicBatches':
       return { batchHandler: (messages, { fencingToken }) => insertAll(worker, reader, messages, fencingToken) };
     case 'ordered':

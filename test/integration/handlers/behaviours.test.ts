@@ -42,7 +42,7 @@ interface Behaviour extends Outcome {
   readonly isDeployed?: boolean;
   /** Loops have no context, and return nothing. */
   readonly suitsLoops?: boolean;
-  /** Workers over HTTP have no schema, no `ackIndex`, and none of RocketMQ's words. */
+  /** Workers over HTTP have no schema and no methods of messages, and nothing looks at what their handlers return. */
   readonly needsClient?: boolean;
   readonly differences?: readonly (Partial<Outcome> & { readonly with: readonly Trait[]; readonly because: string })[];
 }
@@ -59,6 +59,26 @@ const once = (handler: Behaviour['handler']) => (scene: Scene) => scene.isFirstC
 /** One promise for each message. Those of the bad ones do something. */
 const each = (bad: string, does: () => unknown) => (scene: Scene) =>
   scene.names.map(async (name) => bad.includes(name) && does());
+/** The bad messages fail by their own method. */
+const failing =
+  (bad: string, error: unknown = new Error('no')) =>
+  ({ list }: Pick<Scene, 'list'>) =>
+    Promise.all(list.map((message) => workOn(message, bad, error).catch(message.fail)));
+const acknowledging = (good: string, { list }: Scene) =>
+  Promise.all(list.filter((message) => good.includes(message.json())).map(({ ack }) => ack()));
+
+async function workOn(message: ReceivedMessage, bad: string, error: unknown): Promise<void> {
+  if (bad.includes(message.json())) throw error;
+}
+
+/** The types of this project have no iterator helpers. */
+const lazily = ({ list }: Scene) => (list.values() as unknown as unknown[]).map(String);
+
+function circularList(): unknown[] {
+  const list: unknown[] = [];
+  list.push(list);
+  return list;
+}
 
 const FINISHED = { calls: 'a1', errors: '', dead: '' };
 const RETRIED = { calls: 'a1 a2', errors: 'a', dead: '' };
@@ -80,7 +100,7 @@ const OF_ANY_HANDLER: readonly Behaviour[] = [
     ...RETRIED,
     errors: 'a a',
   },
-  { does: 'acknowledges nothing', handler: setting({ ackIndex: -1 }), ...SPENT, errors: '', needsClient: true },
+  { does: 'acknowledges nothing', handler: setting({ ackIndex: -1 }), ...SPENT, needsClient: true },
   {
     does: 'sets ackIndex to undefined',
     handler: setting({ ackIndex: undefined as never }),
@@ -106,22 +126,59 @@ const OF_ANY_HANDLER: readonly Behaviour[] = [
       { with: ['loop'], because: 'an iterator cannot tell an exception from `break`', calls: 'a1 a1', errors: '' },
     ],
   },
+  { does: 'sets ackIndex, and throws', handler: setting({ ackIndex: 0 }, fail), ...SPENT, needsClient: true },
   {
-    does: 'acknowledges, and throws',
+    does: 'calls ack(), and throws',
     needsClient: true,
-    handler: setting({ ackIndex: 0 }, fail),
+    handler: ({ list }) => list[0]?.ack().then(() => fail()),
     ...FINISHED,
     errors: 'a',
     differences: [
       { with: ['stream'], because: 'onError names only the unfinished messages of a stream', errors: 'none' },
     ],
   },
+  { does: 'calls fail()', handler: failing('a'), ...SPENT, needsClient: true },
+  {
+    does: 'calls fail() with a NonRetryableError',
+    handler: failing('a', new NonRetryableError('no')),
+    ...GIVEN_UP,
+    needsClient: true,
+  },
+  {
+    does: 'calls fail(), and then ack()',
+    handler: (scene) => failing('a')(scene).then(() => scene.list[0]?.ack().catch(() => {})),
+    ...SPENT,
+    needsClient: true,
+  },
+  {
+    does: 'calls fail(), and asks for a long delay',
+    handler: (scene) => setting({ retryDelayMs: 0.75 * TRIAL_MS }, () => failing('a')(scene))(scene),
+    ...RETRIED,
+    errors: 'a a',
+    needsClient: true,
+  },
   {
     does: 'returns a rejected part of its work',
     handler: once(() => Promise.allSettled([Promise.reject(new Error('no'))])),
-    ...FINISHED,
-    differences: [{ with: ['batch'], because: 'the list of a batch has an element for each message', ...RETRIED }],
+    ...RETRIED,
+    needsClient: true,
   },
+  {
+    does: 'returns a list with a promise that is rejected later',
+    handler: once(async ({ sleep }) => [sleep(1), [sleep(100).then(() => fail())]]),
+    ...RETRIED,
+    needsClient: true,
+  },
+  {
+    does: 'returns a list with a NonRetryableError',
+    handler: each('a', () => fail(new NonRetryableError('no'))),
+    ...GIVEN_UP,
+    needsClient: true,
+  },
+  { does: 'returns a circular list', handler: circularList, ...FINISHED, needsClient: true },
+  { does: 'returns a generator', handler: () => (function* () {})(), ...SPENT, needsClient: true },
+  { does: 'returns an async generator', handler: async () => (async function* () {})(), ...SPENT, needsClient: true },
+  { does: 'returns a lazy iterator', handler: lazily, ...SPENT, needsClient: true },
   {
     does: 'exceeds its time limit',
     handler: once(({ sleep }) => sleep(2 * TIME_LIMIT_MS)),
@@ -183,21 +240,19 @@ const B_RETRIED = {
   dead: '',
   differences: [{ with: ['ordered'], because: 'no message may finish before a failed one', calls: 'abcd1 bcd2' }],
 } as const;
-const EITHER_ORDER = { with: ['worker'], because: 'the results of a sorted list may have either order' } as const;
-/** For a handler that has read and then sorted its list, so that `b` stands in the place of another message. */
-const retriedInPlaceOf = (other: string) => {
-  const both = ['b', other].sort().join('');
-  return {
-    ...B_RETRIED,
-    differences: [...B_RETRIED.differences, { ...EITHER_ORDER, calls: `abcd1 ${both}2`, errors: both }],
-  };
-};
 // biome-ignore lint/suspicious/noThenProperty: the queries of database clients have one
 const asQuery = (promise: Promise<unknown>) => ({ then: promise.then.bind(promise) });
 const refusingB = ({ names }: Scene) => names.includes('b') && fail();
 const settling = (messages: readonly ReceivedMessage[]) =>
   Promise.allSettled(namesOf(messages).map(async (name) => name === 'b' && fail()));
-const cleared = (list: unknown[], work: Promise<unknown>) => work.finally(() => Object.assign(list, { length: 0 }));
+/** What handlers do to their list. @returns the messages in the order of the work */
+const ARRANGEMENTS: Record<string, (list: ReceivedMessage[]) => ReceivedMessage[]> = {
+  'reads its list': (list) => list,
+  'reverses its list': (list) => list.reverse(),
+  'reverses a copy': (list) => list.toReversed(),
+  'empties its list from the end': (list) => [...list].flatMap(() => list.pop() ?? []),
+  'leaves a message out': (list) => list.slice(1),
+};
 const ALL_RETRIED = { calls: 'abcd1 abcd2', errors: 'abcd', dead: '' };
 
 const OF_BATCHES: readonly Behaviour[] = [
@@ -219,120 +274,51 @@ const OF_BATCHES: readonly Behaviour[] = [
     errors: 'abcd',
     dead: '',
   },
+  ...Object.entries(ARRANGEMENTS).flatMap(([does, arrange]) => [
+    {
+      does: `${does}, and calls fail()`,
+      handler: once(({ list }) => failing('b')({ list: arrange(list) })),
+      ...B_RETRIED,
+    },
+    {
+      does: `${does}, and returns Promise.allSettled()`,
+      handler: once(({ list }) => settling(arrange(list))),
+      ...ALL_RETRIED,
+    },
+  ]),
   {
-    does: 'returns Promise.allSettled()',
-    handler: once((scene) => Promise.allSettled(each('b', fail)(scene))),
-    ...B_RETRIED,
+    does: 'returns Promise.allSettled() for each chunk',
+    handler: once(async ({ list }) => [await settling(list.slice(0, 2)), await settling(list.slice(2))]),
+    ...ALL_RETRIED,
   },
-  { does: 'returns a list of promises', handler: once(each('b', fail)), ...B_RETRIED },
+  { does: 'returns a list of promises', handler: once(each('b', fail)), ...ALL_RETRIED },
   {
     does: 'returns a list of lazy queries',
     handler: once((scene) => each('b', fail)(scene).map(asQuery)),
-    ...B_RETRIED,
-  },
-  {
-    does: 'asks for one retry in a list',
-    handler: once((scene) => Promise.all(each('b', () => 'RECONSUME_LATER')(scene))),
-    ...B_RETRIED,
-  },
-  {
-    does: 'asks for a retry in a list of another length',
-    handler: once(() => ['SUCCESS', 'RECONSUME_LATER']),
     ...ALL_RETRIED,
   },
-  { does: 'reverses its list', handler: once(({ list }) => settling(list.reverse())), ...retriedInPlaceOf('c') },
-  { does: 'empties its list', handler: once(({ list }) => settling(list.splice(0))), ...B_RETRIED },
-  {
-    does: 'reverses and empties its list',
-    handler: once(({ list }) => settling(list.reverse().splice(0))),
-    ...retriedInPlaceOf('c'),
-  },
-  { does: 'clears its list', handler: once(({ list }) => cleared(list, settling(list))), ...B_RETRIED },
-  {
-    does: 'reverses and clears its list',
-    handler: once(({ list }) => cleared(list, settling(list.reverse()))),
-    ...retriedInPlaceOf('c'),
-  },
-  {
-    does: 'sorts, takes a chunk, and reverses the rest',
-    handler: once(({ list }) => settling([...list.reverse().splice(0, 2), ...list.reverse()])),
-    ...retriedInPlaceOf('d'),
-  },
-  {
-    does: 'replaces its messages with their results',
-    handler: once(async ({ list }) => Object.assign(list, await settling(list))),
-    ...B_RETRIED,
-  },
-  {
-    does: 'reverses its list as a library does, and takes chunks',
-    handler: once(({ list }) => settling([Array.prototype.reverse.call(list).shift(), ...list.splice(0)])),
-    ...retriedInPlaceOf('c'),
-  },
-  {
-    does: 'removes a message as a library does, and works on it first',
-    handler: once(({ list }) => settling([...Array.prototype.splice.call(list, 1, 1), ...list])),
-    ...ALL_RETRIED,
-  },
-  {
-    does: 'takes from the end of its list',
-    handler: once(({ list }) => settling([...list.splice(-1), ...list])),
-    ...ALL_RETRIED,
-  },
-  {
-    does: 'empties its list from the end',
-    handler: once(({ list }) => settling([...list].flatMap(() => list.pop() ?? []))),
-    ...ALL_RETRIED,
-  },
-  ...Object.entries({
-    'removes a message as a library does, and takes chunks': (list) => [
-      Array.prototype.splice.call(list, 2, 1),
-      list.splice(0),
-    ],
-    'removes a message as a library does, and reverses the rest': (list) => [
-      Array.prototype.splice.call(list, 2, 1),
-      list.reverse(),
-    ],
-    'puts a message back at the end of its list, and takes chunks': (list) => [
-      list.push(...list.splice(0, 1)),
-      list.splice(0),
-    ],
-  } satisfies Record<string, (list: unknown[]) => unknown>).map(([does, change]) => ({
-    does,
-    handler: once(({ list }) => settling([...list]).finally(() => change(list))),
-    ...ALL_RETRIED,
-  })),
-  {
-    does: 'shortens its list, and swaps the rest',
-    handler: once(({ list }) =>
-      settling([list.shift(), ...Object.assign(list, list.toReversed())] as ReceivedMessage[]),
-    ),
-    ...ALL_RETRIED,
-  },
-  {
-    does: 'moves a message to the end of its list, and acknowledges the others',
-    handler: once((scene) => scene.list.push(...scene.list.splice(1, 1)) && setting({ ackIndex: 2 }, fail)(scene)),
-    ...retriedInPlaceOf('d'),
-  },
-  {
-    does: 'reverses its list, acknowledges a part, and exceeds its time limit',
-    handler: once(
-      (scene) => scene.list.reverse() && setting({ ackIndex: 1 }, () => scene.sleep(2 * TIME_LIMIT_MS))(scene),
-    ),
-    calls: 'abcd1 ab2',
-    errors: 'ab',
-    dead: '',
-    differences: [
-      { with: ['ordered', 'broadcasting'], because: 'they have no time limit', errors: '' },
-      { with: ['ordered'], because: 'no message may finish before a failed one', calls: 'abcd1 abcd2' },
-      { ...EITHER_ORDER, calls: 'abcd1 abcd2', errors: 'abcd' },
-    ],
-  },
+  { does: 'asks for a retry in a list', handler: once(() => ['SUCCESS', 'RECONSUME_LATER']), ...ALL_RETRIED },
   {
     does: 'gives two messages up',
-    handler: each('bd', () => fail(new NonRetryableError('no'))),
+    handler: failing('bd', new NonRetryableError('no')),
     calls: 'abcd1',
     errors: 'bd',
     dead: 'bd',
+  },
+  {
+    does: 'returns a list with a NonRetryableError, which is final only for a message that runs alone',
+    maxAttempts: 2,
+    handler: each('b', () => fail(new NonRetryableError('no'))),
+    calls: 'abcd1 a2 b2 c2 d2',
+    errors: 'abcd b',
+    dead: 'b',
+  },
+  {
+    does: 'gives one message up, and throws',
+    handler: once((scene) => failing('a', new NonRetryableError('no'))(scene).then(() => fail())),
+    calls: 'abcd1 bcd2',
+    errors: 'abcd',
+    dead: 'a',
   },
   {
     does: 'gives the batch up',
@@ -341,24 +327,44 @@ const OF_BATCHES: readonly Behaviour[] = [
     errors: 'abcd',
     dead: 'abcd',
   },
+  { does: 'sets ackIndex to its last index', handler: setting({ ackIndex: 3 }), ...ALL_FINISHED },
+  { does: 'sets a lower ackIndex', handler: once(setting({ ackIndex: 2 })), ...ALL_RETRIED },
+  { does: 'sets ackIndex, and throws', handler: once(setting({ ackIndex: 3 }, fail)), ...ALL_RETRIED },
   {
     does: 'acknowledges a part, and throws',
-    handler: once(setting({ ackIndex: 1 }, fail)),
+    handler: once((scene) => acknowledging('ab', scene).then(() => fail())),
     calls: 'abcd1 cd2',
     errors: 'cd',
     dead: '',
+  },
+  {
+    does: 'acknowledges all but one, and throws',
+    handler: once((scene) => acknowledging('acd', scene).then(() => fail())),
+    ...B_RETRIED,
   },
   {
     does: 'acknowledges a part, and exceeds its time limit',
-    handler: once((scene) => setting({ ackIndex: 1 }, () => scene.sleep(2 * TIME_LIMIT_MS))(scene)),
+    handler: once((scene) => acknowledging('ab', scene).then(() => scene.sleep(2 * TIME_LIMIT_MS))),
     calls: 'abcd1 cd2',
     errors: 'cd',
     dead: '',
-    differences: [{ with: ['ordered', 'broadcasting'], because: 'they have no time limit', errors: '' }],
+    differences: [{ with: ['ordered', 'broadcasting'], because: 'they have no time limit', ...ALL_FINISHED }],
   },
   {
-    does: 'always rejects one promise',
-    handler: each('b', fail),
+    does: 'gives one message up, and exceeds its time limit',
+    handler: once((scene) =>
+      failing('a', new NonRetryableError('no'))(scene).then(() => scene.sleep(2 * TIME_LIMIT_MS)),
+    ),
+    calls: 'abcd1 bcd2',
+    errors: 'abcd',
+    dead: 'a',
+    differences: [
+      { with: ['ordered', 'broadcasting'], because: 'they have no time limit', calls: 'abcd1', errors: 'a' },
+    ],
+  },
+  {
+    does: 'always fails one message',
+    handler: failing('b'),
     calls: 'abcd1 b2 b3',
     errors: 'b b b',
     dead: 'b',

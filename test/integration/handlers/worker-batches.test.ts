@@ -1,8 +1,8 @@
-import { inspect } from 'node:util';
 import { describe, expect, test } from 'vitest';
 import { z } from 'zod';
 import {
   defineTopic,
+  type JobBatchHandler,
   type JobQueue,
   type LedgerError,
   NonRetryableError,
@@ -20,241 +20,97 @@ const withQueue = (run: (jobs: JobQueue, cluster: Cluster) => Promise<void>) =>
     await run(client.jobs('T'), cluster);
   });
 
-describe('the results of a batch that returns', () => {
-  const link = async (job: PoppedMessage) => `link ${job.text()}`;
-  const OWN = ['link 0', 'link 1', 'link 2'];
-  const NONE = [undefined, undefined, undefined];
+const link = async (job: PoppedMessage) => `link ${job.text()}`;
 
-  test.each<[string, (batch: readonly PoppedMessage[]) => unknown, unknown[]]>([
-    ['Promise.all()', (batch) => Promise.all(batch.map(link)), OWN],
-    ['Promise.allSettled()', (batch) => Promise.allSettled(batch.map(link)), OWN],
-    ['a list of promises', (batch) => batch.map(link), OWN],
-    ['a list of lists', (batch) => batch.map((job) => [job.text()]), [['0'], ['1'], ['2']]],
-    ['too few values', (batch) => Promise.all(batch.slice(1).map(link)), NONE],
-    ['too few settled values', (batch) => Promise.allSettled(batch.slice(1).map(link)), NONE],
-    ['Promise.all() over an emptied list', (batch) => Promise.all((batch as PoppedMessage[]).splice(0).map(link)), OWN],
-    [
-      'Promise.all() over a list that it clears',
-      (batch) => Promise.all(batch.map(link)).finally(() => Object.assign(batch, { length: 0 })),
-      OWN,
-    ],
-    ['nothing', () => {}, [undefined, undefined, undefined]],
-  ])('%s', (_, batchHandler, results) =>
+describe('the results of a batch', () => {
+  const outcomesOf = async (jobs: JobQueue, batchHandler: JobBatchHandler, keepResult: true | 'state' = true) => {
+    const added = await jobs.addMany(numbered(3).map((job) => ({ ...job, keepResult })));
+    await jobs.work({ ...QUIET, batchHandler });
+    return Promise.all(added.map((job) => jobs.outcome(job)));
+  };
+
+  test('are the arguments of ack(), in any order', () =>
     withQueue(async (jobs) => {
-      const errors: string[] = [];
-      const added = await jobs.addMany(numbered(3));
-      await jobs.work({ batchHandler, onError: (error) => errors.push(String(error)) });
-
-      const outcomes = await Promise.all(added.map((job) => jobs.outcome(job)));
-      expect(outcomes.map(({ state, result }) => [state, result])).toEqual(
-        results.map((result) => ['finished', result]),
+      const outcomes = await outcomesOf(jobs, (batch) =>
+        Promise.all(batch.toSorted(highestFirst).map((job) => link(job).then(job.ack, job.fail))),
       );
-      expect(errors).toEqual(results === NONE ? [expect.stringContaining('2 results for a batch of 3')] : []);
-    }),
-  );
-});
-
-test('a batchHandler that sorts its list before it reads it has exact verdicts and results, and no report', () =>
-  withQueue(async (jobs) => {
-    const done: string[] = [];
-    const errors: string[] = [];
-    const busy = new Set(['0', '3', '6']);
-    let calls = 0;
-    const work = async (job: PoppedMessage) => {
-      if (busy.delete(job.text())) throw new Error('busy');
-      done.push(job.text());
-      return job.text();
-    };
-    const added = await jobs.addMany(numbered(9));
-    await jobs.work({
-      batchSize: 3,
-      concurrency: 1,
-      batchHandler: (batch) => {
-        if (calls++ === 0) throw new Error('down');
-        return Promise.allSettled((batch as PoppedMessage[]).sort(highestFirst).map(work));
-      },
-      onError: (error) => errors.push(String(error)),
-    });
-
-    const texts = numbered(9).map(({ body }) => body);
-    expect(await Promise.all(added.map((job) => jobs.result(job)))).toEqual(texts);
-    expect(done.sort((a, b) => a.localeCompare(b))).toEqual(texts);
-    expect(new Set(errors)).toEqual(new Set(['Error: down', 'Error: busy']));
-  }));
-
-test('the list of a batchHandler prints and compares as a plain list', () =>
-  withQueue(async (jobs) => {
-    const handed = Promise.withResolvers<readonly PoppedMessage[]>();
-    await jobs.addMany(numbered(3));
-    await jobs.work({ batchHandler: (batch) => handed.resolve(batch) });
-    const list = await handed.promise;
-
-    expect(list).toHaveLength(3);
-    expect(inspect(list)).toBe(inspect([...list]));
-    expect(list).toStrictEqual([...list]);
-  }));
-
-describe('a batchHandler that knows an earlier order of the list that it sorts', () => {
-  /** @returns the earlier order and the sorted one */
-  const sort = (list: PoppedMessage[]) => ({ earlier: [...list], sorted: list.sort(highestFirst) });
-  const ORDERS: [string, (list: PoppedMessage[]) => PoppedMessage[]][] = [
-    ['the sorted order', (list) => sort(list).sorted],
-    ['the earlier order', (list) => sort(list).earlier],
-    ['the order before reverse()', (list) => list.reverse().toReversed()],
-    ['the earlier order, after two sorts', (list) => sort(list.sort((a, b) => highestFirst(b, a))).earlier],
-  ];
-
-  test.each(ORDERS)('gives up only its bad job if it answers in %s', (_, ordered) =>
-    withQueue(async (jobs) => {
-      const work = async (job: PoppedMessage) => {
-        if (job.text() === '0') throw new NonRetryableError('no such account');
-      };
-      const added = await jobs.addMany(numbered(4));
-      const batchHandler = (batch: readonly PoppedMessage[]) =>
-        Promise.allSettled(ordered(batch as PoppedMessage[]).map(work));
-      await jobs.work({ batchHandler, ...QUIET });
-
-      const outcomes = await Promise.all(added.map((job) => jobs.outcome(job)));
-      expect(outcomes.map(({ state }) => state)).toEqual(['deadLetter', 'finished', 'finished', 'finished']);
-    }),
-  );
-
-  test.each(ORDERS)('gives up only its bad job with the delay level -1, if it answers in %s', (_, ordered) =>
-    withQueue(async (jobs) => {
-      const added = await jobs.addMany(numbered(4));
-      await jobs.work({
-        ...QUIET,
-        batchHandler: (batch, context) => {
-          context.delayLevelWhenNextConsume = -1;
-          return ordered(batch as PoppedMessage[]).map(async (job) => job.text() === '0' && Promise.reject('bad'));
-        },
-      });
-
-      const outcomes = await Promise.all(added.map((job) => jobs.outcome(job)));
-      expect(outcomes.map(({ state }) => state)).toEqual(['deadLetter', 'finished', 'finished', 'finished']);
-    }),
-  );
-
-  test.each(ORDERS)('has its failed job retried if it answers in %s', (_, ordered) =>
-    withQueue(async (jobs) => {
-      const done: string[] = [];
-      const work = async (job: PoppedMessage) => {
-        if (job.text() === '0' && job.reconsumeTimes === 0) throw new Error('the database was busy');
-        done.push(job.text());
-      };
-      const added = await jobs.addMany(numbered(4));
-      const batchHandler = (batch: readonly PoppedMessage[]) =>
-        Promise.allSettled(ordered(batch as PoppedMessage[]).map(work));
-      await jobs.work({ batchHandler, ...QUIET });
-
-      await Promise.all(added.map((job) => jobs.outcome(job)));
-      expect(done.sort((a, b) => a.localeCompare(b))).toEqual(['0', '1', '2', '3', '3']);
-    }),
-  );
-
-  test.each<[string, (list: PoppedMessage[]) => PoppedMessage[]]>([
-    ['keeps', (list) => sort(list).sorted],
-    ['empties', (list) => sort(list).sorted.splice(0)],
-  ])('and %s it, has results in the sorted order, with one report', (_, sorted) =>
-    withQueue(async (jobs) => {
-      const errors: string[] = [];
-      const added = await jobs.addMany(numbered(6));
-      await jobs.work({
-        batchSize: 3,
-        batchHandler: (batch) => sorted(batch as PoppedMessage[]).map((job) => job.text()),
-        onError: (error) => errors.push(String(error)),
-      });
-
-      expect(await Promise.all(added.map((job) => jobs.result(job)))).toEqual(['0', '1', '2', '3', '4', '5']);
-      expect(errors).toEqual([expect.stringContaining('has sorted its list in place')]);
-    }),
-  );
-});
-
-test.each(['unshift', 'push'] as const)(
-  'after a job is put back with %s(), results follow the last certain order, with a report',
-  (putBack) =>
-    withQueue(async (jobs) => {
-      const errors: string[] = [];
-      const added = await jobs.addMany(numbered(3));
-      const batchHandler = (batch: readonly PoppedMessage[]): string[] => {
-        const list = (batch as PoppedMessage[]).reverse();
-        const links = list.map((job) => `link ${job.text()}`);
-        list[putBack](...list.splice(0, 1));
-        list.splice(0);
-        return links;
-      };
-      await jobs.work({ batchHandler, onError: (error) => errors.push(String(error)) });
-
-      const outcomes = await Promise.all(added.map((job) => jobs.outcome(job)));
       expect(outcomes.map(({ result }) => result)).toEqual(['link 0', 'link 1', 'link 2']);
-      expect(errors).toEqual([expect.stringContaining('has put some back')]);
-    }),
-);
-
-test.each<[boolean | 'state', number]>([
-  [true, 1],
-  ['state', 0],
-])('with keepResult: %s, a value that all callers of a batch share is reported %i times', (keepResult, reports) =>
-  withQueue(async (jobs) => {
-    const errors: string[] = [];
-    const added = await jobs.addMany(numbered(6).map(({ body }) => ({ body, keepResult })));
-    await jobs.work({ batchSize: 3, batchHandler: () => 'stored', onError: (error) => errors.push(String(error)) });
-
-    const outcomes = await Promise.all(added.map((job) => jobs.outcome(job)));
-    expect(outcomes.map(({ state, result }) => [state, result])).toEqual(
-      Array(6).fill(['finished', reports > 0 ? 'stored' : undefined]),
-    );
-    expect(errors).toEqual(Array(reports).fill(expect.stringContaining('a value that is no list')));
-  }),
-);
-
-describe('a list with a failure, and with the length of its batch,', () => {
-  const failingSecond = (length: number) =>
-    Promise.allSettled(Array.from({ length }, async (_, i) => i === 1 && Promise.reject('down')));
-
-  test('fails all jobs in a worker that has had only these retries', () =>
-    withQueue(async (jobs, { sleep }) => {
-      await jobs.addMany(numbered(2));
-      const first = await jobs.work({
-        ...QUIET,
-        retryBackoffBaseMs: 5_000,
-        retryJitter: false,
-        batchHandler: () => 'FAILURE',
-      });
-      await sleep(1_000);
-      await first.close();
-
-      await jobs.work({ ...QUIET, maxAttempts: 3, batchHandler: () => failingSecond(2) });
-      await jobs.idle();
-      expect((await jobs.counts()).deadLetter).toBe(2);
     }));
 
-  test('fails one job again, once the lists have followed the size of their batches', () =>
+  test.each<[string, JobBatchHandler]>([
+    ['nothing', () => {}],
+    ['a list of nothing', (batch) => Promise.all(batch.map(async () => {}))],
+    ['a settled list of nothing', (batch) => Promise.allSettled(batch.map(async () => {}))],
+  ])('are empty if it returns %s', (_, batchHandler) =>
     withQueue(async (jobs) => {
-      const lengths = [2, 2, 3, 2];
-      await jobs.work({ ...QUIET, maxAttempts: 1, batchHandler: () => failingSecond(lengths.shift() as number) });
+      const outcomes = await outcomesOf(jobs, batchHandler);
+      expect(outcomes.map(({ state, result }) => [state, result])).toEqual(Array(3).fill(['finished', undefined]));
+    }),
+  );
 
-      const dead: number[] = [];
-      for (const size of [4, 2, 3, 2]) {
-        const outcomes = await Promise.all((await jobs.addMany(numbered(size))).map((job) => jobs.outcome(job)));
-        dead.push(outcomes.filter(({ state }) => state === 'deadLetter').length);
-      }
-      expect(dead).toEqual([4, 2, 1, 1]);
+  describe.each<[string, JobBatchHandler]>([
+    ['Promise.all()', (batch) => Promise.all(batch.map(link))],
+    ['Promise.allSettled()', (batch) => Promise.allSettled(batch.map(link))],
+    ['a list of promises', (batch) => batch.map(link)],
+    ['a list of nulls', (batch) => batch.map(() => null)],
+    ['one value', () => ({ rows: [] })],
+  ])('are not in %s:', (_, batchHandler) => {
+    test('a job that would lose its value becomes a dead letter, which names ack(result)', () =>
+      withQueue(async (jobs) => {
+        const dead = { state: 'deadLetter', reason: expect.stringContaining('job.ack(result)') };
+        expect(await outcomesOf(jobs, batchHandler)).toMatchObject([dead, dead, dead]);
+      }));
+
+    test("a job with keepResult: 'state' finishes", () =>
+      withQueue(async (jobs) => {
+        const outcomes = await outcomesOf(jobs, batchHandler, 'state');
+        expect(outcomes.map(({ state }) => state)).toEqual(['finished', 'finished', 'finished']);
+      }));
+  });
+
+  test('are lost only by the jobs without an ack()', () =>
+    withQueue(async (jobs) => {
+      const outcomes = await outcomesOf(jobs, async (batch) => {
+        await batch.find((job) => job.text() === '1')?.ack('own');
+        return 'of nobody';
+      });
+      expect(outcomes.map(({ state, result }) => result ?? state)).toEqual(['deadLetter', 'own', 'deadLetter']);
+    }));
+
+  test('must match the schema, also if the handler gives none', () =>
+    withQueue(async (_, { client }) => {
+      const jobs = client().jobs(defineTopic('T', z.string(), { reply: z.number() }));
+      const added = await jobs.addMany(numbered(2));
+      await jobs.work({ ...QUIET, batchHandler: (batch) => batch.find(({ data }) => data === '0')?.ack(7) });
+
+      const outcomes = await Promise.all(added.map((job) => jobs.outcome(job)));
+      expect(outcomes.map(({ state, result }) => result ?? state)).toEqual([7, 'deadLetter']);
     }));
 });
 
-test('a job that its batch has acknowledged before an error needs no result that matches the schema', () =>
-  withQueue(async (_, { client }) => {
-    const jobs = client().jobs(defineTopic('T', z.string(), { reply: z.number() }));
-    const added = await jobs.addMany(numbered(2));
+test('each job of a batch can have another outcome, and onError gets only those that have failed', () =>
+  withQueue(async (jobs, { sleep }) => {
+    const reports: string[] = [];
+    const added = await jobs.addMany(numbered(5));
     await jobs.work({
-      ...QUIET,
-      maxAttempts: 1,
-      batchHandler: (_, context) => Object.assign(context, { ackIndex: 0 }) && 'FAILURE',
+      retryBackoffBaseMs: 60_000,
+      retryJitter: false,
+      onError: (error, failed) => reports.push(`${failed?.message.text()}: ${error}`),
+      async batchHandler(batch) {
+        const [, back, dead, failing, finished] = batch.toSorted(highestFirst).reverse();
+        failing?.fail(new NonRetryableError('its own'));
+        await Promise.all([back?.giveBack(60_000), dead?.deadLetter('no'), finished?.ack('done')]);
+        throw new Error('of the call');
+      },
     });
-    const outcomes = await Promise.all(added.map((job) => jobs.outcome(job)));
-    expect(outcomes.map(({ state }) => state).sort()).toEqual(['deadLetter', 'finished']);
+    await sleep(2_000);
+
+    const states = await Promise.all(added.map(async ({ msgId }) => (await jobs.state(msgId as string))?.state));
+    expect(states).toEqual(['retrying', 'postponed', 'deadLetter', 'deadLetter', 'finished']);
+    expect(reports.sort((a, b) => a.localeCompare(b))).toEqual([
+      '0: Error: of the call',
+      '3: NonRetryableError: its own',
+    ]);
   }));
 
 test('the signal of a batch is aborted when its last job is removed, and not at its first', () =>

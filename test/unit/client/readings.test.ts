@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { failureOf } from '../../../src/client/attempts/verdict.ts';
+import { failureIn } from '../../../src/client/attempts/returned-values.ts';
 import { consumerSettings } from '../../../src/client/consuming/consumer-settings.ts';
 import { messageFilter } from '../../../src/client/consuming/message-filter.ts';
 import { LedgerClient } from '../../../src/client/ledger-client.ts';
@@ -248,12 +248,12 @@ describe('functions of the user', () => {
   test.each(['RECONSUME_LATER', 'SUSPEND_CURRENT_QUEUE_A_MOMENT', 'FAILURE'])(
     'a handler that returns %s has failed',
     (word) => {
-      expect(failureOf(word)?.message).toBe(`the handler returned ${word}`);
+      expect(failureIn(word)?.message).toBe(`the handler returned ${word}`);
     },
   );
 
   test('the error of such a result has no stack, and later errors have theirs', () => {
-    expect(failureOf('FAILURE')?.stack).not.toMatch(/\n +at /);
+    expect(failureIn('FAILURE')?.stack).not.toMatch(/\n +at /);
     expect(new Error('later').stack).toMatch(/\n +at /);
   });
 
@@ -283,7 +283,7 @@ describe('functions of the user', () => {
   test.each([undefined, null, 0, false, 'CONSUME_SUCCESS', 'SUCCESS', 'stored', {}])(
     'a handler that returns %o is done',
     (returned) => {
-      expect(failureOf(returned)).toBe(null);
+      expect(failureIn(returned)).toBe(null);
     },
   );
 });
