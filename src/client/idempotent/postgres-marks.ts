@@ -12,7 +12,7 @@ import {
 import { mentionsTable, quotedTableName } from '../databases/table-name.ts';
 import { NonRetryableError } from '../non-retryable-error.ts';
 import { amount } from '../options/field.ts';
-import { thrownText } from '../thrown.ts';
+import { failedAfterCommit } from './failed-after-commit.ts';
 import { MARKS_TABLE, type StatementMarkStore, type TransactionalMarkStore } from './marks.ts';
 
 /**
@@ -134,10 +134,4 @@ export class PostgresMarks<C extends PostgresClient>
       [olderThanMs],
     );
   }
-}
-
-/** A retry would be skipped as a duplicate, although a part of the work is missing. */
-function failedAfterCommit(cause: unknown): NonRetryableError {
-  const text = `the work has committed the transaction that it was given, and failed afterwards (${thrownText(cause)}). Its message counts as done, so finish the work by hand. Do not end that transaction, or use idempotentInOwnTransaction()`;
-  return new NonRetryableError(text, { cause });
 }

@@ -1,13 +1,9 @@
 import { sqliteText } from '../databases/literals.ts';
-import {
-  NOW_S,
-  runSynchronously,
-  type SqliteDatabase,
-  type SqliteOptions,
-  SqliteTransactions,
-} from '../databases/sqlite.ts';
+import { NOW_S, type SqliteDatabase, type SqliteOptions, SqliteTransactions } from '../databases/sqlite.ts';
 import { mentionsTable, quotedTableName } from '../databases/table-name.ts';
+import { NonRetryableError } from '../non-retryable-error.ts';
 import { amount } from '../options/field.ts';
+import { failedAfterCommit } from './failed-after-commit.ts';
 import { MARKS_TABLE, type StatementMarkStore, type TransactionalMarkStore } from './marks.ts';
 
 export type SqliteMarksOptions = SqliteOptions;
@@ -22,11 +18,13 @@ export class SqliteMarks<D extends SqliteDatabase> implements TransactionalMarkS
   readonly isSynchronous = true;
   readonly #transactions: SqliteTransactions<D>;
   readonly #table: string;
+  readonly #select: string;
 
   /** Creates the table if it does not exist. */
   constructor(database: D, options: SqliteMarksOptions = {}) {
     this.#transactions = new SqliteTransactions(database, options);
     this.#table = quotedTableName(options.table ?? MARKS_TABLE);
+    this.#select = `SELECT 1 FROM ${this.#table} WHERE consumer_group = ? AND message_key = ?`;
     this.#transactions.changeNow(
       `CREATE TABLE IF NOT EXISTS ${this.#table} (
         consumer_group TEXT NOT NULL,
@@ -38,14 +36,15 @@ export class SqliteMarks<D extends SqliteDatabase> implements TransactionalMarkS
   }
 
   once(group: string, key: string, work: (database: D) => undefined, signal?: AbortSignal): Promise<boolean> {
-    return this.#transactions.run((database) => {
-      const insert = database.prepare(
-        `INSERT INTO ${this.#table} (consumer_group, message_key) VALUES (?, ?) ON CONFLICT DO NOTHING`,
-      );
-      if (Number(insert.run(group, key).changes) === 0) return false;
-      runSynchronously(work, database);
-      return true;
-    }, signal);
+    const row = {
+      insert: `INSERT INTO ${this.#table} (consumer_group, message_key) VALUES (?, ?) ON CONFLICT DO NOTHING`,
+      select: this.#select,
+      values: [group, key],
+      // Each further attempt would repeat the statements that followed the rollback.
+      rolledBack: (text: string) => new NonRetryableError(text),
+      failedAfterCommit,
+    };
+    return this.#transactions.commitWith(row, work, signal);
   }
 
   statement(group: string, key: string): string {
@@ -57,11 +56,7 @@ export class SqliteMarks<D extends SqliteDatabase> implements TransactionalMarkS
   }
 
   has(group: string, key: string): Promise<boolean> {
-    return this.#transactions.finds(
-      `SELECT 1 FROM ${this.#table} WHERE consumer_group = ? AND message_key = ?`,
-      group,
-      key,
-    );
+    return this.#transactions.finds(this.#select, group, key);
   }
 
   /** The same as has(): every transaction waits for the others. */

@@ -1,11 +1,6 @@
+import { LedgerError } from '../../protocol/errors.ts';
 import { sqliteText } from '../databases/literals.ts';
-import {
-  NOW_S,
-  runSynchronously,
-  type SqliteDatabase,
-  type SqliteOptions,
-  SqliteTransactions,
-} from '../databases/sqlite.ts';
+import { NOW_S, type SqliteDatabase, type SqliteOptions, SqliteTransactions } from '../databases/sqlite.ts';
 import { quotedTableName } from '../databases/table-name.ts';
 import { CREATION_ID, creationRow, OUTCOMES_TABLE, type OutcomeStore } from './outcome-store.ts';
 
@@ -41,15 +36,15 @@ export class SqliteOutcomes<D extends SqliteDatabase> implements OutcomeStore<D>
   }
 
   commit(msgId: string, work: (database: D) => unknown): Promise<boolean> {
-    return this.#transactions.run((database) => {
-      // Before the work, so that a ROLLBACK of the work removes the row, too.
-      const insert = database.prepare(
-        `INSERT INTO ${this.#table} (msg_id, outcome) VALUES (?, 'commit') ON CONFLICT DO NOTHING`,
-      );
-      if (Number(insert.run(msgId).changes) === 0) return false;
-      runSynchronously(work, database);
-      return true;
-    });
+    const row = {
+      insert: `INSERT INTO ${this.#table} (msg_id, outcome) VALUES (?, 'commit') ON CONFLICT DO NOTHING`,
+      select: `SELECT 1 FROM ${this.#table} WHERE msg_id = ? AND outcome = 'commit'`,
+      values: [msgId],
+      rolledBack: (text: string) => new LedgerError('BAD_REQUEST', text),
+      // The producer finds the row, and sends the message.
+      failedAfterCommit: (cause: unknown) => cause,
+    };
+    return this.#transactions.commitWith(row, work);
   }
 
   async decide(msgId: string): Promise<'commit' | 'rollback'> {
