@@ -7,6 +7,7 @@ database.exec('CREATE TABLE IF NOT EXISTS sales (id TEXT PRIMARY KEY, total INTE
 const consumer = client.consumer({
   group: 'billing',
   topic: 'orders',
+  consumeFromWhere: 'first',
   handler: ({ data }) => {
     database.prepare('INSERT OR IGNORE INTO sales VALUES (?, ?)').run(data.id, data.total);
     const { sum } = database.prepare('SELECT sum(total) AS sum FROM sales').get();

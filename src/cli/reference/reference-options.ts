@@ -23,6 +23,9 @@ interface Section {
   readonly notes?: Readonly<Record<string, string>>;
 }
 
+const START_NOTE =
+  '`first`; required for [a new group in an old topic](../guide/consumers.md#where-a-new-group-begins)';
+
 const WORK_NOTES = Object.fromEntries(
   Object.entries(WORK_DEFAULTS).map(([name, value]) => [name, `; \`${value}\` for \`work()\``]),
 );
@@ -50,7 +53,8 @@ const SECTIONS: readonly Section[] = [
     fields: CONSUMER_OPTIONS.fields,
     defaults: CONSUMER_DEFAULTS,
     notes: {
-      maxAttempts: '`17`; no limit with `ordered`, `1` with broadcasting',
+      maxAttempts: '`17`; no limit with `ordered` or broadcasting',
+      consumeFromWhere: `${START_NOTE}, and with an \`offsetStore\`; otherwise \`last\` with broadcasting`,
       retryBackoffBaseMs: "[RocketMQ's delays](../guide/retries.md)",
     },
   },
@@ -59,7 +63,11 @@ const SECTIONS: readonly Section[] = [
     text: '`work()` of a job queue takes the same options, except for group, topics, `consumeFromWhere` and its handler. The last column names its other defaults.',
     fields: POP_CONSUMER_OPTIONS.fields,
     defaults: POP_CONSUMER_DEFAULTS,
-    notes: { maxMessages: `; \`${MAX_POP_MESSAGES}\` with a handler, unless \`ordered\` is true`, ...WORK_NOTES },
+    notes: {
+      consumeFromWhere: START_NOTE,
+      maxMessages: `; \`${MAX_POP_MESSAGES}\` with a handler, unless \`ordered\` is true`,
+      ...WORK_NOTES,
+    },
   },
   {
     title: 'admin.setSchedule(name, definition)',

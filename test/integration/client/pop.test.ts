@@ -154,7 +154,7 @@ test('what a broker group has that the topic came to meanwhile was sent to the g
     if (op === Op.pop) begins.push(`${brokerName} ${request.from}`);
     return askLeader.call(core, brokerName, op as typeof Op.pop, request as never, timeoutMs);
   }) as typeof askLeader;
-  const consumer = new PopConsumer(core, { group: 'g', topic: 't', handler: () => {} });
+  const consumer = new PopConsumer(core, { group: 'g', topic: 't', consumeFromWhere: 'last', handler: () => {} });
   await consumer.start();
   await clock.run(1_000);
   brokerNames.push('b');
@@ -177,7 +177,8 @@ test.each(['is answered', 'hears of the deletion'])(
       begins.push(request.from);
       return askLeader.call(core, brokerName, op, request, timeoutMs);
     }) as typeof askLeader;
-    await new PopConsumer(core, { group: 'g', topic: 't', waitMs: 1_000, handler: () => {} }).start();
+    const options = { group: 'g', topic: 't', consumeFromWhere: 'last', waitMs: 1_000, handler: () => {} } as const;
+    await new PopConsumer(core, options).start();
     await clock.run(3_000);
     expect(begins.slice(0, 3)).toEqual(['last', 'first', 'first']);
   },
@@ -635,7 +636,7 @@ test.each([
     const { core, clock } = popGroups(['a'], () => given++ === 0, { mostGiven: 1 });
     const requests: [number, unknown][] = [];
     const askLeader = async (brokerName: string, op: number, request: never) => {
-      if (op !== Op.pop) requests.push([op, request]);
+      if (op !== Op.pop && op !== Op.offsetFetch) requests.push([op, request]);
       if (op !== Op.popDeadLetter) return core.askLeader(brokerName, op as never, request);
       if (!isKnown) throw new LedgerError('UNKNOWN_OPERATION');
       return { body: {} };

@@ -198,7 +198,7 @@ describe('broadcasting', () => {
     },
   );
 
-  test('a queue that is added is read by all, a message that fails is given up with a word, a clustering member is refused', async () => {
+  test('a queue that is added is read by all, a message is given up after maxAttempts, a clustering member is refused', async () => {
     const topic = 'members-grows';
     await cluster.createTopic(topic, 1);
     const seen: string[][] = [[], []];
@@ -210,6 +210,7 @@ describe('broadcasting', () => {
         topics: [topic],
         messageModel: 'broadcasting',
         consumeFromWhere: 'first',
+        maxAttempts: 1,
         onError: (error) => void errors.push((error as Error).message),
         handler: (message) => {
           mine.push(`${message.queueId}/${message.offset}`);

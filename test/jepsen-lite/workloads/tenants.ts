@@ -76,7 +76,13 @@ export class TenantsWorkload implements Workload {
   async #pop(lane: Lane): Promise<void> {
     await using consumer = this.#stage
       .client()
-      .popConsumer({ group: QUEUE, topic: QUEUE, invisibleMs: INVISIBLE_MS, maxAttempts: 0xffff });
+      .popConsumer({
+        group: QUEUE,
+        topic: QUEUE,
+        consumeFromWhere: 'first',
+        invisibleMs: INVISIBLE_MS,
+        maxAttempts: 0xffff,
+      });
     while (!this.#isDrained) await this.#work(lane, consumer);
   }
 

@@ -161,6 +161,7 @@ async function workLate(io: Io, stage: Stage, referee: FlowReferee): Promise<voi
   const worker = client.popConsumer({
     group: QUEUES[0],
     topic: QUEUES[0],
+    consumeFromWhere: 'first',
     invisibleMs: 300,
     maxAttempts: 0xffff,
     onError: () => {},

@@ -85,6 +85,7 @@ export class Routine {
     const own = {
       messageModel: 'broadcasting',
       offsetStore: 'broker',
+      consumeFromWhere: 'last',
       instanceName: `web-${++this.#webPods}`,
     } as const;
     await this.#web.consumer({ group: 'web', topic: 'prices', handler: () => {}, ...own }).start();

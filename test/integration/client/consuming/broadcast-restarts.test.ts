@@ -141,6 +141,26 @@ describe('a broadcasting consumer with a file reads a topic whole that, while it
   );
 });
 
+test.each([
+  [{}, 30],
+  [{ maxAttempts: 2 }, 2],
+])('a broadcasting handler that succeeds only at its 30th attempt, with %o, has %i attempts', (limit, expected) =>
+  simulate(1, ['a'], async (cluster) => {
+    await cluster.client().admin().createTopic('prices', { queues: 1 });
+    let attempts = 0;
+    const handler = (): void => {
+      if (++attempts < 30) throw new Error('the database is busy');
+    };
+
+    await runWith('broker', cluster, { ...limit, handler, onError: () => {} }, async () => {
+      await send(cluster, 'price', 'a');
+      await cluster.sleep(600_000);
+    });
+
+    expect(attempts).toBe(expected);
+  }),
+);
+
 test('a store without hasTopic() gets no offset for a topic that does not exist', () =>
   simulate(1, ['a'], async (cluster) => {
     const offsetStore = { load: vi.fn(), save: vi.fn() };

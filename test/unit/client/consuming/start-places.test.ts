@@ -15,7 +15,9 @@ const assignment = (revoking: boolean): Assignment => {
   };
 };
 
-describe('a new group begins at the end, where it asks for that or the broker is of an older release', () => {
+const FROM_LAST = { group: 'cg', topics: ['t'], consumeFromWhere: 'last' } as const;
+
+describe('a new group that begins at the end', () => {
   test.each(['clustering', 'broadcasting'] as const)(
     '%s: what is sent right after start() comes, what was sent before does not',
     async (messageModel) => {
@@ -27,8 +29,7 @@ describe('a new group begins at the end, where it asks for that or the broker is
       await group.clock.run(50);
       const seen: string[] = [];
       const consumer = client.consumer({
-        group: 'cg',
-        topics: ['t'],
+        ...FROM_LAST,
         messageModel,
         handler: (message) => void seen.push(message.text()),
       });
@@ -41,9 +42,9 @@ describe('a new group begins at the end, where it asks for that or the broker is
   test('start() waits for the place as long as a session lasts, and not for a consumer that closes', async () => {
     for (const closes of [false, true]) {
       const group = new ScriptedGroup();
-      const consumer = group
-        .client()
-        .consumer({ group: 'cg', topics: ['t'], handler: () => {}, sessionTimeoutMs: 4_000 });
+      group.assignment = assignment(false);
+      group.refuseRanges = 'NOT_READY';
+      const consumer = group.client().consumer({ ...FROM_LAST, handler: () => {}, sessionTimeoutMs: 4_000 });
       let started = false;
       void consumer.start().then(() => {
         started = true;
@@ -62,7 +63,7 @@ describe('a new group begins at the end, where it asks for that or the broker is
     const client = group.client();
     void client.producer().send({ topic: 't', body: 'before' });
     await group.clock.run(50);
-    void client.consumer({ group: 'cg', topics: ['t'], handler: () => {} }).start();
+    void client.consumer({ ...FROM_LAST, handler: () => {} }).start();
     await group.clock.run(500);
     expect(group.committed.get(0)).toBe(1);
   });
@@ -73,7 +74,7 @@ describe('a new group begins at the end, where it asks for that or the broker is
     group.refuseRanges = 'NO_PERMISSION';
     const client = group.client();
     const seen: string[] = [];
-    void client.consumer({ group: 'cg', topics: ['t'], handler: (message) => void seen.push(message.text()) }).start();
+    void client.consumer({ ...FROM_LAST, handler: (message) => void seen.push(message.text()) }).start();
     await group.clock.run(500);
     group.assign(assignment(true));
     await group.clock.run(1_000);

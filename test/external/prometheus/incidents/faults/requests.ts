@@ -32,10 +32,9 @@ export const OF_REQUESTS: Readonly<Record<string, Fault>> = {
     shows: { RequestsRefused: { 'ledgermq cluster check': /shop-1.*NO_PERMISSION/ } },
     prepare: (stage) => stage.addUser('shop', { resource: 'Topic:orders', actions: ['Sub'] }),
     async happen(stage) {
-      await stage
-        .connect(SHOP)
-        .consumer({ group: 'billing', topic: 'orders', handler: () => {}, onError: () => {} })
-        .start();
+      // Its start fails, and a supervisor repeats it.
+      const consumer = stage.connect(SHOP).consumer({ group: 'billing', topic: 'orders', handler: () => {} });
+      stage.every(10_000, () => consumer.start().catch(() => {}));
     },
   },
   'a service has an old password': {
