@@ -293,7 +293,7 @@ export interface CommonConsumerOptions<T extends TypedTopic = never> {
   readonly maxMessagesPerSecond?: number;
   /**
    * Maximum number of attempts at a message, with the first one. After that it becomes a dead letter. Default: 16 for
-   * popConsumer(); for consumer() 17, no limit with `ordered`, and 1 with broadcasting, which drops the message.
+   * popConsumer(); for consumer() 17, and no limit with `ordered` or with broadcasting, which drops the message instead.
    */
   readonly maxAttempts?: number;
   /**
@@ -402,9 +402,9 @@ export interface ConsumerOptions<T extends TypedTopic = never> extends CommonCon
    */
   readonly prefetchBytes?: number;
   /**
-   * Where the group starts in a queue in which it has never committed an offset. Default: at the first message of a
-   * young queue (none was deleted yet, and the first is within the last 4 GiB of the log), at the end of an older one.
-   * Default for broadcasting: at the end.
+   * Where the group starts in a topic that it has never consumed. Default: at the first message of a young topic (none
+   * was deleted yet, and the first is within the last 4 GiB of the log). In an older one with stored messages, the start
+   * is refused. Broadcasting: by default at the end; required with an offsetStore.
    */
   readonly consumeFromWhere?: ConsumeFromWhere;
   /**

@@ -109,8 +109,8 @@ export interface PopConsumerOptions<T extends TypedTopic = never> extends Omit<C
    */
   readonly waitMs?: number;
   /**
-   * Where a group starts in a queue that it has never consumed. Default: at the first message if the queue is young,
-   * otherwise at the end.
+   * Where a group starts in a topic that it has never consumed. Default: at the first message of a young topic. In an
+   * older one with stored messages, the start is refused.
    */
   readonly consumeFromWhere?: 'first' | 'last';
 }
