@@ -3,8 +3,8 @@ import { describe, expect, test } from 'vitest';
 import type { LedgerClient, ReceivedMessage } from '../../../../src/index.ts';
 import { type Cluster, simulate } from '../../jobs/cluster.ts';
 
-const RETENTION = { retentionHours: 0.25 };
 const MIB = 2 ** 20;
+const RETENTION = { retentionBytes: 32 * MIB };
 const REFUSAL = /^BAD_REQUEST: consumer group billing is new in topic orders, .* 2 stored messages.*'first'.*'last'/;
 
 interface Options {
@@ -54,10 +54,10 @@ async function age(cluster: Cluster): Promise<void> {
   await client.admin().createTopic('traffic', { queues: 1 }, ['a']);
   await send(cluster, 'a', 'deleted');
   const producer = client.producer({ compressType: 'none' });
-  for (let sent = 0; sent < 36; sent++) await producer.send({ topic: 'traffic', body: randomBytes(MIB) });
+  for (let sent = 0; sent < 50; sent++) await producer.send({ topic: 'traffic', body: randomBytes(MIB) });
 
   const queue = { topic: 'orders', brokerName: 'a', queueId: 0 };
-  while ((await client.pullConsumer().range(queue)).minOffset === 0) await cluster.sleep(60_000);
+  while ((await client.pullConsumer().range(queue)).minOffset === 0) await cluster.sleep(5_000);
 }
 
 /** `orders` is young in broker group b. In a, it has two stored messages, and is old if `isOld`. */
