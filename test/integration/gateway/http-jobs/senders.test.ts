@@ -19,11 +19,9 @@ afterAll(async () => {
   await broker[Symbol.asyncDispose]();
 });
 
-const STRICT = { prefer: 'handling=strict' };
-
-test('beyond a quota, a job waits until it is stored', async () => {
+test('beyond a quota, a job waits briefly until it is stored', async () => {
   await client.admin().setQuota({ namespace: 'slow' }, { bytesPerSecond: 1_000 });
-  await http('POST slow%25mails/jobs', { body: crypto.getRandomValues(new Uint8Array(6_000)) });
+  await http('POST slow%25mails/jobs', { body: crypto.getRandomValues(new Uint8Array(2_000)) });
   expect(await http('POST slow%25mails/jobs')).toMatchObject({ status: 201 });
 }, 60_000);
 
@@ -38,23 +36,23 @@ test('jobs that a quota would delay beyond their timeout get 429', async () => {
   }
 }, 25_000);
 
-test('beyond a quota, a job with handling=strict gets 429 and is not stored, and other queues go on', async () => {
+test('beyond a quota, a job that would wait for long gets 429 and is not stored, and other queues go on', async () => {
   await client.admin().setQuota({ namespace: 'shop' }, { bytesPerSecond: 1_000 });
   // The next job would wait for 25 s, which its timeout allows.
   expect(await http('POST shop%25mails/jobs', { body: crypto.getRandomValues(new Uint8Array(25_000)) })).toMatchObject({
     status: 201,
   });
-  const refused = await http('POST shop%25mails/jobs', { headers: STRICT });
+  const refused = await http('POST shop%25mails/jobs');
   expect(refused).toMatchObject({ status: 429, json: { code: 'QUOTA_EXCEEDED' } });
   expect(Number(refused.headers['retry-after'])).toBeGreaterThan(1);
   expect(await http('POST unlimited/jobs')).toMatchObject({ status: 201 });
   expect(await client.jobs('shop%mails').counts()).toMatchObject({ waiting: 1 });
 }, 60_000);
 
-test('a bulk waits for its quota, even with handling=strict', async () => {
+test('a bulk waits for its quota', async () => {
   await client.admin().setQuota({ namespace: 'news' }, { bytesPerSecond: 1_000 });
   await http('POST news%25mails/jobs', { body: crypto.getRandomValues(new Uint8Array(4_000)) });
-  expect(await http('POST news%25mails/bulk', { body: '{"jobs":[{"body":1}]}', headers: STRICT })).toMatchObject({
+  expect(await http('POST news%25mails/bulk', { body: '{"jobs":[{"body":1}]}' })).toMatchObject({
     status: 200,
   });
 }, 60_000);
@@ -69,8 +67,6 @@ test.each([
   ['UTF-16 with a mark', '', Buffer.from(`\ufeff${NAME}`, 'utf16le')],
   ["Java's UTF-16", '; charset=UTF-16', Buffer.from(`\ufeff${NAME}`, 'utf16le').swap16()],
   ['UTF-8 with a mark', '', Buffer.from(`\ufeff${NAME}`)],
-  ['UTF-8 that is declared as Latin-1', '; charset=ISO-8859-1', Buffer.from(NAME)],
-  ['UTF-8 with an unknown charset', '; charset=binary', Buffer.from(NAME)],
 ])('%s keeps its bytes, and is read as it was meant', async (_, parameters, body) => {
   const { json, headers } = await http('POST names/jobs', { body, headers: typed(parameters) });
   const { message } = (await client.jobs('names').get(json.msgId)) ?? {};
@@ -82,8 +78,7 @@ test.each([
 test.each([
   ['application/octet-stream; charset=ISO-8859-1', '89504e47'],
   ['audio/mpeg; charset=UTF-8', 'fffe9064'],
-  ['text/plain; charset=Shift_JIS', '41ff42'],
-  ['application/json; charset=UTF-32', 'fffe000031000000'],
+  ['application/x-www-form-urlencoded', '89504e47'],
 ])('a worker gets the exact bytes of %s that cannot be read as text', async (type, hex) => {
   const body = Buffer.from(hex, 'hex');
   await http('POST files/jobs', { body, headers: { 'content-type': type } });
@@ -129,15 +124,47 @@ test('the charset stays with a job that has a result and a key, also in the retr
   expect(seen).toEqual(['Müller €', 'Müller €']);
 }, 60_000);
 
-test('JSON in an unknown encoding gets a warning, or 415 if its sender asks for that', async () => {
-  const add = (headers: Record<string, string>) => http('POST unread/jobs', { body: IN_WINDOWS_1252, headers });
-  expect(await add(typed(''))).toMatchObject({
-    status: 201,
-    headers: { 'ledgermq-warning': expect.stringContaining('not UTF-8') },
+test.each([
+  ['GBK', '女', 'c5ae'],
+  ['EUC-KR', '책', 'c3a5'],
+  ['windows-1251', 'Её', 'c5b8'],
+  ['ISO-8859-1', 'Ã¼', 'c3bc'],
+])('%s is obeyed in every body, although its bytes are valid UTF-8, too', async (charset, text, hex) => {
+  const headers = typed(`; charset=${charset}`);
+  const around = (before: string, after = before) => ({
+    headers,
+    body: Buffer.concat([Buffer.from(before), Buffer.from(hex, 'hex'), Buffer.from(after)]),
   });
-  expect(await add({ ...typed(''), prefer: 'handling=strict' })).toMatchObject({ status: 415 });
-  expect(await add({ 'content-type': 'image/png', prefer: 'handling=strict' })).toMatchObject({ status: 201 });
-  expect(await client.jobs('unread').counts()).toMatchObject({ waiting: 2 });
+  const queue = `in-${charset}`;
+  const take = async () => (await http(`POST ${queue}/take`, { headers: { prefer: 'wait=60' } })).json.jobs[0];
+
+  await http(`POST ${queue}/jobs?keepResult`, around('"'));
+  const single = await take();
+  await http(`POST ${queue}/attempts/${single.receipt}/finish`, around('"'));
+  expect([single.body, await client.jobs(queue).result(single.msgId)]).toEqual([`"${text}"`, text]);
+
+  await http(`POST ${queue}/bulk`, around('{"jobs":[{"body":{"name":"', '"}}]}'));
+  const ofBulk = await take();
+  await http(`POST ${queue}/attempts/${ofBulk.receipt}/fail?retry=false`, around(''));
+  expect(JSON.parse(ofBulk.body)).toEqual({ name: text });
+  expect(await client.jobs(queue).state(ofBulk.msgId)).toMatchObject({ reason: expect.stringContaining(text) });
+});
+
+test.each([
+  ['application/json', IN_WINDOWS_1252.toString('hex'), 'not UTF-8'],
+  ['text/plain', '4dfc', 'not UTF-8'],
+  ['application/xml; charset=utf-8', '4dfc', 'not UTF-8'],
+  ['text/plain; charset=Shift_JIS', '41ff42', 'not SHIFT_JIS'],
+  ['application/json; charset=UTF-32', 'fffe000031000000', '"UTF-32" is not known'],
+])('%s that is no text in its charset gets 415, and is not stored', async (type, hex, cause) => {
+  await client.jobs('unread').register();
+  const request = { body: Buffer.from(hex, 'hex'), headers: { 'content-type': type } };
+  for (const route of ['jobs', 'bulk'])
+    expect(await http(`POST unread/${route}`, request)).toMatchObject({
+      status: 415,
+      json: { detail: expect.stringContaining(cause) },
+    });
+  expect(await client.jobs('unread').counts()).toMatchObject({ waiting: 0 });
 });
 
 test("an idle connection outlasts the 600 s of Google's balancer", async () => {

@@ -58,8 +58,9 @@ test('a wait that cannot be read is refused', () => {
   for (const prefer of ['wait', 'wait=soon', 'wait=-1']) expect(() => waitMsOf({ prefer })).toThrow(/wait=SECONDS/);
 });
 
-test.each(['"für \\"7\\""', 'für "7"', asBytes('für "7"')])('Idempotency-Key: %s is the same key', (key) => {
-  expect(addOptionsOf({}, { 'idempotency-key': key }, false)).toEqual({ dedupKey: 'für "7"' });
+test.each(['"für \\"7\\""', 'für "7"'])('Idempotency-Key: %s is read as UTF-8, and refused in Latin-1', (key) => {
+  expect(addOptionsOf({}, { 'idempotency-key': asBytes(key) }, false)).toEqual({ dedupKey: 'für "7"' });
+  expect(() => addOptionsOf({}, { 'idempotency-key': key }, false)).toThrow('give dedupKey in the query');
 });
 
 test('headers that contradict the query are refused', () => {
