@@ -1,3 +1,4 @@
+import { shareBetweenCopies } from '../../base/shared-class.ts';
 import { LedgerError } from '../../protocol/errors.ts';
 import type { JobOutcome } from './types.ts';
 
@@ -9,6 +10,10 @@ export const FAILED_ENDS = {
 
 /** result() throws it for a job that has ended without a result. Its code is JOB_FAILED. */
 export class JobFailedError extends LedgerError {
+  static {
+    shareBetweenCopies(JobFailedError, 'JobFailedError');
+  }
+
   /** Empty if no job was found for a `dedupKey`. */
   readonly msgId: string;
   /** As in outcome(). With `unknown`, the job may have finished long ago. */

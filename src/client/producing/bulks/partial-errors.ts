@@ -1,8 +1,13 @@
+import { shareBetweenCopies } from '../../../base/shared-class.ts';
 import { asLedgerError, LedgerError } from '../../../protocol/errors.ts';
 import type { SendResult } from '../../types.ts';
 
 /** sendMany() could not store all messages. The code is that of the first failure. */
 export class PartlySentError extends LedgerError {
+  static {
+    shareBetweenCopies(PartlySentError, 'PartlySentError');
+  }
+
   /** One for each message or job, in the order of the call. */
   readonly results: readonly PromiseSettledResult<SendResult>[];
 
@@ -20,6 +25,10 @@ export class PartlySentError extends LedgerError {
 
 /** addMany() could not add all jobs. The code is that of the first failure. */
 export class PartlyAddedError extends PartlySentError {
+  static {
+    shareBetweenCopies(PartlyAddedError, 'PartlyAddedError');
+  }
+
   /** @internal @param results with at least one failure */
   constructor(results: readonly PromiseSettledResult<SendResult>[]) {
     super(results, 'jobs');
